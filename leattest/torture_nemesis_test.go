@@ -53,6 +53,7 @@ var nemesisFaults = []nemesisFault{
 	{"rebuild-amid-transaction", (*torture).rebuildAmid},
 	{"late-requests", (*torture).lateRequests},
 	{"backup", (*torture).backup},
+	{"rot", (*torture).rot},
 }
 
 // chosenFaults returns those that the flags name.

@@ -101,6 +101,8 @@ type torture struct {
 	dedicated  bool          // the topic's shards are its own
 	copies     int           // of the cluster
 	copied     time.Duration // when the last began
+	apart      int           // from how many bytes on batches are in files of their own
+	rotten     bool          // see rot
 
 	ctx     context.Context // of clients; ends before the final reading
 	stop    context.CancelFunc
@@ -123,6 +125,8 @@ type torture struct {
 	lives   map[string]int
 	logs    map[*leat.Log]string // names of the lives of nodes
 	opened  map[int]seam.Node    // by node
+	// replaced are the nodes with a damaged replica that was.
+	replaced []uint64
 }
 
 func (r *torture) run(t *testing.T) {
@@ -137,7 +141,10 @@ func (r *torture) run(t *testing.T) {
 	r.clocks, r.opened = make(map[int]*wallClock), make(map[int]seam.Node)
 	r.partitions.Store(torturePartitions)
 	r.dedicated = r.rng.IntN(2) == 0
-	apart := []int{0, 1, 200}[r.rng.IntN(3)]
+	r.apart = []int{0, 1, 200}[r.rng.IntN(3)]
+	if r.duration == 0 && r.has("rot") {
+		r.apart = 1
+	}
 	logEntries := []int{0, 100}[r.rng.IntN(2)]
 	options := []Option{WithSeed(r.seed), WithConfig(func(cfg *leat.Config) {
 		cfg.Groups = leat.GroupsConfig{OffsetsPartitions: 4, SessionTimeout: 3 * time.Second, HeartbeatInterval: 300 * time.Millisecond, InitialRebalanceDelay: leat.AtOnce}
@@ -149,7 +156,12 @@ func (r *torture) run(t *testing.T) {
 		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout, ShardsPerFactor: sharedShards}
 	}), WithNodeConfig(func(id int, cfg *leat.Config) {
 		cfg.Clock = r.clock(id)
-		cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = apart, logEntries
+		cfg.Hooks.ReplicaReplaced = func(d leat.DamagedReplica) {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.replaced = append(r.replaced, d.Node)
+		}
+		cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = r.apart, logEntries
 		cfg.Machine.Network = messageNetwork{cfg.Machine.Network, r}
 		cfg.Machine.Opened = func(n seam.Node) {
 			r.mu.Lock()
