@@ -271,6 +271,10 @@ func (c *jetStreamConsumer) put(partition int, msg jetstream.Msg) {
 }
 
 func (c *jetStreamConsumer) fail(err error) {
+	if errors.Is(err, nats.ErrNoResponders) {
+		// The first pull overtook the news of a consumer that another server has. The client makes it anew.
+		return
+	}
 	c.mu.Lock()
 	c.failure = errors.Join(c.failure, err)
 	c.mu.Unlock()
