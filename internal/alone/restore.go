@@ -36,6 +36,9 @@ func Restore(ctx context.Context, host engine.Host, m engine.Machine, rows bool)
 	if err := fsys.Remove(fsys.PathJoin(m.Dir, backup.Mark)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	if err := store.SyncDir(fsys, m.Dir); err != nil {
+		return err
+	}
 	outcomes, producers, err := abandonTransactions(ctx, m, r)
 	if err != nil {
 		return err

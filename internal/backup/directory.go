@@ -17,6 +17,8 @@ import (
 const (
 	unfinishedSuffix = ".unfinished"
 	previousSuffix   = ".previous"
+	scratchSuffix    = unfinishedSuffix + ".tmp"
+	lockSuffix       = ".lock"
 	// Mark is a file that a copy has until a Log opens it.
 	Mark = "BACKUP"
 )
@@ -34,6 +36,38 @@ type directory struct {
 func (d *directory) unfinished() string { return d.dir + unfinishedSuffix }
 func (d *directory) previous() string   { return d.dir + previousSuffix }
 
+// scratch is the name of a directory while it is linked or removed, file by file: under no other one is there ever
+// a part of a store, which could be taken for all of it.
+func (d *directory) scratch() string { return d.dir + scratchSuffix }
+
+// lock keeps other Runs away from all names of the copy.
+func (d *directory) lock() (io.Closer, error) {
+	lock, err := store.LockFile(d.fs, d.dir+lockSuffix)
+	if err != nil {
+		return nil, fmt.Errorf("backup to %s: %w", d.dir, err)
+	}
+	return lock, nil
+}
+
+// rename is durable when it returns.
+func (d *directory) rename(from, to string) error {
+	if err := d.fs.Rename(from, to); err != nil {
+		return err
+	}
+	return store.SyncDir(d.fs, d.fs.PathDir(to))
+}
+
+// remove removes a directory, if it is there, such that a crash leaves all of it or nothing.
+func (d *directory) remove(path string) error {
+	if there, err := d.has(path); !there {
+		return err
+	}
+	if err := d.rename(path, d.scratch()); err != nil {
+		return err
+	}
+	return d.fs.RemoveAll(d.scratch())
+}
+
 func (d *directory) has(path string) (bool, error) {
 	_, err := d.fs.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -48,6 +82,9 @@ func (d *directory) refuse(format string, args ...any) error {
 
 // open returns the store in which the next copy is made. It has what the last one had.
 func (d *directory) open() (*store.Store, error) {
+	if err := d.fs.RemoveAll(d.scratch()); err != nil {
+		return nil, err
+	}
 	whole, err := d.settle()
 	if err != nil {
 		return nil, err
@@ -58,14 +95,17 @@ func (d *directory) open() (*store.Store, error) {
 	}
 	d.made = !begun
 	if !begun && whole {
-		if err := store.LinkDir(d.fs, d.dir, d.unfinished()); err != nil {
-			return nil, errors.Join(err, d.fs.RemoveAll(d.unfinished()))
+		if err := store.LinkDir(d.fs, d.dir, d.scratch()); err != nil {
+			return nil, errors.Join(err, d.fs.RemoveAll(d.scratch()))
+		}
+		if err := d.rename(d.scratch(), d.unfinished()); err != nil {
+			return nil, err
 		}
 	}
 	s, err := d.openStore()
-	if errors.Is(err, store.ErrCorrupt) {
+	if errors.Is(err, store.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) {
 		d.logger.Warn("what there is of the copy is damaged, and is made anew", "dir", d.unfinished(), "err", err)
-		if err = d.fs.RemoveAll(d.unfinished()); err == nil {
+		if err = d.remove(d.unfinished()); err == nil {
 			s, err = d.openStore()
 		}
 	}
@@ -73,8 +113,15 @@ func (d *directory) open() (*store.Store, error) {
 }
 
 func (d *directory) openStore() (*store.Store, error) {
-	return store.Open(store.Options{Dir: d.unfinished(), FS: d.fs, Clock: d.clock, Logger: d.logger,
+	s, err := store.Open(store.Options{Dir: d.unfinished(), FS: d.fs, Clock: d.clock, Logger: d.logger,
 		CacheBytes: 8 << 20, MemTableBytes: 4 << 20, TailCacheBytes: 1 << 20})
+	if err != nil {
+		return nil, err
+	}
+	if err := s.CheckValueFiles(); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
 }
 
 // settle looks at what has the name of the copy, and reports whether that is one. What is none is left
@@ -85,6 +132,9 @@ func (d *directory) settle() (whole bool, err error) {
 		return false, err
 	}
 	before, err := d.has(d.previous())
+	if before {
+		err = d.replaceable(d.previous())
+	}
 	if err != nil {
 		return false, err
 	}
@@ -106,20 +156,20 @@ func (d *directory) settle() (whole bool, err error) {
 		}
 		return false, nil
 	}
-	if err := d.replaceable(); err != nil {
+	if err := d.replaceable(d.dir); err != nil {
 		return false, err
 	}
 	if there && before {
-		return true, d.fs.RemoveAll(d.previous())
+		return true, d.remove(d.previous())
 	}
 	return true, nil
 }
 
-// replaceable returns an error unless what has the name of the copy is one that no Log has opened.
-func (d *directory) replaceable() error {
-	marked, err := d.has(d.fs.PathJoin(d.dir, Mark))
+// replaceable returns an error unless a directory is a copy that no Log has opened.
+func (d *directory) replaceable(dir string) error {
+	marked, err := d.has(d.fs.PathJoin(dir, Mark))
 	if err == nil && !marked {
-		err = d.refuse("it has files, and is no backup, or was one and has been opened as a Log since: name another directory")
+		err = &engine.DirectoryError{Dir: dir, Rule: "it has files, and is no backup, or was one and has been opened as a Log since: name another directory"}
 	}
 	return err
 }
@@ -132,7 +182,7 @@ func (d *directory) mark(r *Record) error {
 	}
 	_, err = io.WriteString(f, fmt.Sprintf("This is a backup of cluster %s, as it was at %s.\nleat serve --dir opens it; it is none any more then.\n",
 		r.Cluster, r.AsOf.Format(time.RFC3339)))
-	return errors.Join(err, f.Sync(), f.Close())
+	return errors.Join(err, f.Sync(), f.Close(), store.SyncDir(d.fs, d.unfinished()))
 }
 
 // finish gives the copy its name. The store is closed.
@@ -142,36 +192,29 @@ func (d *directory) finish() error {
 		return err
 	}
 	if there {
-		if err := d.replaceable(); err != nil { // it was opened just now
+		if err := d.replaceable(d.dir); err != nil { // it was opened just now
 			return err
 		}
 		if err := d.fs.Rename(d.dir, d.previous()); err != nil {
 			return err
 		}
 	}
-	if err := d.fs.Rename(d.unfinished(), d.dir); err != nil {
+	if err := d.rename(d.unfinished(), d.dir); err != nil {
 		return err
 	}
-	parent, err := d.fs.OpenDir(d.fs.PathDir(d.dir))
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(parent.Sync(), parent.Close()); err != nil {
-		return err
-	}
-	return d.fs.RemoveAll(d.previous())
+	return d.remove(d.previous())
 }
 
 // failed tells how to go on after an error, and frees a disk that is full.
 func (d *directory) failed(err error) error {
 	if refused := new(engine.DirectoryError); errors.As(err, &refused) {
 		if d.made {
-			err = errors.Join(err, d.fs.RemoveAll(d.unfinished()))
+			err = errors.Join(err, d.remove(d.unfinished()))
 		}
 		return err
 	}
 	if errors.Is(err, syscall.ENOSPC) {
-		return errors.Join(fmt.Errorf("backup to %s: the disk is full, and what was written is removed: %w", d.dir, err), d.fs.RemoveAll(d.unfinished()))
+		return errors.Join(fmt.Errorf("backup to %s: the disk is full, and what was written is removed: %w", d.dir, err), d.remove(d.unfinished()))
 	}
 	return fmt.Errorf("backup to %s: it is not finished, and the next one goes on with what there is: %w", d.dir, err)
 }

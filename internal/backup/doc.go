@@ -9,10 +9,12 @@
 //
 // # The directory
 //
-//	DIR             a whole copy
-//	DIR/BACKUP      says so, for people, and until a Log has opened it
-//	DIR.unfinished  what becomes the next one: begun with hard links to the files of DIR
-//	DIR.previous    DIR, for as long as it takes to give the new one its name
+//	DIR                 a whole copy
+//	DIR/BACKUP          says so, for people, and until a Log has opened it
+//	DIR.unfinished      what becomes the next one: begun with hard links to the files of DIR
+//	DIR.unfinished.tmp  what is being linked or removed, and is of no use after a crash
+//	DIR.previous        DIR, for as long as it takes to give the new one its name
+//	DIR.lock            an empty file that is locked during a Run
 //
 // No file with records is written to once it is there. So a second copy makes only what is new, and tools
 // that compare names, sizes and times take only that along.

@@ -95,7 +95,7 @@ type copied struct {
 // Run makes a copy of what a Source has, or brings the one up to date that there is. It returns an
 // *engine.DirectoryError if the directory is no copy of the same cluster, store.ErrLocked while another Run
 // is at it, ctx's error, or that of the Source or the disk.
-func Run(ctx context.Context, src Source, o Options) (Result, error) {
+func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 	o = o.withDefaults()
 	dir, err := store.ResolvePath(o.FS, o.Dir)
 	if err != nil {
@@ -106,6 +106,11 @@ func Run(ctx context.Context, src Source, o Options) (Result, error) {
 		return Result{}, err
 	}
 	d := &directory{fs: o.FS, dir: dir, clock: o.Clock, logger: o.Logger}
+	lock, err := d.lock()
+	if err != nil {
+		return Result{}, err
+	}
+	defer func() { err = errors.Join(err, lock.Close()) }()
 	if r.s, err = d.open(); err != nil {
 		return Result{}, err
 	}

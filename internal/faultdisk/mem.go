@@ -1,6 +1,7 @@
 package faultdisk
 
 import (
+	"io"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -8,11 +9,11 @@ import (
 
 // Mem is a file system in memory that can be copied at any time, as a crash would leave it.
 //
-// Pebble's own is not for that: its Link and ReuseForWrite take the lock that CrashClone waits for
+// Pebble's own is not for that: its Link, Lock and ReuseForWrite take the lock that CrashClone waits for
 // twice, and both wait for ever if the call comes in between.
 type Mem struct {
 	*vfs.MemFS
-	links sync.RWMutex // held for reading during those two, for writing during a CrashClone
+	links sync.RWMutex // held for reading during those three, for writing during a CrashClone
 }
 
 // NewMem returns an empty one.
@@ -23,6 +24,13 @@ func (m *Mem) Link(oldname, newname string) error {
 	m.links.RLock()
 	defer m.links.RUnlock()
 	return m.MemFS.Link(oldname, newname)
+}
+
+// Lock implements vfs.FS.
+func (m *Mem) Lock(name string) (io.Closer, error) {
+	m.links.RLock()
+	defer m.links.RUnlock()
+	return m.MemFS.Lock(name)
 }
 
 // ReuseForWrite implements vfs.FS.

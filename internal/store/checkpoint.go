@@ -62,7 +62,7 @@ func (s *Store) checkpoint(dir string) error {
 	if err != nil {
 		return errors.Join(err, fsys.RemoveAll(unfinished))
 	}
-	return syncDir(fsys, parent)
+	return SyncDir(fsys, parent)
 }
 
 // removeLogs leaves a copy of the database with its tables, which hold all that was
@@ -80,7 +80,7 @@ func removeLogs(fsys FS, dir string) error {
 			}
 		}
 	}
-	return syncDir(fsys, dir)
+	return SyncDir(fsys, dir)
 }
 
 // linkTo gives a copy of the database the files that it may refer to, which the caller
@@ -112,7 +112,7 @@ func (l *valueLog) linkTo(fsys FS, dir string) error {
 			return err
 		}
 	}
-	return errors.Join(syncDir(fsys, to), syncDir(fsys, dir))
+	return errors.Join(SyncDir(fsys, to), SyncDir(fsys, dir))
 }
 
 // Flush writes the memtables to tables and returns when they are durable.

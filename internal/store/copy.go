@@ -3,10 +3,8 @@ package store
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -291,61 +289,4 @@ func (c *Copier) Close() error {
 		c.tables[i].abort()
 	}
 	return c.s.fs.RemoveAll(c.dir)
-}
-
-// LinkDir makes a copy of a directory in which no Store is open. Tables, blob files and the value log,
-// which never change, are hard links where the file system has them.
-func LinkDir(fsys FS, from, to string) error {
-	if err := makeDir(fsys, to); err != nil {
-		return err
-	}
-	names, err := fsys.List(from)
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		src, dst := fsys.PathJoin(from, name), fsys.PathJoin(to, name)
-		info, err := fsys.Stat(src)
-		switch {
-		case err != nil:
-			return err
-		case name == "LOCK", name == stagedRoot:
-			continue
-		case info.IsDir():
-			err = LinkDir(fsys, src, dst)
-		case isImmutable(name):
-			err = vfs.LinkOrCopy(fsys, src, dst)
-		default:
-			err = vfs.Copy(fsys, src, dst)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return syncDir(fsys, to)
-}
-
-func isImmutable(name string) bool {
-	for _, suffix := range []string{".sst", ".blob", valueSuffix} {
-		if len(name) > len(suffix) && name[len(name)-len(suffix):] == suffix {
-			return true
-		}
-	}
-	return false
-}
-
-// FS is the file system that the store was opened with.
-func (s *Store) FS() FS {
-	if p, ok := s.opts.FS.(patientFS); ok {
-		return p.FS
-	}
-	return s.opts.FS
-}
-
-// ResolvePath returns the absolute path of what lies on a disk; elsewhere it only cleans it.
-func ResolvePath(fsys FS, path string) (string, error) {
-	if vfs.Root(fsys) == vfs.Default {
-		return filepath.Abs(path)
-	}
-	return fsys.PathJoin(path), nil
 }

@@ -3,6 +3,9 @@ package store
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // makeDir makes a directory with its parents, and makes them durable: what is
@@ -27,18 +30,75 @@ func makeDir(fsys FS, dir string) error {
 		return err
 	}
 	for _, d := range made {
-		if err := syncDir(fsys, d); err != nil {
+		if err := SyncDir(fsys, d); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// syncDir makes the entries of a directory durable.
-func syncDir(fsys FS, dir string) error {
+// SyncDir makes the entries of a directory durable.
+func SyncDir(fsys FS, dir string) error {
 	d, err := fsys.OpenDir(dir)
 	if err != nil {
 		return err
 	}
 	return errors.Join(d.Sync(), d.Close())
+}
+
+// LinkDir makes a copy of a directory in which no Store is open. Tables, blob files and the value log,
+// which never change, are hard links where the file system has them.
+func LinkDir(fsys FS, from, to string) error {
+	if err := makeDir(fsys, to); err != nil {
+		return err
+	}
+	names, err := fsys.List(from)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		src, dst := fsys.PathJoin(from, name), fsys.PathJoin(to, name)
+		info, err := fsys.Stat(src)
+		switch {
+		case err != nil:
+			return err
+		case name == "LOCK", name == stagedRoot:
+			continue
+		case info.IsDir():
+			err = LinkDir(fsys, src, dst)
+		case isImmutable(name):
+			err = vfs.LinkOrCopy(fsys, src, dst)
+		default:
+			err = vfs.Copy(fsys, src, dst)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return SyncDir(fsys, to)
+}
+
+func isImmutable(name string) bool {
+	for _, suffix := range []string{".sst", ".blob", valueSuffix} {
+		if len(name) > len(suffix) && name[len(name)-len(suffix):] == suffix {
+			return true
+		}
+	}
+	return false
+}
+
+// FS is the file system that the store was opened with.
+func (s *Store) FS() FS {
+	if p, ok := s.opts.FS.(patientFS); ok {
+		return p.FS
+	}
+	return s.opts.FS
+}
+
+// ResolvePath returns the absolute path of what lies on a disk; elsewhere it only cleans it.
+func ResolvePath(fsys FS, path string) (string, error) {
+	if vfs.Root(fsys) == vfs.Default {
+		return filepath.Abs(path)
+	}
+	return fsys.PathJoin(path), nil
 }

@@ -13,21 +13,39 @@ import (
 // lockDirectory takes the directory for this Store. The error is ErrLocked if another has
 // it, in this process or another.
 func (s *Store) lockDirectory() (*pebble.Lock, error) {
-	fsys := s.opts.FS
+	lock, err := pebble.LockDirectory(s.opts.Dir, locking(s.opts.FS))
+	if err != nil {
+		return nil, fmt.Errorf("opening %s: %w", s.opts.Dir, lockError(err))
+	}
+	return lock, nil
+}
+
+// LockFile makes a file, and the directories that it is in, and holds its lock until Close. The error is ErrLocked if
+// another has it, in this process or another.
+func LockFile(fsys FS, name string) (io.Closer, error) {
+	if err := makeDir(fsys, fsys.PathDir(name)); err != nil {
+		return nil, err
+	}
+	lock, err := locking(fsys).Lock(name)
+	return lock, lockError(err)
+}
+
+func locking(fsys FS) FS {
 	if vfs.Root(fsys) == vfs.Default {
-		fsys = lockFS{fsys}
+		return lockFS{fsys}
 	}
-	lock, err := pebble.LockDirectory(s.opts.Dir, fsys)
+	return fsys
+}
+
+func lockError(err error) error {
 	switch {
-	case err == nil:
-		return lock, nil
 	case errors.Is(err, syscall.EAGAIN):
-		return nil, fmt.Errorf("opening %s: %w", s.opts.Dir, ErrLocked)
+		return ErrLocked
 	case errors.Is(err, syscall.ENOLCK), errors.Is(err, errors.ErrUnsupported):
-		return nil, fmt.Errorf("opening %s: its file system cannot lock files, which keeps a second process out: %w; "+
-			"turn locks on where it is mounted, or use a directory on a local disk", s.opts.Dir, err)
+		return fmt.Errorf("its file system cannot lock files, which keeps a second process out: %w; "+
+			"turn locks on where it is mounted, or use a directory on a local disk", err)
 	}
-	return nil, fmt.Errorf("opening %s: %w", s.opts.Dir, err)
+	return err
 }
 
 // lockFS locks files for as long as they are open. Pebble's own lock on Unix is a record

@@ -18,7 +18,7 @@ var _ vfs.FS = markerFS{}
 // Create makes a file. What a marker names is durable before it.
 func (m markerFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if m.names(name) {
-		if err := syncDir(m.FS, m.PathDir(name)); err != nil {
+		if err := SyncDir(m.FS, m.PathDir(name)); err != nil {
 			return nil, err
 		}
 	}
@@ -28,7 +28,7 @@ func (m markerFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 // Remove removes a file. The next marker is durable before the last one goes.
 func (m markerFS) Remove(name string) error {
 	if m.isMarker(name) {
-		if err := syncDir(m.FS, m.PathDir(name)); err != nil {
+		if err := SyncDir(m.FS, m.PathDir(name)); err != nil {
 			return err
 		}
 	}

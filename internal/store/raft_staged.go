@@ -129,13 +129,13 @@ func (s *Store) seal(dir, final string, r *stagedRecord) error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	if err := syncDir(s.fs, dir); err != nil {
+	if err := SyncDir(s.fs, dir); err != nil {
 		return err
 	}
 	if err := s.fs.Rename(dir, final); err != nil {
 		return err
 	}
-	return syncDir(s.fs, s.fs.PathDir(final))
+	return SyncDir(s.fs, s.fs.PathDir(final))
 }
 
 // staged reads what was staged of a shard at an index; ErrNotStaged if nothing was.

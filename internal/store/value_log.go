@@ -164,7 +164,7 @@ func (l *valueLog) createLocked() error {
 	if err != nil {
 		return l.failLocked("creating", err)
 	}
-	if err := syncDir(l.fs, l.dir); err != nil {
+	if err := SyncDir(l.fs, l.dir); err != nil {
 		return errors.Join(l.failLocked("creating", err), f.Close())
 	}
 	l.file, l.size, l.space = f, 0, 0

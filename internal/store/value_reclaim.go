@@ -57,6 +57,27 @@ func (s *Store) sweepValues() (err error) {
 	return nil
 }
 
+// CheckValueFiles returns ErrCorrupt if a file of the value log is missing. It reads none of them, and is for a store
+// that nobody else uses.
+func (s *Store) CheckValueFiles() (err error) {
+	if err := s.beginRead(); err != nil {
+		return err
+	}
+	defer s.endRead()
+	defer s.caught("reading what the value log holds", &err)
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindValue}, UpperBound: []byte{kindValue + 1}})
+	if err != nil {
+		return s.readError("what the value log holds", err)
+	}
+	defer func() { err = errors.Join(err, s.readError("what the value log holds", it.Close())) }()
+	for n := uint64(0); it.SeekGE(valueKey(n, 0, 0)); n++ {
+		if n = binary.BigEndian.Uint64(it.Key()[1:]); s.values.files.size(n) == 0 {
+			return fmt.Errorf("%w: %s is missing, or empty", ErrCorrupt, s.values.path(n))
+		}
+	}
+	return nil
+}
+
 // liveValue is a batch in the value log that Pebble refers to.
 type liveValue struct {
 	p   base.PartitionID

@@ -1,0 +1,138 @@
+package backup_test
+
+import (
+	"fmt"
+	"io/fs"
+	"reflect"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// grow adds a batch that goes to the value log, and behind it one that does not.
+func (l *log) grow(t testing.TB) {
+	t.Helper()
+	l.append(t, nobody, strings.Repeat("large", 40<<10))
+	l.append(t, nobody, "small")
+}
+
+// TestRunKilledAtEveryWrite: whenever the process or the power goes, the directory is the last copy or the new one,
+// and the next Run makes it whole.
+func TestRunKilledAtEveryWrite(t *testing.T) {
+	t.Parallel()
+	for _, unsynced := range []int{0, 100} {
+		t.Run(fmt.Sprintf("%d%% of what is not synced stays", unsynced), func(t *testing.T) {
+			t.Parallel()
+			machine, d, c := faultdisk.New(1), newDisk(), new(cluster)
+			d.FS = machine.FS()
+			grows, trimmed := c.add("grows", 1), c.add("trimmed", 1)
+			grows.logs[0].grow(t)
+			trimmed.logs[0].grow(t)
+			d.mustRun(t, c)
+			machine.Crash(0) // what Run has returned is durable
+			before := machine.Save()
+			d.FS = machine.FS()
+			old := d.records(t)
+			grows.logs[0].grow(t)
+			trimmed.logs[0].start = 1
+			d.mustRun(t, c)
+			want := d.records(t)
+
+			step := int64(1)
+			if testing.Short() {
+				step = 7
+			}
+			for at := int64(1); ; at += step {
+				machine.Restore(before)
+				var writes atomic.Int64
+				d.FS = errorfs.Wrap(machine.FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+					if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && writes.Add(1) == at {
+						machine.Crash(unsynced)
+					}
+					return nil
+				}))
+				if _, err := d.run(t, c); writes.Load() < at {
+					require.NoError(t, err)
+					require.Greater(t, at, int64(50))
+					return
+				}
+				d.FS = machine.FS()
+				if _, err := d.Stat("copy"); err != nil { // between its two names
+					_, err := d.Stat("copy.previous")
+					require.NoError(t, err, "killed at write %d", at)
+				} else if got := d.records(t); !reflect.DeepEqual(got, old) {
+					require.Equal(t, want, got, "killed at write %d", at)
+				}
+				d.mustRun(t, c)
+				require.Equal(t, want, d.records(t), "killed at write %d", at)
+			}
+		})
+	}
+}
+
+// TestRunAfterAFileIsLost: a copy that lacks a file of records is not built on.
+func TestRunAfterAFileIsLost(t *testing.T) {
+	t.Parallel()
+	d, c := newDisk(), new(cluster)
+	c.add("t", 1).logs[0].grow(t)
+	d.mustRun(t, c)
+	want := d.records(t)
+	require.NoError(t, d.Remove("copy/values/00000001.values"))
+	d.mustRun(t, c)
+	require.Equal(t, want, d.records(t))
+}
+
+// TestRunLeavesLogsAlone: a copy that was opened is neither replaced nor removed, under whichever name.
+func TestRunLeavesLogsAlone(t *testing.T) {
+	t.Parallel()
+	machine, d, c := faultdisk.New(1), newDisk(), new(cluster)
+	d.FS = machine.FS()
+	c.add("t", 1).logs[0].grow(t)
+	d.mustRun(t, c)
+	require.NoError(t, store.LinkDir(d.FS, "copy", "other"))
+	l, err := leat.Open(t.Context(), leat.Config{Dir: "copy", Machine: seam.Machine{FS: d.FS}})
+	require.NoError(t, err)
+	machine.Crash(0)
+	_ = l.Close() // its disk is gone
+	d.FS = machine.FS()
+	_, err = d.Stat("copy/" + backup.Mark)
+	require.ErrorIs(t, err, fs.ErrNotExist)
+
+	require.NoError(t, d.Rename("copy", "copy.previous"))
+	require.NoError(t, d.Rename("other", "copy"))
+	var refused *engine.DirectoryError
+	_, err = d.run(t, c)
+	require.ErrorAs(t, err, &refused)
+	require.Equal(t, "copy.previous", refused.Dir)
+	_, err = d.Stat("copy.previous")
+	require.NoError(t, err)
+}
+
+// TestRunsTakeTurns: a second Run is refused from the first change of the directory to the last.
+func TestRunsTakeTurns(t *testing.T) {
+	t.Parallel()
+	d, c := newDisk(), new(cluster)
+	c.add("t", 1).logs[0].grow(t)
+	d.mustRun(t, c)
+	second, tries := *d, 0
+	d.FS = errorfs.Wrap(d.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if (op.Kind == errorfs.OpLink || op.Kind == errorfs.OpRename) && !strings.Contains(op.Path, "unfinished/") {
+			tries++
+			_, err := second.run(t, c)
+			require.ErrorIs(t, err, store.ErrLocked)
+		}
+		return nil
+	}))
+	d.mustRun(t, c)
+	require.Greater(t, tries, 2)
+}
