@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -11,21 +12,26 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// BenchmarkClusterCheckpoint copies what a cluster has to a directory, while others have a steady load. As many
-// bytes written to a file and fsynced show what the disk can do then.
+// envCopyDir names a directory that is not on the disk of the nodes; default: one in memory.
+const envCopyDir = "LEAT_BENCH_COPY_DIR"
+
+// BenchmarkClusterCheckpoint copies what a cluster has, to the disk of its nodes and elsewhere, while others have a
+// steady load. As many bytes written to a file there and fsynced show what that place can do, and what any writer
+// costs the others.
 func BenchmarkClusterCheckpoint(b *testing.B) {
 	mib := envInts(b, envReplicaMiB, 1024)[0]
-	b.Run(fmt.Sprintf("size=%dMiB/system=leat", mib), func(b *testing.B) { benchCheckpoint(b, int64(mib)<<20) })
+	for _, to := range []struct{ name, parent string }{{"same-disk", os.Getenv(envDir)}, {"elsewhere", cmp.Or(os.Getenv(envCopyDir), "/dev/shm")}} {
+		b.Run(fmt.Sprintf("to=%s/size=%dMiB/system=leat", to.name, mib), func(b *testing.B) { benchCheckpoint(b, dirIn(b, to.parent), int64(mib)<<20) })
+	}
 }
 
-func benchCheckpoint(b *testing.B, total int64) {
+func benchCheckpoint(b *testing.B, dir string, total int64) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	c := startClusterProcs(b)
 	c.create(leat.TopicConfig{Partitions: 6, ReplicationFactor: clusterNodes})
 	load, before := c.fillUnderLoad(ctx, total)
 
-	dir := dataDir(b)
 	n := 0
 	var took time.Duration
 	for b.Loop() {
@@ -39,6 +45,9 @@ func benchCheckpoint(b *testing.B, total int64) {
 	begin := time.Now()
 	must(b, writeFile(filepath.Join(dir, "file"), total))
 	disk := time.Since(begin)
+	_, beside, errs := load.take()
+	mustNone(b, "beside a file", errs)
+	b.ReportMetric(float64(beside.Quantile(99))/1e6, "file-p99-ms")
 	b.ReportMetric(float64(n)*float64(total)/(1<<20)/took.Seconds(), "MiB/s")
 	b.ReportMetric(float64(total)/(1<<20)/disk.Seconds(), "disk-MiB/s")
 	b.ReportMetric(float64(before.Quantile(99))/1e6, "before-p99-ms")

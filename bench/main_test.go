@@ -59,7 +59,12 @@ func eachSystem(b *testing.B, keep func(System) bool, f func(b *testing.B, s Sys
 // dataDir makes an empty directory that is removed when the benchmark ends.
 func dataDir(b testing.TB) string {
 	b.Helper()
-	parent := os.Getenv(envDir)
+	return dirIn(b, os.Getenv(envDir))
+}
+
+// dirIn is dataDir below a parent, "" for the temporary directory.
+func dirIn(b testing.TB, parent string) string {
+	b.Helper()
 	if parent == "" {
 		return b.TempDir()
 	}

@@ -136,8 +136,10 @@ func rows() []row {
 		{workload: "the same with 100,000 keys", bench: "ClusterPartitions/n=1000/keys=100000/", unit: rate, peer: "ClusterPartitions/n=6/keys=100000/", wanted: ">= 0.8", bound: 0.8},
 		{workload: "a new replica, MiB/s", bench: "ClusterNewReplica", unit: "MiB/s", wanted: ">= 100", bound: 100},
 		{workload: "the same: p99 of others meanwhile, ms, and before", bench: "ClusterNewReplica", unit: "during-p99-ms", peer: "ClusterNewReplica", peerUnit: "before-p99-ms", wanted: "<= 2", bound: 2, most: true},
-		{workload: "a copy of 1 GiB, MiB/s, and a file of that size", bench: "ClusterCheckpoint", unit: "MiB/s", peer: "ClusterCheckpoint", peerUnit: "disk-MiB/s"},
-		{workload: "the same: p99 of others meanwhile, ms, and before", bench: "ClusterCheckpoint", unit: "during-p99-ms", peer: "ClusterCheckpoint", peerUnit: "before-p99-ms", wanted: "<= 2", bound: 2, most: true},
+		{workload: "a copy of 1 GiB to elsewhere, MiB/s, and a file of that size", bench: "ClusterCheckpoint/to=elsewhere", unit: "MiB/s", peer: "ClusterCheckpoint/to=elsewhere", peerUnit: "disk-MiB/s"},
+		{workload: "the same: p99 of others meanwhile, ms, and before", bench: "ClusterCheckpoint/to=elsewhere", unit: "during-p99-ms", peer: "ClusterCheckpoint/to=elsewhere", peerUnit: "before-p99-ms", wanted: "<= 2", bound: 2, most: true},
+		{workload: "a copy of 1 GiB to the nodes' disk, MiB/s, and a file of that size", bench: "ClusterCheckpoint/to=same-disk", unit: "MiB/s", peer: "ClusterCheckpoint/to=same-disk", peerUnit: "disk-MiB/s"},
+		{workload: "the same: p99 of others meanwhile, ms, and before", bench: "ClusterCheckpoint/to=same-disk", unit: "during-p99-ms", peer: "ClusterCheckpoint/to=same-disk", peerUnit: "before-p99-ms", wanted: "<= 2", bound: 2, most: true},
 		{workload: "bytes written for each byte and replica", bench: produce + "leat", unit: "disk-B/B", wanted: "<= 2.2", bound: 2.2, most: true},
 	}
 }

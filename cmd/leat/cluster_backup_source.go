@@ -229,7 +229,7 @@ func (s *backupSource) addBounds(ctx context.Context, topics []*backup.Topic) er
 }
 
 // Fetch implements backup.Source. What passes, such as another leader, is waited for as --timeout says.
-func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int) ([][]byte, error) {
+func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int, _ *backup.Memory) ([][]byte, error) {
 	within, cancel := s.a.within(ctx)
 	defer cancel()
 	for {

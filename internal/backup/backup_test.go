@@ -109,16 +109,16 @@ func (c *cluster) Hold(context.Context) func() {
 	return func() { c.held = false }
 }
 
-func (c *cluster) Fetch(_ context.Context, t *backup.Topic, partition int32, from base.Offset, _ int) ([][]byte, error) {
+func (c *cluster) Fetch(_ context.Context, t *backup.Topic, partition int32, from base.Offset, _ int, in *backup.Memory) ([][]byte, error) {
 	if c.before != nil {
 		if err := c.before(t.Name); err != nil {
 			return nil, err
 		}
 	}
 	batches := c.of(t).logs[partition].batches
-	for n, b := range batches {
+	for _, b := range batches {
 		if h := must(recordbatch.ParseHeader(b)); h.NextOffset() > from {
-			return slices.Clone(batches[n : n+1]), nil // one at a time
+			return [][]byte{append(in.Alloc(len(b))[:0], b...)}, nil // one at a time
 		}
 	}
 	return nil, nil

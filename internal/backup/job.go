@@ -45,7 +45,7 @@ type job struct {
 	// since is when the Source said that it ends where the copy did, or what is copied from its beginning was
 	// begun. No record that is missing was removed before.
 	since   time.Time
-	batches chan [][]byte
+	batches chan fetched
 	err     error
 
 	// hole says that not every offset has its record, from where the copy ended up to the end.
@@ -53,6 +53,12 @@ type job struct {
 	stalled   bool // the Source had nothing up to the end
 	gone      bool // it was deleted meanwhile
 	committed bool // a transaction was, while the ends were asked for
+}
+
+// fetched is the answer to a Fetch.
+type fetched struct {
+	batches [][]byte
+	memory  *Memory
 }
 
 func (j *job) bounds() *Bounds { return &j.topic.Partitions[j.number] }
@@ -71,8 +77,8 @@ func (r *run) fetch(ctx context.Context, j *job) {
 	end := j.bounds().End
 	for {
 		n := 0
-		for ; n < len(first); n++ {
-			h, err := recordbatch.ParseHeader(first[n])
+		for ; n < len(first.batches); n++ {
+			h, err := recordbatch.ParseHeader(first.batches[n])
 			if err != nil {
 				j.err = fmt.Errorf("%w: %w", store.ErrCorrupt, err)
 				return
@@ -87,11 +93,13 @@ func (r *run) fetch(ctx context.Context, j *job) {
 		}
 		if n > 0 {
 			select {
-			case j.batches <- first[:n]:
+			case j.batches <- fetched{first.batches[:n], first.memory}:
 			case <-ctx.Done():
 				j.err = context.Cause(ctx)
 				return
 			}
+		} else if first.memory != nil {
+			r.memories.put(first.memory)
 		}
 		if from >= end {
 			return
@@ -100,7 +108,7 @@ func (r *run) fetch(ctx context.Context, j *job) {
 		if j.err != nil {
 			return
 		}
-		if len(first) == 0 {
+		if len(first.batches) == 0 {
 			j.hole, j.stalled = true, true
 			return
 		}
@@ -108,31 +116,31 @@ func (r *run) fetch(ctx context.Context, j *job) {
 }
 
 // await is Source.Fetch that waits for what there should be, for some time.
-func (r *run) await(ctx context.Context, j *job, from base.Offset, maxBytes int) ([][]byte, error) {
-	began := r.Clock.Now()
+func (r *run) await(ctx context.Context, j *job, from base.Offset, maxBytes int) (fetched, error) {
+	began, memory := r.Clock.Now(), r.memories.get()
 	for {
-		batches, err := r.src.Fetch(ctx, j.topic, j.number, from, maxBytes)
+		batches, err := r.src.Fetch(ctx, j.topic, j.number, from, maxBytes, memory)
 		if err != nil || len(batches) > 0 || r.Clock.Now().Sub(began) > stallMax {
-			return batches, err
+			return fetched{batches, memory}, err
 		}
 		timer := r.Clock.NewTimer(stallPause)
 		select {
 		case <-timer.C():
 		case <-ctx.Done():
 			timer.Stop()
-			return nil, context.Cause(ctx)
+			return fetched{}, context.Cause(ctx)
 		}
 	}
 }
 
 // resume finds out what the copy has of a partition that can stay, and returns where the rest begins, with
 // the first batches of that if it has them.
-func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first [][]byte, err error) {
+func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first fetched, err error) {
 	b, damaged := j.bounds(), false
 	if j.have, err = r.s.Copied(j.id); errors.Is(err, store.ErrCorrupt) {
 		j.have, damaged = new(store.CopiedPartition), true
 	} else if err != nil {
-		return 0, nil, err
+		return 0, fetched{}, err
 	}
 	j.had, j.since = damaged || j.have.Last != nil, r.record.AsOf
 	if j.was != nil {
@@ -140,7 +148,7 @@ func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first [][]b
 	}
 	if j.have.End == 0 && j.have.Last == nil && !damaged {
 		j.scratch, j.since = true, r.asked
-		return b.LogStart, nil, nil
+		return b.LogStart, fetched{}, nil
 	}
 	fits := j.have.Last != nil && j.have.LogStart <= b.LogStart && b.LogStart < j.have.End && j.have.End <= b.End
 	if j.was != nil {
@@ -148,30 +156,30 @@ func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first [][]b
 	} else if fits { // is it still the same log?
 		last, err := recordbatch.ParseHeader(j.have.Last)
 		if err != nil {
-			return 0, nil, err
+			return 0, fetched{}, err
 		}
 		if first, err = r.await(ctx, j, max(last.BaseOffset, b.LogStart), 1); err != nil {
-			return 0, nil, err
+			return 0, fetched{}, err
 		}
-		if fits = len(first) > 0 && bytes.Equal(first[0], j.have.Last); fits {
-			first = first[1:]
+		if fits = len(first.batches) > 0 && bytes.Equal(first.batches[0], j.have.Last); fits {
+			first.batches = first.batches[1:]
 		}
 	}
 	if !fits {
 		j.scratch, j.stale, j.since = true, true, r.asked
 		if err := r.s.DropCopied(j.id); err != nil {
-			return 0, nil, err
+			return 0, fetched{}, err
 		}
 		j.have, err = r.s.Copied(j.id)
-		return b.LogStart, nil, err
+		return b.LogStart, fetched{}, err
 	}
 	if b.LogStart > j.have.LogStart {
 		if err := r.s.TrimCopied(j.id, b.LogStart); err != nil {
-			return 0, nil, err
+			return 0, fetched{}, err
 		}
 		j.stale = true
 		if j.have, err = r.s.Copied(j.id); err != nil {
-			return 0, nil, err
+			return 0, fetched{}, err
 		}
 	}
 	return j.have.End, first, nil
@@ -202,7 +210,7 @@ func (r *run) write(ctx context.Context, j *job) error {
 	}
 	for list := range j.batches {
 		n := int64(0)
-		for _, batch := range list {
+		for _, batch := range list.batches {
 			if err := r.copier.Add(batch); err != nil {
 				return err
 			}
@@ -211,6 +219,7 @@ func (r *run) write(ctx context.Context, j *job) error {
 			}
 			n += int64(len(batch))
 		}
+		r.memories.put(list.memory)
 		r.result.Bytes += n
 		tell(n)
 	}

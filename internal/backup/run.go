@@ -12,7 +12,6 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -72,6 +71,7 @@ type run struct {
 	s        *store.Store
 	copier   *store.Copier
 	unpack   *recordbatch.Decompressor
+	memories memories
 	record   *Record
 	contents *Contents
 	asked    time.Time // just before contents
@@ -144,7 +144,7 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	if r.copier, err = r.s.NewCopier(); err != nil {
 		return err
 	}
-	if err := errors.Join(goroutine.InBackground(func() error { return r.rounds(ctx) }), r.copier.Close()); err != nil {
+	if err := errors.Join(r.rounds(ctx), r.copier.Close()); err != nil {
 		return err
 	}
 	if r.stale {
@@ -263,7 +263,7 @@ func (r *run) plan() (jobs []*job, err error) {
 			if was != nil && was.LogStart == b.LogStart && was.End == b.End && !was.anew && was.stalls == 0 {
 				continue
 			}
-			jobs = append(jobs, &job{topic: t, of: now, number: int32(i), id: id, was: was, ready: make(chan struct{}), batches: make(chan [][]byte, 1)})
+			jobs = append(jobs, &job{topic: t, of: now, number: int32(i), id: id, was: was, ready: make(chan struct{}), batches: make(chan fetched, 1)})
 		}
 	}
 	slices.SortFunc(jobs, func(a, b *job) int { return cmp.Compare(a.id, b.id) })

@@ -20,8 +20,8 @@ type Source interface {
 	Contents(ctx context.Context) (*Contents, error)
 	// Fetch returns whole batches as they are stored, in the order of their offsets: from the one that
 	// has an offset on, or the next that there still is; about so many bytes, and at least one batch.
-	// None means that there is none now. They are the caller's.
-	Fetch(ctx context.Context, t *Topic, partition int32, from base.Offset, maxBytes int) ([][]byte, error)
+	// None means that there is none now. They are the caller's, and may lie in the Memory.
+	Fetch(ctx context.Context, t *Topic, partition int32, from base.Offset, maxBytes int, in *Memory) ([][]byte, error)
 	// Hold asks that no transaction is committed until release is called, for some seconds at most. It is a
 	// hint: who cannot do it does nothing.
 	Hold(ctx context.Context) (release func())

@@ -124,20 +124,20 @@ func gone(err error) bool {
 }
 
 // Fetch implements backup.Source.
-func (s checkpoint) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int) ([][]byte, error) {
+func (s checkpoint) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int, in *backup.Memory) ([][]byte, error) {
 	p, err := s.partition(t, number)
 	if err != nil {
 		return nil, err
 	}
 	if r := p.here(); r != nil && from < r.HighWatermark() {
-		if batches, err := readFrom(r, from, maxBytes); err == nil && len(batches) > 0 {
+		if batches, err := readFrom(r, from, maxBytes, in); err == nil && len(batches) > 0 {
 			return batches, nil
 		} // else the leader has it, or tells
 	}
 	var batches [][]byte
 	err = s.c.askLeaderOf(ctx, p, func() (err error) {
 		if r := p.here(); r != nil {
-			batches, err = readFrom(r, from, maxBytes)
+			batches, err = readFrom(r, from, maxBytes, in)
 		}
 		return err
 	}, func(ctx context.Context, node base.NodeID) error {
@@ -158,11 +158,14 @@ func (s checkpoint) Fetch(ctx context.Context, t *backup.Topic, number int32, fr
 	return batches, err
 }
 
+// checkpointReadBytes is about how much is read of a replica at a time, for which a processor is not the clients'.
+const checkpointReadBytes = 512 << 10
+
 // readFrom reads from an offset on, or from the log start if that is higher by now.
-func readFrom(r *store.Partition, from base.Offset, maxBytes int) ([][]byte, error) {
+func readFrom(r *store.Partition, from base.Offset, maxBytes int, in *backup.Memory) ([][]byte, error) {
 	for {
-		var f store.Fetch
-		err := r.Read(&f, max(from, r.LogStart()), maxBytes)
+		f := store.Fetch{Alloc: in.Alloc}
+		err := r.Read(&f, max(from, r.LogStart()), min(maxBytes, checkpointReadBytes))
 		if beyond := new(store.OffsetOutOfRangeError); errors.As(err, &beyond) && beyond.Offset < beyond.LogStart {
 			continue
 		}

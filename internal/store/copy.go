@@ -38,7 +38,6 @@ type Copier struct {
 	heard int64      // when its last batch came, as far as that can be known, ms
 	buf   []byte
 	bytes int // of batches since the last Flush
-	apart int // of those in the value log since its last writeOut
 }
 
 // NewCopier returns a Copier, which must be closed.
@@ -50,6 +49,7 @@ func (s *Store) NewCopier() (*Copier, error) {
 	if err := s.raiseFormat(formatTransactions); err != nil {
 		return nil, err
 	}
+	s.values.inBulk()
 	c := &Copier{s: s, dir: s.fs.PathJoin(s.opts.Dir, stagedRoot, copyDir)}
 	if err := errors.Join(s.fs.RemoveAll(c.dir), makeDir(s.fs, c.dir)); err != nil {
 		return nil, err
@@ -199,10 +199,6 @@ func (c *Copier) data(at base.Offset, batch []byte) error {
 		return c.table(kindData).set(entryKey(kindData, c.p.id, at), batch)
 	}
 	ref, err := c.s.values.write(batch)
-	if c.apart += len(batch); err == nil && c.apart >= stagedSyncBytes {
-		c.apart = 0
-		err = c.s.values.writeOut()
-	}
 	if err != nil {
 		return c.s.fail(err)
 	}

@@ -103,7 +103,7 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 		return nil, s.openError(err)
 	}
 	o := s.pebbleOptions()
-	o.Lock = lock
+	o.Lock, o.Cache = lock, pebble.NewCache(s.opts.CacheBytes)
 	defer o.Cache.Unref() // the database has it, too
 	s.rows.cache.init(s.opts.CacheBytes/2, func(bytes int) { o.Cache.Reserve(bytes) })
 	s.compactions = newGranter()

@@ -25,7 +25,6 @@ func (s *Store) pebbleOptions() *pebble.Options {
 	o := &pebble.Options{
 		FS:                          tableBufferFS{logStepFS{markerFS{s.fs}}},
 		FormatMajorVersion:          pebble.FormatNewest,
-		Cache:                       pebble.NewCache(s.opts.CacheBytes),
 		MemTableSize:                uint64(s.opts.MemTableBytes),
 		MemTableStopWritesThreshold: 4,
 		MaxOpenFiles:                openfiles.Tables(),

@@ -11,9 +11,6 @@ import (
 const (
 	// stagedTableBytes is where a table takes no more keys.
 	stagedTableBytes = 64 << 20
-	// stagedSyncBytes is how much of a table is written before the kernel is told to
-	// take it to the disk.
-	stagedSyncBytes = 512 << 10
 	// stagedLevel is the level of the database that tables are made for: the lowest.
 	stagedLevel = 6
 	// stageCategory is what the file system counts tables under that are staged.
@@ -51,11 +48,11 @@ func (t *tableSequence) set(key, value []byte) error {
 }
 
 func (t *tableSequence) begin() error {
-	f, err := tableBufferFS{t.s.fs}.Create(t.s.fs.PathJoin(t.dir, tableName(t.kind, t.tables)), stageCategory)
+	f, err := t.s.fs.Create(t.s.fs.PathJoin(t.dir, tableName(t.kind, t.tables)), stageCategory)
 	if err != nil {
 		return err
 	}
-	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: stagedSyncBytes})
+	f = &tableBuffer{File: &bulkFile{File: f}}
 	o := t.s.pebbleOptions()
 	t.w = sstable.NewWriter(objstorageprovider.NewFileWritable(f), o.MakeWriterOptions(stagedLevel, t.s.db.TableFormat()))
 	t.tables++

@@ -56,6 +56,7 @@ type valueLog struct {
 	space   int64    // asked for, in file
 	written int64    // to all files since Open
 	durable int64    // of written
+	bulk    bool     // see inBulk
 	syncing bool
 	synced  sync.Cond // on mu: syncing has become false
 	// failed is the first error of writing. From then on nothing is written nor becomes
@@ -167,6 +168,9 @@ func (l *valueLog) createLocked() error {
 	if err := SyncDir(l.fs, l.dir); err != nil {
 		return errors.Join(l.failLocked("creating", err), f.Close())
 	}
+	if l.bulk {
+		f = &bulkFile{File: f}
+	}
 	l.file, l.size, l.space = f, 0, 0
 	l.files.add(l.number, 0)
 	return nil
@@ -238,18 +242,11 @@ func (l *valueLog) sync() error {
 	return nil
 }
 
-// writeOut has the system begin to write to the disk what was written to the last file: an fsync, also that of another
-// file, waits for all that has piled up.
-func (l *valueLog) writeOut() error {
+// inBulk makes the files that are begun from now on bulkFiles.
+func (l *valueLog) inBulk() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.file == nil || l.syncing {
-		return l.failed
-	}
-	if _, err := l.file.SyncTo(l.size); err != nil {
-		return l.failLocked("fsync of", err)
-	}
-	return nil
+	l.bulk = true
 }
 
 // writtenBytes is what was written since Open.
