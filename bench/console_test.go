@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -13,6 +14,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -24,44 +27,113 @@ import (
 // consoleFor is how long each page of BenchmarkConsole is open.
 const consoleFor = 30 * time.Second
 
-// BenchmarkConsole runs `leat serve` with 1,000 topics, one of 10,000 partitions and a group that has committed an
-// offset for each of these, while a record a second is stored. It reports how much more memory of its own the process takes with a page of the console open than
-// it takes without the console, and the share of one core that this takes.
-func BenchmarkConsole(b *testing.B) {
-	const partitions = 10_000
+// consolePartitions is how many the largest topic has.
+const consolePartitions = 10_000
+
+// buildLeat returns the path of the command line's program.
+func buildLeat(b *testing.B) string {
+	b.Helper()
 	program := filepath.Join(b.TempDir(), "leat")
 	if out, err := exec.Command("go", "build", "-C", "..", "-o", program, "./cmd/leat").CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)
 	}
+	return program
+}
+
+// consoleDir returns a directory with 1,000 topics of one record, and the topic "many" with 200,000 in all of its
+// partitions, for each of which a group has committed an offset.
+func consoleDir(b *testing.B, partitions int) string {
+	b.Helper()
 	dir := dataDir(b)
 	log, err := leat.Open(b.Context(), leat.Config{Dir: dir})
 	must(b, err)
-	for i := range 1000 {
-		_, err = log.CreateTopic(b.Context(), fmt.Sprintf("topic-%03d", i), leat.TopicConfig{Partitions: 1})
-		must(b, err)
-	}
-	_, err = log.CreateTopic(b.Context(), "many", leat.TopicConfig{Partitions: partitions})
+	p, err := log.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 	must(b, err)
+	fill := func(topic string, partitions, records int) {
+		_, err := log.CreateTopic(b.Context(), topic, leat.TopicConfig{Partitions: partitions})
+		must(b, err)
+		for i := range records {
+			p.Produce(b.Context(), leat.Record{Topic: topic, Partition: int32(i % partitions), Value: fmt.Appendf(nil, `{"order":%d,"item":"lamp-%02d"}`, i, i%97)}, nil)
+		}
+	}
+	for i := range 1000 {
+		fill(fmt.Sprintf("topic-%03d", i), 1, 1)
+	}
+	fill("many", partitions, 200_000)
+	must(b, p.Close())
 	committed := make(map[leat.TopicPartition]leat.OffsetAndMetadata, partitions)
 	for i := range int32(partitions) {
 		committed[leat.TopicPartition{Topic: "many", Partition: i}] = leat.OffsetAndMetadata{}
 	}
 	must(b, log.SetGroupOffsets(b.Context(), "readers", committed))
 	must(b, log.Close())
+	return dir
+}
 
+// BenchmarkConsoleAnswers reports how long `leat serve` takes for a page, and for the first records of a search: when
+// it is the first request since the start, and later, once what the console knew is too old to be shown again.
+func BenchmarkConsoleAnswers(b *testing.B) {
+	const search = "find?topic=many&where=value&text=lamp-42"
+	program := buildLeat(b)
+	for _, partitions := range []int{6, consolePartitions} {
+		dir := consoleDir(b, partitions)
+		for _, page := range []struct{ name, at, until string }{
+			{"overview", "", "</html>"},
+			{"topics", "topics", "</html>"},
+			{"records", "records?topic=many", "</html>"},
+			{"search", search, `"rows"`},
+			{"search-from-time", search + "&from=time&time=2020-01-01", `"rows"`},
+		} {
+			b.Run(fmt.Sprintf("partitions=%d/page=%s", partitions, page.name), func(b *testing.B) {
+				s := serve(b, program, dir, true)
+				defer s.stop()
+				first, later := timeUntil(b, s.Console+page.at, page.until), NewLatencies()
+				for b.Loop() {
+					time.Sleep(1100 * time.Millisecond) // for a second the console asks for nothing anew
+					s.tick(b)
+					later.Record(timeUntil(b, s.Console+page.at, page.until))
+				}
+				b.ReportMetric(float64(first)/1e6, "first-ms")
+				b.ReportMetric(float64(later.Quantile(50))/1e6, "later-ms")
+			})
+		}
+	}
+}
+
+// timeUntil returns how long it takes from a request to a line of its answer that has some text.
+func timeUntil(b *testing.B, url, text string) time.Duration {
+	b.Helper()
+	begin := time.Now()
+	resp, err := http.Get(url)
+	must(b, err)
+	defer resp.Body.Close()
+	for lines := bufio.NewReader(resp.Body); ; {
+		line, err := lines.ReadString('\n')
+		if resp.StatusCode == http.StatusOK && strings.Contains(line, text) {
+			return time.Since(begin)
+		}
+		if err != nil {
+			b.Fatalf("%s: %s, without %s: %v", url, resp.Status, text, err)
+		}
+	}
+}
+
+// BenchmarkConsoleOpen runs `leat serve` while a record a second is stored. It reports how much more memory of its own
+// the process takes with a page of the console open than without the console, and the share of one core that this takes.
+func BenchmarkConsoleOpen(b *testing.B) {
+	program, dir := buildLeat(b), consoleDir(b, consolePartitions)
 	var plain processCost
 	for range 2 { // the first one tidies up what making the topics has left
 		plain = consoleCost(b, program, dir, "-")
 	}
 	for _, page := range []struct{ name, at string }{{"overview", ""}, {"topics", "topics"}, {"topic", "topic?name=many"}} {
-		b.Run(fmt.Sprintf("partitions=%d/page=%s", partitions, page.name), func(b *testing.B) {
+		b.Run(fmt.Sprintf("partitions=%d/page=%s", consolePartitions, page.name), func(b *testing.B) {
 			var cost processCost
 			for b.Loop() {
 				cost = consoleCost(b, program, dir, page.at)
 			}
 			b.ReportMetric(float64(cost.bytes-plain.bytes)/(1<<20), "more-MiB")
 			b.ReportMetric(100*(cost.busy-plain.busy).Seconds()/consoleFor.Seconds(), "core-%")
-			b.ReportMetric(float64(cost.first.Microseconds())/1000, "first-ms")
 		})
 	}
 }
@@ -69,19 +141,29 @@ func BenchmarkConsole(b *testing.B) {
 type processCost struct {
 	bytes int64         // of its own that are resident, the most that was seen
 	busy  time.Duration // of processors
-	first time.Duration // until the page was there for the first time
 }
 
-// consoleCost serves a directory, with a page open that looks again as its script would; "-" is for without
-// the console.
-func consoleCost(b *testing.B, program, dir, page string) (cost processCost) {
+// served is a `leat serve` that runs.
+type served struct {
+	Listen, Console string
+	pid             int
+	client          *kgo.Client
+	stop            func()
+}
+
+// tick stores a record.
+func (s *served) tick(b *testing.B) {
+	b.Helper()
+	must(b, s.client.ProduceSync(b.Context(), &kgo.Record{Topic: "topic-000", Value: []byte("tick")}).FirstErr())
+}
+
+func serve(b *testing.B, program, dir string, console bool) *served {
 	b.Helper()
 	args := []string{"serve", "--json", "--dir", dir, "--listen", "127.0.0.1:0"}
-	if page != "-" {
+	if console {
 		args = append(args, "--console", "127.0.0.1:0")
 	}
 	ctx, cancel := context.WithCancel(b.Context())
-	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	var said bytes.Buffer
@@ -89,38 +171,47 @@ func consoleCost(b *testing.B, program, dir, page string) (cost processCost) {
 	out, err := cmd.StdoutPipe()
 	must(b, err)
 	must(b, cmd.Start())
-	defer func() {
+	s := &served{pid: cmd.Process.Pid}
+	s.stop = sync.OnceFunc(func() {
+		if s.client != nil {
+			s.client.Close()
+		}
 		cancel()
 		if err := cmd.Wait(); err != nil && !errors.Is(err, context.Canceled) {
 			b.Errorf("%v: %s", err, said.Bytes())
 		}
-	}()
-	var ready struct{ Listen, Console string }
-	must(b, json.NewDecoder(out).Decode(&ready))
-	client, err := kgo.NewClient(kgo.SeedBrokers(ready.Listen), kgo.DefaultProduceTopic("topic-000"))
+	})
+	b.Cleanup(s.stop)
+	must(b, json.NewDecoder(out).Decode(s))
+	s.client, err = kgo.NewClient(kgo.SeedBrokers(s.Listen))
 	must(b, err)
-	defer client.Close()
+	return s
+}
 
+// consoleCost serves a directory, with a page open that looks again as its script would; "-" is for without
+// the console.
+func consoleCost(b *testing.B, program, dir, page string) (cost processCost) {
+	b.Helper()
+	s := serve(b, program, dir, page != "-")
+	defer s.stop()
 	look := func() time.Duration { return time.Hour }
 	if page != "-" {
-		look = func() time.Duration { return seePage(b, ready.Console+page) }
+		look = func() time.Duration { return seePage(b, s.Console+page) }
 	}
-	begin := time.Now()
 	every := look()
-	cost.first = time.Since(begin)
 	seen := time.Now()
-	before, err := ProcessorTime(cmd.Process.Pid)
+	before, err := ProcessorTime(s.pid)
 	must(b, err)
 	for begin := time.Now(); time.Since(begin) < consoleFor; time.Sleep(time.Second) {
-		must(b, client.ProduceSync(ctx, &kgo.Record{Value: []byte("tick")}).FirstErr())
+		s.tick(b)
 		if time.Since(seen) >= every {
 			every, seen = look(), time.Now()
 		}
-		kib, err := procField(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid), "RssAnon")
+		kib, err := procField(fmt.Sprintf("/proc/%d/status", s.pid), "RssAnon")
 		must(b, err)
 		cost.bytes = max(cost.bytes, kib<<10)
 	}
-	after, err := ProcessorTime(cmd.Process.Pid)
+	after, err := ProcessorTime(s.pid)
 	must(b, err)
 	cost.busy = after - before
 	return cost

@@ -298,9 +298,35 @@ func TestPaging(t *testing.T) {
 }
 
 // TestFollow reads records as they are stored.
+// TestSearchOfManyPartitions goes through more than are read at a time, from a time on that only some have records of.
+func TestSearchOfManyPartitions(t *testing.T) {
+	const partitions = 200
+	log := leattest.New(t)
+	makeTopic(t, log, "t", partitions)
+	p, err := log.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+	require.NoError(t, err)
+	now := time.Now().UTC()
+	for i := range int32(partitions) {
+		p.Produce(t.Context(), leat.Record{Topic: "t", Partition: i, Value: []byte("lamp"), Timestamp: now.Add(-time.Hour)}, nil)
+		if i >= 150 {
+			p.Produce(t.Context(), leat.Record{Topic: "t", Partition: i, Value: []byte("lamp"), Timestamp: now}, nil)
+		}
+	}
+	require.NoError(t, p.Close())
+	v := visit(t, "/", newConsole(t, log))
+	for from, want := range map[string]int{now.Add(-time.Minute).Format(time.RFC3339): 50, "1969-12-31": 250, "2999-01-01": 0} {
+		_, last := v.find("topic=t&text=lamp&from=time&time=" + from)
+		require.Equal(t, want, last.Found, from)
+		require.EqualValues(t, want, last.Scanned, from)
+		require.EqualValues(t, want, last.Total, from)
+	}
+	require.Contains(t, v.see("records?topic=t"), "Only the 64 partitions")
+	require.NotContains(t, v.see("records?topic=t&text=lamp"), "Only the")
+}
+
 func TestFollow(t *testing.T) {
 	log := leattest.New(t)
-	makeTopic(t, log, "t", 2)
+	makeTopic(t, log, "t", 100) // more than a page reads
 	store(t, log, "t", 0, "before")
 	c := newConsole(t, log)
 	v := visit(t, "/", c)
@@ -314,7 +340,7 @@ func TestFollow(t *testing.T) {
 	dec := json.NewDecoder(resp.Body)
 	var e event
 	require.NoError(t, dec.Decode(&e)) // it has begun
-	store(t, log, "t", 1, "old", "new")
+	store(t, log, "t", 99, "old", "new")
 	for e.Found == 0 {
 		require.NoError(t, dec.Decode(&e))
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -61,6 +62,17 @@ func (q *recordsQuery) Link(page, at string) string {
 // Streams reports whether a script shows what is found as it comes.
 func (q *recordsQuery) Streams() bool { return q.Follow || !q.Empty() }
 
+// partitionsMax is of how many partitions the answer is at most. A search goes through all.
+func (q *recordsQuery) partitionsMax() int {
+	switch {
+	case q.Follow:
+		return followedMax
+	case q.Empty():
+		return partitionsMax
+	}
+	return math.MaxInt
+}
+
 func wrongInput(format string, args ...any) error {
 	return &pageError{status: http.StatusBadRequest, text: fmt.Sprintf(format, args...), todo: "Go back and correct it."}
 }
@@ -93,6 +105,7 @@ func (c *Console) scanOf(ctx context.Context, t *topic, q *recordsQuery) (*scan,
 		}
 		partitions = partitions[at : at+1]
 	}
+	s := &scan{console: c, topic: t, filter: q.filter, back: q.From == "newest"}
 	places := parsePlaces(q.At)
 	var starts, ends map[int32]int64
 	switch {
@@ -110,36 +123,28 @@ func (c *Console) scanOf(ctx context.Context, t *topic, q *recordsQuery) (*scan,
 			starts[p.Number] = from
 		}
 	case q.From == "time":
-		at, err := parseTime(q.Time)
-		if err != nil {
+		if s.since, err = parseTime(q.Time); err != nil {
 			return nil, err
-		}
-		starts = make(map[int32]int64)
-		some := &topic{Name: t.Name, Partitions: partitions}
-		began := listOffsets(ctx, client, []*topic{some}, at.UnixMilli(), false)
-		for _, p := range partitions {
-			if starts[p.Number] = began.of(t.Name, p.Number).offset(); starts[p.Number] < 0 {
-				starts[p.Number] = forever // nothing is that new
-			}
 		}
 	}
 	partitions = slices.DeleteFunc(slices.Clone(partitions), func(p *partition) bool {
 		_, named := places[p.Number]
 		return p.Leader < 0 && p.End <= 0 || places != nil && !named || !q.Follow && p.Records() == 0
 	})
-	if len(partitions) > partitionsMax && q.Empty() {
-		partitions = newestPartitions(ctx, client, t, partitions)
+	if most := q.partitionsMax(); len(partitions) > most {
+		partitions = newestFirst(ctx, client, t, partitions)[:most]
 	}
-	return c.newScan(ctx, client, t, partitions, q.filter, q.From == "newest", starts, ends), nil
+	s.add(partitions, starts, ends)
+	return s, nil
 }
 
-// newestPartitions returns those with the newest records, as many as are read at a time.
-func newestPartitions(ctx context.Context, client *kgo.Client, t *topic, partitions []*partition) []*partition {
+// newestFirst sorts partitions by their newest records.
+func newestFirst(ctx context.Context, client *kgo.Client, t *topic, partitions []*partition) []*partition {
 	times := listOffsets(ctx, client, []*topic{{Name: t.Name, Partitions: partitions}}, newest, false)
 	slices.SortStableFunc(partitions, func(a, b *partition) int {
 		return int(max(min(times.of(t.Name, b.Number).time-times.of(t.Name, a.Number).time, 1), -1))
 	})
-	return partitions[:partitionsMax]
+	return partitions
 }
 
 // parseTime reads a time as browsers write it, which is UTC here, or with a zone.
@@ -169,7 +174,7 @@ type recordsData struct {
 	Topic  *topic
 	Rows   []row
 	Next   string // where the next page goes on
-	Cut    bool   // only the newest partitions are shown
+	Cut    int    // only so many partitions are shown; 0 for all
 	Stream string // the address that a script reads from
 }
 
@@ -184,7 +189,10 @@ func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	d := recordsData{Query: q, Topic: t, Cut: len(t.Partitions) > partitionsMax && q.Partition == ""}
+	d := recordsData{Query: q, Topic: t}
+	if most := q.partitionsMax(); len(t.Partitions) > most && q.Partition == "" {
+		d.Cut = most
+	}
 	if q.Streams() {
 		d.Stream = q.Link("find", "")
 	} else {
@@ -252,10 +260,10 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	if err := out.SetReadDeadline(time.Time{}); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return err
 	}
-	e := event{Total: s.total}
+	var e event
 	told := time.Time{}
 	tell := func(rows []row) error {
-		e.Rows = ""
+		e.Rows, e.Scanned, e.Total = "", s.scanned, s.total
 		if len(rows) > 0 {
 			var b bytes.Buffer
 			if err := tmpl.ExecuteTemplate(&b, "rows", &recordsData{Query: q, Topic: t, Rows: rows}); err != nil {
@@ -276,7 +284,6 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	if q.Follow {
 		err = c.follow(r.Context(), s, func(rows []row) bool {
 			e.Found += len(rows)
-			e.Scanned = s.scanned
 			sent = tell(rows)
 			return sent == nil
 		})
@@ -284,7 +291,6 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 		err = s.search(r.Context(), func(rows []row) bool {
 			rows = rows[:min(len(rows), foundMax-e.Found)]
 			e.Found += len(rows)
-			e.Scanned = s.scanned
 			if len(rows) > 0 || time.Since(told) > progressPause {
 				sent = tell(rows)
 			}
@@ -311,6 +317,9 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 
 // follow hands over records as they are stored, until each returns false.
 func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) error {
+	if err := s.locate(ctx, s.places); err != nil {
+		return err
+	}
 	var spans []*span
 	for _, p := range s.places {
 		from := p.high
@@ -318,9 +327,6 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 			from = min(p.low, p.high)
 		}
 		spans = append(spans, &span{p.partition, from, forever})
-	}
-	if len(spans) > partitionsMax {
-		spans = spans[:partitionsMax]
 	}
 	if !each(nil) {
 		return nil

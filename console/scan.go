@@ -16,8 +16,10 @@ const (
 	// rowsMax is how many records a page has, and foundMax how many a search shows.
 	rowsMax  = 50
 	foundMax = 500
-	// partitionsMax bounds the partitions that are read at a time.
+	// partitionsMax bounds the partitions that are read at a time, and followedMax those whose new records are
+	// waited for.
 	partitionsMax = 64
+	followedMax   = 1000
 	// stepBytes is about what is read of a partition at a time.
 	stepBytes = 2 << 20
 	// previewBytes is how much of a key or value the list of records has.
@@ -57,40 +59,72 @@ type scan struct {
 	topic   *topic
 	filter  filter
 	back    bool
+	since   time.Time // of the first records; zero for any
 	places  []*place
 	scanned int64 // offsets
-	total   int64 // that there were at the beginning
+	total   int64 // that there are, as far as is known
 }
 
 // place is how far a scan is in a partition: [low, high) is left.
 type place struct {
 	partition *partition
 	low, high int64
+	located   bool // else low and high are only what was asked for
 	step      int64
 	rows      []row // that were read and not taken, the next one last
 }
 
 func (p *place) left() bool { return p.low < p.high }
 
-// newScan is for what is between starts, or where the partition begins, and ends, or where it ends.
-func (c *Console) newScan(ctx context.Context, client *kgo.Client, t *topic, partitions []*partition, f filter, back bool, starts, ends map[int32]int64) *scan {
-	stable := listOffsets(ctx, client, []*topic{{Name: t.Name, Partitions: partitions}}, latest, true)
-	s := &scan{console: c, topic: t, filter: f, back: back}
+// guess is how many offsets a place has that is not located.
+func (p *place) guess() int64 { return max(min(p.high, p.partition.End)-p.low, 0) }
+
+// add adds partitions: what is between starts, or where one begins, and ends, or where it ends.
+func (s *scan) add(partitions []*partition, starts, ends map[int32]int64) {
 	for _, p := range partitions {
-		at := &place{partition: p, low: max(p.Start, 0), high: stable.of(t.Name, p.Number).offset(), step: rowsMax}
-		if from, ok := starts[p.Number]; ok {
-			at.low = max(at.low, from)
-		}
+		at := &place{partition: p, low: max(p.Start, starts[p.Number]), high: forever, step: rowsMax}
 		if to, ok := ends[p.Number]; ok {
-			at.high = min(at.high, to)
+			at.high = to
 		}
 		if n := p.Records(); n > 0 && p.Bytes > 0 {
 			at.step = max(min(at.step, stepBytes*n/p.Bytes), 1)
 		}
-		s.total += max(at.high-at.low, 0)
+		s.total += at.guess()
 		s.places = append(s.places, at)
 	}
-	return s
+}
+
+// locate asks where places begin and end. A search does so when it comes to them: for thousands of partitions that
+// takes longer than to find the first records.
+func (s *scan) locate(ctx context.Context, places []*place) error {
+	places = slices.DeleteFunc(slices.Clone(places), func(p *place) bool { return p.located })
+	client, err := s.console.connect()
+	if err != nil || len(places) == 0 {
+		return err
+	}
+	asked := &topic{Name: s.topic.Name}
+	for _, p := range places {
+		asked.Partitions = append(asked.Partitions, p.partition)
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	stable := listOffsets(ctx, client, []*topic{asked}, latest, true)
+	var began offsets
+	if !s.since.IsZero() {
+		// Times before 1970 would be taken for what the negative ones stand for.
+		began = listOffsets(ctx, client, []*topic{asked}, max(s.since.UnixMilli(), 0), false)
+	}
+	for _, p := range places {
+		s.total -= p.guess()
+		p.located, p.high = true, min(p.high, stable.of(asked.Name, p.partition.Number).offset())
+		if from := began.of(asked.Name, p.partition.Number).offset(); from >= 0 {
+			p.low = max(p.low, from)
+		} else if began != nil {
+			p.low = forever // nothing is that new
+		}
+		s.total += max(p.high-p.low, 0)
+	}
+	return context.Cause(ctx)
 }
 
 // advance reads the next piece of some places, whose rows it sets.
@@ -132,6 +166,9 @@ func (s *scan) advance(ctx context.Context, places []*place) error {
 // page returns the next records in the order of their times, as far as partitions allow: each is read
 // without gaps, so that the next page goes on where this one ends.
 func (s *scan) page(ctx context.Context, limit int) (rows []row, err error) {
+	if err := s.locate(ctx, s.places); err != nil {
+		return nil, err
+	}
 	for len(rows) < limit {
 		var empty []*place
 		var next *place
@@ -178,6 +215,10 @@ func (s *scan) search(ctx context.Context, each func(found []row) bool) error {
 		if len(some) == 0 {
 			return nil
 		}
+		if err := s.locate(ctx, some); err != nil {
+			return err
+		}
+		some = slices.DeleteFunc(some, func(p *place) bool { return !p.left() })
 		err := s.advance(ctx, some)
 		var found []row
 		for _, p := range some {
