@@ -29,7 +29,9 @@ func TestCheckpointOfANodeBreaksOff(t *testing.T) {
 		return nil
 	}))
 	seed := addrtest.Free(t)
-	l, err := Open(t.Context(), Config{Dir: "node", Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs)},
+	var done, total int64
+	hooks := Hooks{CheckpointProgress: func(_ string, d, t int64) { done, total = d, t }}
+	l, err := Open(t.Context(), Config{Dir: "node", Hooks: hooks, Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs)},
 		Cluster: &ClusterConfig{NodeID: 1, RaftAddr: seed, ClientAddr: addrtest.Free(t), Seeds: map[uint64]string{1: seed}}})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, l.Close()) }()
@@ -56,6 +58,10 @@ func TestCheckpointOfANodeBreaksOff(t *testing.T) {
 	require.ErrorIs(t, l.Checkpoint(ended, "copy"), context.Canceled)
 	produceTo(t, l, "t", 0, "last")
 	require.NoError(t, l.Checkpoint(t.Context(), "copy"))
+	require.Greater(t, total, int64(len(large)))
+	require.Equal(t, total, done)
+	require.EqualValues(t, 1, l.Metrics().Storage.Checkpoints)
+	require.EqualValues(t, 2, l.Metrics().Storage.CheckpointErrors)
 	copied, err := Open(t.Context(), Config{Dir: "copy", Machine: seam.Machine{FS: fs}})
 	require.NoError(t, err)
 	records, err := mustConsumer(t, copied, Assign("t")).Poll(t.Context(), 10)

@@ -10,7 +10,7 @@ import (
 
 // Hooks tell a program what happens in its Log. Each may be nil. They are called
 // where it happens, on a goroutine of the Log or on one of the program that is in a
-// call: CreateTopic, DeleteTopic, DeleteRecords, ApplyRetention and Compact may run
+// call: CreateTopic, DeleteTopic, DeleteRecords, ApplyRetention, Compact and Checkpoint may run
 // their hook before they return. A lock that a hook takes must not be held in such a
 // call. Hooks must return soon, and may call the Log's reading methods. What waits for
 // the Log, such as Close and Producer.Flush, returns ErrInCallback in them. A panic of
@@ -37,6 +37,9 @@ type Hooks struct {
 	// ClusterConfig.ReplaceAfter and its replicas are being rebuilt on others; NodeReplaced when it has none left.
 	NodeDead     func(node uint64)
 	NodeReplaced func(node uint64)
+	// CheckpointProgress is called during Checkpoint on a node of a cluster: when it begins, and after each MiB
+	// or so. totalBytes is about what the replicas of this node had then; what an earlier copy has counts as done.
+	CheckpointProgress func(dir string, doneBytes, totalBytes int64)
 	// CallbackPanicked is called when a produce callback or another hook panicked; the
 	// panic goes no further. Without this hook it is logged at level Error.
 	CallbackPanicked func(recovered any, stack []byte)

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -58,11 +57,11 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var r cluster.Recovery
-			if err := json.Unmarshal(b, &r); err != nil || r.Node == 0 {
-				return errors.Join(fmt.Errorf("%s is not what \"leat cluster recover --json\" prints", name), err)
+			r, err := cluster.ParseRemains(b)
+			if err != nil {
+				return fmt.Errorf("%s is not what \"leat cluster recover --json\" prints: %w", name, err)
 			}
-			cfg.Others = append(cfg.Others, r.Remains)
+			cfg.Others = append(cfg.Others, r)
 		}
 		r, err := cluster.Recover(ctx, cfg)
 		var majority *cluster.MajorityError

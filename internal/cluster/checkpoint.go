@@ -17,11 +17,21 @@ import (
 
 // Checkpoint implements engine.Engine: it copies what the cluster has, from the replicas of this node as far
 // as it has them.
-func (c *Node) Checkpoint(ctx context.Context, dir string) error {
+func (c *Node) Checkpoint(ctx context.Context, dir string, progress func(done, total int64)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(c.changing, func() { cancel(engine.ErrClosed) })()
-	_, err := backup.Run(ctx, checkpoint{c}, backup.Options{Dir: dir, FS: c.store.FS(), Clock: c.clock, Logger: c.logger})
+	var done, total int64
+	_, err := backup.Run(ctx, checkpoint{c}, backup.Options{Dir: dir, FS: c.store.FS(), Clock: c.clock, Logger: c.logger,
+		Begin: func(_ int, bytes int64) {
+			total = bytes
+			progress(0, total)
+		},
+		Progress: func(bytes int64) {
+			done += bytes
+			progress(done, total)
+		},
+	})
 	if err != nil && context.Cause(ctx) == engine.ErrClosed {
 		return errors.Join(engine.ErrClosed, err)
 	}

@@ -63,6 +63,14 @@ type Remains struct {
 	NextPartition base.PartitionID `json:"next_partition"`
 }
 
+// ParseRemains reads a Recovery that another node has written as JSON.
+func ParseRemains(report []byte) (r Remains, err error) {
+	if err = json.Unmarshal(report, &r); err == nil && r.Node == 0 {
+		err = errors.New("it names no node")
+	}
+	return r, err
+}
+
 // RemainingShard is a replica that is left.
 type RemainingShard struct {
 	Shard   base.ShardID   `json:"shard"`
@@ -473,7 +481,11 @@ func (e *OthersError) Error() string {
 
 // nameCopy returns where the directory is copied to. One that broke off may have left its copy.
 func (r *recovery) nameCopy() (string, error) {
-	name := r.cfg.Dir + r.cfg.Clock.Now().UTC().Format("-before-recover-20060102T150405")
+	dir, err := store.ResolvePath(r.store.FS(), r.cfg.Dir) // beside it, also if it is "data/" or "."
+	if err != nil {
+		return "", err
+	}
+	name := dir + r.cfg.Clock.Now().UTC().Format("-before-recover-20060102T150405")
 	for n, to := 2, name; ; n++ {
 		if _, err := store.Exists(r.cfg.FS, to); errors.Is(err, fs.ErrNotExist) {
 			return to, nil

@@ -254,3 +254,42 @@ func TestRecoverMeetsTheLost(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, info.Nodes, 2)
 }
+
+// A program does it by itself, for two nodes that are left of four.
+func TestRecoverByTheLibrary(t *testing.T) {
+	t.Parallel()
+	c := newIsland(t, 4, func(cfg *leat.Config) { cfg.Dir, cfg.Cluster.ReplicationFactor = islandDir+"/", 4 })
+	fillTopic(t, c.logs[1], "t", 1, 100)
+	require.Len(t, readAll(t, c.logs[1], "t", 100), 100)
+	c.stop(4, 3, 2, 1)
+	what := leat.RecoverConfig{Lost: []uint64{3, 4}}
+	one, err := leat.Recover(t.Context(), c.config(1), what)
+	require.NoError(t, err)
+	require.Equal(t, []uint64{2}, one.Left)
+	require.Zero(t, one.First)
+	require.Len(t, one.Partitions, 1)
+	require.Equal(t, leat.TopicPartition{Topic: "t"}, one.Partitions[0].TopicPartition)
+	require.EqualValues(t, 100, one.Partitions[0].Records)
+	require.WithinDuration(t, time.Now(), one.Partitions[0].Newest, time.Hour)
+	two, err := leat.Recover(t.Context(), c.config(2), what)
+	require.NoError(t, err)
+
+	what.Execute = true
+	_, err = leat.Recover(t.Context(), c.config(1), what)
+	require.ErrorContains(t, err, "node 2 may have more")
+	what.Others = [][]byte{[]byte("{}")}
+	_, err = leat.Recover(t.Context(), c.config(1), what)
+	require.ErrorAs(t, err, new(*leat.ConfigError))
+	_, err = leat.Recover(t.Context(), leat.Config{Dir: t.TempDir()}, leat.RecoverConfig{})
+	require.ErrorAs(t, err, new(*leat.DirectoryError))
+
+	what.Others = [][]byte{one.Report, two.Report}
+	for _, id := range []int{2, 1} {
+		one, err = leat.Recover(t.Context(), c.config(id), what)
+		require.NoError(t, err)
+		require.Contains(t, one.Copy, islandDir+"-before-recover-", "beside the directory")
+	}
+	require.NoError(t, c.start(int(one.First)))
+	require.NoError(t, c.start(3-int(one.First)))
+	require.Len(t, readAll(t, c.logs[2], "t", 100), 100)
+}
