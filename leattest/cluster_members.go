@@ -38,7 +38,7 @@ func (c *Cluster) RemoveNode(id int) {
 // removeNode asks one node after the other, so that those that it asks may go down
 // meanwhile.
 func (c *Cluster) removeNode(ctx context.Context, id int) error {
-	n := c.node(id)
+	c.node(id) // there is one
 	for next, last := id, error(nil); ; {
 		var by *leat.Log
 		if next, by = c.another(next, id); by == nil {
@@ -52,6 +52,12 @@ func (c *Cluster) removeNode(ctx context.Context, id int) error {
 		case <-time.After(20 * time.Millisecond): // until one runs that can
 		}
 	}
+	return c.retire(id)
+}
+
+// retire takes away the machine of a node that is no part of the cluster any more.
+func (c *Cluster) retire(id int) error {
+	n := c.node(id)
 	c.mu.Lock()
 	n.removed = true
 	c.mu.Unlock()

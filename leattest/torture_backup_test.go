@@ -19,12 +19,16 @@ const backupWithin = 90 * time.Second
 // with what they saw: it has all that was acknowledged before.
 func (r *torture) backup() {
 	id := r.one()
-	node, disk := r.c.Node(id), r.c.node(id).disk.FS()
 	r.copies++
 	dir := fmt.Sprintf("/copy-%d", r.copies)
 	for range 1 + r.rng.IntN(2) { // the second has only what is new since the first
+		if node := r.c.Node(id); r.rng.IntN(2) == 0 {
+			wait := r.disturb(r.powerFailure(id, 100))
+			_ = r.admin(node, "begin to copy the cluster to "+dir, func() error { return node.Checkpoint(r.ctx, dir) })
+			wait()
+		}
 		wait := r.disturb(r.disturbance(id))
-		begun, err := r.checkpoint(node, dir)
+		begun, err := r.checkpoint(r.c.Node(id), dir)
 		wait()
 		if err != nil {
 			r.t.Fatalf("invariant 19: a copy of the cluster by node %d: not within %v: %v", id, backupWithin, err)
@@ -32,6 +36,7 @@ func (r *torture) backup() {
 		r.copied = begun
 		r.hold(300)
 	}
+	disk := r.c.node(id).disk.FS()
 	r.readCopy(leat.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler), RetentionCheckInterval: -1, CompactionInterval: -1, Machine: seam.Machine{FS: disk}})
 	if err := disk.RemoveAll(dir); err != nil {
 		r.t.Errorf("removing a copy: %v", err)

@@ -67,7 +67,10 @@ func (r *torture) found() {
 	if err := errors.Join(errs...); err != nil {
 		r.t.Fatal(err)
 	}
-	// Until then the only replicas are those of node 1.
+	r.awaitThreeReplicas() // until then the only ones are those of node 1
+}
+
+func (r *torture) awaitThreeReplicas() {
 	r.eventually("each shard has three replicas", func(ctx context.Context, l *leat.Log) error {
 		info, err := l.ClusterInfo(ctx)
 		if i := slices.IndexFunc(info.Shards, func(s leat.ShardInfo) bool { return len(s.Replicas) != 3 }); i >= 0 {

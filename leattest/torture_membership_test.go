@@ -208,6 +208,26 @@ func (r *torture) disturb(do func(context.Context) error) (wait func()) {
 	}
 }
 
+// powerFailure takes the power from a node at one of its next fsyncs. What it returns, for disturb, waits for that and
+// starts the node.
+func (r *torture) powerFailure(id, fsyncsMax int) func(context.Context) error {
+	unsynced, at := r.unsynced(), 1+r.rng.IntN(fsyncsMax)
+	r.fault("and node %d loses power at fsync %d, with %d%% of what was not synced", id, at, unsynced)
+	lost := make(chan struct{})
+	r.c.node(id).disk.AtSync(at, func() {
+		r.c.Crash(unsynced, id)
+		close(lost)
+	})
+	return func(context.Context) error {
+		select {
+		case <-lost:
+			return r.c.startAll([]int{id})
+		case <-time.After(changeWithin):
+			return fmt.Errorf("invariant 19: node %d has not made %d fsyncs within %v", id, at, changeWithin)
+		}
+	}
+}
+
 // disturbance chooses something that goes wrong in the course of something else: a crash
 // or a cut of one of the nodes but one, a crash of all but one, or nothing.
 func (r *torture) disturbance(but int) func(context.Context) error {

@@ -54,6 +54,8 @@ var nemesisFaults = []nemesisFault{
 	{"late-requests", (*torture).lateRequests},
 	{"backup", (*torture).backup},
 	{"rot", (*torture).rot},
+	{"flap-and-die", (*torture).flapAndDie},
+	{"lose-majority", (*torture).loseMajority},
 }
 
 // chosenFaults returns those that the flags name.

@@ -6,12 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
 )
 
+// replaceAfter is for how long a node may be away before others get its replicas.
+const replaceAfter = 3 * sessionTimeout
+
 // rot damages what two of the nodes have, each another record of a partition, while clients use it. Both get
-// replicas that are whole, by themselves, and no reader notices.
+// replicas that are whole, by themselves, though one loses power meanwhile, and no reader notices.
 func (r *torture) rot() {
 	if r.apart != 1 || r.rotten {
 		return // where batches are among what a node cannot do without, damage does; and it is once in a while
@@ -29,34 +34,110 @@ func (r *torture) rot() {
 		}
 		return err // also that of a reader whose next record is trimmed
 	})
-	damaged := make(map[int]leat.Offset)
-	for i, id := range []int{a, b} {
+	for _, id := range []int{a, b} {
 		r.c.Restart(id) // what is in memory shows no damage
+	}
+	for i, id := range []int{a, b} {
 		rec := rs[len(rs)*(i+2)/4]
-		damaged[id] = rec.Offset
 		files, err := r.c.node(id).disk.Rot(clusterDir, rec.Value)
+		if err != nil {
+			r.t.Fatal(err)
+		}
 		r.fault("node %d has another bit in %s, offset %d of partition %d, in %q", id, rec.Value, rec.Offset, p, files)
-		if err != nil || len(files) == 0 {
-			r.t.Errorf("node %d: damage to %q: %v", id, rec.Value, err)
+		if has, err := info(r.ctx, r.c.Node(id), partition(p)); len(files) == 0 && err == nil && has.LogStart <= rec.Offset && rec.Offset < has.HighWatermark {
+			r.t.Errorf("no file of node %d has %q", id, rec.Value)
 		}
 	}
-	r.eventually("both replicas are replaced", func(ctx context.Context, l *leat.Log) error {
-		for id, at := range damaged {
-			if _, _, err := readToEndOf(ctx, r.c.Node(id), leat.TopicPartition{Topic: tortureTopic, Partition: p}); err != nil {
-				return fmt.Errorf("reading by node %d: %w", id, err)
+	wait := r.disturb(r.powerFailure(a, 500))
+	r.awaitWhole(p, a, b)
+	wait()
+}
+
+// awaitWhole reads a partition by some nodes until all that these have matches its checksums.
+func (r *torture) awaitWhole(p int32, nodes ...int) {
+	r.eventually("damaged replicas are replaced", func(ctx context.Context, l *leat.Log) error {
+		var errs []error
+		for _, id := range nodes {
+			node := r.c.Node(id)
+			if node == nil {
+				return fmt.Errorf("node %d is down", id)
 			}
-			info, err := info(ctx, r.c.Node(id), partition(p))
-			if err != nil {
-				return fmt.Errorf("node %d: %w", id, err)
+			_, _, err := readToEndOf(ctx, node, leat.TopicPartition{Topic: tortureTopic, Partition: p})
+			if errors.Is(err, leat.ErrCorrupt) && !r.c.Killed(node) {
+				r.t.Errorf("invariant 18: a reader on node %d gets what others have whole as %v", id, err)
 			}
-			r.mu.Lock()
-			replaced := slices.Contains(r.replaced, uint64(id))
-			r.mu.Unlock()
-			if !replaced && info.LogStart <= at { // else the record may have been removed before it was read
-				return fmt.Errorf("of node %d no replica was replaced", id)
-			}
+			_, damage := r.applied(ctx, id)
+			info, infoErr := node.ClusterInfo(ctx)
+			errs = append(errs, err, damage, infoErr, isSettled(info))
 		}
-		info, err := l.ClusterInfo(ctx)
-		return errors.Join(err, isSettled(info))
+		return errors.Join(errs...)
+	})
+}
+
+// applied returns how far the replicas of partitions on a node are, once it has read all that they hold.
+func (r *torture) applied(ctx context.Context, id int) (map[base.ShardID]base.RaftIndex, error) {
+	node := r.c.Node(id)
+	if node == nil {
+		return nil, fmt.Errorf("node %d is down", id)
+	}
+	info, err := node.ClusterInfo(ctx)
+	all := make(map[base.ShardID]base.RaftIndex)
+	for _, s := range info.Shards {
+		if shard := base.ShardID(s.ID); s.Kind != "metadata" && err == nil {
+			_, all[shard], err = r.inside(id).ShardHash(shard)
+		}
+	}
+	return all, err
+}
+
+// flapAndDie has one of four nodes come and go, for longer than replaceAfter in all: nothing is rebuilt for that. Then
+// it stays away, and the others get its replicas by themselves.
+func (r *torture) flapAndDie() {
+	id := r.one()
+	other, _ := r.others(id)
+	r.startClientsOf(r.addNode())
+	r.awaitNode(other, id, "is active", isActive)
+	r.mu.Lock()
+	delete(r.dead, id)
+	r.mu.Unlock()
+	var longest time.Duration
+	for range replaceAfter / sessionTimeout {
+		r.fault("node %d is away until it is fenced", id)
+		left := time.Now()
+		r.c.Isolate(id)
+		r.awaitNode(other, id, "is fenced", isFenced)
+		r.c.Rejoin(id)
+		r.awaitNode(other, id, "is active", isActive)
+		longest = max(longest, time.Since(left))
+	}
+	r.mu.Lock()
+	if r.dead[id] && longest < replaceAfter-sessionTimeout { // a slow machine may have kept it away for longer
+		r.t.Errorf("the replicas of node %d are rebuilt, though it was away for %v at most", id, longest)
+	}
+	r.mu.Unlock()
+	r.fault("node %d stays down", id)
+	r.c.Kill(id)
+	r.pause(replaceAfter)
+	wait := r.disturb(r.disturbance(other))
+	r.awaitNode(other, id, "has no replicas left", func(n leat.NodeInfo) bool { return n.Replicas == 0 })
+	wait()
+	if r.rng.IntN(2) == 0 {
+		r.c.Start(id)
+		id = r.one()
+	}
+	r.remove(id, r.disturbance(id))
+}
+
+func isActive(n leat.NodeInfo) bool { return n.State == "active" }
+func isFenced(n leat.NodeInfo) bool { return n.State == "fenced" }
+
+// awaitNode waits until one node knows something of another.
+func (r *torture) awaitNode(by, id int, what string, is func(leat.NodeInfo) bool) {
+	r.eventually(fmt.Sprintf("node %d %s", id, what), func(ctx context.Context, _ *leat.Log) error {
+		info, err := r.c.Node(by).ClusterInfo(ctx)
+		if err == nil && !slices.ContainsFunc(info.Nodes, func(n leat.NodeInfo) bool { return n.ID == uint64(id) && is(n) }) {
+			err = fmt.Errorf("node %d knows %+v", by, info)
+		}
+		return err
 	})
 }

@@ -125,8 +125,7 @@ type torture struct {
 	lives   map[string]int
 	logs    map[*leat.Log]string // names of the lives of nodes
 	opened  map[int]seam.Node    // by node
-	// replaced are the nodes with a damaged replica that was.
-	replaced []uint64
+	dead    map[int]bool         // nodes that others were to take the replicas of
 }
 
 func (r *torture) run(t *testing.T) {
@@ -138,7 +137,7 @@ func (r *torture) run(t *testing.T) {
 		r.seed, r.duration, strings.Join(names, ","))
 	r.t, r.h, r.rng, r.nodes = t, history.New(r.seed), rand.New(rand.NewPCG(r.seed, 1)), []int{1, 2, 3}
 	r.lives, r.logs = make(map[string]int), make(map[*leat.Log]string)
-	r.clocks, r.opened = make(map[int]*wallClock), make(map[int]seam.Node)
+	r.clocks, r.opened, r.dead = make(map[int]*wallClock), make(map[int]seam.Node), make(map[int]bool)
 	r.partitions.Store(torturePartitions)
 	r.dedicated = r.rng.IntN(2) == 0
 	r.apart = []int{0, 1, 200}[r.rng.IntN(3)]
@@ -153,13 +152,13 @@ func (r *torture) run(t *testing.T) {
 		if !*tortureLog {
 			cfg.Logger = slog.New(slog.DiscardHandler)
 		}
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout, ShardsPerFactor: sharedShards}
+		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout, ShardsPerFactor: sharedShards, ReplaceAfter: replaceAfter}
 	}), WithNodeConfig(func(id int, cfg *leat.Config) {
 		cfg.Clock = r.clock(id)
-		cfg.Hooks.ReplicaReplaced = func(d leat.DamagedReplica) {
+		cfg.Hooks.NodeDead = func(node uint64) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.replaced = append(r.replaced, d.Node)
+			r.dead[int(node)] = true
 		}
 		cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = r.apart, logEntries
 		cfg.Machine.Network = messageNetwork{cfg.Machine.Network, r}
@@ -233,6 +232,13 @@ func (r *torture) dump() {
 	if err := os.WriteFile(*tortureHistory, []byte(b.String()), 0o600); err != nil {
 		r.t.Error(err)
 	}
+}
+
+// inside returns the newest life of a node.
+func (r *torture) inside(id int) seam.Node {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.opened[id]
 }
 
 // life returns a name for another life of a client.
@@ -464,10 +470,7 @@ func (r *torture) hashReplicas() {
 func (r *torture) hashShard(s leat.ShardInfo) error {
 	var replicas []history.Replica
 	for _, on := range s.Replicas {
-		r.mu.Lock()
-		node := r.opened[int(on.Node)]
-		r.mu.Unlock()
-		sum, applied, err := node.ShardHash(base.ShardID(s.ID))
+		sum, applied, err := r.inside(int(on.Node)).ShardHash(base.ShardID(s.ID))
 		if err != nil {
 			return fmt.Errorf("shard %d on node %d: %w", s.ID, on.Node, err)
 		}

@@ -1,0 +1,92 @@
+package leattest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
+)
+
+// loseMajority loses two nodes for good, and goes on with the third and two new ones. They are lost one after the
+// other: so the third has all that was acknowledged, and the history may miss nothing.
+func (r *torture) loseMajority() {
+	left := r.one()
+	first, second := r.others(left)
+	r.awaitThreeReplicas()
+	r.awaitNode(left, first, "is active", isActive)
+	r.fault("node %d is lost", first)
+	r.c.Isolate(first)
+	r.awaitNode(left, first, "is fenced", isFenced)
+	r.awaitAsFar(left, first)
+	r.awaitAsFar(left, second)
+	unsynced := r.unsynced()
+	r.fault("node %d is lost too, and node %d loses power, with %d%% of what was not synced", second, left, unsynced)
+	r.c.Crash(unsynced, r.nodes...)
+	r.recover(left, first, second)
+	r.c.Start(left)
+
+	r.fault("node %d comes back", second)
+	if err := r.c.startAll([]int{second}); !errors.Is(err, leat.ErrNodeRemoved) {
+		r.t.Fatalf("node %d was given up, and its start gives %v", second, err)
+	}
+	for _, id := range []int{first, second} {
+		if err := r.c.retire(id); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+	r.nodes = []int{left}
+	for range 2 {
+		r.startClientsOf(r.addNode())
+	}
+	r.awaitThreeReplicas()
+}
+
+// awaitAsFar waits until the replicas of a node have applied what those of another have now.
+func (r *torture) awaitAsFar(id, other int) {
+	var want map[base.ShardID]base.RaftIndex
+	r.eventually(fmt.Sprintf("node %d tells how far it is", other), func(ctx context.Context, _ *leat.Log) (err error) {
+		want, err = r.applied(ctx, other)
+		return err
+	})
+	r.eventually(fmt.Sprintf("node %d is as far as node %d", id, other), func(ctx context.Context, _ *leat.Log) error {
+		has, err := r.applied(ctx, id)
+		for shard, index := range has {
+			if index < want[shard] {
+				err = errors.Join(err, fmt.Errorf("shard %d is at index %d of %d", shard, index, want[shard]))
+			}
+		}
+		return err
+	})
+}
+
+// recover lets a node that is down go on without two others. Power may fail during the first attempt.
+func (r *torture) recover(id, a, b int) {
+	n := r.c.node(id)
+	attempt := func() error {
+		r.c.mu.Lock()
+		cfg := r.c.configureLocked(n)
+		r.c.mu.Unlock()
+		_, err := leat.Recover(r.ctx, cfg, leat.RecoverConfig{Lost: []uint64{uint64(a), uint64(b)}, Execute: true})
+		return err
+	}
+	unsynced, at := r.unsynced(), 1+r.rng.IntN(120)
+	r.fault("node %d is to go on alone, and loses power at fsync %d, with %d%% of what was not synced", id, at, unsynced)
+	var lost atomic.Bool
+	n.disk.AtSync(at, func() {
+		n.disk.Crash(unsynced)
+		lost.Store(true)
+	})
+	err := attempt()
+	if !lost.Load() {
+		n.disk.Crash(unsynced)
+	} else if err = attempt(); err != nil && strings.Contains(err.Error(), "goes on already") {
+		err = nil
+	}
+	if err != nil {
+		r.t.Fatalf("node %d cannot go on alone: %v", id, err)
+	}
+}
