@@ -101,12 +101,18 @@ func (r *torture) flapAndDie() {
 	delete(r.dead, id)
 	r.mu.Unlock()
 	var longest time.Duration
-	for range replaceAfter / sessionTimeout {
+	for i := range int(replaceAfter / sessionTimeout) {
 		r.fault("node %d is away until it is fenced", id)
 		left := time.Now()
-		r.c.Isolate(id)
-		r.awaitNode(other, id, "is fenced", isFenced)
-		r.c.Rejoin(id)
+		if i%2 == 0 {
+			r.c.Kill(id)
+			r.awaitNode(other, id, "is fenced", isFenced)
+			r.c.Start(id)
+		} else {
+			r.c.Isolate(id)
+			r.awaitNode(other, id, "is fenced", isFenced)
+			r.c.Rejoin(id)
+		}
 		r.awaitNode(other, id, "is active", isActive)
 		longest = max(longest, time.Since(left))
 	}

@@ -18,6 +18,7 @@ type Liveness struct {
 	timeout time.Duration
 	started time.Time
 	heard   map[NodeID]heartbeat
+	seen    map[NodeID]time.Time // when Decide found each node in an image first
 	back    map[NodeID]time.Time // since when nodes that were replaced live again
 }
 
@@ -34,7 +35,7 @@ func NewLiveness(timeout time.Duration, now time.Time) *Liveness {
 	if timeout <= 0 {
 		timeout = DefaultSessionTimeout
 	}
-	return &Liveness{timeout: timeout, started: now, heard: make(map[NodeID]heartbeat), back: make(map[NodeID]time.Time)}
+	return &Liveness{timeout: timeout, started: now, heard: make(map[NodeID]heartbeat), seen: make(map[NodeID]time.Time), back: make(map[NodeID]time.Time)}
 }
 
 // Heartbeat notes that the node's life was heard of at a time. ready says that
@@ -56,6 +57,9 @@ func (l *Liveness) Decide(img *Image, now time.Time) (commands []Command, next t
 		}
 	}
 	for b := range img.Brokers() {
+		if _, known := l.seen[b.ID]; !known {
+			l.seen[b.ID] = now
+		}
 		epoch := BrokerEpoch{Node: b.ID, Epoch: b.Epoch}
 		h, heard := l.heard[b.ID]
 		if !heard || h.incarnation != b.Incarnation {
@@ -84,12 +88,14 @@ type Silence struct {
 }
 
 // Silent returns for each broker how long it has not been heard of at a time,
-// the longest first; one that was not heard of yet counts from the beginning.
+// the longest first. Any of its lives counts, for a node that starts again registers
+// before its first heartbeat. One that was not heard of yet counts from when Decide saw
+// it first, or from the beginning.
 func (l *Liveness) Silent(img *Image, now time.Time) []Silence {
 	var silent []Silence
 	for b := range img.Brokers() {
-		at := l.started
-		if h, ok := l.heard[b.ID]; ok && h.incarnation == b.Incarnation {
+		at := cmp.Or(l.seen[b.ID], l.started)
+		if h, ok := l.heard[b.ID]; ok {
 			at = h.at
 		}
 		silent = append(silent, Silence{b.ID, now.Sub(at)})

@@ -71,3 +71,28 @@ func TestLiveness(t *testing.T) {
 	}
 	decide(60, 0, 1, 2, 3)
 }
+
+// A node that has registered and sends its first heartbeat in a moment has not been silent for as long as the
+// controller leads: neither one that was started again, nor a new one.
+func TestWhoRegistersIsNotDead(t *testing.T) {
+	t.Parallel()
+	const after = 30 * time.Minute
+	c, now := newCluster(t, 3), time.UnixMilli(0)
+	l := NewLiveness(0, now)
+	dead := func(later time.Duration) []NodeID {
+		now = now.Add(later)
+		l.Decide(c.img(), now)
+		return l.Dead(c.img(), after, now)
+	}
+	dead(24 * time.Hour)
+	l.Heartbeat(1, c.img().Broker(1).Incarnation, false, now)
+	c.fence(1)
+	c.must(register(1, "", 2, 1))
+	c.must(register(4, "", 1, 4))
+	if got := dead(time.Second); len(got) > 0 {
+		t.Errorf("after a second nodes %v are dead", got)
+	}
+	if got := dead(after); len(got) != 2 {
+		t.Errorf("after %v without a heartbeat nodes %v are dead, want 1 and 4", after, got)
+	}
+}

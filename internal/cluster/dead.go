@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// roomRetry is after how long the others are asked again whether they have room.
+	// roomRetry is after how long, at most, the others are asked again whether they have room.
 	roomRetry = time.Minute
 	// steadyMax is for how long a node has to be back, at most, before it gets replicas again in place of those that
 	// others took over: one that comes and goes would have them copied each time.
@@ -29,7 +29,7 @@ func (c *Node) replaceDead(ctx context.Context, img *raftmeta.Image, l *liveness
 	}
 	if cmd != nil {
 		if err = c.checkRoom(ctx, img, moves); err != nil {
-			l.askRoom = now.Add(roomRetry)
+			l.askRoom = now.Add(min(roomRetry, c.cfg.ReplaceAfter))
 		}
 	}
 	c.cannot("the replicas of a dead node are not rebuilt", err)
