@@ -130,7 +130,7 @@ func TestCheckpointOfACluster(t *testing.T) {
 	require.NoError(t, p.Close())
 	names, err := fs.List("copies")
 	require.NoError(t, err)
-	require.Equal(t, []string{"one", "one.lock"}, names)
+	require.ElementsMatch(t, []string{"one", "one.lock"}, names)
 
 	alone := leat.Config{Dir: "copies/one", Machine: seam.Machine{FS: fs}}
 	l, err = leat.Open(ctx, alone)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/faultnet"
@@ -28,8 +30,9 @@ type island struct {
 	seeds map[uint64]string
 	tune  func(*leat.Config)
 
-	mu   sync.Mutex
-	logs map[int]*leat.Log
+	mu    sync.Mutex
+	logs  map[int]*leat.Log
+	nodes sync.Map // by number: the seam.Node that was opened last
 }
 
 const islandDir = "/leat"
@@ -62,6 +65,7 @@ func (i *island) config(id int) leat.Config {
 	cfg := leat.Config{Dir: islandDir, Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: i.net.Node(fmt.Sprintf("node%d", id)).Process()},
 		Cluster: &leat.ClusterConfig{NodeID: uint64(id), RaftAddr: fmt.Sprintf("node%d:7001", id), ClientAddr: fmt.Sprintf("node%d:9092", id), Insecure: true,
 			Seeds: i.seeds, Join: i.seeds[uint64(id)] == "", HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 2 * time.Second}}
+	cfg.Machine.Opened = func(n seam.Node) { i.nodes.Store(id, n) }
 	if os.Getenv("LEAT_TEST_LOG") != "" {
 		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
@@ -105,6 +109,31 @@ func (i *island) stop(ids ...int) {
 		})
 	}
 	all.Wait()
+}
+
+// fill is fillTopic by a node that returns when all replicas that run have the records: a majority has acknowledged
+// them, of which the node that a test leaves need not be one.
+func (i *island) fill(by int, topic string, partitions, records int) {
+	i.t.Helper()
+	fillTopic(i.t, i.logs[by], topic, partitions, records)
+	require.Eventually(i.t, func() bool {
+		info, err := i.logs[by].ClusterInfo(i.t.Context())
+		return err == nil && !slices.ContainsFunc(info.Shards, func(s leat.ShardInfo) bool { return s.Kind != "metadata" && !i.equallyFar(s) })
+	}, time.Minute, 20*time.Millisecond)
+}
+
+func (i *island) equallyFar(s leat.ShardInfo) bool {
+	indexes := make(map[base.RaftIndex]bool)
+	for _, r := range s.Replicas {
+		if n, _ := i.nodes.Load(int(r.Node)); i.logs[int(r.Node)] != nil {
+			_, applied, err := n.(seam.Node).ShardHash(base.ShardID(s.ID))
+			if err != nil {
+				return false // it is not started yet
+			}
+			indexes[applied] = true
+		}
+	}
+	return len(indexes) <= 1
 }
 
 // recover runs cluster.Recover in the directory of a node that is down.

@@ -73,7 +73,7 @@ func TestKeepLastReplicas(t *testing.T) {
 		require.NoError(t, err)
 		return len(info.Nodes) == 5 && !slices.ContainsFunc(info.Nodes, func(n leat.NodeInfo) bool { return n.State != "active" })
 	}, time.Minute, 10*time.Millisecond)
-	fillTopic(t, c.logs[1], "t", 4, 600) // three of its shards have two replicas on nodes 4 and 5
+	c.fill(1, "t", 4, 600) // three of its shards have two replicas on nodes 4 and 5
 	c.awaitInSync()
 	lost := []uint64{4, 5}
 	c.stop(4, 5)

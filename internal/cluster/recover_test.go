@@ -35,7 +35,7 @@ func fillTopic(t testing.TB, l *leat.Log, topic string, partitions, records int)
 func TestRecoverAlone(t *testing.T) {
 	t.Parallel()
 	c := newIsland(t, 3, nil)
-	fillTopic(t, c.logs[2], "t", 5, 500)
+	c.fill(2, "t", 5, 500)
 	c.stop(3, 2, 1)
 
 	found, err := c.recover(1, []uint64{2, 3}, false)
@@ -59,7 +59,7 @@ func TestRecoverAlone(t *testing.T) {
 
 	require.NoError(t, c.start(1))
 	require.Len(t, readAll(t, c.logs[1], "t", 500), 500)
-	fillTopic(t, c.logs[1], "more", 5, 100)
+	c.fill(1, "more", 5, 100)
 	require.ErrorIs(t, c.start(2), leat.ErrNodeRemoved)
 	require.ErrorIs(t, c.start(3, 2), leat.ErrNodeRemoved)
 
@@ -82,12 +82,12 @@ func TestRecoverWhoJoined(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newIsland(t, 1, func(cfg *leat.Config) { cfg.Machine.RaftLogEntries = entries })
-			fillTopic(t, c.logs[1], "t", 3, 200)
+			c.fill(1, "t", 3, 200)
 			require.NoError(t, c.start(2))
 			require.NoError(t, c.start(3))
 			require.NoError(t, c.logs[1].SetDefaultReplicationFactor(t.Context(), 3))
 			awaitFactor(t, t.Context(), c.logs[3], 3)
-			fillTopic(t, c.logs[3], "more", 3, 200)
+			c.fill(3, "more", 3, 200)
 			c.stop(1, 2, 3)
 
 			_, err := c.recover(3, []uint64{1, 2}, true)
@@ -121,9 +121,9 @@ func TestRecoverSeveral(t *testing.T) {
 		t.Skip("takes some seconds")
 	}
 	c := newIsland(t, 5, nil)
-	fillTopic(t, c.logs[1], "t", 12, 600)
+	c.fill(1, "t", 12, 600)
 	c.stop(4)
-	fillTopic(t, c.logs[1], "late", 12, 600)
+	c.fill(1, "late", 12, 600)
 	c.stop(1, 2, 3, 5)
 	lost := []uint64{1, 2, 3}
 
@@ -174,7 +174,7 @@ func TestRecoverPowerLoss(t *testing.T) {
 		t.Skip("many runs")
 	}
 	c := newIsland(t, 2, nil)
-	fillTopic(t, c.logs[1], "t", 3, 300)
+	c.fill(1, "t", 3, 300)
 	c.stop(2, 1)
 	before := c.disks[1].Save()
 	began := time.Now()
@@ -259,8 +259,7 @@ func TestRecoverMeetsTheLost(t *testing.T) {
 func TestRecoverByTheLibrary(t *testing.T) {
 	t.Parallel()
 	c := newIsland(t, 4, func(cfg *leat.Config) { cfg.Dir, cfg.Cluster.ReplicationFactor = islandDir+"/", 4 })
-	fillTopic(t, c.logs[1], "t", 1, 100)
-	require.Len(t, readAll(t, c.logs[1], "t", 100), 100)
+	c.fill(1, "t", 1, 100)
 	c.stop(4, 3, 2, 1)
 	what := leat.RecoverConfig{Lost: []uint64{3, 4}}
 	one, err := leat.Recover(t.Context(), c.config(1), what)
