@@ -1,6 +1,7 @@
 package store
 
 import (
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -65,11 +66,31 @@ func (g *granter) grant() {
 			return
 		}
 		g.running.Add(1)
-		if !g.db.Schedule(g) {
+		if !g.schedule() {
 			g.running.Add(-1)
 			return
 		}
 	}
+}
+
+// givenUp is how Pebble's panic begins when it is to run a compaction that nobody wants any more.
+const givenUp = "did not find manual compaction"
+
+// schedule runs the compaction that waits, and reports whether there was one.
+//
+// Pebble v2.1.7 keeps what it has picked for a Compact whose context ends, and panics when that gets its
+// permission. By then it has forgotten the pick and changed nothing else, and it lets go of its locks: so the next
+// look finds what really waits.
+func (g *granter) schedule() bool {
+	defer func() {
+		r := recover()
+		if err, ok := r.(error); ok && strings.HasPrefix(err.Error(), givenUp) {
+			g.wake()
+		} else if r != nil {
+			panic(r)
+		}
+	}()
+	return g.db.Schedule(g)
 }
 
 func (g *granter) wake() {

@@ -1,11 +1,13 @@
 package store
 
 import (
+	"context"
 	"sync"
 	"testing"
 	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 )
 
@@ -124,4 +126,48 @@ func TestGranterKeepsTheLimit(t *testing.T) {
 			require.Zero(t, db.running, "nothing is granted after the end")
 		})
 	}
+}
+
+// heldGranter gives permissions only when the test says so.
+type heldGranter struct {
+	*granter
+	asked chan struct{}
+}
+
+func (g heldGranter) Register(_ int, db pebble.DBForCompaction) { g.db = db }
+
+func (g heldGranter) TrySchedule() (bool, pebble.CompactionGrantHandle) {
+	select {
+	case g.asked <- struct{}{}:
+	default:
+	}
+	return false, nil
+}
+
+// A Log that is closed gives up reclaiming space, perhaps while that waits for its permission.
+func TestGranterAfterACompactionWasGivenUp(t *testing.T) {
+	t.Parallel()
+	g := heldGranter{newGranter(), make(chan struct{}, 1)}
+	opts := &pebble.Options{FS: vfs.NewMem(), DisableAutomaticCompactions: true}
+	opts.Experimental.CompactionScheduler = g
+	db, err := pebble.Open("db", opts)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, db.Close()) }()
+	require.NoError(t, db.Set([]byte("b"), nil, pebble.NoSync))
+
+	ctx, giveUp := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() { ended <- db.Compact(ctx, []byte("a"), []byte("c"), false) }()
+	<-g.asked
+	giveUp()
+	require.ErrorIs(t, <-ended, context.Canceled)
+	g.grant()
+	require.Zero(t, g.running.Load())
+	require.Len(t, g.poke, 1, "Pebble asks no more until it has been looked at again")
+	g.grant()
+
+	go func() { ended <- db.Compact(t.Context(), []byte("a"), []byte("c"), false) }()
+	<-g.asked
+	g.grant()
+	require.NoError(t, <-ended, "the next one runs")
 }
