@@ -1,6 +1,7 @@
 package leat
 
 import (
+	"fmt"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -163,7 +164,8 @@ func (l *Log) tellDamage() {
 				}
 			}
 		}
-		l.cfg.Logger.Error("data is damaged; the rest can be read and written", "file", d.File, "partitions", d.Partitions, "err", d.Err)
+		// As text: of Pebble's errors a logger would print the stack too.
+		l.cfg.Logger.Error("data is damaged; the rest can be read and written", "file", d.File, "partitions", d.Partitions, "err", fmt.Sprint(d.Err))
 		if h := l.cfg.Hooks.DataDamaged; h != nil {
 			l.hook(func() { h(d) })
 		}

@@ -118,6 +118,24 @@ func TestRunLeavesLogsAlone(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// TestRunLeavesNothingWhereItRefuses: what is no copy is named for what it is, and gets no file beside it.
+func TestRunLeavesNothingWhereItRefuses(t *testing.T) {
+	t.Parallel()
+	for file, says := range map[string]string{"copy": "it is a file", "copy/notes": "it has files, and is no backup"} {
+		d := newDisk()
+		require.NoError(t, d.MkdirAll(d.PathDir(file), 0o755))
+		f, err := d.Create(file, "test")
+		require.NoError(t, err)
+		require.NoError(t, f.Close())
+		_, err = d.run(t, new(cluster))
+		require.ErrorAs(t, err, new(*engine.DirectoryError))
+		require.ErrorContains(t, err, says)
+		names, err := d.List("/")
+		require.NoError(t, err)
+		require.Equal(t, []string{"copy"}, names)
+	}
+}
+
 // TestRunsTakeTurns: a second Run is refused from the first change of the directory to the last.
 func TestRunsTakeTurns(t *testing.T) {
 	t.Parallel()

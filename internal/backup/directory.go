@@ -42,11 +42,36 @@ func (d *directory) scratch() string { return d.dir + scratchSuffix }
 
 // lock keeps other Runs away from all names of the copy.
 func (d *directory) lock() (io.Closer, error) {
+	if err := d.foreign(); err != nil {
+		return nil, err
+	}
 	lock, err := store.LockFile(d.fs, d.dir+lockSuffix)
 	if err != nil {
 		return nil, fmt.Errorf("backup to %s: %w", d.dir, err)
 	}
 	return lock, nil
+}
+
+// foreign refuses what no Run has been at and is somebody else's, before the lock leaves its file beside it.
+func (d *directory) foreign() error {
+	info, err := d.fs.Stat(d.dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("backup to %s: %w", d.dir, err)
+	}
+	if !info.IsDir() {
+		return d.refuse("it is a file: name a directory")
+	}
+	if locked, err := d.has(d.dir + lockSuffix); locked || err != nil {
+		return err // a Run may be renaming it: settle looks, with the lock
+	}
+	names, err := d.fs.List(d.dir)
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	return d.replaceable(d.dir)
 }
 
 // rename is durable when it returns.

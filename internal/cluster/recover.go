@@ -120,8 +120,13 @@ func Recover(ctx context.Context, cfg RecoverConfig) (_ *Recovery, err error) {
 	cfg.Clock = cmp.Or[base.Clock](cfg.Clock, base.SystemClock{})
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	cfg.Network = cmp.Or[replication.Network](cfg.Network, replication.TCP{})
-	if ok, err := store.Exists(cfg.FS, cfg.Dir); err != nil || !ok {
-		return nil, errors.Join(err, &engine.DirectoryError{Dir: cfg.Dir, Rule: "there is no log in it"})
+	switch ok, err := store.Exists(cfg.FS, cfg.Dir); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, &engine.DirectoryError{Dir: cfg.Dir, Rule: "it does not exist, so there is no log in it: name the directory of the node that is left"}
+	case err != nil:
+		return nil, err
+	case !ok:
+		return nil, &engine.DirectoryError{Dir: cfg.Dir, Rule: "there is no log in it"}
 	}
 	s, err := store.Open(store.Options{Dir: cfg.Dir, FS: cfg.FS, Clock: cfg.Clock, Logger: cfg.Logger})
 	if err != nil {

@@ -9,9 +9,14 @@ func InBackground(f func() error) (err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		// Never unlocked: the thread ends with the goroutine, as its priority cannot be
-		// raised again.
 		runtime.LockOSThread()
+		if onMainThread() {
+			// That one never ends, and its priority is shown as the process's. While it is held, another is taken.
+			defer runtime.UnlockOSThread()
+			err = InBackground(f)
+			return
+		}
+		// Never unlocked: the thread ends with the goroutine, as its priority cannot be raised again.
 		yieldThread()
 		err = f()
 	}()

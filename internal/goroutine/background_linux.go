@@ -11,3 +11,5 @@ const backgroundNice = 10
 func yieldThread() {
 	_ = syscall.Setpriority(syscall.PRIO_PROCESS, syscall.Gettid(), backgroundNice)
 }
+
+func onMainThread() bool { return syscall.Gettid() == syscall.Getpid() }

@@ -328,7 +328,7 @@ func (s *Store) backgroundError(err error) {
 		}
 		time.AfterFunc(pause, s.compactions.UpdateGetAllowedWithoutPermission)
 		if pause == minCompactionPause && s.usableDisk() == nil { // else it could not write, which was told
-			s.opts.Logger.Warn("a compaction cannot read its files; others go on, and it is tried again in pauses", "dir", s.opts.Dir, "err", err)
+			s.opts.Logger.Warn("a compaction cannot read its files; others go on, and it is tried again in pauses", "dir", s.opts.Dir, "err", err.Error())
 		}
 	}
 }
