@@ -27,6 +27,10 @@ const (
 // name of no node, and changes the partitions that there are.
 const factorProperty = "default.replication.factor"
 
+// holdProperty is Transactions.Hold, of the node that is asked. It is not kept: who names it is told of it without a
+// value, and knows by that that it can be set.
+const holdProperty = "leat.node.hold.commits"
+
 // clusterProperties are those that the cluster keeps, beside what Backend.Configs has.
 var clusterProperties = []string{drainingProperty, shardsProperty, obstacleProperty, raftAddressProperty}
 
@@ -110,6 +114,9 @@ func (c *conn) nodeConfigs(name string, wanted []string) ([]ConfigEntry, error) 
 	}
 	if self {
 		set = append(set, c.ownConfigs()...)
+		if slices.Contains(wanted, holdProperty) {
+			set = append(set, NewConfigEntry(holdProperty, "", kmsg.ConfigSourceDefaultConfig))
+		}
 	}
 	if members != nil {
 		_, m, err := c.member(members, name)
@@ -163,6 +170,22 @@ func drainNode(ctx context.Context, members Membership, node int32, p ConfigChan
 	return members.SetDraining(ctx, node, p.Op == ConfigSet && p.Value == "true")
 }
 
+// holdCommits makes a change of holdProperty.
+func (c *conn) holdCommits(ctx context.Context, name string, a ConfigAlteration) error {
+	transactions := c.server.backend.Transactions()
+	switch p := a.Changes[0]; {
+	case len(a.Changes) > 1 || a.Replace:
+		return refuse(InvalidRequest, "%s is not kept: alter it alone, by IncrementalAlterConfigs", holdProperty)
+	case name != strconv.Itoa(int(c.server.self)):
+		return refuse(InvalidRequest, "this is node %d: %s of node %q is altered there", c.server.self, holdProperty, name)
+	case p.Op != ConfigSet || p.Value != "true" && p.Value != "false":
+		return refuse(InvalidConfig, "%s can only be set, to true or false, and not to %q", holdProperty, p.Value)
+	case a.ValidateOnly || transactions == nil:
+		return nil
+	}
+	return transactions.Hold(ctx, a.Changes[0].Value == "true")
+}
+
 // alterNode changes the config of a node, or with an empty name that of all nodes together.
 func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) error {
 	const kind = kmsg.ConfigResourceTypeBroker
@@ -197,6 +220,9 @@ func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) e
 		if err := c.authorizeNodes(ctx, members); err != nil {
 			return err
 		}
+	}
+	if slices.ContainsFunc(a.Changes, func(p ConfigChange) bool { return p.Name == holdProperty }) {
+		return c.holdCommits(ctx, name, a)
 	}
 	for _, p := range a.Changes {
 		if members != nil && (name == "") != (p.Name == factorProperty) || p.Name != factorProperty && p.Name != drainingProperty {

@@ -31,6 +31,21 @@ func (c *testClient) nodeConfigs(node string, names ...string) *kmsg.DescribeCon
 	return &ask[*kmsg.DescribeConfigsResponse](c, req).Resources[0]
 }
 
+func TestHoldCommits(t *testing.T) {
+	c := newFakeCluster(t, Limits{}).nodes[1].dial(t)
+	const set = kmsg.IncrementalAlterConfigOpSet
+	code := func(node string, changes ...kmsg.IncrementalAlterConfigsRequestResourceConfig) Code {
+		return Code(ask[*kmsg.IncrementalAlterConfigsResponse](c, drainRequest(node, false, changes...)).Resources[0].ErrorCode)
+	}
+	hold := nodeChange(set, holdProperty, "true")
+	require.Equal(t, None, code("2", hold))
+	require.Equal(t, InvalidRequest, code("1", hold), "of another node")
+	require.Equal(t, InvalidRequest, code("", hold), "of all nodes")
+	require.Equal(t, InvalidRequest, code("2", nodeChange(set, "num.io.threads", "1"), hold))
+	require.Equal(t, InvalidConfig, code("2", nodeChange(set, holdProperty, "1000")))
+	require.Equal(t, InvalidConfig, code("2", nodeChange(kmsg.IncrementalAlterConfigOpAppend, holdProperty, "true")))
+}
+
 func TestNodeConfigs(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	c := fc.nodes[1].dial(t)

@@ -26,6 +26,11 @@ func (g guardedTransactions) Admit(context.Context, TransactionalProducer, bool,
 	return nil
 }
 
+func (g guardedTransactions) Hold(context.Context, bool) error {
+	g.n.do("hold")
+	return nil
+}
+
 func (g guardedTransactions) Serve(_ context.Context, _ Client, req kmsg.Request) kmsg.Response {
 	switch req := req.(type) {
 	case *kmsg.ListTransactionsRequest:

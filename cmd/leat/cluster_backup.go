@@ -28,7 +28,8 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		Long: "Backup copies what the brokers have to a directory of this machine. \"leat serve --dir DIR\" opens\n" +
 			"it, alone or as the first node of a new cluster. What an earlier backup there has is not copied\n" +
 			"again, and one that broke off is gone on with. The user has to have the right to read all topics\n" +
-			"and to describe the cluster.",
+			"and to describe the cluster. If transactions are committed without a pause, they wait for a moment,\n" +
+			"which takes the right to alter the cluster's configs.",
 		Example: "  leat cluster backup /backups/leat",
 		Args:    cobra.ExactArgs(1),
 	}

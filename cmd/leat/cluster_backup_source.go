@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
@@ -31,6 +32,7 @@ type backupSource struct {
 	configured []backup.Configured
 
 	mu      sync.Mutex
+	nodes   []int32
 	leaders map[topicPartition]int32
 }
 
@@ -68,8 +70,26 @@ func (s *backupSource) Contents(ctx context.Context) (*backup.Contents, error) {
 	return all, nil
 }
 
-// Hold implements backup.Source. Kafka's protocol has no request for it.
-func (s *backupSource) Hold(context.Context) func() { return func() {} }
+// Hold implements backup.Source. Only nodes of leat are asked: another Kafka would keep the property for ever.
+func (s *backupSource) Hold(ctx context.Context, on bool) error {
+	s.mu.Lock()
+	nodes := s.nodes
+	s.mu.Unlock()
+	var all errgroup.Group
+	for _, node := range nodes {
+		all.Go(func() error {
+			if _, err := ownProperty(ctx, s.client, node, holdProperty); err != nil {
+				return fmt.Errorf("node %d does not tell of %s: %w", node, holdProperty, err)
+			}
+			resp, err := s.client.Broker(int(node)).Request(ctx, nodeSwitch(node, holdProperty, on))
+			if err != nil {
+				return fmt.Errorf("node %d: %w", node, err)
+			}
+			return switched(node, resp)
+		})
+	}
+	return all.Wait()
+}
 
 // topics returns the cluster's id and its topics.
 func (s *backupSource) topics(ctx context.Context) (cluster string, all []*backup.Topic, err error) {
@@ -77,6 +97,9 @@ func (s *backupSource) topics(ctx context.Context) (cluster string, all []*backu
 	if err != nil {
 		return "", nil, err
 	}
+	s.mu.Lock()
+	s.nodes = m.Brokers.NodeIDs()
+	s.mu.Unlock()
 	for _, d := range m.Topics.Sorted() {
 		if d.Err != nil {
 			return "", nil, about(d.Err, "", "topic %q", d.Topic)

@@ -1,13 +1,17 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/addrtest"
@@ -80,4 +84,76 @@ func TestClusterBackup(t *testing.T) {
 	require.Contains(t, in("", "topic", "describe", "t"), "retention.ms")
 	require.Contains(t, failLeat(t, exitFailed, "cluster", "backup", dir, "--brokers", addr), "opened as a Log")
 	require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
+}
+
+// TestClusterBackupAmidTransactions: commits that never pause are held back for a moment, and are whole in the copy.
+func TestClusterBackupAmidTransactions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("three nodes and their writers keep all processors busy for seconds")
+	}
+	const partitions, writers = 3, 24
+	addrs := addrtest.FreeN(t, 6)
+	nodes := startNodes(t, addrs)
+	in, _ := leatOn(t, addrs[3])
+	in("", "topic", "create", "t", "-p", fmt.Sprint(partitions))
+	ctx, stop := context.WithCancel(testContext(t))
+	var all, begun sync.WaitGroup
+	defer all.Wait()
+	defer stop()
+	for w := range writers {
+		client, err := kgo.NewClient(kgo.SeedBrokers(addrs[3:]...), kgo.TransactionalID(fmt.Sprint("writer-", w)), kgo.ProducerLinger(0),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		require.NoError(t, err)
+		begun.Add(1)
+		all.Go(func() {
+			defer client.Close()
+			once := sync.OnceFunc(begun.Done)
+			defer once()
+			for n := 0; ; n++ {
+				err := commitToEach(ctx, client, "t", partitions, fmt.Sprint(w, "/", n))
+				if ctx.Err() != nil || !assert.NoError(t, err) {
+					return
+				}
+				once()
+			}
+		})
+	}
+	begun.Wait()
+	dir := filepath.Join(t.TempDir(), "copy")
+	require.Empty(t, parse[backedUp](t, in("", "cluster", "backup", dir, "--json")).Warnings)
+	stop()
+	all.Wait()
+	for _, p := range nodes {
+		require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
+	}
+
+	copied, err := leat.Open(t.Context(), leat.Config{Dir: dir})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, copied.Close()) }()
+	c, err := copied.NewConsumer(leat.Assign("t"))
+	require.NoError(t, err)
+	found := make(map[string]int)
+	for r, err := range c.RecordsToEnd(testContext(t)) {
+		require.NoError(t, err)
+		found[string(r.Value)]++
+	}
+	require.GreaterOrEqual(t, len(found), writers)
+	for value, n := range found {
+		require.Equal(t, partitions, n, "records of transaction %s", value)
+	}
+}
+
+// commitToEach stores a value in each partition of a topic, in one transaction.
+func commitToEach(ctx context.Context, client *kgo.Client, topic string, partitions int32, value string) error {
+	if err := client.BeginTransaction(); err != nil {
+		return err
+	}
+	var rs []*kgo.Record
+	for p := range partitions {
+		rs = append(rs, &kgo.Record{Topic: topic, Partition: p, Value: []byte(value)})
+	}
+	if err := client.ProduceSync(ctx, rs...).FirstErr(); err != nil {
+		return err
+	}
+	return client.EndTransaction(ctx, kgo.TryCommit)
 }

@@ -4,13 +4,10 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // drainedNode is how cluster drain tells of the node.
@@ -82,22 +79,11 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 func (a *app) setDraining(ctx context.Context, client *kgo.Client, node int32, draining bool) error {
 	ctx, cancel := a.within(ctx)
 	defer cancel()
-	value := strconv.FormatBool(draining)
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(node))
-	p := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	p.Name, p.Op, p.Value = drainingProperty, kmsg.IncrementalAlterConfigOpSet, &value
-	r.Configs = append(r.Configs, p)
-	req.Resources = append(req.Resources, r)
-	resp, err := askAny(ctx, client, node, req)
+	resp, err := askAny(ctx, client, node, nodeSwitch(node, drainingProperty, draining))
 	if err != nil {
 		return err
 	}
-	for _, o := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
-		return about(kerr.ErrorForCode(o.ErrorCode), text(o.ErrorMessage), "node %d", node)
-	}
-	return fmt.Errorf("node %d: %w", node, errNoAnswer)
+	return switched(node, resp)
 }
 
 // awaitDrained waits until no shard has a replica on a node that drains.

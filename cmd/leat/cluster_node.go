@@ -24,6 +24,8 @@ const (
 	// These only the node itself tells.
 	transfersProperty = "leat.node.transfers"
 	troublesProperty  = "leat.node.troubles"
+	// holdProperty is only set, at the node itself: it commits no transaction for a second.
+	holdProperty = "leat.node.hold.commits"
 )
 
 // nodeState is what those properties say.
@@ -90,6 +92,26 @@ func askAny(ctx context.Context, client *kgo.Client, last int32, req kmsg.Reques
 		}
 	}
 	return nil, errors.Join(errs...)
+}
+
+// nodeSwitch is the request that sets a property of a node to true or false.
+func nodeSwitch(node int32, property string, on bool) kmsg.Request {
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	r := kmsg.NewIncrementalAlterConfigsRequestResource()
+	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(node))
+	p := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
+	p.Name, p.Op, p.Value = property, kmsg.IncrementalAlterConfigOpSet, kmsg.StringPtr(strconv.FormatBool(on))
+	r.Configs = append(r.Configs, p)
+	req.Resources = append(req.Resources, r)
+	return req
+}
+
+// switched returns what the answer to a nodeSwitch says.
+func switched(node int32, resp kmsg.Response) error {
+	for _, o := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+		return about(kerr.ErrorForCode(o.ErrorCode), text(o.ErrorMessage), "node %d", node)
+	}
+	return fmt.Errorf("node %d: %w", node, errNoAnswer)
 }
 
 // nodeProperties asks for properties of nodes that only a cluster of leat has. The map has

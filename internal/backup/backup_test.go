@@ -104,9 +104,9 @@ func (c *cluster) of(t *backup.Topic) *topic {
 	return c.topics[slices.IndexFunc(c.topics, func(x *topic) bool { return x.ID == t.ID })]
 }
 
-func (c *cluster) Hold(context.Context) func() {
-	c.held = true
-	return func() { c.held = false }
+func (c *cluster) Hold(_ context.Context, on bool) error {
+	c.held = on
+	return nil
 }
 
 func (c *cluster) Fetch(_ context.Context, t *backup.Topic, partition int32, from base.Offset, _ int, in *backup.Memory) ([][]byte, error) {

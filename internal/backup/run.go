@@ -171,7 +171,8 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 
 // rounds copies what there is, then what has come since, and so on, until the copy is of one moment.
 func (r *run) rounds(ctx context.Context) error {
-	var release func() // what Hold returned
+	var release func() // of hold
+	var unheld error   // likewise
 	defer func() {
 		if release != nil {
 			release()
@@ -207,14 +208,18 @@ func (r *run) rounds(ctx context.Context) error {
 		case hole == nil && !committed:
 			return nil
 		case hole == nil && tries >= triesMax:
-			r.warn("in each of %d moments that could be the copy's, transactions were being committed: the last ones may be in some partitions and not in others", tries)
+			why := ""
+			if unheld != nil {
+				why = fmt.Sprintf("; commits could not be held back: %v", unheld)
+			}
+			r.warn("in each of %d moments that could be the copy's, transactions were being committed: the last ones may be in some partitions and not in others%s", tries, why)
 			return nil
 		case hole != nil && (r.round >= roundsMax || r.Clock.Now().Sub(first) > roundsTimeMax):
 			return fmt.Errorf("topic %q partition %d: what came since the round before was compacted before it could be copied, in the last of %d rounds too: raise the topic's min.compaction.lag.ms",
 				hole.topic.Name, hole.number, r.round+1)
 		}
 		if tries >= triesFree && release == nil {
-			release = r.src.Hold(ctx)
+			release, unheld = r.hold(ctx)
 		}
 		if err := r.ask(ctx); err != nil {
 			return err

@@ -3,9 +3,10 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
-	"sync"
-	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
@@ -38,17 +39,9 @@ func (c *Node) Checkpoint(ctx context.Context, dir string, progress func(done, t
 	return err
 }
 
-const (
-	// holdMax is for how long a node commits no transaction unless it is asked again, and holdAgain when that is
-	// done, at most holdsMax times.
-	holdMax   = time.Second
-	holdAgain = holdMax / 4
-	holdsMax  = 20
-)
-
-// holdRequest asks a node to commit no transaction for so long, at most holdMax; 0 ends that.
+// holdRequest asks a node to commit no transaction for a moment, or to go on.
 type holdRequest struct {
-	Millis int64 `json:"millis"`
+	On bool `json:"on"`
 }
 
 type holdReply struct{}
@@ -56,7 +49,7 @@ type holdReply struct{}
 func (c *Node) serveHold(ctx context.Context, req holdRequest) (holdReply, error) {
 	coord, err := c.host.Transactions(ctx, false)
 	if coord != nil {
-		coord.Hold(min(time.Duration(req.Millis)*time.Millisecond, holdMax))
+		coord.Hold(req.On)
 	}
 	return holdReply{}, err
 }
@@ -184,52 +177,24 @@ func readFrom(r *store.Partition, from base.Offset, maxBytes int, in *backup.Mem
 }
 
 // Hold implements backup.Source.
-func (s checkpoint) Hold(ctx context.Context) func() {
-	s.hold(ctx, holdMax)
-	held, release := context.WithCancel(ctx)
-	var again sync.WaitGroup
-	again.Go(func() {
-		timer := s.c.clock.NewTimer(holdAgain)
-		defer timer.Stop()
-		for range holdsMax {
-			select {
-			case <-timer.C():
-			case <-held.Done():
-				return
-			}
-			s.hold(held, holdMax)
-			timer.Reset(holdAgain)
-		}
-	})
-	return func() {
-		release()
-		again.Wait()
-		s.hold(context.WithoutCancel(ctx), 0)
-	}
-}
-
-// hold asks all nodes. One that does not answer, or does not know the call, only makes it less likely that the
-// next moment is without a commit.
-func (s checkpoint) hold(ctx context.Context, d time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, holdAgain)
-	defer cancel()
-	req := holdRequest{d.Milliseconds()}
-	var all sync.WaitGroup
+func (s checkpoint) Hold(ctx context.Context, on bool) error {
+	req := holdRequest{on}
+	var all errgroup.Group
 	for b := range s.c.machine.Image().Brokers() {
 		if !b.Live() {
 			continue
 		}
-		all.Go(func() {
-			var err error
+		all.Go(func() (err error) {
 			if b.ID == s.c.self {
 				_, err = s.c.serveHold(ctx, req)
 			} else {
 				_, err = callJSON[holdReply](ctx, s.c.transport, b.RaftAddr, callHold, req)
 			}
 			if err != nil {
-				s.c.logger.Debug("a node may go on committing transactions while the cluster is copied", "peer", b.ID, "err", err)
+				return fmt.Errorf("node %d: %w", b.ID, err)
 			}
+			return nil
 		})
 	}
-	all.Wait()
+	return all.Wait()
 }

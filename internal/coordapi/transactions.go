@@ -38,6 +38,15 @@ func (t *Transactions) CoordinatorOf(ctx context.Context, id string) (int32, err
 	return t.Engine.TransactionCoordinatorOf(ctx, id)
 }
 
+// Hold implements kafka.Transactions.
+func (t *Transactions) Hold(ctx context.Context, on bool) error {
+	c, err := t.Coordinator(ctx, false)
+	if c != nil {
+		c.Hold(on)
+	}
+	return err
+}
+
 // Serve implements kafka.Transactions.
 func (t *Transactions) Serve(ctx context.Context, c kafka.Client, req kmsg.Request) kmsg.Response {
 	switch req := req.(type) {

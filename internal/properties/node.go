@@ -56,6 +56,7 @@ var nodeDocs = index([]Property{
 	used("inter.broker.protocol.version", String, "", "The release of Kafka whose protocol the node speaks, for tools that ask."),
 	used("leat.node.draining", Boolean, "", "Whether the node is to hand its replicas to others."),
 	used("leat.node.draining.obstacle", String, "", "What keeps a node that drains from handing over the rest."),
+	used("leat.node.hold.commits", Boolean, "", "Set to true, the node commits no transaction for a second, for a backup. It is not kept."),
 	used("leat.node.raft.address", String, "", "Where the other nodes reach this one."),
 	used("leat.node.shards", Int, "", "How many groups of partitions have a replica on the node."),
 	used("leat.node.troubles", String, "", "What was lost and is made good, or waits for somebody."),

@@ -5,18 +5,21 @@ import (
 	"time"
 )
 
+// HoldMax is how long a Hold lasts unless it is asked for again: who dies meanwhile stops nothing.
+const HoldMax = time.Second
+
 // hold is for how long commits wait.
 type hold struct {
 	until time.Time     // by Coordinator.steady
 	over  chan struct{} // closed when another hold, or none, takes its place
 }
 
-// Hold has each End that comes from now on wait for so long before it commits; 0 lets all go on. Aborts do not
+// Hold has each End that comes from now on wait for HoldMax before it commits; false lets all go on. Aborts do not
 // wait. Who copies a cluster finds a moment without a commit that way.
-func (c *Coordinator) Hold(d time.Duration) {
+func (c *Coordinator) Hold(on bool) {
 	var next *hold
-	if d > 0 {
-		next = &hold{until: c.steady().Add(d), over: make(chan struct{})}
+	if on {
+		next = &hold{until: c.steady().Add(HoldMax), over: make(chan struct{})}
 	}
 	if last := c.held.Swap(next); last != nil {
 		close(last.over)
