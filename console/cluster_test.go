@@ -39,6 +39,7 @@ func TestCluster(t *testing.T) {
 	_, last := v.find("topic=t&text=in")
 	require.Equal(t, 12, last.Found)
 	require.Contains(t, words(v.see("cluster")), "3 nodes")
+	require.Regexp(t, `Nodes Node Address State Leads Stored 1 node1:\d+ up .* 3 node3:\d+ up`, words(v.see("")))
 	status, body := v.send("cluster", "node", "3", "action", "drain")
 	require.Equal(t, 200, status)
 	require.Contains(t, words(body), "draining")

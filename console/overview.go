@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// listedMax is how many topics and groups the overview lists.
+// listedMax is how many topics, groups and nodes the overview lists.
 const listedMax = 8
 
 // overviewData is what the first page shows.
@@ -16,6 +16,7 @@ type overviewData struct {
 	Charts   []chart
 	Topics   []*topic // with the most records
 	Groups   []*group // those with the most to do
+	Nodes    []*node  // the first ones: those that are down are among Troubles
 	Count    int      // of topics that are no internal ones
 	Records  int64
 	Bytes    int64
@@ -45,5 +46,6 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) error {
 	d.Groups = slices.Clone(s.Groups)
 	slices.SortStableFunc(d.Groups, func(a, b *group) int { return cmp.Compare(b.Lag, a.Lag) })
 	d.Groups = d.Groups[:min(len(d.Groups), listedMax)]
+	d.Nodes = s.Nodes[:min(len(s.Nodes), listedMax)]
 	return c.render(w, r, "overview", http.StatusOK, page{Title: "Overview", Section: "overview", Live: s.pace(), Data: &d})
 }
