@@ -47,7 +47,8 @@
 // [Log.Update] stores records of several topics together, or none of them. [Log.Process] calls a
 // function for each record of a group's topics, and stores what the function produced together with the
 // record's offset: each record counts once, whatever crashes. What the function does outside of the Log
-// is no part of that. In a cluster there is neither yet.
+// is no part of that. Both can read and change the rows of a [Table] in the same commit, and both work on
+// the nodes of a cluster too.
 //
 // # Bytes
 //

@@ -9,6 +9,9 @@
 // as a whole: after a crash both are from the same moment. In a program with a
 // database they would be two tables and one transaction.
 //
+// That is needed only where the output is outside of the Log: a database, a file, another service that
+// can keep offsets. For output in topics and tables, Log.Process does it all, see examples/ledger.
+//
 // The program shows it by starting itself again as a consumer, and killing that
 // some times between its reading and its writing. In the end the balances must be
 // right to the cent, else it exits with status 1.
