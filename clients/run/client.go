@@ -71,7 +71,7 @@ type topic struct {
 func clients() []*client {
 	all := []*client{
 		{name: "kafka-tools", prepare: consoleTools, command: script("tools", "run.sh"), scenarios: toolScenarios, logins: toolLogins,
-			at: map[string][]string{"standalone": {transactions}}},
+			at: map[string][]string{"standalone": {transactions, "copier"}, "cluster": {"copier"}}},
 		{name: "kafka-clients", prepare: javaProgram, command: java, more: migrationScenarios, groups: bothGroups,
 			copies: []string{transactions, streams}},
 		{name: "sarama", prepare: goProgram("sarama"), command: binary("sarama"), copies: []string{transactions}},

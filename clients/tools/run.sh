@@ -151,6 +151,29 @@ scenario_transactions() {
 	echo "describe-producers,list,describe,find-hanging,abort" >&3
 }
 
+# copier is the program by which Kafka tests its own transactions. It aborts some, and is killed in a loop.
+scenario_copier() {
+	local t=$PREFIX-copier records=2000 kills=3 life says copier
+	topics --create --topic "$t" --partitions 1 --replication-factor "$REPLICATION"
+	topics --create --topic "$t-out" --partitions 1 --replication-factor "$REPLICATION"
+	seq "$records" | producer --topic "$t"
+	local copy=(org.apache.kafka.tools.TransactionalMessageCopier --broker-list "$BOOTSTRAP" --input-topic "$t" --input-partition 0
+		--output-topic "$t-out" --consumer-group "$t" --transactional-id "$t" --transaction-size 50 --enable-random-aborts)
+	for life in $(seq "$kills"); do
+		exec {says}< <(become=exec tool "${copy[@]}")
+		copier=$!
+		# It prints a line before each transaction.
+		(($(grep -c -m $((4 + life)) ProcessLoop <&"$says") == 4 + life)) || fail "the copier ended by itself in its life $life"
+		kill -9 "$copier"
+		exec {says}<&-
+	done
+	tool "${copy[@]}" >/dev/null
+	echo "last" | producer --topic "$t-out"
+	equals "$(consumer --topic "$t-out" --from-beginning --isolation-level read_committed --max-messages $((records + 1)) --timeout-ms 30000)" \
+		"$(seq "$records" && echo last)"
+	echo "TransactionalMessageCopier, killed $kills times" >&3
+}
+
 # users makes a user, changes, shows and deletes him.
 scenario_users() {
 	local u=(--entity-type users --entity-name "$PREFIX-ann") out
