@@ -147,7 +147,7 @@ func (r *torture) clientOf(n int, id string) []kgo.Opt {
 		logger = clientLogger{r, id}
 	}
 	return []kgo.Opt{
-		kgo.WithLogger(logger),
+		kgo.WithContext(r.lasting), kgo.WithLogger(logger),
 		kgo.MaxVersions(versions), kgo.TransactionalID(id), kgo.TransactionTimeout(transactionTimeout),
 		kgo.SeedBrokers(r.c.ClientAddrs()...), kgo.Dialer(r.dialClient), kgo.MetadataMinAge(50 * time.Millisecond),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordDeliveryTimeout(deliveryTimeout), kgo.ProduceRequestTimeout(deliveryTimeout), kgo.ProducerLinger(0),

@@ -200,10 +200,16 @@ func (r *torture) eventually(what string, do func(context.Context, *leat.Log) er
 // it.
 func (r *torture) disturb(do func(context.Context) error) (wait func()) {
 	done := make(chan error, 1)
-	r.clients.Go(func() { done <- do(r.t.Context()) })
+	r.clients.Go(func() {
+		err := do(r.t.Context())
+		if err != nil {
+			r.t.Error(err) // at once: it may be why something else fails first
+		}
+		done <- err
+	})
 	return func() {
-		if err := <-done; err != nil {
-			r.t.Fatal(err)
+		if <-done != nil {
+			r.t.FailNow()
 		}
 	}
 }

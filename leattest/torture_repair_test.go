@@ -39,14 +39,12 @@ func (r *torture) rot() {
 	}
 	for i, id := range []int{a, b} {
 		rec := rs[len(rs)*(i+2)/4]
-		files, err := r.c.node(id).disk.Rot(clusterDir, rec.Value)
+		// With a damaged write-ahead log a node that loses power does not start: that is the fault damage.
+		files, err := r.c.node(id).disk.Rot(clusterDir, rec.Value, ".log")
 		if err != nil {
 			r.t.Fatal(err)
 		}
 		r.fault("node %d has another bit in %s, offset %d of partition %d, in %q", id, rec.Value, rec.Offset, p, files)
-		if has, err := info(r.ctx, r.c.Node(id), partition(p)); len(files) == 0 && err == nil && has.LogStart <= rec.Offset && rec.Offset < has.HighWatermark {
-			r.t.Errorf("no file of node %d has %q", id, rec.Value)
-		}
 	}
 	wait := r.disturb(r.powerFailure(a, 500))
 	r.awaitWhole(p, a, b)

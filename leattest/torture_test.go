@@ -106,6 +106,7 @@ type torture struct {
 
 	ctx     context.Context // of clients; ends before the final reading
 	stop    context.CancelFunc
+	lasting context.Context // ends with the run: after a failure some clients would wait for ever
 	clients sync.WaitGroup
 	quiet   atomic.Bool  // producers send no more
 	sending atomic.Int64 // sends without an answer
@@ -172,8 +173,11 @@ func (r *torture) run(t *testing.T) {
 		options = append(options, WithoutLeakCheck())
 	}
 	r.c = newMachines(t, 3, options...)
-	r.ctx, r.stop = context.WithCancel(t.Context())
+	lasting, end := context.WithCancel(t.Context())
+	r.lasting = lasting
+	r.ctx, r.stop = context.WithCancel(lasting)
 	defer r.clients.Wait()
+	defer end()
 	defer r.stop()
 	alone := r.has(beginAlone) && (r.duration == 0 || r.rng.IntN(2) == 0)
 	if alone {

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -205,8 +206,8 @@ func (d *Disk) Flip(path string) (offset int64, err error) {
 }
 
 // Rot flips a bit of bytes that files below dir hold, wherever they are, and returns the paths of these
-// files. Programs that have them open see it from now on.
-func (d *Disk) Rot(dir string, held []byte) (rotten []string, err error) {
+// files. Programs that have them open see it from now on. Files with one of the spared extensions stay whole.
+func (d *Disk) Rot(dir string, held []byte, spared ...string) (rotten []string, err error) {
 	files, err := d.Files(dir, "")
 	if err != nil {
 		return nil, err
@@ -214,6 +215,9 @@ func (d *Disk) Rot(dir string, held []byte) (rotten []string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, path := range files {
+		if slices.Contains(spared, filepath.Ext(path)) {
+			continue
+		}
 		data, err := readFile(d.life.mem, path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // removed meanwhile
