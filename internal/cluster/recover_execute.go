@@ -1,0 +1,186 @@
+package cluster
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// nameCopy returns where the directory is copied to. One that broke off may have left its copy.
+func (r *recovery) nameCopy() (string, error) {
+	dir, err := store.ResolvePath(r.store.FS(), r.cfg.Dir) // beside it, also if it is "data/" or "."
+	if err != nil {
+		return "", err
+	}
+	name := dir + r.cfg.Clock.Now().UTC().Format("-before-recover-20060102T150405")
+	for n, to := 2, name; ; n++ {
+		if _, err := store.Exists(r.cfg.FS, to); errors.Is(err, fs.ErrNotExist) {
+			return to, nil
+		} else if err != nil {
+			return "", err
+		}
+		to = fmt.Sprintf("%s-%d", name, n)
+	}
+}
+
+// copy keeps the directory as it is beside it.
+func (r *recovery) copy() (string, error) {
+	to, err := r.nameCopy()
+	if err == nil {
+		err = r.store.Checkpoint(to)
+	}
+	if err != nil {
+		return "", err
+	}
+	if err := replication.CopyDir(r.cfg.RaftFS, r.raftDir(r.cfg.Dir), r.raftDir(to)); err != nil {
+		return "", fmt.Errorf("copy to %s: %w", to, err)
+	}
+	return to, nil
+}
+
+// keep leaves word for the node that it is to go on with its replicas, see keepLast.
+func (r *recovery) keep() error {
+	img, cmd := r.machine.Image(), &raftmeta.KeepReplicas{}
+	for _, id := range r.lost {
+		b := img.Broker(id)
+		if b == nil {
+			return fmt.Errorf("node %d has never registered, as far as is known here: start this node once, and stop it again", id)
+		}
+		cmd.Lost = append(cmd.Lost, raftmeta.BrokerEpoch{Node: id, Epoch: b.Epoch})
+	}
+	for _, s := range r.found.Shards {
+		cmd.Kept = append(cmd.Kept, raftmeta.KeptShard{KeptReplica: raftmeta.KeptReplica{Shard: s.Shard, Replica: s.Replica, NextReplica: s.NextReplica}})
+	}
+	to, err := r.copy()
+	if err == nil {
+		err = r.store.Update(func(tx *store.Tx) error { return tx.Set(keepingSetting, raftmeta.EncodeCommand(cmd)) })
+	}
+	if err == nil {
+		r.found.Copy = to
+	}
+	return err
+}
+
+// execute copies the directory, and changes it in one write.
+func (r *recovery) execute() error {
+	if r.found.Runs {
+		return r.keep()
+	}
+	next := r.id
+	next.Version = identityVersionForced
+	next.lineage = lineage{Generation: r.id.Generation + 1, Branch: r.branch()}
+	var forget []byte
+	if r.found.First == r.found.Node {
+		cmd := r.forget()
+		forget = raftmeta.EncodeCommand(cmd)
+		// What the metadata would refuse is refused here.
+		img := r.machine.Image()
+		if err := r.machine.ApplyCommand(img.Index()+1, forget).Err(); err != nil {
+			return fmt.Errorf("the cluster cannot go on with this: %w", err)
+		}
+	} else {
+		next.ClusterID, next.Replica, next.Founders, next.Rejoins = "", 0, nil, true
+	}
+	to, err := r.copy()
+	if err != nil {
+		return err
+	}
+	var forced []store.ForcedReplica
+	for _, id := range r.found.Goes {
+		x := store.LogReplica{Shard: id, Replica: r.kept[id].Replica}
+		f, err := replication.Force(r.store, x, r.id.RaftAddr, id != raftmeta.MetadataShard)
+		if err != nil {
+			return err
+		}
+		forced = append(forced, f)
+	}
+	err = r.store.Update(func(tx *store.Tx) error {
+		for _, f := range forced {
+			if err := tx.ForceReplica(f); err != nil {
+				return err
+			}
+		}
+		if forget != nil { // and nobody is asked before it goes on
+			if err := errors.Join(tx.Set(recoverySetting, forget), tx.Delete(peersSetting)); err != nil {
+				return err
+			}
+		}
+		return setIdentity(tx, &next)
+	})
+	if err == nil {
+		r.found.Copy = to
+	}
+	return err
+}
+
+// forget is what the metadata is to know.
+func (r *recovery) forget() *raftmeta.Forget {
+	img := r.machine.Image()
+	c := &raftmeta.Forget{Nodes: r.lost, NextShard: r.found.NextShard, NextPartition: r.found.NextPartition,
+		// What was given out last may be known to the lost nodes alone.
+		NextProducerID: img.NextProducerID() + producerIDsUnknown}
+	for _, id := range slices.Sorted(maps.Keys(r.kept)) {
+		k := r.kept[id]
+		s := img.Shard(id)
+		if s == nil {
+			continue // it was deleted, which its node has not heard
+		}
+		if x, ok := s.Replica(k.Replica); !ok || x.Node != k.node || !x.State.Runs() {
+			continue // it has left its node
+		}
+		c.Kept = append(c.Kept, raftmeta.KeptReplica{Shard: id, Replica: k.Replica, NextReplica: k.NextReplica})
+	}
+	return c
+}
+
+// producerIDsUnknown is more than are given out in the time that a node can be behind and still be the best
+// that is left.
+const producerIDsUnknown = 1 << 32
+
+// branch is the same on all nodes that go on together.
+func (r *recovery) branch() string {
+	h := sha256.New()
+	fmt.Fprintln(h, r.found.ClusterID, r.lost)
+	for _, id := range slices.Sorted(maps.Keys(r.kept)) {
+		k := r.kept[id]
+		fmt.Fprintln(h, id, k.node, k.Replica, k.Term, k.Index)
+	}
+	return hex.EncodeToString(h.Sum(nil)[:4])
+}
+
+// forgetLost lets the metadata forget the nodes that are lost, if it has not yet.
+func (c *Node) forgetLost(ctx context.Context) error {
+	body, ok, err := c.store.Get(recoverySetting)
+	if err != nil || !ok {
+		return err
+	}
+	cmd, err := raftmeta.DecodeCommand(body)
+	forget, ok := cmd.(*raftmeta.Forget)
+	if err != nil || !ok {
+		return errors.Join(fmt.Errorf("%w: setting %q", store.ErrCorrupt, recoverySetting), err)
+	}
+	_, _, err = c.changeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+		if forget.Done(img) {
+			return nil, nil
+		}
+		return forget, nil
+	})
+	if err != nil {
+		return fmt.Errorf("leat: node %d goes on without %s: %w", c.self, NodeList(forget.Nodes), err)
+	}
+	if err := c.store.Update(func(tx *store.Tx) error { return tx.Delete(recoverySetting) }); err != nil {
+		return err
+	}
+	c.recovering.Store(false)
+	c.logger.Warn("the cluster goes on without the majority that is lost", "lost", forget.Nodes)
+	return nil
+}

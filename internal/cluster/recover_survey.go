@@ -1,0 +1,327 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// look reads whose directory it is, and the metadata as far as it is there.
+func (r *recovery) look() error {
+	v, ok, err := r.store.Get(identitySetting)
+	switch {
+	case err != nil:
+		return err
+	case !ok:
+		return r.refuse("it is that of a Log without a cluster, which has no majority to lose: open it as it is")
+	}
+	if err := json.Unmarshal(v, &r.id); err != nil {
+		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, identitySetting, err)
+	}
+	_, pending, err := r.store.Get(recoverySetting)
+	if err == nil && !pending {
+		_, pending, err = r.store.Get(keepingSetting)
+	}
+	switch {
+	case err != nil:
+		return err
+	case r.id.Version > identityVersionForced:
+		return fmt.Errorf("%w: setting %q has version %d, this version reads up to %d", store.ErrNewerFormat, identitySetting, r.id.Version, identityVersionForced)
+	case pending || r.id.Rejoins:
+		return r.refuse("its node %d goes on already: start it", r.id.NodeID)
+	case r.id.ClusterID == "":
+		return r.refuse("its node %d has never been in a cluster", r.id.NodeID)
+	}
+	err = replication.ReadMeta(r.store, r.metaReplica(), r.cfg.RaftFS, r.raftDir(r.cfg.Dir), r.machine)
+	if err = errors.Join(err, r.machine.Err()); err != nil {
+		return fmt.Errorf("%s: %w", r.cfg.Dir, err)
+	}
+	if r.machine.Image().ClusterID() == "" {
+		return r.refuse("its node %d has not got the cluster's metadata yet: nothing can go on with it", r.id.NodeID)
+	}
+	return nil
+}
+
+func (r *recovery) metaReplica() store.LogReplica {
+	return store.LogReplica{Shard: raftmeta.MetadataShard, Replica: r.id.Replica}
+}
+
+func (r *recovery) raftDir(dir string) string { return filepath.Join(dir, raftDirectory) }
+
+// lostTimeout is how long a lost node may take to answer.
+const lostTimeout = 2 * time.Second
+
+// checkLost refuses what is not lost, and where nothing stands still.
+func (r *recovery) checkLost(ctx context.Context) error {
+	img := r.machine.Image()
+	meta := img.Shard(raftmeta.MetadataShard)
+	addrs := make(map[base.NodeID]string)
+	for _, m := range r.id.Founders { // who has never registered is known by this alone
+		if slices.Contains(meta.Preferred, m.Node) {
+			addrs[m.Node] = m.RaftAddr
+		}
+	}
+	for b := range img.Brokers() {
+		addrs[b.ID] = b.RaftAddr
+	}
+	var removed error
+	for _, n := range r.cfg.Lost {
+		id := base.NodeID(n)
+		switch b := img.Broker(id); {
+		case id == r.id.NodeID:
+			return r.refuse("it is that of node %d, which is to go on and cannot be lost", id)
+		case b != nil && b.Removed: // with what had its last replica elsewhere, it may be
+			removed = fmt.Errorf("node %d was removed from the cluster before: do not name it as lost", id)
+			addrs[id] = b.RaftAddr
+		case addrs[id] == "":
+			return fmt.Errorf("the cluster has no node %d; it has %s", id, NodeList(slices.Sorted(maps.Keys(addrs))))
+		}
+		r.lost = append(r.lost, id)
+	}
+	slices.Sort(r.lost)
+	if r.lost = slices.Compact(r.lost); len(r.lost) == 0 {
+		return fmt.Errorf("no node is named that is lost; the cluster has %s", NodeList(slices.Sorted(maps.Keys(addrs))))
+	}
+	voters := meta.Voters()
+	left := slices.DeleteFunc(slices.Clone(voters), func(n base.NodeID) bool { return slices.Contains(r.lost, n) })
+	if len(left) > len(voters)/2 {
+		if err := r.findLast(left); err != nil {
+			return err
+		}
+		return r.checkSilent(ctx, addrs)
+	}
+	if removed != nil {
+		return removed
+	}
+	for _, id := range slices.Sorted(maps.Keys(addrs)) {
+		if id != r.id.NodeID && !slices.Contains(r.lost, id) {
+			r.found.Left = append(r.found.Left, id)
+		}
+	}
+	return r.checkSilent(ctx, addrs)
+}
+
+// findLast finds which shards stand still though the metadata, with what is left, does not.
+func (r *recovery) findLast(majority []base.NodeID) error {
+	img, f := r.machine.Image(), &r.found
+	f.Runs, f.First = true, r.id.NodeID
+	r.last = make(map[base.ShardID]bool)
+	here := false
+	for s := range img.Shards() {
+		left, stands := img.Remaining(s, r.lost)
+		if s.Kind == raftmeta.ShardMetadata || !stands {
+			continue
+		}
+		var all []RemainingPartition
+		for _, ref := range img.PartitionsOf(s.ID) {
+			all = append(all, RemainingPartition{Topic: img.TopicByID(ref.Topic).Name, Partition: ref.Number, NewestMs: -1})
+		}
+		switch {
+		case len(left) == 1 && left[0].Node == r.id.NodeID:
+			r.last[s.ID] = true
+			here = here || len(all) > 0
+		case len(all) == 0:
+		case len(left) == 0:
+			f.Gone = append(f.Gone, all...)
+		case len(left) == 1:
+			f.Next = append(f.Next, left[0].Node)
+		default:
+			f.Several = append(f.Several, all...)
+		}
+	}
+	slices.Sort(f.Next)
+	f.Next = slices.Compact(f.Next)
+	if !here {
+		return &MajorityError{Left: majority, Lost: r.lost, Next: f.Next}
+	}
+	return nil
+}
+
+// MajorityError says that a cluster does without the nodes that are lost, as far as the node goes that was asked.
+type MajorityError struct {
+	Left, Lost []base.NodeID
+	Next       []base.NodeID // that have the last replicas of some partitions
+}
+
+func (e *MajorityError) Error() string {
+	if len(e.Next) > 0 {
+		return fmt.Sprintf("no partition has its last replica on this node without %s: some have it on %s", NodeList(e.Lost), NodeList(e.Next))
+	}
+	return fmt.Sprintf("%s are a majority without %s: start them, and nothing is lost", NodeList(e.Left), NodeList(e.Lost))
+}
+
+// checkSilent returns an error if a lost node takes connections of its peers.
+func (r *recovery) checkSilent(ctx context.Context, addrs map[base.NodeID]string) error {
+	ctx, cancel := context.WithTimeout(ctx, lostTimeout)
+	defer cancel()
+	errs := make([]error, len(r.lost))
+	var wg sync.WaitGroup
+	for i, id := range r.lost {
+		wg.Go(func() {
+			conn, err := r.cfg.Network.Dial(ctx, addrs[id])
+			if err != nil {
+				return // as it should be
+			}
+			errs[i] = errors.Join(fmt.Errorf("node %d is not lost: it answers at %s. If it is to be given up, stop it first, for ever", id, addrs[id]), conn.Close())
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// survey finds what this node's replicas have.
+func (r *recovery) survey() error {
+	img := r.machine.Image()
+	f := &r.found
+	f.Node, f.ClusterID, f.lineage, f.Lost = r.id.NodeID, r.id.ClusterID, r.id.lineage, r.lost
+	f.NextShard, f.NextPartition = img.NextShard(), img.NextPartition()
+	for s := range img.Shards() {
+		here, ok := s.On(r.id.NodeID)
+		if s.ID == raftmeta.MetadataShard {
+			here.ID, ok = r.id.Replica, true
+		}
+		if !ok || f.Runs && !r.last[s.ID] {
+			continue
+		}
+		if _, err := r.store.AppliedIndex(s.ID); err != nil {
+			r.cfg.Logger.Warn("a replica is damaged and cannot go on", "shard", s.ID, "err", err)
+			continue
+		}
+		stand, err := replication.Stand(r.store, store.LogReplica{Shard: s.ID, Replica: here.ID})
+		if err != nil {
+			return err
+		}
+		if stand.Index == 0 && s.Joins(here.ID) {
+			continue // it was to come, and has nothing
+		}
+		out := RemainingShard{Shard: s.ID, Replica: here.ID, Standing: stand}
+		if out.Partitions, err = r.partitions(img, s.ID); err != nil {
+			return err
+		}
+		f.Shards = append(f.Shards, out)
+	}
+	// What is here may have ids that this metadata does not know of, since its end is lost.
+	replicas, err := r.store.Replicas()
+	if err != nil {
+		return err
+	}
+	for _, x := range replicas {
+		f.NextShard = max(f.NextShard, x.Shard+1)
+		ids, err := r.store.ShardPartitions(x.Shard)
+		if err != nil {
+			return err
+		}
+		for _, id := range ids {
+			f.NextPartition = max(f.NextPartition, id+1)
+		}
+	}
+	return nil
+}
+
+func (r *recovery) partitions(img *raftmeta.Image, shard base.ShardID) (all []RemainingPartition, err error) {
+	var ids []base.PartitionID
+	for id, ref := range img.PartitionsOf(shard) {
+		ids = append(ids, id)
+		all = append(all, RemainingPartition{Topic: img.TopicByID(ref.Topic).Name, Partition: ref.Number, NewestMs: -1})
+	}
+	var errs []error
+	err = r.store.Peek(ids, func(i int, p store.Peek, err error) {
+		if err != nil {
+			errs = append(errs, fmt.Errorf("topic %q partition %d: %w", all[i].Topic, all[i].Partition, err))
+			return
+		}
+		all[i].Records, all[i].NewestMs = p.Records, p.MaxTimestamp
+	})
+	slices.SortFunc(all, func(a, b RemainingPartition) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	return all, errors.Join(err, errors.Join(errs...))
+}
+
+// compare finds which of the replicas that are left is ahead in each shard.
+func (r *recovery) compare() error {
+	f := &r.found
+	if f.Runs {
+		for _, s := range f.Shards {
+			f.Goes = append(f.Goes, s.Shard)
+		}
+		return nil
+	}
+	all := []Remains{f.Remains}
+	for _, o := range r.cfg.Others {
+		switch {
+		case o.Node == f.Node:
+			continue
+		case o.ClusterID != f.ClusterID || o.lineage != f.lineage:
+			return fmt.Errorf("what node %d has is of another cluster", o.Node)
+		case !slices.Equal(o.Lost, f.Lost):
+			return fmt.Errorf("what node %d has was found without %s, and this without %s: all that are left must name the same nodes as lost", o.Node, NodeList(o.Lost), NodeList(f.Lost))
+		case slices.ContainsFunc(all, func(a Remains) bool { return a.Node == o.Node }):
+			return fmt.Errorf("what node %d has is named twice", o.Node)
+		}
+		all = append(all, o)
+	}
+	missing := slices.DeleteFunc(slices.Clone(f.Left), func(n base.NodeID) bool {
+		return slices.ContainsFunc(all, func(a Remains) bool { return a.Node == n })
+	})
+	if len(missing) > 0 && r.cfg.Execute {
+		return &OthersError{Missing: missing}
+	}
+	slices.SortFunc(all, func(a, b Remains) int { return cmp.Compare(a.Node, b.Node) })
+	r.kept = make(map[base.ShardID]keptReplica)
+	next := make(map[base.ShardID]base.ReplicaID)
+	for _, a := range all {
+		f.NextShard, f.NextPartition = max(f.NextShard, a.NextShard), max(f.NextPartition, a.NextPartition)
+		for _, s := range a.Shards {
+			next[s.Shard] = max(next[s.Shard], s.NextReplica)
+			if best, ok := r.kept[s.Shard]; !ok || s.Ahead(best.Standing) {
+				r.kept[s.Shard] = keptReplica{a.Node, s}
+			}
+		}
+	}
+	for id, k := range r.kept {
+		k.NextReplica = next[id]
+		r.kept[id] = k
+		if k.node == f.Node {
+			f.Goes = append(f.Goes, id)
+		}
+	}
+	slices.Sort(f.Goes)
+	if len(missing) > 0 {
+		return nil // what they have is not gone
+	}
+	f.First = r.kept[raftmeta.MetadataShard].node
+	img := r.machine.Image()
+	for s := range img.Shards() {
+		k, ok := r.kept[s.ID]
+		for _, ref := range img.PartitionsOf(s.ID) {
+			p := RemainingPartition{Topic: img.TopicByID(ref.Topic).Name, Partition: ref.Number, NewestMs: -1}
+			switch {
+			case !ok:
+				f.Gone = append(f.Gone, p)
+			case !slices.ContainsFunc(k.Partitions, func(o RemainingPartition) bool { return o.Topic == p.Topic && o.Partition == p.Partition }):
+				f.Anew = append(f.Anew, p)
+			}
+		}
+	}
+	return nil
+}
+
+// OthersError says of which other nodes that are left too it has to be known what they have.
+type OthersError struct{ Missing []base.NodeID }
+
+func (e *OthersError) Error() string {
+	return fmt.Sprintf("%s may have more than this node: what is there has to be known first", NodeList(e.Missing))
+}
