@@ -1,0 +1,365 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// ask asks the brokers for everything, but for what before has that changes slowly.
+func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, error) {
+	at := time.Now()
+	s := &snapshot{At: at, asked: at, topics: make(map[string]*topic), groups: make(map[string]*group)}
+	m, err := kadm.NewClient(client).BrokerMetadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.Cluster, s.Controller = m.Cluster, m.Controller
+	for i := range m.Brokers {
+		b := &m.Brokers[i]
+		s.Nodes = append(s.Nodes, newNode(b.NodeID, b.Host, b.Port, b.Rack, b.NodeID == m.Controller))
+	}
+	// The client would keep what it is told of all topics, if it were asked for them by itself.
+	all := kmsg.NewPtrMetadataRequest()
+	all.Topics = nil
+	answer, err := askNodes(ctx, client, s.Nodes, all)
+	if err != nil {
+		return nil, err
+	}
+	s.addTopics(answer.(*kmsg.MetadataResponse).Topics)
+
+	// A node that is gone does not answer, and what the others say is shown all the same.
+	whole := ctx
+	ctx, cancel := context.WithTimeout(whole, nodePatience)
+	defer cancel()
+	var wg sync.WaitGroup
+	var starts, ends offsets
+	var dirs []kgo.ResponseShard
+	var down []*node
+	wg.Go(func() { ends = listOffsets(ctx, client, s.Topics, latest, false) })
+	asksSlow := before == nil || s.At.Sub(before.slow) >= slowFreshness
+	if asksSlow {
+		wg.Go(func() { starts = listOffsets(ctx, client, s.Topics, earliest, false) })
+		wg.Go(func() {
+			req := kmsg.NewPtrDescribeLogDirsRequest()
+			req.Topics = nil
+			dirs = client.RequestSharded(ctx, req)
+		})
+	}
+	wg.Go(func() { down = downNodes(ctx, client, s.Nodes) })
+	wg.Go(func() { s.addGroups(ctx, client) })
+	wg.Wait()
+	if err := whole.Err(); err != nil {
+		return nil, err
+	}
+	s.Nodes = append(s.Nodes, down...)
+	slices.SortFunc(s.Nodes, func(a, b *node) int { return cmp.Compare(a.ID, b.ID) })
+	if len(s.Nodes) > 1 {
+		drainStates(ctx, client, s.Nodes)
+	}
+	if asksSlow {
+		s.slow = s.At
+		s.addDirs(dirs)
+	} else {
+		s.keepSlow(before)
+	}
+	for _, t := range s.Topics {
+		for _, p := range t.Partitions {
+			p.End = ends.of(t.Name, p.Number).offset()
+			if asksSlow {
+				p.Start = starts.of(t.Name, p.Number).offset()
+			}
+			if p.Start < 0 { // it is newer than what is known of starts
+				p.Start = min(p.End, 0)
+			}
+			t.Records += p.Records()
+			t.Bytes += p.Bytes
+			t.ends += max(p.End, 0)
+		}
+	}
+	s.countReplicas()
+	s.countLag()
+	s.took = time.Since(s.At)
+	return s, nil
+}
+
+func newNode(id int32, host string, port int32, rack *string, controller bool) *node {
+	n := &node{ID: id, Addr: hostPort(host, port), Controller: controller, Total: -1, Usable: -1}
+	if rack != nil {
+		n.Rack = *rack
+	}
+	if n.Addr == memoryAddr {
+		n.Addr = "this process"
+	}
+	return n
+}
+
+func (s *snapshot) addTopics(all []kmsg.MetadataResponseTopic) {
+	placements := make(placements)
+	for i := range all {
+		d := &all[i]
+		if d.Topic == nil { // it is asked for by its id only
+			continue
+		}
+		t := &topic{Name: *d.Topic, ID: d.TopicID, Internal: d.IsInternal || strings.HasPrefix(*d.Topic, "__"), Err: kerr.ErrorForCode(d.ErrorCode)}
+		partitions := make([]partition, len(d.Partitions))
+		t.Partitions = make([]*partition, len(d.Partitions))
+		for j := range d.Partitions {
+			p := &d.Partitions[j]
+			partitions[j] = partition{Number: p.Partition, Leader: p.Leader, Epoch: p.LeaderEpoch, on: placements.of(p.Replicas, p.ISR), Start: -1, End: -1}
+			t.Partitions[j] = &partitions[j]
+			t.Replicas = max(t.Replicas, len(p.Replicas))
+		}
+		slices.SortFunc(t.Partitions, func(a, b *partition) int { return cmp.Compare(a.Number, b.Number) })
+		s.Topics = append(s.Topics, t)
+		s.topics[t.Name] = t
+	}
+	slices.SortFunc(s.Topics, func(a, b *topic) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// placements are those that there are, by their numbers.
+type placements map[string]*placement
+
+func (m placements) of(replicas, inSync []int32) *placement {
+	var room [64]byte
+	key := binary.AppendUvarint(room[:0], uint64(len(replicas)))
+	for _, nodes := range [...][]int32{replicas, inSync} {
+		for _, id := range nodes {
+			key = binary.AppendVarint(key, int64(id))
+		}
+	}
+	p := m[string(key)]
+	if p == nil {
+		p = &placement{replicas, inSync}
+		m[string(key)] = p
+	}
+	return p
+}
+
+// keepSlow takes over from before what was not asked for again.
+func (s *snapshot) keepSlow(before *snapshot) {
+	s.slow = before.slow
+	for _, n := range s.Nodes {
+		if at := slices.IndexFunc(before.Nodes, func(b *node) bool { return b.ID == n.ID }); at >= 0 {
+			b := before.Nodes[at]
+			n.Silent, n.DirErr, n.Bytes, n.Total, n.Usable = b.Silent, b.DirErr, b.Bytes, b.Total, b.Usable
+		}
+	}
+	for _, t := range s.Topics {
+		was := before.topics[t.Name]
+		if was == nil || was.ID != t.ID {
+			continue
+		}
+		for i, p := range t.Partitions[:min(len(t.Partitions), len(was.Partitions))] {
+			p.Start, p.Bytes = was.Partitions[i].Start, was.Partitions[i].Bytes
+		}
+	}
+}
+
+// addDirs takes over what nodes say of their disks.
+func (s *snapshot) addDirs(shards []kgo.ResponseShard) {
+	byID := make(map[int32]*node)
+	for _, n := range s.Nodes {
+		byID[n.ID] = n
+	}
+	for _, shard := range shards {
+		n := byID[shard.Meta.NodeID]
+		resp, ok := shard.Resp.(*kmsg.DescribeLogDirsResponse)
+		if n == nil {
+			continue
+		}
+		if n.Silent = shard.Err != nil; n.Silent || !ok {
+			continue
+		}
+		for i := range resp.Dirs {
+			d := &resp.Dirs[i]
+			n.DirErr = errors.Join(n.DirErr, kerr.ErrorForCode(d.ErrorCode))
+			if d.TotalBytes > 0 {
+				n.Total, n.Usable = max(n.Total, 0)+d.TotalBytes, max(n.Usable, 0)+d.UsableBytes
+			}
+			for j := range d.Topics {
+				t := s.topics[d.Topics[j].Topic]
+				for _, p := range d.Topics[j].Partitions {
+					n.Bytes += p.Size
+					if t == nil {
+						continue
+					}
+					if at, ok := slices.BinarySearchFunc(t.Partitions, p.Partition, func(a *partition, n int32) int { return cmp.Compare(a.Number, n) }); ok {
+						t.Partitions[at].Bytes = max(t.Partitions[at].Bytes, p.Size)
+					}
+				}
+			}
+		}
+	}
+}
+
+func (s *snapshot) countReplicas() {
+	byID := make(map[int32]*node)
+	for _, n := range s.Nodes {
+		byID[n.ID] = n
+	}
+	for _, t := range s.Topics {
+		for _, p := range t.Partitions {
+			if n := byID[p.Leader]; n != nil {
+				n.Leaders++
+			}
+			for _, id := range p.on.replicas {
+				if n := byID[id]; n != nil {
+					n.Replicas++
+				}
+			}
+		}
+	}
+}
+
+// downNodes returns the nodes that are registered and dead, which the metadata leaves out. Brokers
+// that cannot tell of them need not.
+func downNodes(ctx context.Context, client *kgo.Client, known []*node) (down []*node) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.EndpointType, req.IncludeFencedBrokers = 1, true
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return nil
+	}
+	for i := range resp.Brokers {
+		b := &resp.Brokers[i]
+		if b.IsFenced && !slices.ContainsFunc(known, func(n *node) bool { return n.ID == b.NodeID }) {
+			n := newNode(b.NodeID, b.Host, b.Port, b.Rack, false)
+			n.Down = true
+			down = append(down, n)
+		}
+	}
+	return down
+}
+
+// addGroups takes over which groups there are, and what they have committed.
+func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) {
+	var shardErrs []error
+	coordinated := make(map[int32][]string) // by the nodes
+	for _, shard := range client.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest()) {
+		resp, ok := shard.Resp.(*kmsg.ListGroupsResponse)
+		if err := shard.Err; err != nil || !ok {
+			shardErrs = append(shardErrs, err)
+			continue
+		}
+		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil && !errors.Is(err, kerr.CoordinatorNotAvailable) { // there was no group yet
+			shardErrs = append(shardErrs, err)
+		}
+		for i := range resp.Groups {
+			g := &resp.Groups[i]
+			if _, twice := s.groups[g.Group]; !twice {
+				s.groups[g.Group] = &group{Name: g.Group, State: g.GroupState, Type: g.GroupType, commits: make(commits)}
+				coordinated[shard.Meta.NodeID] = append(coordinated[shard.Meta.NodeID], g.Group)
+			}
+		}
+	}
+	s.GroupsErr = errors.Join(shardErrs...)
+	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
+		s.Groups = append(s.Groups, s.groups[name])
+	}
+	// Who lists a group coordinates it, and is asked by itself: the client would ask for all that there is of the
+	// groups' topics too, and keep it.
+	var left []string
+	for id, names := range coordinated {
+		answer, err := client.Broker(int(id)).RetriableRequest(ctx, commitsOf(names))
+		resp, ok := answer.(*kmsg.OffsetFetchResponse)
+		if err != nil || !ok || resp.Version < 8 { // which has one group only
+			left = append(left, names...)
+			continue
+		}
+		s.addCommits(resp)
+		for _, name := range names {
+			if errors.Is(s.groups[name].Err, kerr.NotCoordinator) {
+				left = append(left, name)
+			}
+		}
+	}
+	if len(left) == 0 {
+		return
+	}
+	for _, shard := range client.RequestSharded(ctx, commitsOf(left)) {
+		if resp, ok := shard.Resp.(*kmsg.OffsetFetchResponse); ok && shard.Err == nil {
+			s.addCommits(resp)
+		} else if asked, ok := shard.Req.(*kmsg.OffsetFetchRequest); ok {
+			for i := range asked.Groups {
+				s.groups[asked.Groups[i].Group].Err = shard.Err
+			}
+		}
+	}
+}
+
+func commitsOf(groups []string) *kmsg.OffsetFetchRequest {
+	req := kmsg.NewPtrOffsetFetchRequest()
+	for _, name := range groups {
+		one := kmsg.NewOffsetFetchRequestGroup()
+		one.Group = name
+		req.Groups = append(req.Groups, one)
+	}
+	return req
+}
+
+func (s *snapshot) addCommits(resp *kmsg.OffsetFetchResponse) {
+	for i := range resp.Groups {
+		if g := s.groups[resp.Groups[i].Group]; g != nil {
+			g.Err = cmp.Or(kerr.ErrorForCode(resp.ErrorCode), kerr.ErrorForCode(resp.Groups[i].ErrorCode))
+			g.addCommits(resp.Groups[i].Topics)
+		}
+	}
+}
+
+func (g *group) addCommits(topics []kmsg.OffsetFetchResponseGroupTopic) {
+	for i := range topics {
+		t := &topics[i]
+		list := make([]commit, 0, len(t.Partitions))
+		for j := range t.Partitions {
+			if p := &t.Partitions[j]; p.ErrorCode == 0 && p.Offset >= 0 {
+				list = append(list, commit{p.Partition, p.Offset})
+			}
+		}
+		if len(list) > 0 {
+			slices.SortFunc(list, func(a, b commit) int { return cmp.Compare(a.partition, b.partition) })
+			g.commits[t.Topic] = list
+		}
+	}
+}
+
+// find returns a partition, nil if there is none.
+func (s *snapshot) find(tp topicPartition) *partition {
+	t := s.topics[tp.Topic]
+	if t == nil {
+		return nil
+	}
+	at, ok := slices.BinarySearchFunc(t.Partitions, tp.Partition, func(a *partition, n int32) int { return cmp.Compare(a.Number, n) })
+	if !ok {
+		return nil
+	}
+	return t.Partitions[at]
+}
+
+// lag is how many records are left to read from an offset on, -1 if that is not known.
+func (p *partition) lag(from int64) int64 {
+	if p == nil || p.End < 0 {
+		return -1
+	}
+	return max(p.End-max(from, p.Start), 0)
+}
+
+func (s *snapshot) countLag() {
+	for _, g := range s.Groups {
+		for tp, at := range g.commits.all() {
+			g.Lag += max(s.find(tp).lag(at), 0)
+		}
+		g.Topics = slices.Sorted(maps.Keys(g.commits))
+	}
+}
