@@ -14,7 +14,8 @@ import (
 // times more than the Raft log keeps. It catches up all the same.
 func TestReplicaIsBuiltWhileMuchComes(t *testing.T) {
 	t.Parallel()
-	c := newDataCluster(t, 1, func(c *Config) { c.SnapshotEntries, c.LogTailEntries = 100, 500 })
+	const tail = 500
+	c := newDataCluster(t, 1, func(c *Config) { c.SnapshotEntries, c.LogTailEntries = 100, tail })
 	c.createPartition(100)
 	c.createPartition(101)
 	c.produce(100, 0, 40, 200_000)
@@ -37,6 +38,14 @@ func TestReplicaIsBuiltWhileMuchComes(t *testing.T) {
 				}
 				if err != nil {
 					t.Error(err)
+					return
+				}
+				// A fast machine would append more than is kept for anybody.
+				first, last, err := leader.node.cfg.Store.LogBounds(leader.data.id, leader.data.replica)
+				if err != nil {
+					t.Error(err)
+				}
+				if err != nil || last-first > keptMax*tail/2 {
 					return
 				}
 			}
