@@ -146,8 +146,40 @@ func (r *raftFS) written(name string, f vfs.File, err error) (vfs.File, error) {
 }
 
 func (r *raftFS) Create(name string) (vfs.File, error) {
+	if base := r.PathBase(name); base == flagFile || base == idFile {
+		f, err := r.Create(name + wholeSuffix)
+		if err != nil {
+			return nil, err
+		}
+		return &wholeFile{File: f, fs: r, name: name}, nil
+	}
 	f, err := r.FS.Create(r.name(name))
 	return r.written(name, f, err)
+}
+
+// wholeSuffix is added to the name of a wholeFile until that is durable.
+const wholeSuffix = ".new"
+
+// wholeFile gets its name when it is closed, if it was synced. dragonboat writes two files in place at its first
+// start, and would never start again with what a crash has left of one.
+type wholeFile struct {
+	vfs.File
+	fs     *raftFS
+	name   string
+	synced bool
+}
+
+func (f *wholeFile) Sync() error {
+	err := f.File.Sync()
+	f.synced = err == nil
+	return err
+}
+
+func (f *wholeFile) Close() error {
+	if err := f.File.Close(); err != nil || !f.synced {
+		return err
+	}
+	return f.fs.Rename(f.name+wholeSuffix, f.name) // dragonboat syncs the directory
 }
 
 func (r *raftFS) OpenForAppend(name string) (vfs.File, error) {

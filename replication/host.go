@@ -47,8 +47,11 @@ func (n *Node) openHost(fs *raftFS) (*dragonboat.NodeHost, error) {
 	return host, nil
 }
 
-// flagFile is where dragonboat keeps whose directory it is.
-const flagFile = "dragonboat.ds"
+// flagFile is where dragonboat keeps whose directory it is, and idFile a name that it draws for itself.
+const (
+	flagFile = "dragonboat.ds"
+	idFile   = "NODEHOST.ID"
+)
 
 // errHostDamaged is for what NewNodeHost swallows: it recovers from panics, as over a file
 // that it does not understand, and returns nothing and no error when they are no errors.
