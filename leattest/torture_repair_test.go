@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -39,16 +41,42 @@ func (r *torture) rot() {
 	}
 	for i, id := range []int{a, b} {
 		rec := rs[len(rs)*(i+2)/4]
+		logged := r.inWriteAheadLog(id, rec.Value) // first: from there it only moves to other files
 		// With a damaged write-ahead log a node that loses power does not start: that is the fault damage.
 		files, err := r.c.node(id).disk.Rot(clusterDir, rec.Value, ".log")
 		if err != nil {
 			r.t.Fatal(err)
 		}
 		r.fault("node %d has another bit in %s, offset %d of partition %d, in %q", id, rec.Value, rec.Offset, p, files)
+		if has, err := info(r.ctx, r.c.Node(id), partition(p)); len(files) == 0 && !logged && err == nil && has.LogStart <= rec.Offset && rec.Offset < has.HighWatermark {
+			r.t.Errorf("no file of node %d has %q", id, rec.Value)
+		}
 	}
 	wait := r.disturb(r.powerFailure(a, 500))
 	r.awaitWhole(p, a, b)
 	wait()
+}
+
+// inWriteAheadLog tells whether that of a node has a value.
+func (r *torture) inWriteAheadLog(id int, value []byte) bool {
+	disk := r.c.node(id).disk
+	files, err := disk.Files(clusterDir, ".log")
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return slices.ContainsFunc(files, func(name string) bool {
+		f, err := disk.FS().Open(name)
+		if errors.Is(err, fs.ErrNotExist) {
+			return false // flushed meanwhile
+		} else if err != nil {
+			r.t.Fatal(err)
+		}
+		data, err := io.ReadAll(f)
+		if err = errors.Join(err, f.Close()); err != nil {
+			r.t.Fatal(err)
+		}
+		return bytes.Contains(data, value)
+	})
 }
 
 // awaitWhole reads a partition by some nodes until all that these have matches its checksums.

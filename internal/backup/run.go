@@ -172,7 +172,7 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 // rounds copies what there is, then what has come since, and so on, until the copy is of one moment.
 func (r *run) rounds(ctx context.Context) error {
 	var release func() // of hold
-	var unheld error   // likewise
+	var unheld error   // why it has not worked
 	defer func() {
 		if release != nil {
 			release()

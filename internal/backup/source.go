@@ -22,8 +22,8 @@ type Source interface {
 	// has an offset on, or the next that there still is; about so many bytes, and at least one batch.
 	// None means that there is none now. They are the caller's, and may lie in the Memory.
 	Fetch(ctx context.Context, t *Topic, partition int32, from base.Offset, maxBytes int, in *Memory) ([][]byte, error)
-	// Hold asks all nodes to commit no transaction for txn.HoldMax, or with on false to go on. The error says
-	// which do not, and why; the copy is made all the same.
+	// Hold asks all nodes to commit no transaction for txn.HoldMax, or with on false to go on. The error names
+	// the first that does not, and why; the copy is made all the same.
 	Hold(ctx context.Context, on bool) error
 }
 

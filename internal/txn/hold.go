@@ -14,8 +14,8 @@ type hold struct {
 	over  chan struct{} // closed when another hold, or none, takes its place
 }
 
-// Hold has each End that comes from now on wait for HoldMax before it commits; false lets all go on. Aborts do not
-// wait. Who copies a cluster finds a moment without a commit that way.
+// Hold has each End that comes from now on wait until HoldMax from now before it commits; false lets all go on.
+// Aborts do not wait. Who copies a cluster finds a moment without a commit that way.
 func (c *Coordinator) Hold(on bool) {
 	var next *hold
 	if on {
