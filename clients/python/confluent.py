@@ -107,7 +107,7 @@ class Client:
         return m.offset()
 
     def produce(self, topic, records, codec="none", idempotent=False):
-        # The flush ends the linger. A batch of one record would not be compressed.
+        # The flush ends the linger.
         self.send_all(Producer({
             **where(), "acks": "all", "enable.idempotence": idempotent, "linger.ms": 5000,
             "compression.type": codec, "message.max.bytes": 10 << 20}), topic, records)

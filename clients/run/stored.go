@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,6 +13,11 @@ import (
 )
 
 var codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"} // by Kafka's numbers
+
+// shrinks is the length from which every codec makes a batch with the value of a sample smaller.
+// Clients send a batch as it is if their codec does not, and no linger keeps them from sending a
+// short record alone.
+const shrinks = 64
 
 // checkStored looks with another client at what a client has produced: the records are
 // the samples, and the batches are compressed with the codec that the scenario names,
@@ -58,16 +64,23 @@ func stored(ctx context.Context, bootstrap, topic, name string) ([]scenario.Reco
 				r.Headers = append(r.Headers, scenario.Header(h))
 			}
 			got = append(got, r)
-			switch codec := codecs[k.Attrs.CompressionType()]; {
-			case name == "idempotent" && k.ProducerID < 0:
-				return nil, fmt.Errorf("offset %d: the producer is not idempotent", k.Offset)
-			case name == "idempotent":
-			case codec != name:
-				return nil, fmt.Errorf("offset %d: the codec is %s", k.Offset, codec)
+			if err := storedAs(name, codecs[k.Attrs.CompressionType()], k); err != nil {
+				return nil, fmt.Errorf("offset %d: %w", k.Offset, err)
 			}
 		}
 	}
 	return got, nil
+}
+
+// storedAs tells how a record in a batch of that codec is not stored as the scenario wants it.
+func storedAs(scenario, codec string, k *kgo.Record) error {
+	switch {
+	case scenario == "idempotent" && k.ProducerID < 0:
+		return errors.New("the producer is not idempotent")
+	case scenario == "idempotent", codec == scenario, codec == "none" && len(k.Value) < shrinks:
+		return nil
+	}
+	return fmt.Errorf("the codec is %s", codec)
 }
 
 // checkFailover looks at what a client has left in the topic of failover: the records
