@@ -26,7 +26,7 @@ type Transactions interface {
 	// of this node. It makes the partition part of the transaction if add is set, else it returns an
 	// error for one that is none.
 	Admit(ctx context.Context, p TransactionalProducer, add bool, partitions []TopicPartition) error
-	// Hold has this node commit no transaction for a second, or with on false go on. Backups ask for it.
+	// Hold has this node commit no transaction and no update for a second, or with on false go on. Backups ask for it.
 	Hold(ctx context.Context, on bool) error
 }
 

@@ -28,8 +28,8 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		Long: "Backup copies what the brokers have to a directory of this machine. \"leat serve --dir DIR\" opens\n" +
 			"it, alone or as the first node of a new cluster. What an earlier backup there has is not copied\n" +
 			"again, and one that broke off is gone on with. The user has to have the right to read all topics\n" +
-			"and to describe the cluster. If transactions are committed without a pause, they wait for a moment,\n" +
-			"which takes the right to alter the cluster's configs.",
+			"and to describe the cluster and its configs. If transactions or updates are committed without a pause,\n" +
+			"they wait for a moment, which takes the right to alter the cluster's configs.",
 		Example: "  leat cluster backup /backups/leat",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -40,6 +40,10 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		}
 		defer client.Close()
 		src := newBackupSource(a, client)
+		warnings, err := src.watchUpdates(ctx)
+		if err != nil {
+			return err
+		}
 		bar, began := &progress{end: func() {}}, time.Now()
 		result, err := backup.Run(ctx, src, backup.Options{
 			Dir: args[0],
@@ -58,7 +62,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		result.Warnings = some(result.Warnings)
+		result.Warnings = some(append(result.Warnings, warnings...))
 		out := backedUp{Dir: args[0], Result: result, Seconds: time.Since(began).Seconds(), LeftOut: some(src.leftOut)}
 		return a.print(out, func(w io.Writer) {
 			fmt.Fprintf(w, "%s has %d partitions of %d topics; %s were copied, %s/s\n", out.Dir, out.Partitions, out.Topics,

@@ -27,6 +27,7 @@ type backupSource struct {
 	client  *kgo.Client
 	adm     *kadm.Client
 	leftOut []string
+	updates bool // the brokers tell of them, see watchUpdates
 	// What does not change with every round: what is said of topics, and the rest.
 	described  map[engine.TopicID]*backup.Topic
 	configured []backup.Configured
@@ -48,10 +49,13 @@ func (s *backupSource) Contents(ctx context.Context) (*backup.Contents, error) {
 	defer cancel()
 	all, first := new(backup.Contents), len(s.described) == 0
 	var err error
-	all.Topics, err = backup.List(func() (topics []*backup.Topic, err error) {
-		all.Cluster, topics, err = s.topics(ctx)
-		return topics, err
-	}, func(topics []*backup.Topic) error { return s.addBounds(ctx, topics) })
+	all.Updated, err = s.updatedDuring(ctx, func() (err error) {
+		all.Topics, err = backup.List(func() (topics []*backup.Topic, err error) {
+			all.Cluster, topics, err = s.topics(ctx)
+			return topics, err
+		}, func(topics []*backup.Topic) error { return s.addBounds(ctx, topics) })
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -37,6 +38,14 @@ func TestClusterBackupRights(t *testing.T) {
 	require.Contains(t, failLeat(t, exitFailed, backup...), "right to describe the cluster")
 	run("", "acl", "allow", "bob", "describe", "cluster")
 	require.Contains(t, failLeat(t, exitFailed, backup...), "topics secret: TOPIC_AUTHORIZATION_FAILED")
+	for _, operation := range []string{"read", "describe-configs"} {
+		run("", "acl", "allow", "bob", operation, "topic:*")
+	}
+	warnings := parse[backedUp](t, mustLeat(t, "", append(backup, "--json")...)).Warnings
+	require.Len(t, warnings, 1)
+	require.Contains(t, warnings[0], "describe-configs on the cluster")
+	run("", "acl", "allow", "bob", "describe-configs", "cluster")
+	require.Empty(t, parse[backedUp](t, mustLeat(t, "", append(backup, "--json")...)).Warnings)
 
 	out := parse[backedUp](t, run("", "cluster", "backup", dir, "--json"))
 	require.Len(t, out.LeftOut, 1)
@@ -140,6 +149,43 @@ func TestClusterBackupAmidTransactions(t *testing.T) {
 	require.GreaterOrEqual(t, len(found), writers)
 	for value, n := range found {
 		require.Equal(t, partitions, n, "records of transaction %s", value)
+	}
+}
+
+// A Log without a cluster stores what Process has read and made without a transaction. Each record here makes
+// the next, so in a copy of one moment there is one that the group has not read.
+func TestClusterBackupAmidUpdates(t *testing.T) {
+	t.Parallel()
+	l := newLog(t)
+	in, _ := leatOn(t, leattest.ServeKafka(t, l))
+	in("", "topic", "create", "t")
+	in("first\n", "produce", "t")
+	ctx, stop := context.WithCancel(testContext(t))
+	var all sync.WaitGroup
+	defer all.Wait()
+	defer stop()
+	begun := make(chan struct{})
+	begin := sync.OnceFunc(func() { close(begun) })
+	all.Go(func() {
+		defer begin()
+		err := l.Process(ctx, "g", []string{"t"}, func(tx *leat.Tx, r leat.Record) error {
+			if r.Offset > 0 {
+				begin()
+			}
+			return tx.Produce(leat.Record{Topic: "t"})
+		})
+		assert.ErrorIs(t, err, context.Canceled)
+	})
+	<-begun
+	for range 5 {
+		dir := filepath.Join(t.TempDir(), "copy")
+		require.Empty(t, parse[backedUp](t, in("", "cluster", "backup", dir, "--json")).Warnings)
+		copied, err := leat.Open(t.Context(), leat.Config{Dir: dir})
+		require.NoError(t, err)
+		lags, err := copied.GroupLag(t.Context(), "g")
+		require.NoError(t, errors.Join(err, copied.Close()))
+		require.Len(t, lags, 1)
+		require.EqualValues(t, 1, lags[0].Lag)
 	}
 }
 

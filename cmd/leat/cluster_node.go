@@ -24,7 +24,9 @@ const (
 	// These only the node itself tells.
 	transfersProperty = "leat.node.transfers"
 	troublesProperty  = "leat.node.troubles"
-	// holdProperty is only set, at the node itself: it commits no transaction for a second.
+	// lastUpdateProperty is of a Log without a cluster: a mark that each update changes, empty while one is stored.
+	lastUpdateProperty = "leat.node.last.update"
+	// holdProperty is only set, at the node itself: it commits nothing for a second.
 	holdProperty = "leat.node.hold.commits"
 )
 

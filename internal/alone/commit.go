@@ -69,6 +69,12 @@ type beside struct {
 
 // Commit implements engine.Committer, by one commit of the store: it needs no markers.
 func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
+	if len(batches) == 0 && offsets == nil {
+		return nil, nil
+	}
+	if err := e.updates.gate.Pass(ctx); err != nil {
+		return nil, err
+	}
 	list := make([]*store.Append, len(batches))
 	for i, a := range batches {
 		var err error
@@ -83,12 +89,9 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 		results, err := e.host.MadeCoordinator().CommitOffsets(ctx, req)
 		return results, e.outcome(ctx, batches, err)
 	}
-	if len(list) == 0 {
-		return nil, nil
-	}
 	list[0].With = len(list) - 1
 	dependOn(list[0], seen)
-	err := e.Store.Append(list, store.AppendHooks{})
+	err := e.storeUpdates(list)
 	if err == nil {
 		err = refusal(list)
 	}

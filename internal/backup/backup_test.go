@@ -33,7 +33,8 @@ type cluster struct {
 	// before is called before each Fetch, asking before a partition is asked for its end. Both may be nil.
 	before func(topic string) error
 	asking func(topic string, partition int)
-	held   bool // by Hold
+	held   bool  // by Hold
+	unheld error // what that returns instead
 }
 
 type topic struct {
@@ -105,8 +106,8 @@ func (c *cluster) of(t *backup.Topic) *topic {
 }
 
 func (c *cluster) Hold(_ context.Context, on bool) error {
-	c.held = on
-	return nil
+	c.held = on && c.unheld == nil
+	return c.unheld
 }
 
 func (c *cluster) Fetch(_ context.Context, t *backup.Topic, partition int32, from base.Offset, _ int, in *backup.Memory) ([][]byte, error) {
@@ -429,19 +430,22 @@ func TestRunWhileCompacted(t *testing.T) {
 func TestRunWhileCommitted(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
-		commits  int // until then
-		holds    bool
-		warnings int
+		commits int // until then
+		holds   bool
+		unheld  error
+		warning string // its end
 	}{
-		"once":       {commits: 1},
-		"until held": {commits: 1 << 20, holds: true},
-		"always":     {commits: 1 << 20, warnings: 1},
+		"once":        {commits: 1},
+		"until held":  {commits: 1 << 20, holds: true},
+		"always":      {commits: 1 << 20, warning: "not in others"},
+		"not allowed": {commits: 1 << 20, holds: true, unheld: errors.New("no right"), warning: "could not be held back: no right"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d, c := newDisk(), new(cluster)
 			accounts, states := &c.add("accounts", 2).Topic, c.add(engine.TransactionsTopic, 1)
 			states.Compacts = true
+			c.unheld = x.unheld
 			n := 0
 			c.asking = func(topic string, partition int) {
 				if topic != "accounts" || partition == 0 || n == x.commits || x.holds && c.held {
@@ -461,17 +465,20 @@ func TestRunWhileCommitted(t *testing.T) {
 				states.put(state(t, 5, 4))
 			}
 			r := d.mustRun(t, c)
-			require.Len(t, r.Warnings, x.warnings)
 			require.False(t, c.held)
 			require.Positive(t, n)
+			if x.warning != "" {
+				require.Len(t, r.Warnings, 1)
+				require.Regexp(t, x.warning+"$", r.Warnings[0])
+				return
+			}
+			require.Empty(t, r.Warnings)
 			var both [2][]string
 			for _, rec := range d.records(t)["accounts"] {
 				both[rec[0]-'0'] = append(both[rec[0]-'0'], rec[1:])
 			}
-			if x.warnings == 0 {
-				require.Len(t, both[0], n)
-				require.Equal(t, both[0], both[1])
-			}
+			require.Len(t, both[0], n)
+			require.Equal(t, both[0], both[1])
 		})
 	}
 }

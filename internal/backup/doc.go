@@ -31,7 +31,8 @@
 //     round removed nothing of what it copied, so the newest record of each key below the end is there.
 //   - No transaction was committed while the ends were asked for, by what __transaction_state has of that
 //     time. So each was committed before, and all its records are below the ends; or it was not, and is
-//     aborted in the copy. If many are committed the Source is asked to hold them back for a moment.
+//     aborted in the copy. A Log without a cluster stores an Update without a transaction, and its Source tells
+//     whether it has. If many are committed the Source is asked to hold them back for a moment.
 //
 // A record that deletes a key goes after a time. If an offset is missing, and it is that long since the end was
 // asked for from which the partition was copied on, the next round copies it from its beginning.
@@ -48,6 +49,5 @@
 // # Caveats
 //
 // Where transactions are committed without a pause and cannot be held back, the copy is made all the same, and
-// Result.Warnings says so. What a Log without a cluster stores in one Update is no transaction: over Kafka's
-// protocol some partitions may be copied with it and others without.
+// Result.Warnings says so.
 package backup

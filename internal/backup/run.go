@@ -191,7 +191,7 @@ func (r *run) rounds(ctx context.Context) error {
 			return err
 		}
 		var hole *job // one with a hole
-		committed := false
+		committed := r.contents.Updated
 		for _, j := range jobs {
 			if j.hole && !j.gone {
 				hole = j
@@ -212,7 +212,7 @@ func (r *run) rounds(ctx context.Context) error {
 			if unheld != nil {
 				why = fmt.Sprintf("; commits could not be held back: %v", unheld)
 			}
-			r.warn("in each of %d moments that could be the copy's, transactions were being committed: the last ones may be in some partitions and not in others%s", tries, why)
+			r.warn("in each of %d moments that could be the copy's, transactions or updates were being committed: the last ones may be in some partitions and not in others%s", tries, why)
 			return nil
 		case hole != nil && (r.round >= roundsMax || r.Clock.Now().Sub(first) > roundsTimeMax):
 			return fmt.Errorf("topic %q partition %d: what came since the round before was compacted before it could be copied, in the last of %d rounds too: raise the topic's min.compaction.lag.ms",

@@ -22,7 +22,7 @@ type Source interface {
 	// has an offset on, or the next that there still is; about so many bytes, and at least one batch.
 	// None means that there is none now. They are the caller's, and may lie in the Memory.
 	Fetch(ctx context.Context, t *Topic, partition int32, from base.Offset, maxBytes int, in *Memory) ([][]byte, error)
-	// Hold asks all nodes to commit no transaction for txn.HoldMax, or with on false to go on. The error names
+	// Hold asks all nodes to commit no transaction and no update for txn.HoldMax, or with on false to go on. The error names
 	// the first that does not, and why; the copy is made all the same.
 	Hold(ctx context.Context, on bool) error
 }
@@ -31,6 +31,9 @@ type Source interface {
 type Contents struct {
 	Cluster string // its id
 	Topics  []*Topic
+	// Updated says that while the ends were asked for, something was stored in several partitions at once of
+	// which __transaction_state does not tell.
+	Updated bool
 	// Configured is what was set for groups, users and so on.
 	Configured []Configured
 }

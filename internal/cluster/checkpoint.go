@@ -47,12 +47,20 @@ type holdRequest struct {
 type holdReply struct{}
 
 func (c *Node) serveHold(ctx context.Context, req holdRequest) (holdReply, error) {
+	return holdReply{}, c.HoldCommits(ctx, req.On)
+}
+
+// HoldCommits implements engine.Committer.
+func (c *Node) HoldCommits(ctx context.Context, on bool) error {
 	coord, err := c.host.Transactions(ctx, false)
 	if coord != nil {
-		coord.Hold(req.On)
+		coord.Hold(on)
 	}
-	return holdReply{}, err
+	return err
 }
+
+// LastUpdate implements engine.Committer.
+func (c *Node) LastUpdate() (mark string, ok bool) { return "", false }
 
 // checkpoint is a node as a backup sees it.
 type checkpoint struct{ c *Node }

@@ -22,11 +22,12 @@ type Transactions struct {
 	Coordinator func(ctx context.Context, create bool) (*txn.Coordinator, error)
 	// GroupPartition returns the partition of __consumer_offsets that has a group's offsets.
 	GroupPartition func(ctx context.Context, group string) (int32, error)
-	// Engine finds the coordinator of an id, and ends transactions in partitions whatever that says.
+	// Engine finds the coordinator of an id, ends transactions in partitions whatever that says, and holds commits back.
 	Engine interface {
 		TransactionCoordinatorOf(ctx context.Context, id string) (node int32, err error)
 		Admit(ctx context.Context, req *txn.AddRequest, here func(ctx context.Context, req *txn.AddRequest) error) error
 		WriteMarkers(ctx context.Context, list []txn.Markers) [][]error
+		HoldCommits(ctx context.Context, on bool) error
 	}
 	Code func(error) kafka.Code
 }
@@ -40,11 +41,7 @@ func (t *Transactions) CoordinatorOf(ctx context.Context, id string) (int32, err
 
 // Hold implements kafka.Transactions.
 func (t *Transactions) Hold(ctx context.Context, on bool) error {
-	c, err := t.Coordinator(ctx, false)
-	if c != nil {
-		c.Hold(on)
-	}
-	return err
+	return t.Engine.HoldCommits(ctx, on)
 }
 
 // Serve implements kafka.Transactions.

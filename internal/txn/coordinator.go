@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -17,7 +16,7 @@ type Coordinator struct {
 	opts   Options
 	steady func() time.Time // Options.Clock's, see base.Steady
 	books  *ledger.Ledger[*round]
-	held   atomic.Pointer[hold] // nil: commits do not wait
+	gate   *Gate
 }
 
 // New returns a Coordinator. It reads nothing yet: a partition is loaded by Load, or when a request
@@ -27,7 +26,7 @@ func New(opts Options) (*Coordinator, error) {
 	if err := opts.validate(); err != nil {
 		return nil, err
 	}
-	c := &Coordinator{opts: opts, steady: base.Steady(opts.Clock)}
+	c := &Coordinator{opts: opts, steady: base.Steady(opts.Clock), gate: NewGate(opts.Clock)}
 	c.books = ledger.New(ledger.Options[*round]{
 		Topic: ledger.TransactionsTopic, Label: "transaction-coordinator", Partitions: opts.Partitions, Clock: opts.Clock,
 		Open: c.open, Closed: ErrClosed, Elsewhere: ErrNotCoordinator, Unavailable: ErrNotAvailable,

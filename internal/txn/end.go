@@ -28,7 +28,9 @@ type EndRequest struct {
 // ErrLate, or a *RequestError.
 func (c *Coordinator) End(ctx context.Context, req EndRequest) (Producer, error) {
 	if req.Commit {
-		c.awaitRelease(ctx)
+		if err := c.gate.Pass(ctx); err != nil {
+			return Producer{}, err
+		}
 	}
 	var settled, lost <-chan struct{}
 	p, err := ask(ctx, c, req.TransactionalID, false, func(r *round, fresh int64) (Producer, error) {

@@ -1,0 +1,51 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/internal/engine"
+)
+
+// watchUpdates finds out whether the brokers are a Log without a cluster, whose updates are no transactions. It warns
+// if this user may not know.
+func (s *backupSource) watchUpdates(ctx context.Context) (warnings []string, err error) {
+	ctx, cancel := s.a.within(ctx)
+	defer cancel()
+	m, err := s.adm.BrokerMetadata(ctx)
+	if err != nil || !slices.Equal(m.Brokers.NodeIDs(), []int32{engine.AloneID}) {
+		return nil, err
+	}
+	switch _, err = s.lastUpdate(ctx); {
+	case errors.Is(err, errors.ErrUnsupported):
+		return nil, nil
+	case errors.Is(err, kerr.ClusterAuthorizationFailed):
+		return []string{"what Log.Update or Log.Process stored meanwhile may be in some partitions and not in others: " +
+			"to see that it is not, the user needs the right describe-configs on the cluster"}, nil
+	}
+	s.updates = err == nil
+	return nil, err
+}
+
+// updatedDuring calls fn, and tells whether a Log without a cluster has stored an update meanwhile.
+func (s *backupSource) updatedDuring(ctx context.Context, fn func() error) (bool, error) {
+	if !s.updates {
+		return false, fn()
+	}
+	before, err := s.lastUpdate(ctx)
+	if err != nil {
+		return false, err
+	}
+	if err := fn(); err != nil {
+		return false, err
+	}
+	after, err := s.lastUpdate(ctx)
+	return after == "" || after != before, err
+}
+
+func (s *backupSource) lastUpdate(ctx context.Context) (mark string, err error) {
+	return ownProperty(ctx, s.client, engine.AloneID, lastUpdateProperty)
+}
