@@ -63,10 +63,12 @@ func (c *cluster) dataLeader() *member {
 // known are tried again, so f must be idempotent.
 func (c *cluster) lead(f func(ctx context.Context, s *DataShard) error) error {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
 	for {
-		err := f(ctx, c.dataLeader().data)
+		try, end := context.WithTimeout(ctx, 20*time.Second) // what is lost with a leader gets no answer
+		err := f(try, c.dataLeader().data)
+		end()
 		if err == nil || !Retriable(err) || ctx.Err() != nil {
 			return err
 		}
