@@ -267,6 +267,7 @@ func TestNoProducerID(t *testing.T) {
 
 		v := in(StateOngoing)
 		v.producer.Epoch = epochMax
+		w.restart() // the last one may still have the partition, and would not read it again
 		w.has("id", v)
 		require.Equal(t, "Ongoing 7/32766", w.show("id"))
 		time.Sleep(2 * time.Minute)
