@@ -115,6 +115,18 @@ func (r *torture) remove(id int, disturb func(context.Context) error) {
 		r.t.Fatalf("invariant 19: %v", err)
 	}
 	r.nodes = slices.DeleteFunc(r.nodes, func(n int) bool { return n == id })
+	// Until then no node may lose its disk: two of the metadata's three voters could be gone.
+	r.eventually("its vote on the metadata has passed on", func(ctx context.Context, l *leat.Log) error {
+		info, err := l.ClusterInfo(ctx)
+		if err != nil {
+			return err
+		}
+		meta := info.Shards[slices.IndexFunc(info.Shards, func(s leat.ShardInfo) bool { return s.Kind == "metadata" })]
+		if meta.Moving || slices.ContainsFunc(meta.Replicas, func(r leat.ReplicaInfo) bool { return r.Node == uint64(id) || r.State != "voter" }) {
+			return fmt.Errorf("the metadata is %+v", meta)
+		}
+		return nil
+	})
 }
 
 // addPartition adds one to the topic, while a leader loses power or not.
