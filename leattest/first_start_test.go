@@ -10,10 +10,10 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// TestPowerLossAtTheFirstStart: a node opens again, whichever of its first writes was torn.
+// TestPowerLossAtTheFirstStart: a node opens again, at whichever of its first 42 fsyncs the power went.
 func TestPowerLossAtTheFirstStart(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it starts a node some hundred times")
+		t.Skip("it starts 168 nodes twice each, 42 at a time")
 	}
 	quiet := WithConfig(func(cfg *leat.Config) { cfg.Logger = slog.New(slog.DiscardHandler) })
 	for seed := range uint64(4) {

@@ -228,7 +228,7 @@ func TestOverloadIsRefused(t *testing.T) {
 	// with the lead keeps its room until it times out.
 	waitFor(t, "room for more", func() bool {
 		_, now, _ := leader.data.leader()
-		return now != term || fill(18) == nil
+		return now != term || fill(30) == nil
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()

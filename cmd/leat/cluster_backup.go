@@ -28,7 +28,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		Long: "Backup copies what the brokers have to a directory of this machine. \"leat serve --dir DIR\" opens\n" +
 			"it, alone or as the first node of a new cluster. What an earlier backup there has is not copied\n" +
 			"again, and one that broke off is gone on with. The user has to have the right to read all topics\n" +
-			"and to describe the cluster and its configs. If transactions or updates are committed without a pause,\n" +
+			"and to describe the cluster. If transactions or updates are committed without a pause,\n" +
 			"they wait for a moment, which takes the right to alter the cluster's configs.",
 		Example: "  leat cluster backup /backups/leat",
 		Args:    cobra.ExactArgs(1),

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -47,5 +48,8 @@ func (s *backupSource) updatedDuring(ctx context.Context, fn func() error) (bool
 }
 
 func (s *backupSource) lastUpdate(ctx context.Context) (mark string, err error) {
-	return ownProperty(ctx, s.client, engine.AloneID, lastUpdateProperty)
+	if mark, err = ownProperty(ctx, s.client, engine.AloneID, lastUpdateProperty); err != nil {
+		return "", fmt.Errorf("node %d does not tell of %s: %w", engine.AloneID, lastUpdateProperty, err)
+	}
+	return mark, nil
 }

@@ -26,7 +26,7 @@ const (
 	troublesProperty  = "leat.node.troubles"
 	// lastUpdateProperty is of a Log without a cluster: a mark that each update changes, empty while one is stored.
 	lastUpdateProperty = "leat.node.last.update"
-	// holdProperty is only set, at the node itself: it commits nothing for a second.
+	// holdProperty is only set, at the node itself: it commits no transaction and no update for a second.
 	holdProperty = "leat.node.hold.commits"
 )
 

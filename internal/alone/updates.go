@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/txn"
 )
@@ -16,7 +17,7 @@ type updates struct {
 
 	mu      sync.Mutex
 	storing int
-	last    int64 // counts on from the time of Open, so that no mark comes again after a restart
+	last    int64 // counts on from the time of Open in ns: a restart does not begin with old marks
 }
 
 // storeUpdates stores batches among which are those of a Commit.
@@ -47,9 +48,5 @@ func (e *Engine) LastUpdate() (mark string, ok bool) {
 // HoldCommits implements engine.Committer.
 func (e *Engine) HoldCommits(ctx context.Context, on bool) error {
 	e.updates.gate.Hold(on)
-	coord, err := e.host.Transactions(ctx, false)
-	if coord != nil {
-		coord.Hold(on)
-	}
-	return err
+	return engine.HoldTransactions(ctx, e.host, on)
 }

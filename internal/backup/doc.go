@@ -48,6 +48,6 @@
 //
 // # Caveats
 //
-// Where transactions are committed without a pause and cannot be held back, the copy is made all the same, and
+// Where transactions or updates are committed without a pause and cannot be held back, the copy is made all the same, and
 // Result.Warnings says so.
 package backup

@@ -52,11 +52,7 @@ func (c *Node) serveHold(ctx context.Context, req holdRequest) (holdReply, error
 
 // HoldCommits implements engine.Committer.
 func (c *Node) HoldCommits(ctx context.Context, on bool) error {
-	coord, err := c.host.Transactions(ctx, false)
-	if coord != nil {
-		coord.Hold(on)
-	}
-	return err
+	return engine.HoldTransactions(ctx, c.host, on)
 }
 
 // LastUpdate implements engine.Committer.
