@@ -102,6 +102,9 @@ func (r *torture) lateRequests() {
 	r.repeating.Store(true)
 	r.c.ResetConnections()
 	r.hold(2000)
+	for until := time.Now().Add(healWithin); r.late.Load() == before && time.Now().Before(until); {
+		r.pause(lateMax) // clients may still be getting over the fault before
+	}
 	r.repeating.Store(false)
 	r.c.ResetConnections()
 	if r.late.Load() == before {
