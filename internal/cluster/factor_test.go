@@ -124,3 +124,16 @@ func (h *heard) Handle(_ context.Context, r slog.Record) error {
 	}
 	return nil
 }
+
+// listen makes it a node's.
+func (h *heard) listen(cfg *leat.Config) { cfg.Logger = slog.New(h) }
+
+// was reports whether the message has come.
+func (h *heard) was() bool {
+	select {
+	case <-h.said:
+		return true
+	default:
+		return false
+	}
+}

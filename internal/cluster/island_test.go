@@ -145,3 +145,11 @@ func (i *island) recover(id int, lost []uint64, execute bool, others ...*cluster
 	}
 	return cluster.Recover(i.t.Context(), cfg)
 }
+
+// metadata returns the metadata's shard as a node knows it.
+func (i *island) metadata(by int) leat.ShardInfo {
+	i.t.Helper()
+	info, err := i.logs[by].ClusterInfo(i.t.Context())
+	require.NoError(i.t, err)
+	return info.Shards[slices.IndexFunc(info.Shards, func(s leat.ShardInfo) bool { return s.Kind == "metadata" })]
+}

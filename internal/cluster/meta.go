@@ -22,17 +22,23 @@ const metadataTimeout = time.Minute
 const refusalWait = 2 * time.Second
 
 // changeMetadata makes a change that decide decides on an image, and returns its result
-// and an image that shows it. What has become stale meanwhile is decided anew, so decide
-// may be called again. A nil command is no change. The error is decide's, the
+// and an image that shows it. What has become stale meanwhile is decided anew, and so is what was refused for an
+// image that is not the newest, so decide may be called again. A nil command is no change. The error is decide's, the
 // *raftmeta.Error of a refusal, ctx's, or engine.ErrClosed.
 func (c *Node) changeMetadata(ctx context.Context, decide func(img *raftmeta.Image) (raftmeta.Command, error)) (raftmeta.Result, *raftmeta.Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	defer context.AfterFunc(c.changing, cancel)()
 	defer context.AfterFunc(c.failing, cancel)() // what was changed would never be seen here
-	for {
+	for newest := false; ; {
 		img := c.machine.Image()
 		cmd, err := decide(img)
+		if err != nil && !newest {
+			newest = true
+			if c.knowNewest(ctx); c.machine.Image() != img {
+				continue
+			}
+		}
 		if cmd == nil || err != nil {
 			return raftmeta.Result{}, img, err
 		}
@@ -61,6 +67,19 @@ func (c *Node) changeMetadata(ctx context.Context, decide func(img *raftmeta.Ima
 		case !errors.Is(refused, raftmeta.Stale):
 			return res, img, refused
 		}
+	}
+}
+
+// newestMax bounds how long the newest metadata is waited for. Without a leader there is none newer than what
+// this node has.
+const newestMax = time.Second
+
+// knowNewest waits until this node has the metadata as it is now, if somebody leads it.
+func (c *Node) knowNewest(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, newestMax)
+	defer cancel()
+	if err := c.metaShard().ReadIndex(ctx); err != nil {
+		c.logger.Debug("the metadata may be old", "err", err)
 	}
 }
 
