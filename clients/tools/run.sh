@@ -152,13 +152,16 @@ scenario_transactions() {
 }
 
 # copier is the program by which Kafka tests its own transactions. It aborts some, and is killed in a loop.
+# It asks for its position before it fences its last life, and gives up after a minute. If that life was killed with
+# offsets in its transaction the answer has to wait for the transaction's timeout, which is also a minute by default.
 scenario_copier() {
 	local t=$PREFIX-copier records=2000 kills=3 life says copier
 	topics --create --topic "$t" --partitions 1 --replication-factor "$REPLICATION"
 	topics --create --topic "$t-out" --partitions 1 --replication-factor "$REPLICATION"
 	seq "$records" | producer --topic "$t"
 	local copy=(org.apache.kafka.tools.TransactionalMessageCopier --broker-list "$BOOTSTRAP" --input-topic "$t" --input-partition 0
-		--output-topic "$t-out" --consumer-group "$t" --transactional-id "$t" --transaction-size 50 --enable-random-aborts)
+		--output-topic "$t-out" --consumer-group "$t" --transactional-id "$t" --transaction-size 50 --enable-random-aborts
+		--transaction-timeout 20000)
 	for life in $(seq "$kills"); do
 		exec {says}< <(become=exec tool "${copy[@]}")
 		copier=$!
