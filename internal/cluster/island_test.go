@@ -37,7 +37,7 @@ type island struct {
 
 const islandDir = "/leat"
 
-// newIsland opens the n nodes of a cluster.
+// newIsland opens the n nodes of a cluster, and returns when each knows of all.
 func newIsland(t *testing.T, n int, tune func(*leat.Config)) *island {
 	t.Helper()
 	i := &island{t: t, net: faultnet.New(1), disks: make(map[int]*faultdisk.Disk), seeds: make(map[uint64]string), tune: tune, logs: make(map[int]*leat.Log)}
@@ -54,6 +54,12 @@ func newIsland(t *testing.T, n int, tune func(*leat.Config)) *island {
 		i.stop(all...)
 	})
 	require.NoError(t, i.start(ids...))
+	for _, l := range i.logs {
+		require.Eventually(t, func() bool {
+			info, err := l.ClusterInfo(t.Context())
+			return err == nil && len(info.Nodes) == n && !slices.ContainsFunc(info.Nodes, func(n leat.NodeInfo) bool { return n.State != "active" })
+		}, time.Minute, 10*time.Millisecond)
+	}
 	return i
 }
 

@@ -68,11 +68,6 @@ func TestKeepLastReplicas(t *testing.T) {
 		t.Skip("takes some seconds")
 	}
 	c := newIsland(t, 5, nil)
-	require.Eventually(t, func() bool { // else all is on the first of them
-		info, err := c.logs[1].ClusterInfo(t.Context())
-		require.NoError(t, err)
-		return len(info.Nodes) == 5 && !slices.ContainsFunc(info.Nodes, func(n leat.NodeInfo) bool { return n.State != "active" })
-	}, time.Minute, 10*time.Millisecond)
 	c.fill(1, "t", 4, 600) // three of its shards have two replicas on nodes 4 and 5
 	c.awaitInSync()
 	lost := []uint64{4, 5}
