@@ -18,7 +18,7 @@ func TestRefusalsAreOfTheNewestMetadata(t *testing.T) {
 	gaveUp := &heard{message: "the metadata may be old", said: make(chan struct{})}
 	c := newIsland(t, 3, gaveUp.listen)
 	leader := max(1, int(c.metadata(1).Leader)) // there is none during an election
-	late := 3 // those who join ask the first node
+	late := 3                                   // those who join ask the first node
 	if leader == late {
 		late = 2
 	}
