@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -241,7 +242,7 @@ func (s *backupSource) addBounds(ctx context.Context, topics []*backup.Topic) er
 		for i := range t.Partitions {
 			low, _ := starts.Lookup(t.Name, int32(i))
 			end, ok := ends.Lookup(t.Name, int32(i))
-			err := errors.Join(low.Err, end.Err)
+			err := cmp.Or(end.Err, low.Err)
 			if errors.Is(err, kerr.UnknownTopicOrPartition) || !ok && err == nil {
 				t.Partitions[i].Gone = true
 				continue

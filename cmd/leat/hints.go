@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+const noLeaderHint = "no broker leads the partition now: \"leat cluster status\" shows which nodes it waits for"
+
 // hints is what can be done about an error of Kafka's protocol.
 var hints = []struct {
 	err  error
@@ -23,6 +25,8 @@ var hints = []struct {
 	{kerr.MessageTooLarge, "the topic's max.message.bytes says how large a batch may be; \"leat topic alter --config max.message.bytes=...\" changes it"},
 	{kerr.UnsupportedVersion, "the brokers do not serve this; a newer version of them may"},
 	{kerr.NotEnoughReplicas, "too few replicas are in sync for min.insync.replicas, see \"leat cluster status\""},
+	{kerr.NotLeaderForPartition, noLeaderHint},
+	{kerr.LeaderNotAvailable, noLeaderHint},
 	{kerr.ClusterAuthorizationFailed, "--tls-cert and --tls-key, or --user, show the brokers who this client is; \"leat acl explain\" tells who may do it"},
 	{kerr.TopicAuthorizationFailed, "the brokers do not let this client: --user says who it is, \"leat acl explain\" tells who may do it"},
 	{kerr.GroupAuthorizationFailed, "the brokers do not let this client: --user says who it is, \"leat acl explain\" tells who may do it"},
