@@ -485,11 +485,15 @@ func TestTableWatch(t *testing.T) {
 	ctx, cancel := context.WithCancel(within(t))
 	defer cancel()
 	const last = 50
+	seen := make(chan struct{})
+	see := sync.OnceFunc(func() { close(seen) })
+	defer see()
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for i := range last {
 			put(t, table, "a="+strconv.Itoa(i+1), "x="+strconv.Itoa(i+1))
 		}
+		<-seen // nobody is told of a row that was gone before the loop began
 		put(t, table, "b")
 	})
 	at, deleted := 0, false
@@ -506,6 +510,7 @@ func TestTableWatch(t *testing.T) {
 			at = v
 		} else {
 			require.Equal(t, "b", string(r.Key))
+			see()
 			deleted = r.Value == nil
 		}
 		if deleted && at == last {
