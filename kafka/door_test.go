@@ -88,9 +88,22 @@ func TestFailedLoginIsRead(t *testing.T) {
 	c.AwaitClosed()
 }
 
+// shareLines reports whether two of the addresses, or of the users from them, have the same line by chance.
+func shareLines(g *guesses, logins [][2]string) bool {
+	lines, hosts := make(map[*guessLine]bool), make(map[string]bool)
+	for _, l := range logins {
+		ofAddr, ofUser := g.lines(l[0], l[1])
+		lines[ofAddr], lines[ofUser], hosts[l[0]] = true, true, true
+	}
+	return len(lines) < len(hosts)+len(logins)
+}
+
 // Guessing is slowed down, for one user from one address before others notice.
 func TestGuesses(t *testing.T) {
 	g := newGuesses()
+	for shareLines(g, [][2]string{{"10.0.0.1", "alice"}, {"10.0.0.1", "bob"}, {"10.0.0.2", "alice"}, {"2001:db8::2", "x"}, {"2001:db8:0:1::2", "x"}}) {
+		g = newGuesses()
+	}
 	now := time.Unix(1, 0)
 	free := func(host, user string) time.Duration {
 		wait, ok := g.turn(now, host, user)

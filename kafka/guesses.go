@@ -12,11 +12,13 @@ import (
 // before anything is checked, good ones too: so nobody learns from a quick answer, or by having many
 // connections. A user that is guessed from one address still gets in from the others.
 //
-// The table has a fixed size. Two that share a line slow each other, and no more than that.
+// The tables have a fixed size. Two that share a line slow each other, and no more than that. An address shares
+// none with a user, whose rule would cut its count down.
 type guesses struct {
 	seed maphash.Seed
 	mu   sync.Mutex
-	line [guessLines]guessLine
+	// addrs and users have half of the lines each.
+	addrs, users [guessLines / 2]guessLine
 }
 
 const (
@@ -54,16 +56,16 @@ func (g *guesses) lines(host, user string) (ofAddr, ofUser *guessLine) {
 			host = p.String()
 		}
 	}
-	at := func(parts ...string) *guessLine {
+	at := func(table []guessLine, parts ...string) *guessLine {
 		var h maphash.Hash
 		h.SetSeed(g.seed)
 		for _, p := range parts {
 			_, _ = h.WriteString(p) // it never fails
 			_ = h.WriteByte(0)
 		}
-		return &g.line[h.Sum64()%guessLines]
+		return &table[h.Sum64()%uint64(len(table))]
 	}
-	return at(host), at(host, user)
+	return at(g.addrs[:], host), at(g.users[:], host, user)
 }
 
 // turn returns how long a login has to wait before it is checked. It is refused if that is too long.
