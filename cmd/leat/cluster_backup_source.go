@@ -222,7 +222,38 @@ func (s *backupSource) addSizes(ctx context.Context, topics []*backup.Topic) err
 	return about(err, "", "topics %s", strings.Join(others, ", "))
 }
 
+// addBounds adds where the partitions begin and end. What passes, such as another leader, is waited for.
 func (s *backupSource) addBounds(ctx context.Context, topics []*backup.Topic) error {
+	err := s.askBounds(ctx, topics)
+	for err != nil && mayPass(err) {
+		if ended := pauseToRetry(ctx); ended != nil {
+			return errors.Join(ended, err)
+		}
+		if again := s.askBounds(ctx, topics); again == nil || ctx.Err() == nil { // else the one before tells more
+			err = again
+		}
+	}
+	return err
+}
+
+// mayPass reports whether a request that has failed may succeed later.
+func mayPass(err error) bool {
+	var code *kerr.Error
+	return !errors.As(err, &code) || code.Retriable || errors.Is(err, kerr.UnknownTopicID)
+}
+
+// pauseToRetry waits before the next attempt. The error is why ctx has ended.
+func pauseToRetry(ctx context.Context) error {
+	timer := time.NewTimer(100 * time.Millisecond)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return context.Cause(ctx)
+}
+
+func (s *backupSource) askBounds(ctx context.Context, topics []*backup.Topic) error {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -276,16 +307,11 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 			}
 			return nil, err
 		}
-		var code *kerr.Error
-		if errors.As(err, &code) && !code.Retriable && !errors.Is(err, kerr.UnknownTopicID) {
+		if !mayPass(err) {
 			return nil, err
 		}
-		timer := time.NewTimer(100 * time.Millisecond)
-		select {
-		case <-timer.C:
-		case <-within.Done():
-			timer.Stop()
-			return nil, errors.Join(context.Cause(within), err)
+		if ended := pauseToRetry(within); ended != nil {
+			return nil, errors.Join(ended, err)
 		}
 		found, merr := s.adm.ListTopicsWithInternal(within, t.Name)
 		if merr != nil {

@@ -152,6 +152,27 @@ func TestClusterBackupAmidTransactions(t *testing.T) {
 	}
 }
 
+// A backup waits for a partition's leader until its timeout, and leaves no partition out.
+func TestClusterBackupWaitsForLeaders(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("three processes, and a timeout that runs out")
+	}
+	addrs := addrtest.FreeN(t, 6)
+	nodes := startNodes(t, addrs)
+	in, fail := leatOn(t, addrs[3])
+	in("", "topic", "create", "all", "--replication-factor", "3") // waits until each node can be given replicas
+	in("", "topic", "create", "t", "-p", "12", "--replication-factor", "1")
+	require.Zero(t, nodes[2].end(t, syscall.SIGTERM), nodes[2].diagnostics())
+	dir := filepath.Join(t.TempDir(), "copy")
+	require.Contains(t, fail(exitFailed, "cluster", "backup", dir, "--timeout", "10s"), "did not answer within 10s")
+	nodes[2] = startProcess(t, nodes[2].cmd.Args[1:]...)
+	in("", "cluster", "backup", dir)
+	for _, p := range nodes {
+		require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
+	}
+}
+
 // A Log without a cluster stores what Process has read and made without a transaction. Each record here makes
 // the next, so in a copy of one moment there is one that the group has not read.
 func TestClusterBackupAmidUpdates(t *testing.T) {
