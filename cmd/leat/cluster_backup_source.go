@@ -225,8 +225,8 @@ func (s *backupSource) addSizes(ctx context.Context, topics []*backup.Topic) err
 // addBounds adds where the partitions begin and end. What passes, such as another leader, is waited for.
 func (s *backupSource) addBounds(ctx context.Context, topics []*backup.Topic) error {
 	err := s.askBounds(ctx, topics)
-	for err != nil && mayPass(err) {
-		if ended := pauseToRetry(ctx); ended != nil {
+	for pause := newRetryPause(); err != nil && mayPass(err); {
+		if ended := pause.Wait(ctx, nil); ended != nil {
 			return errors.Join(ended, err)
 		}
 		if again := s.askBounds(ctx, topics); again == nil || ctx.Err() == nil { // else the one before tells more
@@ -242,15 +242,9 @@ func mayPass(err error) bool {
 	return !errors.As(err, &code) || code.Retriable || errors.Is(err, kerr.UnknownTopicID)
 }
 
-// pauseToRetry waits before the next attempt. The error is why ctx has ended.
-func pauseToRetry(ctx context.Context) error {
-	timer := time.NewTimer(100 * time.Millisecond)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	return context.Cause(ctx)
+// newRetryPause returns the pauses between the attempts of one request.
+func newRetryPause() *engine.Backoff {
+	return engine.NewBackoff(base.SystemClock{}, 100*time.Millisecond, 100*time.Millisecond)
 }
 
 func (s *backupSource) askBounds(ctx context.Context, topics []*backup.Topic) error {
@@ -291,7 +285,7 @@ func (s *backupSource) askBounds(ctx context.Context, topics []*backup.Topic) er
 func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int, _ *backup.Memory) ([][]byte, error) {
 	within, cancel := s.a.within(ctx)
 	defer cancel()
-	for {
+	for pause := newRetryPause(); ; {
 		batches, err := s.fetch(within, t, number, from, maxBytes)
 		switch {
 		case err == nil || ctx.Err() != nil:
@@ -310,7 +304,7 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 		if !mayPass(err) {
 			return nil, err
 		}
-		if ended := pauseToRetry(within); ended != nil {
+		if ended := pause.Wait(within, nil); ended != nil {
 			return nil, errors.Join(ended, err)
 		}
 		found, merr := s.adm.ListTopicsWithInternal(within, t.Name)

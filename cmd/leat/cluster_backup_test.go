@@ -152,7 +152,7 @@ func TestClusterBackupAmidTransactions(t *testing.T) {
 	}
 }
 
-// A backup waits for a partition's leader until its timeout, and leaves no partition out.
+// A backup waits for a partition's leader until its timeout, and then fails. Once the leader is back it succeeds.
 func TestClusterBackupWaitsForLeaders(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

@@ -138,7 +138,7 @@ func (l *valueLog) write(b []byte) (valueRef, error) {
 			return valueRef{}, err
 		}
 	}
-	// Space that is asked for ahead makes fsyncs cheap, of which a bulkFile has one: it only slows that down.
+	// Space that is asked for ahead makes fsyncs cheap, and a bulkFile has few: there it only costs time.
 	if end := l.size + int64(len(b)); end > l.space && !l.bulk {
 		l.space = max(end, min(end+min(max(l.size, minValueSpace), maxValueSpace), l.fileBytes))
 		// Only for speed; a disk that is full fails the write.
