@@ -75,19 +75,30 @@ func (r *currentRecord) kv() KV {
 
 func getCurrentValue(d *ledger.Decoder) *currentValue {
 	getVersion0(d, "ConsumerGroupCurrentMemberAssignmentValue")
-	v := &currentValue{epoch: d.Int32(), previous: d.Int32(), state: MemberState(d.Int8())}
+	v := &currentValue{epoch: d.Int32(), previous: d.Int32()}
+	state := d.Int8()
 	v.assigned = getPartitionSet(d, v)
 	v.revoking = getPartitionSet(d, v)
 	d.Tags(nil)
-	if v.state < MemberStable || v.state > MemberUnreleased {
-		d.Fail("member state %d is not known", v.state)
+	// Kafka numbers the states stable, unrevoked and unreleased from 0. leat numbers them from 1,
+	// and released versions read nothing else. Both can be decoded, because exactly the unrevoked
+	// members have partitions pending revocation.
+	switch {
+	case state < 0 || state > int8(MemberUnreleased):
+		d.Fail("member state %d is not known", state)
+	case len(v.revoking) > 0:
+		v.state = MemberUnrevoked
+	case state <= int8(MemberStable):
+		v.state = MemberStable
+	default:
+		v.state = MemberUnreleased
 	}
 	return v
 }
 
 // tagAssignmentEpochs is the tagged field AssignmentEpochs of the topics in
-// ConsumerGroupCurrentMemberAssignmentValue: one for each partition, in their order. Without
-// it they are all the member epoch.
+// ConsumerGroupCurrentMemberAssignmentValue: one for each partition, in their order. If it is
+// absent or null they are all the member epoch.
 const tagAssignmentEpochs = 0
 
 // putPartitionSet writes a set; of is the value that it is part of, nil for a target.
@@ -130,7 +141,7 @@ func getPartitionSet(d *ledger.Decoder, of *currentValue) partitionSet {
 			list = append(list, p)
 		}
 		d.Tags(func(tag int, field *ledger.Decoder) {
-			if tag != tagAssignmentEpochs || of == nil {
+			if tag != tagAssignmentEpochs || of == nil || field.Null(0) {
 				return
 			}
 			if epochs := field.Count(4); epochs != len(list) {

@@ -149,6 +149,9 @@
 //	       c-array of int32: the member epochs at which the partitions were given; without
 //	       it all are memberEpoch}
 //
+// Kafka writes a null tag 0 of keys 5 and 8 as the byte 0; leat omits the tag. The state of key 8
+// is 1 (stable), 2 (unrevoked) or 3 (unreleased); Kafka's 0, 1 and 2 are read too.
+//
 // The tag 10000 is ours, Kafka skips it: when the last member left, Unix
 // milliseconds, which offsets.retention.minutes counts from. Key 0 and the other
 // versions of OffsetCommitValue and GroupMetadataValue (0 to 4) are read too. Keys 4 and

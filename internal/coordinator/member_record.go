@@ -66,7 +66,7 @@ func (r *memberRecord) kv() KV {
 	return kv
 }
 
-// encode is a struct that may be null, so a byte that says that it is not comes first.
+// encode returns the tagged field. The struct is nullable, so the presence marker 1 comes first.
 func (c *classicSupport) encode() []byte {
 	var e ledger.Encoder
 	e.Int8(1)
@@ -99,7 +99,8 @@ func getMemberValue(d *ledger.Decoder) *memberValue {
 }
 
 func getClassicSupport(d *ledger.Decoder) *classicSupport {
-	if d.Int8() < 0 {
+	// In a tagged field Kafka marks a null struct with 0; elsewhere it uses -1.
+	if d.Int8() <= 0 {
 		return nil
 	}
 	c := &classicSupport{sessionTimeoutMs: d.Int32()}
