@@ -326,11 +326,13 @@ type heartbeatReply struct {
 func (c *Node) heartbeats() {
 	timer := c.clock.NewTimer(0)
 	defer timer.Stop()
+	acknowledged := c.clock.Now()
 	for {
 		select {
 		case <-timer.C():
 		case <-c.beatNow:
 		case <-c.failing.Done():
+			c.noQuorum.Store(true)
 			c.tellFailed()
 			return
 		case <-c.ctx.Done():
@@ -339,6 +341,10 @@ func (c *Node) heartbeats() {
 		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.HeartbeatInterval)
 		err := c.heartbeat(ctx)
 		cancel()
+		if err == nil {
+			acknowledged = c.clock.Now()
+		}
+		c.noQuorum.Store(err != nil && c.clock.Now().Sub(acknowledged) >= c.cfg.SessionTimeout)
 		if err != nil && c.ctx.Err() == nil {
 			c.logger.Debug("heartbeat failed", "err", err)
 			if remote, ok := errors.AsType[*replication.RemoteError](err); ok && remote.Code == callRemoved {

@@ -3,7 +3,7 @@ package engine
 // ClusterMetrics has the fields of the Log's type of this name, which says what they are.
 type ClusterMetrics struct {
 	NodeID                                                        uint64
-	Controller                                                    bool
+	Controller, NoQuorum                                          bool
 	Nodes, FencedNodes, DrainingNodes                             int
 	ShardReplicas, ShardLeaders, PartitionLeaders                 int
 	MovingShards                                                  int

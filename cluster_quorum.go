@@ -1,0 +1,93 @@
+package leat
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// ErrNoQuorum is returned by Log.Ready on a node that cannot reach a majority of the metadata
+// voters, because they are down or the node is isolated.
+var ErrNoQuorum = engine.ErrNoQuorum
+
+// Ready returns nil if the Log can serve requests: it is open, its storage has not failed, and,
+// in a cluster, a metadata quorum confirms its leader. It suits a readiness probe. It does not
+// check that every partition has a leader; see ClusterInfo.
+//
+// In a cluster Ready takes a Raft round trip, and waits up to three seconds for an election. The
+// error is ErrNoQuorum, ErrStorageFailed, ErrNodeRemoved, ErrClosed or ctx's.
+func (l *Log) Ready(ctx context.Context) error {
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	defer l.end()
+	if err := l.store.Failure(); err != nil {
+		return l.mapError(err)
+	}
+	return l.mapError(l.engine.CheckQuorum(ctx))
+}
+
+// quorumAlerts describes the quorums that are missing, of the metadata or of partitions.
+func quorumAlerts(v *engine.View) (all []string) {
+	if v.NoQuorum { // the image is stale, so no advice may be based on it
+		return []string{fmt.Sprintf("node %d has no quorum: a majority of the metadata voters is down or unreachable; start them or repair the network", v.Self)}
+	}
+	var down []base.NodeID
+	for b := range v.Image.Brokers() {
+		if b.Fenced {
+			down = append(down, b.ID)
+		}
+	}
+	counts := make(map[string]int) // of partitions, by advice
+	for s := range v.Image.Shards() {
+		left, offline := v.Image.Remaining(s, down)
+		if offline && s.Kind != raftmeta.ShardMetadata && s.Partitions > 0 {
+			counts[offlineAdvice(s.Replicas, left, down)] += s.Partitions
+		}
+	}
+	for _, advice := range slices.Sorted(maps.Keys(counts)) {
+		all = append(all, fmt.Sprintf("%d partitions stand still without nodes %s", counts[advice], advice))
+	}
+	return all
+}
+
+// offlineAdvice names the nodes that a shard without a majority lacks, and what to do. left are
+// its available replicas.
+//
+// Recovery continues from the last replica and discards the acknowledged records that only others
+// have. A node that is down may be restarting with its data intact, so recovery is advised only
+// if every missing replica is known to be lost.
+func offlineAdvice(replicas, left []raftmeta.Replica, down []base.NodeID) string {
+	var missing, mayReturn []base.NodeID
+	for _, r := range replicas {
+		if slices.ContainsFunc(left, func(l raftmeta.Replica) bool { return l.Node == r.Node }) {
+			continue
+		}
+		missing = append(missing, r.Node)
+		if r.State != raftmeta.ReplicaLost && slices.Contains(down, r.Node) {
+			mayReturn = append(mayReturn, r.Node)
+		}
+	}
+	list := func(nodes []base.NodeID, separator string) string {
+		slices.Sort(nodes)
+		return nodeNumbers(slices.Compact(nodes), separator)
+	}
+	advice := list(slices.Clone(missing), ", ")
+	if len(mayReturn) > 0 {
+		advice += fmt.Sprintf(": start nodes %s, which may hold acknowledged records that no running node has", list(mayReturn, ", "))
+	} else {
+		advice += ": their replicas are lost"
+	}
+	if len(left) == 1 {
+		advice += fmt.Sprintf("; node %d has the only available replicas", left[0].Node)
+		if len(mayReturn) == 0 {
+			advice += fmt.Sprintf(": stop it and run \"leat cluster recover --dir DIR --lost %s\" there", list(missing, ","))
+		}
+	}
+	return advice
+}

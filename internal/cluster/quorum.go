@@ -1,0 +1,41 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// quorumCheckTimeout bounds CheckQuorum. It is longer than an election.
+const quorumCheckTimeout = 3 * time.Second
+
+// CheckQuorum implements engine.Members with a ReadIndex on the metadata shard.
+func (c *Node) CheckQuorum(ctx context.Context) error {
+	if !c.noQuorum.Load() {
+		check, cancel := context.WithTimeout(ctx, quorumCheckTimeout)
+		defer cancel()
+		defer context.AfterFunc(c.changing, cancel)()
+		if c.metaShard().ReadIndex(check) == nil {
+			return nil
+		}
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return c.orClosed(fmt.Errorf("%w: node %d cannot reach a majority of the metadata voters", engine.ErrNoQuorum, c.self))
+}
+
+// currentLeader is like leading, but returns no leader where the node's knowledge may be stale.
+// Leaders of shards without a local replica are learned from heartbeat responses, and a
+// metadata observer never times out its leader; without a quorum nothing corrects either.
+func (c *Node) currentLeader(shard base.ShardID) leadership {
+	at := c.leading(shard)
+	if c.noQuorum.Load() && (shard == raftmeta.MetadataShard || c.shards.get(shard) == nil) {
+		at.Node = 0
+	}
+	return at
+}
