@@ -59,6 +59,7 @@ const (
 	GroupIDNotFound              Code = 69
 	FetchSessionIDNotFound       Code = 70
 	InvalidFetchSessionEpoch     Code = 71
+	TopicDeletionDisabled        Code = 73
 	FencedLeaderEpoch            Code = 74
 	UnknownLeaderEpoch           Code = 75
 	UnsupportedCompressionType   Code = 76

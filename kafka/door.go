@@ -7,6 +7,7 @@ import (
 	"net"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -57,22 +58,25 @@ func (d *door) listen(at net.Addr) { d.private = d.private || isLoopback(at) }
 
 // mechanisms returns what clients can log in by.
 func (d *door) mechanisms() (names []string) {
-	if d.private {
+	cleartext := d.private || d.policy.Mechanisms != nil // or enabled by name
+	if cleartext {
 		names = append(names, sasl.Plain)
 	}
 	if d.policy.Login == nil || d.policy.Keys != nil {
 		names = append(names, sasl.ScramSHA256, sasl.ScramSHA512)
 	}
-	if d.private && (d.policy.Login != nil || d.policy.Tokens != nil) {
+	if cleartext && (d.policy.Login != nil || d.policy.Tokens != nil) {
 		names = append(names, sasl.OAuthBearer)
 	}
-	return names
+	return slices.DeleteFunc(names, func(m string) bool { return !d.policy.Enables(m) })
 }
 
 // takes reports whether somebody can log in by a mechanism. The nodes of the cluster do by one that
 // may not be for clients.
-func (d *door) takes(mechanism string) bool {
-	return mechanism == sasl.ScramSHA256 || slices.Contains(d.mechanisms(), mechanism)
+func (d *door) takes(c *conn, mechanism string) bool {
+	// The client id proves nothing: challenge accepts only nodes for a disabled mechanism.
+	forNodes := d.policy.Enables(mechanism) || strings.HasPrefix(c.client.ID, access.NodeClient)
+	return mechanism == sasl.ScramSHA256 && forNodes || slices.Contains(d.mechanisms(), mechanism)
 }
 
 // storesUsers reports whether those that log in with a password are stored in the Log.
@@ -101,6 +105,9 @@ func (d *door) keys(c *conn, user, mechanism string) (k access.Keys, ok bool, er
 // changed alone. Without any, ok is false and the mechanism one that they might be for.
 func (d *door) lastKeys(c *conn, user string) (mechanism string, k access.Keys, ok bool, err error) {
 	mechanism = sasl.ScramSHA256
+	if k, ok := d.policy.PlainUsers[user]; ok || d.policy.PlainUsers != nil && user != d.policy.Admin {
+		return mechanism, k, ok, nil
+	}
 	for _, m := range scramMechanisms {
 		other, there, err := d.keys(c, user, m)
 		if err != nil {
@@ -233,6 +240,9 @@ type account struct {
 
 // isCurrent reports whether the user still has these keys.
 func (d *door) isCurrent(a *account) bool {
+	if k, ok := d.policy.PlainUsers[a.user]; ok && k.Equal(a.keys) {
+		return true
+	}
 	k, ok := d.server.backend.Book().Users()[a.user][a.mechanism]
 	return ok && k.Equal(a.keys)
 }

@@ -120,7 +120,7 @@ func (c *conn) enterWithoutSASL() error {
 	d := c.server.door
 	var who access.Identity
 	err := errNotLoggedIn
-	if cert := c.certificate(); cert != nil {
+	if cert := c.certificate(); cert != nil && !d.policy.RequireSASL {
 		if who, err = d.checkCertificate(c, access.Login{Certificate: cert, Host: c.client.Host}); err == nil {
 			err = c.enter(who, nil)
 		}
@@ -185,7 +185,7 @@ func (c *conn) choose(mechanism string, version int16) Code {
 		}
 		l.again = now
 	}
-	if !d.takes(mechanism) {
+	if !d.takes(c, mechanism) {
 		return UnsupportedSASLMechanism // some clients try another one now
 	}
 	if l.stage == entered {
@@ -310,6 +310,7 @@ func (c *conn) challenge(message []byte) ([]byte, error) {
 	case user == access.NodesUser && l.mechanism == sasl.ScramSHA256:
 		k, ok, err = d.keysOfNodes()
 		l.isNode = ok
+	case !d.policy.Enables(l.mechanism): // only for nodes
 	default:
 		k, ok, err = d.keys(c, user, l.mechanism)
 	}

@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 	"crypto/x509"
+	"slices"
 	"time"
 )
 
@@ -22,6 +23,15 @@ type Policy struct {
 	// AllowWithoutRule lets everybody use what no rule names
 	// (allow.everyone.if.no.acl.found).
 	AllowWithoutRule bool
+
+	// Mechanisms are the only SASL mechanisms that clients may use; nil is all that are safe on the
+	// listener (sasl.enabled.mechanisms).
+	Mechanisms []string
+	// RequireSASL keeps a verified certificate from authenticating a client.
+	RequireSASL bool
+	// PlainUsers, if not nil, has the SCRAM-SHA-256 keys of the only users that PLAIN accepts
+	// besides Admin.
+	PlainUsers map[string]Keys
 
 	// Users has the keys of each user by name.
 	Users map[string]UserKeys
@@ -53,6 +63,11 @@ type Policy struct {
 	// Denied hears of each action that was refused, and of each login. What is left out of a list
 	// since the client may not see it was not refused.
 	Denied func(d Denial)
+}
+
+// Enables reports whether Mechanisms lets clients use a SASL mechanism.
+func (p *Policy) Enables(mechanism string) bool {
+	return p.Mechanisms == nil || slices.Contains(p.Mechanisms, mechanism)
 }
 
 // Tokens tells whose a token is. The error is why it is not good.
