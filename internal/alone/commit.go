@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
@@ -20,7 +21,7 @@ func (e *Engine) Rows(context.Context, bool) (engine.Rows, error) {
 	return rows{e.Store.RowView()}, nil
 }
 
-// Yield implements engine.Committer: who has changed the row is done.
+// Yield implements engine.Committer. The conflicting write is complete, or Commit has waited for it.
 func (e *Engine) Yield(ctx context.Context, _ int) error { return ctx.Err() }
 
 // rows are those of all tables at one moment.
@@ -87,7 +88,7 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 		req := *offsets
 		req.Beside = &beside{list, seen}
 		results, err := e.host.MadeCoordinator().CommitOffsets(ctx, req)
-		return results, e.outcome(ctx, batches, err)
+		return results, e.outcome(ctx, batches, seen, err)
 	}
 	list[0].With = len(list) - 1
 	dependOn(list[0], seen)
@@ -95,23 +96,56 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 	if err == nil {
 		err = refusal(list)
 	}
-	return nil, e.outcome(ctx, batches, err)
+	return nil, e.outcome(ctx, batches, seen, err)
 }
 
 // outcome completes the error of a commit: with the topic that was deleted meanwhile, or by saying that
 // it is open what became of it.
-func (e *Engine) outcome(ctx context.Context, batches []*engine.Append, err error) error {
+func (e *Engine) outcome(ctx context.Context, batches []*engine.Append, seen engine.Seen, err error) error {
+	var locked *store.RowLockedError
 	switch {
+	case errors.As(err, &locked):
+		return e.awaitUnlock(ctx, locked)
 	case errors.Is(err, store.ErrPartitionDropped): // so it is over, and the batches are not used any more
-		for _, a := range batches {
-			if errors.Is(a.Err, store.ErrPartitionDropped) {
-				return a.To.(*partition).topic.gone()
+		for _, p := range partitionsOf(batches, seen) {
+			if p.Opened().Leaving() {
+				return p.(*partition).topic.gone()
 			}
 		}
 	case err != nil && (ctx.Err() != nil && errors.Is(err, ctx.Err()) || errors.Is(err, store.ErrFailed) || errors.Is(err, coordinator.ErrNotAvailable)):
 		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, err)
 	}
 	return err
+}
+
+// partitionsOf returns the partitions that a commit writes or has read. All of them are open.
+func partitionsOf(batches []*engine.Append, seen engine.Seen) (all []engine.Partition) {
+	for _, a := range batches {
+		all = append(all, a.To)
+	}
+	for _, r := range seen.Rows {
+		all = append(all, r.In)
+	}
+	for _, r := range seen.Ranges {
+		all = append(all, r.In)
+	}
+	return all
+}
+
+// lockWaitMax bounds one wait for an open transaction, because a group member sends no heartbeat
+// while it commits. It is real time: a test's clock may stand still.
+const lockWaitMax = 100 * time.Millisecond
+
+// awaitUnlock delays the retry of an update that an open transaction blocks, and returns the conflict.
+// If the Log is closing it returns ErrClosed, since the transaction may never end.
+func (e *Engine) awaitUnlock(ctx context.Context, locked *store.RowLockedError) error {
+	ctx, cancel := context.WithTimeout(ctx, lockWaitMax)
+	defer cancel()
+	locked.Wait(ctx)
+	if e.closing.Load() {
+		return engine.ErrClosed
+	}
+	return locked
 }
 
 // refusal returns why batches that go together were refused, or nil.

@@ -228,6 +228,9 @@ func (s *Store) admitRows(group []*Append) bool {
 		err = s.checkReads(group[0])
 	}
 	if err == nil {
+		err = s.checkPendingWrites(group)
+	}
+	if err == nil {
 		return true
 	}
 	for _, a := range group {
