@@ -42,9 +42,16 @@ func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine
 	defer cancel()
 	defer context.AfterFunc(c.host.Draining(), cancel)()
 	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
-	for {
+	for tries := 1; ; tries++ {
 		changed := c.leaders.Next()
 		results, err := c.tryCommit(trying, batches, conditionsOf(batches, seen), offsets)
+		if errors.Is(err, store.ErrRowChanged) && len(seen.Rows) == 0 && len(seen.Ranges) == 0 {
+			// A row is locked. Nothing was read, so the same batches stay valid.
+			if c.Yield(trying, tries) == nil {
+				continue
+			}
+			return nil, cmp.Or(ctx.Err(), err)
+		}
 		if err == nil || errors.Is(err, engine.ErrOutcomeUnknown) || !mayPass(err) {
 			return results, err
 		}
