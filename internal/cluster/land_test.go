@@ -24,13 +24,13 @@ type landing struct {
 func newLanding(at base.Offset) *landing {
 	c := &Node{clock: base.SystemClock{}}
 	l := &landing{x: newRemoteReads(c), woke: make(chan struct{}, 1)}
-	l.f = &remoteFlight{remoteSource: remoteSource{node: 2}, cancel: func() {}}
+	l.f = &remoteFlight{remoteSource: remoteSource{node: 2}, cancel: func() {}, index: make(map[*Partition]int)}
 	topic := &Topic{name: "t"}
 	toRead := func(number int32) *reader {
 		p := &Partition{c: c, topic: topic, number: number, shard: 16 + base.ShardID(number)}
 		r := &reader{c: c, part: p, replica: p, wake: l.woke}
 		r.remote.at, r.remote.flight = at, l.f
-		l.f.readers, l.f.at = append(l.f.readers, r), append(l.f.at, at)
+		l.f.add(r)
 		return r
 	}
 	l.a, l.b = toRead(0), toRead(1)
