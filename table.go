@@ -96,6 +96,9 @@ func (t *Table) mapError(err error) error {
 }
 
 // Get returns the row of a key, or false if there is none. What it returns is durable, and is the caller's.
+//
+// Get sees every write that was acknowledged before the call. In a cluster it confirms that with the partition's
+// leader, and returns a *LeaderError if none responds before ctx ends, or within 5 s if ctx cannot end.
 func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err error) {
 	l := t.topic.log
 	if err := l.begin(ctx); err != nil {
@@ -122,6 +125,7 @@ func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err err
 //
 // Between two rows there may be 5 minutes since the loop began, not more. On a node of a cluster each partition
 // is as it was at a moment of its own, and what the node has no replica of comes in pages, each of its own moment.
+// Like Get, Range sees every write that was acknowledged before the loop began, or returns a *LeaderError.
 func (t *Table) Range(ctx context.Context, from, to []byte) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		s, err := t.look(ctx, from, to)
@@ -151,7 +155,7 @@ func (t *Table) look(ctx context.Context, from, to []byte) (*tableLook, error) {
 	if err != nil {
 		return nil, err
 	}
-	view, err := l.engine.Rows(ctx, false)
+	view, err := l.engine.Rows(ctx, true)
 	if err != nil {
 		return nil, t.mapError(err)
 	}

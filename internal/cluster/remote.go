@@ -81,9 +81,11 @@ func isInterruption(err error) bool {
 // bounds asks the leader of a partition for the log start and the high watermark.
 func (c *Node) bounds(ctx context.Context, p *Partition) (low, end base.Offset, err error) {
 	err = c.askLeaderOf(ctx, p, func() error {
-		if r := c.stored(p); r != nil {
-			low, end = r.LogStart(), r.HighWatermark()
+		r := c.stored(p)
+		if r == nil {
+			return c.notLeader(p.shard)
 		}
+		low, end = r.LogStart(), r.HighWatermark()
 		return nil
 	}, func(ctx context.Context, node base.NodeID) (err error) {
 		if low, _, err = c.listOffset(ctx, node, p, peer.OffsetEarliest); err == nil {
@@ -98,9 +100,11 @@ func (c *Node) bounds(ctx context.Context, p *Partition) (low, end base.Offset, 
 // Partition.OffsetForTime does.
 func (c *Node) offsetForTime(ctx context.Context, p *Partition, ms int64) (at base.Offset, t time.Time, err error) {
 	err = c.askLeaderOf(ctx, p, func() (err error) {
-		if r := c.stored(p); r != nil {
-			at, t, err = engine.OffsetForTime(r, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
+		r := c.stored(p)
+		if r == nil {
+			return c.notLeader(p.shard)
 		}
+		at, t, err = engine.OffsetForTime(r, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
 		return err
 	}, func(ctx context.Context, node base.NodeID) error {
 		// The end comes first, so that no record is between the two answers.

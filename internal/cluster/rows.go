@@ -16,15 +16,15 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// Rows are read in the replica of this node as it is. It may be behind: what an update has read is compared
-// where it is led, and after a conflict the replica first catches up. A node without a replica asks the leader.
+// Rows are read in this node's replica once it has caught up, and otherwise from the leader. Only the first
+// attempt of an update reads a replica that may lag: the leader validates those reads at the commit.
 
 // rows are those of the partitions that one update, or one loop, reads.
 type rows struct {
-	c     *Node
-	ctx   context.Context
-	again bool
-	// views has one for each shard that was read of.
+	c       *Node
+	ctx     context.Context
+	current bool
+	// views has one for each shard that was read, or nil if its leader is read instead.
 	views map[base.ShardID]*store.RowView
 	// newest is of the partitions that another node was asked for.
 	newest map[*Partition]base.Offset
@@ -33,8 +33,8 @@ type rows struct {
 var _ engine.Rows = (*rows)(nil)
 
 // Rows implements engine.Committer.
-func (c *Node) Rows(ctx context.Context, again bool) (engine.Rows, error) {
-	return &rows{c: c, ctx: ctx, again: again, views: make(map[base.ShardID]*store.RowView), newest: make(map[*Partition]base.Offset)}, nil
+func (c *Node) Rows(ctx context.Context, current bool) (engine.Rows, error) {
+	return &rows{c: c, ctx: ctx, current: current, views: make(map[base.ShardID]*store.RowView), newest: make(map[*Partition]base.Offset)}, nil
 }
 
 // yieldMax bounds the pause before an update is tried again. It begins with a part of what one takes.
@@ -59,23 +59,21 @@ func (c *Node) Yield(ctx context.Context, tries int) error {
 	}
 }
 
-// look returns this node's replica and how to read it, or nil if it has none.
-func (r *rows) look(p *Partition) (*store.RowView, *store.Partition, error) {
-	stored := r.c.stored(p)
-	if stored == nil || stored.Importing() {
-		return nil, nil, nil
-	}
-	v := r.views[p.shard]
-	if v == nil {
-		if sh := r.c.shards.get(p.shard); r.again && sh != nil {
-			if err := sh.raft.ReadIndex(r.ctx); err != nil {
-				return nil, nil, nil // the leader knows more
-			}
+// look returns this node's replica and its view, or nil if the leader must be read. The choice holds
+// for the whole shard until Close, so that no read is older than an earlier Newest.
+func (r *rows) look(p *Partition) (*store.RowView, *store.Partition) {
+	v, chosen := r.views[p.shard]
+	if !chosen {
+		if r.current && p.current(r.ctx) != nil || !r.current && p.complete() != nil {
+			v = r.c.store.RowView()
 		}
-		v = r.c.store.RowView()
 		r.views[p.shard] = v
 	}
-	return v, stored, nil
+	stored := p.here()
+	if _, remote := r.newest[p]; remote || stored == nil {
+		return nil, nil
+	}
+	return v, stored
 }
 
 // elsewhere tells errors of a replica that is being replaced.
@@ -86,15 +84,11 @@ func elsewhere(err error) bool {
 // Row implements engine.Rows.
 func (r *rows) Row(in engine.Partition, key []byte) (store.Row, bool, error) {
 	p := in.(*Partition)
-	v, stored, err := r.look(p)
-	if err == nil && v != nil {
+	if v, stored := r.look(p); v != nil {
 		row, ok, err := v.Row(stored, key)
 		if err == nil || !elsewhere(err) {
 			return row, ok, err
 		}
-	}
-	if err != nil {
-		return store.Row{}, false, err
 	}
 	return p.rowOfLeader(r.ctx, key)
 }
@@ -105,19 +99,18 @@ func (r *rows) Newest(in engine.Partition) (base.Offset, error) {
 	if at, known := r.newest[p]; known {
 		return at, nil
 	}
-	v, stored, err := r.look(p)
-	if err == nil && v != nil {
+	if v, stored := r.look(p); v != nil {
 		at, err := v.Newest(stored)
 		if err == nil || !elsewhere(err) {
 			return at, err
 		}
 	}
+	page, err := p.pageOfLeader(r.ctx, rowsRequest{Most: 1})
 	if err != nil {
 		return 0, err
 	}
-	page, err := p.pageOfLeader(r.ctx, rowsRequest{Most: 1})
 	r.newest[p] = page.Newest
-	return page.Newest, err
+	return page.Newest, nil
 }
 
 // Rows implements engine.Rows. What another node has comes in pages, which may be of several moments; a
@@ -125,13 +118,7 @@ func (r *rows) Newest(in engine.Partition) (base.Offset, error) {
 func (r *rows) Rows(in engine.Partition, from, to []byte) iter.Seq2[store.Row, error] {
 	p := in.(*Partition)
 	return func(yield func(store.Row, error) bool) {
-		_, far := r.newest[p]
-		v, stored, err := r.look(p)
-		if err != nil {
-			yield(store.Row{}, err)
-			return
-		}
-		if v != nil && !far {
+		if v, stored := r.look(p); v != nil {
 			for row, err := range v.Rows(stored, from, to) {
 				if err != nil && elsewhere(err) {
 					err = &engine.LeaderError{Topic: p.topic.name, Partition: p.number, Rule: "has come to this node anew: read again", Err: err}
@@ -170,7 +157,9 @@ func (r *rows) Durable() error { return nil }
 // Close implements engine.Rows.
 func (r *rows) Close() (err error) {
 	for _, v := range r.views {
-		err = errors.Join(err, v.Close())
+		if v != nil {
+			err = errors.Join(err, v.Close())
+		}
 	}
 	r.views = nil
 	return err
@@ -178,7 +167,7 @@ func (r *rows) Close() (err error) {
 
 // Row implements engine.Partition.
 func (r *Partition) Row(ctx context.Context, key []byte) (store.Row, bool, error) {
-	if stored := r.here(); stored != nil {
+	if stored := r.current(ctx); stored != nil {
 		row, ok, err := stored.Row(key)
 		if err == nil || !elsewhere(err) {
 			return row, ok, err
