@@ -206,66 +206,6 @@ func (s *tableLook) next(ctx context.Context) (produce.Row, bool, error) {
 	return r, ok, s.t.mapError(err)
 }
 
-// Watch returns what Range does, and then each change of a row with such a key, waiting for the next: a
-// record without a value deletes its row. Changes come in the order in which they were stored, within a
-// partition. Those that Compact removes before the loop gets to them are left out, never the newest one of a
-// key. A change that came while the rows were read may come again behind them.
-//
-// An error comes with an empty Record, and ends it, as that of ctx does.
-func (t *Table) Watch(ctx context.Context, from, to []byte) iter.Seq2[Record, error] {
-	return func(yield func(Record, error) bool) {
-		from, to := bytes.Clone(from), bytes.Clone(to)
-		// From where the log is now. What is stored from here on comes as a change.
-		changes, err := t.topic.log.NewConsumer(Assign(t.topic.name), StartAt(Latest), WithResetPolicy(ResetEarliest))
-		if err != nil {
-			yield(Record{}, err)
-			return
-		}
-		defer changes.Close()
-		rows, err := t.look(ctx, from, to)
-		if err != nil {
-			yield(Record{}, err)
-			return
-		}
-		if !rows.each(ctx, yield) {
-			return
-		}
-		for r, err := range changes.Records(ctx) {
-			if err == nil && !produce.Within(r.Key, from, to) {
-				continue
-			}
-			if err == nil && int(r.Partition) < len(rows.ends) && r.Offset <= rows.ends[r.Partition] {
-				// The row may have been newer already.
-				var now Offset
-				if now, err = t.newest(ctx, &r); err == nil && now > r.Offset {
-					continue
-				}
-			}
-			if !yield(r, err) || err != nil {
-				return
-			}
-		}
-	}
-}
-
-// newest returns the offset of the newest record of the row that a record changes, or -1.
-func (t *Table) newest(ctx context.Context, r *Record) (Offset, error) {
-	l := t.topic.log
-	if err := l.begin(ctx); err != nil {
-		return 0, err
-	}
-	defer l.end()
-	p, err := t.topic.Partition(r.Partition)
-	if err != nil {
-		return 0, err
-	}
-	row, ok, err := p.at.Row(ctx, r.Key)
-	if !ok {
-		row.Offset = -1
-	}
-	return row.Offset, p.mapError(err)
-}
-
 // Get returns the value of a row, or false if there is none, as it was when the update first read a row, with
 // what the update has done itself. The value is the caller's. If the row has changed when the update is
 // stored, the function runs again.

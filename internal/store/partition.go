@@ -29,6 +29,8 @@ type Partition struct {
 	records  atomic.Int64
 	// compactedTo is where the records begin that no compaction has seen.
 	compactedTo atomic.Int64
+	// tombstonesTo is above every tombstone that compaction has removed.
+	tombstonesTo atomic.Int64
 	// unstable is one above the first offset of the oldest transaction that is open as far as
 	// readers know, or 0.
 	unstable atomic.Int64
@@ -230,6 +232,7 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 	p.hw.Store(int64(st.next))
 	p.logStart.Store(int64(st.logStart))
 	p.compactedTo.Store(int64(st.compactedTo))
+	p.tombstonesTo.Store(int64(st.compactedTo)) // the exact offset is not stored
 	p.publishTotals(st)
 	return nil
 }

@@ -33,10 +33,15 @@ func (c *rowCleaner) begin(p *Partition) {
 // is left, nor can one come, so that the row need not be remembered any more. An older one may be there
 // that was made by buildRows: it goes, too.
 func (c *rowCleaner) tombstone(r *recordbatch.Record) {
+	c.p.tombstonesTo.Store(max(c.p.tombstonesTo.Load(), int64(r.Offset)+1))
 	if c.p.rows.Load() != nil {
 		c.stale = append(c.stale, staleRow{key: appendRowKey(nil, c.p.id, r.Key), upTo: r.Offset})
 	}
 }
+
+// TombstonesFrom returns an offset from which compaction has removed no tombstone. It advances before
+// a tombstone disappears from reads.
+func (p *Partition) TombstonesFrom() base.Offset { return base.Offset(p.tombstonesTo.Load()) }
 
 // look reads what is there of the rows that were noted.
 func (c *rowCleaner) look() (err error) {

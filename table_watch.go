@@ -1,0 +1,156 @@
+package leat
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"iter"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// ErrWatchBehind ends a Table.Watch that may have missed a delete, because compaction removed the
+// tombstone before the loop reached it. Discard the state built from the Watch and start a new one.
+var ErrWatchBehind = errors.New("leat: watch fell behind compaction and may have missed a delete; discard its state and watch again")
+
+// Watch returns what Range does, and then each change of a row with such a key, waiting for the next: a
+// record without a value deletes its row. Changes come in the order in which they were stored, within a
+// partition. Those that Compact removes before the loop gets to them are left out, never the newest one of a
+// key. A change that came while the rows were read may come again behind them. All records are the caller's.
+//
+// If the loop lags by more than TopicConfig.DeleteRetention and compaction removes a tombstone that it has not
+// reached, Watch returns ErrWatchBehind. A node without a replica cannot tell which records were removed, and
+// returns ErrWatchBehind whenever compaction has overtaken the loop.
+//
+// An error comes with an empty Record, and ends it, as that of ctx does.
+func (t *Table) Watch(ctx context.Context, from, to []byte) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		from, to := bytes.Clone(from), bytes.Clone(to)
+		changes, err := t.topic.log.NewConsumer(WithResetPolicy(ResetEarliest))
+		if err != nil {
+			yield(Record{}, err)
+			return
+		}
+		defer changes.Close()
+		// The changes start first. The rows then include at least everything before that start.
+		if err := t.assignAtEnd(ctx, changes); err != nil {
+			yield(Record{}, err)
+			return
+		}
+		rows, err := t.look(ctx, from, to)
+		if err != nil {
+			yield(Record{}, err)
+			return
+		}
+		if !rows.each(ctx, yield) {
+			return
+		}
+		for r, err := range changes.Records(ctx) {
+			if err == nil && !produce.Within(r.Key, from, to) {
+				continue
+			}
+			if err == nil && int(r.Partition) < len(rows.ends) && r.Offset <= rows.ends[r.Partition] {
+				// The row may have been newer already.
+				var now Offset
+				if now, err = t.newest(ctx, &r); err == nil && now > r.Offset {
+					continue
+				}
+			}
+			if !yield(cloneRecord(r), err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// assignAtEnd assigns every partition of the table to c, at its last stable offset.
+func (t *Table) assignAtEnd(ctx context.Context, c *Consumer) error {
+	l := t.topic.log
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	defer l.end()
+	parts, err := t.partitions()
+	if err != nil {
+		return err
+	}
+	for _, p := range parts {
+		end, err := p.end(ctx, true)
+		if err != nil {
+			return err
+		}
+		if _, err := c.assign(&Partition{topic: t.topic, number: p.number, at: watchedPartition{p.at}}, end); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// newest returns the offset of the newest record of the row that a record changes, or -1.
+func (t *Table) newest(ctx context.Context, r *Record) (Offset, error) {
+	l := t.topic.log
+	if err := l.begin(ctx); err != nil {
+		return 0, err
+	}
+	defer l.end()
+	p, err := t.topic.Partition(r.Partition)
+	if err != nil {
+		return 0, err
+	}
+	row, ok, err := p.at.Row(ctx, r.Key)
+	if !ok {
+		row.Offset = -1
+	}
+	return row.Offset, p.mapError(err)
+}
+
+// cloneRecord copies the bytes that a consumer's record shares with other readers.
+func cloneRecord(r Record) Record {
+	r.Key, r.Value, r.Headers = bytes.Clone(r.Key), bytes.Clone(r.Value), slices.Clone(r.Headers)
+	for i := range r.Headers {
+		r.Headers[i].Value = bytes.Clone(r.Headers[i].Value)
+	}
+	return r
+}
+
+// watchedPartition is a partition that is read through a watchReader.
+type watchedPartition struct{ engine.Partition }
+
+func (p watchedPartition) Reader(wake chan<- struct{}, maxBytes int, committed bool) (engine.Reader, error) {
+	r, err := p.Partition.Reader(wake, maxBytes, committed)
+	return watchReader{r}, err
+}
+
+// watchReader fails a read that may have skipped a removed tombstone.
+type watchReader struct{ engine.Reader }
+
+func (r watchReader) Read(f *store.Fetch, from Offset, maxBytes int) error {
+	err := r.Reader.Read(f, from, maxBytes)
+	if (err == nil || len(f.Batches) > 0) && from < r.TombstonesFrom() && hasGap(f, from) {
+		f.Batches = f.Batches[:0]
+		return ErrWatchBehind
+	}
+	return err
+}
+
+// hasGap reports whether a read of committed records from an offset skips compacted offsets.
+func hasGap(f *store.Fetch, from Offset) bool {
+	if len(f.Batches) == 0 {
+		return min(f.HighWatermark, f.LastStable) > from
+	}
+	for _, b := range f.Batches {
+		h, err := recordbatch.ParseHeader(b)
+		if err != nil {
+			return false // the consumer stops at this batch with the error
+		}
+		if h.BaseOffset > from || h.NumRecords <= h.LastOffsetDelta {
+			return true
+		}
+		from = h.NextOffset()
+	}
+	return false
+}
