@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // Acks says what a producer waits for before it calls a record acknowledged.
@@ -156,7 +157,7 @@ type Partitioner func(r *Record, n int32) int32
 // KeyPartitioner puts a record with a key where Kafka's own clients put it:
 // the positive murmur2 hash of the key modulo the number of partitions. A record
 // without a key goes to any partition. It is the default.
-func KeyPartitioner(r *Record, n int32) int32 { return produce.KeyPartition(r.Key, n) }
+func KeyPartitioner(r *Record, n int32) int32 { return recordbatch.KeyPartition(r.Key, n) }
 
 // ManualPartitioner uses Record.Partition.
 func ManualPartitioner(r *Record, _ int32) int32 { return r.Partition }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -16,8 +17,9 @@ import (
 // which deletes the row. A row changes with the next record of its key, whoever produces it: Tx.Put, a
 // Producer, or a client of Kafka's. All methods may be called concurrently.
 //
-// A row is looked for in the partition that a Producer without options, and Kafka's own clients, choose for
-// its key. Records that another partitioner has put elsewhere are found by Range and Watch only.
+// A row is in the partition that KeyPartitioner, Kafka's default murmur2 partitioner, chooses for its key. A record
+// for another partition is rejected with an *InvalidRecordError. Misplaced rows that an earlier version stored
+// are found by Range and Watch only, and Tx.Delete deletes them.
 type Table struct{ topic *Topic }
 
 // Table returns a topic as a table. It returns ErrUnknownTopic, or a *ConfigError for a topic without
@@ -79,11 +81,12 @@ func (t *Table) partition(key []byte) (*Partition, error) {
 	if err != nil {
 		return nil, err
 	}
-	return parts[produce.KeyPartition(key, int32(len(parts)))], nil
+	return parts[recordbatch.KeyPartition(key, int32(len(parts)))], nil
 }
 
 // record makes a row what a consumer would get. The bytes are the caller's.
 func (t *Table) record(r *produce.Row) Record {
+	t.notePlacement(r.Partition, r.Key)
 	return Record{Topic: t.topic.name, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Time(), Key: r.Key, Value: r.Value, Headers: r.Headers}
 }
 
@@ -294,13 +297,6 @@ func (tx *Tx) Put(t *Table, key, value []byte) error {
 	if value == nil {
 		value = []byte{}
 	}
-	return tx.write(t, key, value)
-}
-
-// Delete deletes a row, if there is one. It is Produce of a record without a value, with its errors.
-func (tx *Tx) Delete(t *Table, key []byte) error { return tx.write(t, key, nil) }
-
-func (tx *Tx) write(t *Table, key, value []byte) error {
 	if err := tx.has(t); err != nil {
 		return err
 	}
@@ -308,4 +304,33 @@ func (tx *Tx) write(t *Table, key, value []byte) error {
 		return err
 	}
 	return tx.Produce(Record{Topic: t.topic.name, Key: key, Value: value})
+}
+
+// Delete deletes a row, if there is one. It is Produce of a record without a value, with its errors. It also
+// deletes copies of the row that an earlier version stored in other partitions, so it reads those partitions
+// until they are known to have none.
+func (tx *Tx) Delete(t *Table, key []byte) error {
+	if err := tx.enter(); err != nil {
+		return err
+	}
+	defer tx.use.Unlock()
+	if err := tx.has(t); err != nil {
+		return err
+	}
+	home, err := t.partition(key)
+	if err != nil {
+		return err
+	}
+	misplaced, err := t.misplacedCopies(tx.ctx, home, key)
+	if err != nil {
+		return tx.fail(err)
+	}
+	before := tx.do.Len()
+	for _, number := range append(misplaced, -1) {
+		if err := tx.do.AddTo(tx.ctx, &produce.Record{Topic: t.topic.name, Key: key}, number); err != nil {
+			tx.do.Undo(before)
+			return tx.fail(public(err))
+		}
+	}
+	return nil
 }

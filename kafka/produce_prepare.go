@@ -80,6 +80,11 @@ func (c *conn) produceTopic(req *kmsg.ProduceRequest, t *kmsg.ProduceRequestTopi
 	return topic, None
 }
 
+// rowReader is a Replica that stores the rows of a table.
+type rowReader interface {
+	Row(key []byte) (r store.Row, ok bool, err error)
+}
+
 // errOneBatch is what Kafka's InvalidRecordException says of the partitions of a
 // Produce.
 var errOneBatch = &recordbatch.InvalidRecordError{Record: recordbatch.NoRecord, Rule: "a Produce has exactly one batch for each partition"}
@@ -113,6 +118,13 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	rules := t.Rules()
 	one.flush = rules.Flush
 	rules.Limits.RefusedMax = room
+	rules.Limits.Placement.Partition = p.Partition
+	if rows, ok := at.Replica.(rowReader); ok && rules.Limits.Placement.Partitions > 1 {
+		rules.Limits.HasRow = func(key []byte) (bool, error) {
+			_, exists, err := rows.Row(key)
+			return exists, err
+		}
+	}
 	recode := rules.Recompress && rules.Codec != h.Codec()
 	if h.Codec() != recordbatch.None || recode {
 		d, err := c.server.borrowUnpacker(c.ctx)

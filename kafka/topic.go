@@ -28,6 +28,7 @@ type CreatedTopic struct {
 
 // Rules are what a topic's config says about produced batches.
 type Rules struct {
+	// Limits of a table have Placement.Partitions; the listener adds what depends on the partition.
 	Limits recordbatch.Limits
 	// Codec is how batches are stored, if Recompress is set.
 	Recompress bool

@@ -1,6 +1,7 @@
 package produce
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -51,14 +52,14 @@ const recordSizeSlack = 22
 
 // appendLocked puts a record into a batch. size bounds what it takes, with a
 // batch header.
-func (p *Producer) appendLocked(t *target, r *Record, size int64, c completion) error {
+func (p *Producer) appendLocked(ctx context.Context, t *target, r *Record, size int64, c completion) error {
 	s := t.state
 	now := p.Clock.Now()
 	ts, err := s.admit(r, int(size), now)
 	if err != nil {
 		return err
 	}
-	a, err := p.accumulatorLocked(t, r, int(size))
+	a, err := p.accumulatorLocked(ctx, t, r, int(size))
 	if err != nil {
 		return err
 	}

@@ -93,8 +93,8 @@ func (t *target) follow() error {
 	return nil
 }
 
-// accumulatorLocked returns that of the partition which a record goes to.
-func (p *Producer) accumulatorLocked(t *target, r *Record, size int) (*accumulator, error) {
+// accumulatorLocked returns that of the partition which a record goes to. It may release p.mu.
+func (p *Producer) accumulatorLocked(ctx context.Context, t *target, r *Record, size int) (*accumulator, error) {
 	number, err := p.partitionLocked(r, int32(len(t.accs)))
 	if err != nil {
 		return nil, err
@@ -104,6 +104,9 @@ func (p *Producer) accumulatorLocked(t *target, r *Record, size int) (*accumulat
 	}
 	if number < 0 || int(number) >= len(t.accs) {
 		return nil, fmt.Errorf("%w: topic %q has partitions 0 to %d, the partitioner chose %d", engine.ErrUnknownPartition, r.Topic, len(t.accs)-1, number)
+	}
+	if err := p.checkPlacementLocked(ctx, t.state, r, number); err != nil {
+		return nil, err
 	}
 	if a := t.accs[number]; a != nil {
 		return a, nil

@@ -77,7 +77,10 @@ func (s *Updates) New() *Update {
 func (u *Update) Len() int { return len(u.records) }
 
 // Add takes a copy of a record, for which it may have to make the topic.
-func (u *Update) Add(ctx context.Context, r *Record) error {
+func (u *Update) Add(ctx context.Context, r *Record) error { return u.AddTo(ctx, r, -1) }
+
+// AddTo is Add for a given partition of the record's topic; -1 chooses it by the key.
+func (u *Update) AddTo(ctx context.Context, r *Record, number int32) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -99,9 +102,14 @@ func (u *Update) Add(ctx context.Context, r *Record) error {
 	if err != nil {
 		return err
 	}
-	number := KeyPartition(r.Key, int32(len(t.accs)))
+	if number < 0 {
+		number = recordbatch.KeyPartition(r.Key, int32(len(t.accs)))
+	}
 	if number < 0 {
 		number = t.nextSticky(size)
+	}
+	if int(number) >= len(t.state.Parts) {
+		return engine.NoPartition(r.Topic, len(t.state.Parts), number)
 	}
 	p := u.parts[t.state.Parts[number]]
 	if p == nil {

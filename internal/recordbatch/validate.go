@@ -22,6 +22,11 @@ type Limits struct {
 	// RequireKeys refuses records without a key, as a compacted topic does
 	// (cleanup.policy=compact).
 	RequireKeys bool
+	// Placement rejects keys that belong in another partition of a table.
+	Placement Placement
+	// HasRow reports whether the partition has a row with such a key, stored by an earlier version.
+	// A tombstone for that row is accepted. Nil means that there is none.
+	HasRow func(key []byte) (bool, error)
 	// LogAppendTime says that the log will set the timestamps
 	// (message.timestamp.type): those of the producer do not matter.
 	LogAppendTime bool
@@ -141,12 +146,23 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 		}
 		noKey := l.RequireKeys && r.Key == nil
 		badTime := !l.LogAppendTime && r.Timestamp != noTimestamp && (r.Timestamp < lo || r.Timestamp > hi)
+		misplaced := !l.Placement.Holds(r.Key)
+		if misplaced && r.Value == nil && l.HasRow != nil && refused == nil {
+			exists, err := l.HasRow(r.Key)
+			if err != nil {
+				return 0, err
+			}
+			misplaced = !exists
+		}
 		switch {
-		case !noKey && !badTime:
+		case !noKey && !badTime && !misplaced:
 		case refused != nil && len(refused.Records) >= l.RefusedMax:
 			refused.Total++
 		case noKey:
 			err := &InvalidRecordError{Record: i, Rule: "Compacted topic cannot accept message without key."}
+			refused = refused.add(i, err, err.Rule)
+		case misplaced:
+			err := &InvalidRecordError{Record: i, Rule: l.Placement.Violation(r.Key)}
 			refused = refused.add(i, err, err.Rule)
 		default:
 			err := &TimestampError{Record: i, Timestamp: r.Timestamp, Min: lo, Max: hi}

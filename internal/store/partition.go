@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // Partition is one partition's key range. It is obtained from Store.Partition,
@@ -58,8 +59,9 @@ type Partition struct {
 	Times AppendTimes // the leader's
 
 	// rows is nil for a partition that keeps none. The commit leader changes it, see rows.go.
-	rows    atomic.Pointer[partitionRows]
-	keeping sync.Mutex // held by KeepRows; before maintenance
+	rows      atomic.Pointer[partitionRows]
+	placement atomic.Pointer[recordbatch.Placement] // see SetPlacement
+	keeping   sync.Mutex                            // held by KeepRows; before maintenance
 
 	mu       sync.RWMutex // lock order: compaction, maintenance, mu
 	tail     tailRing

@@ -29,9 +29,19 @@ func (a *Append) readRows() *batchRows {
 	if r.err = r.records.Reset(a.Batch, nil); r.err != nil {
 		return r
 	}
+	var at recordbatch.Placement
+	if a.Partition != nil {
+		if set := a.Partition.placement.Load(); set != nil {
+			at = *set
+		}
+	}
 	it := r.records
 	for it.Next() {
 		x := it.Record()
+		if x.Value != nil && !at.Holds(x.Key) {
+			r.err = &recordbatch.InvalidRecordError{Record: int(x.Offset - it.Header().BaseOffset), Rule: at.Violation(x.Key)}
+			return r
+		}
 		r.bytes += len(x.Key) + len(x.Value) + len(x.RawHeaders)
 	}
 	r.err = it.Err()

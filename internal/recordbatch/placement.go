@@ -1,0 +1,62 @@
+package recordbatch
+
+import "fmt"
+
+// Placement is one partition of a table, which holds only the keys that KeyPartition maps to it. The
+// zero value accepts every key.
+type Placement struct{ Partition, Partitions int32 }
+
+// Holds reports whether a key belongs in the partition. A nil key is no row, and belongs anywhere.
+func (p Placement) Holds(key []byte) bool {
+	return p.Partitions <= 1 || key == nil || KeyPartition(key, p.Partitions) == p.Partition
+}
+
+// Violation explains why a key does not belong in the partition, or returns "" if it does.
+func (p Placement) Violation(key []byte) string {
+	if p.Holds(key) {
+		return ""
+	}
+	return fmt.Sprintf("key belongs in partition %d of the table, not %d: use Kafka's default murmur2 partitioner "+
+		"(leat.KeyPartitioner; librdkafka: partitioner=murmur2_random)", KeyPartition(key, p.Partitions), p.Partition)
+}
+
+// KeyPartition returns where Kafka's own clients put a key: the positive murmur2 hash modulo
+// the number of partitions; -1, for any, without a key.
+func KeyPartition(key []byte, n int32) int32 {
+	if key == nil {
+		return -1
+	}
+	return int32(murmur2(key)&0x7fffffff) % n
+}
+
+// murmur2 is MurmurHash2 with the seed that Kafka's clients use.
+func murmur2(b []byte) uint32 {
+	const (
+		seed = 0x9747b28c
+		m    = 0x5bd1e995
+	)
+	h := uint32(seed) ^ uint32(len(b))
+	for ; len(b) >= 4; b = b[4:] {
+		k := uint32(b[0]) | uint32(b[1])<<8 | uint32(b[2])<<16 | uint32(b[3])<<24
+		k *= m
+		k ^= k >> 24
+		k *= m
+		h *= m
+		h ^= k
+	}
+	switch len(b) {
+	case 3:
+		h ^= uint32(b[2]) << 16
+		fallthrough
+	case 2:
+		h ^= uint32(b[1]) << 8
+		fallthrough
+	case 1:
+		h ^= uint32(b[0])
+		h *= m
+	}
+	h ^= h >> 13
+	h *= m
+	h ^= h >> 15
+	return h
+}

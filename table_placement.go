@@ -1,0 +1,92 @@
+package leat
+
+import (
+	"bytes"
+	"context"
+	"errors"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/recordbatch"
+)
+
+// Earlier versions accepted a key in any partition of a table, so Tx.Delete must look for the key in
+// all of them. Each Delete also scans a page of every partition. Once the scan of a partition ends
+// without finding a misplaced row, Delete skips that partition until the Log is closed.
+
+// placementScanRows is how many rows of a partition one Delete scans.
+const placementScanRows = 256
+
+// placementScan is the immutable progress of the search for misplaced rows in a partition.
+type placementScan struct {
+	next  []byte // the key at which the scan resumes
+	done  bool
+	found bool // the partition has a misplaced row
+}
+
+// misplacedCopies returns the partitions other than home that have a row with the key.
+func (t *Table) misplacedCopies(ctx context.Context, home *Partition, key []byte) (numbers []int32, err error) {
+	parts := t.topic.state.Load().partitions
+	for _, p := range parts {
+		if p == home {
+			continue
+		}
+		scan := p.placement.Load()
+		if scan == nil || !scan.done {
+			next, err := p.scanPlacement(ctx, scan, len(parts))
+			if err != nil {
+				return nil, p.mapError(err)
+			}
+			p.placement.CompareAndSwap(scan, next)
+			scan = next
+		}
+		if scan.done && !scan.found {
+			continue
+		}
+		_, exists, err := p.at.Row(ctx, key)
+		if err != nil {
+			return nil, p.mapError(err)
+		}
+		if exists {
+			numbers = append(numbers, p.number)
+		}
+	}
+	return numbers, nil
+}
+
+// scanPlacement scans the next page of rows. A nil scan starts at the first row.
+func (p *Partition) scanPlacement(ctx context.Context, scan *placementScan, partitions int) (_ *placementScan, err error) {
+	if _, err := p.at.Local(); err != nil && !errors.Is(err, engine.ErrNoReplica) { // opens it, for the view
+		return nil, err
+	}
+	view, err := p.topic.log.engine.Rows(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, view.Close()) }()
+	var from []byte
+	if scan != nil {
+		from = scan.next
+	}
+	at, scanned := recordbatch.Placement{Partition: p.number, Partitions: int32(partitions)}, 0
+	for row, err := range view.Rows(p.at, from, nil) {
+		switch {
+		case err != nil:
+			return nil, err
+		case !at.Holds(row.Key):
+			return &placementScan{done: true, found: true}, nil
+		case scanned == placementScanRows:
+			return &placementScan{next: bytes.Clone(row.Key)}, nil
+		}
+		scanned++
+	}
+	return &placementScan{done: true}, nil
+}
+
+// notePlacement records that a read has found a misplaced row. During a rolling upgrade, a leader of
+// an earlier version can still accept one after the scan has ended.
+func (t *Table) notePlacement(number int32, key []byte) {
+	parts := t.topic.state.Load().partitions
+	if at := (recordbatch.Placement{Partition: number, Partitions: int32(len(parts))}); !at.Holds(key) {
+		parts[number].placement.Store(&placementScan{done: true, found: true})
+	}
+}
