@@ -284,6 +284,9 @@ func (r *Partition) page(req rowsRequest) (page rowsReply, err error) {
 		}
 		page.Rows = append(page.Rows, newFarRow(&row))
 		bytes += len(row.Key) + len(row.Value)
+		for _, h := range row.Headers {
+			bytes += recordbatch.DecodedHeaderBytes + len(h.Key) + len(h.Value)
+		}
 	}
 	return page, nil
 }

@@ -98,7 +98,7 @@ func (s *Store) Append(appends []*Append, hooks AppendHooks) error {
 		hooks.enqueued()
 		return err
 	}
-	prepareRows(appends)
+	s.prepareRows(appends)
 	t, ok := s.committer.spare.Get().(*task)
 	if !ok {
 		t = &task{wake: make(chan signal, 1)}

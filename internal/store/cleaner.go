@@ -241,7 +241,7 @@ func (c *cleaner) piece(from base.Offset) (next base.Offset, err error) {
 		edits = append(edits, e)
 		written += int64(len(out))
 		next = b.header.NextOffset()
-		return c.bytesDone < pieceReadBytes && written < pieceWriteBytes && len(edits) < pieceEdits, nil
+		return c.bytesDone < pieceReadBytes && written < pieceWriteBytes && len(edits) < pieceEdits && c.rows.bytes < pieceReadBytes, nil
 	})
 	if err != nil {
 		return 0, err

@@ -150,7 +150,7 @@ func (a *Apply) admitRows(p *Partition, c *AppendCommand, kind txnKind) (rows *b
 		return nil, nil
 	}
 	if len(c.Batch) > 0 && !c.Header.IsControl() {
-		if rows = (&Append{Batch: c.Batch}).readRows(); rows.err != nil {
+		if rows = (&Append{Batch: c.Batch}).readRows(nil); rows.err != nil {
 			return nil, fmt.Errorf("%w: %w", recordbatch.ErrInvalidRecord, rows.err)
 		}
 		if rows.bytes > rowsBytesMax {

@@ -11,24 +11,30 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// batchRows are the records of a batch that is appended to a partition with rows, unpacked and found
-// whole by who appends it, so that the commit leader is quick.
+// batchRows is a batch for a partition with rows, validated by the caller of Append so that the commit
+// leader is quick.
 type batchRows struct {
-	records recordbatch.Iterator // at its beginning
-	bytes   int                  // of keys, headers and values
+	// records is at the first record. It is valid until the Decompressor that read it is used again.
+	records recordbatch.Iterator
+	bytes   int // of keys, headers and values
+	count   int // of records
 	err     error
 }
 
-// readRows unpacks the records of a batch once.
-func (a *Append) readRows() *batchRows {
+// storedBytes is what the rows add to a commit at most.
+func (r *batchRows) storedBytes() int { return r.bytes + r.count*(openRowKeyLen+rowHeadBytes) }
+
+// readRows validates and measures the records of a batch, once. A nil d decompresses into a new buffer.
+func (a *Append) readRows(d *recordbatch.Decompressor) *batchRows {
 	if a.rows != nil {
 		return a.rows
 	}
 	r := new(batchRows)
 	a.rows = r
-	if r.err = r.records.Reset(a.Batch, nil); r.err != nil {
+	if r.err = r.records.Reset(a.Batch, d); r.err != nil {
 		return r
 	}
+	r.count = r.records.Left()
 	var at recordbatch.Placement
 	if a.Partition != nil {
 		if set := a.Partition.placement.Load(); set != nil {
@@ -48,13 +54,27 @@ func (a *Append) readRows() *batchRows {
 	return r
 }
 
-// prepareRows reads the batches that will be rows.
-func prepareRows(appends []*Append) {
+// prepareRows reads the batches that will be rows. A small request can hold many batches that each
+// decompress to a lot, so the decompressed records are not kept: see rowRecords.
+func (s *Store) prepareRows(appends []*Append) {
 	for _, a := range appends {
-		if a.Partition.rows.Load() != nil && !a.Header.IsControl() {
-			a.readRows()
+		switch {
+		case a.Partition.rows.Load() == nil || a.Header.IsControl():
+		case a.Header.Codec() == recordbatch.None:
+			a.readRows(nil)
+		default:
+			d := <-s.rows.decompressors
+			a.readRows(d).records = recordbatch.Iterator{}
+			s.rows.decompressors <- d
 		}
 	}
+}
+
+// rowRecords returns the records of a batch that rowsErr has accepted, valid until the next call. Only the
+// commit leader calls it.
+func (a *Append) rowRecords() (it recordbatch.Iterator, err error) {
+	err = it.Reset(a.Batch, &a.Partition.store.rows.leaderDecompressor)
+	return it, err
 }
 
 // rowsErr returns what is wrong with a batch whose records become rows.
@@ -62,13 +82,13 @@ func (a *Append) rowsErr() error {
 	if a.Partition.rows.Load() == nil || a.Header.IsControl() {
 		return nil
 	}
-	return a.readRows().err
+	return a.readRows(&a.Partition.store.rows.leaderDecompressor).err
 }
 
 // rowBytes is what a batch adds to a commit beside itself. It is for the commit leader.
 func (a *Append) rowBytes() int {
 	if a.rows != nil {
-		return a.rows.bytes
+		return a.rows.storedBytes()
 	}
 	if a.Header.IsControl() {
 		return a.Partition.store.rows.open[a.Header.ProducerID]
@@ -92,15 +112,18 @@ func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind txnKind) error {
 		}
 		return err
 	}
-	l.bytes += a.rows.bytes
+	l.bytes += a.rows.storedBytes()
 	if kind != txnNone {
 		if l.open == nil {
 			l.open = make(map[int64]int)
 		}
-		l.open[a.Header.ProducerID] += a.rows.bytes
+		l.open[a.Header.ProducerID] += a.rows.storedBytes()
 	}
 	row := storedRow{shown: a.BaseOffset}
-	it := a.readRows().records
+	it, err := a.rowRecords()
+	if err != nil {
+		return err
+	}
 	for it.Next() {
 		x := it.Record()
 		if x.Key == nil {
@@ -256,10 +279,10 @@ func (s *Store) roomForRows(group []*Append) error {
 		if a.rows == nil {
 			continue
 		}
-		if bytes += a.rows.bytes; bytes > s.rows.bytesMax {
+		if bytes += a.rows.storedBytes(); bytes > s.rows.bytesMax {
 			return fmt.Errorf("%w: the batches that were sent at once would make more than %d bytes of rows in tables: send fewer", recordbatch.ErrTooLarge, s.rows.bytesMax)
 		}
-		if a.Header.IsTransactional() && s.rows.open[a.Header.ProducerID]+a.rows.bytes > s.rows.bytesMax {
+		if a.Header.IsTransactional() && s.rows.open[a.Header.ProducerID]+a.rows.storedBytes() > s.rows.bytesMax {
 			return fmt.Errorf("%w: a transaction may make %d bytes of rows in tables: end it earlier", recordbatch.ErrTooLarge, s.rows.bytesMax)
 		}
 	}

@@ -22,6 +22,7 @@ type rowCleaner struct {
 	p     *Partition
 	asOf  uint64 // the clock before the first of them was read
 	stale []staleRow
+	bytes int // of the keys that tombstone has noted
 }
 
 // begin forgets what was found before.
@@ -36,6 +37,7 @@ func (c *rowCleaner) tombstone(r *recordbatch.Record) {
 	c.p.tombstonesTo.Store(max(c.p.tombstonesTo.Load(), int64(r.Offset)+1))
 	if c.p.rows.Load() != nil {
 		c.stale = append(c.stale, staleRow{key: appendRowKey(nil, c.p.id, r.Key), upTo: r.Offset})
+		c.bytes += rowKeyLen + len(r.Key)
 	}
 }
 

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"hash/maphash"
 	"maps"
+	"runtime"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // rowClocks is for how many groups of rows it is known when one of them was written last.
@@ -40,7 +42,7 @@ var noRow = rowAt{offset: -1}
 
 // rowLog knows when rows were written, so that the commit leader need not read the disk to learn whether a row
 // has changed since somebody read it; and what the present commit has written, which the disk does not show
-// yet. It belongs to the leader, but for clock.
+// yet. It belongs to the leader, but for clock and decompressors.
 type rowLog struct {
 	clock   atomic.Uint64     // the last commit with rows that was applied; the first one is 2
 	writing bool              // the present commit has rows
@@ -53,6 +55,10 @@ type rowLog struct {
 	cache rowCache
 	key   []byte // of the row that is being written
 	value []byte // of one that is compared
+
+	// decompressors has one for each processor, for the callers of Append; it is never closed.
+	decompressors      chan *recordbatch.Decompressor
+	leaderDecompressor recordbatch.Decompressor
 
 	piece    int           // pieceWriteBytes, but for tests: of rows that buildRows makes at once
 	bytesMax int           // rowsBytesMax, but for tests
@@ -75,6 +81,10 @@ func (l *rowLog) init() {
 	l.clocks, l.piece, l.bytesMax = rowClocks, pieceWriteBytes, rowsBytesMax
 	l.seed = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
 	l.clock.Store(1)
+	l.decompressors = make(chan *recordbatch.Decompressor, runtime.GOMAXPROCS(0))
+	for range cap(l.decompressors) {
+		l.decompressors <- new(recordbatch.Decompressor)
+	}
 }
 
 // begin is called before the present commit writes its first row, or any other.

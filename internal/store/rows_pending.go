@@ -60,7 +60,11 @@ func (s *Store) checkPendingWrites(group []*Append) error {
 		if a.Partition.rows.Load() == nil || len(a.Partition.app.producers.txns.open) == 0 {
 			continue
 		}
-		for it := a.readRows().records; it.Next(); {
+		it, err := a.rowRecords()
+		if err != nil {
+			return err
+		}
+		for it.Next() {
 			if err := a.Partition.checkUnlocked(it.Record().Key); err != nil {
 				return err
 			}

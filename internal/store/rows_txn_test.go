@@ -66,7 +66,7 @@ func TestRowsOfTransactionsInOneCommit(t *testing.T) {
 // TestRowsTooLarge: neither a call nor a transaction brings more rows than a commit can hold.
 func TestRowsTooLarge(t *testing.T) {
 	s := openMem(t, NewMemFS())
-	s.rows.bytesMax = 100
+	s.rows.bytesMax = 150
 	ps := tables(t, s, 2)
 	large := func(p *Partition, producer int64, seq int32) *Append {
 		o := recordbatch.FinishOptions{ProducerID: producer, BaseSequence: seq, Transactional: producer >= 0}

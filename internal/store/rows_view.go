@@ -379,7 +379,7 @@ func (v *RowView) page(p *Partition, page []Row, from, end []byte) (_ []Row, nex
 		if err != nil {
 			return page, nil, p.store.readError("rows", err)
 		}
-		if len(page) == rowsPage || len(page) > 0 && bytes+len(b) > rowsPageBytes || deleted == rowsPageDeleted {
+		if len(page) == rowsPage || len(page) > 0 && bytes+len(it.Key())+len(b) > rowsPageBytes || deleted == rowsPageDeleted {
 			return page, append([]byte(nil), it.Key()...), nil
 		}
 		var at storedRow
@@ -400,7 +400,7 @@ func (v *RowView) page(p *Partition, page []Row, from, end []byte) (_ []Row, nex
 		if err != nil {
 			return page, nil, rowError(err)
 		}
-		page, bytes = append(page, r), bytes+len(b)
+		page, bytes = append(page, r), bytes+len(own)
 	}
 	return page, nil, nil
 }
