@@ -9,6 +9,9 @@ type RecordHeader struct {
 	Value []byte
 }
 
+// DecodedHeaderBytes is the memory of a RecordHeader without its contents. Encoded, it may take 2 bytes.
+const DecodedHeaderBytes = 40
+
 // Record is one record of a batch as an Iterator shows it. Its slices alias
 // the batch or the Decompressor's buffer.
 type Record struct {

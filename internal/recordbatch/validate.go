@@ -136,10 +136,15 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 	}
 	maxTS := int64(math.MinInt64)
 	var refused *RefusedError
+	headers := 0
 	for i := 0; it.Next(); i++ {
 		r := it.Record()
 		if r.Offset != base.Offset(i) {
 			return 0, &InvalidRecordError{Record: i, Rule: fmt.Sprintf("offset delta %d, must be %d", r.Offset, i)}
+		}
+		// Every reader decodes the headers, so they count against the limit on decompression too.
+		if headers += r.NumHeaders; it.hdr.Codec() != None && headers > d.MaxBytes()/DecodedHeaderBytes {
+			return 0, &DecompressedTooLargeError{Codec: it.hdr.Codec(), Limit: d.MaxBytes()}
 		}
 		if r.NumHeaders > 0 && !r.checkHeaders() {
 			return 0, &CorruptError{Record: i, Reason: "malformed record headers"}
