@@ -41,18 +41,25 @@ type produced struct {
 	partition *kmsg.ProduceResponseTopicPartition
 	append    *Append // nil if it was refused before
 	flush     bool    // Rules.Flush
+	grown     int64   // taken from Server.recompressed
 }
 
 // produce stores batches. It returns as soon as their order against later requests
 // is settled; the answer follows when they are durable. What f holds is released then.
 func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
+	resp, all := c.prepareProduce(req)
+	release := func() {
+		c.requests.release(f.held)
+		for i := range all {
+			c.server.recompressed.release(all[i].grown)
+		}
+	}
 	handed := false
 	defer func() {
 		if !handed {
-			c.requests.release(f.held)
+			release()
 		}
 	}()
-	resp, all := c.prepareProduce(req)
 	c.admitTransactions(c.ctx, req, all)
 	appends, memory := c.appendsOf(req, all, f)
 	c.endProduce(r, req.Acks, &f)
@@ -80,7 +87,7 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 	users.Store(2)
 	end := func() {
 		if users.Add(-1) == 0 {
-			c.requests.release(f.held)
+			release()
 			c.pipeline.appendEnds(f.held)
 		}
 	}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -138,12 +139,19 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 		return err
 	}
 	if recode {
+		received := len(batch)
 		if batch, err = recompress(batch, &h, rules.Limits.Decompressor, rules.Codec); err != nil {
 			return err
 		}
 		if limit := rules.Limits.MaxBatchBytes; limit > 0 && len(batch) > limit {
 			return &recordbatch.TooLargeError{Size: len(batch), Limit: limit}
 		}
+		batch = bytes.Clone(batch) // its buffer was sized for the decompressed records
+		grown := min(int64(max(0, len(batch)-received)), c.server.recompressed.total)
+		if !c.server.recompressed.try(grown) {
+			return refuse(RequestTimedOut, "no memory for the batch with the topic's compression.type: send it again")
+		}
+		one.grown = grown
 	}
 	if rules.Limits.LogAppendTime {
 		recordbatch.SetLogAppendTime(batch, rules.AppendTime)

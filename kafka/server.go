@@ -63,6 +63,8 @@ type Server struct {
 	// validated or searched. Each keeps its buffer, of
 	// recordbatch.DefaultMaxDecompressedBytes at most.
 	unpack chan *recordbatch.Decompressor
+	// recompressed bounds how much larger compression.type makes the batches that wait to be stored.
+	recompressed *budget
 
 	buffers sync.Pool       // of readers
 	memory  lender          // for what is read from disk to be sent, and for frames
@@ -134,6 +136,7 @@ func NewServer(b Backend, o Options) (*Server, error) {
 	}
 	s.fitOpenFiles()
 	s.requests, s.answers = newBudget(s.limits.MemoryBytes), newBudget(s.limits.MemoryBytes)
+	s.recompressed = newBudget(s.limits.MemoryBytes)
 	s.sessions = newSessions(b.Clock(), &s.limits)
 	s.buffers.New = func() any { return new([readBufferBytes]byte) }
 	n := runtime.GOMAXPROCS(0)
