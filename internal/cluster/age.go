@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -316,7 +317,7 @@ func (c *Node) checkCurrent(ctx context.Context) error {
 			return nil
 		}
 		if pause.First() {
-			c.logger.Info("waiting for other nodes, to know whether the directory is an old copy", "answered", there.answered, "needed", there.needed)
+			c.logger.Info("waiting for other nodes, to know whether the directory is an old copy", "answered", there.answered, "needed", there.needed, "missing", slices.Sorted(slices.Values(there.missing)))
 		}
 		if err := pause.Wait(ctx, met); err != nil {
 			return fmt.Errorf("leat: node %d has to hear from %d others that its directory is no old copy, and %d answered: %w", c.self, there.needed, there.answered, err)
@@ -337,7 +338,7 @@ func (c *Node) rebuild(ctx context.Context, there present) error {
 	c.mu.Unlock()
 	pause := engine.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
 	for {
-		done, waiting, err := c.tryToJoin(ctx, c.otherSeeds(), of, append(there.old, c.self))
+		done, waiting, err := c.tryToJoin(ctx, c.otherSeeds(), of, joinRequest{Old: append(there.old, c.self)})
 		var refused *joinRefusedError
 		switch {
 		case errors.As(err, &refused):

@@ -107,18 +107,18 @@ func (c *Node) holds() bool { return c.founding != nil }
 
 // checkFounding returns an error if the cluster cannot begin with what this node has: if there is one, or
 // another node has topics too.
-func (c *Node) checkFounding(formed *helloReply, replies []helloReply) error {
-	rival := base.NodeID(c.rival.Load())
-	for _, r := range replies {
-		if r.Holds {
-			rival = r.Node
+func (b *bootstrapper) checkFounding(formed, fresh []greeting) error {
+	rival := b.rival
+	for _, g := range fresh {
+		if g.reply.Holds {
+			rival = g.Node
 		}
 	}
 	switch {
-	case formed != nil:
-		return &engine.DirectoryError{Dir: c.dir, Rule: fmt.Sprintf("it has the topics of a Log without a cluster, and its seeds have formed cluster %q already, which cannot take them: %s", formed.ClusterID, moveTopics)}
+	case len(formed) > 0:
+		return &engine.DirectoryError{Dir: b.dir, Rule: fmt.Sprintf("it has the topics of a Log without a cluster, and its seeds have formed cluster %q already, which cannot take them: %s", formed[0].reply.ClusterID, moveTopics)}
 	case rival != 0:
-		return &engine.DirectoryError{Dir: c.dir, Rule: fmt.Sprintf("it has the topics of a Log without a cluster, and so has that of node %d: a cluster begins with those of one node. Start all others with empty directories; to take their topics along, see docs/coming-from-kafka.md under \"To move a topic over\"", rival)}
+		return &engine.DirectoryError{Dir: b.dir, Rule: fmt.Sprintf("it has the topics of a Log without a cluster, and so has that of node %d: a cluster begins with those of one node. Start all others with empty directories; to take their topics along, see docs/coming-from-kafka.md under \"To move a topic over\"", rival)}
 	}
 	return nil
 }

@@ -26,6 +26,9 @@ type identity struct {
 	// one has joined.
 	Replica  base.ReplicaID `json:"replica,omitempty"`
 	Founders []member       `json:"founders,omitempty"`
+	// Incarnations has the process of each seed that responded when the cluster was formed. That process, and no
+	// later one, may start the founder's replica without asking all other founders.
+	Incarnations map[base.NodeID][]byte `json:"incarnations,omitempty"`
 	// RaftAddr is where the node was when it entered; it cannot move.
 	RaftAddr string `json:"raft_addr,omitempty"`
 	lineage

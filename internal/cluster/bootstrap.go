@@ -1,0 +1,230 @@
+package cluster
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+)
+
+// This file decides what a node does whose directory belongs to no cluster. It has no clock, disk or network.
+//
+// A founder starts as a voter of the metadata under a fixed replica id. If an earlier directory of the node has
+// used that id, the empty one has forgotten its votes and entries, and could elect a leader that lacks committed
+// ones. So a node starts as a founder only with proof that the id is unused. Otherwise it joins, which takes a
+// quorum of the metadata and gives it a new id without a vote. A peer that does not know the node proves nothing:
+// it may be starting, or have missed the whole life of the cluster.
+
+// bootstrapper is what the decision knows of the node itself.
+type bootstrapper struct {
+	self        member
+	dir         string
+	seeds       map[uint64]string
+	clusterID   string // from the config, or ""
+	proposal    string // the id for a new cluster
+	incarnation []byte
+	lineage     lineage
+	// join rules out starting as a founder: the config says so, or the node has asked to join before.
+	join bool
+	// holds says that the directory has the topics of a standalone Log; rival is another node whose directory has.
+	holds bool
+	rival base.NodeID
+}
+
+// greeting is a peer's response to a helloRequest.
+type greeting struct {
+	member
+	reply helloReply
+	err   error
+}
+
+func (g *greeting) String() string { return fmt.Sprintf("node %d at %s", g.Node, g.RaftAddr) }
+
+type bootstrapAction int
+
+const (
+	bootstrapWait  bootstrapAction = iota
+	bootstrapFound                 // start as a founder
+	bootstrapAdopt                 // start a cluster of one node with the topics in the directory
+	bootstrapJoin                  // ask the members to add the node
+)
+
+// bootstrapPlan is the decision.
+type bootstrapPlan struct {
+	action  bootstrapAction
+	waitFor string // with bootstrapWait
+
+	clusterID    string
+	founders     []member               // with bootstrapFound
+	incarnations map[base.NodeID][]byte // with bootstrapFound; see identity
+	members      []member               // with bootstrapJoin
+	lineage      lineage                // with bootstrapJoin
+}
+
+func waitFor(format string, args ...any) bootstrapPlan {
+	return bootstrapPlan{action: bootstrapWait, waitFor: fmt.Sprintf(format, args...)}
+}
+
+// decide returns the next step, from the responses of all other seeds. An error is permanent.
+func (b *bootstrapper) decide(peers []greeting) (bootstrapPlan, error) {
+	var formed, fresh, silent []greeting
+	var misconfigured error
+	for _, g := range peers {
+		switch {
+		case isRefusedForGood(g.err):
+			misconfigured = cmp.Or(misconfigured, g.err)
+		case g.err != nil:
+			silent = append(silent, g)
+		case g.reply.Node != g.Node:
+			misconfigured = cmp.Or[error](misconfigured, &engine.ConfigError{Property: fmt.Sprintf("Cluster.Seeds[%d]", g.Node), Value: g.RaftAddr,
+				Rule: fmt.Sprintf("must be the address of that node; it is node %d's", g.reply.Node)})
+		case g.reply.ClusterID == "":
+			fresh = append(fresh, g)
+		default:
+			formed = append(formed, g)
+		}
+	}
+	if len(formed) == 0 && misconfigured != nil { // a cluster outlives the seeds that its nodes were given
+		return bootstrapPlan{}, misconfigured
+	}
+	if len(silent) > 0 && len(silent) == len(peers) && !slices.ContainsFunc(silent, func(g greeting) bool { return !isStranger(g.err) }) {
+		var errs []error // one of two would not know which of them is wrong
+		for _, g := range silent {
+			errs = append(errs, fmt.Errorf("%v: %w", &g, g.err))
+		}
+		return bootstrapPlan{}, fmt.Errorf("leat: node %d understands none of its seeds; see Config.Cluster.TLS and Seeds: %w", b.self.Node, errors.Join(errs...))
+	}
+	if b.holds {
+		if err := b.checkFounding(formed, fresh); err != nil {
+			return bootstrapPlan{}, err
+		}
+	}
+	switch {
+	case len(formed) > 0:
+		return b.enterCluster(formed, fresh)
+	case len(silent) > 0:
+		return waitFor("%v: %v", &silent[0], silent[0].err), nil
+	case b.join:
+		return waitFor("the seeds have not formed a cluster yet"), nil
+	}
+	return b.formCluster(fresh)
+}
+
+// formCluster decides when every other seed has responded that it belongs to no cluster. Each seed sees the same
+// proposals, and takes that of the lowest node id.
+func (b *bootstrapper) formCluster(fresh []greeting) (bootstrapPlan, error) {
+	plan := bootstrapPlan{action: bootstrapFound, clusterID: b.proposal, founders: []member{b.self},
+		incarnations: map[base.NodeID][]byte{b.self.Node: b.incarnation}}
+	lowest := b.self.Node
+	for _, g := range fresh {
+		if b.clusterID != "" && g.reply.Proposal != b.clusterID {
+			return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.ClusterID", Value: b.clusterID, Rule: fmt.Sprintf("node %d is configured with another one, or none", g.Node)}
+		}
+		if !maps.Equal(g.reply.Seeds, b.seeds) {
+			return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.Seeds", Value: fmt.Sprint(b.seeds), Rule: fmt.Sprintf("must be the same on all nodes that form a cluster; node %d has %v", g.Node, g.reply.Seeds)}
+		}
+		if g.Node < lowest {
+			lowest, plan.clusterID = g.Node, g.reply.Proposal
+		}
+		plan.founders, plan.incarnations[g.Node] = append(plan.founders, g.member), g.reply.Incarnation
+	}
+	if b.holds {
+		return bootstrapPlan{action: bootstrapAdopt}, nil
+	}
+	if i := slices.IndexFunc(fresh, func(g greeting) bool { return g.reply.Holds }); i >= 0 {
+		return waitFor("node %d, which has topics, to form the cluster", fresh[i].Node), nil
+	}
+	slices.SortFunc(plan.founders, func(a, b member) int { return cmp.Compare(a.Node, b.Node) })
+	if plan.founders = plan.founders[:min(len(plan.founders), metadataVoters)]; !slices.Contains(plan.founders, b.self) {
+		return waitFor("the first seeds to form the cluster"), nil
+	}
+	return plan, nil
+}
+
+// enterCluster decides when at least one seed belongs to a cluster.
+func (b *bootstrapper) enterCluster(formed, fresh []greeting) (bootstrapPlan, error) {
+	members := b.chooseCluster(formed)
+	switch {
+	case len(members) == 0 && b.clusterID != "":
+		return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.ClusterID", Value: b.clusterID, Rule: fmt.Sprintf("the seeds belong to cluster %q", formed[0].reply.ClusterID)}
+	case len(members) == 0:
+		var list []string
+		for _, g := range formed {
+			list = append(list, fmt.Sprintf("%v belongs to cluster %q", &g, g.reply.ClusterID))
+		}
+		return waitFor("a majority of the seeds to belong to one cluster: %s; check Seeds, or set ClusterID", strings.Join(list, ", ")), nil
+	}
+	first := &members[0].reply
+	if own := b.lineage; own.Generation > first.Generation || own.Generation == first.Generation && own != first.lineage {
+		return waitFor("a node of the cluster that has gone on without its majority: start the one that \"leat cluster recover\" has named"), nil
+	}
+	join := bootstrapPlan{action: bootstrapJoin, clusterID: first.ClusterID, lineage: first.lineage}
+	var attested, used bool
+	for _, g := range members {
+		join.members = append(join.members, g.member)
+		attested = attested || bytes.Equal(g.reply.Incarnations[b.self.Node], b.incarnation)
+		// Released versions do not send Used; they remember the other nodes and the ages of their directories.
+		used = used || g.reply.Used || g.reply.Known || g.reply.Nodes > 0 || g.reply.Last.Age > 0
+	}
+	if b.join || !slices.Contains(first.Founders, b.self) {
+		return join, nil
+	}
+	found := bootstrapPlan{action: bootstrapFound, clusterID: first.ClusterID, founders: first.Founders, incarnations: first.Incarnations}
+	switch {
+	case attested: // this very process was there when the cluster was formed, and has not started its replica since
+		return found, nil
+	case used:
+		return join, nil
+	}
+	// The node was restarted or replaced since. Only all other founders together know that no leader was elected.
+	for _, f := range first.Founders {
+		is := func(g greeting) bool { return g.member == f }
+		if f != b.self && !slices.ContainsFunc(members, is) && !slices.ContainsFunc(fresh, is) {
+			return waitFor("node %d at %s, to learn whether cluster %q has been in use", f.Node, f.RaftAddr, first.ClusterID), nil
+		}
+	}
+	return found, nil
+}
+
+// chooseCluster returns the seeds of the configured cluster, or else of the one that a majority of formed belongs
+// to, or none. It leaves out those that a recovery has left behind, which still consider themselves the cluster.
+func (b *bootstrapper) chooseCluster(formed []greeting) []greeting {
+	for _, candidate := range formed {
+		id := candidate.reply.ClusterID
+		members := slices.DeleteFunc(slices.Clone(formed), func(g greeting) bool { return g.reply.ClusterID != id })
+		if id == b.clusterID || b.clusterID == "" && 2*len(members) > len(formed) {
+			newest := slices.MaxFunc(members, func(a, b greeting) int { return cmp.Compare(a.reply.Generation, b.reply.Generation) })
+			return slices.DeleteFunc(members, func(g greeting) bool { return g.reply.lineage != newest.reply.lineage })
+		}
+	}
+	return nil
+}
+
+// checkSeeds returns an error if a node that was started without Join seems to be meant for another cluster. members
+// has the Raft addresses of this one. A node with the id and the address of a member replaces its directory. Any
+// other must have seeds that agree with the members: all that they share, or a majority of the seeds.
+func checkSeeds(members map[base.NodeID]string, node member, seeds map[uint64]string) error {
+	if members[node.Node] == node.RaftAddr {
+		return nil
+	}
+	agree := 0
+	var conflicts []string
+	for _, id := range slices.Sorted(maps.Keys(seeds)) {
+		switch addr, ok := members[base.NodeID(id)]; {
+		case addr == seeds[id]:
+			agree++
+		case ok:
+			conflicts = append(conflicts, fmt.Sprintf("node %d is at %s, not %s", id, addr, seeds[id]))
+		}
+	}
+	if len(conflicts) == 0 || 2*agree > len(seeds) {
+		return nil
+	}
+	return fmt.Errorf("its seeds are those of another cluster: here %s. Correct the seeds, or set Join (--join) if the node is meant for this cluster", strings.Join(conflicts, ", "))
+}

@@ -1,0 +1,118 @@
+package cluster_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/replication"
+)
+
+// logWatcher closes seen when a log line contains a text.
+type logWatcher struct {
+	text string
+	once sync.Once
+	seen chan struct{}
+}
+
+func (w *logWatcher) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), w.text) {
+		w.once.Do(func() { close(w.seen) })
+	}
+	return len(line), nil
+}
+
+// Node 1 misses a topic, and node 2 loses its disk. Both start before node 3, the only one with everything.
+func TestEmptyDirectoryWaitsForQuorum(t *testing.T) {
+	t.Parallel()
+	c := newIsland(t, 3, nil)
+	fillTopic(t, c.logs[2], "t", 1, 100)
+	c.stop(1)
+	fillTopic(t, c.logs[2], "late", 1, 50)
+	c.stop(2, 3)
+	c.disks[2].Wipe()
+
+	waits := &logWatcher{text: "must add this node because its directory is empty; unreachable: node 3 at node3:7001", seen: make(chan struct{})}
+	c.tune = func(cfg *leat.Config) { cfg.Logger = slog.New(slog.NewTextHandler(waits, nil)) }
+	opened := make(chan error, 1)
+	go func() { opened <- c.start(1, 2) }()
+	select {
+	case <-waits.seen:
+	case err := <-opened:
+		t.Fatalf("nodes 1 and 2 have returned without node 3: %v", err)
+	}
+	require.NoError(t, c.start(3))
+	require.NoError(t, <-opened)
+	awaitFactor(t, t.Context(), c.logs[2], 3)
+	for _, l := range c.logs {
+		require.Len(t, readAll(t, l, "t", 100), 100)
+		require.Len(t, readAll(t, l, "late", 50), 50)
+	}
+}
+
+// A founder is gone before it has registered, and returns with an empty directory: it gets a new replica id.
+func TestUnregisteredFounderGetsNewReplica(t *testing.T) {
+	t.Parallel()
+	c := &island{t: t, net: faultnet.New(1), disks: make(map[int]*faultdisk.Disk), seeds: make(map[uint64]string), logs: make(map[int]*leat.Log)}
+	for id := range uint64(3) {
+		c.seeds[id+1] = fmt.Sprintf("node%d:7001", id+1)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	first := c.config(3) // responds to the others, and never reaches them
+	first.Machine.Network = listenOnly{first.Machine.Network.(replication.Network)}
+	life, kill := context.WithCancel(ctx)
+	gone := make(chan error, 1)
+	go func() { _, err := leat.Open(life, first); gone <- err }()
+	require.NoError(t, c.start(1, 2))
+	t.Cleanup(func() { c.stop(1, 2) })
+	kill()
+	require.ErrorIs(t, <-gone, context.Canceled)
+
+	c.disks[3].Wipe()
+	require.NoError(t, c.start(3))
+	require.Eventually(t, func() bool {
+		info, err := c.logs[3].ClusterInfo(ctx)
+		if err != nil {
+			return false
+		}
+		rs := info.Shards[0].Replicas
+		return len(rs) == 3 && !slices.ContainsFunc(rs, func(r leat.ReplicaInfo) bool { return r.State != "voter" })
+	}, time.Minute, 20*time.Millisecond)
+	c.stop(3)
+	require.Contains(t, c.setting(3, "cluster-identity"), `"replica":4,`)
+}
+
+// listenOnly is a network in which every dial fails.
+type listenOnly struct{ replication.Network }
+
+func (listenOnly) Dial(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
+
+// A machine of another cluster has one wrong seed, and the id of a node that is down.
+func TestWrongSeedTakesNoNodeID(t *testing.T) {
+	t.Parallel()
+	c := newIsland(t, 3, nil)
+	c.fill(1, "t", 1, 100)
+	c.stop(1)
+	fs := faultdisk.New(9).FS()
+	err := openRefused(t, leat.Config{Dir: islandDir,
+		Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: c.net.Node("other1")},
+		Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: "other1:7001", ClientAddr: "other1:9092", Insecure: true,
+			Seeds: map[uint64]string{1: "other1:7001", 2: "other2:7001", 3: c.seeds[3]}}})
+	require.ErrorContains(t, err, "node 1 is at node1:7001, not other1:7001")
+
+	require.NoError(t, c.start(1))
+	require.Len(t, readAll(t, c.logs[1], "t", 100), 100)
+}
