@@ -37,7 +37,7 @@ func (c *Node) allBounds(ctx context.Context, all []*partitionBounds) error {
 			return engine.TopicError(left[0].topic.name, err)
 		}
 		if ended := pause.Wait(ctx, changed); ended != nil {
-			return &engine.LeaderError{Topic: left[0].topic.name, Partition: left[0].number, Rule: "has no leader that answered in time", Err: errors.Join(ended, err)}
+			return c.orClosed(&engine.LeaderError{Topic: left[0].topic.name, Partition: left[0].number, Rule: "has no leader that answered in time", Err: errors.Join(ended, err)})
 		}
 		all = left
 	}

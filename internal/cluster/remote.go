@@ -50,7 +50,7 @@ func (c *Node) askLeaderOf(ctx context.Context, p *Partition, here func() error,
 			return err
 		}
 		if ended := pause.Wait(ctx, changed); ended != nil {
-			return &engine.LeaderError{Topic: p.topic.name, Partition: p.number, Rule: "has no leader that answered in time", Err: errors.Join(ended, err)}
+			return c.orClosed(&engine.LeaderError{Topic: p.topic.name, Partition: p.number, Rule: "has no leader that answered in time", Err: errors.Join(ended, err)})
 		}
 	}
 }

@@ -51,8 +51,8 @@ func (c *Node) Retain(ctx context.Context, topic engine.TopicID) (res engine.Ret
 			r, elsewhere, err := c.retainAt(ctx, node, t, at[node])
 			res.Add(r)
 			left = append(left, elsewhere...)
-			if first == nil {
-				first = err
+			if first == nil && err != nil {
+				first = c.orClosed(err)
 			}
 		}
 		if len(left) == 0 {
