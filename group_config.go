@@ -231,6 +231,7 @@ type groupConfig struct {
 	onAssigned       partitionsCallback
 	onRevoked        partitionsCallback
 	onLost           partitionsCallback
+	closeWithLog     func() error // in place of Close, for a member that its owner closes; or nil
 	assignor         Assignor
 	instanceID       string
 	clientID         string

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -23,12 +24,14 @@ import (
 // row meanwhile, the function runs again, as in Update; until then it may have seen some of what they changed
 // together, and not all.
 //
-// It ends with ctx, whose error it returns, or with the first error of fn: that undoes what fn did
-// for the record, which comes again when somebody processes the group's topics again. What was
-// processed before is stored when Process returns, but for what a changed row has undone when ctx had ended:
-// those records come again, too. It also ends with an error of ConsumerGroup.Poll,
-// but goes on after a *MemberLostError: records that were not stored come again. Only if fn took longer
-// than WithMaxPollInterval it ends with that, since fn would be too slow again.
+// Process returns when ctx ends, with its error; when the Log closes, with ErrClosed; or at the first error
+// of fn, as a *ProcessError that names the record. A call of fn that fails or is interrupted has no effect, and
+// its record is delivered again when the group resumes. Earlier records are committed before Process returns,
+// except those that a conflict would have to run again. Once ctx has ended or the Log is closing, a commit
+// is abandoned after 5 s, as on a node without a quorum; the error then includes the reason.
+//
+// Process also returns the errors of ConsumerGroup.Poll. It continues after a *MemberLostError, and
+// uncommitted records are delivered again, unless fn took longer than WithMaxPollInterval.
 //
 // The options are those of JoinGroup, but WithAutoCommit does nothing. Topics that do not exist are
 // waited for. In a callback or a hook Process returns ErrInCallback.
@@ -46,8 +49,11 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	if err := l.engine.Commits(ctx); err != nil {
 		return err
 	}
-	p := &processing{log: l, fn: fn}
-	p.steps = produce.NewSteps(&l.updates, p.commit)
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	p := &processing{log: l, fn: fn, stopping: ctx, stop: stop, ended: make(chan struct{})}
+	defer close(p.ended)
+	p.steps = produce.NewSteps(&l.updates, p.commit, func() { p.member.rouse() })
 	for i := range p.rounds {
 		do := l.updates.New()
 		do.BeforeReads = p.steps.Settle
@@ -57,7 +63,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	p.round = &p.rounds[0]
 	var err error
 	if p.member, err = l.JoinGroup(ctx, group, topics, append(slices.Clone(opts), groupOption(p.configure))...); err != nil {
-		return err
+		return closedError(ctx, err)
 	}
 	return p.run(ctx)
 }
@@ -69,6 +75,11 @@ type processing struct {
 	member *ConsumerGroup
 	steps  *produce.Steps[*ownedPartition, mark] // of records that have read no rows
 
+	// Only the goroutine of Process flushes and closes the member, between two records. Log.Close calls stop.
+	stopping context.Context // ends with the caller's context, or by stop
+	stop     context.CancelCauseFunc
+	ended    chan struct{} // closed when Process returns
+
 	// Records whose function reads rows are done in rounds. While one is stored the next one is under way, and
 	// sees what that has put.
 	*round
@@ -79,7 +90,7 @@ type processing struct {
 
 	again  bool  // what was read before has changed
 	ranges bool  // fn reads ranges, which shows no round that is being stored: one waits for the other
-	err    error // of an update that was stored when partitions had to be given up
+	err    error // of a flush inside a poll
 }
 
 // round is what is stored by one commit. It has seen all tables at one moment, but for what the round before
@@ -109,6 +120,9 @@ func (p *processing) run(ctx context.Context) (err error) {
 	defer func() { err = p.end(ctx, err) }()
 	defer p.log.callouts.Enter(p)()
 	for r, err := range p.member.Records(ctx) {
+		if err == errFlushFailed {
+			return p.err
+		}
 		if errors.Is(err, ErrMaxPollInterval) { // or the record would come again, and so on forever
 			return fmt.Errorf("the function given to Process took too long: %w", err)
 		}
@@ -137,7 +151,8 @@ func (p *processing) run(ctx context.Context) (err error) {
 func (p *processing) configure(c *groupConfig) {
 	told := c.onRevoked
 	c.autoCommit = 0
-	c.consumer.beforeWait = p.flush
+	c.consumer.beforeWait = p.beforeWait
+	c.closeWithLog = p.closeWithLog
 	c.onRevoked = func(ctx context.Context, tps []TopicPartition) {
 		_ = p.steps.Settle() // the next step tells the error, or end
 		p.err = cmp.Or(p.err, p.flush(ctx))
@@ -145,6 +160,32 @@ func (p *processing) configure(c *groupConfig) {
 			told(ctx, tps)
 		}
 	}
+}
+
+// errFlushFailed ends a poll of Process; processing.err has the cause. The member must not see the cause: it
+// would take ErrTopicDeleted for that of a topic that it reads, and continue past the uncommitted records.
+var errFlushFailed = errors.New("leat: flush failed")
+
+// beforeWait commits the held records when there are no others to process.
+func (p *processing) beforeWait(ctx context.Context) error {
+	if p.err = cmp.Or(p.err, p.flush(ctx), p.unlessLost(p.steps.Err())); p.err != nil {
+		return errFlushFailed
+	}
+	return nil
+}
+
+// closeWithLog stops Process. On a node it gives Process time to commit and leave its group while the node
+// still takes part in the cluster. The wait is bounded because fn may be blocked in a call that only the rest
+// of Log.Close ends.
+func (p *processing) closeWithLog() error {
+	p.stop(errLogClosing)
+	timer := time.NewTimer(min(p.log.engine.Patience(), groupCallTimeout))
+	defer timer.Stop()
+	select {
+	case <-p.ended:
+	case <-timer.C:
+	}
+	return nil // Process returns its own errors
 }
 
 // step calls fn for a record, and has what it did stored soon: by steps, or if it has read rows with its round.
@@ -178,7 +219,7 @@ func (p *processing) step(ctx context.Context, r Record) error {
 			}
 			return p.single(ctx, heldRecord{r, o, m})
 		}
-		return p.drop(err)
+		return p.drop(p.unlessStepsLost(err))
 	}
 	return p.drop(p.unlessLost(public(p.steps.Add(p.do, o, m))))
 }
@@ -186,12 +227,28 @@ func (p *processing) step(ctx context.Context, r Record) error {
 // call calls fn, and reports whether its Tx has returned an error to it.
 func (p *processing) call(ctx context.Context, r Record) (failed bool, err error) {
 	tx := &Tx{log: p.log, ctx: ctx, do: p.do, member: p.member}
+	before, returned := p.do.Len(), false
+	defer func() {
+		if !returned { // runtime.Goexit, after which end still commits the held records
+			p.do.Undo(before)
+		}
+	}()
 	err = tx.run("Process", func() error { return p.fn(tx, r) })
-	if e := p.steps.Err(); err != nil && e != nil && errors.Is(err, e) { // which tx.Get has returned
-		err = p.unlessLost(e)
+	returned = true
+	switch commitErr := p.steps.Err(); {
+	case err == nil:
+	case commitErr != nil && errors.Is(err, commitErr): // which tx.Get has returned
+		err = commitErr
+	case tx.interrupted != nil && errors.Is(err, tx.interrupted):
+		err = tx.interrupted
+	default:
+		err = newProcessError(&r, err)
 	}
 	return tx.failed, err
 }
+
+// update returns the update that the running function adds to.
+func (p *processing) update() *produce.Update { return p.do }
 
 // hold adds a record to the round, and has that stored if it is time.
 func (p *processing) hold(ctx context.Context, h heldRecord) error {
@@ -332,14 +389,23 @@ func (p *processing) storeAgain(ctx context.Context) error {
 // record whose partition the member has given up: somebody else gets it.
 func (p *processing) single(ctx context.Context, h heldRecord) error {
 	defer func() { p.again = false }()
-	for tries := 1; p.log.engine.Yield(ctx, tries) == nil; tries++ {
+	var nesting nestedConflicts
+	for tries := 1; ; tries++ {
+		if err := p.log.engine.Yield(ctx, tries); err != nil {
+			return err
+		}
+		if err := nesting.err(); err != nil {
+			return newProcessError(&h.Record, err)
+		}
 		p.again = true
 		if o, _, err := p.member.markOf(&h.Record); err != nil || o != h.of {
 			return nil
 		}
-		if failed, err := p.call(ctx, h.Record); err != nil {
+		failed, err := p.call(ctx, h.Record)
+		nesting.note(p.do)
+		if err != nil {
 			if err = p.log.unlessChanged(ctx, p.do, failed, err); !errors.Is(err, store.ErrRowChanged) {
-				return p.drop(err)
+				return p.drop(p.unlessStepsLost(err))
 			}
 			if err := p.drop(nil); err != nil {
 				return err
@@ -351,7 +417,6 @@ func (p *processing) single(ctx context.Context, h heldRecord) error {
 			return p.unlessLost(err)
 		}
 	}
-	return ctx.Err()
 }
 
 // store stores a round, or nothing of it.
@@ -363,9 +428,7 @@ func (p *processing) store(r *round) error {
 	batches := p.log.updates.Batches()
 	err := public(batches.Add(r.do))
 	if err == nil {
-		err = batches.Store(func(list []*engine.Append, seen engine.Seen) error {
-			return p.member.commitWith(context.Background(), list, seen, marks)
-		})
+		err = batches.Store(func(list []*engine.Append, seen engine.Seen) error { return p.commitWithGrace(list, seen, marks) })
 	}
 	return cmp.Or(err, p.log.mapError(r.do.EndReads(err != nil)))
 }
@@ -399,17 +462,45 @@ func (p *processing) unlessLost(err error) error {
 	return err
 }
 
-// commit is for steps. What was processed is stored even if the program's ctx has ended.
+// unlessStepsLost is unlessLost for an error of call. Only the failed commit of earlier steps is passed over,
+// never an error of fn.
+func (p *processing) unlessStepsLost(err error) error {
+	if _, own := errors.AsType[*ProcessError](err); own {
+		return err
+	}
+	return p.unlessLost(err)
+}
+
+// commit is for steps.
 func (p *processing) commit(batches []*engine.Append, seen engine.Seen, marks map[*ownedPartition]mark) error {
 	p.log.labels.Set(goroutine.Append)
-	return p.member.commitWith(context.Background(), batches, seen, marks)
+	return p.commitWithGrace(batches, seen, marks)
+}
+
+// errCommitAbandoned is why a commit ends that a stopped Process no longer waits for.
+var errCommitAbandoned = fmt.Errorf("leat: commit abandoned %v after Process was stopped", groupCallTimeout)
+
+// commitWithGrace commits processed records, also after Process was stopped, but then for groupCallTimeout at most.
+func (p *processing) commitWithGrace(batches []*engine.Append, seen engine.Seen, marks map[*ownedPartition]mark) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	grace := time.AfterFunc(math.MaxInt64, cancel)
+	defer grace.Stop()
+	defer context.AfterFunc(p.stopping, func() { grace.Reset(groupCallTimeout) })()
+	err := p.member.commitWith(ctx, batches, seen, marks)
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", errCommitAbandoned, err)
+	}
+	return err
 }
 
 // end leaves the group, when all steps are stored, and completes the error.
 func (p *processing) end(ctx context.Context, err error) error {
 	flushed := cmp.Or(p.err, p.flush(ctx))
 	stored := p.steps.Close()
-	for _, e := range []error{flushed, stored, p.member.Close()} {
+	abandoned := errors.Is(errors.Join(err, flushed, stored), errCommitAbandoned)
+	err, flushed = closedError(ctx, err), closedError(ctx, flushed)
+	for _, e := range []error{flushed, stored, p.member.close(!abandoned)} {
 		if e != nil && !errors.Is(e, ErrMemberLost) && !errors.Is(err, e) {
 			err = errors.Join(err, e)
 		}

@@ -129,7 +129,7 @@ func TestProcessTogether(t *testing.T) {
 					if errors.Is(err, context.DeadlineExceeded) {
 						break // nothing is left
 					}
-					require.Equal(t, failure, err)
+					require.ErrorIs(t, err, failure)
 					failures++
 				}
 				require.Equal(t, []string{"n=" + strconv.Itoa(c.want)}, rows(t, table.Range(t.Context(), nil, nil)))

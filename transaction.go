@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"runtime/debug"
 	"strconv"
 	"sync"
@@ -28,10 +29,14 @@ import (
 // that of a failed disk or of a ctx that ended too late, all of it may be stored, or nothing. After
 // any other error nothing is.
 //
-// fn may call the Log, but what it does without tx is no part of the update, and Log.Close returns
-// ErrInCallback in it.
+// If a method of tx fails because ctx has ended or the Log is closing, nothing is stored, whatever fn returns.
 //
-// On a node of a cluster an update is a transaction over the nodes that lead its partitions. Readers see each
+// fn may call the Log, but what it does without tx is no part of the update, and Log.Close returns
+// ErrInCallback in it. A write without tx to a row that fn has read is a conflict, and fn runs again. If an
+// Update nested in fn causes that 10 times in a row, the error is ErrNestedUpdate.
+//
+// On a node of a cluster an update is a transaction over the nodes that lead its partitions. Kafka consumers
+// need isolation.level=read_committed there, or they also read the records of aborted attempts. Readers see each
 // partition's part of it at once, but the parts one after the other; and fn may read rows that are not the newest, or of
 // different moments. That is found out before Update returns, also if fn has only read or returns an error: fn runs
 // again then. Update goes on while leaders change, and
@@ -48,27 +53,33 @@ func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	if err := l.engine.Commits(ctx); err != nil {
 		return err
 	}
+	var nesting nestedConflicts
 	for tries := 0; ; {
-		err := l.tryUpdate(ctx, fn, tries > 0)
+		err := l.tryUpdate(ctx, fn, tries > 0, &nesting)
 		if !errors.Is(err, store.ErrRowChanged) {
 			return err
 		}
+		if l.draining.Err() != nil {
+			return ErrClosed
+		}
 		tries++
-		if err := l.engine.Yield(ctx, tries); err != nil {
+		if err := cmp.Or(nesting.err(), l.engine.Yield(ctx, tries)); err != nil {
 			return err
 		}
 	}
 }
 
 // tryUpdate is Update, but may return store.ErrRowChanged. again says that it has.
-func (l *Log) tryUpdate(ctx context.Context, fn func(tx *Tx) error, again bool) (err error) {
+func (l *Log) tryUpdate(ctx context.Context, fn func(tx *Tx) error, again bool, nesting *nestedConflicts) (err error) {
 	tx := &Tx{log: l, ctx: ctx, do: l.updates.New()}
 	tx.do.View = func() (engine.Rows, error) { return l.engine.Rows(ctx, again) }
 	stored := false
 	defer func() { err = cmp.Or(err, l.mapError(tx.do.EndReads(!stored))) }()
-	if err = tx.runUpdate(fn); ctx.Err() != nil {
+	enclosing, err := tx.runUpdate(fn)
+	if ctx.Err() != nil {
 		return cmp.Or(err, ctx.Err())
 	}
+	nesting.note(tx.do)
 	if err != nil || tx.do.Len() == 0 && len(tx.marks) == 0 {
 		return l.unlessChanged(ctx, tx.do, tx.failed, err)
 	}
@@ -77,6 +88,11 @@ func (l *Log) tryUpdate(ctx context.Context, fn func(tx *Tx) error, again bool) 
 		return public(err)
 	}
 	stored = true
+	for _, owner := range enclosing {
+		if outer, ok := owner.(interface{ update() *produce.Update }); ok {
+			outer.update().NoteNested(tx.do)
+		}
+	}
 	return batches.Store(func(list []*engine.Append, seen engine.Seen) error {
 		if tx.member != nil {
 			return tx.member.commitWith(ctx, list, seen, tx.marks)
@@ -84,6 +100,33 @@ func (l *Log) tryUpdate(ctx context.Context, fn func(tx *Tx) error, again bool) 
 		_, err := l.engine.Commit(ctx, list, seen, nil)
 		return l.mapError(err)
 	})
+}
+
+// nestedConflictsMax is how often in a row a function may conflict with an Update nested in it. One that nests
+// the Update only while a row is missing succeeds at its second attempt.
+const nestedConflictsMax = 10
+
+// nestedConflicts counts the consecutive attempts that read a row which a nested Update wrote.
+type nestedConflicts struct {
+	attempts int
+	table    string
+}
+
+// note records an attempt, after its function has returned.
+func (n *nestedConflicts) note(do *produce.Update) {
+	if n.table = do.ConflictWithNested(); n.table == "" {
+		n.attempts = 0
+	} else {
+		n.attempts++
+	}
+}
+
+// err returns ErrNestedUpdate if another attempt is pointless.
+func (n *nestedConflicts) err() error {
+	if n.attempts < nestedConflictsMax {
+		return nil
+	}
+	return fmt.Errorf("%w: table %q, %d attempts; write the row with the outer Tx", ErrNestedUpdate, n.table, n.attempts)
 }
 
 // unlessChanged returns what a function has returned that stores nothing, or store.ErrRowChanged if that may come
@@ -123,6 +166,9 @@ type Tx struct {
 	use    sync.Mutex // held by a method
 	open   bool       // the function runs
 	failed bool       // a method has returned an error
+	// interrupted is the error of a method that failed because the context ended or the Log is closing.
+	interrupted error
+
 	member *ConsumerGroup
 	marks  map[*ownedPartition]mark
 }
@@ -133,11 +179,16 @@ type mark struct {
 	epoch LeaderEpoch // of the record before next
 }
 
-// runUpdate runs the function of an Update, which Log.Close would wait for.
-func (tx *Tx) runUpdate(fn func(tx *Tx) error) error {
-	defer tx.log.callouts.Enter(tx)()
-	return tx.run("Update", func() error { return fn(tx) })
+// runUpdate runs the function of an Update, which Log.Close would wait for. It returns the owners of the
+// functions that the Update was called in.
+func (tx *Tx) runUpdate(fn func(tx *Tx) error) (enclosing []any, err error) {
+	enclosing, leave := tx.log.callouts.EnterNested(tx)
+	defer leave()
+	return enclosing, tx.run("Update", func() error { return fn(tx) })
 }
+
+// update returns the update that the running function adds to.
+func (tx *Tx) update() *produce.Update { return tx.do }
 
 // run calls a function that was given to the method of that name.
 func (tx *Tx) run(name string, fn func() error) (err error) {
@@ -148,6 +199,7 @@ func (tx *Tx) run(name string, fn func() error) (err error) {
 		}
 		tx.use.Lock() // another goroutine may be in a method
 		tx.open = false
+		err = cmp.Or(err, tx.interrupted) // the function may have ignored it, and done only a part
 		tx.use.Unlock()
 	}()
 	return fn()
@@ -155,7 +207,13 @@ func (tx *Tx) run(name string, fn func() error) (err error) {
 
 // fail notes that a method returns an error.
 func (tx *Tx) fail(err error) error {
-	tx.failed = tx.failed || err != nil
+	if err == nil {
+		return nil
+	}
+	tx.failed = true
+	if err = closedError(tx.ctx, err); tx.ctx.Err() != nil || errors.Is(err, ErrClosed) {
+		tx.interrupted = err
+	}
 	return err
 }
 

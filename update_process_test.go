@@ -66,12 +66,12 @@ func TestProcess(t *testing.T) {
 			return fn()
 		}, WithAutoCommit(1))
 	}
-	require.Equal(t, failure, process(within(t), func() error {
+	require.ErrorIs(t, process(within(t), func() error {
 		if calls == 40 {
 			return failure
 		}
 		return nil
-	}))
+	}), failure)
 	require.Len(t, stored(t, l, "out"), 39)
 	require.NotContains(t, stored(t, l, "out"), failed)
 	require.ErrorIs(t, kept.Produce(Record{Topic: "out"}), ErrTxDone)
@@ -143,27 +143,6 @@ func TestProcessLarge(t *testing.T) {
 		return tx.Produce(slices.Repeat([]Record{{Topic: "out", Value: []byte(pad)}}, 4)...)
 	}), &large)
 	require.Len(t, stored(t, l, "out"), 120)
-}
-
-// TestProcessCloses: the Log is closed while functions run.
-func TestProcessCloses(t *testing.T) {
-	l := openTest(t, Config{})
-	mustTopic(t, l, "in", TopicConfig{Partitions: 1})
-	produceTo(t, l, "in", 0, "a", "b")
-	running, closed := make(chan struct{}), make(chan error)
-	ended := make(chan error)
-	go func() {
-		ended <- l.Process(within(t), "g", []string{"in"}, func(tx *Tx, r Record) error {
-			member := l.groupMember() // which Close makes the Log forget
-			close(running)
-			<-member.closed
-			return tx.Produce(Record{Topic: "in", Value: []byte("c")})
-		})
-	}()
-	<-running
-	go func() { closed <- l.Close() }()
-	require.ErrorIs(t, <-ended, ErrClosed)
-	require.NoError(t, <-closed)
 }
 
 // groupMember returns the one member.

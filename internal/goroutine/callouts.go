@@ -24,17 +24,25 @@ type Callouts struct {
 
 // Enter notes that functions of owner run on this goroutine until leave is called.
 func (c *Callouts) Enter(owner any) (leave func()) {
+	_, leave = c.EnterNested(owner)
+	return leave
+}
+
+// EnterNested is Enter that also returns the owners whose functions this goroutine is in already, innermost
+// last. The caller must not change the slice.
+func (c *Callouts) EnterNested(owner any) (enclosing []any, leave func()) {
 	at := current()
 	if at == 0 {
-		return func() {}
+		return nil, func() {}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.inside == nil {
 		c.inside = make(map[id][]any)
 	}
-	c.inside[at] = append(c.inside[at], owner)
-	return func() {
+	enclosing = c.inside[at]
+	c.inside[at] = append(enclosing, owner)
+	return enclosing, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if rest := c.inside[at]; len(rest) > 1 {

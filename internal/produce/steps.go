@@ -17,6 +17,7 @@ const stepsBytes = 1 << 20
 type Steps[K comparable, V any] struct {
 	updates *Updates
 	commit  func(batches []*engine.Append, seen engine.Seen, marks map[K]V) error
+	failed  func()
 
 	mu         sync.Mutex
 	turn       sync.Cond // on mu: a commit has begun or ended
@@ -28,9 +29,10 @@ type Steps[K comparable, V any] struct {
 	wg sync.WaitGroup // run
 }
 
-// NewSteps returns Steps that commit by a function, which is called by one goroutine at a time.
-func NewSteps[K comparable, V any](updates *Updates, commit func(batches []*engine.Append, seen engine.Seen, marks map[K]V) error) *Steps[K, V] {
-	s := &Steps[K, V]{updates: updates, commit: commit}
+// NewSteps returns Steps that commit by a function, which is called by one goroutine at a time. failed is
+// called once Err returns the error of a commit; it must not call the Steps.
+func NewSteps[K comparable, V any](updates *Updates, commit func(batches []*engine.Append, seen engine.Seen, marks map[K]V) error, failed func()) *Steps[K, V] {
+	s := &Steps[K, V]{updates: updates, commit: commit, failed: failed}
 	s.turn.L = &s.mu
 	s.beginLocked()
 	return s
@@ -73,8 +75,8 @@ func (s *Steps[K, V]) run() {
 		s.mu.Unlock()
 		err := batches.Store(func(list []*engine.Append, seen engine.Seen) error { return s.commit(list, seen, marks) })
 		s.mu.Lock()
-		if s.err == nil {
-			s.err = err
+		if s.err = err; err != nil {
+			s.failed()
 		}
 	}
 	s.committing = false

@@ -43,8 +43,9 @@ type Update struct {
 	memory  []byte // the bytes of the records, but for what did not fit when it was smaller
 	rows    touchedRows
 	reads   reads
-	stored  *Batches // that have its records
-	asOf    uint64   // engine.Rows.AsOf of before it is stored, or 0 if there were none
+	nested  map[nestedRow]string // see NoteNested
+	stored  *Batches             // that have its records
+	asOf    uint64               // engine.Rows.AsOf of before it is stored, or 0 if there were none
 }
 
 // part is what an Update has for one partition.
@@ -178,6 +179,7 @@ func (u *Update) Reset() {
 	clear(u.parts)
 	u.records, u.bytes, u.memory = u.records[:0], 0, u.memory[:0]
 	u.rows.reset()
+	clear(u.nested)
 	u.Behind, u.stored, u.asOf = nil, nil, 0
 }
 
