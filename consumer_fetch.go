@@ -23,6 +23,10 @@ type piece struct {
 	failure error  // what is behind the batches, or nil
 }
 
+// decompressedBytesMax ends a Poll, or the read-ahead of Records, once it has decompressed this much. The
+// records keep their batches in memory, which limits on stored bytes do not bound.
+const decompressedBytesMax = 64 << 20
+
 // run is a sequence of decoded records of one partition. Handing it out takes the
 // position from at to next.
 type run struct {
@@ -61,6 +65,9 @@ func (pc *piece) goTo(p *assignedPartition, at Offset) bool {
 // appends none when there is none. The position is the caller's to move. An error
 // comes only if dst is empty, and not again before its time.
 func (c *Consumer) takeLocked(dst []Record, limit int) ([]Record, run, error) {
+	if len(dst) == 0 {
+		c.decompressed = 0
+	}
 	if out, r := c.takeLeftLocked(dst, limit); r.p != nil {
 		return out, r, nil
 	}
@@ -218,7 +225,7 @@ func (pc *piece) decode(c *Consumer, dst []Record, limit int) ([]Record, error) 
 	n := len(dst)
 	for len(dst) < limit && pc.failure == nil {
 		if !pc.open {
-			if pc.batch == len(pc.fetch.Batches) {
+			if pc.batch == len(pc.fetch.Batches) || len(dst) > n && c.decompressed >= decompressedBytesMax {
 				break
 			}
 			pc.openBatch(c, pc.fetch.Batches[pc.batch])
@@ -269,6 +276,7 @@ func (pc *piece) openBatch(c *Consumer, batch []byte) {
 	}
 	if h.Codec() != recordbatch.None {
 		c.unpacker.Detach() // the records belong to the program
+		c.decompressed += pc.it.Bytes()
 	}
 	pc.open = true
 }

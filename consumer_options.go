@@ -159,6 +159,7 @@ func WithUncommitted() ConsumerOption { return func(c *consumerConfig) { c.uncom
 
 // WithMaxPollBytes makes a Poll read no further partition once it has read n
 // bytes, counted as they are stored (fetch.max.bytes). Default 50 MiB; 1 to 1 GiB.
+// A Poll also opens no further batch once it has decompressed 64 MiB.
 func WithMaxPollBytes(n int) ConsumerOption { return func(c *consumerConfig) { c.maxPollBytes = n } }
 
 // WithFetchBytes is about how much is read of a partition at a time before it is

@@ -49,3 +49,24 @@ func TestProduceBoundsDecodedHeaders(t *testing.T) {
 	require.Equal(t, map[int16]int{kerr.MessageTooLarge.Code: 1}, produceCopies(t, c, "t", 1, nil, headers))
 	require.Equal(t, map[int16]int{0: 1}, produceCopies(t, c, "t", 1, nil, headers[1:]))
 }
+
+func TestConsumerBoundsDecompressedBytes(t *testing.T) {
+	const batches, perPoll = 10, 8
+	l, ctx := openTest(t, Config{}), kafkatest.Context(t)
+	mustTopic(t, l, "t", TopicConfig{})
+	value := make([]byte, decompressedBytesMax/perPoll)
+	require.Equal(t, map[int16]int{0: batches}, produceCopies(t, kafkatest.Dial(t, listenForTables(t, l)), "t", batches, value, nil))
+	c, err := l.NewConsumer(Assign("t"))
+	require.NoError(t, err)
+	for _, want := range []int{perPoll, batches - perPoll} {
+		rs, err := c.Poll(ctx, 0)
+		require.NoError(t, err)
+		require.Equal(t, want, len(rs))
+	}
+	require.NoError(t, c.SeekToBeginning())
+	for _, err := range c.Records(ctx) {
+		require.NoError(t, err)
+		break
+	}
+	require.Equal(t, perPoll-1, len(c.left.records), "records that were read ahead")
+}

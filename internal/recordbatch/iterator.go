@@ -83,6 +83,9 @@ func (it *Iterator) Header() *Header { return &it.hdr }
 // Next; its slices live as Reset says.
 func (it *Iterator) Record() *Record { return &it.rec }
 
+// Bytes returns the size of all records of the batch, decompressed.
+func (it *Iterator) Bytes() int { return len(it.buf) }
+
 // Left returns how many records are behind the current one.
 func (it *Iterator) Left() int { return int(it.left) }
 
