@@ -217,3 +217,43 @@ func TestProcessWritesLockedRow(t *testing.T) {
 	cancel()
 	require.ErrorIs(t, <-done, context.Canceled)
 }
+
+// A Watch that compaction has overtaken fails on the leader, on a follower and without a replica.
+func TestWatchBehindCompactionOverNodes(t *testing.T) {
+	t.Parallel()
+	c, ctx := newCluster(t, 3), kafkatest.Context(t)
+	config := leat.TopicConfig{ReplicationFactor: 2, CleanupPolicy: leat.Compact, Table: true, DeleteRetention: leat.AtOnce}
+	topic, err := c.Node(1).CreateTopic(ctx, "t", config)
+	require.NoError(t, err)
+	p, err := c.Node(1).NewProducer()
+	require.NoError(t, err)
+	write := func(key string, value []byte) {
+		_, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Key: []byte(key), Value: value})
+		require.NoError(t, err)
+	}
+	write("a", []byte("1"))
+	var watches []func() (leat.Record, error, bool)
+	for id := 1; id <= c.Len(); id++ {
+		table, err := c.Node(id).Table(ctx, "t")
+		require.NoError(t, err)
+		next, stop := iter.Pull2(table.Watch(ctx, nil, nil))
+		defer stop()
+		_, err, _ = next()
+		require.NoError(t, err)
+		watches = append(watches, next)
+	}
+	write("a", nil)
+	for n, removed := 0, int64(0); removed < 4; n++ { // the value and the tombstone, on two replicas
+		write(fmt.Sprint(n), []byte("x"))
+		for id := 1; id <= c.Len(); id++ {
+			c.at(id).ReleaseSpace(ctx, 0) // compaction leaves what is in the Raft log
+		}
+		result, err := topic.Compact(ctx)
+		require.NoError(t, err)
+		removed += result.RecordsRemoved
+	}
+	for i, next := range watches {
+		_, err, _ := next()
+		require.ErrorIs(t, err, leat.ErrWatchBehind, "node %d", i+1)
+	}
+}
