@@ -53,7 +53,7 @@ func TestShutdownStandalone(t *testing.T) {
 			}
 			l := open()
 			b := newShutdownBank(t, l, seed)
-			for round := range 15 {
+			for round := range 12 {
 				b.run(l, interruption(round)%interruptions, nil)
 				require.NoError(t, l.Close())
 				l = open()

@@ -52,6 +52,9 @@ func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine
 			}
 			return nil, cmp.Or(ctx.Err(), err)
 		}
+		if errors.Is(err, engine.ErrOutcomeUnknown) && c.host.Draining().Err() != nil {
+			return nil, fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, engine.ErrClosed)
+		}
 		if err == nil || errors.Is(err, engine.ErrOutcomeUnknown) || !mayPass(err) {
 			return results, err
 		}
