@@ -138,8 +138,8 @@ type Backend interface {
 	// this package advertises. For each group that it names and this node does not
 	// coordinate the answer has the code of ErrNotCoordinator, while its state is
 	// loaded that of ErrCoordinatorLoading. ListGroups has this node's groups only. It returns
-	// nil for a request that may be older than one that was answered: the connection is
-	// closed, and a client that is alive asks again over another.
+	// nil for a late request, which its client has abandoned (see Client.Arrivals): the connection
+	// is closed without a response.
 	ServeGroup(ctx context.Context, c Client, req kmsg.Request) kmsg.Response
 
 	// Transactions returns what coordinates transactions, nil if the backend has none. Which of the
@@ -228,9 +228,10 @@ type Replica interface {
 type Client struct {
 	ID   string // what it calls itself
 	Host string // its address, without the port
-	// Connected is when its connection was accepted: nothing that came over it was sent long
-	// before, and of one client the later connection has the later requests.
+	// Connected is when its connection was accepted.
 	Connected time.Time
 	// Sight is which topics it may know of, where it subscribes by a pattern.
 	Sight *access.Sight
+
+	conn *conn // nil unless a listener serves the client
 }

@@ -24,6 +24,8 @@ type conn struct {
 	net    net.Conn // raw, or TLS over it
 	in     *reader
 	client Client
+	// confirmed and drained are as in base.Arrival, for the next request.
+	confirmed, drained time.Time
 	// identity is nil until the client has logged in.
 	identity atomic.Pointer[access.Identity]
 	serving  *api     // whose request the reader handles
@@ -50,6 +52,7 @@ type conn struct {
 func newConn(s *Server, nc net.Conn, host string) *conn {
 	c := &conn{server: s, raw: nc, net: nc, client: Client{Host: host, Connected: time.Now()},
 		pipeline: newPipeline(s.limits.InFlight), login: login{due: time.Now().Add(s.limits.RequestTimeout)}}
+	c.client.conn, c.confirmed, c.drained = c, c.client.Connected, c.client.Connected
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	return c
 }

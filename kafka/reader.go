@@ -1,10 +1,13 @@
 package kafka
 
 import (
+	"errors"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // readBufferBytes is what is read at a time of a small request; larger ones are read
@@ -32,9 +35,12 @@ func newReader(c net.Conn, pool *sync.Pool) *reader {
 	return r
 }
 
+// buffered reports whether the buffer has unread bytes.
+func (r *reader) buffered() bool { return r.r < r.w }
+
 // wait returns when there is something to read.
 func (r *reader) wait() (err error) {
-	if r.r < r.w {
+	if r.buffered() {
 		return nil
 	}
 	if r.raw == nil {
@@ -99,6 +105,27 @@ func (r *reader) full(p []byte) error {
 			return err
 		}
 	}
+}
+
+// staysOpen reads ahead until the deadline and reports whether the connection has not ended by then.
+// It reports false if pipelined requests fill the buffer, because they may hide the end.
+func (r *reader) staysOpen(deadline time.Time) bool {
+	if r.net.SetReadDeadline(deadline) != nil {
+		return false
+	}
+	if r.buf == nil {
+		r.buf = r.pool.Get().(*[readBufferBytes]byte)
+	}
+	defer r.release()
+	r.r, r.w = 0, copy(r.buf[:], r.buf[r.r:r.w])
+	for r.w < readBufferBytes {
+		n, err := r.net.Read(r.buf[r.w:])
+		r.w += max(n, 0)
+		if err != nil {
+			return errors.Is(err, os.ErrDeadlineExceeded)
+		}
+	}
+	return false
 }
 
 // release gives the buffer back if it is empty.

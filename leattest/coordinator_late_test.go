@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/kafkatest"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -177,4 +178,36 @@ func TestClusterCommitsThatTheNetworkKept(t *testing.T) {
 	got, err = c.Node(at).GroupOffsets(t.Context(), "a")
 	require.NoError(t, err)
 	require.EqualValues(t, 11, got[tp].Offset)
+}
+
+// A pooled connection stays usable when it is older than the coordinator's leadership. Only a request
+// that undoes a commit of the previous coordinator has to be retried, once.
+func TestClusterCommitOverConnectionOlderThanCoordinator(t *testing.T) {
+	c, at, commit := coordinated(t)
+	dial := func() *kafkatest.Conn {
+		raw, err := c.Dial(t.Context(), "tcp", c.ClientAddrs()[at-1])
+		require.NoError(t, err)
+		conn := kafkatest.Over(t, raw)
+		require.NoError(t, conn.SetDeadline(time.Now().Add(3*time.Minute)))
+		conn.Ask(kmsg.NewPtrApiVersionsRequest())
+		return conn
+	}
+	first, second, third := dial(), dial(), dial()
+	c.Isolate(at)
+	require.NoError(t, commit(t.Context(), leat.OffsetAndMetadata{Offset: 9}))
+	c.Rejoin(at)
+	require.Equal(t, at, preferredCoordinator(t, c))
+	_, err := c.Node(at).GroupOffsets(t.Context(), "a") // waits until the coordinator has loaded
+	require.NoError(t, err)
+
+	commitOver := func(conn *kafkatest.Conn, offset int64) int16 {
+		req := &kmsg.OffsetCommitRequest{Version: 2, Group: "a", Generation: -1,
+			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}}}
+		return conn.Ask(req).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
+	}
+	require.Equal(t, kerr.CoordinatorNotAvailable.Code, commitOver(first, 3))
+	require.Zero(t, commitOver(first, 3))
+	require.Zero(t, commitOver(second, 2))
+	deleted := third.Ask(&kmsg.DeleteGroupsRequest{Groups: []string{"a"}}).(*kmsg.DeleteGroupsResponse)
+	require.Zero(t, deleted.Groups[0].ErrorCode)
 }

@@ -1,6 +1,7 @@
 package leattest
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -13,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/access"
 )
 
 // judgeID is the transactional id that faults use, one after the other.
@@ -138,7 +141,7 @@ func (r *torture) dialTwice(ctx context.Context, dial func(context.Context) (net
 	return &repeatedConn{Conn: c, keys: keys, again: again}, nil
 }
 
-// sendLate sends requests until the fault is over.
+// sendLate sends requests until the fault is over, or until it has sent one that needsHangUp.
 func (r *torture) sendLate(c net.Conn, requests <-chan []byte, rng *rand.Rand) {
 	defer c.Close()
 	defer context.AfterFunc(r.ctx, func() { _ = c.Close() })()
@@ -153,6 +156,9 @@ func (r *torture) sendLate(c net.Conn, requests <-chan []byte, rng *rand.Rand) {
 				return // as the network does, too
 			}
 			r.late.Add(1)
+			if needsHangUp(request) {
+				return
+			}
 		case <-time.After(lateMax):
 			if !r.repeating.Load() {
 				return
@@ -161,6 +167,18 @@ func (r *torture) sendLate(c net.Conn, requests <-chan []byte, rng *rand.Rand) {
 			return
 		}
 	}
+}
+
+// needsHangUp reports whether a broker recognizes a late request only by the end of its connection: a
+// client closes the connection of a request that it abandons.
+func needsHangUp(request []byte) bool {
+	switch kmsg.Key(binary.BigEndian.Uint16(request[4:])) {
+	case kmsg.Produce, kmsg.WriteTxnMarkers:
+		return false
+	case kmsg.EndTxn:
+		return binary.BigEndian.Uint16(request[6:]) < 5
+	}
+	return !bytes.Contains(request, []byte(access.NodeClient))
 }
 
 // repeatedConn hands some requests on to who sends them again.

@@ -73,11 +73,6 @@ func (b *Server) told(err error) (code int16, text *string) {
 	return int16(b.Code(err)), &s
 }
 
-// origin tells the coordinator how old a request of a client may be.
-func origin(c kafka.Client) coordinator.Origin {
-	return coordinator.Origin{Client: c.ID + "@" + c.Host, Connected: c.Connected}
-}
-
 // distinct returns names without those that came before: what a request names many
 // times is answered once.
 func distinct(names []string) []string {
@@ -275,7 +270,7 @@ func (b *Server) deleteGroups(ctx context.Context, c kafka.Client, req *kmsg.Del
 		case co == nil:
 			err = coordinator.UnknownGroup(group)
 		default:
-			err = co.DeleteGroup(ctx, group, origin(c))
+			err = unlessAbandoned(c, func(a base.Arrival) error { return co.DeleteGroup(ctx, group, origin(c, a)) })
 		}
 		if errors.Is(err, coordinator.ErrLate) && len(resp.Groups) == 0 {
 			return nil

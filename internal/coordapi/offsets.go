@@ -58,8 +58,12 @@ func (b *Server) commitOffsets(ctx context.Context, c kafka.Client, req *kmsg.Of
 		return fail(err)
 	}
 	for part := range coordinator.CommitParts(req.Group, list) {
-		results, err := co.CommitOffsets(ctx, coordinator.CommitRequest{Group: req.Group, Member: req.MemberID,
-			Epoch: req.Generation, Generation: req.Version < 9, InstanceID: wire.String(req.InstanceID), Offsets: part, Origin: origin(c)})
+		var results []coordinator.PartitionResult
+		err := unlessAbandoned(c, func(a base.Arrival) (err error) {
+			results, err = co.CommitOffsets(ctx, coordinator.CommitRequest{Group: req.Group, Member: req.MemberID,
+				Epoch: req.Generation, Generation: req.Version < 9, InstanceID: wire.String(req.InstanceID), Offsets: part, Origin: origin(c, a)})
+			return err
+		})
 		if errors.Is(err, coordinator.ErrLate) {
 			return nil
 		}
@@ -187,7 +191,7 @@ func (b *Server) fetchGroup(ctx context.Context, req *kmsg.OffsetFetchRequest, g
 
 func (b *Server) deleteOffsets(ctx context.Context, c kafka.Client, req *kmsg.OffsetDeleteRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetDeleteResponse()
-	d := coordinator.DeleteRequest{Group: req.Group, Origin: origin(c)}
+	d := coordinator.DeleteRequest{Group: req.Group}
 	for _, t := range req.Topics {
 		tp := coordinator.TopicPartitions{Topic: t.Topic}
 		for _, p := range t.Partitions {
@@ -202,7 +206,11 @@ func (b *Server) deleteOffsets(ctx context.Context, c kafka.Client, req *kmsg.Of
 	case co == nil:
 		err = coordinator.UnknownGroup(req.Group)
 	default:
-		results, err = co.DeleteOffsets(ctx, d)
+		err = unlessAbandoned(c, func(a base.Arrival) (err error) {
+			d.Origin = origin(c, a)
+			results, err = co.DeleteOffsets(ctx, d)
+			return err
+		})
 	}
 	if errors.Is(err, coordinator.ErrLate) {
 		return nil

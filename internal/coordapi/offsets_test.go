@@ -1,6 +1,7 @@
 package coordapi_test
 
 import (
+	"net"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -27,14 +28,17 @@ func TestCommitOverAFormerConnection(t *testing.T) {
 		req.Version, req.Group, req.Topics = 8, "g", []kmsg.OffsetCommitRequestTopic{topic}
 		return req
 	}
-	former, later := kafkatest.Dial(t, addr), kafkatest.Dial(t, addr)
+	pooled, former, later := kafkatest.Dial(t, addr), kafkatest.Dial(t, addr), kafkatest.Dial(t, addr)
 	require.Zero(t, former.Ask(commit(5)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
 	require.Zero(t, later.Ask(commit(9)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
-	_, err = former.Write(kafkatest.Frame(commit(6)))
-	require.NoError(t, err)
+	// A fetch that waits holds the commit back until the end of the connection has arrived too.
+	former.Send(&kmsg.FetchRequest{Version: 4, ReplicaID: -1, MaxWaitMillis: 500, MinBytes: 1, MaxBytes: 1,
+		Topics: []kmsg.FetchRequestTopic{{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1}}}}})
+	former.Send(commit(6))
+	require.NoError(t, former.Conn.(*net.TCPConn).CloseWrite())
 	former.AwaitClosed()
 	got, err := log.GroupOffsets(t.Context(), "g")
 	require.NoError(t, err)
 	require.EqualValues(t, 9, got[leat.TopicPartition{Topic: "t"}].Offset)
-	require.Zero(t, kafkatest.Dial(t, addr).Ask(commit(6)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode, "a client that is alive")
+	require.Zero(t, pooled.Ask(commit(6)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode, "a client that is alive")
 }

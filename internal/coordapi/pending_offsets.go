@@ -31,8 +31,12 @@ func (b *Server) commitPendingOffsets(ctx context.Context, c kafka.Client, req *
 			codes = append(codes, &op.ErrorCode)
 		}
 	}
-	results, err := b.commitPending(ctx, req, coordinator.CommitRequest{Group: req.Group, Member: req.MemberID, Epoch: req.Generation,
-		InstanceID: wire.String(req.InstanceID), Offsets: list, Origin: origin(c)})
+	var results []coordinator.PartitionResult
+	err := unlessAbandoned(c, func(a base.Arrival) (err error) {
+		results, err = b.commitPending(ctx, req, coordinator.CommitRequest{Group: req.Group, Member: req.MemberID, Epoch: req.Generation,
+			InstanceID: wire.String(req.InstanceID), Offsets: list, Origin: origin(c, a)})
+		return err
+	})
 	if errors.Is(err, coordinator.ErrLate) {
 		return nil
 	}

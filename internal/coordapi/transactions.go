@@ -78,15 +78,18 @@ func (t *Transactions) told(err error, knowsFenced bool) int16 {
 func (t *Transactions) init(ctx context.Context, c kafka.Client, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	resp := kmsg.NewPtrInitProducerIDResponse()
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
-	ask := txn.InitRequest{TransactionalID: wire.String(req.TransactionalID), Connected: c.Connected,
-		Timeout: time.Duration(req.TransactionTimeoutMillis) * time.Millisecond}
+	ask := txn.InitRequest{TransactionalID: wire.String(req.TransactionalID), Timeout: time.Duration(req.TransactionTimeoutMillis) * time.Millisecond}
 	if req.ProducerID != -1 || req.ProducerEpoch != -1 {
 		ask.Former = &txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	}
 	co, err := t.Coordinator(ctx, true)
 	var p txn.Producer
 	if err == nil {
-		p, err = co.InitProducerID(ctx, ask)
+		err = unlessAbandoned(c, func(a base.Arrival) (err error) {
+			ask.Arrival = a
+			p, err = co.InitProducerID(ctx, ask)
+			return err
+		})
 	}
 	switch {
 	case errors.Is(err, txn.ErrLate):
@@ -105,11 +108,12 @@ func (t *Transactions) add(ctx context.Context, c kafka.Client, id string, p txn
 	if err != nil {
 		return err
 	}
-	req := txn.AddRequest{TransactionalID: id, Producer: p, Partitions: partitions, Connected: c.Connected}
 	if co == nil {
 		return unknownID(id, p)
 	}
-	return co.AddPartitions(ctx, req)
+	return unlessAbandoned(c, func(a base.Arrival) error {
+		return co.AddPartitions(ctx, txn.AddRequest{TransactionalID: id, Producer: p, Partitions: partitions, Arrival: a})
+	})
 }
 
 // unknownID is the error for a producer where there have never been transactions.
@@ -175,8 +179,12 @@ func (t *Transactions) end(ctx context.Context, c kafka.Client, req *kmsg.EndTxn
 		err = unknownID(req.TransactionalID, p)
 	}
 	if err == nil {
-		p, err = co.End(ctx, txn.EndRequest{TransactionalID: req.TransactionalID, Producer: p, Commit: req.Commit, TV2: req.Version >= 5, Connected: c.Connected,
-			Settle: wire.Settles(req)})
+		end := txn.EndRequest{TransactionalID: req.TransactionalID, Producer: p, Commit: req.Commit, TV2: req.Version >= 5, Settle: wire.Settles(req)}
+		err = unlessAbandoned(c, func(a base.Arrival) (err error) {
+			end.Arrival = a
+			p, err = co.End(ctx, end)
+			return err
+		})
 	}
 	switch {
 	case errors.Is(err, txn.ErrLate):

@@ -185,7 +185,7 @@ func (c *Coordinator) DeleteGroup(ctx context.Context, group string, from Origin
 			if g.occupied() {
 				return false, g.nonEmpty()
 			}
-			if err := t.checkOrigin(group, from); err != nil {
+			if err := t.checkOrigin(group, from, g.hasInherited()); err != nil {
 				return false, err
 			}
 			return t.deleteGroup(g), nil

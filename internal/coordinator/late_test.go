@@ -8,12 +8,17 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// connectedAt is the origin of a request that arrived as soon as its connection was accepted.
+func connectedAt(client string, at time.Time) Origin {
+	return Origin{Client: client, Arrival: base.Arrival{Connected: at, Confirmed: at, Drained: at, Received: at}}
+}
+
 // A commit never replaces one that was sent after it.
 func TestLateCommits(t *testing.T) {
 	t.Parallel()
 	began := time.Now().Add(-time.Hour)
 	at := func(seconds int) Origin {
-		return Origin{Client: "c@host", Connected: began.Add(time.Duration(seconds) * time.Second)}
+		return connectedAt("c@host", began.Add(time.Duration(seconds)*time.Second))
 	}
 	w := newWorld(t, nil)
 	defer func() { w.close(t) }()
@@ -34,10 +39,14 @@ func TestLateCommits(t *testing.T) {
 	require.NoError(t, commit("", -1, at(2), 0, 9))
 	require.ErrorIs(t, commit("", -1, at(1), 0, 5), ErrLate)
 	require.ErrorIs(t, commit("", -1, at(1), 0, 12), ErrLate, "it skips what is between")
-	require.NoError(t, commit("", -1, at(1), 0, 9), "it changes nothing")
+	require.ErrorIs(t, commit("", -1, at(1), 0, 9), ErrLate, "later commits on its connection would pass")
 	require.NoError(t, commit("", -1, at(1), 1, 5), "another partition")
 	require.EqualValues(t, 9, committed(0))
 	require.NoError(t, commit("", -1, at(2), 0, 3), "a consumer may go back")
+	pooled := at(1)
+	pooled.Confirmed, pooled.Received = at(3).Connected, at(3).Connected
+	require.NoError(t, commit("", -1, pooled, 0, 2), "the older connection is still open")
+	require.ErrorIs(t, commit("", -1, at(2), 0, 3), ErrLate, "the newer connection may be the abandoned one")
 	other := at(0)
 	other.Client = "other@host"
 	require.NoError(t, commit("", -1, other, 0, 4), "nobody knows which of two clients was first")
@@ -56,14 +65,19 @@ func TestLateCommits(t *testing.T) {
 	require.ErrorIs(t, commit("m", resp.Epoch, at(3), 0, 21), ErrNotAvailable)
 	require.ErrorIs(t, commit("m", resp.Epoch, at(2), 0, 10), ErrLate)
 	now := time.Since(began)
-	fresh := func(after time.Duration) Origin { return Origin{Client: "c@host", Connected: began.Add(now + after)} }
+	fresh := func(after time.Duration) Origin { return connectedAt("c@host", began.Add(now+after)) }
 	require.NoError(t, commit("m", resp.Epoch, fresh(0), 0, 21))
 
 	// Another node coordinated, and took newer ones.
 	w.c.Unload(0)
 	w.log.since = fresh(time.Hour).Connected
 	require.ErrorIs(t, commit("m", resp.Epoch, fresh(time.Minute), 0, 10), ErrLate)
+	open := fresh(time.Minute)
+	open.Confirmed = w.log.since
+	require.ErrorIs(t, commit("m", resp.Epoch, open, 0, 10), base.ErrUnordered, "a client may abandon it and stay connected")
 	require.EqualValues(t, 21, committed(0))
+	require.NoError(t, commit("m", resp.Epoch, open, 0, 22), "forwards")
+	require.NoError(t, commit("m", resp.Epoch, open, 0, 10), "it undoes nothing of the other coordinator's")
 	require.NoError(t, commit("m", resp.Epoch, fresh(time.Hour), 0, 22))
 
 	// What removes offsets, likewise.

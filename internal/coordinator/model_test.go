@@ -37,11 +37,13 @@ func (s *state) dump() string {
 			if v := g.offsets[k]; v != nil {
 				known := *v
 				newest, known.at = v.at, 0 // which may be less than it is
+				known.local = false        // not durable
 				fmt.Fprintf(&out, "  offset %v %+v\n", k, known)
 			}
 			for _, producer := range sortedKeys(g.pending[k]) {
-				v := g.pending[k][producer]
-				fmt.Fprintf(&out, "  pending %v of %d %+v newer=%t\n", k, producer, *v, v.at > newest)
+				v := *g.pending[k][producer]
+				v.local = false
+				fmt.Fprintf(&out, "  pending %v of %d %+v newer=%t\n", k, producer, v, v.at > newest)
 			}
 		}
 		set := func(p partitionSet) {

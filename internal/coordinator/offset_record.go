@@ -21,7 +21,8 @@ type offsetValue struct {
 	commitMs    int64   // when it was committed, Unix milliseconds
 	topicID     TopicID // zero when unknown
 
-	by *committer // nil: not known, or of this process. Not durable.
+	by    *committer // nil: not known, or of this process. Not durable.
+	local bool       // committed by a caller in this process. Not durable.
 	// at is the offset of the record. Of a committed one that this coordinator has appended itself it
 	// may be less, but is above those of all pending ones that were there.
 	at base.Offset

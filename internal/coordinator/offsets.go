@@ -223,7 +223,7 @@ func (t *tx) offsetRecords(group, member string, by *committer, offsets []Offset
 			continue
 		}
 		r := &offsetRecord{group, o.Topic, o.Partition, &offsetValue{offset: int64(o.Offset), leaderEpoch: int32(o.LeaderEpoch),
-			metadata: o.Metadata, commitMs: t.nowMs(), topicID: topic.ID, by: by}}
+			metadata: o.Metadata, commitMs: t.nowMs(), topicID: topic.ID, by: by, local: by == nil}}
 		records = append(records, r)
 		size += len(group) + len(o.Topic) + len(o.Metadata) + 60 + recordOverheadBytes
 	}
@@ -391,7 +391,7 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, req DeleteRequest) ([]P
 		return nil, err
 	}
 	return submit(ctx, c, c.PartitionFor(req.Group), func(t *tx) ([]PartitionResult, error) {
-		if err := t.checkOrigin(req.Group, req.Origin); err != nil {
+		if err := t.checkOrigin(req.Group, req.Origin, t.groups[req.Group].hasInherited()); err != nil {
 			return nil, err
 		}
 		g := t.groups[req.Group]

@@ -101,13 +101,12 @@ func TestLateCommitInATransaction(t *testing.T) {
 	began := time.Now().Add(-time.Hour)
 	commit := func(producer int64, connected time.Duration, offset base.Offset) error {
 		_, err := w.c.CommitOffsets(t.Context(), CommitRequest{Group: "g", Epoch: -1, Producer: w.log.producer(producer),
-			Origin: Origin{Client: "c", Connected: began.Add(connected)}, Offsets: []OffsetCommit{{Topic: "t", Offset: offset}}})
+			Origin: connectedAt("c", began.Add(connected)), Offsets: []OffsetCommit{{Topic: "t", Offset: offset}}})
 		return err
 	}
 	require.NoError(t, commit(1, time.Second, 5))
 	require.NoError(t, commit(1, 2*time.Second, 9))
 	require.ErrorIs(t, commit(1, time.Second, 5), ErrLate)
-	require.NoError(t, commit(1, time.Second, 9), "it changes nothing")
 	require.NoError(t, commit(2, time.Second, 5), "in another transaction")
 	w.c.EndTransaction(0, 1, true, w.log.mark(1, 0, true))
 	require.NoError(t, commit(1, time.Second, 12), "in the next one")

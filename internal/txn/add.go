@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/ledger"
 )
 
@@ -19,9 +19,9 @@ type AddRequest struct {
 	// TV2 says that the client speaks the second version of transactions (transaction.version 2): it
 	// does not add partitions itself, this comes with Produce 12 and TxnOffsetCommit 5.
 	TV2 bool
-	// Connected is as in InitRequest. It is looked at in the first version only: in the second each
+	// Arrival is as in InitRequest. It is looked at in the first version only: in the second each
 	// transaction has an epoch of its own.
-	Connected time.Time
+	Arrival base.Arrival
 }
 
 // AddPartitions makes partitions part of the id's transaction, and begins one if none is open.
@@ -58,7 +58,7 @@ func (r *round) add(req *AddRequest) error {
 	no := func(err error, detail string) error {
 		return refuse(req.TransactionalID, &req.Producer, t, err, detail)
 	}
-	if !req.TV2 && r.late(t, req.Connected) {
+	if !req.TV2 && r.late(t, req.Arrival) {
 		return no(ErrLate, "")
 	}
 	ongoing := t.state == StateOngoing

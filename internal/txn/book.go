@@ -74,6 +74,7 @@ func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (
 	now := c.steady()
 	for _, t := range b.open {
 		b.begins(t, now) // its producer talked to another coordinator until now
+		t.inherited = true
 	}
 	b.nextCheck = now.Add(checkInterval)
 	b.markers.wake = make(chan struct{}, 1)
@@ -99,6 +100,7 @@ func (b *book) apply(r *record) {
 		b.ids[r.id] = t
 	}
 	t.value = *r.value
+	t.inherited = t.inherited && t.state == StateOngoing
 	switch {
 	case t.state == StateOngoing:
 		b.open[r.id] = t

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 func TestProducerIDIsReplacedWhenItsEpochsAreUsedUp(t *testing.T) {
@@ -163,41 +165,49 @@ func TestIdleIDIsForgotten(t *testing.T) {
 	})
 }
 
+// connectedAt is the arrival of a request as soon as its connection was accepted.
+func connectedAt(at time.Time) base.Arrival {
+	return base.Arrival{Connected: at, Confirmed: at, Drained: at, Received: at}
+}
+
 // A request of the first version that a client has given up must not end or begin its next transaction.
 func TestLateRequestIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
 		first := time.Now()
-		p, err := w.c.InitProducerID(t.Context(), InitRequest{TransactionalID: "id", Timeout: time.Minute, Connected: first})
+		p, err := w.c.InitProducerID(t.Context(), InitRequest{TransactionalID: "id", Timeout: time.Minute, Arrival: connectedAt(first)})
 		require.NoError(t, err)
 		time.Sleep(time.Second)
 		second := time.Now()
-		add := AddRequest{TransactionalID: "id", Producer: p, Partitions: tps("t", 1), Connected: second}
-		end := EndRequest{TransactionalID: "id", Producer: p, Commit: true, Connected: second}
+		add := AddRequest{TransactionalID: "id", Producer: p, Partitions: tps("t", 1), Arrival: connectedAt(second)}
+		end := EndRequest{TransactionalID: "id", Producer: p, Commit: true, Arrival: connectedAt(second)}
 		require.NoError(t, w.c.AddPartitions(t.Context(), add))
 		_, err = w.c.End(t.Context(), end)
 		require.NoError(t, err)
 
-		add.Connected = first
+		add.Arrival = connectedAt(first)
 		require.ErrorIs(t, w.c.AddPartitions(t.Context(), add), ErrLate)
 		require.Equal(t, "CompleteCommit 1/0", w.show("id"))
-		add.Connected = second
+		add.Arrival = connectedAt(second)
 		require.NoError(t, w.c.AddPartitions(t.Context(), add))
-		end.Connected = first
+		end.Arrival = connectedAt(first)
 		_, err = w.c.End(t.Context(), end)
 		require.ErrorIs(t, err, ErrLate)
-		_, err = w.c.InitProducerID(t.Context(), InitRequest{TransactionalID: "id", Timeout: time.Minute, Connected: first})
+		_, err = w.c.InitProducerID(t.Context(), InitRequest{TransactionalID: "id", Timeout: time.Minute, Arrival: connectedAt(first)})
 		require.ErrorIs(t, err, ErrLate)
 		require.Equal(t, "Ongoing 1/0", w.show("id"))
 
 		// After a failure it is not known any more which connection was the newest.
 		w.fail = func(int) fault { w.fail = nil; return faultLost }
 		time.Sleep(time.Second)
-		require.ErrorIs(t, w.c.AddPartitions(t.Context(), AddRequest{TransactionalID: "id", Producer: p, Partitions: tps("t", 2), Connected: second}), ErrNotAvailable)
-		end.Connected = second
+		require.ErrorIs(t, w.c.AddPartitions(t.Context(), AddRequest{TransactionalID: "id", Producer: p, Partitions: tps("t", 2), Arrival: connectedAt(second)}), ErrNotAvailable)
+		end.Arrival = connectedAt(second)
 		_, err = w.c.End(t.Context(), end)
 		require.ErrorIs(t, err, ErrLate)
-		end.Connected = time.Now()
+		end.Arrival.Confirmed = time.Now()
+		_, err = w.c.End(t.Context(), end)
+		require.ErrorIs(t, err, base.ErrUnordered, "a client may abandon it and stay connected")
+		end.Arrival.Drained = time.Now()
 		_, err = w.c.End(t.Context(), end)
 		require.NoError(t, err)
 	})

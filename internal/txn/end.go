@@ -2,7 +2,10 @@ package txn
 
 import (
 	"context"
+	"fmt"
 	"time"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // EndRequest ends a transaction (Kafka's EndTxn).
@@ -13,8 +16,8 @@ type EndRequest struct {
 	Commit bool
 	// TV2 says that the client speaks the second version of transactions: EndTxn 5.
 	TV2 bool
-	// Connected is as in AddRequest.
-	Connected time.Time
+	// Arrival is as in AddRequest.
+	Arrival base.Arrival
 	// Settle is for how long End waits for the markers, where they are written apart: it returns when all
 	// are there, or another node is to write the rest. What was decided stands if that takes longer. 0 does
 	// not wait.
@@ -73,8 +76,10 @@ func (r *round) endFirst(t *transaction, req *EndRequest) (Producer, error) {
 		return Producer{}, ErrIDMapping
 	case req.Producer.Epoch != t.producer.Epoch:
 		return Producer{}, ErrProducerFenced
-	case r.late(t, req.Connected):
+	case r.late(t, req.Arrival):
 		return Producer{}, ErrLate
+	case t.inherited && req.Arrival.MayBeSentBefore(r.since): // it may be meant for an earlier transaction
+		return Producer{}, fmt.Errorf("%w: %w", ErrNotAvailable, base.ErrUnordered)
 	}
 	switch {
 	case t.state == StateOngoing:

@@ -41,8 +41,7 @@ var (
 	// ErrInvalidRequest says that a field of the request breaks a rule.
 	ErrInvalidRequest = errors.New("INVALID_REQUEST: a field breaks a rule")
 	// ErrLate says that a request may have been sent before another one that was carried out. It
-	// changed nothing; the connection is to be closed without an answer, and a client that is alive
-	// asks again.
+	// changed nothing, and succeeds with a newer Arrival if its client still waits for it.
 	ErrLate = errors.New("the request may have been sent before one that was carried out")
 	// ErrCorrupt says that a record of __transaction_state cannot be decoded.
 	ErrCorrupt = errors.New("corrupt transaction record")

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // InitRequest asks for the producer id of a transactional id (Kafka's InitProducerId).
@@ -15,9 +17,9 @@ type InitRequest struct {
 	// Former is what the client had until now, if it goes on after an error (KIP-360); nil if it is a
 	// new one.
 	Former *Producer
-	// Connected is when the client's connection began; zero for a caller in this process. A request
-	// that may be late, as another was carried out that came over a newer connection, is refused.
-	Connected time.Time
+	// Arrival is zero for a caller in this process. A request that its client may have abandoned before
+	// the last applied request of the transactional id fails with ErrLate.
+	Arrival base.Arrival
 }
 
 // InitProducerID gives the transactional id to the caller: with the next epoch, or another producer
@@ -62,7 +64,7 @@ func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
 		}
 		return r.give(req, value{producer: Producer{ID: fresh}, previous: none, last: none}), nil
 	}
-	if r.late(t, req.Connected) {
+	if r.late(t, req.Arrival) {
 		return no(ErrLate, "")
 	}
 	v := t.value
@@ -100,23 +102,20 @@ func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
 func (r *round) give(req *InitRequest, v value) initialized {
 	r.write(req.TransactionalID, &value{producer: v.producer, previous: v.previous, next: none, last: v.last, timeout: req.Timeout,
 		state: StateEmpty, started: none, updated: r.nowMs()})
-	r.ids[req.TransactionalID].connected = req.Connected
+	r.ids[req.TransactionalID].arrival = req.Arrival
 	return initialized{Producer: v.producer}
 }
 
-// late reports whether a request may have been sent before one that was carried out. Kafka's protocol
-// does not number requests, and the first version of transactions has one epoch for many of them. But
-// a client that gives a request up closes its connection, and what comes over one connection comes in
-// the order in which it was sent.
-//
-// If the request is not late, those that came over an older connection are from now on.
-func (r *round) late(t *transaction, connected time.Time) bool {
+// late reports whether a request may have been abandoned before one that was applied, by this
+// coordinator or an earlier one. The first version of transactions has one epoch for many transactions,
+// so the epoch does not show that. A request that is not late becomes the last applied one.
+func (r *round) late(t *transaction, a base.Arrival) bool {
 	switch {
-	case connected.IsZero():
+	case a.Local():
 		return false
-	case connected.Before(t.connected) || connected.Before(r.since):
+	case a.MayPrecede(t.arrival) || a.MayBeAbandonedBy(r.since):
 		return true
 	}
-	t.connected = connected
+	t.arrival = a
 	return false
 }

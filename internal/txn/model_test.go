@@ -131,7 +131,7 @@ func (c *modelClient) run(ctx context.Context) {
 			req := InitRequest{TransactionalID: "id", Timeout: 5 * time.Second, Former: former}
 			p, err := call(c, func(to *Coordinator, connected time.Time) (Producer, error) {
 				req := req
-				req.Connected = connected
+				req.Arrival = connectedAt(connected)
 				return to.InitProducerID(ctx, req)
 			})
 			if err != nil {
@@ -155,7 +155,7 @@ func (c *modelClient) transact(ctx context.Context, p Producer, tv2 bool) (Produ
 		tp := TopicPartition{"t", int32(n)}
 		if !tv2 {
 			if _, err := call(c, func(to *Coordinator, connected time.Time) (struct{}, error) {
-				return struct{}{}, to.AddPartitions(ctx, AddRequest{TransactionalID: "id", Producer: p, Partitions: []TopicPartition{tp}, Connected: connected})
+				return struct{}{}, to.AddPartitions(ctx, AddRequest{TransactionalID: "id", Producer: p, Partitions: []TopicPartition{tp}, Arrival: connectedAt(connected)})
 			}); err != nil {
 				return p, err
 			}
@@ -177,7 +177,7 @@ func (c *modelClient) transact(ctx context.Context, p Producer, tv2 bool) (Produ
 		return p, errGaveUp // it dies
 	}
 	next, err := call(c, func(to *Coordinator, connected time.Time) (Producer, error) {
-		return to.End(ctx, EndRequest{TransactionalID: "id", Producer: p, Commit: commit, TV2: tv2, Connected: connected})
+		return to.End(ctx, EndRequest{TransactionalID: "id", Producer: p, Commit: commit, TV2: tv2, Arrival: connectedAt(connected)})
 	})
 	if err == nil {
 		c.told.Store(tag, commit)

@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // none is a producer id, or an epoch, that nobody has.
@@ -20,9 +22,10 @@ type transaction struct {
 	value
 	// ends is when an open transaction times out, by Options.Clock's steady time.
 	ends time.Time
-	// connected is when the connection began that the newest request came over; zero if that is not
-	// known.
-	connected time.Time
+	// arrival is that of the last applied request; zero if unknown.
+	arrival base.Arrival
+	// inherited is whether the open transaction began before the partition was loaded.
+	inherited bool
 	// settled is closed when the markers of a transaction whose outcome is decided are there. It is another
 	// one for each, and stays open if another coordinator writes them.
 	settled chan struct{}

@@ -1,0 +1,33 @@
+package coordapi
+
+import (
+	"errors"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/txn"
+	"github.com/leatlog/leat/kafka"
+)
+
+// unlessAbandoned calls apply until a coordinator no longer suspects that the request is late. It
+// returns an error for which isLate is true only if the client has abandoned the request.
+func unlessAbandoned(c kafka.Client, apply func(base.Arrival) error) (err error) {
+	for arrival := range c.Arrivals {
+		if errors.Is(err, base.ErrUnordered) {
+			break // the connection has been drained for the client's retry
+		}
+		if err = apply(arrival); !isLate(err) && !errors.Is(err, base.ErrUnordered) {
+			break
+		}
+	}
+	return err
+}
+
+func isLate(err error) bool {
+	return errors.Is(err, coordinator.ErrLate) || errors.Is(err, txn.ErrLate)
+}
+
+// origin identifies the sender of a request for the group coordinator.
+func origin(c kafka.Client, a base.Arrival) coordinator.Origin {
+	return coordinator.Origin{Client: c.ID + "@" + c.Host, Arrival: a}
+}
