@@ -103,10 +103,9 @@ func (c GroupsConfig) options(l *Log, t *Topic) coordinator.Options {
 		HeartbeatInterval: c.HeartbeatInterval,
 		GroupSettings: func(group string) coordinator.GroupSettings {
 			session, heartbeat := l.groupSettings(group)
-			return coordinator.GroupSettings{SessionTimeout: session, HeartbeatInterval: heartbeat}
+			return coordinator.GroupSettings{SessionTimeout: session, HeartbeatInterval: heartbeat, OffsetsRetention: l.offsetsRetention()}
 		},
 		GroupMaxSize:      c.MaxMembers,
-		OffsetsRetention:  c.OffsetsRetention,
 		MinSessionTimeout: sessionTimeoutMin,
 		MaxSessionTimeout: sessionTimeoutMax,
 		Classic: coordinator.ClassicOptions{

@@ -23,6 +23,14 @@ import (
 // that an opening does. After a crash it is done again. With rows the tables get theirs at once, not when they
 // are used first: who makes a node of the directory needs them.
 func Restore(ctx context.Context, host engine.Host, m engine.Machine, rows bool) error {
+	if err := restoreRecord(ctx, host, m, rows); err != nil {
+		return err
+	}
+	return restoreDefaults(host, m)
+}
+
+// restoreRecord creates the topics and configs that the store's backup.Record lists.
+func restoreRecord(ctx context.Context, host engine.Host, m engine.Machine, rows bool) error {
 	r, err := backup.Load(m.Store)
 	if err != nil || r == nil {
 		return err

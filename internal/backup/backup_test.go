@@ -506,3 +506,16 @@ func state(t testing.TB, producer int64, is int8, partitions ...int32) []byte {
 	v.Uvarint(0)
 	return batchtest.New(t, nobody, func(b *recordbatch.Builder) error { return b.Append(time.Now().UnixMilli(), k, v, nil) })
 }
+
+// TestRunWithFewerPartitions: a source that lags must not shrink a topic of the last backup.
+func TestRunWithFewerPartitions(t *testing.T) {
+	t.Parallel()
+	d, c := newDisk(), new(cluster)
+	topic := c.add("t", 2)
+	topic.logs[1].append(t, nobody, "a")
+	d.mustRun(t, c)
+	topic.logs = topic.logs[:1]
+	_, err := d.run(t, c)
+	require.ErrorContains(t, err, "lists 1 partitions, but the backup has 2")
+	require.Equal(t, map[string][]string{"t": {"1@0=a"}}, d.records(t))
+}

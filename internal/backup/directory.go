@@ -201,13 +201,8 @@ func (d *directory) replaceable(dir string) error {
 
 // mark writes the file that tells people what the directory is.
 func (d *directory) mark(r *Record) error {
-	f, err := d.fs.Create(d.fs.PathJoin(d.unfinished(), Mark), "backup")
-	if err != nil {
-		return err
-	}
-	_, err = io.WriteString(f, fmt.Sprintf("This is a backup of cluster %s, as it was at %s.\nleat serve --dir opens it; it is none any more then.\n",
+	return writeFile(d.fs, d.unfinished(), Mark, fmt.Appendf(nil, "This is a backup of cluster %s, as it was at %s.\nleat serve --dir opens it; it is none any more then.\n",
 		r.Cluster, r.AsOf.Format(time.RFC3339)))
-	return errors.Join(err, f.Sync(), f.Close(), store.SyncDir(d.fs, d.unfinished()))
 }
 
 // finish gives the copy its name. The store is closed.

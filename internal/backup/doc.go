@@ -11,6 +11,7 @@
 //
 //	DIR                 a whole copy
 //	DIR/BACKUP          says so, for people, and until a Log has opened it
+//	DIR/DEFAULTS        the configs that topics and groups inherit, until a Log has opened it
 //	DIR.unfinished      what becomes the next one: begun with hard links to the files of DIR
 //	DIR.unfinished.tmp  what is being linked or removed, and is of no use after a crash
 //	DIR.previous        DIR, for as long as it takes to give the new one its name

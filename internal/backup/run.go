@@ -166,6 +166,11 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 			}
 		}
 	}
+	defaults := r.contents.Defaults
+	defaults.AsOf = r.asked
+	if err := WriteDefaults(r.FS, d.unfinished(), defaults); err != nil {
+		return err
+	}
 	return errors.Join(r.record.save(r.s), d.mark(r.record))
 }
 
@@ -248,6 +253,9 @@ func (r *run) plan() (jobs []*job, err error) {
 	for _, t := range r.contents.Topics {
 		now := &RecordTopic{Name: t.Name, ID: TextID(t.ID), Created: t.Created, Properties: t.Properties}
 		if was := had[t.ID]; was != nil {
+			if len(t.Partitions) < len(was.PartitionIDs) {
+				return nil, fmt.Errorf("topic %q: the source lists %d partitions, but the backup has %d", t.Name, len(t.Partitions), len(was.PartitionIDs))
+			}
 			now.PartitionIDs = was.PartitionIDs
 			if now.Created.IsZero() {
 				now.Created = was.Created

@@ -36,6 +36,8 @@ type Contents struct {
 	Updated bool
 	// Configured is what was set for groups, users and so on.
 	Configured []Configured
+	// Defaults is what the topics and groups inherit. Run sets its AsOf.
+	Defaults engine.Defaults
 }
 
 // Topic is one with what is said of it.

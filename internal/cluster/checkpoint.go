@@ -71,7 +71,7 @@ func (s checkpoint) Contents(ctx context.Context) (*backup.Contents, error) {
 		return nil, err
 	}
 	img := s.c.machine.Image()
-	all := &backup.Contents{Cluster: img.ClusterID(), Topics: topics}
+	all := &backup.Contents{Cluster: img.ClusterID(), Topics: topics, Defaults: s.c.host.Defaults()}
 	// Nodes have their own, and the secret by which they know each other is not the copy's.
 	for _, kind := range []raftmeta.ResourceKind{raftmeta.ResourceGroup, raftmeta.ResourceUser, raftmeta.ResourceRules, raftmeta.ResourceQuota} {
 		for r := range img.AllConfigured(kind) {
@@ -86,7 +86,11 @@ func (s checkpoint) topics(ctx context.Context) (all []*backup.Topic, err error)
 	if err := s.c.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	for t := range s.c.machine.Image().Topics() {
+	// The image may be newer than the one that catchUp adopted. A partition that the node does not
+	// know yet would look like one of a deleted topic.
+	img := s.c.machine.Image()
+	s.c.adoptTopics(img)
+	for t := range img.Topics() {
 		rules := s.c.host.Rules(topicOf(t))
 		all = append(all, &backup.Topic{Name: t.Name, ID: t.ID, Created: topicOf(t).Created, Properties: t.Configs,
 			Compacts: rules.Compacts, TombstonesKept: rules.TombstonesKept, Partitions: make([]backup.Bounds, len(t.Partitions))})

@@ -17,10 +17,11 @@ func (t *tx) expireOffsets() (more bool) {
 		g := t.groups[id]
 		empty := !g.occupied() && (g.classic == nil || len(g.classic.pending) == 0)
 		read, known := g.reads()
+		retention := t.opts.settings(id).OffsetsRetention
 		for _, k := range g.sortedOffsets() {
 			v := g.offsets[k]
-			old := v != nil && g.pending[k] == nil && (empty || known && !read[k.topic]) && t.opts.OffsetsRetention >= 0 &&
-				t.date.Sub(time.UnixMilli(max(v.commitMs, g.emptyMs()))) >= t.opts.OffsetsRetention
+			old := v != nil && g.pending[k] == nil && (empty || known && !read[k.topic]) && retention >= 0 &&
+				t.date.Sub(time.UnixMilli(max(v.commitMs, g.emptyMs()))) >= retention
 			if !old && !t.outlived(g, k) {
 				continue
 			}

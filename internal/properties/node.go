@@ -1,5 +1,14 @@
 package properties
 
+import "time"
+
+// How long the committed offsets of an empty group are kept.
+const (
+	OffsetsRetention         = "offsets.retention.minutes"
+	RestoredOffsetsRetention = "leat.restored.offsets.retention.minutes"
+	DefaultOffsetsRetention  = 7 * 24 * time.Hour
+)
+
 // Rates that bound what nodes send each other to make replicas anew.
 const (
 	LeaderRate   = "leader.replication.throttled.rate"
@@ -62,6 +71,7 @@ var nodeDocs = index([]Property{
 	used("leat.node.shards", Int, "", "How many groups of partitions have a replica on the node."),
 	used("leat.node.troubles", String, "", "What was lost and is made good, or waits for somebody."),
 	used("leat.node.transfers", String, "", "How far the replicas are that the node sends and receives."),
+	used(RestoredOffsetsRetention, Int, "", "The offsets.retention.minutes of the source of a restored backup. It applies to nodes that set none."),
 	used("log.cleaner.backoff.ms", Long, "", "The time between two looks at what can be compacted."),
 	used("log.cleaner.io.max.bytes.per.second", Double, "", "How fast compaction reads and writes."),
 	used("log.dirs", List, "", "The directory of the node."),
@@ -70,7 +80,7 @@ var nodeDocs = index([]Property{
 	used("max.connections.per.ip", Int, "", "How many connections the node takes from one address."),
 	used("node.id", Int, "", "The number of the node."),
 	used("num.partitions", Int, "", "How many partitions a topic has that says nothing else."),
-	used("offsets.retention.minutes", Int, "", "For how long the offsets of an empty group are kept."),
+	used(OffsetsRetention, Int, "", "For how long the offsets of an empty group are kept."),
 	used("offsets.topic.num.partitions", Int, "", "How many partitions the topic of committed offsets has."),
 	used("producer.id.expiration.ms", Int, "", "For how long the sequence of a silent producer is remembered."),
 	used("socket.request.max.bytes", Int, "", "How large a request may be."),

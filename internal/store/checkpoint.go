@@ -12,8 +12,8 @@ import (
 // Checkpoint makes a consistent copy in a directory that must not exist, while
 // writes go on: it holds everything that was durable when it was called and
 // opens as a Store of its own. Files are hard links where the file system has
-// them.
-func (s *Store) Checkpoint(dir string) (err error) {
+// them. Each amend function may add files to the copy before it is renamed to dir.
+func (s *Store) Checkpoint(dir string, amend ...func(unfinished string) error) (err error) {
 	if err := s.beginRead(); err != nil {
 		return err
 	}
@@ -23,13 +23,13 @@ func (s *Store) Checkpoint(dir string) (err error) {
 	if err := s.usableDisk(); err != nil {
 		return err
 	}
-	if err := s.checkpoint(dir); err != nil {
+	if err := s.checkpoint(dir, amend); err != nil {
 		return fmt.Errorf("checkpoint to %s: %w", dir, err)
 	}
 	return nil
 }
 
-func (s *Store) checkpoint(dir string) error {
+func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) error {
 	fsys := s.opts.FS
 	if _, err := fsys.Stat(dir); err == nil {
 		return fs.ErrExist
@@ -54,6 +54,11 @@ func (s *Store) checkpoint(dir string) error {
 	}
 	if err == nil {
 		err = s.values.linkTo(fsys, unfinished)
+	}
+	for _, fn := range amend {
+		if err == nil {
+			err = fn(unfinished)
+		}
 	}
 	// The disk stood still since the failure: the copy may lack what was durable.
 	if err = errors.Join(err, s.usableDisk()); err == nil {
