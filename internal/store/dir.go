@@ -67,7 +67,7 @@ func LinkDir(fsys FS, from, to string) error {
 		case info.IsDir():
 			err = LinkDir(fsys, src, dst)
 		case isImmutable(name):
-			err = vfs.LinkOrCopy(fsys, src, dst)
+			err = vfs.LinkOrCopy(linkFallbackFS{fsys}, src, dst)
 		default:
 			err = vfs.Copy(fsys, src, dst)
 		}

@@ -1,0 +1,35 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// linkFallbackFS makes vfs.LinkOrCopy, which Pebble uses for checkpoints and ingestion, copy files
+// on a file system without hard links.
+//
+// On FAT, exFAT and some FUSE mounts link(2) fails with EPERM, and LinkOrCopy does not fall back
+// after a permission error. A real lack of permission fails the copy too.
+type linkFallbackFS struct{ vfs.FS }
+
+var _ vfs.FS = linkFallbackFS{}
+
+// Link creates a hard link, and reports a permission error as errors.ErrUnsupported.
+func (l linkFallbackFS) Link(oldname, newname string) error {
+	err := l.FS.Link(oldname, newname)
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w: %s", errors.ErrUnsupported, err.Error())
+	}
+	return err
+}
+
+// Unwrap returns the underlying file system.
+func (l linkFallbackFS) Unwrap() vfs.FS { return l.FS }
+
+// Link gives every Store the fallback.
+func (p patientFS) Link(oldname, newname string) error {
+	return linkFallbackFS{p.FS}.Link(oldname, newname)
+}
