@@ -1,10 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -41,38 +42,126 @@ func (c configuredSet) AlterConfigured(_ context.Context, r raftmeta.Resource, f
 	return err
 }
 
-// readConfigured returns what brokers tell of groups, rules and quotas, and notes what they do not.
-func (s *backupSource) readConfigured(ctx context.Context) (list []backup.Configured) {
-	set := make(configuredSet)
-	book := access.NewBook(set)
-	s.without("the configs of groups", s.addGroups(ctx, set))
-	s.without("rules", s.addRules(ctx, book))
-	s.without("quotas", s.addQuotas(ctx, book))
-	if users, err := s.adm.DescribeUserSCRAMs(ctx); err != nil {
-		s.without("users", err)
-	} else if len(users) > 0 {
-		s.leftOut = append(s.leftOut, fmt.Sprintf("%d users: their keys cannot be read; \"leat user\" makes them anew, and Log.Checkpoint takes them along", len(users)))
+// readConfigured reads the configs of groups, the ACLs, the quotas and the retention of offsets. What
+// the user may not read, or leat cannot store, is noted as left out. Any other failure is an error.
+func (s *backupSource) readConfigured(ctx context.Context) error {
+	type result struct {
+		set              configuredSet
+		offsetsRetention int64
+		leftOut          []string
 	}
-	for r, configs := range set {
-		list = append(list, backup.Configured{Kind: r.Kind, Name: r.Name, Configs: configs})
+	read := func(ctx context.Context) (result, error) {
+		r := result{set: make(configuredSet)}
+		book := access.NewBook(r.set)
+		for _, part := range []struct {
+			what string
+			key  kmsg.Key
+			add  func() error
+		}{
+			{"the configs of groups", kmsg.DescribeConfigs, func() error { return s.addGroups(ctx, r.set) }},
+			{"rules", kmsg.DescribeACLs, func() error { return s.addRules(ctx, book) }},
+			{"quotas", kmsg.DescribeClientQuotas, func() error { return s.addQuotas(ctx, book) }},
+			{"offsets.retention.minutes, so committed offsets expire only if the restored broker sets it", kmsg.DescribeConfigs, func() (err error) {
+				if r.offsetsRetention, err = s.readOffsetsRetention(ctx); err != nil {
+					r.offsetsRetention = math.MaxInt32
+				}
+				return err
+			}},
+		} {
+			switch err := part.add(); {
+			case err == nil:
+			case denied(err), errors.Is(err, errors.ErrUnsupported):
+				r.leftOut = append(r.leftOut, fmt.Sprintf("%s: %v", part.what, err))
+			case !s.lacks(ctx, part.key, err):
+				return r, fmt.Errorf("%s: %w", part.key.Name(), err)
+			}
+		}
+		return r, nil
 	}
-	return list
+	var r result
+	err := s.retry(ctx, func(ctx context.Context) (err error) {
+		r, err = readTwice("ACLs, quotas or configs", func() (result, error) { return read(ctx) })
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for resource, configs := range r.set {
+		s.configured = append(s.configured, backup.Configured{Kind: resource.Kind, Name: resource.Name, Configs: configs})
+	}
+	s.defaults.OffsetsRetentionMinutes, s.leftOut = r.offsetsRetention, r.leftOut
+	s.noteUsers(ctx)
+	return nil
 }
 
-// without notes what is left out for an error. Brokers that do not serve something have none of it.
-func (s *backupSource) without(what string, err error) {
-	if err != nil && !errors.Is(err, kerr.SecurityDisabled) && !errors.Is(err, kerr.UnsupportedVersion) {
-		s.leftOut = append(s.leftOut, fmt.Sprintf("%s: %v", what, err))
+// noteUsers notes that users are left out, if there are any.
+func (s *backupSource) noteUsers(ctx context.Context) {
+	ctx, cancel := s.a.within(ctx)
+	defer cancel()
+	if users, err := s.adm.DescribeUserSCRAMs(ctx); err != nil && !s.lacks(ctx, kmsg.DescribeUserSCRAMCredentials, err) {
+		s.leftOut = append(s.leftOut, fmt.Sprintf("users: %v", err))
+	} else if len(users) > 0 {
+		s.leftOut = append(s.leftOut, fmt.Sprintf("%d users: their keys cannot be read; \"leat user\" creates them again, and Log.Checkpoint includes them", len(users)))
 	}
+}
+
+// denied reports whether an ACL is missing.
+func denied(err error) bool {
+	return errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed)
+}
+
+// lacks reports whether a request failed because the brokers do not have the feature, and so have no
+// data of that kind.
+func (s *backupSource) lacks(ctx context.Context, key kmsg.Key, err error) bool {
+	if code := new(kerr.Error); errors.As(err, &code) {
+		return code == kerr.SecurityDisabled || code == kerr.UnsupportedVersion
+	}
+	// The client does not send a request that the broker does not advertise.
+	resp, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, s.client)
+	return err == nil && resp.ErrorCode == 0 &&
+		!slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() })
+}
+
+// unsupported marks errors about what the brokers have and leat cannot store.
+func unsupported(errs []error) error {
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
+	}
+	return nil
+}
+
+// groupNames returns the groups that exist, and those that have only configs if the brokers list them.
+func (s *backupSource) groupNames(ctx context.Context) ([]string, error) {
+	groups, err := s.adm.ListGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	names := groups.Groups()
+	req := kmsg.NewPtrListConfigResourcesRequest()
+	req.ResourceTypes = []int8{int8(kmsg.ConfigResourceTypeGroupConfig)}
+	resp, err := req.RequestWith(ctx, s.client)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+		for _, r := range resp.ConfigResources {
+			if resp.Version > 0 { // version 0 lists client metrics
+				names = append(names, r.Name)
+			}
+		}
+	}
+	if err != nil && !denied(err) && !s.lacks(ctx, kmsg.ListConfigResources, err) {
+		return nil, err
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }
 
 func (s *backupSource) addGroups(ctx context.Context, set configuredSet) error {
-	groups, err := s.adm.ListGroups(ctx)
-	if err != nil || len(groups) == 0 {
+	names, err := s.groupNames(ctx)
+	if err != nil || len(names) == 0 {
 		return err
 	}
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	for _, name := range slices.Sorted(maps.Keys(groups)) {
+	for _, name := range names {
 		r := kmsg.NewDescribeConfigsRequestResource()
 		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeGroupConfig, name
 		req.Resources = append(req.Resources, r)
@@ -81,9 +170,22 @@ func (s *backupSource) addGroups(ctx context.Context, set configuredSet) error {
 	if err != nil {
 		return err
 	}
-	var errs []error
+	if missing := len(names) - len(resp.Resources); missing > 0 {
+		return fmt.Errorf("%d of %d groups: %w", missing, len(names), errNoAnswer)
+	}
+	slices.SortFunc(resp.Resources, func(a, b kmsg.DescribeConfigsResponseResource) int {
+		return cmp.Compare(a.ResourceName, b.ResourceName)
+	})
+	var leftOut []error
 	for _, r := range resp.Resources {
-		errs = append(errs, about(kerr.ErrorForCode(r.ErrorCode), text(r.ErrorMessage), "group %q", r.ResourceName))
+		switch err := about(kerr.ErrorForCode(r.ErrorCode), text(r.ErrorMessage), "group %q", r.ResourceName); {
+		case denied(err):
+			leftOut = append(leftOut, err)
+		case errors.Is(err, kerr.InvalidRequest): // groups have no configs before Kafka 4
+			leftOut = append(leftOut, unsupported([]error{err}))
+		case err != nil:
+			return err
+		}
 		own := make(map[string]string)
 		for _, c := range r.Configs {
 			if c.Source == kmsg.ConfigSourceGroupConfig && c.Value != nil {
@@ -94,7 +196,7 @@ func (s *backupSource) addGroups(ctx context.Context, set configuredSet) error {
 			set[raftmeta.Resource{Kind: raftmeta.ResourceGroup, Name: r.ResourceName}] = own
 		}
 	}
-	return errors.Join(errs...)
+	return errors.Join(leftOut...)
 }
 
 func (s *backupSource) addRules(ctx context.Context, book *access.Book) error {
@@ -102,7 +204,7 @@ func (s *backupSource) addRules(ctx context.Context, book *access.Book) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(book.AddRules(ctx, rules)...)
+	return unsupported(book.AddRules(ctx, rules))
 }
 
 func (s *backupSource) addQuotas(ctx context.Context, book *access.Book) error {
@@ -125,5 +227,7 @@ func (s *backupSource) addQuotas(ctx context.Context, book *access.Book) error {
 		}
 		errs = append(errs, book.AlterQuotas(ctx, e, limits))
 	}
-	return errors.Join(errs...)
+	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+	slices.SortFunc(errs, func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) }) // for readTwice
+	return unsupported(errs)
 }

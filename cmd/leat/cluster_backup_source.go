@@ -5,10 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
 	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -24,64 +21,92 @@ import (
 
 // backupSource is brokers as a backup sees them.
 type backupSource struct {
-	a       *app
-	client  *kgo.Client
-	adm     *kadm.Client
-	leftOut []string
-	updates bool // the brokers tell of them, see watchUpdates
+	a                 *app
+	client            *kgo.Client
+	adm               *kadm.Client
+	updates           bool // the brokers tell of them, see watchUpdates
+	leftOut, warnings []string
 	// What does not change with every round: what is said of topics, and the rest.
+	read       bool // the first round has read it
 	described  map[engine.TopicID]*backup.Topic
 	configured []backup.Configured
+	defaults   engine.Defaults
 
 	mu      sync.Mutex
 	nodes   []int32
+	listed  map[string]topicShape // by the last listing; replaced, never changed
 	leaders map[topicPartition]int32
 }
 
 var _ backup.Source = (*backupSource)(nil)
 
 func newBackupSource(a *app, c *kgo.Client) *backupSource {
-	return &backupSource{a: a, client: c, adm: kadm.NewClient(c), described: make(map[engine.TopicID]*backup.Topic), leaders: make(map[topicPartition]int32)}
+	return &backupSource{a: a, client: c, adm: kadm.NewClient(c), described: make(map[engine.TopicID]*backup.Topic),
+		defaults: engine.Defaults{Topics: make(map[string]string)}, leaders: make(map[topicPartition]int32)}
 }
 
-// Contents implements backup.Source. Who may not see all is refused by the first.
+// Contents implements backup.Source. It fails for a user who may not see all topics. Transient
+// errors, such as a partition without a leader, are retried until --timeout.
 func (s *backupSource) Contents(ctx context.Context) (*backup.Contents, error) {
-	ctx, cancel := s.a.within(ctx)
-	defer cancel()
-	all, first := new(backup.Contents), len(s.described) == 0
-	var err error
-	all.Updated, err = s.updatedDuring(ctx, func() (err error) {
-		all.Topics, err = backup.List(func() (topics []*backup.Topic, err error) {
-			all.Cluster, topics, err = s.topics(ctx)
-			return topics, err
-		}, func(topics []*backup.Topic) error { return s.addBounds(ctx, topics) })
-		return err
-	})
+	all := new(backup.Contents)
+	err := s.retry(ctx, func(ctx context.Context) error { return s.addTopics(ctx, all) })
+	if err == nil && !s.read {
+		err = s.readConfigured(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if first {
-		if err := s.addSizes(ctx, all.Topics); err != nil {
-			return nil, err
+	s.read = true
+	all.Configured, all.Defaults = s.configured, s.defaults
+	return all, nil
+}
+
+// addTopics sets the cluster's id and its topics, with their bounds and configs.
+func (s *backupSource) addTopics(ctx context.Context, all *backup.Contents) (err error) {
+	var dirs logDirs
+	if !s.read {
+		if dirs, err = s.readLogDirs(ctx); err != nil {
+			return err
 		}
 	}
-	if err := s.describe(ctx, all.Topics); err != nil {
-		return nil, err
+	all.Updated, err = s.updatedDuring(ctx, func() (err error) {
+		all.Topics, err = backup.List(func() ([]*backup.Topic, error) {
+			l, err := s.list(ctx, dirs.topics)
+			if err != nil {
+				return nil, err
+			}
+			all.Cluster = l.cluster
+			return l.backupTopics(), nil
+		}, func(topics []*backup.Topic) error { return s.addBounds(ctx, topics) })
+		return err
+	})
+	if err == nil {
+		err = s.describe(ctx, all.Topics)
 	}
-	if first && len(all.Topics) > 0 {
-		s.configured = s.readConfigured(ctx)
+	if err != nil {
+		return err
 	}
-	all.Configured = s.configured
-	return all, nil
+	for _, t := range all.Topics {
+		for i := range t.Partitions {
+			t.Partitions[i].Bytes = dirs.bytes[topicPartition{t.Name, int32(i)}]
+		}
+	}
+	if dirs.err != nil {
+		s.warnings = append(s.warnings, fmt.Sprintf("topics that this user may not see are missing, if there are any: DescribeLogDirs: %v", dirs.err))
+	}
+	return nil
+}
+
+func (s *backupSource) brokers() []int32 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.nodes
 }
 
 // Hold implements backup.Source. Only nodes of leat are asked: another Kafka would keep the property for ever.
 func (s *backupSource) Hold(ctx context.Context, on bool) error {
-	s.mu.Lock()
-	nodes := s.nodes
-	s.mu.Unlock()
 	var all errgroup.Group
-	for _, node := range nodes {
+	for _, node := range s.brokers() {
 		all.Go(func() error {
 			if _, err := ownProperty(ctx, s.client, node, holdProperty); err != nil {
 				return fmt.Errorf("node %d does not tell of %s: %w", node, holdProperty, err)
@@ -96,50 +121,6 @@ func (s *backupSource) Hold(ctx context.Context, on bool) error {
 	return all.Wait()
 }
 
-// topics returns the cluster's id and its topics.
-func (s *backupSource) topics(ctx context.Context) (cluster string, all []*backup.Topic, err error) {
-	m, err := s.adm.Metadata(ctx)
-	if err != nil {
-		return "", nil, err
-	}
-	s.mu.Lock()
-	s.nodes = m.Brokers.NodeIDs()
-	s.mu.Unlock()
-	for _, d := range m.Topics.Sorted() {
-		if d.Err != nil {
-			return "", nil, about(d.Err, "", "topic %q", d.Topic)
-		}
-		if d.ID == (kadm.TopicID{}) {
-			return "", nil, fmt.Errorf("topic %q: the brokers do not tell its id, without which a later backup could take another topic for it", d.Topic)
-		}
-		all = append(all, &backup.Topic{Name: d.Topic, ID: engine.TopicID(d.ID), Partitions: make([]backup.Bounds, len(d.Partitions))})
-		s.lead(&d)
-	}
-	return m.Cluster, all, nil
-}
-
-// describe adds what is said of topics, which it asks for once.
-func (s *backupSource) describe(ctx context.Context, topics []*backup.Topic) error {
-	var fresh []*backup.Topic
-	for _, t := range topics {
-		if is := s.described[t.ID]; is != nil {
-			t.Properties, t.Compacts, t.TombstonesKept = is.Properties, is.Compacts, is.TombstonesKept
-		} else {
-			fresh = append(fresh, t)
-		}
-	}
-	if len(fresh) == 0 {
-		return nil
-	}
-	if err := s.addConfigs(ctx, fresh); err != nil {
-		return err
-	}
-	for _, t := range fresh {
-		s.described[t.ID] = t
-	}
-	return nil
-}
-
 // lead notes who leads the partitions of a topic.
 func (s *backupSource) lead(d *kadm.TopicDetail) {
 	s.mu.Lock()
@@ -149,105 +130,33 @@ func (s *backupSource) lead(d *kadm.TopicDetail) {
 	}
 }
 
-func (s *backupSource) addConfigs(ctx context.Context, topics []*backup.Topic) error {
-	var names []string
-	for _, t := range topics {
-		names = append(names, t.Name)
-	}
-	configs, err := s.adm.DescribeTopicConfigs(ctx, names...)
-	if err != nil {
-		return err
-	}
-	for _, t := range topics {
-		rc, err := configs.On(t.Name, nil)
-		if err = errors.Join(err, rc.Err); err != nil {
-			return about(err, rc.ErrMessage, "the configs of topic %q", t.Name)
-		}
-		t.Properties, t.TombstonesKept = make(map[string]string), 24*time.Hour
-		for _, c := range rc.Configs {
-			value := c.MaybeValue()
-			if c.Source == kmsg.ConfigSourceDynamicTopicConfig {
-				t.Properties[c.Key] = value
-			}
-			switch c.Key {
-			case "cleanup.policy":
-				t.Compacts = value != "delete"
-			case "delete.retention.ms":
-				if ms, err := strconv.ParseInt(value, 10, 64); err == nil {
-					t.TombstonesKept = time.Duration(ms) * time.Millisecond
-				}
-			}
-		}
-	}
-	return nil
+// logDirs is what the brokers store. They report that for all topics, including those that are
+// hidden from the user or missing from a Metadata response.
+type logDirs struct {
+	topics map[string]topicShape
+	bytes  map[topicPartition]int64
+	err    error // why it may be incomplete: hosted services may reject the request
 }
 
-// addSizes adds how large the partitions are, if the brokers tell. They tell that of all topics to who may ask:
-// so it is known whether there are some that this user may not see, which a backup would lack.
-func (s *backupSource) addSizes(ctx context.Context, topics []*backup.Topic) error {
+func (s *backupSource) readLogDirs(ctx context.Context) (logDirs, error) {
 	dirs, err := s.adm.DescribeAllLogDirs(ctx, nil)
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
-		return fmt.Errorf("whether this user sees all topics cannot be known: he has to have the right to describe the cluster: %w", err)
+		return logDirs{}, fmt.Errorf("cannot verify that the user sees all topics: the user needs the right to describe the cluster: %w", err)
 	}
-	known := make(map[string]*backup.Topic, len(topics))
-	for _, t := range topics {
-		known[t.Name] = t
-	}
-	var others []string
+	all := logDirs{topics: make(map[string]topicShape), bytes: make(map[topicPartition]int64), err: err}
 	dirs.Each(func(d kadm.DescribedLogDir) {
-		for name, partitions := range d.Topics {
-			t := known[name]
-			if t == nil {
-				others = append(others, name)
-				continue
-			}
-			for number, p := range partitions {
-				if int(number) < len(t.Partitions) {
-					b := &t.Partitions[number]
-					b.Bytes = max(b.Bytes, p.Size)
-				}
-			}
-		}
+		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
+			tp := topicPartition{p.Topic, p.Partition}
+			all.bytes[tp] = max(all.bytes[tp], p.Size)
+			all.topics[p.Topic] = topicShape{partitions: max(all.topics[p.Topic].partitions, int(p.Partition)+1)}
+		})
 	})
-	if len(others) == 0 {
-		return nil
-	}
-	others = distinct(others)
-	found, err := s.adm.ListTopicsWithInternal(ctx, others...)
-	for _, d := range found.Sorted() {
-		if errors.Is(d.Err, kerr.TopicAuthorizationFailed) { // else it was made or deleted just now
-			err = d.Err
-		}
-	}
-	return about(err, "", "topics %s", strings.Join(others, ", "))
+	return all, nil
 }
 
-// addBounds adds where the partitions begin and end. What passes, such as another leader, is waited for.
+// addBounds adds where the partitions begin and end. A partition without offsets is an error, unless
+// its topic has been deleted.
 func (s *backupSource) addBounds(ctx context.Context, topics []*backup.Topic) error {
-	err := s.askBounds(ctx, topics)
-	for pause := newRetryPause(); err != nil && mayPass(err); {
-		if ended := pause.Wait(ctx, nil); ended != nil {
-			return errors.Join(ended, err)
-		}
-		if again := s.askBounds(ctx, topics); again == nil || ctx.Err() == nil { // else the one before tells more
-			err = again
-		}
-	}
-	return err
-}
-
-// mayPass reports whether a request that has failed may succeed later.
-func mayPass(err error) bool {
-	var code *kerr.Error
-	return !errors.As(err, &code) || code.Retriable || errors.Is(err, kerr.UnknownTopicID)
-}
-
-// newRetryPause returns the pauses between the attempts of one request.
-func newRetryPause() *engine.Backoff {
-	return engine.NewBackoff(base.SystemClock{}, 100*time.Millisecond, 100*time.Millisecond)
-}
-
-func (s *backupSource) askBounds(ctx context.Context, topics []*backup.Topic) error {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -263,22 +172,36 @@ func (s *backupSource) askBounds(ctx context.Context, topics []*backup.Topic) er
 	if err != nil {
 		return err
 	}
+	var now *topicListing
 	for _, t := range topics {
 		for i := range t.Partitions {
-			low, _ := starts.Lookup(t.Name, int32(i))
-			end, ok := ends.Lookup(t.Name, int32(i))
-			err := cmp.Or(end.Err, low.Err)
-			if errors.Is(err, kerr.UnknownTopicOrPartition) || !ok && err == nil {
-				t.Partitions[i].Gone = true
+			low, lowErr := listedOffset(starts, t.Name, int32(i))
+			end, endErr := listedOffset(ends, t.Name, int32(i))
+			failed := cmp.Or(endErr, lowErr)
+			if failed == nil {
+				t.Partitions[i].LogStart, t.Partitions[i].End = low, end
 				continue
 			}
-			if err != nil {
-				return fmt.Errorf("topic %q partition %d: %w", t.Name, i, err)
+			if now == nil {
+				if now, err = s.list(ctx, nil); err != nil {
+					return err
+				}
 			}
-			t.Partitions[i].LogStart, t.Partitions[i].End = base.Offset(low.Offset), base.Offset(end.Offset)
+			if now.has(t) {
+				return fmt.Errorf("topic %q partition %d: %w", t.Name, i, failed)
+			}
+			t.Partitions[i].Gone = true
 		}
 	}
 	return nil
+}
+
+func listedOffset(all kadm.ListedOffsets, topic string, partition int32) (base.Offset, error) {
+	o, ok := all.Lookup(topic, partition)
+	if o.Err == nil && (!ok || o.Offset < 0) {
+		return 0, errNoAnswer
+	}
+	return base.Offset(o.Offset), o.Err
 }
 
 // Fetch implements backup.Source. What passes, such as another leader, is waited for as --timeout says.
@@ -311,11 +234,11 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 		if merr != nil {
 			continue
 		}
-		d := found[t.Name]
-		if errors.Is(d.Err, kerr.UnknownTopicOrPartition) || d.Err == nil && engine.TopicID(d.ID) != t.ID {
+		if d := found[t.Name]; d.Err == nil && engine.TopicID(d.ID) == t.ID {
+			s.lead(&d)
+		} else if now, err := s.list(within, nil); err == nil && !now.has(t) { // that broker may only lag
 			return nil, backup.ErrGone
 		}
-		s.lead(&d)
 	}
 }
 

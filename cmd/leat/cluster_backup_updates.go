@@ -13,22 +13,26 @@ import (
 
 // watchUpdates finds out whether the brokers are a Log without a cluster, whose updates are no transactions. It warns
 // if this user may not know.
-func (s *backupSource) watchUpdates(ctx context.Context) (warnings []string, err error) {
-	ctx, cancel := s.a.within(ctx)
-	defer cancel()
-	m, err := s.adm.BrokerMetadata(ctx)
-	if err != nil || !slices.Equal(m.Brokers.NodeIDs(), []int32{engine.AloneID}) {
-		return nil, err
+func (s *backupSource) watchUpdates(ctx context.Context) error {
+	err := s.retry(ctx, func(ctx context.Context) (err error) {
+		s.updates, err = readTwice("the brokers", func() (bool, error) {
+			m, err := s.adm.BrokerMetadata(ctx)
+			if err != nil || !slices.Equal(m.Brokers.NodeIDs(), []int32{engine.AloneID}) {
+				return false, about(err, "", "listing the brokers")
+			}
+			if _, err = s.lastUpdate(ctx); errors.Is(err, errors.ErrUnsupported) {
+				return false, nil
+			}
+			return err == nil, err
+		})
+		return err
+	})
+	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		s.warnings = append(s.warnings, "what Log.Update or Log.Process stored meanwhile may be in some partitions and not in others: "+
+			"to see that it is not, the user needs the right describe-configs on the cluster")
+		return nil
 	}
-	switch _, err = s.lastUpdate(ctx); {
-	case errors.Is(err, errors.ErrUnsupported):
-		return nil, nil
-	case errors.Is(err, kerr.ClusterAuthorizationFailed):
-		return []string{"what Log.Update or Log.Process stored meanwhile may be in some partitions and not in others: " +
-			"to see that it is not, the user needs the right describe-configs on the cluster"}, nil
-	}
-	s.updates = err == nil
-	return nil, err
+	return err
 }
 
 // updatedDuring calls fn, and tells whether a Log without a cluster has stored an update meanwhile.

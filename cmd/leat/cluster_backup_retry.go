@@ -1,0 +1,58 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+)
+
+// retry calls try until it succeeds, fails permanently, or --timeout has passed.
+func (s *backupSource) retry(ctx context.Context, try func(context.Context) error) error {
+	ctx, cancel := s.a.within(ctx)
+	defer cancel()
+	err := try(ctx)
+	for pause := newRetryPause(); err != nil && mayPass(err); {
+		if ended := pause.Wait(ctx, nil); ended != nil {
+			return errors.Join(ended, err)
+		}
+		if again := try(ctx); again == nil || ctx.Err() == nil { // else the previous error says more
+			err = again
+		}
+	}
+	return err
+}
+
+// mayPass reports whether a request that has failed may succeed later.
+func mayPass(err error) bool {
+	var code *kerr.Error
+	if errors.As(err, &code) {
+		return code.Retriable || errors.Is(err, kerr.UnknownTopicID)
+	}
+	return !errors.Is(err, errors.ErrUnsupported)
+}
+
+// newRetryPause returns the pauses between the attempts of one request.
+func newRetryPause() *engine.Backoff {
+	return engine.NewBackoff(base.SystemClock{}, 100*time.Millisecond, 100*time.Millisecond)
+}
+
+// readTwice returns what two consecutive reads agree on. A list of configs, ACLs or quotas that is
+// stale or incomplete cannot be recognized in any other way.
+func readTwice[T any](what string, read func() (T, error)) (T, error) {
+	first, err := read()
+	if err != nil {
+		return first, err
+	}
+	second, err := read()
+	if err == nil && !reflect.DeepEqual(first, second) {
+		err = fmt.Errorf("%s differ between two requests", what)
+	}
+	return second, err
+}

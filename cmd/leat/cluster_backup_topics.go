@@ -1,0 +1,169 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/engine"
+)
+
+// brokersAtOnce bounds the Metadata responses that a listing holds in memory.
+const brokersAtOnce = 8
+
+// topicShape is what is known of a topic's identity and size. A zero id is unknown.
+type topicShape struct {
+	id         engine.TopicID
+	partitions int
+}
+
+// topicListing merges the Metadata responses of all brokers. Each broker responds from its own
+// cache, which may lag, so a topic or partition exists if any broker lists it.
+type topicListing struct {
+	mu      sync.Mutex
+	cluster string
+	nodes   []int32
+	topics  map[string]topicShape
+	leaders map[topicPartition]int32
+}
+
+// list returns the topics of the cluster. A topic that is in stored, or was listed earlier, is
+// missing only if every broker, asked for it by name, says that it does not exist.
+func (s *backupSource) list(ctx context.Context, stored map[string]topicShape) (*topicListing, error) {
+	l := &topicListing{topics: make(map[string]topicShape), leaders: make(map[topicPartition]int32)}
+	m, err := s.adm.BrokerMetadata(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("listing the brokers: %w", err)
+	}
+	if l.nodes = m.Brokers.NodeIDs(); len(l.nodes) == 0 {
+		return nil, errors.New("the cluster's metadata lists no broker")
+	}
+	for asked := 0; asked < len(l.nodes); { // a response may name more brokers
+		nodes := l.nodes[asked:]
+		asked = len(l.nodes)
+		if err := s.askBrokers(ctx, l, nodes, nil); err != nil {
+			return nil, err
+		}
+	}
+
+	s.mu.Lock()
+	expected := []map[string]topicShape{stored, s.listed}
+	s.mu.Unlock()
+	missing := make(map[string]bool)
+	for _, topics := range expected {
+		for name := range topics {
+			if _, ok := l.topics[name]; !ok {
+				missing[name] = true
+			}
+		}
+	}
+	if len(missing) > 0 {
+		if err := s.askBrokers(ctx, l, l.nodes, slices.Sorted(maps.Keys(missing))); err != nil {
+			return nil, err
+		}
+	}
+	for _, topics := range expected {
+		for name, want := range topics {
+			got, ok := l.topics[name]
+			if ok && got.partitions < want.partitions && (want.id == got.id || want.id == engine.TopicID{}) {
+				return nil, fmt.Errorf("topic %q has %d partitions, but the brokers list %d", name, want.partitions, got.partitions)
+			}
+		}
+	}
+	for name, t := range l.topics {
+		if t.partitions == 0 {
+			return nil, fmt.Errorf("topic %q: the brokers list no partition", name)
+		}
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.nodes, s.listed = l.nodes, l.topics
+	maps.Copy(s.leaders, l.leaders)
+	return l, nil
+}
+
+// askBrokers adds to l what each of the nodes knows of the named topics, or of all if names is nil.
+func (s *backupSource) askBrokers(ctx context.Context, l *topicListing, nodes []int32, names []string) error {
+	var all errgroup.Group
+	all.SetLimit(brokersAtOnce)
+	for _, node := range nodes {
+		all.Go(func() error {
+			req := kmsg.NewPtrMetadataRequest()
+			req.AllowAutoTopicCreation = false
+			for _, name := range names {
+				req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+			}
+			resp, err := req.RequestWith(ctx, s.client.Broker(int(node)))
+			if err == nil && len(resp.Topics) < len(names) {
+				err = fmt.Errorf("%d of %d topics: %w", len(names)-len(resp.Topics), len(names), errNoAnswer)
+			}
+			if err == nil {
+				err = l.add(resp)
+			}
+			return about(err, "", "the metadata of broker %d", node)
+		})
+	}
+	return all.Wait()
+}
+
+func (l *topicListing) add(resp *kmsg.MetadataResponse) error {
+	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if id := text(resp.ClusterID); l.cluster == "" {
+		l.cluster = id
+	} else if id != l.cluster {
+		return fmt.Errorf("it belongs to cluster %q, and other brokers to %q", id, l.cluster)
+	}
+	for _, b := range resp.Brokers {
+		if !slices.Contains(l.nodes, b.NodeID) {
+			l.nodes = append(l.nodes, b.NodeID)
+		}
+	}
+	for _, t := range resp.Topics {
+		name := text(t.Topic)
+		now, known := l.topics[name]
+		switch err := kerr.ErrorForCode(t.ErrorCode); {
+		case errors.Is(err, kerr.UnknownTopicOrPartition):
+			continue
+		case err != nil:
+			return fmt.Errorf("topics %s: %w", name, err)
+		case t.TopicID == engine.TopicID{}:
+			return fmt.Errorf("topic %q has no id, which a later backup needs to recognize it: %w", name, errors.ErrUnsupported)
+		case known && now.id != t.TopicID:
+			return fmt.Errorf("topic %q has another id on other brokers", name)
+		}
+		now.id = t.TopicID
+		for _, p := range t.Partitions {
+			now.partitions = max(now.partitions, int(p.Partition)+1)
+			if p.Leader >= 0 { // Fetch corrects one that is stale
+				l.leaders[topicPartition{name, p.Partition}] = p.Leader
+			}
+		}
+		l.topics[name] = now
+	}
+	return nil
+}
+
+// has reports whether t is still listed, and not another topic of its name.
+func (l *topicListing) has(t *backup.Topic) bool { return l.topics[t.Name].id == t.ID }
+
+// backupTopics returns the topics in the order of their names, without their bounds.
+func (l *topicListing) backupTopics() (all []*backup.Topic) {
+	for _, name := range slices.Sorted(maps.Keys(l.topics)) {
+		t := l.topics[name]
+		all = append(all, &backup.Topic{Name: name, ID: t.id, Partitions: make([]backup.Bounds, t.partitions)})
+	}
+	return all
+}
