@@ -41,14 +41,18 @@ func TestDirectoriesOfReleases(t *testing.T) {
 	}
 }
 
-// TestDirectoriesOfReleasesBecomeNodes opens what a Log without a cluster has stored as the first node of one.
+// TestDirectoriesOfReleasesBecomeNodes opens standalone directories and backups as the first node of a cluster.
 func TestDirectoriesOfReleasesBecomeNodes(t *testing.T) {
-	archives, err := filepath.Glob("testdata/*/standalone.tar.zst")
+	archives, err := filepath.Glob("testdata/*/*.tar.zst")
 	if err != nil || len(archives) == 0 {
 		t.Fatalf("there are no directories: %v", err)
 	}
 	for _, archive := range archives {
-		t.Run(filepath.Base(filepath.Dir(archive)), func(t *testing.T) {
+		name := strings.TrimSuffix(filepath.Base(archive), ".tar.zst")
+		if name != "standalone" && name != "backup" {
+			continue
+		}
+		t.Run(filepath.Base(filepath.Dir(archive))+"/"+name, func(t *testing.T) {
 			a, want := readContents(t, strings.TrimSuffix(archive, ".tar.zst")+".jsonl.zst")
 			a.Nodes = map[uint64]string{1: host + ":7001"}
 			dir := t.TempDir()
@@ -65,7 +69,7 @@ func TestDirectoriesOfReleasesBecomeNodes(t *testing.T) {
 	}
 }
 
-// writeMore adds a record to every partition.
+// writeMore adds a record to every partition, and a row to every table.
 func writeMore(t testing.TB, l *leat.Log) {
 	t.Helper()
 	p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
@@ -77,6 +81,15 @@ func writeMore(t testing.TB, l *leat.Log) {
 		t.Fatal(err)
 	}
 	for _, info := range topics {
+		if info.Config.Table { // the key decides the partition
+			put := func(tx *leat.Tx) error {
+				return tx.Produce(leat.Record{Topic: info.Name, Key: []byte("more"), Value: []byte("1")})
+			}
+			if err := l.Update(t.Context(), put); err != nil {
+				t.Errorf("%s: %v", info.Name, err)
+			}
+			continue
+		}
 		for number := range int32(info.Config.Partitions) {
 			if info.Internal {
 				continue

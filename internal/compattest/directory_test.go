@@ -3,6 +3,7 @@ package compattest
 import (
 	"archive/tar"
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -33,7 +34,21 @@ type about struct {
 	// Nodes are the Raft addresses of the nodes of a cluster, whose directories are named
 	// like their numbers; none without a cluster.
 	Nodes map[uint64]string `json:"nodes,omitempty"`
+	// SuperUser is the administrator of a directory whose clients had to authenticate.
+	SuperUser string `json:"super_user,omitempty"`
+
+	network *faultnet.Network // of the nodes; nil: one of their own
 }
+
+// kafkaOptions returns the options of a listener that serves the directory.
+func (a about) kafkaOptions() []leat.KafkaOption {
+	if a.SuperUser == "" {
+		return nil
+	}
+	return []leat.KafkaOption{leat.WithKafkaAccess(leat.KafkaAccess{SuperUsers: []string{a.SuperUser}})}
+}
+
+func clientAddr(node uint64) string { return fmt.Sprintf("%s:%d", host, 9000+node) }
 
 // host is the machine that all nodes of a cluster are on, in a network in memory.
 const host = "127.0.0.1"
@@ -56,7 +71,7 @@ func openAll(t testing.TB, dir string, a about) []*leat.Log {
 		RetentionCheckInterval: -1,
 		CompactionInterval:     -1,
 	}
-	network := faultnet.New(1).Node(host)
+	network := cmp.Or(a.network, faultnet.New(1)).Node(host)
 	ids := slices.Sorted(maps.Keys(a.Nodes))
 	if len(ids) == 0 {
 		ids = []uint64{0}
@@ -72,7 +87,8 @@ func openAll(t testing.TB, dir string, a about) []*leat.Log {
 			cfg.Cluster = &leat.ClusterConfig{
 				NodeID:            id,
 				RaftAddr:          a.Nodes[id],
-				ClientAddr:        fmt.Sprintf("%s:%d", host, 9000+id),
+				ClientAddr:        clientAddr(id),
+				Kafka:             a.kafkaOptions(),
 				Seeds:             a.Nodes,
 				HeartbeatInterval: 200 * time.Millisecond,
 				SessionTimeout:    5 * time.Second,

@@ -8,6 +8,9 @@
 //	NAME.jsonl.zst   what it holds, as the release itself has read it: a line about the
 //	                 directory, then one for each topic, record and group; see contents
 //
+// The directories of b91b3f9 also hold a table, transactions, users, an ACL and a quota, and
+// "backup" is a Checkpoint of its cluster. NAME.json summarizes them; see features_test.go.
+//
 // To add those of the next release, run on its commit
 //
 //	make stored RELEASE=v1.2.3
