@@ -36,6 +36,8 @@ type Disk struct {
 type life struct {
 	disk *Disk
 	mem  *Mem
+	// quota is nil for a disk without a size.
+	quota *quota
 	// over is closed by the power loss: what hangs goes on, to no effect.
 	over chan struct{}
 }
@@ -51,6 +53,9 @@ func New(seed uint64) *Disk {
 func (d *Disk) FS() vfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if q := d.life.quota; q != nil {
+		return errorfs.Wrap(quotaFS{d.life.mem, q}, d.life)
+	}
 	return errorfs.Wrap(d.life.mem, d.life)
 }
 
@@ -73,7 +78,7 @@ func (d *Disk) Wipe() {
 func (d *Disk) replaceLocked(mem *Mem) {
 	close(d.life.over)
 	d.atSync, d.syncs = nil, 0
-	d.life = &life{disk: d, mem: mem, over: make(chan struct{})}
+	d.life = &life{disk: d, mem: mem, quota: d.life.quota.survivor(mem), over: make(chan struct{})}
 }
 
 // Saved is what was on a disk at some time.
