@@ -58,6 +58,8 @@ type Append struct {
 	// here. The first batch of a producer that is not known has sequence 0: else one before it was
 	// refused, and comes again.
 	NewEpoch bool
+	// Records marks a producer's batch, which is rejected while the disk is full: *DiskFullError.
+	Records bool
 	// With is how many of the batches behind this one, in the same call, are stored with it, or none
 	// of them. Readers see all of them at once. They have no producer.
 	With int

@@ -317,6 +317,13 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 // commit writes the changes of one piece, all or nothing.
 func (c *cleaner) commit(edits []edit, removes bool) error {
 	p := c.p
+	bytes := 0
+	for i := range edits {
+		bytes += len(edits[i].batch)
+	}
+	if err := p.store.AdmitInternal(bytes); err != nil {
+		return err
+	}
 	markers := slices.ContainsFunc(edits, func(e edit) bool { return e.removesMarker() })
 	return p.change(func(b *pebble.Batch, st *partitionState) error {
 		if err := c.replaced(); err != nil {

@@ -228,7 +228,7 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err erro
 			t.err = t.build(b)
 		}
 		for group, rest := together(t.appends); len(group) > 0; group, rest = together(rest) {
-			if !admitTogether(group) || !s.admitRows(group) {
+			if !admitTogether(group) || !s.admitSpace(group) || !s.admitRows(group) {
 				continue
 			}
 			for _, a := range group {

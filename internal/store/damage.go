@@ -327,7 +327,7 @@ func (s *Store) backgroundError(err error) {
 			return
 		}
 		time.AfterFunc(pause, s.compactions.UpdateGetAllowedWithoutPermission)
-		if pause == minCompactionPause && s.usableDisk() == nil { // else it could not write, which was told
+		if pause == minCompactionPause && s.usableDisk() == nil && !errors.Is(err, errNoSpaceForTable) { // a failed or full disk is already logged
 			s.opts.Logger.Warn("a compaction cannot read its files; others go on, and it is tried again in pauses", "dir", s.opts.Dir, "err", err.Error())
 		}
 	}

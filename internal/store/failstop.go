@@ -92,6 +92,9 @@ func (g *failStopFS) create(op, name string, category vfs.DiskWriteCategory, do 
 		if err == nil {
 			return &failStopFile{File: f, fs: g, name: name, table: isTable(name)}, nil
 		}
+		if errors.Is(err, errNoSpaceForTable) {
+			return nil, err
+		}
 		g.trip(op, name, err)
 	}
 	switch {
@@ -244,7 +247,7 @@ func (f *failStopFile) do(op string, write func() error) (done bool, err error) 
 		return false, nil
 	}
 	err = write()
-	if err == nil || errors.Is(err, fs.ErrClosed) {
+	if err == nil || errors.Is(err, fs.ErrClosed) || errors.Is(err, errNoSpaceForTable) {
 		return err == nil, err
 	}
 	f.fs.trip(op, f.name, err)

@@ -2,7 +2,6 @@ package store
 
 import (
 	"os"
-	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -19,7 +18,10 @@ const logStepBytes = 4 << 20
 // The files are longer than what was written to them, by zeros. Pebble reads them like
 // what an earlier use of the file has left. An fsync that finds a file as long as before
 // takes a quarter less time: it does not write the inode.
-type logStepFS struct{ vfs.FS }
+type logStepFS struct {
+	vfs.FS
+	v *volume
+}
 
 var _ vfs.FS = logStepFS{}
 
@@ -39,10 +41,10 @@ func (s logStepFS) ReuseForWrite(oldname, newname string, category vfs.DiskWrite
 func (s logStepFS) Unwrap() vfs.FS { return s.FS }
 
 func (s logStepFS) asLogFile(f vfs.File, name string, err error) (vfs.File, error) {
-	if err != nil || !strings.HasSuffix(name, ".log") {
+	if err != nil || !isWALFile(name) {
 		return f, err
 	}
-	l := &logFile{File: f}
+	l := &logFile{File: f, v: s.v}
 	if vfs.Root(s.FS) == vfs.Default {
 		l.path = name
 	}
@@ -56,6 +58,7 @@ func (s logStepFS) asLogFile(f vfs.File, name string, err error) (vfs.File, erro
 // one goroutine.
 type logFile struct {
 	vfs.File
+	v     *volume
 	path  string // "" if it is not on a disk
 	end   int64  // behind the last byte written
 	taken int64  // space was taken up to here
@@ -70,7 +73,8 @@ func (*logFile) Preallocate(int64, int64) error { return nil }
 func (l *logFile) Write(p []byte) (int, error) {
 	if need := l.end + int64(len(p)); need > l.taken {
 		from := l.taken
-		l.taken = (need/logStepBytes + 1) * logStepBytes
+		step := l.v.scaled(logStepBytes, 16)
+		l.taken = (need/step + 1) * step
 		// Both only save the file system work. If there is no space, the write
 		// says so.
 		_ = l.File.Preallocate(from, l.taken-from)
@@ -80,5 +84,6 @@ func (l *logFile) Write(p []byte) (int, error) {
 	}
 	n, err := l.File.Write(p)
 	l.end += int64(n)
+	l.v.logged.Add(int64(n))
 	return n, err
 }

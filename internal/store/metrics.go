@@ -89,7 +89,7 @@ func (s *Store) Metrics() Metrics {
 	// Pebble counts the blob files of a flush as those of a compaction too.
 	m.CompactedBytes -= min(blobsFlushed, m.CompactedBytes)
 	m.FlushedBytes += s.values.writtenBytes()
-	m.DiskBytes = pm.DiskSpaceUsage() + uint64(s.values.files.total())
+	m.DiskBytes = s.dbBytes(pm) + uint64(s.values.files.total())
 	m.MemTableBytes = pm.MemTable.Size
 	m.CacheBytes = pm.BlockCache.Size
 	m.CacheHits = pm.BlockCache.Hits

@@ -17,21 +17,30 @@ import (
 // Open opens or makes the store in a directory. It returns ErrLocked when
 // another process has it, ErrNewerFormat when it is too new, and errors that
 // name the file when one is damaged.
-func Open(opts Options) (*Store, error) {
+func Open(opts Options) (_ *Store, err error) {
 	opts = opts.withDefaults()
+	defer func() {
+		if isNoSpace(err) {
+			err = fmt.Errorf("%w: free as much space on the volume of %s as its *.log files take: %w", ErrDiskFull, opts.Dir, err)
+		}
+	}()
 	if err := resolveDir(&opts); err != nil {
 		return nil, err
 	}
 	files := openfiles.NewWaiter(opts.Logger)
+	space := newVolume(&opts)
 	opts.FS = patientFS{opts.FS, files}
 	s := &Store{
 		opts:       opts,
+		volume:     space,
 		files:      files,
+		garbage:    garbage{emptied: space.notify},
 		partitions: make(map[base.PartitionID]*Partition),
 		tail:       tailCache{limitBytes: opts.TailCacheBytes},
 		damages:    damages{ending: make(chan struct{})},
 	}
-	s.fs = newFailStopFS(opts.FS, opts.Dir, func(err error) { _ = s.fail(err) })
+	s.fs = newFailStopFS(reserveFS{opts.FS, space}, opts.Dir, func(err error) { _ = s.fail(err) })
+	s.wal = &walFS{FS: s.fs, v: space, emptied: make(map[string]struct{})}
 	s.committer.idle.L = &s.committer.mu
 	s.rows.init()
 	db, err := s.openDB()
@@ -47,6 +56,8 @@ func Open(opts Options) (*Store, error) {
 			return nil, errors.Join(fmt.Errorf("opening %s: %w", s.opts.Dir, err), s.Close())
 		}
 	}
+	space.measured(int64(s.db.Metrics().DiskSpaceUsage()))
+	s.DiskFull() // probes, and so creates the reserve
 	s.opened.Store(true)
 	s.damages.opened.Store(true) // from now on there are compactions, which divide tables as groupTables says
 	s.compactions.UpdateGetAllowedWithoutPermission()
@@ -99,9 +110,13 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	if err := s.checkFiles(); err != nil {
 		return nil, err
 	}
+	if err := s.prepareSpace(lock); err != nil {
+		return nil, s.openError(err)
+	}
 	if s.values, err = openValueLog(s.fs, &s.opts); err != nil {
 		return nil, s.openError(err)
 	}
+	s.values.fileBytes = s.volume.scaled(s.values.fileBytes, 2)
 	o := s.pebbleOptions()
 	o.Lock, o.Cache = lock, pebble.NewCache(s.opts.CacheBytes)
 	defer o.Cache.Unref() // the database has it, too
@@ -118,6 +133,21 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 		return nil, errors.Join(s.usableDisk(), s.openError(err))
 	}
 	return db, nil
+}
+
+// prepareSpace finds the space that opening a directory on a full volume needs.
+func (s *Store) prepareSpace(lock *pebble.Lock) error {
+	names, err := s.opts.FS.List(s.opts.Dir)
+	if err != nil {
+		return err
+	}
+	if _, free, err := s.DiskUsage(); err == nil && free < uint64(s.volume.headroom) {
+		if err := s.removeObsolete(lock, names); err != nil { // if it matters, Pebble's Open fails too
+			s.opts.Logger.Warn("removing obsolete files before opening failed", "dir", s.opts.Dir, "err", err)
+		}
+	}
+	s.volume.reserve.adopt(names)
+	return nil
 }
 
 // checkFiles looks at what Pebble would overlook, or tell in its own words: a

@@ -44,6 +44,9 @@ type Options struct {
 	// many bytes goes there, and its files are small. Default 0: minApartBytes and
 	// minApartCommit say which go there.
 	ApartBytes int
+	// GuardSpace makes the store reserve disk space and reject writes before its volume is full; see
+	// volume. On a small volume it lowers MemTableBytes.
+	GuardSpace bool
 	// OnDamage is called when Damages returns more than before. What goes for OnFail goes
 	// for it, too.
 	OnDamage func()
@@ -52,7 +55,7 @@ type Options struct {
 	OnFail func(error)
 
 	// blobMinAge is how old a file of values must be to be written anew. One
-	// minute; tests do not wait for that.
+	// second, so that a deleted topic frees the files that it shares with others.
 	blobMinAge time.Duration
 }
 
@@ -79,7 +82,7 @@ func (o Options) withDefaults() Options {
 		o.ProducerIDExpiration = 24 * time.Hour
 	}
 	if o.blobMinAge == 0 {
-		o.blobMinAge = time.Minute
+		o.blobMinAge = time.Second
 	}
 	return o
 }

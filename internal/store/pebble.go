@@ -23,7 +23,7 @@ const blobGarbageRatio = 0.5
 // pebbleOptions are the settings that the design measured.
 func (s *Store) pebbleOptions() *pebble.Options {
 	o := &pebble.Options{
-		FS:                          tableBufferFS{logStepFS{markerFS{s.fs}}},
+		FS:                          tableBufferFS{logStepFS{markerFS{s.wal}, s.volume}},
 		FormatMajorVersion:          pebble.FormatNewest,
 		MemTableSize:                uint64(s.opts.MemTableBytes),
 		MemTableStopWritesThreshold: 4,
@@ -37,7 +37,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		Logger:                     pebbleLogger{s},
 	}
 	for i := range o.TargetFileSizes {
-		o.TargetFileSizes[i] = 64 << 20
+		o.TargetFileSizes[i] = s.volume.scaled(64<<20, 2)
 	}
 	o.EnsureDefaults()
 	o.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
@@ -45,7 +45,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 			Enabled:               true,
 			MinimumSize:           256,
 			MaxBlobReferenceDepth: maxBlobReferences,
-			TargetGarbageRatio:    blobGarbageRatio,
+			TargetGarbageRatio:    s.blobRewriteRatio(),
 			RewriteMinimumAge:     s.opts.blobMinAge,
 		}
 	}
@@ -53,6 +53,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 	// Batches arrive compressed, or are meant not to be.
 	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	o.EventListener = s.events()
+	s.wal.listen(o.EventListener)
 	return o
 }
 

@@ -113,21 +113,40 @@ func deferRemoval(b *pebble.Batch, id base.ShardID, position base.RaftIndex, p b
 
 // DeferredBytes returns about how many bytes of a shard's partitions are to be removed
 // once its Raft log has moved on.
-func (s *Store) DeferredBytes(id base.ShardID) (total int64, err error) {
+func (s *Store) DeferredBytes(id base.ShardID) (int64, error) {
+	bytes, _, err := s.deferred(id)
+	return bytes, err
+}
+
+// HeldByLog returns about how many bytes can be reclaimed once a shard's Raft log is compacted up to the
+// returned index, inclusively: deferred removals, and garbage that shares a file with the log's batches.
+func (s *Store) HeldByLog(id base.ShardID) (bytes int64, index base.RaftIndex, err error) {
+	bytes, index, err = s.deferred(id)
+	s.garbage.mu.Lock()
+	pin := s.garbage.pins[id]
+	s.garbage.mu.Unlock()
+	if pin.bytes > 0 && pin.index >= s.firstLogged(id) {
+		bytes, index = bytes+pin.bytes, max(index, pin.index)
+	}
+	return bytes, index, err
+}
+
+func (s *Store) deferred(id base.ShardID) (total int64, last base.RaftIndex, err error) {
 	if err := s.beginRead(); err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	defer s.endRead()
 	defer s.caught("reading what is to be removed", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: shardKey(kindDeferred, id), UpperBound: shardEnd(kindDeferred, id)})
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for ok := it.First(); ok; ok = it.Next() {
-		if n, k := binary.Uvarint(it.Value()); k > 0 {
+		if n, k := binary.Uvarint(it.Value()); k > 0 && len(it.Key()) == deferredKeyLen {
 			total += int64(n)
+			last = base.RaftIndex(binary.BigEndian.Uint64(it.Key()[9:]))
 		}
 	}
-	return total, it.Error()
+	return total, last, it.Error()
 }

@@ -25,12 +25,26 @@ const reclaimGapBytes = 64 << 20
 // are so small, for they hold keys only, that its own compactions may not come to
 // them for as long as the Log is small or idle. Reclaim sees to it.
 type garbage struct {
+	// emptied is called when a partition has lost all its batches.
+	emptied func()
+	// searched and swept belong to ReclaimPromptly: it has searched the value log since the disk became
+	// full, and has run compactDeletions since Open.
+	searched, swept bool
+
 	mu    sync.Mutex
 	spans map[base.PartitionID]garbageSpan
 	bytes int64 // sum over spans
 	// looked says that the value log was looked through since Open, or since a Reclaim that
 	// did not come to its end: more may have been removed than spans tells.
 	looked bool
+	// pins are the shards whose Raft logs keep files of the value log from being rewritten.
+	pins map[base.ShardID]logPin
+}
+
+// logPin is garbage that stays until a Raft log is compacted beyond an index.
+type logPin struct {
+	bytes int64
+	index base.RaftIndex
 }
 
 type garbageSpan struct {
@@ -42,6 +56,14 @@ type garbageSpan struct {
 }
 
 func (g *garbage) add(id base.PartitionID, bytes int64, upTo base.Offset, live int64) {
+	g.keep(id, bytes, upTo, live)
+	if live == 0 {
+		g.emptied()
+	}
+}
+
+// keep is add for garbage that a Reclaim has left.
+func (g *garbage) keep(id base.PartitionID, bytes int64, upTo base.Offset, live int64) {
 	if bytes <= 0 {
 		return
 	}
@@ -88,7 +110,7 @@ func (s *Store) GarbageBytes() int64 {
 // that hold nothing else are gone or about to go. It writes the keys around what
 // was removed once more, not the values. A file of values in which more than
 // half is still in use is left as it is; what is only partly used is written
-// anew by the database in the background, once it is a minute old. The error is
+// anew by the database in the background, once it is a second old. The error is
 // ErrClosed, ErrFailed, or ctx's; what was not reclaimed is for the next call.
 func (s *Store) Reclaim(ctx context.Context) (err error) {
 	if err := s.beginRead(); err != nil {
@@ -110,12 +132,12 @@ func (s *Store) Reclaim(ctx context.Context) (err error) {
 		if err != nil {
 			for _, id := range r.ids {
 				g := spans[id]
-				s.garbage.add(id, g.bytes, g.upTo, g.live)
+				s.garbage.keep(id, g.bytes, g.upTo, g.live)
 			}
 		}
 	}
-	if err == nil {
-		err = s.reclaimValues(ctx)
+	if err == nil || errors.Is(err, errNoSpaceForTable) { // the value log may free the space that is missing
+		err = errors.Join(err, s.reclaimValues(ctx))
 	}
 	if err != nil {
 		s.garbage.lookAgain()
@@ -158,12 +180,18 @@ func (s *Store) ReclaimDue(ctx context.Context) error {
 		return err
 	}
 	values := s.values.files.total()
-	due := max(reclaimDueBytes, (int64(m.DiskSpaceUsage())+values)/16)
+	s.volume.measured(int64(s.dbBytes(m)))
+	due := max(reclaimDueBytes, (int64(s.dbBytes(m))+values)/16)
 	if s.GarbageBytes() >= due || values > 0 && !s.garbage.hasLooked() {
 		return s.Reclaim(ctx)
 	}
+	return s.rewriteBlobs(m, reclaimDueBytes)
+}
+
+// rewriteBlobs has Pebble rewrite blob files if enough of their values, and at least bytesMin, are unused.
+func (s *Store) rewriteBlobs(m *pebble.Metrics, bytesMin int64) error {
 	all, used := m.BlobFiles.ValueSize, m.BlobFiles.ReferencedValueSize
-	if all > used && all-used >= reclaimDueBytes && float64(all-used) > blobGarbageRatio*float64(all) {
+	if all > used && all-used >= uint64(bytesMin) && float64(all-used) > s.blobRewriteRatio()*float64(all) {
 		return s.Flush() // after it, Pebble looks for compactions to do
 	}
 	return nil

@@ -19,6 +19,8 @@ type Store struct {
 	showing   atomic.Uint64 // odd while batches are shown that readers see at once, see together.go
 	db        *pebble.DB
 	fs        *failStopFS
+	wal       *walFS
+	volume    *volume
 	files     *openfiles.Waiter
 	committer committer
 	tail      tailCache

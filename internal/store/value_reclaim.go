@@ -92,12 +92,19 @@ func (s *Store) reclaimValues(ctx context.Context) error {
 	if err != nil {
 		return s.fail(err)
 	}
+	pins := make(map[base.ShardID]logPin)
+	defer func() {
+		s.garbage.mu.Lock()
+		defer s.garbage.mu.Unlock()
+		s.garbage.pins = pins
+	}()
+	ratio := s.garbageRatio()
 	for _, n := range s.values.files.upTo(last) {
 		if err := errors.Join(ctx.Err(), s.usableDisk()); err != nil {
 			return err
 		}
 		size := s.values.files.size(n)
-		most := max(int64(float64(size)*(1-blobGarbageRatio)), s.values.fileBytes/smallestValueFile)
+		most := max(int64(float64(size)*(1-ratio)), s.values.fileBytes/smallestValueFile)
 		live, used, err := s.liveValues(n, most)
 		if errors.Is(err, ErrCorrupt) {
 			continue // what of it is in use is not known
@@ -112,12 +119,13 @@ func (s *Store) reclaimValues(ctx context.Context) error {
 		if errors.Is(err, ErrFailed) || errors.Is(err, ErrClosed) {
 			return err
 		}
-		if err != nil { // of this file or one partition; the others do not wait for it
+		if err != nil && !errors.Is(err, ErrDiskFull) { // of this file or one partition; the others do not wait for it
 			s.opts.Logger.Error("what is in use of a file cannot be moved; the file is kept", "file", s.values.path(n), "err", err)
 		}
 		if !all {
 			// So that another Reclaim is due, whether more is removed or not.
-			s.garbage.add(live[0].p, size-used, 1, s.sizeIfOpen(live[0].p))
+			s.garbage.keep(live[0].p, size-used, 1, s.sizeIfOpen(live[0].p))
+			s.addPins(pins, live, size-used)
 			continue
 		}
 		// The fsync makes durable, too, what was removed and moved before.
@@ -128,6 +136,23 @@ func (s *Store) reclaimValues(ctx context.Context) error {
 		s.values.files.drop(n)
 	}
 	return nil
+}
+
+// addPins notes the Raft logs that still have live batches of a file with that much garbage.
+func (s *Store) addPins(pins map[base.ShardID]logPin, live []liveValue, bytes int64) {
+	last := make(map[base.ShardID]base.RaftIndex)
+	s.mu.Lock()
+	for _, v := range live {
+		if p := s.partitions[v.p]; p != nil && p.sh != nil {
+			last[p.sh.id] = max(last[p.sh.id], base.RaftIndex(v.at))
+		}
+	}
+	s.mu.Unlock()
+	for id, index := range last {
+		if bytes > 0 && index >= s.firstLogged(id) {
+			pins[id] = logPin{pins[id].bytes + bytes, max(pins[id].index, index)}
+		}
+	}
 }
 
 // liveValues returns what is in use of a file, and how many bytes that is. Above most it
@@ -180,7 +205,7 @@ func (s *Store) liveValues(file uint64, most int64) (live []liveValue, used int6
 func (s *Store) moveValues(live []liveValue) (all bool, err error) {
 	for len(live) > 0 {
 		n, size := 0, 0
-		for n < len(live) && live[n].p == live[0].p && (n == 0 || size < pieceWriteBytes) {
+		for n < len(live) && live[n].p == live[0].p && (n == 0 || int64(size) < s.volume.scaled(pieceWriteBytes, 16)) {
 			size += int(live[n].ref.size)
 			n++
 		}
@@ -208,6 +233,13 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 		}
 	} else if p.sh.importing() || base.RaftIndex(last) >= p.store.firstLogged(p.sh.id) {
 		return false, nil // the Raft log may remove it at any time
+	}
+	size := 0
+	for _, v := range live {
+		size += int(v.ref.size)
+	}
+	if err := p.store.AdmitInternal(size); err != nil {
+		return false, err
 	}
 	batches, err := p.readValues(live)
 	if err != nil {

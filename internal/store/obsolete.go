@@ -1,0 +1,78 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// removeObsolete removes the files that Pebble's Open would remove only after it has written new ones:
+// write-ahead logs that are flushed, and the output of flushes and compactions that did not finish. On a
+// full volume without a reserve, that is the only space to be had. names are those in the directory.
+func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {
+	fsys := s.opts.FS
+	desc, err := pebble.Peek(s.opts.Dir, fsys)
+	if err != nil || !desc.Exists {
+		return err
+	}
+	// A read-only Open reads the write-ahead logs that are needed, and the tables that they add.
+	used := &openedFS{FS: fsys}
+	compactions := newGranter()
+	defer compactions.Unregister()
+	o := s.pebbleOptions()
+	o.FS, o.Lock, o.ReadOnly = used, lock, true
+	o.Experimental.CompactionScheduler = pausingScheduler{compactions, &s.damages}
+	o.EventListener = &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}} // Open returns it
+	db, err := pebble.Open(s.opts.Dir, o)
+	if err != nil {
+		return err
+	}
+	version := db.DebugCurrentVersion()
+	for _, level := range version.Levels {
+		for t := range level.All() {
+			used.add(fmt.Sprintf("%s.sst", t.TableBacking.DiskFileNum))
+		}
+	}
+	for b := range version.BlobFiles.All() {
+		used.add(fmt.Sprintf("%s.blob", b.Physical.FileNum))
+	}
+	if err := errors.Join(db.Close(), s.usableDisk()); err != nil {
+		return err
+	}
+	// The process that wrote the manifest may have ended before its fsync.
+	manifest, err := fsys.OpenReadWrite(desc.ManifestFilename, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(manifest.Sync(), manifest.Close(), SyncDir(fsys, s.opts.Dir)); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if _, ok := used.names.Load(name); !ok && (isWALFile(name) || isTable(name)) {
+			if err := fsys.Remove(fsys.PathJoin(s.opts.Dir, name)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// openedFS records the base names of the files that are opened for reading.
+type openedFS struct {
+	vfs.FS
+	names sync.Map
+}
+
+func (o *openedFS) add(name string) { o.names.Store(o.PathBase(name), nil) }
+
+// Open opens a file for reading.
+func (o *openedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	o.add(name)
+	return o.FS.Open(name, opts...)
+}
+
+// Unwrap returns the file system below.
+func (o *openedFS) Unwrap() vfs.FS { return o.FS }

@@ -1,0 +1,91 @@
+package store
+
+import (
+	"context"
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// fullGarbageRatio replaces blobGarbageRatio while the disk is full.
+const fullGarbageRatio = 0.1
+
+// SpaceNews receives when ReclaimPromptly may have work: a partition was dropped or emptied, or the disk
+// became full. It is for one receiver.
+func (s *Store) SpaceNews() <-chan struct{} { return s.volume.news }
+
+// PromptBytes is the least garbage that is worth a ReclaimPromptly.
+func (s *Store) PromptBytes() int64 { return s.volume.scaled(reclaimDueBytes, 32) }
+
+// garbageRatio is the share of a file's values that must be unused before the file is rewritten.
+func (s *Store) garbageRatio() float64 {
+	if s.volume.state.Load().full != nil {
+		return fullGarbageRatio
+	}
+	return blobGarbageRatio
+}
+
+// blobRewriteRatio is garbageRatio for Pebble, which cannot abandon a rewrite that runs out of space.
+func (s *Store) blobRewriteRatio() float64 {
+	if s.volume.state.Load().spare < s.opts.MemTableBytes {
+		return 1 // never
+	}
+	return s.garbageRatio()
+}
+
+// ReclaimPromptly is Reclaim for a caller who waits for the space: it also shrinks the write-ahead log, and
+// on a full disk it looks for garbage that Reclaim has left or does not know. It is cheap when there is
+// nothing to do. Calls must not overlap.
+func (s *Store) ReclaimPromptly(ctx context.Context) (err error) {
+	full, _ := s.DiskFull()
+	if err := s.beginRead(); err != nil {
+		return err
+	}
+	defer s.endRead()
+	defer s.caught("reclaiming space", &err)
+	if err := s.usableDisk(); err != nil {
+		return err
+	}
+	g := &s.garbage
+	search := full != nil && !g.searched
+	g.searched = full != nil
+	if search {
+		g.lookAgain()
+	}
+	due := search || s.GarbageBytes() >= s.PromptBytes()
+	if due {
+		err = errors.Join(s.rowViews.closeOld(s.opts.Clock.Now(), false), s.Reclaim(ctx))
+	}
+	if search && err == nil && !g.swept {
+		err = s.compactDeletions(ctx)
+		g.swept, g.searched = err == nil, err == nil
+	}
+	logged := s.volume.logged.Load() - s.wal.shrunk.Load()
+	if logged >= s.PromptBytes() && (due && !search || full != nil && s.volume.state.Load().depleted) {
+		err = errors.Join(err, s.shrinkWAL())
+	}
+	m := s.db.Metrics()
+	s.volume.measured(int64(s.dbBytes(m)))
+	return errors.Join(err, s.rewriteBlobs(m, s.PromptBytes()))
+}
+
+// compactDeletions compacts the tables that delete batches. The garbage of deletions that preceded
+// Open is known in no other way.
+func (s *Store) compactDeletions(ctx context.Context) error {
+	levels, err := s.db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter([]byte{kindData}, []byte{kindData + 1}))
+	if err != nil {
+		return s.readError("the properties of tables", err)
+	}
+	for _, level := range levels {
+		for _, t := range level {
+			if t.Properties.NumDeletions == 0 {
+				continue
+			}
+			end := append(t.Largest.Clone().UserKey, 0)
+			if err := s.db.Compact(ctx, t.Smallest.UserKey, end, false); err != nil && !pebble.IsCorruptionError(err) {
+				return err
+			}
+		}
+	}
+	return nil
+}

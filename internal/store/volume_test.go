@@ -1,0 +1,109 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/faultdisk"
+)
+
+func quotaDisk(capacity int64) *faultdisk.Disk {
+	d := faultdisk.New(1)
+	d.SetCapacity(capacity)
+	return d
+}
+
+// TestOpenFullVolumeWithoutReserve opens the directory of a version that kept no reserve, with no byte free.
+func TestOpenFullVolumeWithoutReserve(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{1 << 10, 130 << 10} {
+		for _, crash := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%d/crash=%v", size, crash), func(t *testing.T) {
+				t.Parallel()
+				disk := quotaDisk(64 << 20)
+				s, p := openPartition(t, Options{Dir: "log", FS: disk.FS(), MemTableBytes: 1 << 20})
+				var a acks
+				value := strings.Repeat("v", size)
+				for i := range 20 {
+					a.add(1, appendTo(t, p, sealed(t, -1, -1, -1, 1, value)), value)
+					if i%8 == 7 { // some batches are in tables, the last only in the write-ahead log
+						require.NoError(t, s.Flush())
+					}
+				}
+				if crash {
+					disk.Crash(0)
+				}
+				require.NoError(t, s.Close())
+				disk.Occupy()
+
+				s, err := Open(Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
+				require.NoError(t, err)
+				a.require(t, s)
+				require.NoError(t, s.Close())
+			})
+		}
+	}
+}
+
+// TestInternalWritesLeaveSpaceForRecovery writes what a full disk still accepts until that is rejected too.
+func TestInternalWritesLeaveSpaceForRecovery(t *testing.T) {
+	t.Parallel()
+	disk := quotaDisk(32 << 20)
+	s, p := openPartition(t, Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
+	value := strings.Repeat("v", 2<<10)
+	for range 500 {
+		appendTo(t, p, sealed(t, -1, -1, -1, 1, value))
+	}
+	disk.Occupy()
+	var err error
+	for err == nil {
+		appendTo(t, p, sealed(t, -1, -1, -1, 1, value))
+		err = s.AdmitInternal(len(value))
+	}
+	require.ErrorIs(t, err, ErrDiskFull)
+	disk.Crash(0)
+	require.NoError(t, s.Close())
+
+	s, p = openPartition(t, Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
+	require.NoError(t, s.Update(func(tx *Tx) error { return tx.DropPartition(p) }))
+	require.NoError(t, s.ReclaimPromptly(t.Context()))
+	require.NoError(t, s.Close())
+}
+
+// TestCompactionWithoutSpaceKeepsStore compacts more than the volume and the reserve can take.
+func TestCompactionWithoutSpaceKeepsStore(t *testing.T) {
+	t.Parallel()
+	disk := quotaDisk(32 << 20)
+	s, p := openPartition(t, Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
+	var a acks
+	a.add(1, appendTo(t, p, sealed(t, -1, -1, -1, 1, "v")), "v")
+	require.NoError(t, s.AdmitRecords(4<<20)) // grows the reserve
+	disk.Occupy()
+
+	f, err := s.fs.Create("log/999999.sst", "pebble-compaction")
+	require.NoError(t, err)
+	_, err = f.Write(make([]byte, 4<<20))
+	require.ErrorIs(t, err, errNoSpaceForTable)
+	require.NoError(t, errors.Join(f.Close(), s.Failure(), s.Flush()))
+	a.require(t, s)
+	require.NoError(t, s.Close())
+}
+
+// TestAdmissionProbesRarely counts how often admissions on a large volume measure the free space.
+func TestAdmissionProbesRarely(t *testing.T) {
+	t.Parallel()
+	s, _ := openPartition(t, Options{Dir: "log", FS: quotaDisk(1 << 40).FS(), GuardSpace: true})
+	probes, last := 0, s.volume.state.Load()
+	for range 10_000 {
+		require.NoError(t, s.AdmitRecords(100))
+		if st := s.volume.state.Load(); st != last {
+			probes, last = probes+1, st
+		}
+	}
+	require.Less(t, probes, 100)
+	require.NoError(t, s.Close())
+}

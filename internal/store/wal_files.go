@@ -1,0 +1,130 @@
+package store
+
+import (
+	"errors"
+	"io/fs"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// emptyWALName is the name of an empty file until it replaces a file of the write-ahead log.
+const emptyWALName = "EMPTY-WAL"
+
+func isWALFile(name string) bool { return strings.HasSuffix(name, ".log") }
+
+// walFS can empty the obsolete files of the write-ahead log, of which Pebble keeps five for reuse.
+type walFS struct {
+	vfs.FS
+	v *volume
+	// rotated is volume.logged when the newest file began, and flushing when the running flush's last
+	// memtable ended.
+	rotated, flushing atomic.Int64
+	shrunk            atomic.Int64 // volume.logged at the last shrinkWAL
+	emptiedFiles      atomic.Int64 // len(emptied)
+
+	mu      sync.Mutex // held while a file is emptied, reused or removed
+	emptied map[string]struct{}
+}
+
+var _ vfs.FS = (*walFS)(nil)
+
+// ReuseForWrite renames a file and opens it for writing.
+func (w *walFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.forgetLocked(oldname)
+	return w.FS.ReuseForWrite(oldname, newname, category)
+}
+
+// Remove removes a file.
+func (w *walFS) Remove(name string) error {
+	if isWALFile(name) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.forgetLocked(name)
+	}
+	return w.FS.Remove(name)
+}
+
+// Unwrap returns the file system below.
+func (w *walFS) Unwrap() vfs.FS { return w.FS }
+
+func (w *walFS) forgetLocked(name string) {
+	delete(w.emptied, name)
+	w.emptiedFiles.Store(int64(len(w.emptied)))
+}
+
+// empty replaces an obsolete file by an empty one. Pebble, and a checkpoint in progress, still find the name.
+func (w *walFS) empty(name string) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if _, ok := w.emptied[name]; ok {
+		return nil
+	}
+	if _, err := w.FS.Stat(name); errors.Is(err, fs.ErrNotExist) {
+		return nil // reused or removed since it was listed
+	}
+	temp := w.PathJoin(w.PathDir(name), emptyWALName)
+	f, err := w.FS.Create(temp, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	if err := f.Close(); err != nil {
+		return err
+	}
+	if err := w.FS.Rename(temp, name); err != nil {
+		return err
+	}
+	w.emptied[name] = struct{}{}
+	w.emptiedFiles.Store(int64(len(w.emptied)))
+	return nil
+}
+
+// listen tracks how much of the write-ahead log is not flushed yet.
+func (w *walFS) listen(l *pebble.EventListener) {
+	l.WALCreated = func(pebble.WALCreateInfo) { w.rotated.Store(w.v.logged.Load()) }
+	l.FlushBegin = func(pebble.FlushInfo) { w.flushing.Store(w.rotated.Load()) }
+	l.FlushEnd = func(pebble.FlushInfo) { w.v.flushed.Store(w.flushing.Load()) }
+}
+
+// shrinkWAL frees the space of the write-ahead log. It takes two passes, because the flush of the
+// first reuses a file that is not empty yet.
+func (s *Store) shrinkWAL() error {
+	s.wal.shrunk.Store(s.volume.logged.Load())
+	if err := s.emptyWAL(); err != nil {
+		return err
+	}
+	return s.emptyWAL()
+}
+
+// emptyWAL flushes, which makes every existing file of the write-ahead log obsolete, and empties those files.
+func (s *Store) emptyWAL() error {
+	names, err := s.fs.List(s.opts.Dir)
+	if err != nil {
+		return err
+	}
+	if err := s.flush(); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if isWALFile(name) {
+			if err := s.wal.empty(s.fs.PathJoin(s.opts.Dir, name)); err != nil {
+				return errors.Join(err, s.usableDisk())
+			}
+		}
+	}
+	return nil
+}
+
+// dbBytes is the size of Pebble's files. Pebble counts emptied files at their former size.
+func (s *Store) dbBytes(m *pebble.Metrics) uint64 {
+	bytes := m.DiskSpaceUsage()
+	if kept := m.WAL.ObsoleteFiles; kept > 0 {
+		bytes -= m.WAL.ObsoletePhysicalSize / uint64(kept) * uint64(min(kept, s.wal.emptiedFiles.Load()))
+	}
+	return bytes
+}
