@@ -23,6 +23,8 @@ const (
 	catchUpTimes = 2
 	// keptMax is how many times Config.LogTailEntries the log may have for that.
 	keptMax = 64
+	// compactedTail is how many entries CompactLog keeps.
+	compactedTail = 64
 )
 
 // logCut has a Raft log shortened each time that so many entries were applied.
@@ -65,7 +67,19 @@ func (n *Node) newLogCut(id base.ShardID, applied base.RaftIndex) *logCut {
 // that are further behind get a Raft snapshot of the whole shard. It removes nothing
 // when a Raft snapshot is being recorded, nothing was applied since the last, or a replica that is
 // built needs the log.
-func (s *Shard) CompactLog(ctx context.Context) error { return s.shorten(ctx, 64) }
+func (s *Shard) CompactLog(ctx context.Context) error { return s.shorten(ctx, compactedTail) }
+
+// CompactLogTo is CompactLog that keeps fewer entries if that is needed to remove the entry at index.
+func (s *DataShard) CompactLogTo(ctx context.Context, index base.RaftIndex) error {
+	applied, err := s.Applied()
+	if err != nil {
+		return err
+	}
+	if index == 0 {
+		return s.CompactLog(ctx)
+	}
+	return s.shorten(ctx, int(min(compactedTail, applied-min(applied, index))))
+}
 
 // shorten is CompactLog that keeps a number of entries.
 func (s *Shard) shorten(ctx context.Context, keep int) error {

@@ -86,7 +86,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	}
 	n.commands.New = func() any { return new([]byte) }
 	n.files = openfiles.NewWaiter(c.Logger)
-	fs, err := newRaftFS(patientFS{c.FS.fs, n.files}, c.Dir, n.fault)
+	fs, err := newRaftFS(reserveFS{patientFS{c.FS.fs, n.files}, c.Store}, c.Dir, n.fault)
 	if err != nil {
 		return nil, fmt.Errorf("replication: %w", err)
 	}

@@ -121,6 +121,12 @@ func (r *snapshotReceiver) checkRoom() error {
 	if r.transfer.Total <= int64(free)-reserve-expected {
 		return nil
 	}
+	// A replica that lags on a full disk learns of deletions only from a Raft snapshot, which replaces its data.
+	if applied, err := r.raft.store.AppliedIndex(r.transfer.Shard); err == nil && applied > 0 && r.transfer.Total <= r.raft.store.SpareBytes()-expected {
+		if full, _ := r.raft.store.DiskFull(); full != nil {
+			return nil
+		}
+	}
 	return fmt.Errorf("%w: the replica takes %d bytes, others that come %d, %d have to stay free, and %d are free",
 		errNoRoom, r.transfer.Total, expected, reserve, free)
 }

@@ -29,6 +29,8 @@ type transportFactory struct {
 	// nil where there are none.
 	store    *store.Store
 	outgoing *outgoing
+	// hasPartitions, if not nil, reports whether a shard is a data shard of store.
+	hasPartitions func(shard uint64) bool
 }
 
 var _ config.TransportFactory = transportFactory{}
@@ -217,7 +219,7 @@ func (c *conn) serveMessages() error {
 				}
 			}
 			r.messages(pb.MessageBatch{
-				Requests:      messages,
+				Requests:      r.dropUnstorable(messages),
 				DeploymentId:  r.deployment,
 				SourceAddress: c.peer.Addr,
 				BinVer:        raftio.TransportBinVersion,

@@ -35,6 +35,7 @@ const (
 	callAge       uint8 = 21 // ageRequest: so old is my directory
 	callRebuild   uint8 = 22 // as callJoin, of a node that gives up its directory: earlier versions would not ask whether it may
 	callHold      uint8 = 23 // holdRequest: commit no transaction for a moment
+	callDisk      uint8 = 30 // diskReport: my disk is full, or has space again
 )
 
 // The codes of a CallError.
@@ -106,6 +107,8 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 		return answerJSON(ctx, body, c.serveLock)
 	case callRoom:
 		return answerJSON(ctx, body, c.serveRoom)
+	case callDisk:
+		return answerJSON(ctx, body, c.serveDisk)
 	case callHold:
 		return answerJSON(ctx, body, c.serveHold)
 	case callHeartbeat:

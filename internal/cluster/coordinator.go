@@ -121,6 +121,9 @@ func (o *ledLog) append(ctx context.Context, records []ledger.KV) error {
 	if err != nil {
 		return err
 	}
+	if err := o.c.store.AdmitInternal(len(batch)); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, appendTimeout)
 	defer cancel()
 	p, err := o.c.proposeAppend(o.at.Shard, replication.AppendCommand{Partition: o.part.id, Epoch: o.at.epoch(), Batch: batch})

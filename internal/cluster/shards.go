@@ -101,18 +101,41 @@ func (s *shard) kick() {
 // least some bytes wait: while an entry is in the log, its batch stays on disk.
 func (c *Node) ReleaseSpace(ctx context.Context, bytesMin int64) {
 	for _, sh := range c.shards.all() {
-		if n, err := c.store.DeferredBytes(sh.id); err != nil || n < bytesMin {
+		n, index, err := c.store.HeldByLog(sh.id)
+		if err != nil || n < bytesMin {
 			continue
 		}
-		var err error
 		if sh.raft.IsLeader() {
 			err = sh.raft.Barrier(ctx) // the log is cut where something was applied since
+			if !sh.followersHave(ctx, index) {
+				index = 0
+			}
 		}
 		if err == nil {
-			err = sh.raft.CompactLog(ctx)
+			err = sh.raft.CompactLogTo(ctx, index)
 		}
 		if err != nil && ctx.Err() == nil {
 			c.logger.Debug("a Raft log was not shortened", "shard", sh.id, "err", err)
 		}
 	}
+}
+
+// followersHave reports whether no live follower still needs the Raft log at an index. A follower on a full
+// disk does not count: it may be unable to store the entries, and a Raft snapshot omits what was deleted.
+func (s *shard) followersHave(ctx context.Context, index base.RaftIndex) bool {
+	c := s.cluster
+	img := c.machine.Image()
+	meta := img.Shard(s.id)
+	if meta == nil {
+		return true
+	}
+	for _, r := range meta.Replicas {
+		if b := img.Broker(r.Node); r.Node == c.self || b == nil || !b.Live() || c.fullDisk(r.Node) != nil {
+			continue
+		}
+		if has, err := c.caughtUp(ctx, s.id, r, index); err != nil || !has {
+			return false
+		}
+	}
+	return true
 }
