@@ -67,7 +67,7 @@ type Config struct {
 	TailCacheBytes int64
 	// MemTableBytes is the size of a memtable; up to four exist under load.
 	// Default 16 MiB, at least 1 MiB. A larger one raises throughput a little; its flushes
-	// take longer, and fsyncs are slower during them.
+	// take longer, and fsyncs are slower during them. It is limited to 1/128 of the volume.
 	MemTableBytes int64
 
 	// RetentionCheckInterval is the time between two looks at what retention

@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 )
 
-// TestFullDisk: from the write on that finds no room, every write is an error that
+// TestFullDisk has a disk that reports no size, so nothing is reserved: from the write on that finds no room, every write is an error that
 // tells why, and the program is told once; what was acknowledged can be read, now
 // and by the next Log on the directory.
 func TestFullDisk(t *testing.T) {

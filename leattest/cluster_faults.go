@@ -109,8 +109,8 @@ func (c *Cluster) Fast() { c.net.Fast() }
 // ResetConnections breaks every connection there is.
 func (c *Cluster) ResetConnections() { c.net.ResetAll() }
 
-// FillDisk makes a node's disk full. The node fails, as a Log does whose disk does:
-// after RepairDisk it has to be restarted.
+// FillDisk makes every write to a node's disk fail for lack of space, as if its reserve were used up
+// too. The node fails: after RepairDisk it has to be restarted.
 func (c *Cluster) FillDisk(id int) { c.t.Helper(); c.node(id).disk.Fill() }
 
 // FailDisk makes every fsync of a node's disk fail.

@@ -82,6 +82,7 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 		if a.Partition, err = a.To.Local(); err != nil {
 			return nil, err
 		}
+		a.Records = true
 		list[i] = &a.Append
 	}
 	if offsets != nil {

@@ -179,7 +179,8 @@ func outcome(batches []*batch, err error) []*batch {
 		}
 		gap := outOfSequence(b.err) &&
 			(!b.doubtful || slices.ContainsFunc(again, func(x *batch) bool { return x.acc == b.acc }))
-		if gap || engine.IsRetriable(b.err) {
+		// A full disk fails a batch at once, unless an earlier attempt may have stored it.
+		if gap || engine.IsRetriable(b.err) || b.doubtful && errors.Is(b.err, store.ErrDiskFull) {
 			again = append(again, b)
 		}
 	}

@@ -1,0 +1,229 @@
+package leattest
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/batchtest"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/seam"
+)
+
+// volumeCluster is three nodes on disks with quotas. Each record of the topic "kept" holds its offset.
+type volumeCluster struct {
+	*Cluster
+	t      *testing.T
+	inside sync.Map // node id to seam.Node
+	kept   int64    // acknowledged records of "kept"
+}
+
+// newVolumeCluster creates the topics "big" and "kept", in one shard or in two.
+func newVolumeCluster(t *testing.T, shards int, capacities ...int64) *volumeCluster {
+	v := &volumeCluster{t: t}
+	v.Cluster = newMachines(t, 3, WithNodeConfig(func(id int, cfg *leat.Config) {
+		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: 10 * time.Second, ShardsPerFactor: shards}
+		cfg.TailCacheBytes = 1 << 20
+		cfg.Machine.Opened = func(n seam.Node) { v.inside.Store(id, n) }
+	}))
+	for i, bytes := range capacities {
+		v.node(i + 1).disk.SetCapacity(bytes)
+	}
+	v.Start(1, 2, 3)
+	for _, name := range []string{"big", "kept"} {
+		_, err := v.Node(1).CreateTopic(t.Context(), name, leat.TopicConfig{})
+		require.NoError(t, err)
+	}
+	return v
+}
+
+// produce returns the error of a full disk, or nil; any other error fails the test.
+func (v *volumeCluster) produce(node int, topic string, size int) *leat.DiskFullError {
+	v.t.Helper()
+	// An attempt with an unknown outcome is retried until there is space.
+	p, err := v.Node(node).NewProducer(leat.WithDeliveryTimeout(5 * time.Second))
+	require.NoError(v.t, err)
+	defer p.Close()
+	value := make([]byte, size)
+	binary.BigEndian.PutUint64(value, uint64(v.kept))
+	for {
+		_, err = p.ProduceSync(v.t.Context(), leat.Record{Topic: topic, Value: value})
+		if full, ok := errors.AsType[*leat.DiskFullError](err); ok {
+			require.Equal(v.t, clusterDir, full.Dir)
+			return full
+		}
+		if !errors.Is(err, leat.ErrDeliveryTimeout) { // a slow machine
+			break
+		}
+	}
+	require.NoError(v.t, err)
+	if topic == "kept" {
+		v.kept++
+	}
+	return nil
+}
+
+func (v *volumeCluster) fill(node, size int) *leat.DiskFullError {
+	v.t.Helper()
+	for i := 0; ; i++ {
+		topic := "big"
+		if i%8 == 0 {
+			topic = "kept"
+		}
+		if full := v.produce(node, topic, size); full != nil {
+			return full
+		}
+	}
+}
+
+func (v *volumeCluster) await(what string, cond func() bool) {
+	v.t.Helper()
+	for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(20 * time.Millisecond) {
+		require.True(v.t, time.Now().Before(deadline), "waiting until %s; used: %d, %d, %d",
+			what, v.node(1).disk.Used(), v.node(2).disk.Used(), v.node(3).disk.Used())
+	}
+}
+
+// verify checks that records are accepted, no node has failed, the replicas are identical, and every
+// acknowledged record of "kept" is there.
+func (v *volumeCluster) verify() {
+	v.t.Helper()
+	v.await("records are accepted", func() bool { return v.produce(1, "kept", 8) == nil })
+	v.await("the replicas are identical", func() bool {
+		info, err := v.Node(1).ClusterInfo(v.t.Context())
+		require.NoError(v.t, err)
+		for _, s := range info.Shards {
+			states := make(map[string]bool)
+			for id := 1; id <= 3 && s.Kind != "metadata"; id++ {
+				require.False(v.t, v.Node(id).Metrics().Storage.Failed, "node %d", id)
+				n, _ := v.inside.Load(id)
+				sum, applied, err := n.(seam.Node).ShardHash(base.ShardID(s.ID))
+				if states[fmt.Sprint(sum, applied)] = true; err != nil || len(states) > 1 {
+					return false
+				}
+			}
+		}
+		return true
+	})
+	c, err := v.Node(3).NewConsumer(leat.Assign("kept"))
+	require.NoError(v.t, err)
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(v.t.Context(), time.Minute)
+	defer cancel()
+	for next := int64(0); next < v.kept; {
+		records, err := c.Poll(ctx, 1000)
+		require.NoError(v.t, err)
+		for _, r := range records {
+			n := int64(binary.BigEndian.Uint64(r.Value))
+			require.Contains(v.t, []int64{next - 1, next}, n) // a record that timed out was produced again
+			next = n + 1
+		}
+	}
+}
+
+func TestClusterFullVolume(t *testing.T) {
+	t.Parallel()
+	for name, occupied := range map[string]func(leader int) []int{
+		"follower": func(leader int) []int { return []int{leader%3 + 1} },
+		"leader":   func(leader int) []int { return []int{leader} },
+		"all":      func(int) []int { return []int{1, 2, 3} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			v := newVolumeCluster(t, 1, 32<<20, 32<<20, 32<<20)
+			leader := v.Leader("big", 0)
+			other := (leader+1)%3 + 1
+			for i := range 60 {
+				require.Nil(t, v.produce(other, []string{"big", "big", "big", "big", "big", "kept"}[i%6], 130<<10))
+			}
+			nodes := occupied(leader)
+			for _, id := range nodes {
+				v.node(id).disk.Occupy()
+			}
+			require.Contains(t, nodes, int(v.fill(other, 10<<10).Node))
+			require.NotNil(t, v.produce(leader, "big", 8))
+			require.ErrorIs(t, v.Node(other).Update(t.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "big"}) }), leat.ErrDiskFull)
+			require.NoError(t, v.Node(other).SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "kept"}: {Offset: 1}}))
+
+			v.Kill(nodes[0])
+			v.Start(nodes[0])
+			require.NoError(t, v.Node(other).DeleteTopic(t.Context(), "big"))
+			v.verify()
+		})
+	}
+}
+
+// TestClusterFillsItself fills all volumes with records, in topics that share files but no shard.
+func TestClusterFillsItself(t *testing.T) {
+	t.Parallel()
+	v := newVolumeCluster(t, 4, 24<<20, 24<<20, 24<<20)
+	v.fill(1, 130<<10)
+	require.NoError(t, v.Node(1).DeleteTopic(t.Context(), "big"))
+	v.await("the space is free", func() bool {
+		return max(v.node(1).disk.Used(), v.node(2).disk.Used(), v.node(3).disk.Used()) < 9<<20
+	})
+	v.verify()
+}
+
+// TestFollowerCatchesUpOnFullVolume restarts a node that has missed more than its volume can take.
+func TestFollowerCatchesUpOnFullVolume(t *testing.T) {
+	t.Parallel()
+	v := newVolumeCluster(t, 1, 128<<20, 128<<20, 12<<20)
+	require.Nil(t, v.produce(1, "kept", 8))
+	v.verify()
+	v.Stop(3)
+	for range 110 {
+		require.Nil(t, v.produce(1, "big", 130<<10))
+	}
+	v.Start(3)
+	v.await("node 3 is full", func() bool { return v.Node(3).Metrics().Storage.DiskFull })
+	require.EqualValues(t, 3, v.fill(1, 8).Node)
+	require.NoError(t, v.Node(1).DeleteTopic(t.Context(), "big"))
+	v.verify()
+}
+
+// TestKafkaOnFullVolume checks the response to Produce, and that an open transaction can commit.
+func TestKafkaOnFullVolume(t *testing.T) {
+	t.Parallel()
+	v := newVolumeCluster(t, 1, 32<<20, 32<<20, 32<<20)
+	client, err := kgo.NewClient(kgo.SeedBrokers(v.ClientAddrs()...), kgo.Dialer(v.Dial), kgo.TransactionalID("t"))
+	require.NoError(t, err)
+	defer client.Close()
+	require.NoError(t, client.BeginTransaction())
+	require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "big"}).FirstErr())
+	for id := 1; id <= 3; id++ {
+		v.node(id).disk.Occupy()
+	}
+	v.fill(1, 10<<10)
+	require.NoError(t, client.EndTransaction(t.Context(), kgo.TryCommit))
+
+	topic, err := v.Node(1).Topic(t.Context(), "big")
+	require.NoError(t, err)
+	plain, err := kgo.NewClient(kgo.SeedBrokers(v.ClientAddrs()...), kgo.Dialer(v.Dial))
+	require.NoError(t, err)
+	defer plain.Close()
+	var p kmsg.ProduceResponseTopicPartition
+	v.await("the leader responds", func() bool {
+		req := kmsg.NewPtrProduceRequest()
+		req.Acks, req.TimeoutMillis = -1, 10_000
+		req.Topics = []kmsg.ProduceRequestTopic{{Topic: "big", TopicID: topic.ID(),
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batchtest.OfValues(t, recordbatch.FinishOptions{ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1}, time.Now().UnixMilli(), "v")}}}}
+		resp, err := req.RequestWith(t.Context(), plain.Broker(v.Leader("big", 0)))
+		require.NoError(t, err)
+		p = resp.Topics[0].Partitions[0]
+		return p.ErrorCode != kerr.NotLeaderForPartition.Code
+	})
+	require.Equal(t, kerr.KafkaStorageError.Code, p.ErrorCode)
+	require.Contains(t, *p.ErrorMessage, "disk full: "+clusterDir+" on node ")
+}
