@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/partitioner"
@@ -58,7 +60,8 @@ func (a *app) produceCommand() *cobra.Command {
 		Short: "Store records that are read from stdin",
 		Long: "Produce stores the lines of stdin, each as the value of a record, or what they tell in\n" +
 			"JSON, in the form in which \"leat consume --json\" prints records. It ends with stdin, when\n" +
-			"all is acknowledged. The first record that fails ends it too.",
+			"all is acknowledged. The first record that fails ends it too, and so do brokers that\n" +
+			"acknowledge nothing for --timeout, or for 2 minutes without that flag.",
 		Example: "  echo hello | leat produce orders\n" +
 			"  echo ada:lamp | leat produce orders --key-separator : --header source=web\n" +
 			"  leat consume orders --json --exit-at-end | leat produce copy --input json",
@@ -209,9 +212,14 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	if p.odd != "" {
 		fmt.Fprintf(a.stderr, "hint: %s\n", p.odd)
 	}
-	done := produced{topic, p.records, p.bytes}
+	if _, stalled := errors.AsType[*stallError](err); stalled || errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kgo.ErrRecordRetries) || errors.Is(err, kerr.KafkaStorageError) {
+		err = withFullDisks(ctx, client, topic, partitions, err)
+	}
+	p.mu.Lock() // after a stall, late acknowledgements can still arrive
+	done, stored := produced{topic, p.records, p.bytes}, p.stored()
+	p.mu.Unlock()
 	if err != nil {
-		return fmt.Errorf("%w; %s", err, p.stored())
+		return fmt.Errorf("%w; %s", err, stored)
 	}
 	if c.offsets {
 		return nil

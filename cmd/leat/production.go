@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -32,6 +33,10 @@ type production struct {
 	bytes   int64
 	err     error // the first
 	failed  int64 // the first record of the input that was refused, counted from 1; 0: none
+	// pending records have no outcome yet. progress is when the last one got its outcome, or the first
+	// became pending.
+	pending  int64
+	progress time.Time
 }
 
 // stored tells how much of the input is in the topic: all up to the record that failed, and what
@@ -45,10 +50,21 @@ func (p *production) stored() string {
 
 // produceAll produces what reader has, each record as prepare left it, until the input
 // or ctx ends or something fails, and waits for what is under way. After ctx has ended
-// that takes --timeout at most.
+// that takes --timeout at most. The error is a *stallError if the brokers stop acknowledging.
 func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *recordReader, p *production, prepare func(*kgo.Record) error, pace pace) error {
 	reading, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+	// Not under ctx: what was read is stored when the user has seen enough.
+	sending, stall := context.WithCancelCause(context.WithoutCancel(ctx))
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	defer stall(nil)
+	watch.Go(func() {
+		if err := p.awaitStall(sending, a.stallLimit()); err != nil {
+			stall(err)
+			stop(err)
+		}
+	})
 	type input struct {
 		r   *kgo.Record
 		at  int64
@@ -96,21 +112,26 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 			if err := pace.wait(reading); err != nil {
 				return context.Cause(reading)
 			}
-			// Not under ctx: what was read is stored when the user has seen enough.
-			client.Produce(context.Background(), in.r, func(r *kgo.Record, err error) {
+			p.sending()
+			client.Produce(sending, in.r, func(r *kgo.Record, err error) {
+				if err != nil && sending.Err() != nil {
+					return // abandoned; the stall is the error
+				}
 				if err := p.done(r, n, in.at, err); err != nil {
 					stop(err)
 				}
 			})
 		}
 	}()
-	flushing, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	flushing, cancel := context.WithCancel(sending)
 	defer cancel()
 	if ctx.Err() != nil {
 		flushing, cancel = a.within(flushing)
 		defer cancel()
 	}
-	if ferr := client.Flush(flushing); ferr != nil && err == nil {
+	if ferr := client.Flush(flushing); sending.Err() != nil {
+		err = context.Cause(sending)
+	} else if ferr != nil && err == nil {
 		err = fmt.Errorf("waiting for acknowledgements: %w", ferr)
 	}
 	p.mu.Lock()
@@ -126,6 +147,7 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 func (p *production) done(r *kgo.Record, n, at int64, err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	defer func() { p.pending, p.progress = p.pending-1, time.Now() }() // after tell, which can block
 	if err != nil {
 		err = fmt.Errorf("%s: topic %q partition %d: %w", p.reader.place(at), p.topic, r.Partition, err)
 		if p.failed == 0 || n < p.failed {
