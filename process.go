@@ -168,7 +168,7 @@ var errFlushFailed = errors.New("leat: flush failed")
 
 // beforeWait commits the held records when there are no others to process.
 func (p *processing) beforeWait(ctx context.Context) error {
-	if p.err = cmp.Or(p.err, p.flush(ctx), p.unlessLost(p.steps.Settle())); p.err != nil {
+	if p.err = cmp.Or(p.err, p.flush(ctx), p.unlessLost(p.steps.Err())); p.err != nil {
 		return errFlushFailed
 	}
 	return nil
