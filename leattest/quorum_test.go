@@ -16,7 +16,9 @@ import (
 // most leaders are known to a node only from heartbeat responses.
 func TestNodeReportsLostQuorum(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, 3, WithNodeConfig(func(_ int, cfg *leat.Config) { cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 3} }))
+	c := NewCluster(t, 3, WithNodeConfig(func(_ int, cfg *leat.Config) {
+		cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 3, HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout}
+	}))
 	ctx := kafkatest.Context(t)
 	_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 3, ReplicationFactor: 1})
 	require.NoError(t, err)
