@@ -158,7 +158,8 @@ func retriableCode(key kmsg.Key) int16 {
 // requested reports whether the request names the elements of the response's list at path.
 func requested(req kmsg.Request, path string) bool {
 	switch req.(type) {
-	case *kmsg.FindCoordinatorRequest, *kmsg.CreateACLsRequest, *kmsg.AlterUserSCRAMCredentialsRequest, *kmsg.DeleteTopicsRequest:
+	case *kmsg.FindCoordinatorRequest, *kmsg.CreateACLsRequest, *kmsg.AlterUserSCRAMCredentialsRequest,
+		*kmsg.AlterClientQuotasRequest, *kmsg.DeleteTopicsRequest:
 		return !strings.Contains(path, ".")
 	case *kmsg.DeleteACLsRequest:
 		return path == "Results"
