@@ -61,6 +61,9 @@ func QuotaOp(key, text string) (kadm.AlterClientQuotaOp, error) {
 // AlterQuotas changes quotas of a user, a client or an address.
 func AlterQuotas(ctx context.Context, c *kgo.Client, e kadm.ClientQuotaEntity, ops []kadm.AlterClientQuotaOp) error {
 	answers, err := kadm.NewClient(c).AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: e, Ops: ops}})
+	if err == nil && len(answers) == 0 {
+		err = fmt.Errorf("the quotas of %s: %w", TellEntity(e), errNoResult)
+	}
 	errs := []error{err}
 	for _, r := range answers {
 		if r.Err != nil {

@@ -107,6 +107,9 @@ func DeleteRules(ctx context.Context, c *kgo.Client, filters ...kmsg.DeleteACLsR
 		return nil, err
 	}
 	var errs []error
+	if len(resp.Results) != len(filters) {
+		errs = append(errs, fmt.Errorf("the broker answered for %d of %d filters", len(resp.Results), len(filters)))
+	}
 	for _, r := range resp.Results {
 		if err := refusal(r.ErrorCode, r.ErrorMessage); err != nil {
 			errs = append(errs, fmt.Errorf("the rules: %w", err))

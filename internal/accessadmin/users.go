@@ -2,12 +2,15 @@ package accessadmin
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
+
+// errNoResult is returned when a response leaves out what the request named.
+var errNoResult = errors.New("the response has no result for it")
 
 // User is one that can log in by SCRAM.
 type User struct {
@@ -59,8 +62,8 @@ func DeleteUser(ctx context.Context, c *kgo.Client, user string) error {
 	if err != nil {
 		return err
 	}
-	if len(users) == 0 {
-		return kerr.ResourceNotFound
+	if len(users) == 0 || len(users[0].Mechanisms) == 0 {
+		return errNoResult
 	}
 	for _, m := range mechanisms {
 		if !slices.Contains(users[0].Mechanisms, m.String()) {
@@ -79,7 +82,11 @@ func alter(ctx context.Context, c *kgo.Client, user string, del []kadm.DeleteSCR
 	if err != nil {
 		return err
 	}
-	if a := answers[user]; a.Err != nil {
+	a, ok := answers[user]
+	if !ok {
+		return errNoResult
+	}
+	if a.Err != nil {
 		return &Refusal{a.Err, a.ErrMessage}
 	}
 	return nil
