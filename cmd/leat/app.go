@@ -82,9 +82,13 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		err = errors.New("interrupted")
 	}
-	fmt.Fprintf(a.stderr, "%s: %s\n", cmd.CommandPath(), strings.TrimSpace(err.Error()))
+	message := errorText(err)
+	if status == exitUsage { // about the user's own input, and may have several lines of help
+		message = escape(strings.TrimSpace(err.Error()), "\n\t")
+	}
+	fmt.Fprintf(a.stderr, "%s: %s\n", cmd.CommandPath(), message)
 	if hint := hintOf(err); hint != "" {
-		fmt.Fprintf(a.stderr, "hint: %s\n", hint)
+		fmt.Fprintf(a.stderr, "hint: %s\n", escape(hint, ""))
 	}
 	if status == exitUsage {
 		fmt.Fprintf(a.stderr, "usage: %s\n%q tells more\n", cmd.UseLine(), cmd.CommandPath()+" --help")

@@ -65,7 +65,7 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 			case s.shards > 0:
 				fmt.Fprintf(w, "node %d is being drained: replicas of %d shards are left\n", node, s.shards)
 				if s.obstacle != "" {
-					fmt.Fprintln(w, s.obstacle)
+					row(w, s.obstacle)
 				}
 			default:
 				fmt.Fprintf(w, "node %d is empty and may be removed: leat cluster remove %d\n", node, node)
@@ -95,7 +95,7 @@ func (a *app) awaitDrained(ctx context.Context, client *kgo.Client, node int32, 
 		if s.obstacle != "" && s.obstacle != told {
 			told = s.obstacle
 			bar.clear()
-			fmt.Fprintln(a.stderr, told)
+			fmt.Fprintln(a.stderr, printable(told))
 		}
 		p := pace{interval: reassignPoll, next: time.Now().Add(reassignPoll)}
 		err := p.wait(ctx)

@@ -32,7 +32,7 @@ func (a *app) completeTopic(cmd *cobra.Command, args []string, begun string) ([]
 // completeGroups completes arguments with the names of groups.
 func (a *app) completeGroups(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	return a.completeNames(cmd, args, begun, func(ctx context.Context, adm *kadm.Client) ([]string, error) {
-		groups, err := adm.ListGroups(ctx)
+		groups, err := adm.ListGroups(ctx) // an incomplete list is still useful here
 		return groups.Groups(), err
 	})
 }
@@ -48,17 +48,17 @@ func (a *app) completeNames(cmd *cobra.Command, given []string, begun string, li
 	defer cancel()
 	c, err := a.connect(ctx)
 	if err != nil {
-		cobra.CompErrorln(err.Error())
+		cobra.CompErrorln(errorText(err))
 		return nil, cobra.ShellCompDirectiveError
 	}
 	defer c.Close()
 	names, err := list(ctx, kadm.NewClient(c))
 	if err != nil {
-		cobra.CompErrorln(err.Error())
+		cobra.CompErrorln(errorText(err))
 		return nil, cobra.ShellCompDirectiveError
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return !strings.HasPrefix(name, begun) || slices.Contains(given, name)
+		return !strings.HasPrefix(name, begun) || slices.Contains(given, name) || !isSafe(name) // shells print them raw
 	})
 	slices.Sort(names)
 	return names, cobra.ShellCompDirectiveNoFileComp

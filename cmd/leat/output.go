@@ -9,26 +9,26 @@ import (
 )
 
 // print prints v as JSON with --json, else what text writes, in columns that tabs
-// separate.
+// separate. Names must be written with row or printable, which also escape tabs and newlines.
 func (a *app) print(v any, text func(w io.Writer)) error {
 	if a.json {
-		enc := json.NewEncoder(a.stdout)
+		enc := json.NewEncoder(escapingWriter{a.stdout})
 		enc.SetEscapeHTML(false)
 		enc.SetIndent("", "  ")
 		return enc.Encode(v)
 	}
 	w := tabwriter.NewWriter(a.stdout, 0, 0, 2, ' ', 0)
-	text(w)
+	text(escapingWriter{w})
 	return w.Flush()
 }
 
-// row writes cells of a table.
+// row writes cells of a table, quoting those that are not printable.
 func row(w io.Writer, cells ...any) {
 	for i, c := range cells {
 		if i > 0 {
 			fmt.Fprint(w, "\t")
 		}
-		fmt.Fprint(w, c)
+		fmt.Fprint(w, printable(fmt.Sprint(c)))
 	}
 	fmt.Fprintln(w)
 }
