@@ -63,6 +63,9 @@ func (a *app) findCluster(ctx context.Context, c *serveConfig) error {
 	if err != nil {
 		return err
 	}
+	if len(m.Brokers) == 0 {
+		return errNoBrokers
+	}
 	// The node itself may be in it, when it is started again.
 	self := int32(c.cluster.nodeID)
 	others := slices.DeleteFunc(m.Brokers.NodeIDs(), func(id int32) bool { return id == self })

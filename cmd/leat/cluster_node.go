@@ -75,11 +75,11 @@ func (a *app) completeNode(cmd *cobra.Command, args []string, begun string) ([]c
 // pass on; the client itself would ask the very node that it is about, which may be down.
 // That node comes last.
 func askAny(ctx context.Context, client *kgo.Client, last int32, req kmsg.Request) (kmsg.Response, error) {
-	brokers, err := kadm.NewClient(client).ListBrokers(ctx)
+	brokers, err := listBrokers(ctx, kadm.NewClient(client))
 	if err != nil {
 		return nil, err
 	}
-	ids := slices.DeleteFunc(brokers.NodeIDs(), func(id int32) bool { return id == last })
+	ids := slices.DeleteFunc(slices.Clone(brokers), func(id int32) bool { return id == last })
 	if len(ids) < len(brokers) {
 		ids = append(ids, last)
 	}

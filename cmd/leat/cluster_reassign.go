@@ -119,13 +119,14 @@ func (a *app) planReassignment(ctx context.Context, client *kgo.Client, topics [
 	}
 	var others []kadm.TopicDetail
 	if len(shards) > 0 {
-		if m, err = adm.Metadata(ctx); err != nil {
+		all, err := allTopics(ctx, adm)
+		if err != nil {
 			return nil, err
 		}
-		if shards, err = askPartitionShards(ctx, client, m.Topics.Names()); err != nil {
+		if shards, err = askPartitionShards(ctx, client, all.Names()); err != nil {
 			return nil, err
 		}
-		others = slices.DeleteFunc(m.Topics.Sorted(), func(d kadm.TopicDetail) bool { return slices.Contains(topics, d.Topic) })
+		others = slices.DeleteFunc(all.Sorted(), func(d kadm.TopicDetail) bool { return slices.Contains(topics, d.Topic) })
 	}
 	return planMoves(found, others, shards, m.Brokers.NodeIDs(), to)
 }
@@ -140,10 +141,17 @@ func (a *app) reassign(ctx context.Context, client *kgo.Client, moves []reassign
 		moves[i].Executed = true
 	}
 	answers, err := kadm.NewClient(client).AlterPartitionAssignments(ctx, req)
-	errs := []error{err}
-	answers.Each(func(r kadm.AlterPartitionAssignmentsResponse) {
-		errs = append(errs, about(r.Err, r.ErrMessage, "topic %q partition %d", r.Topic, r.Partition))
-	})
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for _, m := range moves {
+		r, ok := answers[m.Topic][m.Partition]
+		if !ok {
+			r.Err = errNoAnswer
+		}
+		errs = append(errs, about(r.Err, r.ErrMessage, "topic %q partition %d", m.Topic, m.Partition))
+	}
 	return errors.Join(errs...)
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,13 +67,17 @@ func removeNode(ctx context.Context, client *kgo.Client, node int32) error {
 // mayBeRemoved refuses a broker of another Kafka that runs. A cluster of leat refuses a node
 // that has replicas; Kafka forgets any broker, which then serves nobody until it starts again.
 func mayBeRemoved(ctx context.Context, client *kgo.Client, node int32) error {
-	brokers, err := kadm.NewClient(client).ListBrokers(ctx)
-	if err != nil || !slices.Contains(brokers.NodeIDs(), node) {
+	brokers, err := listBrokers(ctx, kadm.NewClient(client))
+	if err != nil || !slices.Contains(brokers, node) {
 		return err
 	}
-	if _, err := nodeStates(ctx, client, node); errors.Is(err, errNoDrain) {
+	states, err := nodeStates(ctx, client, node)
+	if errors.Is(err, errNoDrain) {
 		return hintf(fmt.Errorf("broker %d is running, and its partitions would be lost to clients", node),
 			"\"leat cluster reassign\" moves partitions to other brokers; then stop it, and remove it")
+	}
+	if _, ok := states[node]; !ok {
+		return fmt.Errorf("broker %d is running, and whether it holds replicas is unknown: %w", node, cmp.Or(err, errNoAnswer))
 	}
 	return nil
 }

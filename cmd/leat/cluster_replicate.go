@@ -96,14 +96,23 @@ func (a *app) setFactor(ctx context.Context, adm *kadm.Client, factor string) (r
 		return r, err
 	}
 	for _, c := range told {
+		if c.Err != nil {
+			return r, about(c.Err, c.ErrMessage, "%s", factorProperty)
+		}
 		for _, p := range c.Configs {
 			if p.Key == factorProperty {
 				r.Before, _ = strconv.Atoi(p.MaybeValue())
 			}
 		}
 	}
+	if r.Before == 0 {
+		return r, about(errNoAnswer, "", "%s", factorProperty)
+	}
 	r.After, _ = strconv.Atoi(factor)
 	altered, err := adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: factorProperty, Value: kadm.StringPtr(factor)}})
+	if err == nil && len(altered) == 0 {
+		err = about(errNoAnswer, "", "%s", factorProperty)
+	}
 	errs := []error{err}
 	for _, o := range altered {
 		errs = append(errs, about(o.Err, o.ErrMessage, "%s", factorProperty))
@@ -115,12 +124,12 @@ func (a *app) setFactor(ctx context.Context, adm *kadm.Client, factor string) (r
 func (a *app) awaitReplicas(ctx context.Context, adm *kadm.Client) error {
 	within, cancel := a.within(ctx)
 	defer cancel()
-	m, err := adm.Metadata(within)
+	topics, err := allTopics(within, adm)
 	if err != nil {
 		return err
 	}
 	var all []reassignment
-	m.Topics.EachPartition(func(p kadm.PartitionDetail) {
+	topics.EachPartition(func(p kadm.PartitionDetail) {
 		all = append(all, reassignment{Topic: p.Topic, Partition: p.Partition})
 	})
 	return a.awaitMoves(ctx, adm, all)

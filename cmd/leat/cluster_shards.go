@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -38,12 +40,16 @@ func askPartitionShards(ctx context.Context, client *kgo.Client, topics []string
 	if err != nil {
 		return nil, err
 	}
-	shards := make(partitionShards)
+	shards, answered := make(partitionShards), make(map[string]bool)
 	for _, r := range resp.Resources {
+		answered[r.ResourceName] = true
+		if err := kerr.ErrorForCode(r.ErrorCode); err != nil && !errors.Is(err, kerr.TopicAuthorizationFailed) {
+			return nil, about(err, text(r.ErrorMessage), "the shards of topic %q", r.ResourceName)
+		}
 		i := slices.IndexFunc(r.Configs, func(p kmsg.DescribeConfigsResponseResourceConfig) bool { return p.Name == partitionShardsProperty })
 		if i >= 0 {
 			shards[r.ResourceName] = strings.Split(text(r.Configs[i].Value), ",")
 		}
 	}
-	return shards, nil
+	return shards, unanswered("the shards of topic", topics, answered)
 }

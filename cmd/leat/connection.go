@@ -68,6 +68,8 @@ func (c *connection) options() ([]kgo.Opt, error) {
 		kgo.DialTimeout(c.timeout),
 		kgo.RetryTimeout(c.timeout),
 		kgo.MetadataMinAge(50 * time.Millisecond), // what was just changed is asked for again
+		// kgo refreshes no sooner after a response that omitted a topic.
+		kgo.MetadataMaxAge(min(max(c.timeout, time.Second), 5*time.Minute)),
 	}
 	login, err := c.login.options()
 	if err != nil {

@@ -40,10 +40,10 @@ func topicsOf(details kadm.TopicDetails, names []string) ([]kadm.TopicDetail, er
 	for _, name := range names {
 		d, ok := details[name]
 		if !ok {
-			d.Err = errNoAnswer
+			d.Topic = name
 		}
-		if d.Err != nil {
-			errs = append(errs, about(d.Err, "", "topic %q", name))
+		if err := topicError(&d); err != nil {
+			errs = append(errs, err)
 			continue
 		}
 		out = append(out, d)

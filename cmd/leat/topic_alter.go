@@ -90,12 +90,16 @@ func alterConfigs(ctx context.Context, adm *kadm.Client, changes []kadm.AlterCon
 		alter = adm.ValidateAlterTopicConfigs
 	}
 	answers, err := alter(ctx, changes, topics...)
-	errs := []error{err}
+	errs, answered := []error{err}, make(map[string]bool)
 	for _, r := range answers {
+		answered[r.Name] = true
 		if r.Err == nil {
 			altered = append(altered, r.Name)
 		}
 		errs = append(errs, about(r.Err, r.ErrMessage, "the configs of topic %q", r.Name))
+	}
+	if err == nil {
+		errs = append(errs, unanswered("the configs of topic", topics, answered))
 	}
 	return altered, errors.Join(errs...)
 }
@@ -119,21 +123,24 @@ func addPartitions(ctx context.Context, adm *kadm.Client, n int, dryRun bool, to
 	if dryRun {
 		for _, d := range found {
 			answers, err := adm.ValidateCreatePartitions(ctx, n-len(d.Partitions), d.Topic)
-			if err = errors.Join(err, partitionErrors(answers)); err != nil {
+			if err = partitionErrors(answers, err, d.Topic); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
 	answers, err := adm.UpdatePartitions(ctx, n, topics...)
-	if err = errors.Join(err, partitionErrors(answers)); err == nil {
+	if err = partitionErrors(answers, err, topics...); err == nil {
 		awaitTopics(ctx, adm, topics, func(d kadm.TopicDetail) bool { return d.Err != nil || len(d.Partitions) >= n })
 	}
 	return err
 }
 
-func partitionErrors(answers kadm.CreatePartitionsResponses) error {
-	var errs []error
+func partitionErrors(answers kadm.CreatePartitionsResponses, err error, topics ...string) error {
+	if err != nil {
+		return err
+	}
+	errs := []error{unanswered("the partitions of topic", topics, answers)}
 	for _, r := range answers.Sorted() {
 		errs = append(errs, about(r.Err, r.ErrMessage, "the partitions of topic %q", r.Topic))
 	}

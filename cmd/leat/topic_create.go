@@ -62,7 +62,7 @@ func (a *app) topicCreateCommand() *cobra.Command {
 			return err
 		}
 		done := []createdTopic{}
-		var errs []error
+		errs := []error{unanswered("topic", topics, answers)}
 		for _, r := range answers.Sorted() {
 			exists := errors.Is(r.Err, kerr.TopicAlreadyExists)
 			if r.Err != nil && (!exists || !ifNotExists) {
@@ -106,11 +106,9 @@ func (a *app) ensureTopic(ctx context.Context, client *kgo.Client, topic string,
 		return 0, err
 	}
 	d := details[topic]
-	if d.Err == nil {
-		return len(d.Partitions), nil
-	}
 	if !create || !errors.Is(d.Err, kerr.UnknownTopicOrPartition) {
-		return 0, about(d.Err, "", "topic %q", topic)
+		_, err := topicsOf(details, []string{topic})
+		return len(d.Partitions), err
 	}
 	r, err := adm.CreateTopic(ctx, -1, -1, nil, topic)
 	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {

@@ -32,7 +32,7 @@ func (a *app) topicDeleteCommand() *cobra.Command {
 			return err
 		}
 		done := []deletedTopic{}
-		var errs []error
+		errs := []error{unanswered("topic", topics, answers)}
 		for _, r := range answers.Sorted() {
 			missing := errors.Is(r.Err, kerr.UnknownTopicOrPartition)
 			if r.Err != nil && (!missing || !ifExists) {

@@ -109,7 +109,10 @@ func describeTopics(ctx context.Context, adm *kadm.Client, names []string) ([]de
 			})
 		}
 		rc, err := configs.On(d.Topic, nil)
-		if err = errors.Join(err, rc.Err); err != nil {
+		if err != nil { // kadm calls a missing result an unknown topic
+			rc.Err = errNoAnswer
+		}
+		if err := rc.Err; err != nil {
 			errs = append(errs, about(err, rc.ErrMessage, "the configs of topic %q", d.Topic))
 			continue
 		}
@@ -132,7 +135,7 @@ func offsetOr(l kadm.ListedOffsets, topic string, partition int32, none int64) i
 }
 
 func (t *describedTopic) write(w io.Writer, allConfigs bool) {
-	fmt.Fprintf(w, "%s: %d partitions, id %s\n\n", t.Name, len(t.Partitions), t.ID)
+	fmt.Fprintf(w, "%s: %d partitions, id %s\n\n", printable(t.Name), len(t.Partitions), t.ID)
 	row(w, "PARTITION", "LEADER", "REPLICAS", "IN SYNC", "LOG START", "HIGH WATERMARK")
 	for _, p := range t.Partitions {
 		leader := fmt.Sprint(p.Leader)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -26,24 +27,24 @@ func (a *app) topicListCommand() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&internal, "internal", false, "list the brokers' own topics too")
 	cmd.RunE = a.administers(func(ctx context.Context, adm *kadm.Client, _ []string) error {
-		list := adm.ListTopics
-		if internal {
-			list = adm.ListTopicsWithInternal
+		details, failed := allTopics(ctx, adm)
+		if details == nil {
+			return failed
 		}
-		details, err := list(ctx)
-		if err != nil {
-			return err
+		if !internal {
+			details.FilterInternal()
 		}
 		topics := []listedTopic{}
 		for _, d := range details.Sorted() {
 			topics = append(topics, listedTopic{d.Topic, len(d.Partitions), replicationFactor(&d), d.IsInternal})
 		}
-		return a.print(topics, func(w io.Writer) {
+		err := a.print(topics, func(w io.Writer) {
 			row(w, "TOPIC", "PARTITIONS", "REPLICAS")
 			for _, t := range topics {
 				row(w, t.Name, t.Partitions, t.ReplicationFactor)
 			}
 		})
+		return errors.Join(failed, err)
 	})
 	return cmd
 }
