@@ -1,14 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -17,6 +21,7 @@ import (
 type clusterStatus struct {
 	Cluster         string              `json:"cluster"`    // "" if the brokers do not tell
 	Controller      int32               `json:"controller"` // -1 if there is none
+	Quorum          bool                `json:"quorum"`     // without one, the rest is the last known state
 	Brokers         []brokerStatus      `json:"brokers"`
 	Topics          int                 `json:"topics"` // with the brokers' own
 	Partitions      int                 `json:"partitions"`
@@ -25,18 +30,20 @@ type clusterStatus struct {
 	OneReplica      int                 `json:"one_replica"` // partitions of which there is one copy only
 	Transfers       []transfer          `json:"transfers"`
 	Troubles        []string            `json:"troubles"` // damage and dead nodes, and what becomes of it
+	Unknown         []string            `json:"unknown"`  // what could not be determined, and why
 
 	replicas map[int32]int // of each broker, dead ones too
 }
 
 type brokerStatus struct {
-	ID       int32   `json:"id"`
-	Address  string  `json:"address"`
-	Rack     *string `json:"rack"`
-	Leaders  int     `json:"leaders"`
-	Replicas int     `json:"replicas"`
-	Draining *bool   `json:"draining"` // null if the brokers do not tell
-	Down     bool    `json:"down"`     // the others do not hear of it
+	ID          int32   `json:"id"`
+	Address     string  `json:"address"`
+	Rack        *string `json:"rack"`
+	Leaders     int     `json:"leaders"`
+	Replicas    int     `json:"replicas"`
+	Draining    *bool   `json:"draining"`    // null if the brokers do not tell
+	Down        bool    `json:"down"`        // fenced, or unreachable in a cluster without a quorum
+	Unreachable bool    `json:"unreachable"` // not fenced, but it did not respond to this command
 }
 
 type troubledPartition struct {
@@ -54,50 +61,99 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 		Args:  cobra.NoArgs,
 	}
 	cmd.RunE = a.asks(func(ctx context.Context, client *kgo.Client, _ []string) error {
-		m, err := kadm.NewClient(client).Metadata(ctx)
+		step := a.client.timeout / statusSteps
+		v, err := viewCluster(ctx, client, step)
 		if err != nil {
 			return err
 		}
-		s := newClusterStatus(&m)
-		s.addDown(ctx, client)
-		states, _ := nodeStates(ctx, client, m.Brokers.NodeIDs()...) // other Kafkas cannot tell, and need not
-		s.addStates(states)
-		s.Transfers = transfersTo(ctx, client, m.Brokers.NodeIDs()...)
-		s.Troubles = troublesOf(ctx, client, m.Brokers.NodeIDs()...)
-		return a.print(s, s.write)
+		s := newClusterStatus(v)
+		s.addDetails(ctx, client, step)
+		s.addDown(ctx, client, step)
+		if err := a.print(s, s.write); err != nil || s.Quorum {
+			return err
+		}
+		return hintf(errors.New("the cluster has no quorum: no broker that responds knows a controller"),
+			"start the nodes that are down, or repair the network between them")
 	})
 	return cmd
 }
 
-func newClusterStatus(m *kadm.Metadata) *clusterStatus {
-	s := &clusterStatus{Cluster: m.Cluster, Controller: m.Controller, Brokers: []brokerStatus{}, Topics: len(m.Topics),
-		UnderReplicated: []troubledPartition{}, WithoutLeader: []troubledPartition{}}
-	leaders, replicas := make(map[int32]int), make(map[int32]int)
-	m.Topics.EachPartition(func(p kadm.PartitionDetail) { s.count(&p, leaders, replicas) })
+// statusSteps divides --timeout among the steps of cluster status, so that a broker that hangs
+// leaves time to report it.
+const statusSteps = 5
+
+func newClusterStatus(v clusterView) *clusterStatus {
+	s := &clusterStatus{Cluster: text(v.ClusterID), Controller: v.ControllerID, Quorum: v.ControllerID >= 0, Topics: len(v.Topics),
+		UnderReplicated: []troubledPartition{}, WithoutLeader: []troubledPartition{}, Transfers: []transfer{}, Troubles: []string{}, Unknown: []string{},
+		replicas: make(map[int32]int)}
+	// Without a quorum nobody fences a node, so its replicas stay in the metadata as they were.
+	isDown := func(id int32) bool { return !s.Quorum && v.unreachable[id] != nil }
+	leaders := make(map[int32]int)
+	for _, t := range v.Topics {
+		name := text(t.Topic)
+		if t.ErrorCode != 0 || len(t.Partitions) == 0 {
+			s.addUnknown(cmp.Or(kerr.ErrorForCode(t.ErrorCode), errNoAnswer), "the partitions of topic %q", name)
+		}
+		for _, p := range t.Partitions {
+			if isDown(p.Leader) {
+				p.Leader = -1
+			}
+			if p.ErrorCode != 0 && len(p.Replicas) == 0 {
+				s.addUnknown(kerr.ErrorForCode(p.ErrorCode), "the replicas of topic %q partition %d", name, p.Partition)
+			}
+			s.count(troubledPartition{name, p.Partition, p.Leader, some(p.Replicas), some(slices.DeleteFunc(p.ISR, isDown))}, leaders)
+		}
+	}
 	for _, list := range [][]troubledPartition{s.UnderReplicated, s.WithoutLeader} {
 		slices.SortFunc(list, func(a, b troubledPartition) int {
 			return topicPartition{a.Topic, a.Partition}.compare(topicPartition{b.Topic, b.Partition})
 		})
 	}
-	for _, b := range m.Brokers {
-		s.Brokers = append(s.Brokers, brokerStatus{b.NodeID, fmt.Sprintf("%s:%d", b.Host, b.Port), b.Rack, leaders[b.NodeID], replicas[b.NodeID], nil, false})
+	if n := s.Partitions - len(s.WithoutLeader); !s.Quorum && n > 0 {
+		s.addUnknown(errors.New("there is no quorum"), "whether %d more partitions have a leader", n)
 	}
-	s.replicas = replicas
+	for _, b := range v.Brokers {
+		err := v.unreachable[b.NodeID]
+		s.Brokers = append(s.Brokers, brokerStatus{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Rack: b.Rack,
+			Leaders: leaders[b.NodeID], Replicas: s.replicas[b.NodeID], Down: isDown(b.NodeID), Unreachable: err != nil})
+		if !isDown(b.NodeID) {
+			s.addUnknown(err, "the state of broker %d, which does not answer", b.NodeID)
+		}
+	}
 	s.sortBrokers()
 	return s
+}
+
+// addUnknown records that err, unless it is nil, kept something from being determined.
+func (s *clusterStatus) addUnknown(err error, format string, args ...any) {
+	if err != nil {
+		s.Unknown = append(s.Unknown, about(err, "", format, args...).Error())
+	}
 }
 
 func (s *clusterStatus) sortBrokers() {
 	slices.SortFunc(s.Brokers, func(a, b brokerStatus) int { return int(a.ID) - int(b.ID) })
 }
 
-// addDown adds the brokers that are registered and dead, which the metadata leaves out. Brokers
-// that cannot tell of them need not.
-func (s *clusterStatus) addDown(ctx context.Context, client *kgo.Client) {
+// addDown adds the brokers that are registered and fenced, which the metadata leaves out.
+func (s *clusterStatus) addDown(ctx context.Context, client *kgo.Client, timeout time.Duration) {
+	var from kmsg.Requestor = client
+	if i := slices.IndexFunc(s.Brokers, func(b brokerStatus) bool { return !b.Unreachable }); i >= 0 {
+		from = client.Broker(int(s.Brokers[i].ID))
+	}
+	if i := slices.IndexFunc(s.Brokers, func(b brokerStatus) bool { return !b.Unreachable && b.ID == s.Controller }); i >= 0 {
+		from = client.Broker(int(s.Controller))
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType, req.IncludeFencedBrokers = 1, true
-	resp, err := req.RequestWith(ctx, client)
+	resp, err := req.RequestWith(ctx, from)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
 	if err != nil {
+		s.addUnknown(err, "which brokers are fenced")
 		return
 	}
 	for _, b := range resp.Brokers {
@@ -109,41 +165,65 @@ func (s *clusterStatus) addDown(ctx context.Context, client *kgo.Client) {
 	s.sortBrokers()
 }
 
-func (s *clusterStatus) addStates(states map[int32]nodeState) {
-	for i := range s.Brokers {
-		if state, ok := states[s.Brokers[i].ID]; ok {
-			s.Brokers[i].Draining = &state.draining
+// addDetails adds what each reachable node of a leat cluster reports about itself. Other brokers
+// have none of these properties.
+func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, timeout time.Duration) {
+	transfers, troubles := make([][]transfer, len(s.Brokers)), make([][]string, len(s.Brokers))
+	errs := eachBroker(ctx, timeout, len(s.Brokers), func(ctx context.Context, i int) error {
+		b := &s.Brokers[i]
+		if b.Unreachable {
+			return nil // already reported
 		}
+		properties, err := ownProperties(ctx, client, b.ID, drainingProperty, transfersProperty, troublesProperty)
+		if err != nil {
+			return err
+		}
+		if value, ok := properties[drainingProperty]; ok {
+			b.Draining = new(value == "true")
+		}
+		if transfers[i], err = incomingTransfers(b.ID, cmp.Or(properties[transfersProperty], "[]")); err != nil {
+			return err
+		}
+		return json.Unmarshal([]byte(cmp.Or(properties[troublesProperty], "[]")), &troubles[i])
+	})
+	for i, err := range errs {
+		s.addUnknown(err, "the alerts and transfers of broker %d", s.Brokers[i].ID)
+		s.Transfers, s.Troubles = append(s.Transfers, transfers[i]...), append(s.Troubles, troubles[i]...)
 	}
+	slices.SortFunc(s.Transfers, func(a, b transfer) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.To, b.To)) })
+	slices.Sort(s.Troubles)
+	s.Troubles = slices.Compact(s.Troubles)
 }
 
-func (s *clusterStatus) count(p *kadm.PartitionDetail, leaders, replicas map[int32]int) {
+func (s *clusterStatus) count(p troubledPartition, leaders map[int32]int) {
 	s.Partitions++
 	for _, id := range p.Replicas {
-		replicas[id]++
+		s.replicas[id]++
 	}
-	t := troubledPartition{p.Topic, p.Partition, p.Leader, some(p.Replicas), some(p.ISR)}
 	if p.Leader >= 0 {
 		leaders[p.Leader]++
 	} else {
-		s.WithoutLeader = append(s.WithoutLeader, t)
+		s.WithoutLeader = append(s.WithoutLeader, p)
 	}
 	if len(p.Replicas) == 1 {
 		s.OneReplica++
 	}
-	if len(p.ISR) < len(p.Replicas) {
-		s.UnderReplicated = append(s.UnderReplicated, t)
+	if len(p.InSync) < len(p.Replicas) {
+		s.UnderReplicated = append(s.UnderReplicated, p)
 	}
 }
 
 func (s *clusterStatus) write(w io.Writer) {
 	down := ""
+	if !s.Quorum {
+		down = ", NO QUORUM"
+	}
 	for _, b := range s.Brokers {
 		if b.Down {
 			down += fmt.Sprintf(", broker %d is down", b.ID)
 		}
 	}
-	fmt.Fprintf(w, "cluster %s: %d brokers, %d topics, %d partitions%s\n\n", s.Cluster, len(s.Brokers), s.Topics, s.Partitions, down)
+	fmt.Fprintf(w, "cluster %s: %d brokers, %d topics, %d partitions%s\n\n", printable(s.Cluster), len(s.Brokers), s.Topics, s.Partitions, down)
 	row(w, "BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "")
 	for _, b := range s.Brokers {
 		rack, notes := "-", []string(nil)
@@ -152,6 +232,8 @@ func (s *clusterStatus) write(w io.Writer) {
 		}
 		if b.Down {
 			notes = append(notes, "down")
+		} else if b.Unreachable {
+			notes = append(notes, "unreachable")
 		}
 		if b.ID == s.Controller {
 			notes = append(notes, "controller")
@@ -161,17 +243,24 @@ func (s *clusterStatus) write(w io.Writer) {
 		}
 		row(w, b.ID, b.Address, rack, b.Leaders, b.Replicas, strings.Join(notes, ", "))
 	}
-	fmt.Fprintf(w, "\n%d partitions are under-replicated, %d have no leader\n", len(s.UnderReplicated), len(s.WithoutLeader))
+	atLeast := ""
+	if !s.Quorum {
+		atLeast = "at least "
+	}
+	fmt.Fprintf(w, "\n%s%d partitions are under-replicated, %s%d have no leader\n", atLeast, len(s.UnderReplicated), atLeast, len(s.WithoutLeader))
+	for _, u := range s.Unknown {
+		fmt.Fprintln(w, "unknown:", escape(u, ""))
+	}
 	if s.OneReplica > 0 {
 		fmt.Fprintf(w, "%d partitions have one replica only, and are lost with its disk\n", s.OneReplica)
 	}
 	for _, list := range [][]troubledPartition{s.WithoutLeader, s.UnderReplicated} {
 		for _, p := range list {
-			fmt.Fprintf(w, "%s partition %d: leader %s, replicas %s, in sync %s\n", p.Topic, p.Partition, known(int64(p.Leader)), brokerIDs(p.Replicas), brokerIDs(p.InSync))
+			fmt.Fprintf(w, "%s partition %d: leader %s, replicas %s, in sync %s\n", printable(p.Topic), p.Partition, known(int64(p.Leader)), brokerIDs(p.Replicas), brokerIDs(p.InSync))
 		}
 	}
 	for _, t := range s.Troubles {
-		fmt.Fprintln(w, t)
+		row(w, t)
 	}
 	for _, t := range s.Transfers {
 		t.write(w)

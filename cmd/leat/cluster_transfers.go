@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -29,7 +27,7 @@ type transfer struct {
 
 func (t *transfer) write(w io.Writer) {
 	if t.Refused != "" {
-		fmt.Fprintf(w, "shard %d cannot go from broker %s to broker %d: %s\n", t.Shard, broker(t.From), t.To, t.Refused)
+		fmt.Fprintf(w, "shard %d cannot go from broker %s to broker %d: %s\n", t.Shard, broker(t.From), t.To, printable(t.Refused))
 		return
 	}
 	fmt.Fprintf(w, "shard %d goes from broker %s to broker %d: %s of %s", t.Shard, broker(t.From), t.To, formatBytes(t.Bytes), formatBytes(max(t.Bytes, t.Total)))
@@ -49,31 +47,8 @@ func broker(id int32) string {
 	return strconv.Itoa(int(id))
 }
 
-// transfersTo asks each broker, all at once, for what is sent to it. Brokers that do not
-// answer, and those of other Kafkas, tell of none.
-func transfersTo(ctx context.Context, client *kgo.Client, ids ...int32) []transfer {
-	lists := make([][]transfer, len(ids))
-	var wg sync.WaitGroup
-	for i, id := range ids {
-		wg.Go(func() {
-			if list, err := transfersToOne(ctx, client, id); err == nil {
-				lists[i] = list
-			}
-		})
-	}
-	wg.Wait()
-	all := slices.Concat(lists...)
-	slices.SortFunc(all, func(a, b transfer) int {
-		return slices.Compare([]uint64{a.Shard, uint64(a.To)}, []uint64{b.Shard, uint64(b.To)})
-	})
-	return some(all)
-}
-
-func transfersToOne(ctx context.Context, client *kgo.Client, id int32) (out []transfer, err error) {
-	value, err := ownProperty(ctx, client, id, transfersProperty)
-	if err != nil {
-		return nil, err
-	}
+// incomingTransfers returns what is sent to a broker, from the value of its transfersProperty.
+func incomingTransfers(id int32, value string) (out []transfer, err error) {
 	var list []struct {
 		Shard    uint64
 		Node     int32
@@ -94,48 +69,34 @@ func transfersToOne(ctx context.Context, client *kgo.Client, id int32) (out []tr
 	return out, nil
 }
 
-// troublesOf asks each broker what is wrong, and returns each sentence once. Those that do not answer, and
-// those of other Kafkas, say nothing.
-func troublesOf(ctx context.Context, client *kgo.Client, ids ...int32) []string {
-	lists := make([][]string, len(ids))
-	var wg sync.WaitGroup
-	for i, id := range ids {
-		wg.Go(func() {
-			value, err := ownProperty(ctx, client, id, troublesProperty)
-			if err == nil {
-				err = json.Unmarshal([]byte(value), &lists[i])
-			}
-			if err != nil {
-				lists[i] = nil
-			}
-		})
+// ownProperty asks a broker for a property that only it knows of itself. The error is
+// errors.ErrUnsupported if it has none of that name.
+func ownProperty(ctx context.Context, client *kgo.Client, id int32, name string) (string, error) {
+	properties, err := ownProperties(ctx, client, id, name)
+	value, ok := properties[name]
+	if err == nil && !ok {
+		err = errors.ErrUnsupported
 	}
-	wg.Wait()
-	all := slices.Concat(lists...)
-	slices.Sort(all)
-	return some(slices.Compact(all))
+	return value, err
 }
 
-// ownProperty asks a broker for a property that only it knows of itself.
-func ownProperty(ctx context.Context, client *kgo.Client, id int32, name string) (string, error) {
+// ownProperties returns those of the named properties that a broker has.
+func ownProperties(ctx context.Context, client *kgo.Client, id int32, names ...string) (map[string]string, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	r := kmsg.NewDescribeConfigsRequestResource()
 	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))
-	r.ConfigNames = []string{name}
+	r.ConfigNames = names
 	req.Resources = append(req.Resources, r)
-	resp, err := client.Broker(int(id)).Request(ctx, req)
+	resp, err := req.RequestWith(ctx, client.Broker(int(id)))
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
-		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-			return "", err
-		}
-		for _, p := range r.Configs {
-			if p.Name == name {
-				return text(p.Value), nil
-			}
-		}
+	if len(resp.Resources) == 0 {
+		return nil, errNoAnswer
 	}
-	return "", errors.ErrUnsupported
+	properties := make(map[string]string)
+	for _, p := range resp.Resources[0].Configs {
+		properties[p.Name] = text(p.Value)
+	}
+	return properties, kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 }
