@@ -13,6 +13,7 @@ import (
 
 func (a *app) benchConsumeCommand() *cobra.Command {
 	var c benchConfig
+	var batchBytesMax byteSize
 	cmd := &cobra.Command{
 		Use:     "consume",
 		Short:   "Measure how fast records are handed out, from the earliest to the last",
@@ -20,8 +21,11 @@ func (a *app) benchConsumeCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 	}
 	c.addFlags(cmd)
+	addBatchBytesFlag(cmd.Flags(), &batchBytesMax)
 	cmd.PreRunE = func(*cobra.Command, []string) error { return c.validate() }
-	cmd.RunE = a.does(func(ctx context.Context, _ []string) error { return a.benchConsume(ctx, &c) })
+	cmd.RunE = a.does(func(ctx context.Context, _ []string) error {
+		return a.benchConsume(ctx, &c, newDecodeBudget(batchBytesMax))
+	})
 	return cmd
 }
 
@@ -50,24 +54,24 @@ func (a *app) remaining(ctx context.Context, topic string) (spans, error) {
 	if err != nil {
 		return nil, err
 	}
-	left, err := start{kind: fromEarliest}.resolve(within, adm, []string{topic}, false)
+	left, err := start{kind: fromEarliest}.resolve(within, adm, chosen, false)
 	if err != nil {
 		return nil, err
 	}
-	left.keep(chosen)
+	left.dropEmpty()
 	if len(left) == 0 {
 		return nil, hintf(fmt.Errorf("topic %q has no records", topic), "\"leat bench produce\" makes some")
 	}
 	return left, nil
 }
 
-func (a *app) benchConsume(ctx context.Context, c *benchConfig) error {
+func (a *app) benchConsume(ctx context.Context, c *benchConfig, budget *decodeBudget) error {
 	left, err := a.remaining(ctx, c.topic)
 	if err != nil {
 		return err
 	}
 	l := new(latencies)
-	client, err := a.connect(ctx, kgo.ConsumePartitions(left.clientOffsets()), kgo.KeepControlRecords(), kgo.WithHooks(fetchHook{l}))
+	client, err := a.connect(ctx, append(budget.options(), kgo.ConsumePartitions(left.clientOffsets()), kgo.KeepControlRecords(), kgo.WithHooks(fetchHook{l}))...)
 	if err != nil {
 		return err
 	}
@@ -80,6 +84,7 @@ func (a *app) benchConsume(ctx context.Context, c *benchConfig) error {
 	began := time.Now()
 	for len(left) > 0 && (c.records == 0 || n < c.records) {
 		fetches := client.PollFetches(consuming)
+		budget.release(fetches)
 		if consuming.Err() != nil {
 			break
 		}

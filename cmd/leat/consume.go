@@ -27,6 +27,8 @@ type consumeConfig struct {
 	committed  bool
 	output     string
 	format     string
+
+	batchBytesMax byteSize
 }
 
 func (a *app) consumeCommand() *cobra.Command {
@@ -55,6 +57,7 @@ func (a *app) consumeCommand() *cobra.Command {
 	f.BoolVar(&c.committed, "read-committed", false, "leave out records of transactions that are open or aborted")
 	f.StringVar(&c.output, "output", "raw", "raw, which is each value and a newline, or json, as --json")
 	f.StringVar(&c.format, "format", "", "print each record by this `template`")
+	addBatchBytesFlag(f, &c.batchBytesMax)
 	completeWords(cmd, "offset", "earliest", "latest")
 	completeWords(cmd, "output", "raw", "json")
 	cmd.RunE = a.does(func(ctx context.Context, args []string) error {
@@ -64,23 +67,29 @@ func (a *app) consumeCommand() *cobra.Command {
 	return cmd
 }
 
-// writer returns what appends a record as it is to be printed, or a usageError.
-func (a *app) recordWriter(c *consumeConfig) (func(b []byte, r *kgo.Record) ([]byte, error), error) {
+// recordWriter returns what writes a record as it is to be printed, or a usageError.
+func (a *app) recordWriter(c *consumeConfig) (func(*bufio.Writer, *kgo.Record) error, error) {
 	switch {
 	case c.output != "raw" && c.output != "json":
 		return nil, usagef("--output %q must be raw or json; --format takes a template", c.output)
 	case c.format != "" && (a.json || c.output == "json"):
 		return nil, usagef("--format and JSON exclude each other")
 	case a.json || c.output == "json":
-		return recordjson.Append, nil
+		return recordjson.Write, nil
 	case c.format != "":
 		f, err := parseFormat(c.format)
 		if err != nil {
 			return nil, usagef("--format %w", err)
 		}
-		return func(b []byte, r *kgo.Record) ([]byte, error) { return f.appendTo(b, r), nil }, nil
+		return func(w *bufio.Writer, r *kgo.Record) error {
+			_, err := w.Write(f.appendTo(w.AvailableBuffer(), r))
+			return err
+		}, nil
 	}
-	return func(b []byte, r *kgo.Record) ([]byte, error) { return append(append(b, r.Value...), '\n'), nil }, nil
+	return func(w *bufio.Writer, r *kgo.Record) error {
+		_, _ = w.Write(r.Value) // w keeps the error
+		return w.WriteByte('\n')
+	}, nil
 }
 
 func (a *app) consume(ctx context.Context, c *consumeConfig) error {
@@ -103,13 +112,19 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 	if c.count > 0 {
 		total = c.count
 	}
-	p := &printing{config: c, write: write, out: bufio.NewWriterSize(a.stdout, 64<<10), bar: a.progress(total, "records", a.stdout), isRead: watchReader(a.stdout)}
+	p := &printing{config: c, write: write, out: bufio.NewWriterSize(a.stdout, 64<<10), bar: a.progress(total, "records", a.stdout), isRead: watchReader(a.stdout),
+		budget: newDecodeBudget(c.batchBytesMax), timeout: a.client.timeout}
 	defer p.bar.end()
-	client, err := a.consumeClient(ctx, c, begin, p)
+	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
+	defer abandon()
+	client, err := a.consumeClient(ctx, c, begin, p, kgo.WithContext(life))
 	if err != nil || client == nil {
 		return err
 	}
-	defer client.CloseAllowingRebalance()
+	defer func() {
+		defer time.AfterFunc(a.client.timeout, abandon).Stop() // leaving a group waits for a join in progress
+		client.CloseAllowingRebalance()
+	}()
 	err = p.run(ctx, client)
 	if c.group != "" {
 		within, cancel := a.within(context.WithoutCancel(ctx))
@@ -123,7 +138,7 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 
 // consumeClient returns a client that consumes what c asks for, or nil if that is
 // nothing. It tells p where the partitions end.
-func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, p *printing) (*kgo.Client, error) {
+func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, p *printing, opts ...kgo.Opt) (*kgo.Client, error) {
 	admin, err := a.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -136,25 +151,25 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 	if err != nil {
 		return nil, err
 	}
-	opts := []kgo.Opt{
+	opts = append(append(opts, p.budget.options()...),
 		kgo.KeepControlRecords(), // they tell how far a partition was read
-		kgo.FetchMaxWait(500 * time.Millisecond),
+		kgo.FetchMaxWait(500*time.Millisecond),
 		kgo.ConsumeStartOffset(begin.clientOffset()),
 		kgo.ConsumeResetOffset(begin.resetOffset()),
-	}
+	)
 	if c.committed {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	if c.exitAtEnd {
-		if p.left, err = begin.resolve(within, adm, c.topics, c.committed); err != nil {
+		if p.left, err = begin.resolve(within, adm, chosen, c.committed); err != nil {
 			return nil, err
 		}
 		if c.group != "" {
-			if err := p.left.from(within, adm, c.group); err != nil {
+			if err := p.left.from(within, admin, c.group); err != nil {
 				return nil, err
 			}
 		}
-		p.left.keep(chosen)
+		p.left.dropEmpty()
 		if len(p.left) == 0 {
 			return nil, nil // there is nothing to read
 		}

@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -18,7 +20,7 @@ const endCheckInterval = 500 * time.Millisecond
 // isAtEnd takes off what is left but will not come: the client tells records, and not that it
 // has read on where there are none, and in a group it tells only what is its own. It reports
 // whether nothing is left for this client. What cannot be asked now is asked the next time.
-func (p *printing) isAtEnd(ctx context.Context, client *kgo.Client) bool {
+func (p *printing) isAtEnd(ctx context.Context, client *kgo.Client) (bool, error) {
 	adm := kadm.NewClient(client)
 	if group := p.config.group; group != "" {
 		if commits, err := adm.FetchOffsets(ctx, group); err == nil {
@@ -31,9 +33,11 @@ func (p *printing) isAtEnd(ctx context.Context, client *kgo.Client) bool {
 		}
 	}
 	if len(p.left) > 0 {
-		p.left.skipRemoved(ctx, client, p.config.committed)
+		if err := p.skipRemoved(ctx, client); err != nil {
+			return false, err
+		}
 	}
-	return len(p.left) == 0 || p.config.group != "" && p.left.areOfOthers(ctx, adm, client, p.config.group)
+	return len(p.left) == 0 || p.config.group != "" && p.left.areOfOthers(ctx, adm, client, p.config.group), nil
 }
 
 // skipTo begins at an offset of each partition, where that is further.
@@ -47,61 +51,77 @@ func (s spans) skipTo(offset func(topic string, partition int32) int64) {
 }
 
 // skipRemoved goes on at the next record in partitions of which none has come since the last
-// time: retention or compaction may have removed what there was.
-func (s spans) skipRemoved(ctx context.Context, client *kgo.Client, committed bool) {
-	adm := kadm.NewClient(client)
+// time: retention or compaction may have removed what there was. An empty response proves no such
+// thing, as brokers also send one while their storage is slow; empty responses for longer than
+// the timeout are an error.
+func (p *printing) skipRemoved(ctx context.Context, client *kgo.Client) error {
+	s, adm := p.left, kadm.NewClient(client)
 	names := slices.Collect(maps.Keys(s))
 	starts, err := adm.ListStartOffsets(ctx, names...)
 	if err != nil {
-		return
+		return nil // asked again the next time
 	}
 	s.skipTo(func(topic string, partition int32) int64 { return offsetOr(starts, topic, partition, 0) })
 	topics, err := adm.ListTopicsWithInternal(ctx, names...)
 	if err != nil {
-		return
+		return nil
 	}
 	for topic, partitions := range s {
 		for n, sp := range partitions {
+			empty := false
 			if !sp.moved {
-				sp.from = nextRecord(ctx, client, topics[topic], n, sp, committed)
+				sp.from, empty = p.nextRecord(ctx, client, topics[topic], n, sp)
+			}
+			switch {
+			case !empty:
+				sp.emptySince = time.Time{}
+			case sp.emptySince.IsZero():
+				sp.emptySince = time.Now()
+			case time.Since(sp.emptySince) > p.timeout:
+				return hintf(fmt.Errorf("topic %q partition %d: the leader has returned no records at offset %d for %v, but the end is at %d",
+					topic, n, sp.from, p.timeout, sp.to), "--timeout waits longer")
 			}
 			sp.moved = false
 			s.set(topic, n, sp)
 		}
 	}
+	return nil
 }
 
 // nextRecord returns the offset of the first record in a span of a partition, its end if there
-// is none, or how far it got.
-func nextRecord(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, partition int32, sp span, committed bool) int64 {
+// is none, or how far it got; empty is true if the leader returned no batch there.
+func (p *printing) nextRecord(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, partition int32, sp span) (offset int64, empty bool) {
 	of := kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, Topic: topic.Topic, Partition: partition}
 	req := kmsg.NewPtrFetchRequest()
-	if committed {
+	if p.config.committed {
 		of.IsolationLevel, req.IsolationLevel = kgo.ReadCommitted(), 1
 	}
 	for sp.from < sp.to {
-		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, sp.from, 64<<10
+		rp := kmsg.NewFetchRequestTopicPartition()
+		rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = partition, sp.from, 64<<10
 		t := kmsg.NewFetchRequestTopic()
-		t.Topic, t.TopicID, t.Partitions = topic.Topic, topic.ID, []kmsg.FetchRequestTopicPartition{p}
+		t.Topic, t.TopicID, t.Partitions = topic.Topic, topic.ID, []kmsg.FetchRequestTopicPartition{rp}
 		req.Topics = []kmsg.FetchRequestTopic{t}
 		resp, err := req.RequestWith(ctx, client.Broker(int(topic.Partitions[partition].Leader)))
-		if err != nil || kerr.ErrorForCode(resp.ErrorCode) != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-			return sp.from
+		if err != nil || kerr.ErrorForCode(resp.ErrorCode) != nil {
+			return sp.from, false
+		}
+		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+			return sp.from, true
 		}
 		of.Offset = sp.from
-		got, next := kgo.ProcessFetchPartition(of, &resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
+		got, next := kgo.ProcessFetchPartition(of, &resp.Topics[0].Partitions[0], newDecodeBudget(p.config.batchBytesMax), nil)
 		switch {
-		case got.Err != nil:
-			return sp.from
 		case len(got.Records) > 0:
-			return got.Records[0].Offset
-		case next == sp.from: // nothing follows
-			return sp.to
+			return got.Records[0].Offset, false
+		case got.Err != nil && !errors.Is(got.Err, errBatchDeferred):
+			return sp.from, false
+		case next == sp.from:
+			return sp.from, true
 		}
 		sp.from = next
 	}
-	return sp.to
+	return sp.to, false
 }
 
 // areOfOthers reports whether other members of the group have all partitions, and no rebalance

@@ -3,7 +3,9 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -68,9 +70,12 @@ func TestConsumeCommitsWhatItPrinted(t *testing.T) {
 	c := &consumeConfig{group: "g", output: "raw"}
 	write, err := new(app).recordWriter(c)
 	require.NoError(t, err)
-	p := printing{config: c, write: write, out: bufio.NewWriter(&out), bar: &progress{},
+	ctx, stop := context.WithCancel(testContext(t))
+	defer stop()
+	writeAndStop := func(w *bufio.Writer, r *kgo.Record) error { stop(); return write(w, r) } // the rest of the poll is still handled
+	p := printing{config: c, write: writeAndStop, out: bufio.NewWriter(&out), bar: &progress{}, budget: newDecodeBudget(0), timeout: time.Minute,
 		left: spans{"t": {0: {from: 0, to: 1}, 1: {from: 0, to: 1}}}} // when b was not there yet
-	require.NoError(t, p.run(testContext(t), client))
+	require.NoError(t, p.run(ctx, client))
 	require.NoError(t, client.CommitMarkedOffsets(testContext(t)))
 	client.CloseAllowingRebalance() // it leaves the group
 	require.Equal(t, "a\n", out.String())

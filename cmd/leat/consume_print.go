@@ -5,21 +5,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"syscall"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // printing prints what a client consumes. It is used by one goroutine.
 type printing struct {
-	config *consumeConfig
-	write  func(b []byte, r *kgo.Record) ([]byte, error)
-	out    *bufio.Writer
-	bar    *progress
+	config  *consumeConfig
+	write   func(*bufio.Writer, *kgo.Record) error
+	out     *bufio.Writer
+	bar     *progress
+	budget  *decodeBudget
+	timeout time.Duration // how long a leader may return nothing before the end
 
 	// isRead reports whether there is still somebody who reads out; nil: there is.
 	isRead func() bool
@@ -30,10 +30,10 @@ type printing struct {
 
 // run prints until ctx ends, which is no error, or what is asked for is printed.
 func (p *printing) run(ctx context.Context, client *kgo.Client) error {
-	var line []byte
 	checked := time.Now()
 	for {
 		fetches := p.poll(ctx, client)
+		p.budget.release(fetches)
 		if p.isRead != nil && !p.isRead() {
 			return syscall.EPIPE
 		}
@@ -46,9 +46,7 @@ func (p *printing) run(ctx context.Context, client *kgo.Client) error {
 				continue // nor is it committed
 			}
 			if !r.Attrs.IsControl() {
-				if line, err = p.write(line[:0], r); err == nil {
-					_, err = p.out.Write(line)
-				}
+				err = p.write(p.out, r)
 				p.printed++
 				p.bar.add(1)
 			}
@@ -72,8 +70,8 @@ func (p *printing) run(ctx context.Context, client *kgo.Client) error {
 			return err
 		}
 		if p.left != nil && time.Since(checked) >= endCheckInterval {
-			if p.isAtEnd(ctx, client) {
-				return nil
+			if atEnd, err := p.isAtEnd(ctx, client); atEnd || err != nil {
+				return err
 			}
 			checked = time.Now()
 		}
@@ -97,6 +95,9 @@ func (p *printing) poll(ctx context.Context, client *kgo.Client) kgo.Fetches {
 // fetchError returns the first error that the client does not get over by itself.
 func fetchError(fetches kgo.Fetches) error {
 	for _, e := range fetches.Errors() {
+		if errors.Is(e.Err, errBatchDeferred) {
+			continue // it is fetched again
+		}
 		var lost *kgo.ErrDataLoss
 		if errors.As(e.Err, &lost) {
 			continue // it goes on at the earliest
@@ -125,7 +126,7 @@ func (s spans) isBehind(r *kgo.Record) bool {
 // read takes off what has been read with a record.
 func (s spans) read(r *kgo.Record) {
 	if sp, ok := s[r.Topic][r.Partition]; ok {
-		sp.from, sp.moved = r.Offset+1, true
+		sp.from, sp.moved, sp.emptySince = r.Offset+1, true, time.Time{}
 		s.set(r.Topic, r.Partition, sp)
 	}
 }
@@ -142,21 +143,18 @@ func (s spans) set(topic string, partition int32, sp span) {
 	}
 }
 
-// keep drops the partitions that are not chosen, and empty ones.
-func (s spans) keep(chosen map[string][]int32) {
+// dropEmpty drops the partitions of which nothing is to be read.
+func (s spans) dropEmpty() {
 	for topic, partitions := range s {
 		for n, sp := range partitions {
-			if !slices.Contains(chosen[topic], n) {
-				sp = span{}
-			}
 			s.set(topic, n, sp)
 		}
 	}
 }
 
 // from begins where a group has committed.
-func (s spans) from(ctx context.Context, adm *kadm.Client, group string) error {
-	commits, err := committed(ctx, adm, group)
+func (s spans) from(ctx context.Context, client *kgo.Client, group string) error {
+	commits, err := committed(ctx, client, group)
 	if err != nil {
 		return err
 	}

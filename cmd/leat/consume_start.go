@@ -98,18 +98,17 @@ func (s start) resetOffset() kgo.Offset {
 type span struct {
 	from, to int64
 	moved    bool // a record was read since isAtEnd looked last
+	// emptySince is when the leader began to return nothing at from; zero if it does not.
+	emptySince time.Time
 }
 
 // spans are the spans of partitions of topics.
 type spans map[string]map[int32]span
 
-// resolve returns what there is to be read now from the start on. committed makes it
-// end where transactions are undecided.
-func (s start) resolve(ctx context.Context, adm *kadm.Client, topics []string, committed bool) (spans, error) {
-	first, err := adm.ListStartOffsets(ctx, topics...)
-	if err == nil {
-		err = first.Error()
-	}
+// resolve returns what there is to be read now of each of the partitions, from the start on.
+// committed makes it end where transactions are undecided.
+func (s start) resolve(ctx context.Context, adm *kadm.Client, partitions map[string][]int32, committed bool) (spans, error) {
+	first, err := listOffsets(ctx, partitions, adm.ListStartOffsets)
 	if err != nil {
 		return nil, fmt.Errorf("asking for the first offsets: %w", err)
 	}
@@ -117,42 +116,38 @@ func (s start) resolve(ctx context.Context, adm *kadm.Client, topics []string, c
 	if committed {
 		listEnds = adm.ListCommittedOffsets
 	}
-	ends, err := listEnds(ctx, topics...)
-	if err == nil {
-		err = ends.Error()
-	}
+	ends, err := listOffsets(ctx, partitions, listEnds)
 	if err != nil {
 		return nil, fmt.Errorf("asking for the last offsets: %w", err)
 	}
 	var times kadm.ListedOffsets
 	if s.kind == fromTime {
-		times, err = adm.ListOffsetsAfterMilli(ctx, s.at.UnixMilli(), topics...)
-		if err == nil {
-			err = times.Error()
-		}
+		times, err = listOffsets(ctx, partitions, func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
+			return adm.ListOffsetsAfterMilli(ctx, s.at.UnixMilli(), topics...)
+		})
 		if err != nil {
 			return nil, fmt.Errorf("asking for offsets by time: %w", err)
 		}
 	}
 	out := make(spans)
-	ends.Each(func(e kadm.ListedOffset) {
-		sp := span{from: offsetOr(first, e.Topic, e.Partition, 0), to: e.Offset}
-		lowest := sp.from
-		switch s.kind {
-		case fromLatest:
-			sp.from = sp.to
-		case fromOffset:
-			sp.from = s.offset
-		case fromTail:
-			sp.from = sp.to - s.offset
-		case fromTime:
-			sp.from = offsetOr(times, e.Topic, e.Partition, sp.to)
+	for topic, numbers := range partitions {
+		out[topic] = make(map[int32]span)
+		for _, n := range numbers {
+			lowest := first[topic][n].Offset
+			sp := span{from: lowest, to: ends[topic][n].Offset}
+			switch s.kind {
+			case fromLatest:
+				sp.from = sp.to
+			case fromOffset:
+				sp.from = s.offset
+			case fromTail:
+				sp.from = sp.to - s.offset
+			case fromTime:
+				sp.from = times[topic][n].Offset
+			}
+			sp.from = min(max(sp.from, lowest), max(sp.to, lowest))
+			out[topic][n] = sp
 		}
-		sp.from = min(max(sp.from, lowest), max(sp.to, lowest))
-		if out[e.Topic] == nil {
-			out[e.Topic] = make(map[int32]span)
-		}
-		out[e.Topic][e.Partition] = sp
-	})
+	}
 	return out, nil
 }

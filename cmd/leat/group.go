@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func (a *app) groupCommand() *cobra.Command {
@@ -29,7 +32,8 @@ type describedGroup struct {
 	Type        string           `json:"type"` // consumer (KIP-848) or classic
 	Assignor    string           `json:"assignor"`
 	Coordinator int32            `json:"coordinator"`
-	Lag         int64            `json:"lag"` // of all partitions whose lag is known
+	Lag         int64            `json:"lag"`         // of all partitions whose lag is known
+	LagUnknown  int              `json:"lag_unknown"` // the number of the other partitions
 	Members     []groupMember    `json:"members"`
 	Partitions  []groupPartition `json:"partitions"`
 }
@@ -63,11 +67,20 @@ func describeMembers(ctx context.Context, adm *kadm.Client, group string) (*desc
 	if err == nil || ctx.Err() != nil {
 		return g, err
 	}
+	if !errors.Is(err, kerr.GroupIDNotFound) && !errors.Is(err, kerr.UnsupportedVersion) && !someBrokerLacks(ctx, adm, kmsg.ConsumerGroupDescribe) {
+		return nil, about(err, "", "group %q", group) // DescribeGroups would not find a KIP-848 group
+	}
 	// Not of KIP-848, or of a broker that does not know it.
 	all, err := adm.DescribeGroups(ctx, group)
-	d, onErr := all.On(group, nil)
-	if err = errors.Join(err, onErr, d.Err); err == nil && d.State == "Dead" {
+	d, ok := all[group]
+	switch {
+	case err != nil:
+	case !ok:
+		err = errNoAnswer
+	case d.Err == nil && d.State == "Dead":
 		err = kerr.GroupIDNotFound
+	default:
+		err = d.Err
 	}
 	if err != nil {
 		return nil, about(err, d.ErrMessage, "group %q", group)
@@ -87,6 +100,15 @@ func describeMembers(ctx context.Context, adm *kadm.Client, group string) (*desc
 	return g, nil
 }
 
+// someBrokerLacks reports whether a broker is known not to serve an API.
+func someBrokerLacks(ctx context.Context, adm *kadm.Client, key kmsg.Key) bool {
+	brokers, err := adm.ApiVersions(ctx)
+	return err == nil && slices.ContainsFunc(brokers.Sorted(), func(b kadm.BrokerApiVersions) bool {
+		_, serves := b.KeyMaxVersion(int16(key))
+		return b.Err == nil && !serves
+	})
+}
+
 func describeConsumer(ctx context.Context, adm *kadm.Client, group string) (*describedGroup, error) {
 	all, err := adm.DescribeConsumerGroups(ctx, group)
 	if err != nil {
@@ -95,7 +117,7 @@ func describeConsumer(ctx context.Context, adm *kadm.Client, group string) (*des
 	d, ok := all[group]
 	switch {
 	case !ok:
-		return nil, about(errNoAnswer, "", "group %q", group)
+		return nil, errNoAnswer
 	case d.Err != nil:
 		return nil, d.Err
 	}
@@ -110,29 +132,54 @@ func describeConsumer(ctx context.Context, adm *kadm.Client, group string) (*des
 
 // committed asks for what a group has committed, and again while the group gets a
 // coordinator: brokers that have had no group yet first make the topic for them.
-func committed(ctx context.Context, adm *kadm.Client, group string) (kadm.OffsetResponses, error) {
+func committed(ctx context.Context, client *kgo.Client, group string) (kadm.OffsetResponses, error) {
 	for again := newPace(5); ; {
-		commits, err := adm.FetchOffsets(ctx, group)
+		commits, err := kadm.NewClient(client).FetchOffsets(ctx, group)
 		if err == nil {
 			err = commits.Error()
+		}
+		if err == nil && len(commits) == 0 {
+			err = confirmNoCommits(ctx, client, group)
 		}
 		switch {
 		case err == nil, errors.Is(err, kerr.GroupIDNotFound): // which has committed nothing
 			return commits, nil
-		case !errors.Is(err, kerr.CoordinatorNotAvailable) || again.wait(ctx) != nil:
+		case !kerr.IsRetriable(err) && !errors.Is(err, errNoAnswer) || again.wait(ctx) != nil:
 			return nil, fmt.Errorf("the offsets of group %q: %w", group, err)
 		}
 	}
 }
 
+// confirmNoCommits asks the coordinator directly, because kgo turns a response that omits the
+// group into one without commits. The error is errNoAnswer if that may have happened.
+func confirmNoCommits(ctx context.Context, client *kgo.Client, group string) error {
+	coordinator, ok := kadm.NewClient(client).FindGroupCoordinators(ctx, group)[group]
+	if !ok || coordinator.Err != nil {
+		return cmp.Or(coordinator.Err, errNoAnswer)
+	}
+	req := kmsg.NewPtrOffsetFetchRequest()
+	g := kmsg.NewOffsetFetchRequestGroup()
+	req.Group, g.Group = group, group
+	req.Groups = append(req.Groups, g)
+	resp, err := req.RequestWith(ctx, client.Broker(int(coordinator.NodeID)))
+	switch {
+	case err != nil || resp.Version < 8: // which has no list of groups
+		return err
+	case len(resp.Groups) == 0 || slices.ContainsFunc(resp.Groups[0].Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool { return len(t.Partitions) > 0 }):
+		return errNoAnswer
+	}
+	return kerr.ErrorForCode(resp.Groups[0].ErrorCode)
+}
+
 // describeGroup asks for a group with its partitions: those it has committed for, and
 // those that its members have.
-func describeGroup(ctx context.Context, adm *kadm.Client, group string) (*describedGroup, error) {
+func describeGroup(ctx context.Context, client *kgo.Client, group string) (*describedGroup, error) {
+	adm := kadm.NewClient(client)
 	g, err := describeMembers(ctx, adm, group)
 	if err != nil {
 		return nil, err
 	}
-	commits, err := committed(ctx, adm, group)
+	commits, err := committed(ctx, client, group)
 	if err != nil {
 		return nil, err
 	}
@@ -175,6 +222,8 @@ func describeGroup(ctx context.Context, adm *kadm.Client, group string) (*descri
 			lag := max(0, *p.End-from)
 			p.Lag = &lag
 			g.Lag += lag
+		} else {
+			g.LagUnknown++
 		}
 		g.Partitions = append(g.Partitions, p)
 	}

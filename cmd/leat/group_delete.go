@@ -29,7 +29,7 @@ func (a *app) groupDeleteCommand() *cobra.Command {
 			return err
 		}
 		done := []deletedGroup{}
-		var errs []error
+		errs := []error{unanswered("group", groups, answers)}
 		for _, r := range answers.Sorted() {
 			if r.Err != nil {
 				errs = append(errs, about(r.Err, "", "group %q", r.Group))

@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 func (a *app) groupDescribeCommand() *cobra.Command {
@@ -17,11 +17,11 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: a.completeGroups,
 	}
-	cmd.RunE = a.administers(func(ctx context.Context, adm *kadm.Client, names []string) error {
+	cmd.RunE = a.asks(func(ctx context.Context, client *kgo.Client, names []string) error {
 		var groups []*describedGroup
 		var errs []error
 		for _, name := range names {
-			g, err := describeGroup(ctx, adm, name)
+			g, err := describeGroup(ctx, client, name)
 			if err != nil {
 				errs = append(errs, err)
 				continue
@@ -45,7 +45,11 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 }
 
 func (g *describedGroup) write(w io.Writer) {
-	fmt.Fprintf(w, "%s: %s (%s), %d members, lag %d, coordinator %d\n", g.Group, g.State, g.Type, len(g.Members), g.Lag, g.Coordinator)
+	lag := fmt.Sprint(g.Lag)
+	if g.LagUnknown > 0 {
+		lag = fmt.Sprintf("at least %d (unknown for %d partitions)", g.Lag, g.LagUnknown)
+	}
+	fmt.Fprintf(w, "%s: %s (%s), %d members, lag %s, coordinator %d\n", printable(g.Group), printable(g.State), g.Type, len(g.Members), lag, g.Coordinator)
 	if len(g.Partitions) > 0 {
 		fmt.Fprintln(w)
 		row(w, "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER")

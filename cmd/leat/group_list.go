@@ -2,10 +2,16 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // listedGroup is how group list tells of a group.
@@ -25,14 +31,16 @@ func (a *app) groupListCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().StringSliceVar(&states, "state", nil, "only groups in these `states`: Stable, Empty, ...")
-	cmd.RunE = a.administers(func(ctx context.Context, adm *kadm.Client, _ []string) error {
-		listed, err := adm.ListGroups(ctx, states...)
-		if err != nil {
-			return err
+	cmd.RunE = a.asks(func(ctx context.Context, client *kgo.Client, _ []string) error {
+		groups, err := listGroups(ctx, client, states)
+		for again := newPace(5); kerr.IsRetriable(err) && again.wait(ctx) == nil; { // a coordinator is loading or moving
+			next, nextErr := listGroups(ctx, client, states)
+			if nextErr == nil || ctx.Err() == nil { // else the previous error names the cause
+				groups, err = next, nextErr
+			}
 		}
-		groups := []listedGroup{}
-		for _, g := range listed.Sorted() {
-			groups = append(groups, listedGroup{g.Group, g.State, g.ProtocolType, g.Coordinator})
+		if err != nil {
+			return fmt.Errorf("the list of groups is incomplete: %w", err)
 		}
 		return a.print(groups, func(w io.Writer) {
 			row(w, "GROUP", "STATE", "COORDINATOR")
@@ -42,4 +50,55 @@ func (a *app) groupListCommand() *cobra.Command {
 		})
 	})
 	return cmd
+}
+
+// listGroups returns the groups of all coordinators, sorted. It does not use kadm, which ignores
+// the error code of a ListGroups response.
+func listGroups(ctx context.Context, client *kgo.Client, states []string) ([]listedGroup, error) {
+	req := kmsg.NewPtrListGroupsRequest()
+	req.StatesFilter = states
+	groups, asked := []listedGroup{}, make(map[int32]bool)
+	for _, shard := range client.RequestSharded(ctx, req) {
+		resp, _ := shard.Resp.(*kmsg.ListGroupsResponse)
+		if shard.Err == nil {
+			shard.Err = kerr.ErrorForCode(resp.ErrorCode)
+		}
+		if shard.Err != nil {
+			return nil, fmt.Errorf("broker %d: %w", shard.Meta.NodeID, shard.Err)
+		}
+		asked[shard.Meta.NodeID] = true
+		for _, g := range resp.Groups {
+			groups = append(groups, listedGroup{g.Group, g.GroupState, g.ProtocolType, shard.Meta.NodeID})
+		}
+	}
+	if len(asked) == 0 {
+		return nil, errNoBrokers
+	}
+	slices.SortFunc(groups, func(a, b listedGroup) int { return strings.Compare(a.Group, b.Group) })
+	return slices.CompactFunc(groups, func(a, b listedGroup) bool { return a.Group == b.Group }), checkCoordinators(ctx, client, asked)
+}
+
+// checkCoordinators returns an error if a partition of the offsets topic is not led by one of
+// the brokers that were asked: no response mentions its groups then. A client that may not
+// describe the topic cannot check.
+func checkCoordinators(ctx context.Context, client *kgo.Client, asked map[int32]bool) error {
+	const offsetsTopic = "__consumer_offsets"
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr(offsetsTopic)}}
+	m, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+	if len(m.Topics) == 0 {
+		return about(errNoAnswer, "", "topic %q", offsetsTopic)
+	}
+	if err := kerr.ErrorForCode(m.Topics[0].ErrorCode); !errors.Is(err, kerr.UnknownTopicOrPartition) && !errors.Is(err, kerr.TopicAuthorizationFailed) && err != nil {
+		return about(err, "", "topic %q", offsetsTopic)
+	}
+	for _, p := range m.Topics[0].Partitions {
+		if !asked[p.Leader] {
+			return about(kerr.LeaderNotAvailable, "", "topic %q partition %d", offsetsTopic, p.Partition)
+		}
+	}
+	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // resetGroup is how group reset tells what it did, or would do.
@@ -86,8 +87,8 @@ func (a *app) groupResetCommand() *cobra.Command {
 		_, err = c.chosen()
 		return err
 	}
-	cmd.RunE = a.administers(func(ctx context.Context, adm *kadm.Client, args []string) error {
-		return a.groupReset(ctx, adm, args[0], &c)
+	cmd.RunE = a.asks(func(ctx context.Context, client *kgo.Client, args []string) error {
+		return a.groupReset(ctx, client, args[0], &c)
 	})
 	return cmd
 }
@@ -112,7 +113,8 @@ func (c *resetConfig) chosen() (map[string][]int32, error) {
 	return out, nil
 }
 
-func (a *app) groupReset(ctx context.Context, adm *kadm.Client, group string, c *resetConfig) error {
+func (a *app) groupReset(ctx context.Context, client *kgo.Client, group string, c *resetConfig) error {
+	adm := kadm.NewClient(client)
 	g, err := describeMembers(ctx, adm, group)
 	switch {
 	case errors.Is(err, kerr.GroupIDNotFound) && !c.allTopics: // the commit makes it
@@ -122,7 +124,7 @@ func (a *app) groupReset(ctx context.Context, adm *kadm.Client, group string, c 
 		return hintf(fmt.Errorf("group %q has %d members, which would go on where they are", group, len(g.Members)),
 			"stop the members first, see \"leat group describe %s\"", group)
 	}
-	commits, err := committed(ctx, adm, group)
+	commits, err := committed(ctx, client, group)
 	if err != nil {
 		return err
 	}
@@ -179,27 +181,20 @@ func (c *resetConfig) partitions(ctx context.Context, adm *kadm.Client, commits 
 
 // resolve returns the new offsets, by topic and partition.
 func (c *resetConfig) resolve(ctx context.Context, adm *kadm.Client, chosen map[string][]int32, commits kadm.OffsetResponses) ([]resetPartition, error) {
-	var topics []string
-	for topic := range chosen {
-		topics = append(topics, topic)
-	}
-	all, err := start{kind: fromEarliest}.resolve(ctx, adm, topics, false)
+	all, err := start{kind: fromEarliest}.resolve(ctx, adm, chosen, false)
 	if err != nil {
 		return nil, err
 	}
 	times := all
 	if !c.at.IsZero() {
-		if times, err = (start{kind: fromTime, at: c.at}).resolve(ctx, adm, topics, false); err != nil {
+		if times, err = (start{kind: fromTime, at: c.at}).resolve(ctx, adm, chosen, false); err != nil {
 			return nil, err
 		}
 	}
 	var out []resetPartition
 	for topic, partitions := range chosen {
 		for _, n := range partitions {
-			whole, ok := all[topic][n]
-			if !ok {
-				return nil, about(errNoAnswer, "", "topic %q partition %d", topic, n)
-			}
+			whole := all[topic][n]
 			p := resetPartition{Topic: topic, Partition: n}
 			if o, ok := commits.Lookup(topic, n); ok && o.At >= 0 {
 				p.Before = &o.At

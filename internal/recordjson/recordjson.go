@@ -12,7 +12,6 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf16"
-	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -37,19 +36,7 @@ type Header struct {
 	ValueBase64 []byte  `json:"value_base64,omitempty"`
 }
 
-// textOr64 returns b for the field of texts, or for that of other bytes.
-func textOr64(b []byte) (text *string, base64 []byte) {
-	if b == nil {
-		return nil, nil
-	}
-	if !utf8.Valid(b) {
-		return nil, b
-	}
-	s := string(b)
-	return &s, nil
-}
-
-// bytesOf is the other way round.
+// bytesOf returns the bytes of a field that is given as text or as base64.
 func bytesOf(text *string, base64 []byte, field string) ([]byte, error) {
 	switch {
 	case text != nil && base64 != nil:
@@ -60,37 +47,16 @@ func bytesOf(text *string, base64 []byte, field string) ([]byte, error) {
 	return base64, nil
 }
 
-// Append appends a record as a line of JSON.
-func Append(to []byte, r *kgo.Record) ([]byte, error) {
-	at := r.Timestamp.UTC()
-	return appendLine(to, Record{Topic: r.Topic, Partition: &r.Partition, Offset: &r.Offset, Timestamp: &at, Headers: []Header{}}, r)
-}
-
-// AppendContent is Append without where the record is, and when it was made.
-func AppendContent(to []byte, r *kgo.Record) ([]byte, error) { return appendLine(to, Record{}, r) }
-
-func appendLine(to []byte, j Record, r *kgo.Record) ([]byte, error) {
-	j.Key, j.KeyBase64 = textOr64(r.Key)
-	j.Value, j.ValueBase64 = textOr64(r.Value)
-	for _, h := range r.Headers {
-		jh := Header{Key: h.Key}
-		jh.Value, jh.ValueBase64 = textOr64(h.Value)
-		j.Headers = append(j.Headers, jh)
-	}
-	b := bytes.NewBuffer(to)
-	enc := json.NewEncoder(b)
-	enc.SetEscapeHTML(false)
-	err := enc.Encode(&j)
-	return b.Bytes(), err
-}
-
 // Parse reads a line of JSON. What the record leaves out is the program's choice:
 // no partition is -1, no timestamp is zero. Topic and offset are not taken over.
 func Parse(line []byte) (*kgo.Record, error) {
 	if e := halfCharacter(line); e != "" {
 		return nil, fmt.Errorf("has %s, which is half a character; bytes that are no text go into key_base64 and value_base64", e)
 	}
-	var j Record
+	var j struct {
+		Record
+		Timestamp *timestamp `json:"timestamp"`
+	}
 	dec := json.NewDecoder(bytes.NewReader(line))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&j); err != nil {
@@ -121,9 +87,21 @@ func Parse(line []byte) (*kgo.Record, error) {
 		r.Partition = *j.Partition
 	}
 	if j.Timestamp != nil {
-		r.Timestamp = *j.Timestamp
+		r.Timestamp = j.Timestamp.Time
 	}
 	return r, nil
+}
+
+// timestamp reads RFC 3339 with all the separators that section 5.6 allows: T, t or a space
+// between date and time, and Z or z.
+type timestamp struct{ time.Time }
+
+func (t *timestamp) UnmarshalJSON(b []byte) error {
+	const separator = len(`"2006-01-02`)
+	if b = bytes.ToUpper(b); len(b) > separator && b[separator] == ' ' {
+		b[separator] = 'T'
+	}
+	return t.Time.UnmarshalJSON(b)
 }
 
 // halfCharacter returns an escape of JSON that stands for one half of a character alone. Package

@@ -1,0 +1,122 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/recordbatch"
+)
+
+const (
+	// fetchBytesMax bounds a Fetch response, and with it the uncompressed records, which kgo
+	// decodes without calling the decompressor.
+	fetchBytesMax = 8 << 20
+	// decodedBytesMax is how much memory decompressed records may occupy before they are polled.
+	// The batch that crosses it is still decoded.
+	decodedBytesMax = 64 << 20
+	// defaultBatchBytesMax leaves room for the largest payload that a leat broker accepts.
+	defaultBatchBytesMax = 2 * recordbatch.DefaultMaxDecompressedBytes
+	// recordOverhead and headerOverhead are about what kgo allocates for a record and a header.
+	recordOverhead, headerOverhead = 200, 40
+	// decodeIdle is how long after a batch was admitted its records are assumed to be decoded.
+	decodeIdle = 250 * time.Millisecond
+)
+
+// errBatchDeferred tells kgo to stop decoding a partition. It fetches the batch again later.
+var errBatchDeferred = errors.New("decoded records have not been polled yet")
+
+// decodeBudget is a decompressor for kgo that bounds the memory of decoded records. Left alone,
+// kgo decodes a whole response at once, and a response of a megabyte can decode to many gigabytes.
+// Its methods may be called concurrently.
+type decodeBudget struct {
+	batchBytesMax int64
+
+	mu       sync.Mutex
+	unpacker *recordbatch.Decompressor
+	held     int64     // by records that were decoded and not polled
+	admitted time.Time // the last batch
+}
+
+var _ kgo.Decompressor = (*decodeBudget)(nil)
+
+// addBatchBytesFlag adds the flag whose value newDecodeBudget takes.
+func addBatchBytesFlag(f *pflag.FlagSet, batchBytesMax *byteSize) {
+	*batchBytesMax = defaultBatchBytesMax
+	f.Var(batchBytesMax, "max-batch-bytes", "fail at a compressed batch whose decoded records need more memory")
+}
+
+// newDecodeBudget returns a budget; batchBytesMax 0 is the default.
+func newDecodeBudget(batchBytesMax byteSize) *decodeBudget {
+	if batchBytesMax <= 0 {
+		batchBytesMax = defaultBatchBytesMax
+	}
+	return &decodeBudget{batchBytesMax: int64(batchBytesMax), unpacker: recordbatch.NewDecompressor(int(min(batchBytesMax, 1<<31-1)))}
+}
+
+// options configures a client, whose every poll must then be passed to release.
+func (b *decodeBudget) options() []kgo.Opt {
+	return []kgo.Opt{kgo.WithDecompressor(b), kgo.FetchMaxBytes(fetchBytesMax)}
+}
+
+// Decompress implements kgo.Decompressor.
+func (b *decodeBudget) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.held >= decodedBytesMax {
+		return nil, errBatchDeferred
+	}
+	records, err := b.unpacker.Decompress(recordbatch.Codec(codec), src)
+	size := decodedSize(records)
+	if errors.Is(err, recordbatch.ErrDecompressedTooLarge) || size > b.batchBytesMax {
+		return nil, hintf(fmt.Errorf("its records need more than %s of memory", formatBytes(b.batchBytesMax)), "--max-batch-bytes raises the limit")
+	}
+	if err != nil {
+		return nil, err
+	}
+	b.held, b.admitted = b.held+size, time.Now()
+	return bytes.Clone(records), nil
+}
+
+// release returns the share of polled records to the budget. Records that kgo drops, such as
+// aborted ones, are never polled: their share is returned once decoding has been idle.
+func (b *decodeBudget) release(fetches kgo.Fetches) {
+	var size int64
+	fetches.EachRecord(func(r *kgo.Record) {
+		if r.Attrs.CompressionType() != 0 {
+			size += recordOverhead + headerOverhead*int64(len(r.Headers)) + payloadBytes(r)
+		}
+	})
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.held -= size; b.held < 0 || time.Since(b.admitted) > decodeIdle {
+		b.held = 0
+	}
+}
+
+// decodedSize returns the memory that the records of a decompressed batch need once decoded, by
+// the same measure as release. Bytes that are not records in the current format count as they are.
+func decodedSize(records []byte) (size int64) {
+	for batch := (kbin.Reader{Src: records}); len(batch.Src) > 0; {
+		rest := len(batch.Src)
+		r := kbin.Reader{Src: batch.VarintBytes()}
+		r.Int8()    // attributes
+		r.Varlong() // timestamp delta
+		r.Varint()  // offset delta
+		record := int64(recordOverhead + len(r.VarintBytes()) + len(r.VarintBytes()))
+		for range r.VarintArrayLen() {
+			record += int64(headerOverhead + len(r.VarintBytes()) + len(r.VarintBytes()))
+		}
+		if !r.Ok() {
+			return size + record + int64(rest)
+		}
+		size += record
+	}
+	return size
+}

@@ -1,0 +1,106 @@
+package recordjson
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// pieceBytes is how much of a key, value or header is escaped at a time. Escaping multiplies the
+// size by up to six.
+const pieceBytes = 32 << 10
+
+// Write writes a record as a line of JSON, in the form of Record. It needs little memory however
+// large the record is.
+func Write(w *bufio.Writer, r *kgo.Record) error {
+	at := r.Timestamp.UTC()
+	place, err := json.Marshal(Record{Topic: r.Topic, Partition: &r.Partition, Offset: &r.Offset, Timestamp: &at})
+	if err != nil {
+		return err
+	}
+	return writeLine(w, string(bytes.TrimSuffix(place, []byte(`"key":null,"value":null}`))), r, true)
+}
+
+// AppendContent appends a record as Write writes it, without topic, partition, offset and timestamp.
+func AppendContent(to []byte, r *kgo.Record) ([]byte, error) {
+	b := bytes.NewBuffer(to)
+	w := bufio.NewWriter(b)
+	err := writeLine(w, "{", r, len(r.Headers) > 0)
+	if err == nil {
+		err = w.Flush()
+	}
+	return b.Bytes(), err
+}
+
+// lineWriter writes the parts of a line. A bufio.Writer keeps its first error, so only the last
+// write of a line is checked.
+type lineWriter struct {
+	out   *bufio.Writer
+	piece bytes.Buffer
+	enc   *json.Encoder // to piece
+}
+
+func writeLine(out *bufio.Writer, start string, r *kgo.Record, withHeaders bool) error {
+	w := &lineWriter{out: out}
+	w.enc = json.NewEncoder(&w.piece)
+	w.enc.SetEscapeHTML(false)
+	w.raw(start)
+	w.field("key", r.Key)
+	w.raw(",")
+	w.field("value", r.Value)
+	if withHeaders {
+		w.raw(`,"headers":[`)
+		for i, h := range r.Headers {
+			if i > 0 {
+				w.raw(",")
+			}
+			w.raw(`{"key":`)
+			w.text([]byte(h.Key))
+			w.raw(",")
+			w.field("value", h.Value)
+			w.raw("}")
+		}
+		w.raw("]")
+	}
+	_, err := out.WriteString("}\n")
+	return err
+}
+
+func (w *lineWriter) raw(s string) { _, _ = w.out.WriteString(s) }
+
+// field writes b as text, or in the field for base64 if it is not UTF-8.
+func (w *lineWriter) field(name string, b []byte) {
+	w.raw(`"` + name + `":`)
+	switch {
+	case b == nil:
+		w.raw("null")
+	case utf8.Valid(b):
+		w.text(b)
+	default:
+		w.raw(`null,"` + name + `_base64":"`)
+		enc := base64.NewEncoder(base64.StdEncoding, w.out)
+		_, _ = enc.Write(b)
+		_ = enc.Close()
+		w.raw(`"`)
+	}
+}
+
+// text writes a JSON string.
+func (w *lineWriter) text(b []byte) {
+	w.raw(`"`)
+	for len(b) > 0 {
+		n := min(len(b), pieceBytes)
+		for n < min(len(b), pieceBytes+utf8.UTFMax) && !utf8.RuneStart(b[n]) {
+			n++
+		}
+		w.piece.Reset()
+		_ = w.enc.Encode(string(b[:n])) // a string to a bytes.Buffer cannot fail
+		_, _ = w.out.Write(w.piece.Bytes()[1 : w.piece.Len()-len("\"\n")])
+		b = b[n:]
+	}
+	w.raw(`"`)
+}
