@@ -1,0 +1,188 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/addrtest"
+	"github.com/leatlog/leat/internal/kafkatest"
+	"github.com/leatlog/leat/leattest"
+)
+
+// scenario is a command line for the tests that cover every command.
+type scenario struct {
+	on      func(*testing.T) target
+	prepare []string // command lines that run before, without the proxy
+	line    string   // NAME stands for a name that is new in each run
+	write   kmsg.Key // of the request whose success the command reports; Produce for none
+	fails   bool     // even without a fault
+	// marksUnknown matches output that visibly says that something is unknown.
+	marksUnknown string
+	// compared matches the part of the output that is the same in each run; "" is all.
+	compared string
+}
+
+var scenarios = []scenario{
+	{on: withData, line: "topic list"},
+	{on: withData, line: "topic describe orders other", marksUnknown: `(?m) -( |$)`},
+	{on: withData, line: "topic create NAME NAME-2", write: kmsg.CreateTopics},
+	{on: withData, prepare: []string{"topic create NAME NAME-2"}, line: "topic delete NAME NAME-2", write: kmsg.DeleteTopics},
+	{on: withData, line: "topic alter orders other -c retention.ms=90000000", write: kmsg.IncrementalAlterConfigs},
+	{on: withData, prepare: []string{"topic create NAME NAME-2"}, line: "topic alter NAME NAME-2 -p 2", write: kmsg.CreatePartitions},
+	{on: withData, line: "produce NAME --create --offsets"},
+	{on: withData, line: "consume orders --exit-at-end"},
+	{on: withData, line: "consume orders --exit-at-end --since 1h --read-committed"},
+	{on: withData, line: "consume orders --exit-at-end --group NAME"},
+	{on: withData, line: "consume orders --offset -1 --count 2"},
+	{on: withData, line: "group list"},
+	{on: threeBrokers, line: "group list"},
+	{on: withData, line: "group describe idle", marksUnknown: "unknown for"},
+	{on: withData, line: "group describe live", marksUnknown: "unknown for"},
+	{on: withData, line: "group reset idle --all-topics --to-time 1h"},
+	{on: withData, line: "group reset live --topic orders --to-latest", fails: true},
+	{on: withData, line: "group reset NAME --topic orders --to-latest --execute", write: kmsg.OffsetCommit},
+	{on: withData, prepare: []string{"group reset NAME --topic orders --to-latest --execute"}, line: "group delete NAME", write: kmsg.DeleteGroups},
+	{on: withData, line: "bench produce --topic NAME --records 3 --delete", compared: `^\d+ records`, write: kmsg.DeleteTopics},
+	{on: withData, line: "bench consume --topic orders --records 100", compared: `^\d+ records`},
+	{on: withAccess, line: "user list"},
+	{on: withAccess, line: "user set NAME", write: kmsg.AlterUserSCRAMCredentials},
+	{on: withAccess, prepare: []string{"user set NAME"}, line: "user delete NAME", write: kmsg.AlterUserSCRAMCredentials},
+	{on: withAccess, line: "acl list"},
+	{on: withAccess, line: "acl explain shop read topic:orders"},
+	{on: withAccess, line: "acl allow NAME read,write topic:orders", write: kmsg.CreateACLs},
+	{on: withAccess, line: "acl deny NAME read topic:orders", write: kmsg.CreateACLs},
+	{on: withAccess, prepare: []string{"acl allow NAME read,write topic:orders"}, line: "acl delete NAME read,write topic:orders", write: kmsg.DeleteACLs},
+	{on: withAccess, line: "quota list"},
+	{on: withAccess, line: "quota set --of-client NAME --produce 1MiB", write: kmsg.AlterClientQuotas},
+	{on: withAccess, prepare: []string{"quota set --of-client NAME --produce 1MiB"}, line: "quota delete --of-client NAME", write: kmsg.AlterClientQuotas},
+	{on: oneNode, line: "cluster status", marksUnknown: "unknown:"},
+	{on: threeBrokers, line: "cluster status", marksUnknown: "unknown:"},
+	{on: oneNode, line: "cluster drain 1 --cancel", write: kmsg.IncrementalAlterConfigs},
+	{on: oneNode, line: "cluster replicate 1", write: kmsg.IncrementalAlterConfigs},
+	{on: oneNode, line: "cluster remove 1", fails: true},
+	{on: oneNode, line: "cluster reassign orders --to 1"},
+	{on: threeBrokers, line: "cluster reassign orders --to 2 --execute", compared: "^TOPIC", write: kmsg.AlterPartitionAssignments},
+}
+
+// withoutScenario are the commands that have none, and why.
+var withoutScenario = map[string]string{
+	"serve":           "sends no request",
+	"cluster recover": "sends no request",
+	"completion":      "sends no request",
+	"cluster join":    "serves until it is stopped; see TestFindClusterWithFaultyResponses",
+	"console":         "is tested in its package",
+	"cluster backup":  "has tests of its own",
+}
+
+func TestEveryCommandHasScenario(t *testing.T) {
+	t.Parallel()
+	var visit func(*cobra.Command)
+	visit = func(cmd *cobra.Command) {
+		path := strings.TrimPrefix(cmd.CommandPath(), "leat ")
+		if withoutScenario[path] != "" {
+			return
+		}
+		for _, sub := range cmd.Commands() {
+			visit(sub)
+		}
+		covered := slices.ContainsFunc(scenarios, func(s scenario) bool { return strings.HasPrefix(s.line+" ", path+" ") })
+		require.True(t, covered || cmd.HasSubCommands(), "no scenario for %q", path)
+	}
+	visit(newApp(nil, nil, nil, func(string) string { return "" }).root())
+}
+
+// target is a cluster that scenarios run against.
+type target struct {
+	addr  string
+	flags []string
+}
+
+func (g target) must(t *testing.T, stdin, line string) {
+	t.Helper()
+	mustLeat(t, stdin, slices.Concat(strings.Fields(line), g.flags, []string{"--brokers", g.addr})...)
+}
+
+// withData has records in two partitions, a group with offsets, and a KIP-848 group with a member.
+func withData(t *testing.T) target {
+	log, err := leat.Open(t.Context(), leat.Config{InMemory: true, Groups: leat.GroupsConfig{OffsetsPartitions: 2, InitialRebalanceDelay: leat.AtOnce}})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, log.Close()) })
+	g := target{addr: leattest.ServeKafka(t, log)}
+	g.must(t, "", "topic create orders other -p 2")
+	g.must(t, "a\nb\n", "produce orders -p 0")
+	g.must(t, "c\nd\n", "produce orders -p 1")
+	g.must(t, "", "group reset idle --topic orders --to-offset 1 --execute")
+	member, err := log.JoinGroup(t.Context(), "live", []string{"orders"})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, member.Close()) })
+	_, err = member.Poll(testContext(t), 1)
+	require.NoError(t, err)
+	return g
+}
+
+func withAccess(t *testing.T) target {
+	addr := leattest.ServeKafka(t, newLog(t), leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "r00t"}}))
+	g := target{addr, []string{"--user", "root", "--password-file", passwordFile(t, "r00t")}}
+	g.must(t, "secret\n", "user set shop")
+	g.must(t, "", "acl allow shop read,write topic:orders group:billing")
+	g.must(t, "", "quota set --of-user shop --produce 1MiB")
+	return g
+}
+
+func oneNode(t *testing.T) target {
+	addrs := addrtest.FreeN(t, 2)
+	log, err := leat.Open(testContext(t), leat.Config{InMemory: true,
+		Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1], Seeds: map[uint64]string{1: addrs[0]}, ShardsPerFactor: 1}})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, log.Close()) })
+	g := target{addr: addrs[1]}
+	g.must(t, "", "topic create orders -p 2")
+	return g
+}
+
+// threeBrokers is another implementation of Kafka, with groups on several coordinators.
+func threeBrokers(t *testing.T) target {
+	_, addr := fakeKafka(t, kfake.NumBrokers(3))
+	g := target{addr: addr}
+	g.must(t, "", "topic create orders -p 6 -r 1")
+	for i := range 6 {
+		g.must(t, "", fmt.Sprintf("group reset g%d --topic orders --to-latest --execute", i))
+	}
+	return g
+}
+
+var scenarioRuns atomic.Int64
+
+func newName() string { return fmt.Sprintf("name%06d", scenarioRuns.Add(1)) }
+
+// run prepares the scenario and runs it through a proxy. The output has NAME in place of name.
+func (s *scenario) run(t *testing.T, ctx context.Context, g target, p *kafkatest.Proxy, name string, flags ...string) result {
+	run := func(ctx context.Context, line string, flags ...string) result {
+		args := strings.Fields(line)
+		for i := range args {
+			args[i] = strings.ReplaceAll(args[i], "NAME", name)
+		}
+		return leatIn(t, ctx, "input\n", slices.Concat(args, g.flags, flags)...)
+	}
+	for _, line := range s.prepare {
+		if r := run(testContext(t), line, "--brokers", g.addr); r.status != exitOK {
+			return r
+		}
+	}
+	r := run(ctx, s.line, append(flags, "--brokers", p.Addr())...)
+	if isSafe(name) {
+		r.stdout = strings.ReplaceAll(r.stdout, name, "NAME")
+	}
+	r.stdout = p.RestoreAddrs(r.stdout)
+	return r
+}
