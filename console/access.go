@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -66,8 +67,14 @@ func (c *Console) lacks(err error, a access.Action) error {
 	}
 	on := access.Resource{Type: a.Type, Pattern: kmsg.ACLResourcePatternTypeLiteral, Name: a.Name}
 	op := access.OperationText(a.Operation)
-	return &pageError{status: http.StatusForbidden, text: fmt.Sprintf("%s may not %s %s.", who, op, on), todo: "It takes that right, which somebody who manages users can give:",
-		command: fmt.Sprintf("leat acl allow %s %s %s", shellQuote(name), op, shellQuote(on.String())), err: err}
+	p := &pageError{status: http.StatusForbidden, text: fmt.Sprintf("%s may not %s %s.", who, op, on), todo: "It takes that right, which somebody who manages users can give:", err: err}
+	if strings.HasPrefix(name, access.Principal("")) { // the command strips the prefix once
+		name = access.Principal(name)
+	}
+	if name != access.Everybody && a.Name != access.AnyName { // the command would read a wildcard
+		p.command = shellCommand("leat acl allow", []string{name, op, on.String()})
+	}
+	return p
 }
 
 // told is an error about a list in words, for a page that has more to show. It returns those that are no
@@ -79,12 +86,6 @@ func (c *Console) told(err error, a access.Action) (string, error) {
 		return "", err
 	}
 	return sentence(err), nil
-}
-
-// isLack reports whether an error is one of lacks.
-func isLack(err error) bool {
-	var p *pageError
-	return errors.As(err, &p) && p.command != ""
 }
 
 // sentence is an error in a page that has more to show.

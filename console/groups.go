@@ -228,7 +228,7 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 		c.forget()
 		return done(w, r, "group", "name", g.Name, "did", "reset")
 	case "delete":
-		if f.Get("confirm") != g.Name {
+		if typed := f.Get("confirm"); typed != g.Name && typed != oneLine(g.Name) {
 			return wrongInput("Nothing was deleted: the name that was typed is not %s.", g.Name)
 		}
 		answer, err := adm.DeleteGroup(ctx, g.Name)

@@ -63,5 +63,6 @@ func (c *Console) checkForm(w http.ResponseWriter, r *http.Request) error {
 	if err != nil || !hmac.Equal([]byte(r.PostForm.Get(tokenField)), []byte(c.tokenOf(cookie.Value))) {
 		return forged
 	}
+	restoreNames(r)
 	return nil
 }

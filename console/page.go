@@ -15,8 +15,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 )
@@ -78,6 +76,7 @@ func (p *pages) load() {
 			p.err = errors.Join(p.err, err)
 			return
 		}
+		escapeActions(t)
 		p.all[name] = t
 	}
 }
@@ -203,7 +202,8 @@ var functions = template.FuncMap{
 	"list":       formatList,
 	"percent":    func(part, whole int64) int64 { return 100 * part / max(whole, 1) },
 	"sub":        func(a, b int64) int64 { return a - b },
-	"visible":    visible,
+	"printable":  printable,
+	"command":    func(prefix string, operands ...string) string { return shellCommand(prefix, operands) },
 	"form":       func(p *page, data any) formData { return formData{p, data} },
 }
 
@@ -304,24 +304,3 @@ func formatList(ids []int32) string {
 }
 
 func hostPort(host string, port int32) string { return net.JoinHostPort(host, strconv.Itoa(int(port))) }
-
-// visible makes text of bytes, of which only those that can be seen remain: others, such as marks that
-// turn the direction of what follows, become their numbers.
-func visible(b []byte) string {
-	var s strings.Builder
-	for len(b) > 0 {
-		r, n := utf8.DecodeRune(b)
-		switch {
-		case r == utf8.RuneError && n == 1:
-			fmt.Fprintf(&s, `\x%02x`, b[0])
-		case r == '\n', r == '\t', unicode.IsGraphic(r):
-			s.WriteRune(r)
-		case r < 0x80:
-			fmt.Fprintf(&s, `\x%02x`, r)
-		default:
-			fmt.Fprintf(&s, `\u{%x}`, r)
-		}
-		b = b[n:]
-	}
-	return s.String()
-}

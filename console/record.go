@@ -12,12 +12,9 @@ import (
 	"strings"
 	"time"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/leatlog/leat/internal/recordjson"
 )
 
 const (
@@ -27,8 +24,6 @@ const (
 	// treeNodesMax and treeDepthMax bound the JSON that is shown folded.
 	treeNodesMax = 5000
 	treeDepthMax = 40
-	// commandBytes is up to where a record fits a line for the shell.
-	commandBytes = 16 << 10
 )
 
 // recordData is what the page of one record shows.
@@ -41,14 +36,17 @@ type recordData struct {
 	View      string // of the value: text, json or hex
 	IsJSON    bool
 	Tree      *jsonNode
-	Text      string
+	Text      multiline
 	Cut       bool // the value goes on
 	Partition *partition
 }
 
-type headerText struct{ Name, Value string }
+type headerText struct {
+	Name  string
+	Value multiline
+}
 
-func clipped(b []byte, most int) string {
+func clipped(b []byte, most int) multiline {
 	s := visible(b[:min(len(b), most)])
 	if len(b) > most {
 		s += "…"
@@ -71,9 +69,11 @@ func (c *Console) record(w http.ResponseWriter, r *http.Request) error {
 	d := recordData{Topic: t, Record: rec, Key: newPreview(rec.Key), View: q.Get("view"), Partition: t.Partitions[0]}
 	d.Key.Text = clipped(rec.Key, hexBytes)
 	for _, h := range rec.Headers[:min(len(rec.Headers), 100)] {
-		d.Headers = append(d.Headers, headerText{clipped([]byte(h.Key), 1000), clipped(h.Value, hexBytes)})
+		d.Headers = append(d.Headers, headerText{string(clipped([]byte(h.Key), 1000)), clipped(h.Value, hexBytes)})
 	}
-	d.Command = command(rec)
+	if len(rec.Key)+len(rec.Value) <= commandBytes && len(rec.Headers) <= 100 {
+		d.Command = produceCommand(rec)
+	}
 	if looksLikeJSON(rec.Value) {
 		d.Tree, err = newTree(rec.Value)
 		d.IsJSON = err == nil
@@ -92,7 +92,7 @@ func (c *Console) record(w http.ResponseWriter, r *http.Request) error {
 	case "text":
 		d.Text, d.Cut = visible(rec.Value[:min(len(rec.Value), shownBytes)]), len(rec.Value) > shownBytes
 	case "hex":
-		d.Text, d.Cut = hex.Dump(rec.Value[:min(len(rec.Value), hexBytes)]), len(rec.Value) > hexBytes
+		d.Text, d.Cut = multiline(hex.Dump(rec.Value[:min(len(rec.Value), hexBytes)])), len(rec.Value) > hexBytes
 	}
 	if q.Get("part") == "" {
 		return c.render(w, r, "record", http.StatusOK, page{Title: fmt.Sprintf("%s: record %d of partition %d", t.Name, rec.Offset, rec.Partition), Section: "topics", Data: &d})
@@ -161,70 +161,12 @@ func fileName(s string) string {
 	}, s), ".-")
 }
 
-// command returns a line for the shell that stores a record again.
-func command(r *kgo.Record) string {
-	if len(r.Key)+len(r.Value) > commandBytes || len(r.Headers) > 100 {
-		return ""
-	}
-	to := " | leat produce " + shellQuote(r.Topic)
-	if isLine(r.Value) && len(r.Headers) == 0 && (r.Key == nil || isLine(r.Key)) {
-		line := "printf '%s\\n' " + shellQuote(string(r.Value)) + to
-		if r.Key != nil {
-			line += " --key=" + shellQuote(string(r.Key))
-		}
-		return line
-	}
-	line, err := recordjson.AppendContent(nil, r)
-	if err != nil || len(line) > 4*commandBytes {
-		return ""
-	}
-	return "printf '%s\\n' " + shellQuote(escapeUnseen(strings.TrimSuffix(string(line), "\n"))) + to + " --input json"
-}
-
-// escapeUnseen writes characters in JSON by their numbers that nobody sees, such as marks which turn the
-// direction of what follows: a line that is copied to a shell does what it seems to do.
-func escapeUnseen(s string) string {
-	var b strings.Builder
-	for _, r := range s {
-		if unicode.IsGraphic(r) {
-			b.WriteRune(r)
-			continue
-		}
-		for _, half := range utf16.Encode([]rune{r}) {
-			fmt.Fprintf(&b, `\u%04x`, half)
-		}
-	}
-	return b.String()
-}
-
-// isLine reports whether bytes are a line of text that a shell and leat produce take as it is.
-func isLine(b []byte) bool {
-	if len(b) == 0 || !utf8.Valid(b) {
-		return false
-	}
-	for _, r := range string(b) {
-		if !unicode.IsGraphic(r) {
-			return false
-		}
-	}
-	return true
-}
-
-func shellQuote(s string) string {
-	if s != "" && strings.IndexFunc(s, func(r rune) bool {
-		return r >= 0x80 || !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("._-/:", r)
-	}) < 0 {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
-
 // jsonNode is a value in JSON, to be folded.
 type jsonNode struct {
 	Name     string // in an object, or the place in a list
 	Named    bool
-	Kind     string // object, list, text, or other
-	Text     string // of a value without children
+	Kind     string    // object, list, text, or other
+	Text     multiline // of a value without children
 	Children []*jsonNode
 	Open     bool
 }
@@ -279,7 +221,7 @@ func readNode(dec *json.Decoder, left *int, depth int) (*jsonNode, error) {
 				if err != nil {
 					return nil, err
 				}
-				name = visible([]byte(token.(string)))
+				name = token.(string)
 			}
 			child, err := readNode(dec, left, depth+1)
 			if err != nil {
@@ -295,7 +237,7 @@ func readNode(dec *json.Decoder, left *int, depth int) (*jsonNode, error) {
 	case nil:
 		n.Text = "null"
 	default:
-		n.Text = fmt.Sprint(v)
+		n.Text = multiline(fmt.Sprint(v))
 	}
 	return n, err
 }

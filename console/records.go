@@ -301,7 +301,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	case sent != nil || r.Context().Err() != nil:
 		return nil // it was stopped
 	case err != nil:
-		e.End = "It ended early: " + err.Error()
+		e.End = "It ended early: " + oneLine(err.Error())
 	case e.Found >= foundMax:
 		e.End = fmt.Sprintf("These are the first %d. Narrow the search down to see others.", foundMax)
 	case e.Found == 0:

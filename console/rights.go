@@ -34,7 +34,7 @@ func newRuleLine(r *access.Rule) ruleLine {
 	l := ruleLine{User: r.User, Operation: access.OperationText(r.Operation), Resource: r.Resource.String(), Host: r.Host, Deny: r.Deny}
 	key, err := json.Marshal([]any{l.User, l.Operation, l.Resource, l.Host, l.Deny})
 	if err == nil { // there is nothing in it that JSON has not
-		l.Key = string(key)
+		l.Key = escapeUnseen(string(key))
 	}
 	return l
 }

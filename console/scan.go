@@ -37,7 +37,7 @@ type row struct {
 
 // preview is the beginning of some bytes.
 type preview struct {
-	Text  string
+	Text  multiline
 	Bytes int  // of all
 	Null  bool // there are none
 	Cut   bool
@@ -45,7 +45,7 @@ type preview struct {
 
 func newPreview(b []byte) preview {
 	p := preview{Bytes: len(b), Null: b == nil, Cut: len(b) > previewBytes}
-	p.Text = strings.Join(strings.Fields(visible(b[:min(len(b), previewBytes)])), " ")
+	p.Text = multiline(strings.Join(strings.Fields(string(visible(b[:min(len(b), previewBytes)]))), " "))
 	return p
 }
 

@@ -194,7 +194,7 @@ func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	d.Settings, err = c.settings(ctx, t.Name)
-	if err = c.lacks(err, access.OnTopic(kmsg.ACLOperationDescribeConfigs, t.Name)); isLack(err) {
+	if err = c.lacks(err, access.OnTopic(kmsg.ACLOperationDescribeConfigs, t.Name)); isDenied(err) {
 		d.SettingsErr = sentence(err)
 	} else if err != nil {
 		return err

@@ -98,7 +98,11 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 		}
 		return done(w, r, "users", "did", "set", "name", name)
 	case "delete":
-		err := accessadmin.DeleteUser(ctx, client, name)
+		name, err := typedUser(ctx, client, name)
+		if err != nil {
+			return err
+		}
+		err = accessadmin.DeleteUser(ctx, client, name)
 		if errors.Is(err, kerr.ResourceNotFound) {
 			return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("There is no user %q.", name), todo: "The list of users has those that there are."}
 		}
@@ -108,4 +112,22 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 		return done(w, r, "users", "did", "deleted", "name", name)
 	}
 	return wrongInput("There is no such change.")
+}
+
+// typedUser returns the user that a typed name stands for: the list shows control characters escaped.
+func typedUser(ctx context.Context, client *kgo.Client, typed string) (string, error) {
+	if !strings.Contains(typed, `\`) {
+		return typed, nil
+	}
+	all, err := accessadmin.Users(ctx, client)
+	name := typed
+	for _, u := range all {
+		if u.Name == typed {
+			return typed, nil
+		}
+		if oneLine(u.Name) == typed {
+			name = u.Name
+		}
+	}
+	return name, err
 }
