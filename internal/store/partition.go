@@ -36,7 +36,8 @@ type Partition struct {
 	// readers know, or 0.
 	unstable atomic.Int64
 	// abortedTo is above the last marker with an aborted transaction on disk, or 0.
-	abortedTo atomic.Int64
+	abortedTo    atomic.Int64
+	abortedIndex abortedIndex
 	// removing counts the compactions that remove markers, before they do; see Read.
 	removing atomic.Uint64
 

@@ -35,13 +35,17 @@ type Fetch struct {
 	// point may have it used again.
 	Alloc func(n int) []byte
 
-	end     base.Offset // what is read lies below
-	removed uint64      // Partition.removed as of the tail's batches
-	imports uint64      // shard.imports as of them
+	end base.Offset // what is read lies below
+	gen generation  // as of the tail's batches
+
+	// sorted is sortedFrom by producer and marker, for IsAborted. It is stale unless sortedFrom is Aborted.
+	sorted, sortedFrom []AbortedTransaction
 }
 
 // forget drops what was read.
-func (f *Fetch) forget() { f.Batches, f.Bytes, f.Aborted = f.Batches[:0], 0, f.Aborted[:0] }
+func (f *Fetch) forget() {
+	f.Batches, f.Bytes, f.Aborted, f.sortedFrom = f.Batches[:0], 0, f.Aborted[:0], nil
+}
 
 // alloc returns memory of n bytes with any content.
 func (f *Fetch) alloc(n int) []byte {
@@ -165,10 +169,7 @@ func (p *Partition) takeTail(f *Fetch, from base.Offset, maxBytes int) (proposed
 	if p.dropped {
 		return nil, ErrPartitionDropped
 	}
-	f.removed = p.removed
-	if p.sh != nil {
-		f.imports = p.sh.imports.Load()
-	}
+	f.gen = p.generationLocked()
 	for _, b := range p.tail.find(from) {
 		// A batch is pushed before the high watermark moves past it.
 		if b.base >= f.end || (f.Bytes > 0 && f.Bytes+len(b.bytes) > maxBytes) {

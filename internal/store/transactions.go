@@ -316,26 +316,49 @@ func (p *Partition) loadAborted(db pebble.Reader) error {
 }
 
 // scanAborted calls fn for the aborted transactions that have offsets in [lo, hi). Those that
-// are open at hi are not among them. The iterator is over the partition's aborted transactions.
-func (p *Partition) scanAborted(it *pebble.Iterator, lo, hi base.Offset, fn func(e *abortedEntry)) error {
+// are open at hi are not among them. The iterator is over the partition's aborted transactions, and
+// was created after gen was taken.
+func (p *Partition) scanAborted(it *pebble.Iterator, gen generation, lo, hi base.Offset, fn func(e *abortedEntry)) error {
 	var e abortedEntry
-	for ok := it.SeekGE(entryKey(kindAborted, p.id, lo)); ok; ok = it.Next() {
-		e.marker = entryOffset(it.Key())
-		v, err := it.ValueAndErr()
-		if err == nil {
-			err = e.decode(v)
-		}
-		if err != nil {
-			return &CorruptBatchError{p.id, e.marker, err}
+	unrelated := 0
+	for ok := it.SeekGE(entryKey(kindAborted, p.id, lo)); ok; {
+		if err := p.decodeAborted(it, &e); err != nil {
+			return err
 		}
 		if e.first < hi {
 			fn(&e)
+		} else {
+			unrelated++
 		}
 		if e.stable >= hi {
 			break // all that began below hi had ended
 		}
+		if unrelated < abortedRunEntries {
+			ok = it.Next()
+			continue
+		}
+		unrelated = 0
+		next, err := p.abortedIndex.skip(p, it, gen, &e, hi)
+		if err != nil {
+			return err
+		}
+		ok = it.SeekGE(entryKey(kindAborted, p.id, next))
 	}
 	return it.Error()
+}
+
+// decodeAborted decodes the aborted transaction at the iterator's position.
+func (p *Partition) decodeAborted(it *pebble.Iterator, e *abortedEntry) error {
+	p.abortedIndex.decoded.Add(1)
+	e.marker = entryOffset(it.Key())
+	v, err := it.ValueAndErr()
+	if err == nil {
+		err = e.decode(v)
+	}
+	if err != nil {
+		return &CorruptBatchError{p.id, e.marker, err}
+	}
+	return nil
 }
 
 // AbortedTransaction is one of which a reader got batches. The producer's batches from First on
@@ -346,18 +369,23 @@ type AbortedTransaction struct {
 	Marker     base.Offset // which ends it
 }
 
-// IsAborted tells whether a batch that was read is of an aborted transaction.
+// IsAborted tells whether a batch that was read is of an aborted transaction. It takes logarithmic
+// time, and must not be called concurrently.
 func (f *Fetch) IsAborted(h *recordbatch.Header) bool {
 	if len(f.Aborted) == 0 || !h.IsTransactional() || h.IsControl() {
 		return false
 	}
-	i, _ := slices.BinarySearchFunc(f.Aborted, h.BaseOffset, func(a AbortedTransaction, at base.Offset) int { return cmp.Compare(a.Marker, at) })
-	for _, a := range f.Aborted[i:] {
-		if a.ProducerID == h.ProducerID {
-			return a.First <= h.BaseOffset // of its next marker that aborts
-		}
+	if len(f.sortedFrom) != len(f.Aborted) || &f.sortedFrom[0] != &f.Aborted[0] {
+		f.sortedFrom, f.sorted = f.Aborted, append(f.sorted[:0], f.Aborted...)
+		slices.SortFunc(f.sorted, compareAborted)
 	}
-	return false
+	// The producer's next abort marker.
+	i, _ := slices.BinarySearchFunc(f.sorted, AbortedTransaction{ProducerID: h.ProducerID, Marker: h.BaseOffset}, compareAborted)
+	return i < len(f.sorted) && f.sorted[i].ProducerID == h.ProducerID && f.sorted[i].First <= h.BaseOffset
+}
+
+func compareAborted(a, b AbortedTransaction) int {
+	return cmp.Or(cmp.Compare(a.ProducerID, b.ProducerID), cmp.Compare(a.Marker, b.Marker))
 }
 
 // readAborted adds the aborted transactions of the batches that were read from an offset on. The
@@ -368,7 +396,7 @@ func (p *Partition) readAborted(f *Fetch, view *pebble.Iterator, from base.Offse
 	if err != nil {
 		return err
 	}
-	return p.scanAborted(view, from, last.NextOffset(), func(e *abortedEntry) {
+	return p.scanAborted(view, f.gen, from, last.NextOffset(), func(e *abortedEntry) {
 		f.Aborted = append(f.Aborted, AbortedTransaction{ProducerID: e.producer, First: e.first, Marker: e.marker})
 	})
 }
@@ -398,7 +426,7 @@ func (p *Partition) tailAborted(f *Fetch, from base.Offset) (same bool, err erro
 		f.forget()
 		return false, err
 	}
-	if same = p.removing.Load() == f.removed && (p.sh == nil || (f.imports%2 == 0 && p.sh.imports.Load() == f.imports)); same {
+	if same = p.isCurrent(f.gen); same {
 		err = p.readAborted(f, view, from)
 	}
 	if err = errors.Join(err, view.Close()); err != nil || !same {

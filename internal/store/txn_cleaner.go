@@ -49,13 +49,16 @@ func (t *txnCleaner) aborted(p *Partition, b *storedBatch) (bool, error) {
 }
 
 func (t *txnCleaner) load(p *Partition, from base.Offset) (err error) {
+	p.mu.RLock()
+	gen := p.generationLocked()
+	p.mu.RUnlock()
 	it, err := p.store.db.NewIter(p.bounds(kindAborted, 0, math.MaxInt64))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	t.known, t.from, t.to = make(map[int64][]abortedEntry), from, from+abortedWindow
-	return p.scanAborted(it, t.from, t.to, func(e *abortedEntry) {
+	return p.scanAborted(it, gen, t.from, t.to, func(e *abortedEntry) {
 		t.known[e.producer] = append(t.known[e.producer], *e)
 	})
 }
