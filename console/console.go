@@ -25,7 +25,7 @@ import (
 const (
 	// patience is how long brokers may take for what a page needs.
 	patience = 15 * time.Second
-	// readersMax bounds those who read or search records at a time: each holds a few MiB.
+	// readersMax bounds those who read or search records at a time: each holds one Fetch response and batchBytes.
 	readersMax = 8
 	// formBytesMax bounds a form. The largest has a record's value, or the offsets of a group.
 	formBytesMax = 24 << 20
@@ -71,6 +71,7 @@ type Console struct {
 	cancel   context.CancelFunc
 	secret   []byte // that tokens are made with
 	readers  chan struct{}
+	large    chan struct{} // see largeBatchesMax
 	handlers map[string]handler
 	pages    *pages
 
@@ -110,7 +111,7 @@ func Connect(client []kgo.Opt, opts ...Option) (*Console, error) {
 }
 
 func newConsole(log *leat.Log, memory *memoryListener, client []kgo.Opt, opts []Option) (*Console, error) {
-	c := &Console{log: log, memory: memory, options: slices.Clone(client), logger: slog.New(slog.DiscardHandler), secret: []byte(rand.Text()), readers: make(chan struct{}, readersMax), pages: new(pages)}
+	c := &Console{log: log, memory: memory, options: slices.Clone(client), logger: slog.New(slog.DiscardHandler), secret: []byte(rand.Text()), readers: make(chan struct{}, readersMax), large: make(chan struct{}, largeBatchesMax), pages: new(pages)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	for _, o := range opts {
 		if o != nil {

@@ -2,12 +2,10 @@ package console
 
 import (
 	"bytes"
-	"encoding/json"
 	"net/url"
-	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // filter says which records are looked for.
@@ -44,7 +42,7 @@ func (f *filter) Empty() bool {
 	return f.Text == "" && (f.Name == "" || f.Where == "" || f.Where == "key" || f.Where == "value")
 }
 
-func (f *filter) match(r *kgo.Record) bool {
+func (f *filter) match(r *recordbatch.Record) bool {
 	if f.Empty() {
 		return true
 	}
@@ -61,12 +59,12 @@ func (f *filter) match(r *kgo.Record) bool {
 	return bytes.Contains(r.Value, f.text) || bytes.Contains(r.Key, f.text) || f.matchHeader(r)
 }
 
-func (f *filter) matchHeader(r *kgo.Record) bool {
-	for _, h := range r.Headers {
-		if f.Where == "header" && f.Name != "" && h.Key != f.Name {
+func (f *filter) matchHeader(r *recordbatch.Record) bool {
+	for key, value := range r.AllHeaders() {
+		if f.Where == "header" && f.Name != "" && string(key) != f.Name {
 			continue
 		}
-		if bytes.Contains(h.Value, f.text) || f.Name == "" && strings.Contains(h.Key, f.Text) {
+		if bytes.Contains(value, f.text) || f.Name == "" && bytes.Contains(key, f.text) {
 			return true
 		}
 	}
@@ -78,35 +76,14 @@ func (f *filter) matchJSON(value []byte) bool {
 	if !looksLikeJSON(value) || !bytes.Contains(value, f.text) && !bytes.ContainsAny(value, `\`) {
 		return false
 	}
-	dec := json.NewDecoder(bytes.NewReader(value))
-	dec.UseNumber()
-	var at any
-	if dec.Decode(&at) != nil {
+	switch at := jsonAt(value, f.path); {
+	case at == nil:
 		return false
+	case at[0] == '"':
+		return containsUnescaped(at[1:len(at)-1], f.text)
+	default:
+		return bytes.Contains(at, f.text) || containsUnescaped(at, f.text)
 	}
-	for _, part := range f.path {
-		switch v := at.(type) {
-		case map[string]any:
-			next, ok := v[part]
-			if !ok {
-				return false
-			}
-			at = next
-		case []any:
-			i, err := strconv.Atoi(part)
-			if err != nil || i < 0 || i >= len(v) {
-				return false
-			}
-			at = v[i]
-		default:
-			return false
-		}
-	}
-	if s, ok := at.(string); ok {
-		return strings.Contains(s, f.Text)
-	}
-	b, err := json.Marshal(at)
-	return err == nil && bytes.Contains(b, f.text)
 }
 
 // looksLikeJSON reports whether bytes begin like an object or a list.

@@ -170,7 +170,7 @@ func (c *Console) checkLogin() error {
 
 // as returns a console for somebody who logs in, coming from an address.
 func (c *Console) as(user, password string, from net.Addr) *Console {
-	one := &Console{readOnly: c.readOnly, logger: c.logger, secret: c.secret, readers: c.readers, pages: c.pages, user: user}
+	one := &Console{readOnly: c.readOnly, logger: c.logger, secret: c.secret, readers: c.readers, large: c.large, pages: c.pages, user: user}
 	one.ctx, one.cancel = context.WithCancel(c.ctx)
 	auth := scram.Auth{User: user, Pass: password}
 	one.options = append(slices.Clone(c.options), kgo.SASL(auth.AsSha256Mechanism(), auth.AsSha512Mechanism()))

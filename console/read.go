@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 const (
@@ -33,31 +32,15 @@ type span struct {
 	from, to  int64
 }
 
-// unpacker bounds what the batches of an answer unpack to, all together.
-type unpacker struct {
-	recordbatch.Decompressor
-	left int
-}
-
-// Decompress implements kgo.Decompressor.
-func (u *unpacker) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
-	if u.left <= 0 {
-		return nil, kgo.ErrMaxDecompress // what came before is taken, and the rest is asked for again
-	}
-	out, err := u.Decompressor.Decompress(recordbatch.Codec(codec), src)
-	u.Detach() // the records lie in it
-	u.left -= len(out)
-	return out, err
-}
-
 // read reads spans of a topic and hands over each record, those of a partition in their order, until
 // all is read or each returns false. Records are not kept after each has returned: it copies what it
-// needs. Spans are left where reading came to. At the end of the log it waits for so long for more.
-func (c *Console) read(ctx context.Context, t *topic, spans []*span, wait time.Duration, each func(*kgo.Record) bool) error {
+// needs. Spans are left where reading came to.
+func (c *Console) read(ctx context.Context, t *topic, spans []*span, each recordFunc) error {
 	client, err := c.connect()
 	if err != nil {
 		return err
 	}
+	d := c.newDecoder(each)
 	for attempts := 0; ; {
 		byLeader := make(map[int32][]*span)
 		for _, s := range spans {
@@ -74,12 +57,12 @@ func (c *Console) read(ctx context.Context, t *topic, spans []*span, wait time.D
 				return &pageError{status: 503, text: fmt.Sprintf("Partition %d of %s has no leader, so nobody can read it.", list[0].partition.Number, t.Name),
 					todo: "Start the nodes that have its replicas; the topic's page names them."}
 			}
-			more, err := c.fetch(ctx, client, t, leader, list, wait, each)
+			err := c.fetch(ctx, client, t, leader, list, 0, d)
 			if errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.FencedLeaderEpoch) || errors.Is(err, kerr.UnknownLeaderEpoch) {
 				moved = true
 				continue
 			}
-			if err != nil || !more {
+			if err != nil || d.ended {
 				return err
 			}
 		}
@@ -119,7 +102,7 @@ func (c *Console) followLeaders(ctx context.Context, topic string, spans []*span
 }
 
 // fetch asks a leader once, and moves the spans.
-func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leader int32, spans []*span, wait time.Duration, each func(*kgo.Record) bool) (more bool, err error) {
+func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leader int32, spans []*span, wait time.Duration, d *decoder) error {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel = int32(wait.Milliseconds()), 1, fetchBytes, 1
 	rt := kmsg.NewFetchRequestTopic()
@@ -134,13 +117,12 @@ func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leade
 	req.Topics = append(req.Topics, rt)
 	answer, err := client.Broker(int(leader)).RetriableRequest(ctx, req)
 	if err != nil {
-		return false, err
+		return err
 	}
 	resp := answer.(*kmsg.FetchResponse)
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return false, err
+		return err
 	}
-	u := &unpacker{left: recordbatch.DefaultMaxDecompressedBytes}
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
 			rp := &resp.Topics[i].Partitions[j]
@@ -148,34 +130,28 @@ func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leade
 			if s == nil {
 				continue
 			}
-			o := kgo.ProcessFetchPartitionOpts{Offset: s.from, IsolationLevel: kgo.ReadCommitted(), Topic: t.Name, Partition: rp.Partition}
-			got, next := kgo.ProcessFetchPartition(o, rp, u, nil)
-			rp.RecordBatches = nil
-			if errors.Is(got.Err, kerr.OffsetOutOfRange) && got.LogStartOffset > s.from { // retention was quicker
-				s.from = got.LogStartOffset
+			err := kerr.ErrorForCode(rp.ErrorCode)
+			if errors.Is(err, kerr.OffsetOutOfRange) && rp.LogStartOffset > s.from { // retention was quicker
+				s.from = rp.LogStartOffset
 				continue
 			}
-			if got.Err != nil && (u.left > 0 || len(got.Records) == 0 && len(resp.Topics[i].Partitions) == 1) {
-				return false, c.lacks(fmt.Errorf("topic %q partition %d from offset %d on: %w", t.Name, rp.Partition, s.from, got.Err), access.OnTopic(kmsg.ACLOperationRead, t.Name))
+			if err == nil {
+				err = d.partition(ctx, s, rp)
 			}
-			for _, r := range got.Records {
-				if r.Offset >= s.to {
-					break
-				}
-				s.from = r.Offset + 1
-				if !each(r) {
-					return false, nil
-				}
+			if err != nil {
+				return c.lacks(fmt.Errorf("topic %q partition %d from offset %d on: %w", t.Name, rp.Partition, s.from, err), access.OnTopic(kmsg.ACLOperationRead, t.Name))
 			}
-			s.from = max(s.from, next)
-			end := got.LastStableOffset
+			if d.ended {
+				return nil
+			}
+			end := rp.LastStableOffset
 			if end < 0 {
-				end = got.HighWatermark
+				end = rp.HighWatermark
 			}
 			if s.from >= end && s.to < forever { // there is less than there was
 				s.from = s.to
 			}
 		}
 	}
-	return true, nil
+	return nil
 }

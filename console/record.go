@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,12 +16,18 @@ import (
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 const (
 	// shownBytes is how much of a key, value or header a page shows; the rest can be downloaded.
 	shownBytes = 64 << 10
 	hexBytes   = 4 << 10
+	// headersMax is how many headers a page shows.
+	headersMax = 100
+	// downloadPieceBytes is how much of a download a client must accept within patience.
+	downloadPieceBytes = 64 << 10
 	// treeNodesMax and treeDepthMax bound the JSON that is shown folded.
 	treeNodesMax = 5000
 	treeDepthMax = 40
@@ -29,7 +36,10 @@ const (
 // recordData is what the page of one record shows.
 type recordData struct {
 	Topic     *topic
-	Record    *kgo.Record
+	Partition int32
+	Offset    int64
+	Stamp     time.Time
+	Bytes     int // of the value
 	Key       preview
 	Headers   []headerText
 	Command   string // that stores it again, "" if it is too long for a shell
@@ -38,7 +48,6 @@ type recordData struct {
 	Tree      *jsonNode
 	Text      multiline
 	Cut       bool // the value goes on
-	Partition *partition
 }
 
 type headerText struct {
@@ -54,29 +63,27 @@ func clipped(b []byte, most int) multiline {
 	return s
 }
 
-func (c *Console) record(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := within(r)
-	defer cancel()
-	q := r.URL.Query()
-	_, t, err := c.topicOf(ctx, q.Get("topic"))
-	if err != nil {
-		return err
-	}
-	rec, err := c.one(ctx, t, q.Get("partition"), q.Get("offset"))
-	if err != nil {
-		return err
-	}
-	d := recordData{Topic: t, Record: rec, Key: newPreview(rec.Key), View: q.Get("view"), Partition: t.Partitions[0]}
+// newRecordData copies the bounded part of a record that its page shows.
+func newRecordData(t *topic, partition int32, rec *recordbatch.Record, view string) *recordData {
+	d := &recordData{Topic: t, Partition: partition, Offset: int64(rec.Offset), Stamp: time.UnixMilli(rec.Timestamp), Bytes: len(rec.Value), Key: newPreview(rec.Key), View: view}
 	d.Key.Text = clipped(rec.Key, hexBytes)
-	for _, h := range rec.Headers[:min(len(rec.Headers), 100)] {
-		d.Headers = append(d.Headers, headerText{string(clipped([]byte(h.Key), 1000)), clipped(h.Value, hexBytes)})
+	fits := len(rec.Key)+len(rec.Value) <= commandBytes && len(rec.RawHeaders) <= 4*commandBytes && rec.NumHeaders <= headersMax
+	again := &kgo.Record{Topic: t.Name, Key: rec.Key, Value: rec.Value}
+	for key, value := range rec.AllHeaders() {
+		if len(d.Headers) == headersMax {
+			break
+		}
+		d.Headers = append(d.Headers, headerText{string(clipped(key, 1000)), clipped(value, hexBytes)})
+		if fits {
+			again.Headers = append(again.Headers, kgo.RecordHeader{Key: string(key), Value: value})
+		}
 	}
-	if len(rec.Key)+len(rec.Value) <= commandBytes && len(rec.Headers) <= 100 {
-		d.Command = produceCommand(rec)
+	if fits {
+		d.Command = produceCommand(again)
 	}
 	if looksLikeJSON(rec.Value) {
-		d.Tree, err = newTree(rec.Value)
-		d.IsJSON = err == nil
+		tree, err := newTree(rec.Value)
+		d.Tree, d.IsJSON = tree, err == nil
 	}
 	if d.View != "text" && d.View != "hex" && (d.View != "json" || !d.IsJSON) {
 		switch {
@@ -94,15 +101,29 @@ func (c *Console) record(w http.ResponseWriter, r *http.Request) error {
 	case "hex":
 		d.Text, d.Cut = multiline(hex.Dump(rec.Value[:min(len(rec.Value), hexBytes)])), len(rec.Value) > hexBytes
 	}
+	return d
+}
+
+func (c *Console) record(w http.ResponseWriter, r *http.Request) error {
+	ctx, cancel := within(r)
+	defer cancel()
+	q := r.URL.Query()
+	var d *recordData
+	err := c.withRecord(ctx, q, func(t *topic, partition int32, rec *recordbatch.Record) {
+		d = newRecordData(t, partition, rec, q.Get("view"))
+	})
+	if err != nil {
+		return err
+	}
 	if q.Get("part") == "" {
-		return c.render(w, r, "record", http.StatusOK, page{Title: fmt.Sprintf("%s: record %d of partition %d", t.Name, rec.Offset, rec.Partition), Section: "topics", Data: &d})
+		return c.render(w, r, "record", http.StatusOK, page{Title: fmt.Sprintf("%s: record %d of partition %d", d.Topic.Name, d.Offset, d.Partition), Section: "topics", Data: d})
 	}
 	tmpl, err := c.template("record")
 	if err != nil {
 		return err
 	}
 	var b bytes.Buffer
-	if err := tmpl.ExecuteTemplate(&b, "record", &d); err != nil {
+	if err := tmpl.ExecuteTemplate(&b, "record", d); err != nil {
 		return err
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
@@ -129,24 +150,31 @@ func (c *Console) download(w http.ResponseWriter, r *http.Request) error {
 	ctx, cancel := within(r)
 	defer cancel()
 	q := r.URL.Query()
-	_, t, err := c.topicOf(ctx, q.Get("topic"))
-	if err != nil {
-		return err
-	}
-	rec, err := c.one(ctx, t, q.Get("partition"), q.Get("offset"))
-	if err != nil {
-		return err
-	}
-	what, b := "value", rec.Value
-	if q.Get("of") == "key" {
-		what, b = "key", rec.Key
-	}
-	h := w.Header()
-	h.Set("Content-Type", "application/octet-stream")
-	h.Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s-%d-%d.%s"`, fileName(t.Name), rec.Partition, rec.Offset, what))
-	h.Set("Content-Length", strconv.Itoa(len(b)))
-	if _, err := w.Write(b); err != nil {
-		c.logger.Debug("console: a download was not taken", "err", err)
+	return c.withRecord(ctx, q, func(t *topic, partition int32, rec *recordbatch.Record) {
+		what, b := "value", rec.Value
+		if q.Get("of") == "key" {
+			what, b = "key", rec.Key
+		}
+		h := w.Header()
+		h.Set("Content-Type", "application/octet-stream")
+		h.Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s-%d-%d.%s"`, fileName(t.Name), partition, rec.Offset, what))
+		h.Set("Content-Length", strconv.Itoa(len(b)))
+		if err := writePieces(w, b); err != nil {
+			c.logger.Debug("console: a download was not taken", "err", err)
+		}
+	})
+}
+
+// writePieces fails if the client stops reading, so that it cannot hold a reader's memory indefinitely.
+func writePieces(w http.ResponseWriter, b []byte) error {
+	out := http.NewResponseController(w)
+	for piece := range slices.Chunk(b, downloadPieceBytes) {
+		if err := out.SetWriteDeadline(time.Now().Add(patience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+			return err
+		}
+		if _, err := w.Write(piece); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -241,6 +269,3 @@ func readNode(dec *json.Decoder, left *int, depth int) (*jsonNode, error) {
 	}
 	return n, err
 }
-
-// Stamp is when the record was made.
-func (d *recordData) Stamp() time.Time { return d.Record.Timestamp }

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 const (
@@ -333,15 +334,15 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 	}
 	var rows []row
 	took := time.Now()
+	d := c.newDecoder(func(partition int32, r *recordbatch.Record) bool {
+		if s.scanned++; s.filter.match(r) {
+			rows = append(rows, newRow(partition, r))
+		}
+		return len(rows) < foundMax
+	})
 	for {
 		// One round at a time, so that what came is shown before there is more.
-		err := c.round(ctx, s.topic, spans, func(r *kgo.Record) bool {
-			if s.scanned++; s.filter.match(r) {
-				rows = append(rows, newRow(r))
-			}
-			return len(rows) < foundMax
-		})
-		if err != nil {
+		if err := c.round(ctx, s.topic, spans, d); err != nil {
 			return err
 		}
 		if len(rows) > 0 || time.Since(took) > followWait {
@@ -355,7 +356,7 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 }
 
 // round is read for one answer of each leader.
-func (c *Console) round(ctx context.Context, t *topic, spans []*span, each func(*kgo.Record) bool) error {
+func (c *Console) round(ctx context.Context, t *topic, spans []*span, d *decoder) error {
 	client, err := c.connect()
 	if err != nil {
 		return err
@@ -369,7 +370,8 @@ func (c *Console) round(ctx context.Context, t *topic, spans []*span, each func(
 		wait = followWait / time.Duration(10*len(byLeader))
 	}
 	for leader, list := range byLeader {
-		if _, err := c.fetch(ctx, client, t, leader, list, wait, each); err != nil {
+		d.ended = false
+		if err := c.fetch(ctx, client, t, leader, list, wait, d); err != nil {
 			if ctx.Err() != nil {
 				return err
 			}
@@ -426,34 +428,37 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 	return done(w, r, "records", "topic", t.Name, "stored", strconv.Itoa(int(stored.Partition)), "as", strconv.FormatInt(stored.Offset, 10))
 }
 
-// one returns a record.
-func (c *Console) one(ctx context.Context, t *topic, number, offset string) (*kgo.Record, error) {
+// withRecord calls use with the record that a query names. The record is valid until use returns, and
+// counts against the memory budget until then.
+func (c *Console) withRecord(ctx context.Context, q url.Values, use func(t *topic, partition int32, r *recordbatch.Record)) error {
+	_, t, err := c.topicOf(ctx, q.Get("topic"))
+	if err != nil {
+		return err
+	}
+	number, offset := q.Get("partition"), q.Get("offset")
 	n, err := strconv.ParseInt(number, 10, 32)
 	at, err2 := strconv.ParseInt(offset, 10, 64)
 	if err != nil || err2 != nil || at < 0 {
-		return nil, wrongInput("Partition %q and offset %q must be numbers.", number, offset)
+		return wrongInput("Partition %q and offset %q must be numbers.", number, offset)
 	}
 	i := slices.IndexFunc(t.Partitions, func(p *partition) bool { return int64(p.Number) == n })
 	if i < 0 {
-		return nil, wrongInput("Topic %s has no partition %d.", t.Name, n)
+		return wrongInput("Topic %s has no partition %d.", t.Name, n)
 	}
 	back, err := c.borrow(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer back()
-	var found *kgo.Record
-	p := t.Partitions[i]
-	err = c.read(ctx, t, []*span{{p, at, at + 1}}, 0, func(r *kgo.Record) bool {
-		found = r
+	found := false
+	err = c.read(ctx, t, []*span{{t.Partitions[i], at, at + 1}}, func(partition int32, r *recordbatch.Record) bool {
+		found = true
+		use(t, partition, r)
 		return false
 	})
-	if errors.Is(err, kerr.OffsetOutOfRange) {
-		err = nil
-	}
-	if err == nil && found == nil {
-		err = &pageError{status: http.StatusNotFound, text: fmt.Sprintf("There is no record at offset %d of partition %d of %s.", at, n, t.Name),
+	if !found && (err == nil || errors.Is(err, kerr.OffsetOutOfRange)) {
+		return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("There is no record at offset %d of partition %d of %s.", at, n, t.Name),
 			todo: "Retention or compaction may have removed it, or nothing was stored there. Look at the records that there are."}
 	}
-	return found, err
+	return err
 }

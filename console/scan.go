@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 const (
@@ -49,8 +49,8 @@ func newPreview(b []byte) preview {
 	return p
 }
 
-func newRow(r *kgo.Record) row {
-	return row{r.Partition, r.Offset, r.Timestamp, newPreview(r.Key), newPreview(r.Value), len(r.Headers)}
+func newRow(partition int32, r *recordbatch.Record) row {
+	return row{partition, int64(r.Offset), time.UnixMilli(r.Timestamp), newPreview(r.Key), newPreview(r.Value), r.NumHeaders}
 }
 
 // scan goes through partitions of a topic: back from the newest record, or forward.
@@ -127,10 +127,11 @@ func (s *scan) locate(ctx context.Context, places []*place) error {
 	return context.Cause(ctx)
 }
 
-// advance reads the next piece of some places, whose rows it sets.
+// advance reads the next piece of some places, whose rows it sets. A small batch can hold millions of
+// matches, so a place keeps a bounded number of them and leaves the others for its next piece.
 func (s *scan) advance(ctx context.Context, places []*place) error {
 	spans := make([]*span, len(places))
-	byNumber := make(map[int32]*place, len(places))
+	byNumber := make(map[int32]int, len(places))
 	for i, p := range places {
 		from, to := p.low, min(p.low+p.step, p.high)
 		if s.back {
@@ -141,18 +142,31 @@ func (s *scan) advance(ctx context.Context, places []*place) error {
 		}
 		spans[i] = &span{p.partition, from, to}
 		s.scanned += to - from
-		byNumber[p.partition.Number] = p
+		byNumber[p.partition.Number] = i
 		most := int64(math.MaxInt32)
 		if n := p.partition.Records(); n > 0 && p.partition.Bytes > 0 {
 			most = max(stepBytes*n/p.partition.Bytes, 1)
 		}
 		p.step = min(p.step*4, most)
 	}
-	err := s.console.read(ctx, s.topic, spans, 0, func(r *kgo.Record) bool {
-		if s.filter.match(r) {
-			p := byNumber[r.Partition]
-			p.rows = append(p.rows, newRow(r))
+	keep := max(foundMax/max(len(places), 1), rowsMax)
+	err := s.console.read(ctx, s.topic, spans, func(partition int32, r *recordbatch.Record) bool {
+		if !s.filter.match(r) {
+			return true
 		}
+		i := byNumber[partition]
+		p, at := places[i], int64(r.Offset)
+		switch {
+		case s.back && len(p.rows) == 2*keep:
+			p.rows = slices.Delete(p.rows, 0, keep)
+			s.scanned -= p.rows[0].Offset - p.high
+			p.high, p.step = p.rows[0].Offset, int64(keep)
+		case !s.back && len(p.rows) == keep:
+			s.scanned -= p.low - at
+			p.low, spans[i].to = at, at
+			return true
+		}
+		p.rows = append(p.rows, newRow(partition, r))
 		return true
 	})
 	for _, p := range places {

@@ -1,0 +1,147 @@
+package console
+
+import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
+	"strconv"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// A JSON search walks the bytes of a value and builds nothing: Go values would take up to a hundred times
+// their size.
+
+const (
+	jsonSpace = " \t\r\n"
+	// searchWindowBytes is how much of a value is unescaped at a time.
+	searchWindowBytes = 16 << 10
+)
+
+// jsonAt returns the value at a path in the object or array that b begins with, or nil if there is none or
+// the JSON is invalid. Of duplicate keys the last one counts.
+func jsonAt(b []byte, path []string) []byte {
+	if b, _ = cutJSON(b); !json.Valid(b) {
+		return nil
+	}
+	for _, part := range path {
+		if b = jsonChild(b, part); b == nil {
+			return nil
+		}
+	}
+	return b
+}
+
+// jsonChild returns a field or an element of valid JSON, or nil.
+func jsonChild(b []byte, name string) (child []byte) {
+	index, err := strconv.Atoi(name)
+	object := b[0] == '{'
+	if !object && (b[0] != '[' || err != nil) {
+		return nil
+	}
+	for i, rest := 0, b[1:]; ; i++ {
+		var key, value []byte
+		if object {
+			key, rest = cutJSON(bytes.TrimLeft(rest, ","+jsonSpace))
+		}
+		if value, rest = cutJSON(bytes.TrimLeft(rest, ",:"+jsonSpace)); len(value) == 0 {
+			return child
+		}
+		if object && equalUnescaped(key[1:len(key)-1], name) || !object && i == index {
+			child = value
+		}
+	}
+}
+
+// cutJSON splits b after its first value, without validating it. The value is empty at a closing bracket.
+func cutJSON(b []byte) (value, rest []byte) {
+	b = bytes.TrimLeft(b, jsonSpace)
+	if len(b) == 0 || !strings.ContainsRune(`{["`, rune(b[0])) {
+		if i := bytes.IndexAny(b, ",]}"+jsonSpace); i >= 0 {
+			return b[:i], b[i:]
+		}
+		return b, nil
+	}
+	depth, quoted := 0, false
+	for i := 0; i < len(b); i++ {
+		switch c := b[i]; {
+		case c == '"':
+			quoted = !quoted
+		case quoted && c == '\\':
+			i++
+		case quoted:
+		case c == '{', c == '[':
+			depth++
+		case c == '}', c == ']':
+			depth--
+		}
+		if depth == 0 && !quoted {
+			return b[:i+1], b[i+1:]
+		}
+	}
+	return b, nil
+}
+
+// equalUnescaped reports whether the content of a valid JSON string is s.
+func equalUnescaped(b []byte, s string) bool {
+	for len(b) > 0 {
+		r, n := nextJSONRune(b)
+		want, size := utf8.DecodeRuneInString(s)
+		if size == 0 || r != want {
+			return false
+		}
+		b, s = b[n:], s[size:]
+	}
+	return s == ""
+}
+
+// containsUnescaped reports whether valid JSON, or the content of a string in it, contains text once its
+// escapes are decoded.
+func containsUnescaped(b, text []byte) bool {
+	if len(text) == 0 || bytes.IndexByte(b, '\\') < 0 {
+		return bytes.Contains(b, text)
+	}
+	size := min(searchWindowBytes+2*len(text), len(b))
+	window := make([]byte, 0, size+utf8.UTFMax)
+	for len(b) > 0 {
+		r, n := nextJSONRune(b)
+		if window, b = utf8.AppendRune(window, r), b[n:]; len(window) < searchWindowBytes+2*len(text) {
+			continue
+		}
+		if bytes.Contains(window, text) {
+			return true
+		}
+		window = append(window[:0], window[len(window)-len(text):]...)
+	}
+	return bytes.Contains(window, text)
+}
+
+// nextJSONRune decodes the character or escape that valid JSON text begins with.
+func nextJSONRune(b []byte) (r rune, size int) {
+	if b[0] != '\\' {
+		return utf8.DecodeRune(b)
+	}
+	if i := strings.IndexByte(`"\/bfnrt`, b[1]); i >= 0 {
+		return rune("\"\\/\b\f\n\r\t"[i]), 2
+	}
+	if r = utf16Escape(b); !utf16.IsSurrogate(r) {
+		return r, 6
+	}
+	if r = utf16.DecodeRune(r, utf16Escape(b[6:])); r != utf8.RuneError {
+		return r, 12
+	}
+	return r, 6
+}
+
+// utf16Escape returns the code unit of the \uXXXX that b begins with, or utf8.RuneError.
+func utf16Escape(b []byte) rune {
+	var unit [2]byte
+	if len(b) < 6 || b[0] != '\\' || b[1] != 'u' {
+		return utf8.RuneError
+	}
+	if _, err := hex.Decode(unit[:], b[2:6]); err != nil {
+		return utf8.RuneError
+	}
+	return rune(unit[0])<<8 | rune(unit[1])
+}
