@@ -1,6 +1,7 @@
 package leatwatermill
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -38,8 +39,10 @@ func NewPublisher(log *leat.Log, cfg PublisherConfig) (*Publisher, error) {
 }
 
 // Publish stores messages and returns when they are durable, in the order in which they are given.
-// When the context of the first one ends it returns that one's error, and they may still become
-// stored. After an error some of the messages may be stored.
+// If the context of the first message ends during the call, other than by an ack, Publish returns the
+// context's error, and the messages may still be stored. A context that ended before the call is ignored,
+// because Watermill's Timeout middleware leaves one in every message; the producer's delivery timeout
+// still applies. After an error some of the messages may be stored.
 //
 // A topic must exist, unless the Log has AutoCreateTopics. A nil payload is a tombstone in a compacted
 // topic.
@@ -51,8 +54,10 @@ func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
 	if err != nil {
 		return err
 	}
-	_, err = p.producer.ProduceSync(messages[0].Context(), records...)
-	return err
+	return write(messages[0], func(ctx context.Context) error {
+		_, err := p.producer.ProduceSync(ctx, records...)
+		return err
+	})
 }
 
 func (p *Publisher) records(topic string, messages []*message.Message) ([]leat.Record, error) {
@@ -95,11 +100,11 @@ func (p *Publisher) Transactional(next message.HandlerFunc) message.HandlerFunc 
 		if from.stored.Load() { // a middleware outside of this one tries again
 			return nil, nil
 		}
+		topic := message.PublishTopicFromCtx(m.Context())
 		produced, err := next(m)
 		if err != nil {
 			return nil, err
 		}
-		topic := message.PublishTopicFromCtx(m.Context())
 		if topic == "" && len(produced) > 0 {
 			return nil, message.ErrOutputInNoPublisherHandler
 		}
@@ -107,11 +112,17 @@ func (p *Publisher) Transactional(next message.HandlerFunc) message.HandlerFunc 
 		if err != nil {
 			return nil, err
 		}
-		err = p.log.Update(m.Context(), func(tx *leat.Tx) error {
-			if err := tx.Produce(records...); err != nil {
+		err = write(m, func(ctx context.Context) error {
+			// After a nack or the loss of the partition, the record is delivered again.
+			if err := context.Cause(from.ctx); err != nil && !errors.Is(err, errAcked) {
 				return err
 			}
-			return tx.Mark(from.member, from.record)
+			return p.log.Update(ctx, func(tx *leat.Tx) error {
+				if err := tx.Produce(records...); err != nil {
+					return err
+				}
+				return tx.Mark(from.member, from.record)
+			})
 		})
 		if err != nil {
 			return nil, fmt.Errorf("leatwatermill: storing what came of %s/%d@%d: %w", from.record.Topic, from.record.Partition, from.record.Offset, err)

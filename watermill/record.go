@@ -46,6 +46,7 @@ func newMessage(r *leat.Record) *message.Message {
 
 // delivery is what the context of a message knows.
 type delivery struct {
+	ctx    context.Context // of the message as it was delivered, before any middleware
 	record leat.Record
 	member *leat.ConsumerGroup // nil without a group
 	stored atomic.Bool         // by Transactional, with all that came of it

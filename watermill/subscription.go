@@ -190,8 +190,9 @@ func (s *subscription) settle(l *lane, r *leat.Record) bool {
 // whatever comes behind it.
 func (s *subscription) offer(l *lane, r *leat.Record) (acked, again bool) {
 	d := &delivery{record: *r, member: s.member}
-	ctx, cancel := context.WithCancel(context.WithValue(s.ctx, deliveryKey{}, d))
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(context.WithValue(s.ctx, deliveryKey{}, d))
+	defer cancel(nil)
+	d.ctx = ctx
 	m := newMessage(r)
 	m.SetContext(ctx)
 	if l.ending.Err() != nil { // select takes either
@@ -204,6 +205,7 @@ func (s *subscription) offer(l *lane, r *leat.Record) (acked, again bool) {
 	}
 	select {
 	case <-m.Acked():
+		cancel(errAcked)
 		if s.member != nil {
 			s.member.Mark(*r)
 		}
