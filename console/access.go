@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,14 +32,18 @@ func (a accessAPIs) First() string {
 	return ""
 }
 
-// askAccessAPIs asks what the brokers serve. One that does not tell serves nothing of it.
+// askAccessAPIs asks what the brokers serve. It returns nil if none responds.
 func askAccessAPIs(ctx context.Context, client *kgo.Client) *accessAPIs {
 	all, err := kadm.NewClient(client).ApiVersions(ctx)
 	if err != nil {
 		return nil // the next one who looks asks again
 	}
-	var a accessAPIs
+	var a *accessAPIs // nil until a broker has responded
 	for _, b := range all {
+		if b.Err != nil {
+			continue
+		}
+		a = cmp.Or(a, new(accessAPIs))
 		serves := func(key kmsg.Key) bool {
 			_, ok := b.KeyMaxVersion(key.Int16())
 			return ok
@@ -47,7 +52,7 @@ func askAccessAPIs(ctx context.Context, client *kgo.Client) *accessAPIs {
 		a.Rights = a.Rights || serves(kmsg.DescribeACLs)
 		a.Quotas = a.Quotas || serves(kmsg.DescribeClientQuotas)
 	}
-	return &a
+	return a
 }
 
 // isDenied reports whether an error says that somebody lacks a right.
@@ -100,5 +105,5 @@ func sentence(err error) string {
 	case errors.Is(err, kerr.SecurityDisabled):
 		return "These brokers have no rules: whoever can connect may do everything."
 	}
-	return err.Error()
+	return "The list is unknown: " + err.Error()
 }

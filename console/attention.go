@@ -29,6 +29,13 @@ func (c *Console) troubles(s *snapshot, samples []sample) (out []trouble) {
 	if c.log != nil && c.log.Metrics().Storage.Failed {
 		out = append(out, trouble{true, "The disk failed, and nothing is stored any more.", "Free space or replace the disk, then start the program again. What was acknowledged is there.", link("cluster")})
 	}
+	for i, gap := range s.Gaps {
+		if i == 0 && s.NoQuorum() {
+			out = append(out, trouble{true, gap, "Start a majority of the nodes, and check the network between them.", link("cluster")})
+		} else {
+			out = append(out, trouble{false, gap, "Check that all nodes run and are reachable.", link("cluster")})
+		}
+	}
 	var offline, behind []string
 	for _, t := range s.Topics {
 		without, slow := 0, 0
@@ -88,7 +95,7 @@ func groupTroubles(s *snapshot, samples []sample) (out []trouble) {
 	var idle, slow int
 	for _, g := range s.Groups {
 		switch {
-		case g.Lag == 0:
+		case g.Lag <= 0:
 		case g.Idle():
 			if idle++; idle <= troublesMax {
 				out = append(out, trouble{false, fmt.Sprintf("Nobody works for group %s, and %s.", g.Name, plural(g.Lag, "record waits", "records wait")),
@@ -125,7 +132,7 @@ func fallsBehind(samples []sample, group string) bool {
 			return false
 		}
 		was, ok := samples[at-1].groupLag[group]
-		if !ok || was >= lag {
+		if !ok || was < 0 || was >= lag {
 			return false
 		}
 		lag = was
@@ -136,7 +143,7 @@ func fallsBehind(samples []sample, group string) bool {
 // some names a few of a list.
 func some(list []string) string {
 	if len(list) > troublesMax {
-		return strings.Join(list[:troublesMax], ", ") + fmt.Sprintf(" and %d more topics", len(list)-troublesMax)
+		return strings.Join(list[:troublesMax], ", ") + fmt.Sprintf(" and %d more", len(list)-troublesMax)
 	}
 	return strings.Join(list, ", ")
 }

@@ -29,7 +29,7 @@ type chartLine struct {
 	Area string // the same, down to the ground; only of the first
 }
 
-// point is a value at a moment.
+// point is a value at a moment. An unknown one interrupts the line.
 type point struct {
 	at    time.Time
 	value float64
@@ -58,18 +58,22 @@ func newChart(title string, now time.Time, thousand float64, format func(float64
 		}
 		line := chartLine{Name: names[i], Now: format(l[len(l)-1].value)}
 		var b strings.Builder
-		first, last := 0.0, 0.0
+		first, last, whole := 0.0, 0.0, true
 		for j, p := range l {
+			if p.value < 0 {
+				whole = false
+				continue
+			}
 			x := chartWidth * (1 - now.Sub(p.at).Seconds()/span.Seconds())
 			y := chartHeight * (1 - p.value/top)
-			b.WriteString(map[bool]string{true: "M", false: "L"}[j == 0])
+			b.WriteString(map[bool]string{true: "M", false: "L"}[j == 0 || l[j-1].value < 0])
 			b.WriteString(strconv.FormatFloat(max(x, 0), 'f', 1, 64) + " " + strconv.FormatFloat(y, 'f', 1, 64))
 			if last = max(x, 0); j == 0 {
 				first = last
 			}
 		}
 		line.Path = b.String()
-		if i == 0 {
+		if i == 0 && whole {
 			line.Area = line.Path + "L" + strconv.FormatFloat(last, 'f', 1, 64) + " 120L" + strconv.FormatFloat(first, 'f', 1, 64) + " 120Z"
 		}
 		c.Lines = append(c.Lines, line)
@@ -95,12 +99,14 @@ func niceTop(f, thousand float64) float64 {
 }
 
 // rates returns how much a counter grew a second between samples. A sample that does not have it
-// breaks the line.
-func rates(samples []sample, of func(*sample) (int64, bool)) (out []point) {
+// breaks the line, and one with a gap has an unknown rate.
+func rates(samples []sample, of func(*sample) (n int64, ok, gap bool)) (out []point) {
 	for i := 1; i < len(samples); i++ {
-		a, ok := of(&samples[i-1])
-		b, ok2 := of(&samples[i])
-		if d := samples[i].at.Sub(samples[i-1].at).Seconds(); ok && ok2 && d > 0 {
+		a, ok, _ := of(&samples[i-1])
+		b, ok2, gap := of(&samples[i])
+		if d := samples[i].at.Sub(samples[i-1].at).Seconds(); gap {
+			out = append(out, point{samples[i].at, unknown})
+		} else if ok && ok2 && d > 0 {
 			out = append(out, point{samples[i].at, float64(max(b-a, 0)) / d})
 		}
 	}
@@ -109,10 +115,10 @@ func rates(samples []sample, of func(*sample) (int64, bool)) (out []point) {
 
 // charts are those of the overview.
 func charts(samples []sample, now time.Time) []chart {
-	stored := rates(samples, func(s *sample) (int64, bool) { return s.stored, true })
-	read := rates(samples, func(s *sample) (int64, bool) { return s.read, !s.past })
-	in := rates(samples, func(s *sample) (int64, bool) { return s.in, true })
-	out := rates(samples, func(s *sample) (int64, bool) { return s.out, !s.past && s.out >= 0 })
+	stored := rates(samples, func(s *sample) (int64, bool, bool) { return s.stored, true, s.storedGap })
+	read := rates(samples, func(s *sample) (int64, bool, bool) { return s.read, !s.past, s.readGap })
+	in := rates(samples, func(s *sample) (int64, bool, bool) { return s.in, true, s.inGap })
+	out := rates(samples, func(s *sample) (int64, bool, bool) { return s.out, !s.past && s.out >= 0, false })
 	size := func(f float64) string { return formatBytes(int64(f)) + "/s" }
 	count := func(f float64) string { return formatRate(f) + "/s" }
 	return []chart{

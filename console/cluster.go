@@ -62,19 +62,25 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 	}
 	d := clusterData{Now: s, Nodes: s.Nodes}
 	var wg sync.WaitGroup
-	found := make([][]transfer, len(d.Nodes))
+	found, errs := make([][]transfer, len(d.Nodes)), make([]error, len(d.Nodes))
+	asking, cancel := context.WithTimeout(ctx, nodePatience)
+	defer cancel()
 	for i, n := range d.Nodes {
-		if !n.Down {
-			wg.Go(func() { found[i] = transfersTo(ctx, client, n.ID) })
+		if !n.Down && n.Drains {
+			wg.Go(func() { found[i], errs[i] = transfersTo(asking, client, n.ID) })
 		}
 	}
 	wg.Wait()
 	d.Transfers = slices.Concat(found...)
 	slices.SortFunc(d.Transfers, func(a, b transfer) int { return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.Shard, b.Shard)) })
-	for _, n := range d.Nodes {
+	gaps := slices.Clone(s.Gaps)
+	for i, n := range d.Nodes {
+		if errs[i] != nil {
+			gaps = append(gaps, fmt.Sprintf("The transfers to node %d are unknown: %v", n.ID, errs[i]))
+		}
 		d.Drains = d.Drains || n.Drains && len(d.Nodes) > 1
 	}
-	return c.render(w, r, "cluster", http.StatusOK, page{Title: "Cluster", Section: "cluster", Live: s.pace(), Data: &d})
+	return c.render(w, r, "cluster", http.StatusOK, page{Title: "Cluster", Section: "cluster", Live: s.pace(), Data: &d, Gaps: gaps})
 }
 
 // askNodes asks one node after the other until one answers: the one that it is about may be down.
@@ -102,21 +108,30 @@ func propertiesOf(names []string, nodes ...int32) *kmsg.DescribeConfigsRequest {
 }
 
 // drainStates fills in how far nodes are drained. Other Kafkas do not tell.
-func drainStates(ctx context.Context, client *kgo.Client, nodes []*node) {
+func drainStates(ctx context.Context, client *kgo.Client, nodes []*node) error {
 	ids := make([]int32, len(nodes))
 	for i, n := range nodes {
 		ids[i] = n.ID
 	}
 	resp, err := askNodes(ctx, client, nodes, propertiesOf([]string{drainingProperty, shardsProperty, obstacleProperty}, ids...))
 	if err != nil {
-		return
+		return err
 	}
-	for _, res := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+	resources := resp.(*kmsg.DescribeConfigsResponse).Resources
+	if len(resources) < len(nodes) {
+		err = errIncomplete
+	}
+	for _, res := range resources {
+		// Apache Kafka rejects a request about another broker as invalid.
+		if e := kerr.ErrorForCode(res.ErrorCode); !isDenied(e) && !errors.Is(e, kerr.InvalidRequest) {
+			err = cmp.Or(err, e)
+		}
 		at := slices.IndexFunc(nodes, func(n *node) bool { return strconv.Itoa(int(n.ID)) == res.ResourceName })
 		if at < 0 || res.ErrorCode != 0 {
 			continue
 		}
 		n := nodes[at]
+		n.Shards = unknown
 		for _, p := range res.Configs {
 			if p.Value == nil {
 				continue
@@ -133,19 +148,25 @@ func drainStates(ctx context.Context, client *kgo.Client, nodes []*node) {
 			}
 		}
 	}
+	return err
 }
 
 // transfersTo asks a node what is sent to it.
-func transfersTo(ctx context.Context, client *kgo.Client, id int32) (out []transfer) {
+func transfersTo(ctx context.Context, client *kgo.Client, id int32) (out []transfer, err error) {
 	answer, err := client.Broker(int(id)).Request(ctx, propertiesOf([]string{transfersProperty}, id))
 	if err != nil {
-		return nil
+		return nil, err
 	}
+	err = errIncomplete
 	for _, res := range answer.(*kmsg.DescribeConfigsResponse).Resources {
+		err = kerr.ErrorForCode(res.ErrorCode)
 		for _, p := range res.Configs {
 			var list []transfer
-			if p.Name != transfersProperty || p.Value == nil || json.Unmarshal([]byte(*p.Value), &list) != nil {
+			if p.Name != transfersProperty || p.Value == nil || *p.Value == "" {
 				continue
+			}
+			if err := json.Unmarshal([]byte(*p.Value), &list); err != nil {
+				return nil, err
 			}
 			for _, t := range list {
 				if t.Incoming {
@@ -155,7 +176,7 @@ func transfersTo(ctx context.Context, client *kgo.Client, id int32) (out []trans
 			}
 		}
 	}
-	return out
+	return out, err
 }
 
 // drain begins or ends the draining of a node.
@@ -166,6 +187,9 @@ func (c *Console) drain(ctx context.Context, w http.ResponseWriter, r *http.Requ
 		return wrongInput("There is no node %q.", r.PostForm.Get("node"))
 	}
 	n := s.Nodes[at]
+	if !n.Drains && s.NodesErr != nil {
+		return unavailable(s.NodesErr, "The state of node %d is unknown. Nothing was changed.", n.ID)
+	}
 	if !n.Drains {
 		return wrongInput("These brokers cannot drain a node. Only those of leat can.")
 	}
@@ -178,8 +202,8 @@ func (c *Console) drain(ctx context.Context, w http.ResponseWriter, r *http.Requ
 	one.Configs = append(one.Configs, p)
 	req.Resources = append(req.Resources, one)
 	answer, err := askNodes(ctx, client, s.Nodes, req)
-	if err != nil {
-		return err
+	if err != nil || len(answer.(*kmsg.IncrementalAlterConfigsResponse).Resources) == 0 {
+		return refusal(fmt.Sprintf("Draining node %d", n.ID), cmp.Or(err, errIncomplete), "")
 	}
 	for _, o := range answer.(*kmsg.IncrementalAlterConfigsResponse).Resources {
 		text := ""

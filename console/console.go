@@ -121,6 +121,11 @@ func newConsole(log *leat.Log, memory *memoryListener, client []kgo.Opt, opts []
 	if err := kgo.ValidateOpts(c.clientOptions()...); err != nil {
 		return nil, fmt.Errorf("console: %w", err)
 	}
+	// Without this option, a page waits indefinitely for a record whose outcome is unknown. The client rejects
+	// it beside a transactional id, with which the console cannot produce anyway.
+	if bounded := kgo.AllowIdempotentProduceCancellation(); kgo.ValidateOpts(append(c.clientOptions(), bounded)...) == nil {
+		c.options = append(c.options, bounded)
+	}
 	if c.logins != nil {
 		if err := c.checkLogin(); err != nil {
 			return nil, err

@@ -39,14 +39,17 @@ func (c *Console) groups(w http.ResponseWriter, r *http.Request) error {
 			d.Groups = append(d.Groups, g)
 		}
 	}
-	slices.SortStableFunc(d.Groups, func(a, b *group) int { return cmp.Compare(b.Lag, a.Lag) })
+	slices.SortStableFunc(d.Groups, byLag)
 	d.Groups, d.Paging = part(r, d.Groups)
 	said := ""
-	if name := r.URL.Query().Get("deleted"); name != "" && s.groups[name] == nil {
+	if name := r.URL.Query().Get("deleted"); name != "" && s.groups[name] == nil && s.GroupsErr == nil {
 		said = fmt.Sprintf("Group %s is deleted.", name)
 	}
-	return c.render(w, r, "groups", http.StatusOK, page{Title: "Groups", Section: "groups", Live: max(s.pace(), 5), Data: &d, Done: said})
+	return c.render(w, r, "groups", http.StatusOK, page{Title: "Groups", Section: "groups", Live: max(s.pace(), 5), Data: &d, Done: said, Gaps: s.Gaps})
 }
+
+// byLag sorts the groups with an unknown lag first, then those with the highest.
+func byLag(a, b *group) int { return cmp.Compare(uint64(b.Lag), uint64(a.Lag)) }
 
 // member is one of a group.
 type member struct {
@@ -74,13 +77,18 @@ type groupData struct {
 }
 
 // describe returns the members of a group of either protocol.
-func (c *Console) describe(ctx context.Context, name string) (state, assignor string, members []member, err error) {
+func (c *Console) describe(ctx context.Context, g *group) (state, assignor string, members []member, err error) {
 	adm, err := c.admin()
 	if err != nil {
 		return "", "", nil, err
 	}
-	if all, err := adm.DescribeConsumerGroups(ctx, name); err == nil && all[name].Err == nil && all[name].Group != "" {
-		d := all[name]
+	name := g.Name
+	failed := func(err error) error {
+		return c.lacks(fmt.Errorf("describing group %q: %w", name, err), access.OnGroup(kmsg.ACLOperationDescribe, name))
+	}
+	described, err := adm.DescribeConsumerGroups(ctx, name)
+	if err = cmp.Or(err, described[name].Err); err == nil && described[name].Group != "" {
+		d := described[name]
 		for _, m := range d.Members {
 			one := member{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost}
 			m.Assignment.Each(func(t string, p int32) { one.Partitions = append(one.Partitions, topicPartition{t, p}) })
@@ -88,11 +96,14 @@ func (c *Console) describe(ctx context.Context, name string) (state, assignor st
 		}
 		return d.State, d.AssignorName, members, nil
 	}
+	if strings.EqualFold(g.Type, "consumer") && !errors.Is(err, kerr.GroupIDNotFound) { // DescribeGroups would report no members
+		return "", "", nil, failed(cmp.Or(err, errIncomplete))
+	}
 	// It is not of KIP-848, or the broker does not know that.
 	all, err := adm.DescribeGroups(ctx, name)
-	d, onErr := all.On(name, nil)
-	if err = errors.Join(err, onErr, d.Err); err != nil {
-		return "", "", nil, c.lacks(fmt.Errorf("group %q: %w", name, err), access.OnGroup(kmsg.ACLOperationDescribe, name))
+	d, ok := all[name]
+	if err = cmp.Or(err, d.Err); err != nil || !ok {
+		return "", "", nil, failed(cmp.Or(err, errIncomplete))
 	}
 	for _, m := range d.Members {
 		one := member{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost}
@@ -120,6 +131,9 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	g := s.groups[name]
+	if g == nil && s.GroupsErr != nil {
+		return unavailable(s.GroupsErr, "It is unknown whether group %q exists.", name)
+	}
 	if g == nil {
 		return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("There is no group %q.", name), todo: "It may have been deleted, or its offsets have expired. The list of groups has those that there are."}
 	}
@@ -127,7 +141,7 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 		return c.changeGroup(ctx, w, r, s, g)
 	}
 	d := groupData{Group: g, Topics: g.Topics, Chart: lagChart(c.seen(), name, s.At)}
-	if d.State, d.Assignor, d.Members, err = c.describe(ctx, name); err != nil {
+	if d.State, d.Assignor, d.Members, err = c.describe(ctx, g); err != nil {
 		return err
 	}
 	owners := make(map[topicPartition]string)
@@ -147,7 +161,9 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 			l.Committed = at
 		}
 		if p := s.find(tp); p != nil {
-			l.End, l.Lag = p.End, p.lag(max(l.Committed, 0))
+			if l.End = p.End; l.Committed >= 0 || g.Err == nil {
+				l.Lag = p.lag(max(l.Committed, 0))
+			}
 		}
 		d.Lines = append(d.Lines, l)
 	}
@@ -157,7 +173,7 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 	if r.URL.Query().Get("did") == "reset" {
 		said = "The group goes on from the new offsets."
 	}
-	return c.render(w, r, "group", http.StatusOK, page{Title: name, Section: "groups", Live: s.pace(), Data: &d, Done: said})
+	return c.render(w, r, "group", http.StatusOK, page{Title: name, Section: "groups", Live: s.pace(), Data: &d, Done: said, Gaps: s.Gaps})
 }
 
 // move is a partition whose offset is to be changed.
@@ -198,7 +214,7 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 	if err != nil {
 		return err
 	}
-	_, _, members, err := c.describe(ctx, g.Name)
+	_, _, members, err := c.describe(ctx, g)
 	if err != nil {
 		return err
 	}
@@ -217,6 +233,9 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 		}
 		var offsets kadm.Offsets
 		for _, m := range moves {
+			if t := s.topics[m.Topic]; t != nil && t.Err != nil {
+				return unavailable(t.Err, "The partitions of %s are unknown. Nothing was changed.", t.Name)
+			}
 			if s.find(topicPartition{m.Topic, m.Partition}) == nil || m.To < 0 {
 				return wrongInput("Partition %d of %s is not there any more. Nothing was changed.", m.Partition, m.Topic)
 			}
@@ -232,7 +251,7 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 			return wrongInput("Nothing was deleted: the name that was typed is not %s.", g.Name)
 		}
 		answer, err := adm.DeleteGroup(ctx, g.Name)
-		if err = errors.Join(err, answer.Err); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		if err = cmp.Or(err, answer.Err); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 			return refusal("Deleting group "+g.Name, c.lacks(err, access.OnGroup(kmsg.ACLOperationDelete, g.Name)), "")
 		}
 		c.forget()
@@ -244,9 +263,15 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 // previewReset shows what a reset would do, and has a form that does just that.
 func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *http.Request, s *snapshot, g *group) error {
 	f := r.PostForm
+	if g.Err != nil {
+		return unavailable(g.Err, "The committed offsets of group %s are unknown.", g.Name)
+	}
 	var topics []*topic
 	for _, name := range g.Topics {
 		if t := s.topics[name]; t != nil && (f.Get("topic") == "" || f.Get("topic") == name) {
+			if err := t.gap(); err != nil {
+				return unavailable(err, "The offsets of topic %s are unknown, so no reset can be planned.", t.Name)
+			}
 			topics = append(topics, t)
 		}
 	}
@@ -268,7 +293,11 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 		if err != nil {
 			return err
 		}
-		times = listOffsets(ctx, client, topics, at.UnixMilli(), false)
+		// Negative timestamps have other meanings.
+		times = listOffsets(ctx, client, topics, max(at.UnixMilli(), 0), false)
+		if err := times.err(); err != nil {
+			return unavailable(err, "The offsets at that time are unknown, so no reset can be planned.")
+		}
 	default:
 		return wrongInput("Say where the group is to go on.")
 	}
@@ -279,9 +308,6 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 			m := move{Topic: t.Name, Partition: p.Number, From: -1}
 			if at, ok := g.commits.of(tp); ok {
 				m.From = at
-			}
-			if p.End < 0 {
-				return &pageError{status: http.StatusServiceUnavailable, text: fmt.Sprintf("Partition %d of %s has no leader, so its offsets are not known.", p.Number, t.Name), todo: "Start the nodes that have it, or choose another topic."}
 			}
 			switch {
 			case to == "oldest":

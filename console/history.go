@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -41,6 +42,8 @@ type sample struct {
 	read     int64 // records that groups have committed
 	in, out  int64 // bytes; out is -1 if it is not known
 	groupLag map[string]int64
+	// What was stored or read since the sample before is unknown.
+	storedGap, inGap, readGap bool
 }
 
 // mark has the ends of topics at a moment, for their rates.
@@ -81,14 +84,12 @@ func (c *Console) traffic() traffic {
 
 // add takes note of a snapshot, and sets the rates of its topics.
 func (h *history) add(s *snapshot, t traffic) {
-	if h.last != nil {
-		h.count(s)
-	}
+	h.count(s)
 	if h.last == nil || !t.ok {
 		h.sum.out = -1
 	}
 	if t.ok {
-		h.sum.in, h.sum.out = t.in, t.out
+		h.sum.in, h.sum.out, h.sum.inGap = t.in, t.out, false
 	}
 	h.sum.at = s.At
 	h.sum.groupLag = make(map[string]int64)
@@ -107,24 +108,32 @@ func (h *history) add(s *snapshot, t traffic) {
 
 // count adds what has happened since the last snapshot.
 func (h *history) count(s *snapshot) {
+	last := cmp.Or(h.last, s)
+	h.sum.storedGap, h.sum.inGap, h.sum.readGap = false, false, s.GroupsErr != nil || last.GroupsErr != nil
+	grow := func(counter *int64, gap *bool, before, now int64) {
+		if before < 0 || now < 0 {
+			*gap = true
+			return
+		}
+		*counter += max(now-before, 0)
+	}
 	for _, t := range s.Topics {
 		if t.Internal {
 			continue
 		}
-		before := h.last.topics[t.Name]
+		before := last.topics[t.Name]
 		if before == nil || before.ID != t.ID {
-			h.sum.stored += t.ends
-			h.sum.in += t.Bytes
-			continue
+			before = new(topic)
 		}
-		h.sum.stored += max(t.ends-before.ends, 0)
-		h.sum.in += max(t.Bytes-before.Bytes, 0)
+		grow(&h.sum.stored, &h.sum.storedGap, before.ends, t.ends)
+		grow(&h.sum.in, &h.sum.inGap, before.Bytes, t.Bytes)
 	}
 	for _, g := range s.Groups {
-		before := h.last.groups[g.Name]
+		before := last.groups[g.Name]
 		if before == nil {
 			continue
 		}
+		h.sum.readGap = h.sum.readGap || g.Err != nil || before.Err != nil
 		for tp, at := range g.commits.all() {
 			if from, ok := before.commits.of(tp); ok {
 				h.sum.read += max(at-from, 0)
@@ -141,10 +150,17 @@ func (h *history) rate(s *snapshot) {
 	if len(h.marks) > 0 {
 		if m := h.marks[0]; s.At.Sub(m.at) >= freshness/2 && s.At.Sub(m.at) < historySpan {
 			for _, t := range s.Topics {
-				if before, ok := m.ends[t.Name]; ok {
+				if before, ok := m.ends[t.Name]; ok && before < 0 {
+					t.Rate = unknown
+				} else if ok {
 					t.Rate = max(float64(t.ends-before), 0) / s.At.Sub(m.at).Seconds()
 				}
 			}
+		}
+	}
+	for _, t := range s.Topics {
+		if t.ends < 0 {
+			t.Rate = unknown
 		}
 	}
 	if len(h.marks) == 0 || s.At.Sub(h.marks[len(h.marks)-1].at) >= rateSpan/marksMax {
@@ -162,6 +178,9 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 	var topics []*topic
 	partitions := 0
 	for _, t := range now.Topics {
+		if !t.Internal && t.Records < 0 {
+			return
+		}
 		if !t.Internal && t.Records > 0 && partitions+len(t.Partitions) <= pastLookups {
 			topics = append(topics, t)
 			partitions += len(t.Partitions)
@@ -172,6 +191,9 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 	}
 	from := now.At.Add(-historySpan)
 	began := listOffsets(ctx, client, topics, from.UnixMilli(), false)
+	if began.err() != nil {
+		return
+	}
 	news := 0
 	topics = slices.DeleteFunc(topics, func(t *topic) bool {
 		for _, p := range t.Partitions {
@@ -192,7 +214,8 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 		if i > 0 {
 			then = listOffsets(ctx, client, topics, at.UnixMilli(), false)
 		}
-		if ctx.Err() != nil {
+		if then.err() != nil {
+			h.samples, h.marks = nil, nil
 			return
 		}
 		one := sample{at: at, past: true, in: t.in}
@@ -203,7 +226,9 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 				o := then.of(t.Name, p.Number).offset()
 				if later := p.End - o; o >= 0 && later > 0 {
 					ends -= later
-					if n := p.Records(); n > 0 {
+					if n := p.Records(); p.Bytes < 0 {
+						one.inGap = true
+					} else if n > 0 {
 						one.in -= int64(float64(p.Bytes) / float64(n) * float64(later))
 					}
 				}

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"errors"
 	"iter"
 	"slices"
 	"sync"
@@ -22,20 +23,22 @@ const (
 // listed is an offset that a broker told.
 type listed struct {
 	partition int32
-	code      int16
-	ok        bool
-	at, time  int64
+	err       error // why the offset is unknown
+	at, time  int64 // at is -1 without an error if no record is as new as the time that was asked for
 }
 
+// offset returns -1 both if it is unknown and if there is none: check err to distinguish them.
 func (l listed) offset() int64 {
-	if !l.ok || l.code != 0 {
-		return -1
+	if l.err != nil {
+		return unknown
 	}
 	return l.at
 }
 
 // final says that asking again tells nothing else.
-func (l listed) final() bool { return l.ok && !kerr.IsRetriable(kerr.ErrorForCode(l.code)) }
+func (l listed) final() bool {
+	return l.err == nil || errors.As(l.err, new(*kerr.Error)) && !kerr.IsRetriable(l.err)
+}
 
 // offsets are those of topics' partitions, in their order.
 type offsets map[string][]listed
@@ -53,15 +56,40 @@ func (o offsets) of(topic string, partition int32) listed {
 	if l := o.find(topic, partition); l != nil {
 		return *l
 	}
-	return listed{}
+	return listed{err: errIncomplete}
 }
 
-func (o offsets) add(resp *kmsg.ListOffsetsResponse) {
+// err returns the error of a partition whose offset is unknown, or nil.
+func (o offsets) err() error {
+	for _, list := range o {
+		for _, l := range list {
+			if l.err != nil {
+				return l.err
+			}
+		}
+	}
+	return nil
+}
+
+// add takes over the outcome of a request.
+func (o offsets) add(req *kmsg.ListOffsetsRequest, answer kmsg.Response, err error) {
+	resp, ok := answer.(*kmsg.ListOffsetsResponse)
+	if err != nil || !ok {
+		for i := range req.Topics {
+			for _, p := range req.Topics[i].Partitions {
+				o.find(req.Topics[i].Topic, p.Partition).err = cmp.Or(err, errIncomplete)
+			}
+		}
+		return
+	}
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
 			p := &resp.Topics[i].Partitions[j]
 			if l := o.find(resp.Topics[i].Topic, p.Partition); l != nil {
-				l.at, l.time, l.code, l.ok = p.Offset, p.Timestamp, p.ErrorCode, true
+				l.at, l.time, l.err = p.Offset, p.Timestamp, kerr.ErrorForCode(p.ErrorCode)
+				if asked := req.Topics[0].Partitions[0].Timestamp; l.err == nil && l.at < 0 && (asked == latest || asked == earliest) {
+					l.err = kerr.OffsetNotAvailable
+				}
 			}
 		}
 	}
@@ -72,7 +100,7 @@ func (o offsets) add(resp *kmsg.ListOffsetsResponse) {
 const listedAtOnce = 1000
 
 // listOffsets asks for an offset of each partition of topics: the first of a time, or what the
-// constants above say. Partitions that nobody answers for are missing in what it returns. With committed the
+// constants above say. Partitions that nobody answers for have an error. With committed the
 // latest is what consumers of committed records read up to.
 func listOffsets(ctx context.Context, client *kgo.Client, topics []*topic, time int64, committed bool) offsets {
 	out := make(offsets, len(topics))
@@ -80,8 +108,9 @@ func listOffsets(ctx context.Context, client *kgo.Client, topics []*topic, time 
 	for _, t := range topics {
 		list := make([]listed, len(t.Partitions))
 		for i, p := range t.Partitions {
-			list[i].partition = p.Number
+			list[i] = listed{partition: p.Number, err: kerr.LeaderNotAvailable}
 			if p.Leader >= 0 { // else nobody can tell
+				list[i].err = errIncomplete
 				leaders[p.Leader] = struct{}{}
 			}
 		}
@@ -95,11 +124,9 @@ func listOffsets(ctx context.Context, client *kgo.Client, topics []*topic, time 
 		asking.Go(func() {
 			for req := range listRequests(topics, time, committed, func(_ string, p *partition) bool { return p.Leader == leader }) {
 				answer, err := client.Broker(int(leader)).RetriableRequest(ctx, req)
-				if resp, ok := answer.(*kmsg.ListOffsetsResponse); ok && err == nil {
-					mu.Lock()
-					out.add(resp)
-					mu.Unlock()
-				}
+				mu.Lock()
+				out.add(req, answer, err)
+				mu.Unlock()
 			}
 		})
 	}
@@ -107,8 +134,8 @@ func listOffsets(ctx context.Context, client *kgo.Client, topics []*topic, time 
 	// Some leaders have moved: the client finds out where to.
 	for req := range listRequests(topics, time, committed, func(t string, p *partition) bool { return p.Leader >= 0 && !out.of(t, p.Number).final() }) {
 		for _, shard := range client.RequestSharded(ctx, req) {
-			if resp, ok := shard.Resp.(*kmsg.ListOffsetsResponse); ok && shard.Err == nil {
-				out.add(resp)
+			if part, ok := shard.Req.(*kmsg.ListOffsetsRequest); ok {
+				out.add(part, shard.Resp, shard.Err)
 			}
 		}
 	}

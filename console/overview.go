@@ -36,15 +36,14 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) error {
 		if !t.Internal {
 			d.Topics = append(d.Topics, t)
 			d.Count++
-			d.Records += t.Records
-			d.Rate += t.Rate
+			d.Records, d.Rate = sum(d.Records, t.Records), sum(d.Rate, t.Rate)
 		}
-		d.Bytes += t.Bytes
+		d.Bytes = sum(d.Bytes, t.Bytes)
 	}
 	slices.SortStableFunc(d.Topics, func(a, b *topic) int { return cmp.Compare(b.Records, a.Records) })
 	d.Topics = d.Topics[:min(len(d.Topics), listedMax)]
 	d.Groups = slices.Clone(s.Groups)
-	slices.SortStableFunc(d.Groups, func(a, b *group) int { return cmp.Compare(b.Lag, a.Lag) })
+	slices.SortStableFunc(d.Groups, byLag)
 	d.Groups = d.Groups[:min(len(d.Groups), listedMax)]
 	d.Nodes = s.Nodes[:min(len(s.Nodes), listedMax)]
 	return c.render(w, r, "overview", http.StatusOK, page{Title: "Overview", Section: "overview", Live: s.pace(), Data: &d})

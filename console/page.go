@@ -38,8 +38,9 @@ type page struct {
 	User     string // who has logged in
 	Closed   bool   // nobody has, and has to
 	Access   accessAPIs
-	Live     int    // seconds after which what changes is loaded again; 0: it is not
-	Done     string // what the form before this page did
+	Live     int      // seconds after which what changes is loaded again; 0: it is not
+	Done     string   // what the form before this page did
+	Gaps     []string // why values on the page are unknown
 	Data     any
 }
 
@@ -245,7 +246,7 @@ func threeDigits(f float64) string {
 func formatCount(number any) string {
 	n, err := strconv.ParseInt(fmt.Sprint(number), 10, 64)
 	if err != nil || n < 0 {
-		return "–"
+		return "unknown"
 	}
 	s := strconv.FormatInt(n, 10)
 	for i := len(s) - 3; i > 0; i -= 3 {
@@ -257,7 +258,9 @@ func formatCount(number any) string {
 // formatRate tells how many a second.
 func formatRate(f float64) string {
 	switch {
-	case f <= 0:
+	case f < 0:
+		return "unknown"
+	case f == 0:
 		return "0"
 	case f < 0.05:
 		return "< 0.1"
@@ -272,8 +275,11 @@ func formatRate(f float64) string {
 // plural tells a number of things.
 func plural(number any, one, more string) string {
 	s := formatCount(number)
-	if s == "1" {
+	switch s {
+	case "1":
 		return "1 " + one
+	case "unknown":
+		return "an unknown number of " + more
 	}
 	return s + " " + more
 }

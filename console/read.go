@@ -51,32 +51,37 @@ func (c *Console) read(ctx context.Context, t *topic, spans []*span, each record
 		if len(byLeader) == 0 {
 			return nil
 		}
-		moved := false
+		var failed error
 		for leader, list := range byLeader {
 			if leader < 0 {
 				return &pageError{status: 503, text: fmt.Sprintf("Partition %d of %s has no leader, so nobody can read it.", list[0].partition.Number, t.Name),
 					todo: "Start the nodes that have its replicas; the topic's page names them."}
 			}
 			err := c.fetch(ctx, client, t, leader, list, 0, d)
-			if errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.FencedLeaderEpoch) || errors.Is(err, kerr.UnknownLeaderEpoch) {
-				moved = true
+			if isTransient(err) {
+				failed = err
 				continue
 			}
 			if err != nil || d.ended {
 				return err
 			}
 		}
-		if !moved {
+		if failed == nil {
 			attempts = 0
 			continue
 		}
 		if attempts++; attempts > leaderAttempts {
-			return fmt.Errorf("the leaders of topic %q keep moving: %w", t.Name, kerr.NotLeaderForPartition)
+			return unavailable(failed, "Topic %s cannot be read now.", t.Name)
 		}
 		if err := c.followLeaders(ctx, t.Name, spans); err != nil {
 			return err
 		}
 	}
+}
+
+// isTransient reports whether a Fetch may succeed when it is sent again, perhaps to another leader.
+func isTransient(err error) bool {
+	return kerr.IsRetriable(err) || errors.Is(err, kerr.FencedLeaderEpoch) || errors.Is(err, errIncomplete)
 }
 
 // followLeaders finds out who leads now.
@@ -101,7 +106,8 @@ func (c *Console) followLeaders(ctx context.Context, topic string, spans []*span
 	return nil
 }
 
-// fetch asks a leader once, and moves the spans.
+// fetch asks a leader once, and moves the spans. If none moves although records may be left, the error is
+// errIncomplete.
 func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leader int32, spans []*span, wait time.Duration, d *decoder) error {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel = int32(wait.Milliseconds()), 1, fetchBytes, 1
@@ -123,6 +129,7 @@ func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leade
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return err
 	}
+	moved, finished := false, 0
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
 			rp := &resp.Topics[i].Partitions[j]
@@ -130,9 +137,9 @@ func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leade
 			if s == nil {
 				continue
 			}
-			err := kerr.ErrorForCode(rp.ErrorCode)
+			from, err := s.from, kerr.ErrorForCode(rp.ErrorCode)
 			if errors.Is(err, kerr.OffsetOutOfRange) && rp.LogStartOffset > s.from { // retention was quicker
-				s.from = rp.LogStartOffset
+				s.from, moved = rp.LogStartOffset, true
 				continue
 			}
 			if err == nil {
@@ -148,10 +155,16 @@ func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leade
 			if end < 0 {
 				end = rp.HighWatermark
 			}
-			if s.from >= end && s.to < forever { // there is less than there was
-				s.from = s.to
+			if end >= 0 && s.from >= end {
+				if finished++; s.to < forever { // there is less than there was
+					s.from = s.to
+				}
 			}
+			moved = moved || s.from > from
 		}
+	}
+	if !moved && finished < len(spans) {
+		return fmt.Errorf("fetching topic %q from node %d: %w", t.Name, leader, errIncomplete)
 	}
 	return nil
 }

@@ -85,8 +85,14 @@ func (c *Console) topicOf(ctx context.Context, name string) (*snapshot, *topic, 
 		return nil, nil, err
 	}
 	t := s.topics[name]
+	if t == nil && s.NoQuorum() {
+		return nil, nil, unavailable(nil, "It is unknown whether topic %q exists: the cluster has no controller.", name)
+	}
 	if t == nil {
 		return nil, nil, &pageError{status: http.StatusNotFound, text: fmt.Sprintf("There is no topic %q.", name), todo: "It may have been deleted. The list of topics has those that there are."}
+	}
+	if t.Err != nil {
+		return nil, nil, unavailable(t.Err, "The partitions of topic %s are unknown.", name)
 	}
 	return s, t, nil
 }
@@ -130,22 +136,23 @@ func (c *Console) scanOf(ctx context.Context, t *topic, q *recordsQuery) (*scan,
 	}
 	partitions = slices.DeleteFunc(slices.Clone(partitions), func(p *partition) bool {
 		_, named := places[p.Number]
-		return p.Leader < 0 && p.End <= 0 || places != nil && !named || !q.Follow && p.Records() == 0
+		return places != nil && !named || !q.Follow && p.Records() == 0
 	})
 	if most := q.partitionsMax(); len(partitions) > most {
-		partitions = newestFirst(ctx, client, t, partitions)[:most]
+		s.unordered = sortNewestFirst(ctx, client, t, partitions) != nil
+		partitions = partitions[:most]
 	}
 	s.add(partitions, starts, ends)
 	return s, nil
 }
 
-// newestFirst sorts partitions by their newest records.
-func newestFirst(ctx context.Context, client *kgo.Client, t *topic, partitions []*partition) []*partition {
+// sortNewestFirst sorts partitions by their newest records. After an error the order is approximate.
+func sortNewestFirst(ctx context.Context, client *kgo.Client, t *topic, partitions []*partition) error {
 	times := listOffsets(ctx, client, []*topic{{Name: t.Name, Partitions: partitions}}, newest, false)
 	slices.SortStableFunc(partitions, func(a, b *partition) int {
 		return int(max(min(times.of(t.Name, b.Number).time-times.of(t.Name, a.Number).time, 1), -1))
 	})
-	return partitions
+	return times.err()
 }
 
 // parseTime reads a time as browsers write it, which is UTC here, or with a zone.
@@ -171,12 +178,14 @@ func (c *Console) borrow(ctx context.Context) (back func(), err error) {
 
 // recordsData is what the page of records shows.
 type recordsData struct {
-	Query  recordsQuery
-	Topic  *topic
-	Rows   []row
-	Next   string // where the next page goes on
-	Cut    int    // only so many partitions are shown; 0 for all
-	Stream string // the address that a script reads from
+	Query     recordsQuery
+	Topic     *topic
+	Rows      []row
+	Next      string   // where the next page goes on
+	Cut       int      // only so many partitions are shown; 0 for all
+	Unordered bool     // see scan
+	Unread    []string // why records are missing
+	Stream    string   // the address that a script reads from
 }
 
 func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
@@ -209,9 +218,17 @@ func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
 		if d.Rows, err = s.page(ctx, rowsMax); err != nil && len(d.Rows) == 0 {
 			return err
 		}
-		d.Next = s.rest()
+		if err != nil { // the scan has moved past records that it did not read
+			d.Unread = append(d.Unread, "The result is incomplete; further records are unknown: "+err.Error())
+		} else {
+			d.Next = s.rest()
+		}
+		if unread := s.unread(); unread != "" {
+			d.Unread = append(d.Unread, unread)
+		}
+		d.Unordered = s.unordered
 	}
-	return c.render(w, r, "records", http.StatusOK, page{Title: t.Name + ": records", Section: "topics", Data: &d, Done: producedWhere(r.URL.Query())})
+	return c.render(w, r, "records", http.StatusOK, page{Title: t.Name + ": records", Section: "topics", Data: &d, Done: producedWhere(r.URL.Query()), Gaps: d.Unread})
 }
 
 // producedWhere tells of the record that a form has stored.
@@ -230,7 +247,8 @@ type event struct {
 	Found   int    `json:"found"`
 	Scanned int64  `json:"scanned"`
 	Total   int64  `json:"total"`
-	End     string `json:"end,omitempty"` // why nothing more comes
+	Unread  string `json:"unread,omitempty"` // which partitions are skipped
+	End     string `json:"end,omitempty"`    // why nothing more comes
 }
 
 // find sends the records that it finds as they are found, and how far it is, as lines of JSON.
@@ -265,6 +283,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	told := time.Time{}
 	tell := func(rows []row) error {
 		e.Rows, e.Scanned, e.Total = "", s.scanned, s.total
+		e.Unread = s.unread()
 		if len(rows) > 0 {
 			var b bytes.Buffer
 			if err := tmpl.ExecuteTemplate(&b, "rows", &recordsData{Query: q, Topic: t, Rows: rows}); err != nil {
@@ -303,6 +322,8 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 		return nil // it was stopped
 	case err != nil:
 		e.End = "It ended early: " + oneLine(err.Error())
+	case s.unread() != "":
+		e.End = s.unread()
 	case e.Found >= foundMax:
 		e.End = fmt.Sprintf("These are the first %d. Narrow the search down to see others.", foundMax)
 	case e.Found == 0:
@@ -323,17 +344,21 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 	}
 	var spans []*span
 	for _, p := range s.places {
+		if p.err != nil {
+			continue
+		}
 		from := p.high
 		if !s.back {
 			from = min(p.low, p.high)
 		}
 		spans = append(spans, &span{p.partition, from, forever})
 	}
-	if !each(nil) {
+	if len(spans) == 0 || !each(nil) {
 		return nil
 	}
 	var rows []row
 	took := time.Now()
+	var failingSince time.Time
 	d := c.newDecoder(func(partition int32, r *recordbatch.Record) bool {
 		if s.scanned++; s.filter.match(r) {
 			rows = append(rows, newRow(partition, r))
@@ -342,8 +367,11 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 	})
 	for {
 		// One round at a time, so that what came is shown before there is more.
-		if err := c.round(ctx, s.topic, spans, d); err != nil {
-			return err
+		failed, err := c.round(ctx, s.topic, spans, d)
+		if failed == nil {
+			failingSince = time.Time{}
+		} else if failingSince.IsZero() {
+			failingSince = time.Now()
 		}
 		if len(rows) > 0 || time.Since(took) > followWait {
 			slices.SortStableFunc(rows, func(a, b row) int { return b.Time.Compare(a.Time) })
@@ -352,14 +380,20 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 			}
 			rows = nil
 		}
+		if err != nil {
+			return err
+		}
+		if failed != nil && time.Since(failingSince) > patience { // longer than an election takes
+			return failed
+		}
 	}
 }
 
-// round is read for one answer of each leader.
-func (c *Console) round(ctx context.Context, t *topic, spans []*span, d *decoder) error {
+// round is read for one answer of each leader. failed is an error that a later round may not have.
+func (c *Console) round(ctx context.Context, t *topic, spans []*span, d *decoder) (failed, err error) {
 	client, err := c.connect()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	byLeader := make(map[int32][]*span)
 	for _, s := range spans {
@@ -372,15 +406,16 @@ func (c *Console) round(ctx context.Context, t *topic, spans []*span, d *decoder
 	for leader, list := range byLeader {
 		d.ended = false
 		if err := c.fetch(ctx, client, t, leader, list, wait, d); err != nil {
-			if ctx.Err() != nil {
-				return err
+			if ctx.Err() != nil || errors.As(err, new(*kerr.Error)) && !isTransient(err) {
+				return nil, err
 			}
-			if err := c.followLeaders(ctx, t.Name, spans); err != nil {
-				return err
-			}
+			failed = err
 		}
 	}
-	return nil
+	if failed != nil {
+		err = c.followLeaders(ctx, t.Name, spans)
+	}
+	return failed, err
 }
 
 // produce stores the record of a form.
@@ -421,6 +456,9 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 		rec.Headers = append(rec.Headers, kgo.RecordHeader{Key: strings.TrimSpace(name), Value: []byte(value)})
 	}
 	stored, err := client.ProduceSync(ctx, rec).First()
+	if err != nil && !isRejection(err) {
+		return refusal("Storing the record", err, "")
+	}
 	if err != nil {
 		return c.lacks(fmt.Errorf("the record was not stored in topic %q: %w", t.Name, err), access.OnTopic(kmsg.ACLOperationWrite, t.Name))
 	}

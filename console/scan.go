@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -55,26 +56,28 @@ func newRow(partition int32, r *recordbatch.Record) row {
 
 // scan goes through partitions of a topic: back from the newest record, or forward.
 type scan struct {
-	console *Console
-	topic   *topic
-	filter  filter
-	back    bool
-	since   time.Time // of the first records; zero for any
-	places  []*place
-	scanned int64 // offsets
-	total   int64 // that there are, as far as is known
+	console   *Console
+	topic     *topic
+	filter    filter
+	back      bool
+	since     time.Time // of the first records; zero for any
+	places    []*place
+	scanned   int64 // offsets
+	total     int64 // that there are, as far as is known
+	unordered bool  // it is unknown whether places are the partitions with the newest records
 }
 
 // place is how far a scan is in a partition: [low, high) is left.
 type place struct {
 	partition *partition
 	low, high int64
-	located   bool // else low and high are only what was asked for
+	located   bool  // else low and high are only what was asked for
+	err       error // why it is skipped: its offsets are unknown
 	step      int64
 	rows      []row // that were read and not taken, the next one last
 }
 
-func (p *place) left() bool { return p.low < p.high }
+func (p *place) left() bool { return p.err == nil && p.low < p.high }
 
 // guess is how many offsets a place has that is not located.
 func (p *place) guess() int64 { return max(min(p.high, p.partition.End)-p.low, 0) }
@@ -88,6 +91,9 @@ func (s *scan) add(partitions []*partition, starts, ends map[int32]int64) {
 		}
 		if n := p.Records(); n > 0 && p.Bytes > 0 {
 			at.step = max(min(at.step, stepBytes*n/p.Bytes), 1)
+		}
+		if p.End < 0 { // asking again would hold up the other partitions
+			at.located, at.err = true, cmp.Or(s.topic.offsetsErr, errIncomplete)
 		}
 		s.total += at.guess()
 		s.places = append(s.places, at)
@@ -116,15 +122,36 @@ func (s *scan) locate(ctx context.Context, places []*place) error {
 	}
 	for _, p := range places {
 		s.total -= p.guess()
-		p.located, p.high = true, min(p.high, stable.of(asked.Name, p.partition.Number).offset())
-		if from := began.of(asked.Name, p.partition.Number).offset(); from >= 0 {
-			p.low = max(p.low, from)
-		} else if began != nil {
+		end, from := stable.of(asked.Name, p.partition.Number), listed{}
+		if began != nil {
+			from = began.of(asked.Name, p.partition.Number)
+		}
+		if p.located, p.err = true, cmp.Or(end.err, from.err); p.err != nil {
+			continue
+		}
+		if p.high = min(p.high, end.at); from.at >= 0 {
+			p.low = max(p.low, from.at)
+		} else {
 			p.low = forever // nothing is that new
 		}
 		s.total += max(p.high-p.low, 0)
 	}
 	return context.Cause(ctx)
+}
+
+// unread says which partitions were skipped, or returns "".
+func (s *scan) unread() string {
+	var numbers []string
+	var err error
+	for _, p := range s.places {
+		if p.err != nil {
+			numbers, err = append(numbers, strconv.Itoa(int(p.partition.Number))), p.err
+		}
+	}
+	if err == nil {
+		return ""
+	}
+	return oneLine(fmt.Sprintf("The result is incomplete. These partitions were not read, because their offsets are unknown: %s (%v)", some(numbers), err))
 }
 
 // advance reads the next piece of some places, whose rows it sets. A small batch can hold millions of
@@ -236,6 +263,7 @@ func (s *scan) search(ctx context.Context, each func(found []row) bool) error {
 		err := s.advance(ctx, some)
 		var found []row
 		for _, p := range some {
+			slices.Reverse(p.rows) // records of the same time stay in the order of the scan
 			found = append(found, p.rows...)
 			p.rows = nil
 		}

@@ -52,7 +52,9 @@ type snapshot struct {
 	Nodes      []*node  // by their numbers
 	Topics     []*topic // by their names
 	Groups     []*group // by their names
-	GroupsErr  error    // why there are no groups
+	GroupsErr  error    // why Groups may be incomplete
+	NodesErr   error    // why Nodes may lack those that are down, or their drain states
+	Gaps       []string // see gaps
 
 	topics map[string]*topic
 	groups map[string]*group
@@ -60,6 +62,9 @@ type snapshot struct {
 	asked  time.Time     // when it was asked for: At is later if nothing has changed since
 	took   time.Duration // to ask for it
 }
+
+// NoQuorum reports whether the cluster has no controller, so that its metadata may be stale.
+func (s *snapshot) NoQuorum() bool { return s.Controller < 0 }
 
 // again returns what there is now, if nothing has changed.
 func (s *snapshot) again() *snapshot {
@@ -80,14 +85,15 @@ type node struct {
 	ID                int32
 	Addr, Rack        string
 	Down, Controller  bool
-	Silent            bool // it does not answer
-	Leaders, Replicas int
-	Bytes             int64 // of its replicas
+	Silent            bool  // it does not answer
+	Leaders, Replicas int   // unknown if the metadata is incomplete
+	Bytes             int64 // of its replicas, or unknown
 	Total, Usable     int64 // of its disk, -1 if it is not known
 	Drains, Draining  bool  // whether brokers can drain it, and do
 	Shards            int   // that have a replica on it
 	Obstacle          string
-	DirErr            error
+	DirErr            error // of a disk that failed
+	DirsErr           error // why its disks are unknown
 }
 
 type topic struct {
@@ -95,14 +101,17 @@ type topic struct {
 	ID         [16]byte
 	Internal   bool
 	Partitions []*partition // by their numbers
-	Records    int64        // from the start to the end; fewer are there if it is compacted
-	Bytes      int64        // of one replica
-	Rate       float64      // records a second
-	Err        error
-	Replicas   int // of each partition
+	Records    int64        // from the start to the end, or unknown; fewer are there if it is compacted
+	Bytes      int64        // of one replica, or unknown
+	Rate       float64      // records a second, or unknown
+	Err        error        // why Partitions is incomplete
+	Replicas   int          // of each partition
 
-	ends int64 // sum of its partitions' ends
+	ends       int64 // sum of its partitions' ends, or unknown
+	offsetsErr error // why an offset is unknown
 }
+
+func (t *topic) gap() error { return cmp.Or(t.Err, t.offsetsErr) }
 
 // partition is small, as there may be many.
 type partition struct {
@@ -111,7 +120,7 @@ type partition struct {
 	Epoch      int32
 	on         *placement
 	Start, End int64 // -1 if they are not known
-	Bytes      int64
+	Bytes      int64 // the same
 }
 
 // placement is the nodes that have a partition, and those of them in sync. Partitions share it.
@@ -121,17 +130,17 @@ type placement struct{ replicas, inSync []int32 }
 func (p *partition) Replicas() []int32 { return p.on.replicas }
 func (p *partition) ISR() []int32      { return p.on.inSync }
 
-// Records is how many there are at most.
-func (p *partition) Records() int64 { return max(p.End, 0) - max(min(p.Start, p.End), 0) }
+// Records is how many there are at most, or unknown.
+func (p *partition) Records() int64 { return p.lag(0) }
 
 // Behind reports whether a replica is not in sync.
 func (p *partition) Behind() bool { return len(p.on.inSync) < len(p.on.replicas) }
 
 type group struct {
 	Name, State, Type string
-	Lag               int64 // of all partitions that it has committed for
+	Lag               int64 // of all partitions that it has committed for, or unknown
 	Topics            []string
-	Err               error
+	Err               error // why commits may be incomplete
 
 	commits commits
 }
@@ -192,7 +201,7 @@ func (c *Console) look(ctx context.Context) (*snapshot, error) {
 	commits := c.commits()
 	if s.now != nil && ctx.Value(refreshing{}) != nil {
 		age := time.Since(s.now.asked)
-		if age < restFreshness && commits >= 0 && commits == s.commits {
+		if age < restFreshness && commits >= 0 && commits == s.commits && len(s.now.Gaps) == 0 {
 			s.now = s.now.again()
 			s.history.add(s.now, c.traffic())
 			return s.now, nil

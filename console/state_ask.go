@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -37,7 +36,14 @@ func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, 
 	if err != nil {
 		return nil, err
 	}
-	s.addTopics(answer.(*kmsg.MetadataResponse).Topics)
+	metadata := answer.(*kmsg.MetadataResponse)
+	if err := kerr.ErrorForCode(metadata.ErrorCode); err != nil {
+		return nil, err
+	}
+	if metadata.ControllerID < 0 { // this node is the source of all that follows
+		s.Controller = unknown
+	}
+	s.addTopics(metadata.Topics)
 
 	// A node that is gone does not answer, and what the others say is shown all the same.
 	whole := ctx
@@ -48,7 +54,7 @@ func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, 
 	var dirs []kgo.ResponseShard
 	var down []*node
 	wg.Go(func() { ends = listOffsets(ctx, client, s.Topics, latest, false) })
-	asksSlow := before == nil || s.At.Sub(before.slow) >= slowFreshness
+	asksSlow := before == nil || s.At.Sub(before.slow) >= slowFreshness || !before.hasSlowFor(s)
 	if asksSlow {
 		wg.Go(func() { starts = listOffsets(ctx, client, s.Topics, earliest, false) })
 		wg.Go(func() {
@@ -57,7 +63,7 @@ func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, 
 			dirs = client.RequestSharded(ctx, req)
 		})
 	}
-	wg.Go(func() { down = downNodes(ctx, client, s.Nodes) })
+	wg.Go(func() { down, s.NodesErr = downNodes(ctx, client, s.Nodes) })
 	wg.Go(func() { s.addGroups(ctx, client) })
 	wg.Wait()
 	if err := whole.Err(); err != nil {
@@ -66,8 +72,11 @@ func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, 
 	s.Nodes = append(s.Nodes, down...)
 	slices.SortFunc(s.Nodes, func(a, b *node) int { return cmp.Compare(a.ID, b.ID) })
 	if len(s.Nodes) > 1 {
-		drainStates(ctx, client, s.Nodes)
+		ctx, cancel := context.WithTimeout(whole, nodePatience) // a node that is gone may have used up the first
+		defer cancel()
+		s.NodesErr = cmp.Or(s.NodesErr, drainStates(ctx, client, s.Nodes))
 	}
+	s.countReplicas()
 	if asksSlow {
 		s.slow = s.At
 		s.addDirs(dirs)
@@ -75,27 +84,34 @@ func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, 
 		s.keepSlow(before)
 	}
 	for _, t := range s.Topics {
-		for _, p := range t.Partitions {
-			p.End = ends.of(t.Name, p.Number).offset()
-			if asksSlow {
-				p.Start = starts.of(t.Name, p.Number).offset()
-			}
-			if p.Start < 0 { // it is newer than what is known of starts
-				p.Start = min(p.End, 0)
-			}
-			t.Records += p.Records()
-			t.Bytes += p.Bytes
-			t.ends += max(p.End, 0)
-		}
+		t.addOffsets(starts, ends)
 	}
-	s.countReplicas()
 	s.countLag()
+	s.Gaps = s.gaps()
 	s.took = time.Since(s.At)
 	return s, nil
 }
 
+// addOffsets sets the offsets of the partitions and the totals. With nil starts it keeps those it has.
+func (t *topic) addOffsets(starts, ends offsets) {
+	if t.Err != nil {
+		t.Records, t.Bytes, t.ends = unknown, unknown, unknown
+	}
+	for _, p := range t.Partitions {
+		end := ends.of(t.Name, p.Number)
+		p.End, t.offsetsErr = end.offset(), cmp.Or(t.offsetsErr, end.err)
+		if starts != nil {
+			start := starts.of(t.Name, p.Number)
+			p.Start, t.offsetsErr = start.offset(), cmp.Or(t.offsetsErr, start.err)
+		} else if p.Start < 0 {
+			t.offsetsErr = cmp.Or(t.offsetsErr, errIncomplete)
+		}
+		t.Records, t.Bytes, t.ends = sum(t.Records, p.Records()), sum(t.Bytes, p.Bytes), sum(t.ends, p.End)
+	}
+}
+
 func newNode(id int32, host string, port int32, rack *string, controller bool) *node {
-	n := &node{ID: id, Addr: hostPort(host, port), Controller: controller, Total: -1, Usable: -1}
+	n := &node{ID: id, Addr: hostPort(host, port), Controller: controller, Bytes: unknown, Total: unknown, Usable: unknown}
 	if rack != nil {
 		n.Rack = *rack
 	}
@@ -117,11 +133,14 @@ func (s *snapshot) addTopics(all []kmsg.MetadataResponseTopic) {
 		t.Partitions = make([]*partition, len(d.Partitions))
 		for j := range d.Partitions {
 			p := &d.Partitions[j]
-			partitions[j] = partition{Number: p.Partition, Leader: p.Leader, Epoch: p.LeaderEpoch, on: placements.of(p.Replicas, p.ISR), Start: -1, End: -1}
+			partitions[j] = partition{Number: p.Partition, Leader: p.Leader, Epoch: p.LeaderEpoch, on: placements.of(p.Replicas, p.ISR), Start: unknown, End: unknown, Bytes: unknown}
 			t.Partitions[j] = &partitions[j]
 			t.Replicas = max(t.Replicas, len(p.Replicas))
 		}
 		slices.SortFunc(t.Partitions, func(a, b *partition) int { return cmp.Compare(a.Number, b.Number) })
+		if n := len(t.Partitions); t.Err == nil && (n == 0 || int(t.Partitions[n-1].Number) != n-1) {
+			t.Err = errIncomplete
+		}
 		s.Topics = append(s.Topics, t)
 		s.topics[t.Name] = t
 	}
@@ -147,21 +166,34 @@ func (m placements) of(replicas, inSync []int32) *placement {
 	return p
 }
 
+// hasSlowFor reports whether s has the log start offset of every partition that has a leader in next.
+func (s *snapshot) hasSlowFor(next *snapshot) bool {
+	for _, t := range next.Topics {
+		was := s.topics[t.Name]
+		if was == nil || was.ID != t.ID || len(was.Partitions) != len(t.Partitions) {
+			return false
+		}
+		for i, p := range t.Partitions {
+			if p.Leader >= 0 && was.Partitions[i].Start < 0 {
+				return false
+			}
+		}
+	}
+	return true
+}
+
 // keepSlow takes over from before what was not asked for again.
 func (s *snapshot) keepSlow(before *snapshot) {
 	s.slow = before.slow
 	for _, n := range s.Nodes {
 		if at := slices.IndexFunc(before.Nodes, func(b *node) bool { return b.ID == n.ID }); at >= 0 {
 			b := before.Nodes[at]
-			n.Silent, n.DirErr, n.Bytes, n.Total, n.Usable = b.Silent, b.DirErr, b.Bytes, b.Total, b.Usable
+			n.Silent, n.DirErr, n.DirsErr, n.Bytes, n.Total, n.Usable = b.Silent, b.DirErr, b.DirsErr, b.Bytes, b.Total, b.Usable
 		}
 	}
 	for _, t := range s.Topics {
-		was := before.topics[t.Name]
-		if was == nil || was.ID != t.ID {
-			continue
-		}
-		for i, p := range t.Partitions[:min(len(t.Partitions), len(was.Partitions))] {
+		was := before.topics[t.Name] // see hasSlowFor
+		for i, p := range t.Partitions {
 			p.Start, p.Bytes = was.Partitions[i].Start, was.Partitions[i].Bytes
 		}
 	}
@@ -169,38 +201,44 @@ func (s *snapshot) keepSlow(before *snapshot) {
 
 // addDirs takes over what nodes say of their disks.
 func (s *snapshot) addDirs(shards []kgo.ResponseShard) {
-	byID := make(map[int32]*node)
 	for _, n := range s.Nodes {
-		byID[n.ID] = n
+		at := slices.IndexFunc(shards, func(shard kgo.ResponseShard) bool { return shard.Meta.NodeID == n.ID })
+		switch {
+		case n.Down:
+		case at < 0:
+			n.DirsErr = errIncomplete
+		case shards[at].Err != nil:
+			n.Silent, n.DirsErr = true, shards[at].Err
+		default:
+			s.addDirsOf(n, shards[at].Resp.(*kmsg.DescribeLogDirsResponse))
+		}
 	}
-	for _, shard := range shards {
-		n := byID[shard.Meta.NodeID]
-		resp, ok := shard.Resp.(*kmsg.DescribeLogDirsResponse)
-		if n == nil {
-			continue
+}
+
+func (s *snapshot) addDirsOf(n *node, resp *kmsg.DescribeLogDirsResponse) {
+	if n.DirsErr = kerr.ErrorForCode(resp.ErrorCode); len(resp.Dirs) == 0 {
+		n.DirsErr = cmp.Or(n.DirsErr, errIncomplete)
+		return
+	}
+	bytes, replicas := int64(0), 0
+	for i := range resp.Dirs {
+		d := &resp.Dirs[i]
+		n.DirErr = cmp.Or(n.DirErr, kerr.ErrorForCode(d.ErrorCode))
+		if d.TotalBytes > 0 {
+			n.Total, n.Usable = max(n.Total, 0)+d.TotalBytes, max(n.Usable, 0)+d.UsableBytes
 		}
-		if n.Silent = shard.Err != nil; n.Silent || !ok {
-			continue
-		}
-		for i := range resp.Dirs {
-			d := &resp.Dirs[i]
-			n.DirErr = errors.Join(n.DirErr, kerr.ErrorForCode(d.ErrorCode))
-			if d.TotalBytes > 0 {
-				n.Total, n.Usable = max(n.Total, 0)+d.TotalBytes, max(n.Usable, 0)+d.UsableBytes
-			}
-			for j := range d.Topics {
-				t := s.topics[d.Topics[j].Topic]
-				for _, p := range d.Topics[j].Partitions {
-					n.Bytes += p.Size
-					if t == nil {
-						continue
-					}
-					if at, ok := slices.BinarySearchFunc(t.Partitions, p.Partition, func(a *partition, n int32) int { return cmp.Compare(a.Number, n) }); ok {
-						t.Partitions[at].Bytes = max(t.Partitions[at].Bytes, p.Size)
-					}
+		for j := range d.Topics {
+			for _, one := range d.Topics[j].Partitions {
+				bytes += one.Size
+				if p := s.find(topicPartition{d.Topics[j].Topic, one.Partition}); p != nil {
+					p.Bytes = max(p.Bytes, one.Size)
+					replicas++
 				}
 			}
 		}
+	}
+	if n.DirErr == nil && replicas >= n.Replicas {
+		n.Bytes = bytes
 	}
 }
 
@@ -209,8 +247,11 @@ func (s *snapshot) countReplicas() {
 	for _, n := range s.Nodes {
 		byID[n.ID] = n
 	}
+	complete := true
 	for _, t := range s.Topics {
+		complete = complete && t.Err == nil
 		for _, p := range t.Partitions {
+			complete = complete && len(p.on.replicas) > 0
 			if n := byID[p.Leader]; n != nil {
 				n.Leaders++
 			}
@@ -221,16 +262,27 @@ func (s *snapshot) countReplicas() {
 			}
 		}
 	}
+	if !complete {
+		for _, n := range s.Nodes {
+			n.Leaders, n.Replicas = unknown, unknown
+		}
+	}
 }
 
 // downNodes returns the nodes that are registered and dead, which the metadata leaves out. Brokers
 // that cannot tell of them need not.
-func downNodes(ctx context.Context, client *kgo.Client, known []*node) (down []*node) {
+func downNodes(ctx context.Context, client *kgo.Client, known []*node) (down []*node, err error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType, req.IncludeFencedBrokers = 1, true
 	resp, err := req.RequestWith(ctx, client)
 	if err != nil {
-		return nil
+		if !mayServe(ctx, client, kmsg.DescribeCluster) {
+			return nil, nil
+		}
+		return nil, err
+	}
+	if len(resp.Brokers) == 0 {
+		return nil, cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errIncomplete)
 	}
 	for i := range resp.Brokers {
 		b := &resp.Brokers[i]
@@ -240,31 +292,39 @@ func downNodes(ctx context.Context, client *kgo.Client, known []*node) (down []*
 			down = append(down, n)
 		}
 	}
-	return down
+	return down, nil
+}
+
+// mayServe returns false only if a broker says that it does not serve an API.
+func mayServe(ctx context.Context, client *kgo.Client, key kmsg.Key) bool {
+	req := kmsg.NewPtrApiVersionsRequest()
+	req.ClientSoftwareName, req.ClientSoftwareVersion = "leat-console", "1"
+	resp, err := req.RequestWith(ctx, client)
+	return err != nil || resp.ErrorCode != 0 || slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() })
 }
 
 // addGroups takes over which groups there are, and what they have committed.
 func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) {
-	var shardErrs []error
+	// No node lists the groups of a partition that has no leader.
+	if t := s.topics["__consumer_offsets"]; t != nil && slices.ContainsFunc(t.Partitions, func(p *partition) bool { return p.Leader < 0 }) {
+		s.GroupsErr = kerr.CoordinatorNotAvailable
+	}
 	coordinated := make(map[int32][]string) // by the nodes
 	for _, shard := range client.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest()) {
 		resp, ok := shard.Resp.(*kmsg.ListGroupsResponse)
 		if err := shard.Err; err != nil || !ok {
-			shardErrs = append(shardErrs, err)
+			s.GroupsErr = cmp.Or(s.GroupsErr, err, errIncomplete)
 			continue
 		}
-		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil && !errors.Is(err, kerr.CoordinatorNotAvailable) { // there was no group yet
-			shardErrs = append(shardErrs, err)
-		}
+		s.GroupsErr = cmp.Or(s.GroupsErr, kerr.ErrorForCode(resp.ErrorCode))
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
 			if _, twice := s.groups[g.Group]; !twice {
-				s.groups[g.Group] = &group{Name: g.Group, State: g.GroupState, Type: g.GroupType, commits: make(commits)}
+				s.groups[g.Group] = &group{Name: g.Group, State: g.GroupState, Type: g.GroupType, Err: errIncomplete, commits: make(commits)}
 				coordinated[shard.Meta.NodeID] = append(coordinated[shard.Meta.NodeID], g.Group)
 			}
 		}
 	}
-	s.GroupsErr = errors.Join(shardErrs...)
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
 		s.Groups = append(s.Groups, s.groups[name])
 	}
@@ -280,7 +340,7 @@ func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) {
 		}
 		s.addCommits(resp)
 		for _, name := range names {
-			if errors.Is(s.groups[name].Err, kerr.NotCoordinator) {
+			if kerr.IsRetriable(s.groups[name].Err) {
 				left = append(left, name)
 			}
 		}
@@ -293,7 +353,7 @@ func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) {
 			s.addCommits(resp)
 		} else if asked, ok := shard.Req.(*kmsg.OffsetFetchRequest); ok {
 			for i := range asked.Groups {
-				s.groups[asked.Groups[i].Group].Err = shard.Err
+				s.groups[asked.Groups[i].Group].Err = cmp.Or(shard.Err, errIncomplete)
 			}
 		}
 	}
@@ -321,9 +381,14 @@ func (s *snapshot) addCommits(resp *kmsg.OffsetFetchResponse) {
 func (g *group) addCommits(topics []kmsg.OffsetFetchResponseGroupTopic) {
 	for i := range topics {
 		t := &topics[i]
+		if len(t.Partitions) == 0 {
+			g.Err = cmp.Or(g.Err, errIncomplete)
+		}
 		list := make([]commit, 0, len(t.Partitions))
 		for j := range t.Partitions {
-			if p := &t.Partitions[j]; p.ErrorCode == 0 && p.Offset >= 0 {
+			if p := &t.Partitions[j]; p.ErrorCode != 0 {
+				g.Err = cmp.Or(g.Err, kerr.ErrorForCode(p.ErrorCode))
+			} else if p.Offset >= 0 {
 				list = append(list, commit{p.Partition, p.Offset})
 			}
 		}
@@ -349,17 +414,34 @@ func (s *snapshot) find(tp topicPartition) *partition {
 
 // lag is how many records are left to read from an offset on, -1 if that is not known.
 func (p *partition) lag(from int64) int64 {
-	if p == nil || p.End < 0 {
-		return -1
+	if p == nil || p.Start < 0 || p.End < 0 {
+		return unknown
 	}
 	return max(p.End-max(from, p.Start), 0)
 }
 
+// lagIn returns the lag of a group in a topic, or unknown. Offsets of a deleted topic do not count.
+func (s *snapshot) lagIn(g *group, topic string) (lag int64) {
+	if g.Err != nil {
+		return unknown
+	}
+	if s.topics[topic] == nil {
+		return 0
+	}
+	for _, c := range g.commits[topic] {
+		lag = sum(lag, s.find(topicPartition{topic, c.partition}).lag(c.at))
+	}
+	return lag
+}
+
 func (s *snapshot) countLag() {
 	for _, g := range s.Groups {
-		for tp, at := range g.commits.all() {
-			g.Lag += max(s.find(tp).lag(at), 0)
+		if g.Err != nil {
+			g.Lag = unknown
 		}
 		g.Topics = slices.Sorted(maps.Keys(g.commits))
+		for _, topic := range g.Topics {
+			g.Lag = sum(g.Lag, s.lagIn(g, topic))
+		}
 	}
 }

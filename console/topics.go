@@ -95,10 +95,10 @@ func (c *Console) topics(w http.ResponseWriter, r *http.Request) error {
 	if name := q.Get("deleted"); name != "" && s.topics[name] == nil {
 		said = fmt.Sprintf("Topic %s is deleted.", name)
 	}
-	return c.render(w, r, "topics", http.StatusOK, page{Title: "Topics", Section: "topics", Live: max(s.pace(), 5), Data: &d, Done: said})
+	return c.render(w, r, "topics", http.StatusOK, page{Title: "Topics", Section: "topics", Live: max(s.pace(), 5), Data: &d, Done: said, Gaps: s.Gaps})
 }
 
-// refusal tells what a broker said against a change.
+// refusal tells why a change failed, or that its outcome is unknown.
 func refusal(what string, err error, message string) error {
 	if err == nil {
 		return nil
@@ -108,6 +108,9 @@ func refusal(what string, err error, message string) error {
 	}
 	if message != "" {
 		err = fmt.Errorf("%s (%w)", message, err)
+	}
+	if !isRejection(err) {
+		return &pageError{status: http.StatusBadGateway, text: what + ": the outcome is unknown.", todo: "The change may have been made. Check that before you try again.", err: err}
 	}
 	return &pageError{status: http.StatusBadRequest, text: what + " was refused.", todo: "Go back and correct what the brokers did not like.", err: err}
 }
@@ -132,10 +135,7 @@ func (c *Console) createTopic(ctx context.Context, w http.ResponseWriter, r *htt
 	}
 	answer, err := adm.CreateTopic(ctx, int32(partitions), int16(replicas), nil, name)
 	may := access.OnTopic(kmsg.ACLOperationCreate, name)
-	if err != nil && answer.Err == nil {
-		return c.lacks(err, may)
-	}
-	if err := refusal(fmt.Sprintf("The new topic %q", name), c.lacks(answer.Err, may), answer.ErrMessage); err != nil {
+	if err := refusal(fmt.Sprintf("The new topic %q", name), c.lacks(err, may), answer.ErrMessage); err != nil {
 		return err
 	}
 	c.await(ctx, func(s *snapshot) bool { return s.topics[name] != nil })
@@ -186,11 +186,7 @@ func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
 	}
 	for _, g := range s.Groups {
 		if slices.Contains(g.Topics, t.Name) {
-			one := topicGroup{Group: g}
-			for _, c := range g.commits[t.Name] {
-				one.Lag += max(s.find(topicPartition{t.Name, c.partition}).lag(c.at), 0)
-			}
-			d.Groups = append(d.Groups, one)
+			d.Groups = append(d.Groups, topicGroup{g, s.lagIn(g, t.Name)})
 		}
 	}
 	d.Settings, err = c.settings(ctx, t.Name)
@@ -205,7 +201,7 @@ func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	said := map[string]string{"created": "The topic is there.", "set": "The setting is changed.", "inherited": "The setting is inherited again.", "partitions": "The partitions are there."}
-	return c.render(w, r, "topic", http.StatusOK, page{Title: t.Name, Section: "topics", Live: max(s.pace(), 5), Data: &d, Done: said[r.URL.Query().Get("did")]})
+	return c.render(w, r, "topic", http.StatusOK, page{Title: t.Name, Section: "topics", Live: max(s.pace(), 5), Data: &d, Done: said[r.URL.Query().Get("did")], Gaps: s.Gaps})
 }
 
 // settings returns the properties of a topic, those that were set for it first.
@@ -219,8 +215,11 @@ func (c *Console) settings(ctx context.Context, name string) (out []setting, err
 		return nil, err
 	}
 	rc, err := all.On(name, nil)
-	if err = errors.Join(err, rc.Err); err != nil {
-		return nil, fmt.Errorf("the settings of topic %q: %w", name, err)
+	if err != nil || rc.Err == nil && len(rc.Configs) == 0 {
+		rc.Err = errIncomplete
+	}
+	if rc.Err != nil {
+		return nil, fmt.Errorf("the settings of topic %q: %w", name, rc.Err)
 	}
 	for i := range rc.Configs {
 		p := &rc.Configs[i]
@@ -293,13 +292,12 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		}
 		answers, err := adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{a}, t.Name)
 		may := access.OnTopic(kmsg.ACLOperationAlterConfigs, t.Name)
-		if err != nil {
-			return c.lacks(err, may)
+		one := kadm.AlterConfigsResponse{Err: errIncomplete}
+		if len(answers) > 0 {
+			one = answers[0]
 		}
-		for _, one := range answers {
-			if err := refusal("The setting "+a.Name, c.lacks(one.Err, may), one.ErrMessage); err != nil {
-				return err
-			}
+		if err := refusal("The setting "+a.Name, c.lacks(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
+			return err
 		}
 		return done(w, r, "topic", "name", t.Name, "did", did)
 	case "partitions":
@@ -309,13 +307,12 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		}
 		answers, err := adm.UpdatePartitions(ctx, int(n), t.Name)
 		may := access.OnTopic(kmsg.ACLOperationAlter, t.Name)
-		if err != nil {
-			return c.lacks(err, may)
+		one, ok := answers[t.Name]
+		if !ok {
+			one.Err = errIncomplete
 		}
-		for _, one := range answers {
-			if err := refusal("The change to "+plural(n, "partition", "partitions"), c.lacks(one.Err, may), one.ErrMessage); err != nil {
-				return err
-			}
+		if err := refusal("The change to "+plural(n, "partition", "partitions"), c.lacks(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
+			return err
 		}
 		c.await(ctx, func(s *snapshot) bool { now := s.topics[t.Name]; return now != nil && len(now.Partitions) >= int(n) })
 		return done(w, r, "topic", "name", t.Name, "did", "partitions")
@@ -325,10 +322,7 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		}
 		answer, err := adm.DeleteTopic(ctx, t.Name)
 		may := access.OnTopic(kmsg.ACLOperationDelete, t.Name)
-		if err != nil && answer.Err == nil {
-			return c.lacks(err, may)
-		}
-		if err := refusal("Deleting "+t.Name, c.lacks(answer.Err, may), answer.ErrMessage); err != nil {
+		if err := refusal("Deleting "+t.Name, c.lacks(err, may), answer.ErrMessage); err != nil {
 			return err
 		}
 		c.await(ctx, func(s *snapshot) bool { return s.topics[t.Name] == nil })

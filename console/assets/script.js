@@ -129,11 +129,12 @@ async function follow() {
       found.textContent = live
         ? (last.found ? count(last.found) + " since you look" : "Waiting for new records")
         : count(last.found) + " found, " + last.scanned.toLocaleString("en") + " of " + last.total.toLocaleString("en") + " searched";
+      if (last.unread && !end) found.textContent += ". " + last.unread;
     }
   } catch (err) {
     end = stop.signal.aborted ? "Stopped." : "It ended early: " + err.message;
   }
-  found.textContent += ". " + end;
+  found.textContent += ". " + (end || "It ended early: the connection was lost.");
   bar.hidden = button.hidden = true;
 }
 if (progress) follow();

@@ -1,0 +1,71 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+// unknown is the value of a count, size, offset or rate that the brokers did not report. Pages show it
+// as "unknown", never as zero.
+const unknown = -1
+
+// errIncomplete is the error of a response that omits something that the request named.
+var errIncomplete = errors.New("the broker's response is incomplete")
+
+// sum adds two values. The result is unknown if either is.
+func sum[T int64 | float64](a, b T) T {
+	if a < 0 || b < 0 {
+		return unknown
+	}
+	return a + b
+}
+
+// unavailable is the error of a page that cannot be shown without something that is unknown.
+func unavailable(err error, format string, args ...any) error {
+	return &pageError{status: http.StatusServiceUnavailable, text: fmt.Sprintf(format, args...),
+		todo: "Check the overview for nodes that are down, and try again.", err: err}
+}
+
+// isRejection reports whether an error says that the brokers did not carry out a change. After a timeout,
+// an internal error or a lost response, they may have.
+func isRejection(err error) bool {
+	var code *kerr.Error
+	return errors.As(err, &code) && code != kerr.UnknownServerError && code != kerr.RequestTimedOut && code != kerr.NotEnoughReplicasAfterAppend
+}
+
+// gaps explains the unknown values of a snapshot, a sentence each.
+func (s *snapshot) gaps() (out []string) {
+	note := func(err error, format string, args ...any) {
+		if err != nil {
+			out = append(out, fmt.Sprintf(format, args...)+": "+err.Error())
+		}
+	}
+	if s.NoQuorum() {
+		out = append(out, "The cluster has no controller and may have lost its quorum. The state of nodes, leaders and replicas is unknown; pages show the last known one.")
+	}
+	var topics, groups []string
+	var topicErr, groupErr error
+	for _, t := range s.Topics {
+		if err := t.gap(); err != nil {
+			topics, topicErr = append(topics, t.Name), err
+		}
+	}
+	for _, g := range s.Groups {
+		if g.Err != nil {
+			groups, groupErr = append(groups, g.Name), g.Err
+		}
+	}
+	note(topicErr, "Partitions or offsets of these topics are unknown: %s", some(topics))
+	note(s.GroupsErr, "Some groups may be unknown")
+	note(groupErr, "The committed offsets of these groups are unknown: %s", some(groups))
+	note(s.NodesErr, "It is unknown whether nodes are down or draining")
+	for _, n := range s.Nodes {
+		if !isDenied(n.DirsErr) { // ACLs that hide the disks are no fault
+			note(n.DirsErr, "The disk usage of node %d is unknown", n.ID)
+		}
+	}
+	return out
+}
