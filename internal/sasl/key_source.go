@@ -1,15 +1,17 @@
 package sasl
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
+	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -33,10 +35,11 @@ const (
 
 // KeyOptions say how a set of keys is read.
 type KeyOptions struct {
+	// Refresh is the age at which a set is read again. Default 1 hour for a URL, 1 minute for a file.
+	Refresh time.Duration
 	// TLS is for a URL; nil trusts the machine's authorities.
 	TLS *tls.Config
-	// Logger hears when the set cannot be read again, and what was read before stays in use; nil
-	// is none.
+	// Logger receives warnings about unusable keys and failed refreshes; nil is none.
 	Logger *slog.Logger
 }
 
@@ -52,13 +55,17 @@ type keySource struct {
 	mu      sync.Mutex
 	reading chan struct{} // closed when the set was read; nil while nobody reads it
 	keys    []jose.JSONWebKey
+	skipped []string  // the unusable keys, with causes
 	read    time.Time // zero: never
 	tried   time.Time
 	failure error // of the last attempt
 }
 
 func newKeySource(from string, o KeyOptions) (*keySource, error) {
-	s := &keySource{from: from, age: fileAge, logger: o.Logger, now: time.Now}
+	if u, err := url.Parse(from); err == nil && u.Scheme == "file" && (u.Host == "" || u.Host == "localhost") {
+		from = cmp.Or(u.Path, u.Opaque)
+	}
+	s := &keySource{from: from, age: cmp.Or(o.Refresh, fileAge), logger: o.Logger, now: time.Now}
 	if s.logger == nil {
 		s.logger = slog.New(slog.DiscardHandler)
 	}
@@ -74,7 +81,7 @@ func newKeySource(from string, o KeyOptions) (*keySource, error) {
 	case !strings.EqualFold(scheme, "https"):
 		return nil, fmt.Errorf("the keys of tokens cannot come from %q: only a file or an https URL is safe", from)
 	}
-	s.age = urlAge
+	s.age = cmp.Or(o.Refresh, urlAge)
 	// No connection is kept: there is one in an hour.
 	s.client = &http.Client{
 		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: o.TLS, DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10},
@@ -100,7 +107,7 @@ func (s *keySource) find(ctx context.Context, id, algorithm string) ([]jose.JSON
 	}
 	now, pause := s.now(), keySetPause
 	if len(keys) > 0 { // nobody shall wait for long, again and again, who need not
-		pause = fileAge
+		pause = min(fileAge, s.age)
 	}
 	if s.reading == nil && now.Sub(s.tried) >= pause && (len(keys) == 0 || now.Sub(s.read) >= s.age) {
 		s.refresh(ctx)
@@ -148,8 +155,9 @@ func (s *keySource) refresh(ctx context.Context) {
 	s.reading = nil
 	s.tried = s.now()
 	var keys []jose.JSONWebKey
+	var skipped []string
 	if err == nil {
-		keys, err = parseKeySet(text)
+		keys, skipped, err = parseKeySet(text)
 	}
 	if err != nil {
 		err = fmt.Errorf("the keys of tokens cannot be read from %s: %w", s.from, err)
@@ -162,7 +170,10 @@ func (s *keySource) refresh(ctx context.Context) {
 	if s.failure != nil && s.keys != nil {
 		s.logger.Info("kafka: the keys of tokens can be read again", "from", s.from)
 	}
-	s.keys, s.read, s.failure = keys, begun, nil
+	if len(skipped) > 0 && !slices.Equal(skipped, s.skipped) {
+		s.logger.Warn("kafka: JWKS has unusable keys; tokens signed with them are rejected", "from", s.from, "keys", strings.Join(skipped, "; "))
+	}
+	s.keys, s.skipped, s.read, s.failure = keys, skipped, begun, nil
 }
 
 func (s *keySource) load(ctx context.Context) ([]byte, error) {
@@ -195,27 +206,4 @@ func readBounded(r io.Reader) ([]byte, error) {
 		err = fmt.Errorf("it has more than %d bytes", keySetBytesMax)
 	}
 	return text, err
-}
-
-// parseKeySet leaves out keys of kinds that are not known, and those that are not for signatures.
-func parseKeySet(text []byte) (keys []jose.JSONWebKey, err error) {
-	var set struct {
-		Keys []json.RawMessage `json:"keys"`
-	}
-	if err := json.Unmarshal(text, &set); err != nil {
-		return nil, fmt.Errorf("it is no JSON Web Key Set: %w", err)
-	}
-	for _, raw := range set.Keys {
-		var k jose.JSONWebKey
-		if json.Unmarshal(raw, &k) != nil || k.Use != "" && k.Use != "sig" {
-			continue
-		}
-		if k = k.Public(); k.Valid() { // a secret that both sides share has no public half
-			keys = append(keys, k)
-		}
-	}
-	if len(keys) == 0 || len(keys) > keysMax {
-		return nil, fmt.Errorf("it has %d public keys for signatures, it must have 1 to %d", len(keys), keysMax)
-	}
-	return keys, nil
 }

@@ -1,9 +1,11 @@
 package sasl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
@@ -12,18 +14,23 @@ import (
 	"github.com/leatlog/leat/internal/access"
 )
 
-// skew is how far the clocks of who issues tokens may be off (sasl.oauthbearer.clock.skew.seconds).
-const skew = 30 * time.Second
+// defaultSkew is Kafka's default for sasl.oauthbearer.clock.skew.seconds.
+const defaultSkew = 30 * time.Second
 
 // signatures are what tokens can be signed by: with keys whose public half is enough to verify.
 var signatures = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
 
 // TokenOptions say which tokens are good: JSON Web Tokens with a signature, and of now.
 type TokenOptions struct {
-	// Keys is a file with a JSON Web Key Set, or an https URL.
+	// Keys is the path or the file or https URL of a JSON Web Key Set.
 	Keys string
-	// Issuer and Audience are what a token has to name; empty is anything.
-	Issuer, Audience string
+	// Issuer is the issuer that a token must name; empty accepts any.
+	Issuer string
+	// Audience is a comma-separated list, of which a token must name one. If it is empty, a token
+	// must name none (RFC 7519, section 4.1.3).
+	Audience string
+	// ClockSkew is the tolerance for a token's times. Default 30 s; negative means none.
+	ClockSkew time.Duration
 	// UserClaim is where a token has the user's name. Default "sub".
 	UserClaim string
 	KeyOptions
@@ -42,6 +49,10 @@ var _ access.Tokens = (*Tokens)(nil)
 func NewTokens(o TokenOptions) (*Tokens, error) {
 	if o.UserClaim == "" {
 		o.UserClaim = "sub"
+	}
+	o.ClockSkew = max(cmp.Or(o.ClockSkew, defaultSkew), 0)
+	if o.Refresh < 0 {
+		return nil, fmt.Errorf("the refresh interval of the keys is negative: %v", o.Refresh)
 	}
 	keys, err := newKeySource(o.Keys, o.KeyOptions)
 	if err != nil {
@@ -73,7 +84,12 @@ func (t *Tokens) Verify(ctx context.Context, token string) (access.Identity, err
 	}
 	expected := jwt.Expected{Issuer: t.o.Issuer, Time: t.now()}
 	if t.o.Audience != "" {
-		expected.AnyAudience = jwt.Audience{t.o.Audience}
+		expected.AnyAudience = jwt.Audience{t.o.Audience} // one audience may contain a comma
+		for one := range strings.SplitSeq(t.o.Audience, ",") {
+			if one = strings.TrimSpace(one); one != "" {
+				expected.AnyAudience = append(expected.AnyAudience, one)
+			}
+		}
 	}
 	user, _ := all[t.o.UserClaim].(string)
 	switch {
@@ -81,11 +97,13 @@ func (t *Tokens) Verify(ctx context.Context, token string) (access.Identity, err
 		err = errors.New("it has no exp")
 	case claims.IssuedAt == nil:
 		err = errors.New("it has no iat")
+	case t.o.Audience == "" && len(claims.Audience) > 0:
+		err = fmt.Errorf("it is for audience %.100q, and no audience is configured (sasl.oauthbearer.expected.audience)", claims.Audience[0])
 	case user == "":
 		err = fmt.Errorf("it has no %s", t.o.UserClaim)
 	default:
 		if err = access.ValidateUser(user); err == nil {
-			err = claims.ValidateWithLeeway(expected, skew)
+			err = claims.ValidateWithLeeway(expected, t.o.ClockSkew)
 		}
 	}
 	if err != nil {
