@@ -20,13 +20,56 @@ import (
 // With clientCAFiles a listener wants a certificate of its clients, by the authorities of
 // these files or those of caFile. What is returned must not be changed.
 func Source(certFile, keyFile, caFile string, clientCAFiles ...string) func() (*tls.Config, error) {
-	f := &files{cert: certFile, key: keyFile, ca: caFile, clientCAs: clientCAFiles}
-	return f.config
+	o := Options{Cert: PEM{File: certFile}, Key: PEM{File: keyFile}, CA: PEM{File: caFile}}
+	for _, name := range clientCAFiles {
+		o.ClientCAs = append(o.ClientCAs, PEM{File: name})
+	}
+	return o.Source()
+}
+
+// PEM is a file, or text that stands in for one.
+type PEM struct {
+	// File is the path; with Text, the name that errors use.
+	File string
+	Text string
+}
+
+func (p PEM) read() ([]byte, error) {
+	if p.Text != "" {
+		return []byte(p.Text), nil
+	}
+	return os.ReadFile(p.File)
+}
+
+// Options are the arguments of Source, and what else a Kafka broker can be configured with.
+type Options struct {
+	Cert, Key, CA PEM
+	ClientCAs     []PEM
+	// KeyPassword decrypts Key, if that is encrypted PKCS #8.
+	KeyPassword string
+	// OptionalClientCert also admits clients without a certificate.
+	OptionalClientCert bool
+	// MinVersion, MaxVersion and CipherSuites are those of tls.Config.
+	MinVersion, MaxVersion uint16
+	CipherSuites           []uint16
+}
+
+// Source is the function Source with all options.
+func (o Options) Source() func() (*tls.Config, error) { return (&files{Options: o}).config }
+
+// Listener returns the configuration of a listener that calls source for each connection.
+func Listener(source func() (*tls.Config, error)) (*tls.Config, error) {
+	c, err := source()
+	if err != nil {
+		return nil, err
+	}
+	c = c.Clone()
+	c.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return source() }
+	return c, nil
 }
 
 type files struct {
-	cert, key, ca string // no ca: ""
-	clientCAs     []string
+	Options
 
 	mu     sync.Mutex
 	stamps []stamp
@@ -61,12 +104,15 @@ func (f *files) config() (*tls.Config, error) {
 }
 
 func (f *files) look() (stamps []stamp, err error) {
-	names := append([]string{f.cert, f.key}, f.clientCAs...)
-	if f.ca != "" {
-		names = append(names, f.ca)
+	all := append([]PEM{f.Cert, f.Key}, f.ClientCAs...)
+	if f.CA.File != "" {
+		all = append(all, f.CA)
 	}
-	for _, name := range names {
-		info, err := os.Stat(name)
+	for _, p := range all {
+		if p.Text != "" {
+			continue
+		}
+		info, err := os.Stat(p.File)
 		if err != nil {
 			return nil, err
 		}
@@ -76,22 +122,25 @@ func (f *files) look() (stamps []stamp, err error) {
 }
 
 func (f *files) read() (*tls.Config, error) {
-	cert, err := tls.LoadX509KeyPair(f.cert, f.key)
+	cert, err := f.keyPair()
 	if err != nil {
-		return nil, fmt.Errorf("the certificate %s with the key %s: %w", f.cert, f.key, err)
+		return nil, fmt.Errorf("the certificate %s with the key %s: %w", f.Cert.File, f.Key.File, err)
 	}
-	c := &tls.Config{Certificates: []tls.Certificate{cert}}
+	c := &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: f.MinVersion, MaxVersion: f.MaxVersion, CipherSuites: f.CipherSuites}
 	authorities := x509.NewCertPool()
-	if f.ca != "" {
-		if err := addAuthorities(authorities, f.ca); err != nil {
+	if f.CA.File != "" {
+		if err := addAuthorities(authorities, f.CA); err != nil {
 			return nil, err
 		}
 		c.RootCAs = authorities
 	}
-	if len(f.clientCAs) > 0 {
+	if len(f.ClientCAs) > 0 {
 		c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, authorities.Clone()
-		for _, name := range f.clientCAs {
-			if err := addAuthorities(c.ClientCAs, name); err != nil {
+		if f.OptionalClientCert {
+			c.ClientAuth = tls.VerifyClientCertIfGiven
+		}
+		for _, p := range f.ClientCAs {
+			if err := addAuthorities(c.ClientCAs, p); err != nil {
 				return nil, err
 			}
 		}
@@ -99,14 +148,29 @@ func (f *files) read() (*tls.Config, error) {
 	return c, nil
 }
 
+func (f *files) keyPair() (tls.Certificate, error) {
+	cert, err := f.Cert.read()
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := f.Key.read()
+	if err == nil {
+		key, err = decryptKey(key, f.KeyPassword)
+	}
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
+}
+
 // addAuthorities adds the certificates of a PEM file.
-func addAuthorities(to *x509.CertPool, name string) error {
-	pem, err := os.ReadFile(name)
+func addAuthorities(to *x509.CertPool, p PEM) error {
+	pem, err := p.read()
 	if err != nil {
 		return err
 	}
 	if !to.AppendCertsFromPEM(pem) {
-		return fmt.Errorf("%s has no PEM certificate that can be read", name)
+		return fmt.Errorf("%s has no PEM certificate that can be read", p.File)
 	}
 	return nil
 }
