@@ -2,6 +2,7 @@ package leat
 
 import (
 	"log/slog"
+	"math"
 	"strconv"
 	"time"
 
@@ -51,6 +52,9 @@ type Config struct {
 	// AutoCreateTopics makes a topic on the first produce to it
 	// (auto.create.topics.enable, which Kafka has on; here it is off by default).
 	AutoCreateTopics bool
+	// DisableTopicDeletion rejects DeleteTopics requests on every Kafka listener of this Log, and so
+	// in its console (delete.topic.enable=false). Log.DeleteTopic still works.
+	DisableTopicDeletion bool
 
 	// Logger receives diagnostics; nil means none.
 	Logger *slog.Logger
@@ -89,6 +93,10 @@ type Config struct {
 	// ProducerIDExpiration is for how long a silent producer's sequence is
 	// remembered (producer.id.expiration.ms). Default 24 hours.
 	ProducerIDExpiration time.Duration
+	// MaxTransactionTimeout is the longest transaction timeout that a Kafka producer may request
+	// (transaction.max.timeout.ms): 1 ms to 2,147,483,647 ms, in a cluster at least the 10 s that
+	// updates use. Default 1 hour.
+	MaxTransactionTimeout time.Duration
 
 	// Groups are the settings of the group coordinator.
 	Groups GroupsConfig
@@ -109,6 +117,9 @@ const (
 	defaultCompactionInterval = 15 * time.Second
 	defaultCompactionRate     = 64 << 20
 	defaultScrubRate          = 4 << 20
+
+	// clusterTransactionTimeoutMin is the transaction timeout of a cluster's updates.
+	clusterTransactionTimeoutMin = 10 * time.Second
 )
 
 func (c Config) withDefaults() Config {
@@ -164,6 +175,10 @@ func (c Config) validate() error {
 		return bad("MemTableBytes", number(c.MemTableBytes), "must be at most 2 GiB")
 	case c.ProducerIDExpiration < 0:
 		return bad("ProducerIDExpiration", c.ProducerIDExpiration.String(), "must not be negative")
+	case c.MaxTransactionTimeout != 0 && (c.MaxTransactionTimeout < time.Millisecond || c.MaxTransactionTimeout > math.MaxInt32*time.Millisecond):
+		return bad("MaxTransactionTimeout", c.MaxTransactionTimeout.String(), "must be from 1ms to 2147483647ms")
+	case c.MaxTransactionTimeout != 0 && c.MaxTransactionTimeout < clusterTransactionTimeoutMin && c.Cluster != nil:
+		return bad("MaxTransactionTimeout", c.MaxTransactionTimeout.String(), "must be at least 10s in a cluster, whose updates are transactions")
 	}
 	if err := c.Groups.validate(); err != nil {
 		return err

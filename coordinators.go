@@ -259,6 +259,7 @@ func (t *transactions) get(ctx context.Context, create bool) (*txn.Coordinator, 
 	c, err := txn.New(txn.Options{
 		Logs:          t.log.engine.TransactionLog,
 		NewProducerID: t.log.producerIDs.Next,
+		MaxTimeout:    t.log.cfg.MaxTransactionTimeout,
 		Clock:         t.log.cfg.Clock,
 		Logger:        t.log.cfg.Logger,
 		Partitions:    int32(topic.NumPartitions()), // as it was made: an id never moves
