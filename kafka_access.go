@@ -34,9 +34,18 @@ type KafkaAccess struct {
 
 	// Users are the only ones that can log in with a password; nil means the stored ones.
 	Users []KafkaUser
+	// PlainUsers, if not nil, are the only users besides Admin that PLAIN accepts, as with Kafka's
+	// PlainLoginModule. SCRAM is not affected.
+	PlainUsers []KafkaUser
 	// Rules are the only ones; nil means the stored ones.
 	Rules []KafkaRule
 
+	// Mechanisms are the only SASL mechanisms that clients may use (sasl.enabled.mechanisms). PLAIN
+	// and OAUTHBEARER are offered without TLS too if they are named here. Default: all.
+	Mechanisms []string
+	// RequireSASL makes clients use SASL even if they present a verified certificate, as on Kafka's
+	// SASL_SSL listeners.
+	RequireSASL bool
 	// Anonymous lets in clients that do not log in, as user ANONYMOUS. Without it they are
 	// disconnected.
 	Anonymous bool
@@ -91,13 +100,21 @@ type KafkaRule struct {
 // KafkaTokens says which tokens are good: those with a signature of one of the keys, of now, for
 // Audience and by Issuer.
 type KafkaTokens struct {
-	// Keys is a file with a JSON Web Key Set, or an https URL, which is asked again when a token
-	// names a key that it did not have (sasl.oauthbearer.jwks.endpoint.url). Required.
+	// Keys is the path or the file or https URL of a JSON Web Key Set, which is read again when a
+	// token names a key that it did not have (sasl.oauthbearer.jwks.endpoint.url). Required.
 	Keys string
-	// Issuer and Audience are what a token has to name; empty is anything.
+	// Issuer is the issuer that a token must name; empty accepts any. Audience is a comma-separated
+	// list, of which a token must name one; if it is empty, only tokens without an audience are
+	// accepted (sasl.oauthbearer.expected.issuer, sasl.oauthbearer.expected.audience).
 	Issuer, Audience string
 	// UserClaim is where a token has the user's name. Default "sub".
 	UserClaim string
+	// ClockSkew is the tolerance for a token's times (sasl.oauthbearer.clock.skew.seconds). Default
+	// 30 s; negative means none.
+	ClockSkew time.Duration
+	// KeysRefresh is the age at which Keys is read again, so that revoked keys are dropped
+	// (sasl.oauthbearer.jwks.endpoint.refresh.ms). Default 1 hour for https, 1 minute for a file.
+	KeysRefresh time.Duration
 }
 
 // KafkaLogin is what a client shows: a password, a token, or a verified certificate.
@@ -156,6 +173,12 @@ type KafkaDenial struct {
 
 // WithKafkaAccess makes clients log in, and lets them do what they may. The listener is not
 // served if nobody could log in who may make users and rules.
+//
+// In ClusterConfig.Kafka it secures the whole cluster: nodes without the option inherit these
+// settings, also while they run. Users, PlainUsers, Rules, Tokens, Login, ScramKeys, Allow and
+// mandatory client certificates cannot be inherited; a node without the option then fails to open
+// with ErrAuthenticationRequired, and a running one rejects all clients. WithKafkaNoAuthentication
+// undoes it.
 func WithKafkaAccess(a KafkaAccess) KafkaOption {
 	policy := sync.OnceValues(a.policy) // it computes keys, and options may be applied more than once
 	return func(o *kafka.Options) {
@@ -177,7 +200,7 @@ func (a *KafkaAccess) withTokens(p access.Policy, logger *slog.Logger) (*access.
 		return &p, nil
 	}
 	tokens, err := sasl.NewTokens(sasl.TokenOptions{Keys: t.Keys, Issuer: t.Issuer, Audience: t.Audience, UserClaim: t.UserClaim,
-		KeyOptions: sasl.KeyOptions{Logger: logger}})
+		ClockSkew: t.ClockSkew, KeyOptions: sasl.KeyOptions{Refresh: t.KeysRefresh, Logger: logger}})
 	if err != nil {
 		return nil, fmt.Errorf("field Tokens: %w", err)
 	}
@@ -188,8 +211,36 @@ func (a *KafkaAccess) withTokens(p access.Policy, logger *slog.Logger) (*access.
 // policy is a KafkaAccess as the listener goes by it.
 func (a *KafkaAccess) policy() (*access.Policy, error) {
 	p := &access.Policy{SuperUsers: slices.Clone(a.SuperUsers), Anonymous: a.Anonymous, AllowWithoutRule: a.AllowWithoutRule,
-		Session: a.Session, CertificateNames: a.CertificateNames}
+		Session: a.Session, CertificateNames: a.CertificateNames, RequireSASL: a.RequireSASL}
 	bad := func(format string, args ...any) (*access.Policy, error) { return nil, fmt.Errorf(format, args...) }
+	for _, m := range a.Mechanisms {
+		switch {
+		case m == sasl.OAuthBearer && a.Tokens == nil && a.Login == nil:
+			return bad("Mechanisms: %s needs Tokens or Login", m)
+		case !slices.Contains([]string{sasl.Plain, sasl.ScramSHA256, sasl.ScramSHA512, sasl.OAuthBearer}, m):
+			return bad("Mechanisms: %q is not PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER", m)
+		}
+		p.Mechanisms = append(p.Mechanisms, m)
+	}
+	if _, err := access.ParseNames(a.CertificateNames); err != nil {
+		return bad("CertificateNames: %w", err)
+	}
+	if a.PlainUsers != nil {
+		if a.Login != nil {
+			return bad("PlainUsers must not be combined with Login")
+		}
+		p.PlainUsers = make(map[string]access.Keys, len(a.PlainUsers))
+	}
+	for _, u := range a.PlainUsers {
+		if _, twice := p.PlainUsers[u.Name]; twice {
+			return bad("PlainUsers: %q is there twice", u.Name)
+		}
+		keys, err := u.keys()
+		if err != nil {
+			return bad("PlainUsers: %w", err)
+		}
+		p.PlainUsers[u.Name] = keys[sasl.ScramSHA256]
+	}
 	if a.Admin != (KafkaUser{}) {
 		keys, err := a.Admin.keys()
 		if err != nil {
@@ -329,14 +380,19 @@ func (l *Log) admitAdmin(ctx context.Context, o *kafka.Options) error {
 	}
 	certificates := o.TLS != nil && o.TLS.ClientAuth != tls.NoClientCert
 	fixed := p.Users != nil && (p.Rules != nil || p.Allow != nil)
-	if fixed || p.Login != nil || p.Keys != nil || p.Tokens != nil || certificates && len(p.SuperUsers) > 0 {
+	if fixed || p.Login != nil || p.Keys != nil || p.Tokens != nil || certificates && !p.RequireSASL && (len(p.SuperUsers) > 0 || p.AllowWithoutRule) {
 		return nil // or the program knows
 	}
 	users := p.Users
 	if users == nil {
 		users = l.book.Users()
 	}
-	if slices.ContainsFunc(p.SuperUsers, func(name string) bool { return len(users[name]) > 0 }) {
+	exists := func(name string) bool {
+		_, plain := p.PlainUsers[name]
+		return plain || len(users[name]) > 0 || p.Anonymous && name == access.Anonymous.User
+	}
+	anybody := p.Anonymous || len(p.PlainUsers) > 0 || len(users) > 0
+	if slices.ContainsFunc(p.SuperUsers, exists) || p.AllowWithoutRule && anybody {
 		return nil
 	}
 	return errNoAdmin
