@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/sasl"
 	"github.com/leatlog/leat/kafka"
 )
@@ -396,19 +395,4 @@ func (l *Log) admitAdmin(ctx context.Context, o *kafka.Options) error {
 		return nil
 	}
 	return errNoAdmin
-}
-
-// admitNodesAdmin is admitAdmin for the listener of a cluster's node: Open tells what it finds.
-func (l *Log) admitNodesAdmin(ctx context.Context, n *cluster.Node) error {
-	opts, err := l.cfg.Cluster.withDefaults().listenerOptions()
-	if err != nil {
-		return err
-	}
-	o := kafkaOptions(kafka.Options{}, opts)
-	if o.Access != nil && l.book.Secret() == "" {
-		if err := n.AwaitFounders(ctx); err != nil {
-			return err
-		}
-	}
-	return l.admitAdmin(ctx, &o)
 }

@@ -32,6 +32,9 @@ type Options struct {
 	Insecure bool
 	// Access says who may connect, and who may do what; nil lets everybody do everything.
 	Access *access.Policy
+	// NoAuthentication withdraws a node's demand that the cluster's clients authenticate. The Log
+	// reads it, the server does not.
+	NoAuthentication bool
 	// Advertised is the host:port that clients are told to connect to
 	// (advertised.listeners). Empty: the listener's own address, or if that is not
 	// one address, the one that the client reached.

@@ -1,0 +1,26 @@
+package peer
+
+import (
+	"bufio"
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Serves reports whether the peer at addr serves an API now. It uses a connection of its own, and
+// does not authenticate by SASL.
+func (p *Pool) Serves(ctx context.Context, addr string, api kmsg.Key) (bool, error) {
+	c, err := dial(ctx, &link{node: &node{pool: p}}, addr, false)
+	if err != nil {
+		return false, err
+	}
+	hangUp := func() { _ = c.raw.Close() } // a second time it fails
+	defer hangUp()
+	defer context.AfterFunc(ctx, hangUp)()
+	c.in = bufio.NewReader(c.net)
+	if err := c.negotiate(); err != nil {
+		return false, dialError(ctx, "asking which versions are served", err)
+	}
+	_, served := c.served[int16(api)]
+	return served, nil
+}

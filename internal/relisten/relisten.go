@@ -1,0 +1,80 @@
+// Package relisten lets successive servers use one listener without releasing its address.
+package relisten
+
+import (
+	"errors"
+	"net"
+	"sync"
+)
+
+// Listener owns a net.Listener. Connections that arrive between two servers wait for the next.
+type Listener struct {
+	ln       net.Listener
+	accepted chan accepted // unbuffered, never closed
+	closed   chan struct{} // closed by Close
+	wg       sync.WaitGroup
+}
+
+type accepted struct {
+	conn net.Conn
+	err  error
+}
+
+// New takes over ln. The caller must call Close, once.
+func New(ln net.Listener) *Listener {
+	l := &Listener{ln: ln, accepted: make(chan accepted), closed: make(chan struct{})}
+	l.wg.Go(func() {
+		for {
+			conn, err := ln.Accept()
+			select {
+			case l.accepted <- accepted{conn, err}:
+			case <-l.closed:
+				if err == nil {
+					_ = conn.Close() // no server has seen it
+				}
+				return
+			}
+		}
+	})
+	return l
+}
+
+// Next returns a listener for one server. Closing it leaves l open.
+func (l *Listener) Next() net.Listener { return &turn{of: l, closed: make(chan struct{})} }
+
+// Close closes the underlying listener. The servers must have ended.
+func (l *Listener) Close() error {
+	close(l.closed)
+	err := l.ln.Close()
+	l.wg.Wait()
+	if errors.Is(err, net.ErrClosed) { // Accept has reported that
+		return nil
+	}
+	return err
+}
+
+// turn is one server's view of a Listener.
+type turn struct {
+	of     *Listener
+	once   sync.Once
+	closed chan struct{} // closed by Close
+}
+
+// Accept implements net.Listener.
+func (t *turn) Accept() (net.Conn, error) {
+	select {
+	case a := <-t.of.accepted:
+		return a.conn, a.err
+	case <-t.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener.
+func (t *turn) Close() error {
+	t.once.Do(func() { close(t.closed) })
+	return nil
+}
+
+// Addr implements net.Listener.
+func (t *turn) Addr() net.Addr { return t.of.ln.Addr() }
