@@ -17,18 +17,20 @@ func parseProperties(text []byte) ([]setting, error) {
 	const blanks = " \t\f"
 	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n")
 	var out []setting
+	last := make(map[string]int) // the line that counts, by name
 	for i := 0; i < len(lines); i++ {
 		at, line := i+1, strings.TrimLeft(lines[i], blanks)
 		if line == "" || line[0] == '#' || line[0] == '!' {
 			continue
 		}
+		var joined strings.Builder
 		for isContinued(line) {
-			line = line[:len(line)-1]
-			if i++; i == len(lines) {
-				break
+			joined.WriteString(line[:len(line)-1])
+			if line, i = "", i+1; i < len(lines) {
+				line = strings.TrimLeft(lines[i], blanks)
 			}
-			line += strings.TrimLeft(lines[i], blanks)
 		}
+		line = joined.String() + line
 		end := 0 // of the name
 		for end < len(line) && !strings.ContainsRune("=:"+blanks, rune(line[end])) {
 			if line[end] == '\\' {
@@ -48,10 +50,10 @@ func parseProperties(text []byte) ([]setting, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%d: %w", at, err)
 		}
-		out = slices.DeleteFunc(out, func(s setting) bool { return s.name == name })
+		last[name] = at
 		out = append(out, setting{name: name, line: at, values: []string{strings.TrimRight(value, blanks)}})
 	}
-	return out, nil
+	return slices.DeleteFunc(out, func(s setting) bool { return s.line != last[s.name] }), nil
 }
 
 // isContinued tells of a line that ends in a backslash which is not itself escaped.
