@@ -2,20 +2,26 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 )
 
-// configFileBytesMax bounds what is read of a config file.
-const configFileBytesMax = 1 << 20
+const (
+	// configFileBytesMax bounds what is read of a config file, and what its YAML aliases expand to.
+	configFileBytesMax = 1 << 20
+	// settingsMax bounds its settings. A Kafka broker has fewer than 400 properties.
+	settingsMax = 2000
+	// nameRunesMax and messageRunesMax bound what an error repeats of it.
+	nameRunesMax, messageRunesMax = 200, 600
+)
 
 // setting is what a config file says under one name.
 type setting struct {
@@ -33,32 +39,35 @@ const (
 	scalarSetting settingForm = iota
 	listSetting
 	mapSetting
-	otherSetting // nothing, or what is nested
+	nullSetting
+	otherSetting // nested
 )
 
 // applyConfigFile gives the flags that a config file names the values that it has, but for those
 // that were set on the command line. The file is YAML, one mapping of names to a value, a list or
 // a map of values, or the properties file of a Kafka broker; in both a setting has the name of its
-// flag or the one that Kafka gives it. It returns the settings of Kafka's that have no counterpart.
-// Errors name the file, the line and the name.
-func applyConfigFile(file string, flags *pflag.FlagSet) (unused []string, err error) {
+// flag or the one that Kafka gives it. Errors name the file, the line and the name.
+func applyConfigFile(c *serveConfig, flags *pflag.FlagSet) error {
+	file := c.file
 	settings, err := readConfigFile(file)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	settings, unused, err = fromKafka(file, settings, flags)
-	if err != nil {
-		return nil, err
+	if len(settings) > settingsMax {
+		return usagef("the config file %s has %d settings, the limit is %d", file, len(settings), settingsMax)
+	}
+	if settings, err = fromKafka(c, settings, flags); err != nil {
+		return err
 	}
 	seen := make(map[string]*setting)
 	for i := range settings {
 		s := &settings[i]
 		flag := flags.Lookup(s.flagName())
 		if flag == nil || flag.Name == "config" || flag.Name == "help" {
-			return nil, s.problem(file, "there is no such setting%s; the settings are the flags without their dashes, and Kafka's of a broker", nearName(s.name, flags))
+			return s.problem(file, "there is no such setting%s; the settings are the flags without their dashes, and Kafka's of a broker", newNearNames(flags).hint(s.name))
 		}
 		if first, twice := seen[flag.Name]; twice && !isRepeatable(flag) {
-			return nil, s.problem(file, "%s is set in line %d already", flag.Name, first.line)
+			return s.problem(file, "%s is set in line %d already", flag.Name, first.line)
 		}
 		seen[flag.Name] = s
 	}
@@ -68,16 +77,24 @@ func applyConfigFile(file string, flags *pflag.FlagSet) (unused []string, err er
 		s := &settings[i]
 		if flag := flags.Lookup(s.flagName()); !changed[flag.Name] {
 			if err := s.set(flags, flag); err != nil {
-				return nil, s.problem(file, "%v", err)
+				return s.problem(file, "%v", err)
 			}
 		}
 	}
-	return unused, nil
+	return nil
 }
 
 // problem is an error about a setting.
 func (s *setting) problem(file, format string, args ...any) error {
-	return usagef("%s:%d: %s: %s", file, s.line, s.name, fmt.Sprintf(format, args...))
+	return usagef("%s:%d: %s: %s", file, s.line, abridge(s.name, nameRunesMax), abridge(fmt.Sprintf(format, args...), messageRunesMax))
+}
+
+// abridge cuts text to at most n characters, and marks the cut.
+func abridge(text string, n int) string {
+	if short := fmt.Sprintf("%.*s", n, text); len(short) < len(text) {
+		return short + "..."
+	}
+	return text
 }
 
 // isRepeatable tells of a flag whose values add up.
@@ -91,7 +108,7 @@ func (s *setting) set(flags *pflag.FlagSet, flag *pflag.Flag) error {
 		return flags.Set(flag.Name, boolWord(s.values[0]))
 	case s.form == scalarSetting:
 		return flags.Set(flag.Name, s.values[0])
-	case s.form == otherSetting && isList:
+	case (s.form == otherSetting || s.form == nullSetting) && isList:
 		return errors.New("must be a list of plain values")
 	case s.form == listSetting && isList, s.form == mapSetting && isRepeatable(flag):
 		for _, v := range s.values {
@@ -186,12 +203,22 @@ func parseYAML(file string, text []byte) ([]setting, error) {
 		return nil, usagef("%s:%d: must be lines of the form \"name: value\"", file, m.Line)
 	}
 	var out []setting
+	lines := make(map[string]int) // by name
+	size := 0
 	for i := 0; i+1 < len(m.Content); i += 2 {
 		key, value := m.Content[i], m.Content[i+1]
 		s := setting{name: key.Value, line: key.Line}
 		s.form, s.values = valuesOf(value)
-		if first := slices.IndexFunc(out, func(o setting) bool { return o.name == s.name }); first >= 0 {
-			return nil, s.problem(file, "is set in line %d already", out[first].line)
+		if first, twice := lines[s.name]; twice {
+			return nil, s.problem(file, "is set in line %d already", first)
+		}
+		lines[s.name] = s.line
+		size += len(cmp.Or(value.Alias, value).Content)
+		for _, v := range s.values {
+			size += len(v)
+		}
+		if size > 2*configFileBytesMax {
+			return nil, s.problem(file, "aliases expand the file to more than %s", formatBytes(2*configFileBytesMax))
 		}
 		out = append(out, s)
 	}
@@ -206,7 +233,8 @@ func yamlError(file string, text []byte, err error) error {
 		msg = rest
 	}
 	lines := bytes.SplitAfter(text, []byte("\n"))
-	if len(lines) > yamlErrorLinesMax {
+	msg = abridge(msg, messageRunesMax)
+	if len(lines) > yamlErrorLinesMax || len(lines)*len(text) > yamlErrorBytesMax {
 		return usagef("%s: this is not YAML: %s", file, msg)
 	}
 	bad := len(lines) // behind the longest beginning that is YAML
@@ -216,11 +244,14 @@ func yamlError(file string, text []byte, err error) error {
 			break
 		}
 	}
-	return usagef("%s:%d: this is not YAML, here or in the line before: %s: %q", file, bad, msg, bytes.TrimSpace(lines[bad-1]))
+	return usagef("%s:%d: this is not YAML, here or in the line before: %s: %q", file, bad, msg, abridge(string(bytes.TrimSpace(lines[bad-1])), nameRunesMax))
 }
 
-// yamlErrorLinesMax bounds the work of yamlError, which grows with the square of the lines.
-const yamlErrorLinesMax = 1000
+// These bound the work of yamlError, which parses the text once for each line.
+const (
+	yamlErrorLinesMax = 1000
+	yamlErrorBytesMax = 4 << 20
+)
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
 
@@ -232,6 +263,8 @@ func valuesOf(n *yaml.Node) (settingForm, []string) {
 	}
 	var values []string
 	switch {
+	case isNull(n):
+		return nullSetting, nil
 	case isScalar(n):
 		return scalarSetting, []string{n.Value}
 	case n.Kind == yaml.SequenceNode:

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -69,7 +70,7 @@ func TestConfigFileOfKafka(t *testing.T) {
 	c, err := configIn(t, "kraft.conf", `process.roles=broker,controller
 node.id=2
 controller.quorum.voters=1@h1:9093,2@h2:9093,3@h3:9093
-listeners=CONTROLLER://:9093,PUBLIC://:9092,OTHER://:9094
+listeners=CONTROLLER://:9093,PUBLIC://:9092
 advertised.listeners=PUBLIC://h2:19092,OTHER://h2:9094
 controller.listener.names=CONTROLLER
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PUBLIC:SSL,OTHER:PLAINTEXT
@@ -97,12 +98,12 @@ connections.max.idle.ms=60000
 	require.Equal(t, "/data", c.dir, "the flag wins")
 	require.Equal(t, ":9092", c.listen)
 	require.Equal(t, "h2:19092", c.advertise)
-	require.Equal(t, serveTLS{"/etc/kafka/node.pem", "/etc/kafka/node.pem", "/etc/kafka/ca.pem"}, c.tls)
+	require.Equal(t, serveTLS{cert: "/etc/kafka/node.pem", key: "/etc/kafka/node.pem", clientCA: "/etc/kafka/ca.pem"}, c.tls)
 	require.Equal(t, serveCluster{nodeID: 2, raftListen: ":9093", raftAdvertise: "h2:9093", rack: "b", replicationFactor: 3,
 		seeds: []string{"1=h1:9093", "2=h2:9093", "3=h3:9093"}}, c.cluster)
 	require.Equal(t, []string{"max.message.bytes=2097152", "retention.bytes=-1", "retention.ms=1000", "segment.ms=3600000"}, c.topicDefaults)
 	require.Equal(t, time.Minute, c.limits.IdleTimeout)
-	require.Equal(t, []string{"listeners OTHER", "log.cleaner.io.max.bytes.per.second", "log.segment.delete.delay.ms", "queued.max.request.bytes"}, c.unused)
+	require.Equal(t, []string{"log.cleaner.io.max.bytes.per.second", "log.segment.delete.delay.ms", "queued.max.request.bytes"}, c.unused)
 }
 
 // TestConfigFileAccess reads who may use a Kafka broker.
@@ -116,12 +117,13 @@ allow.everyone.if.no.acl.found=true
 connections.max.reauth.ms=60000
 `)
 	require.NoError(t, err)
-	require.Equal(t, serveAccess{authorize: true, superUsers: []string{"admin", "CN=ops,O=Example"}, withoutRule: true, session: time.Minute}, c.access)
+	require.Equal(t, serveAccess{authorize: true, superUsers: []string{"admin", "CN=ops,O=Example"}, withoutRule: true, session: time.Minute,
+		mechanisms: []string{"SCRAM-SHA-512"}, requireSASL: true}, c.access)
 	require.Empty(t, c.unused)
 
 	c, err = configIn(t, "server.properties", "listeners=SASL_PLAINTEXT://127.0.0.1:9092\n")
 	require.NoError(t, err)
-	require.Equal(t, serveAccess{withoutRule: true}, c.access, "without an authorizer who logs in may do everything")
+	require.Equal(t, serveAccess{withoutRule: true, requireSASL: true}, c.access, "without an authorizer who logs in may do everything")
 }
 
 // TestConfigFileYAML reads settings as people write them in YAML.
@@ -165,7 +167,7 @@ func TestConfigFileErrors(t *testing.T) {
 		{"a.yaml", "default-partitions: {a: b}\n", ":1: default-partitions: must be a value (int)"},
 		{"a.properties", "a=b\\u00g0\n", `:1: "\\u00g0" must have four hexadecimal digits`},
 		{"a.properties", "log.dirs=/a,/b\n", ":1: log.dirs: names 2 directories"},
-		{"a.properties", "listeners=SASL_SSL://:9092\nsasl.enabled.mechanisms=GSSAPI\n", ":2: sasl.enabled.mechanisms: GSSAPI is not there"},
+		{"a.properties", "listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=GSSAPI\n", ":2: sasl.enabled.mechanisms: GSSAPI is not there"},
 		{"a.properties", "listeners=localhost:9092\n", ":1: listeners: \"localhost:9092\" must have the form PLAINTEXT://host:port"},
 		{"a.properties", "listeners=SSL://:9092\nssl.keystore.location=/k.jks\n", ":2: ssl.keystore.location: is one of Java's stores"},
 		{"a.properties", "authorizer.class.name=x\n", ":1: authorizer.class.name: only Kafka's StandardAuthorizer has a counterpart"},
@@ -175,6 +177,43 @@ func TestConfigFileErrors(t *testing.T) {
 		c, err := configIn(t, tt.name, tt.text)
 		require.Error(t, err, tt.text)
 		require.Contains(t, err.Error(), c.file+tt.want)
+	}
+}
+
+// Files of the largest size, in the shapes that cost the most, take linear time and get short errors.
+func TestConfigFileLarge(t *testing.T) {
+	t.Parallel()
+	fill := func(head, format string) string {
+		var text strings.Builder
+		text.WriteString(head)
+		for i := int64(0); text.Len() < configFileBytesMax-100; i++ {
+			text.WriteString(strings.ReplaceAll(format, "#", strconv.FormatInt(i, 36)))
+		}
+		return text.String()
+	}
+	for name, text := range map[string]string{
+		"names.yaml":           fill("", "k#: 1\n"),
+		"names.properties":     fill("", "k.#\n"),
+		"continued.properties": fill("", "k\\\n"),
+		"name.properties":      fill("", "k"),
+		"value.properties":     fill("num.partitions=", "x"),
+		"listeners.properties": fill("listeners=", "A#://:1,"),
+		"deep.yaml":            fill("dir: ", "["),
+		"aliases.yaml":         fill("a: &a ["+strings.Repeat("x,", 100_000)+"]\n", "k#: *a\n"),
+		"syntax.yaml":          "a: 'b\n" + strings.Repeat(strings.Repeat("x ", 500)+"\n", 990),
+	} {
+		done := make(chan error, 1)
+		go func() {
+			_, err := configIn(t, name, text)
+			done <- err
+		}()
+		select {
+		case err := <-done:
+			require.Error(t, err, name)
+			require.Less(t, len(err.Error()), 2000, name)
+		case <-time.After(30 * time.Second): // quadratic work takes minutes
+			t.Fatalf("%s is still being read", name)
+		}
 	}
 }
 

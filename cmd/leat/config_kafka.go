@@ -2,10 +2,10 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,13 +26,14 @@ type kafkaConfig struct {
 }
 
 // kafkaConfigs is the configs that have a counterpart each. Those that are read together are in
-// kafkaBroker. Of several names of a property the one in the smallest unit counts, as in Kafka.
+// kafkaBroker, those about security in securityProperties. Of several names of a property the one in the smallest unit counts, as in Kafka.
 var kafkaConfigs = map[string]kafkaConfig{
 	"auto.create.topics.enable":           {flag: "auto-create-topics"},
 	"num.partitions":                      {flag: "default-partitions"},
 	"log.retention.check.interval.ms":     {flag: "retention-check-interval", unit: "ms"},
 	"log.cleaner.backoff.ms":              {flag: "compaction-interval", unit: "ms"},
 	"log.cleaner.io.max.bytes.per.second": {flag: "compaction-bytes-per-second"},
+	"transaction.max.timeout.ms":          {flag: "max-transaction-timeout", unit: "ms"},
 	"producer.id.expiration.ms":           {flag: "producer-id-expiration", unit: "ms"},
 
 	"offsets.topic.num.partitions":              {flag: "offsets-partitions"},
@@ -43,21 +44,11 @@ var kafkaConfigs = map[string]kafkaConfig{
 	"group.initial.rebalance.delay.ms":          {flag: "group-initial-rebalance-delay", unit: "ms"},
 	"group.min.session.timeout.ms":              {flag: "group-min-session-timeout", unit: "ms"},
 	"group.max.session.timeout.ms":              {flag: "group-max-session-timeout", unit: "ms"},
-	"max.connections":                           {flag: "max-connections"},
-	"max.connections.per.ip":                    {flag: "max-connections-per-address"},
 	"connections.max.idle.ms":                   {flag: "idle-timeout", unit: "ms"},
 	"socket.request.max.bytes":                  {flag: "max-request-bytes"},
 	"queued.max.request.bytes":                  {flag: "max-memory-bytes"},
 	"fetch.max.bytes":                           {flag: "max-fetch-bytes"},
 	"max.incremental.fetch.session.cache.slots": {flag: "max-fetch-sessions"},
-
-	"allow.everyone.if.no.acl.found":     {flag: "allow-without-rule"},
-	"connections.max.reauth.ms":          {flag: "session-lifetime", unit: "ms"},
-	"ssl.principal.mapping.rules":        {flag: "certificate-names"},
-	"sasl.oauthbearer.jwks.endpoint.url": {flag: "token-keys"},
-	"sasl.oauthbearer.expected.issuer":   {flag: "token-issuer"},
-	"sasl.oauthbearer.expected.audience": {flag: "token-audience"},
-	"sasl.oauthbearer.sub.claim.name":    {flag: "token-user-claim"},
 
 	"broker.rack":                       {flag: "rack", cluster: true},
 	"cluster.id":                        {flag: "cluster-id", cluster: true},
@@ -88,53 +79,63 @@ func findKafkaConfig(name string) (kafkaConfig, bool) {
 // flagName is the flag that a setting goes to.
 func (s *setting) flagName() string { return cmp.Or(s.flag, s.name) }
 
-// fromKafka gives the settings that have Kafka's names those of their flags. It returns besides
-// the names of those that mean nothing here, sorted.
-func fromKafka(file string, in []setting, flags *pflag.FlagSet) (out []setting, unused []string, err error) {
-	b := kafkaBroker{file: file, settings: make(map[string]setting)}
+// fromKafka translates the settings that have Kafka's names into those of flags. What has no flag
+// goes to c directly, and so do the names of the settings that mean nothing here.
+func fromKafka(c *serveConfig, in []setting, flags *pflag.FlagSet) ([]setting, error) {
+	b := newKafkaBroker(c.file, in, flags)
+	if err := b.readListeners(); err != nil {
+		return nil, err
+	}
 	defaults := make(map[string]setting) // of topics, by the topic's property
 	for _, s := range in {
-		if flags.Lookup(s.name) != nil {
-			out = append(out, s)
+		if flags.Lookup(s.name) != nil || !strings.Contains(s.name, ".") && s.name != "listeners" {
+			b.out = append(b.out, s)
 			continue
 		}
-		c, known := findKafkaConfig(s.name)
+		if slices.Contains(kafkaBrokerConfigs, s.name) {
+			if s.form == otherSetting {
+				return nil, s.problem(b.file, "must be a value")
+			}
+			continue
+		}
+		k, known := findKafkaConfig(s.name)
+		if !known {
+			if err := b.other(s); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		switch {
-		case slices.Contains(kafkaBrokerConfigs, s.name):
-			b.settings[s.name] = s
-		case !known && !strings.Contains(s.name, "."):
-			out = append(out, s) // which has no flag either
-		case !known && nearName(s.name, flags) != "":
-			return nil, nil, s.problem(file, "there is no such setting%s", nearName(s.name, flags))
-		case !known:
-			unused = append(unused, s.name)
 		case s.form != scalarSetting:
-			return nil, nil, s.problem(file, "must be a value")
-		case c.property != "":
-			s.flag = "topic-default"
-			if s.values[0], err = c.inProperty(s.values[0]); err != nil {
-				return nil, nil, s.problem(file, "%v", err)
+			return nil, s.problem(b.file, "must be a value")
+		case k.property != "":
+			value, err := k.inProperty(s.values[0])
+			if err != nil {
+				return nil, s.problem(b.file, "%v", err)
 			}
-			if other, twice := defaults[c.property]; !twice || kafkaConfigs[other.name].millis > c.millis {
-				defaults[c.property] = s
+			s.flag, s.values = "topic-default", []string{value}
+			if other, twice := defaults[k.property]; !twice || kafkaConfigs[other.name].millis > k.millis {
+				defaults[k.property] = s
 			}
-		case c.cluster && !b.isNode(in, flags), isNoLimit(s.values[0]):
-			unused = append(unused, s.name)
+		case k.cluster && !b.isNode, isNoLimit(s.values[0]):
+			b.unused = append(b.unused, s.name)
+		case k.unit != "":
+			b.give(s, k.flag, strings.TrimSpace(s.values[0])+k.unit)
 		default:
-			s.flag = c.flag
-			if c.unit != "" {
-				s.values[0] = strings.TrimSpace(s.values[0]) + c.unit
-			}
-			out = append(out, s)
+			b.give(s, k.flag, s.values[0])
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(defaults)) {
-		out = append(out, defaults[name])
+		b.out = append(b.out, defaults[name])
 	}
-	own, rest, err := b.translate(b.isNode(in, flags))
-	unused = append(unused, rest...)
-	slices.Sort(unused)
-	return append(out, own...), unused, err
+	for _, step := range []func() error{b.directory, b.listen, b.node, func() error { return b.secure(c) }} {
+		if err := step(); err != nil {
+			return nil, err
+		}
+	}
+	slices.Sort(b.unused)
+	c.unused, c.notes = b.unused, b.notes
+	return b.out, nil
 }
 
 // isNoLimit tells of a number by which Kafka has no bound where leat always has one.
@@ -158,17 +159,44 @@ func (c *kafkaConfig) inProperty(value string) (string, error) {
 	return c.property + "=" + value, nil
 }
 
-// kafkaBroker is the configs that say together who a broker is and where it listens.
+// kafkaBroker translates the configs that say together who a broker is, where it listens and who
+// may use it.
 type kafkaBroker struct {
 	file     string
-	settings map[string]setting
+	own      map[string]bool    // flags that are set by their own names, here or on the command line
+	settings map[string]setting // of kafkaBrokerConfigs
+	security map[scope]*securitySetting
+	near     nearNames
+
+	// isNode says that the file or the command line makes a node of a cluster: a controller that is
+	// the only one makes a standalone log.
+	isNode              bool
+	clients, controller kafkaListener
+
+	out    []setting // for flags
+	unused []string  // names of settings without effect
+	notes  []string  // warnings about differences from Kafka
 }
 
 var kafkaBrokerConfigs = []string{
 	"log.dirs", "log.dir", "node.id", "broker.id", "process.roles", "controller.quorum.voters", "controller.quorum.bootstrap.servers",
 	"listeners", "advertised.listeners", "controller.listener.names", "listener.security.protocol.map",
-	"ssl.keystore.location", "ssl.keystore.type", "ssl.truststore.location", "ssl.truststore.type", "ssl.client.auth",
-	"authorizer.class.name", "super.users", "sasl.enabled.mechanisms",
+}
+
+func newKafkaBroker(file string, in []setting, flags *pflag.FlagSet) *kafkaBroker {
+	b := &kafkaBroker{file: file, own: make(map[string]bool), settings: make(map[string]setting),
+		security: make(map[scope]*securitySetting), near: newNearNames(flags)}
+	flags.VisitAll(func(f *pflag.Flag) { b.own[f.Name] = f.Changed })
+	for _, s := range in {
+		if flags.Lookup(s.name) != nil {
+			b.own[s.name] = true
+		} else if slices.Contains(kafkaBrokerConfigs, s.name) {
+			b.settings[s.name] = s
+		}
+	}
+	b.isNode = len(b.list("controller.quorum.voters")) > 1 ||
+		slices.ContainsFunc([]string{"node-id", "raft-listen", "raft-advertise", "seeds", "join"}, func(f string) bool { return b.own[f] })
+	return b
 }
 
 // list returns a config's elements.
@@ -176,179 +204,101 @@ func (b *kafkaBroker) list(name string) []string {
 	return splitList(strings.Join(b.settings[name].values, ","))
 }
 
-// isNode reports whether the file or the command line makes a node of a cluster: a controller that
-// is the only one makes a log on its own.
-func (b *kafkaBroker) isNode(in []setting, flags *pflag.FlagSet) bool {
-	for _, name := range []string{"node-id", "raft-listen", "raft-advertise", "seeds", "join"} {
-		if flags.Changed(name) || slices.ContainsFunc(in, func(s setting) bool { return s.name == name }) {
-			return true
-		}
-	}
-	i := slices.IndexFunc(in, func(s setting) bool { return s.name == "controller.quorum.voters" })
-	return i >= 0 && len(splitList(strings.Join(in[i].values, ","))) > 1
+// give sets a flag; errors about the value point to s.
+func (b *kafkaBroker) give(s setting, flag, value string) {
+	s.flag, s.form, s.values = flag, scalarSetting, []string{value}
+	b.out = append(b.out, s)
 }
 
-// translate returns the settings of serve that the configs come to, and the names of those that
-// mean nothing here.
-func (b *kafkaBroker) translate(isNode bool) (out []setting, unused []string, err error) {
-	give := func(name, flag string, values ...string) {
-		s := b.settings[name]
-		s.flag, s.form, s.values = flag, scalarSetting, []string{strings.Join(values, ",")}
-		out = append(out, s)
+// gives reports whether give has set a flag.
+func (b *kafkaBroker) gives(flag string) bool {
+	return slices.ContainsFunc(b.out, func(s setting) bool { return s.flag == flag })
+}
+
+func (b *kafkaBroker) problem(name, format string, args ...any) error {
+	s := b.settings[name]
+	return s.problem(b.file, format, args...)
+}
+
+// other takes a setting that has no flag of its own.
+func (b *kafkaBroker) other(s setting) error {
+	if security, err := b.classify(s); security {
+		return err
 	}
-	problem := func(name, format string, args ...any) error {
-		s := b.settings[name]
-		return s.problem(b.file, format, args...)
+	if hint := b.near.hint(s.name); hint != "" {
+		return s.problem(b.file, "there is no such setting%s", hint)
 	}
+	b.unused = append(b.unused, s.name)
+	return nil
+}
+
+func (b *kafkaBroker) directory() error {
 	for _, name := range []string{"log.dirs", "log.dir"} { // Kafka's order
 		dirs := b.list(name)
 		if len(dirs) > 1 {
-			return nil, nil, problem(name, "names %d directories; a log is in one", len(dirs))
+			return b.problem(name, "names %d directories; a log is in one", len(dirs))
 		}
 		if len(dirs) == 1 {
-			give(name, "dir", dirs[0])
+			b.give(b.settings[name], "dir", dirs[0])
 			break
 		}
 	}
+	return nil
+}
+
+// node sets the flags of a cluster's node.
+func (b *kafkaBroker) node() error {
 	if roles := b.list("process.roles"); len(roles) > 0 && !slices.Contains(roles, "broker") {
-		return nil, nil, problem("process.roles", "must have broker: every node is one here, and those that keep the metadata are chosen among them")
+		return b.problem("process.roles", "must have broker: every node is one here, and those that keep the metadata are chosen among them")
 	}
-	if servers := b.list("controller.quorum.bootstrap.servers"); len(servers) > 1 && !isNode {
-		return nil, nil, problem("controller.quorum.bootstrap.servers", "says several addresses without their nodes; name the nodes of the cluster by controller.quorum.voters=1@host:port,2@... or --seeds")
-	}
-	listeners, err := b.listeners("listeners")
-	if err != nil {
-		return nil, nil, err
-	}
-	advertised, err := b.listeners("advertised.listeners")
-	if err != nil {
-		return nil, nil, err
-	}
-	var clients, raft *kafkaListener
-	for i := range listeners {
-		l := &listeners[i]
-		switch {
-		case l.controller && raft == nil:
-			raft = l
-		case !l.controller && clients == nil:
-			clients = l
-		case !l.controller:
-			unused = append(unused, "listeners "+l.name)
-		}
-	}
-	if clients != nil {
-		give("listeners", "listen", clients.addr)
-		for _, a := range advertised {
-			if a.name == clients.name {
-				give("advertised.listeners", "advertise", a.addr)
-			}
-		}
-		if clients.tls {
-			if err := b.tls(give, problem); err != nil {
-				return nil, nil, err
-			}
-		}
-	}
-	if err := b.access(clients, give, problem); err != nil {
-		return nil, nil, err
+	if servers := b.list("controller.quorum.bootstrap.servers"); len(servers) > 1 && !b.isNode {
+		return b.problem("controller.quorum.bootstrap.servers", "says several addresses without their nodes; name the nodes of the cluster by controller.quorum.voters=1@host:port,2@... or --seeds")
 	}
 	id := "node.id"
 	if _, ok := b.settings[id]; !ok {
 		id = "broker.id"
 	}
-	if !isNode {
-		return out, unused, nil
+	node := b.list(id)
+	if !b.isNode || len(node) != 1 {
+		return nil
 	}
-	if node := b.list(id); len(node) == 1 {
-		give(id, "node-id", node[0])
-		if raft != nil {
-			give("listeners", "raft-listen", raft.addr)
-		}
-		var seeds []string
-		for _, v := range b.list("controller.quorum.voters") {
-			n, addr, ok := strings.Cut(v, "@")
-			if !ok {
-				return nil, nil, problem("controller.quorum.voters", "%q must have the form node@host:port", v)
-			}
-			if n == node[0] {
-				give("controller.quorum.voters", "raft-advertise", addr)
-			}
-			seeds = append(seeds, n+"="+addr)
-		}
-		if len(seeds) > 0 {
-			give("controller.quorum.voters", "seeds", seeds...)
-		}
+	b.give(b.settings[id], "node-id", node[0])
+	if b.controller.addr != "" {
+		b.give(b.settings["listeners"], "raft-listen", b.controller.addr)
 	}
-	return out, unused, nil
-}
-
-// tls takes the certificate of a broker whose files are PEM; Java's own stores cannot be read.
-func (b *kafkaBroker) tls(give func(name, flag string, values ...string), problem func(name, format string, args ...any) error) error {
-	for _, store := range []struct{ location, kind string }{
-		{"ssl.keystore.location", "ssl.keystore.type"}, {"ssl.truststore.location", "ssl.truststore.type"},
-	} {
-		if kind := b.list(store.kind); len(b.list(store.location)) == 1 && (len(kind) != 1 || !strings.EqualFold(kind[0], "PEM")) {
-			return problem(store.location, "is one of Java's stores, which cannot be read; write certificate and key to PEM files (openssl pkcs12 -nodes) and name them by tls-cert, tls-key and tls-client-ca, or say %s=PEM", store.kind)
+	const voters = "controller.quorum.voters"
+	var seeds []string
+	for _, v := range b.list(voters) {
+		n, addr, ok := strings.Cut(v, "@")
+		if !ok {
+			return b.problem(voters, "%q must have the form node@host:port", v)
 		}
+		if n == node[0] {
+			b.give(b.settings[voters], "raft-advertise", addr)
+		}
+		seeds = append(seeds, n+"="+addr)
 	}
-	if file := b.list("ssl.keystore.location"); len(file) == 1 { // has both
-		give("ssl.keystore.location", "tls-cert", file[0])
-		give("ssl.keystore.location", "tls-key", file[0])
-	}
-	if file, auth := b.list("ssl.truststore.location"), b.list("ssl.client.auth"); len(file) == 1 && len(auth) == 1 && auth[0] == "required" {
-		give("ssl.truststore.location", "tls-client-ca", file[0])
+	if len(seeds) > 0 {
+		b.give(b.settings[voters], "seeds", strings.Join(seeds, ","))
 	}
 	return nil
 }
 
-// access takes who may use the broker, and for what.
-func (b *kafkaBroker) access(clients *kafkaListener, give func(name, flag string, values ...string), problem func(name, format string, args ...any) error) error {
-	authorizer := b.list("authorizer.class.name")
-	switch {
-	case len(authorizer) == 1 && !strings.HasSuffix(authorizer[0], ".StandardAuthorizer") && !strings.HasSuffix(authorizer[0], ".AclAuthorizer"):
-		return problem("authorizer.class.name", "only Kafka's StandardAuthorizer has a counterpart, and without another one everybody might do everything; a program that embeds leat can decide by KafkaAccess.Allow")
-	case len(authorizer) == 1:
-		give("authorizer.class.name", "authorize", "true")
-	case clients != nil && clients.sasl: // who logs in may do everything
-		give("listeners", "allow-without-rule", "true")
+// secure honours the settings that classify has filed.
+func (b *kafkaBroker) secure(c *serveConfig) (err error) {
+	b.pass("", "delete.topic.enable", "delete-topics")
+	if err := errors.Join(b.limitConnections(), b.checkController()); err != nil {
+		return err
 	}
-	if all := b.list("sasl.enabled.mechanisms"); clients != nil && clients.sasl && len(all) > 0 &&
-		!slices.ContainsFunc(all, func(m string) bool { return slices.Contains(mechanisms, m) || m == "OAUTHBEARER" }) {
-		return problem("sasl.enabled.mechanisms", "%s is not there; clients can log in by %s and OAUTHBEARER", strings.Join(all, ", "), strings.Join(mechanisms, ", "))
-	}
-	for user := range strings.SplitSeq(strings.Join(b.settings["super.users"].values, ";"), ";") {
-		if user = strings.TrimPrefix(strings.TrimSpace(user), "User:"); user != "" {
-			give("super.users", "super-user", user)
+	usesTLS, certificates := b.clients.tls || b.own["tls-cert"], false
+	if usesTLS {
+		if certificates, err = b.readTLS(&c.tls); err != nil {
+			return err
 		}
 	}
-	return nil
-}
-
-// kafkaListener is an element of listeners.
-type kafkaListener struct {
-	name, addr string
-	controller bool
-	tls, sasl  bool
-}
-
-// listeners reads NAME://host:port,...
-func (b *kafkaBroker) listeners(name string) ([]kafkaListener, error) {
-	var out []kafkaListener
-	s := b.settings[name]
-	for _, l := range b.list(name) {
-		of, addr, ok := strings.Cut(l, "://")
-		if _, _, err := net.SplitHostPort(addr); !ok || err != nil {
-			return nil, s.problem(b.file, "%q must have the form PLAINTEXT://host:port", l)
-		}
-		protocol := of
-		for _, m := range b.list("listener.security.protocol.map") {
-			if n, p, ok := strings.Cut(m, ":"); ok && strings.EqualFold(n, of) {
-				protocol = p
-			}
-		}
-		controller := slices.ContainsFunc(b.list("controller.listener.names"), func(n string) bool { return strings.EqualFold(n, of) })
-		protocol = strings.ToUpper(protocol)
-		out = append(out, kafkaListener{of, addr, controller, strings.HasSuffix(protocol, "SSL"), strings.HasPrefix(protocol, "SASL")})
+	authenticates, err := b.readAccess(&c.access, certificates)
+	if err != nil {
+		return err
 	}
-	return out, nil
+	return b.accountForUnread(usesTLS, authenticates)
 }

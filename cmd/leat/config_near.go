@@ -10,18 +10,28 @@ import (
 	"github.com/leatlog/leat/internal/properties"
 )
 
-// nearName returns "; did you mean ...?" for a name that is likely a slip of a setting's, else "".
-func nearName(name string, flags *pflag.FlagSet) string {
-	candidates := slices.Concat(slices.Sorted(maps.Keys(kafkaConfigs)), kafkaBrokerConfigs)
+// nearNames is the names of all settings, for suggestions.
+type nearNames []string
+
+func newNearNames(flags *pflag.FlagSet) nearNames {
+	names := slices.Concat(slices.Sorted(maps.Keys(kafkaConfigs)), kafkaBrokerConfigs, slices.Sorted(maps.Keys(securityProperties)))
 	for i := range properties.Topics {
-		candidates = append(candidates, properties.Topics[i].Node)
+		names = append(names, properties.Topics[i].Node)
 	}
-	flags.VisitAll(func(f *pflag.Flag) { candidates = append(candidates, f.Name) })
+	flags.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
+	return names
+}
+
+// hint returns "; did you mean ...?" for a name that is likely a slip of a setting's, else "".
+func (candidates nearNames) hint(name string) string {
 	plain := strings.NewReplacer("_", "-", " ", "-").Replace(strings.ToLower(name))
 	best, distance := "", 3
 	for _, c := range candidates {
 		if c == name {
 			return "" // it is one of Kafka's that means nothing here
+		}
+		if max(len(plain)-len(c), len(c)-len(plain)) >= distance {
+			continue
 		}
 		if d := editDistance(plain, c); d < distance && d*3 < len(c) {
 			best, distance = c, d

@@ -91,6 +91,9 @@ type ready struct {
 	Console   string `json:"console,omitempty"`   // URL
 }
 
+// unusedRunesMax bounds the warning about unused settings; all of Kafka's fit.
+const unusedRunesMax = 16 << 10
+
 // serve runs until ctx ends or something fails for good.
 func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	tuneMemory()
@@ -103,7 +106,10 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		return err
 	}
 	if len(c.unused) > 0 {
-		logger.Warn("these settings of Kafka's have no counterpart here, and no effect", "file", c.file, "settings", strings.Join(c.unused, ", "))
+		logger.Warn("these settings of Kafka's have no counterpart here, and no effect", "file", c.file, "settings", abridge(strings.Join(c.unused, ", "), unusedRunesMax))
+	}
+	for _, note := range c.notes {
+		logger.Warn("config file: behaviour differs from Kafka", "file", c.file, "difference", abridge(note, messageRunesMax))
 	}
 	if err := refuseKafkasDirectory(c.dir); err != nil {
 		return err
@@ -145,6 +151,9 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		}
 	}
 	log, err := leat.Open(ctx, cfg)
+	if errors.Is(err, leat.ErrAuthenticationRequired) {
+		return hintf(err, "start this node with the other nodes' flags for authentication, such as --admin, --token-keys or --tls-client-ca; --no-authentication on each node turns it off")
+	}
 	if err != nil {
 		return err
 	}

@@ -57,7 +57,7 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 	switch {
 	case c.raftListen == "" && c.raftAdvertise == "":
 		return nil, usagef("--raft-listen must say where the other nodes reach this one")
-	case (s.tls != serveTLS{} || c.tlsCA != "") && (s.tls.cert == "" || s.tls.key == "" || c.tlsCA == ""):
+	case (s.tls.isSet() || c.tlsCA != "") && (s.tls.cert == "" || s.tls.key == "" || c.tlsCA == ""):
 		return nil, usagef("a node's TLS needs --tls-cert, --tls-key and --raft-tls-ca")
 	}
 	cfg := &leat.ClusterConfig{
@@ -91,11 +91,7 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 		cfg.Seeds[n] = strings.TrimSpace(addr)
 	}
 	if c.tlsCA != "" {
-		var clientCAs []string
-		if s.tls.clientCA != "" {
-			clientCAs = append(clientCAs, s.tls.clientCA)
-		}
-		cfg.TLS = leat.ClusterTLSFiles(s.tls.cert, s.tls.key, c.tlsCA, clientCAs...)
+		cfg.TLS = s.tls.source(c.tlsCA)
 	}
 	return cfg, nil
 }

@@ -25,11 +25,13 @@ type serveConfig struct {
 
 	cluster serveCluster
 
-	autoCreateTopics  bool
-	defaultPartitions int
-	topicDefaults     []string // name=value
-	groups            leat.GroupsConfig
-	upkeep            serveUpkeep
+	autoCreateTopics   bool
+	deleteTopics       bool
+	transactionTimeout time.Duration
+	defaultPartitions  int
+	topicDefaults      []string // name=value
+	groups             leat.GroupsConfig
+	upkeep             serveUpkeep
 
 	cacheBytes, tailCacheBytes, memTableBytes byteSize
 	limits                                    leat.KafkaLimits
@@ -44,6 +46,7 @@ type serveConfig struct {
 
 	file   string   // with all that
 	unused []string // what it has that means nothing here
+	notes  []string // where leat differs from a Kafka broker with that file
 }
 
 // serveUpkeep is what a Log does by itself, and when.
@@ -73,6 +76,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	c.access.addFlags(f)
 	c.cluster.addFlags(f)
 	f.BoolVar(&c.autoCreateTopics, "auto-create-topics", true, "make a topic when a client uses it first (auto.create.topics.enable)")
+	f.BoolVar(&c.deleteTopics, "delete-topics", true, "let clients and the console delete topics (delete.topic.enable)")
 	f.IntVar(&c.defaultPartitions, "default-partitions", 1, "`partitions` of topics that do not say how many (num.partitions)")
 	f.StringArrayVar(&c.topicDefaults, "topic-default", nil, "`property=value` that topics inherit, by Kafka's names, such as retention.ms=86400000; may be repeated")
 	f.DurationVar(&c.groups.HeartbeatInterval, "group-heartbeat-interval", 0, "`time` between two heartbeats of a member of KIP-848's protocol, which sets the pace of its rebalances (group.consumer.heartbeat.interval.ms, default 5s)")
@@ -83,6 +87,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.groups.MaxSessionTimeout, "group-max-session-timeout", 0, "largest one (group.max.session.timeout.ms, default 30m)")
 	f.IntVar(&c.groups.OffsetsPartitions, "offsets-partitions", 0, "`partitions` of __consumer_offsets, fixed when the first group is made (offsets.topic.num.partitions, default 50)")
 	f.DurationVar(&c.groups.OffsetsRetention, "offsets-retention", 0, "`time` for which the offsets of an empty group are kept (offsets.retention.minutes, default 168h)")
+	f.DurationVar(&c.transactionTimeout, "max-transaction-timeout", 0, "longest transaction timeout that a producer may request (transaction.max.timeout.ms, default 1h)")
 	c.upkeep.addFlags(f)
 	f.Var(&c.cacheBytes, "cache-bytes", "cache of blocks read from disk (default 32MiB)")
 	f.Var(&c.tailCacheBytes, "tail-cache-bytes", "newest batches kept in memory for consumers that follow (default 16MiB)")
@@ -109,6 +114,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 func (c *serveConfig) logConfig(logger *slog.Logger) (leat.Config, error) {
 	cfg := leat.Config{
 		Dir: c.dir, InMemory: c.inMemory, AutoCreateTopics: c.autoCreateTopics, Logger: logger, Groups: c.groups,
+		DisableTopicDeletion: !c.deleteTopics, MaxTransactionTimeout: c.transactionTimeout,
 		CacheBytes: int64(c.cacheBytes), TailCacheBytes: int64(cmp.Or(c.tailCacheBytes, serveTailCacheBytes)), MemTableBytes: int64(c.memTableBytes),
 		RetentionCheckInterval: c.upkeep.retentionInterval, CompactionInterval: c.upkeep.compactionInterval,
 		CompactionBytesPerSecond: int64(c.upkeep.compactionRate), ScrubBytesPerSecond: int64(c.upkeep.scrubRate), ProducerIDExpiration: c.upkeep.producerIDExpiration,
@@ -158,7 +164,5 @@ func (c *serveConfig) applyFile(flags *pflag.FlagSet) error {
 	if c.file == "" {
 		return nil
 	}
-	var err error
-	c.unused, err = applyConfigFile(c.file, flags)
-	return err
+	return applyConfigFile(c, flags)
 }

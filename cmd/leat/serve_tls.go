@@ -4,24 +4,45 @@ import (
 	"crypto/tls"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/tlsfile"
 )
 
-// serveTLS is the files of a server's TLS.
-type serveTLS struct{ cert, key, clientCA string }
+// serveTLS is a server's TLS.
+type serveTLS struct {
+	cert, key, clientCA string // files
+
+	// The rest has no flags, only Kafka's properties. A text replaces the file.
+	certText, keyText, clientCAText string
+	keyPassword                     string
+	optionalClientCert              bool
+	minVersion, maxVersion          uint16
+	cipherSuites                    []uint16
+}
+
+func (t *serveTLS) isSet() bool { return t.cert != "" || t.key != "" || t.clientCA != "" }
+
+// source returns what reads the files. nodesCA is empty without a cluster.
+func (t *serveTLS) source(nodesCA string) func() (*tls.Config, error) {
+	o := tlsfile.Options{
+		Cert: tlsfile.PEM{File: t.cert, Text: t.certText}, Key: tlsfile.PEM{File: t.key, Text: t.keyText}, CA: tlsfile.PEM{File: nodesCA},
+		KeyPassword: t.keyPassword, OptionalClientCert: t.optionalClientCert,
+		MinVersion: t.minVersion, MaxVersion: t.maxVersion, CipherSuites: t.cipherSuites,
+	}
+	if t.clientCA != "" {
+		o.ClientCAs = []tlsfile.PEM{{File: t.clientCA, Text: t.clientCAText}}
+	}
+	return o.Source()
+}
 
 // load returns nil when TLS is not asked for.
 func (t *serveTLS) load() (*tls.Config, error) {
 	switch {
-	case t.cert == "" && t.key == "" && t.clientCA == "":
+	case !t.isSet():
 		return nil, nil
 	case t.cert == "" || t.key == "":
 		return nil, usagef("TLS needs both --tls-cert and --tls-key")
 	}
-	var clientCAs []string
-	if t.clientCA != "" {
-		clientCAs = append(clientCAs, t.clientCA)
-	}
-	return leat.KafkaTLSFiles(t.cert, t.key, clientCAs...)
+	return tlsfile.Listener(t.source(""))
 }
 
 func (c *serveConfig) kafkaOptions(t *tls.Config) []leat.KafkaOption {
@@ -35,8 +56,8 @@ func (c *serveConfig) kafkaOptions(t *tls.Config) []leat.KafkaOption {
 	if c.insecure {
 		o = append(o, leat.WithKafkaInsecure())
 	}
-	if c.access.option != nil {
-		o = append(o, c.access.option)
+	if c.access.listenerOption != nil {
+		o = append(o, c.access.listenerOption)
 	}
 	if c.advertise != "" {
 		o = append(o, leat.WithKafkaAdvertised(c.advertise))

@@ -1,0 +1,188 @@
+package main
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat"
+)
+
+var standardAuthorizers = []string{"org.apache.kafka.metadata.authorizer.StandardAuthorizer", "kafka.security.authorizer.AclAuthorizer"}
+
+// accessFlags are the flags that make clients authenticate.
+var accessFlags = []string{"authorize", "admin", "super-user", "allow-anonymous", "allow-without-rule", "session-lifetime",
+	"certificate-names", "sasl-enabled-mechanisms", "require-sasl", "token-keys"}
+
+// loginModules are Kafka's own JAAS modules, by the mechanism's prefix.
+var loginModules = map[string]string{
+	"plain":         commonSecurity + "plain.PlainLoginModule",
+	"scram-sha-256": commonSecurity + "scram.ScramLoginModule",
+	"scram-sha-512": commonSecurity + "scram.ScramLoginModule",
+	"oauthbearer":   commonSecurity + "oauthbearer.OAuthBearerLoginModule",
+}
+
+const jwksProperty = "sasl.oauthbearer.jwks.endpoint.url"
+
+// readAccess honours the properties of authentication and authorization, and reports whether they
+// or leat's own flags turn these on. certificates says that clients must present one.
+func (b *kafkaBroker) readAccess(a *serveAccess, certificates bool) (on bool, err error) {
+	l := b.clients
+	authorizer, superUsers := b.take("", "authorizer.class.name"), b.take("", "super.users")
+	if authorizer.value != "" {
+		if !slices.Contains(standardAuthorizers, authorizer.value) {
+			return false, authorizer.problem(b.file, "only Kafka's StandardAuthorizer has a counterpart, and without another one everybody might do everything; a program that embeds leat can decide by KafkaAccess.Allow")
+		}
+		b.give(authorizer.setting, "authorize", "true")
+	}
+	anonymousSuperUser := false
+	for user := range strings.SplitSeq(superUsers.value, ";") {
+		if user = strings.TrimPrefix(strings.TrimSpace(user), "User:"); user != "" {
+			b.give(superUsers.setting, "super-user", user)
+			anonymousSuperUser = anonymousSuperUser || user == "ANONYMOUS"
+		}
+	}
+	// These make clients authenticate whatever the listener's protocol is, although Kafka would not.
+	expectsLogins := slices.ContainsFunc(accessFlags, func(f string) bool { return b.own[f] }) ||
+		b.gives("super-user") || b.lookup(l.name, "oauthbearer", jwksProperty).value != ""
+	if !expectsLogins && !l.sasl && authorizer.value == "" {
+		return false, nil
+	}
+	switch {
+	case l.sasl && !b.own["require-sasl"]:
+		b.give(*b.protocolSetting(), "require-sasl", "true")
+	case l.sasl, certificates, !l.stated, b.own["allow-anonymous"]:
+	case anonymousSuperUser || !expectsLogins:
+		b.give(*b.protocolSetting(), "allow-anonymous", "true")
+	default:
+		b.notes = append(b.notes, "the listener has no SASL, but other settings make clients authenticate; --allow-anonymous admits them as Kafka would")
+	}
+	if l.sasl && authorizer.value == "" && !b.own["allow-without-rule"] && !b.own["authorize"] {
+		b.give(*b.protocolSetting(), "allow-without-rule", "true") // authenticated users may do everything
+	} else {
+		b.pass("", "allow.everyone.if.no.acl.found", "allow-without-rule")
+	}
+	b.pass("", "ssl.principal.mapping.rules", "certificate-names")
+	return true, b.readSASL(a)
+}
+
+// readSASL honours the enabled mechanisms, and the properties of each.
+func (b *kafkaBroker) readSASL(a *serveAccess) error {
+	s := b.take("", "sasl.enabled.mechanisms")
+	listed := splitList(strings.ToUpper(s.value))
+	hasKeys := b.own["token-keys"] || b.lookup(b.clients.name, "oauthbearer", jwksProperty).value != ""
+	var enabled []string
+	var sessions []scope
+	for _, m := range append(slices.Clone(mechanisms), "OAUTHBEARER") {
+		if m == "OAUTHBEARER" && !hasKeys || len(listed) > 0 && !slices.Contains(listed, m) && !b.own["sasl-enabled-mechanisms"] {
+			continue
+		}
+		prefix := strings.ToLower(m)
+		enabled = append(enabled, m)
+		sessions = append(sessions, b.lookup(b.clients.name, prefix, "connections.max.reauth.ms").scope)
+		if err := b.readJAAS(a, prefix); err != nil {
+			return err
+		}
+	}
+	if len(listed) > 0 {
+		missing := slices.DeleteFunc(listed, func(m string) bool { return slices.Contains(enabled, m) })
+		problem := strings.Join(missing, ", ") + " is not there; clients can log in by " + strings.Join(mechanisms, ", ") + ", and OAUTHBEARER with " + jwksProperty
+		if len(enabled) == 0 && b.clients.stated && !b.clients.sasl { // meant for another listener
+			s.read = false
+			return nil
+		}
+		if len(enabled) == 0 {
+			return s.problem(b.file, "%s", problem)
+		}
+		if len(missing) > 0 {
+			b.notes = append(b.notes, s.name+": "+problem)
+		}
+		b.give(s.setting, "sasl-enabled-mechanisms", strings.Join(enabled, ","))
+	}
+	sessions = slices.DeleteFunc(sessions, func(at scope) bool { return b.security[at] == nil || between(0, 0)(b.security[at].value) }) // 0 is no limit
+	shortest, _, err := b.least("connections.max.reauth.ms", sessions...)
+	if shortest != nil {
+		b.give(shortest.setting, "session-lifetime", shortest.value+"ms")
+	}
+	if err != nil || !slices.Contains(enabled, "OAUTHBEARER") {
+		return err
+	}
+	return b.readTokens(&a.tokens)
+}
+
+// readJAAS honours a mechanism's sasl.jaas.config, which Kafka reads only with both prefixes.
+func (b *kafkaBroker) readJAAS(a *serveAccess, mechanism string) error {
+	s := b.security[scope{b.clients.name, mechanism, "sasl.jaas.config"}]
+	if s == nil || s.value == "" {
+		return nil
+	}
+	s.read = true
+	module, options, err := parseJAAS(s.value)
+	if err != nil {
+		return s.problem(b.file, "%v", err)
+	}
+	if module != loginModules[mechanism] {
+		return s.problem(b.file, "must name %s: %s", loginModules[mechanism], adviceEmbed)
+	}
+	if mechanism == "plain" {
+		a.plainUsers = []leat.KafkaUser{}
+	}
+	for _, o := range options {
+		switch user, isUser := strings.CutPrefix(o.name, "user_"); {
+		case isUser && mechanism == "plain":
+			a.plainUsers = append(a.plainUsers, leat.KafkaUser{Name: user, Password: o.value})
+		case oneOf("username", "password", "tokenauth", "clientId", "clientSecret", "scope")(o.name),
+			strings.HasPrefix(o.name, "unsecuredLogin"), strings.HasPrefix(o.name, "extension_"): // the broker's own credentials
+		default:
+			return s.problem(b.file, "option %s may restrict access and cannot be honoured", o.name)
+		}
+	}
+	return nil
+}
+
+func (b *kafkaBroker) readTokens(t *leat.KafkaTokens) error {
+	const mechanism = "oauthbearer"
+	b.pass(mechanism, jwksProperty, "token-keys")
+	b.pass(mechanism, "sasl.oauthbearer.expected.issuer", "token-issuer")
+	b.pass(mechanism, "sasl.oauthbearer.expected.audience", "token-audience")
+	b.pass(mechanism, "sasl.oauthbearer.sub.claim.name", "token-user-claim")
+	for _, d := range []struct {
+		property   string
+		unit, zero time.Duration // zero stands for Kafka's 0, which is leat's default
+		field      *time.Duration
+	}{
+		{"sasl.oauthbearer.clock.skew.seconds", time.Second, -1, &t.ClockSkew},
+		{"sasl.oauthbearer.jwks.endpoint.refresh.ms", time.Millisecond, time.Millisecond, &t.KeysRefresh},
+	} {
+		s, n, err := b.least(d.property, b.lookup(b.clients.name, mechanism, d.property).scope)
+		if err != nil {
+			return err
+		}
+		if s != nil {
+			*d.field = cmp.Or(time.Duration(min(n, 1<<32))*d.unit, d.zero)
+		}
+	}
+	return nil
+}
+
+// least takes a numeric property in several scopes, and returns the setting with the smallest
+// value; nil if none sets a limit.
+func (b *kafkaBroker) least(property string, scopes ...scope) (least *securitySetting, value int64, err error) {
+	for _, at := range scopes {
+		s := b.security[scope{at.listener, at.mechanism, property}]
+		if s == nil || s.value == "" || isNoLimit(s.value) {
+			continue
+		}
+		s.read = true
+		n, err := strconv.ParseInt(s.value, 10, 64)
+		if err != nil || n < 0 {
+			return nil, 0, s.problem(b.file, "%q must be a whole number, 0 or more", s.value)
+		}
+		if least == nil || n < value {
+			least, value = s, n
+		}
+	}
+	return least, value, nil
+}

@@ -1,0 +1,137 @@
+package main
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"strings"
+)
+
+// kafkaListener is an element of listeners.
+type kafkaListener struct {
+	name      string // in lower case
+	addr      string
+	stated    bool // the file says which protocol it has
+	tls, sasl bool
+}
+
+// addresses reads a property of the form NAME://host:port,...
+func (b *kafkaBroker) addresses(property string) (out []kafkaListener, err error) {
+	s := b.settings[property]
+	for _, l := range b.list(property) {
+		name, addr, ok := strings.Cut(l, "://")
+		if _, _, err := net.SplitHostPort(addr); !ok || err != nil {
+			return nil, s.problem(b.file, "%q must have the form PLAINTEXT://host:port", l)
+		}
+		out = append(out, kafkaListener{name: strings.ToLower(name), addr: addr, stated: true})
+	}
+	return out, nil
+}
+
+// readListeners finds the listener for clients and the controller's, with their protocols.
+func (b *kafkaBroker) readListeners() error {
+	listeners, err := b.addresses("listeners")
+	if err != nil {
+		return err
+	}
+	protocols, controllers := make(map[string]string), make(map[string]bool)
+	for _, name := range b.list("controller.listener.names") {
+		controllers[strings.ToLower(name)] = true
+	}
+	for _, m := range b.list("listener.security.protocol.map") {
+		name, protocol, _ := strings.Cut(strings.ToLower(m), ":")
+		protocols[strings.TrimSpace(name)] = strings.TrimSpace(protocol)
+	}
+	s := b.settings["listeners"]
+	b.clients.name = "plaintext" // Kafka's default listener, which the map may secure
+	if names := b.list("controller.listener.names"); len(names) > 0 {
+		b.controller.name = strings.ToLower(names[0])
+	}
+	for _, l := range listeners {
+		switch {
+		case controllers[l.name]:
+			if !b.controller.stated {
+				b.controller = l
+			}
+		case b.clients.stated:
+			return s.problem(b.file, "has two listeners for clients, %s and %s, and leat serves one: remove the other",
+				strings.ToUpper(b.clients.name), strings.ToUpper(l.name))
+		default:
+			b.clients = l
+		}
+	}
+	for _, l := range []*kafkaListener{&b.clients, &b.controller} {
+		protocol, mapped := protocols[l.name]
+		if !mapped {
+			protocol = l.name
+		}
+		switch protocol {
+		case "plaintext":
+		case "ssl", "sasl_plaintext", "sasl_ssl":
+			l.tls, l.sasl, l.stated = strings.HasSuffix(protocol, "ssl"), strings.HasPrefix(protocol, "sasl"), true
+		default:
+			if mapped || l == &b.clients { // Kafka's default for a controller is PLAINTEXT
+				return b.protocolSetting().problem(b.file, "listener.security.protocol.map must map %s to PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", strings.ToUpper(l.name))
+			}
+		}
+	}
+	return nil
+}
+
+// protocolSetting is the setting that errors about a listener's protocol point to.
+func (b *kafkaBroker) protocolSetting() *setting {
+	s, ok := b.settings["listeners"]
+	if !ok {
+		s = b.settings["listener.security.protocol.map"]
+	}
+	return &s
+}
+
+// securesController reports whether the file demands TLS or SASL between the nodes of a cluster.
+func (b *kafkaBroker) securesController() bool {
+	return b.isNode && (b.controller.tls || b.controller.sasl)
+}
+
+// listen sets the address for clients, and the one that they are told.
+func (b *kafkaBroker) listen() error {
+	advertised, err := b.addresses("advertised.listeners")
+	if err != nil || b.clients.addr == "" {
+		return err
+	}
+	b.give(b.settings["listeners"], "listen", b.clients.addr)
+	for _, a := range advertised {
+		if a.name != b.clients.name {
+			continue
+		}
+		host, port, _ := net.SplitHostPort(a.addr) // addresses has checked both
+		if host == "" {
+			host, _, _ = net.SplitHostPort(b.clients.addr)
+			if host == "" || net.ParseIP(host).IsUnspecified() {
+				if host, err = os.Hostname(); err != nil {
+					return fmt.Errorf("%s: advertised.listeners has no host: %w", b.file, err)
+				}
+			}
+		}
+		b.give(b.settings["advertised.listeners"], "advertise", net.JoinHostPort(host, port))
+	}
+	return nil
+}
+
+// limitConnections honours the limits on connections. To Kafka 0 admits nobody, to leat it is the
+// default.
+func (b *kafkaBroker) limitConnections() error {
+	for _, limit := range [][2]string{{"max.connections", "max-connections"}, {"max.connections.per.ip", "max-connections-per-address"}} {
+		property, flag := limit[0], limit[1]
+		least, n, err := b.least(property, scope{}, scope{listener: b.clients.name})
+		switch {
+		case err != nil:
+			return err
+		case least == nil:
+		case n == 0:
+			return least.problem(b.file, "0 admits no client and cannot be honoured")
+		default:
+			b.give(least.setting, flag, least.value)
+		}
+	}
+	return nil
+}

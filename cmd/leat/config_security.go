@@ -1,0 +1,263 @@
+package main
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// This file classifies the properties of a Kafka broker that bear on access. The rule is to fail
+// closed: such a property is honoured, or known to restrict nothing, or startup fails and names it.
+// The same goes for an unknown property whose name suggests security.
+
+// securityUse says what leat does with a property.
+type securityUse uint8
+
+const (
+	rejected securityUse = iota // startup fails, unless the value is neutral
+	harmless                    // restricts nothing that leat offers
+	honoured
+	forTLS  // honoured if clients use TLS
+	forSASL // honoured if clients authenticate
+)
+
+// prefixDepth is how specific a property's name is.
+type prefixDepth uint8
+
+const (
+	noPrefix        prefixDepth = iota
+	listenerPrefix              // listener.name.<listener>.
+	mechanismPrefix             // listener.name.<listener>.<mechanism>.
+)
+
+type securityProperty struct {
+	use    securityUse
+	prefix prefixDepth // the most specific form that is honoured
+	// neutral reports values that leat satisfies without being told. The empty value always is one.
+	neutral func(value string) bool
+	advice  string
+}
+
+const (
+	commonSecurity = "org.apache.kafka.common.security."
+	adviceEmbed    = "leat cannot load Java classes; a program that embeds it can use the functions of KafkaAccess"
+)
+
+var securityProperties = map[string]securityProperty{
+	"authorizer.class.name":          {use: honoured},
+	"super.users":                    {use: honoured},
+	"allow.everyone.if.no.acl.found": {use: honoured},
+	"delete.topic.enable":            {use: honoured},
+	"max.connections":                {use: honoured, prefix: listenerPrefix},
+	"max.connections.per.ip":         {use: honoured},
+	"connections.max.reauth.ms":      {use: honoured, prefix: mechanismPrefix},
+	"ssl.principal.mapping.rules":    {use: honoured, prefix: listenerPrefix},
+
+	"ssl.client.auth":                {use: forTLS, prefix: listenerPrefix, neutral: oneOf("none")},
+	"ssl.enabled.protocols":          {use: forTLS, prefix: listenerPrefix},
+	"ssl.cipher.suites":              {use: forTLS, prefix: listenerPrefix},
+	"ssl.keystore.location":          {use: forTLS, prefix: listenerPrefix},
+	"ssl.keystore.type":              {use: honoured, prefix: listenerPrefix},
+	"ssl.keystore.key":               {use: forTLS, prefix: listenerPrefix},
+	"ssl.keystore.certificate.chain": {use: forTLS, prefix: listenerPrefix},
+	"ssl.key.password":               {use: honoured, prefix: listenerPrefix},
+	"ssl.truststore.location":        {use: forTLS, prefix: listenerPrefix},
+	"ssl.truststore.type":            {use: honoured, prefix: listenerPrefix},
+	"ssl.truststore.certificates":    {use: forTLS, prefix: listenerPrefix},
+
+	"sasl.enabled.mechanisms":                   {use: forSASL, prefix: listenerPrefix},
+	"sasl.jaas.config":                          {use: forSASL, prefix: mechanismPrefix},
+	"sasl.oauthbearer.jwks.endpoint.url":        {use: forSASL, prefix: mechanismPrefix},
+	"sasl.oauthbearer.expected.issuer":          {use: forSASL, prefix: mechanismPrefix},
+	"sasl.oauthbearer.expected.audience":        {use: forSASL, prefix: mechanismPrefix},
+	"sasl.oauthbearer.sub.claim.name":           {use: honoured, prefix: mechanismPrefix},
+	"sasl.oauthbearer.clock.skew.seconds":       {use: honoured, prefix: mechanismPrefix},
+	"sasl.oauthbearer.jwks.endpoint.refresh.ms": {use: honoured, prefix: mechanismPrefix},
+
+	"create.topic.policy.class.name": {advice: "leat cannot load Java classes; ACLs can restrict who creates topics"},
+	"alter.config.policy.class.name": {advice: "leat cannot load Java classes; ACLs can restrict who alters configs"},
+	"client.quota.callback.class":    {advice: `leat cannot load Java classes; see "leat quota"`},
+	"principal.builder.class":        {advice: adviceEmbed, neutral: oneOf(commonSecurity + "authenticator.DefaultKafkaPrincipalBuilder")},
+	"sasl.server.callback.handler.class": {advice: adviceEmbed, neutral: oneOf(
+		commonSecurity+"plain.internals.PlainServerCallbackHandler", commonSecurity+"scram.internals.ScramServerCallbackHandler",
+		commonSecurity+"oauthbearer.OAuthBearerValidatorCallbackHandler", commonSecurity+"oauthbearer.secured.OAuthBearerValidatorCallbackHandler")},
+	"sasl.oauthbearer.jwt.validator.class": {advice: adviceEmbed, neutral: oneOf(
+		commonSecurity+"oauthbearer.DefaultJwtValidator", commonSecurity+"oauthbearer.BrokerJwtValidator")},
+	"security.providers":                        {advice: "leat uses Go's cryptography"},
+	"ssl.engine.factory.class":                  {advice: "leat uses Go's TLS", neutral: oneOf(commonSecurity + "ssl.DefaultSslEngineFactory")},
+	"ssl.provider":                              {advice: "leat uses Go's TLS", neutral: oneOf("SunJSSE")},
+	"ssl.trustmanager.algorithm":                {advice: "leat verifies certificates by PKIX", neutral: oneOf("PKIX", "SunX509")},
+	"ssl.protocol":                              {advice: "use ssl.enabled.protocols", neutral: oneOf("TLS", "TLSv1.2", "TLSv1.3")},
+	"max.connections.per.ip.overrides":          {advice: "use a firewall, or ACLs with a host"},
+	"max.connection.creation.rate":              {advice: "the quota connection_creation_rate limits each address", neutral: between(1<<31-1, 1<<31-1)},
+	"connection.failed.authentication.delay.ms": {advice: "leat delays by 100 ms, and throttles repeated failures", neutral: between(0, 100)},
+	"sasl.server.max.receive.size":              {advice: "leat's limit is 524288", neutral: between(512<<10, 1<<31-1)},
+}
+
+// harmlessProperties look like security, but configure connections that a Kafka broker opens,
+// features that leat lacks, or stores that it rejects. A trailing dot makes a prefix.
+var harmlessProperties = []string{
+	"config.providers", "config.providers.", // placeholders are rejected where they are used
+	"delegation.token.", "password.encoder.", "rlmm.config.", "rsm.config.", "zookeeper.",
+	"security.inter.broker.protocol", "sasl.mechanism.inter.broker.protocol", "sasl.mechanism.controller.protocol",
+	"sasl.client.callback.handler.class", "sasl.kerberos.", "sasl.login.",
+	"sasl.oauthbearer.assertion.", "sasl.oauthbearer.client.credentials.", "sasl.oauthbearer.jwks.endpoint.retry.",
+	"sasl.oauthbearer.jwt.retriever.class", "sasl.oauthbearer.scope", "sasl.oauthbearer.scope.claim.name", "sasl.oauthbearer.token.endpoint.url",
+	"ssl.allow.dn.changes", "ssl.allow.san.changes", "ssl.endpoint.identification.algorithm", "ssl.keymanager.algorithm",
+	"ssl.keystore.password", "ssl.truststore.password", "ssl.secure.random.implementation",
+}
+
+// securityWords matches the names of unknown properties that may restrict access.
+var securityWords = regexp.MustCompile(`(?i)ssl|tls|sasl|auth|secur|princip|token|passw|secret|credential|permi|allow|deny|denied|restrict|` +
+	`access|user|kerberos|jaas|keystore|truststore|cert|crypt|cipher|fips|rbac|ldap|oidc|jw[kt]|intercept|policy.class|(white|black|block)list|read.?only|(^|[._-])acl`)
+
+// placeholder is a reference to one of Kafka's config providers, such as ${file:/etc/secrets:key}.
+var placeholder = regexp.MustCompile(`\$\{[^}]*:[^}]*\}`)
+
+func oneOf(values ...string) func(string) bool {
+	return func(v string) bool {
+		return slices.ContainsFunc(values, func(one string) bool { return strings.EqualFold(one, v) })
+	}
+}
+
+func between(lo, hi int64) func(string) bool {
+	return func(v string) bool {
+		n, err := strconv.ParseInt(v, 10, 64)
+		return err == nil && n >= lo && n <= hi
+	}
+}
+
+func (p securityProperty) isNeutral(value string) bool {
+	return value == "" || p.neutral != nil && p.neutral(value)
+}
+
+// findSecurityProperty classifies a name without prefixes; ok is false if it is not about security.
+func findSecurityProperty(name string) (p securityProperty, ok bool) {
+	if p, ok = securityProperties[name]; ok {
+		return p, true
+	}
+	if slices.ContainsFunc(harmlessProperties, func(h string) bool {
+		return h == name || strings.HasSuffix(h, ".") && strings.HasPrefix(name, h)
+	}) {
+		return securityProperty{use: harmless}, true
+	}
+	return securityProperty{advice: "leat does not know this property"}, securityWords.MatchString(name)
+}
+
+// scope is a property's name, split. Listener and mechanism are in lower case.
+type scope struct{ listener, mechanism, property string }
+
+// securitySetting is a setting that leat can honour.
+type securitySetting struct {
+	setting
+	scope
+	value string
+	read  bool // it has taken effect
+}
+
+const listenerNamePrefix = "listener.name."
+
+// scopeOf splits a name.
+func (b *kafkaBroker) scopeOf(name string) (at scope) {
+	rest, prefixed := strings.CutPrefix(name, listenerNamePrefix)
+	if !prefixed {
+		return scope{property: name}
+	}
+	at.listener, at.property, _ = strings.Cut(rest, ".")
+	if n := len(b.clients.name); n > 0 && len(rest) > n && strings.EqualFold(rest[:n+1], b.clients.name+".") { // it may contain dots
+		at.listener, at.property = rest[:n], rest[n+1:]
+	}
+	at.listener = strings.ToLower(at.listener)
+	if first, after, _ := strings.Cut(at.property, "."); oneOf("plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi")(first) {
+		at.mechanism, at.property = strings.ToLower(first), after
+	}
+	return at
+}
+
+// classify files a setting that is about security for later, or rejects it. It reports whether
+// the setting is about security.
+func (b *kafkaBroker) classify(s setting) (bool, error) {
+	at := b.scopeOf(s.name)
+	p, ok := findSecurityProperty(at.property)
+	if !ok {
+		return false, nil
+	}
+	value := strings.TrimSpace(strings.Join(s.values, ","))
+	if at.property == "super.users" {
+		value = strings.Join(s.values, ";")
+	}
+	depth := noPrefix
+	if at.mechanism != "" {
+		depth = mechanismPrefix
+	} else if at.listener != "" {
+		depth = listenerPrefix
+	}
+	ours := at.listener == "" || at.listener == b.clients.name || b.securesController() && at.listener == b.controller.name
+	switch {
+	case p.use == harmless, at.mechanism == "gssapi", !ours && b.clients.stated:
+		b.unused = append(b.unused, s.name)
+	case s.form == mapSetting || s.form == otherSetting:
+		return true, s.problem(b.file, "must be a value")
+	case p.use != rejected && ours && depth <= p.prefix:
+		b.security[at] = &securitySetting{setting: s, scope: at, value: value}
+		if placeholder.MatchString(value) {
+			return true, s.problem(b.file, "config providers are not supported; replace the placeholder by its value")
+		}
+	case p.isNeutral(value):
+		b.unused = append(b.unused, s.name)
+	case p.use == rejected:
+		return true, s.problem(b.file, "may restrict access and cannot be honoured: %s%s; remove it to start without it", p.advice, b.near.hint(at.property))
+	case !ours:
+		return true, s.problem(b.file, "may restrict access, but listeners does not define %s", at.listener)
+	default:
+		return true, s.problem(b.file, "may restrict access and cannot be honoured with this prefix")
+	}
+	return true, nil
+}
+
+// lookup returns the most specific setting of a property for a listener and a mechanism, which may
+// be empty. Without one it returns a setting whose value is empty.
+func (b *kafkaBroker) lookup(listener, mechanism, property string) *securitySetting {
+	for _, at := range []scope{{listener, mechanism, property}, {listener, "", property}, {"", "", property}} {
+		if s := b.security[at]; s != nil {
+			return s
+		}
+	}
+	return &securitySetting{setting: setting{name: property}}
+}
+
+// take is lookup for the clients' listener by a caller that honours the result.
+func (b *kafkaBroker) take(mechanism, property string) *securitySetting {
+	s := b.lookup(b.clients.name, mechanism, property)
+	s.read = true
+	return s
+}
+
+// pass gives a flag the value of a property, if it has one.
+func (b *kafkaBroker) pass(mechanism, property, flag string) {
+	if s := b.take(mechanism, property); s.value != "" {
+		b.give(s.setting, flag, s.value)
+	}
+}
+
+// accountForUnread lists the settings that nothing has taken: Kafka would not use them on this
+// listener either. If the file states no listener, it is not known what they were meant for.
+func (b *kafkaBroker) accountForUnread(usesTLS, authenticates bool) error {
+	var first *securitySetting
+	for _, s := range b.security {
+		if s.read {
+			continue
+		}
+		b.unused = append(b.unused, s.name)
+		p := securityProperties[s.property]
+		idle := p.use == forTLS && !usesTLS || p.use == forSASL && !authenticates
+		if idle && !b.clients.stated && !p.isNeutral(s.value) && (first == nil || s.line < first.line) {
+			first = s
+		}
+	}
+	if first != nil {
+		return first.problem(b.file, "may restrict access, but would have no effect: state a listener with SSL or SASL in listeners")
+	}
+	return nil
+}

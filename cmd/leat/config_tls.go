@@ -1,0 +1,182 @@
+package main
+
+import (
+	"crypto/tls"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// readTLS honours the ssl.* properties of the clients' listener. It reports whether clients must
+// present a certificate.
+func (b *kafkaBroker) readTLS(t *serveTLS) (certificates bool, err error) {
+	for _, step := range []func(*serveTLS) error{b.keystore, b.clientAuth, b.protocols, b.cipherSuites} {
+		if err := step(t); err != nil {
+			return false, err
+		}
+	}
+	return !t.optionalClientCert && (b.own["tls-client-ca"] || b.gives("tls-client-ca")), nil
+}
+
+// pemStore returns the location of a key or trust store; Java's own formats cannot be read.
+func (b *kafkaBroker) pemStore(store string) (*securitySetting, error) {
+	location := b.take("", store+".location")
+	if location.value != "" && !strings.EqualFold(b.take("", store+".type").value, "PEM") {
+		return nil, location.problem(b.file, "is one of Java's stores, which cannot be read; write certificate and key to PEM files (openssl pkcs12 -nodes) and name them by tls-cert, tls-key and tls-client-ca, or say %s.type=PEM", store)
+	}
+	return location, nil
+}
+
+func (b *kafkaBroker) keystore(t *serveTLS) error {
+	t.keyPassword = b.take("", "ssl.key.password").value
+	if b.own["tls-cert"] && b.own["tls-key"] {
+		return nil
+	}
+	if key, chain := b.take("", "ssl.keystore.key"), b.take("", "ssl.keystore.certificate.chain"); key.value != "" || chain.value != "" {
+		if key.value == "" {
+			return chain.problem(b.file, "needs ssl.keystore.key")
+		} else if chain.value == "" {
+			return key.problem(b.file, "needs ssl.keystore.certificate.chain")
+		}
+		b.take("", "ssl.keystore.type")
+		var err error
+		if t.keyText, err = b.inlinePEM(key, "tls-key"); err == nil {
+			t.certText, err = b.inlinePEM(chain, "tls-cert")
+		}
+		return err
+	}
+	file, err := b.pemStore("ssl.keystore")
+	if err != nil {
+		return err
+	}
+	if file.value == "" {
+		return b.protocolSetting().problem(b.file, "the listener uses TLS, but has no certificate: set ssl.keystore.location, or tls-cert and tls-key")
+	}
+	b.give(file.setting, "tls-cert", file.value) // it has both
+	b.give(file.setting, "tls-key", file.value)
+	return nil
+}
+
+func (b *kafkaBroker) clientAuth(t *serveTLS) error {
+	if b.clients.sasl && b.lookup(b.clients.name, "", "ssl.client.auth").listener == "" {
+		return nil // a SASL_SSL listener ignores the property without its prefix (KIP-684)
+	}
+	auth := b.take("", "ssl.client.auth")
+	switch strings.ToLower(auth.value) {
+	case "", "none":
+		return nil
+	case "requested":
+		t.optionalClientCert = !b.own["tls-client-ca"] // which makes certificates mandatory
+	case "required":
+	default:
+		return auth.problem(b.file, "must be required, requested or none")
+	}
+	if b.own["tls-client-ca"] {
+		return nil
+	}
+	if inline := b.take("", "ssl.truststore.certificates"); inline.value != "" {
+		b.take("", "ssl.truststore.type")
+		var err error
+		t.clientCAText, err = b.inlinePEM(inline, "tls-client-ca")
+		return err
+	}
+	file, err := b.pemStore("ssl.truststore")
+	if err != nil {
+		return err
+	}
+	if file.value == "" && t.optionalClientCert {
+		auth.read = false // no certificate could be verified, and none is needed
+		return nil
+	}
+	if file.value == "" {
+		return auth.problem(b.file, "needs the authorities of client certificates: set ssl.truststore.location, ssl.truststore.certificates or tls-client-ca")
+	}
+	b.give(file.setting, "tls-client-ca", file.value)
+	return nil
+}
+
+// pemBlock matches a PEM block also after a properties file has dropped its line breaks.
+var pemBlock = regexp.MustCompile(`(-----BEGIN [A-Z0-9 ]+-----)([A-Za-z0-9+/=\s]*)(-----END [A-Z0-9 ]+-----)`)
+
+// inlinePEM returns the PEM text in a property, whose name takes the place of the flag's file.
+func (b *kafkaBroker) inlinePEM(s *securitySetting, flag string) (string, error) {
+	if b.own[flag] {
+		return "", nil
+	}
+	var text strings.Builder
+	for _, block := range pemBlock.FindAllStringSubmatch(s.value, -1) {
+		text.WriteString(block[1] + "\n" + strings.Join(strings.Fields(block[2]), "") + "\n" + block[3] + "\n")
+	}
+	if text.Len() == 0 {
+		return "", s.problem(b.file, "must contain PEM text")
+	}
+	b.give(s.setting, flag, s.name)
+	return text.String(), nil
+}
+
+// protocols never enables a version below TLS 1.2.
+func (b *kafkaBroker) protocols(t *serveTLS) error {
+	s := b.take("", "ssl.enabled.protocols")
+	names := splitList(s.value)
+	switch v12, v13 := slices.Contains(names, "TLSv1.2"), slices.Contains(names, "TLSv1.3"); {
+	case len(names) == 0, v12 && v13:
+	case v12:
+		t.maxVersion = tls.VersionTLS12
+	case v13:
+		t.minVersion = tls.VersionTLS13
+	default:
+		return s.problem(b.file, "must include TLSv1.2 or TLSv1.3")
+	}
+	return nil
+}
+
+// cipherSuites restricts the suites of TLS 1.2. Go's TLS 1.3 has all of its suites or is off.
+func (b *kafkaBroker) cipherSuites(t *serveTLS) error {
+	s := b.take("", "ssl.cipher.suites")
+	names := splitList(s.value)
+	if len(names) == 0 {
+		return nil
+	}
+	var missing13 []string
+	any13 := false
+	for _, suite := range tls.CipherSuites() {
+		switch listed, v13 := slices.Contains(names, suite.Name), slices.Contains(suite.SupportedVersions, tls.VersionTLS13); {
+		case listed && v13:
+			any13 = true
+		case listed:
+			t.cipherSuites = append(t.cipherSuites, suite.ID)
+		case v13:
+			missing13 = append(missing13, suite.Name)
+		}
+	}
+	if !any13 {
+		t.maxVersion = tls.VersionTLS12
+	}
+	if len(t.cipherSuites) == 0 {
+		t.minVersion = tls.VersionTLS13
+	}
+	switch only12 := t.maxVersion == tls.VersionTLS12; {
+	case only12 && t.minVersion == tls.VersionTLS13:
+		return s.problem(b.file, "has no suite that leat supports in an enabled TLS version")
+	case !only12 && len(missing13) > 0:
+		return s.problem(b.file, "single suites of TLS 1.3 cannot be disabled: add %s, or remove all of TLS 1.3", strings.Join(missing13, " and "))
+	}
+	return nil
+}
+
+// checkController makes sure that nodes are protected from strangers if Kafka's controllers would
+// be. They use mutual TLS, with the clients' versions and suites.
+func (b *kafkaBroker) checkController() error {
+	if !b.securesController() {
+		return nil
+	}
+	if !b.own["raft-tls-ca"] {
+		return b.protocolSetting().problem(b.file, "the controller listener %s uses TLS or SASL; leat's nodes authenticate each other by mutual TLS, which needs raft-tls-ca", strings.ToUpper(b.controller.name))
+	}
+	for _, property := range []string{"ssl.enabled.protocols", "ssl.cipher.suites"} {
+		if s := b.lookup(b.controller.name, "", property); s.value != "" && s.value != b.lookup(b.clients.name, "", property).value {
+			return s.problem(b.file, "must be the same for the controller listener and the one for clients")
+		}
+	}
+	return nil
+}
