@@ -84,7 +84,15 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		return err
 	}
 	rec := shardRecord{applied: index}
-	tx.OnDurable(func() { s.format.version.Store(formatTransactions) })
+	tx.OnDurable(func() {
+		s.format.version.Store(formatTransactions)
+		// A partition that is open already, as after the restore of a backup, does not know its shard.
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, x := range a.Partitions {
+			delete(s.partitions, x.ID)
+		}
+	})
 	return errors.Join(
 		tx.b.Set(shardKey(kindShard, a.Shard), rec.encode(), nil),
 		// Which of the partitions has had a transaction only all of its index would tell.
