@@ -90,7 +90,10 @@ func (d *door) keys(c *conn, user, mechanism string) (k access.Keys, ok bool, er
 	case d.policy.Keys != nil:
 		err = errProgram
 		c.callProgram("ScramKeys", func() { k, err = d.policy.Keys(c.ctx, user, mechanism) })
-		return k, err == nil && len(k.Stored) > 0, err
+		if err != nil {
+			return k, false, fmt.Errorf("%w: %w", access.ErrUnverified, err)
+		}
+		return k, len(k.Stored) > 0, nil
 	case d.policy.Login != nil:
 		return k, false, nil
 	case d.policy.Users != nil:
@@ -159,6 +162,9 @@ var errProgram = errors.New("the program's function panicked")
 func (d *door) ask(c *conn, l access.Login) (who access.Identity, err error) {
 	err = errProgram
 	c.callProgram("Login", func() { who, err = d.policy.Login(c.ctx, l) })
+	if errors.Is(err, errProgram) {
+		err = fmt.Errorf("%w: %w", access.ErrUnverified, err)
+	}
 	return who, err
 }
 

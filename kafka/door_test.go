@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"crypto/rand"
 	"net"
 	"os"
 	"testing"
@@ -112,10 +113,10 @@ func TestGuesses(t *testing.T) {
 	}
 	for range int(guessesOfUser.free) {
 		require.Zero(t, free("10.0.0.1", "alice"))
-		g.failed(now, "10.0.0.1", "alice")
+		g.failed(now, "10.0.0.1", "alice", rand.Text())
 	}
 	require.Zero(t, free("10.0.0.1", "alice"))
-	g.failed(now, "10.0.0.1", "alice")
+	g.failed(now, "10.0.0.1", "alice", rand.Text())
 	for i := range 40 { // turns, for good logins too
 		require.Equal(t, time.Duration(i+1)*guessesOfUser.apart, free("10.0.0.1", "alice"))
 	}
@@ -127,7 +128,7 @@ func TestGuesses(t *testing.T) {
 	require.Zero(t, free("10.0.0.1", "alice"))
 
 	for i := range 1000 { // the addresses of one network are one, whatever the user
-		g.failed(now, "2001:db8::1", string(rune('a'+i)))
+		g.failed(now, "2001:db8::1", string(rune('a'+i)), "guess")
 	}
 	require.NotZero(t, free("2001:db8::2", "x"))
 	require.Zero(t, free("2001:db8:0:1::2", "x"))

@@ -3,6 +3,7 @@ package kafka
 import (
 	"hash/maphash"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 )
@@ -24,7 +25,7 @@ type guesses struct {
 const (
 	guessLines = 8192
 	// guessWaitMax is the longest that a login waits for its turn. Those for which that is not
-	// enough fail unchecked.
+	// enough are disconnected with access.ErrUnverified.
 	guessWaitMax = 10 * time.Second
 )
 
@@ -32,6 +33,7 @@ const (
 type guessLine struct {
 	failures float64   // at a time, and fewer since then
 	at, next time.Time // next is when the next turn is
+	wrong    [4]uint64 // keyed hashes of the last wrong secrets, the newest first
 }
 
 // guessRule says when turns begin.
@@ -81,13 +83,20 @@ func (g *guesses) turn(now time.Time, host, user string) (wait time.Duration, ok
 	return wait, true
 }
 
-// failed counts a login that was refused.
-func (g *guesses) failed(now time.Time, host, user string) {
+// failed counts a failed authentication against the address. It counts against the user too if it was
+// a guess: secret is not empty and not one that failed recently. A client that retries a stale password
+// learns nothing new, and so does not delay the clients that have the right one.
+func (g *guesses) failed(now time.Time, host, user, secret string) {
+	sum := maphash.String(g.seed, secret)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	ofAddr, ofUser := g.lines(host, user)
 	ofAddr.fail(now, guessesOfAddr)
-	ofUser.fail(now, guessesOfUser)
+	if secret != "" && !slices.Contains(ofUser.wrong[:], sum) {
+		copy(ofUser.wrong[1:], ofUser.wrong[:])
+		ofUser.wrong[0] = sum
+		ofUser.fail(now, guessesOfUser)
+	}
 }
 
 // fail counts one. Turns end a minute after the last at the latest.

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"crypto/rand"
 	"crypto/x509"
 	"encoding/binary"
 	"errors"
@@ -48,7 +49,8 @@ type login struct {
 	user      string       // who SCRAM is for
 	keys      *account     // and by which keys; nil if he has none
 	isNode    bool
-	token     error // why that of OAUTHBEARER was refused, which the client acknowledges
+	guess     string // the guessable secret that the current message presents, if any
+	token     error  // why that of OAUTHBEARER was refused, which the client acknowledges
 
 	// former is who logs in again, and by is how he did before (KIP-368).
 	former *access.Identity
@@ -203,12 +205,17 @@ func (c *conn) prove(message []byte) (answer []byte, err error) {
 	d, l := c.server.door, &c.login
 	told := l.token != nil
 	user, answer, err := c.next(message)
+	guess := l.guess
+	l.guess = ""
 	why := err
 	if l.token != nil {
 		why = l.token
 	}
+	unverified := errors.Is(why, access.ErrUnverified)
 	if why != nil && !told {
-		d.guesses.failed(d.now(), c.client.Host, user)
+		if !unverified {
+			d.guesses.failed(d.now(), c.client.Host, user, guess)
+		}
 		d.tell(c, user, l.mechanism, why)
 	}
 	if err == nil {
@@ -220,6 +227,9 @@ func (c *conn) prove(message []byte) (answer []byte, err error) {
 	}
 	var refusal sasl.Refusal
 	switch {
+	case unverified: // clients take any error response for wrong credentials, and do not retry
+		c.close(ClosedLogin)
+		return nil, err
 	case errors.As(err, &refusal):
 		return nil, refusal
 	case l.mechanism == sasl.Plain:
@@ -251,6 +261,7 @@ func (c *conn) next(message []byte) (user string, answer []byte, err error) {
 		if err = c.awaitTurn(shown.User); err != nil {
 			return shown.User, nil, err
 		}
+		l.guess = shown.Password
 		who, a, err := d.checkPassword(c, shown)
 		if err == nil {
 			err = c.enter(who, a)
@@ -266,11 +277,14 @@ func (c *conn) next(message []byte) (user string, answer []byte, err error) {
 		if err = c.awaitTurn(""); err != nil {
 			return "", nil, err
 		}
+		if d.policy.Login != nil { // a signed token cannot be guessed
+			l.guess = shown.Token
+		}
 		who, err := d.checkToken(c, shown)
 		if err == nil {
 			err = c.enter(who, nil)
 		}
-		if err != nil && !errors.As(err, new(sasl.Refusal)) {
+		if err != nil && !errors.As(err, new(sasl.Refusal)) && !errors.Is(err, access.ErrUnverified) {
 			l.token = err
 			return who.User, []byte(invalidToken), nil
 		}
@@ -283,6 +297,7 @@ func (c *conn) next(message []byte) (user string, answer []byte, err error) {
 	if err = c.awaitTurn(l.user); err != nil {
 		return l.user, nil, err
 	}
+	l.guess = rand.Text() // a proof does not reveal whether its password was tried before
 	if answer, err = l.scram.Finish(message); err != nil {
 		return l.user, nil, err
 	}
@@ -332,7 +347,7 @@ func (c *conn) awaitTurn(user string) error {
 	d := c.server.door
 	wait, ok := d.guesses.turn(d.now(), c.client.Host, user)
 	if !ok {
-		return errors.New("too many logins of the user or from the address failed; this one was not looked at")
+		return fmt.Errorf("%w: too many failed authentications of the user or from the address", access.ErrUnverified)
 	}
 	return c.pause(wait)
 }

@@ -180,7 +180,9 @@ func TestLoginByProgram(t *testing.T) {
 	for _, name := range []string{"SCRAM-SHA-256", "SCRAM-SHA-512"} {
 		require.NoError(t, ping(t, scramOnly, logins("bob", "builder")[name]))
 		require.ErrorIs(t, ping(t, scramOnly, logins("alice", "wonder")[name]), kerr.SaslAuthenticationFailed)
-		require.ErrorIs(t, ping(t, scramOnly, logins("error", "builder")[name]), kerr.SaslAuthenticationFailed)
+		err := ping(t, scramOnly, logins("error", "builder")[name])
+		require.Error(t, err)
+		require.NotErrorIs(t, err, kerr.SaslAuthenticationFailed, "the password was not checked")
 	}
 }
 

@@ -1,6 +1,13 @@
 package access
 
-import "time"
+import (
+	"errors"
+	"time"
+)
+
+// ErrUnverified marks an authentication that ended before the credentials were checked. The client is
+// disconnected and can retry; it is not told that its credentials are wrong.
+var ErrUnverified = errors.New("credentials were not checked")
 
 // Identity is who a client is.
 type Identity struct {
