@@ -194,7 +194,7 @@ func (d *door) checkPassword(c *conn, l access.Login) (who access.Identity, a *a
 	case !right:
 		return who, nil, errors.New("the password is wrong")
 	}
-	return access.Identity{User: l.User}, &account{l.User, mechanism, k}, nil
+	return access.Identity{User: l.User}, &account{user: l.User, mechanism: mechanism, keys: k, password: l.Password}, nil
 }
 
 // checkToken tells whose a token is.
@@ -238,22 +238,47 @@ func (d *door) tell(c *conn, user, mechanism string, err error) {
 	}
 }
 
-// account is by which of the stored keys somebody logged in.
+// account is the stored credential that a connection authenticated with.
 type account struct {
 	user, mechanism string
 	keys            access.Keys
+	password        string // only with PLAIN, to check it against new keys
 }
 
-// isCurrent reports whether the user still has these keys.
-func (d *door) isCurrent(a *account) bool {
+// passwordCheck identifies the check of a password against keys.
+type passwordCheck struct{ password, storedKey string }
+
+// isCurrent reports whether the credential of a connection may still be valid: it is not if the user's
+// keys were deleted or are known to be of another password. checked caches password checks; it may be nil.
+func (d *door) isCurrent(c *conn, checked map[passwordCheck]bool) bool {
+	a := c.account.Load()
+	if a == nil {
+		return true
+	}
 	if k, ok := d.policy.PlainUsers[a.user]; ok && k.Equal(a.keys) {
 		return true
 	}
 	k, ok := d.server.backend.Book().Users()[a.user][a.mechanism]
-	return ok && k.Equal(a.keys)
+	if !ok || k.Generation != a.keys.Generation {
+		return false
+	}
+	if a.password == "" || k.Equal(a.keys) {
+		return true
+	}
+	check := passwordCheck{a.password, string(k.Stored)}
+	matches, known := checked[check]
+	if !known {
+		if matches = sasl.Matches(a.mechanism, a.password, k); checked != nil {
+			checked[check] = matches
+		}
+	}
+	if matches {
+		c.account.CompareAndSwap(a, &account{user: a.user, mechanism: a.mechanism, keys: k, password: a.password})
+	}
+	return matches
 }
 
-// watch closes the connections of users whose keys were changed or deleted, until the server ends.
+// watch closes the connections of users who were deleted or have another password, until the server ends.
 func (d *door) watch() {
 	s := d.server
 	for {
@@ -264,9 +289,9 @@ func (d *door) watch() {
 			conns = append(conns, c)
 		}
 		s.mu.Unlock()
-		closed := make(map[string]int)
+		closed, checked := make(map[string]int), make(map[passwordCheck]bool)
 		for _, c := range conns {
-			if a := c.account.Load(); a != nil && !d.isCurrent(a) {
+			if a := c.account.Load(); a != nil && !d.isCurrent(c, checked) {
 				closed[a.user]++
 				c.close(ClosedLogin)
 			}

@@ -167,9 +167,12 @@ func (c *conn) enter(who access.Identity, a *account) error {
 			l.until = end
 		}
 	}
+	if !d.storesUsers() {
+		a = nil
+	}
 	c.account.Store(a)
-	if a != nil && d.storesUsers() && !d.isCurrent(a) { // watch may have looked before the line above
-		return errors.New("the user's keys were changed meanwhile")
+	if !d.isCurrent(c, nil) { // watch may have looked before the line above
+		return fmt.Errorf("%w: the user's keys changed during authentication", access.ErrUnverified)
 	}
 	c.identity.Store(&who)
 	l.stage, l.former, l.scram, l.keys = entered, nil, nil, nil
@@ -337,7 +340,7 @@ func (c *conn) challenge(message []byte) ([]byte, error) {
 		return scram.Challenge(d.noKeys(user, l.mechanism)), nil
 	}
 	if !l.isNode && d.storesUsers() {
-		l.keys = &account{user, l.mechanism, k}
+		l.keys = &account{user: user, mechanism: l.mechanism, keys: k}
 	}
 	return scram.Challenge(k), nil
 }

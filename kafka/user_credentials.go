@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/sasl"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // scramMechanisms are Kafka's numbers of them, from 1 on.
@@ -60,6 +61,7 @@ func describeUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.Descri
 			if k, ok := users[name][mechanism]; ok {
 				info := kmsg.NewDescribeUserSCRAMCredentialsResponseResultCredentialInfo()
 				info.Mechanism, info.Iterations = int8(i+1), int32(k.Iterations)
+				wire.SetSalt(req, &info, k.Salt)
 				r.CredentialInfos = append(r.CredentialInfos, info)
 			}
 		}

@@ -25,6 +25,9 @@ type Keys struct {
 	// Change is greater for keys that were stored after the user's others, whose password may be an
 	// earlier one.
 	Change int
+	// Generation is the same for successive keys that may be of one password. Sessions end when it
+	// changes. It is empty for keys that were not stored by With.
+	Generation string
 }
 
 // Equal reports whether two are the same, whenever they were stored.
@@ -41,10 +44,15 @@ func (k Keys) GoString() string { return k.String() }
 // UserKeys are a user's, by the name of the mechanism.
 type UserKeys map[string]Keys
 
-// With returns the user's keys with those of another password for a mechanism.
+// With returns the user's keys with those of a mechanism replaced. Keys with different salts or
+// iterations do not reveal whether their passwords differ, and so keep the generation.
 func (u UserKeys) With(mechanism string, k Keys) UserKeys {
 	next := make(UserKeys, len(u)+1)
-	k.Change = 1
+	old, had := u[mechanism]
+	k.Change, k.Generation = 1, old.Generation
+	if !had || bytes.Equal(k.Salt, old.Salt) && k.Iterations == old.Iterations && !k.Equal(old) {
+		k.Generation = rand.Text()
+	}
 	for name, other := range u {
 		next[name] = other
 		k.Change = max(k.Change, other.Change+1)
@@ -59,6 +67,9 @@ func (k Keys) text() string {
 	text := fmt.Sprintf("salt=%s,stored_key=%s,server_key=%s,iterations=%d", b64(k.Salt), b64(k.Stored), b64(k.Server), k.Iterations)
 	if k.Change > 0 {
 		text += fmt.Sprintf(",change=%d", k.Change)
+	}
+	if k.Generation != "" {
+		text += ",generation=" + k.Generation
 	}
 	return text
 }
@@ -78,6 +89,8 @@ func parseKeys(text string) (k Keys, err error) {
 			k.Iterations, err = strconv.Atoi(value)
 		case "change":
 			k.Change, err = strconv.Atoi(value)
+		case "generation":
+			k.Generation = value
 		}
 		if err != nil {
 			return Keys{}, fmt.Errorf("the %s of stored keys cannot be read", name)

@@ -2,11 +2,18 @@ package accessadmin
 
 import (
 	"context"
+	"crypto/pbkdf2"
+	"crypto/sha256"
+	"crypto/sha512"
 	"errors"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // errNoResult is returned when a response leaves out what the request named.
@@ -39,16 +46,45 @@ func Users(ctx context.Context, c *kgo.Client, names ...string) ([]User, error) 
 	return users, nil
 }
 
-// iterations is how often a password is hashed, Kafka's number.
-const iterations = 4096
+// iterations is how often a new password is hashed. It and iterationsMax are Kafka's bounds.
+const iterations, iterationsMax = 4096, 16384
 
 var mechanisms = []kadm.ScramMechanism{kadm.ScramSha512, kadm.ScramSha256}
 
-// SetPassword makes a user, or gives one another password, for each mechanism. The brokers get what is made
-// of it.
+// SetPassword creates a user or sets the user's password, for each mechanism. It keeps the current salt
+// if the broker reveals it, as leat does: the broker can then tell whether the password has changed, and
+// disconnects the user's clients if it has.
 func SetPassword(ctx context.Context, c *kgo.Client, user, password string) error {
+	req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
+	req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: user}}
+	wire.AskSalts(req)
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	// A client that may alter users but not describe them uses a new salt, as it does for a new user.
+	if err := refusal(resp.ErrorCode, resp.ErrorMessage); err != nil && !errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		return err
+	}
+	current := make(map[kadm.ScramMechanism]kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo)
+	for _, r := range resp.Results {
+		for _, info := range r.CredentialInfos {
+			current[kadm.ScramMechanism(info.Mechanism)] = info
+		}
+	}
 	for _, m := range mechanisms {
 		u := kadm.UpsertSCRAM{User: user, Mechanism: m, Iterations: iterations, Password: password}
+		info := current[m]
+		if salt := wire.Salt(&info); len(salt) > 0 && password != "" && info.Iterations >= iterations && info.Iterations <= iterationsMax {
+			h := sha256.New
+			if m == kadm.ScramSha512 {
+				h = sha512.New
+			}
+			u.Password, u.Salt, u.Iterations = "", salt, info.Iterations
+			if u.SaltedPassword, err = pbkdf2.Key(h, password, salt, int(info.Iterations), h().Size()); err != nil {
+				return err
+			}
+		}
 		if err := alter(ctx, c, user, nil, []kadm.UpsertSCRAM{u}); err != nil {
 			return err
 		}
