@@ -32,7 +32,7 @@ type ruleLine struct {
 
 func newRuleLine(r *access.Rule) ruleLine {
 	l := ruleLine{User: r.User, Operation: access.OperationText(r.Operation), Resource: r.Resource.String(), Host: r.Host, Deny: r.Deny}
-	key, err := json.Marshal([]any{l.User, l.Operation, l.Resource, l.Host, l.Deny})
+	key, err := json.Marshal([]any{l.User, l.Operation, l.Resource, l.Host, l.Deny, r.NotUser})
 	if err == nil { // there is nothing in it that JSON has not
 		l.Key = escapeUnseen(string(key))
 	}
@@ -47,11 +47,19 @@ func (l ruleLine) Name() string { _, name, _ := strings.Cut(l.Resource, ":"); re
 
 // parseRuleKey reads the Key of a ruleLine.
 func parseRuleKey(key string) (access.Rule, error) {
-	var l ruleLine
-	if err := json.Unmarshal([]byte(key), &[]any{&l.User, &l.Operation, &l.Resource, &l.Host, &l.Deny}); err != nil {
+	var r access.Rule
+	var operation, resource string
+	err := json.Unmarshal([]byte(key), &[]any{&r.User, &operation, &resource, &r.Host, &r.Deny, &r.NotUser})
+	if err == nil {
+		r.Resource, err = access.ParseResource(resource)
+	}
+	if err == nil {
+		r.Operation, err = access.ParseOperation(operation)
+	}
+	if err != nil || r.ValidateStorable() != nil {
 		return access.Rule{}, wrongInput("No rule was named.")
 	}
-	return l.rule()
+	return r, nil
 }
 
 // rule reads what a form says of one.

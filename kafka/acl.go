@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -23,19 +22,15 @@ func (c *conn) fixedRules() error {
 	return nil
 }
 
-// ruleOf reads an ACL that is to be made. There are no principals but users: an ACL for another
-// would never count, and one that forbids something would seem to.
+// ruleOf reads an ACL that is to be created.
 func ruleOf(a *kmsg.CreateACLsRequestCreation) (access.Rule, error) {
-	kind, user, ok := strings.Cut(a.Principal, ":")
-	if !ok || kind+":" != access.Principal("") {
-		return access.Rule{}, refuse(InvalidRequest, "an ACL is for a principal such as User:bob, or User:* for everybody, not for %q", clip(a.Principal))
-	}
 	if a.PermissionType != kmsg.ACLPermissionTypeAllow && a.PermissionType != kmsg.ACLPermissionTypeDeny {
 		return access.Rule{}, refuse(InvalidRequest, "an ACL allows or denies; there is no permission type %d", a.PermissionType)
 	}
 	r := access.Rule{Resource: access.Resource{Type: a.ResourceType, Pattern: a.ResourcePatternType, Name: a.ResourceName},
-		User: user, Host: a.Host, Operation: a.Operation, Deny: a.PermissionType == kmsg.ACLPermissionTypeDeny}
-	if err := r.Validate(); err != nil {
+		Host: a.Host, Operation: a.Operation, Deny: a.PermissionType == kmsg.ACLPermissionTypeDeny}
+	r.SetPrincipal(a.Principal)
+	if err := r.ValidateStorable(); err != nil {
 		return r, refuse(InvalidRequest, "%v", err)
 	}
 	return r, nil
@@ -56,7 +51,7 @@ func checkFilter(f *access.Filter) error {
 		return refuse(InvalidRequest, "there are no ACLs for resources of type %d", f.Type)
 	case f.Pattern < kmsg.ACLResourcePatternTypeAny || f.Pattern > kmsg.ACLResourcePatternTypePrefixed:
 		return refuse(InvalidRequest, "there is no pattern type %d", f.Pattern)
-	case f.Operation < kmsg.ACLOperationAny || f.Operation > kmsg.ACLOperationDescribeTokens:
+	case f.Operation != kmsg.ACLOperationAny && !access.IsOperation(f.Operation):
 		return refuse(InvalidRequest, "there is no operation %d", f.Operation)
 	case f.Permission < kmsg.ACLPermissionTypeAny || f.Permission > kmsg.ACLPermissionTypeAllow:
 		return refuse(InvalidRequest, "there is no permission type %d", f.Permission)

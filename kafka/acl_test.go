@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -89,9 +88,6 @@ func TestCreateACLsRefuses(t *testing.T) {
 		func(a *kmsg.CreateACLsRequestCreation) { a.Operation = kmsg.ACLOperationAny },
 		func(a *kmsg.CreateACLsRequestCreation) { a.PermissionType = kmsg.ACLPermissionTypeAny },
 		func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "bob" },
-		func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "Group:admins" },
-		func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "User:" },
-		func(a *kmsg.CreateACLsRequestCreation) { a.Host = "example.com" },
 	} {
 		a := creation(t, "topic:orders", kmsg.ACLOperationRead)
 		spoil(&a)
@@ -104,17 +100,6 @@ func TestCreateACLsRefuses(t *testing.T) {
 		}
 		require.EqualValues(t, want, r.ErrorCode, i)
 	}
-
-	create.Creations = nil
-	for range access.RulesPerResourceMax {
-		a := creation(t, "topic:orders", kmsg.ACLOperationRead)
-		a.Principal = "User:" + strings.Repeat("x", len(create.Creations)%900+1)
-		a.Operation += kmsg.ACLOperation(len(create.Creations) / 900)
-		create.Creations = append(create.Creations, a)
-	}
-	r := ask[*kmsg.CreateACLsResponse](c, create).Results[0]
-	require.EqualValues(t, PolicyViolation, r.ErrorCode)
-	require.Contains(t, *r.ErrorMessage, "1001 rules, and can have 1000")
 }
 
 // Where the stored rules do not count they cannot be changed, and those that count are told.
@@ -137,5 +122,30 @@ func TestACLsThatAreFixed(t *testing.T) {
 		require.Zero(t, described.ErrorCode)
 		require.Len(t, described.Resources, 2)
 		require.Equal(t, kmsg.ACLResourcePatternTypePrefixed, described.Resources[0].ResourcePatternType)
+	}
+}
+
+// ACLs that Kafka stores are stored, described and deleted as they were written.
+func TestACLsThatKafkaStores(t *testing.T) {
+	c := newGuarded(t, &access.Policy{SuperUsers: []string{access.Anonymous.User}}).dial(t)
+	for _, change := range []func(a *kmsg.CreateACLsRequestCreation){
+		func(a *kmsg.CreateACLsRequestCreation) {
+			a.ResourceType, a.Operation = kmsg.ACLResourceTypeTransactionalId, 15
+		},
+		func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "Group:ops" },
+		func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "User:" },
+		func(a *kmsg.CreateACLsRequestCreation) { a.Host = "localhost" },
+		func(a *kmsg.CreateACLsRequestCreation) { a.Host = "10.0.0.0/8" },
+	} {
+		a := creation(t, "topic:orders", kmsg.ACLOperationRead)
+		change(&a)
+		create := &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{a}}
+		require.Zero(t, ask[*kmsg.CreateACLsResponse](c, create).Results[0].ErrorCode)
+		described := ask[*kmsg.DescribeACLsResponse](c, describeAll(3)).Resources
+		require.Len(t, described, 1)
+		require.Equal(t, []kmsg.DescribeACLsResponseResourceACL{{Principal: a.Principal, Host: a.Host, Operation: a.Operation, PermissionType: a.PermissionType}}, described[0].ACLs)
+		remove := &kmsg.DeleteACLsRequest{Version: 3, Filters: []kmsg.DeleteACLsRequestFilter{{ResourceType: a.ResourceType, ResourceName: &a.ResourceName,
+			ResourcePatternType: a.ResourcePatternType, Principal: &a.Principal, Host: &a.Host, Operation: a.Operation, PermissionType: a.PermissionType}}}
+		require.Equal(t, a.Principal, ask[*kmsg.DeleteACLsResponse](c, remove).Results[0].MatchingACLs[0].Principal)
 	}
 }

@@ -28,8 +28,15 @@ func createACLs(ctx context.Context, c *conn, req *kmsg.CreateACLsRequest) kmsg.
 		}
 	}
 	if len(rules) > 0 {
+		var doubt error // about the first stored rule that is probably a mistake
 		for j, err := range c.server.backend.Book().AddRules(ctx, rules) {
 			errs[of[j]] = ruleError(err)
+			if err == nil && doubt == nil {
+				doubt = rules[j].Validate()
+			}
+		}
+		if doubt != nil {
+			c.server.opts.Logger.Warn("kafka: stored an ACL that may never match a client", "user", clip(c.who().User), "reason", doubt)
 		}
 	}
 	for _, err := range errs {

@@ -99,7 +99,7 @@ func (d *door) keys(c *conn, user, mechanism string) (k access.Keys, ok bool, er
 	case d.policy.Users != nil:
 		k, ok = d.policy.Users[user][mechanism]
 	default:
-		k, ok = d.server.backend.Book().Users()[user][mechanism]
+		k, ok = d.server.backend.Book().User(user)[mechanism]
 	}
 	return k, ok, nil
 }
@@ -258,7 +258,7 @@ func (d *door) isCurrent(c *conn, checked map[passwordCheck]bool) bool {
 	if k, ok := d.policy.PlainUsers[a.user]; ok && k.Equal(a.keys) {
 		return true
 	}
-	k, ok := d.server.backend.Book().Users()[a.user][a.mechanism]
+	k, ok := d.server.backend.Book().User(a.user)[a.mechanism]
 	if !ok || k.Generation != a.keys.Generation {
 		return false
 	}

@@ -22,23 +22,38 @@ func scramMechanism(number int8) (string, error) {
 	return scramMechanisms[number-1], nil
 }
 
-// credentials returns the users that this listener knows, with their keys, and whether they are
-// stored, so that they can be altered.
-func (c *conn) credentials() (users map[string]access.UserKeys, stored bool, err error) {
-	d := c.server.door
-	switch {
+// storesCredentials reports whether the users of this listener are stored, so that they can be altered.
+// It returns an error if the listener cannot list its users.
+func (c *conn) storesCredentials() (bool, error) {
+	switch d := c.server.door; {
 	case d == nil || d.storesUsers():
-		return c.server.backend.Book().Users(), true, nil
+		return true, nil
 	case d.policy.Users != nil && d.policy.Keys == nil && d.policy.Login == nil:
-		return d.policy.Users, false, nil
+		return false, nil
 	}
-	return nil, false, refuse(PolicyViolation, "the program that serves this listener decides itself who its users are")
+	return false, refuse(PolicyViolation, "the program that serves this listener decides itself who its users are")
+}
+
+// credentials returns the keys of the named users, or of all users if there are no names.
+func (c *conn) credentials(stored bool, names []string) map[string]access.UserKeys {
+	if !stored {
+		return c.server.door.policy.Users
+	}
+	book := c.server.backend.Book()
+	if len(names) == 0 {
+		return book.Users()
+	}
+	users := make(map[string]access.UserKeys, len(names))
+	for _, name := range names {
+		users[name] = book.User(name)
+	}
+	return users
 }
 
 // describeUserSCRAMCredentials tells by what users can log in, and nothing of their keys (KIP-554).
 func describeUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.DescribeUserSCRAMCredentialsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
-	users, _, err := c.credentials()
+	stored, err := c.storesCredentials()
 	if denied := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationDescribe)); denied != nil {
 		err = denied
 	}
@@ -51,6 +66,7 @@ func describeUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.Descri
 		times[u.Name]++
 	}
 	names := slices.Sorted(maps.Keys(times))
+	users := c.credentials(stored, names)
 	if len(names) == 0 {
 		names = slices.Sorted(maps.Keys(users))
 	}
@@ -81,7 +97,7 @@ func describeUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.Descri
 // salted password, by which anybody could log in: only keys that are made of it are kept.
 func alterUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
 	resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
-	_, stored, all := c.credentials()
+	stored, all := c.storesCredentials()
 	if all == nil && !stored {
 		all = refuse(PolicyViolation, "the users of this listener are set where it is configured")
 	}

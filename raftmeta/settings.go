@@ -15,10 +15,12 @@ const (
 	MetadataV2 MetadataVersion = 2
 	// MetadataV3 has transactions, see Image.Transacts, and what a node brings that was alone, see Found.
 	MetadataV3 MetadataVersion = 3
+	// MetadataV4 has ACLs in extension segments, which earlier builds would ignore; see package access.
+	MetadataV4 MetadataVersion = 4
 
 	// MetadataVersionMin and MetadataVersionMax are what this software understands.
 	MetadataVersionMin = MetadataV1
-	MetadataVersionMax = MetadataV3
+	MetadataVersionMax = MetadataV4
 )
 
 // Settings is what holds for the whole cluster.

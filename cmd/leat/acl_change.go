@@ -61,6 +61,11 @@ func (a *app) aclAddCommand(verb string, deny bool) *cobra.Command {
 		return err
 	}
 	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, _ []string) error {
+		for i := range rules { // brokers also store rules that match no client
+			if err := rules[i].Validate(); err != nil {
+				return err
+			}
+		}
 		answers, err := accessadmin.AddRules(ctx, c, rules...)
 		if err != nil {
 			return err
@@ -124,7 +129,13 @@ func (a *app) aclDeleteCommand() *cobra.Command {
 		}
 		return err
 	}
-	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, _ []string) error {
+	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, args []string) error {
+		if name := args[0]; strings.Contains(name, ":") && !strings.HasPrefix(name, access.Principal("")) {
+			for _, f := range filters { // "acl list" shows a principal such as Group:ops like a user
+				f.Principal = &name
+				filters = append(filters, f)
+			}
+		}
 		deleted, err := accessadmin.DeleteRules(ctx, c, filters...)
 		if err == nil && len(deleted) == 0 {
 			return hintf(errors.New("no rule is like that"), "\"leat acl list\" shows the rules")

@@ -25,13 +25,11 @@ var _ access.Store = configuredSet{}
 func (c configuredSet) Configured(r raftmeta.Resource) map[string]string { return c[r] }
 func (c configuredSet) ConfigsChanged() <-chan struct{}                  { return nil }
 
-func (c configuredSet) AllConfigured(kind raftmeta.ResourceKind) (names []string) {
-	for r := range c {
-		if r.Kind == kind {
-			names = append(names, r.Name)
-		}
+func (c configuredSet) ConfigSet() (set raftmeta.ConfigSet) {
+	for r, configs := range c {
+		set = set.With(r, configs)
 	}
-	return names
+	return set
 }
 
 func (c configuredSet) AlterConfigured(_ context.Context, r raftmeta.Resource, fn func(map[string]string) (map[string]string, error)) error {

@@ -27,7 +27,7 @@ func (f *Filter) Matches(r *Rule) bool {
 		permission = kmsg.ACLPermissionTypeDeny
 	}
 	return f.matchesResource(r.Resource) &&
-		(f.Principal == nil || *f.Principal == Principal(r.User)) &&
+		(f.Principal == nil || *f.Principal == r.Principal()) &&
 		(f.Host == nil || sameHost(*f.Host, r.Host)) &&
 		(f.Operation == kmsg.ACLOperationAny || f.Operation == r.Operation) &&
 		(f.Permission == kmsg.ACLPermissionTypeAny || f.Permission == permission)
@@ -58,12 +58,44 @@ func sameHost(a, b string) bool {
 	return addr.IsValid() && addr == hostAddr(b)
 }
 
-// Select returns the rules that a filter picks.
+// Select returns the rules that a filter picks, sorted.
 func (r *Rules) Select(f *Filter) (list []Rule) {
-	for i := range r.All() {
-		if f.Matches(&r.all[i]) {
-			list = append(list, r.all[i])
+	r.segments(f, func(s *segment) {
+		for i := range s.rules {
+			if f.Matches(&s.rules[i]) {
+				list = append(list, s.rules[i])
+			}
+		}
+	})
+	return sortRules(list)
+}
+
+// segments calls visit for each segment whose resource a filter matches. A filter that names a resource
+// is looked up; any other is compared with all resources.
+func (r *Rules) segments(f *Filter, visit func(*segment)) {
+	if r == nil {
+		return
+	}
+	each := func(list []segment) {
+		for i := range list {
+			if f.matchesResource(list[i].rules[0].Resource) {
+				visit(&list[i])
+			}
 		}
 	}
-	return list
+	for i := range r.types {
+		t := &r.types[i]
+		each(t.every)
+		if f.Name != nil {
+			each(t.literal.get(*f.Name))
+			t.prefixesOf(*f.Name, each)
+			continue
+		}
+		for _, list := range t.literal.all {
+			each(list)
+		}
+		for _, list := range t.prefixed.all {
+			each(list)
+		}
+	}
 }

@@ -102,15 +102,7 @@ func parseKeys(text string) (k Keys, err error) {
 	return k, nil
 }
 
-// readUsers leaves out keys that cannot be read: who has them cannot log in by them.
-func readUsers(s Store) map[string]UserKeys {
-	users := make(map[string]UserKeys)
-	for _, name := range s.AllConfigured(raftmeta.ResourceUser) {
-		users[name] = readKeys(s.Configured(raftmeta.Resource{Kind: raftmeta.ResourceUser, Name: name}))
-	}
-	return users
-}
-
+// readKeys leaves out keys that cannot be parsed: the user cannot authenticate with them.
 func readKeys(configs map[string]string) UserKeys {
 	keys := make(UserKeys, len(configs))
 	for mechanism, text := range configs {

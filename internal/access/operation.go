@@ -7,6 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// operationTwoPhaseCommit is that of KIP-939. No request needs it here.
+const operationTwoPhaseCommit kmsg.ACLOperation = 15
+
 // operationTexts are the operations that rules can name.
 var operationTexts = map[kmsg.ACLOperation]string{
 	kmsg.ACLOperationAll:             "all",
@@ -22,6 +25,7 @@ var operationTexts = map[kmsg.ACLOperation]string{
 	kmsg.ACLOperationIdempotentWrite: "idempotent-write",
 	kmsg.ACLOperationCreateTokens:    "create-tokens",
 	kmsg.ACLOperationDescribeTokens:  "describe-tokens",
+	operationTwoPhaseCommit:          "two-phase-commit",
 }
 
 // OperationText returns what ParseOperation reads.
@@ -35,13 +39,16 @@ func OperationText(op kmsg.ACLOperation) string {
 // ParseOperation reads an operation as people write it, and as Kafka's tools do: describe-configs,
 // DescribeConfigs or DESCRIBE_CONFIGS.
 func ParseOperation(text string) (kmsg.ACLOperation, error) {
-	op, err := kmsg.ParseACLOperation(text)
-	if err != nil || operationTexts[op] == "" {
-		all := make([]string, 0, len(operationTexts))
-		for op := kmsg.ACLOperationAll; operationTexts[op] != ""; op++ {
-			all = append(all, operationTexts[op])
+	bare := strings.NewReplacer("-", "", "_", "", ".", "")
+	var all []string
+	for op := kmsg.ACLOperationAll; operationTexts[op] != ""; op++ {
+		if strings.EqualFold(bare.Replace(strings.TrimSpace(text)), bare.Replace(operationTexts[op])) {
+			return op, nil
 		}
-		return 0, fmt.Errorf("%.60q is no operation; there are %s", text, strings.Join(all, ", "))
+		all = append(all, operationTexts[op])
 	}
-	return op, nil
+	return 0, fmt.Errorf("%.60q is no operation; there are %s", text, strings.Join(all, ", "))
 }
+
+// IsOperation reports whether a rule can name an operation.
+func IsOperation(op kmsg.ACLOperation) bool { return operationTexts[op] != "" }

@@ -178,8 +178,8 @@ func (l Limits) Sorted(yield func(QuotaKey, float64) bool) {
 
 // Quotas bound what users and clients may use. They are immutable; nil is none.
 type Quotas struct {
-	all    map[QuotaEntity]Limits
-	levels [len(quotaLevels)]bool // those that have quotas
+	all    trie[QuotaEntity, Limits]
+	levels [len(quotaLevels)]int // how many entities of each have quotas
 }
 
 // quotaPart says what a level of quotas has for a client's name.
@@ -225,24 +225,27 @@ func (n QuotaName) part() quotaPart {
 	return without
 }
 
-// readQuotas returns nil if there are none, so that it takes one look to know.
-func readQuotas(s Store) *Quotas {
-	q := &Quotas{all: make(map[QuotaEntity]Limits)}
-	for _, name := range s.AllConfigured(raftmeta.ResourceQuota) {
-		e, ok := parseQuotaEntity(name)
-		limits := readLimits(s.Configured(raftmeta.Resource{Kind: raftmeta.ResourceQuota, Name: name}))
-		if !ok || len(limits) == 0 {
-			continue // a later version may know what that is
-		}
-		q.all[e] = limits
-		for i, l := range quotaLevels {
-			q.levels[i] = q.levels[i] || l.user == e.User.part() && l.client == e.Client.part()
+// withStored returns the quotas with those of one stored resource replaced. It returns nil if none are
+// left, so that a request needs one comparison to skip them.
+func (q *Quotas) withStored(name string, configs map[string]string) *Quotas {
+	e, ok := parseQuotaEntity(name)
+	if !ok {
+		return q // a later version may know what that is
+	}
+	next, limits := new(Quotas), readLimits(configs)
+	if q != nil {
+		*next = *q
+	}
+	added := min(len(limits), 1) - min(len(next.all.get(e)), 1)
+	for i, l := range quotaLevels {
+		if l.user == e.User.part() && l.client == e.Client.part() {
+			next.levels[i] += added
 		}
 	}
-	if len(q.all) == 0 {
+	if next.all = next.all.with(e, limits, len(limits) > 0); next.all.root == nil {
 		return nil
 	}
-	return q
+	return next
 }
 
 func readLimits(configs map[string]string) Limits {
@@ -261,8 +264,9 @@ func (q *Quotas) All(yield func(QuotaEntity, Limits) bool) {
 	if q == nil {
 		return
 	}
-	for _, e := range slices.SortedFunc(maps.Keys(q.all), func(a, b QuotaEntity) int { return cmp.Compare(a.String(), b.String()) }) {
-		if !yield(e, q.all[e]) {
+	all := maps.Collect(q.all.all)
+	for _, e := range slices.SortedFunc(maps.Keys(all), func(a, b QuotaEntity) int { return cmp.Compare(a.String(), b.String()) }) {
+		if !yield(e, all[e]) {
 			return
 		}
 	}
@@ -283,7 +287,7 @@ func (q *Quotas) Of(k QuotaKey, user, client string) (found Quota, ok bool) {
 		return found, false
 	}
 	for i, level := range quotaLevels {
-		if !q.levels[i] {
+		if q.levels[i] == 0 {
 			continue
 		}
 		u, hasUser := level.user.of(user)
@@ -291,7 +295,7 @@ func (q *Quotas) Of(k QuotaKey, user, client string) (found Quota, ok bool) {
 		if !hasUser || !hasClient {
 			continue
 		}
-		if limit, ok := q.all[QuotaEntity{User: u, Client: c}][k]; ok {
+		if limit, ok := q.all.get(QuotaEntity{User: u, Client: c})[k]; ok {
 			found = Quota{Key: k, Limit: limit, level: i}
 			if level.user != without {
 				found.user = user
@@ -311,9 +315,9 @@ func (q *Quotas) OfAddress(addr netip.Addr) (found Quota, ok bool) {
 		return found, false
 	}
 	name := addr.Unmap().String()
-	limit, ok := q.all[QuotaEntity{IP: QuotaName{Name: name}}][Connections]
+	limit, ok := q.all.get(QuotaEntity{IP: QuotaName{Name: name}})[Connections]
 	if !ok {
-		limit, ok = q.all[QuotaEntity{IP: QuotaName{Default: true}}][Connections]
+		limit, ok = q.all.get(QuotaEntity{IP: QuotaName{Default: true}})[Connections]
 	}
 	return Quota{Key: Connections, Limit: limit, level: len(quotaLevels), client: name}, ok
 }

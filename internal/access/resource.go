@@ -124,7 +124,7 @@ func (r Resource) validate() error {
 		return fmt.Errorf("a rule about a %s has to name it: %s:%s is every one", kind, kind, AnyName)
 	case len(r.Name) > resourceNameMax || !utf8.ValidString(r.Name):
 		return fmt.Errorf("a rule names a %s with %d bytes: it must be valid UTF-8 of at most %d", kind, len(r.Name), resourceNameMax)
-	case r.Type == cluster.Type && r != cluster:
+	case r.Type == cluster.Type && r.Name != ClusterName:
 		return fmt.Errorf("the cluster is called %s and nothing else, not %.60q", ClusterName, r.Name)
 	}
 	return nil

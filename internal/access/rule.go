@@ -16,32 +16,67 @@ type Rule struct {
 	Host      string // an address, or AnyHost
 	Operation kmsg.ACLOperation
 	Deny      bool
+	// NotUser marks a rule whose principal names no user, such as "Group:ops". User is then the whole
+	// principal. As in Kafka, such a rule applies to no client.
+	NotUser bool
+}
+
+// SetPrincipal sets User and NotUser from a principal as Kafka writes it.
+func (r *Rule) SetPrincipal(principal string) {
+	user, ok := strings.CutPrefix(principal, Principal(""))
+	if r.User, r.NotUser = user, !ok || user == ""; r.NotUser {
+		r.User = principal
+	}
+}
+
+// Principal returns the principal of the rule as Kafka writes it.
+func (r *Rule) Principal() string {
+	if r.NotUser {
+		return r.User
+	}
+	return Principal(r.User)
 }
 
 // AnyHost is the host of rules that are for all.
 const AnyHost = "*"
 
-// Bounds of what can be stored of a rule. A thousand rules with names as long as that fit into
-// the configs of one resource.
+// Bounds of what can be stored of a rule, in bytes.
 const (
-	resourceNameMax = 32767 // bytes, as of a group's name
-	userMax         = 900   // bytes
+	resourceNameMax = 32767 // as of a group's name
+	textMax         = 32767 // of a principal or host, as of a string in Kafka's protocol
+	userMax         = 900   // of a user's name that Validate accepts
 )
 
-// Validate returns what is wrong with a rule.
-func (r *Rule) Validate() error {
+// ValidateStorable returns an error for a rule that Kafka does not store either.
+func (r *Rule) ValidateStorable() error {
 	if err := r.Resource.validate(); err != nil {
 		return err
 	}
 	switch {
-	case operationTexts[r.Operation] == "":
+	case !IsOperation(r.Operation):
 		return fmt.Errorf("a rule on %s has to name one of the operations, or all of them; %d is none", r.Resource, r.Operation)
+	case r.NotUser && !strings.Contains(r.User, ":"):
+		return fmt.Errorf("a rule on %s is for principal %.60q, which has no type: write User:bob, or User:* for everybody", r.Resource, r.User)
 	case r.User == "":
 		return fmt.Errorf("a rule on %s names no user: %q stands for everybody", r.Resource, Everybody)
+	case len(r.User) > textMax || len(r.Host) > textMax:
+		return fmt.Errorf("a rule on %s has a principal or host of more than %d bytes", r.Resource, textMax)
+	}
+	return nil
+}
+
+// Validate is ValidateStorable for a rule that a person wrote for leat. It also rejects probable
+// mistakes: principals and hosts that no client has.
+func (r *Rule) Validate() error {
+	if err := r.ValidateStorable(); err != nil {
+		return err
+	}
+	switch {
+	case r.NotUser:
+		return fmt.Errorf("a rule on %s is for principal %.60q, which no client has: write User:bob, or User:* for everybody", r.Resource, r.User)
 	case len(r.User) > userMax || !utf8.ValidString(r.User):
 		return fmt.Errorf("a rule on %s is for a user whose name has %d bytes: it must be valid UTF-8 of at most %d", r.Resource, len(r.User), userMax)
-	}
-	if r.Host != AnyHost && !hostAddr(r.Host).IsValid() {
+	case r.Host != AnyHost && !hostAddr(r.Host).IsValid():
 		return fmt.Errorf("a rule on %s is for host %.60q, which no client has: write an IP address, or %q", r.Resource, r.Host, AnyHost)
 	}
 	return nil
@@ -55,7 +90,7 @@ func (r Rule) String() string {
 		b.Reset()
 		b.WriteString("deny ")
 	}
-	fmt.Fprintf(&b, "%s %s on %s", Principal(r.User), OperationText(r.Operation), r.Resource)
+	fmt.Fprintf(&b, "%s %s on %s", r.Principal(), OperationText(r.Operation), r.Resource)
 	if r.Host != AnyHost {
 		fmt.Fprintf(&b, " from %s", r.Host)
 	}

@@ -8,24 +8,29 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Rules are an immutable set, made for quick decisions, in few pieces of memory: there may be tens of
-// thousands, which the garbage collector looks at again and again. A nil one is empty.
+// Rules are an immutable set, indexed for quick decisions. Sets share the segments that they have in
+// common. A nil one is empty.
 type Rules struct {
-	all   []Rule  // in order, each once: those about a resource are neighbours, and there those for a user
-	from  []hosts // of the rule at the same place
 	types [len(typeTexts)]rulesOfType
 }
 
 // rulesOfType are those about one type of resources.
 type rulesOfType struct {
-	every    span            // about each of them
-	literal  map[string]span // by name
-	prefixed map[string]span // by how names begin
-	lengths  []int           // that these prefixes have, ascending
+	every    []segment               // about each of them
+	literal  trie[string, []segment] // by name
+	prefixed trie[string, []segment] // by how names begin
+	lengths  []prefixLength          // that these prefixes have, ascending
 }
 
-// span is where the rules about a resource are.
-type span struct{ begin, end int32 }
+// prefixLength counts the prefixes of one length.
+type prefixLength struct{ bytes, prefixes int }
+
+// segment is the rules about a resource that are stored together. It has at least one.
+type segment struct {
+	number int     // see storedSegment
+	rules  []Rule  // sorted, each once
+	from   []hosts // of the rule at the same index
+}
 
 // hosts is where a rule is for.
 type hosts struct {
@@ -43,71 +48,98 @@ type Decision struct {
 	Unnamed bool
 }
 
-// NewRules returns a set of rules, which Validate has nothing against.
+// NewRules returns a set of rules that pass ValidateStorable.
 func NewRules(list []Rule) *Rules {
-	r := &Rules{all: slices.Clone(list)}
-	slices.SortFunc(r.all, func(a, b Rule) int { return a.compare(&b) })
-	r.all = slices.Compact(r.all)
-	r.from = make([]hosts, len(r.all))
-	for i := range r.all {
-		rule := &r.all[i]
-		// Who is to be kept out by a host that cannot be read is better kept out everywhere.
-		addr := hostAddr(rule.Host)
-		r.from[i] = hosts{any: rule.Host == AnyHost || rule.Deny && !addr.IsValid(), addr: addr}
+	byResource := make(map[Resource][]Rule)
+	for _, rule := range list {
+		byResource[rule.Resource] = append(byResource[rule.Resource], rule)
 	}
-	for i := 0; i < len(r.all); {
-		end := i + 1
-		for end < len(r.all) && r.all[end].Resource == r.all[i].Resource {
-			end++
-		}
-		r.place(&r.all[i], span{int32(i), int32(end)})
-		i = end
+	r := new(Rules)
+	for about, rules := range byResource {
+		r = r.with(about, mainSegment, rules)
 	}
 	return r
 }
 
+// sortRules sorts rules in place and removes duplicates.
+func sortRules(rules []Rule) []Rule {
+	slices.SortFunc(rules, func(a, b Rule) int { return a.compare(&b) })
+	return slices.Compact(rules)
+}
+
 func (r *Rule) compare(other *Rule) int {
-	deny := func(r *Rule) int {
-		if r.Deny {
+	first := func(yes bool) int {
+		if yes {
 			return 0
 		}
 		return 1
 	}
 	return cmp.Or(cmp.Compare(r.Type, other.Type), cmp.Compare(r.Name, other.Name), cmp.Compare(r.Pattern, other.Pattern),
-		cmp.Compare(r.User, other.User), cmp.Compare(deny(r), deny(other)), cmp.Compare(r.Operation, other.Operation), cmp.Compare(r.Host, other.Host))
+		cmp.Compare(r.User, other.User), cmp.Compare(first(r.Deny), first(other.Deny)), cmp.Compare(r.Operation, other.Operation),
+		cmp.Compare(r.Host, other.Host), cmp.Compare(first(r.NotUser), first(other.NotUser)))
 }
 
-// place notes where the rules about a resource are, of which one is given.
-func (r *Rules) place(rule *Rule, at span) {
-	if TypeText(rule.Type) == "" {
+// with returns the set in which one segment of a resource has the given rules. It retains the slice.
+func (r *Rules) with(about Resource, number int, rules []Rule) *Rules {
+	if TypeText(about.Type) == "" {
+		return r
+	}
+	replace := func(old []segment) []segment {
+		list := slices.DeleteFunc(slices.Clone(old), func(s segment) bool { return s.number == number })
+		if len(rules) == 0 {
+			return list
+		}
+		s := segment{number: number, rules: sortRules(rules)}
+		for _, rule := range s.rules {
+			s.from = append(s.from, hosts{any: rule.Host == AnyHost, addr: hostAddr(rule.Host)})
+		}
+		return append(list, s)
+	}
+	next := *r
+	switch t := &next.types[about.Type]; {
+	case about.all():
+		t.every = replace(t.every)
+	case about.Pattern == kmsg.ACLResourcePatternTypeLiteral:
+		list := replace(t.literal.get(about.Name))
+		t.literal = t.literal.with(about.Name, list, len(list) > 0)
+	default:
+		old := t.prefixed.get(about.Name)
+		list := replace(old)
+		t.prefixed = t.prefixed.with(about.Name, list, len(list) > 0)
+		t.countPrefix(len(about.Name), min(len(list), 1)-min(len(old), 1))
+	}
+	return &next
+}
+
+// countPrefix adds to the number of prefixes of a length, in a copy of t.lengths.
+func (t *rulesOfType) countPrefix(bytes, added int) {
+	if added == 0 {
 		return
 	}
-	t := &r.types[rule.Type]
-	put := func(in *map[string]span) {
-		if *in == nil {
-			*in = make(map[string]span)
-		}
-		(*in)[rule.Name] = at
+	t.lengths = slices.Clone(t.lengths)
+	i, found := slices.BinarySearchFunc(t.lengths, bytes, func(l prefixLength, bytes int) int { return cmp.Compare(l.bytes, bytes) })
+	if !found {
+		t.lengths = slices.Insert(t.lengths, i, prefixLength{bytes: bytes})
 	}
-	switch {
-	case rule.all():
-		t.every = at
-	case rule.Pattern == kmsg.ACLResourcePatternTypeLiteral:
-		put(&t.literal)
-	default:
-		put(&t.prefixed)
-		if at, found := slices.BinarySearch(t.lengths, len(rule.Name)); !found {
-			t.lengths = slices.Insert(t.lengths, at, len(rule.Name))
-		}
+	if t.lengths[i].prefixes += added; t.lengths[i].prefixes == 0 {
+		t.lengths = slices.Delete(t.lengths, i, i+1)
 	}
 }
 
-// All returns the rules in their order. Nobody changes them.
-func (r *Rules) All() []Rule {
-	if r == nil {
-		return nil
+// prefixesOf calls visit with the segments of each prefix of a name.
+func (t *rulesOfType) prefixesOf(name string, visit func([]segment)) {
+	for _, l := range t.lengths {
+		if l.bytes > len(name) {
+			break
+		}
+		visit(t.prefixed.get(name[:l.bytes]))
 	}
-	return r.all
+}
+
+// All returns the rules, sorted, in a new slice.
+func (r *Rules) All() []Rule {
+	return r.Select(&Filter{Type: kmsg.ACLResourceTypeAny, Pattern: kmsg.ACLResourcePatternTypeAny,
+		Operation: kmsg.ACLOperationAny, Permission: kmsg.ACLPermissionTypeAny})
 }
 
 // Decide tells whether a user may do something, by the rules of Kafka's StandardAuthorizer: no if
@@ -117,15 +149,10 @@ func (r *Rules) Decide(user, host string, a Action) Decision {
 		return Decision{Unnamed: true}
 	}
 	t := &r.types[a.Type]
-	q := question{rules: r, user: user, host: host, op: a.Operation}
+	q := question{user: user, host: host, op: a.Operation}
 	q.ask(t.every)
-	q.ask(t.literal[a.Name])
-	for _, n := range t.lengths {
-		if n > len(a.Name) {
-			break
-		}
-		q.ask(t.prefixed[a.Name[:n]])
-	}
+	q.ask(t.literal.get(a.Name))
+	t.prefixesOf(a.Name, q.ask)
 	if q.deny != nil {
 		return Decision{Rule: q.deny}
 	}
@@ -134,7 +161,6 @@ func (r *Rules) Decide(user, host string, a Action) Decision {
 
 // question is a decision that is being made.
 type question struct {
-	rules      *Rules
 	user, host string
 	op         kmsg.ACLOperation
 
@@ -145,26 +171,25 @@ type question struct {
 }
 
 // ask looks at the rules about a resource.
-func (q *question) ask(at span) {
-	if at.begin == at.end || q.deny != nil {
-		return
-	}
-	q.named = true
-	q.askThoseFor(q.user, at)
-	if q.user != Everybody {
-		q.askThoseFor(Everybody, at)
+func (q *question) ask(segments []segment) {
+	for i := 0; i < len(segments) && q.deny == nil; i++ {
+		q.named = true
+		q.askThoseFor(q.user, &segments[i])
+		if q.user != Everybody {
+			q.askThoseFor(Everybody, &segments[i])
+		}
 	}
 }
 
-func (q *question) askThoseFor(user string, at span) {
-	all := q.rules.all[:at.end]
-	first, _ := slices.BinarySearchFunc(all[at.begin:], user, func(r Rule, user string) int { return cmp.Compare(r.User, user) })
-	for i := int(at.begin) + first; i < len(all) && all[i].User == user; i++ {
-		r := &all[i]
+func (q *question) askThoseFor(user string, s *segment) {
+	first, _ := slices.BinarySearchFunc(s.rules, user, func(r Rule, user string) int { return cmp.Compare(r.User, user) })
+	for i := first; i < len(s.rules) && s.rules[i].User == user; i++ {
+		r := &s.rules[i]
 		switch {
+		case r.NotUser:
 		case r.Deny && r.Operation != q.op && r.Operation != kmsg.ACLOperationAll:
 		case !r.Deny && (q.allow != nil || !implies(r.Operation, q.op)):
-		case !q.isFrom(&q.rules.from[i]):
+		case !q.isFrom(&s.from[i]) && (r.Host != q.host || q.host == ""): // as in Kafka, any other host is compared as text
 		case r.Deny:
 			q.deny = r
 			return
@@ -193,24 +218,19 @@ func (r *Rules) DecideAny(user, host string, op kmsg.ACLOperation, kind kmsg.ACL
 		return Decision{Unnamed: true}
 	}
 	t := &r.types[kind]
-	every := question{rules: r, user: user, host: host, op: op}
+	every := question{user: user, host: host, op: op}
 	if every.ask(t.every); every.deny != nil {
 		return Decision{Rule: every.deny}
 	}
 	d := Decision{Allowed: every.allow != nil, Rule: every.allow, Unnamed: !every.named}
-	for _, named := range []map[string]span{t.literal, t.prefixed} {
-		for name, at := range named {
+	for _, named := range []*trie[string, []segment]{&t.literal, &t.prefixed} {
+		for name, at := range named.all {
 			if d.Allowed {
 				return d
 			}
-			one := question{rules: r, user: user, host: host, op: op}
+			one := question{user: user, host: host, op: op}
 			one.ask(at)
-			for _, n := range t.lengths {
-				if n > len(name) {
-					break
-				}
-				one.ask(t.prefixed[name[:n]])
-			}
+			t.prefixesOf(name, one.ask)
 			d.Allowed, d.Rule = one.deny == nil && one.allow != nil, one.allow
 		}
 	}

@@ -24,7 +24,7 @@ func naive(rules []Rule, user, host string, a Action) Decision {
 			continue
 		}
 		d.Unnamed = false
-		if r.User != user && r.User != "*" || r.Host != "*" && r.Host != host {
+		if p := r.Principal(); p != "User:"+user && p != "User:*" || r.Host != "*" && r.Host != host {
 			continue
 		}
 		ops := []kmsg.ACLOperation{r.Operation}
@@ -53,6 +53,12 @@ func pick[T any](rnd *rand.Rand, of ...T) T { return of[rnd.IntN(len(of))] }
 func randomRule(rnd *rand.Rand) Rule {
 	r := Rule{Resource: Resource{pick(rnd, onTopic, onGroup), pick(rnd, literal, prefixed), pick(rnd, "a", "ab", "abc", "b", "ba", "*")},
 		User: pick(rnd, "ann", "bob", "*"), Host: pick(rnd, "*", "*", "10.0.0.1", "::1"), Operation: kmsg.ACLOperation(2 + rnd.IntN(11)), Deny: rnd.IntN(4) == 0}
+	switch rnd.IntN(16) { // what Kafka stores and never matches
+	case 0:
+		r.SetPrincipal(pick(rnd, "Group:ann", "Group:*", "user:ann", "User:"))
+	case 1:
+		r.Host = pick(rnd, "localhost", "10.0.0.0/8", "")
+	}
 	return r
 }
 
@@ -68,7 +74,7 @@ func TestDecideModel(t *testing.T) {
 		rules := NewRules(list)
 		for range 200 {
 			a := Action{kmsg.ACLOperation(3 + rnd.IntN(10)), pick(rnd, onTopic, onGroup), pick(rnd, "", "a", "ab", "abc", "abcd", "b", "c", "*")}
-			user, host := pick(rnd, "ann", "bob", "eve"), pick(rnd, "10.0.0.1", "::1", "10.0.0.2")
+			user, host := pick(rnd, "ann", "bob", "Group:ann"), pick(rnd, "10.0.0.1", "::1", "10.0.0.2")
 			want, got := naive(list, user, host, a), rules.Decide(user, host, a)
 			same := want.Allowed == got.Allowed && want.Unnamed == got.Unnamed && (want.Allowed || want.Rule != nil) == (got.Rule != nil)
 			if got.Rule != nil { // it alone says the same
@@ -120,7 +126,7 @@ func TestDecideAnyModel(t *testing.T) {
 
 func TestDecideHosts(t *testing.T) {
 	rule := func(host string, deny bool) *Rules {
-		return NewRules([]Rule{{Resource{onTopic, literal, "t"}, "ann", host, kmsg.ACLOperationRead, deny}})
+		return NewRules([]Rule{{Resource{onTopic, literal, "t"}, "ann", host, kmsg.ACLOperationRead, deny, false}})
 	}
 	read := OnTopic(kmsg.ACLOperationRead, "t")
 	for host, client := range map[string]string{"::1": "::1", "0:0:0:0:0:0:0:1": "::1", "10.0.0.1": "::ffff:10.0.0.1", "fe80::1": "fe80::1%eth0"} {
@@ -128,7 +134,8 @@ func TestDecideHosts(t *testing.T) {
 	}
 	require.False(t, rule("::1", false).Decide("ann", "@", read).Allowed, "a socket without an address")
 	require.False(t, rule("no address", false).Decide("ann", "::1", read).Allowed)
-	require.NotNil(t, rule("no address", true).Decide("ann", "::1", read).Rule, "it keeps out, rather than let in")
+	require.Nil(t, rule("no address", true).Decide("ann", "::1", read).Rule)
+	require.True(t, rule("fe80::1%eth0", false).Decide("ann", "fe80::1%eth0", read).Allowed)
 }
 
 func TestNoRules(t *testing.T) {
@@ -145,7 +152,7 @@ func TestNoRules(t *testing.T) {
 func TestDecideAllocates(t *testing.T) {
 	var list []Rule
 	for i := range 1000 {
-		list = append(list, Rule{Resource{onTopic, pick(rand.New(rand.NewPCG(1, uint64(i))), literal, prefixed), fmt.Sprint("orders-", i)}, "ann", "10.0.0.1", kmsg.ACLOperationRead, false})
+		list = append(list, Rule{Resource{onTopic, pick(rand.New(rand.NewPCG(1, uint64(i))), literal, prefixed), fmt.Sprint("orders-", i)}, "ann", "10.0.0.1", kmsg.ACLOperationRead, false, false})
 	}
 	rules := NewRules(list)
 	name := "orders-999"
@@ -162,8 +169,8 @@ func TestDecideAllocates(t *testing.T) {
 func BenchmarkDecide(b *testing.B) {
 	var list []Rule
 	for i := range 1000 {
-		list = append(list, Rule{Resource{onTopic, literal, fmt.Sprint("orders-", i)}, "ann", AnyHost, kmsg.ACLOperationRead, false},
-			Rule{Resource{onTopic, prefixed, fmt.Sprint("bills-", i)}, "ann", AnyHost, kmsg.ACLOperationRead, false})
+		list = append(list, Rule{Resource{onTopic, literal, fmt.Sprint("orders-", i)}, "ann", AnyHost, kmsg.ACLOperationRead, false, false},
+			Rule{Resource{onTopic, prefixed, fmt.Sprint("bills-", i)}, "ann", AnyHost, kmsg.ACLOperationRead, false, false})
 	}
 	rules := NewRules(list)
 	b.ReportAllocs()

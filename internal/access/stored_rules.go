@@ -3,7 +3,10 @@ package access
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
 	"maps"
+	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -12,119 +15,214 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// Rules are stored by what they are about: a raftmeta.ResourceRules for each resource, with a
-// config for each rule. Types, patterns and operations are Kafka's numbers.
+// Rules are stored by what they are about, in segments: each is a raftmeta.ResourceRules with a config
+// for each rule. Types, patterns and operations are Kafka's numbers.
 //
 //	2/3/orders: allow/8/*/bob = ""          a literal topic; describe, from any host
 //	            deny/2/10.0.0.1/bob = ""    all operations, from one host
+//	x7/2/3/orders: allow/3/10.0.0.0%2F8/Group%3Aops = ""
+//
+// Every build reads the main segment. A rule that earlier builds would misread, or for which the main
+// segment has no capacity, goes to the extension segment that its hash selects, with its host and its
+// whole principal escaped. Builds before raftmeta.MetadataV4 ignore extension segments.
 
-// RulesPerResourceMax is how many rules there can be about one resource.
-const RulesPerResourceMax = 1000 // as many configs as a resource can have in a cluster
+const (
+	mainSegment       = 0
+	extensionSegments = 32 // numbered from 1
+	extensionPrefix   = "x"
 
-func (r Resource) stored() raftmeta.Resource {
-	return raftmeta.Resource{Kind: raftmeta.ResourceRules, Name: fmt.Sprintf("%d/%d/%s", r.Type, r.Pattern, r.Name)}
+	// segmentRulesMax and segmentBytesMax are what a resource can have of configs in a cluster.
+	segmentRulesMax = 1000
+	segmentBytesMax = 1 << 20
+)
+
+// MetadataVersion returns the metadata version that a cluster needs to store configs of a resource.
+func MetadataVersion(r raftmeta.Resource) raftmeta.MetadataVersion {
+	if r.Kind == raftmeta.ResourceRules && strings.HasPrefix(r.Name, extensionPrefix) {
+		return raftmeta.MetadataV4
+	}
+	return raftmeta.MetadataV2
 }
 
-// storedResource reads the name of a raftmeta.ResourceRules. ok is false for one of a later
+// storedSegment identifies a segment.
+type storedSegment struct {
+	about  Resource
+	number int
+}
+
+func (s storedSegment) resource() raftmeta.Resource {
+	name := fmt.Sprintf("%d/%d/%s", s.about.Type, s.about.Pattern, s.about.Name)
+	if s.number != mainSegment {
+		name = fmt.Sprintf("%s%d/%s", extensionPrefix, s.number, name)
+	}
+	return raftmeta.Resource{Kind: raftmeta.ResourceRules, Name: name}
+}
+
+// parseSegment reads the name of a raftmeta.ResourceRules. ok is false for one of a later
 // version of leat, of a type that is not known here.
-func storedResource(name string) (r Resource, ok bool) {
-	kind, rest, _ := strings.Cut(name, "/")
-	pattern, name, _ := strings.Cut(rest, "/")
-	k, err1 := strconv.ParseInt(kind, 10, 8)
-	p, err2 := strconv.ParseInt(pattern, 10, 8)
-	r = Resource{kmsg.ACLResourceType(k), kmsg.ACLResourcePatternType(p), name}
-	return r, err1 == nil && err2 == nil && r.validate() == nil
+func parseSegment(name string) (s storedSegment, ok bool) {
+	rest, extension := strings.CutPrefix(name, extensionPrefix)
+	number := func(bits int) int {
+		var text string
+		text, rest, _ = strings.Cut(rest, "/")
+		n, _ := strconv.ParseInt(text, 10, bits) // the comparison below finds what is not a number
+		return int(n)
+	}
+	if extension {
+		s.number = number(16)
+	}
+	s.about.Type, s.about.Pattern = kmsg.ACLResourceType(number(8)), kmsg.ACLResourcePatternType(number(8))
+	s.about.Name = rest
+	return s, s.about.validate() == nil && s.resource().Name == name
+}
+
+// fitsMain reports whether every build reads the rule correctly from a main segment.
+func (r *Rule) fitsMain() bool {
+	return r.Validate() == nil && r.Operation != operationTwoPhaseCommit && (r.Type != cluster.Type || r.Resource == cluster)
+}
+
+// extension returns the extension segment that a rule belongs to.
+func (r *Rule) extension() storedSegment {
+	return storedSegment{r.Resource, 1 + int(crc32.ChecksumIEEE([]byte(r.config(true)))%extensionSegments)}
 }
 
 const storedAllow, storedDeny = "allow", "deny"
 
-// stored is the name of the config that a rule is.
-func (r *Rule) stored() string {
-	permission := storedAllow
+// config is the name of the config that a rule is, in a main or an extension segment.
+func (r *Rule) config(extension bool) string {
+	permission, host, who := storedAllow, r.Host, r.User
 	if r.Deny {
 		permission = storedDeny
 	}
-	return fmt.Sprintf("%s/%d/%s/%s", permission, r.Operation, r.Host, r.User)
+	if extension {
+		host, who = url.QueryEscape(host), url.QueryEscape(r.Principal())
+	}
+	return fmt.Sprintf("%s/%d/%s/%s", permission, r.Operation, host, who)
 }
 
-// storedRule reads the name of a config. A rule of a later version that cannot be read allows
+// rule reads the name of a config. A rule of a later version that cannot be read allows
 // nothing, or if it forbids something forbids everything: ok is false for the first.
-func storedRule(about Resource, config string) (r Rule, ok bool) {
+func (s storedSegment) rule(config string) (r Rule, ok bool) {
 	permission, rest, _ := strings.Cut(config, "/")
 	operation, rest, _ := strings.Cut(rest, "/")
-	host, user, _ := strings.Cut(rest, "/")
+	host, who, _ := strings.Cut(rest, "/")
 	op, err := strconv.ParseInt(operation, 10, 8)
-	r = Rule{Resource: about, User: user, Host: host, Operation: kmsg.ACLOperation(op), Deny: permission != storedAllow}
-	if err == nil && r.Validate() == nil && (permission == storedAllow || permission == storedDeny) {
+	r = Rule{Resource: s.about, User: who, Host: host, Operation: kmsg.ACLOperation(op), Deny: permission != storedAllow}
+	if s.number == mainSegment {
+		ok = r.fitsMain()
+	} else {
+		principal, principalErr := url.QueryUnescape(who)
+		r.SetPrincipal(principal)
+		host, hostErr := url.QueryUnescape(host)
+		r.Host = host
+		ok = principalErr == nil && hostErr == nil && r.ValidateStorable() == nil
+	}
+	if ok && err == nil && (permission == storedAllow || permission == storedDeny) {
 		return r, true
 	}
-	return Rule{Resource: about, User: Everybody, Host: AnyHost, Operation: kmsg.ACLOperationAll, Deny: true}, r.Deny
+	return Rule{Resource: s.about, User: Everybody, Host: AnyHost, Operation: kmsg.ACLOperationAll, Deny: true}, r.Deny
 }
 
-func readRules(s Store) *Rules {
-	var all []Rule
-	for _, name := range s.AllConfigured(raftmeta.ResourceRules) {
-		about, ok := storedResource(name)
-		if !ok {
-			continue
-		}
-		for config := range s.Configured(about.stored()) {
-			if r, ok := storedRule(about, config); ok {
-				all = append(all, r)
-			}
+// withStored returns the rules with those of one stored segment replaced.
+func (r *Rules) withStored(name string, configs map[string]string) *Rules {
+	s, ok := parseSegment(name)
+	if !ok {
+		return r
+	}
+	rules := make([]Rule, 0, len(configs))
+	for config := range configs {
+		if rule, ok := s.rule(config); ok {
+			rules = append(rules, rule)
 		}
 	}
-	return NewRules(all)
+	return r.with(s.about, s.number, rules)
+}
+
+// segmentBatch groups indexes by segment, and keeps the order in which the segments first occur.
+type segmentBatch struct {
+	order   []storedSegment
+	indexes map[storedSegment][]int
+}
+
+func (b *segmentBatch) add(s storedSegment, i int) {
+	if b.indexes == nil {
+		b.indexes = make(map[storedSegment][]int)
+	}
+	if b.indexes[s] == nil {
+		b.order = append(b.order, s)
+	}
+	b.indexes[s] = append(b.indexes[s], i)
 }
 
 // AddRules stores rules and returns when that is durable, with an error or nil for each. To add
-// one that there is changes nothing. Those about one resource are stored all or none.
+// one that there is changes nothing. The rules of one segment are stored atomically.
 func (b *Book) AddRules(ctx context.Context, rules []Rule) []error {
 	errs := make([]error, len(rules))
-	together := make(map[Resource][]int)
-	var order []Resource
+	var main, extensions segmentBatch
 	for i := range rules {
-		if errs[i] = rules[i].Validate(); errs[i] != nil {
+		r := &rules[i]
+		if errs[i] = r.ValidateStorable(); errs[i] != nil {
 			continue
 		}
-		about := rules[i].Resource
-		if together[about] == nil {
-			order = append(order, about)
+		if _, there := b.store.Configured(r.extension().resource())[r.config(true)]; there || !r.fitsMain() {
+			extensions.add(r.extension(), i)
+		} else {
+			main.add(storedSegment{r.Resource, mainSegment}, i)
 		}
-		together[about] = append(together[about], i)
 	}
-	for _, about := range order {
-		err := b.store.AlterConfigured(ctx, about.stored(), func(now map[string]string) (map[string]string, error) {
-			next := maps.Clone(now)
-			if next == nil {
-				next = make(map[string]string)
-			}
-			for _, i := range together[about] {
-				next[rules[i].stored()] = ""
-			}
-			if len(next) > max(RulesPerResourceMax, len(now)) {
-				return nil, &TooManyRulesError{about, len(next)}
-			}
-			return next, nil
-		})
-		for _, i := range together[about] {
-			errs[i] = err
+	for _, s := range main.order {
+		for _, i := range b.addToSegment(ctx, s, rules, main.indexes[s], errs) {
+			extensions.add(rules[i].extension(), i)
+		}
+	}
+	for _, s := range extensions.order {
+		for _, i := range b.addToSegment(ctx, s, rules, extensions.indexes[s], errs) {
+			errs[i] = &TooManyRulesError{s.about}
 		}
 	}
 	return errs
 }
 
-// TooManyRulesError refuses rules about a resource that would have more than
-// RulesPerResourceMax.
-type TooManyRulesError struct {
-	Resource Resource
-	Rules    int // that there would be
+// addToSegment stores the rules at the given indexes in a segment, and returns the indexes of those for
+// which it has no capacity. If the store fails, it sets errs at the indexes instead.
+func (b *Book) addToSegment(ctx context.Context, s storedSegment, rules []Rule, indexes []int, errs []error) (overflow []int) {
+	err := b.store.AlterConfigured(ctx, s.resource(), func(now map[string]string) (map[string]string, error) {
+		overflow = nil
+		next, bytes := make(map[string]string, len(now)+1), 0
+		for config, value := range now {
+			next[config] = value
+			bytes += len(config) + len(value)
+		}
+		for _, i := range indexes {
+			config := rules[i].config(s.number != mainSegment)
+			switch _, there := next[config]; {
+			case there:
+			case len(next) >= segmentRulesMax || bytes+len(config) > segmentBytesMax:
+				overflow = append(overflow, i)
+			default:
+				next[config] = ""
+				bytes += len(config)
+			}
+		}
+		return next, nil
+	})
+	if err == nil {
+		return overflow
+	}
+	for _, i := range indexes {
+		errs[i] = err
+	}
+	return nil
 }
+
+// TooManyRulesError rejects a rule whose segments are full, which takes about 30,000 rules about one
+// resource.
+type TooManyRulesError struct{ Resource Resource }
 
 // Error says what to do instead.
 func (e *TooManyRulesError) Error() string {
-	return fmt.Sprintf("%s would have %d rules, and can have %d: write some of them for a prefix of the name, for all operations, or for %s",
-		e.Resource, e.Rules, RulesPerResourceMax, Principal(Everybody))
+	return fmt.Sprintf("%s has too many rules: write some of them for a prefix of the name, for all operations, or for %s",
+		e.Resource, Principal(Everybody))
 }
 
 // Deleted is what became of a filter of DeleteRules.
@@ -137,23 +235,23 @@ type Deleted struct {
 // with what each of them picked.
 func (b *Book) DeleteRules(ctx context.Context, filters []Filter) []Deleted {
 	deleted := make([]Deleted, len(filters))
-	for _, name := range b.store.AllConfigured(raftmeta.ResourceRules) {
-		about, ok := storedResource(name)
-		var by []int // the filters that may pick some of these
-		for i := range filters {
-			if ok && filters[i].matchesResource(about) {
-				by = append(by, i)
+	stored := b.refresh().rules
+	var batch segmentBatch // the filters that pick rules of each segment
+	for i := range filters {
+		stored.segments(&filters[i], func(s *segment) {
+			if slices.ContainsFunc(s.rules, func(r Rule) bool { return filters[i].Matches(&r) }) {
+				batch.add(storedSegment{s.rules[0].Resource, s.number}, i)
 			}
-		}
-		if len(by) == 0 {
-			continue
-		}
+		})
+	}
+	for _, s := range batch.order {
+		by := batch.indexes[s]
 		picked := make(map[int][]Rule)
-		err := b.store.AlterConfigured(ctx, about.stored(), func(now map[string]string) (map[string]string, error) {
+		err := b.store.AlterConfigured(ctx, s.resource(), func(now map[string]string) (map[string]string, error) {
 			clear(picked)
 			next := maps.Clone(now)
 			for config := range now {
-				r, ok := storedRule(about, config)
+				r, ok := s.rule(config)
 				for _, i := range by {
 					if ok && filters[i].Matches(&r) {
 						picked[i] = append(picked[i], r)
@@ -170,6 +268,9 @@ func (b *Book) DeleteRules(ctx context.Context, filters []Filter) []Deleted {
 				deleted[i].Rules = append(deleted[i].Rules, picked[i]...)
 			}
 		}
+	}
+	for i := range deleted {
+		deleted[i].Rules = sortRules(deleted[i].Rules)
 	}
 	return deleted
 }

@@ -1,7 +1,7 @@
 package access_test
 
 import (
-	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -71,48 +71,77 @@ func TestAddRulesRefuses(t *testing.T) {
 	require.Len(t, b.Rules().All(), 2)
 
 	var many []access.Rule
-	for i := range access.RulesPerResourceMax - 1 {
+	for i := range 34_000 {
 		many = append(many, rule(t, "topic:a", fmt.Sprint("user-", i), "read"))
 	}
-	noErrors(t, b.AddRules(t.Context(), many))
-	errs = b.AddRules(t.Context(), []access.Rule{rule(t, "topic:a", "one", "read"), rule(t, "topic:b", "one", "read")})
+	errs = b.AddRules(t.Context(), many)
+	noErrors(t, errs[:30_000])
 	var full *access.TooManyRulesError
-	require.ErrorAs(t, errs[0], &full)
-	require.ErrorContains(t, errs[0], "topic:a would have 1001 rules, and can have 1000")
-	require.NoError(t, errs[1])
-	noErrors(t, b.AddRules(t.Context(), many[:3])) // they are there
-	deleted := b.DeleteRules(t.Context(), []access.Filter{filter(func(f *access.Filter) { f.Principal = new("User:user-7") })})
-	require.Equal(t, many[7:8], deleted[0].Rules)
-	noErrors(t, b.AddRules(t.Context(), []access.Rule{rule(t, "topic:a", "one", "read")}))
+	require.ErrorAs(t, errs[len(errs)-1], &full)
+	require.ErrorContains(t, full, "topic:a has too many rules")
+	noErrors(t, b.AddRules(t.Context(), many[990:1010])) // they are there
+	for _, i := range []int{7, 20_000} {
+		deleted := b.DeleteRules(t.Context(), []access.Filter{filter(func(f *access.Filter) { f.Principal = new(many[i].Principal()) })})
+		require.Equal(t, many[i:i+1], deleted[0].Rules)
+	}
 }
 
-// The longest rules that Validate lets through fit into a resource of a cluster.
+// Every ACL that Kafka stores is read back as it was written. Those that an earlier build would misread
+// are in segments that it ignores, and that need a metadata version which it does not know.
+func TestRulesThatKafkaStores(t *testing.T) {
+	s := new(accesstest.Store)
+	var rules []access.Rule
+	for _, resource := range []string{"topic:a", "transactional-id:a*", "cluster", "cluster:kafka-cluster*"} {
+		for _, principal := range []string{"User:ann", "User:", "Group:ops", ":", "User:Group:ops", "User:a/b%2F+ \xff", "User:" + strings.Repeat("x", 2000)} {
+			for _, host := range []string{"*", "::1", "", "localhost", "10.0.0.0/8", "fe80::1%eth0"} {
+				for _, operation := range []string{"read", "TwoPhaseCommit"} {
+					r := rule(t, resource, "", operation)
+					r.SetPrincipal(principal)
+					require.Equal(t, principal, r.Principal())
+					r.Host, r.Deny = host, len(rules)%3 == 0
+					rules = append(rules, r)
+				}
+			}
+		}
+	}
+	noErrors(t, access.NewBook(s).AddRules(t.Context(), rules))
+	b := access.NewBook(s)
+	require.Equal(t, access.NewRules(rules).All(), b.Rules().All())
+	require.Len(t, b.Rules().All(), len(rules))
+	for r, configs := range s.ConfigSet().ChangesSince(raftmeta.ConfigSet{}) {
+		for config := range configs {
+			if access.MetadataVersion(r) < raftmeta.MetadataV4 {
+				require.Regexp(t, `^(2/3/a|5/4/a|4/3/kafka-cluster) (allow|deny)/3/(\*|::1)/(ann|Group:ops)$`, r.Name+" "+config)
+			}
+		}
+	}
+	require.Len(t, b.DeleteRules(t.Context(), []access.Filter{filter(nil)})[0].Rules, len(rules))
+	require.Zero(t, s.ConfigSet().Len())
+}
+
+// No segment exceeds what package raftmeta accepts for a resource.
 func TestRulesFitACluster(t *testing.T) {
-	var bytes int
-	s := &measured{Store: new(accesstest.Store), bytes: &bytes}
+	s := new(accesstest.Store)
 	var many []access.Rule
-	for i := range access.RulesPerResourceMax {
-		r := rule(t, "group:"+strings.Repeat("g", 32767), fmt.Sprintf("%0900d", i), "describe-configs")
+	for i := range 1500 {
+		r := rule(t, "group:a", fmt.Sprintf("%0900d", i), "describe-configs")
 		r.Host = "ffff:ffff:ffff:ffff:ffff:ffff:255.255.255.255"
+		if i >= 1100 {
+			r.User = strings.Repeat("/", 30_000) + fmt.Sprint(i) // three times as long when escaped
+		}
 		many = append(many, r)
 	}
-	noErrors(t, access.NewBook(s).AddRules(t.Context(), many))
-	require.Less(t, bytes, 1<<20) // what package raftmeta takes
-}
-
-type measured struct {
-	*accesstest.Store
-	bytes *int
-}
-
-func (m *measured) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn func(map[string]string) (map[string]string, error)) error {
-	return m.Store.AlterConfigured(ctx, r, func(now map[string]string) (map[string]string, error) {
-		next, err := fn(now)
-		for name, value := range next {
-			*m.bytes += len(name) + len(value)
+	errs := access.NewBook(s).AddRules(t.Context(), many)
+	noErrors(t, errs[:1100])
+	require.ErrorAs(t, errors.Join(errs...), new(*access.TooManyRulesError))
+	for _, configs := range s.ConfigSet().ChangesSince(raftmeta.ConfigSet{}) {
+		bytes := 0
+		for name := range configs {
+			bytes += len(name)
 		}
-		return next, err
-	})
+		require.LessOrEqual(t, len(configs), 1000)
+		require.LessOrEqual(t, bytes, 1<<20)
+	}
 }
 
 // What a later version of leat stored, and this one cannot read, lets nobody in.

@@ -78,7 +78,7 @@ func TestOperationText(t *testing.T) {
 }
 
 func TestRuleValidate(t *testing.T) {
-	good := Rule{Resource{onTopic, literal, "orders"}, "bob", AnyHost, kmsg.ACLOperationRead, false}
+	good := Rule{Resource{onTopic, literal, "orders"}, "bob", AnyHost, kmsg.ACLOperationRead, false, false}
 	require.NoError(t, good.Validate())
 	require.Equal(t, "allow User:bob read on topic:orders", good.String())
 	for _, host := range []string{"10.0.0.1", "::1", "0:0:0:0:0:0:0:1"} {

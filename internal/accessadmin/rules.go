@@ -54,8 +54,9 @@ func Rules(ctx context.Context, c *kgo.Client, filter *kmsg.DescribeACLsRequest)
 
 // told is a rule as brokers tell it.
 func told(on access.Resource, principal, host string, op kmsg.ACLOperation, permission kmsg.ACLPermissionType) access.Rule {
-	return access.Rule{Resource: on, User: strings.TrimPrefix(principal, access.Principal("")), Host: host, Operation: op,
-		Deny: permission == kmsg.ACLPermissionTypeDeny}
+	r := access.Rule{Resource: on, Host: host, Operation: op, Deny: permission == kmsg.ACLPermissionTypeDeny}
+	r.SetPrincipal(principal)
+	return r
 }
 
 // permission is Kafka's type of what a rule does.
@@ -73,7 +74,7 @@ func AddRules(ctx context.Context, c *kgo.Client, rules ...access.Rule) (errs []
 		r := &rules[i]
 		k := kmsg.NewCreateACLsRequestCreation()
 		k.ResourceType, k.ResourcePatternType, k.ResourceName = r.Type, r.Pattern, r.Name
-		k.Principal, k.Host, k.Operation, k.PermissionType = access.Principal(r.User), r.Host, r.Operation, permission(r)
+		k.Principal, k.Host, k.Operation, k.PermissionType = r.Principal(), r.Host, r.Operation, permission(r)
 		req.Creations = append(req.Creations, k)
 	}
 	resp, err := req.RequestWith(ctx, c)
@@ -93,7 +94,7 @@ func AddRules(ctx context.Context, c *kgo.Client, rules ...access.Rule) (errs []
 func OneRule(r *access.Rule) kmsg.DeleteACLsRequestFilter {
 	f := kmsg.NewDeleteACLsRequestFilter()
 	f.ResourceType, f.ResourcePatternType, f.ResourceName = r.Type, r.Pattern, &r.Name
-	f.Principal, f.Host, f.Operation, f.PermissionType = kmsg.StringPtr(access.Principal(r.User)), &r.Host, r.Operation, permission(r)
+	f.Principal, f.Host, f.Operation, f.PermissionType = kmsg.StringPtr(r.Principal()), &r.Host, r.Operation, permission(r)
 	return f
 }
 

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"slices"
 	"sync"
 
 	"github.com/leatlog/leat/internal/engine"
@@ -41,18 +40,18 @@ type configs struct {
 	changed engine.Broadcast
 
 	mu  sync.RWMutex
-	all map[raftmeta.Resource]map[string]string // the maps never change
+	all raftmeta.ConfigSet
 }
 
 // openConfigs reads what a store has.
 func openConfigs(s *store.Store) (*configs, error) {
-	set := &configs{store: s, all: make(map[raftmeta.Resource]map[string]string)}
+	set := &configs{store: s}
 	err := s.Scan(configPrefix, func(name string, value []byte) error {
 		r, err := decodeConfigs(name, value)
 		if err != nil {
 			return err
 		}
-		set.all[raftmeta.Resource{Kind: r.Kind, Name: r.Name}] = r.Configs
+		set.all = set.all.With(raftmeta.Resource{Kind: r.Kind, Name: r.Name}, r.Configs)
 		return nil
 	})
 	return set, err
@@ -68,30 +67,19 @@ func decodeConfigs(name string, value []byte) (r configRecord, err error) {
 	return r, nil
 }
 
-// Configured implements engine.Configs.
-func (c *configs) Configured(r raftmeta.Resource) map[string]string {
+// ConfigSet implements engine.Configs.
+func (c *configs) ConfigSet() raftmeta.ConfigSet {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.all[r]
+	return c.all
 }
 
-func (c *configs) len() int {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return len(c.all)
-}
+// Configured implements engine.Configs.
+func (c *configs) Configured(r raftmeta.Resource) map[string]string { return c.ConfigSet().Get(r) }
 
 // AllConfigured implements engine.Configs; the names are in their order.
-func (c *configs) AllConfigured(kind raftmeta.ResourceKind) (names []string) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	for r := range c.all {
-		if r.Kind == kind {
-			names = append(names, r.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
+func (c *configs) AllConfigured(kind raftmeta.ResourceKind) []string {
+	return c.ConfigSet().Names(kind)
 }
 
 // AlterConfigured replaces what was set for a resource by what fn makes of it, and returns when that is
@@ -112,7 +100,7 @@ func (c *configs) AlterConfigured(_ context.Context, r raftmeta.Resource, fn fun
 		if err != nil || maps.Equal(old.Configs, next) {
 			return err
 		}
-		if !ok && c.len() >= resourcesMax {
+		if !ok && c.ConfigSet().Len() >= resourcesMax {
 			return fmt.Errorf("%d groups, users and other resources have configs of their own, and more cannot have", resourcesMax)
 		}
 		if len(next) == 0 {
@@ -122,9 +110,7 @@ func (c *configs) AlterConfigured(_ context.Context, r raftmeta.Resource, fn fun
 		}
 		tx.OnDurable(func() {
 			c.mu.Lock()
-			if c.all[r] = next; len(next) == 0 {
-				delete(c.all, r)
-			}
+			c.all = c.all.With(r, next)
 			c.mu.Unlock()
 			c.changed.Fire()
 		})

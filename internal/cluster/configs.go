@@ -5,29 +5,23 @@ import (
 	"maps"
 	"strconv"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 )
 
+// ConfigSet implements engine.Configs.
+func (c *Node) ConfigSet() raftmeta.ConfigSet { return c.machine.Image().ConfigSet() }
+
 // Configured implements engine.Configs.
-func (c *Node) Configured(r raftmeta.Resource) map[string]string {
-	if set := c.machine.Image().Configured(r); set != nil {
-		return set.Configs
-	}
-	return nil
-}
+func (c *Node) Configured(r raftmeta.Resource) map[string]string { return c.ConfigSet().Get(r) }
 
 // AllConfigured implements engine.Configs.
-func (c *Node) AllConfigured(kind raftmeta.ResourceKind) (names []string) {
-	for r := range c.machine.Image().AllConfigured(kind) {
-		names = append(names, r.Name)
-	}
-	return names
-}
+func (c *Node) AllConfigured(kind raftmeta.ResourceKind) []string { return c.ConfigSet().Names(kind) }
 
 // AlterConfigured implements engine.Configs. The first config raises the metadata's version, so
-// that nodes which would forget it stay out.
+// that nodes which would forget or ignore it stay out.
 func (c *Node) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn func(now map[string]string) (map[string]string, error)) error {
 	for {
 		raised := true
@@ -41,7 +35,7 @@ func (c *Node) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn func
 			if cmd.Configs, err = fn(now); err != nil || maps.Equal(now, cmd.Configs) {
 				return nil, err
 			}
-			raise, err := raftmeta.PlanVersion(img, raftmeta.MetadataV2)
+			raise, err := raftmeta.PlanVersion(img, access.MetadataVersion(r))
 			if raised = raise == nil; !raised {
 				return raise, err
 			}

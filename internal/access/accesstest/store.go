@@ -4,7 +4,6 @@ package accesstest
 import (
 	"context"
 	"maps"
-	"slices"
 	"sync"
 
 	"github.com/leatlog/leat/raftmeta"
@@ -13,7 +12,7 @@ import (
 // Store is an access.Store without a Log. The zero value is empty and ready.
 type Store struct {
 	mu      sync.Mutex
-	all     map[raftmeta.Resource]map[string]string
+	all     raftmeta.ConfigSet
 	changed chan struct{} // closed and replaced by each change
 }
 
@@ -21,36 +20,25 @@ type Store struct {
 func (s *Store) Configured(r raftmeta.Resource) map[string]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.all[r]
+	return s.all.Get(r)
 }
 
-// AllConfigured returns the names of those of a kind that have something, in their order.
-func (s *Store) AllConfigured(kind raftmeta.ResourceKind) (names []string) {
+// ConfigSet returns what was set for all resources.
+func (s *Store) ConfigSet() raftmeta.ConfigSet {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for r := range s.all {
-		if r.Kind == kind {
-			names = append(names, r.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
+	return s.all
 }
 
 // AlterConfigured replaces what was set by what fn makes of it.
 func (s *Store) AlterConfigured(_ context.Context, r raftmeta.Resource, fn func(now map[string]string) (map[string]string, error)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next, err := fn(s.all[r])
-	if err != nil || maps.Equal(s.all[r], next) {
+	next, err := fn(s.all.Get(r))
+	if err != nil || maps.Equal(s.all.Get(r), next) {
 		return err
 	}
-	if s.all == nil {
-		s.all = make(map[raftmeta.Resource]map[string]string)
-	}
-	if s.all[r] = next; len(next) == 0 {
-		delete(s.all, r)
-	}
+	s.all = s.all.With(r, next)
 	if s.changed != nil {
 		close(s.changed)
 		s.changed = nil
