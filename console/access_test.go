@@ -55,13 +55,14 @@ func TestRights(t *testing.T) {
 	log := leattest.New(t)
 	v := visit(t, "/", newConsole(t, log))
 	require.Contains(t, words(v.see("rights")), "There is no rule yet.")
+	require.Contains(t, words(v.see("rights")), "ACLs are stored but not enforced")
 	add := func(user, operation, kind, name, deny string) string {
 		t.Helper()
 		status, body := v.send("rights", "user", user, "operation", operation, "kind", kind, "name", name, "deny", deny)
 		require.Equal(t, http.StatusOK, status, body)
 		return words(body)
 	}
-	require.Contains(t, add("ada", "write", "topic", "orders-*", ""), "The rule holds. ")
+	require.Contains(t, add("ada", "write", "topic", "orders-*", ""), "The rule is stored. ")
 	require.Contains(t, add("*", "read", "topic", "orders-eu", ""), "everybody yes read topic:orders-eu anywhere Change")
 	add("bob", "read", "topic", "*", "1")
 	add("ops", "alter", "cluster", "", "")

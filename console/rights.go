@@ -110,6 +110,7 @@ type rightsData struct {
 	Change            ruleLine // that a form is filled in with
 	Operations, Kinds []string
 	Err               string // why there are no rules
+	Warning           string // that the rules are not enforced
 }
 
 func (c *Console) rights(ctx context.Context, client *kgo.Client, w http.ResponseWriter, r *http.Request) error {
@@ -118,6 +119,9 @@ func (c *Console) rights(ctx context.Context, client *kgo.Client, w http.Respons
 	rules, err := storedRules(ctx, client)
 	if d.Err, err = c.told(err, access.OnCluster(kmsg.ACLOperationDescribe)); err != nil {
 		return err
+	}
+	if d.Err == "" {
+		d.Warning = accessadmin.EnforcementWarning(ctx, client)
 	}
 	byUser := slices.Clone(rules)
 	slices.SortStableFunc(byUser, func(a, b access.Rule) int { return strings.Compare(a.User, b.User) })
@@ -138,11 +142,14 @@ func (c *Console) rights(ctx context.Context, client *kgo.Client, w http.Respons
 		return err
 	}
 	said := map[string]string{"added": "The rule holds.", "changed": "The rule is changed.", "deleted": "The rule is deleted."}[q.Get("did")]
+	if q.Get("did") == "added" && d.Warning != "" {
+		said = "The rule is stored."
+	}
 	return c.render(w, r, "rights", http.StatusOK, page{Title: "Rights", Section: "rights", Data: &d, Done: said})
 }
 
-// storedRules returns all rules. Kafka says that security is disabled where nobody can store one, and leat
-// where nobody has yet: it tells of one resource all the same.
+// storedRules returns all rules. Kafka says that security is disabled where nobody can store one, and earlier
+// builds of leat where nobody has yet: it tells of one resource all the same.
 func storedRules(ctx context.Context, client *kgo.Client) ([]access.Rule, error) {
 	rules, err := accessadmin.Rules(ctx, client, accessadmin.AnyRule())
 	if errors.Is(err, kerr.SecurityDisabled) {

@@ -6,14 +6,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/wire"
 )
 
-// fixedRules returns why the stored rules are not those that decide here, so that changing them
-// would change nothing; nil if they are. Without Options.Access they are kept for when it is set.
-func (c *conn) fixedRules() error {
+// securityDisabled returns Kafka's error for an ACL request to a broker without an authorizer, given the
+// request's tagged fields. leat's own tools may work with the stored ACLs before they are enforced.
+func (c *conn) securityDisabled(tags *kmsg.Tags) error {
+	if c.server.opts.Access != nil || wire.AsksStoredACLs(tags) {
+		return nil
+	}
+	return refuse(SecurityDisabled, "no authorizer is configured: ACLs are not enforced, and every client may do everything")
+}
+
+// fixedRules returns why a request cannot change the rules that decide here, or nil if it can.
+func (c *conn) fixedRules(tags *kmsg.Tags) error {
 	switch p := c.server.opts.Access; {
 	case p == nil:
-		return nil
+		return c.securityDisabled(tags)
 	case p.Allow != nil:
 		return refuse(PolicyViolation, "there are no ACLs to change: a function of the program that serves this listener decides who may do what")
 	case p.Rules != nil:

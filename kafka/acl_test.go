@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // creation is an ACL for everybody on a resource, as people write it.
@@ -29,20 +30,37 @@ func describeAll(version int16) *kmsg.DescribeACLsRequest {
 	return req
 }
 
-// Without Options.Access who asks for ACLs learns that there is no security, until the first is
-// stored for later. Who asks about one resource, as Kafka's tool before it makes that, is answered.
-func TestACLsBeforeAccess(t *testing.T) {
+// Without Options.Access every ACL request gets SECURITY_DISABLED and changes nothing, even if ACLs are
+// stored, unless it asks for the stored ACLs as leat's tools do.
+func TestACLsWithoutAuthorizer(t *testing.T) {
 	c := newFakeCluster(t, Limits{}).nodes[0].dial(t)
+	create := &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{creation(t, "topic:orders", kmsg.ACLOperationRead)}}
+	wire.AskStoredACLs(&create.UnknownTags)
+	require.Zero(t, ask[*kmsg.CreateACLsResponse](c, create).Results[0].ErrorCode)
+	all := kmsg.DeleteACLsRequestFilter{ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
+		Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}
 	for version := int16(0); version <= 3; version++ {
-		described := ask[*kmsg.DescribeACLsResponse](c, describeAll(version))
-		require.EqualValues(t, SecurityDisabled, described.ErrorCode)
-		require.NotNil(t, described.ErrorMessage)
-		one := describeAll(version)
-		one.ResourceName = new("orders")
-		described = ask[*kmsg.DescribeACLsResponse](c, one)
-		require.Zero(t, described.ErrorCode)
-		require.Empty(t, described.Resources)
+		for _, name := range []*string{nil, new("orders")} {
+			describe := describeAll(version)
+			describe.ResourceName = name
+			require.EqualValues(t, SecurityDisabled, ask[*kmsg.DescribeACLsResponse](c, describe).ErrorCode)
+		}
+		create := &kmsg.CreateACLsRequest{Version: version, Creations: []kmsg.CreateACLsRequestCreation{creation(t, "topic:other", kmsg.ACLOperationRead)}}
+		require.EqualValues(t, SecurityDisabled, ask[*kmsg.CreateACLsResponse](c, create).Results[0].ErrorCode)
+		remove := &kmsg.DeleteACLsRequest{Version: version, Filters: []kmsg.DeleteACLsRequestFilter{all}}
+		require.EqualValues(t, SecurityDisabled, ask[*kmsg.DeleteACLsResponse](c, remove).Results[0].ErrorCode)
+	}
+	describe := describeAll(3)
+	wire.AskStoredACLs(&describe.UnknownTags)
+	require.Len(t, ask[*kmsg.DescribeACLsResponse](c, describe).Resources, 1)
+	remove := &kmsg.DeleteACLsRequest{Version: 3, Filters: []kmsg.DeleteACLsRequestFilter{all}}
+	wire.AskStoredACLs(&remove.UnknownTags)
+	require.Len(t, ask[*kmsg.DeleteACLsResponse](c, remove).Results[0].MatchingACLs, 1)
+}
 
+func TestACLsInAllVersions(t *testing.T) {
+	c := newGuarded(t, &access.Policy{SuperUsers: []string{access.Anonymous.User}}).dial(t)
+	for version := int16(0); version <= 3; version++ {
 		create := kmsg.NewPtrCreateACLsRequest()
 		create.Version = version
 		create.Creations = []kmsg.CreateACLsRequestCreation{creation(t, "topic:orders", kmsg.ACLOperationRead), creation(t, "topic:orders", kmsg.ACLOperationWrite), creation(t, "cluster", kmsg.ACLOperationAlter)}
@@ -51,7 +69,7 @@ func TestACLsBeforeAccess(t *testing.T) {
 				require.Zero(t, r.ErrorCode, r.ErrorMessage)
 			}
 		}
-		described = ask[*kmsg.DescribeACLsResponse](c, describeAll(version))
+		described := ask[*kmsg.DescribeACLsResponse](c, describeAll(version))
 		require.Zero(t, described.ErrorCode)
 		require.Len(t, described.Resources, 2)
 		topic := described.Resources[0]
@@ -77,7 +95,7 @@ func TestACLsBeforeAccess(t *testing.T) {
 }
 
 func TestCreateACLsRefuses(t *testing.T) {
-	c := newFakeCluster(t, Limits{}).nodes[0].dial(t)
+	c := newGuarded(t, &access.Policy{SuperUsers: []string{access.Anonymous.User}}).dial(t)
 	create := kmsg.NewPtrCreateACLsRequest()
 	create.Version = 3
 	for _, spoil := range []func(a *kmsg.CreateACLsRequestCreation){

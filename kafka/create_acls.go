@@ -14,7 +14,7 @@ func createACLs(ctx context.Context, c *conn, req *kmsg.CreateACLsRequest) kmsg.
 	errs := make([]error, len(req.Creations))
 	refused := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter))
 	if refused == nil {
-		refused = c.fixedRules()
+		refused = c.fixedRules(&req.UnknownTags)
 	}
 	var rules []access.Rule
 	var of []int // the places of rules in the request

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 )
 
-// describeACLs tells the rules that decide, or without Options.Access those that are stored.
+// describeACLs lists the rules that decide. Without Options.Access it lists the stored ones to leat's tools.
 func describeACLs(ctx context.Context, c *conn, req *kmsg.DescribeACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeACLsResponse()
 	f := access.Filter{Type: req.ResourceType, Pattern: req.ResourcePatternType, Name: req.ResourceName,
@@ -16,7 +16,7 @@ func describeACLs(ctx context.Context, c *conn, req *kmsg.DescribeACLsRequest) k
 	rules := c.server.rules()
 	err := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationDescribe))
 	if err == nil {
-		err = c.noSecurity(rules, &f)
+		err = c.noRules(&req.UnknownTags)
 	}
 	if err == nil {
 		err = checkFilter(&f)
@@ -41,16 +41,10 @@ func describeACLs(ctx context.Context, c *conn, req *kmsg.DescribeACLsRequest) k
 	return resp
 }
 
-// noSecurity returns what Kafka says without an authorizer, if there is nothing to tell of.
-// Consoles ask for all ACLs to learn whether there can be any. Who asks about one resource is
-// answered, with none: kafka-acls does so before it makes the first one, which is to work before
-// Options.Access is set.
-func (c *conn) noSecurity(rules *access.Rules, f *access.Filter) error {
-	switch p := c.server.opts.Access; {
-	case p == nil && f.Name == nil && len(rules.All()) == 0:
-		return refuse(SecurityDisabled, "there are no ACLs here: who can connect may do everything")
-	case p != nil && p.Allow != nil:
+// noRules returns SECURITY_DISABLED if there are no rules to describe to a request.
+func (c *conn) noRules(tags *kmsg.Tags) error {
+	if p := c.server.opts.Access; p != nil && p.Allow != nil {
 		return refuse(SecurityDisabled, "there are no ACLs here: a function of the program that serves this listener decides who may do what")
 	}
-	return nil
+	return c.securityDisabled(tags)
 }

@@ -3,11 +3,16 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/accessadmin"
+	"github.com/leatlog/leat/internal/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -65,6 +70,34 @@ func TestAccess(t *testing.T) {
 	require.Equal(t, "deleted shop\n", run(admin, "user", "delete", "shop"))
 	require.Contains(t, fail(admin, "user", "delete", "shop"), `"leat user list" shows the users`)
 	require.Contains(t, fail(shop, "topic", "list"), "hint: --user")
+}
+
+// The ACL commands prepare rules on a broker without an authorizer, and warn only there.
+func TestACLCommandsWithoutAuthorizer(t *testing.T) {
+	t.Parallel()
+	log := newLog(t)
+	open := []string{"--brokers", leattest.ServeKafka(t, log)}
+	secured := []string{"--brokers", leattest.ServeKafka(t, log, leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "r00t"}})),
+		"--user", "root", "--password-file", passwordFile(t, "r00t")}
+	for _, line := range []string{"acl allow shop read topic:a", "acl deny shop write topic:a", "acl list", "acl explain shop read topic:a", "acl delete shop write topic:a"} {
+		r := leatIn(t, testContext(t), "", append(strings.Fields(line), open...)...)
+		require.Zero(t, r.status, r.stderr)
+		require.Contains(t, r.stdout, "shop")
+		require.Contains(t, r.stderr, "warning: ACLs are stored but not enforced")
+	}
+	r := leatIn(t, testContext(t), "", append([]string{"acl", "list"}, secured...)...)
+	require.Contains(t, r.stdout, "shop")
+	require.Empty(t, r.stderr)
+
+	// A rule that matches no client cannot be written by mistake, but one from another tool can be deleted.
+	require.Contains(t, failLeat(t, exitFailed, append([]string{"acl", "deny", "shop", "read", "topic:a", "--from", "10.0.0.0/8"}, secured...)...), "which no client has")
+	group := access.Rule{Resource: access.Resource{Type: kmsg.ACLResourceTypeTopic, Pattern: kmsg.ACLResourcePatternTypeLiteral, Name: "a"},
+		Host: access.AnyHost, Operation: kmsg.ACLOperationRead}
+	group.SetPrincipal("Group:ops")
+	errs, err := accessadmin.AddRules(t.Context(), kafkatest.Client(t, open[1]), group)
+	require.NoError(t, err)
+	require.NoError(t, errs[0])
+	require.Equal(t, "deleted: Group:ops may read topic:a\n", mustLeat(t, "", append([]string{"acl", "delete", "Group:ops"}, secured...)...))
 }
 
 // TestAccessUsage gives what cannot be meant.

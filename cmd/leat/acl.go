@@ -1,9 +1,14 @@
 package main
 
 import (
+	"context"
+	"fmt"
+
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/accessadmin"
 )
 
 func (a *app) aclCommand() *cobra.Command {
@@ -20,6 +25,19 @@ func (a *app) aclCommand() *cobra.Command {
 	}
 	cmd.AddCommand(a.aclListCommand(), a.aclAddCommand("allow", false), a.aclAddCommand("deny", true), a.aclDeleteCommand(), a.aclExplainCommand())
 	return cmd
+}
+
+// asksACLs is asks for a command about ACLs. It warns after a success if the brokers do not enforce them.
+func (a *app) asksACLs(run func(ctx context.Context, c *kgo.Client, args []string) error) func(*cobra.Command, []string) error {
+	return a.asks(func(ctx context.Context, c *kgo.Client, args []string) error {
+		if err := run(ctx, c, args); err != nil {
+			return err
+		}
+		if warning := accessadmin.EnforcementWarning(ctx, c); warning != "" {
+			fmt.Fprintf(a.stderr, "warning: %s\n", warning)
+		}
+		return nil
+	})
 }
 
 // listedRule is how acl list tells of a rule.

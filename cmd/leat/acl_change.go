@@ -60,7 +60,7 @@ func (a *app) aclAddCommand(verb string, deny bool) *cobra.Command {
 		rules, err = parseRules(args, host, deny)
 		return err
 	}
-	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, _ []string) error {
+	cmd.RunE = a.asksACLs(func(ctx context.Context, c *kgo.Client, _ []string) error {
 		for i := range rules { // brokers also store rules that match no client
 			if err := rules[i].Validate(); err != nil {
 				return err
@@ -129,7 +129,7 @@ func (a *app) aclDeleteCommand() *cobra.Command {
 		}
 		return err
 	}
-	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, args []string) error {
+	cmd.RunE = a.asksACLs(func(ctx context.Context, c *kgo.Client, args []string) error {
 		if name := args[0]; strings.Contains(name, ":") && !strings.HasPrefix(name, access.Principal("")) {
 			for _, f := range filters { // "acl list" shows a principal such as Group:ops like a user
 				f.Principal = &name

@@ -44,7 +44,7 @@ func (a *app) aclExplainCommand() *cobra.Command {
 		}
 		return nil
 	}
-	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, _ []string) error {
+	cmd.RunE = a.asksACLs(func(ctx context.Context, c *kgo.Client, _ []string) error {
 		want := &rules[0]
 		stored, err := accessadmin.Rules(ctx, c, accessadmin.RulesFor(want.Type, want.Name))
 		if err != nil {

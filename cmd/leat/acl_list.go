@@ -22,7 +22,7 @@ func (a *app) aclListCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&user, "for", "", "only the rules that name this `user`")
 	cmd.Flags().StringVar(&on, "on", "", "only the rules that apply to this `resource`, such as topic:orders")
-	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, _ []string) error {
+	cmd.RunE = a.asksACLs(func(ctx context.Context, c *kgo.Client, _ []string) error {
 		filter := accessadmin.AnyRule()
 		if user != "" {
 			filter.Principal = kmsg.StringPtr(access.Principal(user))

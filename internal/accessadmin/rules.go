@@ -8,10 +8,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // AnyRule asks for all rules.
@@ -29,8 +31,25 @@ func RulesFor(kind kmsg.ACLResourceType, name string) *kmsg.DescribeACLsRequest 
 	return f
 }
 
+// EnforcementWarning returns a warning unless the brokers enforce the rules that they store. A leat broker
+// without an authorizer serves Rules, AddRules and DeleteRules, so that rules can be prepared.
+func EnforcementWarning(ctx context.Context, c *kgo.Client) string {
+	resp, err := RulesFor(kmsg.ACLResourceTypeCluster, access.ClusterName).RequestWith(ctx, c)
+	if err == nil {
+		err = refusal(resp.ErrorCode, resp.ErrorMessage)
+	}
+	switch {
+	case err == nil, errors.Is(err, kerr.ClusterAuthorizationFailed):
+		return ""
+	case errors.Is(err, kerr.SecurityDisabled):
+		return `ACLs are stored but not enforced: every client may do everything until the brokers run with access control ("leat serve --admin")`
+	}
+	return fmt.Sprintf("cannot tell whether ACLs are enforced: %v", err)
+}
+
 // Rules returns the rules that a filter matches, sorted.
 func Rules(ctx context.Context, c *kgo.Client, filter *kmsg.DescribeACLsRequest) ([]access.Rule, error) {
+	wire.AskStoredACLs(&filter.UnknownTags)
 	resp, err := filter.RequestWith(ctx, c)
 	if err != nil {
 		return nil, err
@@ -70,6 +89,7 @@ func permission(r *access.Rule) kmsg.ACLPermissionType {
 // AddRules stores rules. errs has the error of each, nil where it was stored.
 func AddRules(ctx context.Context, c *kgo.Client, rules ...access.Rule) (errs []error, err error) {
 	req := kmsg.NewPtrCreateACLsRequest()
+	wire.AskStoredACLs(&req.UnknownTags)
 	for i := range rules {
 		r := &rules[i]
 		k := kmsg.NewCreateACLsRequestCreation()
@@ -102,6 +122,7 @@ func OneRule(r *access.Rule) kmsg.DeleteACLsRequestFilter {
 // others.
 func DeleteRules(ctx context.Context, c *kgo.Client, filters ...kmsg.DeleteACLsRequestFilter) (deleted []access.Rule, err error) {
 	req := kmsg.NewPtrDeleteACLsRequest()
+	wire.AskStoredACLs(&req.UnknownTags)
 	req.Filters = filters
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
