@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/leatlog/leat/internal/access"
 )
 
 const (
@@ -116,8 +118,8 @@ func (s *keySource) find(ctx context.Context, id, algorithm string) ([]jose.JSON
 	switch {
 	case len(keys) > 0:
 		return keys, nil
-	case s.failure != nil:
-		return nil, s.failure
+	case s.failure != nil: // the key may be in the set that could not be read
+		return nil, fmt.Errorf("%w: %w", access.ErrUnverified, s.failure)
 	}
 	return nil, fmt.Errorf("the token is signed by key %q for %s, which is not in %s", id, algorithm, s.from)
 }
