@@ -83,7 +83,8 @@
 // shows for another topic that got its name later.
 //
 // A commit never replaces one that its client sent after it, however late the network or a
-// node that was stopped brings it ([ErrLate]).
+// node that was stopped brings it, provided that the client closes the connection of a commit that it
+// abandons, or sends its next commit to that node over the same connection ([ErrLate]).
 //
 // Offsets that a producer commits within its transaction ([CommitRequest.Producer]) are pending
 // until that ends ([Coordinator.EndTransaction]): then all of them count, or none. If others were
