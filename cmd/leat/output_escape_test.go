@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -127,4 +128,15 @@ func FuzzEscapingWriterKeepsJSON(f *testing.F) {
 		require.Equal(t, string([]rune(name)), parse[string](t, out.String()))
 		require.True(t, isSafe(printable(name)))
 	})
+}
+
+func TestServeEscapesNamesInLog(t *testing.T) {
+	t.Setenv("LEAT_ADMIN_PASSWORD", "secret-secret")
+	for _, format := range []string{"text", "json"} {
+		p, r := startServe(t, "--in-memory", "--admin", "root", "--log-format", format, "--log-level", "debug")
+		failLeat(t, exitFailed, "topic", "list", "--brokers", r.Listen, "--sasl-mechanism", "PLAIN", "--user", unsafeName, "--password-file", passwordFile(t, "wrong"))
+		require.Zero(t, p.end(t, syscall.SIGTERM))
+		require.Contains(t, p.diagnostics(), "forged")
+		assertEscaped(t, result{stderr: p.diagnostics()}, format)
+	}
 }

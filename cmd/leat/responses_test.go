@@ -89,7 +89,7 @@ func TestCommandsWithFaultyResponses(t *testing.T) {
 		var runs errgroup.Group
 		runs.SetLimit(concurrentRuns)
 		for _, f := range recorder.Faults() {
-			if f.Undetectable {
+			if f.Undetectable || testing.Short() && f.Skip > 0 {
 				continue
 			}
 			runs.Go(func() error { check(f); return nil })

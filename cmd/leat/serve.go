@@ -97,7 +97,7 @@ const unusedRunesMax = 16 << 10
 // serve runs until ctx ends or something fails for good.
 func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	tuneMemory()
-	logger, err := c.logger(a.stderr)
+	logger, err := c.logger(escapingWriter{a.stderr})
 	if err != nil {
 		return err
 	}

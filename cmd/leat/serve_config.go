@@ -101,7 +101,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.Var(&c.memoryBytes, "max-memory-bytes", "all requests together, and as much again the answers (default 256MiB)")
 	f.DurationVar(&c.limits.IdleTimeout, "idle-timeout", 0, "close connections without a request for so long (default 10m)")
 	f.DurationVar(&c.limits.RequestTimeout, "request-timeout", 0, "close connections that take longer to send or take a piece (default 30s)")
-	f.StringVar(&c.metrics, "metrics", "", "`host:port` for HTTP with /metrics for Prometheus and /healthz, such as 127.0.0.1:9308")
+	f.StringVar(&c.metrics, "metrics", "", "`host:port` for HTTP with /metrics for Prometheus, /healthz and /readyz, such as 127.0.0.1:9308")
 	f.BoolVar(&c.pprof, "pprof", false, "serve Go's profiles below /debug/pprof/ of --metrics")
 	f.StringVar(&c.console.listen, "console", "", "`host:port` for pages that show the log in a browser, such as "+defaultConsoleAddr)
 	c.console.addFlags(f)
