@@ -135,9 +135,10 @@ func (v *volumeCluster) verify() {
 func TestClusterFullVolume(t *testing.T) {
 	t.Parallel()
 	for name, occupied := range map[string]func(leader int) []int{
-		"follower": func(leader int) []int { return []int{leader%3 + 1} },
-		"leader":   func(leader int) []int { return []int{leader} },
-		"all":      func(int) []int { return []int{1, 2, 3} },
+		"follower":  func(leader int) []int { return []int{leader%3 + 1} },
+		"leader":    func(leader int) []int { return []int{leader} },
+		"followers": func(leader int) []int { return []int{leader%3 + 1, (leader+1)%3 + 1} },
+		"all":       func(int) []int { return []int{1, 2, 3} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -151,14 +152,28 @@ func TestClusterFullVolume(t *testing.T) {
 			for _, id := range nodes {
 				v.node(id).disk.Occupy()
 			}
-			require.Contains(t, nodes, int(v.fill(other, 10<<10).Node))
-			require.NotNil(t, v.produce(leader, "big", 8))
-			require.ErrorIs(t, v.Node(other).Update(t.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "big"}) }), leat.ErrDiskFull)
+			update := func() error {
+				return v.Node(other).Update(t.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "big"}) })
+			}
+			if len(nodes) == 1 { // the majority continues, with more than the full node can take
+				for i := range 40 {
+					require.Nil(t, v.produce(1+i%3, []string{"big", "big", "big", "kept"}[i%4], 130<<10))
+				}
+				require.True(t, v.Node(nodes[0]).Metrics().Storage.DiskFull)
+				require.NoError(t, update())
+			} else {
+				require.Contains(t, nodes, int(v.fill(other, 10<<10).Node))
+				require.NotNil(t, v.produce(leader, "big", 8))
+				require.ErrorIs(t, update(), leat.ErrDiskFull)
+			}
 			require.NoError(t, v.Node(other).SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "kept"}: {Offset: 1}}))
 
 			v.Kill(nodes[0])
 			v.Start(nodes[0])
 			require.NoError(t, v.Node(other).DeleteTopic(t.Context(), "big"))
+			if len(nodes) == 1 {
+				v.node(nodes[0]).disk.Vacate() // it has no space for what it has missed
+			}
 			v.verify()
 		})
 	}
@@ -188,7 +203,7 @@ func TestFollowerCatchesUpOnFullVolume(t *testing.T) {
 	}
 	v.Start(3)
 	v.await("node 3 is full", func() bool { return v.Node(3).Metrics().Storage.DiskFull })
-	require.EqualValues(t, 3, v.fill(1, 8).Node)
+	require.Nil(t, v.produce(1, "kept", 8))
 	require.NoError(t, v.Node(1).DeleteTopic(t.Context(), "big"))
 	v.verify()
 }

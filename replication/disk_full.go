@@ -13,9 +13,6 @@ import (
 // dropUnstorable cuts each message before the first batch for which the store has no space, and drops
 // a message of which nothing remains. To Raft that is a lost message: the replica lags, and the leader
 // sends the entries again. An entry that is in the log is always applied.
-//
-// Leaders reject records long before a follower gets here. This protects a follower that catches up, or
-// whose leader is an older version.
 func (r *raftTransport) dropUnstorable(messages []pb.Message) []pb.Message {
 	if r.hasPartitions == nil {
 		return messages

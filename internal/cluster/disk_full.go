@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,10 +18,11 @@ import (
 	"github.com/leatlog/leat/internal/peer"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
 )
 
-// A leader rejects records, before it proposes them, while any replica of their shard is on a full disk.
-// The replica then stays current, so that it applies the deletion that frees its space.
+// A shard accepts records as long as a majority of its voters has space for them. A full leader transfers
+// its leadership, and a full follower lags. Otherwise the leader rejects records before it proposes them.
 
 // diskReport is what a node with a full disk sends to the others at every heartbeat interval, and once
 // more when the disk has space again.
@@ -52,6 +55,7 @@ func (c *Node) reportDisk() {
 		timer.Reset(c.cfg.HeartbeatInterval)
 		if report.Full || wasFull {
 			c.sendDiskReport(report)
+			c.diskChanged()
 		}
 		wasFull = report.Full
 		select {
@@ -85,6 +89,7 @@ func (c *Node) sendDiskReport(report diskReport) {
 // serveDisk records a report. It expires with the node's session, so a stopped node blocks nothing.
 func (c *Node) serveDisk(_ context.Context, report diskReport) (struct{}, error) {
 	now := c.clock.Now()
+	defer c.diskChanged()
 	d := &c.fullDisks
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -103,9 +108,13 @@ func (c *Node) serveDisk(_ context.Context, report diskReport) (struct{}, error)
 	return struct{}{}, nil
 }
 
-// fullDisk returns a *store.DiskFullError if another node has reported a full disk.
+// fullDisk returns a *store.DiskFullError if the disk of this node is full, or another node has reported that.
 func (c *Node) fullDisk(node base.NodeID) error {
-	if reports := c.fullDisks.reports.Load(); reports != nil {
+	if node == c.self {
+		if full, _ := c.store.DiskFull(); full != nil {
+			return c.onThisNode(full)
+		}
+	} else if reports := c.fullDisks.reports.Load(); reports != nil {
 		if r, ok := (*reports)[node]; ok && !c.clock.Now().After(r.expires) {
 			return &store.DiskFullError{Node: uint64(node), Dir: r.Dir, FreeBytes: r.FreeBytes, NeededBytes: r.NeededBytes}
 		}
@@ -113,29 +122,76 @@ func (c *Node) fullDisk(node base.NodeID) error {
 	return nil
 }
 
-// admitRecords returns a *store.DiskFullError if a replica of a shard that this node leads has no space
-// for records. Replicas that are being added or removed do not count: moving a shard off a full node
-// ends the rejection.
-func (c *Node) admitRecords(shard base.ShardID, bytes int) error {
-	if c.fullDisks.reports.Load() != nil {
-		if s := c.machine.Image().Shard(shard); s != nil {
-			for _, r := range s.Replicas {
-				if r.State != raftmeta.ReplicaVoter {
-					continue
-				}
-				if err := c.fullDisk(r.Node); err != nil {
-					return err
-				}
-			}
-		}
-	}
-	err := c.store.AdmitRecords(bytes)
+// onThisNode adds the node's id to a *store.DiskFullError.
+func (c *Node) onThisNode(err error) error {
 	if full, ok := errors.AsType[*store.DiskFullError](err); ok {
 		named := *full
 		named.Node = uint64(c.self)
 		return &named
 	}
 	return err
+}
+
+// votersWithSpace returns the live voters of a shard whose disks are not full, in the order in which they
+// should lead. If full disks leave them without a majority, the error is that of one such disk.
+func (c *Node) votersWithSpace(img *raftmeta.Image, shard base.ShardID) (nodes []base.NodeID, err error) {
+	voters := img.LeaderPreference(shard)
+	for _, node := range voters {
+		if full := c.fullDisk(node); full != nil {
+			err = full
+		} else if b := img.Broker(node); b != nil && b.Live() {
+			nodes = append(nodes, node)
+		}
+	}
+	if 2*len(nodes) > len(voters) {
+		err = nil
+	}
+	return nodes, err
+}
+
+// admitRecords returns an error if a shard that this node leads cannot store a producer's batch: a
+// *store.DiskFullError, or a retriable error while the leadership moves to a node with space.
+func (c *Node) admitRecords(shard base.ShardID, bytes int) error {
+	own := c.onThisNode(c.store.AdmitRecords(bytes))
+	if own == nil && c.fullDisks.reports.Load() == nil {
+		return nil
+	}
+	nodes, err := c.votersWithSpace(c.machine.Image(), shard)
+	switch {
+	case err != nil:
+		return cmp.Or(own, err)
+	case own != nil && len(nodes) > 0 && !slices.Contains(nodes, c.self):
+		return fmt.Errorf("%w: the leadership is moving: %v", replication.ErrDropped, own)
+	}
+	return own
+}
+
+// leaveFullDisk transfers the leadership of a shard if this node's disk is full and a majority of the
+// voters has space. It reports whether that is so.
+func (s *shard) leaveFullDisk(ctx context.Context, img *raftmeta.Image) (leaving bool, err error) {
+	c := s.cluster
+	if c.fullDisk(c.self) == nil {
+		return false, nil
+	}
+	nodes, full := c.votersWithSpace(img, s.id)
+	if full != nil {
+		return false, nil
+	}
+	for _, node := range nodes {
+		if r, ok := img.Shard(s.id).On(node); ok {
+			if err = s.raft.Transfer(ctx, r.ID, c.readyToLead(s.id, r)); err == nil {
+				break
+			}
+		}
+	}
+	return true, err
+}
+
+// diskChanged makes the leaders on this node reconsider who should lead.
+func (c *Node) diskChanged() {
+	for _, sh := range c.shards.all() {
+		sh.kick()
+	}
 }
 
 // remoteDiskFull returns the *store.DiskFullError behind a leader's Produce response, or nil. Kafka's
