@@ -65,7 +65,8 @@ type KafkaAccess struct {
 	// refuses it; it is logged, and not told to the client.
 	Login func(ctx context.Context, l KafkaLogin) (KafkaIdentity, error)
 	// ScramKeys returns the keys of a user in place of Users, for SCRAM, which never shows a
-	// password. Without it, and with Login, there is no SCRAM. NewScramKeys makes keys.
+	// password. Without it, and with Login, there is no SCRAM. NewScramKeys makes keys. For an
+	// unknown user it returns zero keys and no error; an error disconnects the client, which retries.
 	ScramKeys func(ctx context.Context, user, mechanism string) (ScramKeys, error)
 	// Allow answers for each action whether a client may do it, in place of Rules. It is called
 	// for most requests, and by many goroutines. A panic, or too few answers, refuse.
