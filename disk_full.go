@@ -40,6 +40,8 @@ const (
 	// reclaimRounds is how many rounds follow a deletion. Space comes back in steps: a Raft log is
 	// compacted in the background, and a blob file must age before it is rewritten.
 	reclaimRounds = 16
+	// reclaimPauseHeld precedes the further rounds that wait for a Raft log, which a lagging replica needs.
+	reclaimPauseHeld = 2 * time.Second
 	// reclaimPauseFactor lengthens the pause after a slow round, as a multiple of its duration.
 	reclaimPauseFactor = 2
 )
@@ -76,7 +78,11 @@ func (l *Log) reclaimPromptly() {
 			l.cfg.Logger.Warn("reclaiming space failed", "err", err)
 		}
 		failed, next, pause = err != nil, nil, max(reclaimPause, reclaimPauseFactor*time.Since(began))
-		if full, _ := l.store.DiskFull(); full == nil {
+		switch full, _ := l.store.DiskFull(); {
+		case full != nil:
+		case rounds == 1 && l.store.LogsHoldSpace():
+			pause = max(pause, reclaimPauseHeld)
+		default:
 			rounds--
 		}
 	}

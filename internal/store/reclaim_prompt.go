@@ -3,8 +3,12 @@ package store
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // fullGarbageRatio replaces blobGarbageRatio while the disk is full.
@@ -16,6 +20,17 @@ func (s *Store) SpaceNews() <-chan struct{} { return s.volume.news }
 
 // PromptBytes is the least garbage that is worth a ReclaimPromptly.
 func (s *Store) PromptBytes() int64 { return s.volume.scaled(reclaimDueBytes, 32) }
+
+// LogsHoldSpace reports whether a Raft log keeps at least PromptBytes from being reclaimed.
+func (s *Store) LogsHoldSpace() bool {
+	s.raft.mu.Lock()
+	ids := slices.Collect(maps.Keys(s.raft.shards))
+	s.raft.mu.Unlock()
+	return slices.ContainsFunc(ids, func(id base.ShardID) bool {
+		bytes, _, err := s.HeldByLog(id)
+		return err == nil && bytes >= s.PromptBytes() // a log that cannot be read cannot be released either
+	})
+}
 
 // garbageRatio is the share of a file's values that must be unused before the file is rewritten.
 func (s *Store) garbageRatio() float64 {
