@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
@@ -85,6 +86,7 @@ func (c *Node) newFounding(h *engine.Holdings) (*founding, error) {
 			own.Resource = raftmeta.NodeResource(c.self)
 		}
 		f.command.Configured = append(f.command.Configured, &own)
+		f.command.MetadataVersion = max(f.command.MetadataVersion, access.MetadataVersion(own.Resource))
 	}
 	body := raftmeta.EncodeCommand(f.command)
 	if most := c.MaxBatchBytes(); len(body) > most { // it goes to others in one frame

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -18,4 +19,16 @@ func TestOldNodesFormNoClusterWithoutTheTopics(t *testing.T) {
 	r, err := c.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataVersionMax})
 	require.NoError(t, err)
 	require.True(t, r.Holds)
+}
+
+// Earlier builds ignore ACLs in extension segments, so they must not join a cluster that begins with one.
+func TestFoundingVersionCoversStoredACLs(t *testing.T) {
+	t.Parallel()
+	c := &Node{self: 1, proposal: "id", machine: raftmeta.NewMachine()}
+	for name, want := range map[string]raftmeta.MetadataVersion{"plain": raftmeta.MetadataV3, "x1": raftmeta.MetadataV4} {
+		acls := &raftmeta.Configured{Resource: raftmeta.Resource{Kind: raftmeta.ResourceRules, Name: name}, Configs: map[string]string{"rule": ""}}
+		f, err := c.newFounding(&engine.Holdings{NextPartition: 1, Configured: []*raftmeta.Configured{acls}})
+		require.NoError(t, err)
+		require.Equal(t, want, f.command.MetadataVersion)
+	}
 }
