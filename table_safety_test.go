@@ -404,6 +404,24 @@ func TestTopicWithMisplacedKeyCannotBecomeTable(t *testing.T) {
 	}
 }
 
+func TestWatchBehindDeleteRecords(t *testing.T) {
+	l := openTest(t, Config{})
+	ctx := kafkatest.Context(t)
+	table := mustTable(t, l, "t", 1)
+	put(t, table, "a=1")
+	next, stop := iter.Pull2(table.Watch(ctx, nil, nil))
+	defer stop()
+	_, err, _ := next()
+	require.NoError(t, err)
+	put(t, table, "a")
+	put(t, table, "b=1")
+	p, err := table.Topic().Partition(0)
+	require.NoError(t, err)
+	require.NoError(t, p.DeleteRecords(ctx, 2))
+	_, err, _ = next()
+	require.ErrorIs(t, err, ErrWatchBehind)
+}
+
 // Whatever compaction does to the changes that a Watch has not read, the Watch converges or fails.
 func TestWatchBehindCompaction(t *testing.T) {
 	for _, c := range []struct {

@@ -13,9 +13,9 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// ErrWatchBehind ends a Table.Watch that may have missed a delete, because compaction removed the
-// tombstone before the loop reached it. Discard the state built from the Watch and start a new one.
-var ErrWatchBehind = errors.New("leat: watch fell behind compaction and may have missed a delete; discard its state and watch again")
+// ErrWatchBehind ends a Table.Watch that may have missed a delete, because compaction or
+// Partition.DeleteRecords removed the tombstone before the loop reached it. Discard the state built from the Watch and start a new one.
+var ErrWatchBehind = errors.New("leat: watch fell behind compaction or DeleteRecords and may have missed a delete; discard its state and watch again")
 
 // Watch returns what Range does, and then each change of a row with such a key, waiting for the next: a
 // record without a value deletes its row. Changes come in the order in which they were stored, within a
@@ -23,14 +23,14 @@ var ErrWatchBehind = errors.New("leat: watch fell behind compaction and may have
 // key. A change that came while the rows were read may come again behind them. All records are the caller's.
 //
 // If the loop lags by more than TopicConfig.DeleteRetention and compaction removes a tombstone that it has not
-// reached, Watch returns ErrWatchBehind. A node without a replica cannot tell which records were removed, and
+// reached, or if DeleteRecords removes such changes, Watch returns ErrWatchBehind. A node without a replica cannot tell which records were removed, and
 // returns ErrWatchBehind whenever compaction has overtaken the loop.
 //
 // An error comes with an empty Record, and ends it, as that of ctx does.
 func (t *Table) Watch(ctx context.Context, from, to []byte) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		from, to := bytes.Clone(from), bytes.Clone(to)
-		changes, err := t.topic.log.NewConsumer(WithResetPolicy(ResetEarliest))
+		changes, err := t.topic.log.NewConsumer(WithResetPolicy(ResetNone))
 		if err != nil {
 			yield(Record{}, err)
 			return
@@ -50,6 +50,9 @@ func (t *Table) Watch(ctx context.Context, from, to []byte) iter.Seq2[Record, er
 			return
 		}
 		for r, err := range changes.Records(ctx) {
+			if errors.Is(err, ErrOffsetOutOfRange) { // DeleteRecords has removed changes
+				err = ErrWatchBehind
+			}
 			if err == nil && !produce.Within(r.Key, from, to) {
 				continue
 			}
