@@ -27,6 +27,9 @@ func TestNodeReportsLostQuorum(t *testing.T) {
 		l := c.Node(id)
 		require.Eventually(t, func() bool { return l.Metrics().Cluster.NoQuorum }, time.Minute, 10*time.Millisecond)
 		require.ErrorIs(t, l.Ready(ctx), leat.ErrNoQuorum)
+		_, err := l.Topic(ctx, "created-elsewhere")
+		require.ErrorIs(t, err, leat.ErrNoQuorum)
+		require.ErrorIs(t, err, leat.ErrUnknownTopic)
 		require.GreaterOrEqual(t, l.Metrics().Cluster.OfflinePartitions, 2)
 
 		info, err := l.ClusterInfo(ctx)
