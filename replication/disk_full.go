@@ -3,12 +3,64 @@ package replication
 import (
 	"os"
 	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/vfs"
 
 	"github.com/leatlog/leat/internal/store"
 )
+
+// stallPause is how long a follower without disk space keeps its leader from sending entries again.
+const stallPause = 3 * time.Second
+
+// stalls records when each shard last dropped entries for lack of disk space.
+type stalls struct {
+	last    atomic.Pointer[time.Time] // of any shard
+	byShard sync.Map                  // shard id to time.Time; cleared once none is recent
+}
+
+func (s *stalls) note(shard uint64) {
+	now := time.Now()
+	s.byShard.Store(shard, now)
+	s.last.Store(&now)
+}
+
+// recent reports whether a shard has dropped entries so recently that its leader may not have tried again.
+func (s *stalls) recent() bool {
+	last := s.last.Load()
+	return last != nil && time.Since(*last) < 3*stallPause
+}
+
+// quiet replaces the heartbeat responses of stalled shards. A leader sends all missing entries again at each
+// heartbeat response. A response to replication that acknowledges nothing only marks the follower as alive.
+func (s *stalls) quiet(messages []pb.Message) {
+	last := s.last.Load()
+	if last == nil {
+		return
+	}
+	if !s.recent() && s.last.CompareAndSwap(last, nil) {
+		s.byShard.Clear()
+		return
+	}
+	for i := range messages {
+		m := &messages[i]
+		if m.Type != pb.HeartbeatResp {
+			continue
+		}
+		if at, ok := s.byShard.Load(m.ShardID); ok && time.Since(at.(time.Time)) < stallPause {
+			*m = pb.Message{Type: pb.ReplicateResp, ShardID: m.ShardID, From: m.From, To: m.To, Term: m.Term}
+		}
+	}
+}
+
+// Stalled reports whether replicas on this node lag because their entries do not fit on its disk.
+func (t *Transport) Stalled() bool {
+	r := t.raft.Load()
+	return r != nil && r.stalls.recent()
+}
 
 // dropUnstorable cuts each message before the first batch for which the store has no space, and drops
 // a message of which nothing remains. To Raft that is a lost message: the replica lags, and the leader
@@ -24,6 +76,9 @@ func (r *raftTransport) dropUnstorable(messages []pb.Message) []pb.Message {
 				head, _, err := headOf(partitionShard, &e)
 				return err == nil && head < len(e.Cmd) && r.store.AdmitInternal(len(e.Cmd)) != nil
 			})
+			if n >= 0 {
+				r.stalls.note(m.ShardID)
+			}
 			if n == 0 {
 				continue
 			}

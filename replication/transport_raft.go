@@ -48,6 +48,7 @@ type raftTransport struct {
 	// staging has the shards of which a connection may yet remove what it has staged: no other
 	// one stages them, and takes that for its own.
 	staging sync.Map
+	stalls  stalls
 
 	mu       sync.RWMutex // held for reading while a handler runs
 	messages raftio.MessageHandler
@@ -186,6 +187,7 @@ func (m *messageConn) SendMessageBatch(batch pb.MessageBatch) error {
 		}
 		m.sender = s
 	}
+	m.raft.stalls.quiet(batch.Requests)
 	return m.frames.each(batch.Requests, func(parts [][]byte) error {
 		return m.send(frameMessages, parts...)
 	})
