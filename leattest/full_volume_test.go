@@ -161,6 +161,11 @@ func TestClusterFullVolume(t *testing.T) {
 				}
 				require.True(t, v.Node(nodes[0]).Metrics().Storage.DiskFull)
 				require.NoError(t, update())
+				healthy := v.Node(v.Leader("big", 0))
+				v.await("the partitions are under-replicated", func() bool { return healthy.Metrics().Cluster.UnderReplicatedPartitions >= 2 })
+				info, err := healthy.ClusterInfo(t.Context())
+				require.NoError(t, err)
+				require.Contains(t, fmt.Sprint(info.Troubles), fmt.Sprintf("disk full: %s on node %d", clusterDir, nodes[0]))
 			} else {
 				require.Contains(t, nodes, int(v.fill(other, 10<<10).Node))
 				require.NotNil(t, v.produce(leader, "big", 8))

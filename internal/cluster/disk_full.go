@@ -32,6 +32,8 @@ type diskReport struct {
 	Dir         string      `json:"dir,omitempty"`
 	FreeBytes   int64       `json:"free,omitempty"`
 	NeededBytes int64       `json:"needed,omitempty"`
+	// Stalled says that replicas on the node have stopped storing entries.
+	Stalled bool `json:"stalled,omitempty"`
 
 	expires time.Time
 }
@@ -50,7 +52,7 @@ func (c *Node) reportDisk() {
 		full, changed := c.store.DiskFull()
 		report := diskReport{Node: c.self}
 		if full != nil {
-			report = diskReport{Node: c.self, Full: true, Dir: full.Dir, FreeBytes: full.FreeBytes, NeededBytes: full.NeededBytes}
+			report = diskReport{Node: c.self, Full: true, Dir: full.Dir, FreeBytes: full.FreeBytes, NeededBytes: full.NeededBytes, Stalled: c.transport.Stalled()}
 		}
 		timer.Reset(c.cfg.HeartbeatInterval)
 		if report.Full || wasFull {
@@ -114,12 +116,38 @@ func (c *Node) fullDisk(node base.NodeID) error {
 		if full, _ := c.store.DiskFull(); full != nil {
 			return c.onThisNode(full)
 		}
-	} else if reports := c.fullDisks.reports.Load(); reports != nil {
-		if r, ok := (*reports)[node]; ok && !c.clock.Now().After(r.expires) {
-			return &store.DiskFullError{Node: uint64(node), Dir: r.Dir, FreeBytes: r.FreeBytes, NeededBytes: r.NeededBytes}
-		}
+	} else if r := c.diskReportOf(node); r.Full {
+		return &store.DiskFullError{Node: uint64(node), Dir: r.Dir, FreeBytes: r.FreeBytes, NeededBytes: r.NeededBytes}
 	}
 	return nil
+}
+
+// diskReportOf returns another node's current report, or the zero value.
+func (c *Node) diskReportOf(node base.NodeID) diskReport {
+	if reports := c.fullDisks.reports.Load(); reports != nil {
+		if r, ok := (*reports)[node]; ok && !c.clock.Now().After(r.expires) {
+			return r
+		}
+	}
+	return diskReport{}
+}
+
+// stalled reports whether a node has stopped replicating for lack of disk space. None of its replicas counts as in sync.
+func (c *Node) stalled(node base.NodeID) bool {
+	if node == c.self {
+		return c.transport.Stalled()
+	}
+	return c.diskReportOf(node).Stalled
+}
+
+// diskAlerts describes the full disks in the cluster.
+func (c *Node) diskAlerts(img *raftmeta.Image) (alerts []string) {
+	for b := range img.Brokers() {
+		if err := c.fullDisk(b.ID); err != nil {
+			alerts = append(alerts, strings.TrimPrefix(err.Error(), "leat: "))
+		}
+	}
+	return alerts
 }
 
 // onThisNode adds the node's id to a *store.DiskFullError.

@@ -18,7 +18,7 @@ func (c *Node) checkInSync(to *Partition) error {
 	if s == nil {
 		return nil
 	}
-	if live := liveReplicas(img, s); !enoughInSync(s, live, want) {
+	if live := liveReplicas(img, s, c.stalled); !enoughInSync(s, live, want) {
 		return &engine.NotEnoughReplicasError{Topic: to.topic.name, Partition: to.number, InSync: live, MinInSync: want}
 	}
 	return nil
@@ -43,13 +43,13 @@ func (c *Node) checkStoredInSync(p *store.Partition) error {
 }
 
 // liveReplicas counts the replicas of a shard that vote on what is acknowledged, and whose nodes
-// live. One that is being built has no vote yet, and may have nothing; one that is to go has
+// live and are not stalled. One that is being built has no vote yet, and may have nothing; one that is to go has
 // its vote until it goes.
-func liveReplicas(img *raftmeta.Image, s *raftmeta.Shard) (live int) {
+func liveReplicas(img *raftmeta.Image, s *raftmeta.Shard, stalled func(raftmeta.NodeID) bool) (live int) {
 	for _, r := range s.Replicas {
 		switch r.State {
 		case raftmeta.ReplicaVoter, raftmeta.ReplicaRemoving, raftmeta.ReplicaLeaving, raftmeta.ReplicaDamaged:
-			if b := img.Broker(r.Node); b != nil && b.Live() {
+			if b := img.Broker(r.Node); b != nil && b.Live() && !stalled(r.Node) {
 				live++
 			}
 		}

@@ -83,7 +83,7 @@ func TestInSyncReplicas(t *testing.T) {
 		}
 		s := m.Image().Shard(shard)
 		require.Len(t, (&Node{machine: m.Machine}).placement(m.Image(), shard).InSync, tt.inSync, tt.name)
-		require.Equal(t, tt.live, liveReplicas(m.Image(), s), tt.name)
+		require.Equal(t, tt.live, liveReplicas(m.Image(), s, func(raftmeta.NodeID) bool { return false }), tt.name)
 		for n := 1; n < 10; n++ {
 			require.Equal(t, n <= tt.minInSyncMost, enoughInSync(s, tt.live, n), "%s: min.insync.replicas %d", tt.name, n)
 		}
