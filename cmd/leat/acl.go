@@ -34,7 +34,7 @@ func (a *app) asksACLs(run func(ctx context.Context, c *kgo.Client, args []strin
 			return err
 		}
 		if warning := accessadmin.EnforcementWarning(ctx, c); warning != "" {
-			fmt.Fprintf(a.stderr, "warning: %s\n", warning)
+			fmt.Fprintf(a.stderr, "warning: %s\n", printable(warning))
 		}
 		return nil
 	})

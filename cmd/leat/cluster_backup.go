@@ -45,10 +45,10 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 			fmt.Fprintf(w, "%s has %d partitions of %d topics; %s were copied, %s/s\n", out.Dir, out.Partitions, out.Topics,
 				formatBytes(out.Bytes), formatBytes(int64(float64(out.Bytes)/out.Seconds)))
 			for _, what := range out.LeftOut {
-				fmt.Fprintf(w, "left out: %s\n", what)
+				fmt.Fprintf(w, "left out: %s\n", printable(what))
 			}
 			for _, what := range out.Warnings {
-				fmt.Fprintf(w, "warning: %s\n", what)
+				fmt.Fprintf(w, "warning: %s\n", printable(what))
 			}
 		})
 	})
