@@ -143,8 +143,9 @@ func (c *Node) stalled(node base.NodeID) bool {
 // diskAlerts describes the full disks in the cluster.
 func (c *Node) diskAlerts(img *raftmeta.Image) (alerts []string) {
 	for b := range img.Brokers() {
-		if err := c.fullDisk(b.ID); err != nil {
-			alerts = append(alerts, strings.TrimPrefix(err.Error(), "leat: "))
+		if full, ok := errors.AsType[*store.DiskFullError](c.fullDisk(b.ID)); ok {
+			// Without the free bytes, so that the alerts of all nodes are equal and clients can merge them.
+			alerts = append(alerts, fmt.Sprintf("disk full: %s on node %d; delete topics or records, or enlarge the volume", full.Dir, b.ID))
 		}
 	}
 	return alerts
