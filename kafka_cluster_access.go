@@ -30,6 +30,20 @@ func WithKafkaNoAuthentication() KafkaOption {
 	return func(o *kafka.Options) { o.NoAuthentication = true }
 }
 
+// InheritsAuthentication reports whether the cluster requires authentication that this node's own
+// configuration does not. A program that exposes the Log in another way, such as by ServeKafka,
+// DialNode or a console, can use it to fail closed. The channel is closed when the result may have
+// changed. Without a cluster the results are false and nil.
+func (l *Log) InheritsAuthentication() (inherits bool, changed <-chan struct{}) {
+	n, ok := l.engine.(*cluster.Node)
+	if !ok || l.ownAuthentication == cluster.AuthAccess {
+		return false, nil
+	}
+	changed = n.ConfigsChanged() // before looking: no change is missed
+	required := n.RequiredAuthentication().Mode
+	return required != cluster.AuthNone && required != l.ownAuthentication, changed
+}
+
 // sharedPolicy is the stored form of a policy that a node without one of its own can enforce.
 type sharedPolicy struct {
 	SuperUsers       []string      `json:"super_users,omitempty"`
@@ -109,6 +123,7 @@ func (l *Log) admitNodesAdmin(ctx context.Context, n *cluster.Node) error {
 	if err != nil {
 		return err
 	}
+	l.ownAuthentication = own.Mode
 	if err := n.DeclareAuthentication(ctx, own, o.NoAuthentication); err != nil {
 		return err
 	}

@@ -7,7 +7,9 @@
 //	mux.Handle("/log/", c)
 //
 // A Console is an http.Handler for a path that ends in a slash, whatever that is; it asks nobody to
-// log in. Who may reach it is for the program's own middleware to decide.
+// log in. Who may reach it is for the program's own middleware to decide. Without [Login] the console of
+// a Log has the node's rights, also in a cluster that requires authentication; see
+// [leat.Log.InheritsAuthentication].
 //
 // It speaks Kafka's protocol: with a Log over connections in memory, with [Connect] to the brokers of
 // any Kafka. It connects when somebody looks for the first time, and asks for nothing while nobody

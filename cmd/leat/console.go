@@ -13,6 +13,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -133,11 +134,49 @@ func (c *consoleConfig) startFor(ctx context.Context, log *leat.Log, s *serveCon
 	if err != nil {
 		return nil, err
 	}
-	server, err := c.start(ctx, "--console", pages, t, s.insecure, logger)
+	var handler http.Handler = pages
+	if c.passwordFile == "" && !c.login {
+		handler = whileClusterIsOpen(log, pages)
+		if inherits, _ := log.InheritsAuthentication(); inherits {
+			logger.Warn("console: rejecting all requests", "reason", consoleNeedsAuthentication)
+		}
+	}
+	server, err := c.start(ctx, "--console", handler, t, s.insecure, logger)
 	if err != nil {
 		return nil, errors.Join(err, pages.Close())
 	}
 	return &consoleServer{server, pages}, nil
+}
+
+const consoleNeedsAuthentication = "the cluster requires authentication, and this console has none: " +
+	"restart the node with --console-password-file, or with --console-login and the cluster's flags such as --admin"
+
+// whileClusterIsOpen guards a console that asks for no credentials, and so acts with the node's
+// rights. When the node inherits authentication it rejects requests, and cancels those in progress.
+func whileClusterIsOpen(log *leat.Log, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		inherits, changed := log.InheritsAuthentication()
+		if inherits {
+			http.Error(w, consoleNeedsAuthentication, http.StatusForbidden)
+			return
+		}
+		ctx, cancel := context.WithCancel(r.Context())
+		var watcher sync.WaitGroup
+		defer watcher.Wait()
+		defer cancel()
+		watcher.Go(func() {
+			defer cancel()
+			for !inherits {
+				select {
+				case <-changed:
+					inherits, changed = log.InheritsAuthentication()
+				case <-ctx.Done():
+					return
+				}
+			}
+		})
+		next.ServeHTTP(w, r.WithContext(ctx))
+	})
 }
 
 // consoleServer is the console of serve.
