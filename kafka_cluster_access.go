@@ -25,7 +25,9 @@ var ErrAuthenticationRequired = errors.New("leat: the cluster requires clients t
 // not: the cluster's metadata remembers every node that was opened with it, or with mandatory client
 // certificates, and the other nodes enforce the same. This option, in ClusterConfig.Kafka, withdraws
 // the requirement of this node and of removed nodes. All nodes stop authenticating when the last
-// requirement is withdrawn. It has no effect on ServeKafka, and excludes WithKafkaAccess.
+// requirement is withdrawn, with one exception: if the cluster requires only client certificates,
+// this node follows its own TLS configuration at once. The option has no effect on ServeKafka,
+// and excludes WithKafkaAccess.
 func WithKafkaNoAuthentication() KafkaOption {
 	return func(o *kafka.Options) { o.NoAuthentication = true }
 }
@@ -154,6 +156,10 @@ func (l *Log) serveNodeClients(ctx context.Context, n *cluster.Node, ln net.List
 		required := n.RequiredAuthentication()
 		policy, _ := inheritedPolicy(required) // the error is logged below
 		switch problem := checkInheritance(own, required); {
+		case problem != nil && o.NoAuthentication && policy != nil:
+			l.cfg.Logger.Warn("kafka: rejecting all clients until the other nodes have turned authentication off too", "required_by_node", required.Node)
+		case problem != nil && o.NoAuthentication:
+			l.cfg.Logger.Warn("kafka: accepting clients without a certificate, although other nodes still require one", "required_by_node", required.Node)
 		case problem != nil && policy != nil:
 			l.cfg.Logger.Error("kafka: rejecting all clients until this node is restarted with the cluster's authentication settings", "err", problem)
 		case problem != nil:

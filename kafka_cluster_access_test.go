@@ -3,6 +3,10 @@ package leat_test
 import (
 	"context"
 	"crypto/tls"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -166,4 +170,39 @@ func TestClusterAuthenticationNotInheritable(t *testing.T) {
 			require.NoError(t, open(func(*leat.ClusterConfig) {}))
 		})
 	}
+}
+
+// fileLogger returns a logger, and a function that counts a text in its output.
+func fileLogger(t *testing.T) (*slog.Logger, func(text string) int) {
+	f, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, f.Close()) })
+	return slog.New(slog.NewTextHandler(f, nil)), func(text string) int {
+		out, err := os.ReadFile(f.Name())
+		require.NoError(t, err)
+		return strings.Count(string(out), text)
+	}
+}
+
+// A node that withdraws mandatory certificates is open before the others are, and says so.
+func TestClusterAuthenticationCertificatesWithdrawn(t *testing.T) {
+	t.Parallel()
+	authority, addrs := certtest.New(t), addrtest.FreeN(t, 4)
+	logger, count := fileLogger(t)
+	open := func(id uint64, auth tls.ClientAuthType, opts ...leat.KafkaOption) *leat.Log {
+		config := authority.Config(t)
+		config.ClientAuth = auth
+		log, err := leat.Open(kafkatest.Context(t), leat.Config{Dir: t.TempDir(), Logger: logger, Cluster: &leat.ClusterConfig{
+			NodeID: id, RaftAddr: addrs[id-1], ClientAddr: addrs[id+1], Seeds: map[uint64]string{1: addrs[0]}, Join: id > 1,
+			TLS: func() (*tls.Config, error) { return config, nil }, Kafka: opts, HeartbeatInterval: 100 * time.Millisecond}})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, log.Close()) })
+		return log
+	}
+	inherits, _ := open(1, tls.RequireAndVerifyClientCert).InheritsAuthentication()
+	require.False(t, inherits)
+	inherits, _ = open(2, tls.NoClientCert, leat.WithKafkaNoAuthentication()).InheritsAuthentication()
+	require.True(t, inherits)
+	require.Eventually(t, func() bool { return count("although other nodes still require one") > 0 }, time.Minute, 10*time.Millisecond)
+	require.Zero(t, count("until this node is restarted"))
 }
