@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -353,7 +352,7 @@ func kafkaAction(a access.Action) KafkaAction {
 }
 
 // errNoAdmin is why a listener that nobody could administer is not served.
-var errNoAdmin = errors.New("leat: WithKafkaAccess: no super user can log in, so nobody could make users and rules: set KafkaAccess.Admin to one with a password")
+var errNoAdmin = fmt.Errorf("leat: WithKafkaAccess: %w: set KafkaAccess.Admin to one with a password", access.ErrNoAdmin)
 
 // admitAdmin stores the first administrator, and makes sure that there is one.
 func (l *Log) admitAdmin(ctx context.Context, o *kafka.Options) error {

@@ -175,6 +175,14 @@ func (b *kafkaBroker) scopeOf(name string) (at scope) {
 	return at
 }
 
+// isForController reports whether a name has the prefix of a controller listener. Besides the one
+// for clients, a file can define no others.
+func (b *kafkaBroker) isForController(name string) bool {
+	return slices.ContainsFunc(b.list("controller.listener.names"), func(listener string) bool {
+		return strings.HasPrefix(strings.ToLower(name), listenerNamePrefix+strings.ToLower(listener)+".")
+	})
+}
+
 // classify files a setting that is about security for later, or rejects it. It reports whether
 // the setting is about security.
 func (b *kafkaBroker) classify(s setting) (bool, error) {
@@ -195,7 +203,7 @@ func (b *kafkaBroker) classify(s setting) (bool, error) {
 	}
 	ours := at.listener == "" || at.listener == b.clients.name || b.securesController() && at.listener == b.controller.name
 	switch {
-	case p.use == harmless, at.mechanism == "gssapi", !ours && b.clients.stated:
+	case p.use == harmless, at.mechanism == "gssapi", !ours && b.isForController(s.name):
 		b.unused = append(b.unused, s.name)
 	case s.form == mapSetting || s.form == otherSetting:
 		return true, s.problem(b.file, "must be a value")

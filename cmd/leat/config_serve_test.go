@@ -179,3 +179,15 @@ func TestServeNodeRemembersAuthentication(t *testing.T) {
 		require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
 	}
 }
+
+func TestServePropertiesWithoutAdmin(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{
+		"listeners=SASL_PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=SCRAM-SHA-512",
+		"listeners=PLAINTEXT://127.0.0.1:0\nauthorizer.class.name=" + standardAuthorizers[0],
+	} {
+		stderr := failLeat(t, exitFailed, "serve", "--in-memory", "--config", tempFile(t, "server.properties", text))
+		require.Contains(t, stderr, "--admin")
+		require.NotContains(t, stderr, "KafkaAccess")
+	}
+}

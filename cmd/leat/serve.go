@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/access"
 )
 
 func (a *app) serveCommand() *cobra.Command {
@@ -96,6 +97,11 @@ const unusedRunesMax = 16 << 10
 
 // serve runs until ctx ends or something fails for good.
 func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
+	defer func() {
+		if errors.Is(err, access.ErrNoAdmin) { // the library's text names a Go field
+			err = hintf(access.ErrNoAdmin, "give --admin and --admin-password-file")
+		}
+	}()
 	tuneMemory()
 	logger, err := c.logger(escapingWriter{a.stderr})
 	if err != nil {
