@@ -29,6 +29,7 @@ type app struct {
 	client connection // the flags of all commands that talk to brokers
 	json   bool
 
+	changes changeTracker
 	running bool // the command line was right, the command has begun
 }
 
@@ -81,6 +82,9 @@ func (a *app) run(ctx context.Context, args []string) int {
 	}
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		err = errors.New("interrupted")
+	}
+	if cmd.Name() != "consume" { // its commits are not what has timed out
+		err = a.changes.explain(err)
 	}
 	message := errorText(err)
 	if status == exitUsage { // about the user's own input, and may have several lines of help

@@ -106,6 +106,7 @@ func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error)
 	if err != nil {
 		return nil, err
 	}
+	base = append(base, kgo.WithHooks(&a.changes))
 	c, err := kgo.NewClient(append(base, opts...)...)
 	if err != nil {
 		return nil, usagef("%w", err)
@@ -122,7 +123,7 @@ func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error)
 // within bounds what is asked of the brokers by --timeout.
 func (a *app) within(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, a.client.timeout,
-		fmt.Errorf("%s did not answer within %v", strings.Join(a.client.brokers, ", "), a.client.timeout))
+		fmt.Errorf("%s %w within %v", strings.Join(a.client.brokers, ", "), errTimedOut, a.client.timeout))
 }
 
 // unreachable tells why no broker was reached.
