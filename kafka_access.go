@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -395,4 +396,15 @@ func (l *Log) admitAdmin(ctx context.Context, o *kafka.Options) error {
 		return nil
 	}
 	return errNoAdmin
+}
+
+// warnOfUnenforcedAccess logs, once, that a listener ignores stored users or ACLs, as it does for
+// a restored backup of a secured cluster.
+func (l *Log) warnOfUnenforcedAccess(addr net.Addr) {
+	if len(l.book.Users()) == 0 && len(l.book.Rules().All()) == 0 {
+		return
+	}
+	l.unenforcedWarning.Do(func() {
+		l.cfg.Logger.Warn("kafka: users or ACLs are stored, but this listener does not enforce them; use --admin or WithKafkaAccess", "listen", addr.String())
+	})
 }
