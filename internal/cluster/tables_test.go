@@ -286,5 +286,5 @@ func TestOutcomeOfOldRows(t *testing.T) {
 	require.NoError(t, c.Node(1).Update(t.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "in"}) }))
 	require.EqualError(t, c.Node(2).Process(t.Context(), "group", []string{"in"}, func(tx *leat.Tx, _ leat.Record) error {
 		return change("three", &runs, failed)(tx)
-	}), "it was three")
+	}), `leat: processing topic "in" partition 0 offset 0: it was three`)
 }
