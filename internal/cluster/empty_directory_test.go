@@ -72,7 +72,7 @@ func TestUnregisteredFounderGetsNewReplica(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	first := c.config(3) // responds to the others, and never reaches them
-	first.Machine.Network = listenOnly{first.Machine.Network.(replication.Network)}
+	first.Machine.Network = listenOnly{first.Machine.Network}
 	life, kill := context.WithCancel(ctx)
 	gone := make(chan error, 1)
 	go func() { _, err := leat.Open(life, first); gone <- err }()
