@@ -37,13 +37,10 @@ func WithKafkaNoAuthentication() KafkaOption {
 // DialNode or a console, can use it to fail closed. The channel is closed when the result may have
 // changed. Without a cluster the results are false and nil.
 func (l *Log) InheritsAuthentication() (inherits bool, changed <-chan struct{}) {
-	n, ok := l.engine.(*cluster.Node)
-	if !ok || l.ownAuthentication == cluster.AuthAccess {
+	if l.inheritsAuthentication == nil {
 		return false, nil
 	}
-	changed = n.ConfigsChanged() // before looking: no change is missed
-	required := n.RequiredAuthentication().Mode
-	return required != cluster.AuthNone && required != l.ownAuthentication, changed
+	return l.inheritsAuthentication()
 }
 
 // sharedPolicy is the stored form of a policy that a node without one of its own can enforce.
@@ -125,7 +122,13 @@ func (l *Log) admitNodesAdmin(ctx context.Context, n *cluster.Node) error {
 	if err != nil {
 		return err
 	}
-	l.ownAuthentication = own.Mode
+	if own.Mode != cluster.AuthAccess {
+		l.inheritsAuthentication = func() (bool, <-chan struct{}) {
+			changed := n.ConfigsChanged() // before looking: no change is missed
+			required := n.RequiredAuthentication().Mode
+			return required != cluster.AuthNone && required != own.Mode, changed
+		}
+	}
 	if err := n.DeclareAuthentication(ctx, own, o.NoAuthentication); err != nil {
 		return err
 	}
