@@ -92,7 +92,7 @@ func (b *kafkaBroker) securesController() bool {
 	return b.isNode && (b.controller.tls || b.controller.sasl)
 }
 
-// listen sets the address for clients, and the one that they are told.
+// listen sets the address for clients, and the one that is advertised to them.
 func (b *kafkaBroker) listen() error {
 	advertised, err := b.addresses("advertised.listeners")
 	if err != nil || b.clients.addr == "" {
