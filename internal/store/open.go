@@ -56,7 +56,7 @@ func Open(opts Options) (_ *Store, err error) {
 			return nil, errors.Join(fmt.Errorf("opening %s: %w", s.opts.Dir, err), s.Close())
 		}
 	}
-	space.measured(int64(s.db.Metrics().DiskSpaceUsage()))
+	space.measured(int64(s.dbBytes(s.db.Metrics())))
 	s.DiskFull() // probes, and so creates the reserve
 	s.opened.Store(true)
 	s.damages.opened.Store(true) // from now on there are compactions, which divide tables as groupTables says

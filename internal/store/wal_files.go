@@ -122,7 +122,8 @@ func (s *Store) emptyWAL() error {
 
 // dbBytes is the size of Pebble's files. Pebble counts emptied files at their former size.
 func (s *Store) dbBytes(m *pebble.Metrics) uint64 {
-	bytes := m.DiskSpaceUsage()
+	// Pebble v2.1.7 starts Local.LiveSize at zero on Open, so it wraps around when older blob files are deleted.
+	bytes := m.DiskSpaceUsage() - m.BlobFiles.Local.LiveSize + m.BlobFiles.LiveSize
 	if kept := m.WAL.ObsoleteFiles; kept > 0 {
 		bytes -= m.WAL.ObsoletePhysicalSize / uint64(kept) * uint64(min(kept, s.wal.emptiedFiles.Load()))
 	}

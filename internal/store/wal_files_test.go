@@ -1,0 +1,20 @@
+package store
+
+import (
+	"math"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/stretchr/testify/require"
+)
+
+// A negative size would make the store release its whole reserve.
+func TestDBBytesCountsBlobFilesOfEarlierOpen(t *testing.T) {
+	t.Parallel()
+	s := &Store{wal: new(walFS)}
+	var m pebble.Metrics
+	m.BlobFiles.LiveSize, m.BlobFiles.Local.LiveSize = 1000, math.MaxUint64-5000
+	require.EqualValues(t, 1000, s.dbBytes(&m))
+	m.BlobFiles.Local.LiveSize, m.BlobFiles.Local.ObsoleteSize = 0, 500
+	require.EqualValues(t, 1500, s.dbBytes(&m))
+}
