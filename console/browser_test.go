@@ -189,7 +189,7 @@ func TestBrowser(t *testing.T) {
 			form.requestSubmit();
 		})()`)
 	})
-	require.Contains(t, b.text(".done"), "The rule holds.")
+	require.Contains(t, b.text(".done"), "The rule is stored.")
 	b.open(base + "rights?do=read&kind=topic&name=orders")
 	require.Contains(t, b.text(".answer"), "billing may read topic:orders")
 	b.picture(filepath.Join(pictures, "rights.png"))
