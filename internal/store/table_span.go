@@ -40,7 +40,7 @@ func (g *tableGroup) add(id base.PartitionID) {
 
 // groupTables sets how many partitions share tables.
 func (s *Store) groupTables() error {
-	if s.db.Metrics().DiskSpaceUsage() > groupedBytes {
+	if s.dbBytes(s.db.Metrics()) > groupedBytes {
 		s.mu.Lock()
 		s.group.all = true
 		s.mu.Unlock()
