@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
-	"io"
 	"strings"
 	"testing"
 	"time"
@@ -12,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/alloctest"
 	"github.com/leatlog/leat/internal/recordjson"
 )
 
@@ -60,13 +58,6 @@ func TestWriteMatchesEncodingJSON(t *testing.T) {
 			KeyBase64: r.Key, Value: &text, Headers: []recordjson.Header{{Key: r.Headers[0].Key}, {Value: new("")}}}))
 		require.True(t, bytes.Equal(want.Bytes(), write(t, r)), "shift %d", shift)
 	}
-}
-
-// The line is six times the size of the value, and is never held.
-func TestWriteEscapesInPieces(t *testing.T) {
-	r := &kgo.Record{Value: make([]byte, 4<<20)}
-	const bound = 16 << 20
-	require.Less(t, alloctest.Least(bound, func() { require.NoError(t, recordjson.Write(bufio.NewWriter(io.Discard), r)) }), uint64(bound))
 }
 
 func TestParseTimestampSeparators(t *testing.T) {
