@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -54,8 +55,8 @@ func TestWithoutMajority(t *testing.T) {
 	}
 	c.Start(2)
 	m, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("2")})
-	for errors.Is(err, leat.ErrDeliveryTimeout) { // until there is a leader
-		m, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("2")})
+	for n := 3; errors.Is(err, leat.ErrDeliveryTimeout); n++ { // until there is a leader; a record that timed out may be stored
+		m, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte(strconv.Itoa(n))})
 	}
 	require.NoError(t, err)
 	seen := make(map[string]int)

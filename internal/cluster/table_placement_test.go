@@ -20,6 +20,9 @@ import (
 // without a replica, deletes that row and rejects a new one.
 func TestMisplacedRowsOverNodes(t *testing.T) {
 	t.Parallel()
+	if testing.Short() {
+		t.Skip("takes a minute under the race detector")
+	}
 	c, ctx := newCluster(t, 3), kafkatest.Context(t)
 	_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 2, ReplicationFactor: 2, CleanupPolicy: leat.Compact, Table: true})
 	require.NoError(t, err)
