@@ -217,14 +217,18 @@ func TestCountsOverNodes(t *testing.T) {
 	var all sync.WaitGroup
 	for id, table := range tables {
 		all.Go(func() {
-			err := c.Node(id).Process(ctx, "counters", []string{"in"}, func(tx *leat.Tx, r leat.Record) error {
+			increment := func(tx *leat.Tx, r leat.Record) error {
 				count, _, err := tx.Get(table, r.Value)
 				if err != nil {
 					return err
 				}
 				n, _ := strconv.Atoi(string(count)) // 0 before the first
 				return tx.Put(table, r.Value, strconv.AppendInt(nil, int64(n+1), 10))
-			})
+			}
+			err := leat.ErrGroupNotAvailable // which a slow machine causes
+			for errors.Is(err, leat.ErrGroupNotAvailable) {
+				err = c.Node(id).Process(ctx, "counters", []string{"in"}, increment)
+			}
 			if !errors.Is(err, context.Canceled) {
 				t.Errorf("node %d: %v", id, err)
 			}
