@@ -18,7 +18,8 @@ import (
 // Process joins a group and calls fn for each record of its topics, one after the other. What fn did
 // with tx and the record's offset are one commit, as with Update: each record has its outcome once,
 // whatever crashes or joins the group. Many records share a commit; fn runs for the next ones
-// meanwhile, so what it does is durable a moment after it returned.
+// meanwhile, so what it does is durable a moment after it returned. If fn reads tables, that may wait until
+// its call for the next record has returned.
 //
 // Functions that read rows of tables see those that were put for the records before. If others have changed a
 // row meanwhile, the function runs again, as in Update; until then it may have seen some of what they changed
@@ -27,7 +28,7 @@ import (
 // Process returns when ctx ends, with its error; when the Log closes, with ErrClosed; or at the first error
 // of fn, as a *ProcessError that names the record. A call of fn that fails or is interrupted has no effect, and
 // its record is delivered again when the group resumes. Earlier records are committed before Process returns,
-// except those that a conflict would have to run again. Once ctx has ended or the Log is closing, a commit
+// unless a conflict would have to run them again or the member has lost its partitions. Once ctx has ended or the Log is closing, a commit
 // is abandoned after 5 s, as on a node without a quorum; the error then includes the reason.
 //
 // Process also returns the errors of ConsumerGroup.Poll. It continues after a *MemberLostError, and
@@ -68,7 +69,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	return p.run(ctx)
 }
 
-// processing is a Process under way.
+// processing is a running Process.
 type processing struct {
 	log    *Log
 	fn     func(tx *Tx, r Record) error
@@ -80,7 +81,7 @@ type processing struct {
 	stop     context.CancelCauseFunc
 	ended    chan struct{} // closed when Process returns
 
-	// Records whose function reads rows are done in rounds. While one is stored the next one is under way, and
+	// Records whose function reads rows are done in rounds. While one is stored the next one runs, and
 	// sees what that has put.
 	*round
 	storing *round // or nil
@@ -109,7 +110,7 @@ type heldRecord struct {
 	mark
 }
 
-// When a round is stored: with so many bytes, or after this time, if none is under way.
+// When a round is stored: with so many bytes, or after this time, if none is being stored.
 const (
 	roundBytes = 512 << 10
 	roundTime  = 5 * time.Millisecond

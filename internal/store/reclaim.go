@@ -110,7 +110,7 @@ func (s *Store) GarbageBytes() int64 {
 // that hold nothing else are gone or about to go. It writes the keys around what
 // was removed once more, not the values. A file of values in which more than
 // half is still in use is left as it is; what is only partly used is written
-// anew by the database in the background, once it is a second old. The error is
+// again by the database in the background, once it is a second old. The error is
 // ErrClosed, ErrFailed, or ctx's; what was not reclaimed is for the next call.
 func (s *Store) Reclaim(ctx context.Context) (err error) {
 	if err := s.beginRead(); err != nil {
