@@ -134,7 +134,9 @@ func (s *Store) lead() {
 	before := c.lastDone
 	done := make(chan struct{})
 	c.lastDone = done
-	c.inFlight++
+	if c.inFlight++; c.inFlight == 1 {
+		s.volume.idle.pause()
+	}
 	c.mu.Unlock()
 
 	b := s.committer.batches.get()
@@ -182,7 +184,9 @@ func (s *Store) lead() {
 	close(done)
 
 	c.mu.Lock()
-	c.inFlight--
+	if c.inFlight--; c.inFlight == 0 {
+		s.volume.idle.resume()
+	}
 	next = c.takeLeadLocked()
 	if c.inFlight == 0 && next == nil {
 		c.idle.Broadcast()

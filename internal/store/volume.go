@@ -74,10 +74,11 @@ type volume struct {
 	logged, flushed atomic.Int64
 	// dbBytes plus logged estimates the size of the database, without the value log.
 	dbBytes atomic.Int64
+	idle    stopwatch // runs while no commit is in progress
 
 	mu      sync.Mutex // taken under Pebble's locks, so its holder must not call Pebble
 	reserve reserve
-	aged    time.Duration // when inFlight was last aged
+	aged    time.Duration // the idle time at which inFlight was last aged
 }
 
 // volumeState is the result of a probe.
@@ -97,6 +98,7 @@ type volumeState struct {
 func newVolume(o *Options) *volume {
 	v := &volume{fs: o.FS, dir: o.Dir, troubles: trouble.New(o.Logger, o.Clock), opened: time.Now(), news: make(chan struct{}, 1)}
 	v.reserve = reserve{fs: o.FS, dir: o.Dir}
+	v.idle.resume()
 	v.state.Store(&volumeState{free: math.MaxInt64, spare: math.MaxInt64, changed: make(chan struct{})})
 	if !o.GuardSpace {
 		return v
@@ -197,7 +199,7 @@ func (v *volume) probeLocked(next int64) *volumeState {
 	} else if !v.reserve.unsupported {
 		v.troubles.End("reserve")
 	}
-	st.free = max(0, free-v.inFlightLocked(st.at))
+	st.free = max(0, free-v.inFlightLocked())
 	st.keep = v.logged.Load() - v.flushed.Load() + target/4
 	st.spare = free + v.reserve.bytes() - st.keep - v.inFlight.Load()
 	st.depleted = v.reserve.bytes() < target
@@ -222,10 +224,11 @@ func (v *volume) probeLocked(next int64) *volumeState {
 }
 
 // inFlightLocked returns the admitted bytes that are still to be written. Some never are, such as
-// duplicates and proposals that Raft drops, so the count halves with every probeInterval.
-func (v *volume) inFlightLocked(now time.Duration) int64 {
+// duplicates and proposals that Raft drops, so the count halves with every probeInterval of idle time.
+// Time spent in commits does not count: on a slow disk the admitted bytes wait behind them.
+func (v *volume) inFlightLocked() int64 {
 	n := v.inFlight.Load()
-	intervals := (now - v.aged) / probeInterval
+	intervals := (v.idle.elapsed() - v.aged) / probeInterval
 	v.aged += intervals * probeInterval
 	left := n >> min(intervals, 63)
 	v.inFlight.Add(left - n)

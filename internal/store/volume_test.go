@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -106,4 +108,31 @@ func TestAdmissionProbesRarely(t *testing.T) {
 	}
 	require.Less(t, probes, 100)
 	require.NoError(t, s.Close())
+}
+
+// TestAdmissionsCountDuringSlowCommit admits entries that wait behind a commit, as a follower's do.
+func TestAdmissionsCountDuringSlowCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const capacity, entry = 32 << 20, 256 << 10
+		s, _ := openPartition(t, Options{Dir: "log", FS: quotaDisk(capacity).FS(), GuardSpace: true})
+		admitted := 0
+		admitAll := func() {
+			for s.AdmitInternal(entry) == nil {
+				admitted += entry
+			}
+		}
+		require.NoError(t, s.Update(func(*Tx) error {
+			for range 10 {
+				admitAll()
+				time.Sleep(probeInterval)
+			}
+			return nil
+		}))
+		admitAll()
+		require.Less(t, admitted, capacity)
+
+		time.Sleep(10 * probeInterval)
+		require.NoError(t, s.AdmitRecords(entry), "bytes that are never written stop counting")
+		require.NoError(t, s.Close())
+	})
 }
