@@ -6,9 +6,10 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // freshness is for how long what brokers said is good enough: several who look share it.
@@ -38,7 +39,7 @@ const (
 type state struct {
 	access atomic.Pointer[accessAPIs] // nil: nobody has asked yet
 
-	mu      sync.Mutex // held while brokers are asked, so that they are asked once
+	mu      base.WaitMutex // held while brokers are asked, so that they are asked once
 	now     *snapshot
 	commits int64 // of the Log before now was asked for, -1 if they are not known
 	history history

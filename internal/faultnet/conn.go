@@ -338,10 +338,10 @@ func (p *pair) breakBoth() {
 }
 
 // LocalAddr returns this end's address.
-func (c *conn) LocalAddr() net.Addr { return c.local }
+func (c *conn) LocalAddr() net.Addr { return c.local.standard() }
 
 // RemoteAddr returns the peer's address.
-func (c *conn) RemoteAddr() net.Addr { return c.remote }
+func (c *conn) RemoteAddr() net.Addr { return c.remote.standard() }
 
 // SetDeadline sets both deadlines.
 func (c *conn) SetDeadline(t time.Time) error {

@@ -104,4 +104,4 @@ func (l *listener) shut() bool {
 }
 
 // Addr returns the address that is listened on.
-func (l *listener) Addr() net.Addr { return l.addr }
+func (l *listener) Addr() net.Addr { return l.addr.standard() }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"strconv"
 	"syscall"
@@ -43,6 +44,14 @@ func (Addr) Network() string { return "tcp" }
 
 // String returns host:port.
 func (a Addr) String() string { return string(a) }
+
+// standard returns a *net.TCPAddr if the host is an IP address, so that servers recognize loopback addresses.
+func (a Addr) standard() net.Addr {
+	if ip, err := netip.ParseAddrPort(string(a)); err == nil {
+		return net.TCPAddrFromAddrPort(ip)
+	}
+	return a
+}
 
 // Name returns the node's name, the host part of its addresses.
 func (n *Node) Name() string { return n.name }

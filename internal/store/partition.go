@@ -54,7 +54,7 @@ type Partition struct {
 
 	// compaction is held for a whole compaction, maintenance for one piece of the
 	// work that removes: a trim, a piece of a compaction.
-	compaction  sync.Mutex
+	compaction  base.WaitMutex
 	maintenance sync.Mutex
 
 	Times AppendTimes // the leader's

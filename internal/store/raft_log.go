@@ -63,9 +63,9 @@ type raftLog struct {
 
 	written atomic.Pointer[raftBounds] // as of the last change that is written
 
-	mu      sync.Mutex // held by what changes the log, until it is written
-	next    raftBounds // the change that is being written included
-	removed bool       // by RemoveReplica
+	mu      base.WaitMutex // held by what changes the log, until it is written
+	next    raftBounds     // the change that is being written included
+	removed bool           // by RemoveReplica
 }
 
 // raftBounds is what a Raft log holds: the entries [first, last], the index that

@@ -35,7 +35,7 @@ type shard struct {
 	// crash in the middle of one, the partitions are those of no index.
 	imports atomic.Uint64
 	// staging is held by StageShard, and tried only.
-	staging sync.Mutex
+	staging base.WaitMutex
 }
 
 // importing tells whether the partitions are those of no index.
