@@ -103,7 +103,7 @@ func (a *app) benchProduce(ctx context.Context, c *benchProduceConfig) (err erro
 	bar := a.progress(c.total(), "records")
 	defer bar.end()
 	began := time.Now()
-	n, err := produceLoad(ctx, client, c, value, l, bar)
+	n, err := a.produceLoad(ctx, client, c, value, l, bar)
 	took := time.Since(began)
 	bar.end()
 	if err != nil {
@@ -115,7 +115,7 @@ func (a *app) benchProduce(ctx context.Context, c *benchProduceConfig) (err erro
 
 // produceLoad produces until the time or the records are over or one fails, and waits
 // for all acknowledgements. Interrupted it tells of what it did.
-func produceLoad(ctx context.Context, client *kgo.Client, c *benchProduceConfig, value []byte, l *latencies, bar *progress) (n int64, err error) {
+func (a *app) produceLoad(ctx context.Context, client *kgo.Client, c *benchProduceConfig, value []byte, l *latencies, bar *progress) (n int64, err error) {
 	producing, stop := c.within(ctx)
 	defer stop()
 	var mu sync.Mutex // guards n and err
@@ -141,7 +141,7 @@ func produceLoad(ctx context.Context, client *kgo.Client, c *benchProduceConfig,
 	}
 	flushing, cancel := context.WithTimeout(context.WithoutCancel(ctx), deliveryTimeoutMin)
 	defer cancel()
-	ferr := client.Flush(flushing)
+	ferr := a.flush(ctx, flushing, client)
 	mu.Lock()
 	defer mu.Unlock()
 	return n, errors.Join(err, ferr)

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"time"
 
@@ -32,6 +33,9 @@ type connection struct {
 	file    string         // Kafka's client properties, which have the same
 	flags   *pflag.FlagSet // that say what was given
 	timeout time.Duration  // of what is asked, more than 0
+
+	// dial replaces the operating system's network in tests.
+	dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
 func (c *connection) addFlags(f *pflag.FlagSet, getenv func(string) string) {
@@ -76,6 +80,9 @@ func (c *connection) options() ([]kgo.Opt, error) {
 		return nil, err
 	}
 	o = append(o, login...)
+	if c.dial != nil {
+		o = append(o, kgo.Dialer(c.dial))
+	}
 	if !c.tls && c.tlsCA == "" && c.tlsCert == "" && c.tlsKey == "" {
 		return o, nil
 	}

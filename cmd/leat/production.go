@@ -123,13 +123,7 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 			})
 		}
 	}()
-	flushing, cancel := context.WithCancel(sending)
-	defer cancel()
-	if ctx.Err() != nil {
-		flushing, cancel = a.within(flushing)
-		defer cancel()
-	}
-	if ferr := client.Flush(flushing); sending.Err() != nil {
+	if ferr := a.flush(ctx, sending, client); sending.Err() != nil {
 		err = context.Cause(sending)
 	} else if ferr != nil && err == nil {
 		err = fmt.Errorf("waiting for acknowledgements: %w", ferr)
@@ -140,6 +134,19 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 		err = p.err
 	}
 	return err
+}
+
+// flush waits for all acknowledgements until limit ends, but for at most --timeout after ctx has ended.
+func (a *app) flush(ctx, limit context.Context, client *kgo.Client) error {
+	interruptible, interrupt := context.WithCancel(limit)
+	defer interrupt()
+	defer context.AfterFunc(ctx, interrupt)()
+	if err := client.Flush(interruptible); err == nil || ctx.Err() == nil {
+		return err
+	}
+	grace, cancel := a.within(limit)
+	defer cancel()
+	return client.Flush(grace)
 }
 
 // done notes what became of the nth record, which was the piece at of the input, and returns the
