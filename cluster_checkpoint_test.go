@@ -7,12 +7,13 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/addrtest"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/replication"
 )
@@ -21,51 +22,52 @@ import (
 // nothing is kept. The node does not mind.
 func TestCheckpointOfANodeBreaksOff(t *testing.T) {
 	t.Parallel()
-	var fails atomic.Pointer[syscall.Errno] // what writing to the copy fails with
-	fs := errorfs.Wrap(faultdisk.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if err := fails.Load(); err != nil && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, "copy.unfinished/values") {
-			return &os.PathError{Op: "write", Path: op.Path, Err: *err}
-		}
-		return nil
-	}))
-	seed := addrtest.Free(t)
-	var done, total int64
-	hooks := Hooks{CheckpointProgress: func(_ string, d, t int64) { done, total = d, t }}
-	l, err := Open(t.Context(), Config{Dir: "node", Hooks: hooks, Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs)},
-		Cluster: &ClusterConfig{NodeID: 1, RaftAddr: seed, ClientAddr: addrtest.Free(t), Seeds: map[uint64]string{1: seed}}})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, l.Close()) }()
-	mustTopic(t, l, "t", TopicConfig{})
-	large := strings.Repeat("x", 100<<10)
-	produceTo(t, l, "t", 0, large)
+	synctest.Test(t, func(t *testing.T) {
+		var fails atomic.Pointer[syscall.Errno] // what writing to the copy fails with
+		fs := errorfs.Wrap(faultdisk.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if err := fails.Load(); err != nil && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, "copy.unfinished/values") {
+				return &os.PathError{Op: "write", Path: op.Path, Err: *err}
+			}
+			return nil
+		}))
+		var done, total int64
+		hooks := Hooks{CheckpointProgress: func(_ string, d, t int64) { done, total = d, t }}
+		l, err := Open(t.Context(), Config{Dir: "node", Hooks: hooks, Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: faultnet.New(1).Node("127.0.0.1")},
+			Cluster: nodeConfig("127.0.0.1:7001", "127.0.0.1:9092")})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, l.Close()) }()
+		mustTopic(t, l, "t", TopicConfig{})
+		large := strings.Repeat("x", 100<<10)
+		produceTo(t, l, "t", 0, large)
 
-	full, broken := syscall.ENOSPC, syscall.EIO
-	fails.Store(&full)
-	require.ErrorIs(t, l.Checkpoint(t.Context(), "copy"), full)
-	_, err = fs.Stat("copy.unfinished")
-	require.ErrorIs(t, err, os.ErrNotExist)
+		full, broken := syscall.ENOSPC, syscall.EIO
+		fails.Store(&full)
+		require.ErrorIs(t, l.Checkpoint(t.Context(), "copy"), full)
+		_, err = fs.Stat("copy.unfinished")
+		require.ErrorIs(t, err, os.ErrNotExist)
 
-	fails.Store(&broken)
-	require.ErrorIs(t, l.Checkpoint(t.Context(), "copy"), broken)
-	var dir *DirectoryError
-	_, err = Open(t.Context(), Config{Dir: "copy.unfinished", Machine: seam.Machine{FS: fs}})
-	require.ErrorAs(t, err, &dir)
-	require.ErrorContains(t, err, "make it again")
+		fails.Store(&broken)
+		require.ErrorIs(t, l.Checkpoint(t.Context(), "copy"), broken)
+		var dir *DirectoryError
+		_, err = Open(t.Context(), Config{Dir: "copy.unfinished", Machine: seam.Machine{FS: fs}})
+		require.ErrorAs(t, err, &dir)
+		require.ErrorContains(t, err, "make it again")
 
-	fails.Store(nil)
-	ended, end := context.WithCancel(t.Context())
-	end()
-	require.ErrorIs(t, l.Checkpoint(ended, "copy"), context.Canceled)
-	produceTo(t, l, "t", 0, "last")
-	require.NoError(t, l.Checkpoint(t.Context(), "copy"))
-	require.Greater(t, total, int64(len(large)))
-	require.Equal(t, total, done)
-	require.EqualValues(t, 1, l.Metrics().Storage.Checkpoints)
-	require.EqualValues(t, 2, l.Metrics().Storage.CheckpointErrors)
-	copied, err := Open(t.Context(), Config{Dir: "copy", Machine: seam.Machine{FS: fs}})
-	require.NoError(t, err)
-	records, err := mustConsumer(t, copied, Assign("t")).Poll(t.Context(), 10)
-	require.NoError(t, err)
-	require.Equal(t, []string{"0:0=" + large, "0:1=last"}, values(records))
-	require.NoError(t, copied.Close())
+		fails.Store(nil)
+		ended, end := context.WithCancel(t.Context())
+		end()
+		require.ErrorIs(t, l.Checkpoint(ended, "copy"), context.Canceled)
+		produceTo(t, l, "t", 0, "last")
+		require.NoError(t, l.Checkpoint(t.Context(), "copy"))
+		require.Greater(t, total, int64(len(large)))
+		require.Equal(t, total, done)
+		require.EqualValues(t, 1, l.Metrics().Storage.Checkpoints)
+		require.EqualValues(t, 2, l.Metrics().Storage.CheckpointErrors)
+		copied, err := Open(t.Context(), Config{Dir: "copy", Machine: seam.Machine{FS: fs}})
+		require.NoError(t, err)
+		records, err := mustConsumer(t, copied, Assign("t")).Poll(t.Context(), 10)
+		require.NoError(t, err)
+		require.Equal(t, []string{"0:0=" + large, "0:1=last"}, values(records))
+		require.NoError(t, copied.Close())
+	})
 }

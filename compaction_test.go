@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -263,6 +264,9 @@ func TestCompactionSpaceOfTheNewestPart(t *testing.T) {
 		{"500 a second", 7500, 17 << 20},
 	} {
 		t.Run(pace.name, func(t *testing.T) {
+			if pace.recordsPerRound > 1000 {
+				testenv.SoakOnly(t, "writes 900,000 records")
+			}
 			clock := leattest.NewClock(start)
 			l := open(t, leat.Config{Clock: clock, RetentionCheckInterval: -1, CompactionBytesPerSecond: -1})
 			newest := create(t, l, "newest", leat.TopicConfig{CleanupPolicy: leat.Compact})

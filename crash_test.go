@@ -3,6 +3,7 @@ package leat
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -21,11 +22,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 var (
 	crashRounds = flag.Int("leat.crash-rounds", 60, "kills of TestKill")
-	crashSeed   = flag.Uint64("leat.crash-seed", 0, "seed of TestKill; 0 takes a new one")
+	crashSeed   = flag.Uint64("leat.crash-seed", 0, "seed of TestKill; default LEAT_SEED")
 )
 
 const (
@@ -41,15 +44,10 @@ const (
 // after each kill whether every acknowledged record is at its offset, and
 // nothing is there twice.
 func TestKill(t *testing.T) {
+	testenv.SoakOnly(t, "kills processes")
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes for some ten seconds")
-	}
-	seed := *crashSeed
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	t.Logf("replay with -leat.crash-seed=%d", seed)
+	seed := cmp.Or(*crashSeed, testenv.Seed())
+	t.Logf("replay with LEAT_SOAK=1 and -leat.crash-seed=%d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	dir := filepath.Join(t.TempDir(), "log")
 	acked := newAckedRecords()

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 const (
@@ -216,7 +217,7 @@ func TestFullVolumeRecovers(t *testing.T) {
 		},
 	}
 	for name, remedy := range remedies {
-		for _, size := range []int{30 << 10, 130 << 10} {
+		for _, size := range testenv.Size([]int{130 << 10}, []int{30 << 10, 130 << 10}) {
 			t.Run(fmt.Sprintf("%s/%d", name, size), func(t *testing.T) {
 				t.Parallel()
 				v := newSmallVolume(t, smallVolumeBytes, "big", "kept")
@@ -264,7 +265,7 @@ func TestFullVolumeKeepsServing(t *testing.T) {
 // TestFullVolumeMixedWorkload lets another program fill the volume, and restarts the Log, at random points.
 func TestFullVolumeMixedWorkload(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(6) {
+	for seed := range testenv.Size[uint64](2, 6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			rng := rand.New(rand.NewPCG(seed, 13))

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/kafka"
 )
 
@@ -212,19 +213,18 @@ func commitAndCrash(t *testing.T, opts ...GroupOption) {
 	fs := faultdisk.NewMem()
 	rng := rand.New(rand.NewPCG(1, 2))
 	tp := TopicPartition{"t", 0}
+	rounds := testenv.Size(4, 15)
 	var acked, asked atomic.Int64
-	for round := range 15 {
+	for round := range rounds {
 		l, err := Open(t.Context(), Config{fs: fs})
 		require.NoError(t, err)
 		if round == 0 {
 			mustTopic(t, l, "t", TopicConfig{})
 		}
 		produceTo(t, l, "t", 0, strings.Split(strings.Repeat("x", 5000), "")...)
-		begin := time.Now()
 		g := mustJoin(t, l, "g", []string{"t"}, opts...)
 		rs, err := g.Poll(within(t), 1)
 		require.NoError(t, err)
-		require.Less(t, time.Since(begin), 10*time.Second)
 		require.GreaterOrEqual(t, rs[0].Offset, Offset(acked.Load()))
 		require.LessOrEqual(t, rs[0].Offset, Offset(asked.Load()))
 		acked.Store(int64(rs[0].Offset))
@@ -265,7 +265,7 @@ func commitAndCrash(t *testing.T, opts ...GroupOption) {
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, offsets[tp].Offset, Offset(acked.Load()))
 	require.LessOrEqual(t, offsets[tp].Offset, Offset(asked.Load()))
-	require.Greater(t, asked.Load(), int64(15))
+	require.Greater(t, asked.Load(), int64(rounds))
 }
 
 // Members on other nodes look for a coordinator again, whatever kept this one from answering.

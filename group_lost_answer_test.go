@@ -5,12 +5,14 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/addrtest"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/seam"
 )
 
 // unsureLog stores what it is given, and says once that it does not know: as when the
@@ -30,7 +32,8 @@ func (u unsureLog) Append(ctx context.Context, records []coordinator.KV) error {
 
 // unsureCluster is a node that is its own cluster, and what makes its coordinator unsure once.
 func unsureCluster(t *testing.T) (*Log, *atomic.Bool) {
-	l, err := Open(t.Context(), Config{Dir: t.TempDir(), Cluster: nodeConfig(addrtest.Free(t), addrtest.Free(t))})
+	l, err := Open(t.Context(), Config{Dir: t.TempDir(), Machine: seam.Machine{Network: faultnet.New(1).Node("127.0.0.1")},
+		Cluster: nodeConfig("127.0.0.1:7001", "127.0.0.1:9092")})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, l.Close()) })
 	mustTopic(t, l, "t", TopicConfig{Partitions: 2})
@@ -54,39 +57,43 @@ func unsureCluster(t *testing.T) (*Log, *atomic.Bool) {
 // that answer is lost on its way through the node.
 func TestClusterGroupAnswerWithAnAssignmentIsLost(t *testing.T) {
 	t.Parallel()
-	l, unsure := unsureCluster(t)
-	a := memberOf(t, l, l.engine.Groups(nil))
-	require.NoError(t, a.settle(t.Context()))
-	require.Equal(t, parts("t", 0, 1), a.Assignment())
-	b := memberOf(t, l, l.engine.Groups(nil))
-	require.NoError(t, a.heartbeat(t.Context())) // has to give one up
-	require.NoError(t, a.settle(t.Context()))
-	require.Len(t, a.Assignment(), 1)
-	require.NoError(t, a.heartbeat(t.Context())) // has
-	unsure.Store(true)
-	require.NoError(t, b.heartbeat(t.Context())) // is given it; the answer is lost, do repeats
-	require.False(t, unsure.Load())
-	for range 20 {
-		require.NoError(t, a.heartbeat(t.Context()))
-		require.NoError(t, b.heartbeat(t.Context()))
-		require.NoError(t, b.settle(t.Context()))
-	}
-	require.Len(t, b.Assignment(), 1, "nobody reads the partition")
+	synctest.Test(t, func(t *testing.T) {
+		l, unsure := unsureCluster(t)
+		a := memberOf(t, l, l.engine.Groups(nil))
+		require.NoError(t, a.settle(t.Context()))
+		require.Equal(t, parts("t", 0, 1), a.Assignment())
+		b := memberOf(t, l, l.engine.Groups(nil))
+		require.NoError(t, a.heartbeat(t.Context())) // has to give one up
+		require.NoError(t, a.settle(t.Context()))
+		require.Len(t, a.Assignment(), 1)
+		require.NoError(t, a.heartbeat(t.Context())) // has
+		unsure.Store(true)
+		require.NoError(t, b.heartbeat(t.Context())) // is given it; the answer is lost, do repeats
+		require.False(t, unsure.Load())
+		for range 20 {
+			require.NoError(t, a.heartbeat(t.Context()))
+			require.NoError(t, b.heartbeat(t.Context()))
+			require.NoError(t, b.settle(t.Context()))
+		}
+		require.Len(t, b.Assignment(), 1, "nobody reads the partition")
+	})
 }
 
 // The same with an answer that has a new epoch: the member is fenced.
 func TestClusterGroupRepeatedHeartbeatFencesNobody(t *testing.T) {
 	t.Parallel()
-	l, unsure := unsureCluster(t)
-	a := memberOf(t, l, l.engine.Groups(nil))
-	require.NoError(t, a.settle(t.Context()))
-	b := memberOf(t, l, l.engine.Groups(nil))
-	require.NoError(t, b.leaveTalking(t.Context()))
-	unsure.Store(true)
-	require.NoError(t, a.heartbeat(t.Context())) // a new epoch, nothing else
-	require.False(t, unsure.Load())
-	require.NoError(t, a.settle(t.Context()))
-	require.Equal(t, parts("t", 0, 1), a.Assignment())
+	synctest.Test(t, func(t *testing.T) {
+		l, unsure := unsureCluster(t)
+		a := memberOf(t, l, l.engine.Groups(nil))
+		require.NoError(t, a.settle(t.Context()))
+		b := memberOf(t, l, l.engine.Groups(nil))
+		require.NoError(t, b.leaveTalking(t.Context()))
+		unsure.Store(true)
+		require.NoError(t, a.heartbeat(t.Context())) // a new epoch, nothing else
+		require.False(t, unsure.Load())
+		require.NoError(t, a.settle(t.Context()))
+		require.Equal(t, parts("t", 0, 1), a.Assignment())
+	})
 }
 
 // deafCoordinator handles a heartbeat, and loses the answer.
@@ -135,15 +142,17 @@ func TestGroupLostAnswerIsTakenBack(t *testing.T) {
 // A group is deleted, and the answer is lost: that it is gone is no failure.
 func TestClusterDeletesAGroupWhoseAnswerIsLost(t *testing.T) {
 	t.Parallel()
-	l, unsure := unsureCluster(t)
-	at := map[TopicPartition]OffsetAndMetadata{{Topic: "t"}: {Offset: 0}}
-	require.NoError(t, l.SetGroupOffsets(t.Context(), "g", at))
-	unsure.Store(true)
-	require.NoError(t, l.DeleteGroupOffsets(t.Context(), "g", TopicPartition{Topic: "t"}))
-	require.False(t, unsure.Load())
-	require.NoError(t, l.SetGroupOffsets(t.Context(), "g", at))
-	unsure.Store(true)
-	require.NoError(t, l.DeleteGroup(t.Context(), "g"))
-	require.False(t, unsure.Load())
-	require.ErrorIs(t, l.DeleteGroup(t.Context(), "g"), ErrUnknownGroup)
+	synctest.Test(t, func(t *testing.T) {
+		l, unsure := unsureCluster(t)
+		at := map[TopicPartition]OffsetAndMetadata{{Topic: "t"}: {Offset: 0}}
+		require.NoError(t, l.SetGroupOffsets(t.Context(), "g", at))
+		unsure.Store(true)
+		require.NoError(t, l.DeleteGroupOffsets(t.Context(), "g", TopicPartition{Topic: "t"}))
+		require.False(t, unsure.Load())
+		require.NoError(t, l.SetGroupOffsets(t.Context(), "g", at))
+		unsure.Store(true)
+		require.NoError(t, l.DeleteGroup(t.Context(), "g"))
+		require.False(t, unsure.Load())
+		require.ErrorIs(t, l.DeleteGroup(t.Context(), "g"), ErrUnknownGroup)
+	})
 }

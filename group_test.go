@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -41,32 +42,34 @@ func collect(t testing.TB, g *ConsumerGroup, n int) []Record {
 }
 
 func TestGroupOfOne(t *testing.T) {
-	l := openTest(t, Config{})
-	mustTopic(t, l, "t", TopicConfig{Partitions: 2})
-	produceTo(t, l, "t", 0, "a", "b")
-	produceTo(t, l, "t", 1, "x")
+	synctest.Test(t, func(t *testing.T) {
+		l := openTest(t, Config{})
+		mustTopic(t, l, "t", TopicConfig{Partitions: 2})
+		produceTo(t, l, "t", 0, "a", "b")
+		produceTo(t, l, "t", 1, "x")
 
-	start := time.Now()
-	g := mustJoin(t, l, "g", []string{"t"})
-	require.Empty(t, g.Assignment())
-	rs := collect(t, g, 3)
-	require.Less(t, time.Since(start), 2*time.Second, "the first assignment does not wait for heartbeats")
-	require.ElementsMatch(t, []string{"0:0=a", "0:1=b", "1:0=x"}, values(rs))
-	require.Equal(t, []TopicPartition{{"t", 0}, {"t", 1}}, g.Assignment())
+		start := time.Now()
+		g := mustJoin(t, l, "g", []string{"t"})
+		require.Empty(t, g.Assignment())
+		rs := collect(t, g, 3)
+		require.Less(t, time.Since(start), 2*time.Second, "the first assignment does not wait for heartbeats")
+		require.ElementsMatch(t, []string{"0:0=a", "0:1=b", "1:0=x"}, values(rs))
+		require.Equal(t, []TopicPartition{{"t", 0}, {"t", 1}}, g.Assignment())
 
-	require.NoError(t, g.Commit(t.Context()))
-	committed, err := g.Committed(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, map[TopicPartition]OffsetAndMetadata{{"t", 0}: {Offset: 2}, {"t", 1}: {Offset: 1}}, committed)
-	require.NoError(t, g.Close())
-	require.NoError(t, g.Close())
-	_, err = g.Poll(t.Context(), 0)
-	require.ErrorIs(t, err, ErrClosed)
+		require.NoError(t, g.Commit(t.Context()))
+		committed, err := g.Committed(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, map[TopicPartition]OffsetAndMetadata{{"t", 0}: {Offset: 2}, {"t", 1}: {Offset: 1}}, committed)
+		require.NoError(t, g.Close())
+		require.NoError(t, g.Close())
+		_, err = g.Poll(t.Context(), 0)
+		require.ErrorIs(t, err, ErrClosed)
 
-	produceTo(t, l, "t", 0, "c")
-	g = mustJoin(t, l, "g", []string{"t"})
-	require.Equal(t, []string{"0:2=c"}, values(collect(t, g, 1)))
-	require.NoError(t, g.Close())
+		produceTo(t, l, "t", 0, "c")
+		g = mustJoin(t, l, "g", []string{"t"})
+		require.Equal(t, []string{"0:2=c"}, values(collect(t, g, 1)))
+		require.NoError(t, g.Close())
+	})
 }
 
 func TestGroupResumesAfterReopen(t *testing.T) {

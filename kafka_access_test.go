@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -137,35 +138,37 @@ func TestKafkaAccessRefused(t *testing.T) {
 // The nodes of a cluster reach each other where clients have to log in, and share what is stored.
 func TestKafkaAccessInACluster(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
-		access := leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "r00t"}}
-		cfg.Cluster = &leat.ClusterConfig{Kafka: []leat.KafkaOption{leat.WithKafkaAccess(access)}}
-	}))
-	ctx := kafkatest.Context(t)
-	_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 6})
-	require.NoError(t, err)
-	// Every node produces to leaders on others, and shares a group with them.
-	for id := 1; id <= 3; id++ {
-		p, err := c.Node(id).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
+			access := leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "r00t"}}
+			cfg.Cluster = &leat.ClusterConfig{Kafka: []leat.KafkaOption{leat.WithKafkaAccess(access)}}
+		}))
+		ctx := kafkatest.Context(t)
+		_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 6})
 		require.NoError(t, err)
-		for n := range int32(6) {
-			_, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Partition: n, Value: []byte("v")})
+		// Every node produces to leaders on others, and shares a group with them.
+		for id := 1; id <= 3; id++ {
+			p, err := c.Node(id).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 			require.NoError(t, err)
+			for n := range int32(6) {
+				_, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Partition: n, Value: []byte("v")})
+				require.NoError(t, err)
+			}
+			g, err := c.Node(id).JoinGroup(ctx, "g", []string{"t"})
+			require.NoError(t, err)
+			records, err := g.Poll(ctx, 1)
+			require.NoError(t, err)
+			g.Mark(records...)
+			require.NoError(t, g.Commit(ctx))
+			require.NoError(t, g.Close())
 		}
-		g, err := c.Node(id).JoinGroup(ctx, "g", []string{"t"})
-		require.NoError(t, err)
-		records, err := g.Poll(ctx, 1)
-		require.NoError(t, err)
-		g.Mark(records...)
-		require.NoError(t, g.Commit(ctx))
-		require.NoError(t, g.Close())
-	}
-	for id := 1; id <= 3; id++ {
-		k, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()[id-1]), kgo.Dialer(c.Dial), kgo.SASL(scramOf("root", "r00t")))
-		require.NoError(t, err)
-		topics, err := kadm.NewClient(k).ListTopics(ctx)
-		k.Close()
-		require.NoError(t, err)
-		require.Equal(t, []string{"t"}, topics.Names())
-	}
+		for id := 1; id <= 3; id++ {
+			k, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()[id-1]), kgo.Dialer(c.Dial), kgo.SASL(scramOf("root", "r00t")))
+			require.NoError(t, err)
+			topics, err := kadm.NewClient(k).ListTopics(ctx)
+			k.Close()
+			require.NoError(t, err)
+			require.Equal(t, []string{"t"}, topics.Names())
+		}
+	})
 }

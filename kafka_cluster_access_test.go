@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -85,49 +86,53 @@ func (c *accessCluster) requireReplication(topic string) {
 
 func TestClusterAuthenticationLifecycle(t *testing.T) {
 	t.Parallel()
-	root := kgo.SASL(scramOf("root", "r00t"))
-	c := newAccessCluster(t, nil, nil, nil)
-	require.True(t, c.serves(2))
+	synctest.Test(t, func(t *testing.T) {
+		root := kgo.SASL(scramOf("root", "r00t"))
+		c := newAccessCluster(t, nil, nil, nil)
+		require.True(t, c.serves(2))
 
-	c.restartWith(1, leat.WithKafkaAccess(rootAccess))
-	for node := 2; node <= 3; node++ { // running
-		c.await(node, false)
-		c.await(node, true, root)
-	}
-	added := c.AddNode()
-	c.restartWith(2, leat.WithKafkaNoAuthentication()) // one node cannot open the cluster
-	c.restartWith(1, nil)                              // nor does a forgotten option
-	for _, node := range []int{1, 2, added} {
-		require.False(t, c.serves(node), node)
-		require.True(t, c.serves(node, root), node)
-	}
-	c.requireReplication("secured")
+		c.restartWith(1, leat.WithKafkaAccess(rootAccess))
+		for node := 2; node <= 3; node++ { // running
+			c.await(node, false)
+			c.await(node, true, root)
+		}
+		added := c.AddNode()
+		c.restartWith(2, leat.WithKafkaNoAuthentication()) // one node cannot open the cluster
+		c.restartWith(1, nil)                              // nor does a forgotten option
+		for _, node := range []int{1, 2, added} {
+			require.False(t, c.serves(node), node)
+			require.True(t, c.serves(node, root), node)
+		}
+		c.requireReplication("secured")
 
-	c.restartWith(1, leat.WithKafkaNoAuthentication())
-	for node := 1; node <= added; node++ {
-		c.await(node, true)
-	}
-	c.restartWith(1, nil) // the users are still stored
-	require.True(t, c.serves(1))
-	c.requireReplication("open")
+		c.restartWith(1, leat.WithKafkaNoAuthentication())
+		for node := 1; node <= added; node++ {
+			c.await(node, true)
+		}
+		c.restartWith(1, nil) // the users are still stored
+		require.True(t, c.serves(1))
+		c.requireReplication("open")
+	})
 }
 
 // Nodes use SCRAM-SHA-256 although clients must not, and a running node that cannot inherit a
 // policy admits only nodes.
 func TestClusterAuthenticationRestrictions(t *testing.T) {
 	t.Parallel()
-	root := scram.Auth{User: "root", Pass: "r00t"}
-	only512 := rootAccess
-	only512.Mechanisms = []string{"SCRAM-SHA-512"}
-	c := newAccessCluster(t, leat.WithKafkaAccess(only512), nil, nil)
-	for node := 1; node <= 3; node++ {
-		c.await(node, true, kgo.SASL(root.AsSha256Mechanism(), root.AsSha512Mechanism()))
-		require.False(t, c.serves(node, kgo.SASL(root.AsSha256Mechanism()), kgo.ClientID("leat-node-1")))
-	}
-	c.restartWith(1, leat.WithKafkaAccess(leat.KafkaAccess{Users: []leat.KafkaUser{rootAccess.Admin}, Rules: []leat.KafkaRule{}}))
-	c.await(2, false, kgo.SASL(root.AsSha512Mechanism()))
-	require.False(t, c.serves(2))
-	c.requireReplication("t")
+	synctest.Test(t, func(t *testing.T) {
+		root := scram.Auth{User: "root", Pass: "r00t"}
+		only512 := rootAccess
+		only512.Mechanisms = []string{"SCRAM-SHA-512"}
+		c := newAccessCluster(t, leat.WithKafkaAccess(only512), nil, nil)
+		for node := 1; node <= 3; node++ {
+			c.await(node, true, kgo.SASL(root.AsSha256Mechanism(), root.AsSha512Mechanism()))
+			require.False(t, c.serves(node, kgo.SASL(root.AsSha256Mechanism()), kgo.ClientID("leat-node-1")))
+		}
+		c.restartWith(1, leat.WithKafkaAccess(leat.KafkaAccess{Users: []leat.KafkaUser{rootAccess.Admin}, Rules: []leat.KafkaRule{}}))
+		c.await(2, false, kgo.SASL(root.AsSha512Mechanism()))
+		require.False(t, c.serves(2))
+		c.requireReplication("t")
+	})
 }
 
 // A node that has lost settings which it cannot inherit does not open, until they are withdrawn.

@@ -1,6 +1,7 @@
 package leat
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -14,30 +15,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 var (
-	modelRuns = flag.Int("leat.model-runs", 30, "runs of TestModel")
+	modelRuns = flag.Int("leat.model-runs", testenv.Size(2, 30), "runs of TestModel")
 	modelOps  = flag.Int("leat.model-ops", 250, "operations of a run of TestModel")
-	modelSeed = flag.Uint64("leat.model-seed", 0, "seed of the first run of TestModel; 0 takes a new one")
+	modelSeed = flag.Uint64("leat.model-seed", 0, "seed of the first run of TestModel; default LEAT_SEED")
 )
 
 // TestModel drives a Log with random operations, reopens it and takes the power
 // away, and compares all of it with a plain model in memory.
 func TestModel(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one goroutine for some ten seconds")
-	}
-	seed := *modelSeed
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	runs := *modelRuns
-	if raceDetector {
-		runs = (runs + 3) / 4
-	}
-	for run := range uint64(runs) {
+	seed := cmp.Or(*modelSeed, testenv.Seed())
+	for run := range uint64(*modelRuns) {
 		m := &logModel{t: t, rng: rand.New(rand.NewPCG(seed+run, 0)), topics: map[string]*modelTopic{}, fs: faultdisk.NewMem()}
 		m.open()
 		for op := range *modelOps {

@@ -7,13 +7,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // Whoever still produces while and after a producer is closed is told, once for
 // each record.
 func TestProduceBesideClose(t *testing.T) {
 	t.Parallel()
-	for range 300 {
+	for range testenv.Size(30, 300) {
 		l := openTest(t, Config{})
 		mustTopic(t, l, "t", TopicConfig{})
 		p, err := l.NewProducer()

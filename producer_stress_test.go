@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // idle checks what a producer counts once it is closed.
@@ -71,9 +72,12 @@ var _ vfs.File = (*failingFile)(nil)
 // closed or the disk fails: each record is answered for once, nobody waits for
 // ever, and nothing stays counted.
 func TestProducersInEveryWay(t *testing.T) {
-	for _, end := range []string{"producer", "log", "disk"} {
-		for _, acks := range []Acks{AcksAll, AcksLeader, AcksNone} {
-			for _, linger := range []time.Duration{0, 3 * time.Millisecond} {
+	for i, end := range []string{"producer", "log", "disk"} {
+		for j, acks := range []Acks{AcksAll, AcksLeader, AcksNone} {
+			for k, linger := range []time.Duration{0, 3 * time.Millisecond} {
+				if !testenv.Soak() && (i != j || k != i%2) {
+					continue
+				}
 				t.Run(fmt.Sprintf("%s/acks=%d/linger=%v", end, acks, linger), func(t *testing.T) {
 					t.Parallel()
 					produceInEveryWay(t, end, WithAcks(acks), WithLinger(linger))

@@ -8,22 +8,32 @@ import (
 	"iter"
 	"maps"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
-var shutdownSeeds = flag.Int("leat.shutdown-seeds", 1, "how many seeds the shutdown tests run")
+var shutdownRuns = flag.Int("leat.shutdown-seeds", 1, "how many seeds the shutdown tests run")
+
+func shutdownSeeds() []uint64 {
+	var seeds []uint64
+	for i := range uint64(*shutdownRuns) {
+		seeds = append(seeds, testenv.Seed()+i)
+	}
+	return seeds
+}
 
 // shutdownHang is how long a call may take to return after it was interrupted. It is below the timeouts by
 // which calls on a node without a quorum give up by themselves.
@@ -45,21 +55,23 @@ func (i interruption) String() string { return [...]string{"close", "cancel", "r
 // transaction is whole or absent.
 func TestShutdownStandalone(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(*shutdownSeeds) {
+	for _, seed := range shutdownSeeds() {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			dir := t.TempDir()
-			open := func() *leat.Log {
-				return leattest.New(t, leattest.WithDir(dir), leattest.WithoutLeakCheck(), shutdownConfig)
-			}
-			l := open()
-			b := newShutdownBank(t, l, seed)
-			for round := range 12 {
-				b.run(l, interruption(round)%interruptions, nil)
-				require.NoError(t, l.Close())
-				l = open()
-				b.verify(l)
-			}
-			b.finish(l)
+			synctest.Test(t, func(t *testing.T) {
+				dir := t.TempDir()
+				open := func() *leat.Log {
+					return leattest.New(t, leattest.WithDir(dir), leattest.WithoutLeakCheck(), shutdownConfig)
+				}
+				l := open()
+				b := newShutdownBank(t, l, seed)
+				for round := range testenv.Size(6, 12) {
+					b.run(l, interruption(round)%interruptions, nil)
+					require.NoError(t, l.Close())
+					l = open()
+					b.verify(l)
+				}
+				b.finish(l)
+			})
 		})
 	}
 }
@@ -75,23 +87,25 @@ func TestShutdownClustered(t *testing.T) {
 		{true, []interruption{byClose}},
 		{true, []interruption{byCancel}},
 	}
-	for seed := range uint64(*shutdownSeeds) {
+	for _, seed := range shutdownSeeds() {
 		for _, tc := range cases {
 			t.Run(fmt.Sprintf("seed=%d/isolated=%v/%v", seed, tc.isolated, tc.rounds[0]), func(t *testing.T) {
 				t.Parallel()
-				c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithSeed(seed), shutdownConfig)
-				b := newShutdownBank(t, c.Node(1), seed)
-				var isolate func()
-				if tc.isolated {
-					isolate = func() { c.Isolate(1) }
-				}
-				for _, how := range tc.rounds {
-					b.run(c.Node(1), how, isolate)
-					c.Kill(1)
-					c.Heal()
-					c.Start(1)
-				}
-				b.finish(c.Node(1))
+				synctest.Test(t, func(t *testing.T) {
+					c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithSeed(seed), shutdownConfig)
+					b := newShutdownBank(t, c.Node(1), seed)
+					var isolate func()
+					if tc.isolated {
+						isolate = func() { c.Isolate(1) }
+					}
+					for _, how := range tc.rounds {
+						b.run(c.Node(1), how, isolate)
+						c.Kill(1)
+						c.Heal()
+						c.Start(1)
+					}
+					b.finish(c.Node(1))
+				})
 			})
 		}
 	}
@@ -230,12 +244,12 @@ func (b *shutdownBank) calls(l *leat.Log, point func()) map[string]func(context.
 		"Flush":      producer.Flush,
 		"Checkpoint": func(ctx context.Context) error { return l.Checkpoint(ctx, backups+"/"+name()) },
 		"ServeKafka": func(ctx context.Context) error {
-			ln, err := net.Listen("tcp", "127.0.0.1:0")
+			ln, err := faultnet.New(1).Node("broker").Listen("broker:9092")
 			if err != nil {
 				return err
 			}
 			defer ln.Close()
-			return l.ServeKafka(ctx, ln)
+			return l.ServeKafka(ctx, ln, leat.WithKafkaInsecure())
 		},
 		"CreateTopic, AddPartitions, DeleteTopic": func(ctx context.Context) error {
 			topic := name()

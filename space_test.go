@@ -6,15 +6,15 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // TestRetentionGivesSpaceBack writes 200 MB, applies retention, and sees the
 // files go.
 func TestRetentionGivesSpaceBack(t *testing.T) {
+	testenv.SoakOnly(t, "writes 200 MB")
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("writes 200 MB")
-	}
 	l := openTest(t, Config{Dir: t.TempDir(), MemTableBytes: 2 << 20, TailCacheBytes: 1 << 20,
 		RetentionCheckInterval: -1, CompactionInterval: -1})
 	topic := mustTopic(t, l, "t", TopicConfig{Partitions: 4})

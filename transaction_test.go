@@ -191,7 +191,7 @@ func TestTransactionsOfGroup(t *testing.T) {
 func moveSome(ctx context.Context, addr, id string, rng *rand.Rand, moved func(n int)) error {
 	s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(addr), kgo.TransactionalID(id), kgo.DefaultProduceTopic("out"),
 		kgo.ConsumerGroup("movers"), kgo.ConsumeTopics("in"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.HeartbeatInterval(100*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond))
 	if err != nil {
 		return err
 	}

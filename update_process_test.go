@@ -22,6 +22,7 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // numbered are records 0 to n-1 of a topic.
@@ -226,10 +227,8 @@ const processDirEnv = "LEAT_TEST_PROCESS_DIR"
 // TestProcessKilled kills a process with SIGKILL while it processes records, again and again: each
 // has its outcome once.
 func TestProcessKilled(t *testing.T) {
+	testenv.SoakOnly(t, "kills processes")
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes for some seconds")
-	}
 	const records = 20_000
 	dir := t.TempDir()
 	l, err := Open(t.Context(), Config{Dir: dir})

@@ -3,6 +3,7 @@ package console_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -14,51 +15,50 @@ import (
 
 // TestCluster looks at three nodes through one, while another goes away and comes back.
 func TestCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a cluster takes seconds")
-	}
-	access := leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "secret"}})
-	nodes := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, c *leat.Config) {
-		// Nobody gets in without a login.
-		c.Cluster = &leat.ClusterConfig{HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 2 * time.Second, Kafka: []leat.KafkaOption{access}}
-	}))
-	_, err := nodes.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 12})
-	require.NoError(t, err)
-	p, err := nodes.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
-	require.NoError(t, err)
-	for i := range int32(12) {
-		_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: i, Value: fmt.Append(nil, "in ", i, ".")})
+	synctest.Test(t, func(t *testing.T) {
+		access := leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "secret"}})
+		nodes := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, c *leat.Config) {
+			// Nobody gets in without a login.
+			c.Cluster = &leat.ClusterConfig{HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 2 * time.Second, Kafka: []leat.KafkaOption{access}}
+		}))
+		_, err := nodes.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 12})
 		require.NoError(t, err)
-	}
-	require.NoError(t, p.Close())
-	v := visit(t, "/", newConsole(t, nodes.Node(2)))
-	page := v.see("records?topic=t")
-	for i := range 12 {
-		require.Contains(t, page, fmt.Sprint("in ", i, "."))
-	}
-	_, last := v.find("topic=t&text=in")
-	require.Equal(t, 12, last.Found)
-	require.Contains(t, words(v.see("cluster")), "3 nodes")
-	require.Regexp(t, `Nodes Node Address State Leads Stored 1 node1:\d+ up .* 3 node3:\d+ up`, words(v.see("")))
-	status, body := v.send("cluster", "node", "3", "action", "drain")
-	require.Equal(t, 200, status)
-	require.Contains(t, words(body), "draining")
-	_, body = v.send("cluster", "node", "3", "action", "keep")
-	require.NotContains(t, words(body), "draining,")
+		p, err := nodes.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+		require.NoError(t, err)
+		for i := range int32(12) {
+			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: i, Value: fmt.Append(nil, "in ", i, ".")})
+			require.NoError(t, err)
+		}
+		require.NoError(t, p.Close())
+		v := visitInMemory(t, newConsole(t, nodes.Node(2)))
+		page := v.see("records?topic=t")
+		for i := range 12 {
+			require.Contains(t, page, fmt.Sprint("in ", i, "."))
+		}
+		_, last := v.find("topic=t&text=in")
+		require.Equal(t, 12, last.Found)
+		require.Contains(t, words(v.see("cluster")), "3 nodes")
+		require.Regexp(t, `Nodes Node Address State Leads Stored 1 node1:\d+ up .* 3 node3:\d+ up`, words(v.see("")))
+		status, body := v.send("cluster", "node", "3", "action", "drain")
+		require.Equal(t, 200, status)
+		require.Contains(t, words(body), "draining")
+		_, body = v.send("cluster", "node", "3", "action", "keep")
+		require.NotContains(t, words(body), "draining,")
 
-	// Who logs in reads what other nodes lead by his own rights.
-	user := visit(t, "/", newConsole(t, nodes.Node(2), console.Login(access)))
-	_, body = user.send("login", "user", "root", "password", "secret")
-	require.Contains(t, words(body), "root Log out")
-	page = user.see("records?topic=t")
-	for i := range 12 {
-		require.Contains(t, page, fmt.Sprint("in ", i, "."))
-	}
+		// Who logs in reads what other nodes lead by his own rights.
+		user := visitInMemory(t, newConsole(t, nodes.Node(2), console.Login(access)))
+		_, body = user.send("login", "user", "root", "password", "secret")
+		require.Contains(t, words(body), "root Log out")
+		page = user.see("records?topic=t")
+		for i := range 12 {
+			require.Contains(t, page, fmt.Sprint("in ", i, "."))
+		}
 
-	nodes.Kill(3)
-	// It does not hide the others: see wants each page to be there.
-	for !containsAll(words(v.see("")), "Node 3 at node3:", "is down. Start it again.") {
-		require.NoError(t, t.Context().Err())
-	}
-	require.Contains(t, words(v.see("topic?name=t")), "in sync: ")
+		nodes.Kill(3)
+		// It does not hide the others: see wants each page to be there.
+		require.Eventually(t, func() bool {
+			return containsAll(words(v.see("")), "Node 3 at node3:", "is down. Start it again.")
+		}, time.Minute, time.Second)
+		require.Contains(t, words(v.see("topic?name=t")), "in sync: ")
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"html"
 	"io"
+	"net"
 	"net/http"
 	"net/http/cookiejar"
 	"net/http/httptest"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/console"
+	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -34,13 +36,30 @@ type visitor struct {
 // visit serves a handler, below a path, until the test ends.
 func visit(t *testing.T, path string, h http.Handler) *visitor {
 	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	return visitOver(t, ln, new(http.Transport), path, h)
+}
+
+// visitInMemory is visit for a bubble of testing/synctest.
+func visitInMemory(t *testing.T, h http.Handler) *visitor {
+	t.Helper()
+	host := faultnet.New(1).Node("127.0.0.1")
+	ln, err := host.Listen("127.0.0.1:8080")
+	require.NoError(t, err)
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) }
+	return visitOver(t, ln, &http.Transport{DialContext: dial}, "/", h)
+}
+
+func visitOver(t *testing.T, ln net.Listener, transport *http.Transport, path string, h http.Handler) *visitor {
 	mux := http.NewServeMux()
 	mux.Handle(path, h)
-	s := httptest.NewServer(mux)
+	s := &httptest.Server{Listener: ln, Config: &http.Server{Handler: mux}}
+	s.Start()
 	t.Cleanup(s.Close)
 	jar, err := cookiejar.New(nil)
 	require.NoError(t, err)
-	client := &http.Client{Jar: jar, Transport: &http.Transport{}}
+	client := &http.Client{Jar: jar, Transport: transport}
 	t.Cleanup(client.CloseIdleConnections)
 	return &visitor{t, s.URL + path, client}
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -21,6 +22,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/console"
 	"github.com/leatlog/leat/internal/kafkatest"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -101,8 +103,8 @@ func (b *faultyBroker) do(t *testing.T, changes ...request) {
 
 // faults returns the detectable faults of the last run, once, and persistently where a retry hides them.
 func (b *faultyBroker) faults() (all []kafkatest.Fault) {
-	for _, f := range b.Faults() {
-		if f.Undetectable || f.Skip > 2 || strings.HasSuffix(f.Path, ".Entity") { // only an echo of the request
+	for i, f := range b.Faults() {
+		if i%testenv.Size(5, 1) != 0 || f.Undetectable || f.Skip > 2 || strings.HasSuffix(f.Path, ".Entity") { // only an echo of the request
 			continue
 		}
 		all = append(all, f)
@@ -366,25 +368,24 @@ func TestLiveViewReportsFaults(t *testing.T) {
 }
 
 func TestLostQuorumIsNotShownAsEmpty(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a cluster takes seconds")
-	}
-	nodes := leattest.NewCluster(t, 3)
-	makeTopic(t, nodes.Node(1), "orders", 3)
-	store(t, nodes.Node(1), "orders", 0, "a", "b", "c")
-	require.NoError(t, nodes.Node(1).SetGroupOffsets(t.Context(), "billing", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "orders"}: {Offset: 1}}))
-	c := newConsole(t, nodes.Node(1))
-	nodes.Kill(2, 3)
-	for hang := time.Now().Add(2 * time.Minute); !nodes.Node(1).Metrics().Cluster.NoQuorum; time.Sleep(10 * time.Millisecond) {
-		require.True(t, time.Now().Before(hang), "the node does not notice the loss")
-	}
-	require.NoError(t, c.PinSnapshot(t.Context()))
-	for page, want := range map[string]string{
-		"": "may have lost its quorum", "topics": "orders unknown", "topic?name=orders": "unknown number of records", "cluster": "may have lost its quorum",
-		"groups": "Some groups may be unknown", "records?topic=orders": "cannot be read", "find?topic=orders&text=a": "The result is incomplete",
-	} {
-		text := words(request{page: page}.to(t, c).Body.String())
-		require.Contains(t, text, want, page)
-		require.NotRegexp(t, `\b0 records|is empty|Nothing needs attention|no group yet|No record matches|\d up\b`, text, page)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		nodes := leattest.NewCluster(t, 3)
+		makeTopic(t, nodes.Node(1), "orders", 3)
+		store(t, nodes.Node(1), "orders", 0, "a", "b", "c")
+		require.NoError(t, nodes.Node(1).SetGroupOffsets(t.Context(), "billing", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "orders"}: {Offset: 1}}))
+		c := newConsole(t, nodes.Node(1))
+		nodes.Kill(2, 3)
+		for hang := time.Now().Add(2 * time.Minute); !nodes.Node(1).Metrics().Cluster.NoQuorum; time.Sleep(10 * time.Millisecond) {
+			require.True(t, time.Now().Before(hang), "the node does not notice the loss")
+		}
+		require.NoError(t, c.PinSnapshot(t.Context()))
+		for page, want := range map[string]string{
+			"": "may have lost its quorum", "topics": "orders unknown", "topic?name=orders": "unknown number of records", "cluster": "may have lost its quorum",
+			"groups": "Some groups may be unknown", "records?topic=orders": "cannot be read", "find?topic=orders&text=a": "The result is incomplete",
+		} {
+			text := words(request{page: page}.to(t, c).Body.String())
+			require.Contains(t, text, want, page)
+			require.NotRegexp(t, `\b0 records|is empty|Nothing needs attention|no group yet|No record matches|\d up\b`, text, page)
+		}
+	})
 }

@@ -37,9 +37,6 @@ func sealed(t testing.TB, codec recordbatch.Codec, n int, change func(b []byte))
 }
 
 func TestBadBatches(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes some ten seconds")
-	}
 	log := leattest.New(t)
 	const maxMessage = 6 << 20 // 100 MiB of zeros are 4.7 MiB for snappy
 	topic, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 2, MaxMessageBytes: maxMessage})

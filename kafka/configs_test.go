@@ -3,6 +3,7 @@ package kafka_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -268,21 +269,23 @@ func TestConfigsAreKept(t *testing.T) {
 // The same in a cluster, where every node tells it.
 func TestConfigsOfCluster(t *testing.T) {
 	t.Parallel()
-	cluster := leattest.NewCluster(t, 2, leattest.WithoutLeakCheck())
-	ctx := kafkatest.Context(t)
-	for i, addr := range cluster.ClientAddrs() {
-		client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.Dialer(cluster.Dial))
-		require.NoError(t, err)
-		defer client.Close()
-		c := &configClient{t, client, ctx}
-		if i == 0 {
-			testTopicConfigs(c)
-			testGroupConfigs(c)
-			testNodeConfigs(c)
+	synctest.Test(t, func(t *testing.T) {
+		cluster := leattest.NewCluster(t, 2, leattest.WithoutLeakCheck())
+		ctx := kafkatest.Context(t)
+		for i, addr := range cluster.ClientAddrs() {
+			client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.Dialer(cluster.Dial))
+			require.NoError(t, err)
+			defer client.Close()
+			c := &configClient{t, client, ctx}
+			if i == 0 {
+				testTopicConfigs(c)
+				testGroupConfigs(c)
+				testNodeConfigs(c)
+			}
+			c.checkWritten()
+			c.checkGroup()
 		}
-		c.checkWritten()
-		c.checkGroup()
-	}
+	})
 }
 
 // The defaults of topics that a Log is set to are those of the node for Kafka's tools.
@@ -397,38 +400,40 @@ func TestAlterConfigs(t *testing.T) {
 // Every node tells the replication factor that the cluster has.
 func TestNodeConfigOfCluster(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 2, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) { cfg.TopicDefaults.MinInSyncReplicas = 2 }))
-	ctx := kafkatest.Context(t)
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
-	require.NoError(t, err)
-	defer client.Close()
-	told := func(name string) map[string]string {
-		t.Helper()
-		req := kmsg.NewPtrDescribeConfigsRequest()
-		r := kmsg.NewDescribeConfigsRequestResource()
-		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, name
-		req.Resources = append(req.Resources, r)
-		resp, err := client.Broker(2).Request(ctx, req)
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 2, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) { cfg.TopicDefaults.MinInSyncReplicas = 2 }))
+		ctx := kafkatest.Context(t)
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
 		require.NoError(t, err)
-		configs := make(map[string]string)
-		for _, p := range resp.(*kmsg.DescribeConfigsResponse).Resources[0].Configs {
-			configs[p.Name] = *p.Value
+		defer client.Close()
+		told := func(name string) map[string]string {
+			t.Helper()
+			req := kmsg.NewPtrDescribeConfigsRequest()
+			r := kmsg.NewDescribeConfigsRequestResource()
+			r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, name
+			req.Resources = append(req.Resources, r)
+			resp, err := client.Broker(2).Request(ctx, req)
+			require.NoError(t, err)
+			configs := make(map[string]string)
+			for _, p := range resp.(*kmsg.DescribeConfigsResponse).Resources[0].Configs {
+				configs[p.Name] = *p.Value
+			}
+			return configs
 		}
-		return configs
-	}
-	require.Equal(t, "2", told("2")["default.replication.factor"])
-	require.Equal(t, "2", told("2")["min.insync.replicas"])
+		require.Equal(t, "2", told("2")["default.replication.factor"])
+		require.Equal(t, "2", told("2")["min.insync.replicas"])
 
-	adm := kadm.NewClient(client)
-	one := "1"
-	set := func() error {
-		altered, err := adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "default.replication.factor", Value: &one}})
+		adm := kadm.NewClient(client)
+		one := "1"
+		set := func() error {
+			altered, err := adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "default.replication.factor", Value: &one}})
+			require.NoError(t, err)
+			return altered[0].Err
+		}
+		require.NoError(t, set())
+		require.Equal(t, map[string]string{"default.replication.factor": "1"}, told(""))
+		info, err := c.Node(1).ClusterInfo(ctx)
 		require.NoError(t, err)
-		return altered[0].Err
-	}
-	require.NoError(t, set())
-	require.Equal(t, map[string]string{"default.replication.factor": "1"}, told(""))
-	info, err := c.Node(1).ClusterInfo(ctx)
-	require.NoError(t, err)
-	require.Equal(t, 1, info.ReplicationFactor)
+		require.Equal(t, 1, info.ReplicationFactor)
+	})
 }

@@ -14,15 +14,14 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/kafkatest"
 	"github.com/leatlog/leat/internal/openfiles"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
 // As many connections as are allowed that say nothing leave a client that works alone, and
 // take little memory; those are both ends of each.
 func TestManyIdleConnections(t *testing.T) {
-	if testing.Short() {
-		t.Skip("opens thousands of connections")
-	}
+	testenv.SoakOnly(t, "opens thousands of connections")
 	const (
 		most    = 10_000
 		spare   = 5_000 // files that others have open, and that listeners leave to storage

@@ -98,19 +98,17 @@ func TestFetchEdges(t *testing.T) {
 			{func() { require.NoError(t, log.DeleteTopic(t.Context(), "t")) }, kerr.UnknownTopicOrPartition.Code},
 		} {
 			req := fetch(11, 5, 1<<20, 1<<20)
-			req.MaxWaitMillis = 60_000
+			req.MaxWaitMillis = 300_000 // beyond the deadline of the connection
 			req.Topics[0].Partitions = req.Topics[0].Partitions[:1]
 			if tt.code != 0 {
 				req.Topics[0].Partitions[0].FetchOffset = 6
 			}
-			begin := time.Now()
 			_, err := c.Write(kafkatest.Frame(req))
 			require.NoError(t, err)
 			time.AfterFunc(100*time.Millisecond, tt.event)
 			resp := req.ResponseKind().(*kmsg.FetchResponse)
 			resp.SetVersion(11)
 			require.NoError(t, resp.ReadFrom(c.ReceiveBody()))
-			require.Less(t, time.Since(begin), 15*time.Second)
 			require.Equal(t, tt.code, resp.Topics[0].Partitions[0].ErrorCode)
 		}
 	})

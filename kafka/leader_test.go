@@ -278,15 +278,13 @@ func TestFetchFromFollower(t *testing.T) {
 	require.Zero(t, p.HighWatermark)
 	p = ask[*kmsg.FetchResponse](follower, at(2, 50)).Topics[0].Partitions[0]
 	require.EqualValues(t, OffsetOutOfRange, p.ErrorCode)
-	wait := at(1, 20_000)
-	begin := time.Now()
+	wait := at(1, 300_000) // beyond the deadline of the connection
 	follower.Send(wait)
 	fc.replicate(t, topic, 0, 2)
 	p = follower.Receive(wait).(*kmsg.FetchResponse).Topics[0].Partitions[0]
 	require.Zero(t, p.ErrorCode)
 	require.NotEmpty(t, p.RecordBatches)
 	require.EqualValues(t, 2, p.HighWatermark)
-	require.Less(t, time.Since(begin), 15*time.Second)
 }
 
 // A leader that was just elected may not show yet what the one before it handed out: it
@@ -344,9 +342,8 @@ func TestFetchLeaderMoves(t *testing.T) {
 	c := fc.nodes[0].dial(t)
 	for _, version := range []int16{10, 16} {
 		req := fetchRequest(version, topic, 0)
-		req.MaxWaitMillis = 20_000
+		req.MaxWaitMillis = 300_000 // beyond the deadline of the connection
 		req.Topics[0].Partitions[0].CurrentLeaderEpoch = int32(topic.parts[0].Epoch)
-		begin := time.Now()
 		c.Send(req)
 		r := topic.parts[0].replicas[1]
 		require.Eventually(t, func() bool {
@@ -357,7 +354,6 @@ func TestFetchLeaderMoves(t *testing.T) {
 		fc.lead(topic, 0, 2)
 		p := c.Receive(req).(*kmsg.FetchResponse).Topics[0].Partitions[0]
 		require.EqualValues(t, FencedLeaderEpoch, p.ErrorCode)
-		require.Less(t, time.Since(begin), 15*time.Second)
 		r.mu.Lock()
 		watchers := len(r.watchers)
 		r.mu.Unlock()

@@ -18,9 +18,6 @@ import (
 // Clients that read at a time, each at its own pace and over and over, get their own.
 func TestFetchMemoryIsReused(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("takes some ten seconds")
-	}
 	ctx := kafkatest.Context(t)
 	// The tail holds one batch, so that nearly everything comes from disk.
 	log, err := leat.Open(ctx, leat.Config{Dir: t.TempDir(), TailCacheBytes: 1})

@@ -7,6 +7,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -267,17 +268,19 @@ leat_cluster_proposal_errors_total{error="timeout"} 0
 
 // A scrape asks no other node for partitions: it would wait for those that have no leader.
 func TestPartitionsOfACluster(t *testing.T) {
-	c := leattest.NewCluster(t, 2)
-	_, err := c.Node(1).CreateTopic(t.Context(), "a", leat.TopicConfig{Partitions: 4, ReplicationFactor: 1})
-	require.NoError(t, err)
-	onlyA := leatprom.WithTopics(func(topic string) bool { return topic == "a" })
-	require.Eventually(t, func() bool {
-		shown := 0
-		for node := range 2 {
-			shown += testutil.CollectAndCount(leatprom.NewCollector(c.Node(node+1), onlyA), "leat_partition_size_bytes")
-		}
-		return shown == 4 // none before the replicas are there, 8 if both show all
-	}, 10*time.Second, 10*time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 2)
+		_, err := c.Node(1).CreateTopic(t.Context(), "a", leat.TopicConfig{Partitions: 4, ReplicationFactor: 1})
+		require.NoError(t, err)
+		onlyA := leatprom.WithTopics(func(topic string) bool { return topic == "a" })
+		require.Eventually(t, func() bool {
+			shown := 0
+			for node := range 2 {
+				shown += testutil.CollectAndCount(leatprom.NewCollector(c.Node(node+1), onlyA), "leat_partition_size_bytes")
+			}
+			return shown == 4 // none before the replicas are there, 8 if both show all
+		}, 10*time.Second, 10*time.Millisecond)
+	})
 }
 
 func TestLint(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"context"
 	"net"
-	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/kafkatest"
 	"github.com/leatlog/leat/replication"
 )
@@ -62,7 +63,7 @@ func preferredCoordinator(t *testing.T, c *Cluster) int {
 type holdingNetwork struct {
 	replication.Network
 	mark    string
-	once    *sync.Once
+	once    *base.WaitOnce
 	release chan struct{}
 }
 
@@ -90,124 +91,132 @@ func (c *holdingConn) Write(b []byte) (int, error) {
 // A commit that was given up may still be on its way. It must not come behind the next one,
 // and take the group back.
 func TestClusterLateCommitTakesNothingBack(t *testing.T) {
-	const mark = "held up"
-	once, release := new(sync.Once), make(chan struct{})
-	c, at, commit := coordinated(t, WithNodeConfig(func(_ int, cfg *leat.Config) {
-		cfg.Machine.Network = holdingNetwork{cfg.Machine.Network, mark, once, release}
-	}))
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancel()
-	require.Error(t, commit(ctx, leat.OffsetAndMetadata{Offset: 5, Metadata: mark}))
-	done := make(chan error, 1)
-	go func() { done <- commit(t.Context(), leat.OffsetAndMetadata{Offset: 9}) }()
-	select {
-	case err := <-done: // it has overtaken the other
-		done <- err
-	case <-time.After(500 * time.Millisecond):
-	}
-	close(release)
-	require.NoError(t, <-done)
-	require.Never(t, func() bool {
-		got, err := c.Node(at).GroupOffsets(t.Context(), "a")
-		return err == nil && got[leat.TopicPartition{Topic: "t"}].Offset != 9
-	}, 500*time.Millisecond, 5*time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		const mark = "held up"
+		once, release := new(base.WaitOnce), make(chan struct{})
+		c, at, commit := coordinated(t, WithNodeConfig(func(_ int, cfg *leat.Config) {
+			cfg.Machine.Network = holdingNetwork{cfg.Machine.Network, mark, once, release}
+		}))
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		require.Error(t, commit(ctx, leat.OffsetAndMetadata{Offset: 5, Metadata: mark}))
+		done := make(chan error, 1)
+		go func() { done <- commit(t.Context(), leat.OffsetAndMetadata{Offset: 9}) }()
+		select {
+		case err := <-done: // it has overtaken the other
+			done <- err
+		case <-time.After(500 * time.Millisecond):
+		}
+		close(release)
+		require.NoError(t, <-done)
+		require.Never(t, func() bool {
+			got, err := c.Node(at).GroupOffsets(t.Context(), "a")
+			return err == nil && got[leat.TopicPartition{Topic: "t"}].Offset != 9
+		}, 500*time.Millisecond, 5*time.Millisecond)
+	})
 }
 
 // A call to a coordinator that is cut off, and that nobody takes for dead yet, goes on at the
 // next one.
 func TestClusterCallLeavesAFormerCoordinator(t *testing.T) {
-	c, at, commit := coordinated(t, WithConfig(func(cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: time.Minute}
-	}))
-	c.Isolate(at)
-	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
-	defer cancel()
-	require.NoError(t, commit(ctx, leat.OffsetAndMetadata{Offset: 9}))
+	synctest.Test(t, func(t *testing.T) {
+		c, at, commit := coordinated(t, WithConfig(func(cfg *leat.Config) {
+			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: time.Minute}
+		}))
+		c.Isolate(at)
+		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+		defer cancel()
+		require.NoError(t, commit(ctx, leat.OffsetAndMetadata{Offset: 9}))
+	})
 }
 
 // A client commits to a coordinator that it cannot reach, gives up, and goes on with the next
 // one. What the network still has comes to the first when that coordinates again.
 func TestClusterCommitsThatTheNetworkKept(t *testing.T) {
-	c, at, commit := coordinated(t)
-	tp := leat.TopicPartition{Topic: "t"}
-	stored, err := c.Node(at).Topic(t.Context(), tp.Topic)
-	require.NoError(t, err)
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.ClientID("c"))
-	require.NoError(t, err)
-	defer client.Close()
-	req := func(offset int64) *kmsg.OffsetCommitRequest {
-		p := kmsg.NewOffsetCommitRequestTopicPartition()
-		p.Offset = offset
-		topic := kmsg.NewOffsetCommitRequestTopic()
-		topic.Topic, topic.TopicID, topic.Partitions = tp.Topic, stored.ID(), []kmsg.OffsetCommitRequestTopicPartition{p}
-		r := kmsg.NewPtrOffsetCommitRequest()
-		r.Group, r.Topics = "a", []kmsg.OffsetCommitRequestTopic{topic}
-		return r
-	}
-	resp, err := client.Broker(at).Request(t.Context(), req(2))
-	require.NoError(t, err)
-	require.Zero(t, resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
+	synctest.Test(t, func(t *testing.T) {
+		c, at, commit := coordinated(t)
+		tp := leat.TopicPartition{Topic: "t"}
+		stored, err := c.Node(at).Topic(t.Context(), tp.Topic)
+		require.NoError(t, err)
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.ClientID("c"))
+		require.NoError(t, err)
+		defer client.Close()
+		req := func(offset int64) *kmsg.OffsetCommitRequest {
+			p := kmsg.NewOffsetCommitRequestTopicPartition()
+			p.Offset = offset
+			topic := kmsg.NewOffsetCommitRequestTopic()
+			topic.Topic, topic.TopicID, topic.Partitions = tp.Topic, stored.ID(), []kmsg.OffsetCommitRequestTopicPartition{p}
+			r := kmsg.NewPtrOffsetCommitRequest()
+			r.Group, r.Topics = "a", []kmsg.OffsetCommitRequestTopic{topic}
+			return r
+		}
+		resp, err := client.Broker(at).Request(t.Context(), req(2))
+		require.NoError(t, err)
+		require.Zero(t, resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
 
-	// By a client, and by another node: nothing comes to at.
-	c.Isolate(at)
-	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	_, err = client.Broker(at).Request(short, req(5))
-	require.Error(t, err)
-	_ = commit(short, leat.OffsetAndMetadata{Offset: 6}) // perhaps there is a new coordinator already
-	require.NoError(t, commit(t.Context(), leat.OffsetAndMetadata{Offset: 9}))
+		// By a client, and by another node: nothing comes to at.
+		c.Isolate(at)
+		short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		_, err = client.Broker(at).Request(short, req(5))
+		require.Error(t, err)
+		_ = commit(short, leat.OffsetAndMetadata{Offset: 6}) // perhaps there is a new coordinator already
+		require.NoError(t, commit(t.Context(), leat.OffsetAndMetadata{Offset: 9}))
 
-	// The nodes hear each other again, the clients' part of the network comes last.
-	c.net.Cut(clientName, name(at))
-	c.Rejoin(at)
-	require.Equal(t, at, preferredCoordinator(t, c))
-	got, err := c.Node(at).GroupOffsets(t.Context(), "a")
-	require.NoError(t, err)
-	require.EqualValues(t, 9, got[tp].Offset)
-	c.net.Join(clientName, name(at))
-	require.Never(t, func() bool {
+		// The nodes hear each other again, the clients' part of the network comes last.
+		c.net.Cut(clientName, name(at))
+		c.Rejoin(at)
+		require.Equal(t, at, preferredCoordinator(t, c))
 		got, err := c.Node(at).GroupOffsets(t.Context(), "a")
-		return err != nil || got[tp].Offset != 9
-	}, time.Second, 5*time.Millisecond)
+		require.NoError(t, err)
+		require.EqualValues(t, 9, got[tp].Offset)
+		c.net.Join(clientName, name(at))
+		require.Never(t, func() bool {
+			got, err := c.Node(at).GroupOffsets(t.Context(), "a")
+			return err != nil || got[tp].Offset != 9
+		}, time.Second, 5*time.Millisecond)
 
-	// Those who are alive go on.
-	require.NoError(t, commit(t.Context(), leat.OffsetAndMetadata{Offset: 10}))
-	resp, err = req(11).RequestWith(t.Context(), client)
-	require.NoError(t, err)
-	require.Zero(t, resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
-	got, err = c.Node(at).GroupOffsets(t.Context(), "a")
-	require.NoError(t, err)
-	require.EqualValues(t, 11, got[tp].Offset)
+		// Those who are alive go on.
+		require.NoError(t, commit(t.Context(), leat.OffsetAndMetadata{Offset: 10}))
+		resp, err = req(11).RequestWith(t.Context(), client)
+		require.NoError(t, err)
+		require.Zero(t, resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
+		got, err = c.Node(at).GroupOffsets(t.Context(), "a")
+		require.NoError(t, err)
+		require.EqualValues(t, 11, got[tp].Offset)
+	})
 }
 
 // A pooled connection stays usable when it is older than the coordinator's leadership. Only a request
 // that undoes a commit of the previous coordinator has to be retried, once.
 func TestClusterCommitOverConnectionOlderThanCoordinator(t *testing.T) {
-	c, at, commit := coordinated(t)
-	dial := func() *kafkatest.Conn {
-		raw, err := c.Dial(t.Context(), "tcp", c.ClientAddrs()[at-1])
+	synctest.Test(t, func(t *testing.T) {
+		c, at, commit := coordinated(t)
+		dial := func() *kafkatest.Conn {
+			raw, err := c.Dial(t.Context(), "tcp", c.ClientAddrs()[at-1])
+			require.NoError(t, err)
+			conn := kafkatest.Over(t, raw)
+			require.NoError(t, conn.SetDeadline(time.Now().Add(3*time.Minute)))
+			conn.Ask(kmsg.NewPtrApiVersionsRequest())
+			return conn
+		}
+		first, second, third := dial(), dial(), dial()
+		c.Isolate(at)
+		require.NoError(t, commit(t.Context(), leat.OffsetAndMetadata{Offset: 9}))
+		c.Rejoin(at)
+		require.Equal(t, at, preferredCoordinator(t, c))
+		_, err := c.Node(at).GroupOffsets(t.Context(), "a") // waits until the coordinator has loaded
 		require.NoError(t, err)
-		conn := kafkatest.Over(t, raw)
-		require.NoError(t, conn.SetDeadline(time.Now().Add(3*time.Minute)))
-		conn.Ask(kmsg.NewPtrApiVersionsRequest())
-		return conn
-	}
-	first, second, third := dial(), dial(), dial()
-	c.Isolate(at)
-	require.NoError(t, commit(t.Context(), leat.OffsetAndMetadata{Offset: 9}))
-	c.Rejoin(at)
-	require.Equal(t, at, preferredCoordinator(t, c))
-	_, err := c.Node(at).GroupOffsets(t.Context(), "a") // waits until the coordinator has loaded
-	require.NoError(t, err)
 
-	commitOver := func(conn *kafkatest.Conn, offset int64) int16 {
-		req := &kmsg.OffsetCommitRequest{Version: 2, Group: "a", Generation: -1,
-			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}}}
-		return conn.Ask(req).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
-	}
-	require.Equal(t, kerr.CoordinatorNotAvailable.Code, commitOver(first, 3))
-	require.Zero(t, commitOver(first, 3))
-	require.Zero(t, commitOver(second, 2))
-	deleted := third.Ask(&kmsg.DeleteGroupsRequest{Groups: []string{"a"}}).(*kmsg.DeleteGroupsResponse)
-	require.Zero(t, deleted.Groups[0].ErrorCode)
+		commitOver := func(conn *kafkatest.Conn, offset int64) int16 {
+			req := &kmsg.OffsetCommitRequest{Version: 2, Group: "a", Generation: -1,
+				Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}}}
+			return conn.Ask(req).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
+		}
+		require.Equal(t, kerr.CoordinatorNotAvailable.Code, commitOver(first, 3))
+		require.Zero(t, commitOver(first, 3))
+		require.Zero(t, commitOver(second, 2))
+		deleted := third.Ask(&kmsg.DeleteGroupsRequest{Groups: []string{"a"}}).(*kmsg.DeleteGroupsResponse)
+		require.Zero(t, deleted.Groups[0].ErrorCode)
+	})
 }

@@ -18,7 +18,7 @@
 // that goroutine does, or with BlockUntil for its next timer, before it
 // advances the clock again.
 //
-// ServeKafka lets Kafka's clients reach such a Log.
+// ServeKafka and ServeKafkaInMemory let Kafka's clients reach such a Log.
 //
 // # Clusters
 //
@@ -43,6 +43,10 @@
 // and calls wait for their timeouts. A killed node is gone as a machine without power
 // is; the Log that the test still has of it returns ErrClosed, after calls that were
 // under way have ended by themselves. Killed tells such a Log.
+//
+// Run a cluster inside [testing/synctest.Test]: elections and timeouts then take no real time, and a slow
+// machine cannot cause them. In a bubble, loops must sleep and sockets must not be used; docs/testing.md
+// has the rules.
 //
 // Kafka's clients in Go reach the nodes with ClientAddrs and Dial:
 //

@@ -3,6 +3,7 @@ package leattest_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/leatlog/leat"
@@ -41,29 +42,31 @@ func ExampleNew() {
 // testFailover is what a program's TestFailover may look like: the leader of its
 // partition loses power, and what was acknowledged is still there.
 func testFailover(t *testing.T) {
-	c := leattest.NewCluster(t, 3) // closed when the test ends
-	if _, err := c.Node(1).CreateTopic(t.Context(), "orders", leat.TopicConfig{}); err != nil {
-		t.Fatal(err)
-	}
-	leader := c.Leader("orders", 0)
-	other := c.Node(1 + leader%3)
-	p, err := other.NewProducer()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := p.ProduceSync(t.Context(), leat.Record{Topic: "orders", Value: []byte("kept")}); err != nil {
-		t.Fatal(err)
-	}
-	c.Kill(leader)
-	consumer, err := other.NewConsumer(leat.Assign("orders"), leat.StartAt(leat.Earliest))
-	if err != nil {
-		t.Fatal(err)
-	}
-	records, err := consumer.Poll(t.Context(), 1)
-	if err != nil || len(records) != 1 || string(records[0].Value) != "kept" {
-		t.Errorf("got %d records, error %v; want the one that was kept", len(records), err)
-	}
-	c.Start(leader) // it catches up
+	synctest.Test(t, func(t *testing.T) { // virtual time: elections and timeouts take no real time
+		c := leattest.NewCluster(t, 3) // closed when the test ends
+		if _, err := c.Node(1).CreateTopic(t.Context(), "orders", leat.TopicConfig{}); err != nil {
+			t.Fatal(err)
+		}
+		leader := c.Leader("orders", 0)
+		other := c.Node(1 + leader%3)
+		p, err := other.NewProducer()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := p.ProduceSync(t.Context(), leat.Record{Topic: "orders", Value: []byte("kept")}); err != nil {
+			t.Fatal(err)
+		}
+		c.Kill(leader)
+		consumer, err := other.NewConsumer(leat.Assign("orders"), leat.StartAt(leat.Earliest))
+		if err != nil {
+			t.Fatal(err)
+		}
+		records, err := consumer.Poll(t.Context(), 1)
+		if err != nil || len(records) != 1 || string(records[0].Value) != "kept" {
+			t.Errorf("got %d records, error %v; want the one that was kept", len(records), err)
+		}
+		c.Start(leader) // it catches up
+	})
 }
 
 func ExampleNewCluster() {

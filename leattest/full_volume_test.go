@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -19,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/batchtest"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // volumeCluster is three nodes on disks with quotas. Each record of the topic "kept" holds its offset.
@@ -89,7 +91,7 @@ func (v *volumeCluster) fill(node, size int) *leat.DiskFullError {
 
 func (v *volumeCluster) await(what string, cond func() bool) {
 	v.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(time.Second) {
 		require.True(v.t, time.Now().Before(deadline), "waiting until %s; used: %d, %d, %d",
 			what, v.node(1).disk.Used(), v.node(2).disk.Used(), v.node(3).disk.Used())
 	}
@@ -141,45 +143,50 @@ func TestClusterFullVolume(t *testing.T) {
 		"all":       func(int) []int { return []int{1, 2, 3} },
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "leader" || name == "all" {
+				testenv.SoakOnly(t, "takes seconds")
+			}
 			t.Parallel()
-			v := newVolumeCluster(t, 1, 32<<20, 32<<20, 32<<20)
-			leader := v.Leader("big", 0)
-			other := (leader+1)%3 + 1
-			for i := range 60 {
-				require.Nil(t, v.produce(other, []string{"big", "big", "big", "big", "big", "kept"}[i%6], 130<<10))
-			}
-			nodes := occupied(leader)
-			for _, id := range nodes {
-				v.node(id).disk.Occupy()
-			}
-			update := func() error {
-				return v.Node(other).Update(t.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "big"}) })
-			}
-			if len(nodes) == 1 { // the majority continues, with more than the full node can take
-				for i := range 40 {
-					require.Nil(t, v.produce(1+i%3, []string{"big", "big", "big", "kept"}[i%4], 130<<10))
+			synctest.Test(t, func(t *testing.T) {
+				v := newVolumeCluster(t, 1, 32<<20, 32<<20, 32<<20)
+				leader := v.Leader("big", 0)
+				other := (leader+1)%3 + 1
+				for i := range 60 {
+					require.Nil(t, v.produce(other, []string{"big", "big", "big", "big", "big", "kept"}[i%6], 130<<10))
 				}
-				require.True(t, v.Node(nodes[0]).Metrics().Storage.DiskFull)
-				require.NoError(t, update())
-				healthy := v.Node(v.Leader("big", 0))
-				v.await("the partitions are under-replicated", func() bool { return healthy.Metrics().Cluster.UnderReplicatedPartitions >= 2 })
-				info, err := healthy.ClusterInfo(t.Context())
-				require.NoError(t, err)
-				require.Contains(t, fmt.Sprint(info.Troubles), fmt.Sprintf("disk full: %s on node %d", clusterDir, nodes[0]))
-			} else {
-				require.Contains(t, nodes, int(v.fill(other, 10<<10).Node))
-				require.NotNil(t, v.produce(leader, "big", 8))
-				require.ErrorIs(t, update(), leat.ErrDiskFull)
-			}
-			require.NoError(t, v.Node(other).SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "kept"}: {Offset: 1}}))
+				nodes := occupied(leader)
+				for _, id := range nodes {
+					v.node(id).disk.Occupy()
+				}
+				update := func() error {
+					return v.Node(other).Update(t.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "big"}) })
+				}
+				if len(nodes) == 1 { // the majority continues, with more than the full node can take
+					for i := range 40 {
+						require.Nil(t, v.produce(1+i%3, []string{"big", "big", "big", "kept"}[i%4], 130<<10))
+					}
+					require.True(t, v.Node(nodes[0]).Metrics().Storage.DiskFull)
+					require.NoError(t, update())
+					healthy := v.Node(v.Leader("big", 0))
+					v.await("the partitions are under-replicated", func() bool { return healthy.Metrics().Cluster.UnderReplicatedPartitions >= 2 })
+					info, err := healthy.ClusterInfo(t.Context())
+					require.NoError(t, err)
+					require.Contains(t, fmt.Sprint(info.Troubles), fmt.Sprintf("disk full: %s on node %d", clusterDir, nodes[0]))
+				} else {
+					require.Contains(t, nodes, int(v.fill(other, 10<<10).Node))
+					require.NotNil(t, v.produce(leader, "big", 8))
+					require.ErrorIs(t, update(), leat.ErrDiskFull)
+				}
+				require.NoError(t, v.Node(other).SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "kept"}: {Offset: 1}}))
 
-			v.Kill(nodes[0])
-			v.Start(nodes[0])
-			require.NoError(t, v.Node(other).DeleteTopic(t.Context(), "big"))
-			if len(nodes) == 1 {
-				v.node(nodes[0]).disk.Vacate() // it has no space for what it has missed
-			}
-			v.verify()
+				v.Kill(nodes[0])
+				v.Start(nodes[0])
+				require.NoError(t, v.Node(other).DeleteTopic(t.Context(), "big"))
+				if len(nodes) == 1 {
+					v.node(nodes[0]).disk.Vacate() // it has no space for what it has missed
+				}
+				v.verify()
+			})
 		})
 	}
 }
@@ -187,63 +194,69 @@ func TestClusterFullVolume(t *testing.T) {
 // TestClusterFillsItself fills all volumes with records, in topics that share files but no shard.
 func TestClusterFillsItself(t *testing.T) {
 	t.Parallel()
-	v := newVolumeCluster(t, 4, 24<<20, 24<<20, 24<<20)
-	v.fill(1, 130<<10)
-	require.NoError(t, v.Node(1).DeleteTopic(t.Context(), "big"))
-	v.await("the space is free", func() bool {
-		return max(v.node(1).disk.Used(), v.node(2).disk.Used(), v.node(3).disk.Used()) < 9<<20
+	synctest.Test(t, func(t *testing.T) {
+		v := newVolumeCluster(t, 4, 24<<20, 24<<20, 24<<20)
+		v.fill(1, 130<<10)
+		require.NoError(t, v.Node(1).DeleteTopic(t.Context(), "big"))
+		v.await("the space is free", func() bool {
+			return max(v.node(1).disk.Used(), v.node(2).disk.Used(), v.node(3).disk.Used()) < 9<<20
+		})
+		v.verify()
 	})
-	v.verify()
 }
 
 // TestFollowerCatchesUpOnFullVolume restarts a node that has missed more than its volume can take.
 func TestFollowerCatchesUpOnFullVolume(t *testing.T) {
 	t.Parallel()
-	v := newVolumeCluster(t, 1, 128<<20, 128<<20, 12<<20)
-	require.Nil(t, v.produce(1, "kept", 8))
-	v.verify()
-	v.Stop(3)
-	for range 110 {
-		require.Nil(t, v.produce(1, "big", 130<<10))
-	}
-	v.Start(3)
-	v.await("node 3 is full", func() bool { return v.Node(3).Metrics().Storage.DiskFull })
-	require.Nil(t, v.produce(1, "kept", 8))
-	require.NoError(t, v.Node(1).DeleteTopic(t.Context(), "big"))
-	v.verify()
+	synctest.Test(t, func(t *testing.T) {
+		v := newVolumeCluster(t, 1, 128<<20, 128<<20, 12<<20)
+		require.Nil(t, v.produce(1, "kept", 8))
+		v.verify()
+		v.Stop(3)
+		for range 110 {
+			require.Nil(t, v.produce(1, "big", 130<<10))
+		}
+		v.Start(3)
+		v.await("node 3 is full", func() bool { return v.Node(3).Metrics().Storage.DiskFull })
+		require.Nil(t, v.produce(1, "kept", 8))
+		require.NoError(t, v.Node(1).DeleteTopic(t.Context(), "big"))
+		v.verify()
+	})
 }
 
 // TestKafkaOnFullVolume checks the response to Produce, and that an open transaction can commit.
 func TestKafkaOnFullVolume(t *testing.T) {
 	t.Parallel()
-	v := newVolumeCluster(t, 1, 32<<20, 32<<20, 32<<20)
-	client, err := kgo.NewClient(kgo.SeedBrokers(v.ClientAddrs()...), kgo.Dialer(v.Dial), kgo.TransactionalID("t"))
-	require.NoError(t, err)
-	defer client.Close()
-	require.NoError(t, client.BeginTransaction())
-	require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "big"}).FirstErr())
-	for id := 1; id <= 3; id++ {
-		v.node(id).disk.Occupy()
-	}
-	v.fill(1, 10<<10)
-	require.NoError(t, client.EndTransaction(t.Context(), kgo.TryCommit))
-
-	topic, err := v.Node(1).Topic(t.Context(), "big")
-	require.NoError(t, err)
-	plain, err := kgo.NewClient(kgo.SeedBrokers(v.ClientAddrs()...), kgo.Dialer(v.Dial))
-	require.NoError(t, err)
-	defer plain.Close()
-	var p kmsg.ProduceResponseTopicPartition
-	v.await("the leader responds", func() bool {
-		req := kmsg.NewPtrProduceRequest()
-		req.Acks, req.TimeoutMillis = -1, 10_000
-		req.Topics = []kmsg.ProduceRequestTopic{{Topic: "big", TopicID: topic.ID(),
-			Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batchtest.OfValues(t, recordbatch.FinishOptions{ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1}, time.Now().UnixMilli(), "v")}}}}
-		resp, err := req.RequestWith(t.Context(), plain.Broker(v.Leader("big", 0)))
+	synctest.Test(t, func(t *testing.T) {
+		v := newVolumeCluster(t, 1, 32<<20, 32<<20, 32<<20)
+		client, err := kgo.NewClient(kgo.SeedBrokers(v.ClientAddrs()...), kgo.Dialer(v.Dial), kgo.TransactionalID("t"))
 		require.NoError(t, err)
-		p = resp.Topics[0].Partitions[0]
-		return p.ErrorCode != kerr.NotLeaderForPartition.Code
+		defer client.Close()
+		require.NoError(t, client.BeginTransaction())
+		require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "big"}).FirstErr())
+		for id := 1; id <= 3; id++ {
+			v.node(id).disk.Occupy()
+		}
+		v.fill(1, 10<<10)
+		require.NoError(t, client.EndTransaction(t.Context(), kgo.TryCommit))
+
+		topic, err := v.Node(1).Topic(t.Context(), "big")
+		require.NoError(t, err)
+		plain, err := kgo.NewClient(kgo.SeedBrokers(v.ClientAddrs()...), kgo.Dialer(v.Dial))
+		require.NoError(t, err)
+		defer plain.Close()
+		var p kmsg.ProduceResponseTopicPartition
+		v.await("the leader responds", func() bool {
+			req := kmsg.NewPtrProduceRequest()
+			req.Acks, req.TimeoutMillis = -1, 10_000
+			req.Topics = []kmsg.ProduceRequestTopic{{Topic: "big", TopicID: topic.ID(),
+				Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batchtest.OfValues(t, recordbatch.FinishOptions{ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1}, time.Now().UnixMilli(), "v")}}}}
+			resp, err := req.RequestWith(t.Context(), plain.Broker(v.Leader("big", 0)))
+			require.NoError(t, err)
+			p = resp.Topics[0].Partitions[0]
+			return p.ErrorCode != kerr.NotLeaderForPartition.Code
+		})
+		require.Equal(t, kerr.KafkaStorageError.Code, p.ErrorCode)
+		require.Contains(t, *p.ErrorMessage, "disk full: "+clusterDir+" on node ")
 	})
-	require.Equal(t, kerr.KafkaStorageError.Code, p.ErrorCode)
-	require.Contains(t, *p.ErrorMessage, "disk full: "+clusterDir+" on node ")
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -53,36 +54,38 @@ func (c *losingConn) Read(b []byte) (int, error) {
 // A change of a topic is made, and the answer is lost. That it is asked for again neither fails
 // nor makes it twice.
 func TestClusterChangesOfTopicsWhoseAnswerIsLost(t *testing.T) {
-	var networks [4]losingNetwork
-	c := NewCluster(t, 3, WithNodeConfig(func(id int, cfg *leat.Config) {
-		networks[id].Network = cfg.Machine.Network
-		cfg.Machine.Network = &networks[id]
-	}))
-	ctx := t.Context()
-	info, err := c.Node(1).ClusterInfo(ctx)
-	require.NoError(t, err)
-	id := int(info.Controller)%3 + 1
-	l := c.Node(id)
-	losing := func(mark string, change func() error) {
-		t.Helper()
-		networks[id].mark.Store(&mark)
-		require.NoError(t, change())
-		require.Nil(t, networks[id].mark.Load(), "no answer was lost")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		var networks [4]losingNetwork
+		c := NewCluster(t, 3, WithNodeConfig(func(id int, cfg *leat.Config) {
+			networks[id].Network = cfg.Machine.Network
+			cfg.Machine.Network = &networks[id]
+		}))
+		ctx := t.Context()
+		info, err := c.Node(1).ClusterInfo(ctx)
+		require.NoError(t, err)
+		id := int(info.Controller)%3 + 1
+		l := c.Node(id)
+		losing := func(mark string, change func() error) {
+			t.Helper()
+			networks[id].mark.Store(&mark)
+			require.NoError(t, change())
+			require.Nil(t, networks[id].mark.Load(), "no answer was lost")
+		}
 
-	var topic *leat.Topic
-	losing("orders", func() (err error) {
-		topic, err = l.CreateTopic(ctx, "orders", leat.TopicConfig{Partitions: 1, MaxMessageBytes: 1000})
-		return err
+		var topic *leat.Topic
+		losing("orders", func() (err error) {
+			topic, err = l.CreateTopic(ctx, "orders", leat.TopicConfig{Partitions: 1, MaxMessageBytes: 1000})
+			return err
+		})
+		of := topic.ID()
+		losing(string(of[:]), func() error {
+			return l.AlterTopic(ctx, "orders", func(cfg *leat.TopicConfig) { cfg.MaxMessageBytes++ })
+		})
+		require.Equal(t, 1001, topic.Config().MaxMessageBytes)
+		losing(string(of[:]), func() error { return l.AddPartitions(ctx, "orders", 3) })
+		require.Equal(t, 3, topic.NumPartitions())
+		losing(string(of[:]), func() error { return l.DeleteTopic(ctx, "orders") })
+		_, err = l.Topic(ctx, "orders")
+		require.ErrorIs(t, err, leat.ErrUnknownTopic)
 	})
-	of := topic.ID()
-	losing(string(of[:]), func() error {
-		return l.AlterTopic(ctx, "orders", func(cfg *leat.TopicConfig) { cfg.MaxMessageBytes++ })
-	})
-	require.Equal(t, 1001, topic.Config().MaxMessageBytes)
-	losing(string(of[:]), func() error { return l.AddPartitions(ctx, "orders", 3) })
-	require.Equal(t, 3, topic.NumPartitions())
-	losing(string(of[:]), func() error { return l.DeleteTopic(ctx, "orders") })
-	_, err = l.Topic(ctx, "orders")
-	require.ErrorIs(t, err, leat.ErrUnknownTopic)
 }

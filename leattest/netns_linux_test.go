@@ -21,6 +21,7 @@ import (
 
 	"github.com/leatlog/leat/internal/history"
 	"github.com/leatlog/leat/internal/procs"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // insideEnv is set in the process that has a network of its own.
@@ -33,9 +34,7 @@ const insideEnv = "LEAT_TEST_NAMESPACES"
 // The test runs itself again in a namespace for networks and one for mounts, and the
 // bridge and the nodes' namespaces are made there: when that process is gone, so are they.
 func TestNetworkNamespaces(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs three processes for some ten seconds")
-	}
+	testenv.SoakOnly(t, "starts processes")
 	if os.Getenv(insideEnv) == "" {
 		runInside(t)
 		return

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -23,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/history"
 	"github.com/leatlog/leat/internal/procs"
 	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // runNode is a child: a node of a cluster on the machine's disk and network. Its
@@ -117,9 +117,7 @@ func (c *processCluster) leader() int {
 // stops the leader with SIGSTOP, while a client of Kafka's protocol produces, and sees that
 // what was acknowledged is there.
 func TestProcesses(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs three processes for some ten seconds")
-	}
+	testenv.SoakOnly(t, "starts processes")
 	c := &processCluster{t: t, dir: t.TempDir(), raft: addrtest.FreeN(t, 3), clients: addrtest.FreeN(t, 3), nodes: make([]*procs.Proc, 3)}
 	c.start(1, 2, 3)
 	h := history.New(1)
@@ -230,5 +228,5 @@ func (c *processCluster) read(h *history.History, number int32) (history.Replica
 
 func TestMain(m *testing.M) {
 	procs.Main(map[string]func(*procs.Child) error{"node": runNode})
-	os.Exit(m.Run())
+	testenv.Main(m)
 }

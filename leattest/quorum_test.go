@@ -2,6 +2,7 @@ package leattest
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,43 +17,45 @@ import (
 // most leaders are known to a node only from heartbeat responses.
 func TestNodeReportsLostQuorum(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, 3, WithNodeConfig(func(_ int, cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 3, HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout}
-	}))
-	ctx := kafkatest.Context(t)
-	_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 3, ReplicationFactor: 1})
-	require.NoError(t, err)
-	c.Partition([]int{1}, []int{2}, []int{3})
-	for id := 1; id <= 3; id++ {
-		l := c.Node(id)
-		require.Eventually(t, func() bool { return l.Metrics().Cluster.NoQuorum }, time.Minute, 10*time.Millisecond)
-		require.ErrorIs(t, l.Ready(ctx), leat.ErrNoQuorum)
-		_, err := l.Topic(ctx, "created-elsewhere")
-		require.ErrorIs(t, err, leat.ErrNoQuorum)
-		require.ErrorIs(t, err, leat.ErrUnknownTopic)
-		require.GreaterOrEqual(t, l.Metrics().Cluster.OfflinePartitions, 2)
-
-		info, err := l.ClusterInfo(ctx)
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, WithNodeConfig(func(_ int, cfg *leat.Config) {
+			cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 3, HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout}
+		}))
+		ctx := kafkatest.Context(t)
+		_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 3, ReplicationFactor: 1})
 		require.NoError(t, err)
-		require.True(t, info.NoQuorum)
-		require.Zero(t, info.Controller)
-		require.Len(t, info.Troubles, 1)
-		require.Contains(t, info.Troubles[0], "no quorum")
-		for _, n := range info.Nodes {
-			if int(n.ID) != id {
-				require.NotEqual(t, "active", n.State)
-				require.Zero(t, n.Leaders)
+		c.Partition([]int{1}, []int{2}, []int{3})
+		for id := 1; id <= 3; id++ {
+			l := c.Node(id)
+			require.Eventually(t, func() bool { return l.Metrics().Cluster.NoQuorum }, time.Minute, 10*time.Millisecond)
+			require.ErrorIs(t, l.Ready(ctx), leat.ErrNoQuorum)
+			_, err := l.Topic(ctx, "created-elsewhere")
+			require.ErrorIs(t, err, leat.ErrNoQuorum)
+			require.ErrorIs(t, err, leat.ErrUnknownTopic)
+			require.GreaterOrEqual(t, l.Metrics().Cluster.OfflinePartitions, 2)
+
+			info, err := l.ClusterInfo(ctx)
+			require.NoError(t, err)
+			require.True(t, info.NoQuorum)
+			require.Zero(t, info.Controller)
+			require.Len(t, info.Troubles, 1)
+			require.Contains(t, info.Troubles[0], "no quorum")
+			for _, n := range info.Nodes {
+				if int(n.ID) != id {
+					require.NotEqual(t, "active", n.State)
+					require.Zero(t, n.Leaders)
+				}
 			}
-		}
 
-		client := kafkatest.Client(t, c.ClientAddrs()[id-1], kgo.Dialer(c.Dial))
-		m, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, client.SeedBrokers()[0])
-		require.NoError(t, err)
-		require.EqualValues(t, -1, m.ControllerID)
-	}
-	c.Heal()
-	for id := 1; id <= 3; id++ {
-		l := c.Node(id)
-		require.Eventually(t, func() bool { return l.Ready(ctx) == nil && !l.Metrics().Cluster.NoQuorum }, time.Minute, 10*time.Millisecond)
-	}
+			client := kafkatest.Client(t, c.ClientAddrs()[id-1], kgo.Dialer(c.Dial))
+			m, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, client.SeedBrokers()[0])
+			require.NoError(t, err)
+			require.EqualValues(t, -1, m.ControllerID)
+		}
+		c.Heal()
+		for id := 1; id <= 3; id++ {
+			l := c.Node(id)
+			require.Eventually(t, func() bool { return l.Ready(ctx) == nil && !l.Metrics().Cluster.NoQuorum }, time.Minute, 10*time.Millisecond)
+		}
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -152,67 +153,73 @@ func (c *Cluster) rotStopped(t *testing.T, id int, values ...int) {
 // TestDamagedReplicas damages the replicas of a partition on two nodes of three, in different places, while it is
 // written to. A reader at each of them gets everything, and in the end all is whole.
 func TestDamagedReplicas(t *testing.T) {
-	var r repairs
-	c := NewCluster(t, 3, r.config(nil))
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	produceLarge(t, c.Node(1), 0, 30)
-	lead := c.Leader("t", 0)
-	other := 1 + lead%3
-	c.rotStopped(t, other, 7)
-	c.rotStopped(t, lead, 20)
-	var load sync.WaitGroup
-	load.Go(func() { produceLarge(t, c.Node(other), 30, 60) })
-	requireLarge(t, c.Node(other), 30)
-	requireLarge(t, c.Node(lead), 30)
-	for _, id := range []int{other, lead} {
-		r.meet(t, c, id, 30, 0)
-		r.await(t, 1, fmt.Sprintf("replaced on %d: [t/0]", id))
-	}
-	load.Wait()
-	for id := 1; id <= 3; id++ {
-		requireLarge(t, c.Node(id), 60)
-		info, err := c.Node(id).ClusterInfo(t.Context())
+	synctest.Test(t, func(t *testing.T) {
+		var r repairs
+		c := NewCluster(t, 3, r.config(nil))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
-		require.Empty(t, info.Troubles)
-	}
-	require.EqualValues(t, 1, c.Node(other).Metrics().Cluster.ReplicasReplaced)
-	c.Stop(1 + (lead+1)%3) // the one that was whole all the time
-	for _, id := range []int{other, lead} {
-		requireLarge(t, c.Node(id), 60)
-	}
+		produceLarge(t, c.Node(1), 0, 30)
+		lead := c.Leader("t", 0)
+		other := 1 + lead%3
+		c.rotStopped(t, other, 7)
+		c.rotStopped(t, lead, 20)
+		var load sync.WaitGroup
+		load.Go(func() { produceLarge(t, c.Node(other), 30, 60) })
+		requireLarge(t, c.Node(other), 30)
+		requireLarge(t, c.Node(lead), 30)
+		for _, id := range []int{other, lead} {
+			r.meet(t, c, id, 30, 0)
+			r.await(t, 1, fmt.Sprintf("replaced on %d: [t/0]", id))
+		}
+		load.Wait()
+		for id := 1; id <= 3; id++ {
+			requireLarge(t, c.Node(id), 60)
+			info, err := c.Node(id).ClusterInfo(t.Context())
+			require.NoError(t, err)
+			require.Empty(t, info.Troubles)
+		}
+		require.EqualValues(t, 1, c.Node(other).Metrics().Cluster.ReplicasReplaced)
+		c.Stop(1 + (lead+1)%3) // the one that was whole all the time
+		for _, id := range []int{other, lead} {
+			requireLarge(t, c.Node(id), 60)
+		}
+	})
 }
 
 // TestDamagedTable damages a table of the database, which is of several partitions: only the replicas are replaced
 // that something is damaged of.
 func TestDamagedTable(t *testing.T) {
-	var r repairs
-	c := NewCluster(t, 3, r.config(func(cfg *leat.Config) { cfg.Machine.ApartBytes = 0 }))
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 3})
-	require.NoError(t, err)
-	p, err := c.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
-	require.NoError(t, err)
-	for i := range 60 {
-		_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: int32(i % 3), Value: large(i)})
+	synctest.Test(t, func(t *testing.T) {
+		var r repairs
+		c := NewCluster(t, 3, r.config(func(cfg *leat.Config) { cfg.Machine.ApartBytes = 0 }))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 3})
 		require.NoError(t, err)
-	}
-	require.NoError(t, p.Close())
-	c.rotStopped(t, 2, 31)
-	r.meet(t, c, 2, 60, 1)
-	r.await(t, 1, "replaced on 2: [t/1]")
-	require.EqualValues(t, 1, c.Node(2).Metrics().Cluster.ReplicasReplaced)
+		p, err := c.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+		require.NoError(t, err)
+		for i := range 60 {
+			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: int32(i % 3), Value: large(i)})
+			require.NoError(t, err)
+		}
+		require.NoError(t, p.Close())
+		c.rotStopped(t, 2, 31)
+		r.meet(t, c, 2, 60, 1)
+		r.await(t, 1, "replaced on 2: [t/1]")
+		require.EqualValues(t, 1, c.Node(2).Metrics().Cluster.ReplicasReplaced)
+	})
 }
 
 // TestScrubReplaces has damage found by no reader.
 func TestScrubReplaces(t *testing.T) {
-	var r repairs
-	c := NewCluster(t, 3, r.config(func(cfg *leat.Config) { cfg.Machine.ScrubDelay = 2 * time.Second }))
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	produceLarge(t, c.Node(1), 0, 10)
-	c.rot(t, 2, 5)
-	r.await(t, 1, "replaced on 2: [t/0]")
-	requireLarge(t, c.Node(2), 10)
+	synctest.Test(t, func(t *testing.T) {
+		var r repairs
+		c := NewCluster(t, 3, r.config(func(cfg *leat.Config) { cfg.Machine.ScrubDelay = 2 * time.Second }))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		produceLarge(t, c.Node(1), 0, 10)
+		c.rot(t, 2, 5)
+		r.await(t, 1, "replaced on 2: [t/0]")
+		requireLarge(t, c.Node(2), 10)
+	})
 }
 
 // awaitTrouble returns what a node knows of the cluster once that has a trouble.
@@ -237,68 +244,72 @@ func awaitTrouble(t *testing.T, l *leat.Log, begin string) leat.ClusterInfo {
 // TestDeadNode has the replicas of a node rebuilt on others, while the controller changes. It comes back, and gets some
 // again.
 func TestDeadNode(t *testing.T) {
-	var r repairs
-	c := NewCluster(t, 4, r.config(func(cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout, ReplaceAfter: 2 * sessionTimeout, ReplicationFactor: 3}
-	}))
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 4})
-	require.NoError(t, err)
-	_, err = c.Node(1).CreateTopic(t.Context(), "u", leat.TopicConfig{Partitions: 4})
-	require.NoError(t, err)
-	c.Kill(2)
-	r.await(t, 3, "2 is dead")
-	info, err := c.Node(1).ClusterInfo(t.Context())
-	require.NoError(t, err)
-	c.Restart(max(1, int(info.Controller))) // nothing is rebuilt while it is away: that is half of all nodes
-	r.await(t, 2, "2 was replaced")
-	info = awaitTrouble(t, c.Node(1), "node 2 has been dead for long and its replicas were rebuilt")
-	for _, s := range info.Shards {
-		for _, r := range s.Replicas {
-			require.True(t, s.Kind == "metadata" || r.Node != 2, "%+v", s)
-		}
-	}
-	c.Start(2)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for {
-		info, err := c.Node(2).ClusterInfo(ctx)
+	synctest.Test(t, func(t *testing.T) {
+		var r repairs
+		c := NewCluster(t, 4, r.config(func(cfg *leat.Config) {
+			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout, ReplaceAfter: 2 * sessionTimeout, ReplicationFactor: 3}
+		}))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 4})
 		require.NoError(t, err)
-		i := slices.IndexFunc(info.Nodes, func(n leat.NodeInfo) bool { return n.ID == 2 })
-		if len(info.Troubles) == 0 && info.Nodes[i].Replicas > 0 && !slices.ContainsFunc(info.Shards, func(s leat.ShardInfo) bool { return s.Moving }) {
-			break
+		_, err = c.Node(1).CreateTopic(t.Context(), "u", leat.TopicConfig{Partitions: 4})
+		require.NoError(t, err)
+		c.Kill(2)
+		r.await(t, 3, "2 is dead")
+		info, err := c.Node(1).ClusterInfo(t.Context())
+		require.NoError(t, err)
+		c.Restart(max(1, int(info.Controller))) // nothing is rebuilt while it is away: that is half of all nodes
+		r.await(t, 2, "2 was replaced")
+		info = awaitTrouble(t, c.Node(1), "node 2 has been dead for long and its replicas were rebuilt")
+		for _, s := range info.Shards {
+			for _, r := range s.Replicas {
+				require.True(t, s.Kind == "metadata" || r.Node != 2, "%+v", s)
+			}
 		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("node 2 gets no replicas: %+v, %q", info.Nodes, info.Troubles)
-		case <-time.After(20 * time.Millisecond):
+		c.Start(2)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for {
+			info, err := c.Node(2).ClusterInfo(ctx)
+			require.NoError(t, err)
+			i := slices.IndexFunc(info.Nodes, func(n leat.NodeInfo) bool { return n.ID == 2 })
+			if len(info.Troubles) == 0 && info.Nodes[i].Replicas > 0 && !slices.ContainsFunc(info.Shards, func(s leat.ShardInfo) bool { return s.Moving }) {
+				break
+			}
+			select {
+			case <-ctx.Done():
+				t.Fatalf("node 2 gets no replicas: %+v, %q", info.Nodes, info.Troubles)
+			case <-time.After(20 * time.Millisecond):
+			}
 		}
-	}
+	})
 }
 
 // TestFailingDisk damages more replicas of a node than are replaced within an hour: the rest waits, and people are told.
 func TestFailingDisk(t *testing.T) {
-	var r repairs
-	c := NewCluster(t, 3, r.config(nil))
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 4})
-	require.NoError(t, err)
-	p, err := c.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
-	require.NoError(t, err)
-	for i := range 4 {
-		_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: int32(i), Value: large(i)})
+	synctest.Test(t, func(t *testing.T) {
+		var r repairs
+		c := NewCluster(t, 3, r.config(nil))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 4})
 		require.NoError(t, err)
-	}
-	require.NoError(t, p.Close())
-	c.rotStopped(t, 2, 0, 1, 2, 3)
-	r.meet(t, c, 2, 4, 0, 1, 2, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for m := c.Node(2).Metrics().Cluster; !m.DiskAlarm || m.ReplicasReplaced < 3; m = c.Node(2).Metrics().Cluster {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("no alarm: %+v", m)
-		case <-time.After(10 * time.Millisecond):
+		p, err := c.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+		require.NoError(t, err)
+		for i := range 4 {
+			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: int32(i), Value: large(i)})
+			require.NoError(t, err)
 		}
-	}
-	awaitTrouble(t, c.Node(2), "the disk of node 2 is failing")
-	require.EqualValues(t, 3, c.Node(2).Metrics().Cluster.ReplicasReplaced)
+		require.NoError(t, p.Close())
+		c.rotStopped(t, 2, 0, 1, 2, 3)
+		r.meet(t, c, 2, 4, 0, 1, 2, 3)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for m := c.Node(2).Metrics().Cluster; !m.DiskAlarm || m.ReplicasReplaced < 3; m = c.Node(2).Metrics().Cluster {
+			select {
+			case <-ctx.Done():
+				t.Fatalf("no alarm: %+v", m)
+			case <-time.After(10 * time.Millisecond):
+			}
+		}
+		awaitTrouble(t, c.Node(2), "the disk of node 2 is failing")
+		require.EqualValues(t, 3, c.Node(2).Metrics().Cluster.ReplicasReplaced)
+	})
 }

@@ -17,12 +17,13 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/raftmeta"
 )
 
 var (
 	yearsSeed     = flag.Uint64("leat.years-seed", 0, "seed of TestYears; 0 takes a new one")
-	yearsDuration = flag.Duration("leat.years-duration", 0, "how long TestYears runs: an hour is a year; default 6s, and 3s with -short")
+	yearsDuration = flag.Duration("leat.years-duration", 6*time.Second, "how long TestYears runs: an hour is a year")
 )
 
 // yearsSpeed is by how much the nodes' clocks are too fast.
@@ -89,17 +90,12 @@ const (
 // short, so that they are always about to be cut; and its numbers are those of a cluster
 // that is old. Nothing fails but that nodes are restarted and replaced in turn.
 func TestYears(t *testing.T) {
+	testenv.SoakOnly(t, "uses the real clock and new seeds")
 	seed, duration := *yearsSeed, *yearsDuration
 	if seed == 0 {
 		seed = rand.Uint64() >> 1
 	}
-	if duration == 0 {
-		duration = 6 * time.Second
-		if testing.Short() {
-			duration = 3 * time.Second
-		}
-	}
-	t.Logf("replay with: go test ./leattest -run 'TestYears$' -timeout 0 -leat.years-seed=%d -leat.years-duration=%v", seed, duration)
+	t.Logf("replay with: make years SEED=%d DURATION=%v", seed, duration)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	// Some hours before a number of seconds or days is full, or a leap day.
 	start := []time.Time{

@@ -20,6 +20,7 @@ import (
 
 	"github.com/leatlog/leat/internal/addrtest"
 	"github.com/leatlog/leat/internal/history"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 var (
@@ -42,9 +43,7 @@ const (
 // TestPower takes the power from the machine of a Log and from those of a cluster that it becomes, again and
 // again while clients use them, and sees that nothing is lost of what these were told.
 func TestPower(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs for some twenty seconds")
-	}
+	testenv.SoakOnly(t, "uses the real clock and new seeds")
 	seed := cmp.Or(*powerSeed, rand.Uint64()>>1)
 	for range *powerSeeds {
 		if !t.Run(fmt.Sprint(seed), func(t *testing.T) { runPower(t, seed) }) {

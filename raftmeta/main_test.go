@@ -3,7 +3,7 @@ package raftmeta
 import (
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { testenv.Main(m) }

@@ -8,11 +8,13 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -106,93 +108,96 @@ func TestChaos(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
-			rng := rand.New(rand.NewPCG(seed, 5))
-			c := newDataCluster(t, 3, func(c *Config) { c.SnapshotEntries, c.LogTailEntries = 64, 32 })
-			var clients []*chaosClient
-			for i := range base.PartitionID(4) {
-				c.createPartition(100 + i)
-				clients = append(clients, &chaosClient{c: c, partition: 100 + i})
-			}
-			if seed > 0 { // a shard that is old
-				for _, m := range c.nodes {
-					if err := m.data.ReadIndex(t.Context()); err != nil { // it has all partitions
-						t.Fatal(err)
+			synctest.Test(t, func(t *testing.T) {
+				rng := rand.New(rand.NewPCG(seed, 5))
+				c := newDataCluster(t, 3, func(c *Config) { c.SnapshotEntries, c.LogTailEntries = 64, 32 })
+				var clients []*chaosClient
+				for i := range base.PartitionID(4) {
+					c.createPartition(100 + i)
+					clients = append(clients, &chaosClient{c: c, partition: 100 + i})
+				}
+				if seed > 0 { // a shard that is old
+					for _, m := range c.nodes {
+						if err := m.data.ReadIndex(t.Context()); err != nil { // it has all partitions
+							t.Fatal(err)
+						}
+					}
+					for _, m := range c.nodes {
+						m.close()
+					}
+					old := []base.RaftIndex{math.MaxUint32 - 100, math.MaxInt64 - 100}[seed-1]
+					for _, m := range c.nodes {
+						m.age(old, math.MaxInt32-5)
+						m.open()
+					}
+					for _, m := range c.nodes {
+						m.startData(ShardConfig{Replica: base.ReplicaID(m.id)})
 					}
 				}
-				for _, m := range c.nodes {
-					m.close()
+				c.net.SlowAll(faultnet.Conditions{Latency: 5 * time.Millisecond}) // or the load would stop the clock
+				stop := make(chan struct{})
+				failed := make(chan error, len(clients))
+				var wg sync.WaitGroup
+				for _, x := range clients {
+					wg.Go(func() { failed <- x.run(stop) })
 				}
-				old := []base.RaftIndex{math.MaxUint32 - 100, math.MaxInt64 - 100}[seed-1]
-				for _, m := range c.nodes {
-					m.age(old, math.MaxInt32-5)
-					m.open()
-				}
-				for _, m := range c.nodes {
-					m.startData(ShardConfig{Replica: base.ReplicaID(m.id)})
-				}
-			}
-			stop := make(chan struct{})
-			failed := make(chan error, len(clients))
-			var wg sync.WaitGroup
-			for _, x := range clients {
-				wg.Go(func() { failed <- x.run(stop) })
-			}
-			names := []string{"node1", "node2", "node3"}
-			for range 12 {
-				victim := c.nodes[rng.IntN(3)]
-				switch rng.IntN(6) {
-				case 0:
-					c.net.Isolate(fmt.Sprintf("node%d", victim.id))
-				case 1:
-					c.net.CutOneWay(names[rng.IntN(3)], names[rng.IntN(3)])
-				case 2:
-					c.net.OneWayRing(names...)
-				case 3:
-					c.net.ResetAll()
-				case 4, 5: // the process is killed, or its machine loses power
-					c.mu.Lock()
-					victim.data = nil
-					c.mu.Unlock()
-					if rng.IntN(2) == 0 {
-						victim.powerOff(50 * rng.IntN(3))
-						victim.close()
-						victim.powerOn()
-					} else {
-						victim.close()
+				names := []string{"node1", "node2", "node3"}
+				for range 12 {
+					victim := c.nodes[rng.IntN(3)]
+					switch rng.IntN(6) {
+					case 0:
+						c.net.Isolate(fmt.Sprintf("node%d", victim.id))
+					case 1:
+						c.net.CutOneWay(names[rng.IntN(3)], names[rng.IntN(3)])
+					case 2:
+						c.net.OneWayRing(names...)
+					case 3:
+						c.net.ResetAll()
+					case 4, 5: // the process is killed, or its machine loses power
+						c.mu.Lock()
+						victim.data = nil
+						c.mu.Unlock()
+						if rng.IntN(2) == 0 {
+							victim.powerOff(50 * rng.IntN(3))
+							victim.close()
+							victim.powerOn()
+						} else {
+							victim.close()
+						}
+						time.Sleep(time.Duration(rng.IntN(300)) * time.Millisecond)
+						victim.open()
+						s, err := victim.node.StartData(ShardConfig{Shard: dataShard, Replica: base.ReplicaID(victim.id)})
+						if err != nil {
+							t.Error(err)
+							break
+						}
+						c.mu.Lock()
+						victim.data = s
+						c.mu.Unlock()
 					}
-					time.Sleep(time.Duration(rng.IntN(300)) * time.Millisecond)
-					victim.open()
-					s, err := victim.node.StartData(ShardConfig{Shard: dataShard, Replica: base.ReplicaID(victim.id)})
-					if err != nil {
+					time.Sleep(time.Duration(100+rng.IntN(400)) * time.Millisecond)
+					c.net.Heal()
+				}
+				close(stop)
+				wg.Wait()
+				for range clients {
+					if err := <-failed; err != nil {
 						t.Error(err)
-						break
 					}
-					c.mu.Lock()
-					victim.data = s
-					c.mu.Unlock()
 				}
-				time.Sleep(time.Duration(100+rng.IntN(400)) * time.Millisecond)
-				c.net.Heal()
-			}
-			close(stop)
-			wg.Wait()
-			for range clients {
-				if err := <-failed; err != nil {
-					t.Error(err)
+				total := 0
+				for _, x := range clients {
+					total += x.acked
+					for _, m := range c.nodes {
+						m.requireAtLeast(x.partition, x.acked)
+					}
 				}
-			}
-			total := 0
-			for _, x := range clients {
-				total += x.acked
-				for _, m := range c.nodes {
-					m.requireAtLeast(x.partition, x.acked)
+				c.requireEqual()
+				if total == 0 {
+					t.Error("nothing was acknowledged")
 				}
-			}
-			c.requireEqual()
-			if total == 0 {
-				t.Error("nothing was acknowledged")
-			}
-			t.Logf("%d batches were acknowledged", total)
+				t.Logf("%d batches were acknowledged", total)
+			})
 		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -239,44 +240,46 @@ func (c *cluster) requireSum(want uint64) {
 
 func TestMetaSurvivesLeaders(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, func(c *Config) { c.SnapshotEntries, c.LogTailEntries = 20, 5 })
-	for _, m := range c.nodes {
-		m.startMeta(c.members())
-	}
-	var sum uint64
-	add := func(n int) {
-		for i := range n {
-			sum += uint64(i)
-			if got := c.add(uint64(i)); got != sum {
-				t.Fatalf("got the sum %d, want %d", got, sum)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(c *Config) { c.SnapshotEntries, c.LogTailEntries = 20, 5 })
+		for _, m := range c.nodes {
+			m.startMeta(c.members())
+		}
+		var sum uint64
+		add := func(n int) {
+			for i := range n {
+				sum += uint64(i)
+				if got := c.add(uint64(i)); got != sum {
+					t.Fatalf("got the sum %d, want %d", got, sum)
+				}
 			}
 		}
-	}
-	add(10)
-	c.requireSum(sum)
-	for range 3 {
-		dead := c.metaLeader()
-		dead.close()
-		add(50) // the log moves on to where only a Raft snapshot leads
-		dead.open()
-		dead.startMeta(nil)
+		add(10)
 		c.requireSum(sum)
-	}
-	// All at once.
-	for _, m := range c.nodes {
-		m.close()
-	}
-	for _, m := range c.nodes {
-		m.open()
-		m.startMeta(nil)
-	}
-	c.requireSum(sum)
-	add(1)
-	restored := 0
-	for _, m := range c.nodes {
-		restored += m.register.restored
-	}
-	if restored == 0 {
-		t.Error("no Raft snapshot was restored")
-	}
+		for range 3 {
+			dead := c.metaLeader()
+			dead.close()
+			add(50) // the log moves on to where only a Raft snapshot leads
+			dead.open()
+			dead.startMeta(nil)
+			c.requireSum(sum)
+		}
+		// All at once.
+		for _, m := range c.nodes {
+			m.close()
+		}
+		for _, m := range c.nodes {
+			m.open()
+			m.startMeta(nil)
+		}
+		c.requireSum(sum)
+		add(1)
+		restored := 0
+		for _, m := range c.nodes {
+			restored += m.register.restored
+		}
+		if restored == 0 {
+			t.Error("no Raft snapshot was restored")
+		}
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lni/dragonboat/v4"
@@ -75,69 +76,71 @@ func TestFailedDiskTakesItsNodeOut(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			told := make(chan error, 10)
-			var files []*fullFS
-			c := newDataCluster(t, 3, func(c *Config) {
-				c.SnapshotEntries = 16
-				c.OnFail = func(err error) { told <- err }
-				f := &fullFS{FS: c.FS.fs}
-				files = append(files, f)
-				c.FS = &FS{f}
-			})
-			c.createPartition(100)
-			c.produce(100, 0, 10, 10)
-			broken := c.dataLeader()
-			shard := broken.data
-			fail(broken, files[broken.id-1])
-			broken.data = nil // of no use any more
-			// What it still answers must be true, and it ends with an error.
-			n := 10
-			for {
-				p, err := shard.Append(AppendCommand{Partition: 100, Epoch: 1, NowMillis: 1, Batch: batchOf(t, 7, int32(n), "x")})
-				if err == nil {
-					_, err = p.Wait(t.Context())
-				}
-				if err != nil {
-					if !errors.Is(err, store.ErrFailed) {
-						t.Fatalf("an append to a failed node: %v", err)
+			synctest.Test(t, func(t *testing.T) {
+				told := make(chan error, 10)
+				var files []*fullFS
+				c := newDataCluster(t, 3, func(c *Config) {
+					c.SnapshotEntries = 16
+					c.OnFail = func(err error) { told <- err }
+					f := &fullFS{FS: c.FS.fs}
+					files = append(files, f)
+					c.FS = &FS{f}
+				})
+				c.createPartition(100)
+				c.produce(100, 0, 10, 10)
+				broken := c.dataLeader()
+				shard := broken.data
+				fail(broken, files[broken.id-1])
+				broken.data = nil // of no use any more
+				// What it still answers must be true, and it ends with an error.
+				n := 10
+				for {
+					p, err := shard.Append(AppendCommand{Partition: 100, Epoch: 1, NowMillis: 1, Batch: batchOf(t, 7, int32(n), "x")})
+					if err == nil {
+						_, err = p.Wait(t.Context())
 					}
-					break
+					if err != nil {
+						if !errors.Is(err, store.ErrFailed) {
+							t.Fatalf("an append to a failed node: %v", err)
+						}
+						break
+					}
+					n++
 				}
-				n++
-			}
-			if err := <-told; !errors.Is(err, store.ErrFailed) {
-				t.Fatalf("OnFail was told %v", err)
-			}
-			if err := broken.node.Err(); !errors.Is(err, store.ErrFailed) {
-				t.Fatalf("Err is %v", err)
-			}
-			for what, err := range map[string]error{
-				"ReadIndex":  shard.ReadIndex(t.Context()),
-				"Barrier":    shard.Barrier(t.Context()),
-				"CompactLog": shard.CompactLog(t.Context()),
-				"StopShard":  broken.node.StopShard(dataShard),
-			} {
-				if !errors.Is(err, store.ErrFailed) {
-					t.Errorf("%s on a failed node: %v", what, err)
+				if err := <-told; !errors.Is(err, store.ErrFailed) {
+					t.Fatalf("OnFail was told %v", err)
 				}
-			}
-			c.produce(100, n, 30, 10)
-			broken.close()
-			if len(told) > 0 {
-				t.Errorf("OnFail was told again: %v", <-told)
-			}
-			// Restarted on a disk that is well, it catches up.
-			broken.disk.Repair()
-			files[broken.id-1].full.Store(false)
-			files[broken.id-1].forgetful.Store(false)
-			files[broken.id-1].removed.Store(false)
-			broken.disk.Crash(0)
-			broken.open()
-			broken.startData(ShardConfig{Replica: base.ReplicaID(broken.id)})
-			for _, m := range c.nodes {
-				m.requireBatches(100, n+30)
-			}
-			c.requireEqual()
+				if err := broken.node.Err(); !errors.Is(err, store.ErrFailed) {
+					t.Fatalf("Err is %v", err)
+				}
+				for what, err := range map[string]error{
+					"ReadIndex":  shard.ReadIndex(t.Context()),
+					"Barrier":    shard.Barrier(t.Context()),
+					"CompactLog": shard.CompactLog(t.Context()),
+					"StopShard":  broken.node.StopShard(dataShard),
+				} {
+					if !errors.Is(err, store.ErrFailed) {
+						t.Errorf("%s on a failed node: %v", what, err)
+					}
+				}
+				c.produce(100, n, 30, 10)
+				broken.close()
+				if len(told) > 0 {
+					t.Errorf("OnFail was told again: %v", <-told)
+				}
+				// Restarted on a disk that is well, it catches up.
+				broken.disk.Repair()
+				files[broken.id-1].full.Store(false)
+				files[broken.id-1].forgetful.Store(false)
+				files[broken.id-1].removed.Store(false)
+				broken.disk.Crash(0)
+				broken.open()
+				broken.startData(ShardConfig{Replica: base.ReplicaID(broken.id)})
+				for _, m := range c.nodes {
+					m.requireBatches(100, n+30)
+				}
+				c.requireEqual()
+			})
 		})
 	}
 }
@@ -149,38 +152,40 @@ func TestPowerLoss(t *testing.T) {
 	for _, unsynced := range []int{0, 50, 100} {
 		t.Run(fmt.Sprintf("%d%% survives", unsynced), func(t *testing.T) {
 			t.Parallel()
-			c := newDataCluster(t, 3, func(c *Config) { c.SnapshotEntries, c.LogTailEntries = 16, 8 })
-			for _, m := range c.nodes {
-				m.startMeta(c.members())
-			}
-			c.createPartition(100)
-			var sum uint64
-			n := 0
-			for range 6 {
-				c.produce(100, n, 25, 200)
-				n += 25
-				sum += uint64(n)
-				if got := c.add(uint64(n)); got != sum {
-					t.Fatalf("got the sum %d, want %d", got, sum)
-				}
+			synctest.Test(t, func(t *testing.T) {
+				c := newDataCluster(t, 3, func(c *Config) { c.SnapshotEntries, c.LogTailEntries = 16, 8 })
 				for _, m := range c.nodes {
-					m.powerOff(unsynced)
+					m.startMeta(c.members())
 				}
-				for _, m := range c.nodes {
-					m.close()
-					m.powerOn()
+				c.createPartition(100)
+				var sum uint64
+				n := 0
+				for range 6 {
+					c.produce(100, n, 25, 200)
+					n += 25
+					sum += uint64(n)
+					if got := c.add(uint64(n)); got != sum {
+						t.Fatalf("got the sum %d, want %d", got, sum)
+					}
+					for _, m := range c.nodes {
+						m.powerOff(unsynced)
+					}
+					for _, m := range c.nodes {
+						m.close()
+						m.powerOn()
+					}
+					for _, m := range c.nodes {
+						m.open()
+						m.startData(ShardConfig{Replica: base.ReplicaID(m.id)})
+						m.startMeta(nil)
+					}
+					for _, m := range c.nodes {
+						m.requireBatches(100, n)
+					}
+					c.requireEqual()
+					c.requireSum(sum)
 				}
-				for _, m := range c.nodes {
-					m.open()
-					m.startData(ShardConfig{Replica: base.ReplicaID(m.id)})
-					m.startMeta(nil)
-				}
-				for _, m := range c.nodes {
-					m.requireBatches(100, n)
-				}
-				c.requireEqual()
-				c.requireSum(sum)
-			}
+			})
 		})
 	}
 }
@@ -188,174 +193,186 @@ func TestPowerLoss(t *testing.T) {
 // Memory is bounded: what cannot be replicated is refused, not kept.
 func TestOverloadIsRefused(t *testing.T) {
 	t.Parallel()
-	// The leader must not notice meanwhile that it is alone.
-	c := newDataCluster(t, 3, func(c *Config) { c.MaxUnappliedBytes, c.Tick, c.ElectionTicks = DefaultMaxFrameBytes, DefaultTick, 20 })
-	c.createPartition(100)
-	leader := c.dataLeader()
-	defer func() {
+	synctest.Test(t, func(t *testing.T) {
+		// The leader must not notice meanwhile that it is alone.
+		c := newDataCluster(t, 3, func(c *Config) { c.MaxUnappliedBytes, c.Tick, c.ElectionTicks = DefaultMaxFrameBytes, DefaultTick, 20 })
+		c.createPartition(100)
+		leader := c.dataLeader()
+		defer func() {
+			for _, m := range c.nodes {
+				m.disk.Repair()
+			}
+		}()
+		for _, m := range c.nodes {
+			if m != leader {
+				m.disk.HangSync()
+			}
+		}
+		b := batchOf(t, -1, 0, string(make([]byte, 1<<20)))
+		_, term, _ := leader.data.leader()
+		var waiting []*PendingAppend
+		fill := func(n int) error {
+			for len(waiting) < n {
+				p, err := leader.data.Append(AppendCommand{Partition: 100, NowMillis: 1, Batch: b})
+				if err != nil {
+					return err
+				}
+				waiting = append(waiting, p)
+			}
+			return nil
+		}
+		if err := fill(16); !errors.Is(err, ErrBusy) || len(waiting) != 15 {
+			t.Fatalf("%d MiB are waiting where 16 MiB may, and the next gets %v", len(waiting), err)
+		}
 		for _, m := range c.nodes {
 			m.disk.Repair()
 		}
-	}()
-	for _, m := range c.nodes {
-		if m != leader {
-			m.disk.HangSync()
-		}
-	}
-	b := batchOf(t, -1, 0, string(make([]byte, 1<<20)))
-	_, term, _ := leader.data.leader()
-	var waiting []*PendingAppend
-	fill := func(n int) error {
-		for len(waiting) < n {
-			p, err := leader.data.Append(AppendCommand{Partition: 100, NowMillis: 1, Batch: b})
-			if err != nil {
-				return err
-			}
-			waiting = append(waiting, p)
-		}
-		return nil
-	}
-	if err := fill(16); !errors.Is(err, ErrBusy) || len(waiting) != 15 {
-		t.Fatalf("%d MiB are waiting where 16 MiB may, and the next gets %v", len(waiting), err)
-	}
-	for _, m := range c.nodes {
-		m.disk.Repair()
-	}
-	if err := c.lead(func(ctx context.Context, s *DataShard) error { return s.Barrier(ctx) }); err != nil {
-		t.Fatal(err)
-	}
-	// Nobody waited for those, and still they make room, once dragonboat has let go of them too. What is lost
-	// with the lead keeps its room until it times out.
-	waitFor(t, "room for more", func() bool {
-		_, now, _ := leader.data.leader()
-		return now != term || fill(30) == nil
-	})
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	for _, p := range waiting {
-		if _, err := p.Wait(ctx); err != nil && !Retriable(err) {
+		if err := c.lead(func(ctx context.Context, s *DataShard) error { return s.Barrier(ctx) }); err != nil {
 			t.Fatal(err)
 		}
-	}
+		// Nobody waited for those, and still they make room, once dragonboat has let go of them too. What is lost
+		// with the lead keeps its room until it times out.
+		waitFor(t, "room for more", func() bool {
+			_, now, _ := leader.data.leader()
+			return now != term || fill(30) == nil
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		for _, p := range waiting {
+			if _, err := p.Wait(ctx); err != nil && !Retriable(err) {
+				t.Fatal(err)
+			}
+		}
+	})
 }
 
 // A replica that comes back without its log fails its node, and not the process:
 // it must not vote.
 func TestWipedReplicaIsNoticed(t *testing.T) {
 	t.Parallel()
-	told := make(chan error, 10)
-	c := newDataCluster(t, 3, func(c *Config) { c.OnFail = func(err error) { told <- err } })
-	c.createPartition(100)
-	c.produce(100, 0, 20, 10)
-	wiped := c.nodes[0]
-	if wiped == c.dataLeader() {
-		wiped = c.nodes[1]
-	}
-	wiped.close()
-	wiped.disk, wiped.fs = faultdisk.New(9), NewMemFS()
-	wiped.open()
-	// The leader may be heard before the replica has quite started.
-	_, err := wiped.node.StartData(ShardConfig{Shard: dataShard, Replica: base.ReplicaID(wiped.id), Members: c.members()})
-	if err != nil && !errors.Is(err, ErrLogLost) {
-		t.Fatal(err)
-	}
-	if err := <-told; !errors.Is(err, ErrLogLost) || !errors.Is(err, store.ErrFailed) {
-		t.Fatalf("failed with %v", err)
-	}
-	c.produce(100, 20, 20, 10)
-	wiped.close()
+	synctest.Test(t, func(t *testing.T) {
+		told := make(chan error, 10)
+		c := newDataCluster(t, 3, func(c *Config) { c.OnFail = func(err error) { told <- err } })
+		c.createPartition(100)
+		c.produce(100, 0, 20, 10)
+		wiped := c.nodes[0]
+		if wiped == c.dataLeader() {
+			wiped = c.nodes[1]
+		}
+		wiped.close()
+		wiped.disk, wiped.fs = faultdisk.New(9), NewMemFS()
+		wiped.open()
+		// The leader may be heard before the replica has quite started.
+		_, err := wiped.node.StartData(ShardConfig{Shard: dataShard, Replica: base.ReplicaID(wiped.id), Members: c.members()})
+		if err != nil && !errors.Is(err, ErrLogLost) {
+			t.Fatal(err)
+		}
+		if err := <-told; !errors.Is(err, ErrLogLost) || !errors.Is(err, store.ErrFailed) {
+			t.Fatalf("failed with %v", err)
+		}
+		c.produce(100, 20, 20, 10)
+		wiped.close()
+	})
 }
 
 // A directory is good for any number of step workers.
 func TestStepWorkersMayChange(t *testing.T) {
 	t.Parallel()
-	workers := 1
-	c := newDataCluster(t, 1, func(c *Config) { c.StepWorkers = workers })
-	c.createPartition(100)
-	for workers = range 4 {
-		c.produce(100, 3*workers, 3, 10)
-		m := c.nodes[0]
-		m.close()
-		m.open()
-		m.startData(ShardConfig{Replica: 1})
-	}
-	c.produce(100, 12, 1, 10)
+	synctest.Test(t, func(t *testing.T) {
+		workers := 1
+		c := newDataCluster(t, 1, func(c *Config) { c.StepWorkers = workers })
+		c.createPartition(100)
+		for workers = range 4 {
+			c.produce(100, 3*workers, 3, 10)
+			m := c.nodes[0]
+			m.close()
+			m.open()
+			m.startData(ShardConfig{Replica: 1})
+		}
+		c.produce(100, 12, 1, 10)
+	})
 }
 
 // A file of dragonboat's that is damaged is an error of Open, and not a Node without a host.
 func TestDamagedHostFile(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, nil)
-	m := c.nodes[0]
-	m.close()
-	name := "/raft/" + flagFile
-	f, err := m.fs.fs.Open(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	whole, err := io.ReadAll(f)
-	if err = errors.Join(err, f.Close()); err != nil || len(whole) == 0 {
-		t.Fatal(len(whole), err)
-	}
-	for _, damaged := range [][]byte{whole[:5], append(bytes.Clone(whole[:len(whole)-1]), whole[len(whole)-1]^1)} {
-		f, err := m.fs.fs.Create(name)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		m := c.nodes[0]
+		m.close()
+		name := "/raft/" + flagFile
+		f, err := m.fs.fs.Open(name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = f.Write(damaged)
-		if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-			t.Fatal(err)
+		whole, err := io.ReadAll(f)
+		if err = errors.Join(err, f.Close()); err != nil || len(whole) == 0 {
+			t.Fatal(len(whole), err)
 		}
-		err = m.tryOpen()
-		if err == nil || !strings.Contains(err.Error(), "raft") {
-			t.Errorf("%d bytes of %d: %v", len(damaged), len(whole), err)
+		for _, damaged := range [][]byte{whole[:5], append(bytes.Clone(whole[:len(whole)-1]), whole[len(whole)-1]^1)} {
+			f, err := m.fs.fs.Create(name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, err = f.Write(damaged)
+			if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+				t.Fatal(err)
+			}
+			err = m.tryOpen()
+			if err == nil || !strings.Contains(err.Error(), "raft") {
+				t.Errorf("%d bytes of %d: %v", len(damaged), len(whole), err)
+			}
+			if err := errors.Join(m.transport.Close(), m.store.Close()); err != nil {
+				t.Error(err)
+			}
+			m.node = nil
 		}
-		if err := errors.Join(m.transport.Close(), m.store.Close()); err != nil {
-			t.Error(err)
-		}
-		m.node = nil
-	}
+	})
 }
 
 // That is noticed from the first message on, which may come while dragonboat is still
 // starting the replica.
 func TestLostLogIsNoticedAtTheStart(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, nil)
-	m := c.nodes[0]
-	heartbeat := &pb.Message{Type: pb.Heartbeat, ShardID: uint64(dataShard), To: 1, Commit: 10}
-	if err := m.node.checkMessage(heartbeat); err != nil {
-		t.Fatalf("it does not run here: %v", err)
-	}
-	_, err := m.node.start(ShardConfig{Shard: dataShard, Replica: 1, Members: c.members()}, partitionShard, func(map[uint64]dragonboat.Target, config.Config) error {
-		if err := m.node.checkMessage(heartbeat); !errors.Is(err, ErrLogLost) {
-			t.Errorf("got %v", err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		m := c.nodes[0]
+		heartbeat := &pb.Message{Type: pb.Heartbeat, ShardID: uint64(dataShard), To: 1, Commit: 10}
+		if err := m.node.checkMessage(heartbeat); err != nil {
+			t.Fatalf("it does not run here: %v", err)
 		}
-		return nil
+		_, err := m.node.start(ShardConfig{Shard: dataShard, Replica: 1, Members: c.members()}, partitionShard, func(map[uint64]dragonboat.Target, config.Config) error {
+			if err := m.node.checkMessage(heartbeat); !errors.Is(err, ErrLogLost) {
+				t.Errorf("got %v", err)
+			}
+			return nil
+		})
+		if !errors.Is(err, ErrLogLost) {
+			t.Fatalf("started with %v", err)
+		}
+		m.close()
 	})
-	if !errors.Is(err, ErrLogLost) {
-		t.Fatalf("started with %v", err)
-	}
-	m.close()
 }
 
 // A directory belongs to one Raft address.
 func TestDirectoryOfAnotherNode(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 2, nil)
-	a, b := c.nodes[0], c.nodes[1]
-	a.close()
-	b.close()
-	b.fs = a.fs
-	if err := b.tryOpen(); err == nil {
-		t.Fatal("a node was opened on the directory of another")
-	} else if err := b.transport.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := b.store.Close(); err != nil {
-		t.Fatal(err)
-	}
-	a.open()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, nil)
+		a, b := c.nodes[0], c.nodes[1]
+		a.close()
+		b.close()
+		b.fs = a.fs
+		if err := b.tryOpen(); err == nil {
+			t.Fatal("a node was opened on the directory of another")
+		} else if err := b.transport.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if err := b.store.Close(); err != nil {
+			t.Fatal(err)
+		}
+		a.open()
+	})
 }
 
 // A step of dragonboat that is under way when a node fails and is closed reads on. It

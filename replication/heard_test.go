@@ -2,6 +2,7 @@ package replication
 
 import (
 	"testing"
+	"testing/synctest"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
@@ -43,61 +44,63 @@ func note(c chan struct{}) {
 // only voter, sends no heartbeats: a read waits for the answer of a voter that was removed.
 func TestHeard(t *testing.T) {
 	t.Parallel()
-	ctx := t.Context()
-	c := newCluster(t, 3, nil)
-	members := map[base.ReplicaID]string{1: c.nodes[0].addr(), 2: c.nodes[1].addr()}
-	for _, m := range c.nodes[:2] {
-		m.startData(ShardConfig{Replica: base.ReplicaID(m.id), Members: members})
-	}
-	c.createPartition(100)
-	leader, added := c.dataLeader(), c.nodes[2]
-	was, err := leader.data.Membership(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	waits := make(chan struct{}, 1)
-	restore := leader.intercept(func(m *pb.Message) bool {
-		if m.Type == pb.HeartbeatResp && m.Hint != 0 { // it would confirm the read
-			m.Hint, m.HintHigh = 0, 0
-			note(waits)
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := newCluster(t, 3, nil)
+		members := map[base.ReplicaID]string{1: c.nodes[0].addr(), 2: c.nodes[1].addr()}
+		for _, m := range c.nodes[:2] {
+			m.startData(ShardConfig{Replica: base.ReplicaID(m.id), Members: members})
 		}
-		return true
-	})
-	read, err := leader.data.user.ReadIndex(leader.node.cfg.ProposeTimeout)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer read.Release()
-	<-waits
-	if err := leader.data.RemoveReplica(ctx, 3-leader.data.Replica(), was.Version); err != nil {
-		t.Fatal(err)
-	}
-	restore()
-
-	missed := make(chan struct{}, 1)
-	restore = added.intercept(func(*pb.Message) bool {
-		note(missed)
-		return false
-	})
-	is, err := leader.data.Membership(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := leader.data.AddNonVoting(ctx, 3, added.addr(), is.Version); err != nil {
-		t.Fatal(err)
-	}
-	c.produce(100, 0, 1, 10)
-	<-missed
-	restore()
-	added.startData(ShardConfig{Replica: 3, Join: true, NonVoting: true})
-	waitFor(t, "the replica to catch up", func() bool {
-		leader.data.Heard(3)
-		at, err := added.data.Applied()
+		c.createPartition(100)
+		leader, added := c.dataLeader(), c.nodes[2]
+		was, err := leader.data.Membership(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		own, err := leader.data.Applied()
-		return err == nil && at == own
+
+		waits := make(chan struct{}, 1)
+		restore := leader.intercept(func(m *pb.Message) bool {
+			if m.Type == pb.HeartbeatResp && m.Hint != 0 { // it would confirm the read
+				m.Hint, m.HintHigh = 0, 0
+				note(waits)
+			}
+			return true
+		})
+		read, err := leader.data.user.ReadIndex(leader.node.cfg.ProposeTimeout)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer read.Release()
+		<-waits
+		if err := leader.data.RemoveReplica(ctx, 3-leader.data.Replica(), was.Version); err != nil {
+			t.Fatal(err)
+		}
+		restore()
+
+		missed := make(chan struct{}, 1)
+		restore = added.intercept(func(*pb.Message) bool {
+			note(missed)
+			return false
+		})
+		is, err := leader.data.Membership(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := leader.data.AddNonVoting(ctx, 3, added.addr(), is.Version); err != nil {
+			t.Fatal(err)
+		}
+		c.produce(100, 0, 1, 10)
+		<-missed
+		restore()
+		added.startData(ShardConfig{Replica: 3, Join: true, NonVoting: true})
+		waitFor(t, "the replica to catch up", func() bool {
+			leader.data.Heard(3)
+			at, err := added.data.Applied()
+			if err != nil {
+				t.Fatal(err)
+			}
+			own, err := leader.data.Applied()
+			return err == nil && at == own
+		})
 	})
 }

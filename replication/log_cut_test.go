@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -14,72 +15,67 @@ import (
 // times more than the Raft log keeps. It catches up all the same.
 func TestReplicaIsBuiltWhileMuchComes(t *testing.T) {
 	t.Parallel()
-	const tail = 500
-	c := newDataCluster(t, 1, func(c *Config) { c.SnapshotEntries, c.LogTailEntries = 100, tail })
-	c.createPartition(100)
-	c.createPartition(101)
-	c.produce(100, 0, 40, 200_000)
-	leader := c.dataLeader()
-	leader.transport.SetSnapshotLimits(4<<20, 0)
-	if err := c.lead(func(ctx context.Context, s *DataShard) error { return s.ForgetFirst(ctx) }); err != nil {
-		t.Fatal(err)
-	}
-
-	ctx, stop := context.WithCancel(t.Context())
-	var producing sync.WaitGroup
-	defer producing.Wait()
-	defer stop()
-	for producer := range int64(8) {
-		producing.Go(func() {
-			for sequence := int32(0); ctx.Err() == nil; sequence++ {
-				p, err := leader.data.Append(AppendCommand{Partition: 101, Epoch: 1, NowMillis: 1_700_000_000_000, Batch: batchOf(t, 10+producer, sequence, "x")})
-				if err == nil {
-					_, err = p.Wait(t.Context())
-				}
-				if err != nil {
-					t.Error(err)
-					return
-				}
-				// A fast machine would append more than is kept for anybody.
-				first, last, err := leader.node.cfg.Store.LogBounds(leader.data.id, leader.data.replica)
-				if err != nil {
-					t.Error(err)
-				}
-				if err != nil || last-first > keptMax*tail/2 {
-					return
-				}
-			}
-		})
-	}
-
-	fresh := &member{c: c, id: 2, disk: faultdisk.New(2), fs: NewMemFS()}
-	c.nodes = append(c.nodes, fresh)
-	fresh.open()
-	err := c.lead(func(ctx context.Context, s *DataShard) error {
-		m, err := s.Membership(ctx)
-		if err != nil {
-			return err
+	synctest.Test(t, func(t *testing.T) {
+		const tail = 500
+		c := newDataCluster(t, 1, func(c *Config) { c.SnapshotEntries, c.LogTailEntries = 100, tail })
+		c.createPartition(100)
+		c.createPartition(101)
+		c.produce(100, 0, 40, 200_000)
+		leader := c.dataLeader()
+		leader.transport.SetSnapshotLimits(4<<20, 0)
+		if err := c.lead(func(ctx context.Context, s *DataShard) error { return s.ForgetFirst(ctx) }); err != nil {
+			t.Fatal(err)
 		}
-		return s.AddNonVoting(ctx, 2, fresh.addr(), m.Version)
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	fresh.startData(ShardConfig{Replica: 2, Join: true, NonVoting: true})
-	var at base.RaftIndex // what the leader had when the first transfer was through
-	waitFor(t, "the new replica to catch up", func() bool {
-		sent := leader.node.Transfers()
-		if len(sent) > 2 {
-			t.Fatalf("it was sent all there is again and again: %+v", sent)
+
+		ctx, stop := context.WithCancel(t.Context())
+		var producing sync.WaitGroup
+		defer producing.Wait()
+		defer stop()
+		for producer := range int64(8) {
+			producing.Go(func() {
+				for sequence := int32(0); ctx.Err() == nil; sequence++ {
+					p, err := leader.data.Append(AppendCommand{Partition: 101, Epoch: 1, NowMillis: 1_700_000_000_000, Batch: batchOf(t, 10+producer, sequence, "x")})
+					if err == nil {
+						_, err = p.Wait(t.Context())
+					}
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					time.Sleep(8 * time.Millisecond) // several times the tail during the transfer
+				}
+			})
 		}
-		if at == 0 && len(sent) > 0 && sent[0].State == TransferDone {
-			at, err = leader.data.Applied()
+
+		fresh := &member{c: c, id: 2, disk: faultdisk.New(2), fs: NewMemFS()}
+		c.nodes = append(c.nodes, fresh)
+		fresh.open()
+		err := c.lead(func(ctx context.Context, s *DataShard) error {
+			m, err := s.Membership(ctx)
 			if err != nil {
-				t.Fatal(err)
+				return err
 			}
-			t.Logf("%d entries came in %v", at-sent[0].Index, sent[0].Updated.Sub(sent[0].Started).Round(time.Millisecond))
+			return s.AddNonVoting(ctx, 2, fresh.addr(), m.Version)
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
-		has, err := fresh.data.Applied()
-		return err == nil && at > 0 && has >= at
+		fresh.startData(ShardConfig{Replica: 2, Join: true, NonVoting: true})
+		var at base.RaftIndex // what the leader had when the first transfer was through
+		waitFor(t, "the new replica to catch up", func() bool {
+			sent := leader.node.Transfers()
+			if len(sent) > 2 {
+				t.Fatalf("it was sent all there is again and again: %+v", sent)
+			}
+			if at == 0 && len(sent) > 0 && sent[0].State == TransferDone {
+				at, err = leader.data.Applied()
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Logf("%d entries came in %v", at-sent[0].Index, sent[0].Updated.Sub(sent[0].Started).Round(time.Millisecond))
+			}
+			has, err := fresh.data.Applied()
+			return err == nil && at > 0 && has >= at
+		})
 	})
 }

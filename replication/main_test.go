@@ -4,10 +4,10 @@ import (
 	"log/slog"
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 func TestMain(m *testing.M) {
 	raftLoggers.add(slog.New(slog.DiscardHandler)) // for what runs without a Node
-	goleak.VerifyTestMain(m)
+	testenv.Main(m)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // pair is our Raft log and dragonboat's own, tan, with one history. What it
@@ -334,7 +335,7 @@ func (p *pair) compare() {
 // history.
 func TestLogReadsBackLikeTan(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(10) {
+	for seed := range testenv.Size[uint64](1, 10) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			p := newPair(t, seed)

@@ -6,6 +6,7 @@ import (
 	"math"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/lni/dragonboat/v4/statemachine"
 
@@ -58,91 +59,93 @@ func row(t testing.TB, o recordbatch.FinishOptions, key string) []byte {
 // built from a Raft snapshot, too, and on one that starts again from its log.
 func TestTables(t *testing.T) {
 	t.Parallel()
-	var known atomic.Bool
-	c := newDataCluster(t, 3, func(c *Config) { c.SnapshotEntries, c.LogTailEntries, c.Transacts = 16, 4, known.Load })
-	create := func(ctx context.Context, s *DataShard) error { return s.CreateTable(ctx, 100) }
-	if err := c.lead(create); !errors.Is(err, store.ErrNoTransactions) {
-		t.Fatalf("not all nodes know tables: %v", err)
-	}
-	known.Store(true)
-	if err := c.lead(create); err != nil {
-		t.Fatal(err)
-	}
-	read := func(key string, at base.Offset) *store.UpdateConditions {
-		return &store.UpdateConditions{Rows: []store.RowCondition{{Key: []byte(key), Offset: at}}}
-	}
-	must := func(want base.Offset, err error, got AppendResult) {
-		t.Helper()
-		if err != nil || got.Offset != want {
-			t.Fatalf("got %+v, %v, want offset %d", got, err, want)
+	synctest.Test(t, func(t *testing.T) {
+		var known atomic.Bool
+		c := newDataCluster(t, 3, func(c *Config) { c.SnapshotEntries, c.LogTailEntries, c.Transacts = 16, 4, known.Load })
+		create := func(ctx context.Context, s *DataShard) error { return s.CreateTable(ctx, 100) }
+		if err := c.lead(create); !errors.Is(err, store.ErrNoTransactions) {
+			t.Fatalf("not all nodes know tables: %v", err)
 		}
-	}
-	refused := func(what string, producer int64, key string, u *store.UpdateConditions) {
-		t.Helper()
-		if _, err := c.update(producer, key, u); !errors.Is(err, store.ErrRowChanged) {
-			t.Fatalf("%s: %v", what, err)
-		}
-	}
-
-	got, err := c.update(1, "a", read("a", -1))
-	must(0, err, got)
-	got, err = c.update(2, "", read("b", -1))
-	must(base.NoOffset, err, got)
-	var away *member
-	for _, m := range c.nodes {
-		if !m.data.IsLeader() {
-			away = m
-		}
-	}
-	away.close()
-	for range 20 { // more than the log keeps
-		if _, err := c.transact(100, -1, row(t, recordbatch.FinishOptions{ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1}, "c"), false); err != nil {
+		known.Store(true)
+		if err := c.lead(create); err != nil {
 			t.Fatal(err)
 		}
-	}
-	away.open()
-	away.startData(ShardConfig{Replica: base.ReplicaID(away.id)})
-	check := func() {
-		t.Helper()
+		read := func(key string, at base.Offset) *store.UpdateConditions {
+			return &store.UpdateConditions{Rows: []store.RowCondition{{Key: []byte(key), Offset: at}}}
+		}
+		must := func(want base.Offset, err error, got AppendResult) {
+			t.Helper()
+			if err != nil || got.Offset != want {
+				t.Fatalf("got %+v, %v, want offset %d", got, err, want)
+			}
+		}
+		refused := func(what string, producer int64, key string, u *store.UpdateConditions) {
+			t.Helper()
+			if _, err := c.update(producer, key, u); !errors.Is(err, store.ErrRowChanged) {
+				t.Fatalf("%s: %v", what, err)
+			}
+		}
+
+		got, err := c.update(1, "a", read("a", -1))
+		must(0, err, got)
+		got, err = c.update(2, "", read("b", -1))
+		must(base.NoOffset, err, got)
+		var away *member
 		for _, m := range c.nodes {
-			if err := m.data.ReadIndex(t.Context()); err != nil {
+			if !m.data.IsLeader() {
+				away = m
+			}
+		}
+		away.close()
+		for range 20 { // more than the log keeps
+			if _, err := c.transact(100, -1, row(t, recordbatch.FinishOptions{ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1}, "c"), false); err != nil {
 				t.Fatal(err)
 			}
 		}
-		c.requireEqual()
-	}
-	check()
-	if in := away.node.Transfers(); len(in) == 0 {
-		t.Error("the node that was away got no Raft snapshot")
-	}
+		away.open()
+		away.startData(ShardConfig{Replica: base.ReplicaID(away.id)})
+		check := func() {
+			t.Helper()
+			for _, m := range c.nodes {
+				if err := m.data.ReadIndex(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			c.requireEqual()
+		}
+		check()
+		if in := away.node.Transfers(); len(in) == 0 {
+			t.Error("the node that was away got no Raft snapshot")
+		}
 
-	refused("a row that another update writes is read", 3, "", read("a", -1))
-	refused("a row that another update has read is written", 3, "b", new(store.UpdateConditions))
-	refused("all is read while another update writes", 3, "", &store.UpdateConditions{Ranges: true, Newest: 20})
-	refused("a row that has changed is read", 3, "d", read("c", 7))
-	for _, producer := range []int64{1, 2} {
-		if _, err := c.transact(100, producer, recordbatch.BuildMarker(recordbatch.Marker{Commit: true}, producer, 0, 5), false); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got, err = c.update(3, "b", read("a", 0))
-	must(23, err, got)
-	away.close() // what its log has is applied again
-	away.open()
-	away.startData(ShardConfig{Replica: base.ReplicaID(away.id)})
-	check()
-	for _, m := range c.nodes {
-		p, err := m.store.Replicated(100)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for key, want := range map[string]base.Offset{"a": 0, "b": -1, "c": 20} {
-			r, ok, err := p.Row([]byte(key))
-			if err != nil || ok != (want >= 0) || ok && r.Offset != want {
-				t.Errorf("node %d: row %s is %+v, %v, %v, want that at %d", m.id, key, r, ok, err, want)
+		refused("a row that another update writes is read", 3, "", read("a", -1))
+		refused("a row that another update has read is written", 3, "b", new(store.UpdateConditions))
+		refused("all is read while another update writes", 3, "", &store.UpdateConditions{Ranges: true, Newest: 20})
+		refused("a row that has changed is read", 3, "d", read("c", 7))
+		for _, producer := range []int64{1, 2} {
+			if _, err := c.transact(100, producer, recordbatch.BuildMarker(recordbatch.Marker{Commit: true}, producer, 0, 5), false); err != nil {
+				t.Fatal(err)
 			}
 		}
-	}
+		got, err = c.update(3, "b", read("a", 0))
+		must(23, err, got)
+		away.close() // what its log has is applied again
+		away.open()
+		away.startData(ShardConfig{Replica: base.ReplicaID(away.id)})
+		check()
+		for _, m := range c.nodes {
+			p, err := m.store.Replicated(100)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for key, want := range map[string]base.Offset{"a": 0, "b": -1, "c": 20} {
+				r, ok, err := p.Row([]byte(key))
+				if err != nil || ok != (want >= 0) || ok && r.Offset != want {
+					t.Errorf("node %d: row %s is %+v, %v, %v, want that at %d", m.id, key, r, ok, err, want)
+				}
+			}
+		}
+	})
 }
 
 // Entries that come together and make many rows are applied in several steps, to the same.

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/testenv"
 	leatwatermill "github.com/leatlog/leat/watermill"
 )
 
@@ -20,7 +21,7 @@ func byPayload(_ string, m *message.Message) []byte { return m.Payload }
 // universal runs Watermill's tests of every Pub/Sub. Each publisher and subscriber gets the next of the
 // logs, which are one, or the nodes of a cluster.
 func universal(t *testing.T, features tests.Features, pub leatwatermill.PublisherConfig, sub leatwatermill.SubscriberConfig, logs ...*leat.Log) {
-	features.ForceShort = features.ForceShort || testing.Short()
+	features.ForceShort = features.ForceShort || !testenv.Soak()
 	features.Persistent = true
 	sub.NackDelay = time.Millisecond
 	sub.Topic = leat.TopicConfig{Partitions: 8}

@@ -21,7 +21,7 @@ func serveTLSLog(t testing.TB, certFile, keyFile string) (addr string) {
 // run beside each other.
 func newLog(t testing.TB) *leat.Log {
 	t.Helper()
-	log, err := leat.Open(t.Context(), leat.Config{InMemory: true})
+	log, err := leat.Open(t.Context(), leat.Config{InMemory: true, Groups: leat.GroupsConfig{InitialRebalanceDelay: leat.AtOnce}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, log.Close()) })
 	return log

@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/kafkatest"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -110,7 +111,7 @@ func TestClusterBackupWithFaultyResponses(t *testing.T) {
 		}
 	}
 	for i, f := range faults {
-		if testing.Short() && i%5 != 0 {
+		if i%testenv.Size(7, 1) != 0 {
 			continue
 		}
 		t.Run(f.String(), func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/addrtest"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -97,9 +98,7 @@ func TestClusterBackup(t *testing.T) {
 
 // TestClusterBackupAmidTransactions: commits that never pause are held back for a moment, and are whole in the copy.
 func TestClusterBackupAmidTransactions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("three nodes and their writers keep all processors busy for seconds")
-	}
+	testenv.SoakOnly(t, "runs three processes under load")
 	const partitions, writers = 3, 24
 	addrs := addrtest.FreeN(t, 6)
 	nodes := startNodes(t, addrs)
@@ -154,10 +153,8 @@ func TestClusterBackupAmidTransactions(t *testing.T) {
 
 // A backup waits for a partition's leader until its timeout, and then fails. Once the leader is back it succeeds.
 func TestClusterBackupWaitsForLeaders(t *testing.T) {
+	testenv.SoakOnly(t, "runs three processes")
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("three processes, and a timeout that runs out")
-	}
 	addrs := addrtest.FreeN(t, 6)
 	nodes := startNodes(t, addrs)
 	in, fail := leatOn(t, addrs[3])

@@ -7,16 +7,19 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/addrtest"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
-// TestClusterDrainRemove empties a node of four and takes it out.
-func TestClusterDrainRemove(t *testing.T) {
+// TestClusterJoin adds a process to a cluster of three, and restarts it.
+func TestClusterJoin(t *testing.T) {
+	testenv.SoakOnly(t, "runs four processes")
 	t.Parallel()
 	addrs := addrtest.FreeN(t, 8)
 	nodes := startNodes(t, addrs)
@@ -27,46 +30,58 @@ func TestClusterDrainRemove(t *testing.T) {
 	require.Zero(t, four.end(t, syscall.SIGTERM), four.diagnostics())
 	four = startProcess(t, join...) // the same words start it again
 	mustLeat(t, "", "topic", "create", "t", "--partitions", "8", brokers)
-	require.Eventually(t, func() bool {
-		return len(parse[clusterStatus](t, mustLeat(t, "", "cluster", "status", "--json", brokers)).WithoutLeader) == 0
-	}, 20*time.Second, 50*time.Millisecond)
-	mustLeat(t, "a\nb\nc\n", "produce", "t", brokers)
-	status := func() map[int32]brokerStatus {
-		all := make(map[int32]brokerStatus)
-		for _, b := range parse[clusterStatus](t, mustLeat(t, "", "cluster", "status", "--json", brokers)).Brokers {
-			require.NotNil(t, b.Draining)
-			all[b.ID] = b
-		}
-		return all
-	}
-	require.Len(t, status(), 4)
-	require.Positive(t, status()[4].Replicas)
-	require.Contains(t, failLeat(t, exitFailed, "cluster", "remove", "4", brokers), `hint: "leat cluster drain 4" empties it`)
-	require.Contains(t, failLeat(t, exitFailed, "cluster", "remove", "9", brokers), "BROKER_ID_NOT_REGISTERED")
-	require.Contains(t, failLeat(t, exitFailed, "cluster", "drain", "9", brokers), "the cluster has no node 9")
-
-	begun := parse[drainedNode](t, mustLeat(t, "", "cluster", "drain", "4", "--wait=false", "--json", brokers))
-	require.True(t, begun.Draining)
-	require.True(t, *status()[4].Draining)
-	require.Contains(t, mustLeat(t, "", "cluster", "status", brokers), "draining")
-	require.Equal(t, "node 4 keeps its replicas\n", mustLeat(t, "", "cluster", "drain", "4", "--cancel", brokers))
-	require.False(t, *status()[4].Draining)
-
-	require.Equal(t, "node 4 is empty and may be removed: leat cluster remove 4\n", mustLeat(t, "", "cluster", "drain", "4", brokers))
-	require.Zero(t, status()[4].Replicas)
-	var removed removedNode
-	require.NoError(t, json.Unmarshal([]byte(mustLeat(t, "", "cluster", "remove", "4", "--json", brokers)), &removed))
-	require.Equal(t, removedNode{4, true}, removed)
-	require.Eventually(t, func() bool { return len(status()) == 3 }, 20*time.Second, 100*time.Millisecond)
+	mustLeat(t, "", "cluster", "drain", "4", brokers)
+	mustLeat(t, "", "cluster", "remove", "4", brokers)
 	four.end(t, syscall.SIGTERM)
-	mustLeat(t, "", "cluster", "drain", "3", brokers)
-	stuck := parse[drainedNode](t, mustLeat(t, "", "cluster", "drain", "2", "--wait=false", "--json", brokers))
-	require.Positive(t, stuck.ShardsLeft)
-	require.Contains(t, stuck.Obstacle, "replication factor 2 needs as many active brokers")
-	require.Len(t, strings.Fields(mustLeat(t, "", "consume", "t", "-n", "3", brokers)), 3)
 	for _, p := range nodes {
 		require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
 	}
+}
+
+// TestClusterDrainRemove empties a node of four and takes it out.
+func TestClusterDrainRemove(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemoryCluster(t)
+		c.AddNode()
+		c.must("", "topic", "create", "t", "--partitions", "8")
+		require.Eventually(t, func() bool {
+			return len(c.status().WithoutLeader) == 0
+		}, 20*time.Second, 50*time.Millisecond)
+		c.must("a\nb\nc\n", "produce", "t")
+		status := func() map[int32]brokerStatus {
+			all := make(map[int32]brokerStatus)
+			for _, b := range c.status().Brokers {
+				require.NotNil(t, b.Draining)
+				all[b.ID] = b
+			}
+			return all
+		}
+		require.Len(t, status(), 4)
+		require.Positive(t, status()[4].Replicas)
+		require.Contains(t, c.fail("cluster", "remove", "4"), `hint: "leat cluster drain 4" empties it`)
+		require.Contains(t, c.fail("cluster", "remove", "9"), "BROKER_ID_NOT_REGISTERED")
+		require.Contains(t, c.fail("cluster", "drain", "9"), "the cluster has no node 9")
+
+		begun := parse[drainedNode](t, c.must("", "cluster", "drain", "4", "--wait=false", "--json"))
+		require.True(t, begun.Draining)
+		require.True(t, *status()[4].Draining)
+		require.Contains(t, c.must("", "cluster", "status"), "draining")
+		require.Equal(t, "node 4 keeps its replicas\n", c.must("", "cluster", "drain", "4", "--cancel"))
+		require.False(t, *status()[4].Draining)
+
+		require.Equal(t, "node 4 is empty and may be removed: leat cluster remove 4\n", c.must("", "cluster", "drain", "4"))
+		require.Zero(t, status()[4].Replicas)
+		var removed removedNode
+		require.NoError(t, json.Unmarshal([]byte(c.must("", "cluster", "remove", "4", "--json")), &removed))
+		require.Equal(t, removedNode{4, true}, removed)
+		require.Eventually(t, func() bool { return len(status()) == 3 }, 20*time.Second, 100*time.Millisecond)
+		c.must("", "cluster", "drain", "3")
+		stuck := parse[drainedNode](t, c.must("", "cluster", "drain", "2", "--wait=false", "--json"))
+		require.Positive(t, stuck.ShardsLeft)
+		require.Contains(t, stuck.Obstacle, "replication factor 2 needs as many active brokers")
+		require.Len(t, strings.Fields(c.must("", "consume", "t", "-n", "3")), 3)
+	})
 }
 
 // TestClusterDrainElsewhere refuses to drain where nothing would move.

@@ -1,37 +1,32 @@
 package main
 
 import (
-	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/leatlog/leat/internal/addrtest"
 )
 
 // TestClusterReplicate gives the partitions of three nodes, which have two replicas, one on
 // each.
 func TestClusterReplicate(t *testing.T) {
 	t.Parallel()
-	addrs := addrtest.FreeN(t, 6)
-	nodes := startNodes(t, addrs)
-	brokers := "--brokers=" + addrs[3]
-	mustLeat(t, "", "topic", "create", "t", "--partitions", "4", brokers)
-	mustLeat(t, "a\nb\nc\n", "produce", "t", brokers)
-	replicas := func() (n int) {
-		for _, b := range parse[clusterStatus](t, mustLeat(t, "", "cluster", "status", "--json", brokers)).Brokers {
-			n += b.Replicas
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemoryCluster(t)
+		c.must("", "topic", "create", "t", "--partitions", "4")
+		c.must("a\nb\nc\n", "produce", "t")
+		replicas := func() (n int) {
+			for _, b := range c.status().Brokers {
+				n += b.Replicas
+			}
+			return n
 		}
-		return n
-	}
-	require.Equal(t, 4*2, replicas())
-	require.Equal(t, replication{2, 3}, parse[replication](t, mustLeat(t, "", "cluster", "replicate", "3", "--json", brokers)))
-	require.Equal(t, 4*3, replicas())
-	require.Contains(t, failLeat(t, exitFailed, "cluster", "replicate", "4", brokers), "hint: the replication factor must not exceed the number of brokers")
-	require.Equal(t, "the default replication factor is 3, and was 3\n", mustLeat(t, "", "cluster", "replicate", "3", brokers))
-	for _, p := range nodes {
-		require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
-	}
+		require.Equal(t, 4*2, replicas())
+		require.Equal(t, replication{2, 3}, parse[replication](t, c.must("", "cluster", "replicate", "3", "--json")))
+		require.Equal(t, 4*3, replicas())
+		require.Contains(t, c.fail("cluster", "replicate", "4"), "hint: the replication factor must not exceed the number of brokers")
+		require.Equal(t, "the default replication factor is 3, and was 3\n", c.must("", "cluster", "replicate", "3"))
+	})
 }
 
 // TestClusterReplicateElsewhere refuses where the partitions that there are would stay.

@@ -15,10 +15,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/addrtest"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // TestServeCluster forms a cluster of three processes and ends them.
 func TestServeCluster(t *testing.T) {
+	testenv.SoakOnly(t, "runs three processes")
 	t.Parallel()
 	addrs := addrtest.FreeN(t, 6)
 	nodes := startNodes(t, addrs)

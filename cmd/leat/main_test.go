@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
+
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // asProgramEnv makes the test binary be the program.
@@ -23,7 +24,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(asProgramEnv) != "" {
 		main()
 	}
-	goleak.VerifyTestMain(m)
+	testenv.Main(m)
 }
 
 // result is what a run of the program left.

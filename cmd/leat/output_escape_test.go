@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/kafkatest"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // unsafeName has an escape sequence, line ends, a tab, DEL, a C1 control and a bidirectional override.
@@ -70,8 +71,11 @@ func TestCommandsEscapeNames(t *testing.T) {
 		}), newName())
 
 		var runs errgroup.Group
-		for range len(paths) {
+		for i := range len(paths) {
 			chosen := <-paths
+			if i%testenv.Size(4, 1) != 0 {
+				continue
+			}
 			runs.Go(func() error {
 				for _, format := range []string{"--json=false", "--json"} {
 					p := rewriting(func(path string, parent, field reflect.Value) {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/kafkatest"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -88,8 +89,8 @@ func TestCommandsWithFaultyResponses(t *testing.T) {
 		}
 		var runs errgroup.Group
 		runs.SetLimit(concurrentRuns)
-		for _, f := range recorder.Faults() {
-			if f.Undetectable || testing.Short() && f.Skip > 0 {
+		for i, f := range recorder.Faults() {
+			if f.Undetectable || i%testenv.Size(7, 1) != 0 {
 				continue
 			}
 			runs.Go(func() error { check(f); return nil })

@@ -21,23 +21,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/addrtest"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
-// requiredEnv makes the absence of Prometheus a failure instead of a skip.
-const requiredEnv = "LEAT_CHECK_DASHBOARD"
-
-// prometheusProgram returns where Prometheus is, or skips the test.
+// prometheusProgram returns where Prometheus is.
 func prometheusProgram(t *testing.T) string {
 	t.Helper()
 	path, err := exec.LookPath("prometheus")
-	switch {
-	case err == nil:
-		return path
-	case os.Getenv(requiredEnv) != "":
-		t.Fatalf("make check-dashboard needs Prometheus, as in Debian's package prometheus: %v", err)
+	if err != nil {
+		t.Fatalf("the test needs Prometheus, as in Debian's package prometheus: %v", err)
 	}
-	t.Skipf("the queries are checked where Prometheus is installed, as in Debian's package prometheus: %v", err)
-	return ""
+	return path
 }
 
 // scrapeInterval is short, so that rates come soon; the window of the rates is what
@@ -165,9 +159,7 @@ func labelValues(definition string) (selector, label string, ok bool) {
 // TestPrometheus lets a real Prometheus scrape nodes under load, and evaluates every
 // query of the dashboard: each gives data.
 func TestPrometheus(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes half a minute; make check-dashboard runs it")
-	}
+	testenv.SoakOnly(t, "takes minutes")
 	program := prometheusProgram(t)
 	f := load(t)
 	p := startPrometheus(t, program, startNodes(t))

@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { testenv.Main(m) }
 
 func open(t *testing.T, dir string) *leat.Log {
 	t.Helper()

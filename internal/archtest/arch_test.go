@@ -106,6 +106,9 @@ func check(pkgs []pkg) []string {
 				problem("the tests of %s import %s, which only those of %q may", p.ImportPath, i, mayInTests)
 			}
 		}
+		if inTests := slices.Concat(p.TestImports, p.XTestImports); slices.Contains(inTests, "pgregory.net/rapid") && !slices.Contains(inTests, module+"/internal/testenv") {
+			problem("the tests of %s use rapid with random seeds: call testenv.Main from TestMain", p.ImportPath)
+		}
 		for _, b := range banned {
 			if slices.Contains(exempt[path], b) {
 				continue
@@ -170,6 +173,7 @@ func TestCheck(t *testing.T) {
 		{"pure", pkg{ImportPath: in("internal/assignor"), Imports: []string{"slices", "cmp"}}, ""},
 		{"clock in pure", pkg{ImportPath: in("internal/assignor"), Imports: []string{"time"}}, "only computes"},
 		{"randomness in pure", pkg{ImportPath: in("internal/assignor"), Imports: []string{"math/rand/v2"}}, "only computes"},
+		{"rapid with random seeds", pkg{ImportPath: module, TestImports: []string{"pgregory.net/rapid"}}, "call testenv.Main"},
 		{"Pebble at home", pkg{ImportPath: in("internal/store"), Imports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, ""},
 		{"Pebble elsewhere", pkg{ImportPath: module, Imports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, "which only [internal/store internal/faultdisk] may"},
 		{"Pebble in a test of leat", pkg{ImportPath: module, XTestImports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, ""},

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // grow adds a batch that goes to the value log, and behind it one that does not.
@@ -48,11 +49,7 @@ func TestRunKilledAtEveryWrite(t *testing.T) {
 			d.mustRun(t, c)
 			want := d.records(t)
 
-			step := int64(1)
-			if testing.Short() {
-				step = 7
-			}
-			for at := int64(1); ; at += step {
+			for at := int64(1); ; at += testenv.Size[int64](23, 1) {
 				machine.Restore(before)
 				var writes atomic.Int64
 				d.FS = errorfs.Wrap(machine.FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {

@@ -4,16 +4,17 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/addrtest"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/leattest"
@@ -26,9 +27,9 @@ const day = 24 * time.Hour
 func logConfig(t *testing.T, fsys store.FS, dir string, node bool) leat.Config {
 	cfg := leat.Config{Dir: dir, Machine: seam.Machine{FS: fsys}}
 	if node {
-		seed := addrtest.Free(t)
-		cfg.Machine.RaftFS = replication.NewFS(fsys)
-		cfg.Cluster = &leat.ClusterConfig{NodeID: 1, RaftAddr: seed, ClientAddr: addrtest.Free(t), Seeds: map[uint64]string{1: seed}, ShardsPerFactor: 1}
+		const seed = "127.0.0.1:7001"
+		cfg.Machine.RaftFS, cfg.Machine.Network = replication.NewFS(fsys), faultnet.New(1).Node("127.0.0.1")
+		cfg.Cluster = &leat.ClusterConfig{NodeID: 1, RaftAddr: seed, ClientAddr: "127.0.0.1:9092", Seeds: map[uint64]string{1: seed}, ShardsPerFactor: 1}
 	}
 	return cfg
 }
@@ -70,29 +71,31 @@ func TestCheckpointKeepsInheritedConfigs(t *testing.T) {
 		for _, toNode := range []bool{false, true} {
 			t.Run(fmt.Sprintf("from node %t to node %t", fromNode, toNode), func(t *testing.T) {
 				t.Parallel()
-				fsys := faultdisk.NewMem()
-				cfg := logConfig(t, fsys, "source", fromNode)
-				cfg.TopicDefaults, cfg.Groups.OffsetsRetention = defaults, 30*day
-				source := open(t, cfg)
-				topics := map[string]leat.TopicConfig{"inherits": {}, "own": {Retention: time.Hour, CleanupPolicy: leat.Delete}}
-				for name, c := range topics {
-					_, err := source.CreateTopic(t.Context(), name, c)
-					require.NoError(t, err)
-				}
-				require.NoError(t, source.Checkpoint(t.Context(), "copy"))
+				synctest.Test(t, func(t *testing.T) {
+					fsys := faultdisk.NewMem()
+					cfg := logConfig(t, fsys, "source", fromNode)
+					cfg.TopicDefaults, cfg.Groups.OffsetsRetention = defaults, 30*day
+					source := open(t, cfg)
+					topics := map[string]leat.TopicConfig{"inherits": {}, "own": {Retention: time.Hour, CleanupPolicy: leat.Delete}}
+					for name, c := range topics {
+						_, err := source.CreateTopic(t.Context(), name, c)
+						require.NoError(t, err)
+					}
+					require.NoError(t, source.Checkpoint(t.Context(), "copy"))
 
-				cfg = logConfig(t, fsys, "copy", toNode)
-				require.NoError(t, open(t, cfg).Close())
-				require.Nil(t, readDefaults(t, fsys, "copy"))
-				restored := open(t, cfg)
-				for name := range topics {
-					require.Equal(t, propertiesOf(t, source, name), propertiesOf(t, restored, name), name)
-				}
-				_, err := restored.CreateTopic(t.Context(), "later", leat.TopicConfig{})
-				require.NoError(t, err)
-				require.Equal(t, leat.TopicConfig{}.Properties(), propertiesOf(t, restored, "later"))
-				require.NoError(t, restored.Checkpoint(t.Context(), "second"))
-				require.EqualValues(t, 30*24*60, readDefaults(t, fsys, "second").OffsetsRetentionMinutes)
+					cfg = logConfig(t, fsys, "copy", toNode)
+					require.NoError(t, open(t, cfg).Close())
+					require.Nil(t, readDefaults(t, fsys, "copy"))
+					restored := open(t, cfg)
+					for name := range topics {
+						require.Equal(t, propertiesOf(t, source, name), propertiesOf(t, restored, name), name)
+					}
+					_, err := restored.CreateTopic(t.Context(), "later", leat.TopicConfig{})
+					require.NoError(t, err)
+					require.Equal(t, leat.TopicConfig{}.Properties(), propertiesOf(t, restored, "later"))
+					require.NoError(t, restored.Checkpoint(t.Context(), "second"))
+					require.EqualValues(t, 30*24*60, readDefaults(t, fsys, "second").OffsetsRetentionMinutes)
+				})
 			})
 		}
 	}
@@ -101,94 +104,100 @@ func TestCheckpointKeepsInheritedConfigs(t *testing.T) {
 // TestRestoreWithOtherDefaults: explicit defaults apply, unless they would delete what the source keeps.
 func TestRestoreWithOtherDefaults(t *testing.T) {
 	t.Parallel()
-	for _, row := range []struct{ name, source, here, want string }{
-		{"retention.ms", "-1", "1000", "-1"},
-		{"retention.ms", "", "1000", "604800000"},
-		{"retention.ms", "1000", "-1", "-1"},
-		{"retention.ms", "1000", "", "1000"},
-		{"retention.bytes", "", "1000", "-1"},
-		{"retention.bytes", "1000", "2000", "2000"},
-		{"delete.retention.ms", "2000", "0", "2000"},
-		{"min.compaction.lag.ms", "2000", "1000", "2000"},
-		{"cleanup.policy", "", "compact", "delete"},
-		{"cleanup.policy", "compact", "delete", "compact"},
-		{"compression.type", "gzip", "zstd", "zstd"},
-	} {
-		fsys := store.NewMemFS()
-		with := func(dir, value string) *leat.Log {
-			cfg := logConfig(t, fsys, dir, false)
-			if value != "" {
-				require.NoError(t, cfg.TopicDefaults.SetProperty(row.name, value))
+	synctest.Test(t, func(t *testing.T) {
+		for _, row := range []struct{ name, source, here, want string }{
+			{"retention.ms", "-1", "1000", "-1"},
+			{"retention.ms", "", "1000", "604800000"},
+			{"retention.ms", "1000", "-1", "-1"},
+			{"retention.ms", "1000", "", "1000"},
+			{"retention.bytes", "", "1000", "-1"},
+			{"retention.bytes", "1000", "2000", "2000"},
+			{"delete.retention.ms", "2000", "0", "2000"},
+			{"min.compaction.lag.ms", "2000", "1000", "2000"},
+			{"cleanup.policy", "", "compact", "delete"},
+			{"cleanup.policy", "compact", "delete", "compact"},
+			{"compression.type", "gzip", "zstd", "zstd"},
+		} {
+			fsys := store.NewMemFS()
+			with := func(dir, value string) *leat.Log {
+				cfg := logConfig(t, fsys, dir, false)
+				if value != "" {
+					require.NoError(t, cfg.TopicDefaults.SetProperty(row.name, value))
+				}
+				return open(t, cfg)
 			}
-			return open(t, cfg)
+			source := with("source", row.source)
+			_, err := source.CreateTopic(t.Context(), "t", leat.TopicConfig{})
+			require.NoError(t, err)
+			require.NoError(t, source.Checkpoint(t.Context(), "copy"))
+			require.Equal(t, row.want, propertiesOf(t, with("copy", row.here), "t")[row.name], "%+v", row)
 		}
-		source := with("source", row.source)
-		_, err := source.CreateTopic(t.Context(), "t", leat.TopicConfig{})
-		require.NoError(t, err)
-		require.NoError(t, source.Checkpoint(t.Context(), "copy"))
-		require.Equal(t, row.want, propertiesOf(t, with("copy", row.here), "t")[row.name], "%+v", row)
-	}
+	})
 }
 
 // TestRestoreKeepsOffsetsRetention: offsets expire by the source's retention, unless the Log sets one.
 func TestRestoreKeepsOffsetsRetention(t *testing.T) {
 	t.Parallel()
-	for _, row := range []struct {
-		age, explicit time.Duration
-		kept          int
-	}{{age: 20 * day, kept: 1}, {age: 40 * day}, {age: 20 * day, explicit: day}} {
-		fsys, clock := store.NewMemFS(), leattest.NewClock(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
-		cfg := logConfig(t, fsys, "source", false)
-		cfg.Clock, cfg.Groups = clock, leat.GroupsConfig{OffsetsRetention: 30 * day, OffsetsPartitions: 1}
-		source := open(t, cfg)
-		_, err := source.CreateTopic(t.Context(), "t", leat.TopicConfig{})
-		require.NoError(t, err)
-		require.NoError(t, source.SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
-		require.NoError(t, source.Checkpoint(t.Context(), "copy"))
-		require.NoError(t, source.Close())
+	synctest.Test(t, func(t *testing.T) {
+		for _, row := range []struct {
+			age, explicit time.Duration
+			kept          int
+		}{{age: 20 * day, kept: 1}, {age: 40 * day}, {age: 20 * day, explicit: day}} {
+			fsys, clock := store.NewMemFS(), leattest.NewClock(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
+			cfg := logConfig(t, fsys, "source", false)
+			cfg.Clock, cfg.Groups = clock, leat.GroupsConfig{OffsetsRetention: 30 * day, OffsetsPartitions: 1}
+			source := open(t, cfg)
+			_, err := source.CreateTopic(t.Context(), "t", leat.TopicConfig{})
+			require.NoError(t, err)
+			require.NoError(t, source.SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
+			require.NoError(t, source.Checkpoint(t.Context(), "copy"))
+			require.NoError(t, source.Close())
 
-		clock.Advance(row.age)
-		cfg.Dir, cfg.Groups.OffsetsRetention = "copy", row.explicit
-		restored := open(t, cfg)
-		_, err = restored.Groups(t.Context()) // loads the coordinator
-		require.NoError(t, err)
-		clock.Advance(time.Hour) // its next round checks the retention first
-		offsets, err := restored.GroupOffsets(t.Context(), "g")
-		require.NoError(t, err)
-		require.Len(t, offsets, row.kept, "%+v", row)
-	}
+			clock.Advance(row.age)
+			cfg.Dir, cfg.Groups.OffsetsRetention = "copy", row.explicit
+			restored := open(t, cfg)
+			_, err = restored.Groups(t.Context()) // loads the coordinator
+			require.NoError(t, err)
+			clock.Advance(time.Hour) // its next round checks the retention first
+			offsets, err := restored.GroupOffsets(t.Context(), "g")
+			require.NoError(t, err)
+			require.Len(t, offsets, row.kept, "%+v", row)
+		}
+	})
 }
 
 // TestRestoreDefaultsKilledAtEveryWrite: the defaults survive a power loss during the first Open.
 func TestRestoreDefaultsKilledAtEveryWrite(t *testing.T) {
 	t.Parallel()
-	machine := faultdisk.New(1)
-	cfg := logConfig(t, machine.FS(), "source", false)
-	cfg.TopicDefaults.Retention = leat.Forever
-	source := open(t, cfg)
-	_, err := source.CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	require.NoError(t, source.Checkpoint(t.Context(), "copy"))
-	require.NoError(t, source.Close())
-	machine.Crash(0)
-	before := machine.Save()
-	for at, removed := int64(1), false; !removed; at++ {
-		machine.Restore(before)
-		var writes atomic.Int64
-		dying := errorfs.Wrap(machine.FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && writes.Add(1) == at {
-				machine.Crash(0)
+	synctest.Test(t, func(t *testing.T) {
+		machine := faultdisk.New(1)
+		cfg := logConfig(t, machine.FS(), "source", false)
+		cfg.TopicDefaults.Retention = leat.Forever
+		source := open(t, cfg)
+		_, err := source.CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		require.NoError(t, source.Checkpoint(t.Context(), "copy"))
+		require.NoError(t, source.Close())
+		machine.Crash(0)
+		before := machine.Save()
+		for at, removed := int64(1), false; !removed; at++ {
+			machine.Restore(before)
+			var writes atomic.Int64
+			dying := errorfs.Wrap(machine.FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+				if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && writes.Add(1) == at {
+					machine.Crash(0)
+				}
+				return nil
+			}))
+			if l, err := leat.Open(t.Context(), logConfig(t, dying, "copy", false)); err == nil {
+				_ = l.Close() // may fail: the disk is gone
 			}
-			return nil
-		}))
-		if l, err := leat.Open(t.Context(), logConfig(t, dying, "copy", false)); err == nil {
-			_ = l.Close() // may fail: the disk is gone
+			removed = readDefaults(t, machine.FS(), "copy") == nil
+			l := open(t, logConfig(t, machine.FS(), "copy", false))
+			require.Equal(t, "-1", propertiesOf(t, l, "t")["retention.ms"], "killed at write %d", at)
+			require.NoError(t, l.Close())
 		}
-		removed = readDefaults(t, machine.FS(), "copy") == nil
-		l := open(t, logConfig(t, machine.FS(), "copy", false))
-		require.Equal(t, "-1", propertiesOf(t, l, "t")["retention.ms"], "killed at write %d", at)
-		require.NoError(t, l.Close())
-	}
+	})
 }
 
 func TestReadDefaultsCorrupt(t *testing.T) {

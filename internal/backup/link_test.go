@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
@@ -23,27 +24,29 @@ func TestCheckpointWithoutHardLinks(t *testing.T) {
 		for _, node := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%v, node %t", errno, node), func(t *testing.T) {
 				t.Parallel()
-				fsys := errorfs.Wrap(faultdisk.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-					if op.Kind == errorfs.OpLink {
-						return &os.LinkError{Op: "link", New: op.Path, Err: errno}
-					}
-					return nil
-				}))
-				source := open(t, logConfig(t, fsys, "source", node))
-				_, err := source.CreateTopic(t.Context(), "t", leat.TopicConfig{})
-				require.NoError(t, err)
-				p, err := source.NewProducer()
-				require.NoError(t, err)
-				for i, value := range []string{strings.Repeat("large", 100<<10), "small"} {
-					_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte(value)})
+				synctest.Test(t, func(t *testing.T) {
+					fsys := errorfs.Wrap(faultdisk.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+						if op.Kind == errorfs.OpLink {
+							return &os.LinkError{Op: "link", New: op.Path, Err: errno}
+						}
+						return nil
+					}))
+					source := open(t, logConfig(t, fsys, "source", node))
+					_, err := source.CreateTopic(t.Context(), "t", leat.TopicConfig{})
 					require.NoError(t, err)
-					if node || i == 1 {
-						require.NoError(t, source.Checkpoint(t.Context(), "copy"))
+					p, err := source.NewProducer()
+					require.NoError(t, err)
+					for i, value := range []string{strings.Repeat("large", 100<<10), "small"} {
+						_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte(value)})
+						require.NoError(t, err)
+						if node || i == 1 {
+							require.NoError(t, source.Checkpoint(t.Context(), "copy"))
+						}
 					}
-				}
-				_, err = fsys.Stat("copy.unfinished")
-				require.ErrorIs(t, err, fs.ErrNotExist)
-				require.Equal(t, map[string][]string{"t": {"0@0=largelarge", "0@1=small"}}, (&disk{FS: fsys}).records(t))
+					_, err = fsys.Stat("copy.unfinished")
+					require.ErrorIs(t, err, fs.ErrNotExist)
+					require.Equal(t, map[string][]string{"t": {"0@0=largelarge", "0@1=small"}}, (&disk{FS: fsys}).records(t))
+				})
 			})
 		}
 	}

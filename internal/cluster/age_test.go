@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,38 +18,40 @@ import (
 // A power failure makes no old copies.
 func TestOldCopies(t *testing.T) {
 	t.Parallel()
-	c := newIsland(t, 3, nil)
-	fillTopic(t, c.logs[1], "t", 1, 100)
-	c.stop(3)
-	first := c.disks[3].Save()
-	c.forgetCluster(3)
-	empty := c.disks[3].Save()
-	c.disks[3].Restore(first)
-	require.NoError(t, c.start(3))
-	fillTopic(t, c.logs[1], "late", 1, 100)
-	for _, old := range []faultdisk.Saved{first, empty, first} {
+	synctest.Test(t, func(t *testing.T) {
+		c := newIsland(t, 3, nil)
+		fillTopic(t, c.logs[1], "t", 1, 100)
 		c.stop(3)
-		c.disks[3].Restore(old)
+		first := c.disks[3].Save()
+		c.forgetCluster(3)
+		empty := c.disks[3].Save()
+		c.disks[3].Restore(first)
 		require.NoError(t, c.start(3))
-		awaitFactor(t, t.Context(), c.logs[3], 3)
-		require.Len(t, readAll(t, c.logs[3], "late", 100), 100)
-	}
-
-	directories := func() (all []string) {
-		for id := 1; id <= 3; id++ {
-			all = append(all, c.setting(id, "cluster-identity"))
+		fillTopic(t, c.logs[1], "late", 1, 100)
+		for _, old := range []faultdisk.Saved{first, empty, first} {
+			c.stop(3)
+			c.disks[3].Restore(old)
+			require.NoError(t, c.start(3))
+			awaitFactor(t, t.Context(), c.logs[3], 3)
+			require.Len(t, readAll(t, c.logs[3], "late", 100), 100)
 		}
-		return all
-	}
-	for id, d := range c.disks {
-		d.Crash(id * 33) // percent of what was not fsynced
-	}
-	c.stop(1, 2, 3)
-	before := directories()
-	require.NoError(t, c.start(1, 2, 3)) // none waits for another for ever
-	require.Len(t, readAll(t, c.logs[2], "late", 100), 100)
-	c.stop(1, 2, 3)
-	require.Equal(t, before, directories())
+
+		directories := func() (all []string) {
+			for id := 1; id <= 3; id++ {
+				all = append(all, c.setting(id, "cluster-identity"))
+			}
+			return all
+		}
+		for id, d := range c.disks {
+			d.Crash(id * 33) // percent of what was not fsynced
+		}
+		c.stop(1, 2, 3)
+		before := directories()
+		require.NoError(t, c.start(1, 2, 3)) // none waits for another for ever
+		require.Len(t, readAll(t, c.logs[2], "late", 100), 100)
+		c.stop(1, 2, 3)
+		require.Equal(t, before, directories())
+	})
 }
 
 // forgetCluster makes the disk of a node that is down what it was before the node came into its cluster.
@@ -71,31 +74,33 @@ func (i *island) forgetCluster(id int) {
 // Records that two of three nodes have are not lost when one of these forgets them while the other is down.
 func TestOldCopyWhileTheLeaderIsDown(t *testing.T) {
 	t.Parallel()
-	c := newIsland(t, 3, nil)
-	fillTopic(t, c.logs[1], "t", 1, 100)
-	c.stop(3)
-	old := c.disks[3].Save()
-	require.NoError(t, c.start(3))
-	c.stop(2)
-	fillTopic(t, c.logs[1], "late", 1, 100)
-	c.stop(1, 3)
+	synctest.Test(t, func(t *testing.T) {
+		c := newIsland(t, 3, nil)
+		fillTopic(t, c.logs[1], "t", 1, 100)
+		c.stop(3)
+		old := c.disks[3].Save()
+		require.NoError(t, c.start(3))
+		c.stop(2)
+		fillTopic(t, c.logs[1], "late", 1, 100)
+		c.stop(1, 3)
 
-	c.disks[3].Restore(old)
-	found := &heard{message: "the directory is an old copy: the node gets all replicas anew from the others", said: make(chan struct{})}
-	c.tune = func(cfg *leat.Config) { cfg.Logger = slog.New(found) }
-	opened := make(chan error, 1)
-	go func() { opened <- c.start(2, 3) }()
-	select {
-	case <-found.said:
-	case err := <-opened:
-		t.Fatalf("nodes 2 and 3 have opened without node 1: %v", err)
-	}
-	require.NoError(t, c.start(1))
-	require.NoError(t, <-opened)
-	for _, l := range c.logs {
-		require.Len(t, readAll(t, l, "late", 100), 100)
-	}
-	awaitFactor(t, t.Context(), c.logs[3], 3)
+		c.disks[3].Restore(old)
+		found := &heard{message: "the directory is an old copy: the node gets all replicas anew from the others", said: make(chan struct{})}
+		c.tune = func(cfg *leat.Config) { cfg.Logger = slog.New(found) }
+		opened := make(chan error, 1)
+		go func() { opened <- c.start(2, 3) }()
+		select {
+		case <-found.said:
+		case err := <-opened:
+			t.Fatalf("nodes 2 and 3 have opened without node 1: %v", err)
+		}
+		require.NoError(t, c.start(1))
+		require.NoError(t, <-opened)
+		for _, l := range c.logs {
+			require.Len(t, readAll(t, l, "late", 100), 100)
+		}
+		awaitFactor(t, t.Context(), c.logs[3], 3)
+	})
 }
 
 // setting reads from the directory of a node that is down.
@@ -112,65 +117,66 @@ func (i *island) setting(id int, name string) string {
 // Where the others are no majority without the old copy, it is refused and stays as it was.
 func TestOldCopyIsRefused(t *testing.T) {
 	t.Parallel()
-	c := newIsland(t, 2, nil)
-	fillTopic(t, c.logs[1], "t", 1, 100)
-	c.stop(2)
-	old := c.disks[2].Save()
-	identity, ages := c.setting(2, "cluster-identity"), c.setting(2, "cluster-ages")
-	require.NoError(t, c.start(2))
-	fillTopic(t, c.logs[1], "late", 1, 100)
-	c.stop(2)
-	newest := c.disks[2].Save()
+	synctest.Test(t, func(t *testing.T) {
+		c := newIsland(t, 2, nil)
+		fillTopic(t, c.logs[1], "t", 1, 100)
+		c.stop(2)
+		old := c.disks[2].Save()
+		identity, ages := c.setting(2, "cluster-identity"), c.setting(2, "cluster-ages")
+		require.NoError(t, c.start(2))
+		fillTopic(t, c.logs[1], "late", 1, 100)
+		c.stop(2)
+		newest := c.disks[2].Save()
 
-	c.disks[2].Restore(old)
-	err := c.start(2)
-	var refused *leat.DirectoryError
-	require.ErrorAs(t, err, &refused)
-	require.ErrorContains(t, err, "would lose the majority of their replicas with the directory of node 2")
-	require.Equal(t, identity, c.setting(2, "cluster-identity"))
-	require.Equal(t, ages, c.setting(2, "cluster-ages"))
-	c.disks[2].Restore(newest)
-	require.NoError(t, c.start(2))
-	require.Len(t, readAll(t, c.logs[2], "late", 100), 100)
+		c.disks[2].Restore(old)
+		err := c.start(2)
+		var refused *leat.DirectoryError
+		require.ErrorAs(t, err, &refused)
+		require.ErrorContains(t, err, "would lose the majority of their replicas with the directory of node 2")
+		require.Equal(t, identity, c.setting(2, "cluster-identity"))
+		require.Equal(t, ages, c.setting(2, "cluster-ages"))
+		c.disks[2].Restore(newest)
+		require.NoError(t, c.start(2))
+		require.Len(t, readAll(t, c.logs[2], "late", 100), 100)
+	})
 }
 
 // Nodes that were put back from copies of several moments do not wait for each other: all but the newest are refused.
 func TestAllPutBack(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("takes some seconds")
-	}
-	c := newIsland(t, 3, nil)
-	fillTopic(t, c.logs[1], "t", 1, 100)
-	old := make(map[int]faultdisk.Saved)
-	for _, id := range []int{2, 3} {
-		c.stop(id)
-		old[id] = c.disks[id].Save()
-		require.NoError(t, c.start(id))
-	}
-	c.stop(1, 2, 3)
-	for id, disk := range old {
-		c.disks[id].Restore(disk)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	opened := make(chan error, 1)
-	waits := &heard{message: "waiting for other nodes, to know whether the directory is an old copy", said: make(chan struct{})}
-	cfg := c.config(1)
-	cfg.Logger = slog.New(waits)
-	go func() {
-		_, err := leat.Open(ctx, cfg)
-		opened <- err
-	}()
-	<-waits.said // else the other two may ask each other alone, who know too little
-	err := c.start(2, 3)
-	require.ErrorContains(t, err, "with the directory of node 2")
-	require.ErrorContains(t, err, "with the directory of node 3")
-	cancel()
-	require.ErrorIs(t, <-opened, context.Canceled)
+	synctest.Test(t, func(t *testing.T) {
+		c := newIsland(t, 3, nil)
+		fillTopic(t, c.logs[1], "t", 1, 100)
+		old := make(map[int]faultdisk.Saved)
+		for _, id := range []int{2, 3} {
+			c.stop(id)
+			old[id] = c.disks[id].Save()
+			require.NoError(t, c.start(id))
+		}
+		c.stop(1, 2, 3)
+		for id, disk := range old {
+			c.disks[id].Restore(disk)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		opened := make(chan error, 1)
+		waits := &heard{message: "waiting for other nodes, to know whether the directory is an old copy", said: make(chan struct{})}
+		cfg := c.config(1)
+		cfg.Logger = slog.New(waits)
+		go func() {
+			_, err := leat.Open(ctx, cfg)
+			opened <- err
+		}()
+		<-waits.said // else the other two may ask each other alone, who know too little
+		err := c.start(2, 3)
+		require.ErrorContains(t, err, "with the directory of node 2")
+		require.ErrorContains(t, err, "with the directory of node 3")
+		cancel()
+		require.ErrorIs(t, <-opened, context.Canceled)
 
-	_, err = c.recover(1, []uint64{2, 3}, true) // which is what is left to do
-	require.NoError(t, err)
-	require.NoError(t, c.start(1))
-	require.Len(t, readAll(t, c.logs[1], "t", 100), 100)
+		_, err = c.recover(1, []uint64{2, 3}, true) // which is what is left to do
+		require.NoError(t, err)
+		require.NoError(t, c.start(1))
+		require.Len(t, readAll(t, c.logs[1], "t", 100), 100)
+	})
 }

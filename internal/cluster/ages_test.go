@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -26,65 +27,71 @@ func (m minutes) Reset(d time.Duration) bool          { m.set <- time.Time{}.Add
 // Each minute a directory gets older, and others hear of it.
 func TestAgeGrowsEachMinute(t *testing.T) {
 	t.Parallel()
-	c := openNodes(t, 2)
-	one, two := c.nodes[0], c.nodes[1]
-	clock := minutes{fire: make(chan time.Time), set: make(chan time.Time)}
-	n := &Node{self: 1, store: one.store, transport: one.transport, logger: one.logger, cfg: one.cfg, clock: clock, identity: one.identity}
-	require.NoError(t, n.loadAges())
-	n.failing = t.Context()
-	n.ctx, n.cancel = context.WithCancel(t.Context())
-	n.wg.Go(n.growSteadily)
-	before := n.ownAge().Age
-	for i := range uint64(3) {
-		require.Equal(t, ageInterval, (<-clock.set).Sub(time.Time{}))
-		if i > 0 { // the first step may have come before the other node was in the cluster
-			require.Equal(t, before+i, two.ages.knownAge(1).Age)
+	synctest.Test(t, func(t *testing.T) {
+		c := openNodes(t, 2)
+		one, two := c.nodes[0], c.nodes[1]
+		clock := minutes{fire: make(chan time.Time), set: make(chan time.Time)}
+		n := &Node{self: 1, store: one.store, transport: one.transport, logger: one.logger, cfg: one.cfg, clock: clock, identity: one.identity}
+		require.NoError(t, n.loadAges())
+		n.failing = t.Context()
+		n.ctx, n.cancel = context.WithCancel(t.Context())
+		n.wg.Go(n.growSteadily)
+		before := n.ownAge().Age
+		for i := range uint64(3) {
+			require.Equal(t, ageInterval, (<-clock.set).Sub(time.Time{}))
+			if i > 0 { // the first step may have come before the other node was in the cluster
+				require.Equal(t, before+i, two.ages.knownAge(1).Age)
+			}
+			clock.fire <- time.Time{}
 		}
-		clock.fire <- time.Time{}
-	}
-	<-clock.set
-	n.cancel()
-	n.wg.Wait()
+		<-clock.set
+		n.cancel()
+		n.wg.Wait()
+	})
 }
 
 // Every step of an age is told to others, which store it with their next.
 func TestAges(t *testing.T) {
 	t.Parallel()
-	c := openNodes(t, 2)
-	one, two := c.nodes[0], c.nodes[1]
-	require.NoError(t, one.grow(t.Context(), false))
-	own := one.ownAge()
-	require.Equal(t, own, two.ages.knownAge(1))
-	require.NoError(t, two.grow(t.Context(), false))
-	again := &Node{self: 2, store: two.store}
-	require.NoError(t, again.loadAges())
-	require.Equal(t, own, again.ages.knownAge(1))
+	synctest.Test(t, func(t *testing.T) {
+		c := openNodes(t, 2)
+		one, two := c.nodes[0], c.nodes[1]
+		require.NoError(t, one.grow(t.Context(), false))
+		own := one.ownAge()
+		require.Equal(t, own, two.ages.knownAge(1))
+		require.NoError(t, two.grow(t.Context(), false))
+		again := &Node{self: 2, store: two.store}
+		require.NoError(t, again.loadAges())
+		require.Equal(t, own, again.ages.knownAge(1))
 
-	// A new directory begins above the one before, of which some may not have heard the last.
-	one.mu.Lock()
-	one.identity.Directory = newDirectory()
-	one.mu.Unlock()
-	fresh := one.ownAge()
-	require.Zero(t, fresh.Age)
-	require.False(t, own.outdates(fresh))
-	require.NoError(t, one.grow(t.Context(), false))
-	require.True(t, two.ages.knownAge(1).outdates(own))
-	require.Greater(t, one.ownAge().Age, own.Age+ageOfNext)
+		// A new directory begins above the one before, of which some may not have heard the last.
+		one.mu.Lock()
+		one.identity.Directory = newDirectory()
+		one.mu.Unlock()
+		fresh := one.ownAge()
+		require.Zero(t, fresh.Age)
+		require.False(t, own.outdates(fresh))
+		require.NoError(t, one.grow(t.Context(), false))
+		require.True(t, two.ages.knownAge(1).outdates(own))
+		require.Greater(t, one.ownAge().Age, own.Age+ageOfNext)
+	})
 }
 
 // A node that was down while all that it knows were replaced takes part again: the others reach for it.
 func TestNodeIsFoundByTheOthers(t *testing.T) {
 	t.Parallel()
-	c := openNodes(t, 1)
-	two := c.add()
-	awaitImage(t, c.nodes[two], func(img *raftmeta.Image) bool { return len(img.Shard(raftmeta.MetadataShard).Voters()) == 2 })
-	c.stop(two)
-	s, err := store.Open(store.Options{Dir: "/leat", FS: c.disks[two]})
-	require.NoError(t, err)
-	require.NoError(t, s.Update(func(tx *store.Tx) error {
-		return tx.Set(peersSetting, []byte(`[{"node":8,"raft_addr":"node8:7001"},{"node":9,"raft_addr":"node9:7001"}]`))
-	}))
-	require.NoError(t, s.Close())
-	c.cfgs[two].Seeds = map[uint64]string{8: "node8:7001"}
-	require.NoError(t, c.open(two))
+	synctest.Test(t, func(t *testing.T) {
+		c := openNodes(t, 1)
+		two := c.add()
+		awaitImage(t, c.nodes[two], func(img *raftmeta.Image) bool { return len(img.Shard(raftmeta.MetadataShard).Voters()) == 2 })
+		c.stop(two)
+		s, err := store.Open(store.Options{Dir: "/leat", FS: c.disks[two]})
+		require.NoError(t, err)
+		require.NoError(t, s.Update(func(tx *store.Tx) error {
+			return tx.Set(peersSetting, []byte(`[{"node":8,"raft_addr":"node8:7001"},{"node":9,"raft_addr":"node9:7001"}]`))
+		}))
+		require.NoError(t, s.Close())
+		c.cfgs[two].Seeds = map[uint64]string{8: "node8:7001"}
+		require.NoError(t, c.open(two))
+	})
 }

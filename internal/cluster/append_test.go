@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -18,38 +19,40 @@ import (
 // acknowledged, and the first when its disk goes on.
 func TestAppendLeavesWhoDoesNotAnswer(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
-	}))
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6, ReplicationFactor: 1})
-	require.NoError(t, err)
-
-	ledBy := func(node base.NodeID) (found *engine.Append) {
-		var b recordbatch.Builder
-		b.Reset(nil)
-		require.NoError(t, b.Append(time.Now().UnixMilli(), nil, []byte("v"), nil))
-		batch, err := b.Finish(recordbatch.FinishOptions{ProducerID: recordbatch.NoProducerID})
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
+			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
+		}))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6, ReplicationFactor: 1})
 		require.NoError(t, err)
-		require.Eventually(t, func() bool {
-			for n := range int32(6) {
-				if p := c.partition(2, "t", n); p != nil && p.Leadership().Node == node {
-					found = &engine.Append{Append: store.Append{Batch: batch}, To: p}
-					return true
+
+		ledBy := func(node base.NodeID) (found *engine.Append) {
+			var b recordbatch.Builder
+			b.Reset(nil)
+			require.NoError(t, b.Append(time.Now().UnixMilli(), nil, []byte("v"), nil))
+			batch, err := b.Finish(recordbatch.FinishOptions{ProducerID: recordbatch.NoProducerID})
+			require.NoError(t, err)
+			require.Eventually(t, func() bool {
+				for n := range int32(6) {
+					if p := c.partition(2, "t", n); p != nil && p.Leadership().Node == node {
+						found = &engine.Append{Append: store.Append{Batch: batch}, To: p}
+						return true
+					}
 				}
-			}
-			return false
-		}, 20*time.Second, time.Millisecond)
-		return found
-	}
-	hanging, other := ledBy(1), ledBy(2)
-	c.HangDisk(1)
-	defer c.RepairDisk(1)
-	require.NoError(t, c.at(2).Append([]*engine.Append{hanging, other}, store.AppendHooks{}))
-	require.NoError(t, other.Err)
-	require.Equal(t, base.Offset(0), other.BaseOffset)
-	require.Error(t, hanging.Err)
-	c.RepairDisk(1)
-	require.True(t, hanging.Finish())
-	require.NoError(t, hanging.Err)
-	require.Equal(t, base.Offset(0), hanging.BaseOffset)
+				return false
+			}, 20*time.Second, time.Millisecond)
+			return found
+		}
+		hanging, other := ledBy(1), ledBy(2)
+		c.HangDisk(1)
+		defer c.RepairDisk(1)
+		require.NoError(t, c.at(2).Append([]*engine.Append{hanging, other}, store.AppendHooks{}))
+		require.NoError(t, other.Err)
+		require.Equal(t, base.Offset(0), other.BaseOffset)
+		require.Error(t, hanging.Err)
+		c.RepairDisk(1)
+		require.True(t, hanging.Finish())
+		require.NoError(t, hanging.Err)
+		require.Equal(t, base.Offset(0), hanging.BaseOffset)
+	})
 }

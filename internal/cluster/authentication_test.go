@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -59,29 +60,31 @@ func TestAuthenticationOfOlderBuild(t *testing.T) {
 	for name, secured := range map[string]bool{"secured": true, "open with stored users": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := openNodes(t, 2, func(cfg *Config) { cfg.SessionTimeout = time.Minute })
-			upgraded, older := c.nodes[0], c.nodes[1]
-			require.NoError(t, access.NewBook(upgraded).MakeSecret(t.Context()))
+			synctest.Test(t, func(t *testing.T) {
+				c := openNodes(t, 2, func(cfg *Config) { cfg.SessionTimeout = time.Minute })
+				upgraded, older := c.nodes[0], c.nodes[1]
+				require.NoError(t, access.NewBook(upgraded).MakeSecret(t.Context()))
 
-			short, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-			defer cancel()
-			require.Error(t, upgraded.DeclareAuthentication(short, Authentication{Mode: AuthNone}, false), "a live node that does not respond is not an open one")
+				short, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+				defer cancel()
+				require.Error(t, upgraded.DeclareAuthentication(short, Authentication{Mode: AuthNone}, false), "a live node that does not respond is not an open one")
 
-			var sasl atomic.Bool
-			sasl.Store(secured)
-			stop := serveAsOlderBuild(t, older, &sasl)
-			require.NoError(t, upgraded.DeclareAuthentication(t.Context(), Authentication{Mode: AuthNone}, false))
-			want := Authentication{Node: older.self, Mode: AuthAccess}
-			if !secured {
-				require.Equal(t, AuthNone, upgraded.RequiredAuthentication().Mode)
-				sasl.Store(true) // the older build is restarted with authentication
-				stop()
-				c.stop(1)
-				require.NoError(t, c.open(1))
-				serveAsOlderBuild(t, c.nodes[1], &sasl)
-				require.Eventually(t, func() bool { return upgraded.RequiredAuthentication() == want }, time.Minute, 10*time.Millisecond)
-			}
-			require.Equal(t, want, upgraded.RequiredAuthentication())
+				var sasl atomic.Bool
+				sasl.Store(secured)
+				stop := serveAsOlderBuild(t, older, &sasl)
+				require.NoError(t, upgraded.DeclareAuthentication(t.Context(), Authentication{Mode: AuthNone}, false))
+				want := Authentication{Node: older.self, Mode: AuthAccess}
+				if !secured {
+					require.Equal(t, AuthNone, upgraded.RequiredAuthentication().Mode)
+					sasl.Store(true) // the older build is restarted with authentication
+					stop()
+					c.stop(1)
+					require.NoError(t, c.open(1))
+					serveAsOlderBuild(t, c.nodes[1], &sasl)
+					require.Eventually(t, func() bool { return upgraded.RequiredAuthentication() == want }, time.Minute, 10*time.Millisecond)
+				}
+				require.Equal(t, want, upgraded.RequiredAuthentication())
+			})
 		})
 	}
 }

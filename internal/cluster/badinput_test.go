@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -35,132 +36,134 @@ func usable(t *testing.T, cfg leat.Config) {
 // network in memory, so that one that is let in by mistake reaches nobody else.
 func TestRefusesIntruders(t *testing.T) {
 	t.Parallel()
-	var s strangers
-	c := leattest.NewCluster(t, 3, s.beside())
-	s.meet(t, c.Node(1))
-	clients := c.ClientAddrs()
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	steady := produceSteadily(t, c.Node(1), "t")
-	intruder := func(change func(cfg *leat.Config)) leat.Config {
-		cfg := s.node(func(cfg *leat.ClusterConfig) { cfg.Insecure = true })
-		change(&cfg)
-		return cfg
-	}
-	own := func(id uint64) leat.Config { // a cluster of one
-		return s.node(func(cfg *leat.ClusterConfig) {
-			cfg.NodeID, cfg.Join, cfg.Insecure, cfg.Seeds = id, false, true, map[uint64]string{id: cfg.RaftAddr}
-		})
-	}
-	t.Run("intruders", func(t *testing.T) {
-		for _, tc := range []struct {
-			name  string
-			cfg   func(t *testing.T) leat.Config
-			is    error
-			has   []string // what the error must tell
-			after func(t *testing.T, cfg leat.Config)
-		}{
-			{name: "another cluster id", has: []string{"Cluster.ClusterID", "other"}, cfg: func(*testing.T) leat.Config {
-				return intruder(func(cfg *leat.Config) { cfg.Cluster.ClusterID = "other" })
-			}},
-			{name: "a directory of another cluster", is: leat.ErrForeignDirectory, has: []string{"another cluster"}, cfg: func(t *testing.T) leat.Config {
-				first := own(9)
-				usable(t, first)
-				return intruder(func(cfg *leat.Config) { cfg.Dir, cfg.Cluster.RaftAddr = first.Dir, first.Cluster.RaftAddr })
-			}},
-			{name: "a directory at another address", is: leat.ErrForeignDirectory, has: []string{"node 9", "RaftAddr"}, cfg: func(t *testing.T) leat.Config {
-				first := own(9)
-				usable(t, first)
-				return intruder(func(cfg *leat.Config) { cfg.Dir = first.Dir })
-			}},
-			{name: "a directory of another cluster, by its id", is: leat.ErrForeignDirectory, has: []string{`"mine"`, `"other"`}, cfg: func(t *testing.T) leat.Config {
-				first := own(9)
-				first.Cluster.ClusterID = "mine"
-				usable(t, first)
-				first.Cluster.ClusterID = "other"
-				return first
-			}},
-			{name: "a directory of another node", is: leat.ErrForeignDirectory, has: []string{"node 8", "node 9"}, cfg: func(t *testing.T) leat.Config {
-				first := own(8)
-				usable(t, first)
-				return intruder(func(cfg *leat.Config) { cfg.Dir = first.Dir })
-			}},
-			{name: "a directory without a cluster", is: leat.ErrForeignDirectory, has: []string{"without a cluster", "Join"}, cfg: func(t *testing.T) leat.Config {
-				return intruder(func(cfg *leat.Config) {
-					l, err := leat.Open(t.Context(), leat.Config{Dir: cfg.Dir, Machine: cfg.Machine})
-					require.NoError(t, err)
-					_, err = l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
-					require.NoError(t, err)
-					require.NoError(t, l.Close())
-				})
-			}, after: func(t *testing.T, cfg leat.Config) { usable(t, leat.Config{Dir: cfg.Dir, Machine: cfg.Machine}) }},
-			{name: "a node's directory without its cluster", is: leat.ErrForeignDirectory, has: []string{"Config.Cluster"}, cfg: func(t *testing.T) leat.Config {
-				first := own(9)
-				usable(t, first)
-				return leat.Config{Dir: first.Dir, Machine: first.Machine}
-			}},
-			{name: "the directory of a running node", is: leat.ErrLocked, cfg: func(*testing.T) leat.Config {
-				return intruder(func(cfg *leat.Config) { cfg.Dir = s.dir })
-			}},
-			{name: "the node id of a running node", has: []string{"node 2", s.seeds[2]}, cfg: func(*testing.T) leat.Config {
-				return intruder(func(cfg *leat.Config) {
-					cfg.Cluster.NodeID, cfg.Cluster.Seeds = 2, map[uint64]string{1: s.seeds[1], 3: s.seeds[3]}
-				})
-			}},
-			{name: "the Raft address of another", has: []string{"node 9", s.seeds[1], "in use"}, cfg: func(*testing.T) leat.Config {
-				return intruder(func(cfg *leat.Config) { cfg.Cluster.RaftAddr = s.seeds[1] })
-			}},
-			{name: "the client address of another", has: []string{"node 9", clients[0], "in use"}, cfg: func(*testing.T) leat.Config {
-				return intruder(func(cfg *leat.Config) { cfg.Cluster.ClientAddr = clients[0] })
-			}, after: func(t *testing.T, _ leat.Config) {
-				info, err := c.Node(1).ClusterInfo(t.Context())
-				require.NoError(t, err)
-				require.Len(t, info.Nodes, 3, "it came in all the same")
-			}},
-			{name: "an advertised client address of another", has: []string{"node 9", clients[1], "node 2"}, cfg: func(*testing.T) leat.Config {
-				return intruder(func(cfg *leat.Config) {
-					cfg.Cluster.ClientAddr, cfg.Cluster.ClientListen = clients[1], cfg.Cluster.ClientAddr
-				})
-			}},
-			{name: "a seed's address that is another's", has: []string{"Seeds[1]", "node 2"}, cfg: func(*testing.T) leat.Config {
-				return intruder(func(cfg *leat.Config) { cfg.Cluster.Seeds = map[uint64]string{1: s.seeds[2]} })
-			}},
-			{name: "plain text to others", has: []string{"RaftAddr", "node1:", "Insecure"}, cfg: func(*testing.T) leat.Config {
-				return intruder(func(cfg *leat.Config) { cfg.Cluster.Insecure = false })
-			}},
-			{name: "plain text to clients", has: []string{"ClientListen", "0.0.0.0", "Insecure"}, cfg: func(*testing.T) leat.Config {
-				return intruder(func(cfg *leat.Config) {
-					cfg.Cluster.Insecure, cfg.Cluster.RaftAddr, cfg.Cluster.ClientListen = false, "127.0.0.1:7001", "0.0.0.0:9092"
-				})
-			}},
-		} {
-			t.Run(tc.name, func(t *testing.T) {
-				cfg := tc.cfg(t)
-				err := openRefused(t, cfg)
-				t.Log(err)
-				if tc.is != nil {
-					require.ErrorIs(t, err, tc.is)
-				}
-				for _, s := range tc.has {
-					require.ErrorContains(t, err, s)
-				}
-				if tc.after != nil {
-					tc.after(t, cfg)
-				}
+	synctest.Test(t, func(t *testing.T) {
+		var s strangers
+		c := leattest.NewCluster(t, 3, s.beside())
+		s.meet(t, c.Node(1))
+		clients := c.ClientAddrs()
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		steady := produceSteadily(t, c.Node(1), "t")
+		intruder := func(change func(cfg *leat.Config)) leat.Config {
+			cfg := s.node(func(cfg *leat.ClusterConfig) { cfg.Insecure = true })
+			change(&cfg)
+			return cfg
+		}
+		own := func(id uint64) leat.Config { // a cluster of one
+			return s.node(func(cfg *leat.ClusterConfig) {
+				cfg.NodeID, cfg.Join, cfg.Insecure, cfg.Seeds = id, false, true, map[uint64]string{id: cfg.RaftAddr}
 			})
 		}
+		runCase(t, "intruders", func(t *testing.T) {
+			for _, tc := range []struct {
+				name  string
+				cfg   func(t *testing.T) leat.Config
+				is    error
+				has   []string // what the error must tell
+				after func(t *testing.T, cfg leat.Config)
+			}{
+				{name: "another cluster id", has: []string{"Cluster.ClusterID", "other"}, cfg: func(*testing.T) leat.Config {
+					return intruder(func(cfg *leat.Config) { cfg.Cluster.ClusterID = "other" })
+				}},
+				{name: "a directory of another cluster", is: leat.ErrForeignDirectory, has: []string{"another cluster"}, cfg: func(t *testing.T) leat.Config {
+					first := own(9)
+					usable(t, first)
+					return intruder(func(cfg *leat.Config) { cfg.Dir, cfg.Cluster.RaftAddr = first.Dir, first.Cluster.RaftAddr })
+				}},
+				{name: "a directory at another address", is: leat.ErrForeignDirectory, has: []string{"node 9", "RaftAddr"}, cfg: func(t *testing.T) leat.Config {
+					first := own(9)
+					usable(t, first)
+					return intruder(func(cfg *leat.Config) { cfg.Dir = first.Dir })
+				}},
+				{name: "a directory of another cluster, by its id", is: leat.ErrForeignDirectory, has: []string{`"mine"`, `"other"`}, cfg: func(t *testing.T) leat.Config {
+					first := own(9)
+					first.Cluster.ClusterID = "mine"
+					usable(t, first)
+					first.Cluster.ClusterID = "other"
+					return first
+				}},
+				{name: "a directory of another node", is: leat.ErrForeignDirectory, has: []string{"node 8", "node 9"}, cfg: func(t *testing.T) leat.Config {
+					first := own(8)
+					usable(t, first)
+					return intruder(func(cfg *leat.Config) { cfg.Dir = first.Dir })
+				}},
+				{name: "a directory without a cluster", is: leat.ErrForeignDirectory, has: []string{"without a cluster", "Join"}, cfg: func(t *testing.T) leat.Config {
+					return intruder(func(cfg *leat.Config) {
+						l, err := leat.Open(t.Context(), leat.Config{Dir: cfg.Dir, Machine: cfg.Machine})
+						require.NoError(t, err)
+						_, err = l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
+						require.NoError(t, err)
+						require.NoError(t, l.Close())
+					})
+				}, after: func(t *testing.T, cfg leat.Config) { usable(t, leat.Config{Dir: cfg.Dir, Machine: cfg.Machine}) }},
+				{name: "a node's directory without its cluster", is: leat.ErrForeignDirectory, has: []string{"Config.Cluster"}, cfg: func(t *testing.T) leat.Config {
+					first := own(9)
+					usable(t, first)
+					return leat.Config{Dir: first.Dir, Machine: first.Machine}
+				}},
+				{name: "the directory of a running node", is: leat.ErrLocked, cfg: func(*testing.T) leat.Config {
+					return intruder(func(cfg *leat.Config) { cfg.Dir = s.dir })
+				}},
+				{name: "the node id of a running node", has: []string{"node 2", s.seeds[2]}, cfg: func(*testing.T) leat.Config {
+					return intruder(func(cfg *leat.Config) {
+						cfg.Cluster.NodeID, cfg.Cluster.Seeds = 2, map[uint64]string{1: s.seeds[1], 3: s.seeds[3]}
+					})
+				}},
+				{name: "the Raft address of another", has: []string{"node 9", s.seeds[1], "in use"}, cfg: func(*testing.T) leat.Config {
+					return intruder(func(cfg *leat.Config) { cfg.Cluster.RaftAddr = s.seeds[1] })
+				}},
+				{name: "the client address of another", has: []string{"node 9", clients[0], "in use"}, cfg: func(*testing.T) leat.Config {
+					return intruder(func(cfg *leat.Config) { cfg.Cluster.ClientAddr = clients[0] })
+				}, after: func(t *testing.T, _ leat.Config) {
+					info, err := c.Node(1).ClusterInfo(t.Context())
+					require.NoError(t, err)
+					require.Len(t, info.Nodes, 3, "it came in all the same")
+				}},
+				{name: "an advertised client address of another", has: []string{"node 9", clients[1], "node 2"}, cfg: func(*testing.T) leat.Config {
+					return intruder(func(cfg *leat.Config) {
+						cfg.Cluster.ClientAddr, cfg.Cluster.ClientListen = clients[1], cfg.Cluster.ClientAddr
+					})
+				}},
+				{name: "a seed's address that is another's", has: []string{"Seeds[1]", "node 2"}, cfg: func(*testing.T) leat.Config {
+					return intruder(func(cfg *leat.Config) { cfg.Cluster.Seeds = map[uint64]string{1: s.seeds[2]} })
+				}},
+				{name: "plain text to others", has: []string{"RaftAddr", "node1:", "Insecure"}, cfg: func(*testing.T) leat.Config {
+					return intruder(func(cfg *leat.Config) { cfg.Cluster.Insecure = false })
+				}},
+				{name: "plain text to clients", has: []string{"ClientListen", "0.0.0.0", "Insecure"}, cfg: func(*testing.T) leat.Config {
+					return intruder(func(cfg *leat.Config) {
+						cfg.Cluster.Insecure, cfg.Cluster.RaftAddr, cfg.Cluster.ClientListen = false, "127.0.0.1:7001", "0.0.0.0:9092"
+					})
+				}},
+			} {
+				runCase(t, tc.name, func(t *testing.T) {
+					cfg := tc.cfg(t)
+					err := openRefused(t, cfg)
+					t.Log(err)
+					if tc.is != nil {
+						require.ErrorIs(t, err, tc.is)
+					}
+					for _, s := range tc.has {
+						require.ErrorContains(t, err, s)
+					}
+					if tc.after != nil {
+						tc.after(t, cfg)
+					}
+				})
+			}
+		})
+		_, err = c.Node(2).CreateTopic(t.Context(), "too-many", leat.TopicConfig{ReplicationFactor: 4})
+		require.ErrorIs(t, err, leat.ErrTooFewNodes)
+		require.ErrorContains(t, err, "too-many")
+		steady.end(t)
+		info, err := c.Node(3).ClusterInfo(t.Context())
+		require.NoError(t, err)
+		require.Len(t, info.Nodes, 3)
+		for _, n := range info.Nodes {
+			require.Equal(t, "active", n.State)
+		}
+		require.Len(t, readAll(t, c.Node(2), "t", steady.sent), steady.sent)
 	})
-	_, err = c.Node(2).CreateTopic(t.Context(), "too-many", leat.TopicConfig{ReplicationFactor: 4})
-	require.ErrorIs(t, err, leat.ErrTooFewNodes)
-	require.ErrorContains(t, err, "too-many")
-	steady.end(t)
-	info, err := c.Node(3).ClusterInfo(t.Context())
-	require.NoError(t, err)
-	require.Len(t, info.Nodes, 3)
-	for _, n := range info.Nodes {
-		require.Equal(t, "active", n.State)
-	}
-	require.Len(t, readAll(t, c.Node(2), "t", steady.sent), steady.sent)
 }
 
 // founders are the configs of nodes 1 to n that form a cluster, each on a machine of its own
@@ -256,62 +259,64 @@ func TestOpenCancelled(t *testing.T) {
 // TestGarbage sends what is no request to both ports of a node that works.
 func TestGarbage(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 3)
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	lead := c.Leader("t", 0)
-	steady := produceSteadily(t, c.Node(lead%3+1), "t")
-	info, err := c.Node(lead).ClusterInfo(t.Context())
-	require.NoError(t, err)
-	ports := map[string]string{"raft": info.Nodes[lead-1].RaftAddr, "clients": c.ClientAddrs()[lead-1]}
-	size := func(n uint32) string { return string(binary.BigEndian.AppendUint32(nil, n)) }
-	t.Run("frames", func(t *testing.T) {
-		for name, junk := range map[string]string{
-			"http":           "GET / HTTP/1.1\r\nHost: x\r\n\r\n",
-			"tls":            "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + strings.Repeat("x", 500),
-			"zeros":          strings.Repeat("\x00", 4096),
-			"ones":           strings.Repeat("\xff", 4096),
-			"huge frame":     size(1<<31-1) + strings.Repeat("x", 4096),
-			"negative":       size(1<<32-1) + strings.Repeat("x", 4096),
-			"empty frame":    size(0),
-			"a lot of noise": strings.Repeat("noise", 1<<20),
-		} {
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3)
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		lead := c.Leader("t", 0)
+		steady := produceSteadily(t, c.Node(lead%3+1), "t")
+		info, err := c.Node(lead).ClusterInfo(t.Context())
+		require.NoError(t, err)
+		ports := map[string]string{"raft": info.Nodes[lead-1].RaftAddr, "clients": c.ClientAddrs()[lead-1]}
+		size := func(n uint32) string { return string(binary.BigEndian.AppendUint32(nil, n)) }
+		runCase(t, "frames", func(t *testing.T) {
+			for name, junk := range map[string]string{
+				"http":           "GET / HTTP/1.1\r\nHost: x\r\n\r\n",
+				"tls":            "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + strings.Repeat("x", 500),
+				"zeros":          strings.Repeat("\x00", 4096),
+				"ones":           strings.Repeat("\xff", 4096),
+				"huge frame":     size(1<<31-1) + strings.Repeat("x", 4096),
+				"negative":       size(1<<32-1) + strings.Repeat("x", 4096),
+				"empty frame":    size(0),
+				"a lot of noise": strings.Repeat("noise", 1<<20),
+			} {
+				for port, addr := range ports {
+					runCase(t, name+" to "+port, func(t *testing.T) {
+						conn, err := c.Dial(t.Context(), "tcp", addr)
+						require.NoError(t, err)
+						defer conn.Close()
+						require.NoError(t, conn.SetDeadline(time.Now().Add(10*time.Second)))
+						_, _ = conn.Write([]byte(junk))                         // it may have been closed half way
+						_ = conn.(interface{ CloseWrite() error }).CloseWrite() // so may this
+						buf := make([]byte, 64<<10)
+						for err == nil {
+							_, err = conn.Read(buf)
+						}
+						require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the connection stays open")
+					})
+				}
+			}
 			for port, addr := range ports {
-				t.Run(name+" to "+port, func(t *testing.T) {
-					conn, err := c.Dial(t.Context(), "tcp", addr)
-					require.NoError(t, err)
-					defer conn.Close()
-					require.NoError(t, conn.SetDeadline(time.Now().Add(10*time.Second)))
-					_, _ = conn.Write([]byte(junk))                         // it may have been closed half way
-					_ = conn.(interface{ CloseWrite() error }).CloseWrite() // so may this
-					buf := make([]byte, 64<<10)
-					for err == nil {
-						_, err = conn.Read(buf)
+				runCase(t, "half frames to "+port, func(t *testing.T) {
+					conns := make([]net.Conn, 100)
+					for i := range conns {
+						var err error
+						conns[i], err = c.Dial(t.Context(), "tcp", addr)
+						require.NoError(t, err)
+						defer conns[i].Close()
 					}
-					require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the connection stays open")
+					for n := range 5 { // a byte at a time, while others are served
+						for i := range conns {
+							_, _ = conns[i].Write([]byte{"\x00\x00\x00\x20\x00"[n]})
+						}
+						steady.awaitMore(t, 10)
+					}
 				})
 			}
-		}
-		for port, addr := range ports {
-			t.Run("half frames to "+port, func(t *testing.T) {
-				conns := make([]net.Conn, 100)
-				for i := range conns {
-					var err error
-					conns[i], err = c.Dial(t.Context(), "tcp", addr)
-					require.NoError(t, err)
-					defer conns[i].Close()
-				}
-				for n := range 5 { // a byte at a time, while others are served
-					for i := range conns {
-						_, _ = conns[i].Write([]byte{"\x00\x00\x00\x20\x00"[n]})
-					}
-					steady.awaitMore(t, 10)
-				}
-			})
+		})
+		steady.end(t)
+		for id := 1; id <= c.Len(); id++ {
+			require.Len(t, readAll(t, c.Node(id), "t", steady.sent), steady.sent)
 		}
 	})
-	steady.end(t)
-	for id := 1; id <= c.Len(); id++ {
-		require.Len(t, readAll(t, c.Node(id), "t", steady.sent), steady.sent)
-	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -49,47 +50,51 @@ func TestAskingALeaderThatHasLostItsMajority(t *testing.T) {
 // belongs to a cluster: retention would remove records of its replica alone.
 func TestStartingNodeTakesNoWork(t *testing.T) {
 	t.Parallel()
-	c := openNode(t)
-	topic := createTopic(t, c, engine.NewTopic{Name: "t", Number: 1})
-	call := func(kind uint8, req any) error {
-		body, err := json.Marshal(req)
-		require.NoError(t, err)
-		_, err = c.serveCall(t.Context(), replication.Peer{Node: 2, ClusterID: c.identity.ClusterID}, kind, body)
-		return err
-	}
-	for kind, req := range map[uint8]any{
-		callRetain:  retainRequest{Topic: topic.id, Partitions: []int32{0}},
-		callCompact: compactRequest{ID: "a", Topic: topic.id, Partitions: []int32{0}},
-		callElect:   electRequest{topic.partition(0).shard},
-	} {
-		c.serving.Store(false)
-		var refused *replication.CallError
-		require.ErrorAs(t, call(kind, req), &refused, "kind %d", kind)
-		require.Equal(t, callAgain, refused.Code)
-		c.serving.Store(true)
-		require.NoError(t, call(kind, req), "kind %d", kind)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := openNode(t)
+		topic := createTopic(t, c, engine.NewTopic{Name: "t", Number: 1})
+		call := func(kind uint8, req any) error {
+			body, err := json.Marshal(req)
+			require.NoError(t, err)
+			_, err = c.serveCall(t.Context(), replication.Peer{Node: 2, ClusterID: c.identity.ClusterID}, kind, body)
+			return err
+		}
+		for kind, req := range map[uint8]any{
+			callRetain:  retainRequest{Topic: topic.id, Partitions: []int32{0}},
+			callCompact: compactRequest{ID: "a", Topic: topic.id, Partitions: []int32{0}},
+			callElect:   electRequest{topic.partition(0).shard},
+		} {
+			c.serving.Store(false)
+			var refused *replication.CallError
+			require.ErrorAs(t, call(kind, req), &refused, "kind %d", kind)
+			require.Equal(t, callAgain, refused.Code)
+			c.serving.Store(true)
+			require.NoError(t, call(kind, req), "kind %d", kind)
+		}
+	})
 }
 
 // Without TLS, or with another cluster under the same authority, anybody can call a node. One
 // that says that it belongs to no cluster could fence the others.
 func TestServesStrangersOnlyWhatTheyNeedToEnter(t *testing.T) {
 	t.Parallel()
-	c := openNode(t)
-	call := func(clusterID string, kind uint8, body string) error {
-		_, err := c.serveCall(t.Context(), replication.Peer{Node: 2, ClusterID: clusterID}, kind, []byte(body))
-		return err
-	}
-	beat, err := json.Marshal(heartbeatRequest{Node: c.self, Epoch: c.brokerEpoch().Epoch})
-	require.NoError(t, err)
-	require.NoError(t, call(c.identity.ClusterID, callHeartbeat, string(beat)))
-	for _, stranger := range []string{"", "another"} {
-		require.NoError(t, call(stranger, callHello, `{"node":2}`))
-		require.ErrorContains(t, call(stranger, callHeartbeat, string(beat)), "must belong to cluster")
-		for kind := range uint8(math.MaxUint8) {
-			if kind != callHello && kind != callJoin {
-				require.ErrorContains(t, call(stranger, kind, "{}"), "must belong to cluster", "kind %d", kind)
+	synctest.Test(t, func(t *testing.T) {
+		c := openNode(t)
+		call := func(clusterID string, kind uint8, body string) error {
+			_, err := c.serveCall(t.Context(), replication.Peer{Node: 2, ClusterID: clusterID}, kind, []byte(body))
+			return err
+		}
+		beat, err := json.Marshal(heartbeatRequest{Node: c.self, Epoch: c.brokerEpoch().Epoch})
+		require.NoError(t, err)
+		require.NoError(t, call(c.identity.ClusterID, callHeartbeat, string(beat)))
+		for _, stranger := range []string{"", "another"} {
+			require.NoError(t, call(stranger, callHello, `{"node":2}`))
+			require.ErrorContains(t, call(stranger, callHeartbeat, string(beat)), "must belong to cluster")
+			for kind := range uint8(math.MaxUint8) {
+				if kind != callHello && kind != callJoin {
+					require.ErrorContains(t, call(stranger, kind, "{}"), "must belong to cluster", "kind %d", kind)
+				}
 			}
 		}
-	}
+	})
 }

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"runtime"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -19,102 +19,103 @@ import (
 // A topic whose shard is there already is ready as soon as its partition is.
 func TestTopicIsReadyAtOnce(t *testing.T) {
 	t.Parallel()
-	c := openNodes(t, 3)
-	createTopic(t, c.nodes[0], engine.NewTopic{Name: "first", Number: 12}) // all shards
-	for i, node := range c.nodes {
-		took := readyTimeout
-		for n := 0; took >= readyTimeout; n++ { // a busy machine may take that long without cause
-			require.Less(t, n, 5, "it waits in vain")
+	synctest.Test(t, func(t *testing.T) {
+		c := openNodes(t, 3)
+		createTopic(t, c.nodes[0], engine.NewTopic{Name: "first", Number: 12}) // all shards
+		for i, node := range c.nodes {
 			began := time.Now()
-			topic := createTopic(t, node, engine.NewTopic{Name: fmt.Sprintf("t%d-%d", i, n), Number: 3})
-			took = time.Since(began)
+			topic := createTopic(t, node, engine.NewTopic{Name: fmt.Sprint("t", i), Number: 3})
+			require.Less(t, time.Since(began), readyTimeout)
 			require.True(t, node.ready(topic))
 		}
-	}
+	})
 }
 
 // A node that starts knows the leaders when it takes requests, and is not given the lead
 // of shards before it hears those who have it.
 func TestNodeThatStartsKnowsTheLeaders(t *testing.T) {
 	t.Parallel()
-	c := openNodes(t, 3)
-	topic := createTopic(t, c.nodes[0], engine.NewTopic{Name: "t", Number: 12})
-	for i := range c.nodes {
-		c.stop(i)
-		require.NoError(t, c.open(i))
-		node := c.nodes[i]
-		placements := node.Placements(topic.id)
-		require.Len(t, placements, 12)
-		for _, p := range placements {
-			require.Positive(t, p.Leader)
+	synctest.Test(t, func(t *testing.T) {
+		c := openNodes(t, 3)
+		topic := createTopic(t, c.nodes[0], engine.NewTopic{Name: "t", Number: 12})
+		for i := range c.nodes {
+			c.stop(i)
+			require.NoError(t, c.open(i))
+			node := c.nodes[i]
+			placements := node.Placements(topic.id)
+			require.Len(t, placements, 12)
+			for _, p := range placements {
+				require.Positive(t, p.Leader)
+			}
+			img := node.machine.Image()
+			for s := range img.Shards() {
+				at, _ := node.toldLeader(img, s.ID)
+				require.NotZero(t, at.Node, "shard %d", s.ID)
+			}
 		}
-		img := node.machine.Image()
-		for s := range img.Shards() {
-			at, _ := node.toldLeader(img, s.ID)
-			require.NotZero(t, at.Node, "shard %d", s.ID)
-		}
-	}
+	})
 }
 
 // What exists has a leader at every node, as clients are told: from the moment at which a
 // topic can be seen, while its shards elect their first, and while the lead moves.
 func TestClientsAreAlwaysToldALeader(t *testing.T) {
-	// Not in parallel: who looks keeps the processors busy. A node that is late must not be
-	// taken for dead.
-	c := openNodes(t, 3, func(cfg *Config) { cfg.SessionTimeout = 30 * time.Second })
-	stop := make(chan struct{})
-	var looks sync.WaitGroup
-	for n, node := range c.nodes {
-		looks.Go(func() { // as a client that asks for the metadata of all topics
-			for {
-				select {
-				case <-stop:
-					return
-				default:
-				}
-				for _, topic := range node.allTopics() {
-					for i, p := range node.Placements(topic.id) {
-						if p.Leader <= 0 {
-							t.Errorf("node %d: topic %s partition %d has no leader", n+1, topic.name, i)
-							return
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := openNodes(t, 3)
+		stop := make(chan struct{})
+		var looks sync.WaitGroup
+		for n, node := range c.nodes {
+			looks.Go(func() { // as a client that asks for the metadata of all topics
+				for {
+					select {
+					case <-stop:
+						return
+					default:
+					}
+					for _, topic := range node.allTopics() {
+						for i, p := range node.Placements(topic.id) {
+							if p.Leader <= 0 {
+								t.Errorf("node %d: topic %s partition %d has no leader", n+1, topic.name, i)
+								return
+							}
 						}
 					}
+					time.Sleep(time.Millisecond)
 				}
-				runtime.Gosched()
-			}
-		})
-	}
-	defer looks.Wait()
-	defer close(stop)                                                               // before the nodes close, which then have none
-	first := createTopic(t, c.nodes[0], engine.NewTopic{Name: "first", Number: 12}) // makes all shards
-	for _, node := range c.nodes {
-		id, err := node.CoordinatorOf(t.Context(), "g")
-		require.NoError(t, err)
-		require.Positive(t, id)
-	}
-	require.NoError(t, c.nodes[1].AddPartitions(t.Context(), first.id, func(int) (int, error) { return 24, nil }))
-
-	for moves := 0; moves == 0; { // on a busy machine no replica may take the lead in time
+			})
+		}
+		defer looks.Wait()
+		defer close(stop)                                                               // before the nodes close, which then have none
+		first := createTopic(t, c.nodes[0], engine.NewTopic{Name: "first", Number: 12}) // makes all shards
 		for _, node := range c.nodes {
-			for _, sh := range node.shards.all() {
-				for _, r := range node.machine.Image().Shard(sh.id).Replicas {
-					if !sh.raft.IsLeader() || r.Node == node.self {
-						continue
+			id, err := node.CoordinatorOf(t.Context(), "g")
+			require.NoError(t, err)
+			require.Positive(t, id)
+		}
+		require.NoError(t, c.nodes[1].AddPartitions(t.Context(), first.id, func(int) (int, error) { return 24, nil }))
+
+		for moves := 0; moves == 0; { // on a busy machine no replica may take the lead in time
+			for _, node := range c.nodes {
+				for _, sh := range node.shards.all() {
+					for _, r := range node.machine.Image().Shard(sh.id).Replicas {
+						if !sh.raft.IsLeader() || r.Node == node.self {
+							continue
+						}
+						err := sh.raft.Transfer(t.Context(), r.ID, nil)
+						if errors.Is(err, context.DeadlineExceeded) {
+							continue
+						}
+						require.NoError(t, err)
+						moves++
 					}
-					err := sh.raft.Transfer(t.Context(), r.ID, nil)
-					if errors.Is(err, context.DeadlineExceeded) {
-						continue
-					}
-					require.NoError(t, err)
-					moves++
 				}
 			}
 		}
-	}
-	createTopic(t, c.nodes[2], engine.NewTopic{Name: "last", Number: 3})
+		createTopic(t, c.nodes[2], engine.NewTopic{Name: "last", Number: 3})
+	})
 }
 
-// leaderOf returns the node that leads partition 0 of a topic, as all nodes know.
+// leaderOf waits until all nodes know that the preferred replica leads partition 0 of a topic, and returns its node.
 func (c *testCluster) leaderOf(topic *Topic) *Node {
 	c.t.Helper()
 	var leader *Node
@@ -126,7 +127,7 @@ func (c *testCluster) leaderOf(topic *Topic) *Node {
 				return false
 			}
 			at := node.leaderOf(own.partition(0)).Node
-			if at == 0 || leader != nil && leader.self != at {
+			if at == 0 || at != node.machine.Image().Shard(own.partition(0).shard).Preferred[0] || leader != nil && leader.self != at {
 				return false
 			}
 			leader = c.nodes[at-1]
@@ -140,63 +141,67 @@ func (c *testCluster) leaderOf(topic *Topic) *Node {
 // is answered when another leads, or after a while.
 func TestClientsAreNotSentToALostNode(t *testing.T) {
 	t.Parallel()
-	c := openNodes(t, 3)
-	topic := createTopic(t, c.nodes[0], engine.NewTopic{Name: "t", Number: 1})
-	lead := c.leaderOf(topic)
-	asked := c.nodes[lead.self%3]
+	synctest.Test(t, func(t *testing.T) {
+		c := openNodes(t, 3)
+		topic := createTopic(t, c.nodes[0], engine.NewTopic{Name: "t", Number: 1})
+		lead := c.leaderOf(topic)
+		asked := c.nodes[lead.self%3]
 
-	asked.suspects.note(lead.self) // but it can be reached
-	asked.suspects.note(99)        // and this is none of ours
-	require.Eventually(t, func() bool { return len(asked.suspects.lost) == 0 }, 5*time.Second, time.Millisecond)
-	require.Nil(t, asked.suspects.now(time.Now()))
-	asked.SettleLeaders(t.Context())
-
-	asked.suspects.add(lead.self, time.Now().Add(time.Hour))
-	began := time.Now()
-	asked.SettleLeaders(t.Context())
-	require.GreaterOrEqual(t, time.Since(began), settleMax, "nobody else leads")
-
-	settled := make(chan struct{})
-	go func() {
-		defer close(settled)
+		asked.suspects.note(lead.self) // but it can be reached
+		asked.suspects.note(99)        // and this is none of ours
+		require.Eventually(t, func() bool { return len(asked.suspects.lost) == 0 }, 5*time.Second, time.Millisecond)
+		require.Nil(t, asked.suspects.now(time.Now()))
 		asked.SettleLeaders(t.Context())
-	}()
-	for _, sh := range lead.shards.all() {
-		if r, ok := lead.machine.Image().Shard(sh.id).On(asked.self); ok && sh.raft.IsLeader() {
-			require.NoError(t, sh.raft.Transfer(t.Context(), r.ID, nil))
+
+		asked.suspects.add(lead.self, time.Now().Add(time.Hour))
+		began := time.Now()
+		asked.SettleLeaders(t.Context())
+		require.GreaterOrEqual(t, time.Since(began), settleMax, "nobody else leads")
+
+		settled := make(chan struct{})
+		go func() {
+			defer close(settled)
+			asked.SettleLeaders(t.Context())
+		}()
+		for _, sh := range lead.shards.all() {
+			if r, ok := lead.machine.Image().Shard(sh.id).On(asked.self); ok && sh.raft.IsLeader() {
+				require.NoError(t, sh.raft.Transfer(t.Context(), r.ID, nil))
+			}
 		}
-	}
-	<-settled
-	require.NotEqual(t, int32(lead.self), asked.Placements(topic.id)[0].Leader)
+		<-settled
+		require.NotEqual(t, int32(lead.self), asked.Placements(topic.id)[0].Leader)
+	})
 }
 
 // The lead of a shard is handed to a replica that hears the leader, of a node that serves.
 func TestHandsOverToWhoServes(t *testing.T) {
 	t.Parallel()
-	c := openNodes(t, 3)
-	leader := c.leaderOf(createTopic(t, c.nodes[0], engine.NewTopic{Name: "t", Number: 1}))
-	img := leader.machine.Image()
-	p, ok := img.Partition("t", 0)
-	require.True(t, ok)
-	for _, other := range c.nodes {
-		if other == leader {
-			continue
-		}
-		r, ok := img.Shard(p.Shard).On(other.self)
+	synctest.Test(t, func(t *testing.T) {
+		c := openNodes(t, 3)
+		leader := c.leaderOf(createTopic(t, c.nodes[0], engine.NewTopic{Name: "t", Number: 1}))
+		img := leader.machine.Image()
+		p, ok := img.Partition("t", 0)
 		require.True(t, ok)
-		require.Equal(t, raftmeta.ReplicaVoter, r.State)
-		follows := func() bool {
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-			defer cancel()
-			ok, err := leader.shards.get(p.Shard).follows(ctx, r)
-			require.NoError(t, err)
-			return ok
+		for _, other := range c.nodes {
+			if other == leader {
+				continue
+			}
+			r, ok := img.Shard(p.Shard).On(other.self)
+			require.True(t, ok)
+			require.Equal(t, raftmeta.ReplicaVoter, r.State)
+			follows := func() bool {
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+				defer cancel()
+				ok, err := leader.shards.get(p.Shard).follows(ctx, r)
+				require.NoError(t, err)
+				return ok
+			}
+			require.Eventually(t, follows, 5*time.Second, 10*time.Millisecond)
+			other.serving.Store(false)
+			require.False(t, follows())
+			other.serving.Store(true)
 		}
-		require.Eventually(t, follows, 5*time.Second, 10*time.Millisecond)
-		other.serving.Store(false)
-		require.False(t, follows())
-		other.serving.Store(true)
-	}
+	})
 }
 
 // ServeUntil serves clients as a node does until it closes, which is when ctx ends.

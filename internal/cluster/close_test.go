@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -18,56 +19,58 @@ import (
 // that have read and marked records: what they marked is committed.
 func TestClosesAtOnce(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 3)
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6})
-	require.NoError(t, err)
-	p, err := c.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
-	require.NoError(t, err)
-	for n := range int32(6) {
-		_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: n, Value: []byte("v")})
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3)
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6})
 		require.NoError(t, err)
-	}
-	var members []*leat.ConsumerGroup
-	for id := 1; id <= c.Len(); id++ {
-		g, err := c.Node(id).JoinGroup(t.Context(), "g", []string{"t"})
+		p, err := c.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 		require.NoError(t, err)
-		members = append(members, g)
-	}
-	read := make(chan leat.Record)
-	for _, g := range members {
-		go func() { // ends with the member
-			for {
-				rs, err := g.Poll(t.Context(), 1)
-				if err != nil {
-					return
-				}
-				g.Mark(rs[0])
-				read <- rs[0]
-			}
-		}()
-	}
-	seen := make(map[int32]bool)
-	for len(seen) < 6 {
-		select {
-		case r := <-read:
-			seen[r.Partition] = true
-		case <-time.After(30 * time.Second):
-			require.Fail(t, "the group does not read", "%v", seen)
+		for n := range int32(6) {
+			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: n, Value: []byte("v")})
+			require.NoError(t, err)
 		}
-	}
-	for i, err := range onAll(c, func(_ int, l *leat.Log) error { return l.Close() }) {
-		require.NoError(t, err, "node %d", i+1)
-	}
-	for id := 1; id <= c.Len(); id++ {
-		c.Stop(id) // it is closed
-	}
-	c.Start(1, 2, 3)
-	offsets, err := c.Node(2).GroupOffsets(t.Context(), "g")
-	require.NoError(t, err)
-	require.Len(t, offsets, 6)
-	for tp, o := range offsets {
-		require.Equal(t, leat.Offset(1), o.Offset, "%v", tp)
-	}
+		var members []*leat.ConsumerGroup
+		for id := 1; id <= c.Len(); id++ {
+			g, err := c.Node(id).JoinGroup(t.Context(), "g", []string{"t"})
+			require.NoError(t, err)
+			members = append(members, g)
+		}
+		read := make(chan leat.Record)
+		for _, g := range members {
+			go func() { // ends with the member
+				for {
+					rs, err := g.Poll(t.Context(), 1)
+					if err != nil {
+						return
+					}
+					g.Mark(rs[0])
+					read <- rs[0]
+				}
+			}()
+		}
+		seen := make(map[int32]bool)
+		for len(seen) < 6 {
+			select {
+			case r := <-read:
+				seen[r.Partition] = true
+			case <-time.After(30 * time.Second):
+				require.Fail(t, "the group does not read", "%v", seen)
+			}
+		}
+		for i, err := range onAll(c, func(_ int, l *leat.Log) error { return l.Close() }) {
+			require.NoError(t, err, "node %d", i+1)
+		}
+		for id := 1; id <= c.Len(); id++ {
+			c.Stop(id) // it is closed
+		}
+		c.Start(1, 2, 3)
+		offsets, err := c.Node(2).GroupOffsets(t.Context(), "g")
+		require.NoError(t, err)
+		require.Len(t, offsets, 6)
+		for tp, o := range offsets {
+			require.Equal(t, leat.Offset(1), o.Offset, "%v", tp)
+		}
+	})
 }
 
 // logHost is a Log that serves clients, as a node knows it.

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -12,19 +13,21 @@ import (
 // Updates wait for the last node of a build that knows no transactions.
 func TestUpdatesNeedAllNodesToKnowThem(t *testing.T) {
 	t.Parallel()
-	c := openNode(t)
-	register := func(life byte, newest raftmeta.MetadataVersion) {
-		t.Helper()
-		r := &raftmeta.RegisterBroker{Node: 2, ClusterID: c.identity.ClusterID, Incarnation: raftmeta.Incarnation{life}, Directory: raftmeta.Directory{2},
-			RaftAddr: "other:1", ClientAddr: "other:2", MinVersion: raftmeta.MetadataVersionMin, MaxVersion: newest}
-		res, _, err := c.changeMetadata(t.Context(), func(*raftmeta.Image) (raftmeta.Command, error) { return r, nil })
-		require.NoError(t, err)
-		require.NoError(t, res.Err())
-	}
-	register(1, raftmeta.MetadataV2)
-	err := c.Commits(t.Context())
-	require.ErrorIs(t, err, engine.ErrNoTransactions)
-	require.ErrorContains(t, err, "upgrade")
-	register(1, raftmeta.MetadataV3)
-	require.NoError(t, c.Commits(t.Context()))
+	synctest.Test(t, func(t *testing.T) {
+		c := openNode(t)
+		register := func(life byte, newest raftmeta.MetadataVersion) {
+			t.Helper()
+			r := &raftmeta.RegisterBroker{Node: 2, ClusterID: c.identity.ClusterID, Incarnation: raftmeta.Incarnation{life}, Directory: raftmeta.Directory{2},
+				RaftAddr: "other:1", ClientAddr: "other:2", MinVersion: raftmeta.MetadataVersionMin, MaxVersion: newest}
+			res, _, err := c.changeMetadata(t.Context(), func(*raftmeta.Image) (raftmeta.Command, error) { return r, nil })
+			require.NoError(t, err)
+			require.NoError(t, res.Err())
+		}
+		register(1, raftmeta.MetadataV2)
+		err := c.Commits(t.Context())
+		require.ErrorIs(t, err, engine.ErrNoTransactions)
+		require.ErrorContains(t, err, "upgrade")
+		register(1, raftmeta.MetadataV3)
+		require.NoError(t, c.Commits(t.Context()))
+	})
 }

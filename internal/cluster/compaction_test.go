@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,56 +17,58 @@ import (
 // All replicas of a topic are compacted, whichever node is asked: here the one that has none.
 func TestCompactsAllReplicas(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{ReplicationFactor: 2, HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second}
-	}))
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1, CleanupPolicy: leat.Compact, DedicatedShards: 1})
-	require.NoError(t, err)
-	p, err := c.Node(1).NewProducer()
-	require.NoError(t, err)
-	for range 200 { // each a batch and an entry of the Raft log, which keeps the last 64
-		_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Key: []byte("k"), Value: []byte("v")})
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
+			cfg.Cluster = &leat.ClusterConfig{ReplicationFactor: 2, HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second}
+		}))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1, CleanupPolicy: leat.Compact, DedicatedShards: 1})
 		require.NoError(t, err)
-	}
-	has, without := nodesOf(t, c.Cluster, "t", 0)
-	require.Len(t, has, 2)
-	_, err = c.partition(without, "t", 0).Local()
-	require.ErrorIs(t, err, engine.ErrNoReplica)
-	for _, id := range has {
-		require.Eventually(t, func() bool { // all is applied, and the Raft log is cut behind it
-			c.at(id).ReleaseSpace(t.Context(), 0)
-			replica, err := c.partition(id, "t", 0).Local()
-			if err != nil {
-				return false
-			}
-			found, err := replica.Cleanable(store.CompactOptions{})
-			return err == nil && found.Bytes > 1000
-		}, 20*time.Second, time.Millisecond)
-	}
-	asked := c.Node(without)
-	topic, err := asked.Topic(t.Context(), "t")
-	require.NoError(t, err)
-	res, err := topic.Compact(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, 2, res.Partitions)
-	require.GreaterOrEqual(t, res.RecordsRemoved, int64(2))
-	for id := 1; id <= 3; id++ {
-		removed := c.Node(id).Metrics().Compaction.RecordsRemoved
-		require.Equal(t, id != without, removed > 0, "node %d removed %d", id, removed)
-	}
+		p, err := c.Node(1).NewProducer()
+		require.NoError(t, err)
+		for range 200 { // each a batch and an entry of the Raft log, which keeps the last 64
+			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Key: []byte("k"), Value: []byte("v")})
+			require.NoError(t, err)
+		}
+		has, without := nodesOf(t, c.Cluster, "t", 0)
+		require.Len(t, has, 2)
+		_, err = c.partition(without, "t", 0).Local()
+		require.ErrorIs(t, err, engine.ErrNoReplica)
+		for _, id := range has {
+			require.Eventually(t, func() bool { // all is applied, and the Raft log is cut behind it
+				c.at(id).ReleaseSpace(t.Context(), 0)
+				replica, err := c.partition(id, "t", 0).Local()
+				if err != nil {
+					return false
+				}
+				found, err := replica.Cleanable(store.CompactOptions{})
+				return err == nil && found.Bytes > 1000
+			}, 20*time.Second, time.Millisecond)
+		}
+		asked := c.Node(without)
+		topic, err := asked.Topic(t.Context(), "t")
+		require.NoError(t, err)
+		res, err := topic.Compact(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, 2, res.Partitions)
+		require.GreaterOrEqual(t, res.RecordsRemoved, int64(2))
+		for id := 1; id <= 3; id++ {
+			removed := c.Node(id).Metrics().Compaction.RecordsRemoved
+			require.Equal(t, id != without, removed > 0, "node %d removed %d", id, removed)
+		}
 
-	c.Stop(has[0])
-	res, err = topic.Compact(t.Context())
-	require.ErrorContains(t, err, fmt.Sprintf("node %d", has[0]))
-	require.ErrorContains(t, err, "partitions [0]")
-	require.Equal(t, 1, res.Partitions)
+		c.Stop(has[0])
+		res, err = topic.Compact(t.Context())
+		require.ErrorContains(t, err, fmt.Sprintf("node %d", has[0]))
+		require.ErrorContains(t, err, "partitions [0]")
+		require.Equal(t, 1, res.Partitions)
 
-	deletes, err := asked.CreateTopic(t.Context(), "deletes", leat.TopicConfig{ReplicationFactor: 1})
-	require.NoError(t, err)
-	_, err = deletes.Compact(t.Context())
-	var ce *leat.ConfigError
-	require.ErrorAs(t, err, &ce)
-	require.NoError(t, asked.DeleteTopic(t.Context(), "t"))
-	_, err = topic.Compact(t.Context())
-	require.ErrorIs(t, err, leat.ErrTopicDeleted)
+		deletes, err := asked.CreateTopic(t.Context(), "deletes", leat.TopicConfig{ReplicationFactor: 1})
+		require.NoError(t, err)
+		_, err = deletes.Compact(t.Context())
+		var ce *leat.ConfigError
+		require.ErrorAs(t, err, &ce)
+		require.NoError(t, asked.DeleteTopic(t.Context(), "t"))
+		_, err = topic.Compact(t.Context())
+		require.ErrorIs(t, err, leat.ErrTopicDeleted)
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -72,40 +73,42 @@ func (c *testCluster) usurp(t *testing.T, topic string) {
 // one that has no replica.
 func TestElectsPreferredLeaders(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3)
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
-	require.NoError(t, err)
-	defer client.Close()
-	for name, replicas := range map[string]int{"two": 2, "three": 3} {
-		_, err := c.Node(1).CreateTopic(t.Context(), name, leat.TopicConfig{Partitions: 1, ReplicationFactor: replicas, DedicatedShards: 1})
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
 		require.NoError(t, err)
-	}
-	needless := map[string]int16{"two": kerr.ElectionNotNeeded.Code, "three": kerr.ElectionNotNeeded.Code, "none": kerr.UnknownTopicOrPartition.Code}
-	for node := 1; node <= 3; node++ {
-		for _, name := range []string{"two", "three"} { // it may be behind
-			require.Eventually(t, func() bool {
+		defer client.Close()
+		for name, replicas := range map[string]int{"two": 2, "three": 3} {
+			_, err := c.Node(1).CreateTopic(t.Context(), name, leat.TopicConfig{Partitions: 1, ReplicationFactor: replicas, DedicatedShards: 1})
+			require.NoError(t, err)
+		}
+		needless := map[string]int16{"two": kerr.ElectionNotNeeded.Code, "three": kerr.ElectionNotNeeded.Code, "none": kerr.UnknownTopicOrPartition.Code}
+		for node := 1; node <= 3; node++ {
+			for _, name := range []string{"two", "three"} { // it may be behind
+				require.Eventually(t, func() bool {
+					leader, preferred := c.placed(t, node, name)
+					return leader == preferred
+				}, 20*time.Second, time.Millisecond)
+			}
+			require.Equal(t, needless, elect(t, client, node, 0, "two", "three", "none"))
+			c.usurp(t, "two")
+			c.usurp(t, "three")
+			asked := []string{"two", "three"}
+			if node == 3 {
+				asked = nil // all
+			}
+			require.Equal(t, map[string]int16{"two": 0, "three": 0}, elect(t, client, node, 0, asked...))
+			for _, name := range []string{"two", "three"} {
 				leader, preferred := c.placed(t, node, name)
-				return leader == preferred
-			}, 20*time.Second, time.Millisecond)
+				require.Equal(t, preferred, leader, "node %d has answered, and topic %q has another leader", node, name)
+			}
 		}
-		require.Equal(t, needless, elect(t, client, node, 0, "two", "three", "none"))
-		c.usurp(t, "two")
-		c.usurp(t, "three")
-		asked := []string{"two", "three"}
-		if node == 3 {
-			asked = nil // all
-		}
-		require.Equal(t, map[string]int16{"two": 0, "three": 0}, elect(t, client, node, 0, asked...))
-		for _, name := range []string{"two", "three"} {
-			leader, preferred := c.placed(t, node, name)
-			require.Equal(t, preferred, leader, "node %d has answered, and topic %q has another leader", node, name)
-		}
-	}
-	require.Equal(t, map[string]int16{"two": kerr.InvalidRequest.Code}, elect(t, client, 1, 1, "two"), "unclean")
+		require.Equal(t, map[string]int16{"two": kerr.InvalidRequest.Code}, elect(t, client, 1, 1, "two"), "unclean")
 
-	_, preferred := c.placed(t, 1, "three")
-	c.Stop(int(preferred))
-	for _, node := range slices.DeleteFunc([]int{1, 2, 3}, func(n int) bool { return n == int(preferred) }) {
-		require.Equal(t, map[string]int16{"three": kerr.PreferredLeaderNotAvailable.Code}, elect(t, client, node, 0, "three"))
-	}
+		_, preferred := c.placed(t, 1, "three")
+		c.Stop(int(preferred))
+		for _, node := range slices.DeleteFunc([]int{1, 2, 3}, func(n int) bool { return n == int(preferred) }) {
+			require.Equal(t, map[string]int16{"three": kerr.PreferredLeaderNotAvailable.Code}, elect(t, client, node, 0, "three"))
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -37,29 +38,31 @@ func (w *logWatcher) Write(line []byte) (int, error) {
 // Node 1 misses a topic, and node 2 loses its disk. Both start before node 3, the only one with everything.
 func TestEmptyDirectoryWaitsForQuorum(t *testing.T) {
 	t.Parallel()
-	c := newIsland(t, 3, nil)
-	fillTopic(t, c.logs[2], "t", 1, 100)
-	c.stop(1)
-	fillTopic(t, c.logs[2], "late", 1, 50)
-	c.stop(2, 3)
-	c.disks[2].Wipe()
+	synctest.Test(t, func(t *testing.T) {
+		c := newIsland(t, 3, nil)
+		fillTopic(t, c.logs[2], "t", 1, 100)
+		c.stop(1)
+		fillTopic(t, c.logs[2], "late", 1, 50)
+		c.stop(2, 3)
+		c.disks[2].Wipe()
 
-	waits := &logWatcher{text: "must add this node because its directory is empty; unreachable: node 3 at node3:7001", seen: make(chan struct{})}
-	c.tune = func(cfg *leat.Config) { cfg.Logger = slog.New(slog.NewTextHandler(waits, nil)) }
-	opened := make(chan error, 1)
-	go func() { opened <- c.start(1, 2) }()
-	select {
-	case <-waits.seen:
-	case err := <-opened:
-		t.Fatalf("nodes 1 and 2 have returned without node 3: %v", err)
-	}
-	require.NoError(t, c.start(3))
-	require.NoError(t, <-opened)
-	awaitFactor(t, t.Context(), c.logs[2], 3)
-	for _, l := range c.logs {
-		require.Len(t, readAll(t, l, "t", 100), 100)
-		require.Len(t, readAll(t, l, "late", 50), 50)
-	}
+		waits := &logWatcher{text: "must add this node because its directory is empty; unreachable: node 3 at node3:7001", seen: make(chan struct{})}
+		c.tune = func(cfg *leat.Config) { cfg.Logger = slog.New(slog.NewTextHandler(waits, nil)) }
+		opened := make(chan error, 1)
+		go func() { opened <- c.start(1, 2) }()
+		select {
+		case <-waits.seen:
+		case err := <-opened:
+			t.Fatalf("nodes 1 and 2 have returned without node 3: %v", err)
+		}
+		require.NoError(t, c.start(3))
+		require.NoError(t, <-opened)
+		awaitFactor(t, t.Context(), c.logs[2], 3)
+		for _, l := range c.logs {
+			require.Len(t, readAll(t, l, "t", 100), 100)
+			require.Len(t, readAll(t, l, "late", 50), 50)
+		}
+	})
 }
 
 // A founder is gone before it has registered, and returns with an empty directory: it gets a new replica id.
@@ -103,16 +106,18 @@ func (listenOnly) Dial(context.Context, string) (net.Conn, error) { return nil, 
 // A machine of another cluster has one wrong seed, and the id of a node that is down.
 func TestWrongSeedTakesNoNodeID(t *testing.T) {
 	t.Parallel()
-	c := newIsland(t, 3, nil)
-	c.fill(1, "t", 1, 100)
-	c.stop(1)
-	fs := faultdisk.New(9).FS()
-	err := openRefused(t, leat.Config{Dir: islandDir,
-		Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: c.net.Node("other1")},
-		Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: "other1:7001", ClientAddr: "other1:9092", Insecure: true,
-			Seeds: map[uint64]string{1: "other1:7001", 2: "other2:7001", 3: c.seeds[3]}}})
-	require.ErrorContains(t, err, "node 1 is at node1:7001, not other1:7001")
+	synctest.Test(t, func(t *testing.T) {
+		c := newIsland(t, 3, nil)
+		c.fill(1, "t", 1, 100)
+		c.stop(1)
+		fs := faultdisk.New(9).FS()
+		err := openRefused(t, leat.Config{Dir: islandDir,
+			Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: c.net.Node("other1")},
+			Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: "other1:7001", ClientAddr: "other1:9092", Insecure: true,
+				Seeds: map[uint64]string{1: "other1:7001", 2: "other2:7001", 3: c.seeds[3]}}})
+		require.ErrorContains(t, err, "node 1 is at node1:7001, not other1:7001")
 
-	require.NoError(t, c.start(1))
-	require.Len(t, readAll(t, c.logs[1], "t", 100), 100)
+		require.NoError(t, c.start(1))
+		require.Len(t, readAll(t, c.logs[1], "t", 100), 100)
+	})
 }

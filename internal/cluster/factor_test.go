@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -33,77 +34,79 @@ func awaitFactor(t testing.TB, ctx context.Context, l *leat.Log, factor int) {
 // there: then the first may die, and takes nothing with it.
 func TestGrowsFromOne(t *testing.T) {
 	t.Parallel()
-	warning := &heard{message: "partitions have fewer replicas than they could", said: make(chan struct{})}
-	c := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) { cfg.Logger = slog.New(warning) }))
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	one := c.Node(1)
-	_, err := one.CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 3})
-	require.NoError(t, err)
-	const n = 60
-	produce := func(l *leat.Log, from int) {
-		t.Helper()
-		p, err := l.NewProducer()
+	synctest.Test(t, func(t *testing.T) {
+		warning := &heard{message: "partitions have fewer replicas than they could", said: make(chan struct{})}
+		c := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) { cfg.Logger = slog.New(warning) }))
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		one := c.Node(1)
+		_, err := one.CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 3})
 		require.NoError(t, err)
-		for i := from; i < from+n; i++ {
-			_, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Key: fmt.Append(nil, i), Value: fmt.Append(nil, i)})
+		const n = 60
+		produce := func(l *leat.Log, from int) {
+			t.Helper()
+			p, err := l.NewProducer()
 			require.NoError(t, err)
-		}
-		require.NoError(t, p.Close())
-	}
-	seen := make(map[string]bool)
-	consume := func(l *leat.Log) {
-		t.Helper()
-		g, err := l.JoinGroup(ctx, "g", []string{"t"})
-		require.NoError(t, err)
-		for had := 0; had < n; {
-			records, err := g.Poll(ctx, n-had)
-			require.NoError(t, err)
-			for _, r := range records {
-				require.False(t, seen[string(r.Value)], "%s comes again", r.Value)
-				seen[string(r.Value)] = true
+			for i := from; i < from+n; i++ {
+				_, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Key: fmt.Append(nil, i), Value: fmt.Append(nil, i)})
+				require.NoError(t, err)
 			}
-			g.Mark(records...)
-			had += len(records)
+			require.NoError(t, p.Close())
 		}
-		require.NoError(t, g.Close())
-	}
-	produce(one, 0)
-	consume(one)
+		seen := make(map[string]bool)
+		consume := func(l *leat.Log) {
+			t.Helper()
+			g, err := l.JoinGroup(ctx, "g", []string{"t"})
+			require.NoError(t, err)
+			for had := 0; had < n; {
+				records, err := g.Poll(ctx, n-had)
+				require.NoError(t, err)
+				for _, r := range records {
+					require.False(t, seen[string(r.Value)], "%s comes again", r.Value)
+					seen[string(r.Value)] = true
+				}
+				g.Mark(records...)
+				had += len(records)
+			}
+			require.NoError(t, g.Close())
+		}
+		produce(one, 0)
+		consume(one)
 
-	require.ErrorIs(t, one.SetDefaultReplicationFactor(ctx, 3), leat.ErrTooFewNodes)
-	c.AddNode()
-	c.AddNode()
-	info, err := c.Node(3).ClusterInfo(ctx)
-	require.NoError(t, err)
-	require.Equal(t, 1, info.ReplicationFactor)
-	select {
-	case <-warning.said:
-	case <-ctx.Done():
-		t.Fatal("nobody is told")
-	}
-	require.NoError(t, c.Node(3).SetDefaultReplicationFactor(ctx, 3)) // while shards move there
-	_, err = c.Node(2).CreateTopic(ctx, "new", leat.TopicConfig{})
-	require.NoError(t, err)
-	awaitFactor(t, ctx, c.Node(2), 3)
-
-	c.Kill(1)
-	produce(c.Node(2), n)
-	consume(c.Node(3))
-	require.Len(t, seen, 2*n)
-	consumer, err := c.Node(2).NewConsumer(leat.Assign("t"))
-	require.NoError(t, err)
-	defer consumer.Close()
-	all := 0
-	for _, err := range consumer.RecordsToEnd(ctx) {
+		require.ErrorIs(t, one.SetDefaultReplicationFactor(ctx, 3), leat.ErrTooFewNodes)
+		c.AddNode()
+		c.AddNode()
+		info, err := c.Node(3).ClusterInfo(ctx)
 		require.NoError(t, err)
-		all++
-	}
-	require.Equal(t, 2*n, all)
+		require.Equal(t, 1, info.ReplicationFactor)
+		select {
+		case <-warning.said:
+		case <-ctx.Done():
+			t.Fatal("nobody is told")
+		}
+		require.NoError(t, c.Node(3).SetDefaultReplicationFactor(ctx, 3)) // while shards move there
+		_, err = c.Node(2).CreateTopic(ctx, "new", leat.TopicConfig{})
+		require.NoError(t, err)
+		awaitFactor(t, ctx, c.Node(2), 3)
 
-	var bad *leat.ConfigError
-	require.ErrorAs(t, c.Node(2).SetDefaultReplicationFactor(ctx, 0), &bad)
-	require.ErrorIs(t, leattest.New(t, leattest.WithoutLeakCheck()).SetDefaultReplicationFactor(ctx, 1), leat.ErrNoCluster)
+		c.Kill(1)
+		produce(c.Node(2), n)
+		consume(c.Node(3))
+		require.Len(t, seen, 2*n)
+		consumer, err := c.Node(2).NewConsumer(leat.Assign("t"))
+		require.NoError(t, err)
+		defer consumer.Close()
+		all := 0
+		for _, err := range consumer.RecordsToEnd(ctx) {
+			require.NoError(t, err)
+			all++
+		}
+		require.Equal(t, 2*n, all)
+
+		var bad *leat.ConfigError
+		require.ErrorAs(t, c.Node(2).SetDefaultReplicationFactor(ctx, 0), &bad)
+		require.ErrorIs(t, leattest.New(t, leattest.WithoutLeakCheck()).SetDefaultReplicationFactor(ctx, 1), leat.ErrNoCluster)
+	})
 }
 
 // heard is a logger's handler that waits for one message.

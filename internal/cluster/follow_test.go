@@ -3,6 +3,7 @@ package cluster
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -27,30 +28,34 @@ func onePartition(t *testing.T, c *Node) (sh *shard, p *Partition, gone func() b
 // topic is gone and the leader has looked already what is to be dropped.
 func TestDropsAPartitionThatComesTooLate(t *testing.T) {
 	t.Parallel()
-	c := openNode(t)
-	sh, p, gone := onePartition(t, c)
-	require.False(t, gone())
-	require.NoError(t, c.DeleteTopic(t.Context(), p.topic.id))
-	require.Eventually(t, gone, 20*time.Second, time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		c := openNode(t)
+		sh, p, gone := onePartition(t, c)
+		require.False(t, gone())
+		require.NoError(t, c.DeleteTopic(t.Context(), p.topic.id))
+		require.Eventually(t, gone, 20*time.Second, time.Millisecond)
 
-	require.NoError(t, sh.raft.CreatePartition(t.Context(), p.id))
-	require.Eventually(t, gone, 20*time.Second, time.Millisecond)
+		require.NoError(t, sh.raft.CreatePartition(t.Context(), p.id))
+		require.Eventually(t, gone, 20*time.Second, time.Millisecond)
+	})
 }
 
 // A leader that has not heard yet that a topic was deleted does not make its partitions anew,
 // which the leader before it has dropped.
 func TestLeaderThatLagsMakesNoDeletedPartition(t *testing.T) {
 	t.Parallel()
-	c := openNode(t)
-	sh, p, gone := onePartition(t, c)
-	lagging := c.machine.Image()
-	require.NoError(t, c.DeleteTopic(t.Context(), p.topic.id))
-	require.Eventually(t, gone, 20*time.Second, time.Millisecond)
-	require.NoError(t, sh.raft.ReadIndex(t.Context())) // the index follows what is stored
-	before, err := c.store.AppliedIndex(sh.id)
-	require.NoError(t, err)
-	require.NoError(t, sh.keepPartitions(t.Context(), lagging))
-	after, err := c.store.AppliedIndex(sh.id)
-	require.NoError(t, err)
-	require.Equal(t, before, after, "the shard was changed")
+	synctest.Test(t, func(t *testing.T) {
+		c := openNode(t)
+		sh, p, gone := onePartition(t, c)
+		lagging := c.machine.Image()
+		require.NoError(t, c.DeleteTopic(t.Context(), p.topic.id))
+		require.Eventually(t, gone, 20*time.Second, time.Millisecond)
+		require.NoError(t, sh.raft.ReadIndex(t.Context())) // the index follows what is stored
+		before, err := c.store.AppliedIndex(sh.id)
+		require.NoError(t, err)
+		require.NoError(t, sh.keepPartitions(t.Context(), lagging))
+		after, err := c.store.AppliedIndex(sh.id)
+		require.NoError(t, err)
+		require.Equal(t, before, after, "the shard was changed")
+	})
 }

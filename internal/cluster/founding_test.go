@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -148,14 +149,14 @@ func fillAlone(ctx context.Context, t testing.TB, l *leat.Log) (retry retried) {
 	}
 	require.NoError(t, g.Close())
 
-	addr := leattest.ServeKafka(t, l)
-	conn, err := net.Dial("tcp", addr)
+	addr, dial := leattest.ServeKafkaInMemory(t, l)
+	conn, err := dial(ctx, "", addr)
 	require.NoError(t, err)
 	o := recordbatch.FinishOptions{ProducerID: 100_000, ProducerEpoch: 1}
 	retry.batch = batchtest.OfValues(t, o, time.Now().UnixMilli(), "once", "and once")
 	retry.at, err = retry.send(t, conn)
 	require.NoError(t, err)
-	client := kafkatest.Client(t, addr, kgo.TransactionalID("x"), kgo.DefaultProduceTopic("plain"))
+	client := kafkatest.Client(t, addr, kgo.Dialer(dial), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("plain"))
 	for i, commit := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort} {
 		require.NoError(t, client.BeginTransaction())
 		require.NoError(t, client.ProduceSync(ctx, kgo.StringRecord(fmt.Sprint("in transaction ", i))).FirstErr())
@@ -168,62 +169,64 @@ func fillAlone(ctx context.Context, t testing.TB, l *leat.Log) (retry retried) {
 // its replicas by itself.
 func TestLogBecomesACluster(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
-	defer cancel()
-	var before had
-	var retry retried
-	filled := false
-	c := newCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
-		if node != 1 || filled {
-			return
-		}
-		filled = true
-		alone := *cfg
-		alone.Cluster = nil
-		l, err := leat.Open(ctx, alone)
-		require.NoError(t, err)
-		retry = fillAlone(ctx, t, l)
-		before = hadBy(ctx, t, l)
-		require.Len(t, before.rows["table"], 37)
-		require.NoError(t, l.Close())
-	}))
-	for id := 1; id <= 3; id++ {
-		require.Equal(t, before, hadBy(ctx, t, c.Node(id)), "node %d", id)
-	}
-	at, err := int64(-1), error(kerr.NotLeaderForPartition)
-	for errors.Is(err, kerr.NotLeaderForPartition) { // the lead may be on its way to another node
-		conn, derr := c.Dial(ctx, "", c.ClientAddrs()[c.Leader("plain", 1)-1])
-		require.NoError(t, derr)
-		at, err = retry.send(t, conn)
-	}
-	require.NoError(t, err)
-	require.Equal(t, retry.at, at)
-
-	awaitFactor(t, ctx, c.Node(1), 3)
-	awaitEqual(t, c)
-	c.Kill(1)
-	require.Equal(t, before, hadBy(ctx, t, c.Node(2)))
-	c.Start(1)
-	p, err := c.Node(3).NewProducer()
-	require.NoError(t, err)
-	for i := range 10 {
-		for _, topic := range []string{"plain", "trimmed", "compacted", "own", "empty"} {
-			_, err := p.ProduceSync(ctx, leat.Record{Topic: topic, Key: fmt.Append(nil, i), Value: []byte("new")})
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
+		defer cancel()
+		var before had
+		var retry retried
+		filled := false
+		c := newCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+			if node != 1 || filled {
+				return
+			}
+			filled = true
+			alone := *cfg
+			alone.Cluster = nil
+			l, err := leat.Open(ctx, alone)
 			require.NoError(t, err)
+			retry = fillAlone(ctx, t, l)
+			before = hadBy(ctx, t, l)
+			require.Len(t, before.rows["table"], 37)
+			require.NoError(t, l.Close())
+		}))
+		for id := 1; id <= 3; id++ {
+			require.Equal(t, before, hadBy(ctx, t, c.Node(id)), "node %d", id)
 		}
-	}
-	require.NoError(t, p.Close())
-	awaitEqual(t, c)
-	now := hadBy(ctx, t, c.Node(1))
-	for topic, records := range now.records {
-		if topic != "compacted" { // there the new ones may have replaced old ones
-			old := slices.DeleteFunc(records, func(r seenRecord) bool { return r.value == "new" })
-			require.Equal(t, len(before.records[topic]), len(old), topic)
-			for i, r := range old {
-				require.Equal(t, before.records[topic][i], r, topic)
+		at, err := int64(-1), error(kerr.NotLeaderForPartition)
+		for errors.Is(err, kerr.NotLeaderForPartition) { // the lead may be on its way to another node
+			conn, derr := c.Dial(ctx, "", c.ClientAddrs()[c.Leader("plain", 1)-1])
+			require.NoError(t, derr)
+			at, err = retry.send(t, conn)
+		}
+		require.NoError(t, err)
+		require.Equal(t, retry.at, at)
+
+		awaitFactor(t, ctx, c.Node(1), 3)
+		awaitEqual(t, c)
+		c.Kill(1)
+		require.Equal(t, before, hadBy(ctx, t, c.Node(2)))
+		c.Start(1)
+		p, err := c.Node(3).NewProducer()
+		require.NoError(t, err)
+		for i := range 10 {
+			for _, topic := range []string{"plain", "trimmed", "compacted", "own", "empty"} {
+				_, err := p.ProduceSync(ctx, leat.Record{Topic: topic, Key: fmt.Append(nil, i), Value: []byte("new")})
+				require.NoError(t, err)
 			}
 		}
-	}
+		require.NoError(t, p.Close())
+		awaitEqual(t, c)
+		now := hadBy(ctx, t, c.Node(1))
+		for topic, records := range now.records {
+			if topic != "compacted" { // there the new ones may have replaced old ones
+				old := slices.DeleteFunc(records, func(r seenRecord) bool { return r.value == "new" })
+				require.Equal(t, len(before.records[topic]), len(old), topic)
+				for i, r := range old {
+					require.Equal(t, before.records[topic][i], r, topic)
+				}
+			}
+		}
+	})
 }
 
 // awaitEqual waits until all replicas of each shard hold the same.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -19,113 +20,119 @@ import (
 // goes on.
 func TestMarksOfADeletedTopic(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3)
-	p, err := c.Node(1).NewProducer()
-	require.NoError(t, err)
-	for _, name := range []string{"kept", "gone"} {
-		_, err = c.Node(1).CreateTopic(t.Context(), name, leat.TopicConfig{Partitions: 3})
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		p, err := c.Node(1).NewProducer()
 		require.NoError(t, err)
-		for n := range int32(3) {
-			_, err = p.ProduceSync(t.Context(), leat.Record{Topic: name, Value: []byte{byte(n)}})
+		for _, name := range []string{"kept", "gone"} {
+			_, err = c.Node(1).CreateTopic(t.Context(), name, leat.TopicConfig{Partitions: 3})
 			require.NoError(t, err)
+			for n := range int32(3) {
+				_, err = p.ProduceSync(t.Context(), leat.Record{Topic: name, Value: []byte{byte(n)}})
+				require.NoError(t, err)
+			}
 		}
-	}
-	members := make(map[int]*leat.ConsumerGroup)
-	for id := 1; id <= 3; id++ {
-		g, err := c.Node(id).JoinGroup(t.Context(), fmt.Sprint("g", id), []string{"kept", "gone"}, leat.StartAt(leat.Earliest), leat.WithAutoCommit(time.Hour))
-		require.NoError(t, err)
-		defer g.Close()
-		members[id] = g
-		for n := 0; n < 6; {
-			rs, err := g.Poll(t.Context(), 10)
+		members := make(map[int]*leat.ConsumerGroup)
+		for id := 1; id <= 3; id++ {
+			g, err := c.Node(id).JoinGroup(t.Context(), fmt.Sprint("g", id), []string{"kept", "gone"}, leat.StartAt(leat.Earliest), leat.WithAutoCommit(time.Hour))
 			require.NoError(t, err)
-			g.Mark(rs...)
-			n += len(rs)
+			defer g.Close()
+			members[id] = g
+			for n := 0; n < 6; {
+				rs, err := g.Poll(t.Context(), 10)
+				require.NoError(t, err)
+				g.Mark(rs...)
+				n += len(rs)
+			}
 		}
-	}
-	gone, err := c.Node(1).Topic(t.Context(), "gone")
-	require.NoError(t, err)
-	require.NoError(t, c.Node(1).DeleteTopic(t.Context(), "gone"))
-	for id := range members {
-		require.Eventually(t, func() bool {
-			_, err := c.Node(id).Topic(t.Context(), "gone")
-			return errors.Is(err, leat.ErrUnknownTopic)
-		}, 20*time.Second, time.Millisecond)
-	}
-	for id, g := range members {
-		require.NoError(t, g.Commit(t.Context()))
-		// So a member asks that has not heard of the deletion yet.
-		got, err := c.at(id).Groups(nil).FetchOffsets(t.Context(), coordinator.FetchRequest{Group: fmt.Sprint("g", id),
-			Partitions: []coordinator.TopicPartitions{{Topic: "gone", ID: coordinator.TopicID(gone.ID()), Partitions: []int32{0}}}})
+		gone, err := c.Node(1).Topic(t.Context(), "gone")
 		require.NoError(t, err)
-		require.Len(t, got, 1)
-		require.Equal(t, base.NoOffset, got[0].Offset)
-	}
+		require.NoError(t, c.Node(1).DeleteTopic(t.Context(), "gone"))
+		for id := range members {
+			require.Eventually(t, func() bool {
+				_, err := c.Node(id).Topic(t.Context(), "gone")
+				return errors.Is(err, leat.ErrUnknownTopic)
+			}, 20*time.Second, time.Millisecond)
+		}
+		for id, g := range members {
+			require.NoError(t, g.Commit(t.Context()))
+			// So a member asks that has not heard of the deletion yet.
+			got, err := c.at(id).Groups(nil).FetchOffsets(t.Context(), coordinator.FetchRequest{Group: fmt.Sprint("g", id),
+				Partitions: []coordinator.TopicPartitions{{Topic: "gone", ID: coordinator.TopicID(gone.ID()), Partitions: []int32{0}}}})
+			require.NoError(t, err)
+			require.Len(t, got, 1)
+			require.Equal(t, base.NoOffset, got[0].Offset)
+		}
+	})
 }
 
 // A node asks for the groups of a partition where it is not led, as it has not heard yet that
 // the lead was passed on: that answer is not taken for one of a partition without groups.
 func TestGroupsAreAskedForAgainWhereTheLeadWasPassedOn(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3)
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	require.NoError(t, c.Node(1).SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
-	p, err := c.at(1).GroupPartition(t.Context(), "g")
-	require.NoError(t, err)
-	var at cluster.Leadership
-	require.Eventually(t, func() bool { // else the lead moves by itself, or is heard of later
-		at = p.Leadership()
-		v, err := c.at(1).View()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
-		s := v.Image.Shard(at.Shard)
-		return s != nil && at.Node == s.Preferred[0] &&
-			c.at(1).Knows(at.Shard) == at && c.at(2).Knows(at.Shard) == at && c.at(3).Knows(at.Shard) == at
-	}, 20*time.Second, time.Millisecond)
-	self := at.Node%3 + 1
-	asking := c.at(int(self))
-	p, err = asking.GroupPartition(t.Context(), "g")
-	require.NoError(t, err)
-	for _, former := range []base.NodeID{self%3 + 1, self} {
-		asking.Learn(cluster.Leadership{Shard: at.Shard, Node: former, Term: at.Term})
-		all, told, err := asking.ListGroupsOnce(t.Context(), p)
+		require.NoError(t, c.Node(1).SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
+		p, err := c.at(1).GroupPartition(t.Context(), "g")
 		require.NoError(t, err)
-		require.Empty(t, all)
-		require.False(t, told, "node %d asks node %d, and node %d leads", self, former, at.Node)
+		var at cluster.Leadership
+		require.Eventually(t, func() bool { // else the lead moves by itself, or is heard of later
+			at = p.Leadership()
+			v, err := c.at(1).View()
+			require.NoError(t, err)
+			s := v.Image.Shard(at.Shard)
+			return s != nil && at.Node == s.Preferred[0] &&
+				c.at(1).Knows(at.Shard) == at && c.at(2).Knows(at.Shard) == at && c.at(3).Knows(at.Shard) == at
+		}, 20*time.Second, time.Millisecond)
+		self := at.Node%3 + 1
+		asking := c.at(int(self))
+		p, err = asking.GroupPartition(t.Context(), "g")
+		require.NoError(t, err)
+		for _, former := range []base.NodeID{self%3 + 1, self} {
+			asking.Learn(cluster.Leadership{Shard: at.Shard, Node: former, Term: at.Term})
+			all, told, err := asking.ListGroupsOnce(t.Context(), p)
+			require.NoError(t, err)
+			require.Empty(t, all)
+			require.False(t, told, "node %d asks node %d, and node %d leads", self, former, at.Node)
 
-		asking.Learn(at)
-		all, told, err = asking.ListGroupsOnce(t.Context(), p)
-		require.NoError(t, err)
-		require.True(t, told)
-		require.Len(t, all, 1)
-	}
+			asking.Learn(at)
+			all, told, err = asking.ListGroupsOnce(t.Context(), p)
+			require.NoError(t, err)
+			require.True(t, told)
+			require.Len(t, all, 1)
+		}
+	})
 }
 
 // TestGroupsWithDeadNodes lists the groups while a node is dead that nobody has
 // missed yet, and while there is no majority.
 func TestGroupsWithDeadNodes(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
-	}))
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	const groups = 30
-	for n := range groups {
-		require.NoError(t, c.Node(1).SetGroupOffsets(t.Context(), fmt.Sprintf("g%02d", n), map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
-	}
-	c.Kill(3)
-	for id := 1; id <= 2; id++ {
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
+			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
+		}))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		const groups = 30
+		for n := range groups {
+			require.NoError(t, c.Node(1).SetGroupOffsets(t.Context(), fmt.Sprintf("g%02d", n), map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
+		}
+		c.Kill(3)
+		for id := 1; id <= 2; id++ {
+			began := time.Now()
+			list, err := c.Node(id).Groups(t.Context())
+			require.NoError(t, err, "after %v", time.Since(began))
+			require.Len(t, list, groups)
+		}
+		c.Kill(2)
 		began := time.Now()
-		list, err := c.Node(id).Groups(t.Context())
-		require.NoError(t, err, "after %v", time.Since(began))
-		require.Len(t, list, groups)
-	}
-	c.Kill(2)
-	began := time.Now()
-	list, err := c.Node(1).Groups(t.Context())
-	require.ErrorIs(t, err, leat.ErrGroupNotAvailable)
-	require.ErrorContains(t, err, "of __consumer_offsets")
-	require.LessOrEqual(t, len(list), groups)
-	require.Less(t, time.Since(began), 10*time.Second)
+		list, err := c.Node(1).Groups(t.Context())
+		require.ErrorIs(t, err, leat.ErrGroupNotAvailable)
+		require.ErrorContains(t, err, "of __consumer_offsets")
+		require.LessOrEqual(t, len(list), groups)
+		require.Less(t, time.Since(began), 10*time.Second)
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -64,58 +65,57 @@ func (i *island) crashAtSync(id int) {
 // the other. A lost node that is back before that was decided is none, and then it is refused for ever.
 func TestKeepLastReplicas(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("takes some seconds")
-	}
-	c := newIsland(t, 5, nil)
-	c.fill(1, "t", 4, 600) // three of its shards have two replicas on nodes 4 and 5
-	c.awaitInSync()
-	lost := []uint64{4, 5}
-	c.stop(4, 5)
-	c.stop(1)
-	found, err := c.recover(1, lost, true)
-	require.NoError(t, err)
-	_, err = c.recover(1, lost, true)
-	require.ErrorContains(t, err, "goes on already: start it")
-	require.NoError(t, c.start(4, 5))
-	require.NoError(t, c.start(1))
-	c.awaitLed(1, found.Goes...)
-	require.Len(t, readAll(t, c.logs[1], "t", 600), 600)
-	c.awaitInSync()
-
-	c.stop(4, 5)
-	for _, id := range []int{1, 2, 3} {
-		c.stop(id)
-		found, err := c.recover(id, lost, true)
+	synctest.Test(t, func(t *testing.T) {
+		c := newIsland(t, 5, nil)
+		c.fill(1, "t", 4, 600) // three of its shards have two replicas on nodes 4 and 5
+		c.awaitInSync()
+		lost := []uint64{4, 5}
+		c.stop(4, 5)
+		c.stop(1)
+		found, err := c.recover(1, lost, true)
 		require.NoError(t, err)
-		require.True(t, found.Runs)
-		require.Empty(t, found.Gone)
-		require.NotEmpty(t, found.Goes)
-		require.NotEmpty(t, found.Copy)
-		require.NoError(t, c.start(id))
-		if id == 1 {
-			require.Eventually(t, func() bool {
-				info, err := c.logs[2].ClusterInfo(t.Context())
-				require.NoError(t, err)
-				return len(info.Nodes) == 3
-			}, time.Minute, time.Millisecond)
-			c.crashAtSync(1)
-			require.NoError(t, c.start(1))
-		}
-		c.awaitLed(id, found.Goes...)
-		require.ErrorIs(t, c.start(4, 5), leat.ErrNodeRemoved)
-	}
-	fillTopic(t, c.logs[3], "more", 4, 100)
-	awaitFactor(t, t.Context(), c.logs[2], 3)
-	info, err := c.logs[2].ClusterInfo(t.Context())
-	require.NoError(t, err)
-	require.Empty(t, info.Troubles)
+		_, err = c.recover(1, lost, true)
+		require.ErrorContains(t, err, "goes on already: start it")
+		require.NoError(t, c.start(4, 5))
+		require.NoError(t, c.start(1))
+		c.awaitLed(1, found.Goes...)
+		require.Len(t, readAll(t, c.logs[1], "t", 600), 600)
+		c.awaitInSync()
 
-	c.stop(1)
-	_, err = c.recover(1, lost, true)
-	var majority *cluster.MajorityError
-	require.True(t, errors.As(err, &majority), "%v", err)
-	require.Empty(t, majority.Next)
-	require.Len(t, readAll(t, c.logs[3], "t", 600), 600)
-	require.Len(t, readAll(t, c.logs[2], "more", 100), 100)
+		c.stop(4, 5)
+		for _, id := range []int{1, 2, 3} {
+			c.stop(id)
+			found, err := c.recover(id, lost, true)
+			require.NoError(t, err)
+			require.True(t, found.Runs)
+			require.Empty(t, found.Gone)
+			require.NotEmpty(t, found.Goes)
+			require.NotEmpty(t, found.Copy)
+			require.NoError(t, c.start(id))
+			if id == 1 {
+				require.Eventually(t, func() bool {
+					info, err := c.logs[2].ClusterInfo(t.Context())
+					require.NoError(t, err)
+					return len(info.Nodes) == 3
+				}, time.Minute, time.Millisecond)
+				c.crashAtSync(1)
+				require.NoError(t, c.start(1))
+			}
+			c.awaitLed(id, found.Goes...)
+			require.ErrorIs(t, c.start(4, 5), leat.ErrNodeRemoved)
+		}
+		fillTopic(t, c.logs[3], "more", 4, 100)
+		awaitFactor(t, t.Context(), c.logs[2], 3)
+		info, err := c.logs[2].ClusterInfo(t.Context())
+		require.NoError(t, err)
+		require.Empty(t, info.Troubles)
+
+		c.stop(1)
+		_, err = c.recover(1, lost, true)
+		var majority *cluster.MajorityError
+		require.True(t, errors.As(err, &majority), "%v", err)
+		require.Empty(t, majority.Next)
+		require.Len(t, readAll(t, c.logs[3], "t", 600), 600)
+		require.Len(t, readAll(t, c.logs[2], "more", 100), 100)
+	})
 }

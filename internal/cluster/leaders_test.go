@@ -3,6 +3,7 @@ package cluster
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,26 +16,28 @@ import (
 // that is behind; what is newer than a node's metadata it keeps.
 func TestForgetsLeadersOfDeletedShards(t *testing.T) {
 	t.Parallel()
-	nodes := openNodes(t, 2).nodes
-	topic := createTopic(t, nodes[0], engine.NewTopic{Name: "t", Number: 1, Settings: engine.Settings{Properties: map[string]string{"leat.dedicated.shards": "1"}}})
-	shard := topic.partition(0).shard
-	knows := func(c *Node) bool {
-		return slices.ContainsFunc(c.leaders.all(), func(l leadership) bool { return l.Shard == shard })
-	}
-	for _, c := range nodes {
-		require.Eventually(t, func() bool { return knows(c) }, 20*time.Second, time.Millisecond)
-	}
-	old := nodes[0].leaders.newest(shard)
-	require.NotEqual(t, base.NodeID(0), old.Node)
-	require.NoError(t, nodes[0].DeleteTopic(t.Context(), topic.id))
-	for _, c := range nodes {
-		require.Eventually(t, func() bool { return !knows(c) }, 20*time.Second, time.Millisecond)
-		old.Term++
-		require.False(t, c.leaders.learn(old))
-		require.Zero(t, c.leaders.newest(shard).Node)
-		next := leadership{Shard: c.machine.Image().NextShard(), Node: 1, Term: 1}
-		require.True(t, c.leaders.learn(next))
-		c.leaders.forget()
-		require.Equal(t, next, c.leaders.get(next.Shard))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		nodes := openNodes(t, 2).nodes
+		topic := createTopic(t, nodes[0], engine.NewTopic{Name: "t", Number: 1, Settings: engine.Settings{Properties: map[string]string{"leat.dedicated.shards": "1"}}})
+		shard := topic.partition(0).shard
+		knows := func(c *Node) bool {
+			return slices.ContainsFunc(c.leaders.all(), func(l leadership) bool { return l.Shard == shard })
+		}
+		for _, c := range nodes {
+			require.Eventually(t, func() bool { return knows(c) }, 20*time.Second, time.Millisecond)
+		}
+		old := nodes[0].leaders.newest(shard)
+		require.NotEqual(t, base.NodeID(0), old.Node)
+		require.NoError(t, nodes[0].DeleteTopic(t.Context(), topic.id))
+		for _, c := range nodes {
+			require.Eventually(t, func() bool { return !knows(c) }, 20*time.Second, time.Millisecond)
+			old.Term++
+			require.False(t, c.leaders.learn(old))
+			require.Zero(t, c.leaders.newest(shard).Node)
+			next := leadership{Shard: c.machine.Image().NextShard(), Node: 1, Term: 1}
+			require.True(t, c.leaders.learn(next))
+			c.leaders.forget()
+			require.Equal(t, next, c.leaders.get(next.Shard))
+		}
+	})
 }

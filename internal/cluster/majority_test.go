@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -19,99 +20,103 @@ import (
 // what was sent is stored once when the others are back. Close does not wait for a majority.
 func TestWithoutMajority(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 3)
-	l := c.Node(1)
-	topic, err := l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	require.NoError(t, l.SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
-	p, err := l.NewProducer(leat.WithDeliveryTimeout(time.Second))
-	require.NoError(t, err)
-	_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("0")})
-	require.NoError(t, err)
-	c.Stop(2)
-	c.Stop(3)
-	_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("1")})
-	require.ErrorIs(t, err, leat.ErrDeliveryTimeout)
-	var reason *leat.LeaderError
-	require.ErrorAs(t, err, &reason)
-	t.Log(err)
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3)
+		l := c.Node(1)
+		topic, err := l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		require.NoError(t, l.SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
+		p, err := l.NewProducer(leat.WithDeliveryTimeout(time.Second))
+		require.NoError(t, err)
+		_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("0")})
+		require.NoError(t, err)
+		c.Stop(2)
+		c.Stop(3)
+		_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("1")})
+		require.ErrorIs(t, err, leat.ErrDeliveryTimeout)
+		var reason *leat.LeaderError
+		require.ErrorAs(t, err, &reason)
+		t.Log(err)
 
-	for what, call := range map[string]func(ctx context.Context) error{
-		"CreateTopic":  func(ctx context.Context) error { _, err := l.CreateTopic(ctx, "u", leat.TopicConfig{}); return err },
-		"AddPartition": func(ctx context.Context) error { return l.AddPartitions(ctx, "t", 2) },
-		"DeleteRecord": func(ctx context.Context) error {
-			part, err := topic.Partition(0)
-			require.NoError(t, err)
-			return part.DeleteRecords(ctx, 1)
-		},
-		"GroupOffsets": func(ctx context.Context) error { _, err := l.GroupOffsets(ctx, "g"); return err },
-	} {
-		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-		began := time.Now()
-		err := call(ctx)
-		cancel()
-		t.Logf("%s: %v after %v", what, err, time.Since(began))
-		require.ErrorIs(t, err, context.DeadlineExceeded, what)
-	}
-	c.Start(2)
-	m, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("2")})
-	for n := 3; errors.Is(err, leat.ErrDeliveryTimeout); n++ { // until there is a leader; a record that timed out may be stored
-		m, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte(strconv.Itoa(n))})
-	}
-	require.NoError(t, err)
-	seen := make(map[string]int)
-	for _, r := range readAll(t, l, "t", int(m[0].Offset)+1) {
-		seen[string(r.Value)]++
-	}
-	for v, n := range seen {
-		require.Equal(t, 1, n, v)
-	}
-	c.Stop(2)
-	c.Stop(1)
+		for what, call := range map[string]func(ctx context.Context) error{
+			"CreateTopic":  func(ctx context.Context) error { _, err := l.CreateTopic(ctx, "u", leat.TopicConfig{}); return err },
+			"AddPartition": func(ctx context.Context) error { return l.AddPartitions(ctx, "t", 2) },
+			"DeleteRecord": func(ctx context.Context) error {
+				part, err := topic.Partition(0)
+				require.NoError(t, err)
+				return part.DeleteRecords(ctx, 1)
+			},
+			"GroupOffsets": func(ctx context.Context) error { _, err := l.GroupOffsets(ctx, "g"); return err },
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+			began := time.Now()
+			err := call(ctx)
+			cancel()
+			t.Logf("%s: %v after %v", what, err, time.Since(began))
+			require.ErrorIs(t, err, context.DeadlineExceeded, what)
+		}
+		c.Start(2)
+		m, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("2")})
+		for n := 3; errors.Is(err, leat.ErrDeliveryTimeout); n++ { // until there is a leader; a record that timed out may be stored
+			m, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte(strconv.Itoa(n))})
+		}
+		require.NoError(t, err)
+		seen := make(map[string]int)
+		for _, r := range readAll(t, l, "t", int(m[0].Offset)+1) {
+			seen[string(r.Value)]++
+		}
+		for v, n := range seen {
+			require.Equal(t, 1, n, v)
+		}
+		c.Stop(2)
+		c.Stop(1)
+	})
 }
 
 // TestCloseWithoutMajority closes a node whose producers hold what nobody can acknowledge:
 // they are given CloseTimeout, not the minutes of their delivery timeout.
 func TestCloseWithoutMajority(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 3, stopAfter(time.Second))
-	l := c.Node(1)
-	_, err := l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	var producers []*leat.Producer
-	for range 3 {
-		p, err := l.NewProducer()
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3, stopAfter(time.Second))
+		l := c.Node(1)
+		_, err := l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
-		producers = append(producers, p)
-	}
-	_, err = producers[0].ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("0")})
-	require.NoError(t, err)
-	c.Stop(2)
-	c.Stop(3)
-	var mu sync.Mutex
-	var told []error
-	for _, p := range producers {
-		for n := range 10 {
-			p.Produce(t.Context(), leat.Record{Topic: "t", Value: fmt.Append(nil, n)}, func(_ leat.RecordMetadata, err error) {
-				mu.Lock()
-				defer mu.Unlock()
-				told = append(told, err)
-			})
+		var producers []*leat.Producer
+		for range 3 {
+			p, err := l.NewProducer()
+			require.NoError(t, err)
+			producers = append(producers, p)
 		}
-	}
-	waiting := make(chan error, 1)
-	go func() {
-		_, err := producers[0].ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("1")})
-		waiting <- err
-	}()
-	began := time.Now()
-	require.NoError(t, l.Close())
-	require.Less(t, time.Since(began), 15*time.Second)
-	require.Len(t, told, 30)
-	for _, err := range told {
-		require.ErrorIs(t, err, leat.ErrClosed)
-	}
-	require.ErrorIs(t, <-waiting, leat.ErrClosed)
+		_, err = producers[0].ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("0")})
+		require.NoError(t, err)
+		c.Stop(2)
+		c.Stop(3)
+		var mu sync.Mutex
+		var told []error
+		for _, p := range producers {
+			for n := range 10 {
+				p.Produce(t.Context(), leat.Record{Topic: "t", Value: fmt.Append(nil, n)}, func(_ leat.RecordMetadata, err error) {
+					mu.Lock()
+					defer mu.Unlock()
+					told = append(told, err)
+				})
+			}
+		}
+		waiting := make(chan error, 1)
+		go func() {
+			_, err := producers[0].ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("1")})
+			waiting <- err
+		}()
+		began := time.Now()
+		require.NoError(t, l.Close())
+		require.Less(t, time.Since(began), 15*time.Second)
+		require.Len(t, told, 30)
+		for _, err := range told {
+			require.ErrorIs(t, err, leat.ErrClosed)
+		}
+		require.ErrorIs(t, <-waiting, leat.ErrClosed)
+	})
 }
 
 // callContext tells when a call that was given it waits for more than its turn: it has then
@@ -136,32 +141,34 @@ func (c *callContext) Done() <-chan struct{} {
 // not keep its member from closing.
 func TestCloseDuringACommitWithoutMajority(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 3, stopAfter(time.Second))
-	l := c.Node(1)
-	_, err := l.CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1})
-	require.NoError(t, err)
-	p, err := l.NewProducer()
-	require.NoError(t, err)
-	_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("0")})
-	require.NoError(t, err)
-	g, err := l.JoinGroup(t.Context(), "g", []string{"t"})
-	require.NoError(t, err)
-	var rs []leat.Record
-	for len(rs) == 0 {
-		rs, err = g.Poll(t.Context(), 1)
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3, stopAfter(time.Second))
+		l := c.Node(1)
+		_, err := l.CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1})
 		require.NoError(t, err)
-	}
-	c.Stop(2)
-	c.Stop(3)
-	g.Mark(rs...)
-	ctx := &callContext{Context: context.WithoutCancel(t.Context()), waiting: make(chan struct{})}
-	committed := make(chan error, 1)
-	go func() { committed <- g.Commit(ctx) }()
-	select {
-	case <-ctx.waiting:
-	case err := <-committed:
-		t.Fatalf("committed without a majority: %v", err)
-	}
-	_ = l.Close() // the marks cannot be committed
-	require.ErrorIs(t, <-committed, leat.ErrClosed)
+		p, err := l.NewProducer()
+		require.NoError(t, err)
+		_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("0")})
+		require.NoError(t, err)
+		g, err := l.JoinGroup(t.Context(), "g", []string{"t"})
+		require.NoError(t, err)
+		var rs []leat.Record
+		for len(rs) == 0 {
+			rs, err = g.Poll(t.Context(), 1)
+			require.NoError(t, err)
+		}
+		c.Stop(2)
+		c.Stop(3)
+		g.Mark(rs...)
+		ctx := &callContext{Context: context.WithoutCancel(t.Context()), waiting: make(chan struct{})}
+		committed := make(chan error, 1)
+		go func() { committed <- g.Commit(ctx) }()
+		select {
+		case <-ctx.waiting:
+		case err := <-committed:
+			t.Fatalf("committed without a majority: %v", err)
+		}
+		_ = l.Close() // the marks cannot be committed
+		require.ErrorIs(t, <-committed, leat.ErrClosed)
+	})
 }

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,85 +16,87 @@ import (
 
 func TestMetrics(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 3)
-	topic, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6, MinInSyncReplicas: 3})
-	require.NoError(t, err)
-	p, err := c.Node(1).NewProducer()
-	require.NoError(t, err)
-	for n := range 6 {
-		_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Key: []byte{byte(n)}})
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3)
+		topic, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6, MinInSyncReplicas: 3})
 		require.NoError(t, err)
-	}
-	sum := func() (all leat.ClusterMetrics) {
-		for id := 1; id <= c.Len(); id++ {
-			l := c.Node(id)
-			if l == nil {
-				continue
+		p, err := c.Node(1).NewProducer()
+		require.NoError(t, err)
+		for n := range 6 {
+			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Key: []byte{byte(n)}})
+			require.NoError(t, err)
+		}
+		sum := func() (all leat.ClusterMetrics) {
+			for id := 1; id <= c.Len(); id++ {
+				l := c.Node(id)
+				if l == nil {
+					continue
+				}
+				m := l.Metrics().Cluster
+				require.EqualValues(t, id, m.NodeID)
+				all.Nodes = max(all.Nodes, m.Nodes)
+				all.FencedNodes = max(all.FencedNodes, m.FencedNodes)
+				all.OfflinePartitions = max(all.OfflinePartitions, m.OfflinePartitions)
+				all.PartitionLeaders += m.PartitionLeaders
+				all.ShardReplicas += m.ShardReplicas
+				all.ShardLeaders += m.ShardLeaders
+				all.UnderReplicatedPartitions += m.UnderReplicatedPartitions
+				all.UnderMinInSyncPartitions += m.UnderMinInSyncPartitions
+				all.Proposals += m.Proposals
+				all.LeaderChanges += m.LeaderChanges
+				if m.Controller {
+					all.NodeID++
+				}
 			}
-			m := l.Metrics().Cluster
-			require.EqualValues(t, id, m.NodeID)
-			all.Nodes = max(all.Nodes, m.Nodes)
-			all.FencedNodes = max(all.FencedNodes, m.FencedNodes)
-			all.OfflinePartitions = max(all.OfflinePartitions, m.OfflinePartitions)
-			all.PartitionLeaders += m.PartitionLeaders
-			all.ShardReplicas += m.ShardReplicas
-			all.ShardLeaders += m.ShardLeaders
-			all.UnderReplicatedPartitions += m.UnderReplicatedPartitions
-			all.UnderMinInSyncPartitions += m.UnderMinInSyncPartitions
-			all.Proposals += m.Proposals
-			all.LeaderChanges += m.LeaderChanges
-			if m.Controller {
-				all.NodeID++
+			return all
+		}
+		var m leat.ClusterMetrics
+		require.Eventually(t, func() bool {
+			m = sum()
+			return m.PartitionLeaders == topic.NumPartitions() && m.NodeID == 1 && m.OfflinePartitions == 0
+		}, 20*time.Second, 10*time.Millisecond)
+		require.Equal(t, 3, m.Nodes)
+		require.Zero(t, m.FencedNodes)
+		require.Equal(t, 3*m.ShardLeaders, m.ShardReplicas)
+		require.Zero(t, m.UnderReplicatedPartitions)
+		require.Zero(t, m.UnderMinInSyncPartitions)
+		require.GreaterOrEqual(t, m.Proposals, int64(6))
+		require.GreaterOrEqual(t, m.LeaderChanges, int64(m.ShardReplicas))
+
+		c.Stop(3)
+		require.Eventually(t, func() bool {
+			m = sum()
+			return m.FencedNodes == 1 && m.PartitionLeaders == 6 && m.UnderReplicatedPartitions == 6 && m.UnderMinInSyncPartitions == 6 && m.OfflinePartitions == 0
+		}, 20*time.Second, 10*time.Millisecond)
+		// What it counts is refused, to producers of the library and to Kafka's clients.
+		short, err := c.Node(1).NewProducer(leat.WithDeliveryTimeout(time.Second))
+		require.NoError(t, err)
+		_, err = short.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("v")})
+		require.ErrorIs(t, err, leat.ErrNotEnoughReplicas)
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()[0]), kgo.Dialer(c.Dial), kgo.RecordRetries(1))
+		require.NoError(t, err)
+		defer client.Close()
+		for err = kerr.NotLeaderForPartition; errors.Is(err, kerr.NotLeaderForPartition); { // which may have changed just now
+			err = client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr()
+		}
+		require.ErrorIs(t, err, kerr.NotEnoughReplicas)
+
+		// min.insync.replicas is for acks=all alone.
+		for _, l := range []*leat.Log{c.Node(1), c.Node(2)} { // one of them does not lead the partition
+			for _, acks := range []leat.Acks{leat.AcksLeader, leat.AcksNone} {
+				p, err := l.NewProducer(leat.WithAcks(acks), leat.WithPartitioner(leat.ManualPartitioner))
+				require.NoError(t, err)
+				_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("v")})
+				require.NoError(t, err)
+				require.NoError(t, p.Flush(t.Context()))
 			}
 		}
-		return all
-	}
-	var m leat.ClusterMetrics
-	require.Eventually(t, func() bool {
-		m = sum()
-		return m.PartitionLeaders == topic.NumPartitions() && m.NodeID == 1 && m.OfflinePartitions == 0
-	}, 20*time.Second, 10*time.Millisecond)
-	require.Equal(t, 3, m.Nodes)
-	require.Zero(t, m.FencedNodes)
-	require.Equal(t, 3*m.ShardLeaders, m.ShardReplicas)
-	require.Zero(t, m.UnderReplicatedPartitions)
-	require.Zero(t, m.UnderMinInSyncPartitions)
-	require.GreaterOrEqual(t, m.Proposals, int64(6))
-	require.GreaterOrEqual(t, m.LeaderChanges, int64(m.ShardReplicas))
+		lax, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()[0]), kgo.Dialer(c.Dial), kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+		require.NoError(t, err)
+		defer lax.Close()
+		require.NoError(t, lax.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr())
 
-	c.Stop(3)
-	require.Eventually(t, func() bool {
-		m = sum()
-		return m.FencedNodes == 1 && m.PartitionLeaders == 6 && m.UnderReplicatedPartitions == 6 && m.UnderMinInSyncPartitions == 6 && m.OfflinePartitions == 0
-	}, 20*time.Second, 10*time.Millisecond)
-	// What it counts is refused, to producers of the library and to Kafka's clients.
-	short, err := c.Node(1).NewProducer(leat.WithDeliveryTimeout(time.Second))
-	require.NoError(t, err)
-	_, err = short.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("v")})
-	require.ErrorIs(t, err, leat.ErrNotEnoughReplicas)
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()[0]), kgo.Dialer(c.Dial), kgo.RecordRetries(1))
-	require.NoError(t, err)
-	defer client.Close()
-	for err = kerr.NotLeaderForPartition; errors.Is(err, kerr.NotLeaderForPartition); { // which may have changed just now
-		err = client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr()
-	}
-	require.ErrorIs(t, err, kerr.NotEnoughReplicas)
-
-	// min.insync.replicas is for acks=all alone.
-	for _, l := range []*leat.Log{c.Node(1), c.Node(2)} { // one of them does not lead the partition
-		for _, acks := range []leat.Acks{leat.AcksLeader, leat.AcksNone} {
-			p, err := l.NewProducer(leat.WithAcks(acks), leat.WithPartitioner(leat.ManualPartitioner))
-			require.NoError(t, err)
-			_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("v")})
-			require.NoError(t, err)
-			require.NoError(t, p.Flush(t.Context()))
-		}
-	}
-	lax, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()[0]), kgo.Dialer(c.Dial), kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
-	require.NoError(t, err)
-	defer lax.Close()
-	require.NoError(t, lax.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr())
-
-	c.Stop(2) // of two that live one is no majority
-	require.Eventually(t, func() bool { return sum().OfflinePartitions == 6 }, 20*time.Second, 10*time.Millisecond)
+		c.Stop(2) // of two that live one is no majority
+		require.Eventually(t, func() bool { return sum().OfflinePartitions == 6 }, 20*time.Second, 10*time.Millisecond)
+	})
 }

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/cluster"
@@ -42,4 +43,14 @@ func (c *testCluster) at(id int) *cluster.Node {
 // partition returns a partition as a node has it.
 func (c *testCluster) partition(id int, topic string, number int32) *cluster.Partition {
 	return c.at(id).Partition(topic, number)
+}
+
+// loadLink is the network of tests with a load loop. Without latency the loop would stop the virtual clock.
+var loadLink = leattest.Link{Latency: 5 * time.Millisecond}
+
+// runCase replaces t.Run for cases that share a cluster: a bubble of testing/synctest cannot have subtests.
+func runCase(t *testing.T, name string, f func(t *testing.T)) {
+	t.Helper()
+	t.Log("case:", name)
+	f(t)
 }

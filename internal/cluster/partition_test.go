@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,38 +14,40 @@ import (
 // TestPartitionInfo asks every node who has a partition, before and after its leader has gone.
 func TestPartitionInfo(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 3)
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	lead := uint64(c.Leader("t", 0))
-	agree := func(leader func(n uint64) bool) {
-		t.Helper()
-		require.Eventually(t, func() bool {
-			var seen []uint64
-			for id := 1; id <= c.Len(); id++ {
-				l := c.Node(id)
-				if l == nil {
-					continue
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3)
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		lead := uint64(c.Leader("t", 0))
+		agree := func(leader func(n uint64) bool) {
+			t.Helper()
+			require.Eventually(t, func() bool {
+				var seen []uint64
+				for id := 1; id <= c.Len(); id++ {
+					l := c.Node(id)
+					if l == nil {
+						continue
+					}
+					topic, err := l.Topic(t.Context(), "t")
+					require.NoError(t, err)
+					infos, err := topic.PartitionInfos(t.Context())
+					require.NoError(t, err)
+					require.ElementsMatch(t, []uint64{1, 2, 3}, infos[0].Replicas)
+					p, err := topic.Partition(0)
+					require.NoError(t, err)
+					info, err := p.Info(t.Context())
+					require.NoError(t, err)
+					require.Equal(t, infos[0].Replicas, info.Replicas)
+					if !leader(info.Leader) || len(seen) > 0 && seen[0] != info.Leader {
+						return false
+					}
+					seen = append(seen, info.Leader)
 				}
-				topic, err := l.Topic(t.Context(), "t")
-				require.NoError(t, err)
-				infos, err := topic.PartitionInfos(t.Context())
-				require.NoError(t, err)
-				require.ElementsMatch(t, []uint64{1, 2, 3}, infos[0].Replicas)
-				p, err := topic.Partition(0)
-				require.NoError(t, err)
-				info, err := p.Info(t.Context())
-				require.NoError(t, err)
-				require.Equal(t, infos[0].Replicas, info.Replicas)
-				if !leader(info.Leader) || len(seen) > 0 && seen[0] != info.Leader {
-					return false
-				}
-				seen = append(seen, info.Leader)
-			}
-			return true
-		}, 20*time.Second, 10*time.Millisecond)
-	}
-	agree(func(n uint64) bool { return n == lead })
-	c.Stop(int(lead))
-	agree(func(n uint64) bool { return n != 0 && n != lead })
+				return true
+			}, 20*time.Second, 10*time.Millisecond)
+		}
+		agree(func(n uint64) bool { return n == lead })
+		c.Stop(int(lead))
+		agree(func(n uint64) bool { return n != 0 && n != lead })
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -34,73 +35,74 @@ func fillTopic(t testing.TB, l *leat.Log, topic string, partitions, records int)
 // were lost are refused at every step.
 func TestRecoverAlone(t *testing.T) {
 	t.Parallel()
-	c := newIsland(t, 3, nil)
-	c.fill(2, "t", 5, 500)
-	c.stop(3, 2, 1)
+	synctest.Test(t, func(t *testing.T) {
+		c := newIsland(t, 3, nil)
+		c.fill(2, "t", 5, 500)
+		c.stop(3, 2, 1)
 
-	found, err := c.recover(1, []uint64{2, 3}, false)
-	require.NoError(t, err)
-	records := int64(0)
-	for _, s := range found.Shards {
-		for _, p := range s.Partitions {
-			if p.Topic == "t" {
-				records += p.Records
+		found, err := c.recover(1, []uint64{2, 3}, false)
+		require.NoError(t, err)
+		records := int64(0)
+		for _, s := range found.Shards {
+			for _, p := range s.Partitions {
+				if p.Topic == "t" {
+					records += p.Records
+				}
 			}
 		}
-	}
-	require.EqualValues(t, 500, records)
-	require.Empty(t, found.Gone)
-	require.EqualValues(t, 1, found.First)
-	found, err = c.recover(1, []uint64{2, 3}, true)
-	require.NoError(t, err)
-	require.NotEmpty(t, found.Copy)
-	_, err = c.recover(1, []uint64{2, 3}, true)
-	require.ErrorContains(t, err, "goes on already: start it")
+		require.EqualValues(t, 500, records)
+		require.Empty(t, found.Gone)
+		require.EqualValues(t, 1, found.First)
+		found, err = c.recover(1, []uint64{2, 3}, true)
+		require.NoError(t, err)
+		require.NotEmpty(t, found.Copy)
+		_, err = c.recover(1, []uint64{2, 3}, true)
+		require.ErrorContains(t, err, "goes on already: start it")
 
-	require.NoError(t, c.start(1))
-	require.Len(t, readAll(t, c.logs[1], "t", 500), 500)
-	c.fill(1, "more", 5, 100)
-	require.ErrorIs(t, c.start(2), leat.ErrNodeRemoved)
-	require.ErrorIs(t, c.start(3, 2), leat.ErrNodeRemoved)
+		require.NoError(t, c.start(1))
+		require.Len(t, readAll(t, c.logs[1], "t", 500), 500)
+		c.fill(1, "more", 5, 100)
+		require.ErrorIs(t, c.start(2), leat.ErrNodeRemoved)
+		require.ErrorIs(t, c.start(3, 2), leat.ErrNodeRemoved)
 
-	require.NoError(t, c.start(4))
-	require.NoError(t, c.start(5))
-	awaitFactor(t, t.Context(), c.logs[1], 3)
-	require.ErrorIs(t, c.start(2), leat.ErrNodeRemoved)
-	c.stop(1)
-	require.Len(t, readAll(t, c.logs[5], "t", 500), 500)
-	require.Len(t, readAll(t, c.logs[4], "more", 100), 100)
+		require.NoError(t, c.start(4))
+		require.NoError(t, c.start(5))
+		awaitFactor(t, t.Context(), c.logs[1], 3)
+		require.ErrorIs(t, c.start(2), leat.ErrNodeRemoved)
+		c.stop(1)
+		require.Len(t, readAll(t, c.logs[5], "t", 500), 500)
+		require.Len(t, readAll(t, c.logs[4], "more", 100), 100)
+	})
 }
 
 // Who is left may have joined late, with a log from the group's beginning on or from a Raft snapshot on.
 func TestRecoverWhoJoined(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("takes some seconds")
-	}
 	for name, entries := range map[string]int{"whole log": 0, "short log": 16} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newIsland(t, 1, func(cfg *leat.Config) { cfg.Machine.RaftLogEntries = entries })
-			c.fill(1, "t", 3, 200)
-			require.NoError(t, c.start(2))
-			require.NoError(t, c.start(3))
-			require.NoError(t, c.logs[1].SetDefaultReplicationFactor(t.Context(), 3))
-			awaitFactor(t, t.Context(), c.logs[3], 3)
-			c.fill(3, "more", 3, 200)
-			c.stop(1, 2, 3)
+			synctest.Test(t, func(t *testing.T) {
+				c := newIsland(t, 1, func(cfg *leat.Config) { cfg.Machine.RaftLogEntries = entries })
+				c.fill(1, "t", 3, 200)
+				require.NoError(t, c.start(2))
+				require.NoError(t, c.start(3))
+				require.NoError(t, c.logs[1].SetDefaultReplicationFactor(t.Context(), 3))
+				awaitFactor(t, t.Context(), c.logs[3], 3)
+				c.fill(3, "more", 3, 200)
+				c.stop(1, 2, 3)
 
-			_, err := c.recover(3, []uint64{1, 2}, true)
-			require.NoError(t, err)
-			require.NoError(t, c.start(3))
-			require.Len(t, readAll(t, c.logs[3], "t", 200), 200)
-			require.Len(t, readAll(t, c.logs[3], "more", 200), 200)
-			c.seeds = map[uint64]string{3: "node3:7001"}
-			require.NoError(t, c.start(4))
-			require.NoError(t, c.start(5))
-			awaitFactor(t, t.Context(), c.logs[3], 3)
-			c.stop(3)
-			require.Len(t, readAll(t, c.logs[4], "more", 200), 200)
+				_, err := c.recover(3, []uint64{1, 2}, true)
+				require.NoError(t, err)
+				require.NoError(t, c.start(3))
+				require.Len(t, readAll(t, c.logs[3], "t", 200), 200)
+				require.Len(t, readAll(t, c.logs[3], "more", 200), 200)
+				c.seeds = map[uint64]string{3: "node3:7001"}
+				require.NoError(t, c.start(4))
+				require.NoError(t, c.start(5))
+				awaitFactor(t, t.Context(), c.logs[3], 3)
+				c.stop(3)
+				require.Len(t, readAll(t, c.logs[4], "more", 200), 200)
+			})
 		})
 	}
 }
@@ -117,178 +119,182 @@ func countGone(r *cluster.Recovery, topic string) (n int) {
 // Two nodes are left of five. Each shard goes on with the replica that is ahead, on whichever it is.
 func TestRecoverSeveral(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("takes some seconds")
-	}
-	c := newIsland(t, 5, nil)
-	c.fill(1, "t", 12, 600)
-	c.stop(4)
-	c.fill(1, "late", 12, 600)
-	c.stop(1, 2, 3, 5)
-	lost := []uint64{1, 2, 3}
+	synctest.Test(t, func(t *testing.T) {
+		c := newIsland(t, 5, nil)
+		c.fill(1, "t", 12, 600)
+		c.stop(4)
+		c.fill(1, "late", 12, 600)
+		c.stop(1, 2, 3, 5)
+		lost := []uint64{1, 2, 3}
 
-	four, err := c.recover(4, lost, false)
-	require.NoError(t, err)
-	require.Zero(t, four.First)
-	_, err = c.recover(4, lost, true)
-	require.ErrorContains(t, err, "node 5 may have more than this node")
-	five, err := c.recover(5, lost, true, four)
-	require.NoError(t, err)
-	require.EqualValues(t, 5, five.First)
-	four, err = c.recover(4, lost, true, five)
-	require.NoError(t, err)
-	require.EqualValues(t, 5, four.First)
-	require.NotEmpty(t, five.Gone)
-	require.NoError(t, c.start(4, 5))
-	// All else is there, as the replica had it that was ahead.
-	left, want := []int32(nil), int64(0)
-	best := make(map[int32]int64)
-	for _, r := range []*cluster.Recovery{four, five} {
-		for _, s := range r.Shards {
-			for _, p := range s.Partitions {
-				if p.Topic == "late" {
-					best[p.Partition] = max(best[p.Partition], p.Records)
+		four, err := c.recover(4, lost, false)
+		require.NoError(t, err)
+		require.Zero(t, four.First)
+		_, err = c.recover(4, lost, true)
+		require.ErrorContains(t, err, "node 5 may have more than this node")
+		five, err := c.recover(5, lost, true, four)
+		require.NoError(t, err)
+		require.EqualValues(t, 5, five.First)
+		four, err = c.recover(4, lost, true, five)
+		require.NoError(t, err)
+		require.EqualValues(t, 5, four.First)
+		require.NotEmpty(t, five.Gone)
+		require.NoError(t, c.start(4, 5))
+		// All else is there, as the replica had it that was ahead.
+		left, want := []int32(nil), int64(0)
+		best := make(map[int32]int64)
+		for _, r := range []*cluster.Recovery{four, five} {
+			for _, s := range r.Shards {
+				for _, p := range s.Partitions {
+					if p.Topic == "late" {
+						best[p.Partition] = max(best[p.Partition], p.Records)
+					}
 				}
 			}
 		}
-	}
-	for p, n := range best {
-		left, want = append(left, p), want+n
-	}
-	require.Len(t, left, 12-countGone(five, "late"))
-	read, err := c.logs[4].NewConsumer(leat.Assign("late", left...))
-	require.NoError(t, err)
-	n := int64(0)
-	for _, err := range read.RecordsToEnd(t.Context()) {
+		for p, n := range best {
+			left, want = append(left, p), want+n
+		}
+		require.Len(t, left, 12-countGone(five, "late"))
+		read, err := c.logs[4].NewConsumer(leat.Assign("late", left...))
 		require.NoError(t, err)
-		n++
-	}
-	require.NoError(t, read.Close())
-	require.Equal(t, want, n)
+		n := int64(0)
+		for _, err := range read.RecordsToEnd(t.Context()) {
+			require.NoError(t, err)
+			n++
+		}
+		require.NoError(t, read.Close())
+		require.Equal(t, want, n)
+	})
 }
 
 // Whenever power fails, the directory is as it was or goes on, and has everything.
 func TestRecoverPowerLoss(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("many runs")
-	}
-	c := newIsland(t, 2, nil)
-	c.fill(1, "t", 3, 300)
-	c.stop(2, 1)
-	before := c.disks[1].Save()
-	began := time.Now()
-	_, err := c.recover(1, []uint64{2}, true)
-	require.NoError(t, err)
-	took := time.Since(began)
-	done := 0
-	for part := range 12 {
-		c.disks[1].Restore(before)
-		power := time.AfterFunc(took*time.Duration(part+1)/12, func() { c.disks[1].Crash(part * 10 % 100) })
+	synctest.Test(t, func(t *testing.T) {
+		c := newIsland(t, 2, nil)
+		c.fill(1, "t", 3, 300)
+		c.stop(2, 1)
+		before := c.disks[1].Save()
+		began := time.Now()
 		_, err := c.recover(1, []uint64{2}, true)
-		if power.Stop() {
-			require.NoError(t, err)
+		require.NoError(t, err)
+		took := time.Since(began)
+		done := 0
+		for part := range 12 {
+			c.disks[1].Restore(before)
+			power := time.AfterFunc(took*time.Duration(part+1)/12, func() { c.disks[1].Crash(part * 10 % 100) })
+			_, err := c.recover(1, []uint64{2}, true)
+			if power.Stop() {
+				require.NoError(t, err)
+			}
+			if _, err := c.recover(1, []uint64{2}, true); err != nil {
+				require.ErrorContains(t, err, "goes on already")
+				done++
+			}
+			if part%4 == 3 {
+				require.NoError(t, c.start(1))
+				require.Len(t, readAll(t, c.logs[1], "t", 300), 300)
+				c.stop(1)
+			}
 		}
-		if _, err := c.recover(1, []uint64{2}, true); err != nil {
-			require.ErrorContains(t, err, "goes on already")
-			done++
-		}
-		if part%4 == 3 {
-			require.NoError(t, c.start(1))
-			require.Len(t, readAll(t, c.logs[1], "t", 300), 300)
-			c.stop(1)
-		}
-	}
-	t.Logf("%d of 12 were done before the power failed", done)
+		t.Logf("%d of 12 were done before the power failed", done)
+	})
 }
 
 // What cannot go on is refused with what to do, and stays as it was.
 func TestRecoverRefuses(t *testing.T) {
 	t.Parallel()
-	c := newIsland(t, 3, nil)
-	refused := func(id int, lost []uint64, text string) {
-		t.Helper()
-		_, err := c.recover(id, lost, true)
-		require.ErrorContains(t, err, text)
-	}
-	refused(1, []uint64{2, 3}, "in use")
-	c.stop(1)
-	refused(1, []uint64{2, 3}, "node 2 is not lost: it answers at node2:7001")
-	refused(1, []uint64{2}, "nodes 1 and 3 are a majority without node 2")
-	c.stop(2, 3)
-	refused(1, []uint64{1, 2}, "node 1, which is to go on")
-	refused(1, []uint64{2, 7}, "the cluster has no node 7; it has nodes 1, 2 and 3")
-	refused(1, nil, "no node is named that is lost")
-	refused(4, []uint64{1, 2}, "there is no log in it")
+	synctest.Test(t, func(t *testing.T) {
+		c := newIsland(t, 3, nil)
+		refused := func(id int, lost []uint64, text string) {
+			t.Helper()
+			_, err := c.recover(id, lost, true)
+			require.ErrorContains(t, err, text)
+		}
+		refused(1, []uint64{2, 3}, "in use")
+		c.stop(1)
+		refused(1, []uint64{2, 3}, "node 2 is not lost: it answers at node2:7001")
+		refused(1, []uint64{2}, "nodes 1 and 3 are a majority without node 2")
+		c.stop(2, 3)
+		refused(1, []uint64{1, 2}, "node 1, which is to go on")
+		refused(1, []uint64{2, 7}, "the cluster has no node 7; it has nodes 1, 2 and 3")
+		refused(1, nil, "no node is named that is lost")
+		refused(4, []uint64{1, 2}, "there is no log in it")
 
-	alone := c.config(5)
-	alone.Cluster = nil
-	l, err := leat.Open(t.Context(), alone)
-	require.NoError(t, err)
-	require.NoError(t, l.Close())
-	refused(5, []uint64{1, 2}, "a Log without a cluster")
-	l, err = leat.Open(t.Context(), alone)
-	require.NoError(t, err)
-	require.NoError(t, l.Close())
-	require.NoError(t, c.start(1, 2, 3))
+		alone := c.config(5)
+		alone.Cluster = nil
+		l, err := leat.Open(t.Context(), alone)
+		require.NoError(t, err)
+		require.NoError(t, l.Close())
+		refused(5, []uint64{1, 2}, "a Log without a cluster")
+		l, err = leat.Open(t.Context(), alone)
+		require.NoError(t, err)
+		require.NoError(t, l.Close())
+		require.NoError(t, c.start(1, 2, 3))
+	})
 }
 
 // Lost nodes that come back while nobody tells them otherwise are the old cluster until they meet the new one.
 func TestRecoverMeetsTheLost(t *testing.T) {
 	t.Parallel()
-	c := newIsland(t, 3, nil)
-	c.stop(1, 2, 3)
-	_, err := c.recover(1, []uint64{2, 3}, true)
-	require.NoError(t, err)
-	require.NoError(t, c.start(2, 3))
-	require.NoError(t, c.start(1))
-	for _, id := range []int{2, 3} {
-		require.Eventually(t, func() bool {
-			_, err := c.logs[id].Topics(t.Context())
-			return errors.Is(err, leat.ErrNodeRemoved)
-		}, 20*time.Second, 10*time.Millisecond)
-	}
-	// One that joins hears of both, and belongs to the cluster that went on.
-	require.NoError(t, c.start(4))
-	info, err := c.logs[4].ClusterInfo(t.Context())
-	require.NoError(t, err)
-	require.Len(t, info.Nodes, 2)
+	synctest.Test(t, func(t *testing.T) {
+		c := newIsland(t, 3, nil)
+		c.stop(1, 2, 3)
+		_, err := c.recover(1, []uint64{2, 3}, true)
+		require.NoError(t, err)
+		require.NoError(t, c.start(2, 3))
+		require.NoError(t, c.start(1))
+		for _, id := range []int{2, 3} {
+			require.Eventually(t, func() bool {
+				_, err := c.logs[id].Topics(t.Context())
+				return errors.Is(err, leat.ErrNodeRemoved)
+			}, 20*time.Second, 10*time.Millisecond)
+		}
+		// One that joins hears of both, and belongs to the cluster that went on.
+		require.NoError(t, c.start(4))
+		info, err := c.logs[4].ClusterInfo(t.Context())
+		require.NoError(t, err)
+		require.Len(t, info.Nodes, 2)
+	})
 }
 
 // A program does it by itself, for two nodes that are left of four.
 func TestRecoverByTheLibrary(t *testing.T) {
 	t.Parallel()
-	c := newIsland(t, 4, func(cfg *leat.Config) { cfg.Dir, cfg.Cluster.ReplicationFactor = islandDir+"/", 4 })
-	c.fill(1, "t", 1, 100)
-	c.stop(4, 3, 2, 1)
-	what := leat.RecoverConfig{Lost: []uint64{3, 4}}
-	one, err := leat.Recover(t.Context(), c.config(1), what)
-	require.NoError(t, err)
-	require.Equal(t, []uint64{2}, one.Left)
-	require.Zero(t, one.First)
-	require.Len(t, one.Partitions, 1)
-	require.Equal(t, leat.TopicPartition{Topic: "t"}, one.Partitions[0].TopicPartition)
-	require.EqualValues(t, 100, one.Partitions[0].Records)
-	require.WithinDuration(t, time.Now(), one.Partitions[0].Newest, time.Hour)
-	two, err := leat.Recover(t.Context(), c.config(2), what)
-	require.NoError(t, err)
-
-	what.Execute = true
-	_, err = leat.Recover(t.Context(), c.config(1), what)
-	require.ErrorContains(t, err, "node 2 may have more")
-	what.Others = [][]byte{[]byte("{}")}
-	_, err = leat.Recover(t.Context(), c.config(1), what)
-	require.ErrorAs(t, err, new(*leat.ConfigError))
-	_, err = leat.Recover(t.Context(), leat.Config{Dir: t.TempDir()}, leat.RecoverConfig{})
-	require.ErrorAs(t, err, new(*leat.DirectoryError))
-
-	what.Others = [][]byte{one.Report, two.Report}
-	for _, id := range []int{2, 1} {
-		one, err = leat.Recover(t.Context(), c.config(id), what)
+	synctest.Test(t, func(t *testing.T) {
+		c := newIsland(t, 4, func(cfg *leat.Config) { cfg.Dir, cfg.Cluster.ReplicationFactor = islandDir+"/", 4 })
+		c.fill(1, "t", 1, 100)
+		c.stop(4, 3, 2, 1)
+		what := leat.RecoverConfig{Lost: []uint64{3, 4}}
+		one, err := leat.Recover(t.Context(), c.config(1), what)
 		require.NoError(t, err)
-		require.Contains(t, one.Copy, islandDir+"-before-recover-", "beside the directory")
-	}
-	require.NoError(t, c.start(int(one.First)))
-	require.NoError(t, c.start(3-int(one.First)))
-	require.Len(t, readAll(t, c.logs[2], "t", 100), 100)
+		require.Equal(t, []uint64{2}, one.Left)
+		require.Zero(t, one.First)
+		require.Len(t, one.Partitions, 1)
+		require.Equal(t, leat.TopicPartition{Topic: "t"}, one.Partitions[0].TopicPartition)
+		require.EqualValues(t, 100, one.Partitions[0].Records)
+		require.WithinDuration(t, time.Now(), one.Partitions[0].Newest, time.Hour)
+		two, err := leat.Recover(t.Context(), c.config(2), what)
+		require.NoError(t, err)
+
+		what.Execute = true
+		_, err = leat.Recover(t.Context(), c.config(1), what)
+		require.ErrorContains(t, err, "node 2 may have more")
+		what.Others = [][]byte{[]byte("{}")}
+		_, err = leat.Recover(t.Context(), c.config(1), what)
+		require.ErrorAs(t, err, new(*leat.ConfigError))
+		_, err = leat.Recover(t.Context(), leat.Config{Dir: t.TempDir()}, leat.RecoverConfig{})
+		require.ErrorAs(t, err, new(*leat.DirectoryError))
+
+		what.Others = [][]byte{one.Report, two.Report}
+		for _, id := range []int{2, 1} {
+			one, err = leat.Recover(t.Context(), c.config(id), what)
+			require.NoError(t, err)
+			require.Contains(t, one.Copy, islandDir+"-before-recover-", "beside the directory")
+		}
+		require.NoError(t, c.start(int(one.First)))
+		require.NoError(t, c.start(3-int(one.First)))
+		require.Len(t, readAll(t, c.logs[2], "t", 100), 100)
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -45,117 +46,121 @@ func nodesOf(t *testing.T, c *leattest.Cluster, topic string, partition int32) (
 // other node answers.
 func TestRemotePollEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck())
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	p, err := c.Node(1).NewProducer()
-	require.NoError(t, err)
-	for n := range 10 {
-		_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: fmt.Append(nil, n)})
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck())
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
-	}
-	_, reader := nodesOf(t, c, "t", 0)
-	consumer, err := c.Node(reader).NewConsumer(leat.Assign("t"))
-	require.NoError(t, err)
-	for n := 0; n < 10; {
-		rs, err := consumer.Poll(t.Context(), 0)
+		p, err := c.Node(1).NewProducer()
 		require.NoError(t, err)
-		n += len(rs)
-	}
-	c.Isolate(reader)
-	tp := leat.TopicPartition{Topic: "t"}
-	require.NoError(t, consumer.Seek(tp, 2)) // what it has fetched is of no use
-	quickly := func(what string, call func()) {
-		t.Helper()
-		began := time.Now()
-		call()
-		require.Less(t, time.Since(began), 2*time.Second, what)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	quickly("Poll", func() {
-		_, err := consumer.Poll(ctx, 0)
-		require.ErrorIs(t, err, context.DeadlineExceeded)
+		for n := range 10 {
+			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: fmt.Append(nil, n)})
+			require.NoError(t, err)
+		}
+		_, reader := nodesOf(t, c, "t", 0)
+		consumer, err := c.Node(reader).NewConsumer(leat.Assign("t"))
+		require.NoError(t, err)
+		for n := 0; n < 10; {
+			rs, err := consumer.Poll(t.Context(), 0)
+			require.NoError(t, err)
+			n += len(rs)
+		}
+		c.Isolate(reader)
+		tp := leat.TopicPartition{Topic: "t"}
+		require.NoError(t, consumer.Seek(tp, 2)) // what it has fetched is of no use
+		quickly := func(what string, call func()) {
+			t.Helper()
+			began := time.Now()
+			call()
+			require.Less(t, time.Since(began), 2*time.Second, what)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		quickly("Poll", func() {
+			_, err := consumer.Poll(ctx, 0)
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+		})
+		polled := make(chan error, 1)
+		go func() {
+			_, err := consumer.Poll(context.Background(), 0)
+			polled <- err
+		}()
+		quickly("calls beside a Poll", func() {
+			at, err := consumer.Position(tp)
+			require.NoError(t, err)
+			require.Equal(t, leat.Offset(2), at)
+			require.Contains(t, consumer.Lag(), tp)
+		})
+		quickly("Close", func() { require.NoError(t, consumer.Close()) })
+		quickly("Poll of one that is closed", func() { require.ErrorIs(t, <-polled, leat.ErrClosed) })
+		c.Heal()
 	})
-	polled := make(chan error, 1)
-	go func() {
-		_, err := consumer.Poll(context.Background(), 0)
-		polled <- err
-	}()
-	quickly("calls beside a Poll", func() {
-		at, err := consumer.Position(tp)
-		require.NoError(t, err)
-		require.Equal(t, leat.Offset(2), at)
-		require.Contains(t, consumer.Lag(), tp)
-	})
-	quickly("Close", func() { require.NoError(t, consumer.Close()) })
-	quickly("Poll of one that is closed", func() { require.ErrorIs(t, <-polled, leat.ErrClosed) })
-	c.Heal()
 }
 
 // TestRemoteReaderAsksTheLeaderBeforeItResets reads from a replica that is behind
 // the leader, at an offset that it does not have yet.
 func TestRemoteReaderAsksTheLeaderBeforeItResets(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
-		// The first replica of a partition is the one to read from, and none is taken for
-		// dead meanwhile.
-		cfg.Cluster = &leat.ClusterConfig{Rack: "r", HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
-	}))
-	const partitions = 12
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: partitions})
-	require.NoError(t, err)
-	number, near := int32(-1), 0
-	for n := range int32(partitions) {
-		has, _ := nodesOf(t, c, "t", n)
-		if lead := c.Leader("t", n); lead != has[0] && number < 0 {
-			number, near = n, has[0]
-		}
-	}
-	require.NotEqual(t, int32(-1), number)
-	has, reader := nodesOf(t, c, "t", number)
-	// Not at the leader: by now that may be the one that is cut off, which is preferred.
-	p, err := c.Node(has[1]).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
-	require.NoError(t, err)
-	send := func(from, to int) {
-		for i := from; i < to; i++ {
-			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: number, Value: fmt.Append(nil, i)})
-			require.NoError(t, err)
-		}
-	}
-	send(0, 5)
-	consumer, err := c.Node(reader).NewConsumer(leat.Assign("t", number), leat.WithResetPolicy(leat.ResetEarliest))
-	require.NoError(t, err)
-	defer consumer.Close()
-	for n := 0; n < 5; {
-		rs, err := consumer.Poll(t.Context(), 0)
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
+			// The first replica of a partition is the one to read from, and none is taken for
+			// dead meanwhile.
+			cfg.Cluster = &leat.ClusterConfig{Rack: "r", HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
+		}))
+		const partitions = 12
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: partitions})
 		require.NoError(t, err)
-		n += len(rs)
-	}
-	for id := 1; id <= 4; id++ { // what is read from falls behind
-		if id != near && id != reader {
-			c.Cut(id, near)
+		number, near := int32(-1), 0
+		for n := range int32(partitions) {
+			has, _ := nodesOf(t, c, "t", n)
+			if lead := c.Leader("t", n); lead != has[0] && number < 0 {
+				number, near = n, has[0]
+			}
 		}
-	}
-	send(5, 10)
-	tp := leat.TopicPartition{Topic: "t", Partition: number}
-	require.NoError(t, consumer.Seek(tp, 10))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	_, err = consumer.Poll(ctx, 0)
-	require.ErrorIs(t, err, context.DeadlineExceeded)
-	send(10, 11)
-	ctx, cancel = context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	rs, err := consumer.Poll(ctx, 0)
-	require.NoError(t, err)
-	require.Equal(t, leat.Offset(10), rs[0].Offset, "it was reset")
-	// An offset that the leader does not have is out of range.
-	require.NoError(t, consumer.Seek(tp, 1000))
-	rs, err = consumer.Poll(ctx, 0)
-	require.NoError(t, err)
-	require.Equal(t, leat.Offset(0), rs[0].Offset)
-	c.Heal()
+		require.NotEqual(t, int32(-1), number)
+		has, reader := nodesOf(t, c, "t", number)
+		// Not at the leader: by now that may be the one that is cut off, which is preferred.
+		p, err := c.Node(has[1]).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+		require.NoError(t, err)
+		send := func(from, to int) {
+			for i := from; i < to; i++ {
+				_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: number, Value: fmt.Append(nil, i)})
+				require.NoError(t, err)
+			}
+		}
+		send(0, 5)
+		consumer, err := c.Node(reader).NewConsumer(leat.Assign("t", number), leat.WithResetPolicy(leat.ResetEarliest))
+		require.NoError(t, err)
+		defer consumer.Close()
+		for n := 0; n < 5; {
+			rs, err := consumer.Poll(t.Context(), 0)
+			require.NoError(t, err)
+			n += len(rs)
+		}
+		for id := 1; id <= 4; id++ { // what is read from falls behind
+			if id != near && id != reader {
+				c.Cut(id, near)
+			}
+		}
+		send(5, 10)
+		tp := leat.TopicPartition{Topic: "t", Partition: number}
+		require.NoError(t, consumer.Seek(tp, 10))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = consumer.Poll(ctx, 0)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		send(10, 11)
+		ctx, cancel = context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		rs, err := consumer.Poll(ctx, 0)
+		require.NoError(t, err)
+		require.Equal(t, leat.Offset(10), rs[0].Offset, "it was reset")
+		// An offset that the leader does not have is out of range.
+		require.NoError(t, consumer.Seek(tp, 1000))
+		rs, err = consumer.Poll(ctx, 0)
+		require.NoError(t, err)
+		require.Equal(t, leat.Offset(0), rs[0].Offset)
+		c.Heal()
+	})
 }
 
 // TestRemoteOffsetForTimeDuringAppends asks on a node without a replica for times that
@@ -163,36 +168,38 @@ func TestRemoteReaderAsksTheLeaderBeforeItResets(t *testing.T) {
 // consumer begins at.
 func TestRemoteOffsetForTimeDuringAppends(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck())
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	has, reader := nodesOf(t, c, "t", 0)
-	topic, err := c.Node(reader).Topic(t.Context(), "t")
-	require.NoError(t, err)
-	part, err := topic.Partition(0)
-	require.NoError(t, err)
-	p, err := c.Node(has[0]).NewProducer()
-	require.NoError(t, err)
-	began := time.Now()
-	var next atomic.Int64
-	var producing sync.WaitGroup
-	defer producing.Wait()
-	producing.Go(func() {
-		for i := range int64(300) {
-			next.Store(i)
-			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Timestamp: began.Add(time.Duration(i) * time.Millisecond)})
-			assert.NoError(t, err)
-		}
-	})
-	for next.Load() < 299 {
-		i := next.Load()
-		at, _, err := part.OffsetForTime(t.Context(), began.Add(time.Duration(i)*time.Millisecond))
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck())
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
-		require.LessOrEqual(t, at, leat.Offset(i))
-	}
-	at, _, err := part.OffsetForTime(t.Context(), time.Time{})
-	require.NoError(t, err)
-	require.Zero(t, at, "all came later")
+		has, reader := nodesOf(t, c, "t", 0)
+		topic, err := c.Node(reader).Topic(t.Context(), "t")
+		require.NoError(t, err)
+		part, err := topic.Partition(0)
+		require.NoError(t, err)
+		p, err := c.Node(has[0]).NewProducer()
+		require.NoError(t, err)
+		began := time.Now()
+		var next atomic.Int64
+		var producing sync.WaitGroup
+		defer producing.Wait()
+		producing.Go(func() {
+			for i := range int64(300) {
+				next.Store(i)
+				_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Timestamp: began.Add(time.Duration(i) * time.Millisecond)})
+				assert.NoError(t, err)
+			}
+		})
+		for next.Load() < 299 {
+			i := next.Load()
+			at, _, err := part.OffsetForTime(t.Context(), began.Add(time.Duration(i)*time.Millisecond))
+			require.NoError(t, err)
+			require.LessOrEqual(t, at, leat.Offset(i))
+		}
+		at, _, err := part.OffsetForTime(t.Context(), time.Time{})
+		require.NoError(t, err)
+		require.Zero(t, at, "all came later")
+	})
 }
 
 // servedBy is told which nodes a client of Kafka's protocol gets batches from.
@@ -208,220 +215,225 @@ func (s servedBy) OnFetchBatchRead(b kgo.BrokerMetadata, _ string, _ int32, _ kg
 // Consumer on a node that has no replica, and by a client that tells its rack.
 func TestReadsFromTheFollowerInItsRack(t *testing.T) {
 	t.Parallel()
-	racks := []string{"a", "b", "c", "a"} // each has a replica
-	c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{Rack: racks[node-1], HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
-	}))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	const partitions, records = 12, 5
-	_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: partitions})
-	require.NoError(t, err)
-	awaitPreferred(t, c)
-	number, reader, near := int32(0), 0, 0
-	for ; ; number++ {
-		require.Less(t, number, int32(partitions), "every partition is led from rack a")
-		_, reader = nodesOf(t, c, "t", number)
-		require.Contains(t, []int{1, 4}, reader)
-		if near = 5 - reader; c.Leader("t", number) != near {
-			break
-		}
-	}
-	p, err := c.Node(reader).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
-	require.NoError(t, err)
-	for n := range records {
-		_, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Partition: number, Value: fmt.Append(nil, n)})
+	synctest.Test(t, func(t *testing.T) {
+		racks := []string{"a", "b", "c", "a"} // each has a replica
+		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+			cfg.Cluster = &leat.ClusterConfig{Rack: racks[node-1], HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
+		}))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		const partitions, records = 12, 5
+		_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: partitions})
 		require.NoError(t, err)
-	}
-	read := func(id int) {
-		t.Helper()
-		consumer, err := c.Node(id).NewConsumer(leat.Assign("t", number))
-		require.NoError(t, err)
-		defer consumer.Close()
-		for n := 0; n < records; {
-			rs, err := consumer.Poll(ctx, 0)
-			require.NoError(t, err)
-			n += len(rs)
-		}
-	}
-	read(near) // it has them all now
-	fetched := func() (from []int) {
-		for id := 1; id <= c.Len(); id++ {
-			for _, a := range c.Node(id).Metrics().Kafka.APIs {
-				if a.Name == "Fetch" && a.Requests > 0 {
-					from = append(from, id)
-				}
+		awaitPreferred(t, c)
+		number, reader, near := int32(0), 0, 0
+		for ; ; number++ {
+			require.Less(t, number, int32(partitions), "every partition is led from rack a")
+			_, reader = nodesOf(t, c, "t", number)
+			require.Contains(t, []int{1, 4}, reader)
+			if near = 5 - reader; c.Leader("t", number) != near {
+				break
 			}
 		}
-		return from
-	}
-	read(reader)
-	require.Eventually(t, func() bool { return len(fetched()) > 0 }, 10*time.Second, time.Millisecond) // counted once answered
-	require.Equal(t, []int{near}, fetched())
-
-	served := make(servedBy, 100)
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.Rack(racks[near-1]), kgo.WithHooks(served),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {number: kgo.NewOffset().AtStart()}}))
-	require.NoError(t, err)
-	defer client.Close()
-	consume(t, ctx, client, records)
-	for range records { // each is a batch; the leader sends the client away once it has looked at the others
-		<-served
-	}
-	require.Eventually(t, func() bool {
-		_, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Partition: number})
+		p, err := c.Node(reader).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 		require.NoError(t, err)
-		consume(t, ctx, client, 1)
-		return <-served == near
-	}, 30*time.Second, 10*time.Millisecond)
+		for n := range records {
+			_, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Partition: number, Value: fmt.Append(nil, n)})
+			require.NoError(t, err)
+		}
+		read := func(id int) {
+			t.Helper()
+			consumer, err := c.Node(id).NewConsumer(leat.Assign("t", number))
+			require.NoError(t, err)
+			defer consumer.Close()
+			for n := 0; n < records; {
+				rs, err := consumer.Poll(ctx, 0)
+				require.NoError(t, err)
+				n += len(rs)
+			}
+		}
+		read(near) // it has them all now
+		fetched := func() (from []int) {
+			for id := 1; id <= c.Len(); id++ {
+				for _, a := range c.Node(id).Metrics().Kafka.APIs {
+					if a.Name == "Fetch" && a.Requests > 0 {
+						from = append(from, id)
+					}
+				}
+			}
+			return from
+		}
+		read(reader)
+		require.Eventually(t, func() bool { return len(fetched()) > 0 }, 10*time.Second, time.Millisecond) // counted once answered
+		require.Equal(t, []int{near}, fetched())
+
+		served := make(servedBy, 100)
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.Rack(racks[near-1]), kgo.WithHooks(served),
+			kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {number: kgo.NewOffset().AtStart()}}))
+		require.NoError(t, err)
+		defer client.Close()
+		consume(t, ctx, client, records)
+		for range records { // each is a batch; the leader sends the client away once it has looked at the others
+			<-served
+		}
+		require.Eventually(t, func() bool {
+			_, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Partition: number})
+			require.NoError(t, err)
+			consume(t, ctx, client, 1)
+			return <-served == near
+		}, 30*time.Second, 10*time.Millisecond)
+	})
 }
 
 // A client whose rack has a follower that is behind reads from the leader.
 func TestSendsNobodyToAFollowerThatIsBehind(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{Rack: fmt.Sprint(node), HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
-	}))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 1})
-	require.NoError(t, err)
-	awaitPreferred(t, c)
-	leader := c.Leader("t", 0)
-	behind, other := leader%3+1, (leader+1)%3+1
-	p, err := c.Node(leader).NewProducer()
-	require.NoError(t, err)
-	c.HangDisk(behind)
-	defer c.RepairDisk(behind)
-	sent := 0
-	send := func() {
-		t.Helper()
-		_, err := p.ProduceSync(ctx, leat.Record{Topic: "t"})
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+			cfg.Cluster = &leat.ClusterConfig{Rack: fmt.Sprint(node), HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
+		}))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 1})
 		require.NoError(t, err)
-		sent++
-	}
-	reader := func(rack int) (*kgo.Client, servedBy) {
-		t.Helper()
-		served := make(servedBy, 1000)
-		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.Rack(fmt.Sprint(rack)), kgo.WithHooks(served),
-			kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {0: kgo.NewOffset().AtStart()}}))
+		awaitPreferred(t, c)
+		leader := c.Leader("t", 0)
+		behind, other := leader%3+1, (leader+1)%3+1
+		p, err := c.Node(leader).NewProducer()
 		require.NoError(t, err)
-		t.Cleanup(client.Close)
-		return client, served
-	}
-	client, served := reader(other)
-	require.Eventually(t, func() bool {
+		c.HangDisk(behind)
+		defer c.RepairDisk(behind)
+		sent := 0
+		send := func() {
+			t.Helper()
+			_, err := p.ProduceSync(ctx, leat.Record{Topic: "t"})
+			require.NoError(t, err)
+			sent++
+		}
+		reader := func(rack int) (*kgo.Client, servedBy) {
+			t.Helper()
+			served := make(servedBy, 1000)
+			client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.Rack(fmt.Sprint(rack)), kgo.WithHooks(served),
+				kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {0: kgo.NewOffset().AtStart()}}))
+			require.NoError(t, err)
+			t.Cleanup(client.Close)
+			return client, served
+		}
+		client, served := reader(other)
+		require.Eventually(t, func() bool {
+			send()
+			consume(t, ctx, client, 1)
+			return <-served == other
+		}, 30*time.Second, 10*time.Millisecond, "the leader has looked at its followers")
+		client, served = reader(behind)
+		consume(t, ctx, client, sent)
 		send()
 		consume(t, ctx, client, 1)
-		return <-served == other
-	}, 30*time.Second, 10*time.Millisecond, "the leader has looked at its followers")
-	client, served = reader(behind)
-	consume(t, ctx, client, sent)
-	send()
-	consume(t, ctx, client, 1)
-	for range sent {
-		require.Equal(t, leader, <-served)
-	}
+		for range sent {
+			require.Equal(t, leader, <-served)
+		}
+	})
 }
 
 // TestRemoteReadersShareFetches follows many partitions of another node: none
 // waits for the others, and together they ask seldom.
 func TestRemoteReadersShareFetches(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("takes some ten seconds")
-	}
-	c := leattest.NewCluster(t, 2, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute, ShardsPerFactor: 2}
-	}))
-	const partitions = 300
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: partitions, ReplicationFactor: 1})
-	require.NoError(t, err)
-	p, err := c.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
-	require.NoError(t, err)
-	consumer, err := c.Node(2).NewConsumer(leat.Assign("t"))
-	require.NoError(t, err)
-	defer consumer.Close()
-	fetches := func() (n int64) {
-		for _, a := range c.Node(1).Metrics().Kafka.APIs {
-			if a.Name == "Fetch" {
-				n += a.Requests
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 2, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
+			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute, ShardsPerFactor: 2}
+		}))
+		const partitions = 300
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: partitions, ReplicationFactor: 1})
+		require.NoError(t, err)
+		p, err := c.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+		require.NoError(t, err)
+		consumer, err := c.Node(2).NewConsumer(leat.Assign("t"))
+		require.NoError(t, err)
+		defer consumer.Close()
+		fetches := func() (n int64) {
+			for _, a := range c.Node(1).Metrics().Kafka.APIs {
+				if a.Name == "Fetch" {
+					n += a.Requests
+				}
 			}
+			return n
 		}
-		return n
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
-	for n := range int32(partitions) {
-		p.Produce(ctx, leat.Record{Topic: "t", Partition: n, Value: fmt.Append(nil, n)}, nil)
-	}
-	require.NoError(t, p.Flush(ctx))
-	for got := 0; got < partitions; {
-		rs, err := consumer.Poll(ctx, 0)
-		require.NoError(t, err)
-		got += len(rs)
-	}
-	before := fetches()
-	idle, stop := context.WithTimeout(ctx, time.Second)
-	defer stop()
-	_, err = consumer.Poll(idle, 0)
-	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.Less(t, fetches()-before, int64(20), "each of %d partitions asks by itself", partitions)
-	var worst time.Duration
-	for n := range int32(partitions) {
-		sent := time.Now()
-		_, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Partition: n, Value: fmt.Append(nil, n)})
-		require.NoError(t, err)
-		rs, err := consumer.Poll(ctx, 0)
-		require.NoError(t, err)
-		require.Len(t, rs, 1)
-		require.Equal(t, n, rs[0].Partition)
-		worst = max(worst, time.Since(sent))
-	}
-	t.Logf("longest time from a record to its reader: %v", worst)
+		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+		defer cancel()
+		for n := range int32(partitions) {
+			p.Produce(ctx, leat.Record{Topic: "t", Partition: n, Value: fmt.Append(nil, n)}, nil)
+		}
+		require.NoError(t, p.Flush(ctx))
+		for got := 0; got < partitions; {
+			rs, err := consumer.Poll(ctx, 0)
+			require.NoError(t, err)
+			got += len(rs)
+		}
+		before := fetches()
+		idle, stop := context.WithTimeout(ctx, time.Second)
+		defer stop()
+		_, err = consumer.Poll(idle, 0)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Less(t, fetches()-before, int64(20), "each of %d partitions asks by itself", partitions)
+		var worst time.Duration
+		for n := range int32(partitions) {
+			sent := time.Now()
+			_, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Partition: n, Value: fmt.Append(nil, n)})
+			require.NoError(t, err)
+			rs, err := consumer.Poll(ctx, 0)
+			require.NoError(t, err)
+			require.Len(t, rs, 1)
+			require.Equal(t, n, rs[0].Partition)
+			worst = max(worst, time.Since(sent))
+		}
+		t.Logf("longest time from a record to its reader: %v", worst)
+	})
 }
 
 // TestAppendTimes: whoever produces, records get the time of the partition's leader, are told
 // it, and it does not go back. A time before 1970 leaves out no record on a node without a replica.
 func TestAppendTimes(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck())
-	_, err := c.Node(1).CreateTopic(t.Context(), "dated", leat.TopicConfig{TimestampType: leat.LogAppendTime})
-	require.NoError(t, err)
-	_, err = c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	var told []time.Time
-	for id := 1; id <= c.Len(); id++ {
-		p, err := c.Node(id).NewProducer()
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck())
+		_, err := c.Node(1).CreateTopic(t.Context(), "dated", leat.TopicConfig{TimestampType: leat.LogAppendTime})
 		require.NoError(t, err)
-		for range 3 {
-			m, err := p.ProduceSync(t.Context(), leat.Record{Topic: "dated", Timestamp: time.UnixMilli(5)})
+		_, err = c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		var told []time.Time
+		for id := 1; id <= c.Len(); id++ {
+			p, err := c.Node(id).NewProducer()
 			require.NoError(t, err)
-			told = append(told, m[0].Timestamp)
+			for range 3 {
+				m, err := p.ProduceSync(t.Context(), leat.Record{Topic: "dated", Timestamp: time.UnixMilli(5)})
+				require.NoError(t, err)
+				told = append(told, m[0].Timestamp)
+			}
+			_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Timestamp: time.UnixMilli(int64(-9000 + id))})
+			require.NoError(t, err)
 		}
-		_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Timestamp: time.UnixMilli(int64(-9000 + id))})
+		consumer, err := c.Node(1).NewConsumer(leat.Assign("dated"))
 		require.NoError(t, err)
-	}
-	consumer, err := c.Node(1).NewConsumer(leat.Assign("dated"))
-	require.NoError(t, err)
-	var got []time.Time
-	for len(got) < len(told) {
-		records, err := consumer.Poll(t.Context(), 100)
-		require.NoError(t, err)
-		for i := range records {
-			got = append(got, records[i].Timestamp)
+		var got []time.Time
+		for len(got) < len(told) {
+			records, err := consumer.Poll(t.Context(), 100)
+			require.NoError(t, err)
+			for i := range records {
+				got = append(got, records[i].Timestamp)
+			}
 		}
-	}
-	for i := range got {
-		require.True(t, told[i].Equal(got[i]), "record %d: told %v, stored %v", i, told[i], got[i])
-		require.False(t, i > 0 && got[i].Before(got[i-1]), "record %d", i)
-	}
-	_, without := nodesOf(t, c, "t", 0)
-	topic, err := c.Node(without).Topic(t.Context(), "t")
-	require.NoError(t, err)
-	part, err := topic.Partition(0)
-	require.NoError(t, err)
-	at, _, err := part.OffsetForTime(t.Context(), time.UnixMilli(-9000))
-	require.NoError(t, err)
-	require.Zero(t, at)
+		for i := range got {
+			require.True(t, told[i].Equal(got[i]), "record %d: told %v, stored %v", i, told[i], got[i])
+			require.False(t, i > 0 && got[i].Before(got[i-1]), "record %d", i)
+		}
+		_, without := nodesOf(t, c, "t", 0)
+		topic, err := c.Node(without).Topic(t.Context(), "t")
+		require.NoError(t, err)
+		part, err := topic.Partition(0)
+		require.NoError(t, err)
+		at, _, err := part.OffsetForTime(t.Context(), time.UnixMilli(-9000))
+		require.NoError(t, err)
+		require.Zero(t, at)
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -17,12 +18,14 @@ import (
 // partition never goes back.
 func TestInfoNeverGoesBack(t *testing.T) {
 	t.Parallel()
-	p := createTopic(t, openNode(t), engine.NewTopic{Name: "t", Number: 1}).partition(0)
-	require.NotNil(t, p.here())
-	p.learn(3, 9)
-	info, err := p.Info(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, [2]base.Offset{3, 9}, [2]base.Offset{info.LogStart, info.HighWatermark})
+	synctest.Test(t, func(t *testing.T) {
+		p := createTopic(t, openNode(t), engine.NewTopic{Name: "t", Number: 1}).partition(0)
+		require.NotNil(t, p.here())
+		p.learn(3, 9)
+		info, err := p.Info(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, [2]base.Offset{3, 9}, [2]base.Offset{info.LogStart, info.HighWatermark})
+	})
 }
 
 // awaitLocking waits until a function waits for a mutex, of which only the stacks of the
@@ -80,20 +83,22 @@ func TestWatchersStayWithAPartitionThatComes(t *testing.T) {
 // before: it has to look again, and read elsewhere.
 func TestWatchersLookAgainWhenAPartitionDoesNotCome(t *testing.T) {
 	t.Parallel()
-	c, p := awayPartition()
-	c.store = openNode(t).store // which has nothing of it
-	c.shards.put(&shard{id: 16})
-	wake := make(chan struct{}, 1)
-	p.Watch(wake)
-	select {
-	case <-wake:
-	default:
-	}
-	c.shards.remove(16)
-	c.replicasChanged(16)
-	select {
-	case <-wake:
-	default:
-		t.Error("nobody told the Consumer")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, p := awayPartition()
+		c.store = openNode(t).store // which has nothing of it
+		c.shards.put(&shard{id: 16})
+		wake := make(chan struct{}, 1)
+		p.Watch(wake)
+		select {
+		case <-wake:
+		default:
+		}
+		c.shards.remove(16)
+		c.replicasChanged(16)
+		select {
+		case <-wake:
+		default:
+			t.Error("nobody told the Consumer")
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -42,31 +43,33 @@ func (f told) Done(_ int32, m produce.Metadata, err error) { f(m, err) }
 // over the wire; it is retried too, and all is stored once and in order.
 func TestRetriesToARemoteLeader(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3)
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1})
-	require.NoError(t, err)
-	from := c.Leader("t", 0)%3 + 1
-	_, err = c.Node(from).Topic(t.Context(), "t") // waits until the node has heard of it
-	require.NoError(t, err)
-	h := &producing{node: c.at(from)}
-	h.topic.Name = "t"
-	h.topic.Set(&produce.State{Parts: []engine.Partition{c.partition(from, "t", 0)}, MaxMessageBytes: 1 << 20})
-	id, err := h.NewProducerID(t.Context())
-	require.NoError(t, err)
-	labels := goroutine.NewLabels("")
-	p := produce.New(produce.Config{Host: h, Appender: appendtest.NewFlaky(h.node, 1), Clock: base.SystemClock{}, Labels: &labels,
-		Callouts: new(goroutine.Callouts), Metrics: new(produce.Metrics), ID: id, BatchBytes: 2000, BufferBytes: 32 << 20, DeliveryTimeout: time.Minute})
-	const n = 300
-	for i := range n {
-		r := &produce.Record{Topic: "t", Value: fmt.Appendf(nil, "%0200d", i), Timestamp: time.Now()}
-		require.NoError(t, p.Add(t.Context(), r, told(func(m produce.Metadata, err error) {
-			if err != nil || m.Offset != base.Offset(i) {
-				t.Errorf("record %d: %+v %v", i, m, err)
-			}
-		}), produce.Callback))
-	}
-	require.NoError(t, p.Close())
-	for i, r := range readAll(t, c.Node(1), "t", n) {
-		require.Equal(t, fmt.Sprintf("%0200d", i), string(r.Value))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1})
+		require.NoError(t, err)
+		from := c.Leader("t", 0)%3 + 1
+		_, err = c.Node(from).Topic(t.Context(), "t") // waits until the node has heard of it
+		require.NoError(t, err)
+		h := &producing{node: c.at(from)}
+		h.topic.Name = "t"
+		h.topic.Set(&produce.State{Parts: []engine.Partition{c.partition(from, "t", 0)}, MaxMessageBytes: 1 << 20})
+		id, err := h.NewProducerID(t.Context())
+		require.NoError(t, err)
+		labels := goroutine.NewLabels("")
+		p := produce.New(produce.Config{Host: h, Appender: appendtest.NewFlaky(h.node, 1), Clock: base.SystemClock{}, Labels: &labels,
+			Callouts: new(goroutine.Callouts), Metrics: new(produce.Metrics), ID: id, BatchBytes: 2000, BufferBytes: 32 << 20, DeliveryTimeout: time.Minute})
+		const n = 300
+		for i := range n {
+			r := &produce.Record{Topic: "t", Value: fmt.Appendf(nil, "%0200d", i), Timestamp: time.Now()}
+			require.NoError(t, p.Add(t.Context(), r, told(func(m produce.Metadata, err error) {
+				if err != nil || m.Offset != base.Offset(i) {
+					t.Errorf("record %d: %+v %v", i, m, err)
+				}
+			}), produce.Callback))
+		}
+		require.NoError(t, p.Close())
+		for i, r := range readAll(t, c.Node(1), "t", n) {
+			require.Equal(t, fmt.Sprintf("%0200d", i), string(r.Value))
+		}
+	})
 }

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -20,55 +21,56 @@ import (
 // without a replica, deletes that row and rejects a new one.
 func TestMisplacedRowsOverNodes(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("takes a minute under the race detector")
-	}
-	c, ctx := newCluster(t, 3), kafkatest.Context(t)
-	_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 2, ReplicationFactor: 2, CleanupPolicy: leat.Compact, Table: true})
-	require.NoError(t, err)
-	key := []byte("a")
-	wrong := 1 - recordbatch.KeyPartition(key, 2)
-	batch := batchtest.New(t, recordbatch.FinishOptions{ProducerID: -1}, func(b *recordbatch.Builder) error { return b.Append(1, key, key, nil) })
-	h, err := recordbatch.ParseHeader(batch)
-	require.NoError(t, err)
-	for id := 1; id <= c.Len(); id++ {
-		for stored := false; !stored; { // the leader may change
-			require.NoError(t, ctx.Err())
-			leader := c.Leader("t", wrong)
-			a := &engine.Append{Append: store.Append{Batch: batch, Header: h}, To: c.partition(leader, "t", wrong)}
-			require.NoError(t, c.at(leader).Append([]*engine.Append{a}, store.AppendHooks{}))
-			a.Finish()
-			stored = a.Err == nil
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := newCluster(t, 3), kafkatest.Context(t)
+		_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 2, ReplicationFactor: 2, CleanupPolicy: leat.Compact, Table: true})
+		require.NoError(t, err)
+		key := []byte("a")
+		wrong := 1 - recordbatch.KeyPartition(key, 2)
+		batch := batchtest.New(t, recordbatch.FinishOptions{ProducerID: -1}, func(b *recordbatch.Builder) error { return b.Append(1, key, key, nil) })
+		h, err := recordbatch.ParseHeader(batch)
+		require.NoError(t, err)
+		for id := 1; id <= c.Len(); id++ {
+			for stored := false; !stored; { // the leader may change
+				require.NoError(t, ctx.Err())
+				leader := c.Leader("t", wrong)
+				a := &engine.Append{Append: store.Append{Batch: batch, Header: h}, To: c.partition(leader, "t", wrong)}
+				require.NoError(t, c.at(leader).Append([]*engine.Append{a}, store.AppendHooks{}))
+				a.Finish()
+				stored = a.Err == nil
+			}
+
+			l := c.Node(id)
+			table, err := l.Table(ctx, "t")
+			require.NoError(t, err)
+			require.NoError(t, l.Update(ctx, func(tx *leat.Tx) error { return tx.Delete(table, key) }))
+			found, err := firstRecord(table.Range(ctx, nil, nil))
+			require.NoError(t, err)
+			require.False(t, found, "node %d", id)
+
+			p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+			require.NoError(t, err)
+			_, err = p.ProduceSync(ctx, leat.Record{Topic: "t", Partition: wrong, Key: key, Value: key})
+			require.ErrorIs(t, err, leat.ErrInvalidRecord)
 		}
-
-		l := c.Node(id)
-		table, err := l.Table(ctx, "t")
-		require.NoError(t, err)
-		require.NoError(t, l.Update(ctx, func(tx *leat.Tx) error { return tx.Delete(table, key) }))
-		found, err := firstRecord(table.Range(ctx, nil, nil))
-		require.NoError(t, err)
-		require.False(t, found, "node %d", id)
-
-		p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
-		require.NoError(t, err)
-		_, err = p.ProduceSync(ctx, leat.Record{Topic: "t", Partition: wrong, Key: key, Value: key})
-		require.ErrorIs(t, err, leat.ErrInvalidRecord)
-	}
-	cl := kafkatest.Client(t, c.ClientAddrs()[0], kgo.Dialer(c.Dial), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	require.ErrorIs(t, cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Partition: wrong, Key: key, Value: key}).FirstErr(), kerr.InvalidRecord)
+		cl := kafkatest.Client(t, c.ClientAddrs()[0], kgo.Dialer(c.Dial), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		require.ErrorIs(t, cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Partition: wrong, Key: key, Value: key}).FirstErr(), kerr.InvalidRecord)
+	})
 }
 
 // A table is compacted on every node, although only the node that created it has that default.
 func TestTablePolicyOverNodes(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 2, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
-		if node == 1 {
-			cfg.TopicDefaults.CleanupPolicy = leat.Compact
-		}
-	}))
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Table: true})
-	require.NoError(t, err)
-	topic, err := c.Node(2).Topic(t.Context(), "t")
-	require.NoError(t, err)
-	require.Equal(t, leat.Compact, topic.Config().CleanupPolicy)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+			if node == 1 {
+				cfg.TopicDefaults.CleanupPolicy = leat.Compact
+			}
+		}))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Table: true})
+		require.NoError(t, err)
+		topic, err := c.Node(2).Topic(t.Context(), "t")
+		require.NoError(t, err)
+		require.Equal(t, leat.Compact, topic.Config().CleanupPolicy)
+	})
 }

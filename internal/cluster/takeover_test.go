@@ -9,6 +9,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -41,34 +42,36 @@ func awaitPreferred(t *testing.T, c *leattest.Cluster) (shards []leat.ShardInfo)
 // A node that was lost leads again what it should, once it is back.
 func TestLeadReturnsToTheNodeThatWasRestarted(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 12}) // all shards
-	require.NoError(t, err)
-	before := awaitPreferred(t, c)
-	const lost = 2
-	ledBy := func(shards []leat.ShardInfo) (led []uint64) {
-		for _, s := range shards {
-			if s.Kind != "metadata" && s.Leader == lost {
-				led = append(led, s.ID)
-			}
-		}
-		return led
-	}
-	require.NotEmpty(t, ledBy(before))
-
-	c.Crash(100, lost)
-	require.Eventually(t, func() bool {
-		info, err := c.Node(1).ClusterInfo(t.Context())
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 12}) // all shards
 		require.NoError(t, err)
-		for _, s := range info.Shards {
-			if s.Leader == 0 || s.Leader == lost {
-				return false
+		before := awaitPreferred(t, c)
+		const lost = 2
+		ledBy := func(shards []leat.ShardInfo) (led []uint64) {
+			for _, s := range shards {
+				if s.Kind != "metadata" && s.Leader == lost {
+					led = append(led, s.ID)
+				}
 			}
+			return led
 		}
-		return true
-	}, 30*time.Second, 5*time.Millisecond)
-	c.Start(lost)
-	require.Equal(t, ledBy(before), ledBy(awaitPreferred(t, c)))
+		require.NotEmpty(t, ledBy(before))
+
+		c.Crash(100, lost)
+		require.Eventually(t, func() bool {
+			info, err := c.Node(1).ClusterInfo(t.Context())
+			require.NoError(t, err)
+			for _, s := range info.Shards {
+				if s.Leader == 0 || s.Leader == lost {
+					return false
+				}
+			}
+			return true
+		}, 30*time.Second, 5*time.Millisecond)
+		c.Start(lost)
+		require.Equal(t, ledBy(before), ledBy(awaitPreferred(t, c)))
+	})
 }
 
 // groupMember reads as a member of a group until ctx ends, and sends each value once it is
@@ -145,7 +148,9 @@ func TestCoordinatorIsTakenOver(t *testing.T) {
 	for name, member := range map[string]groupMember{"own": ownMember, "classic": classicMember} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			testTakeover(t, member)
+			synctest.Test(t, func(t *testing.T) {
+				testTakeover(t, member)
+			})
 		})
 	}
 }
@@ -250,40 +255,42 @@ func testDescribedElsewhere(t *testing.T, l *leat.Log, at leat.GroupDescription)
 // coordinates the group restarts.
 func TestCommitsWhileCoordinatorMoves(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3)
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	tp := leat.TopicPartition{Topic: "t"}
-	require.NoError(t, c.Node(1).SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{tp: {}}))
-	at, err := c.at(1).CoordinatorOf(t.Context(), "g")
-	require.NoError(t, err)
-	via := c.Node(int(at)%3 + 1) // another
-	stop, done := make(chan struct{}), make(chan error, 1)
-	go func() {
-		for n := leat.Offset(1); ; n++ {
-			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-			err := via.SetGroupOffsets(ctx, "g", map[leat.TopicPartition]leat.OffsetAndMetadata{tp: {Offset: n}})
-			var got map[leat.TopicPartition]leat.OffsetAndMetadata
-			if err == nil {
-				got, err = via.GroupOffsets(ctx, "g")
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		tp := leat.TopicPartition{Topic: "t"}
+		require.NoError(t, c.Node(1).SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{tp: {}}))
+		at, err := c.at(1).CoordinatorOf(t.Context(), "g")
+		require.NoError(t, err)
+		via := c.Node(int(at)%3 + 1) // another
+		stop, done := make(chan struct{}), make(chan error, 1)
+		go func() {
+			for n := leat.Offset(1); ; n++ {
+				ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+				err := via.SetGroupOffsets(ctx, "g", map[leat.TopicPartition]leat.OffsetAndMetadata{tp: {Offset: n}})
+				var got map[leat.TopicPartition]leat.OffsetAndMetadata
+				if err == nil {
+					got, err = via.GroupOffsets(ctx, "g")
+				}
+				cancel()
+				if err == nil && got[tp].Offset != n {
+					err = fmt.Errorf("committed %d, then read %d", n, got[tp].Offset)
+				}
+				if err != nil {
+					done <- err
+					return
+				}
+				select {
+				case <-stop:
+					done <- nil
+					return
+				default:
+				}
 			}
-			cancel()
-			if err == nil && got[tp].Offset != n {
-				err = fmt.Errorf("committed %d, then read %d", n, got[tp].Offset)
-			}
-			if err != nil {
-				done <- err
-				return
-			}
-			select {
-			case <-stop:
-				done <- nil
-				return
-			default:
-			}
-		}
-	}()
-	c.Restart(int(at))
-	close(stop)
-	require.NoError(t, <-done)
+		}()
+		c.Restart(int(at))
+		close(stop)
+		require.NoError(t, <-done)
+	})
 }

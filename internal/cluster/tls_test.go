@@ -6,6 +6,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -26,120 +27,121 @@ func named(c *x509.Certificate) { c.DNSNames = []string{"node1", "node2", "node3
 // the certificates and then their authority while it works.
 func TestTLS(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("takes some ten seconds")
-	}
-	first, second := certtest.New(t), certtest.New(t)
-	both := first.Pool.Clone()
-	require.True(t, both.AppendCertsFromPEM(second.PEM))
-	var now [3]atomic.Pointer[tls.Config]
-	for i := range now {
-		now[i].Store(first.Config(t, named))
-	}
-	c := leattest.NewCluster(t, len(now), leattest.WithNodeConfig(func(id int, cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second,
-			TLS: func() (*tls.Config, error) { return now[id-1].Load(), nil }}
-	}))
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6})
-	require.NoError(t, err)
-	sent := 0
-	send := func() {
-		t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		first, second := certtest.New(t), certtest.New(t)
+		both := first.Pool.Clone()
+		require.True(t, both.AppendCertsFromPEM(second.PEM))
+		var now [3]atomic.Pointer[tls.Config]
 		for i := range now {
-			p, err := c.Node(i + 1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
-			require.NoError(t, err)
-			for n := range int32(6) { // to each leader
-				_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: n, Value: []byte{byte(i)}})
+			now[i].Store(first.Config(t, named))
+		}
+		c := leattest.NewCluster(t, len(now), leattest.WithNodeConfig(func(id int, cfg *leat.Config) {
+			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second,
+				TLS: func() (*tls.Config, error) { return now[id-1].Load(), nil }}
+		}))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6})
+		require.NoError(t, err)
+		sent := 0
+		send := func() {
+			t.Helper()
+			for i := range now {
+				p, err := c.Node(i + 1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 				require.NoError(t, err)
-				sent++
+				for n := range int32(6) { // to each leader
+					_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: n, Value: []byte{byte(i)}})
+					require.NoError(t, err)
+					sent++
+				}
+				require.NoError(t, p.Close())
 			}
-			require.NoError(t, p.Close())
 		}
-	}
-	send()
-	for _, pool := range []*x509.CertPool{first.Pool, both} { // new certificates, then a second authority
-		for i := range now {
-			cfg := first.Config(t, named)
-			cfg.RootCAs = pool
+		send()
+		for _, pool := range []*x509.CertPool{first.Pool, both} { // new certificates, then a second authority
+			for i := range now {
+				cfg := first.Config(t, named)
+				cfg.RootCAs = pool
+				now[i].Store(cfg)
+			}
+			send()
+		}
+		for i := range now { // each shows a certificate of the other, and all connect anew
+			cfg := second.Config(t, named)
+			cfg.RootCAs = both
 			now[i].Store(cfg)
+			c.Restart(i + 1)
+			send()
 		}
-		send()
-	}
-	for i := range now { // each shows a certificate of the other, and all connect anew
-		cfg := second.Config(t, named)
-		cfg.RootCAs = both
-		now[i].Store(cfg)
-		c.Restart(i + 1)
-		send()
-	}
-	for i := range now {
-		require.Len(t, readAll(t, c.Node(i+1), "t", sent), sent)
-	}
+		for i := range now {
+			require.Len(t, readAll(t, c.Node(i+1), "t", sent), sent)
+		}
+	})
 }
 
 // TestClusterTLSRefuses opens nodes that cannot be trusted or trust nobody of a cluster
 // that uses TLS, while it works.
 func TestTLSRefuses(t *testing.T) {
 	t.Parallel()
-	ours, theirs := certtest.New(t), certtest.New(t) // theirs is for clients
-	both := ours.Pool.Clone()
-	require.True(t, both.AppendCertsFromPEM(theirs.PEM))
-	var intruders strangers
-	c := leattest.NewCluster(t, 3, intruders.beside(), leattest.WithConfig(func(cfg *leat.Config) {
-		own := ours.Config(t, named)
-		own.ClientAuth, own.ClientCAs = tls.RequireAndVerifyClientCert, both
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, TLS: source(own)}
-	}))
-	intruders.meet(t, c.Node(1))
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
-	require.NoError(t, err)
-	steady := produceSteadily(t, c.Node(1), "t")
-	stranger := theirs.Config(t, named)
-	stranger.RootCAs = ours.Pool
-	clientsOnly := ours.Config(t, named)
-	clientsOnly.ClientCAs = theirs.Pool
-	t.Run("nodes", func(t *testing.T) {
-		for name, tc := range map[string]struct {
-			tls func() (*tls.Config, error)
-			has []string
-		}{
-			"plain text":                {nil, []string{"Config.Cluster.TLS", "node 1 at", intruders.seeds[1]}},
-			"a certificate for clients": {source(stranger), []string{"Config.Cluster.TLS", "node 1 at"}},
-			"trusts another authority":  {source(theirs.Config(t, named)), []string{"Config.Cluster.TLS", "certificate"}},
-			"a certificate that has expired": {source(ours.Config(t, named, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })),
-				[]string{"Cluster.TLS", "expired"}},
-			"a certificate for servers alone": {source(ours.Config(t, named, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] })),
-				[]string{"Cluster.TLS", "clientAuth"}},
-			"a certificate of another address": {source(ours.Config(t, named, func(c *x509.Certificate) { c.DNSNames = []string{"elsewhere"} })),
-				[]string{"Cluster.TLS", "RaftAddr", "node1"}},
-			"no nodes among its clients": {source(clientsOnly), []string{"Cluster.TLS", "ClientCAs"}},
-			"no certificate":             {source(&tls.Config{RootCAs: ours.Pool}), []string{"TLS", "no certificate"}},
-			"no authority":               {source(&tls.Config{Certificates: stranger.Certificates}), []string{"TLS", "RootCAs"}},
-			"verifies nobody":            {source(&tls.Config{Certificates: stranger.Certificates, RootCAs: ours.Pool, InsecureSkipVerify: true}), []string{"TLS", "InsecureSkipVerify"}},
-			"a source that fails":        {func() (*tls.Config, error) { return nil, errors.New("no such file") }, []string{"TLS", "no such file"}},
-			"a source of nothing":        {source(nil), []string{"TLS"}},
-			"files that are not there":   {leat.ClusterTLSFiles("/no/cert.pem", "/no/key.pem", "/no/ca.pem"), []string{"TLS", "/no/cert.pem"}},
-		} {
-			t.Run(name, func(t *testing.T) {
-				err := openRefused(t, intruders.node(func(cfg *leat.ClusterConfig) { cfg.TLS, cfg.Insecure = tc.tls, tc.tls == nil }))
-				t.Log(err)
-				for _, s := range tc.has {
-					require.ErrorContains(t, err, s)
-				}
-			})
-		}
-	})
-	t.Run("options for clients", func(t *testing.T) {
-		err := openRefused(t, intruders.node(func(cfg *leat.ClusterConfig) {
-			cfg.TLS, cfg.Kafka = source(ours.Config(t, named)), []leat.KafkaOption{leat.WithKafkaTLS(ours.Config(t, named))}
+	synctest.Test(t, func(t *testing.T) {
+		ours, theirs := certtest.New(t), certtest.New(t) // theirs is for clients
+		both := ours.Pool.Clone()
+		require.True(t, both.AppendCertsFromPEM(theirs.PEM))
+		var intruders strangers
+		c := leattest.NewCluster(t, 3, intruders.beside(), leattest.WithConfig(func(cfg *leat.Config) {
+			own := ours.Config(t, named)
+			own.ClientAuth, own.ClientCAs = tls.RequireAndVerifyClientCert, both
+			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, TLS: source(own)}
 		}))
-		require.ErrorIs(t, err, leat.ErrInvalidConfig)
-		require.ErrorContains(t, err, "WithKafkaTLS")
+		intruders.meet(t, c.Node(1))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		steady := produceSteadily(t, c.Node(1), "t")
+		stranger := theirs.Config(t, named)
+		stranger.RootCAs = ours.Pool
+		clientsOnly := ours.Config(t, named)
+		clientsOnly.ClientCAs = theirs.Pool
+		runCase(t, "nodes", func(t *testing.T) {
+			for name, tc := range map[string]struct {
+				tls func() (*tls.Config, error)
+				has []string
+			}{
+				"plain text":                {nil, []string{"Config.Cluster.TLS", "node 1 at", intruders.seeds[1]}},
+				"a certificate for clients": {source(stranger), []string{"Config.Cluster.TLS", "node 1 at"}},
+				"trusts another authority":  {source(theirs.Config(t, named)), []string{"Config.Cluster.TLS", "certificate"}},
+				"a certificate that has expired": {source(ours.Config(t, named, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })),
+					[]string{"Cluster.TLS", "expired"}},
+				"a certificate for servers alone": {source(ours.Config(t, named, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] })),
+					[]string{"Cluster.TLS", "clientAuth"}},
+				"a certificate of another address": {source(ours.Config(t, named, func(c *x509.Certificate) { c.DNSNames = []string{"elsewhere"} })),
+					[]string{"Cluster.TLS", "RaftAddr", "node1"}},
+				"no nodes among its clients": {source(clientsOnly), []string{"Cluster.TLS", "ClientCAs"}},
+				"no certificate":             {source(&tls.Config{RootCAs: ours.Pool}), []string{"TLS", "no certificate"}},
+				"no authority":               {source(&tls.Config{Certificates: stranger.Certificates}), []string{"TLS", "RootCAs"}},
+				"verifies nobody":            {source(&tls.Config{Certificates: stranger.Certificates, RootCAs: ours.Pool, InsecureSkipVerify: true}), []string{"TLS", "InsecureSkipVerify"}},
+				"a source that fails":        {func() (*tls.Config, error) { return nil, errors.New("no such file") }, []string{"TLS", "no such file"}},
+				"a source of nothing":        {source(nil), []string{"TLS"}},
+				"files that are not there":   {leat.ClusterTLSFiles("/no/cert.pem", "/no/key.pem", "/no/ca.pem"), []string{"TLS", "/no/cert.pem"}},
+			} {
+				runCase(t, name, func(t *testing.T) {
+					err := openRefused(t, intruders.node(func(cfg *leat.ClusterConfig) { cfg.TLS, cfg.Insecure = tc.tls, tc.tls == nil }))
+					t.Log(err)
+					for _, s := range tc.has {
+						require.ErrorContains(t, err, s)
+					}
+				})
+			}
+		})
+		runCase(t, "options for clients", func(t *testing.T) {
+			err := openRefused(t, intruders.node(func(cfg *leat.ClusterConfig) {
+				cfg.TLS, cfg.Kafka = source(ours.Config(t, named)), []leat.KafkaOption{leat.WithKafkaTLS(ours.Config(t, named))}
+			}))
+			require.ErrorIs(t, err, leat.ErrInvalidConfig)
+			require.ErrorContains(t, err, "WithKafkaTLS")
+		})
+		steady.end(t)
+		info, err := c.Node(3).ClusterInfo(t.Context())
+		require.NoError(t, err)
+		require.Len(t, info.Nodes, 3, "one came in all the same")
 	})
-	steady.end(t)
-	info, err := c.Node(3).ClusterInfo(t.Context())
-	require.NoError(t, err)
-	require.Len(t, info.Nodes, 3, "one came in all the same")
 }
 
 // TestClusterTLSAuthorizes lets every client in that trusts the node, and those change

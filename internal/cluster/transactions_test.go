@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -78,104 +79,105 @@ func committedValues(t testing.TB, log *leat.Log, topic string) map[string]int {
 // it. The fourth node has no replica. A newer producer of the same transactional id fences the older.
 func TestTransactionsOverNodes(t *testing.T) {
 	t.Parallel()
-	const nodes, partitions = 4, 6
-	c := newCluster(t, nodes)
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: partitions})
-	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
-	writer := func() *kgo.Client {
-		return c.client(t, kgo.TransactionalID("writer"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	}
-	store := func(client *kgo.Client, value string) {
-		t.Helper()
-		var rs []*kgo.Record
-		for p := range int32(partitions) {
-			rs = append(rs, &kgo.Record{Topic: "t", Partition: p, Value: []byte(value)})
+	synctest.Test(t, func(t *testing.T) {
+		const nodes, partitions = 4, 6
+		c := newCluster(t, nodes)
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: partitions})
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		writer := func() *kgo.Client {
+			return c.client(t, kgo.TransactionalID("writer"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		}
-		require.NoError(t, client.ProduceSync(ctx, rs...).FirstErr())
-	}
-	check := func(values ...string) {
-		t.Helper()
-		want := make(map[string]int)
-		for _, v := range values {
-			want[v] = partitions
+		store := func(client *kgo.Client, value string) {
+			t.Helper()
+			var rs []*kgo.Record
+			for p := range int32(partitions) {
+				rs = append(rs, &kgo.Record{Topic: "t", Partition: p, Value: []byte(value)})
+			}
+			require.NoError(t, client.ProduceSync(ctx, rs...).FirstErr())
 		}
-		for id := 1; id <= nodes; id++ {
-			got := awaitCommitted(t, c.Node(id), "t", func(_ map[string]int, n int) bool { return n == partitions*len(values) })
-			require.Equal(t, want, got, "node %d", id)
-			require.Equal(t, want, committedValues(t, c.Node(id), "t"), "node %d", id)
+		check := func(values ...string) {
+			t.Helper()
+			want := make(map[string]int)
+			for _, v := range values {
+				want[v] = partitions
+			}
+			for id := 1; id <= nodes; id++ {
+				got := awaitCommitted(t, c.Node(id), "t", func(_ map[string]int, n int) bool { return n == partitions*len(values) })
+				require.Equal(t, want, got, "node %d", id)
+				require.Equal(t, want, committedValues(t, c.Node(id), "t"), "node %d", id)
+			}
 		}
-	}
-	first := writer()
-	for i, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort, kgo.TryCommit} {
+		first := writer()
+		for i, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort, kgo.TryCommit} {
+			require.NoError(t, first.BeginTransaction())
+			store(first, "a"+strconv.Itoa(i))
+			store(first, "b"+strconv.Itoa(i))
+			require.NoError(t, first.EndTransaction(ctx, end))
+		}
+		check("a0", "b0", "a2", "b2")
 		require.NoError(t, first.BeginTransaction())
-		store(first, "a"+strconv.Itoa(i))
-		store(first, "b"+strconv.Itoa(i))
-		require.NoError(t, first.EndTransaction(ctx, end))
-	}
-	check("a0", "b0", "a2", "b2")
-	require.NoError(t, first.BeginTransaction())
-	store(first, "open")
-	store(c.client(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), "behind")
-	check("a0", "b0", "a2", "b2")
+		store(first, "open")
+		store(c.client(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), "behind")
+		check("a0", "b0", "a2", "b2")
 
-	next := writer()
-	require.NoError(t, next.BeginTransaction()) // aborts what the other has open
-	store(next, "next")
-	require.NoError(t, next.EndTransaction(ctx, kgo.TryCommit))
-	check("a0", "b0", "a2", "b2", "behind", "next")
-	err = first.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: []byte("late")}).FirstErr()
-	require.True(t, errors.Is(err, kerr.InvalidProducerEpoch) || errors.Is(err, kerr.ProducerFenced), "%v", err)
+		next := writer()
+		require.NoError(t, next.BeginTransaction()) // aborts what the other has open
+		store(next, "next")
+		require.NoError(t, next.EndTransaction(ctx, kgo.TryCommit))
+		check("a0", "b0", "a2", "b2", "behind", "next")
+		err = first.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: []byte("late")}).FirstErr()
+		require.True(t, errors.Is(err, kerr.InvalidProducerEpoch) || errors.Is(err, kerr.ProducerFenced), "%v", err)
+	})
 }
 
 // Producers write transactions over all partitions while the nodes that lead them and coordinate are
 // killed. Of each transaction all is there or nothing, as its producer was told.
 func TestTransactionsOutliveNodes(t *testing.T) {
 	t.Parallel()
-	const writers, partitions = 3, 3
-	c := newCluster(t, 3)
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: partitions})
-	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
-	defer cancel()
-	w := transactionWriters{outcomes: make(map[string]outcome)}
-	stop := make(chan struct{})
-	for i := range writers {
-		w.Go(func() {
-			for n := 0; ; n++ {
-				select {
-				case <-stop:
-					return
-				default:
-					w.write(ctx, c, i, n, partitions)
-				}
-			}
-		})
-	}
-	victims := []func(by *cluster.Node) (int32, error){
-		func(by *cluster.Node) (int32, error) { return by.TransactionCoordinatorOf(ctx, "writer-0") },
-		func(*cluster.Node) (int32, error) { return int32(c.Leader("t", 0)), nil },
-	}
-	if testing.Short() {
-		victims = victims[:1]
-	}
-	for _, find := range victims {
-		w.await(ctx, t, 5)
-		id, err := find(c.at(1))
+	synctest.Test(t, func(t *testing.T) {
+		const writers, partitions = 3, 3
+		c := newCluster(t, 3)
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: partitions})
 		require.NoError(t, err)
-		c.Kill(int(id))
-		w.await(ctx, t, 5)
-		c.Start(int(id))
-	}
-	close(stop)
-	w.Wait()
-	for i := range writers { // what one has left open ends before
-		w.write(ctx, c, i, -1, partitions)
-	}
-	for id := 1; id <= 3; id++ {
-		w.check(t, c.Node(id), writers, partitions)
-	}
+		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
+		defer cancel()
+		w := transactionWriters{outcomes: make(map[string]outcome)}
+		stop := make(chan struct{})
+		for i := range writers {
+			w.Go(func() {
+				for n := 0; ; n++ {
+					select {
+					case <-stop:
+						return
+					default:
+						w.write(ctx, c, i, n, partitions)
+					}
+				}
+			})
+		}
+		victims := []func(by *cluster.Node) (int32, error){
+			func(by *cluster.Node) (int32, error) { return by.TransactionCoordinatorOf(ctx, "writer-0") },
+			func(*cluster.Node) (int32, error) { return int32(c.Leader("t", 0)), nil },
+		}
+		for _, find := range victims {
+			w.await(ctx, t, 5)
+			id, err := find(c.at(1))
+			require.NoError(t, err)
+			c.Kill(int(id))
+			w.await(ctx, t, 5)
+			c.Start(int(id))
+		}
+		close(stop)
+		w.Wait()
+		for i := range writers { // what one has left open ends before
+			w.write(ctx, c, i, -1, partitions)
+		}
+		for id := 1; id <= 3; id++ {
+			w.check(t, c.Node(id), writers, partitions)
+		}
+	})
 }
 
 // outcome is what a producer knows of its transaction.
@@ -273,58 +275,63 @@ func (w *transactionWriters) check(t testing.TB, log *leat.Log, writers, partiti
 // coordinator dies: the next one ends it there.
 func TestNextCoordinatorEndsTransactions(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3)
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1, ReplicationFactor: 1})
-	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
-	writes := c.Leader("t", 0)
-	id, coordinates := "", writes
-	for n := 0; coordinates == writes; n++ {
-		id = "x" + strconv.Itoa(n)
-		at, err := c.at(writes).TransactionCoordinatorOf(ctx, id)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1, ReplicationFactor: 1})
 		require.NoError(t, err)
-		coordinates = int(at)
-	}
-	client := c.client(t, kgo.TransactionalID(id), kgo.DefaultProduceTopic("t"))
-	require.NoError(t, client.BeginTransaction())
-	require.NoError(t, client.ProduceSync(ctx, kgo.StringRecord("v")).FirstErr())
-	c.Kill(writes)
-	require.NoError(t, client.EndTransaction(ctx, kgo.TryCommit))
-	c.Kill(coordinates)
-	c.Start(writes)
-	awaitCommitted(t, c.Node(writes), "t", func(values map[string]int, _ int) bool { return values["v"] == 1 })
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		writes := c.Leader("t", 0)
+		id, coordinates := "", writes
+		for n := 0; coordinates == writes; n++ {
+			id = "x" + strconv.Itoa(n)
+			at, err := c.at(writes).TransactionCoordinatorOf(ctx, id)
+			require.NoError(t, err)
+			coordinates = int(at)
+		}
+		client := c.client(t, kgo.TransactionalID(id), kgo.DefaultProduceTopic("t"))
+		require.NoError(t, client.BeginTransaction())
+		require.NoError(t, client.ProduceSync(ctx, kgo.StringRecord("v")).FirstErr())
+		c.Kill(writes)
+		require.NoError(t, client.EndTransaction(ctx, kgo.TryCommit))
+		c.Kill(coordinates)
+		c.Start(writes)
+		awaitCommitted(t, c.Node(writes), "t", func(values map[string]int, _ int) bool { return values["v"] == 1 })
+	})
 }
 
 // A request for a marker that arrives twice writes one: a second one could end the next transaction of the
 // same epoch, which producers of the first version have.
 func TestMarkerThatComesTwice(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1)
-	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1})
-	require.NoError(t, err)
-	client := c.client(t, version(1), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
-	require.NoError(t, client.BeginTransaction())
-	require.NoError(t, client.ProduceSync(t.Context(), kgo.StringRecord("v")).FirstErr())
-	id, epoch, err := client.ProducerID(t.Context())
-	require.NoError(t, err)
-	m := txn.Markers{Producer: txn.Producer{ID: id, Epoch: epoch}, CoordinatorEpoch: 1, Commit: true, Partitions: []txn.TopicPartition{{Topic: "t"}}}
-	for _, errs := range c.at(1).WriteMarkers(t.Context(), []txn.Markers{m, m, m}) {
-		require.Equal(t, []error{nil}, errs)
-	}
-	topic, err := c.Node(1).Topic(t.Context(), "t")
-	require.NoError(t, err)
-	part, err := topic.Partition(0)
-	require.NoError(t, err)
-	info, err := part.Info(t.Context())
-	require.NoError(t, err)
-	require.EqualValues(t, 2, info.HighWatermark, "the record and its marker")
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1})
+		require.NoError(t, err)
+		client := c.client(t, version(1), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
+		require.NoError(t, client.BeginTransaction())
+		require.NoError(t, client.ProduceSync(t.Context(), kgo.StringRecord("v")).FirstErr())
+		id, epoch, err := client.ProducerID(t.Context())
+		require.NoError(t, err)
+		m := txn.Markers{Producer: txn.Producer{ID: id, Epoch: epoch}, CoordinatorEpoch: 1, Commit: true, Partitions: []txn.TopicPartition{{Topic: "t"}}}
+		for _, errs := range c.at(1).WriteMarkers(t.Context(), []txn.Markers{m, m, m}) {
+			require.Equal(t, []error{nil}, errs)
+		}
+		topic, err := c.Node(1).Topic(t.Context(), "t")
+		require.NoError(t, err)
+		part, err := topic.Partition(0)
+		require.NoError(t, err)
+		info, err := part.Info(t.Context())
+		require.NoError(t, err)
+		require.EqualValues(t, 2, info.HighWatermark, "the record and its marker")
+	})
 }
 
 // Members of a group move each record of one topic to another, with its offset in the same
 // transaction: each comes once.
 func TestTransactionsOfGroupOverNodes(t *testing.T) {
 	t.Parallel()
+	// On the real clock: franz-go's group members hold a sync.RWMutex while they wait.
 	const records, workers = 200, 2
 	c := newCluster(t, 3, leattest.WithConfig(func(c *leat.Config) { c.Groups.InitialRebalanceDelay = leat.AtOnce }))
 	for _, name := range []string{"in", "out"} {
@@ -369,7 +376,8 @@ func TestTransactionsOfGroupOverNodes(t *testing.T) {
 func (c *testCluster) move(ctx context.Context, worker int, moved func(n int)) error {
 	s, err := kgo.NewGroupTransactSession(version(worker), kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.TransactionalID(fmt.Sprint("worker-", worker)), kgo.DefaultProduceTopic("out"),
 		kgo.ConsumerGroup("movers"), kgo.ConsumeTopics("in"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.MetadataMinAge(10*time.Millisecond))
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.MetadataMinAge(10*time.Millisecond),
+		kgo.HeartbeatInterval(100*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond))
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,37 +17,39 @@ import (
 // producer goes on with another, and the first gets its records when the node is back.
 func TestProducesBesideAnUnavailablePartition(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
-	_, err := c.Node(1).CreateTopic(t.Context(), "single", leat.TopicConfig{Partitions: 1, ReplicationFactor: 1})
-	require.NoError(t, err)
-	_, err = c.Node(1).CreateTopic(t.Context(), "replicated", leat.TopicConfig{Partitions: 1, ReplicationFactor: 3})
-	require.NoError(t, err)
-	gone := c.Leader("single", 0)
-	p, err := c.Node(gone%3 + 1).NewProducer()
-	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	_, err = p.ProduceSync(ctx, leat.Record{Topic: "single", Value: []byte("0")}, leat.Record{Topic: "replicated", Value: []byte("0")})
-	require.NoError(t, err)
-
-	c.Kill(gone)
-	const n = 100
-	told := make(chan error, n)
-	for i := 1; i <= n; i++ {
-		p.Produce(ctx, leat.Record{Topic: "single", Value: fmt.Append(nil, i)}, func(m leat.RecordMetadata, err error) {
-			if err == nil && m.Offset != leat.Offset(i) {
-				err = fmt.Errorf("record %d has offset %d", i, m.Offset)
-			}
-			told <- err
-		})
-		m, err := p.ProduceSync(ctx, leat.Record{Topic: "replicated", Value: fmt.Append(nil, i)})
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
+		_, err := c.Node(1).CreateTopic(t.Context(), "single", leat.TopicConfig{Partitions: 1, ReplicationFactor: 1})
 		require.NoError(t, err)
-		require.Equal(t, leat.Offset(i), m[0].Offset)
-	}
-	require.Empty(t, told)
-	c.Start(gone)
-	require.NoError(t, p.Flush(ctx))
-	for range n {
-		require.NoError(t, <-told)
-	}
+		_, err = c.Node(1).CreateTopic(t.Context(), "replicated", leat.TopicConfig{Partitions: 1, ReplicationFactor: 3})
+		require.NoError(t, err)
+		gone := c.Leader("single", 0)
+		p, err := c.Node(gone%3 + 1).NewProducer()
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err = p.ProduceSync(ctx, leat.Record{Topic: "single", Value: []byte("0")}, leat.Record{Topic: "replicated", Value: []byte("0")})
+		require.NoError(t, err)
+
+		c.Kill(gone)
+		const n = 100
+		told := make(chan error, n)
+		for i := 1; i <= n; i++ {
+			p.Produce(ctx, leat.Record{Topic: "single", Value: fmt.Append(nil, i)}, func(m leat.RecordMetadata, err error) {
+				if err == nil && m.Offset != leat.Offset(i) {
+					err = fmt.Errorf("record %d has offset %d", i, m.Offset)
+				}
+				told <- err
+			})
+			m, err := p.ProduceSync(ctx, leat.Record{Topic: "replicated", Value: fmt.Append(nil, i)})
+			require.NoError(t, err)
+			require.Equal(t, leat.Offset(i), m[0].Offset)
+		}
+		require.Empty(t, told)
+		c.Start(gone)
+		require.NoError(t, p.Flush(ctx))
+		for range n {
+			require.NoError(t, <-told)
+		}
+	})
 }

@@ -5,14 +5,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { testenv.Main(m) }
 
 // TestDirectoriesOfReleases opens what each release has stored. It holds all that the
 // release has said, takes more, and holds both when it is opened again.
@@ -24,19 +24,21 @@ func TestDirectoriesOfReleases(t *testing.T) {
 	for _, archive := range archives {
 		name := strings.TrimSuffix(archive, ".tar.zst")
 		t.Run(filepath.ToSlash(strings.TrimPrefix(name, "testdata"+string(filepath.Separator))), func(t *testing.T) {
-			// One after the other: two clusters at a time starve each other under the race detector.
-			a, want := readContents(t, name+".jsonl.zst")
-			dir := unpack(t, archive)
-			logs := openAll(t, dir, a)
-			for _, l := range logs {
-				compare(t, want, contentsOf(t, l))
-			}
-			writeMore(t, logs[0])
-			now := contentsOf(t, logs[0])
-			closeAll(t, logs)
-			for _, l := range openAll(t, dir, a) {
-				compare(t, now, contentsOf(t, l))
-			}
+			synctest.Test(t, func(t *testing.T) {
+				// One after the other: two clusters at a time starve each other under the race detector.
+				a, want := readContents(t, name+".jsonl.zst")
+				dir := unpack(t, archive)
+				logs := openAll(t, dir, a)
+				for _, l := range logs {
+					compare(t, want, contentsOf(t, l))
+				}
+				writeMore(t, logs[0])
+				now := contentsOf(t, logs[0])
+				closeAll(t, logs)
+				for _, l := range openAll(t, dir, a) {
+					compare(t, now, contentsOf(t, l))
+				}
+			})
 		})
 	}
 }
@@ -53,18 +55,20 @@ func TestDirectoriesOfReleasesBecomeNodes(t *testing.T) {
 			continue
 		}
 		t.Run(filepath.Base(filepath.Dir(archive))+"/"+name, func(t *testing.T) {
-			a, want := readContents(t, strings.TrimSuffix(archive, ".tar.zst")+".jsonl.zst")
-			a.Nodes = map[uint64]string{1: host + ":7001"}
-			dir := t.TempDir()
-			if err := os.Rename(unpack(t, archive), filepath.Join(dir, "1")); err != nil {
-				t.Fatal(err)
-			}
-			logs := openAll(t, dir, a)
-			compare(t, want, contentsOf(t, logs[0]))
-			writeMore(t, logs[0])
-			now := contentsOf(t, logs[0])
-			closeAll(t, logs)
-			compare(t, now, contentsOf(t, openAll(t, dir, a)[0]))
+			synctest.Test(t, func(t *testing.T) {
+				a, want := readContents(t, strings.TrimSuffix(archive, ".tar.zst")+".jsonl.zst")
+				a.Nodes = map[uint64]string{1: host + ":7001"}
+				dir := t.TempDir()
+				if err := os.Rename(unpack(t, archive), filepath.Join(dir, "1")); err != nil {
+					t.Fatal(err)
+				}
+				logs := openAll(t, dir, a)
+				compare(t, want, contentsOf(t, logs[0]))
+				writeMore(t, logs[0])
+				now := contentsOf(t, logs[0])
+				closeAll(t, logs)
+				compare(t, now, contentsOf(t, openAll(t, dir, a)[0]))
+			})
 		})
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -29,55 +30,58 @@ func TestTablesTransactionsAndUsers(t *testing.T) {
 	const release = "testdata/b91b3f9/"
 	for name, summaryFile := range map[string]string{"standalone": "standalone.json", "cluster": "cluster.json", "backup": "cluster.json"} {
 		t.Run(name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-			defer cancel()
-			var want map[string]string
-			data, err := os.ReadFile(release + summaryFile)
-			require.NoError(t, err)
-			require.NoError(t, json.Unmarshal(data, &want))
-
-			a, _ := readContents(t, release+name+".jsonl.zst")
-			a.network = faultnet.New(1)
-			logs := openAll(t, unpack(t, release+name+".tar.zst"), a)
-			reach := []kgo.Opt{kgo.SeedBrokers(clientAddr(1)), kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
-				return a.network.Node(host).Dial(ctx, addr)
-			})}
-			if len(a.Nodes) == 0 {
-				reach = []kgo.Opt{kgo.SeedBrokers(leattest.ServeKafka(t, logs[0], a.kafkaOptions()...))}
-			}
-			as := func(user, password string, opts ...kgo.Opt) *kgo.Client {
-				c, err := kgo.NewClient(slices.Concat(reach, opts, []kgo.Opt{kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha256Mechanism())})...)
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+				defer cancel()
+				var want map[string]string
+				data, err := os.ReadFile(release + summaryFile)
 				require.NoError(t, err)
-				t.Cleanup(c.Close)
-				return c
-			}
-			root := kadm.NewClient(as("root", "root-password"))
+				require.NoError(t, json.Unmarshal(data, &want))
 
-			for _, l := range logs {
-				got := summaryOf(ctx, t, l)
-				got["users, ACLs and quotas"] = accessSummary(ctx, t, root)
-				require.Equal(t, want, got)
-				require.Equal(t, 40+20, countUncommitted(ctx, t, l, "transacted"))
-				require.Equal(t, 10+10, countUncommitted(ctx, t, l, "pending"))
-			}
+				a, _ := readContents(t, release+name+".jsonl.zst")
+				a.network = faultnet.New(1)
+				logs := openAll(t, unpack(t, release+name+".tar.zst"), a)
+				reach := []kgo.Opt{kgo.SeedBrokers(clientAddr(1)), kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
+					return a.network.Node(host).Dial(ctx, addr)
+				})}
+				if len(a.Nodes) == 0 {
+					addr, dial := leattest.ServeKafkaInMemory(t, logs[0], a.kafkaOptions()...)
+					reach = []kgo.Opt{kgo.SeedBrokers(addr), kgo.Dialer(dial)}
+				}
+				as := func(user, password string, opts ...kgo.Opt) *kgo.Client {
+					c, err := kgo.NewClient(slices.Concat(reach, opts, []kgo.Opt{kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha256Mechanism())})...)
+					require.NoError(t, err)
+					t.Cleanup(c.Close)
+					return c
+				}
+				root := kadm.NewClient(as("root", "root-password"))
 
-			// A backup aborts what is open. Elsewhere the transaction stays open until it is fenced.
-			open, err := root.ListTransactions(ctx, nil, []string{"Ongoing"})
-			require.NoError(t, err)
-			if name == "backup" {
-				require.Empty(t, open)
-			} else {
-				require.Equal(t, []string{"unfinished"}, open.TransactionalIDs())
-			}
-			successor := as("root", "root-password", kgo.TransactionalID("unfinished"))
-			_, _, err = successor.ProducerID(ctx)
-			require.NoError(t, err)
-			require.Equal(t, want["committed records of pending"], summaryOf(ctx, t, logs[0])["committed records of pending"])
+				for _, l := range logs {
+					got := summaryOf(ctx, t, l)
+					got["users, ACLs and quotas"] = accessSummary(ctx, t, root)
+					require.Equal(t, want, got)
+					require.Equal(t, 40+20, countUncommitted(ctx, t, l, "transacted"))
+					require.Equal(t, 10+10, countUncommitted(ctx, t, l, "pending"))
+				}
 
-			shop := as("shop", "shop-password")
-			require.NoError(t, shop.ProduceSync(ctx, &kgo.Record{Topic: "orders", Timestamp: a.Written}).FirstErr())
-			require.ErrorIs(t, shop.ProduceSync(ctx, &kgo.Record{Topic: "receipts", Timestamp: a.Written}).FirstErr(), kerr.TopicAuthorizationFailed)
-			require.ErrorIs(t, as("shop", "root-password").Ping(ctx), kerr.SaslAuthenticationFailed)
+				// A backup aborts what is open. Elsewhere the transaction stays open until it is fenced.
+				open, err := root.ListTransactions(ctx, nil, []string{"Ongoing"})
+				require.NoError(t, err)
+				if name == "backup" {
+					require.Empty(t, open)
+				} else {
+					require.Equal(t, []string{"unfinished"}, open.TransactionalIDs())
+				}
+				successor := as("root", "root-password", kgo.TransactionalID("unfinished"))
+				_, _, err = successor.ProducerID(ctx)
+				require.NoError(t, err)
+				require.Equal(t, want["committed records of pending"], summaryOf(ctx, t, logs[0])["committed records of pending"])
+
+				shop := as("shop", "shop-password")
+				require.NoError(t, shop.ProduceSync(ctx, &kgo.Record{Topic: "orders", Timestamp: a.Written}).FirstErr())
+				require.ErrorIs(t, shop.ProduceSync(ctx, &kgo.Record{Topic: "receipts", Timestamp: a.Written}).FirstErr(), kerr.TopicAuthorizationFailed)
+				require.ErrorIs(t, as("shop", "root-password").Ping(ctx), kerr.SaslAuthenticationFailed)
+			})
 		})
 	}
 }

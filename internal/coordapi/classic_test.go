@@ -3,6 +3,7 @@ package coordapi_test
 import (
 	"math"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -17,34 +18,39 @@ import (
 // The settings of the classic protocol: how long a group waits for its first members,
 // and which session timeouts there are.
 func TestClassicSettings(t *testing.T) {
-	log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) {
-		c.Groups = leat.GroupsConfig{OffsetsPartitions: 1, InitialRebalanceDelay: -1,
-			MinSessionTimeout: 2 * time.Second, MaxSessionTimeout: 5 * time.Second}
-	}))
-	c := kafkatest.Dial(t, leattest.ServeKafka(t, log))
-	join := func(session time.Duration) *kmsg.JoinGroupResponse {
-		req := kmsg.NewPtrJoinGroupRequest()
-		req.Version, req.Group, req.ProtocolType = 3, "g", "consumer"
-		req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = int32(session.Milliseconds()), 60_000
-		p := kmsg.NewJoinGroupRequestProtocol()
-		p.Name = "range"
-		req.Protocols = append(req.Protocols, p)
-		return c.Ask(req).(*kmsg.JoinGroupResponse)
-	}
-	for _, bad := range []time.Duration{1999 * time.Millisecond, 5001 * time.Millisecond} {
-		require.Equal(t, kerr.InvalidSessionTimeout.Code, join(bad).ErrorCode)
-	}
-	begin := time.Now()
-	joined := join(2 * time.Second)
-	require.Zero(t, joined.ErrorCode)
-	require.Less(t, time.Since(begin), 2*time.Second, "the default of the delay is 3 s")
-	require.EqualValues(t, 1, joined.Generation)
+	synctest.Test(t, func(t *testing.T) {
+		log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) {
+			c.Groups = leat.GroupsConfig{OffsetsPartitions: 1, InitialRebalanceDelay: -1,
+				MinSessionTimeout: 2 * time.Second, MaxSessionTimeout: 5 * time.Second}
+		}))
+		addr, dial := leattest.ServeKafkaInMemory(t, log)
+		conn, err := dial(t.Context(), "", addr)
+		require.NoError(t, err)
+		c := kafkatest.Over(t, conn)
+		join := func(session time.Duration) *kmsg.JoinGroupResponse {
+			req := kmsg.NewPtrJoinGroupRequest()
+			req.Version, req.Group, req.ProtocolType = 3, "g", "consumer"
+			req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = int32(session.Milliseconds()), 60_000
+			p := kmsg.NewJoinGroupRequestProtocol()
+			p.Name = "range"
+			req.Protocols = append(req.Protocols, p)
+			return c.Ask(req).(*kmsg.JoinGroupResponse)
+		}
+		for _, bad := range []time.Duration{1999 * time.Millisecond, 5001 * time.Millisecond} {
+			require.Equal(t, kerr.InvalidSessionTimeout.Code, join(bad).ErrorCode)
+		}
+		begin := time.Now()
+		joined := join(2 * time.Second)
+		require.Zero(t, joined.ErrorCode)
+		require.Less(t, time.Since(begin), 2*time.Second, "the default of the delay is 3 s")
+		require.EqualValues(t, 1, joined.Generation)
 
-	for _, bad := range []leat.GroupsConfig{{MinSessionTimeout: -1}, {MinSessionTimeout: 1}, {MaxSessionTimeout: -1},
-		{MinSessionTimeout: time.Hour}, {MaxSessionTimeout: time.Second}, {MaxSessionTimeout: (math.MaxInt32 + 1) * time.Millisecond}} {
-		_, err := leat.Open(t.Context(), leat.Config{InMemory: true, Groups: bad})
-		require.ErrorIs(t, err, leat.ErrInvalidConfig)
-	}
+		for _, bad := range []leat.GroupsConfig{{MinSessionTimeout: -1}, {MinSessionTimeout: 1}, {MaxSessionTimeout: -1},
+			{MinSessionTimeout: time.Hour}, {MaxSessionTimeout: time.Second}, {MaxSessionTimeout: (math.MaxInt32 + 1) * time.Millisecond}} {
+			_, err := leat.Open(t.Context(), leat.Config{InMemory: true, Groups: bad})
+			require.ErrorIs(t, err, leat.ErrInvalidConfig)
+		}
+	})
 }
 
 // What a member says of itself, and what its leader assigns, is bounded; the group goes on.

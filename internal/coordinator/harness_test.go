@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { testenv.Main(m) }
 
 // memLog is a Log in memory that can be made to fail or to wait.
 type memLog struct {

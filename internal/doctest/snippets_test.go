@@ -67,6 +67,7 @@ var imports = map[string]string{
 	"signal":   "os/signal",
 	"slog":     "log/slog",
 	"testing":  "testing",
+	"synctest": "testing/synctest",
 	"time":     "time",
 	"tls":      "crypto/tls",
 }
@@ -102,9 +103,6 @@ func fragmentsFile(fragments []snippet) string {
 // program is run, in an empty directory, and prints what the text block behind it
 // says. Others are functions, or bodies of them.
 func TestSnippets(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds many programs")
-	}
 	absolute, err := filepath.Abs(root)
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +149,7 @@ func build(t *testing.T, module, output, source string) ([]byte, error) {
 	if err := os.WriteFile(file, []byte(source), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-o", output, file)
+	cmd := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s", "-o", output, file)
 	cmd.Dir = module
 	return cmd.CombinedOutput()
 }

@@ -15,7 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
+
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 func TestMain(m *testing.M) {
@@ -40,7 +41,7 @@ func TestMain(m *testing.M) {
 			}
 		},
 	})
-	goleak.VerifyTestMain(m)
+	testenv.Main(m)
 }
 
 func line(t *testing.T, p *Proc) string {

@@ -37,9 +37,6 @@ func pack(t testing.TB, codec Codec, b []byte) []byte {
 }
 
 func TestBombs(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one goroutine for some ten seconds")
-	}
 	const limit = 1 << 20
 	zeros := make([]byte, 64<<20)
 	stream := func() []byte {

@@ -119,9 +119,6 @@ func TestPropertyRoundTrip(t *testing.T) {
 
 // Filter leaves exactly the chosen records, in one step or in two.
 func TestPropertyFilter(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one goroutine for some ten seconds")
-	}
 	var c Compressor
 	d := NewDecompressor(0)
 	rapid.Check(t, func(t *rapid.T) {

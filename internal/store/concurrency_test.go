@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // repeatUntil calls fn again and again until stop is closed. An error of fn fails the test and
@@ -92,7 +93,8 @@ func testConcurrentUse(t *testing.T, apart int) {
 	disk := faultdisk.NewMem()
 	s, err := Open(Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable, TailCacheBytes: 32 << 10, ApartBytes: apart})
 	require.NoError(t, err)
-	const partitions, writers, perWriter = 3, 12, 150
+	const partitions, writers = 3, 12
+	perWriter := testenv.Size(50, 150)
 	var ps [partitions]*Partition
 	var known [partitions]atomic.Int64 // the offset below which all was seen or acknowledged
 	know := func(i int, next base.Offset) {

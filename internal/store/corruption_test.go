@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 var corruptAll = flag.Bool("store.corrupt-all", false, "TestDamagedFiles: damage every byte, not a sample")
@@ -246,9 +247,9 @@ func TestDamagedFiles(t *testing.T) {
 			for name, data := range whole {
 				step := 1
 				if !*corruptAll {
-					step = max(1, len(data)/sample(15, 4))
+					step = max(1, len(data)/testenv.Size(1, 15))
 				}
-				for at := 0; at < len(data); at += step {
+				for at := testenv.Size(step/2, 0); at < len(data); at += step {
 					changed := files{}
 					for n, d := range whole {
 						changed[n] = d

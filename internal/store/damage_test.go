@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // manyTopics makes a closed store with partitions 1 to n and settings, in all kinds of files,
@@ -49,7 +50,7 @@ func manyTopics(t *testing.T, n int) (files, map[base.PartitionID][]string) {
 // and its space comes back with the damaged file.
 func TestDamageIsContained(t *testing.T) {
 	t.Parallel()
-	const partitions = 4
+	partitions := testenv.Size(2, 4)
 	whole, want := manyTopics(t, partitions)
 	kinds := map[string]int{}
 	for name := range whole {
@@ -58,7 +59,7 @@ func TestDamageIsContained(t *testing.T) {
 			t.Run(path.Base(name), func(t *testing.T) {
 				t.Parallel()
 				r := rand.New(rand.NewPCG(3, uint64(len(name))))
-				for range 4 {
+				for range testenv.Size(1, 4) {
 					at := r.IntN(len(whole[name]))
 					changed := maps.Clone(whole)
 					changed[name] = bytes.Clone(whole[name])
@@ -145,7 +146,7 @@ func testDamage(t *testing.T, fs FS, damaged string, want map[base.PartitionID][
 func TestDamageTakesNoProcessor(t *testing.T) {
 	whole, want := manyTopics(t, 3)
 	tables := slices.DeleteFunc(slices.Sorted(maps.Keys(whole)), func(name string) bool { return !isTable(name) })
-	for _, name := range tables[:sample(len(tables), 1)] {
+	for _, name := range tables[:testenv.Size(1, len(tables))] {
 		changed := maps.Clone(whole)
 		changed[name] = bytes.Clone(whole[name])
 		changed[name][len(changed[name])/2] ^= 1

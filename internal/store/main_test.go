@@ -3,15 +3,7 @@ package store
 import (
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// sample is how much of something long a test does: all of it, or what -short leaves.
-func sample(all, short int) int {
-	if testing.Short() {
-		return short
-	}
-	return all
-}
+func TestMain(m *testing.M) { testenv.Main(m) }

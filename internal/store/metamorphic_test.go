@@ -20,11 +20,12 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 var (
-	metaSeed  = flag.Uint64("store.seed", 0, "seed of TestMetamorphic; 0 takes new ones")
-	metaRuns  = flag.Int("store.runs", 4, "runs of TestMetamorphic")
+	metaSeed  = flag.Uint64("store.seed", 0, "the only seed of the metamorphic tests")
+	metaRuns  = flag.Int("store.runs", testenv.Size(1, 4), "runs of TestMetamorphic")
 	metaSteps = flag.Int("store.steps", 400, "steps of a run of TestMetamorphic")
 )
 
@@ -37,10 +38,10 @@ func TestMetamorphic(t *testing.T) {
 
 // forSeeds calls run as a subtest for each of some seeds, or for the one that -store.seed gives.
 func forSeeds(t *testing.T, run func(t *testing.T, seed uint64)) {
-	for i := range *metaRuns {
+	for i := range uint64(*metaRuns) {
 		seed := *metaSeed
 		if seed == 0 {
-			seed = rand.Uint64()
+			seed = testenv.Seed() + i
 		} else if i > 0 {
 			break
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // TestOpenFaults lets the disk fail at each write of Open and Close in turn,
@@ -24,7 +25,7 @@ func TestOpenFaults(t *testing.T) {
 	for _, once := range []bool{false, true} {
 		t.Run(fmt.Sprintf("once=%v", once), func(t *testing.T) {
 			t.Parallel()
-			for n := int64(1); ; n++ {
+			for n := int64(1); ; n += testenv.Size[int64](5, 1) {
 				disk := faultdisk.NewMem()
 				var f faults
 				o := Options{Dir: "log", FS: f.wrap(disk)}

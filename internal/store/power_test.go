@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // unorderedFS is a disk that calls crash before each sync of a directory, with a copy for
@@ -98,7 +99,7 @@ func TestPowerLossAtDirectorySyncs(t *testing.T) {
 			})
 			require.NotEmpty(t, copies)
 			for i, c := range copies {
-				if i%sample(1, 4) != 0 {
+				if i%testenv.Size(11, 1) != 0 {
 					continue
 				}
 				check(t, c, "log")

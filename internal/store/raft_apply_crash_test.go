@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // TestAppliedThatRegressedIsRefused: a store that is older than its Raft log is
@@ -46,11 +47,8 @@ func TestAppliedThatRegressedIsRefused(t *testing.T) {
 // gets the same offsets.
 func TestApplyCrash(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one goroutine for some ten seconds")
-	}
 	for percent := 0; percent <= 100; percent += 50 {
-		for seed := range uint64(20) {
+		for seed := range testenv.Size[uint64](2, 20) {
 			disk := faultdisk.NewMem()
 			o := Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable}
 			s, err := Open(o)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // shardUnderLoad saves, applies, trims, shortens the log and compacts until the
@@ -141,6 +142,9 @@ func TestDiskFaultsOfTheRaftSide(t *testing.T) {
 	for name, point := range faultPoints() {
 		for i, cause := range []error{syscall.ENOSPC, syscall.EIO} {
 			t.Run(fmt.Sprintf("%s/%v", name, cause), func(t *testing.T) {
+				if i > 0 {
+					testenv.SoakOnly(t, "takes seconds")
+				}
 				t.Parallel()
 				testRaftDiskFault(t, point, cause, i == 1)
 			})
@@ -233,7 +237,7 @@ func testRaftDiskFault(t *testing.T, point faultPoint, cause error, once bool) {
 // apply, trim, shorten and compact at once.
 func TestCrashUnderRaftLoad(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(6) {
+	for seed := range testenv.Size[uint64](2, 6) {
 		rnd := rand.New(rand.NewPCG(seed, 3))
 		disk := faultdisk.NewMem()
 		o := Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable, TailCacheBytes: 64 << 10, ApartBytes: int(seed % 2)}
@@ -284,9 +288,6 @@ func TestCrashUnderRaftLoad(t *testing.T) {
 // TestImportOnAFailingDisk: an import that the disk ends is one to repeat.
 func TestImportOnAFailingDisk(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one goroutine for some ten seconds")
-	}
 	source := openMem(t, NewMemFS())
 	r := newReplica(t, source, 16)
 	r.create(7)
@@ -294,7 +295,7 @@ func TestImportOnAFailingDisk(t *testing.T) {
 		r.mustAppend(7, strings.Repeat("x", 40_000))
 	}
 	stream := export(t, source, 16)
-	for n := range 12 {
+	for n := 0; n < 12; n += testenv.Size(3, 1) {
 		disk := faultdisk.NewMem()
 		var f faults
 		s, err := Open(Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable})

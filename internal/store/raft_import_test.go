@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/alloctest"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // export returns what ExportShard writes.
@@ -229,15 +230,12 @@ func stagedNames(t testing.TB, s *Store) []string {
 // now and after a crash, and nothing is left.
 func TestInterruptedStaging(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one goroutine for some ten seconds")
-	}
 	source := openMem(t, NewMemFS())
 	r := filledShard(t, source)
 	stream := export(t, source, 16)
 	want := contentKeys(t, source)
 	rnd := rand.New(rand.NewPCG(1, 2))
-	for i := range 40 {
+	for i := 0; i < 40; i += testenv.Size(4, 1) {
 		disk := faultdisk.NewMem()
 		s := openMem(t, disk)
 		old := newReplica(t, s, 16)
@@ -292,9 +290,6 @@ func TestInterruptedStaging(t *testing.T) {
 // can be repeated from what was staged.
 func TestInterruptedInstall(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one goroutine for some ten seconds")
-	}
 	source := openMem(t, NewMemFS())
 	r := filledShard(t, source)
 	stream := export(t, source, 16)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // createTable makes a partition that keeps rows.
@@ -212,7 +213,7 @@ func TestDamagedImportOfATable(t *testing.T) {
 	stream := export(t, source, 16)
 	goldenBytes(t, "shard-stream-table", stream)
 	s := openMem(t, NewMemFS())
-	for i := range stream {
+	for i := 0; i < len(stream); i += testenv.Size(3, 1) {
 		bad := bytes.Clone(stream)
 		bad[i] ^= 1 << (i % 8)
 		_, err := importShard(s, 16, bytes.NewReader(bad), nil, nil)

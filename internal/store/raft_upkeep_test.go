@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // TestReclaimOfReplicatedPartitions: what a trim and a drop leave to the Raft log
@@ -79,6 +80,7 @@ func testRaftSideAtOnce(t *testing.T, apart int) {
 	s, err := Open(Options{Dir: "log", FS: NewMemFS(), MemTableBytes: smallMemTable, TailCacheBytes: 32 << 10, ApartBytes: apart})
 	require.NoError(t, err)
 	const shards = 3
+	batches := testenv.Size(45, 150)
 	stop := make(chan struct{})
 	var appliers, others sync.WaitGroup
 	repeat := func(fn func() error) { others.Go(func() { repeatUntil(t, stop, fn) }) }
@@ -97,7 +99,7 @@ func testRaftSideAtOnce(t *testing.T, apart int) {
 		var last, applied atomic.Uint64
 		last.Store(uint64(r.last))
 		appliers.Go(func() {
-			for n := range 150 {
+			for n := range batches {
 				value := fmt.Sprint("v", n)
 				x := keyed(t, nobody, r.now, kv{key: fmt.Sprint("k", n%7), value: value + strings.Repeat("x", n*5)})
 				to := p
@@ -186,7 +188,7 @@ func testRaftSideAtOnce(t *testing.T, apart int) {
 			p, err := s.Replicated(id)
 			require.NoError(t, err)
 			require.NoError(t, p.valid())
-			require.Equal(t, map[bool]base.Offset{true: 100, false: 50}[id < 200], p.HighWatermark())
+			require.Equal(t, map[bool]base.Offset{true: base.Offset(batches / 3 * 2), false: base.Offset(batches / 3)}[id < 200], p.HighWatermark())
 		}
 	}
 	require.NoError(t, s.Close())

@@ -7,13 +7,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // TestRowCacheModel: who looks as of a clock gets what the database has then, or nothing, whenever what was
 // read before comes into the cache.
 func TestRowCacheModel(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(sample(30, 6)) {
+	for seed := range uint64(testenv.Size(6, 30)) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		var c rowCache
 		reserved := 0
@@ -97,7 +99,7 @@ func TestRowCacheKeepsWhatIsUsed(t *testing.T) {
 	var c rowCache
 	c.init(4*rowShards*rowChunkBytes, func(int) {})
 	value := make([]byte, 100)
-	for i := range 500_000 {
+	for i := range testenv.Size(150_000, 500_000) {
 		c.add(fmt.Append(nil, "once", i), value, 1)
 		if hot := fmt.Append(nil, "hot", i%1000); i < 1000 {
 			c.add(hot, value, 1)

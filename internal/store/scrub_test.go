@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // scrubFor opens a store on files, lets it scrub for a while, and returns what it found and read.
@@ -35,7 +36,8 @@ func scrubFor(t *testing.T, fs FS, o ScrubOptions, d time.Duration) ([]Damage, i
 
 // TestScrub damages one file after the other, and has it found while nobody reads.
 func TestScrub(t *testing.T) {
-	whole, _ := manyTopics(t, 4)
+	partitions := testenv.Size(2, 4)
+	whole, _ := manyTopics(t, partitions)
 	tried := 0
 	for _, name := range slices.Sorted(maps.Keys(whole)) {
 		if !isTable(name) && path.Ext(name) != valueSuffix {
@@ -50,11 +52,11 @@ func TestScrub(t *testing.T) {
 			require.NotEmpty(t, found, name)
 		})
 	}
-	require.Greater(t, tried, 4)
+	require.Greater(t, tried, partitions)
 	synctest.Test(t, func(t *testing.T) {
 		found, read := scrubFor(t, whole.mem(t), ScrubOptions{}, defaultScrubDelay+time.Minute)
 		require.Empty(t, found)
-		require.Greater(t, read, int64(4*3*2500))
+		require.Greater(t, read, int64(partitions*3*2500))
 	})
 }
 

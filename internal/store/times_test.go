@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/batchtest"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // future is further ahead than any clock will be.
@@ -74,7 +75,7 @@ func batchTimes(t testing.TB, p *Partition) (out []batchTime) {
 // TestTimesAreThoseOfWhatIsThere asks for times of a partition from which things go, with some
 // timestamps from the future, and compares with a look at every batch.
 func TestTimesAreThoseOfWhatIsThere(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range testenv.Size[uint64](3, 30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 8))

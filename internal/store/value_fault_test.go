@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 func isValues(op errorfs.Op) bool { return strings.HasSuffix(op.Path, valueSuffix) }
@@ -208,6 +209,7 @@ func TestCrashAtAnyWrite(t *testing.T) {
 	}
 	var mu sync.Mutex
 	var crashes []crash
+	var writes int
 	var want []string // of partition 2
 	disk := faultdisk.NewMem()
 	var f faults
@@ -219,6 +221,9 @@ func TestCrashAtAnyWrite(t *testing.T) {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpFilePreallocate {
 			mu.Lock()
 			defer mu.Unlock()
+			if writes++; writes%testenv.Size(11, 1) != 0 {
+				return nil
+			}
 			clone := disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * r.IntN(3), RNG: r})
 			crashes = append(crashes, crash{clone, fmt.Sprint(op.Kind, " ", op.Path), slices.Clone(want)})
 		}
@@ -242,10 +247,7 @@ func TestCrashAtAnyWrite(t *testing.T) {
 	}
 	require.NoError(t, s.Close())
 	f.set(func(errorfs.Op) error { return nil })
-	for n, c := range crashes {
-		if n%sample(1, 5) != 0 {
-			continue
-		}
+	for _, c := range crashes {
 		dirs := []string{"log"}
 		for round := range 2 {
 			if _, err := c.disk.Stat(fmt.Sprint("copy", round)); err == nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // TestValueLogUnderLoad has replicated partitions and others share the files of the value
@@ -104,7 +105,7 @@ func TestValueLogUnderLoad(t *testing.T) {
 	})
 
 	r := rand.New(rand.NewPCG(1, 1))
-	for i := range 5 {
+	for i := range testenv.Size(2, 5) {
 		for until := kept.HighWatermark() + 20 + base.Offset(r.IntN(30)); kept.HighWatermark() < until && !t.Failed(); {
 			wake := make(chan struct{}, 1)
 			kept.Watch(wake)

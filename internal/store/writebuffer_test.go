@@ -9,14 +9,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // TestTableBufferWritesEverythingInOrder compares a buffered file with what was
 // written to it, looking at it in between.
 func TestTableBufferWritesEverythingInOrder(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one goroutine for some ten seconds")
-	}
 	rng := rand.New(rand.NewPCG(1, 1))
 	fs := tableBufferFS{vfs.NewMem()}
 	f, err := fs.Create("000001.blob", vfs.WriteCategoryUnspecified)
@@ -44,7 +43,7 @@ func TestTableBufferWritesEverythingInOrder(t *testing.T) {
 		case 3:
 			require.NoError(t, f.SyncData())
 		}
-		if len(want) > 32<<20 {
+		if len(want) > testenv.Size(8<<20, 32<<20) {
 			break
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/wiretest"
 )
@@ -24,9 +25,6 @@ type message interface {
 // or goes on is refused.
 func TestAPIs(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one goroutine for some ten seconds")
-	}
 	r := rand.New(rand.NewPCG(1, 2))
 	for i := range wire.APIs {
 		a := &wire.APIs[i]
@@ -45,7 +43,7 @@ func TestAPIs(t *testing.T) {
 					layout = a.Response
 				}
 				name := fmt.Sprintf("%s %s, version %d", a.Key.Name(), kind, version)
-				for range 30 {
+				for range testenv.Size(4, 30) {
 					m := make()
 					wiretest.Fill(r, m)
 					m.SetVersion(version)

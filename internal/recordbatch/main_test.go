@@ -1,0 +1,9 @@
+package recordbatch
+
+import (
+	"testing"
+
+	"github.com/leatlog/leat/internal/testenv"
+)
+
+func TestMain(m *testing.M) { testenv.Main(m) }

@@ -1,0 +1,82 @@
+// Package testenv tells tests at which of two levels they run.
+//
+// The gate is a plain go test: quick, with fixed seeds. The soak sets LEAT_SOAK=1, which adds the slow
+// tests and the full sizes, and LEAT_SEED, which replaces the seeds. CONTRIBUTING.md describes both.
+package testenv
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"runtime/debug"
+	"strconv"
+	"testing"
+
+	"go.uber.org/goleak"
+)
+
+const (
+	soakEnv = "LEAT_SOAK"
+	seedEnv = "LEAT_SEED"
+
+	// parallelTests exceeds the processors of a small machine, because tests with sockets mostly wait.
+	parallelTests = 4
+
+	// The garbage collector runs rarely until a process of the gate nears its limit of 1 GiB.
+	gateGCPercent   = 400
+	gateMemoryLimit = 512 << 20
+)
+
+// Main runs a package's tests with rapid's seed set to Seed, unless -rapid.seed is given. It fails
+// if the tests leave goroutines behind, and it does not return.
+func Main(m *testing.M, leaks ...goleak.Option) {
+	setDefault("test.parallel", parallelTests)
+	if f := flag.Lookup("rapid.seed"); f != nil && f.DefValue == "0" {
+		setDefault(f.Name, Seed())
+	}
+	flag.Parse()
+	if !Soak() && flag.Lookup("test.bench").Value.String() == "" {
+		debug.SetGCPercent(gateGCPercent)
+		debug.SetMemoryLimit(gateMemoryLimit)
+	}
+	goleak.VerifyTestMain(m, leaks...)
+}
+
+// setDefault sets a flag before the command line is parsed.
+func setDefault(name string, value any) {
+	if err := flag.Lookup(name).Value.Set(fmt.Sprint(value)); err != nil {
+		panic(err)
+	}
+}
+
+// Soak reports whether the tests run as part of the soak.
+func Soak() bool { return os.Getenv(soakEnv) != "" }
+
+// SoakOnly skips the test in the gate. The reason says why the test is slow or depends on chance.
+func SoakOnly(t testing.TB, reason string) {
+	t.Helper()
+	if !Soak() {
+		t.Skipf("needs %s=1: %s", soakEnv, reason)
+	}
+}
+
+// Size returns the value for the current level.
+func Size[T any](gate, soak T) T {
+	if Soak() {
+		return soak
+	}
+	return gate
+}
+
+// Seed returns LEAT_SEED, or 1 if that is not set. It panics if the variable is not a positive number.
+func Seed() uint64 {
+	text := os.Getenv(seedEnv)
+	if text == "" {
+		return 1
+	}
+	seed, err := strconv.ParseUint(text, 10, 63)
+	if err != nil || seed == 0 {
+		panic(fmt.Sprintf("%s=%q is not a positive number", seedEnv, text))
+	}
+	return seed
+}

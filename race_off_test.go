@@ -1,5 +1,0 @@
-//go:build !race
-
-package leat
-
-const raceDetector = false

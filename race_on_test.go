@@ -1,6 +1,0 @@
-//go:build race
-
-package leat
-
-// raceDetector tells that the tests are some ten times slower.
-const raceDetector = true
