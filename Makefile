@@ -1,118 +1,123 @@
-# Needs Go and make, a C compiler for the race detector, and bash for fuzzing.
-# Go fetches the rest.
+# Needs Go, make, bash, and a C compiler for the race detector. CONTRIBUTING.md describes the targets.
 
-FUZZTIME ?= 5s
-BENCH ?= .
-BENCHTIME ?= 1s
+MODULES := $(patsubst %/go.mod,%,$(wildcard */go.mod clients/*/go.mod))
+ADAPTERS := leatotel watermill
+STATICCHECK := go tool -modfile=$(CURDIR)/tools/go.mod staticcheck
 
-# Everything that is a module of its own below this one.
-MODULES := $(patsubst %/go.mod,%,$(wildcard */go.mod))
+# each runs a command ($2) in each of some directories ($1).
+each = @for d in $1; do echo "cd $$d && $2"; (cd $$d && $2) || exit 1; done
 
-# make torture SEEDS=200 SEED=1 DURATION=30s FAULTS=kill-leader,isolate: a cluster of
-# three nodes in one process that is broken in every way while clients use it. A run that
-# fails says how to repeat it.
-SEEDS ?= 10
-SEED ?= 0
-DURATION ?= 30s
-FAULTS ?=
+.PHONY: test check gofmt tidy vet lint race adapters quickstart two-clients soak examples modules fuzz \
+	test-clients test-upgrade check-dashboard check-console torture years torture-netns torture-power \
+	torture-stopped stored bench api
 
-.PHONY: torture torture-netns torture-power torture-stopped years stored test check gofmt vet tidy lint race fuzz examples modules test-clients test-upgrade check-dashboard check-console bench api
+# The gate: deterministic checks that every change must pass.
 
-# What the README tells everyone to run.
 test:
 	go test ./...
 
-# What a change must pass. .ci/run takes less of it, and adds the clients.
-check: gofmt vet tidy lint race fuzz examples modules
+check:
+	.ci/run
 
 gofmt:
 	@files=$$(gofmt -l .); if [ -n "$$files" ]; then echo "run gofmt -w on:"; echo "$$files"; exit 1; fi
 
-vet:
-	go vet ./...
-
 tidy:
-	go mod tidy -diff
-	@for m in $(MODULES); do echo "cd $$m && go mod tidy -diff"; (cd $$m && go mod tidy -diff) || exit 1; done
+	$(call each,. $(MODULES),go mod tidy -diff)
+
+# The module tools has no package.
+vet:
+	$(call each,. $(filter-out tools,$(MODULES)),go vet ./...)
 
 lint:
-	go tool -modfile=tools/go.mod staticcheck ./...
-	@for m in $(filter-out tools,$(MODULES)); do echo "cd $$m && staticcheck ./..."; (cd $$m && go tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...) || exit 1; done
+	$(call each,. $(filter-out tools,$(MODULES)),$(STATICCHECK) ./...)
 
-# Slower by the race detector, tests of clusters need the processors for themselves.
-# make race SHORT=-short leaves out those that take some ten seconds.
-SHORT ?=
 race:
-	go test -race -vet=off $(SHORT) -parallel 2 -timeout 25m ./...
+	go test -race -vet=off -timeout 20m ./...
 
-# make fuzz FUZZTIME=10m FUZZJOBS=4 for a long one; FUZZONLY=recordbatch for some.
+adapters:
+	$(call each,$(ADAPTERS),go test ./...)
+
+quickstart:
+	go run ./examples/quickstart
+
+GATE_SCENARIOS := create,none,zstd,idempotent,from-start,group-classic,group-consumer,commit-resume,admin,transactions
+two-clients:
+	$(MAKE) test-clients CLIENTS='-target standalone -only franz-go,kafka-clients -scenarios $(GATE_SCENARIOS)'
+
+# The soak, and the targets that it is made of. SEED=0 draws a new seed.
+
+SEED ?= 0
+SEEDS ?= 10
+DURATION ?= 30s
+RACE ?=
+SOAK_TEST := LEAT_SOAK=1 go test $(RACE) -count=1 -v -timeout 0
+
+# make soak PARTS='torture fuzz' SEED=7
+PARTS ?=
+soak:
+	@SEED=$(SEED) tools/soak.sh $(PARTS)
+
+# Each example checks its own outcome.
+examples:
+	@for dir in $(sort $(dir $(wildcard examples/*/*.go))); do echo "go run ./$$dir"; go run ./$$dir || exit 1; done
+	$(call each,$(patsubst %/example/main.go,%,$(wildcard */example/main.go)),go run ./example)
+
+modules:
+	$(call each,$(filter-out tools,$(MODULES)),go test ./...)
+
+# make fuzz FUZZTIME=10m FUZZJOBS=4 FUZZONLY=recordbatch
+FUZZTIME ?= 5s
 fuzz:
 	FUZZTIME=$(FUZZTIME) tools/fuzz.sh
 
-# Each example is a program that checks its own outcome: exit status 0 is right. Modules of their own
-# have theirs with them.
-examples:
-	@for dir in $(sort $(dir $(wildcard examples/*/*.go))); do echo "go run ./$$dir"; go run ./$$dir || exit 1; done
-	@for m in $(patsubst %/example/main.go,%,$(wildcard */example/main.go)); do echo "cd $$m && go run ./example"; (cd $$m && go run ./example) || exit 1; done
-
-# The modules of their own build, and their tests pass; tools has no package.
-modules:
-	@for m in $(filter-out tools,$(MODULES)); do echo "cd $$m && go vet ./... && go test ./..."; (cd $$m && go vet ./... && go test ./...) || exit 1; done
-
-# Kafka's clients in many languages against `leat serve`, and leat's command line against
-# Apache Kafka; docs/clients.md has more.
-# make test-clients CLIENTS='-only sarama,kafka-clients -v'
+# make test-clients CLIENTS='-only sarama,kafka-clients -v'; see docs/clients.md.
 CLIENTS ?=
-CLIENT_MODULES := $(patsubst %/go.mod,%,$(wildcard clients/*/go.mod))
 test-clients:
-	@for m in $(CLIENT_MODULES); do echo "cd $$m && go mod tidy -diff && go vet && staticcheck && go test"; (cd $$m && go mod tidy -diff && go vet ./... && go tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./... && go test ./...) || exit 1; done
 	cd clients/run && go run . $(CLIENTS)
 
-# The queries of the dashboard for Grafana, in a Prometheus that scrapes nodes under load.
-# Needs Prometheus, as in Debian's package of that name.
-check-dashboard:
-	LEAT_CHECK_DASHBOARD=1 go test -count=1 ./docs/dashboard
+# make test-upgrade OLD=COMMIT
+test-upgrade:
+	tools/upgrade.sh $(OLD)
 
-# The web console in headless Chromium, as in Debian's package of that name. PICTURES=docs/console
-# makes the pictures of the docs anew.
+check-dashboard:
+	LEAT_SOAK=1 go test -count=1 ./docs/dashboard
+
+# make check-console PICTURES=docs/console also replaces the screenshots in the docs.
 PICTURES ?=
 check-console:
 	LEAT_CHECK_CONSOLE=1 go test -count=1 -run 'TestBrowser$$' ./console -leat.pictures='$(if $(PICTURES),$(abspath $(PICTURES)))'
 
-# make test-upgrade OLD=COMMIT: a cluster of that commit becomes one of this tree, and goes back.
-test-upgrade:
-	tools/upgrade.sh $(OLD)
-
+# make torture SEEDS=200 SEED=1 DURATION=30s FAULTS=kill-leader,isolate; DURATION=0 injects each fault once.
+FAULTS ?=
 torture:
-	go test ./leattest -run 'TestTorture$$' -v -timeout 0 -leat.torture-seeds=$(SEEDS) -leat.torture-seed=$(SEED) -leat.torture-duration=$(DURATION) -leat.torture-faults=$(FAULTS)
+	$(SOAK_TEST) ./leattest -run 'TestTorture$$' -leat.torture-seeds=$(SEEDS) -leat.torture-seed=$(SEED) -leat.torture-duration=$(DURATION) -leat.torture-faults=$(FAULTS)
 
-# make years SEED=1 DURATION=1h: a cluster with short Raft logs and the numbers of an old one,
-# on whose clocks a year passes in an hour. A run that fails says how to repeat it.
 years:
-	go test ./leattest -run 'TestYears$$' -v -timeout 0 -leat.years-seed=$(SEED) -leat.years-duration=$(DURATION)
+	$(SOAK_TEST) ./leattest -run 'TestYears$$' -leat.years-seed=$(SEED) -leat.years-duration=$(DURATION)
 
-# make stored RELEASE=v1.2.3: what this build stores, for the tests of all later ones to open.
+torture-netns:
+	$(SOAK_TEST) ./leattest -run 'TestNetworkNamespaces$$' -leat.torture-seed=$(SEED) -leat.torture-duration=$(DURATION)
+
+torture-power:
+	cd powertest && $(SOAK_TEST) . -run 'TestPower$$' -leat.power-seeds=$(SEEDS) -leat.power-seed=$(SEED) -leat.power-duration=$(DURATION)
+
+STOPPED ?= 30s
+torture-stopped:
+	$(SOAK_TEST) ./leattest -run 'TestStoppedProcesses$$' -leat.stopped=$(STOPPED)
+
+# Other targets.
+
+# make stored RELEASE=v1.2.3 writes the directories that all later versions must open.
 stored:
 	go test ./internal/compattest -run 'TestWriteDirectories$$' -v -leat.release=$(RELEASE)
 
-# make torture-netns SEED=1 DURATION=60s: nodes as processes in network namespaces.
-torture-netns:
-	go test ./leattest -run 'TestNetworkNamespaces$$' -v -timeout 0 -leat.torture-seed=$(SEED) -leat.torture-duration=$(DURATION)
-
-# make torture-power SEED=1 DURATION=60s: nodes as processes, on disks that forget what was not synced
-# when the power goes. A run that fails says how to repeat it.
-torture-power:
-	cd powertest && go test -run 'TestPower$$' -v -count=1 -timeout 0 . -leat.power-seeds=$(SEEDS) -leat.power-seed=$(SEED) -leat.power-duration=$(DURATION)
-
-# make torture-stopped STOPPED=2m: nodes as processes, each stopped for so long.
-STOPPED ?= 30s
-torture-stopped:
-	go test ./leattest -run 'TestStoppedProcesses$$' -v -timeout 0 -leat.stopped=$(STOPPED)
-
 # make bench BENCH=Produce BENCHTIME=5s
+BENCH ?= .
+BENCHTIME ?= 1s
 bench:
 	cd bench && go test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -timeout 0 ./...
 
-# Rewrites the listing of the exported API after a change of it that is meant.
+# Rewrites docs/api.txt after an intended change of the exported API.
 api:
 	go test ./internal/apitest -update
