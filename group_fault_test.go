@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -229,9 +230,11 @@ func commitAndCrash(t *testing.T, opts ...GroupOption) {
 		require.LessOrEqual(t, rs[0].Offset, Offset(asked.Load()))
 		acked.Store(int64(rs[0].Offset))
 		polling, stop := context.WithCancel(within(t))
-		stopped := make(chan struct{})
+		stopped, committed := make(chan struct{}), make(chan struct{})
+		first := sync.OnceFunc(func() { close(committed) })
 		go func() {
 			defer close(stopped)
+			defer first()
 			for polling.Err() == nil {
 				g.Mark(rs...)
 				at := int64(rs[0].Offset) + 1
@@ -241,6 +244,7 @@ func commitAndCrash(t *testing.T, opts ...GroupOption) {
 					return
 				}
 				acked.Store(at)
+				first()
 				if rs, err = g.Poll(polling, 1); err != nil {
 					if polling.Err() == nil { // else it was told to stop, or has read all there is
 						t.Error(err)
@@ -249,6 +253,7 @@ func commitAndCrash(t *testing.T, opts ...GroupOption) {
 				}
 			}
 		}()
+		<-committed
 		time.Sleep(time.Duration(rng.IntN(4000)) * time.Microsecond) // any moment will do
 		sure := acked.Load()
 		crashed := fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * rng.IntN(3), RNG: rng})
@@ -265,7 +270,7 @@ func commitAndCrash(t *testing.T, opts ...GroupOption) {
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, offsets[tp].Offset, Offset(acked.Load()))
 	require.LessOrEqual(t, offsets[tp].Offset, Offset(asked.Load()))
-	require.Greater(t, asked.Load(), int64(rounds))
+	require.GreaterOrEqual(t, acked.Load(), int64(rounds))
 }
 
 // Members on other nodes look for a coordinator again, whatever kept this one from answering.

@@ -27,6 +27,7 @@ var (
 // TestModel drives a Log with random operations, reopens it and takes the power
 // away, and compares all of it with a plain model in memory.
 func TestModel(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	seed := cmp.Or(*modelSeed, testenv.Seed())
 	for run := range uint64(*modelRuns) {

@@ -457,13 +457,7 @@ func (b *shutdownBank) finish(l *leat.Log) {
 	defer all.Wait()
 	defer cancel()
 	for _, kind := range []string{"rows", "blind"} {
-		all.Go(func() {
-			err := leat.ErrGroupNotAvailable // which a slow machine causes
-			for errors.Is(err, leat.ErrGroupNotAvailable) {
-				err = b.process(ctx, l, kind, func() {})
-			}
-			assert.ErrorIs(b.t, err, context.Canceled)
-		})
+		all.Go(func() { assert.ErrorIs(b.t, b.process(ctx, l, kind, func() {}), context.Canceled) })
 	}
 	for deadline := time.Now().Add(3 * shutdownHang); ; time.Sleep(50 * time.Millisecond) {
 		journal := b.readValues(l, "journal")

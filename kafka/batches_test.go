@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/kafkatest"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -37,6 +38,7 @@ func sealed(t testing.TB, codec recordbatch.Codec, n int, change func(b []byte))
 }
 
 func TestBadBatches(t *testing.T) {
+	testenv.Sequential(t)
 	log := leattest.New(t)
 	const maxMessage = 6 << 20 // 100 MiB of zeros are 4.7 MiB for snappy
 	topic, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 2, MaxMessageBytes: maxMessage})

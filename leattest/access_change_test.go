@@ -14,11 +14,13 @@ import (
 	"github.com/leatlog/leat/internal/accessadmin"
 	"github.com/leatlog/leat/internal/alloctest"
 	"github.com/leatlog/leat/internal/kafkatest"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // A change of one user, ACL or quota allocates about as much beside 20,000 ACLs as beside none. The ACLs
 // are on one resource, so a cluster also raises its metadata version for their extension segments.
 func TestAccessChangeCostIsIndependentOfSize(t *testing.T) {
+	testenv.Sequential(t)
 	for name, connect := range map[string]func(t *testing.T) *kgo.Client{
 		"standalone": func(t *testing.T) *kgo.Client { return kafkatest.Client(t, ServeKafka(t, New(t))) },
 		"cluster": func(t *testing.T) *kgo.Client {

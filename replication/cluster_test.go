@@ -212,7 +212,7 @@ func (c *cluster) add(v uint64) uint64 {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
 	defer cancel()
-	for {
+	for ; ; time.Sleep(10 * time.Millisecond) {
 		got, err := c.metaLeader().meta.Propose(ctx, binary.BigEndian.AppendUint64(nil, v))
 		if err == nil {
 			return binary.BigEndian.Uint64(got)

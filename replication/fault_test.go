@@ -94,7 +94,7 @@ func TestFailedDiskTakesItsNodeOut(t *testing.T) {
 				broken.data = nil // of no use any more
 				// What it still answers must be true, and it ends with an error.
 				n := 10
-				for {
+				for ; ; time.Sleep(time.Millisecond) {
 					p, err := shard.Append(AppendCommand{Partition: 100, Epoch: 1, NowMillis: 1, Batch: batchOf(t, 7, int32(n), "x")})
 					if err == nil {
 						_, err = p.Wait(t.Context())

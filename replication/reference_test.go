@@ -334,6 +334,7 @@ func (p *pair) compare() {
 // The Raft log in the store reads back what dragonboat's own does, after any
 // history.
 func TestLogReadsBackLikeTan(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	for seed := range testenv.Size[uint64](1, 10) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {

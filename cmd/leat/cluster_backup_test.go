@@ -195,7 +195,7 @@ func TestClusterBackupAmidUpdates(t *testing.T) {
 		assert.ErrorIs(t, err, context.Canceled)
 	})
 	<-begun
-	for range 5 {
+	for range testenv.Size(2, 5) {
 		dir := filepath.Join(t.TempDir(), "copy")
 		require.Empty(t, parse[backedUp](t, in("", "cluster", "backup", dir, "--json")).Warnings)
 		copied, err := leat.Open(t.Context(), leat.Config{Dir: dir})

@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
+
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // configIn returns what serve makes of a config file and flags.
@@ -182,6 +184,7 @@ func TestConfigFileErrors(t *testing.T) {
 
 // Files of the largest size, in the shapes that cost the most, take linear time and get short errors.
 func TestConfigFileLarge(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	fill := func(head, format string) string {
 		var text strings.Builder

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 type brokerConfig struct{ name, byDefault, restrictive string }
@@ -35,6 +37,7 @@ func effectOf(t *testing.T, text string) (effect serveConfig, unused []string, e
 // With Kafka's default, no property stops the broker. With a value that restricts access, under any
 // prefix, it changes the configuration or fails by name, unless Kafka would not read it either.
 func TestConfigEveryBrokerProperty(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	const base = `listeners=SASL_SSL://127.0.0.1:9092
 ssl.keystore.type=PEM

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/batchtest"
 	"github.com/leatlog/leat/internal/kafkatest"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -35,6 +36,7 @@ func produceBatch(t *testing.T, addr, topic string, partition int32, batch []byt
 
 // Whatever makes records large once decoded, and whatever the codec, a batch over the limit is an error.
 func TestConsumeRejectsBatchOverBudget(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	addr := leattest.ServeKafka(t, newLog(t))
 	for _, codec := range []recordbatch.Codec{recordbatch.Gzip, recordbatch.Snappy, recordbatch.LZ4, recordbatch.Zstd} {
@@ -57,6 +59,7 @@ func TestConsumeRejectsBatchOverBudget(t *testing.T) {
 
 // One small response decodes to more than the budget. It is decoded in pieces, and nothing is lost.
 func TestConsumeDecodesResponseInPieces(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	const partitions, batches, batchBytes = 2, 8, 8 << 20
 	addr := leattest.ServeKafka(t, newLog(t))

@@ -10,12 +10,14 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/accesstest"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/raftmeta"
 )
 
 // A book that follows random changes equals one that reads the store from scratch, and the rules that it
 // returned earlier do not change.
 func TestBookFollowsChanges(t *testing.T) {
+	testenv.Sequential(t)
 	quotas := func(b *access.Book) map[access.QuotaEntity]access.Limits {
 		all := make(map[access.QuotaEntity]access.Limits)
 		for e, limits := range b.Quotas().All {

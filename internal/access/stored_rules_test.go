@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/accesstest"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -63,6 +64,7 @@ func TestRulesAreStored(t *testing.T) {
 }
 
 func TestAddRulesRefuses(t *testing.T) {
+	testenv.Sequential(t)
 	b := access.NewBook(new(accesstest.Store))
 	errs := b.AddRules(t.Context(), []access.Rule{rule(t, "topic:a", "ann", "read"), {}, rule(t, "topic:b", "ann", "read")})
 	require.NoError(t, errs[0])
@@ -121,6 +123,7 @@ func TestRulesThatKafkaStores(t *testing.T) {
 
 // No segment exceeds what package raftmeta accepts for a resource.
 func TestRulesFitACluster(t *testing.T) {
+	testenv.Sequential(t)
 	s := new(accesstest.Store)
 	var many []access.Rule
 	for i := range 1500 {

@@ -30,6 +30,7 @@ func (l *log) grow(t testing.TB) {
 // TestRunKilledAtEveryWrite: whenever the process or the power goes, the directory is the last copy or the new one,
 // and the next Run makes it whole.
 func TestRunKilledAtEveryWrite(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	for _, unsynced := range []int{0, 100} {
 		t.Run(fmt.Sprintf("%d%% of what is not synced stays", unsynced), func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 var errNotStarted = errors.New("connection refused")
@@ -60,6 +61,7 @@ func (p peerState) greeting(m member, founders []member, seeds map[uint64]string
 // TestBootstrapWithEmptyDirectory enumerates what a node with an empty directory can find. The decision keeps no
 // state between attempts, so the sets of started peers cover every start order.
 func TestBootstrapWithEmptyDirectory(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	states := []peerState{{dirIntact, "down"}, {dirEmpty, "down"}, {dirEmpty, "starting"}, {dirUnused, "starting"}}
 	for _, dir := range []directoryKind{dirIntact, dirStale, dirForeign} {

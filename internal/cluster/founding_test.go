@@ -193,7 +193,7 @@ func TestLogBecomesACluster(t *testing.T) {
 			require.Equal(t, before, hadBy(ctx, t, c.Node(id)), "node %d", id)
 		}
 		at, err := int64(-1), error(kerr.NotLeaderForPartition)
-		for errors.Is(err, kerr.NotLeaderForPartition) { // the lead may be on its way to another node
+		for ; errors.Is(err, kerr.NotLeaderForPartition); time.Sleep(10 * time.Millisecond) { // the lead may be on its way to another node
 			conn, derr := c.Dial(ctx, "", c.ClientAddrs()[c.Leader("plain", 1)-1])
 			require.NoError(t, derr)
 			at, err = retry.send(t, conn)

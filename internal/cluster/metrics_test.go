@@ -76,7 +76,7 @@ func TestMetrics(t *testing.T) {
 		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()[0]), kgo.Dialer(c.Dial), kgo.RecordRetries(1))
 		require.NoError(t, err)
 		defer client.Close()
-		for err = kerr.NotLeaderForPartition; errors.Is(err, kerr.NotLeaderForPartition); { // which may have changed just now
+		for err = kerr.NotLeaderForPartition; errors.Is(err, kerr.NotLeaderForPartition); time.Sleep(10 * time.Millisecond) { // which may have changed just now
 			err = client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr()
 		}
 		require.ErrorIs(t, err, kerr.NotEnoughReplicas)

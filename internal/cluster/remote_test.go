@@ -185,12 +185,13 @@ func TestRemoteOffsetForTimeDuringAppends(t *testing.T) {
 		defer producing.Wait()
 		producing.Go(func() {
 			for i := range int64(300) {
+				time.Sleep(time.Millisecond)
 				next.Store(i)
 				_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Timestamp: began.Add(time.Duration(i) * time.Millisecond)})
 				assert.NoError(t, err)
 			}
 		})
-		for next.Load() < 299 {
+		for ; next.Load() < 299; time.Sleep(time.Millisecond) { // at the same instants as the producer
 			i := next.Load()
 			at, _, err := part.OffsetForTime(t.Context(), began.Add(time.Duration(i)*time.Millisecond))
 			require.NoError(t, err)

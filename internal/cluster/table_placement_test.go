@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -31,7 +32,7 @@ func TestMisplacedRowsOverNodes(t *testing.T) {
 		h, err := recordbatch.ParseHeader(batch)
 		require.NoError(t, err)
 		for id := 1; id <= c.Len(); id++ {
-			for stored := false; !stored; { // the leader may change
+			for stored := false; !stored; time.Sleep(10 * time.Millisecond) { // the leader may change
 				require.NoError(t, ctx.Err())
 				leader := c.Leader("t", wrong)
 				a := &engine.Append{Append: store.Append{Batch: batch, Header: h}, To: c.partition(leader, "t", wrong)}

@@ -232,11 +232,7 @@ func TestCountsOverNodes(t *testing.T) {
 					n, _ := strconv.Atoi(string(count)) // 0 before the first
 					return tx.Put(table, r.Value, strconv.AppendInt(nil, int64(n+1), 10))
 				}
-				err := leat.ErrGroupNotAvailable // which a slow machine causes
-				for errors.Is(err, leat.ErrGroupNotAvailable) {
-					err = c.Node(id).Process(ctx, "counters", []string{"in"}, increment)
-				}
-				if !errors.Is(err, context.Canceled) {
+				if err := c.Node(id).Process(ctx, "counters", []string{"in"}, increment); !errors.Is(err, context.Canceled) {
 					t.Errorf("node %d: %v", id, err)
 				}
 			})

@@ -285,7 +285,7 @@ func TestCommitsWhileCoordinatorMoves(t *testing.T) {
 				case <-stop:
 					done <- nil
 					return
-				default:
+				case <-time.After(5 * time.Millisecond):
 				}
 			}
 		}()

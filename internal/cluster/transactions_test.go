@@ -151,7 +151,7 @@ func TestTransactionsOutliveNodes(t *testing.T) {
 					select {
 					case <-stop:
 						return
-					default:
+					case <-time.After(10 * time.Millisecond):
 						w.write(ctx, c, i, n, partitions)
 					}
 				}

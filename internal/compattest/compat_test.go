@@ -17,6 +17,7 @@ func TestMain(m *testing.M) { testenv.Main(m) }
 // TestDirectoriesOfReleases opens what each release has stored. It holds all that the
 // release has said, takes more, and holds both when it is opened again.
 func TestDirectoriesOfReleases(t *testing.T) {
+	testenv.Sequential(t)
 	archives, err := filepath.Glob("testdata/*/*.tar.zst")
 	if err != nil || len(archives) == 0 {
 		t.Fatalf("there are no directories: %v", err)
@@ -45,6 +46,7 @@ func TestDirectoriesOfReleases(t *testing.T) {
 
 // TestDirectoriesOfReleasesBecomeNodes opens standalone directories and backups as the first node of a cluster.
 func TestDirectoriesOfReleasesBecomeNodes(t *testing.T) {
+	testenv.Sequential(t)
 	archives, err := filepath.Glob("testdata/*/*.tar.zst")
 	if err != nil || len(archives) == 0 {
 		t.Fatalf("there are no directories: %v", err)

@@ -117,7 +117,7 @@ func readPartition(ctx context.Context, t testing.TB, l *leat.Log, topic string,
 	})
 	c, err := l.NewConsumer(leat.Assign(topic, number), bounds)
 	// It waits some seconds for a leader, in which a busy machine may elect none.
-	for electing := new(leat.LeaderError); errors.As(err, &electing) && ctx.Err() == nil; {
+	for electing := new(leat.LeaderError); errors.As(err, &electing) && ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 		c, err = l.NewConsumer(leat.Assign(topic, number), bounds)
 	}
 	if err != nil {

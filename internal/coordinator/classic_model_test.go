@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // validClassic checks what holds between the fields of a classic group.
@@ -106,6 +107,7 @@ type classicModel struct {
 // member, the state is what a replay gives, every request is answered, and all comes
 // to rest when it is quiet.
 func TestClassicModel(t *testing.T) {
+	testenv.Sequential(t)
 	synctest.Test(t, func(t *testing.T) { rapid.Check(bubble{t}, runClassicModel) })
 }
 

@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // mixedActor is a consumer of either protocol, as it sees itself.
@@ -72,6 +73,7 @@ const mixedPartitions = 6
 // state is what a replay gives, and when it is quiet all is read, in the form that those
 // who are left want.
 func TestMixedModel(t *testing.T) {
+	testenv.Sequential(t)
 	synctest.Test(t, func(t *testing.T) { rapid.Check(bubble{t}, runMixedModel) })
 }
 

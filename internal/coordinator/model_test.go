@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // dump prints what is durable of a state, and what is derived from it.
@@ -210,6 +211,7 @@ type model struct {
 // owner at most per partition and moment, nothing committed by a stale member,
 // the state is what a replay gives, and all comes to rest when it is quiet.
 func TestModel(t *testing.T) {
+	testenv.Sequential(t)
 	rapid.Check(t, runModel)
 }
 

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // snippet is a block of Go in a Markdown file.
@@ -103,6 +105,7 @@ func fragmentsFile(fragments []snippet) string {
 // program is run, in an empty directory, and prints what the text block behind it
 // says. Others are functions, or bodies of them.
 func TestSnippets(t *testing.T) {
+	testenv.Sequential(t)
 	absolute, err := filepath.Abs(root)
 	if err != nil {
 		t.Fatal(err)

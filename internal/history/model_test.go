@@ -11,6 +11,8 @@ import (
 
 	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/testenv"
 )
 
 // TestOutOfOrderIsPorcupine compares the check by offsets with the model checker
@@ -225,6 +227,7 @@ func TestRightHistories(t *testing.T) {
 
 // TestWrongHistories breaks right histories in one place each.
 func TestWrongHistories(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	same := func(r []Record) []Record { return r }
 	for _, tt := range []struct {
@@ -314,6 +317,7 @@ func TestWrongHistories(t *testing.T) {
 
 // TestManyOps sees that a long history is checked in pieces and soon.
 func TestManyOps(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	h := New(1)
 	s := script{h}

@@ -205,6 +205,7 @@ var errWrongData = errors.New("wrong data, or a hole in the history, and no erro
 // process that was killed may end early, which cannot be told from a write that
 // the kill interrupted.
 func TestDamagedFiles(t *testing.T) {
+	testenv.Sequential(t)
 	for _, closed := range []bool{true, false} {
 		t.Run(fmt.Sprintf("closed=%v", closed), func(t *testing.T) {
 			t.Parallel()

@@ -49,6 +49,7 @@ func manyTopics(t *testing.T, n int) (files, map[base.PartitionID][]string) {
 // suffers, and the store tells which; the others are whole and take writes. It can be removed,
 // and its space comes back with the damaged file.
 func TestDamageIsContained(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	partitions := testenv.Size(2, 4)
 	whole, want := manyTopics(t, partitions)
@@ -144,6 +145,7 @@ func testDamage(t *testing.T, fs FS, damaged string, want map[base.PartitionID][
 // TestDamageTakesNoProcessor: what Pebble tries again and again it does in pauses. In the
 // bubble the clock moves on only while nothing runs.
 func TestDamageTakesNoProcessor(t *testing.T) {
+	testenv.Sequential(t)
 	whole, want := manyTopics(t, 3)
 	tables := slices.DeleteFunc(slices.Sorted(maps.Keys(whole)), func(name string) bool { return !isTable(name) })
 	for _, name := range tables[:testenv.Size(1, len(tables))] {

@@ -22,6 +22,7 @@ import (
 // with a log to replay. Open gives an error and nothing else, the next one has
 // all that was acknowledged.
 func TestOpenFaults(t *testing.T) {
+	testenv.Sequential(t)
 	for _, once := range []bool{false, true} {
 		t.Run(fmt.Sprintf("once=%v", once), func(t *testing.T) {
 			t.Parallel()

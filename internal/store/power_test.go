@@ -77,6 +77,7 @@ func (quiet) Infof(string, ...any) {}
 // TestPowerLossAtDirectorySyncs ends Open, Close and Checkpoint at each sync of a directory.
 // What is left opens, with all that was there.
 func TestPowerLossAtDirectorySyncs(t *testing.T) {
+	testenv.Sequential(t)
 	disk := faultdisk.NewMem()
 	rng := rand.New(rand.NewPCG(1, 2))
 	var a acks

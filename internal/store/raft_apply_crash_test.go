@@ -46,6 +46,7 @@ func TestAppliedThatRegressedIsRefused(t *testing.T) {
 // TestApplyCrash: what is applied is lost as a suffix only, and applied again it
 // gets the same offsets.
 func TestApplyCrash(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	for percent := 0; percent <= 100; percent += 50 {
 		for seed := range testenv.Size[uint64](2, 20) {

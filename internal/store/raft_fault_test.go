@@ -287,6 +287,7 @@ func TestCrashUnderRaftLoad(t *testing.T) {
 
 // TestImportOnAFailingDisk: an import that the disk ends is one to repeat.
 func TestImportOnAFailingDisk(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	source := openMem(t, NewMemFS())
 	r := newReplica(t, source, 16)

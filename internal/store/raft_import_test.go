@@ -229,6 +229,7 @@ func stagedNames(t testing.TB, s *Store) []string {
 // TestInterruptedStaging: wherever a stream ends too early, the shard is what it was,
 // now and after a crash, and nothing is left.
 func TestInterruptedStaging(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	source := openMem(t, NewMemFS())
 	r := filledShard(t, source)
@@ -289,6 +290,7 @@ func TestInterruptedStaging(t *testing.T) {
 // it had, or says that it has nothing, or has all that is new; and the installation
 // can be repeated from what was staged.
 func TestInterruptedInstall(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	source := openMem(t, NewMemFS())
 	r := filledShard(t, source)

@@ -204,6 +204,7 @@ func TestRowViewsOfReplicas(t *testing.T) {
 
 // TestDamagedImportOfATable: no flipped bit goes unnoticed, and none panics.
 func TestDamagedImportOfATable(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	source := openMem(t, NewMemFS())
 	r := newReplica(t, source, 16)

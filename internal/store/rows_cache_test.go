@@ -14,6 +14,7 @@ import (
 // TestRowCacheModel: who looks as of a clock gets what the database has then, or nothing, whenever what was
 // read before comes into the cache.
 func TestRowCacheModel(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	for seed := range uint64(testenv.Size(6, 30)) {
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -95,6 +96,7 @@ func TestRowCacheModel(t *testing.T) {
 
 // TestRowCacheKeepsWhatIsUsed: rows that are asked for again stay when others come.
 func TestRowCacheKeepsWhatIsUsed(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	var c rowCache
 	c.init(4*rowShards*rowChunkBytes, func(int) {})

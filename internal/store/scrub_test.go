@@ -36,6 +36,7 @@ func scrubFor(t *testing.T, fs FS, o ScrubOptions, d time.Duration) ([]Damage, i
 
 // TestScrub damages one file after the other, and has it found while nobody reads.
 func TestScrub(t *testing.T) {
+	testenv.Sequential(t)
 	partitions := testenv.Size(2, 4)
 	whole, _ := manyTopics(t, partitions)
 	tried := 0

@@ -75,6 +75,7 @@ func batchTimes(t testing.TB, p *Partition) (out []batchTime) {
 // TestTimesAreThoseOfWhatIsThere asks for times of a partition from which things go, with some
 // timestamps from the future, and compares with a look at every batch.
 func TestTimesAreThoseOfWhatIsThere(t *testing.T) {
+	testenv.Sequential(t)
 	for seed := range testenv.Size[uint64](3, 30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

@@ -201,6 +201,7 @@ func TestReclaimWhereTablesCannotBeRead(t *testing.T) {
 // TestCrashAtAnyWrite takes the power before each write of a history in which files of the
 // value log come, are moved and go, and a checkpoint is made.
 func TestCrashAtAnyWrite(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	type crash struct {
 		disk *faultdisk.Mem

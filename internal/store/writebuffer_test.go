@@ -16,6 +16,7 @@ import (
 // TestTableBufferWritesEverythingInOrder compares a buffered file with what was
 // written to it, looking at it in between.
 func TestTableBufferWritesEverythingInOrder(t *testing.T) {
+	testenv.Sequential(t)
 	rng := rand.New(rand.NewPCG(1, 1))
 	fs := tableBufferFS{vfs.NewMem()}
 	f, err := fs.Create("000001.blob", vfs.WriteCategoryUnspecified)

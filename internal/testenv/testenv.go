@@ -60,6 +60,15 @@ func SoakOnly(t testing.TB, reason string) {
 	}
 }
 
+// Sequential marks a slow test that calls the code under test from one goroutine. The gate runs it
+// only without the race detector, which makes it about seven times slower and has little to find.
+func Sequential(t testing.TB) {
+	t.Helper()
+	if raceDetector && !Soak() {
+		t.Skipf("sequential; needs %s=1 under the race detector", soakEnv)
+	}
+}
+
 // Size returns the value for the current level.
 func Size[T any](gate, soak T) T {
 	if Soak() {
