@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -99,22 +100,24 @@ func TestRefusedRecordsWaitForCallbacks(t *testing.T) {
 
 // A ProduceSync leaves an fsync that hangs when its context ends.
 func TestProduceSyncLeavesAHangingDisk(t *testing.T) {
-	disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
-	l := openTest(t, Config{fs: disk})
-	mustTopic(t, l, "t", TopicConfig{})
-	p, err := l.NewProducer()
-	require.NoError(t, err)
-	free := sync.OnceFunc(func() { close(disk.hold) })
-	defer free()
-	disk.holding.Store(true)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-	defer cancel()
-	_, err = p.ProduceSync(ctx, Record{Topic: "t", Value: []byte("first")})
-	require.ErrorIs(t, err, context.DeadlineExceeded)
-	free()
-	m, err := p.ProduceSync(t.Context(), Record{Topic: "t", Value: []byte("second")})
-	require.NoError(t, err)
-	require.Equal(t, Offset(1), m[0].Offset, "what was taken is stored")
+	synctest.Test(t, func(t *testing.T) {
+		disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
+		l := openTest(t, Config{fs: disk})
+		mustTopic(t, l, "t", TopicConfig{})
+		p, err := l.NewProducer()
+		require.NoError(t, err)
+		free := sync.OnceFunc(func() { close(disk.hold) })
+		defer free()
+		disk.holding.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		defer cancel()
+		_, err = p.ProduceSync(ctx, Record{Topic: "t", Value: []byte("first")})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		free()
+		m, err := p.ProduceSync(t.Context(), Record{Topic: "t", Value: []byte("second")})
+		require.NoError(t, err)
+		require.Equal(t, Offset(1), m[0].Offset, "what was taken is stored")
+	})
 }
 
 // An acknowledgement that does not wait for the fsync shows nothing to readers.

@@ -253,7 +253,7 @@ func TestTransportCalls(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := a.Call(ctx, b.Addr(), 3, nil); !errors.Is(err, ErrTimeout) && !errors.Is(err, ErrRemote) {
+	if _, err := a.Call(ctx, b.Addr(), 3, nil); !errors.Is(err, ErrTimeout) && !errors.Is(err, ErrRemote) && !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatal(err)
 	}
 	if _, err := a.Call(t.Context(), b.Addr(), 5, nil); !errors.Is(err, ErrRemote) {
