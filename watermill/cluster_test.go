@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/testenv"
 	"github.com/leatlog/leat/leattest"
 	leatwatermill "github.com/leatlog/leat/watermill"
 )
@@ -81,9 +82,8 @@ func TestCluster(t *testing.T) {
 
 // TestGroupOnNodes runs Watermill's tests with publishers and subscribers on all nodes of a cluster.
 func TestGroupOnNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
-		universal(t, tests.Features{ConsumerGroups: true, ExactlyOnceDelivery: true, GuaranteedOrder: true, ForceShort: true},
-			leatwatermill.PublisherConfig{Key: byPayload}, leatwatermill.SubscriberConfig{Group: "test"}, c.Node(1), c.Node(2), c.Node(3))
-	})
+	testenv.SoakOnly(t, "Watermill's suite has subtests, so the cluster uses the real clock")
+	c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
+	universal(t, tests.Features{ConsumerGroups: true, ExactlyOnceDelivery: true, GuaranteedOrder: true, ForceShort: true},
+		leatwatermill.PublisherConfig{Key: byPayload}, leatwatermill.SubscriberConfig{Group: "test"}, c.Node(1), c.Node(2), c.Node(3))
 }
