@@ -39,5 +39,9 @@ fuzz() {
 }
 export -f fuzz
 
-xargs -r -L 1 -P "$jobs" bash -euo pipefail -c 'fuzz "$@"' fuzz <<<"$targets"
+# The first target runs alone, so that the jobs do not all compile the instrumented dependencies.
+status=0
+head -n 1 <<<"$targets" | xargs -L 1 bash -euo pipefail -c 'fuzz "$@"' fuzz || status=$?
+tail -n +2 <<<"$targets" | xargs -r -L 1 -P "$jobs" bash -euo pipefail -c 'fuzz "$@"' fuzz || status=$?
 echo "fuzz: $(wc -l <<<"$targets") targets"
+exit "$status"
