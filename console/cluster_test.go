@@ -45,7 +45,7 @@ func TestCluster(t *testing.T) {
 		_, body = v.send("cluster", "node", "3", "action", "keep")
 		require.NotContains(t, words(body), "draining,")
 
-		// Who logs in reads what other nodes lead by his own rights.
+		// A logged-in user reads partitions that other nodes lead, under that user's ACLs.
 		user := visitInMemory(t, newConsole(t, nodes.Node(2), console.Login(access)))
 		_, body = user.send("login", "user", "root", "password", "secret")
 		require.Contains(t, words(body), "root Log out")

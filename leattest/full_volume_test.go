@@ -65,7 +65,7 @@ func (v *volumeCluster) produce(node int, topic string, size int) *leat.DiskFull
 			require.Equal(v.t, clusterDir, full.Dir)
 			return full
 		}
-		if !errors.Is(err, leat.ErrDeliveryTimeout) { // a slow machine
+		if !errors.Is(err, leat.ErrDeliveryTimeout) {
 			break
 		}
 	}

@@ -34,7 +34,7 @@ type connection struct {
 	flags   *pflag.FlagSet // that say what was given
 	timeout time.Duration  // of what is asked, more than 0
 
-	// dial replaces the operating system's network in tests.
+	// dial replaces the operating system's network in tests. It cannot be combined with TLS.
 	dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 

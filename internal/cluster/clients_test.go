@@ -94,7 +94,7 @@ func TestClientsAreAlwaysToldALeader(t *testing.T) {
 		}
 		require.NoError(t, c.nodes[1].AddPartitions(t.Context(), first.id, func(int) (int, error) { return 24, nil }))
 
-		for moves := 0; moves == 0; { // on a busy machine no replica may take the lead in time
+		for moves := 0; moves == 0; { // a transfer can lose against the return to the preferred leader
 			for _, node := range c.nodes {
 				for _, sh := range node.shards.all() {
 					for _, r := range node.machine.Image().Shard(sh.id).Replicas {

@@ -63,7 +63,7 @@ func TestNewsBeforeTheWatchAreTold(t *testing.T) {
 		join("first") // the partition of the group is loaded now, and leaders are settled
 
 		h := c.host.(*testHost)
-		h.mu.Lock() // who watches has to ask for the coordinator first
+		h.mu.Lock() // blocks the watcher, which must get the coordinator first
 		news, stop := groups{c}.Watch("g", "first")
 		defer stop()
 		join("second")

@@ -76,7 +76,7 @@ func TestJoinDrainRemove(t *testing.T) {
 			require.Len(t, readAll(t, c.Node(id), "t", sent), sent)
 		}
 
-		// A removed node is refused for good.
+		// A removed node is rejected permanently.
 		one := again.node(func(cfg *leat.ClusterConfig) {
 			cfg.NodeID, cfg.Join, cfg.Insecure = 1, false, true
 			cfg.RaftAddr, cfg.ClientAddr = cfg.Seeds[1], c.ClientAddrs()[0]

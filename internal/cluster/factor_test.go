@@ -82,7 +82,7 @@ func TestGrowsFromOne(t *testing.T) {
 		select {
 		case <-warning.said:
 		case <-ctx.Done():
-			t.Fatal("nobody is told")
+			t.Fatal("no notification arrived")
 		}
 		require.NoError(t, c.Node(3).SetDefaultReplicationFactor(ctx, 3)) // while shards move there
 		_, err = c.Node(2).CreateTopic(ctx, "new", leat.TopicConfig{})

@@ -64,7 +64,7 @@ func TestTLS(t *testing.T) {
 			}
 			send()
 		}
-		for i := range now { // each shows a certificate of the other, and all connect anew
+		for i := range now { // each node presents a certificate of the other authority, and all reconnect
 			cfg := second.Config(t, named)
 			cfg.RootCAs = both
 			now[i].Store(cfg)

@@ -20,7 +20,7 @@ func TestTopicsFromAllNodes(t *testing.T) {
 		c := leattest.NewCluster(t, 3)
 		ctx := t.Context()
 		for round := range 3 {
-			// One creates it, the others are told so and can use it.
+			// One node creates the topic; the others learn that it exists and can use it.
 			for _, err := range onAll(c, func(_ int, l *leat.Log) error {
 				if _, err := l.CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 2}); err != nil && !errors.Is(err, leat.ErrTopicExists) {
 					return err

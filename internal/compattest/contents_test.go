@@ -116,7 +116,7 @@ func readPartition(ctx context.Context, t testing.TB, l *leat.Log, topic string,
 		return low, err
 	})
 	c, err := l.NewConsumer(leat.Assign(topic, number), bounds)
-	// It waits some seconds for a leader, in which a busy machine may elect none.
+	// NewConsumer waits some seconds for a leader, and an election can take longer.
 	for electing := new(leat.LeaderError); errors.As(err, &electing) && ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 		c, err = l.NewConsumer(leat.Assign(topic, number), bounds)
 	}

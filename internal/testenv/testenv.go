@@ -28,7 +28,8 @@ const (
 )
 
 // Main runs a package's tests with rapid's seed set to Seed, unless -rapid.seed is given. It fails
-// if the tests leave goroutines behind, and it does not return.
+// if the tests leave goroutines behind, and it does not return. It also raises the default of -parallel,
+// and in the gate it limits the heap.
 func Main(m *testing.M, leaks ...goleak.Option) {
 	setDefault("test.parallel", parallelTests)
 	if f := flag.Lookup("rapid.seed"); f != nil && f.DefValue == "0" {
@@ -49,7 +50,7 @@ func setDefault(name string, value any) {
 	}
 }
 
-// Soak reports whether the tests run as part of the soak.
+// Soak reports whether LEAT_SOAK is set, to any value but the empty one.
 func Soak() bool { return os.Getenv(soakEnv) != "" }
 
 // SoakOnly skips the test in the gate. The reason says why the test is slow or depends on chance.
