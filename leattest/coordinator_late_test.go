@@ -42,20 +42,24 @@ func coordinatedPartition(t *testing.T, c *Cluster) int32 {
 	return int32('a') % int32(offsets.NumPartitions()) // as Kafka finds it
 }
 
-// preferredCoordinator gives the group a to the node that is to coordinate it if it can.
+// preferredCoordinator moves the coordinator of group a to its preferred replica, and returns that node.
 func preferredCoordinator(t *testing.T, c *Cluster) int {
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
 	require.NoError(t, err)
 	defer client.Close()
-	topic := kmsg.NewElectLeadersRequestTopic()
-	topic.Topic, topic.Partitions = "__consumer_offsets", []int32{coordinatedPartition(t, c)}
+	partition := coordinatedPartition(t, c)
+	metadata, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("__consumer_offsets")}}}).RequestWith(t.Context(), client)
+	require.NoError(t, err)
+	preferred := int(metadata.Topics[0].Partitions[partition].Replicas[0])
+
 	req := kmsg.NewPtrElectLeadersRequest()
-	req.Topics, req.TimeoutMillis = []kmsg.ElectLeadersRequestTopic{topic}, 1000
+	req.Topics, req.TimeoutMillis = []kmsg.ElectLeadersRequestTopic{{Topic: "__consumer_offsets", Partitions: []int32{partition}}}, 1000
 	require.Eventually(t, func() bool {
-		resp, err := req.RequestWith(t.Context(), client)
-		return err == nil && len(resp.Topics) == 1 && resp.Topics[0].Partitions[0].ErrorCode == kerr.ElectionNotNeeded.Code
+		// The response is not enough: a node that has just rejoined may still consider itself the leader.
+		_, err := req.RequestWith(t.Context(), client)
+		return err == nil && c.Leader("__consumer_offsets", partition) == preferred
 	}, 30*time.Second, 10*time.Millisecond)
-	return c.Leader("__consumer_offsets", coordinatedPartition(t, c))
+	return preferred
 }
 
 // holdingNetwork keeps the first write that has a mark, and what follows it on the same
