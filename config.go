@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/testhooks"
 )
 
 // Clock is where a Log takes the time from. Tests bring their own, see package
@@ -106,7 +106,7 @@ type Config struct {
 
 	// Machine is for package leattest, which puts disks and networks of its own in
 	// place of the machine's. Programs leave it zero.
-	Machine seam.Machine
+	Machine testhooks.Machine
 
 	fs store.FS // nil: chosen by InMemory
 }

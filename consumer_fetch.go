@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/statelog"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/trouble"
 )
 
 // piece is what was read of one partition and is being handed out. A consumer
@@ -357,7 +357,7 @@ func (c *Consumer) decodeHeaders(r *recordbatch.Record) ([]Header, error) {
 
 // restsLocked reports whether a partition is not to be tried yet, and sees to it that it is
 // when its time has come.
-func (c *Consumer) restsLocked(r *trouble.Pace) bool {
+func (c *Consumer) restsLocked(r *statelog.Pace) bool {
 	left := r.Rests()
 	if left > 0 && (c.rest == 0 || left < c.rest) {
 		c.rest = left
@@ -369,7 +369,7 @@ func (c *Consumer) restsLocked(r *trouble.Pace) bool {
 // topic was deleted is one error, however many partitions it had.
 func (c *Consumer) tellLocked(p *assignedPartition, err error) bool {
 	if p.trouble == nil {
-		p.trouble = &trouble.Pace{}
+		p.trouble = &statelog.Pace{}
 	}
 	if errors.Is(err, ErrTopicDeleted) {
 		for _, q := range c.turns {

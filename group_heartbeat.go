@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/goroutine"
-	"github.com/leatlog/leat/internal/trouble"
+	"github.com/leatlog/leat/internal/statelog"
 )
 
 const (
@@ -212,7 +212,7 @@ func (g *ConsumerGroup) heartbeatTalking(ctx context.Context) error {
 		return err
 	}
 	g.state, g.epoch, g.full, g.trouble = memberJoined, resp.Epoch, false, nil
-	g.reported = trouble.Pace{}
+	g.reported = statelog.Pace{}
 	g.log.groups.working.Store(memberKey{g.group, g.id}, nil)
 	if joins {
 		g.lost = nil

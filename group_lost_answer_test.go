@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/testhooks"
 )
 
 // unsureLog stores what it is given, and says once that it does not know: as when the
@@ -32,7 +32,7 @@ func (u unsureLog) Append(ctx context.Context, records []coordinator.KV) error {
 
 // unsureCluster is a node that is its own cluster, and what makes its coordinator unsure once.
 func unsureCluster(t *testing.T) (*Log, *atomic.Bool) {
-	l, err := Open(t.Context(), Config{Dir: t.TempDir(), Machine: seam.Machine{Network: faultnet.New(1).Node("127.0.0.1")},
+	l, err := Open(t.Context(), Config{Dir: t.TempDir(), Machine: testhooks.Machine{Network: faultnet.New(1).Node("127.0.0.1")},
 		Cluster: nodeConfig("127.0.0.1:7001", "127.0.0.1:9092")})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, l.Close()) })

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/coordinator"
-	"github.com/leatlog/leat/internal/trouble"
+	"github.com/leatlog/leat/internal/statelog"
 )
 
 // settle does what is to be done between two records: it tells what went wrong,
@@ -24,7 +24,7 @@ func (g *ConsumerGroup) settle(ctx context.Context) error {
 	for g.pending.Swap(false) {
 		again, err := g.settleOnce(ctx)
 		if err == nil {
-			g.stuck = trouble.Pace{}
+			g.stuck = statelog.Pace{}
 			continue
 		}
 		g.pending.Store(true) // there may be more to do

@@ -21,8 +21,8 @@ import (
 	"github.com/leatlog/leat/internal/addrtest"
 	"github.com/leatlog/leat/internal/history"
 	"github.com/leatlog/leat/internal/procs"
-	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/testhooks"
 )
 
 // runNode is a child: a node of a cluster on the machine's disk and network. Its
@@ -44,7 +44,7 @@ func runNode(c *procs.Child) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	l, err := leat.Open(ctx, leat.Config{Dir: c.Args[1], Cluster: cluster, AutoCreateTopics: true, MemTableBytes: 1 << 20,
-		Machine: seam.Machine{ApartBytes: id % 2}})
+		Machine: testhooks.Machine{ApartBytes: id % 2}})
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/history"
 	"github.com/leatlog/leat/internal/procs"
-	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/testhooks"
 )
 
 // logEnv names a directory for what nodes log.
@@ -46,10 +46,10 @@ func runNode(c *procs.Child) error {
 	if err != nil {
 		return err
 	}
-	var opened seam.Node
+	var opened testhooks.Node
 	clients, raft := strings.Split(c.Args[3], ","), strings.Split(c.Args[4], ",")
 	cfg := leat.Config{Dir: c.Args[1], MemTableBytes: 1 << 20, TailCacheBytes: 1 << 20,
-		Machine: seam.Machine{ApartBytes: []int{0, 1, 200}[choice%3], RaftLogEntries: []int{0, 1000}[choice%2], Opened: func(n seam.Node) { opened = n }},
+		Machine: testhooks.Machine{ApartBytes: []int{0, 1, 200}[choice%3], RaftLogEntries: []int{0, 1000}[choice%2], Opened: func(n testhooks.Node) { opened = n }},
 		Groups:  leat.GroupsConfig{OffsetsPartitions: 2, SessionTimeout: 3 * time.Second, HeartbeatInterval: 300 * time.Millisecond, InitialRebalanceDelay: leat.AtOnce}}
 	if dir := os.Getenv(logEnv); dir != "" {
 		f, err := os.OpenFile(filepath.Join(dir, c.Args[0]+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -98,7 +98,7 @@ func runNode(c *procs.Child) error {
 
 // answer tells which shards there are, once each has all its replicas, or how far the node's replica of one is and
 // what it has.
-func answer(l *leat.Log, n seam.Node, question string) string {
+func answer(l *leat.Log, n testhooks.Node, question string) string {
 	if question == "shards" {
 		info, err := l.ClusterInfo(context.Background())
 		if err != nil {

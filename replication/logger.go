@@ -11,7 +11,7 @@ import (
 	"github.com/lni/dragonboat/v4/logger"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/trouble"
+	"github.com/leatlog/leat/internal/statelog"
 )
 
 // dragonboat's loggers belong to the process: its factory can be set once. Each
@@ -22,7 +22,7 @@ var raftLoggers loggers
 type loggers struct {
 	install sync.Once
 	mu      sync.Mutex
-	open    atomic.Pointer[[]*trouble.Log] // copied on write
+	open    atomic.Pointer[[]*statelog.Log] // copied on write
 }
 
 // add routes dragonboat's messages to a Node's logger until remove.
@@ -33,23 +33,23 @@ func (l *loggers) add(to *slog.Logger) {
 		defer func() { _ = recover() }()
 		logger.SetLoggerFactory(func(pkg string) logger.ILogger { return &raftLogger{all: l, pkg: pkg} })
 	})
-	told := trouble.New(to, base.SystemClock{})
-	l.change(func(open []*trouble.Log) []*trouble.Log { return append(open, told) })
+	told := statelog.New(to, base.SystemClock{})
+	l.change(func(open []*statelog.Log) []*statelog.Log { return append(open, told) })
 }
 
 func (l *loggers) remove(from *slog.Logger) {
-	l.change(func(open []*trouble.Log) []*trouble.Log {
-		if i := slices.IndexFunc(open, func(t *trouble.Log) bool { return t.Logger() == from }); i >= 0 {
+	l.change(func(open []*statelog.Log) []*statelog.Log {
+		if i := slices.IndexFunc(open, func(t *statelog.Log) bool { return t.Logger() == from }); i >= 0 {
 			open = slices.Delete(open, i, i+1)
 		}
 		return open
 	})
 }
 
-func (l *loggers) change(f func([]*trouble.Log) []*trouble.Log) {
+func (l *loggers) change(f func([]*statelog.Log) []*statelog.Log) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var open []*trouble.Log
+	var open []*statelog.Log
 	if p := l.open.Load(); p != nil {
 		open = slices.Clone(*p)
 	}

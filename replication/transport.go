@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/trouble"
+	"github.com/leatlog/leat/internal/statelog"
 )
 
 // timeouts are a Transport's; tests have shorter ones.
@@ -42,7 +42,7 @@ type Transport struct {
 	cfg       TransportConfig
 	timeouts  timeouts
 	logger    *slog.Logger
-	troubles  *trouble.Log // by address: a peer that cannot be reached
+	troubles  *statelog.Log // by address: a peer that cannot be reached
 	clusterID atomic.Pointer[string]
 	addr      atomic.Pointer[string] // RaftAddr, once it is known
 	sealed    atomic.Bool
@@ -75,7 +75,7 @@ func NewTransport(c TransportConfig) (*Transport, error) {
 		cfg:       c,
 		timeouts:  timeouts{dial: 5 * time.Second, idle: 5 * time.Minute, frame: 10 * time.Second},
 		logger:    c.Logger,
-		troubles:  trouble.New(c.Logger, c.Clock),
+		troubles:  statelog.New(c.Logger, c.Clock),
 		limiter:   newLimiter(c.Clock, c.SnapshotBytesPerSecond),
 		incoming:  newLimiter(c.Clock, 0),
 		transfers: transfers{clock: c.Clock},

@@ -9,14 +9,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/trouble"
+	"github.com/leatlog/leat/internal/statelog"
 )
 
 // What cannot be done is told once, and again if it could be done in between.
 func TestTellsWhatItCannotDo(t *testing.T) {
 	t.Parallel()
 	var logged bytes.Buffer // which this goroutine alone writes to
-	c := &Node{troubles: trouble.New(slog.New(slog.NewTextHandler(&logged, nil)), base.SystemClock{})}
+	c := &Node{troubles: statelog.New(slog.New(slog.NewTextHandler(&logged, nil)), base.SystemClock{})}
 	full, dead := errors.New("full"), errors.New("dead")
 	for i, tt := range []struct {
 		err  error

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/testhooks"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -66,7 +66,7 @@ func consume(t testing.TB, ctx context.Context, c *kgo.Client, n int) {
 
 // strangers are nodes that the test opens itself, on the machine of node 1 of a cluster.
 type strangers struct {
-	machine seam.Machine
+	machine testhooks.Machine
 	dir     string            // of node 1
 	seeds   map[uint64]string // of the cluster
 	made    atomic.Int32

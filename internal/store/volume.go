@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/leatlog/leat/internal/trouble"
+	"github.com/leatlog/leat/internal/statelog"
 )
 
 const (
@@ -61,7 +61,7 @@ func (e *DiskFullError) Unwrap() []error { return []error{ErrDiskFull, syscall.E
 type volume struct {
 	fs       FS
 	dir      string
-	troubles *trouble.Log
+	troubles *statelog.Log
 	// headroom is 0 if nothing is rejected or reserved, as on a file system that reports no size.
 	headroom int64
 	opened   time.Time
@@ -96,7 +96,7 @@ type volumeState struct {
 
 // newVolume measures the volume, and lowers the sizes in o that are too large for it.
 func newVolume(o *Options) *volume {
-	v := &volume{fs: o.FS, dir: o.Dir, troubles: trouble.New(o.Logger, o.Clock), opened: time.Now(), news: make(chan struct{}, 1)}
+	v := &volume{fs: o.FS, dir: o.Dir, troubles: statelog.New(o.Logger, o.Clock), opened: time.Now(), news: make(chan struct{}, 1)}
 	v.reserve = reserve{fs: o.FS, dir: o.Dir}
 	v.idle.resume()
 	v.state.Store(&volumeState{free: math.MaxInt64, spare: math.MaxInt64, changed: make(chan struct{})})

@@ -1,4 +1,4 @@
-package trouble
+package statelog
 
 import (
 	"context"

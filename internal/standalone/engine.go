@@ -1,5 +1,5 @@
-// Package alone is the engine of a Log that has its directory to itself.
-package alone
+// Package standalone is the engine of a Log that has its directory to itself.
+package standalone
 
 import (
 	"context"

@@ -1,7 +1,7 @@
-// Package seam is where tests put something else in place of the machine: a disk in
+// Package testhooks is where tests put something else in place of the machine: a disk in
 // memory that can lose what was not synced, and a network that can be cut. Package
 // leattest is its user; programs have no use for it.
-package seam
+package testhooks
 
 import (
 	"crypto/sha256"

@@ -1,4 +1,4 @@
-package alone_test
+package standalone_test
 
 import (
 	"encoding/binary"
