@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/txn"
 )
 
 // inProcessHost begins the client host of this library's own members; behind it

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/assignor"
+	"github.com/leatlog/leat/internal/coordinator/assignor"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -253,7 +253,7 @@ func (c *conn) admitTransactions(ctx context.Context, req *kmsg.ProduceRequest, 
 			partitions[i] = one.of
 		}
 		b := c.server.backend
-		err := ledger.AfterLastTransaction(ctx, b.Clock(), func(err error) bool { return b.Code(err) == ConcurrentTransactions }, func() error {
+		err := eventloop.AfterLastTransaction(ctx, b.Clock(), func(err error) bool { return b.Code(err) == ConcurrentTransactions }, func() error {
 			for _, one := range list {
 				_, one.append.Ended = one.append.Replica.Transaction(w.id)
 			}

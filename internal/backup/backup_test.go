@@ -19,8 +19,8 @@ import (
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/batchtest"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/ledger"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/testhooks"
@@ -486,7 +486,7 @@ func TestRunWhileCommitted(t *testing.T) {
 // state is a record of __transaction_state, as package txn documents it: a producer is in a state, with a
 // transaction in partitions of topic t.
 func state(t testing.TB, producer int64, is int8, partitions ...int32) []byte {
-	var k, v ledger.Encoder
+	var k, v eventloop.Encoder
 	k.Int16(0)
 	k.Text(fmt.Sprint("id", producer))
 	v.Int16(1)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/leatlog/leat/internal/txn"
+	"github.com/leatlog/leat/internal/coordinator/txn"
 )
 
 const (

@@ -14,11 +14,11 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/peer"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/txn"
 )
 
 // An Update on a node is a transaction like those of Kafka's clients, with a producer of the node's. Its

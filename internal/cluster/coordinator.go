@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/ledger"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
@@ -116,7 +116,7 @@ func (c *Node) catchUp(ctx context.Context) error {
 }
 
 // append appends records as one batch.
-func (o *ledLog) append(ctx context.Context, records []ledger.KV) error {
+func (o *ledLog) append(ctx context.Context, records []eventloop.KV) error {
 	batch, _, err := o.Encode(ctx, nil, records)
 	if err != nil {
 		return err

@@ -7,10 +7,10 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
+	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/ledger"
 	"github.com/leatlog/leat/internal/peer"
-	"github.com/leatlog/leat/internal/txn"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -170,7 +170,7 @@ func (c *Node) transactionPartition(id string) *Partition {
 	if t == nil {
 		return nil
 	}
-	return t.partition(ledger.PartitionFor(id, int32(len(t.state.Load().partitions))))
+	return t.partition(eventloop.PartitionFor(id, int32(len(t.state.Load().partitions))))
 }
 
 // TransactionCoordinatorOf implements engine.Engine.

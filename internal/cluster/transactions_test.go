@@ -18,7 +18,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/cluster"
-	"github.com/leatlog/leat/internal/txn"
+	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/leattest"
 )
 

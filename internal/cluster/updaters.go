@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
+	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/ledger"
 	"github.com/leatlog/leat/internal/peer"
-	"github.com/leatlog/leat/internal/txn"
 	"github.com/leatlog/leat/kafka"
 )
 
@@ -67,7 +67,7 @@ func (u *updaters) take(ctx context.Context, c *Node) (*updater, error) {
 		led[i] = c.leaderOf(p).Node == c.self
 		any = any || led[i]
 	}
-	fits := func(id string) bool { return !any || led[ledger.PartitionFor(id, int32(len(parts)))] }
+	fits := func(id string) bool { return !any || led[eventloop.PartitionFor(id, int32(len(parts)))] }
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for i, one := range slices.Backward(u.idle) {

@@ -1,6 +1,6 @@
 package coordinator
 
-import "github.com/leatlog/leat/internal/ledger"
+import "github.com/leatlog/leat/internal/coordinator/eventloop"
 
 // classicRecord is GroupMetadata: a group of the classic protocol as it was when it
 // became stable or empty. Key 2.
@@ -43,7 +43,7 @@ func (v *classicValue) bytes() int {
 func (r *classicRecord) kv() KV {
 	kv := KV{Key: groupKey(keyGroupMetadata, r.group)}
 	if v := r.value; v != nil {
-		var e ledger.Encoder
+		var e eventloop.Encoder
 		e.Int16(3)
 		e.Text(v.protocolType)
 		e.Int32(v.generation)
@@ -67,7 +67,7 @@ func (r *classicRecord) kv() KV {
 	return kv
 }
 
-func getClassicValue(d *ledger.Decoder) *classicValue {
+func getClassicValue(d *eventloop.Decoder) *classicValue {
 	v := &classicValue{stateMs: -1}
 	version := d.Int16()
 	if version < 0 || version > 4 {

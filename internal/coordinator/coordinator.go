@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
 // Coordinator coordinates the consumer groups of the partitions of
@@ -44,7 +44,7 @@ func New(opts Options) (*Coordinator, error) {
 // PartitionFor returns the partition of __consumer_offsets that a group belongs
 // to: as in Kafka, Java's hash of the id, its absolute value modulo the count.
 func (c *Coordinator) PartitionFor(group string) int32 {
-	return ledger.PartitionFor(group, c.opts.Partitions)
+	return eventloop.PartitionFor(group, c.opts.Partitions)
 }
 
 // Load reads a partition, unless that is done, and returns once its groups can be

@@ -3,7 +3,7 @@ package coordinator
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
 // currentRecord is ConsumerGroupCurrentMemberAssignment. Key 8.
@@ -60,7 +60,7 @@ func (v *currentValue) sinceOf(tp topicPartition) int32 {
 func (r *currentRecord) kv() KV {
 	kv := KV{Key: memberKey(keyCurrentAssignment, r.group, r.member)}
 	if v := r.value; v != nil {
-		var e ledger.Encoder
+		var e eventloop.Encoder
 		e.Int16(0)
 		e.Int32(v.epoch)
 		e.Int32(v.previous)
@@ -73,7 +73,7 @@ func (r *currentRecord) kv() KV {
 	return kv
 }
 
-func getCurrentValue(d *ledger.Decoder) *currentValue {
+func getCurrentValue(d *eventloop.Decoder) *currentValue {
 	getVersion0(d, "ConsumerGroupCurrentMemberAssignmentValue")
 	v := &currentValue{epoch: d.Int32(), previous: d.Int32()}
 	state := d.Int8()
@@ -102,7 +102,7 @@ func getCurrentValue(d *ledger.Decoder) *currentValue {
 const tagAssignmentEpochs = 0
 
 // putPartitionSet writes a set; of is the value that it is part of, nil for a target.
-func putPartitionSet(e *ledger.Encoder, s partitionSet, of *currentValue) {
+func putPartitionSet(e *eventloop.Encoder, s partitionSet, of *currentValue) {
 	e.Uvarint(len(s) + 1)
 	for _, id := range s.ids() {
 		e.UUID(id)
@@ -115,7 +115,7 @@ func putPartitionSet(e *ledger.Encoder, s partitionSet, of *currentValue) {
 			e.Uvarint(0)
 			continue
 		}
-		var field ledger.Encoder
+		var field eventloop.Encoder
 		field.Uvarint(len(s[id]) + 1)
 		for _, p := range s[id] {
 			field.Int32(of.sinceOf(topicPartition{id, p}))
@@ -127,7 +127,7 @@ func putPartitionSet(e *ledger.Encoder, s partitionSet, of *currentValue) {
 	}
 }
 
-func getPartitionSet(d *ledger.Decoder, of *currentValue) partitionSet {
+func getPartitionSet(d *eventloop.Decoder, of *currentValue) partitionSet {
 	s := partitionSet{}
 	for range d.Count(18) {
 		id := d.UUID()
@@ -140,7 +140,7 @@ func getPartitionSet(d *ledger.Decoder, of *currentValue) partitionSet {
 			}
 			list = append(list, p)
 		}
-		d.Tags(func(tag int, field *ledger.Decoder) {
+		d.Tags(func(tag int, field *eventloop.Decoder) {
 			if tag != tagAssignmentEpochs || of == nil || field.Null(0) {
 				return
 			}

@@ -1,6 +1,6 @@
 package coordinator
 
-import "github.com/leatlog/leat/internal/ledger"
+import "github.com/leatlog/leat/internal/coordinator/eventloop"
 
 // groupRecord is ConsumerGroupMetadata. Key 3.
 type groupRecord struct {
@@ -25,7 +25,7 @@ const tagEmptySince = 10_000
 func (r *groupRecord) kv() KV {
 	kv := KV{Key: groupKey(keyConsumerGroup, r.group)}
 	if v := r.value; v != nil {
-		var e ledger.Encoder
+		var e eventloop.Encoder
 		e.Int16(0)
 		e.Int32(v.epoch)
 		n := 0
@@ -47,10 +47,10 @@ func (r *groupRecord) kv() KV {
 	return kv
 }
 
-func getGroupValue(d *ledger.Decoder) *groupValue {
+func getGroupValue(d *eventloop.Decoder) *groupValue {
 	getVersion0(d, "ConsumerGroupMetadataValue")
 	v := &groupValue{epoch: d.Int32()}
-	d.Tags(func(tag int, field *ledger.Decoder) {
+	d.Tags(func(tag int, field *eventloop.Decoder) {
 		switch tag {
 		case 0:
 			v.hash = field.Int64()

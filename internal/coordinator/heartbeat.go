@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/assignor"
+	"github.com/leatlog/leat/internal/coordinator/assignor"
 )
 
 // HeartbeatRequest is KIP-848's ConsumerGroupHeartbeat: a member joins, stays,

@@ -3,7 +3,7 @@ package coordinator
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
 // memberRecord is ConsumerGroupMemberMetadata. Key 5.
@@ -39,7 +39,7 @@ const tagClassicMember = 0
 func (r *memberRecord) kv() KV {
 	kv := KV{Key: memberKey(keyMember, r.group, r.member)}
 	if v := r.value; v != nil {
-		var e ledger.Encoder
+		var e eventloop.Encoder
 		e.Int16(0)
 		e.NullableCompact(v.instanceID)
 		e.NullableCompact(v.rack)
@@ -68,7 +68,7 @@ func (r *memberRecord) kv() KV {
 
 // encode returns the tagged field. The struct is nullable, so the presence marker 1 comes first.
 func (c *classicSupport) encode() []byte {
-	var e ledger.Encoder
+	var e eventloop.Encoder
 	e.Int8(1)
 	e.Int32(c.sessionTimeoutMs)
 	e.Uvarint(len(c.protocols) + 1)
@@ -81,7 +81,7 @@ func (c *classicSupport) encode() []byte {
 	return e
 }
 
-func getMemberValue(d *ledger.Decoder) *memberValue {
+func getMemberValue(d *eventloop.Decoder) *memberValue {
 	getVersion0(d, "ConsumerGroupMemberMetadataValue")
 	v := &memberValue{instanceID: d.NullableCompact(), rack: d.NullableCompact(), clientID: d.Compact(), clientHost: d.Compact()}
 	for range d.Count(1) {
@@ -90,7 +90,7 @@ func getMemberValue(d *ledger.Decoder) *memberValue {
 	v.regex = d.NullableCompact()
 	v.rebalanceTimeoutMs = d.Int32()
 	v.assignor = d.NullableCompact()
-	d.Tags(func(tag int, field *ledger.Decoder) {
+	d.Tags(func(tag int, field *eventloop.Decoder) {
 		if tag == tagClassicMember {
 			v.classic = getClassicSupport(field)
 		}
@@ -98,7 +98,7 @@ func getMemberValue(d *ledger.Decoder) *memberValue {
 	return v
 }
 
-func getClassicSupport(d *ledger.Decoder) *classicSupport {
+func getClassicSupport(d *eventloop.Decoder) *classicSupport {
 	// In a tagged field Kafka marks a null struct with 0; elsewhere it uses -1.
 	if d.Int8() <= 0 {
 		return nil

@@ -3,7 +3,7 @@ package coordinator
 import (
 	"github.com/leatlog/leat/internal/base"
 
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
 // offsetRecord sets or (value nil) removes a committed offset. Keys 0 and 1.
@@ -29,7 +29,7 @@ type offsetValue struct {
 }
 
 func (r *offsetRecord) kv() KV {
-	var k ledger.Encoder
+	var k eventloop.Encoder
 	k.Int16(keyOffsetCommit)
 	k.Text(r.group)
 	k.Text(r.topic)
@@ -37,7 +37,7 @@ func (r *offsetRecord) kv() KV {
 	if r.value == nil {
 		return KV{Key: k}
 	}
-	v, e := r.value, ledger.Encoder{}
+	v, e := r.value, eventloop.Encoder{}
 	if v.topicID == (TopicID{}) {
 		e.Int16(3)
 		e.Int64(v.offset)
@@ -58,7 +58,7 @@ func (r *offsetRecord) kv() KV {
 	return KV{Key: k, Value: e}
 }
 
-func getOffsetValue(d *ledger.Decoder) *offsetValue {
+func getOffsetValue(d *eventloop.Decoder) *offsetValue {
 	v := &offsetValue{leaderEpoch: -1}
 	version := d.Int16()
 	if version < 0 || version > 4 {
@@ -79,7 +79,7 @@ func getOffsetValue(d *ledger.Decoder) *offsetValue {
 		d.Int64() // expire timestamp: offsets.retention.minutes decides instead
 	}
 	if version >= 4 {
-		d.Tags(func(tag int, field *ledger.Decoder) {
+		d.Tags(func(tag int, field *eventloop.Decoder) {
 			if tag == 0 {
 				v.topicID = field.UUID()
 			}

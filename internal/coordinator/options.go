@@ -10,8 +10,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/leatlog/leat/internal/assignor"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator/assignor"
 )
 
 // TopicID tells a topic from one of the same name that was deleted. It is

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
 // maxPatterns bounds how many different regular expressions the members of a group subscribe by.
@@ -13,7 +13,7 @@ const maxPatterns = 100
 
 // checkPattern returns a *GroupError of ErrInvalidRegex for what cannot be compiled.
 func checkPattern(group, text string) error {
-	if _, err := ledger.CompilePattern(text); err != nil {
+	if _, err := eventloop.CompilePattern(text); err != nil {
 		return &GroupError{Group: group, Detail: fmt.Sprintf("%q: %v", clip([]byte(text), 64), err), Err: ErrInvalidRegex}
 	}
 	return nil
@@ -40,7 +40,7 @@ func (t *tx) matchPatterns(g *group) {
 		if _, done := matched[text]; text == "" || done {
 			continue
 		}
-		re, err := ledger.CompilePattern(text)
+		re, err := eventloop.CompilePattern(text)
 		if err != nil {
 			matched[text] = nil // of a log of another hand
 			continue

@@ -3,7 +3,7 @@ package coordinator
 import (
 	"fmt"
 
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
 // The versions of keys: the type of a record.
@@ -20,7 +20,7 @@ const (
 )
 
 // maxStringBytes is the longest string that Kafka's formats hold.
-const maxStringBytes = ledger.MaxTextBytes
+const maxStringBytes = eventloop.MaxTextBytes
 
 // record is one typed record. Handlers decide which records there are, apply
 // changes the state: live right after the decision, and again at replay.
@@ -32,21 +32,21 @@ type record interface {
 }
 
 // getVersion0 reads a value's version, which has to be 0.
-func getVersion0(d *ledger.Decoder, name string) {
+func getVersion0(d *eventloop.Decoder, name string) {
 	if v := d.Int16(); d.Err() == nil && v != 0 {
 		d.Fail("version %d of %s is not known", v, name)
 	}
 }
 
 func groupKey(version int16, group string) []byte {
-	var e ledger.Encoder
+	var e eventloop.Encoder
 	e.Int16(version)
 	e.Text(group)
 	return e
 }
 
 func memberKey(version int16, group, member string) []byte {
-	e := ledger.Encoder(groupKey(version, group))
+	e := eventloop.Encoder(groupKey(version, group))
 	e.Text(member)
 	return e
 }
@@ -58,7 +58,7 @@ func decodeRecord(key, value []byte) (record, error) {
 	corrupt := func(what string, err error) error {
 		return &CorruptError{Key: append([]byte(nil), clip(key, 256)...), What: fmt.Sprintf("%s: %v", what, err)}
 	}
-	k := ledger.NewDecoder(key)
+	k := eventloop.NewDecoder(key)
 	version := k.Int16()
 	if k.Err() != nil {
 		return nil, corrupt("key", k.Err())
@@ -67,7 +67,7 @@ func decodeRecord(key, value []byte) (record, error) {
 		return nil, nil
 	}
 	group := k.Text()
-	v := ledger.NewDecoder(value)
+	v := eventloop.NewDecoder(value)
 	var r record
 	switch version {
 	case keyOffsetCommitV0, keyOffsetCommit:
@@ -95,7 +95,7 @@ func decodeRecord(key, value []byte) (record, error) {
 }
 
 // unlessNil decodes a value; that of a tombstone is nil and stays zero.
-func unlessNil[T any](value []byte, v *ledger.Decoder, decode func(*ledger.Decoder) T) (decoded T) {
+func unlessNil[T any](value []byte, v *eventloop.Decoder, decode func(*eventloop.Decoder) T) (decoded T) {
 	if value != nil {
 		decoded = decode(v)
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
 // protocolTypeConsumer is the protocol type of consumers: the one whose metadata
@@ -17,12 +17,12 @@ const protocolTypeConsumer = "consumer"
 //
 //	version int16, topics array of string, and what is not looked at here
 func subscribedTopics(metadata []byte) ([]string, bool) {
-	d := ledger.NewDecoder(metadata)
+	d := eventloop.NewDecoder(metadata)
 	_, topics := getSubscription(d)
 	return topics, d.Err() == nil
 }
 
-func getSubscription(d *ledger.Decoder) (version int16, topics []string) {
+func getSubscription(d *eventloop.Decoder) (version int16, topics []string) {
 	version = getVersion(d)
 	for range d.Count32(2) {
 		topics = append(topics, d.Text())
@@ -47,7 +47,7 @@ type consumerSubscription struct {
 
 // readSubscription reads what a consumer says of itself, and reports whether it can.
 func readSubscription(metadata []byte) (s consumerSubscription, ok bool) {
-	d := ledger.NewDecoder(metadata)
+	d := eventloop.NewDecoder(metadata)
 	s.version, s.topics = getSubscription(d)
 	if n := d.Int32(); n >= 0 { // -1 is null
 		d.Skip(int(n), "user data")
@@ -64,7 +64,7 @@ func readSubscription(metadata []byte) (s consumerSubscription, ok bool) {
 	return s, d.Err() == nil
 }
 
-func getTopicPartitions(d *ledger.Decoder) (out []TopicPartitions) {
+func getTopicPartitions(d *eventloop.Decoder) (out []TopicPartitions) {
 	for range d.Count32(6) {
 		tp := TopicPartitions{Topic: d.Text()}
 		for range d.Count32(4) {
@@ -80,7 +80,7 @@ func getTopicPartitions(d *ledger.Decoder) (out []TopicPartitions) {
 //
 //	version int16, array of (topic string, partitions array of int32), user data bytes?
 func writeAssignment(version int16, list []TopicPartitions) []byte {
-	var e ledger.Encoder
+	var e eventloop.Encoder
 	e.Int16(min(version, consumerProtocolVersion))
 	e.Int32(int32(len(list)))
 	for _, tp := range list {
@@ -104,7 +104,7 @@ const consumerProtocolVersion = 3
 //	version int16, array of (topic string, partitions array of int32), and what is
 //	not looked at here
 func assignedPartitions(assignment []byte, id func(topic string) TopicID) []TopicPartitions {
-	d := ledger.NewDecoder(assignment)
+	d := eventloop.NewDecoder(assignment)
 	getVersion(d)
 	out := getTopicPartitions(d)
 	if d.Err() != nil {
@@ -122,14 +122,14 @@ func readableAssignment(assignment []byte) bool {
 	if len(assignment) == 0 {
 		return true
 	}
-	d := ledger.NewDecoder(assignment)
+	d := eventloop.NewDecoder(assignment)
 	getVersion(d)
 	getTopicPartitions(d)
 	return d.Err() == nil
 }
 
 // getVersion reads a version of a consumer's own formats: later ones only add.
-func getVersion(d *ledger.Decoder) int16 {
+func getVersion(d *eventloop.Decoder) int16 {
 	v := d.Int16()
 	if d.Err() == nil && v < 0 {
 		d.Fail("version %d", v)

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"hash/fnv"
 
-	"github.com/leatlog/leat/internal/assignor"
+	"github.com/leatlog/leat/internal/coordinator/assignor"
 )
 
 // rebalance gives the group its next epoch and a target assignment for it.

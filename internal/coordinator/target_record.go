@@ -1,6 +1,6 @@
 package coordinator
 
-import "github.com/leatlog/leat/internal/ledger"
+import "github.com/leatlog/leat/internal/coordinator/eventloop"
 
 // targetRecord is ConsumerGroupTargetAssignmentMetadata. Key 6.
 type targetRecord struct {
@@ -13,7 +13,7 @@ type targetValue struct{ epoch int32 }
 func (r *targetRecord) kv() KV {
 	kv := KV{Key: groupKey(keyTarget, r.group)}
 	if r.value != nil {
-		var e ledger.Encoder
+		var e eventloop.Encoder
 		e.Int16(0)
 		e.Int32(r.value.epoch)
 		e.Uvarint(0)
@@ -22,7 +22,7 @@ func (r *targetRecord) kv() KV {
 	return kv
 }
 
-func getTargetValue(d *ledger.Decoder) *targetValue {
+func getTargetValue(d *eventloop.Decoder) *targetValue {
 	getVersion0(d, "ConsumerGroupTargetAssignmentMetadataValue")
 	v := &targetValue{epoch: d.Int32()}
 	d.Tags(nil)
@@ -48,7 +48,7 @@ type targetMemberRecord struct {
 func (r *targetMemberRecord) kv() KV {
 	kv := KV{Key: memberKey(keyTargetMember, r.group, r.member)}
 	if r.value != nil {
-		var e ledger.Encoder
+		var e eventloop.Encoder
 		e.Int16(0)
 		putPartitionSet(&e, r.value, nil)
 		e.Uvarint(0)
@@ -57,7 +57,7 @@ func (r *targetMemberRecord) kv() KV {
 	return kv
 }
 
-func getTargetMemberValue(d *ledger.Decoder) partitionSet {
+func getTargetMemberValue(d *eventloop.Decoder) partitionSet {
 	getVersion0(d, "ConsumerGroupTargetAssignmentMemberValue")
 	v := getPartitionSet(d, nil)
 	d.Tags(nil)

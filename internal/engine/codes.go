@@ -4,8 +4,8 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/txn"
 	"github.com/leatlog/leat/kafka"
 )
 

@@ -12,10 +12,10 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/txn"
 	"github.com/leatlog/leat/raftmeta"
 )
 

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/txn"
 	"github.com/leatlog/leat/kafka"
 )
 

@@ -5,9 +5,9 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/txn"
 )
 
 // updates is what a backup over Kafka's protocol needs of Commit, which leaves no trace in

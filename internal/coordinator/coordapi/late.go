@@ -5,7 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
-	"github.com/leatlog/leat/internal/txn"
+	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/kafka"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
 // book is one partition of __transaction_state.
@@ -26,7 +26,7 @@ type book struct {
 	markers markerWriters
 }
 
-var _ ledger.Book[*round] = (*book)(nil)
+var _ eventloop.Book[*round] = (*book)(nil)
 
 // round is what requests decide on that share a commit.
 type round struct {
@@ -38,14 +38,14 @@ type round struct {
 	ending  []Markers
 }
 
-var _ ledger.Round = (*round)(nil)
+var _ eventloop.Round = (*round)(nil)
 
 // checkInterval is how often idle ids are looked for
 // (transaction.remove.expired.transaction.cleanup.interval.ms).
 const checkInterval = time.Hour
 
 // open reads a partition.
-func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (ledger.Book[*round], error) {
+func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (eventloop.Book[*round], error) {
 	begin := c.steady()
 	log, err := c.opts.Logs(ctx, number)
 	if err != nil {
@@ -117,7 +117,7 @@ func (b *book) begins(t *transaction, now time.Time) {
 	}
 }
 
-// Begin implements ledger.Book.
+// Begin implements eventloop.Book.
 func (b *book) Begin() *round {
 	r := &round{book: b, now: b.c.steady(), date: b.c.opts.Clock.Now()}
 	r.completeWritten()
@@ -130,7 +130,7 @@ func (b *book) Begin() *round {
 	return r
 }
 
-// Due implements ledger.Book.
+// Due implements eventloop.Book.
 func (b *book) Due() time.Time {
 	if !b.nextTimeout.IsZero() && b.nextTimeout.Before(b.nextCheck) {
 		return b.nextTimeout
@@ -138,16 +138,16 @@ func (b *book) Due() time.Time {
 	return b.nextCheck
 }
 
-// Wake implements ledger.Book.
+// Wake implements eventloop.Book.
 func (b *book) Wake() <-chan struct{} { return b.markers.wake }
 
-// Empty implements ledger.Book.
+// Empty implements eventloop.Book.
 func (b *book) Empty() bool { return len(b.ids) == 0 }
 
-// Close implements ledger.Book.
+// Close implements eventloop.Book.
 func (b *book) Close() { b.markers.wg.Wait() }
 
-// Commit implements ledger.Book.
+// Commit implements eventloop.Book.
 func (b *book) Commit(ctx context.Context, r *round, placed func()) error {
 	var err error
 	if len(r.ending) > 0 {
@@ -162,10 +162,10 @@ func (b *book) Commit(ctx context.Context, r *round, placed func()) error {
 	return nil
 }
 
-// Written implements ledger.Round.
+// Written implements eventloop.Round.
 func (r *round) Written() int { return len(r.records) }
 
-// Full implements ledger.Round.
+// Full implements eventloop.Round.
 func (r *round) Full() bool { return r.bytes > r.c.opts.MaxBatchBytes }
 
 func (r *round) nowMs() int64 { return r.date.UnixMilli() }

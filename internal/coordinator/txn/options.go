@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
 // KV is one record of a partition of __transaction_state. A nil Value is a tombstone.
-type KV = ledger.KV
+type KV = eventloop.KV
 
 // Producer is a producer id and the epoch of who has it.
 type Producer struct {

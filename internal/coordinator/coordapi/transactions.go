@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/ledger"
-	"github.com/leatlog/leat/internal/txn"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
+	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/kafka"
 )
@@ -167,7 +167,7 @@ func (t *Transactions) addOffsets(ctx context.Context, c kafka.Client, req *kmsg
 }
 
 func offsetsOf(partition int32) []txn.TopicPartition {
-	return []txn.TopicPartition{{Topic: ledger.OffsetsTopic, Partition: partition}}
+	return []txn.TopicPartition{{Topic: eventloop.OffsetsTopic, Partition: partition}}
 }
 
 func (t *Transactions) end(ctx context.Context, c kafka.Client, req *kmsg.EndTxnRequest) kmsg.Response {
@@ -320,7 +320,7 @@ func (t *Transactions) admitHere(ctx context.Context, req *txn.AddRequest) error
 func (t *Transactions) AdmitOffsets(ctx context.Context, clock base.Clock, partition int32, req *kmsg.TxnOffsetCommitRequest, look func()) error {
 	ask := &txn.AddRequest{TransactionalID: req.TransactionalID, Producer: txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
 		Partitions: offsetsOf(partition), TV2: req.Version >= 5}
-	return ledger.AfterLastTransaction(ctx, clock, func(err error) bool { return errors.Is(err, txn.ErrConcurrent) }, func() error {
+	return eventloop.AfterLastTransaction(ctx, clock, func(err error) bool { return errors.Is(err, txn.ErrConcurrent) }, func() error {
 		look()
 		return t.Engine.Admit(ctx, ask, t.admitHere)
 	})

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
 // Coordinator coordinates the transactions of the transactional ids whose partitions of
@@ -15,7 +15,7 @@ import (
 type Coordinator struct {
 	opts   Options
 	steady func() time.Time // Options.Clock's, see base.Steady
-	books  *ledger.Ledger[*round]
+	books  *eventloop.Ledger[*round]
 	gate   *Gate
 }
 
@@ -27,8 +27,8 @@ func New(opts Options) (*Coordinator, error) {
 		return nil, err
 	}
 	c := &Coordinator{opts: opts, steady: base.Steady(opts.Clock), gate: NewGate(opts.Clock)}
-	c.books = ledger.New(ledger.Options[*round]{
-		Topic: ledger.TransactionsTopic, Label: "transaction-coordinator", Partitions: opts.Partitions, Clock: opts.Clock,
+	c.books = eventloop.New(eventloop.Options[*round]{
+		Topic: eventloop.TransactionsTopic, Label: "transaction-coordinator", Partitions: opts.Partitions, Clock: opts.Clock,
 		Open: c.open, Closed: ErrClosed, Elsewhere: ErrNotCoordinator, Unavailable: ErrNotAvailable,
 		Failed: func(number int32, err error) {
 			opts.Logger.Error("partition of transactions failed; it is read anew on the next request", "partition", number, "err", err)
@@ -39,7 +39,7 @@ func New(opts Options) (*Coordinator, error) {
 
 // PartitionFor returns the partition of __transaction_state that a transactional id belongs to.
 func (c *Coordinator) PartitionFor(transactionalID string) int32 {
-	return ledger.PartitionFor(transactionalID, c.opts.Partitions)
+	return eventloop.PartitionFor(transactionalID, c.opts.Partitions)
 }
 
 // Load reads a partition, unless that is done, and returns once its ids can be served. What was left
@@ -68,12 +68,12 @@ func ask[T any](ctx context.Context, c *Coordinator, transactionalID string, ear
 	switch {
 	case transactionalID == "":
 		return zero, &RequestError{"TransactionalID", "set"}
-	case len(transactionalID) > ledger.MaxTextBytes:
+	case len(transactionalID) > eventloop.MaxTextBytes:
 		return zero, &RequestError{"TransactionalID", "at most 32767 bytes"}
 	}
-	submit := ledger.Submit[*round, T]
+	submit := eventloop.Submit[*round, T]
 	if early {
-		submit = ledger.SubmitPlaced[*round, T]
+		submit = eventloop.SubmitPlaced[*round, T]
 	}
 	for fresh := int64(none); ; {
 		value, err := confirmed(ctx, c, c.PartitionFor(transactionalID), submit, func(r *round) (T, error) { return decide(r, fresh) })
@@ -103,7 +103,7 @@ func (c *Coordinator) newProducerID(ctx context.Context) (int64, error) {
 	return id, nil
 }
 
-type submitter[T any] = func(context.Context, *ledger.Ledger[*round], int32, func(*round) (T, error)) (T, bool, error)
+type submitter[T any] = func(context.Context, *eventloop.Ledger[*round], int32, func(*round) (T, error)) (T, bool, error)
 
 // confirmed is submit that makes sure that this node still coordinates before it tells what no
 // record had to be written for: one that was replaced may not have heard of it.

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
 // AddRequest names partitions of a transaction (Kafka's AddPartitionsToTxn; AddOffsetsToTxn with the
@@ -43,7 +43,7 @@ func (c *Coordinator) AddPartitionsBefore(ctx context.Context, req AddRequest) e
 
 func (c *Coordinator) add(ctx context.Context, req AddRequest, early bool) (struct{}, error) {
 	for _, p := range req.Partitions {
-		if p.Topic == "" || len(p.Topic) > ledger.MaxTextBytes || p.Partition < 0 {
+		if p.Topic == "" || len(p.Topic) > eventloop.MaxTextBytes || p.Partition < 0 {
 			return struct{}{}, &RequestError{"Partitions", "partitions of a topic"}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
 // Description is what Describe tells of a transactional id.
@@ -82,7 +82,7 @@ func (c *Coordinator) List(ctx context.Context, filter ListFilter) (Listed, erro
 			listed.UnknownStates = append(listed.UnknownStates, s)
 		}
 	}
-	pattern, err := ledger.CompilePattern(filter.Pattern)
+	pattern, err := eventloop.CompilePattern(filter.Pattern)
 	if err != nil {
 		return Listed{}, fmt.Errorf("%w: %w", ErrPattern, err)
 	}
@@ -91,7 +91,7 @@ func (c *Coordinator) List(ctx context.Context, filter ListFilter) (Listed, erro
 	asked.SetLimit(listedAtOnce)
 	for p := range c.opts.Partitions {
 		asked.Go(func() error {
-			lists[p], errs[p] = confirmed(ctx, c, p, ledger.Submit[*round, []Description], func(r *round) ([]Description, error) { return r.list(&filter, pattern), nil })
+			lists[p], errs[p] = confirmed(ctx, c, p, eventloop.Submit[*round, []Description], func(r *round) ([]Description, error) { return r.list(&filter, pattern), nil })
 			return nil
 		})
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/coordapi"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/coordapi"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/kafka"
 )

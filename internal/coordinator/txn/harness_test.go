@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/testenv"
 )
 
@@ -279,4 +279,4 @@ func tps(topic string, n int) (list []TopicPartition) {
 	return list
 }
 
-var _ ledger.Round = (*round)(nil)
+var _ eventloop.Round = (*round)(nil)

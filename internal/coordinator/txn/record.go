@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/ledger"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
 // keyTransaction is the version of TransactionLogKey, the only one.
@@ -27,13 +27,13 @@ type record struct {
 
 // kv encodes the record.
 func (r *record) kv() KV {
-	var k ledger.Encoder
+	var k eventloop.Encoder
 	k.Int16(keyTransaction)
 	k.Text(r.id)
 	if r.value == nil {
 		return KV{Key: k}
 	}
-	v, e := r.value, ledger.Encoder{}
+	v, e := r.value, eventloop.Encoder{}
 	e.Int16(1)
 	e.Int64(v.producer.ID)
 	e.Int16(v.producer.Epoch)
@@ -65,7 +65,7 @@ func (r *record) kv() KV {
 }
 
 // putPartitions appends the partitions by topic. Kafka has null for an empty transaction.
-func putPartitions(e *ledger.Encoder, v *value) {
+func putPartitions(e *eventloop.Encoder, v *value) {
 	if v.state == StateEmpty {
 		e.Uvarint(0)
 		return
@@ -98,7 +98,7 @@ func decodeRecord(key, val []byte) (*record, error) {
 	corrupt := func(what string, err error) error {
 		return &CorruptError{Key: slices.Clone(key[:min(len(key), 64)]), What: fmt.Sprintf("%s: %v", what, err)}
 	}
-	k := ledger.NewDecoder(key)
+	k := eventloop.NewDecoder(key)
 	version := k.Int16()
 	if k.Err() == nil && version != keyTransaction {
 		return nil, nil
@@ -110,7 +110,7 @@ func decodeRecord(key, val []byte) (*record, error) {
 	if val == nil {
 		return r, nil
 	}
-	d := ledger.NewDecoder(val)
+	d := eventloop.NewDecoder(val)
 	r.value = getValue(d)
 	if err := d.End(); err != nil {
 		return nil, corrupt("value", err)
@@ -119,7 +119,7 @@ func decodeRecord(key, val []byte) (*record, error) {
 }
 
 // getValue reads a TransactionLogValue, whose version 1 has compact forms and tagged fields.
-func getValue(d *ledger.Decoder) *value {
+func getValue(d *eventloop.Decoder) *value {
 	version := d.Int16()
 	if d.Err() == nil && (version < 0 || version > 1) {
 		d.Fail("version %d of TransactionLogValue is not known", version)
@@ -135,7 +135,7 @@ func getValue(d *ledger.Decoder) *value {
 	}
 	v.updated, v.started = d.Int64(), d.Int64()
 	if version > 0 {
-		d.Tags(func(tag int, field *ledger.Decoder) {
+		d.Tags(func(tag int, field *eventloop.Decoder) {
 			switch tag {
 			case tagPrevious:
 				v.previous = field.Int64()
@@ -160,7 +160,7 @@ func getValue(d *ledger.Decoder) *value {
 	return v
 }
 
-func getPartitions(d *ledger.Decoder) (list []TopicPartition) {
+func getPartitions(d *eventloop.Decoder) (list []TopicPartition) {
 	if d.Null(0xff, 0xff, 0xff, 0xff) {
 		return nil
 	}
@@ -173,7 +173,7 @@ func getPartitions(d *ledger.Decoder) (list []TopicPartition) {
 	return join(list, nil)
 }
 
-func getCompactPartitions(d *ledger.Decoder) (list []TopicPartition) {
+func getCompactPartitions(d *eventloop.Decoder) (list []TopicPartition) {
 	if d.Null(0) {
 		return nil
 	}

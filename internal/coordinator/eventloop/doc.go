@@ -1,4 +1,4 @@
-// Package ledger is what coordinators are built on: state that is made of the records in a
+// Package eventloop is what coordinators are built on: state that is made of the records in a
 // partition of an internal topic, such as __consumer_offsets, and nothing else.
 //
 // # Nouns
@@ -25,4 +25,4 @@
 //
 // All functions and the methods of Ledger may be called concurrently. Unload and Close wait for the
 // goroutines.
-package ledger
+package eventloop
