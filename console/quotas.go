@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/accessadmin"
+	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/bytesize"
 )
 

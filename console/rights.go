@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/accessadmin"
+	"github.com/leatlog/leat/internal/auth/access"
 )
 
 // The operations and kinds of resources that forms offer. Rules may have others, of Kafka's.

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/sasl"
+	"github.com/leatlog/leat/internal/auth/access"
+	"github.com/leatlog/leat/internal/auth/sasl"
 )
 
 // failedLoginDelay is how long the answer to a failed login is held back

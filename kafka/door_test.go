@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/auth/access"
+	"github.com/leatlog/leat/internal/auth/sasl"
 	"github.com/leatlog/leat/internal/kafkatest"
-	"github.com/leatlog/leat/internal/sasl"
 )
 
 // serveWithAccess serves a node of the cluster at another listener, where clients log in.

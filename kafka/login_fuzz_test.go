@@ -7,9 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/auth/access"
+	"github.com/leatlog/leat/internal/auth/sasl"
 	"github.com/leatlog/leat/internal/kafkatest"
-	"github.com/leatlog/leat/internal/sasl"
 )
 
 // FuzzLogin sends a listener where clients log in any frames, one after the other, of a client that

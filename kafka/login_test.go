@@ -24,10 +24,10 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/auth/access"
+	"github.com/leatlog/leat/internal/auth/sasl"
 	"github.com/leatlog/leat/internal/certtest"
 	"github.com/leatlog/leat/internal/kafkatest"
-	"github.com/leatlog/leat/internal/sasl"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/leattest"
 )

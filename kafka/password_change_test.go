@@ -7,10 +7,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/accessadmin"
+	"github.com/leatlog/leat/internal/auth/access"
+	"github.com/leatlog/leat/internal/auth/sasl"
 	"github.com/leatlog/leat/internal/kafkatest"
-	"github.com/leatlog/leat/internal/sasl"
 )
 
 // Setting the same password again disconnects nobody, with any tool and mechanism. Another password

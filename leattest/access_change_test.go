@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/accessadmin"
 	"github.com/leatlog/leat/internal/alloctest"
+	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/kafkatest"
 	"github.com/leatlog/leat/internal/testenv"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/auth/access"
 )
 
 // judgeID is the transactional id that faults use, one after the other.

@@ -20,9 +20,9 @@ import (
 	"github.com/lni/dragonboat/v4/config"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
+	"github.com/leatlog/leat/internal/auth/tlsfile"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/certtest"
-	"github.com/leatlog/leat/internal/tlsfile"
 )
 
 func sourceOf(t *testing.T, a *certtest.Authority) TLSSource {

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/accessadmin"
+	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/raftmeta"
 )

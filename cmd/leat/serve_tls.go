@@ -4,7 +4,7 @@ import (
 	"crypto/tls"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/tlsfile"
+	"github.com/leatlog/leat/internal/auth/tlsfile"
 )
 
 // serveTLS is a server's TLS.

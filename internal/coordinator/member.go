@@ -3,7 +3,7 @@ package coordinator
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/auth/access"
 )
 
 // MemberState is where a member is on its way to the target assignment; the

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/sasl"
+	"github.com/leatlog/leat/internal/auth/sasl"
 )
 
 // errNoSecret passes: a node hears of the secret with the metadata.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/auth/access"
 )
 
 // The names are what Java 17 makes of the subjects (X500Principal.getName), but for the last two,

@@ -9,7 +9,7 @@ import (
 	"hash"
 	"strings"
 
-	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/auth/access"
 )
 
 // Server is the listener's side of one login by SCRAM: Begin, Challenge and Finish, in this order.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/auth/access"
 )
 
 // The examples of RFC 5802, whose hash no mechanism here has, and of RFC 7677.

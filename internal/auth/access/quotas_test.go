@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/access/accesstest"
+	"github.com/leatlog/leat/internal/auth/access/accesstest"
 )
 
 // quotaOf makes an entity of "type=name" parts; "*" is the default.

@@ -10,7 +10,7 @@ import (
 	"fmt"
 	"hash"
 
-	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/auth/access"
 )
 
 // Kafka takes no other numbers of iterations.
