@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/partitioner"
+	"github.com/leatlog/leat/internal/admin/partitioner"
 )
 
 const (

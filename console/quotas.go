@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/accessadmin"
+	"github.com/leatlog/leat/internal/admin/accessadmin"
+	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/auth/access"
-	"github.com/leatlog/leat/internal/bytesize"
 )
 
 // quotaLimit is one limit of a quota, as forms and the list have it.

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/accessadmin"
+	"github.com/leatlog/leat/internal/admin/accessadmin"
 	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/kafkatest"
 	"github.com/leatlog/leat/leattest"

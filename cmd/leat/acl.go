@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/accessadmin"
+	"github.com/leatlog/leat/internal/admin/accessadmin"
 	"github.com/leatlog/leat/internal/auth/access"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/accessadmin"
+	"github.com/leatlog/leat/internal/admin/accessadmin"
 	"github.com/leatlog/leat/internal/auth/access"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/leatlog/leat/internal/bytesize"
+	"github.com/leatlog/leat/internal/admin/bytesize"
 )
 
 // byteSize is a flag for a number of bytes, such as 1048576, 64MiB or 10MB.

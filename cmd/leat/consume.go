@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/recordjson"
+	"github.com/leatlog/leat/internal/admin/recordjson"
 )
 
 // consumeConfig is what consume's flags say.

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/partitioner"
+	"github.com/leatlog/leat/internal/admin/partitioner"
 )
 
 const (

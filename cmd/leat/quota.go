@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/accessadmin"
+	"github.com/leatlog/leat/internal/admin/accessadmin"
 )
 
 func (a *app) quotaCommand() *cobra.Command {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/recordjson"
+	"github.com/leatlog/leat/internal/admin/recordjson"
 )
 
 // recordReader reads records that a delimiter separates. It is used by one goroutine.

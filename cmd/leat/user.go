@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/accessadmin"
+	"github.com/leatlog/leat/internal/admin/accessadmin"
 )
 
 func (a *app) userCommand() *cobra.Command {

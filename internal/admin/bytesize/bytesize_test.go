@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/bytesize"
+	"github.com/leatlog/leat/internal/admin/bytesize"
 )
 
 func TestParse(t *testing.T) {

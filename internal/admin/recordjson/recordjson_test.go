@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/recordjson"
+	"github.com/leatlog/leat/internal/admin/recordjson"
 )
 
 func TestWriteThenParse(t *testing.T) {

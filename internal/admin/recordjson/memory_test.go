@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/alloctest"
-	"github.com/leatlog/leat/internal/recordjson"
 )
 
 // The line is six times the size of the value, and is never held.

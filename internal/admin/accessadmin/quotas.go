@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/bytesize"
+	"github.com/leatlog/leat/internal/admin/bytesize"
 )
 
 // TellEntity is whom a quota is for, in words: the client, then the user.
