@@ -110,7 +110,7 @@ torture-stopped:
 
 # make stored RELEASE=v1.2.3 writes the directories that all later versions must open.
 stored:
-	go test ./internal/compattest -run 'TestWriteDirectories$$' -v -leat.release=$(RELEASE)
+	go test ./internal/test/compattest -run 'TestWriteDirectories$$' -v -leat.release=$(RELEASE)
 
 # make bench BENCH=Produce BENCHTIME=5s
 BENCH ?= .
@@ -120,4 +120,4 @@ bench:
 
 # Rewrites docs/api.txt after an intended change of the exported API.
 api:
-	go test ./internal/apitest -update
+	go test ./internal/test/apitest -update

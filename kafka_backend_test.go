@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/kafkatest"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 // TestMonitoringOpensNothing asks for sizes and offsets of partitions that nobody uses, and for the same once

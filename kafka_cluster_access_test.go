@@ -19,9 +19,9 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/addrtest"
-	"github.com/leatlog/leat/internal/certtest"
-	"github.com/leatlog/leat/internal/kafkatest"
+	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/certtest"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
 

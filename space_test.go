@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // TestRetentionGivesSpaceBack writes 200 MB, applies retention, and sees the

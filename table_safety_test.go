@@ -17,11 +17,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/batchtest"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafkatest"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/test/batchtest"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 // listenForTables serves Kafka clients until the test ends, and returns the address.

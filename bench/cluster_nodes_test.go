@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/procs"
+	"github.com/leatlog/leat/internal/test/procs"
 )
 
 // clusterChild is the name of the child process that runs one node of leat.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/procs"
+	"github.com/leatlog/leat/internal/test/procs"
 )
 
 // envOpen makes the test binary open a system once and report, instead of running

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/batchtest"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
 // mixedBatches has an aborted, a committed and a plain batch, and a message of format 1 before them.

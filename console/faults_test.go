@@ -21,8 +21,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/console"
-	"github.com/leatlog/leat/internal/kafkatest"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/certtest"
 	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/kafkatest"
+	"github.com/leatlog/leat/internal/test/certtest"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 // A client sends one request at a time over random connections of a pool. It abandons some requests,

@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/certtest"
-	"github.com/leatlog/leat/internal/kafkatest"
+	"github.com/leatlog/leat/internal/test/certtest"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 // dripping is a client's end of a connection that takes so many bytes each second.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/auth/sasl"
-	"github.com/leatlog/leat/internal/kafkatest"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 // serveWithAccess serves a node of the cluster at another listener, where clients log in.

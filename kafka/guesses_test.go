@@ -20,7 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/sasl"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/kafkatest"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 type authOutcome int

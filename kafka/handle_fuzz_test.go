@@ -11,11 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/alloctest"
 	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/auth/access/accesstest"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
 // sink is a connection whose client takes everything.

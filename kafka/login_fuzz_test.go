@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/auth/sasl"
-	"github.com/leatlog/leat/internal/kafkatest"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 // FuzzLogin sends a listener where clients log in any frames, one after the other, of a client that

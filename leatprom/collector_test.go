@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/addrtest"
+	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/leatprom"
 	"github.com/leatlog/leat/leattest"
 )

@@ -11,10 +11,10 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin/accessadmin"
-	"github.com/leatlog/leat/internal/alloctest"
 	"github.com/leatlog/leat/internal/auth/access"
-	"github.com/leatlog/leat/internal/kafkatest"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/alloctest"
+	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // A change of one user, ACL or quota allocates about as much beside 20,000 ACLs as beside none. The ACLs

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // TestPowerLossAtTheFirstStart: a node opens again, at whichever of its first 42 fsyncs the power went.

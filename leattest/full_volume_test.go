@@ -17,9 +17,9 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/batchtest"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/batchtest"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/internal/testhooks"
 )
 

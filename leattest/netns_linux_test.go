@@ -19,9 +19,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/history"
-	"github.com/leatlog/leat/internal/procs"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/history"
+	"github.com/leatlog/leat/internal/test/procs"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // insideEnv is set in the process that has a network of its own.

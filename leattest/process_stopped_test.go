@@ -15,9 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/addrtest"
-	"github.com/leatlog/leat/internal/history"
-	"github.com/leatlog/leat/internal/procs"
+	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/history"
+	"github.com/leatlog/leat/internal/test/procs"
 )
 
 var stoppedFor = flag.Duration("leat.stopped", 0, "how long TestStoppedProcesses stops each node, as 30s; 0 skips it")

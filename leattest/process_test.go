@@ -18,10 +18,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/addrtest"
-	"github.com/leatlog/leat/internal/history"
-	"github.com/leatlog/leat/internal/procs"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/history"
+	"github.com/leatlog/leat/internal/test/procs"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/internal/testhooks"
 )
 

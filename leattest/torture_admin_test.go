@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/history"
+	"github.com/leatlog/leat/internal/test/history"
 )
 
 // admin calls something that changes topics or nodes, on one of them or on none.

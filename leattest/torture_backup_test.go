@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/history"
+	"github.com/leatlog/leat/internal/test/history"
 	"github.com/leatlog/leat/internal/testhooks"
 )
 

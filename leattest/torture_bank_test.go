@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/history"
+	"github.com/leatlog/leat/internal/test/history"
 )
 
 // The bank has an account in each partition of a topic. A transfer is a transaction: what one account

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/history"
+	"github.com/leatlog/leat/internal/test/history"
 )
 
 // nemesisFault is a way to break a cluster of three. do breaks it, waits, and makes

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/history"
+	"github.com/leatlog/leat/internal/test/history"
 )
 
 // node names a life of a node.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/internal/testhooks"
 	"github.com/leatlog/leat/raftmeta"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"github.com/leatlog/leat/internal/procs"
+	"github.com/leatlog/leat/internal/test/procs"
 )
 
 // insideEnv is set in the process whose mounts nobody else sees.

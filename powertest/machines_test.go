@@ -21,10 +21,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/addrtest"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/history"
-	"github.com/leatlog/leat/internal/procs"
+	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/history"
+	"github.com/leatlog/leat/internal/test/procs"
 	"github.com/leatlog/leat/internal/testhooks"
 )
 

@@ -18,9 +18,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/addrtest"
-	"github.com/leatlog/leat/internal/history"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/history"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 var (

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/alloctest"
+	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files in testdata")

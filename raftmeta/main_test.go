@@ -3,7 +3,7 @@ package raftmeta
 import (
 	"testing"
 
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }

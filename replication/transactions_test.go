@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/batchtest"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
 // transact appends a batch of a transaction, or a marker, with the leader, which says what has ended.

@@ -22,7 +22,7 @@ import (
 
 	"github.com/leatlog/leat/internal/auth/tlsfile"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/certtest"
+	"github.com/leatlog/leat/internal/test/certtest"
 )
 
 func sourceOf(t *testing.T, a *certtest.Authority) TLSSource {

@@ -55,7 +55,7 @@ part_dashboard() { step dashboard "make check-dashboard"; }
 # Each release has a directory of stored data that is named after its commit or tag.
 part_upgrade() {
 	local release
-	for release in internal/compattest/testdata/*/; do
+	for release in internal/test/compattest/testdata/*/; do
 		release=$(basename "$release")
 		step "upgrade-$release" "make test-upgrade OLD=$release"
 	done

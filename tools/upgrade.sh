@@ -42,7 +42,7 @@ build() {
 }
 build "$old" "$work/old"
 build "$new" "$work/new"
-go test -c -o "$work/transact" ./internal/compattest
+go test -c -o "$work/transact" ./internal/test/compattest
 
 # free_port prints a port that is not in use, by the kernel's lists, below those of outgoing connections.
 free_port() {

@@ -21,9 +21,9 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup"
-	"github.com/leatlog/leat/internal/kafkatest"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"github.com/leatlog/leat/internal/addrtest"
+	"github.com/leatlog/leat/internal/test/addrtest"
 )
 
 // A node whose disk takes nothing any more ends, and says why.

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/kafkatest"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 // Two nodes of three stop. The survivor cannot fence the second, and its metadata lists it as live.

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/addrtest"
-	"github.com/leatlog/leat/internal/certtest"
+	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/certtest"
 )
 
 // pemFiles writes a certificate of an authority, its key and the authority's own.

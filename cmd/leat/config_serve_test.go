@@ -24,8 +24,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/leatlog/leat/internal/addrtest"
-	"github.com/leatlog/leat/internal/certtest"
+	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/certtest"
 )
 
 func tempFile(t testing.TB, name, text string) string {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/addrtest"
+	"github.com/leatlog/leat/internal/test/addrtest"
 )
 
 // A console without credentials closes when another node secures the cluster, and stays closed

@@ -23,7 +23,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/addrtest"
+	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/leatprom"
 )
 

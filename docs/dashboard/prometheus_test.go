@@ -20,8 +20,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/addrtest"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // prometheusProgram returns where Prometheus is.

@@ -18,11 +18,11 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/batchtest"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/testhooks"
 	"github.com/leatlog/leat/leattest"
 )

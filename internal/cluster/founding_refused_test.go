@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/addrtest"
+	"github.com/leatlog/leat/internal/test/addrtest"
 )
 
 // aloneWith returns a directory that a Log without a cluster has used, with a topic t of one record.

@@ -10,12 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/appendtest"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/test/appendtest"
 )
 
 // producing is as much of a Log as a producer needs, with one topic.

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/addrtest"
-	"github.com/leatlog/leat/internal/certtest"
+	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/leattest"
 )

@@ -14,7 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }

@@ -15,7 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // mixedActor is a consumer of either protocol, as it sees itself.

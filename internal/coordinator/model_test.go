@@ -14,7 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // dump prints what is durable of a state, and what is derived from it.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/alloctest"
+	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
 // The members of a group have so many different patterns, and no more.

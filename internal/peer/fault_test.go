@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/alloctest"
 	"github.com/leatlog/leat/internal/peer"
+	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
 var orders = peer.TopicPartition{Topic: "orders", TopicID: [16]byte{1}}

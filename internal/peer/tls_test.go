@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/certtest"
 	"github.com/leatlog/leat/internal/peer"
+	"github.com/leatlog/leat/internal/test/certtest"
 )
 
 // certificate returns one for a name and addresses, and the pool that trusts it.

@@ -11,7 +11,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 
-	"github.com/leatlog/leat/internal/alloctest"
+	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
 // xerialFrame packs each block as one of a xerial frame.

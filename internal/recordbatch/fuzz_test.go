@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/leatlog/leat/internal/alloctest"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
 // fuzzLimit bounds what is unpacked while fuzzing.

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 var corruptAll = flag.Bool("store.corrupt-all", false, "TestDamagedFiles: damage every byte, not a sample")

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // manyTopics makes a closed store with partitions 1 to n and settings, in all kinds of files,

@@ -14,7 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // TestAppliedThatRegressedIsRefused: a store that is older than its Raft log is

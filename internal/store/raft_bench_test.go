@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/batchtest"
+	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
 // benchBatch is a sealed batch of one record of random bytes.

@@ -18,10 +18,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/alloctest"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/alloctest"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // export returns what ExportShard writes.

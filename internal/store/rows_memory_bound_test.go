@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/alloctest"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
 // compressedAppends returns n copies of a batch of identical records.

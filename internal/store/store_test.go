@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/batchtest"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
 func openMem(t *testing.T, fs FS) *Store {

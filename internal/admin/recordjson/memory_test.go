@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/admin/recordjson"
-	"github.com/leatlog/leat/internal/alloctest"
+	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
 // The line is six times the size of the value, and is never held.

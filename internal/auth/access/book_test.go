@@ -10,7 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/auth/access/accesstest"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/raftmeta"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/certtest"
+	"github.com/leatlog/leat/internal/test/certtest"
 )
 
 // The authorities of clients come beside the nodes' own, and are read again too.

@@ -8,21 +8,21 @@ const module = "github.com/leatlog/leat"
 // import those of the layers below its own, and none of its own layer. A path
 // that ends in /... stands for all packages below it.
 var layers = [][]string{
-	{"internal/addrtest", "internal/alloctest", "internal/certtest", "internal/faultdisk", "internal/faultnet", "internal/history", "internal/kafkatest", "internal/procs", "internal/testenv", "internal/wire/wiretest"}, // tools of tests
+	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/faultdisk", "internal/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/testenv", "internal/wire/wiretest"}, // tools of tests
 	{"internal/base", "internal/admin/bytesize", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten"},
 	{"internal/recordbatch", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/statelog", "internal/auth/tlsfile", "internal/wire", "raftmeta"},
-	{"internal/auth/access", "internal/auth/access/accesstest", "internal/batchtest", "internal/store"},
+	{"internal/auth/access", "internal/auth/access/accesstest", "internal/test/batchtest", "internal/store"},
 	{"internal/admin/accessadmin", "internal/auth/sasl"},
 	{"internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
 	{"internal/testhooks", "internal/engine", "internal/coordinator/coordapi"},
 	{"internal/backup"},
-	{"internal/standalone", "internal/appendtest", "internal/cluster", "internal/produce"},
+	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},
 	{""},
 	{"leattest", "leatprom", "console"},
 	{"cmd/leat/internal/..."},
 	{"cmd/...", "examples/..."},
 	// What only checks the rest.
-	{"internal/apitest", "internal/archtest", "internal/compattest", "internal/doctest", "docs/dashboard"},
+	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "docs/dashboard"},
 }
 
 // public is the layers' packages that a user of the module may import; the
@@ -66,7 +66,7 @@ var exempt = map[string][]string{
 	"console":                    {"github.com/twmb/franz-go/pkg/kgo"}, // it is a client
 	"cmd/leat":                   {"github.com/twmb/franz-go/pkg/kgo"}, // it talks to any broker
 	"internal/admin/accessadmin": {"github.com/twmb/franz-go/pkg/kgo"}, // it is for clients
-	"internal/kafkatest":         {"github.com/twmb/franz-go/pkg/kgo"}, // it is a client
+	"internal/test/kafkatest":    {"github.com/twmb/franz-go/pkg/kgo"}, // it is a client
 	"internal/admin/partitioner": {"github.com/twmb/franz-go/pkg/kgo"}, // it is for clients
 	"internal/admin/recordjson":  {"github.com/twmb/franz-go/pkg/kgo"}, // the same
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // snippet is a block of Go in a Markdown file.

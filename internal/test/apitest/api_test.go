@@ -13,7 +13,7 @@ var update = flag.Bool("update", false, "rewrite docs/api.txt")
 
 const (
 	module  = "github.com/leatlog/leat"
-	root    = "../.."
+	root    = "../../.."
 	listing = root + "/docs/api.txt"
 )
 
@@ -34,7 +34,7 @@ func TestAPI(t *testing.T) {
 	}
 	if diff := lineDiff(string(want), got); diff != "" {
 		t.Errorf("the exported API is not what docs/api.txt says; if that is meant, run\n\n"+
-			"\tgo test ./internal/apitest -update\n\nand commit the file with the change:\n%s", diff)
+			"\tgo test ./internal/test/apitest -update\n\nand commit the file with the change:\n%s", diff)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"unicode"
 )
 
-const root = "../.."
+const root = "../../.."
 
 func TestLinks(t *testing.T) {
 	err := walkMarkdown(func(path string) error {

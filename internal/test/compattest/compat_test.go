@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/testenv"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }

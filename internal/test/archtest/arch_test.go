@@ -34,7 +34,7 @@ func TestImports(t *testing.T) {
 // list reads, runs the test again when any file changed.
 func dependOnTree(t *testing.T) {
 	t.Helper()
-	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir("../../..", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() && d.Name() == ".git" {
 			return fs.SkipDir
 		}
@@ -68,7 +68,7 @@ func listPackages(t *testing.T) []pkg {
 		}
 		pkgs = append(pkgs, p)
 	}
-	if !slices.ContainsFunc(pkgs, func(p pkg) bool { return p.ImportPath == module+"/internal/archtest" }) {
+	if !slices.ContainsFunc(pkgs, func(p pkg) bool { return p.ImportPath == module+"/internal/test/archtest" }) {
 		t.Fatalf("%v does not list this package, but %d others", cmd, len(pkgs))
 	}
 	return pkgs
@@ -82,7 +82,7 @@ func check(pkgs []pkg) []string {
 		path := local(p.ImportPath)
 		layer := layerOf(path)
 		if layer < 0 {
-			problem("%s is in no layer: add it to layers in internal/archtest/rules_test.go, in the lowest that is above all it imports", p.ImportPath)
+			problem("%s is in no layer: add it to layers in internal/test/archtest/rules_test.go, in the lowest that is above all it imports", p.ImportPath)
 			continue
 		}
 		for _, imported := range p.Imports {
@@ -106,7 +106,7 @@ func check(pkgs []pkg) []string {
 				problem("the tests of %s import %s, which only those of %q may", p.ImportPath, i, mayInTests)
 			}
 		}
-		if inTests := slices.Concat(p.TestImports, p.XTestImports); slices.Contains(inTests, "pgregory.net/rapid") && !slices.Contains(inTests, module+"/internal/testenv") {
+		if inTests := slices.Concat(p.TestImports, p.XTestImports); slices.Contains(inTests, "pgregory.net/rapid") && !slices.Contains(inTests, module+"/internal/test/testenv") {
 			problem("the tests of %s use rapid with random seeds: call testenv.Main from TestMain", p.ImportPath)
 		}
 		for _, b := range banned {
