@@ -27,14 +27,15 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// cluster is a Source in memory.
+// cluster is an in-memory Source.
 type cluster struct {
 	topics []*topic
-	// before is called before each Fetch, asking before a partition is asked for its end. Both may be nil.
+	// before is called before each Fetch, and asking before a partition's end offset is listed.
+	// Both may be nil.
 	before func(topic string) error
 	asking func(topic string, partition int)
-	held   bool  // by Hold
-	unheld error // what that returns instead
+	held   bool  // set by Hold
+	unheld error // if set, Hold fails with this error
 }
 
 type topic struct {
@@ -56,7 +57,7 @@ func (c *cluster) add(name string, partitions int) *topic {
 	return t
 }
 
-// append stores a batch, as a leader in epoch 7.
+// append stores a batch with leader epoch 7.
 func (l *log) append(t testing.TB, o recordbatch.FinishOptions, values ...string) {
 	t.Helper()
 	l.put(batchtest.OfValues(t, o, time.Now().UnixMilli(), values...))
@@ -125,7 +126,7 @@ func (c *cluster) Fetch(_ context.Context, t *backup.Topic, partition int32, fro
 	return nil, nil
 }
 
-// disk is where the copy is, as "copy".
+// disk is the file system that holds the backup, in directory "copy".
 type disk struct {
 	store.FS
 	clock *leattest.Clock
@@ -148,7 +149,7 @@ func (d *disk) mustRun(t testing.TB, c *cluster) backup.Result {
 	return r
 }
 
-// records opens what the copy is now, which stays a copy, and returns its records by topic.
+// records opens the current backup without consuming it, and returns its records by topic.
 func (d *disk) records(t testing.TB) map[string][]string {
 	t.Helper()
 	d.looks++
@@ -173,7 +174,8 @@ func (d *disk) records(t testing.TB) map[string][]string {
 	return all
 }
 
-// TestRunAgain changes what there is between copies: what still fits is not copied again.
+// TestRunIncremental changes the source between backups. Data that still matches is not copied
+// again.
 func TestRunAgain(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), new(cluster)
@@ -198,7 +200,7 @@ func TestRunAgain(t *testing.T) {
 	require.Zero(t, r.Bytes)
 	require.Equal(t, 4, r.Partitions)
 
-	// Records come, and retention is there.
+	// New records arrive, and retention removes old ones.
 	kept.logs[0].append(t, nobody, "new")
 	kept.logs[0].start = 3
 	r = d.mustRun(t, c)
@@ -207,7 +209,7 @@ func TestRunAgain(t *testing.T) {
 	want["kept"] = []string{"0@3=largelarge", "0@4=a", "0@5=largelarge", "0@6=new"}
 	require.Equal(t, want, d.records(t))
 
-	// A topic is made anew, and compaction has changed the last batch of another.
+	// One topic is recreated, and compaction changes the last batch of another.
 	c.topics[1].ID, c.topics[1].logs = engine.TopicID{9}, make([]log, 1)
 	c.topics[1].logs[0].append(t, nobody, "another")
 	last := &rows.logs[0].batches[2]
@@ -218,11 +220,11 @@ func TestRunAgain(t *testing.T) {
 	want["other"], want["rows"] = []string{"0@0=another"}, []string{"0@0=r", "0@1=r", "0@2=R"}
 	require.Equal(t, want, d.records(t))
 
-	// Nothing is missing from what has come: then nothing was missed, however long ago the last copy was made.
+	// Without an offset gap no tombstone was missed, however old the previous backup is.
 	rows.logs[0].append(t, nobody, "n")
 	d.clock.Advance(48 * time.Hour)
 	require.Zero(t, d.mustRun(t, c).Anew)
-	// If something is, a record may have come and gone that deleted a key.
+	// With a gap, a tombstone may have been written and expired.
 	comesAndGoes := func() {
 		l := &rows.logs[0]
 		l.append(t, nobody, "goes")
@@ -241,13 +243,13 @@ func TestRunAgain(t *testing.T) {
 	want["rows"] = []string{"0@1=r", "0@2=R", "0@3=n", "0@5=stays", "0@7=stays"}
 	require.Equal(t, want, d.records(t))
 
-	// All is removed.
+	// All records are removed.
 	kept.logs[0] = log{start: kept.logs[0].end, end: kept.logs[0].end}
 	d.mustRun(t, c)
 	want["kept"] = []string{}
 	require.Equal(t, want, d.records(t))
 
-	// What follows begins behind that.
+	// The source's log now starts beyond the end of the backup.
 	kept.logs[0] = log{start: 50, end: 50}
 	d.mustRun(t, c)
 	kept.logs[0].append(t, nobody, "behind")
@@ -260,7 +262,7 @@ func TestRunAgain(t *testing.T) {
 	require.ErrorAs(t, err, &dir)
 	require.Equal(t, want, d.records(t))
 
-	// Somebody restores it while the next one is made.
+	// The backup is restored while the next one is in progress.
 	var once sync.Once
 	c.before = func(string) error {
 		once.Do(func() {
@@ -279,7 +281,7 @@ func TestRunAgain(t *testing.T) {
 	}
 }
 
-// elsewhere is another cluster.
+// otherCluster is a Source with a different cluster ID.
 type elsewhere struct{ *cluster }
 
 func (e elsewhere) Contents(ctx context.Context) (*backup.Contents, error) {
@@ -288,7 +290,8 @@ func (e elsewhere) Contents(ctx context.Context) (*backup.Contents, error) {
 	return all, err
 }
 
-// TestRunBreaksOff: the next one copies the rest, and the copy before it is whole at any time.
+// TestRunResumesAfterInterruption checks that the next Run copies only the remainder, and that the
+// previous backup stays complete throughout.
 func TestRunBreaksOff(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), new(cluster)
@@ -319,7 +322,8 @@ func TestRunBreaksOff(t *testing.T) {
 	require.Len(t, got["b"], 20)
 }
 
-// TestRunWithoutWhatGoes: a topic that is deleted while it is copied is not in the copy.
+// TestRunOmitsTopicDeletedDuringBackup checks that a topic deleted during a Run is not in the
+// backup.
 func TestRunWithoutWhatGoes(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), new(cluster)
@@ -341,8 +345,8 @@ func TestRunWithoutWhatGoes(t *testing.T) {
 	require.Equal(t, map[string][]string{"stays": {"0@0=1", "0@1=2", "1@0=1", "1@1=2"}}, d.records(t))
 }
 
-// TestOpenTransactions: one that is open in the copy and that its coordinator does not know is aborted when the
-// copy is opened, and what was committed or aborted stays so.
+// TestOpenTransactions checks that opening a backup aborts an open transaction that its coordinator
+// does not know, and preserves committed and aborted ones.
 func TestOpenTransactions(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), new(cluster)
@@ -362,12 +366,13 @@ func TestOpenTransactions(t *testing.T) {
 	l.append(t, nobody, "plain")
 	require.Zero(t, d.mustRun(t, c).Anew)
 	require.Equal(t, map[string][]string{"t": {"0@0=committed", "0@5=plain"}}, d.records(t))
-	end(7, true) // which the copy of now does not know of
+	end(7, true) // not in the current backup
 	require.Zero(t, d.mustRun(t, c).Anew)
 	want := []string{"0@0=committed", "0@4=open", "0@5=plain"}
 	require.Equal(t, map[string][]string{"t": want}, d.records(t))
 
-	// What the coordinator had decided holds; what was open is aborted, since some of it may be missing.
+	// The coordinator's decisions are honored. Undecided transactions are aborted, because they may
+	// be incomplete.
 	states := c.add(engine.TransactionsTopic, 1)
 	for id, is := range map[int64]int8{8: 2, 9: 1, 10: 3} {
 		states.logs[0].put(state(t, id, is, 0))
@@ -388,7 +393,8 @@ func sortedByOffset(records []string) []string {
 	return records
 }
 
-// TestRunWhileCompacted: what takes the place of a record behind the end of the copy is in the copy too.
+// TestRunDuringCompaction checks that when a record is superseded by one beyond the listed end
+// offset, the backup contains the newer record.
 func TestRunWhileCompacted(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), new(cluster)
@@ -398,7 +404,7 @@ func TestRunWhileCompacted(t *testing.T) {
 	for _, key := range []string{"a1", "b1", "c1"} {
 		l.append(t, nobody, key)
 	}
-	changes := []string{"b2", "c2", "b3"} // each takes the place of the one before
+	changes := []string{"b2", "c2", "b3"} // each supersedes the key's previous record
 	c.before = func(string) error {
 		if len(changes) == 0 {
 			return nil
@@ -414,7 +420,7 @@ func TestRunWhileCompacted(t *testing.T) {
 	require.Empty(t, changes)
 	require.Equal(t, map[string][]string{"rows": {"0@0=a1", "0@4=c2", "0@5=b3"}}, d.records(t))
 
-	// All that is there is removed before it is copied, and nothing comes in its place.
+	// All records are removed before they are copied, without replacements.
 	l.append(t, nobody, "d1")
 	c.before = func(string) error {
 		l.start, l.batches = l.end, nil
@@ -426,19 +432,20 @@ func TestRunWhileCompacted(t *testing.T) {
 	require.Equal(t, map[string][]string{"rows": {"0@7=e1"}}, d.records(t))
 }
 
-// TestRunWhileCommitted: a transaction that is committed while the ends are asked for is in the copy as a whole.
+// TestRunDuringTransactionCommits checks that a transaction that commits while end offsets are
+// listed is backed up completely.
 func TestRunWhileCommitted(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
-		commits int // until then
+		commits int // number of commits before they stop
 		holds   bool
 		unheld  error
-		warning string // its end
+		warning string // expected suffix of the warning
 	}{
 		"once":        {commits: 1},
 		"until held":  {commits: 1 << 20, holds: true},
 		"always":      {commits: 1 << 20, warning: "not in others"},
-		"not allowed": {commits: 1 << 20, holds: true, unheld: errors.New("no right"), warning: "could not be held back: no right"},
+		"not allowed": {commits: 1 << 20, holds: true, unheld: errors.New("no right"), warning: "could not be paused: no right"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -483,8 +490,8 @@ func TestRunWhileCommitted(t *testing.T) {
 	}
 }
 
-// state is a record of __transaction_state, as package txn documents it: a producer is in a state, with a
-// transaction in partitions of topic t.
+// state returns a __transaction_state record, in the format that package txn documents, for a
+// producer in the given state with a transaction in the given partitions of topic t.
 func state(t testing.TB, producer int64, is int8, partitions ...int32) []byte {
 	var k, v eventloop.Encoder
 	k.Int16(0)

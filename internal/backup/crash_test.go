@@ -20,15 +20,15 @@ import (
 	"github.com/leatlog/leat/internal/testhooks"
 )
 
-// grow adds a batch that goes to the value log, and behind it one that does not.
+// grow appends a batch that goes to the value log, followed by one that does not.
 func (l *log) grow(t testing.TB) {
 	t.Helper()
 	l.append(t, nobody, strings.Repeat("large", 40<<10))
 	l.append(t, nobody, "small")
 }
 
-// TestRunKilledAtEveryWrite: whenever the process or the power goes, the directory is the last copy or the new one,
-// and the next Run makes it whole.
+// TestRunKilledAtEveryWrite checks that after a kill or power loss at any write, the directory
+// holds either the previous or the new backup, and the next Run completes it.
 func TestRunKilledAtEveryWrite(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -41,7 +41,7 @@ func TestRunKilledAtEveryWrite(t *testing.T) {
 			grows.logs[0].grow(t)
 			trimmed.logs[0].grow(t)
 			d.mustRun(t, c)
-			machine.Crash(0) // what Run has returned is durable
+			machine.Crash(0) // the backup is durable once Run has returned
 			before := machine.Save()
 			d.FS = machine.FS()
 			old := d.records(t)
@@ -65,7 +65,7 @@ func TestRunKilledAtEveryWrite(t *testing.T) {
 					return
 				}
 				d.FS = machine.FS()
-				if _, err := d.Stat("copy"); err != nil { // between its two names
+				if _, err := d.Stat("copy"); err != nil { // crashed between the two renames
 					_, err := d.Stat("copy.previous")
 					require.NoError(t, err, "killed at write %d", at)
 				} else if got := d.records(t); !reflect.DeepEqual(got, old) {
@@ -78,7 +78,7 @@ func TestRunKilledAtEveryWrite(t *testing.T) {
 	}
 }
 
-// TestRunAfterAFileIsLost: a copy that lacks a file of records is not built on.
+// TestRunWithMissingValueFile checks that a backup that lacks a value log file is not reused.
 func TestRunAfterAFileIsLost(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), new(cluster)
@@ -90,7 +90,8 @@ func TestRunAfterAFileIsLost(t *testing.T) {
 	require.Equal(t, want, d.records(t))
 }
 
-// TestRunLeavesLogsAlone: a copy that was opened is neither replaced nor removed, under whichever name.
+// TestRunPreservesOpenedBackup checks that a backup that was opened as a Log is neither replaced
+// nor removed, under any of its names.
 func TestRunLeavesLogsAlone(t *testing.T) {
 	t.Parallel()
 	machine, d, c := faultdisk.New(1), newDisk(), new(cluster)
@@ -101,7 +102,7 @@ func TestRunLeavesLogsAlone(t *testing.T) {
 	l, err := leat.Open(t.Context(), leat.Config{Dir: "copy", Machine: testhooks.Machine{FS: d.FS}})
 	require.NoError(t, err)
 	machine.Crash(0)
-	_ = l.Close() // its disk is gone
+	_ = l.Close() // may fail: the disk is gone
 	d.FS = machine.FS()
 	_, err = d.Stat("copy/" + backup.Mark)
 	require.ErrorIs(t, err, fs.ErrNotExist)
@@ -116,10 +117,11 @@ func TestRunLeavesLogsAlone(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// TestRunLeavesNothingWhereItRefuses: what is no copy is named for what it is, and gets no file beside it.
+// TestRunRejectsForeignPathWithoutSideEffects checks that the error describes a path that is not a
+// backup, and that no file is created next to it.
 func TestRunLeavesNothingWhereItRefuses(t *testing.T) {
 	t.Parallel()
-	for file, says := range map[string]string{"copy": "it is a file", "copy/notes": "it has files, and is no backup"} {
+	for file, says := range map[string]string{"copy": "path is a file", "copy/notes": "is not empty and is not a backup"} {
 		d := newDisk()
 		require.NoError(t, d.MkdirAll(d.PathDir(file), 0o755))
 		f, err := d.Create(file, "test")
@@ -134,7 +136,8 @@ func TestRunLeavesNothingWhereItRefuses(t *testing.T) {
 	}
 }
 
-// TestRunsTakeTurns: a second Run is refused from the first change of the directory to the last.
+// TestRunRejectsConcurrentRun checks that a second Run is rejected from the first Run's first
+// change to the directory until its last.
 func TestRunsTakeTurns(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), new(cluster)

@@ -19,28 +19,28 @@ const (
 	previousSuffix   = ".previous"
 	scratchSuffix    = unfinishedSuffix + ".tmp"
 	lockSuffix       = ".lock"
-	// Mark is a file that a copy has until a Log opens it.
+	// Mark is the name of the marker file that a backup contains until a Log opens it.
 	Mark = "BACKUP"
 )
 
-// directory is where a copy is made.
+// directory is the destination of a backup.
 type directory struct {
 	fs     store.FS
 	dir    string
 	clock  base.Clock
 	logger *slog.Logger
 
-	made bool // unfinished was not there before
+	made bool // this Run created the unfinished directory
 }
 
 func (d *directory) unfinished() string { return d.dir + unfinishedSuffix }
 func (d *directory) previous() string   { return d.dir + previousSuffix }
 
-// scratch is the name of a directory while it is linked or removed, file by file: under no other one is there ever
-// a part of a store, which could be taken for all of it.
+// scratch is the name that a directory has while it is linked or removed file by file. No other
+// name ever holds a partial store, which could be mistaken for a complete one.
 func (d *directory) scratch() string { return d.dir + scratchSuffix }
 
-// lock keeps other Runs away from all names of the copy.
+// lock excludes other Runs from all of the backup's paths.
 func (d *directory) lock() (io.Closer, error) {
 	if err := d.foreign(); err != nil {
 		return nil, err
@@ -52,7 +52,8 @@ func (d *directory) lock() (io.Closer, error) {
 	return lock, nil
 }
 
-// foreign refuses what no Run has been at and is somebody else's, before the lock leaves its file beside it.
+// checkOwnership rejects a path that no Run has used and that holds other data. It runs before lock
+// creates the lock file next to that path.
 func (d *directory) foreign() error {
 	info, err := d.fs.Stat(d.dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -62,10 +63,10 @@ func (d *directory) foreign() error {
 		return fmt.Errorf("backup to %s: %w", d.dir, err)
 	}
 	if !info.IsDir() {
-		return d.refuse("it is a file: name a directory")
+		return d.refuse("path is a file; specify a directory")
 	}
 	if locked, err := d.has(d.dir + lockSuffix); locked || err != nil {
-		return err // a Run may be renaming it: settle looks, with the lock
+		return err // a Run may be renaming it; recoverDir checks under the lock
 	}
 	names, err := d.fs.List(d.dir)
 	if err != nil || len(names) == 0 {
@@ -74,7 +75,7 @@ func (d *directory) foreign() error {
 	return d.replaceable(d.dir)
 }
 
-// rename is durable when it returns.
+// rename renames a path durably.
 func (d *directory) rename(from, to string) error {
 	if err := d.fs.Rename(from, to); err != nil {
 		return err
@@ -82,7 +83,7 @@ func (d *directory) rename(from, to string) error {
 	return store.SyncDir(d.fs, d.fs.PathDir(to))
 }
 
-// remove removes a directory, if it is there, such that a crash leaves all of it or nothing.
+// remove removes a directory, if it exists, atomically with respect to crashes.
 func (d *directory) remove(path string) error {
 	if there, err := d.has(path); !there {
 		return err
@@ -105,7 +106,7 @@ func (d *directory) refuse(format string, args ...any) error {
 	return &engine.DirectoryError{Dir: d.dir, Rule: fmt.Sprintf(format, args...)}
 }
 
-// open returns the store in which the next copy is made. It has what the last one had.
+// open returns the store for the next backup, initialized with the contents of the previous backup.
 func (d *directory) open() (*store.Store, error) {
 	if err := d.fs.RemoveAll(d.scratch()); err != nil {
 		return nil, err
@@ -129,7 +130,7 @@ func (d *directory) open() (*store.Store, error) {
 	}
 	s, err := d.openStore()
 	if errors.Is(err, store.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) {
-		d.logger.Warn("what there is of the copy is damaged, and is made anew", "dir", d.unfinished(), "err", err)
+		d.logger.Warn("existing backup data is corrupt; starting a full backup", "dir", d.unfinished(), "err", err)
 		if err = d.remove(d.unfinished()); err == nil {
 			s, err = d.openStore()
 		}
@@ -149,8 +150,8 @@ func (d *directory) openStore() (*store.Store, error) {
 	return s, nil
 }
 
-// settle looks at what has the name of the copy, and reports whether that is one. What is none is left
-// alone.
+// recoverDir recovers from an interrupted finish and reports whether the destination holds a
+// backup. It does not modify a directory with other contents.
 func (d *directory) settle() (whole bool, err error) {
 	there, err := d.has(d.dir)
 	if err != nil {
@@ -164,7 +165,7 @@ func (d *directory) settle() (whole bool, err error) {
 		return false, err
 	}
 	switch {
-	case !there && before: // the process ended while the new one got its name
+	case !there && before: // the process exited between the two renames in finish
 		if err := d.fs.Rename(d.previous(), d.dir); err != nil {
 			return false, err
 		}
@@ -176,8 +177,8 @@ func (d *directory) settle() (whole bool, err error) {
 		return false, err
 	}
 	if len(names) == 0 {
-		if err := d.fs.Remove(d.dir); err != nil { // it is one that is mounted
-			return false, d.refuse("it is empty, but cannot be replaced (%v): name a directory in it", err)
+		if err := d.fs.Remove(d.dir); err != nil { // probably a mount point
+			return false, d.refuse("directory is empty but cannot be replaced (%v); specify a subdirectory", err)
 		}
 		return false, nil
 	}
@@ -190,29 +191,30 @@ func (d *directory) settle() (whole bool, err error) {
 	return true, nil
 }
 
-// replaceable returns an error unless a directory is a copy that no Log has opened.
+// replaceable returns an error unless dir is a backup that no Log has opened.
 func (d *directory) replaceable(dir string) error {
 	marked, err := d.has(d.fs.PathJoin(dir, Mark))
 	if err == nil && !marked {
-		err = &engine.DirectoryError{Dir: dir, Rule: "it has files, and is no backup, or was one and has been opened as a Log since: name another directory"}
+		err = &engine.DirectoryError{Dir: dir, Rule: "directory is not empty and is not a backup, or is a backup that has been opened as a Log; specify " +
+			"another directory"}
 	}
 	return err
 }
 
-// mark writes the file that tells people what the directory is.
+// mark writes the human-readable marker file.
 func (d *directory) mark(r *Record) error {
 	return writeFile(d.fs, d.unfinished(), Mark, fmt.Appendf(nil, "This is a backup of cluster %s, as it was at %s.\nleat serve --dir opens it; it is none any more then.\n",
 		r.Cluster, r.AsOf.Format(time.RFC3339)))
 }
 
-// finish gives the copy its name. The store is closed.
+// finish renames the unfinished backup to its final name. The store must be closed.
 func (d *directory) finish() error {
 	there, err := d.has(d.dir)
 	if err != nil {
 		return err
 	}
 	if there {
-		if err := d.replaceable(d.dir); err != nil { // it was opened just now
+		if err := d.replaceable(d.dir); err != nil { // a Log opened it during the Run
 			return err
 		}
 		if err := d.fs.Rename(d.dir, d.previous()); err != nil {
@@ -225,7 +227,7 @@ func (d *directory) finish() error {
 	return d.remove(d.previous())
 }
 
-// failed tells how to go on after an error, and frees a disk that is full.
+// failed adds recovery advice to err. If the disk is full, it removes the unfinished backup.
 func (d *directory) failed(err error) error {
 	if refused := new(engine.DirectoryError); errors.As(err, &refused) {
 		if d.made {
@@ -234,7 +236,7 @@ func (d *directory) failed(err error) error {
 		return err
 	}
 	if errors.Is(err, syscall.ENOSPC) {
-		return errors.Join(fmt.Errorf("backup to %s: the disk is full, and what was written is removed: %w", d.dir, err), d.remove(d.unfinished()))
+		return errors.Join(fmt.Errorf("backup to %s: disk full; the partial backup was removed: %w", d.dir, err), d.remove(d.unfinished()))
 	}
-	return fmt.Errorf("backup to %s: it is not finished, and the next one goes on with what there is: %w", d.dir, err)
+	return fmt.Errorf("backup to %s: incomplete; the next backup resumes from the data already copied: %w", d.dir, err)
 }

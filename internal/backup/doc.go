@@ -1,54 +1,58 @@
-// Package backup copies what a cluster has to a directory that opens as a Log.
+// Package backup copies a cluster's data to a directory that opens as a Log.
 //
-// # Nouns
+// # Concepts
 //
-// A Source is where the topics are: a node of the cluster, or brokers that are asked over Kafka's
-// protocol. A copy is the directory that Run makes of them. A Record is what the copy knows beside the
-// batches: topics, their partitions, what was set for users and groups. It is kept as a setting of the
-// store until a Log opens the directory for the first time, see alone.Restore.
+// A Source provides the topics: either a node of the cluster, or brokers reached over the Kafka
+// protocol. Run copies them to a backup directory. A Record is the backup's metadata: topics, their
+// partitions, and the configs of users and groups. It is kept as a store setting until a Log first
+// opens the directory; see standalone.Restore.
 //
-// # The directory
+// # Directory layout
 //
-//	DIR                 a whole copy
-//	DIR/BACKUP          says so, for people, and until a Log has opened it
-//	DIR/DEFAULTS        the configs that topics and groups inherit, until a Log has opened it
-//	DIR.unfinished      what becomes the next one: begun with hard links to the files of DIR
-//	DIR.unfinished.tmp  what is being linked or removed, and is of no use after a crash
-//	DIR.previous        DIR, for as long as it takes to give the new one its name
+//	DIR                 a complete backup
+//	DIR/BACKUP          human-readable marker, present until a Log opens the backup
+//	DIR/DEFAULTS        the configs that topics and groups inherit, until a Log opens the backup
+//	DIR.unfinished      the next backup, initialized with hard links to the files of DIR
+//	DIR.unfinished.tmp  a directory being linked or removed; garbage after a crash
+//	DIR.previous        the old DIR, while the new backup is being renamed
 //	DIR.lock            an empty file that is locked during a Run
 //
-// No file with records is written to once it is there. So a second copy makes only what is new, and tools
-// that compare names, sizes and times take only that along.
+// Files that contain records are immutable. A later backup therefore writes only new data, and
+// tools that compare names, sizes and times transfer only the new files.
 //
 // # Rounds
 //
-// A copy is made in rounds, as a machine is moved while it runs: all partitions are asked for their ends and
-// copied up to there, then asked again, and so on. Each round is shorter than the one before. The last is one
-// that proves two things:
+// A backup proceeds in rounds, like the live migration of a virtual machine. Each round lists the
+// end offsets of all partitions and copies up to them, and is shorter than the previous round. The
+// final round must establish two conditions:
 //
-//   - No offset is missing from what it copied. While an earlier round read a partition, compaction may have
-//     removed a record for a newer one that was not yet copied. That one was there before this round asked for
-//     the end, so it is below it: it was copied, or removed for a newer one of which the same is true. This
-//     round removed nothing of what it copied, so the newest record of each key below the end is there.
-//   - No transaction was committed while the ends were asked for, by what __transaction_state has of that
-//     time. So each was committed before, and all its records are below the ends; or it was not, and is
-//     aborted in the copy. A Log without a cluster stores an Update without a transaction, and its Source tells
-//     whether it has. If many are committed the Source is asked to hold them back for a moment.
+//   - The range that it copied has no offset gaps. While an earlier round read a partition,
+//     compaction may have removed a record in favor of a newer record that was not yet copied. The
+//     newer record existed before this round listed the end offset, so it is below that offset:
+//     either it was copied, or it was in turn replaced by a record for which the same holds.
+//     Nothing was removed from this round's range, so the backup has the latest record of each key
+//     below the end offset.
+//   - According to __transaction_state, no transaction committed while the end offsets were listed.
+//     Each transaction therefore either committed earlier and has all its records below the end
+//     offsets, or did not and is aborted in the backup. A standalone Log stores an Update without a
+//     Kafka transaction, so its Source reports such commits. If commits are frequent, Run asks the
+//     Source to pause them briefly.
 //
-// A record that deletes a key goes after a time. If an offset is missing, and it is that long since the end was
-// asked for from which the partition was copied on, the next round copies it from its beginning.
+// Tombstones expire. If a range has an offset gap, and the tombstone retention has elapsed since
+// the range's starting offset was listed, the next round copies the partition from the beginning.
 //
 // # Guarantees
 //
-//   - DIR is whole at any time, or missing. What breaks off is gone on with by the next Run; if the
-//     disk was full, nothing is left.
-//   - What was acknowledged before Run began is in the copy, but for what retention or compaction has removed.
-//     No committed offset is behind the end of its partition, and transactions are whole.
-//   - Every batch is checked against its checksum.
-//   - What the last copy has is taken over where its last batch is still the source's.
+//   - DIR is always either complete or absent. The next Run resumes an interrupted backup, except
+//     that a backup that filled the disk is removed.
+//   - The backup contains every record acknowledged before Run began, except those removed by
+//     retention or compaction. No committed offset exceeds the end of its partition, and
+//     transactions are atomic.
+//   - Every batch is verified against its checksum.
+//   - A partition of the previous backup is reused if its last batch still matches the source.
 //
 // # Caveats
 //
-// Where transactions or updates are committed without a pause and cannot be held back, the copy is made all the same, and
-// Result.Warnings says so.
+// If transactions or updates commit continuously and cannot be paused, the backup still completes,
+// with a warning in Result.Warnings.
 package backup

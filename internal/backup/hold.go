@@ -8,22 +8,22 @@ import (
 )
 
 const (
-	// holdAgain is when a Source is asked again to hold commits back, which it does for txn.HoldMax, and how long
-	// it has to answer. holdsMax is how often that is done.
+	// holdRenewInterval is both the renewal interval and the request timeout for a commit pause,
+	// which the Source keeps for txn.HoldMax. holdsMax limits the renewals.
 	holdAgain = txn.HoldMax / 4
 	holdsMax  = 20
 )
 
-// hold has the Source commit no transaction until release is called, for some seconds at most. If this process
-// dies, commits go on by themselves. Whether it worked is seen by what was committed: err is for who is told that
-// it did not.
+// hold pauses transaction commits at the Source until release is called, for a few seconds at most.
+// Commits resume automatically if this process dies. Success is judged by what actually committed;
+// err only explains a failure in the warning.
 func (r *run) hold(ctx context.Context) (release func(), err error) {
 	ask := func(ctx context.Context, on bool) error {
 		ctx, cancel := context.WithTimeout(ctx, holdAgain)
 		defer cancel()
 		err := r.src.Hold(ctx, on)
 		if err != nil {
-			r.Logger.Debug("not all nodes hold commits back for a backup, or let them go on", "dir", r.Dir, "hold", on, "err", err)
+			r.Logger.Debug("pausing or resuming commits for backup failed on some nodes", "dir", r.Dir, "hold", on, "err", err)
 		}
 		return err
 	}

@@ -15,47 +15,48 @@ import (
 )
 
 const (
-	// fetchBytes is about how much is asked of the Source at once.
+	// fetchBytes is the approximate size of one fetch from the Source.
 	fetchBytes = 4 << 20
-	// partitionsAtOnce is how many partitions are fetched while one is written. With fetchBytes it bounds
-	// the memory that a copy takes: up to three answers of each.
+	// partitionsAtOnce is the number of partitions fetched concurrently while one is written. With
+	// fetchBytes it bounds a backup's memory: up to three responses per partition.
 	partitionsAtOnce = 4
-	// stallMax is how long a round waits for records that the Source said there are. They may have been removed
-	// since, which the next round is told. After stallsMax rounds with the same ends something is wrong.
+	// stallMax is how long a round waits for records that the Source reported. They may have been
+	// removed since, which the next round detects. The backup fails after stallsMax stalled rounds
+	// with unchanged bounds.
 	stallMax   = 5 * time.Second
 	stallPause = 100 * time.Millisecond
 	stallsMax  = 6
 )
 
-// job is a partition to be copied in a round.
+// job is the copy of one partition in one round.
 type job struct {
 	topic  *Topic
 	of     *RecordTopic
 	number int32
 	id     base.PartitionID
-	was    *copied // by the round before, nil in the first
+	was    *copied // state after the previous round; nil in the first
 
-	// ready is closed when what there is of it was looked at: have is nil if that failed. batches is closed
-	// when all were sent, or err is set.
+	// ready is closed once the existing backup data has been examined; have is nil if that failed.
+	// batches is closed after the last batch is sent or err is set.
 	ready   chan struct{}
 	have    *store.CopiedPartition
-	had     bool // the last copy had some of it
-	stale   bool // something of that was removed
-	scratch bool // it is copied from its beginning
-	// since is when the Source said that it ends where the copy did, or what is copied from its beginning was
-	// begun. No record that is missing was removed before.
+	had     bool // the previous backup had data for the partition
+	stale   bool // some of that data was removed
+	scratch bool // the partition is copied from the beginning
+	// since is when the Source reported the end offset that this job resumes from, or when a copy
+	// from the beginning started. Any missing record was removed after this time.
 	since   time.Time
 	batches chan fetched
 	err     error
 
-	// hole says that not every offset has its record, from where the copy ended up to the end.
+	// gap reports that some offset between the resume point and the end offset has no record.
 	hole      bool
-	stalled   bool // the Source had nothing up to the end
-	gone      bool // it was deleted meanwhile
-	committed bool // a transaction was, while the ends were asked for
+	stalled   bool // the Source did not deliver up to the end offset
+	gone      bool // the topic was deleted during the round
+	committed bool // a transaction committed while end offsets were listed
 }
 
-// fetched is the answer to a Fetch.
+// fetched is the result of a Fetch.
 type fetched struct {
 	batches [][]byte
 	memory  *Memory
@@ -63,7 +64,7 @@ type fetched struct {
 
 func (j *job) bounds() *Bounds { return &j.topic.Partitions[j.number] }
 
-// fetch hands out the batches of a partition that the copy lacks.
+// fetch sends the partition's batches that the backup lacks to j.batches.
 func (r *run) fetch(ctx context.Context, j *job) {
 	defer close(j.batches)
 	from, first, err := r.resume(ctx, j)
@@ -83,7 +84,7 @@ func (r *run) fetch(ctx context.Context, j *job) {
 				j.err = fmt.Errorf("%w: %w", store.ErrCorrupt, err)
 				return
 			}
-			if h.BaseOffset >= end { // it came since
+			if h.BaseOffset >= end { // appended after the end offset was listed
 				j.hole = j.hole || from < end
 				from = end
 				break
@@ -115,7 +116,7 @@ func (r *run) fetch(ctx context.Context, j *job) {
 	}
 }
 
-// await is Source.Fetch that waits for what there should be, for some time.
+// await calls Source.Fetch, and retries for up to stallMax while it returns no batches.
 func (r *run) await(ctx context.Context, j *job, from base.Offset, maxBytes int) (fetched, error) {
 	began, memory := r.Clock.Now(), r.memories.get()
 	for {
@@ -133,8 +134,8 @@ func (r *run) await(ctx context.Context, j *job, from base.Offset, maxBytes int)
 	}
 }
 
-// resume finds out what the copy has of a partition that can stay, and returns where the rest begins, with
-// the first batches of that if it has them.
+// resume determines which of the partition's backup data can be kept. It returns the offset to
+// continue from, and any batches already fetched from there.
 func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first fetched, err error) {
 	b, damaged := j.bounds(), false
 	if j.have, err = r.s.Copied(j.id); errors.Is(err, store.ErrCorrupt) {
@@ -153,7 +154,7 @@ func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first fetch
 	fits := j.have.Last != nil && j.have.LogStart <= b.LogStart && b.LogStart < j.have.End && j.have.End <= b.End
 	if j.was != nil {
 		fits = fits && !j.was.anew
-	} else if fits { // is it still the same log?
+	} else if fits { // check that the source's log has not diverged
 		last, err := recordbatch.ParseHeader(j.have.Last)
 		if err != nil {
 			return 0, fetched{}, err
@@ -185,7 +186,7 @@ func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first fetch
 	return j.have.End, first, nil
 }
 
-// write writes what fetch hands out.
+// write stores the batches that fetch sends.
 func (r *run) write(ctx context.Context, j *job) error {
 	select {
 	case <-j.ready:
@@ -202,7 +203,7 @@ func (r *run) write(ctx context.Context, j *job) error {
 		left = 0
 	}
 	tell := func(n int64) {
-		n = min(n, left) // what is there may be more than was said
+		n = min(n, left) // the actual size may exceed the estimate
 		left -= n
 		if r.Progress != nil && n > 0 {
 			r.Progress(n)
@@ -224,11 +225,11 @@ func (r *run) write(ctx context.Context, j *job) error {
 		tell(n)
 	}
 	if err := j.failed(); err != nil {
-		return err // the partition ends in the copy where it has got to
+		return err // the backup keeps the batches copied so far
 	}
 	at := b.End
 	if j.stalled {
-		at = b.LogStart // where it has got to, if that is higher
+		at = b.LogStart // End uses the copied position if that is higher
 	}
 	end, err := r.copier.End(at)
 	if err != nil {
@@ -240,7 +241,7 @@ func (r *run) write(ctx context.Context, j *job) error {
 	return r.note(j, end.Open)
 }
 
-// note takes down what the copy has of a partition now.
+// recordCopied records the partition's state in the backup after a job.
 func (r *run) note(j *job, open bool) error {
 	r.stale = r.stale || j.stale
 	now := &copied{Bounds: *j.bounds(), asked: r.asked, had: j.had, scratch: j.scratch, open: open}
@@ -253,13 +254,14 @@ func (r *run) note(j *job, open bool) error {
 			now.stalls += j.was.stalls
 		}
 		if now.stalls == stallsMax {
-			return fmt.Errorf("it ends at offset %d, but the last records up to there do not come", now.End)
+			return fmt.Errorf("end offset is %d, but the source does not return the last records", now.End)
 		}
 	}
-	// A record that deletes a key goes when it has had its time. Then the copy has the key.
+	// If a tombstone expired before it was copied, the backup would keep the deleted key.
 	if took := r.Clock.Now().Sub(j.since); j.hole && j.topic.Compacts && took >= j.topic.TombstonesKept {
 		if now.anew = !j.scratch; j.scratch {
-			r.warn("topic %q partition %d: to copy it took %v, and its delete.retention.ms is %v: keys that were deleted meanwhile may be in the copy",
+			r.warn("topic %q partition %d: copying took %v, but delete.retention.ms is %v; the backup may contain keys "+
+				"that were deleted during the copy",
 				j.topic.Name, j.number, took.Round(time.Millisecond), j.topic.TombstonesKept)
 		}
 	}
@@ -267,7 +269,7 @@ func (r *run) note(j *job, open bool) error {
 	return nil
 }
 
-// failed returns why not all was fetched, once nothing more comes. A topic that is gone is no error.
+// failed returns the fetch error, once batches is closed. A deleted topic is not an error.
 func (j *job) failed() error {
 	if errors.Is(j.err, ErrGone) {
 		j.gone = true
@@ -276,7 +278,8 @@ func (j *job) failed() error {
 	return j.err
 }
 
-// lookForCommits finds out whether a transaction was committed while the ends were asked for.
+// detectCommits sets j.committed if the batch shows that a transaction committed while end offsets
+// were listed.
 func (r *run) lookForCommits(j *job, batch []byte) error {
 	if j.topic.Name != engine.TransactionsTopic || j.committed {
 		return nil

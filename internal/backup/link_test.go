@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 )
 
-// TestCheckpointWithoutHardLinks makes checkpoints of both kinds, a node's twice, on file systems that
-// reject link(2) in different ways.
+// TestCheckpointWithoutHardLinks creates checkpoints of a standalone Log and, twice, of a node, on
+// file systems that reject link(2) in different ways.
 func TestCheckpointWithoutHardLinks(t *testing.T) {
 	t.Parallel()
 	for _, errno := range []syscall.Errno{syscall.EPERM, syscall.EACCES, syscall.ENOTSUP} {

@@ -2,16 +2,17 @@ package backup
 
 import "sync"
 
-// memoryBytes is how much a Memory has: the largest batch that topics take by default.
+// memoryBytes is the capacity of a Memory: the default maximum batch size of a topic.
 const memoryBytes = 1<<20 + 4<<10
 
-// Memory is where a Source may put the batches of one Fetch. It is used again once they are written: as garbage,
-// all that a cluster has would keep the collector of a node busy, and its clients waiting.
+// Memory is a buffer in which a Source may place the batches of one Fetch. It is reused after they
+// are written. Otherwise a cluster's entire data would pass through the node's garbage collector
+// and delay its clients.
 type Memory struct {
-	buf []byte // what was handed out; nil until something is
+	buf []byte // the allocated part; nil until the first Alloc
 }
 
-// Alloc returns n bytes of any content, fresh ones if there is no room.
+// Alloc returns n bytes with arbitrary contents. It allocates from the heap if the buffer is full.
 func (m *Memory) Alloc(n int) []byte {
 	at := len(m.buf)
 	if at+n > memoryBytes {
@@ -24,7 +25,7 @@ func (m *Memory) Alloc(n int) []byte {
 	return m.buf[at : at+n : at+n]
 }
 
-// memories are those that are not in use.
+// memoryPool holds unused Memory buffers.
 type memories struct{ pool sync.Pool }
 
 func (ms *memories) get() *Memory {

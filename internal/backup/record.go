@@ -12,43 +12,43 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Setting is the store's name for the Record of a copy.
+// Setting is the name of the store setting that holds a backup's Record.
 const Setting = "backup"
 
 const recordVersion = 1
 
-// Record is what a copy has beside batches. It is stored as JSON; fields are only ever added.
+// Record is the metadata of a backup. It is stored as JSON; fields are only ever added.
 type Record struct {
 	Version int `json:"version"` // 1
-	// Whole is false for as long as the copy is being made.
+	// Whole is false while the backup is in progress.
 	Whole bool `json:"whole"`
-	// Cluster is the id of what was copied. The copy is another one.
+	// Cluster is the ID of the source cluster. The restored backup is a different cluster.
 	Cluster string `json:"cluster"`
-	// AsOf is when the partitions ended as they do in the last copy that came to its end, or when the first
-	// one was begun.
+	// AsOf is when the end offsets of the last completed backup were listed, or when the first
+	// backup began.
 	AsOf time.Time `json:"as_of"`
-	// NextPartition is an id that no partition of the copy ever had.
+	// NextPartition is a partition ID that the backup has never used.
 	NextPartition base.PartitionID `json:"next_partition"`
-	// HighestProducerID and LeaderEpoch are the highest that the batches have.
+	// HighestProducerID and LeaderEpoch are the maximums over the batches.
 	HighestProducerID int64            `json:"highest_producer_id"`
 	LeaderEpoch       base.LeaderEpoch `json:"leader_epoch"`
 	Topics            []*RecordTopic   `json:"topics"`
 	Configured        []Configured     `json:"configured,omitempty"`
 }
 
-// RecordTopic is a topic of a copy.
+// RecordTopic is a topic in a backup.
 type RecordTopic struct {
 	Name       string            `json:"name"`
 	ID         TextID            `json:"id"`
 	Created    time.Time         `json:"created"`
 	Properties map[string]string `json:"properties,omitempty"`
-	// PartitionIDs are the store's names for partition 0, 1, ...
+	// PartitionIDs are the store's IDs for partitions 0, 1, ...
 	PartitionIDs []base.PartitionID `json:"partition_ids"`
-	// Open are the partitions in which a transaction is open.
+	// Open lists the partitions that have an open transaction.
 	Open []int32 `json:"open,omitempty"`
 }
 
-// TextID is a topic's id as Kafka prints it.
+// TextID is a topic ID in Kafka's text form.
 type TextID engine.TopicID
 
 // MarshalText implements encoding.TextMarshaler.
@@ -60,13 +60,13 @@ func (id TextID) MarshalText() ([]byte, error) {
 func (id *TextID) UnmarshalText(text []byte) error {
 	b, err := base64.RawURLEncoding.DecodeString(string(text))
 	if err != nil || len(b) != len(id) {
-		return errors.New("a topic id is not 16 bytes in base64")
+		return errors.New("topic ID is not 16 base64-encoded bytes")
 	}
 	copy(id[:], b)
 	return nil
 }
 
-// Load returns the Record of a store, nil if it has none.
+// Load returns the Record of a store, or nil if it has none.
 func Load(s *store.Store) (*Record, error) {
 	v, ok, err := s.Get(Setting)
 	if err != nil || !ok {

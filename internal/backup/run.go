@@ -17,22 +17,24 @@ import (
 )
 
 const (
-	// roundsMax and roundsTimeMax bound the rounds that follow the first, while compaction outruns them.
+	// roundsMax and roundsTimeMax limit the rounds after the first while compaction outpaces the
+	// backup.
 	roundsMax     = 100
 	roundsTimeMax = 10 * time.Minute
-	// triesMax is in how many of them transactions may be committed while ends are asked for, until the copy
-	// is taken as it is. From triesFree on the Source is asked to hold them back.
+	// triesMax is the number of rounds with concurrent transaction commits after which the backup
+	// is accepted with a warning. After triesBeforeHold such rounds, the Source is asked to pause
+	// commits.
 	triesMax  = 20
 	triesFree = 2
 )
 
-// Options say where a copy is made.
+// Options configure a Run.
 type Options struct {
 	Dir    string
-	FS     store.FS     // nil: the operating system's
-	Clock  base.Clock   // nil: the system's
-	Logger *slog.Logger // nil: none
-	// Begin is called once what there is to do is known, and Progress when so many bytes of that are
+	FS     store.FS     // nil: the OS file system
+	Clock  base.Clock   // nil: the system clock
+	Logger *slog.Logger // nil: no logging
+	// Begin is called once with the total amount of work, and Progress with each increment of bytes
 	// done. Either may be nil.
 	Begin    func(partitions int, bytes int64)
 	Progress func(bytes int64)
@@ -51,20 +53,21 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Result is what Run did.
+// Result summarizes a Run.
 type Result struct {
 	Cluster    string `json:"cluster"`
 	Topics     int    `json:"topics"`
 	Partitions int    `json:"partitions"`
-	// Bytes are those of the batches that were copied, without what the last copy had.
+	// Bytes is the size of the batches copied, excluding those reused from the previous backup.
 	Bytes int64 `json:"bytes_copied"`
-	// Anew is how many partitions were copied from their beginning although the last copy had them.
+	// Anew is the number of partitions copied from the beginning although the previous backup had
+	// them.
 	Anew int `json:"partitions_anew"`
-	// Warnings say what may be wrong in the copy.
+	// Warnings describe possible inconsistencies in the backup.
 	Warnings []string `json:"warnings"`
 }
 
-// run is one Run.
+// run is the state of one Run.
 type run struct {
 	Options
 	src      Source
@@ -74,27 +77,27 @@ type run struct {
 	memories memories
 	record   *Record
 	contents *Contents
-	asked    time.Time // just before contents
+	asked    time.Time // just before contents was listed
 	round    int       // 0 is the first
 	copied   map[base.PartitionID]*copied
-	stale    bool // the last copy had what is gone now
+	stale    bool // data of the previous backup was removed
 	result   Result
 }
 
-// copied is what the rounds so far have of a partition.
+// copied is the state of a partition after the rounds so far.
 type copied struct {
 	Bounds
-	asked   time.Time // when the Source said where it ends
-	had     bool      // the last copy had some of it
-	scratch bool      // it was copied from its beginning
-	open    bool      // a transaction is
-	anew    bool      // the next round has to copy it from its beginning
-	stalls  int       // rounds in a row that did not get to its end
+	asked   time.Time // when the Source reported the end offset
+	had     bool      // the previous backup had data for the partition
+	scratch bool      // the partition was copied from the beginning
+	open    bool      // a transaction is open
+	anew    bool      // the next round must copy from the beginning
+	stalls  int       // consecutive rounds that did not reach the end offset
 }
 
-// Run makes a copy of what a Source has, or brings the one up to date that there is. It returns an
-// *engine.DirectoryError if the directory is no copy of the same cluster, store.ErrLocked while another Run
-// is at it, ctx's error, or that of the Source or the disk.
+// Run creates a backup of src, or updates the existing backup. It returns an *engine.DirectoryError
+// if the directory is not a backup of the same cluster, store.ErrLocked if another Run is using it,
+// ctx's error, or an error from the Source or the disk.
 func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 	o = o.withDefaults()
 	dir, err := store.ResolvePath(o.FS, o.Dir)
@@ -124,7 +127,7 @@ func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 	return r.result, nil
 }
 
-// ask asks the Source what there is now.
+// listContents fetches the Source's current contents.
 func (r *run) ask(ctx context.Context) (err error) {
 	r.asked = r.Clock.Now().UTC()
 	r.contents, err = r.src.Contents(ctx)
@@ -139,7 +142,7 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 		r.record = &Record{Cluster: r.contents.Cluster, AsOf: r.asked, NextPartition: 1}
 	}
 	if is := r.contents.Cluster; r.record.Cluster != is {
-		return d.refuse("it is a backup of cluster %q, and this is %q: name another directory", r.record.Cluster, is)
+		return d.refuse("directory is a backup of cluster %q, but the source is cluster %q; specify another directory", r.record.Cluster, is)
 	}
 	if r.copier, err = r.s.NewCopier(); err != nil {
 		return err
@@ -174,10 +177,10 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	return errors.Join(r.record.save(r.s), d.mark(r.record))
 }
 
-// rounds copies what there is, then what has come since, and so on, until the copy is of one moment.
+// rounds repeatedly copies new data until the backup is consistent at one point in time.
 func (r *run) rounds(ctx context.Context) error {
-	var release func() // of hold
-	var unheld error   // why it has not worked
+	var release func() // ends the commit pause
+	var unheld error   // why the pause failed
 	defer func() {
 		if release != nil {
 			release()
@@ -195,7 +198,7 @@ func (r *run) rounds(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		var hole *job // one with a hole
+		var hole *job // a job with an offset gap
 		committed := r.contents.Updated
 		for _, j := range jobs {
 			if j.hole && !j.gone {
@@ -215,12 +218,14 @@ func (r *run) rounds(ctx context.Context) error {
 		case hole == nil && tries >= triesMax:
 			why := ""
 			if unheld != nil {
-				why = fmt.Sprintf("; commits could not be held back: %v", unheld)
+				why = fmt.Sprintf("; commits could not be paused: %v", unheld)
 			}
-			r.warn("in each of %d moments that could be the copy's, transactions or updates were being committed: the last ones may be in some partitions and not in others%s", tries, why)
+			r.warn("transactions or updates committed during all %d attempts to find a consistent point; the latest may "+
+				"be in some partitions and not in others%s", tries, why)
 			return nil
 		case hole != nil && (r.round >= roundsMax || r.Clock.Now().Sub(first) > roundsTimeMax):
-			return fmt.Errorf("topic %q partition %d: what came since the round before was compacted before it could be copied, in the last of %d rounds too: raise the topic's min.compaction.lag.ms",
+			return fmt.Errorf("topic %q partition %d: new records were still compacted before they could be copied after %d "+
+				"rounds; increase the topic's min.compaction.lag.ms",
 				hole.topic.Name, hole.number, r.round+1)
 		}
 		if tries >= triesFree && release == nil {
@@ -232,14 +237,14 @@ func (r *run) rounds(ctx context.Context) error {
 	}
 }
 
-// warn tells of what may be wrong in the copy.
+// warn records and logs a possible inconsistency in the backup.
 func (r *run) warn(format string, args ...any) {
 	r.result.Warnings = append(r.result.Warnings, fmt.Sprintf(format, args...))
-	r.Logger.Warn("a backup is not quite what it should be", "dir", r.Dir, "why", r.result.Warnings[len(r.result.Warnings)-1])
+	r.Logger.Warn("backup may be inconsistent", "dir", r.Dir, "why", r.result.Warnings[len(r.result.Warnings)-1])
 }
 
-// plan brings the record up to what there is now, and returns the partitions that have changed since the round
-// before, in the order of their ids.
+// plan updates the Record from the current contents and returns a job for each partition that
+// changed since the previous round, ordered by partition ID.
 func (r *run) plan() (jobs []*job, err error) {
 	old := r.record
 	r.record = &Record{Version: recordVersion, Cluster: old.Cluster, AsOf: old.AsOf, NextPartition: old.NextPartition, Configured: r.contents.Configured}
@@ -281,7 +286,7 @@ func (r *run) plan() (jobs []*job, err error) {
 	}
 	slices.SortFunc(jobs, func(a, b *job) int { return cmp.Compare(a.id, b.id) })
 	if r.round == 0 || r.record.NextPartition > old.NextPartition {
-		// From here on the ids are taken, whatever happens.
+		// Persist the new IDs so that they are never reused.
 		if err := r.record.save(r.s); err != nil {
 			return nil, err
 		}
@@ -311,7 +316,7 @@ func (r *run) drop(t *RecordTopic) error {
 	return nil
 }
 
-// copyAll writes one partition after the other, while the next ones are fetched.
+// copyAll writes the partitions sequentially while it prefetches the following ones.
 func (r *run) copyAll(ctx context.Context, jobs []*job) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var all sync.WaitGroup
@@ -330,7 +335,7 @@ func (r *run) copyAll(ctx context.Context, jobs []*job) error {
 	})
 	for _, j := range jobs {
 		if err := r.write(ctx, j); err != nil {
-			// What there is by now the next copy does not ask for again.
+			// Flush so that the next backup need not fetch this data again.
 			return errors.Join(fmt.Errorf("topic %q partition %d: %w", j.topic.Name, j.number, err), r.copier.Flush())
 		}
 		<-room
@@ -338,7 +343,7 @@ func (r *run) copyAll(ctx context.Context, jobs []*job) error {
 	return r.copier.Flush()
 }
 
-// dropGone removes the topics that were deleted while they were copied.
+// dropGone removes the topics that were deleted during the round.
 func (r *run) dropGone(jobs []*job) error {
 	gone := make(map[*RecordTopic]bool)
 	for _, j := range jobs {

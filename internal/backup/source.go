@@ -11,73 +11,77 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// ErrGone is what a Source returns for a topic that was deleted since Contents.
-var ErrGone = errors.New("the topic was deleted meanwhile")
+// ErrGone is returned by a Source for a topic that was deleted after Contents listed it.
+var ErrGone = errors.New("topic was deleted during the backup")
 
-// Source is what is copied. Its methods may be called concurrently.
+// Source provides the data to back up. Its methods may be called concurrently.
 type Source interface {
-	// Contents tells what there is now, as List does. It is called for each round.
+	// Contents returns the current topics and offsets, in the manner of List. It is called once per
+	// round.
 	Contents(ctx context.Context) (*Contents, error)
-	// Fetch returns whole batches as they are stored, in the order of their offsets: from the one that
-	// has an offset on, or the next that there still is; about so many bytes, and at least one batch.
-	// None means that there is none now. They are the caller's, and may lie in the Memory.
+	// Fetch returns complete batches as stored, in offset order, starting with the batch that
+	// contains from or the next existing one. It returns about maxBytes, and at least one batch
+	// unless none is available now. The caller owns the batches, which may be allocated from in.
 	Fetch(ctx context.Context, t *Topic, partition int32, from base.Offset, maxBytes int, in *Memory) ([][]byte, error)
-	// Hold asks all nodes to commit no transaction and no update for txn.HoldMax, or with on false to go on. The error names
-	// the first that does not, and why; the copy is made all the same.
+	// Hold asks all nodes to pause transaction and update commits for txn.HoldMax or, if on is
+	// false, to resume them. The error names the first node that failed and the cause; the backup
+	// continues regardless.
 	Hold(ctx context.Context, on bool) error
 }
 
-// Contents is what a Source has.
+// Contents describes the data of a Source.
 type Contents struct {
-	Cluster string // its id
+	Cluster string // cluster ID
 	Topics  []*Topic
-	// Updated says that while the ends were asked for, something was stored in several partitions at once of
-	// which __transaction_state does not tell.
+	// Updated reports that a multi-partition write that __transaction_state does not record
+	// committed while end offsets were listed.
 	Updated bool
-	// Configured is what was set for groups, users and so on.
+	// Configured holds the configs of groups, users and other resources.
 	Configured []Configured
 	// Defaults is what the topics and groups inherit. Run sets its AsOf.
 	Defaults engine.Defaults
 }
 
-// Topic is one with what is said of it.
+// Topic describes a topic of a Source.
 type Topic struct {
 	Name       string
 	ID         engine.TopicID
-	Created    time.Time         // zero if that is not known
-	Properties map[string]string // Kafka's, without what is inherited
-	// Compacts says that compaction removes records, and TombstonesKept for how long it leaves those that
-	// delete a key.
+	Created    time.Time         // zero if unknown
+	Properties map[string]string // Kafka topic configs, excluding inherited ones
+	// Compacts reports whether the topic is compacted. TombstonesKept is its tombstone retention.
 	Compacts       bool
 	TombstonesKept time.Duration
 	Partitions     []Bounds
 }
 
-// Bounds is what a partition has.
+// Bounds is the offset range and size of a partition.
 type Bounds struct {
 	LogStart, End base.Offset
-	Bytes         int64 // about, 0 if that is not known
-	// Gone says that the topic was deleted since it was listed.
+	Bytes         int64 // approximate; 0 if unknown
+	// Gone reports that the topic was deleted after it was listed.
 	Gone bool
-	// Before is where a partition of __transaction_state ended before any other partition was asked.
+	// Before is the end offset of a __transaction_state partition before any other partition was
+	// queried.
 	Before base.Offset
 }
 
-// Configured is what was set for a resource.
+// Configured holds the configs of one resource.
 type Configured struct {
 	Kind    raftmeta.ResourceKind `json:"kind"`
 	Name    string                `json:"name"`
 	Configs map[string]string     `json:"configs"`
 }
 
-// List returns the topics that list does, asked for their ends in the order that makes their moments fit:
+// List returns the topics from list, and calls ask for their end offsets in an order that keeps
+// them consistent:
 //
-//	__transaction_state    then list is called again: what was committed before has its topics there
-//	__consumer_offsets     no committed offset is behind an end
-//	the rest
-//	__transaction_state    it knows each transaction that has records
+//	__transaction_state    then list is called again, to include the topics of earlier commits
+//	__consumer_offsets     so that no committed offset exceeds an end offset
+//	the other topics
+//	__transaction_state    so that it covers every transaction that has records
 //
-// What was committed between the first and the last may be in some of the partitions only, see Run.
+// A transaction that commits between the first and last steps may be in only some of its
+// partitions; see Run.
 func List(list func() ([]*Topic, error), ask func([]*Topic) error) ([]*Topic, error) {
 	named := func(topics []*Topic, name string) []*Topic {
 		i := slices.IndexFunc(topics, func(t *Topic) bool { return t.Name == name })
