@@ -26,30 +26,30 @@ type Disk struct {
 	full bool
 	sick bool          // fsync fails
 	lack bool          // no file can be opened
-	hung chan struct{} // closed when fsyncs go on; nil: they do
+	hung chan struct{} // closed when fsyncs resume; nil if they are not blocked
 	// atSync is called before the fsync that brings syncs to 0.
 	atSync func()
 	syncs  int
 }
 
-// life is the disk from one power-on to the next power loss.
+// boot is the state of the disk from one power-on to the next power loss.
 type life struct {
 	disk *Disk
 	mem  *Mem
-	// quota is nil for a disk without a size.
+	// quota is nil for a disk of unlimited size.
 	quota *quota
-	// over is closed by the power loss: what hangs goes on, to no effect.
+	// ended is closed on power loss. Blocked operations then continue without effect.
 	over chan struct{}
 }
 
-// New returns an empty disk. What a power loss keeps by chance comes from seed.
+// New returns an empty disk. seed determines which unsynced data survives a power loss.
 func New(seed uint64) *Disk {
 	d := &Disk{rng: rand.New(rand.NewPCG(seed, 0x6661756c74646973))}
 	d.life = &life{disk: d, mem: NewMem(), over: make(chan struct{})}
 	return d
 }
 
-// FS returns the file system of the program that runs now, until Crash or Wipe.
+// FS returns the file system of the current boot. It is valid until Crash or Wipe.
 func (d *Disk) FS() vfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -59,16 +59,15 @@ func (d *Disk) FS() vfs.FS {
 	return errorfs.Wrap(d.life.mem, d.life)
 }
 
-// Crash ends the life of the program. Of what was not synced the given part is
-// kept, 0 to 100 percent, chosen by chance: 0 is a power loss at its worst, 100 a
-// process that was killed on a machine that goes on.
+// Crash ends the current boot and keeps a random unsyncedPercent (0 to 100) of the unsynced data. 0
+// is a worst-case power loss; 100 is a killed process on a machine that keeps running.
 func (d *Disk) Crash(unsyncedPercent int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.replaceLocked(d.life.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsyncedPercent, RNG: d.rng}))
 }
 
-// Wipe ends the life of the program and puts an empty disk in place.
+// Wipe ends the current boot and replaces the disk with an empty one.
 func (d *Disk) Wipe() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -81,18 +80,17 @@ func (d *Disk) replaceLocked(mem *Mem) {
 	d.life = &life{disk: d, mem: mem, quota: d.life.quota.survivor(mem), over: make(chan struct{})}
 }
 
-// Saved is what was on a disk at some time.
+// Saved is a snapshot of a disk's contents.
 type Saved struct{ mem *Mem }
 
-// Save returns what is on the disk now, synced or not.
+// Save returns the disk's current contents, including unsynced data.
 func (d *Disk) Save() Saved {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return Saved{d.copyLocked(d.life.mem)}
 }
 
-// Restore ends the life of the program and puts back what was on the disk, as from a
-// copy that is too old.
+// Restore ends the current boot and reverts the disk to s, as if restored from a stale copy.
 func (d *Disk) Restore(s Saved) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -103,19 +101,18 @@ func (d *Disk) copyLocked(mem *Mem) *Mem {
 	return mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: d.rng})
 }
 
-// Fill makes every write fail with syscall.ENOSPC, until Repair. Files can be
-// removed.
+// Fill makes every write fail with syscall.ENOSPC until Repair. Files can still be removed.
 func (d *Disk) Fill() { d.set(func() { d.full = true }) }
 
 // FailSync makes every fsync fail with syscall.EIO, until
 // Repair.
 func (d *Disk) FailSync() { d.set(func() { d.sick = true }) }
 
-// LackFiles makes whatever opens a file fail with syscall.EMFILE, until Repair: a file that
-// is written or read, a directory to sync or to list.
+// LackFiles makes every operation that needs a file descriptor fail with syscall.EMFILE until
+// Repair: opening a file to read or write, and syncing or listing a directory.
 func (d *Disk) LackFiles() { d.set(func() { d.lack = true }) }
 
-// HangSync makes every fsync wait, until Repair or the end of the program's life.
+// HangSync blocks every fsync until Repair or the end of the current boot.
 func (d *Disk) HangSync() {
 	d.set(func() {
 		if d.hung == nil {
@@ -124,8 +121,8 @@ func (d *Disk) HangSync() {
 	})
 }
 
-// AtSync lets the n-th fsync from now, 1 for the next, call do before it does anything. do may
-// call Crash. The end of the program's life forgets it.
+// AtSync calls do at the start of the n-th fsync from now, where 1 is the next. do may call Crash.
+// The hook is cleared when the current boot ends.
 func (d *Disk) AtSync(n int, do func()) { d.set(func() { d.syncs, d.atSync = n, do }) }
 
 // Repair undoes Fill, FailSync, LackFiles and HangSync.
@@ -181,7 +178,7 @@ func (d *Disk) Files(dir, part string) ([]string, error) {
 	return files, nil
 }
 
-// Size returns how long a file is.
+// Size returns the length of a file.
 func (d *Disk) Size(path string) (int64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -192,9 +189,8 @@ func (d *Disk) Size(path string) (int64, error) {
 	return info.Size(), nil
 }
 
-// Flip flips a bit of a file, chosen by chance, and returns the offset of its
-// byte. Programs that have the file open may see it or not: flip between two
-// lives.
+// Flip flips a random bit of a file and returns the offset of its byte. A program that has the file
+// open may not see the change, so call Flip between boots.
 func (d *Disk) Flip(path string) (offset int64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -210,8 +206,9 @@ func (d *Disk) Flip(path string) (offset int64, err error) {
 	return int64(i), writeFile(d.life.mem, path, data)
 }
 
-// Rot flips a bit of bytes that files below dir hold, wherever they are, and returns the paths of these
-// files. Programs that have them open see it from now on. Files with one of the spared extensions stay whole.
+// Rot flips one bit of held in each file below dir that contains it, and returns the paths of those
+// files. Programs that have them open see the change immediately. Files with an extension in spared
+// are skipped.
 func (d *Disk) Rot(dir string, held []byte, spared ...string) (rotten []string, err error) {
 	files, err := d.Files(dir, "")
 	if err != nil {
@@ -225,7 +222,7 @@ func (d *Disk) Rot(dir string, held []byte, spared ...string) (rotten []string, 
 		}
 		data, err := readFile(d.life.mem, path)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // removed meanwhile
+			continue // removed concurrently
 		}
 		if err != nil {
 			return rotten, err
@@ -243,7 +240,7 @@ func (d *Disk) Rot(dir string, held []byte, spared ...string) (rotten []string, 
 	return rotten, nil
 }
 
-// overwrite sets one byte of a file where it is.
+// overwrite changes one byte of a file in place.
 func overwrite(on vfs.FS, path string, at int64, b byte) error {
 	f, err := on.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
@@ -253,7 +250,7 @@ func overwrite(on vfs.FS, path string, at int64, b byte) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// Truncate cuts a file to a length, as between two lives.
+// Truncate truncates a file to length. Call it between boots.
 func (d *Disk) Truncate(path string, length int64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -282,7 +279,7 @@ func writeFile(fs vfs.FS, path string, data []byte) error {
 		return err
 	}
 	if _, err := f.Write(data); err != nil {
-		_ = f.Close() // the first error tells
+		_ = f.Close() // the write error takes precedence
 		return err
 	}
 	if err := f.Sync(); err != nil {
@@ -302,7 +299,7 @@ func writeFile(fs vfs.FS, path string, data []byte) error {
 
 var _ errorfs.Injector = (*life)(nil)
 
-// MaybeError fails or holds an operation.
+// MaybeError fails or blocks an operation.
 func (l *life) MaybeError(op errorfs.Op) error {
 	d := l.disk
 	fsync := op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData || op.Kind == errorfs.OpFileSyncTo

@@ -22,7 +22,7 @@ func create(t *testing.T, d *Disk, name string) vfs.File {
 	return f
 }
 
-// keep writes a file that a power loss does not take.
+// writeDurably writes a file that survives a power loss.
 func keep(t *testing.T, d *Disk, name, content string) {
 	t.Helper()
 	f := create(t, d, name)
@@ -49,7 +49,7 @@ func TestCrash(t *testing.T) {
 		data, err := readFile(d.FS(), "/f")
 		require.NoError(t, err)
 		require.Equal(t, want, string(data), "%d percent", percent)
-		// What is left of the program writes to where nobody looks.
+		// Writes by the crashed program are not visible to the next boot.
 		_, err = f.WriteAt([]byte("!"), 0)
 		require.NoError(t, err)
 		require.NoError(t, f.Sync())
@@ -90,7 +90,7 @@ func TestRestore(t *testing.T) {
 		_, err = d.FS().Stat("/g")
 		require.ErrorIs(t, err, fs.ErrNotExist)
 	}
-	data, err := readFile(old, "/f") // the life that ended has what it wrote
+	data, err := readFile(old, "/f") // the previous boot still sees its own writes
 	require.NoError(t, err)
 	require.Equal(t, "new", string(data))
 }
@@ -145,12 +145,12 @@ func TestAtSync(t *testing.T) {
 	data, err := readFile(d.FS(), "/f")
 	require.NoError(t, err)
 	require.Equal(t, "new", string(data))
-	d.AtSync(1, func() { t.Error("called after the life that it was for") })
+	d.AtSync(1, func() { t.Error("hook called after its boot ended") })
 	d.Crash(0)
 	keep(t, d, "/f", "newer")
 }
 
-// TestHang sees that an fsync waits, and who ends it.
+// TestHang checks that HangSync blocks fsyncs, and which operations unblock them.
 func TestHang(t *testing.T) {
 	for name, end := range map[string]func(*Disk){
 		"repair": (*Disk).Repair,

@@ -1,13 +1,12 @@
-// Package faultdisk is a disk in memory, for tests: it loses what was not synced
-// when its machine loses power, fills up, fails, hangs, opens no more files, flips bits,
-// and goes back in time.
+// Package faultdisk provides an in-memory disk with fault injection for tests. It simulates loss of
+// unsynced data on power failure, a full disk, failing or hanging fsyncs, file descriptor
+// exhaustion, bit flips, and rollback to an earlier state.
 //
 //	d := faultdisk.New(seed)
-//	... // a program works on d.FS()
-//	d.Crash(0) // the power is gone, with all that was not synced
-//	... // the program starts anew on d.FS()
+//	... // a program uses d.FS()
+//	d.Crash(0) // power loss: all unsynced data is lost
+//	... // the program restarts on d.FS()
 //
-// An FS is good for one life of its program. What is left in the test's process
-// of a program that crashed may go on with its FS: it writes to where nobody
-// looks.
+// An FS is valid for one boot. Leftover goroutines of a crashed program may keep using its FS, but
+// their writes are not visible to later boots.
 package faultdisk

@@ -7,16 +7,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Mem is a file system in memory that can be copied at any time, as a crash would leave it.
+// Mem is an in-memory file system that can be crash-cloned at any time.
 //
-// Pebble's own is not for that: its Link, Lock and ReuseForWrite take the lock that CrashClone waits for
-// twice, and both wait for ever if the call comes in between.
+// Pebble's MemFS cannot: its Link, Lock and ReuseForWrite acquire the lock that CrashClone waits
+// for twice, and deadlock if CrashClone is called in between.
 type Mem struct {
 	*vfs.MemFS
-	links sync.RWMutex // held for reading during those three, for writing during a CrashClone
+	links sync.RWMutex // read-locked by those three methods, write-locked by CrashClone
 }
 
-// NewMem returns an empty one.
+// NewMem returns an empty Mem.
 func NewMem() *Mem { return &Mem{MemFS: vfs.NewCrashableMem()} }
 
 // Link implements vfs.FS.
@@ -40,7 +40,7 @@ func (m *Mem) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCateg
 	return m.MemFS.ReuseForWrite(oldname, newname, category)
 }
 
-// CrashClone returns what a crash at this moment may leave.
+// CrashClone returns a state that a crash at this moment could leave.
 func (m *Mem) CrashClone(cfg vfs.CrashCloneCfg) *Mem {
 	m.links.Lock()
 	defer m.links.Unlock()

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A crash comes at any time, also while files are linked.
+// CrashClone must not deadlock with concurrent links.
 func TestCrashCloneDuringLinks(t *testing.T) {
 	m := NewMem()
 	f, err := m.Create("f", vfs.WriteCategoryUnspecified)

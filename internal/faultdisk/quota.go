@@ -35,7 +35,7 @@ func (d *Disk) Used() (bytes int64) {
 
 func (d *Disk) withQuota(f func(*quota)) { d.set(func() { d.life.quota.locked(f) }) }
 
-// quota accounts for the space of one life of a disk.
+// quota accounts for disk space during one boot.
 type quota struct {
 	mu                      sync.Mutex
 	capacity, used, foreign int64
@@ -56,7 +56,7 @@ func (q *quota) locked(f func(*quota)) {
 
 func (q *quota) free() int64 { return max(0, q.capacity-q.used-q.foreign) }
 
-// survivor returns the quota of the next life, which has the files in mem.
+// afterCrash returns the quota of the next boot, whose files are in mem.
 func (q *quota) survivor(mem *Mem) *quota {
 	if q == nil {
 		return nil
@@ -206,7 +206,7 @@ type quotaFile struct {
 	q      *quota
 	name   string
 	extent *extent
-	at     int64 // of the next Write
+	at     int64 // offset of the next Write
 }
 
 // within calls write with the part of p that fits at an offset.
