@@ -73,7 +73,7 @@ func (x *abortedIndex) skip(p *Partition, it *pebble.Iterator, gen generation, e
 	defer x.mu.Unlock()
 	at := e.marker + 1
 	if !p.isCurrent(gen) {
-		return at, nil // the index may lack entries that the iterator still shows
+		return at, nil // the index may lack entries that the iterator still sees
 	}
 	if n := x.above(p.LogStart()); n > 0 {
 		x.from, x.runs = x.runs[n-1].to, slices.Delete(x.runs, 0, n)

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// abortHistory writes transactions of one record and remembers the aborted ones.
+// abortHistory writes single-record transactions and tracks the aborted ones.
 type abortHistory struct {
 	t       *testing.T
 	p       *Partition

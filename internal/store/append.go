@@ -11,18 +11,16 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// AppendHooks are called on the way of an Append; each may be nil and none may
-// block.
+// AppendHooks are called as an Append progresses. Each may be nil, and none may block.
 type AppendHooks struct {
-	// Enqueued is called exactly once, when the order of the batches against
-	// later calls is settled, also if the call is refused.
+	// Enqueued is called exactly once, when the batches' order relative to later calls is fixed. It
+	// is also called if the call is rejected.
 	Enqueued func()
-	// Applied is called when the batches have their offsets and are handed to the
-	// write-ahead log, before they are durable or readable (acks=1). It is not
-	// called if writing failed.
+	// Applied is called when the batches have offsets and have been handed to the write-ahead log,
+	// before they are durable or readable (acks=1). It is not called if the write failed.
 	Applied func()
-	// Published is called when they are durable and readable, in the order of
-	// all commits. It is not called if writing failed.
+	// Published is called when the batches are durable and readable, in commit order. It is not
+	// called if the write failed.
 	Published func()
 }
 
@@ -32,69 +30,69 @@ func (h *AppendHooks) enqueued() {
 	}
 }
 
-// Append is one batch on its way into a partition.
+// Append is a request to append one batch to a partition, and its result.
 type Append struct {
 	Partition *Partition
-	// Batch is sealed, and decoded in Header. It belongs to the store.
+	// Batch is a sealed batch, and Header its decoded header. The store takes ownership of Batch.
 	Batch  []byte
 	Header recordbatch.Header
-	// Memory is what Batch lies in, if it can be used again; nil leaves it to the garbage
-	// collector. The caller must hold it until Append has returned.
+	// Memory is the reusable buffer that contains Batch; nil leaves Batch to the garbage collector.
+	// The caller must hold a reference until Append returns.
 	Memory *Memory
 	// Epoch is stamped as the batch's leader epoch.
 	Epoch base.LeaderEpoch
-	// AheadMax is for a batch with LogAppendTime: if the newest one has a later time, by this
-	// many milliseconds at most, the batch gets that, so that times do not go back. What the
-	// records have in the end, or have got when a retry was stored first, is in
-	// Header.MaxTimestamp.
+	// AheadMax keeps LogAppendTime timestamps monotonic: if the previous batch's timestamp is later
+	// by at most this many milliseconds, this batch adopts it. Header.MaxTimestamp receives the
+	// final timestamp or, for a duplicate, that of the original batch.
 	AheadMax int64
-	// Ended is for a batch of a transaction and for a marker, and means nothing for others: what
-	// Partition.Transaction told before the transaction coordinator was asked, or decided. If a
-	// transaction of the producer has ended since, the batch is refused: ErrTransactionEnded. So a
-	// batch that comes late opens none that nobody would end, and a marker is written once.
+	// Ended applies only to transactional batches and markers. It is the last marker offset that
+	// Partition.Transaction returned before the transaction coordinator was consulted or made its
+	// decision. If a transaction of the producer has ended since, the batch is rejected with
+	// ErrTransactionEnded. A late batch therefore cannot open a hanging transaction, and a marker
+	// is written only once.
 	Ended base.Offset
-	// NewEpoch says of the same batches that each transaction of the producer has an epoch of its own
-	// (transaction.version 2). That of a marker is the next one, which the producer must not have had
-	// here. The first batch of a producer that is not known has sequence 0: else one before it was
-	// refused, and comes again.
+	// NewEpoch also applies only to transactional batches and markers, and means that each of the
+	// producer's transactions has its own epoch (transaction.version 2). A marker carries the next
+	// epoch, which the producer must not have used in this partition. The first batch of an unknown
+	// producer must have sequence 0; otherwise an earlier batch was rejected and will be retried.
 	NewEpoch bool
 	// Records marks a producer's batch, which is rejected while the disk is full: *DiskFullError.
 	Records bool
-	// With is how many of the batches behind this one, in the same call, are stored with it, or none
-	// of them. Readers see all of them at once. They have no producer.
+	// With is the number of following batches in the same call that form an atomic group with this
+	// batch. Either all are stored or none, and they become visible together. They must have no
+	// producer ID.
 	With int
-	// Reads and Ranges are rows that this batch and those that go With it were decided on. If one has
-	// changed since, all are refused: ErrRowChanged. AsOf is RowView.AsOf of where they were read; 0
-	// costs a look at the disk.
+	// Reads and Ranges are the read set of this batch's atomic group. If a row in it has changed,
+	// all batches are rejected with ErrRowChanged. AsOf is the RowView.AsOf of the view that was
+	// read; 0 forces a disk lookup.
 	Reads  []RowRead
 	Ranges []RangeRead
 	AsOf   uint64
 
-	// Update is for a batch of a replicated partition, which the one who proposes it copies: see
+	// Update applies to a batch of a replicated partition, and is copied by the proposer. See
 	// UpdateConditions.
 	Update *UpdateConditions
 
-	// BaseOffset is what the first record got; for a retry of a batch that is
-	// already stored, what it got then.
+	// BaseOffset is the offset assigned to the first record or, for a duplicate, the offset of the
+	// original batch.
 	BaseOffset base.Offset
-	// Duplicate says that the batch was there already and was not stored again.
+	// Duplicate reports that the batch was already stored and was not stored again.
 	Duplicate bool
-	// Err says why this batch was refused: a *SequenceError, a *TransactionError,
-	// ErrPartitionDropped, ErrReplicated or recordbatch.ErrInvalidRecord for numbers that
-	// cannot be. The other batches of the call are not affected, but for those that go With it: they
-	// have ErrRefusedWith.
+	// Err is the reason that this batch was rejected: a *SequenceError, a *TransactionError,
+	// ErrPartitionDropped, ErrReplicated, or recordbatch.ErrInvalidRecord for invalid header
+	// fields. Other batches in the call are unaffected, except those in the same atomic group,
+	// which get ErrRefusedWith.
 	Err error
 
-	unstable base.Offset // where the oldest open transaction begins now, or -1
-	rows     *batchRows  // of a partition with rows
+	unstable base.Offset // first offset of the oldest open transaction after this batch, or -1
+	rows     *batchRows  // set if the partition materializes rows
 }
 
-// Append stores batches, in order, and returns when they are durable. Batches
-// that were refused carry their own Err; the returned error means that none of
-// them may count as stored: ErrClosed or ErrFailed.
+// Append stores batches in order and returns when they are durable. A rejected batch has its Err
+// set. A returned error, ErrClosed or ErrFailed, means that no batch may be considered stored.
 //
-// Append may be called concurrently. Two calls for one partition are ordered
-// as they enter; hooks.Enqueued tells when that is settled.
+// Append may be called concurrently. Calls for the same partition are ordered by arrival;
+// hooks.Enqueued signals when the order is fixed.
 func (s *Store) Append(appends []*Append, hooks AppendHooks) error {
 	if err := s.markTransactions(appends); err != nil {
 		hooks.enqueued()
@@ -119,7 +117,7 @@ func (s *Store) Append(appends []*Append, hooks AppendHooks) error {
 	return err
 }
 
-// append adds one batch to the commit. Only the leader calls it.
+// append adds one batch to the commit. Only the commit leader calls it.
 func (p *Partition) append(b *pebble.Batch, a *Append, apart bool) error {
 	app := &p.app
 	h := &a.Header
@@ -147,12 +145,12 @@ func (p *Partition) append(b *pebble.Batch, a *Append, apart bool) error {
 	}
 	a.BaseOffset = app.next
 	if h.TimestampType() == recordbatch.LogAppendTime {
-		if app.appendTime == 0 { // the first since the partition was opened
+		if app.appendTime == 0 { // first such batch since the partition was opened
 			app.appendTime = app.maxTimestamp
 		}
 		app.appendTime = a.KeepTime(app.appendTime)
 	}
-	a.Epoch = max(a.Epoch, app.epoch) // what was copied from a cluster has higher ones
+	a.Epoch = max(a.Epoch, app.epoch) // batches restored from a cluster backup have higher epochs
 	app.epoch = a.Epoch
 	recordbatch.SetBaseOffset(a.Batch, a.BaseOffset)
 	recordbatch.SetLeaderEpoch(a.Batch, a.Epoch)
@@ -164,13 +162,14 @@ func (p *Partition) append(b *pebble.Batch, a *Append, apart bool) error {
 	if err := p.writeRows(b, a, kind); err != nil {
 		return err
 	}
-	// Not the records' time: those of an import may be old.
+	// Use the clock, not record timestamps, which may be old in imported data.
 	now := p.store.opts.Clock.Now().UnixMilli()
 	a.unstable, err = p.enterWithTransaction(b, a.BaseOffset, &e, now, p.store.opts.ProducerIDExpiration)
 	return err
 }
 
-// inspect tells what a batch is, or why none like it can be appended. Only the commit leader calls it.
+// inspect classifies a batch, or returns why it cannot be appended regardless of producer state.
+// Only the commit leader calls it.
 func (a *Append) inspect() (kind txnKind, m recordbatch.Marker, idempotent bool, err error) {
 	if a.Partition.app.dropped {
 		return kind, m, false, ErrPartitionDropped
@@ -187,7 +186,7 @@ func (a *Append) inspect() (kind txnKind, m recordbatch.Marker, idempotent bool,
 	return kind, m, idempotent, err
 }
 
-// extend gives a batch the next offsets, and returns what the index says of it.
+// extend assigns the next offsets to a batch and returns its index entry.
 func (a *appendState) extend(h *recordbatch.Header, size int, idempotent bool) indexEntry {
 	at := a.next
 	a.next += base.Offset(h.LastOffsetDelta) + 1
@@ -211,8 +210,9 @@ func (a *appendState) extend(h *recordbatch.Header, size int, idempotent bool) i
 	return e
 }
 
-// enter writes the index entry of a new batch, whose producer is heard of now, in ms. From time
-// to time it writes down what is known of all producers but those that have been silent for long.
+// indexBatch writes the index entry of a new batch and records its producer as active at now (ms).
+// Periodically it expires producers that have been idle for longer than long and writes a producer
+// snapshot.
 func (p *Partition) enter(b *pebble.Batch, at base.Offset, e *indexEntry, now int64, long time.Duration) error {
 	if err := p.setIndex(b, at, e); err != nil {
 		return err
@@ -226,9 +226,8 @@ func (p *Partition) enter(b *pebble.Batch, at base.Offset, e *indexEntry, now in
 	return p.snapshotProducers(b)
 }
 
-// checkNumbers refuses a batch with numbers that cannot be, and tells whether it
-// is idempotent: a marker of a transaction has a producer and no sequence (KIP-98), and so
-// have offsets of a group that are committed in a transaction.
+// checkNumbers rejects a batch with invalid header fields and reports whether it is idempotent.
+// Transaction markers (KIP-98) and transactional offset commits have a producer ID but no sequence.
 func checkNumbers(h *recordbatch.Header, epoch base.LeaderEpoch, kind txnKind) (idempotent bool, err error) {
 	idempotent = h.ProducerID >= 0 && !h.IsControl() && kind != txnPlain
 	if h.LastOffsetDelta < 0 || h.LastOffsetDelta == math.MaxInt32 || epoch < -1 ||
@@ -248,8 +247,8 @@ func (p *Partition) setIndex(b *pebble.Batch, at base.Offset, e *indexEntry) err
 	return op.Finish()
 }
 
-// snapshotProducers writes the idempotence state down, so that no index entry
-// that exists now is needed to make it again. Only the commit leader calls it.
+// snapshotProducers persists the producer state, so that rebuilding it needs no existing index
+// entry. Only the commit leader calls it.
 func (p *Partition) snapshotProducers(b *pebble.Batch) error {
 	p.app.sinceSnapshot = 0
 	return b.Set(partitionKey(kindProducers, p.id), p.app.producers.encode(p.app.next), nil)
@@ -262,7 +261,7 @@ func (p *Partition) publish(a *Append) {
 	p.publishBatch(tailBatch{base: a.BaseOffset, last: last, bytes: a.Batch, memory: a.Memory}, &a.Header)
 }
 
-// publishBatch lets readers see a batch.
+// publishBatch makes a batch visible to readers.
 func (p *Partition) publishBatch(b tailBatch, h *recordbatch.Header) {
 	p.mu.Lock()
 	p.tail.push(b)

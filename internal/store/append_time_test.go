@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
-// The times that the log gives do not go back with its clock, unless that was far ahead, and a
-// retry is told the time that is stored.
+// LogAppendTime timestamps do not follow the clock backwards unless it was far ahead, and a
+// duplicate gets the stored timestamp.
 func TestAppendTimes(t *testing.T) {
 	s, err := Open(Options{Dir: "store", FS: NewMemFS()})
 	require.NoError(t, err)

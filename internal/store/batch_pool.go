@@ -7,11 +7,11 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// batchPool keeps Pebble batches that were written, for their memory.
+// batchPool reuses Pebble batches and their memory.
 type batchPool struct {
 	db       *pebble.DB
 	spareMax int
-	bytesMax int // of memory that a spare batch keeps
+	bytesMax int // memory that a pooled batch may retain
 
 	mu    sync.Mutex
 	spare []*pebble.Batch
@@ -29,8 +29,8 @@ func (p *batchPool) get() *pebble.Batch {
 	return p.db.NewBatch(pebble.WithMaxRetainedSizeBytes(p.bytesMax))
 }
 
-// put takes a batch back. One whose write failed is not put back but left to the garbage
-// collector, since Pebble may still refer to it.
+// put returns a batch to the pool. A batch whose write failed must be left to the garbage collector
+// instead, because Pebble may still reference it.
 func (p *batchPool) put(b *pebble.Batch) {
 	b.Reset()
 	p.mu.Lock()
@@ -40,7 +40,7 @@ func (p *batchPool) put(b *pebble.Batch) {
 	}
 }
 
-// close lets go of the spare batches, before the database is closed.
+// close releases the pooled batches. Call it before closing the database.
 func (p *batchPool) close() (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

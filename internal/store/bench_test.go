@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// BenchmarkAppend appends batches of one record from several goroutines to
-// partitions of their own, each append durable before the next.
+// BenchmarkAppend appends single-record batches from several goroutines, each to its own partition,
+// and waits for each append to be durable.
 func BenchmarkAppend(b *testing.B) {
 	for _, c := range []struct{ writers, size int }{{1, 1 << 10}, {64, 1 << 10}, {16, 64 << 10}, {16, 256 << 10}} {
 		b.Run(fmt.Sprintf("writers=%d/size=%d", c.writers, c.size), func(b *testing.B) {
@@ -64,7 +64,7 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// BenchmarkDisk is the raw disk's append and fsync of 4 KiB.
+// BenchmarkDisk measures a raw 4 KiB append and fsync.
 func BenchmarkDisk(b *testing.B) {
 	f, err := os.Create(b.TempDir() + "/f")
 	require.NoError(b, err)
@@ -77,7 +77,7 @@ func BenchmarkDisk(b *testing.B) {
 	}
 }
 
-// BenchmarkCompact compacts a log in which nine records of ten have a newer one.
+// BenchmarkCompact compacts a log in which nine of ten records are superseded.
 func BenchmarkCompact(b *testing.B) {
 	for _, size := range []int{100, 1 << 10} {
 		b.Run(fmt.Sprintf("size=%d", size), func(b *testing.B) {

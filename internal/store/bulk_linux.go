@@ -5,7 +5,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// uncache takes out of the page cache what of a file is on the disk. It is advice: where it fails the pages stay.
+// uncache evicts a file's clean pages from the page cache. It is advisory; on failure the pages
+// stay cached.
 func uncache(f vfs.File) {
 	if fd := f.Fd(); fd != vfs.InvalidFd {
 		_ = unix.Fadvise(int(fd), 0, 0, unix.FADV_DONTNEED)

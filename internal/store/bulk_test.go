@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// notingFile has what was written, and up to where it was to be synced.
+// recordingFile records written data and SyncTo offsets.
 type notingFile struct {
 	vfs.File
 	data   []byte

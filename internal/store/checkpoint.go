@@ -9,17 +9,17 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Checkpoint makes a consistent copy in a directory that must not exist, while
-// writes go on: it holds everything that was durable when it was called and
-// opens as a Store of its own. Files are hard links where the file system has
-// them. Each amend function may add files to the copy before it is renamed to dir.
+// Checkpoint creates a consistent copy of the store in dir, which must not exist, while writes
+// continue. The copy contains everything that was durable at the time of the call and opens as an
+// independent Store. Files are hard-linked if the file system supports it. Each amend function may
+// add files to the copy before it is renamed to dir.
 func (s *Store) Checkpoint(dir string, amend ...func(unfinished string) error) (err error) {
 	if err := s.beginRead(); err != nil {
 		return err
 	}
 	defer s.endRead()
 	// Pebble panics when it cannot sync the new directory.
-	defer s.caught("making a checkpoint", &err)
+	defer s.caught("creating a checkpoint", &err)
 	if err := s.usableDisk(); err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) er
 	if err := makeDir(fsys, parent); err != nil {
 		return err
 	}
-	// It gets its name once it is whole.
+	// Rename the directory into place only when it is complete.
 	unfinished := dir + unfinishedSuffix
 	if err := fsys.RemoveAll(unfinished); err != nil {
 		return err
@@ -60,7 +60,7 @@ func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) er
 			err = fn(unfinished)
 		}
 	}
-	// The disk stood still since the failure: the copy may lack what was durable.
+	// After a failure nothing reaches the disk, so the copy may lack durable data.
 	if err = errors.Join(err, s.usableDisk()); err == nil {
 		err = fsys.Rename(unfinished, dir)
 	}
@@ -70,9 +70,9 @@ func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) er
 	return SyncDir(fsys, parent)
 }
 
-// removeLogs leaves a copy of the database with its tables, which hold all that was
-// flushed before. Pebble copies a write-ahead log while others write to it: the copy may
-// have a hole, and would not open.
+// removeLogs removes the write-ahead logs from a checkpoint, whose sstables hold everything flushed
+// earlier. Pebble copies a write-ahead log during concurrent writes, so the copy may have a hole
+// and fail to open.
 func removeLogs(fsys FS, dir string) error {
 	names, err := fsys.List(dir)
 	if err != nil {
@@ -88,15 +88,15 @@ func removeLogs(fsys FS, dir string) error {
 	return SyncDir(fsys, dir)
 }
 
-// linkTo gives a copy of the database the files that it may refer to, which the caller
-// holds.
+// linkTo links the value files that a checkpoint may reference into dir. The caller must hold the
+// files.
 func (l *valueLog) linkTo(fsys FS, dir string) error {
-	// Nobody writes to them any more, here or there.
+	// Sealed files are never written again, by the store or the checkpoint.
 	last, err := l.seal()
 	if err != nil {
 		return err
 	}
-	names, err := fsys.List(l.dir) // those included that wait to be removed
+	names, err := fsys.List(l.dir) // includes files pending removal
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -112,7 +112,7 @@ func (l *valueLog) linkTo(fsys FS, dir string) error {
 			continue
 		}
 		err := vfs.LinkOrCopy(fsys, fsys.PathJoin(l.dir, name), fsys.PathJoin(to, name))
-		// One that was kept for readers from before the caller's hold may go at any time.
+		// A file retained only for readers older than the caller's hold may vanish at any time.
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -120,7 +120,7 @@ func (l *valueLog) linkTo(fsys FS, dir string) error {
 	return errors.Join(SyncDir(fsys, to), SyncDir(fsys, dir))
 }
 
-// Flush writes the memtables to tables and returns when they are durable.
+// Flush writes the memtables to sstables and returns when they are durable.
 func (s *Store) Flush() error {
 	if err := s.beginRead(); err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// walReadFS calls onRead after each part that is read of a write-ahead log.
+// walReadFS calls onRead after each read of a write-ahead log.
 type walReadFS struct {
 	vfs.FS
 	onRead func(part []byte)
@@ -38,8 +38,8 @@ func (f walReadFile) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// TestCheckpointWhileOthersWrite: what is written while a checkpoint is made does not spoil
-// it. On a real disk, since a log has room ahead of its end there.
+// TestCheckpointDuringWrites checks that concurrent writes do not corrupt a checkpoint. It uses a
+// real disk, where the write-ahead log is preallocated beyond its end.
 func TestCheckpointWhileOthersWrite(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -50,7 +50,7 @@ func TestCheckpointWhileOthersWrite(t *testing.T) {
 		require.NoError(t, err)
 		return s
 	}
-	// The first log of a new database is of an older kind.
+	// The first write-ahead log of a new database has an older format.
 	require.NoError(t, open("log").Close())
 	s := open("log")
 	written := 0
@@ -65,7 +65,7 @@ func TestCheckpointWhileOthersWrite(t *testing.T) {
 	write(5)
 	durable := written
 	fs.onRead = func(part []byte) {
-		if bytes.HasSuffix(part, []byte{0}) { // the end of the log was in it
+		if bytes.HasSuffix(part, []byte{0}) { // the read reached the end of the log
 			fs.onRead = nothing
 			write(30)
 		}

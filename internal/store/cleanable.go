@@ -6,18 +6,18 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Cleanable is what a compaction of a partition would begin with.
+// Cleanable describes the part of a partition that is eligible for compaction.
 type Cleanable struct {
-	// Bytes were appended since the last compaction and are old enough for the
-	// next, and in a cluster no entries of the Raft log any more.
+	// Bytes is the size of the batches appended since the last compaction that are old enough to
+	// compact and, in a cluster, no longer in the Raft log.
 	Bytes int64
-	// Ratio is their share in what is stored, without what is too young, from 0 to
-	// 1: what min.cleanable.dirty.ratio is compared with.
+	// Ratio is Bytes as a fraction (0 to 1) of the stored bytes, excluding batches too recent to
+	// compact. It is compared with min.cleanable.dirty.ratio.
 	Ratio float64
 }
 
-// Cleanable looks at what there is for a compaction with options. It reads little but index
-// entries.
+// Cleanable returns how much a compaction with the given options could clean. It reads little
+// besides index entries.
 func (p *Partition) Cleanable(o CompactOptions) (out Cleanable, err error) {
 	from := p.CompactedTo()
 	c := cleaner{p: p, o: o.withDefaults(p.store.opts.Clock)}
@@ -43,8 +43,8 @@ func (p *Partition) Cleanable(o CompactOptions) (out Cleanable, err error) {
 		return out, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	// What had been appended to the partition before the first of the dirty
-	// batches, up to the last that is old enough, and up to the end.
+	// These entries give the cumulative bytes before the first dirty batch, through the last
+	// cleanable batch, and through the end of the log.
 	var first, last, end indexEntry
 	for _, at := range []struct {
 		e    *indexEntry
@@ -55,7 +55,7 @@ func (p *Partition) Cleanable(o CompactOptions) (out Cleanable, err error) {
 		{&end, it.Last},
 	} {
 		if !at.seek() {
-			return out, it.Error() // all of it was removed
+			return out, it.Error() // all batches were removed
 		}
 		if err := p.decodeIndex(it, at.e); err != nil {
 			return out, err

@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// A compaction changes the log in pieces. A piece ends when it has read or
-// changed this much, so that neither an append nor a trim waits for long.
+// Compaction rewrites the log in chunks. A chunk ends at any of these limits, so that appends and
+// trims never wait long.
 const (
 	pieceReadBytes  = 8 << 20
 	pieceWriteBytes = 1 << 20
@@ -30,28 +30,28 @@ type cleaner struct {
 	stats  CompactStats
 
 	keys      *keyMap
-	limit     base.Offset // batches from here on are the Raft log's and stay as they are
-	imports   uint64      // of the shard, when the run began
-	end       base.Offset // this round sees the records below it
-	logEnd    base.Offset // the batch that ends here is the last and stays
-	stable    base.Offset // so does the one that ends here, for readers of committed records
-	snapshot  bool        // the idempotence state is written down behind all that goes
+	limit     base.Offset // batches from this offset on are still in the Raft log and must not change
+	imports   uint64      // shard.imports at the start of the run
+	end       base.Offset // the current round covers offsets below end
+	logEnd    base.Offset // the batch that ends here is the last and is kept
+	stable    base.Offset // the batch that ends here is kept for read_committed readers
+	snapshot  bool        // a producer snapshot covers every batch that this run removes
 	txns      txnCleaner
 	rows      rowCleaner
-	bytesDone int64 // of the present piece
+	bytesDone int64 // in the current chunk
 }
 
-// edit is the change of one batch.
+// edit rewrites or deletes one batch.
 type edit struct {
 	at    base.Offset
-	batch []byte // nil: the batch goes
+	batch []byte // nil: delete the batch
 	entry indexEntry
 
 	removedBytes   int32
 	removedRecords int32
 }
 
-// removesMarker tells whether the marker of a transaction goes.
+// removesMarker reports whether the edit deletes a transaction marker.
 func (e *edit) removesMarker() bool { return e.batch == nil && e.entry.txn.isMarker() }
 
 func (c *cleaner) run(ctx context.Context) error {
@@ -76,7 +76,7 @@ func (c *cleaner) run(ctx context.Context) error {
 	return nil
 }
 
-// cleanableEnd returns the first offset that is too young.
+// cleanableEnd returns the first offset that is too recent to compact.
 func (c *cleaner) cleanableEnd() (end base.Offset, err error) {
 	err = c.p.scanTimes(func(t *timeScan) error {
 		olderThan := func(lag time.Duration) (base.Offset, error) {
@@ -92,7 +92,7 @@ func (c *cleaner) cleanableEnd() (end base.Offset, err error) {
 		if err == nil {
 			end, err = olderThan(c.o.MinLag)
 		}
-		// Nobody knows yet which records of an open transaction count.
+		// The outcome of an open transaction is not known yet.
 		c.stable = c.p.LastStable()
 		end = min(end, segment, c.stable)
 		return err
@@ -100,8 +100,8 @@ func (c *cleaner) cleanableEnd() (end base.Offset, err error) {
 	return end, err
 }
 
-// round notes the last offset of each key in [from, upTo), as far as the memory
-// reaches, and then removes what is older from the whole log below that.
+// round maps each key in [from, upTo) to its last offset, as far as memory allows, and then removes
+// superseded records from the whole log below that point.
 func (c *cleaner) round(ctx context.Context, from, upTo base.Offset) error {
 	if err := c.note(ctx, from, upTo); err != nil {
 		return err
@@ -123,8 +123,8 @@ func (c *cleaner) round(ctx context.Context, from, upTo base.Offset) error {
 	}, nil)
 }
 
-// replaced returns an error if a Raft snapshot replaced the partition since the
-// run began: what was read is not there any more.
+// replaced returns an error if a Raft snapshot has replaced the partition since the run began,
+// which invalidates the data read.
 func (c *cleaner) replaced() error {
 	if c.p.sh != nil && c.p.sh.imports.Load() != c.imports {
 		return ErrShardImporting
@@ -132,7 +132,7 @@ func (c *cleaner) replaced() error {
 	return nil
 }
 
-// note fills the map and sets c.end.
+// buildKeyMap fills c.keys and sets c.end.
 func (c *cleaner) note(ctx context.Context, from, upTo base.Offset) error {
 	c.keys = nil
 	c.end = from
@@ -172,7 +172,7 @@ func (c *cleaner) note(ctx context.Context, from, upTo base.Offset) error {
 			return nil
 		}
 		if c.bytesDone == 0 {
-			c.end = upTo // the rest was removed by compactions before
+			c.end = upTo // earlier compactions removed the rest
 		}
 		if err := c.pace.spent(ctx, c.bytesDone); err != nil {
 			return err
@@ -203,8 +203,8 @@ func (c *cleaner) noteBatch(b *storedBatch) error {
 	return nil
 }
 
-// piece compacts from an offset on; it returns where the next piece begins.
-// Trims wait for it, so that the batches it changes are there.
+// compactChunk compacts one chunk starting at from and returns the start of the next. It blocks
+// trims, so the batches that it edits still exist.
 func (c *cleaner) piece(from base.Offset) (next base.Offset, err error) {
 	p := c.p
 	p.maintenance.Lock()
@@ -270,14 +270,14 @@ func (c *cleaner) piece(from base.Offset) (next base.Offset, err error) {
 	return next, nil
 }
 
-// leads tells whether a batch has to stay, be it empty, for there is none behind it that would lead
-// a reader on.
+// mustKeep reports whether a batch must be kept even if empty, because no later batch would advance
+// a reader's position.
 func (c *cleaner) leads(h *recordbatch.Header) bool {
 	return h.NextOffset() == c.logEnd || h.NextOffset() == c.stable
 }
 
-// filter returns the batch without the records that go, nil if none stays, and
-// the batch itself if all do.
+// filter returns the batch without its removable records. It returns nil if no record remains, and
+// the original batch if all do.
 func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 	h := &b.header
 	if h.IsControl() {
@@ -314,7 +314,7 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 	return out, nil
 }
 
-// commit writes the changes of one piece, all or nothing.
+// commit atomically writes the edits of one chunk.
 func (c *cleaner) commit(edits []edit, removes bool) error {
 	p := c.p
 	bytes := 0
@@ -340,7 +340,7 @@ func (c *cleaner) commit(edits []edit, removes bool) error {
 			key, index := entryKey(kindData, p.id, e.at), entryKey(kindIndex, p.id, e.at)
 			if p.sh != nil {
 				if e.entry.lastOffset(e.at) < st.logStart {
-					continue // a command trimmed it since it was read
+					continue // trimmed by a Raft command since it was read
 				}
 				key = positionKey(p.id, e.entry.position)
 			}
@@ -358,15 +358,15 @@ func (c *cleaner) commit(edits []edit, removes bool) error {
 			}
 			if e.removedBytes >= 0 {
 				st.bytesRemoved += uint64(e.removedBytes)
-			} else { // got its delete horizon, which other deltas are counted from
+			} else { // the batch grew: its timestamp deltas are now relative to the delete horizon
 				st.bytesTotal += uint64(-e.removedBytes)
 			}
 			st.recordsRemoved += uint64(e.removedRecords)
 		}
 		if removes && !c.snapshot {
-			// The idempotence state is replayed from the index entries behind its
-			// last snapshot, which must lie behind those that go. All that this run
-			// removes was appended before now.
+			// Producer state is replayed from the index entries after the last snapshot, so the
+			// snapshot must cover the entries being removed. One snapshot suffices, because this
+			// run only removes batches appended before now.
 			c.snapshot = true
 			return p.snapshotProducers(b)
 		}

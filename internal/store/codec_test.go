@@ -15,10 +15,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-var update = flag.Bool("store.update", false, "rewrite the golden bytes of what is on disk")
+var update = flag.Bool("store.update", false, "rewrite the golden files of the on-disk format")
 
-// golden are values whose bytes on disk must never change: what a store wrote
-// once is read for ever.
+// golden returns values whose encoding must never change, because stored data must stay readable.
 func golden() (entries map[string]indexEntry, states map[string]partitionState, producers map[string]*producerTable) {
 	entries = map[string]indexEntry{
 		"entry-zero": {producerID: -1, producerEpoch: -1, baseSequence: -1},
@@ -73,7 +72,7 @@ func golden() (entries map[string]indexEntry, states map[string]partitionState, 
 	return entries, states, producers
 }
 
-// goldenBytes reads the bytes of a name, or writes them with -store.update.
+// goldenBytes compares an encoding with its golden file, or writes the file with -store.update.
 func goldenBytes(t *testing.T, name string, encoded []byte) {
 	t.Helper()
 	path := filepath.Join("testdata", name+".hex")
@@ -156,7 +155,7 @@ func TestGoldenBytes(t *testing.T) {
 	require.Equal(t, ref, got)
 }
 
-// goldenRaft are entries of a Raft log.
+// goldenRaft returns sample Raft log entries.
 func goldenRaft() map[string]raftEntry {
 	return map[string]raftEntry{
 		"raft-entry-empty":   {head: []byte{}},
@@ -215,9 +214,8 @@ func FuzzRaftRecords(f *testing.F) {
 	})
 }
 
-// What decodes must encode to something that decodes to the same; the bytes may
-// differ, for a varint can be written longer than need be. Nothing may panic,
-// nor allocate for what the bytes only claim to hold.
+// Any decodable input must round-trip to the same value. The bytes may differ, because varints can
+// be overlong. Decoding must not panic or allocate based on unchecked lengths.
 
 func FuzzIndexEntry(f *testing.F) {
 	entries, _, _ := golden()
@@ -294,7 +292,7 @@ func FuzzProducerTable(f *testing.F) {
 			if *again.entries[id] != *e {
 				t.Fatalf("producer %d: %+v became %+v", id, e, again.entries[id])
 			}
-			// And every check ends without a panic.
+			// The decoded table must be usable without a panic.
 			_, _ = p.check(1, id, e.epoch, 0, 1)
 			p.record(id, e.epoch, 5, 1, next, 0)
 			p.enter(next, &indexEntry{producerID: id, producerEpoch: e.epoch, baseSequence: -1, txn: txnCommit}, 0)
@@ -305,8 +303,8 @@ func FuzzProducerTable(f *testing.F) {
 	})
 }
 
-// TestDecodersWantAllBytes: no prefix of an encoding decodes, nor one with a
-// byte behind it, nor another version.
+// TestDecodersRequireExactInput checks that truncated input, trailing bytes and unknown versions
+// are rejected.
 func TestDecodersWantAllBytes(t *testing.T) {
 	entries, states, producers := golden()
 	check := func(b []byte, decode func([]byte) error) {
@@ -341,7 +339,7 @@ func TestProducerTableIsBounded(t *testing.T) {
 	}
 	require.NoError(t, p.valid())
 	require.Len(t, p.entries, maxProducersPerPartition)
-	require.NotContains(t, p.entries, int64(99), "the one that was silent for longest went")
+	require.NotContains(t, p.entries, int64(99), "the longest-idle producer is evicted")
 	require.Contains(t, p.entries, int64(100))
 	p.expire(math.MaxInt64)
 	require.Empty(t, p.entries)

@@ -10,28 +10,27 @@ import (
 )
 
 const (
-	// maxCommitBytes is where a commit stops taking more batches; one batch may
-	// be larger.
+	// maxCommitBytes is the size at which a commit stops accepting batches. A single batch may be
+	// larger.
 	maxCommitBytes = 4 << 20
 	// maxCommitsInFlight lets one commit be built while the one before it is
 	// being fsynced.
 	maxCommitsInFlight = 2
 )
 
-// task is what a commit is made of: batches to append, or another change.
+// task is one unit of a group commit: batches to append, or another change.
 type task struct {
 	appends []*Append
-	// build adds a change to the commit. It runs alone, after everything that
-	// was committed before, and sees all of that. On an error it must have added
-	// nothing.
+	// build adds a change to the commit. It runs exclusively, after all earlier commits, and sees
+	// their effects. If it returns an error, it must have added nothing.
 	build func(b *pebble.Batch) error
-	// update says that build reads settings of the database, which must hold what
-	// the update before wrote: a commit has one of them at most.
+	// update means that build reads settings from the database, which must reflect the previous
+	// update. A commit therefore contains at most one such task.
 	update bool
 	hooks  AppendHooks
 
 	err  error
-	wake chan signal // of capacity 1: one signal lead at most, then one done
+	wake chan signal // capacity 1: at most one signalLead, then one signalDone
 }
 
 type signal int8
@@ -41,17 +40,15 @@ const (
 	signalDone
 )
 
-// committer makes commits out of tasks. There is no goroutine of its own: the
-// caller whose task is the oldest becomes the leader, takes along what waits,
-// writes it, and hands the lead over before it waits for its fsync.
+// committer implements group commit. It has no goroutine: the caller with the oldest task becomes
+// the leader, writes the queued tasks, and hands over leadership before waiting for its fsync.
 //
-// The interleaving to mind: commit 2 may learn of its fsync before commit 1,
-// although the log's order made both durable. A commit therefore publishes only
-// after the one before it has, through the chain of done channels; so the high
+// Commit 2 may observe its fsync before commit 1 does, although the log order made both durable.
+// Each commit therefore waits on the previous commit's done channel before publishing, so the high
 // watermark never skips and tasks complete in commit order.
 type committer struct {
 	mu       sync.Mutex
-	idle     sync.Cond // on mu: no task waits and no commit is under way
+	idle     sync.Cond // on mu: no task is queued and no commit is in flight
 	queue    []*task
 	leading  bool
 	inFlight int
@@ -59,8 +56,8 @@ type committer struct {
 
 	batches *batchPool
 
-	// spare has tasks of Append that are done. Each Store has its own: one that was
-	// made in a bubble of testing/synctest must not be used outside of it.
+	// spare pools finished Append tasks. It is per Store, because a task created in a
+	// testing/synctest bubble must not be used outside it.
 	spare sync.Pool
 }
 
@@ -79,7 +76,7 @@ func (s *Store) commit(t *task) error {
 	t.hooks.enqueued()
 	if lead {
 		s.lead()
-		// The oldest task leads, so ours was in the commit just made.
+		// The oldest task leads, so t was part of that commit.
 		return t.err
 	}
 	if <-t.wake == signalLead {
@@ -97,8 +94,8 @@ func (c *committer) drain() {
 	c.mu.Unlock()
 }
 
-// takeLeadLocked makes the oldest task's caller the leader if nobody leads and
-// a commit may start; it returns that task.
+// takeLeadLocked makes the oldest task's caller the leader and returns that task. It returns nil if
+// there is a leader or no commit can start.
 func (c *committer) takeLeadLocked() *task {
 	if c.leading || len(c.queue) == 0 || c.inFlight >= maxCommitsInFlight {
 		return nil
@@ -107,7 +104,7 @@ func (c *committer) takeLeadLocked() *task {
 	return c.queue[0]
 }
 
-// takeTasksLocked takes the tasks of the next commit, the oldest that wait.
+// takeTasksLocked dequeues the oldest tasks for the next commit.
 func (c *committer) takeTasksLocked() []*task {
 	n, size, updated := 0, 0, false
 	for n < len(c.queue) && (n == 0 || size < maxCommitBytes) {
@@ -126,7 +123,7 @@ func (c *committer) takeTasksLocked() []*task {
 	return tasks
 }
 
-// lead makes one commit out of what waits. The caller's task is the oldest.
+// lead commits the queued tasks as one group. The caller's task is the oldest.
 func (s *Store) lead() {
 	c := &s.committer
 	c.mu.Lock()
@@ -166,9 +163,8 @@ func (s *Store) lead() {
 	if before != nil {
 		<-before
 	}
-	// A commit that wrote nothing, or whose fsync succeeded after an earlier one
-	// failed, is not better off than the earlier one; and Pebble is not told of a
-	// failing fsync, see failStopFS.
+	// An earlier commit's failure also fails this commit, even if it wrote nothing or its own fsync
+	// succeeded. Also, failStopFS hides fsync errors from Pebble.
 	if err == nil {
 		err = s.usableDisk()
 	}
@@ -205,9 +201,9 @@ func (s *Store) lead() {
 	}
 }
 
-// write builds the Pebble batch and applies it without waiting for its fsync. began is when
-// the disk was asked for the first fsync, and zero when nothing came of the tasks; the batch
-// itself does not tell, for Pebble takes the bytes of a large one.
+// write builds the Pebble batch and applies it without waiting for its fsync. began is the time of
+// the first fsync request, or zero if the tasks wrote nothing. The batch cannot be checked for that
+// afterwards, because Pebble takes the contents of a large batch.
 func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err error) {
 	if err := s.usableDisk(); err != nil {
 		return began, err
@@ -245,7 +241,7 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err erro
 	if b.Empty() {
 		return began, nil
 	}
-	began = time.Now() // how fast the disk is, whatever the store's clock says
+	began = time.Now() // real time, not the store's clock: this measures the disk
 	if apart {
 		if err := s.syncValues(); err != nil {
 			return began, err
@@ -256,7 +252,7 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err erro
 	return began, err
 }
 
-// publish lets readers see what became durable. One commit publishes at a time.
+// publish makes durable batches visible to readers. Only one commit publishes at a time.
 func (s *Store) publish(tasks []*task) {
 	for _, t := range tasks {
 		for group, rest := together(t.appends); len(group) > 0; group, rest = together(rest) {

@@ -11,32 +11,30 @@ import (
 
 const defaultCompactMemoryBytes = 32 << 20
 
-// CompactOptions says what a compaction may remove and what it may use.
+// CompactOptions control what a compaction may remove and its resource limits.
 type CompactOptions struct {
-	// Now is the time in ms since 1970; 0 means the store's clock.
+	// Now is the current time in Unix milliseconds; 0 uses the store's clock.
 	Now int64
-	// MinLag keeps what was appended within that time out of it
-	// (min.compaction.lag.ms): compaction ends before the first batch that has,
-	// or follows, a record younger than that. Default none.
+	// MinLag excludes recent records (min.compaction.lag.ms): compaction stops before the first
+	// batch that contains or follows a record younger than MinLag. Default none.
 	MinLag time.Duration
-	// SegmentAge and SegmentBytes keep the newest part out of it (segment.ms,
-	// segment.bytes): what is younger than the one, as far as it and what follows are not
-	// more than the other. Default none.
+	// SegmentAge and SegmentBytes emulate Kafka's active segment (segment.ms, segment.bytes): they
+	// exclude batches younger than SegmentAge that are within the last SegmentBytes of the log.
+	// Default none.
 	SegmentAge   time.Duration
 	SegmentBytes int64
-	// Ahead is how far ahead of Now a timestamp may lie to be meant. A batch with a higher
-	// one is as old as the one behind it. Default without a limit.
+	// Ahead is how far beyond Now a timestamp is plausible. A batch with a later timestamp takes
+	// the age of the batch that follows it. Default unlimited.
 	Ahead time.Duration
-	// DeleteRetention is for how long a tombstone stays after the compaction
-	// that first saw it (delete.retention.ms, KIP-534). 0 lets the next
-	// compaction remove it.
+	// DeleteRetention is how long a tombstone is kept after the first compaction that saw it
+	// (delete.retention.ms, KIP-534). With 0, the next compaction removes it.
 	DeleteRetention time.Duration
-	// MemoryBytes bounds the map of keys (log.cleaner.dedupe.buffer.size), which
-	// takes 36 bytes a key; a log with more keys takes several rounds. A single
-	// batch with more keys than fit makes it larger. Default 32 MiB.
+	// MemoryBytes limits the key map (log.cleaner.dedupe.buffer.size), which uses 36 bytes per key.
+	// A log with more keys takes several rounds. The map exceeds the limit if a single batch
+	// requires it. Default 32 MiB.
 	MemoryBytes int64
-	// BytesPerSecond bounds what is read and written
-	// (log.cleaner.io.max.bytes.per.second). 0 means no bound.
+	// BytesPerSecond limits the combined read and write rate (log.cleaner.io.max.bytes.per.second).
+	// 0 means unlimited.
 	BytesPerSecond int64
 }
 
@@ -50,7 +48,7 @@ func (o CompactOptions) withDefaults(c base.Clock) CompactOptions {
 	return o
 }
 
-// ahead is the highest timestamp that is meant.
+// ahead returns the highest plausible timestamp.
 func (o *CompactOptions) ahead() int64 {
 	if o.Ahead <= 0 {
 		return math.MaxInt64
@@ -58,41 +56,40 @@ func (o *CompactOptions) ahead() int64 {
 	return o.Now + o.Ahead.Milliseconds()
 }
 
-// CompactStats is what a compaction did.
+// CompactStats summarizes a compaction.
 type CompactStats struct {
 	Rounds           int   // passes over the log
-	BytesRead        int64 // in all of them
-	BytesWritten     int64 // batches that were rewritten
+	BytesRead        int64 // over all rounds
+	BytesWritten     int64 // size of the rewritten batches
 	BatchesRewritten int64
 	BatchesRemoved   int64
-	RecordsRemoved   int64 // tombstones and records without key included
-	BytesRemoved     int64 // by which the partition got smaller
-	Tombstones       int64 // of the records removed: tombstones that had their time
-	WithoutKey       int64 // of the records removed: those without a key
-	// CompactedTo is the offset below which the partition is compacted now.
+	RecordsRemoved   int64 // includes tombstones and keyless records
+	BytesRemoved     int64 // reduction of the partition's size
+	Tombstones       int64 // expired tombstones among RecordsRemoved
+	WithoutKey       int64 // keyless records among RecordsRemoved
+	// CompactedTo is the offset below which the partition is now compacted.
 	CompactedTo base.Offset
 }
 
-// Compact keeps the last record of every key and removes those before it, over
-// all that is durable and older than MinLag (cleanup.policy=compact). Offsets
-// do not change, nor does the order; a batch keeps the offsets and sequences
-// that it stood for, and goes when it has no record left, but for the last batch
-// of the partition, which stays as a header without records, as in Kafka.
+// Compact keeps the last record of each key and removes earlier ones, among the durable records
+// older than MinLag (cleanup.policy=compact). Offsets and order do not change. A batch keeps its
+// offset and sequence range and is deleted once empty, except that the partition's last batch is
+// kept as an empty header, as in Kafka.
 //
-// A tombstone is a record with a null value; it is removed by the first
-// compaction after DeleteRetention has passed since one first met it. A record
-// without key is removed, which is what Kafka's cleaner does with what was
-// produced before the topic became compacted.
+// A tombstone, a record with a null value, is removed by the first compaction that runs at least
+// DeleteRetention after a compaction first saw it. Records without a key are removed, as Kafka's
+// cleaner does for records produced before the topic became compacted.
 //
-// It ends where the oldest open transaction begins. Records of aborted transactions go. The
-// marker of a transaction stays for DeleteRetention after the compaction that first found none of
-// its records, for readers that are amid them.
+// Compaction stops at the oldest open transaction and removes the records of aborted transactions.
+// A transaction marker is kept for DeleteRetention after a compaction first finds none of its
+// records, for readers that are partway through the transaction.
 //
-// Appends and reads go on; readers see old records until the piece that removes
-// them is written. What an interrupted compaction did stays done: after an
-// error, or a crash, the log is valid and compacted in part. One compaction of a
-// partition runs at a time, others wait. The error is ctx's, ErrClosed, ErrFailed,
-// ErrPartitionDropped, or a *CorruptBatchError for a batch that cannot be read.
+// Appends and reads continue; readers see old records until the chunk that removes them is written.
+// After an error or crash, the log is valid and partially compacted. Compactions of one partition
+// are serialized.
+//
+// The error is ctx's error, ErrClosed, ErrFailed, ErrPartitionDropped, or a *CorruptBatchError for
+// an unreadable batch.
 func (p *Partition) Compact(ctx context.Context, o CompactOptions) (CompactStats, error) {
 	p.compaction.Lock()
 	defer p.compaction.Unlock()
@@ -115,15 +112,15 @@ func (p *Partition) Compact(ctx context.Context, o CompactOptions) (CompactStats
 // CompactedTo is the offset below which compaction has seen every record.
 func (p *Partition) CompactedTo() base.Offset { return base.Offset(p.compactedTo.Load()) }
 
-// OldestDirty returns the highest timestamp, in ms, of the first batch that no compaction has
-// seen and that has none above ahead, which cannot be meant: what max.compaction.lag.ms is
-// compared with. found is false when there is none.
+// OldestDirty returns the maximum timestamp (ms) of the first uncompacted batch, skipping batches
+// with implausible timestamps above ahead. The result is compared with max.compaction.lag.ms. found
+// is false if there is no such batch.
 func (p *Partition) OldestDirty(ahead int64) (ms int64, found bool, err error) {
 	err = p.scanTimes(func(t *timeScan) error {
 		if found, err = t.find(max(t.start, p.CompactedTo()), math.MinInt64, ahead, false); !found {
 			return err
 		}
-		if found = t.at < p.LastStable(); found { // else it cannot be compacted yet
+		if found = t.at < p.LastStable(); found { // otherwise it cannot be compacted yet
 			ms, _, err = t.time()
 		}
 		return err

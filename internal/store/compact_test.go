@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
-// kv is a record of the compaction tests; offsets are filled in by read.
+// kv is a record in the compaction tests. Reads fill in the offset.
 type kv struct {
 	key, value string // value "-" is a tombstone, key "-" is null
 	offset     base.Offset
@@ -47,7 +47,7 @@ func keyed(t testing.TB, o recordbatch.FinishOptions, ts int64, records ...kv) *
 
 var nobody = recordbatch.FinishOptions{ProducerID: -1}
 
-// readAll returns all records from an offset on, past empty batches.
+// readAll returns all records from an offset on, skipping empty batches.
 func readAll(t testing.TB, p *Partition, from base.Offset) []kv {
 	t.Helper()
 	var out []kv
@@ -163,7 +163,7 @@ func TestCompactKeepsTheLastOfEachKey(t *testing.T) {
 
 			s, p = reopen(t, s, 1)
 			require.Equal(t, want, readAll(t, p, 0), "from disk")
-			require.Equal(t, want[1:], readAll(t, p, 2), "from within what is gone")
+			require.Equal(t, want[1:], readAll(t, p, 2), "from within a removed range")
 			require.Equal(t, base.Offset(7), p.CompactedTo())
 			require.Equal(t, int64(4), p.Records())
 			require.Equal(t, before-st.BytesRemoved, p.SizeBytes())
@@ -196,8 +196,8 @@ func TestCompactTombstones(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestCompactKeepsTheLastBatch: a reader below the high watermark always finds
-// a batch that leads it there, and the end of the log is not forgotten.
+// TestCompactKeepsTheLastBatch checks that a reader below the high watermark always finds a batch
+// that advances it, and that the log end offset is preserved.
 func TestCompactKeepsTheLastBatch(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	appendTo(t, p, keyed(t, nobody, 10, kv{"a", "1", 0}))
@@ -228,8 +228,8 @@ func TestCompactHonoursTheMinimumLag(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestCompactKeepsTheIdempotenceState: what a batch stood for is known after
-// the batch is gone, across a reopen.
+// TestCompactKeepsTheIdempotenceState checks that a batch's sequences are still known after the
+// batch is removed and the store is reopened.
 func TestCompactKeepsTheIdempotenceState(t *testing.T) {
 	for _, trim := range []bool{false, true} {
 		t.Run(fmt.Sprintf("trim=%v", trim), func(t *testing.T) {
@@ -266,8 +266,8 @@ func TestCompactKeepsTheIdempotenceState(t *testing.T) {
 	}
 }
 
-// TestCompactInBoundedMemory: with room for few keys many rounds end at the
-// same log as one with room for all.
+// TestCompactInBoundedMemory checks that many rounds with a small key map produce the same log as
+// one round with a large map.
 func TestCompactInBoundedMemory(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var logs [2][]kv
@@ -328,8 +328,8 @@ func TestCompactCanBeCancelledAndIsPaced(t *testing.T) {
 	require.ErrorIs(t, err, ErrClosed)
 }
 
-// TestCompactWhileOthersWork: appends, reads and trims go on, and in the end
-// every key has the value that was written last.
+// TestCompactWithConcurrentOperations runs appends, reads and trims during compaction, and checks
+// that every key ends with its last value.
 func TestCompactWhileOthersWork(t *testing.T) {
 	s, p := openPartition(t, Options{TailCacheBytes: 32 << 10})
 	const writers, perWriter = 4, 300

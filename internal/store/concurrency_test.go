@@ -18,8 +18,8 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// repeatUntil calls fn again and again until stop is closed. An error of fn fails the test and
-// ends it too.
+// repeatUntil calls fn repeatedly until stop is closed. If fn returns an error, it fails the test
+// and returns.
 func repeatUntil(t testing.TB, stop <-chan struct{}, fn func() error) {
 	for {
 		select {
@@ -34,9 +34,8 @@ func repeatUntil(t testing.TB, stop <-chan struct{}, fn func() error) {
 	}
 }
 
-// follow reads a partition from an offset on, as it grows, until stop is
-// closed; seen is called with each batch's offsets, which must follow each
-// other without a hole.
+// follow tails a partition from an offset until stop is closed, and calls seen with the end offset
+// of each batch. Batches must be contiguous.
 func follow(t *testing.T, p *Partition, from base.Offset, stop <-chan struct{}, seen func(next base.Offset)) {
 	wake := make(chan struct{}, 1)
 	p.Watch(wake)
@@ -47,7 +46,7 @@ func follow(t *testing.T, p *Partition, from base.Offset, stop <-chan struct{}, 
 		var oor *OffsetOutOfRangeError
 		switch {
 		case errors.As(err, &oor) && from < oor.LogStart:
-			from = oor.LogStart // a trim was faster
+			from = oor.LogStart // overtaken by a trim
 			continue
 		case err != nil:
 			t.Errorf("read at %d: %v", from, err)
@@ -80,9 +79,8 @@ func follow(t *testing.T, p *Partition, from base.Offset, stop <-chan struct{}, 
 	}
 }
 
-// TestConcurrentUse has writers, readers that follow, trims, updates and
-// flushes on the same partitions, and crashes in between: what anyone saw, or
-// was told, before the crash is there after it.
+// TestConcurrentUse runs writers, tailing readers, trims, updates and flushes on the same
+// partitions, with crashes. Everything read or acknowledged before a crash must survive it.
 func TestConcurrentUse(t *testing.T) {
 	for _, apart := range []int{0, 1} {
 		t.Run(fmt.Sprintf("apart=%d", apart), func(t *testing.T) { testConcurrentUse(t, apart) })
@@ -96,7 +94,7 @@ func testConcurrentUse(t *testing.T, apart int) {
 	const partitions, writers = 3, 12
 	perWriter := testenv.Size(50, 150)
 	var ps [partitions]*Partition
-	var known [partitions]atomic.Int64 // the offset below which all was seen or acknowledged
+	var known [partitions]atomic.Int64 // all lower offsets were read or acknowledged
 	know := func(i int, next base.Offset) {
 		for {
 			old := known[i].Load()
@@ -214,8 +212,8 @@ func testConcurrentUse(t *testing.T, apart int) {
 	require.NoError(t, s.Close())
 }
 
-// TestCloseWhileOthersWork: whoever is late gets ErrClosed, whoever was told
-// that a write is durable finds it at the next open, and nobody hangs.
+// TestCloseWithConcurrentOperations checks that late calls get ErrClosed, acknowledged writes
+// survive a reopen, and no call hangs.
 func TestCloseWhileOthersWork(t *testing.T) {
 	for seed := range uint64(8) {
 		fs := NewMemFS()
@@ -253,7 +251,7 @@ func TestCloseWhileOthersWork(t *testing.T) {
 						err = s.Update(func(tx *Tx) error { return tx.Set("k", nil) })
 					case 2:
 						err = s.Scan("", func(string, []byte) error {
-							_, _, err := s.Get("k") // within a read, and Close may be waiting
+							_, _, err := s.Get("k") // inside a read, while Close may be waiting
 							return err
 						})
 					case 3:
@@ -268,7 +266,7 @@ func TestCloseWhileOthersWork(t *testing.T) {
 		close(start)
 		r := rand.New(rand.NewPCG(seed, 1))
 		for p.HighWatermark() < base.Offset(r.IntN(30)) {
-			// until something is stored
+			// Wait until something is stored.
 			wake := make(chan struct{}, 1)
 			p.Watch(wake)
 			<-wake
@@ -288,8 +286,8 @@ func TestCloseWhileOthersWork(t *testing.T) {
 	}
 }
 
-// TestOneProducerFromManyGoroutines: many send the same sequences at once; each
-// batch is stored once and every sender learns the one offset.
+// TestOneProducerFromManyGoroutines sends the same sequences concurrently. Each batch must be
+// stored once, and every sender must get the same offset.
 func TestOneProducerFromManyGoroutines(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	const batches, senders = 100, 8
@@ -326,8 +324,8 @@ func TestOneProducerFromManyGoroutines(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestImpossibleNumbers: a header that no index entry can hold is refused, and
-// the partition can be opened afterwards.
+// TestAppendRejectsInvalidHeader checks that a header that an index entry cannot represent is
+// rejected, and that the partition still opens afterwards.
 func TestImpossibleNumbers(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	for i, change := range []func(a *Append){

@@ -11,33 +11,32 @@ import (
 )
 
 const (
-	// copyDir is where the tables are that a Copier has not handed to the database yet, below
-	// stagedRoot: the next Open removes them.
+	// copyDir holds a Copier's sstables until they are ingested. It is below stagedRoot, so the
+	// next Open removes it.
 	copyDir = "copy" + unfinishedSuffix
-	// copyPieceBytes is after how many bytes of batches what was copied becomes durable, and is not
-	// copied again if the copy breaks off.
+	// copyPieceBytes is the number of batch bytes after which a Copier flushes. An interrupted
+	// backup does not copy flushed data again.
 	copyPieceBytes = 512 << 20
 )
 
-// copiedKinds are the keys that a Copier writes, each kind in tables of its own.
+// copiedKinds are the key kinds that a Copier writes, each to separate sstables.
 var copiedKinds = [...]byte{kindState, kindProducers, kindData, kindValue, kindIndex, kindAborted}
 
-// Copier writes partitions into a store as they are elsewhere: batches at the offsets that they have.
-// Large ones go to the value log, the rest to tables that the database takes as they are; nothing goes
-// through the write-ahead log. Nobody else uses the store meanwhile but for Copied. It is used by one
-// goroutine at a time.
+// Copier bulk-loads partitions into a store, preserving their offsets. Large batches go to the
+// value log and the rest to ingested sstables, bypassing the write-ahead log. Apart from Copied,
+// nothing else may use the store during a copy. A Copier is not safe for concurrent use.
 //
-// The partitions come in the order of their ids, each once: Begin, then Add for each batch, then End.
+// Write each partition once, in ID order: Begin, then Add for each batch, then End.
 type Copier struct {
 	s      *Store
 	dir    string
 	tables [len(copiedKinds)]tableSequence
-	taken  [len(copiedKinds)]int // tables that the database has
+	taken  [len(copiedKinds)]int // number of sstables already ingested
 
-	p     *Partition // that is being written, nil between two
-	heard int64      // when its last batch came, as far as that can be known, ms
+	p     *Partition // the partition being written; nil between partitions
+	heard int64      // estimated append time of its last batch, ms
 	buf   []byte
-	bytes int // of batches since the last Flush
+	bytes int // batch bytes since the last Flush
 }
 
 // NewCopier returns a Copier, which must be closed.
@@ -60,9 +59,9 @@ func (s *Store) NewCopier() (*Copier, error) {
 	return c, nil
 }
 
-// CopiedPartition is what a store has of a partition that a Copier wrote.
+// CopiedPartition describes a partition that a Copier wrote.
 type CopiedPartition struct {
-	// LogStart and End are where it begins and ends.
+	// LogStart and End are its log start offset and end offset.
 	LogStart, End base.Offset
 	// Last is its last batch, nil if it has none.
 	Last []byte
@@ -70,8 +69,8 @@ type CopiedPartition struct {
 	p *Partition
 }
 
-// Copied tells what there is of a partition. It may be called concurrently, and beside a Copier's work on
-// other partitions.
+// Copied returns the stored state of a partition. It may be called concurrently, also while a
+// Copier writes other partitions.
 func (s *Store) Copied(id base.PartitionID) (_ *CopiedPartition, err error) {
 	if err := s.beginRead(); err != nil {
 		return nil, err
@@ -104,7 +103,7 @@ func (s *Store) Copied(id base.PartitionID) (_ *CopiedPartition, err error) {
 	return c, nil
 }
 
-// DropCopied removes a partition that a Copier wrote, so that it can be written anew.
+// DropCopied removes a partition that a Copier wrote, so that it can be copied again.
 func (s *Store) DropCopied(id base.PartitionID) error {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -120,12 +119,12 @@ func (s *Store) TrimCopied(id base.PartitionID, to base.Offset) error {
 	if err != nil {
 		return err
 	}
-	defer s.Forget(p) // what is in memory would be old once a Copier has been there
+	defer s.Forget(p) // the cached state becomes stale once a Copier writes the partition
 	return p.TrimTo(to)
 }
 
-// Begin makes a partition the one that batches are added to. What it has stays. Records below the log
-// start, which is not below that it has, cannot be read.
+// Begin selects the partition that Add appends to, keeping its existing data. It raises the log
+// start offset to logStart, if that is higher; records below it are unreadable.
 func (c *Copier) Begin(have *CopiedPartition, logStart base.Offset) {
 	c.p, c.heard = have.p, 0
 	st := &c.p.app.partitionState
@@ -135,8 +134,8 @@ func (c *Copier) Begin(have *CopiedPartition, logStart base.Offset) {
 	}
 }
 
-// Add writes the next batch of the partition, and checks it: damage is ErrCorrupt, and so is a batch that
-// begins before the end of the one before. The bytes are not kept.
+// Add verifies and writes the partition's next batch. It returns ErrCorrupt if the batch is corrupt
+// or overlaps the previous batch. It does not retain batch.
 func (c *Copier) Add(batch []byte) (err error) {
 	if err := c.s.beginRead(); err != nil {
 		return err
@@ -149,14 +148,14 @@ func (c *Copier) Add(batch []byte) (err error) {
 	}
 	app, at := &c.p.app, h.BaseOffset
 	if at < app.next {
-		return &CorruptBatchError{c.p.id, at, fmt.Errorf("the one before ends at %d", app.next)}
+		return &CorruptBatchError{c.p.id, at, fmt.Errorf("overlaps the previous batch, which ends at %d", app.next)}
 	}
 	a := Append{Batch: batch, Header: h, Partition: c.p}
 	kind, marker, err := a.transactional()
-	if h.IsControl() && h.NumRecords == 0 { // compaction has emptied it, with all that it was for
+	if h.IsControl() && h.NumRecords == 0 { // compaction removed the marker record and all of its transaction
 		kind, err = txnCommit, nil
 	}
-	marker.CoordinatorEpoch = 0 // the coordinators of a Log without a cluster have no higher one
+	marker.CoordinatorEpoch = 0 // the coordinators of a standalone Log use epoch 0
 	idempotent := false
 	if err == nil {
 		idempotent, err = checkNumbers(&h, h.LeaderEpoch, kind)
@@ -175,7 +174,7 @@ func (c *Copier) Add(batch []byte) (err error) {
 		return err
 	}
 	first := app.producers.txns.of(h.ProducerID).first
-	// When the batch came is not known: not before those before it, and not after now.
+	// The append time is unknown. Clamp the timestamp between the previous batch's time and now.
 	c.heard = max(c.heard, min(h.MaxTimestamp, c.s.opts.Clock.Now().UnixMilli()))
 	app.producers.enter(at, &e, c.heard)
 	if kind == txnAbort && first >= 0 {
@@ -210,14 +209,15 @@ func (c *Copier) data(at base.Offset, batch []byte) error {
 	)
 }
 
-// CopiedEnd is what is known of a partition at its end.
+// CopiedEnd describes a partition after End.
 type CopiedEnd struct {
-	Open              bool             // a transaction is
-	HighestProducerID int64            // of those that are remembered, 0 for none
+	Open              bool             // a transaction is open
+	HighestProducerID int64            // among tracked producers; 0 for none
 	LeaderEpoch       base.LeaderEpoch // of the last batch
 }
 
-// End ends the partition, at an offset that is not below its last batch.
+// End finishes the partition and sets its end offset to end, or to the end of its last batch if
+// that is higher.
 func (c *Copier) End(end base.Offset) (e CopiedEnd, err error) {
 	app := &c.p.app
 	app.next = max(app.next, end)
@@ -230,7 +230,7 @@ func (c *Copier) End(end base.Offset) (e CopiedEnd, err error) {
 	return e, err
 }
 
-// state writes what is known of the partition beside its batches.
+// state writes the partition state and the producer snapshot.
 func (c *Copier) state() error {
 	app := &c.p.app
 	return errors.Join(
@@ -248,7 +248,7 @@ func (c *Copier) table(kind byte) *tableSequence {
 	return nil
 }
 
-// Flush makes durable what was written, also of a partition that has not ended.
+// Flush makes everything written so far durable, including an unfinished partition.
 func (c *Copier) Flush() error {
 	if err := c.s.beginRead(); err != nil {
 		return err
@@ -279,7 +279,7 @@ func (c *Copier) Flush() error {
 	return c.s.ingest(paths)
 }
 
-// Close lets go of what was not flushed.
+// Close discards unflushed data.
 func (c *Copier) Close() error {
 	for i := range c.tables {
 		c.tables[i].abort()

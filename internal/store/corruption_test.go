@@ -21,7 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-var corruptAll = flag.Bool("store.corrupt-all", false, "TestDamagedFiles: damage every byte, not a sample")
+var corruptAll = flag.Bool("store.corrupt-all", false, "TestCorruptFiles: corrupt every byte, not a sample")
 
 // files are the contents of a directory.
 type files map[string][]byte
@@ -64,8 +64,7 @@ func (fl files) mem(t *testing.T) *vfs.MemFS {
 	return fs
 }
 
-// history is what was acknowledged, in order: each step is a batch's records or
-// a setting.
+// history is one acknowledged step: the records of a batch, or a setting.
 type history struct {
 	setting string
 	p       base.PartitionID
@@ -73,8 +72,8 @@ type history struct {
 	values  []string
 }
 
-// damaged makes a store with something in every kind of file, and returns its
-// files, closed or as a killed process leaves them, with its history.
+// damaged creates a store with data in every kind of file. It returns the store's history and its
+// files, either after Close or as left by a killed process.
 func damaged(t *testing.T, closed bool) (files, []history) {
 	fs := faultdisk.NewMem()
 	o := Options{Dir: "log", FS: fs, Clock: fixedClock{}, ApartBytes: 300}
@@ -115,8 +114,8 @@ func damaged(t *testing.T, closed bool) (files, []history) {
 	return readFiles(t, fs, "log"), h
 }
 
-// outcome opens a store and reads all of it. prefix is how many steps of the
-// history it shows, if it shows exactly that; err is what was reported.
+// outcome opens a store and reads all its data. prefix is the number of history steps present, if
+// they form an exact prefix. err is any error that the store reported.
 func outcome(t *testing.T, fl files, h []history) (prefix int, err error) {
 	t.Helper()
 	s, err := Open(Options{Dir: "log", FS: fl.mem(t), Clock: fixedClock{}})
@@ -167,7 +166,7 @@ func outcome(t *testing.T, fl files, h []history) (prefix int, err error) {
 	if err := s.Scan("setting", func(name string, v []byte) error { settings[name] = string(v); return nil }); err != nil {
 		return 0, err
 	}
-	// What is there must be the beginning of the history and nothing else.
+	// The contents must be exactly a prefix of the history.
 	for prefix < len(h) {
 		x := h[prefix]
 		if x.setting != "" {
@@ -190,20 +189,19 @@ func outcome(t *testing.T, fl files, h []history) (prefix int, err error) {
 	}
 	for id := range got {
 		if len(got[id]) > 0 || len(settings) > 0 {
-			return prefix, errWrongData // something behind what is missing is there
+			return prefix, errWrongData // a later step is present after a missing one
 		}
 	}
 	return prefix, nil
 }
 
-// errWrongData is not an error of the store but the lack of one.
+// errWrongData means that the store returned wrong data without an error.
 var errWrongData = errors.New("wrong data, or a hole in the history, and no error")
 
-// TestDamagedFiles flips a byte and cuts a file, at every place of every file
-// of a small store, or a sample of them. What comes of it is an error, or all
-// that was stored: never wrong data, never a panic. Only the last log of a
-// process that was killed may end early, which cannot be told from a write that
-// the kill interrupted.
+// TestCorruptFiles flips a byte and truncates at every position, or a sample of positions, of every
+// file of a small store. The result must be an error or the complete data, never wrong data or a
+// panic. Only the last write-ahead log of a killed process may end early, which is
+// indistinguishable from a torn write.
 func TestDamagedFiles(t *testing.T) {
 	testenv.Sequential(t)
 	for _, closed := range []bool{true, false} {
@@ -276,8 +274,8 @@ func TestDamagedFiles(t *testing.T) {
 	}
 }
 
-// TestDamagedRecords: damage that the database cannot see, for it was written
-// so, is met by our own checks.
+// TestCorruptRecords checks that the store's own checksums detect corruption that Pebble cannot,
+// because the data was written corrupt.
 func TestDamagedRecords(t *testing.T) {
 	s, p := openPartition(t, Options{TailCacheBytes: 1})
 	appendTo(t, p, sealed(t, -1, -1, -1, 10, "a"))
@@ -310,9 +308,9 @@ func TestDamagedRecords(t *testing.T) {
 		var f Fetch
 		err := p.Read(&f, 0, 1<<20)
 		corrupt(err)
-		require.Len(t, f.Batches, 1, "what lies before it is delivered")
+		require.Len(t, f.Batches, 1, "preceding batches are returned")
 		corrupt(p.Read(&f, bad, 1<<20))
-		require.NoError(t, p.Read(&f, bad+1, 1<<20), "what lies behind it can be read")
+		require.NoError(t, p.Read(&f, bad+1, 1<<20), "following batches are readable")
 		_, err = p.Compact(t.Context(), CompactOptions{})
 		corrupt(err)
 	}

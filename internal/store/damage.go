@@ -20,23 +20,22 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Damage tells of a file that cannot be read as it was written, or of a partition of which a
-// reader has met bytes that do not match their checksum.
+// Damage describes a corrupt file, or a partition in which a reader found a checksum mismatch.
 type Damage struct {
-	// File is its path, "" where only the partition is known.
+	// File is the file's path, or "" if only the partition is known.
 	File string
-	// Err is what was found.
+	// Err describes the corruption.
 	Err error
 
 	partition base.PartitionID // 0: see spans
-	// spans are of the tables that are damaged, or refer to a file of values that is.
+	// spans are the key ranges of the sstables that are corrupt or reference a corrupt blob file.
 	spans []keySpan
 }
 
-// keySpan is where the keys of a table lie, both included.
+// keySpan is the inclusive key range of an sstable.
 type keySpan struct{ first, last []byte }
 
-// Touches tells whether records of a partition may be lost.
+// Touches reports whether the corruption may affect records of a partition.
 func (d *Damage) Touches(id base.PartitionID) bool {
 	if d.partition != 0 {
 		return d.partition == id
@@ -51,42 +50,41 @@ func (d *Damage) Touches(id base.PartitionID) bool {
 	return false
 }
 
-// damages are those that were met since Open, each once. Damage hurts what is damaged:
-// reads of it are errors, and the store goes on.
+// corruptionTracker records each corruption found since Open, once. Corruption is contained: reads
+// of corrupt data fail, and the store keeps running.
 //
-// Pebble does not give up on a damaged file either. It looks at its tables again and again
-// for their statistics, and compacts them again and again; the pauses here see to it
-// that this takes no processor.
+// Pebble endlessly retries statistics collection and compaction of a corrupt file. The pauses here
+// keep those retries from consuming CPU.
 type damages struct {
-	opened atomic.Bool   // the store
-	ending chan struct{} // closed by Close: no pause any more
+	opened atomic.Bool   // the store has finished opening
+	ending chan struct{} // closed by Close to end pauses
 
 	mu    sync.Mutex
 	known []Damage
 	told  map[string]bool // files and partitions in known
 
-	// shards are those of which the replica here is damaged, with what was found first. Of what is known
-	// the first looked were looked through for them.
+	// shards maps each shard with a corrupt local replica to the first error found. The first
+	// checkedCount entries of known have been checked for affected shards.
 	shards map[base.ShardID]error
 	looked int
 
-	round map[string]bool // the damaged tables that this round of statistics has met
+	round map[string]bool // corrupt sstables seen in the current statistics pass
 
 	compactionsPause time.Duration
-	compactionsFrom  time.Time // when compactions are made again
+	compactionsFrom  time.Time // when compactions resume
 }
 
 const (
-	// statsPause is between two tries to read the statistics of tables, of which one at
-	// least is damaged. Those of new tables are not there meanwhile.
+	// statsPause is the delay between attempts to collect sstable statistics while an sstable is
+	// corrupt. New sstables have no statistics during the pause.
 	statsPause = 5 * time.Second
-	// Compactions pause for so long once one has met damage, and twice as long after each
-	// further one.
+	// Compactions pause after one of them encounters corruption. The pause doubles with each
+	// further failure.
 	minCompactionPause, maxCompactionPause = time.Second, 30 * time.Second
 )
 
-// Damages returns the damages that were met since Open, in that order: one for each file, and
-// one for each partition where a reader met something else.
+// Damages returns the corruptions found since Open, in order of discovery: one per file, and one
+// per partition for corruption not attributed to a file.
 func (s *Store) Damages() []Damage {
 	s.damages.mu.Lock()
 	known := slices.Clone(s.damages.known)
@@ -99,8 +97,8 @@ func (s *Store) Damages() []Damage {
 	return known
 }
 
-// referring returns the spans of the tables that refer to a file of values, of which Pebble
-// tells no keys.
+// referring returns the key ranges of the sstables that reference a blob file. Pebble reports no
+// key range for a blob file itself.
 func (s *Store) referring(file string) (spans []keySpan) {
 	number, _, _ := strings.Cut(s.opts.FS.PathBase(file), ".")
 	id, err := strconv.ParseUint(number, 10, 64)
@@ -124,7 +122,7 @@ func (s *Store) referring(file string) (spans []keySpan) {
 	return spans
 }
 
-// damaged notes a damage and tells of it, once for a file or a partition.
+// damaged records and reports a corruption, once per file or partition.
 func (s *Store) damaged(d Damage) {
 	key := cmp.Or(d.File, fmt.Sprint(d.partition))
 	s.damages.mu.Lock()
@@ -142,7 +140,7 @@ func (s *Store) damaged(d Damage) {
 	}
 }
 
-// fileDamaged is for what Pebble tells of a file. It may hold its locks.
+// fileDamaged handles Pebble's DataCorruption event. Pebble may hold its locks.
 func (s *Store) fileDamaged(info pebble.DataCorruptionInfo) {
 	d := Damage{File: info.Path, Err: info.Details}
 	if info.Bounds.Start != nil {
@@ -151,8 +149,8 @@ func (s *Store) fileDamaged(info pebble.DataCorruptionInfo) {
 	s.damaged(d)
 }
 
-// readDamaged is for an error that a reader of a partition gets. What Pebble has found it has
-// told.
+// readDamaged records a partition read error if it indicates corruption. Corruption that Pebble
+// detected was already recorded by fileDamaged.
 func (p *Partition) readDamaged(err error) {
 	if !errors.Is(err, ErrCorrupt) {
 		return
@@ -160,12 +158,12 @@ func (p *Partition) readDamaged(err error) {
 	if pebble.ExtractDataCorruptionInfo(err) == nil {
 		p.store.damaged(Damage{Err: err, partition: p.id})
 	}
-	if p.sh != nil && !p.isDropped() { // a late reader of a replica that is gone says nothing of the next one
+	if p.sh != nil && !p.isDropped() { // a late read of a removed replica must not mark its successor
 		p.store.shardDamaged(p.sh.id, err)
 	}
 }
 
-// payloadDamaged is readDamaged for who reads a Raft log.
+// payloadDamaged is readDamaged for Raft log reads.
 func (s *Store) payloadDamaged(shard base.ShardID, id base.PartitionID, err error) {
 	if pebble.ExtractDataCorruptionInfo(err) == nil {
 		s.damaged(Damage{Err: err, partition: id})
@@ -173,7 +171,7 @@ func (s *Store) payloadDamaged(shard base.ShardID, id base.PartitionID, err erro
 	s.shardDamaged(shard, err)
 }
 
-// shardDamaged notes that the replica of a shard is damaged, and tells of it once.
+// shardDamaged marks a shard's replica as corrupt and reports it once.
 func (s *Store) shardDamaged(id base.ShardID, err error) {
 	s.damages.mu.Lock()
 	news := s.damages.shards[id] == nil
@@ -189,8 +187,9 @@ func (s *Store) shardDamaged(id base.ShardID, err error) {
 	}
 }
 
-// DamagedShards returns the shards whose replica here has met damage since Open, and was not removed since,
-// with what was found first. Of a damaged file it reads what the shards have in it: most of that may be whole.
+// DamagedShards returns the first error for each shard whose local replica was found corrupt since
+// Open and has not been removed. It reads each shard's keys within a corrupt file, because most of
+// the file may be intact.
 func (s *Store) DamagedShards() (map[base.ShardID]error, error) {
 	known := s.Damages()
 	s.damages.mu.Lock()
@@ -217,7 +216,8 @@ func (s *Store) DamagedShards() (map[base.ShardID]error, error) {
 	return maps.Clone(s.damages.shards), nil
 }
 
-// lookThrough reads what a shard has where a damaged file lies, and returns ErrCorrupt if it cannot.
+// checkShardSpans reads a shard's keys within the key ranges of a corrupt file, and returns
+// ErrCorrupt if that fails.
 func (s *Store) lookThrough(id base.ShardID, d *Damage) error {
 	if len(d.spans) == 0 {
 		return nil
@@ -259,14 +259,14 @@ func (s *Store) lookThrough(id base.ShardID, d *Damage) error {
 	return nil
 }
 
-// The kinds of keys that begin with a partition, and with a shard.
+// The key kinds that are prefixed by a partition ID and by a shard ID.
 var (
 	partitionKinds = []byte{kindState, kindProducers, kindData, kindIndex, kindAborted, kindRows}
 	shardKinds     = []byte{kindRaftMeta, kindRaftEntry, kindShard, kindMember, kindShardSetting, kindDeferred}
 )
 
-// replicaRemoved forgets the damage of a shard whose replica is gone, and takes what cannot be read out of the
-// database: a compaction would try to.
+// replicaRemoved clears the corruption state of a shard whose replica was removed. It also excises
+// the unreadable keys, which a Pebble compaction would otherwise try to read.
 func (s *Store) replicaRemoved(id base.ShardID, members []base.PartitionID) error {
 	s.damages.mu.Lock()
 	damaged := s.damages.shards[id] != nil
@@ -285,12 +285,12 @@ func (s *Store) replicaRemoved(id base.ShardID, members []base.PartitionID) erro
 	return errors.Join(append(errs, s.RemoveDamaged(members...))...)
 }
 
-// Unreadable returns a partition that Partition returns ErrCorrupt for, to be dropped.
+// Unreadable returns a handle for dropping a partition for which Partition returns ErrCorrupt.
 func (s *Store) Unreadable(id base.PartitionID) *Partition { return &Partition{id: id, store: s} }
 
-// RemoveDamaged gives back the space of partitions that were dropped and are damaged: a
-// compaction, which does that otherwise, would have to read them. Where a table holds other
-// partitions too, its space comes back once it has been written anew.
+// RemoveDamaged frees the space of dropped, corrupt partitions. A Pebble compaction, which normally
+// does this, would have to read them. An sstable shared with other partitions is freed once it is
+// rewritten.
 func (s *Store) RemoveDamaged(ids ...base.PartitionID) error {
 	damages := s.Damages()
 	if len(damages) == 0 {
@@ -312,15 +312,15 @@ func (s *Store) RemoveDamaged(ids ...base.PartitionID) error {
 	return errors.Join(errs...)
 }
 
-// backgroundError is for what failed on a goroutine of Pebble's. It is about reading, for of
-// a write that fails failStopFS tells and Pebble hears nothing: no reason to take no more
-// writes, but for a flush, which reads nothing.
+// backgroundError handles errors from Pebble's background goroutines. These are read errors,
+// because failStopFS handles write errors and hides them from Pebble. They do not fail the store,
+// except in a flush, which reads nothing.
 func (s *Store) backgroundError(err error) {
 	switch backgroundWork() {
 	case "collectTableStats":
 		s.damages.pauseStats(err)
 	case "flush":
-		_ = s.fail(fmt.Errorf("in the background: %w", err))
+		_ = s.fail(fmt.Errorf("background flush: %w", err))
 	default:
 		pause := s.damages.pauseCompactions()
 		if pause == 0 {
@@ -328,13 +328,13 @@ func (s *Store) backgroundError(err error) {
 		}
 		time.AfterFunc(pause, s.compactions.UpdateGetAllowedWithoutPermission)
 		if pause == minCompactionPause && s.usableDisk() == nil && !errors.Is(err, errNoSpaceForTable) { // a failed or full disk is already logged
-			s.opts.Logger.Warn("a compaction cannot read its files; others go on, and it is tried again in pauses", "dir", s.opts.Dir, "err", err.Error())
+			s.opts.Logger.Warn("storage compaction cannot read its input files; retrying with backoff, other compactions continue", "dir", s.opts.Dir, "err", err.Error())
 		}
 	}
 }
 
-// backgroundWork returns which of Pebble's methods that do something in the background this
-// is called by. It decides who can wait here: the one that reads statistics holds no lock.
+// backgroundWork returns the name of the Pebble background method on the call stack. That
+// determines whether the caller may block: the statistics collector holds no lock.
 func backgroundWork() string {
 	var pcs [32]uintptr
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs[:])])
@@ -351,7 +351,8 @@ func backgroundWork() string {
 	}
 }
 
-// pauseStats waits before each further round, which begins with a table that was met before.
+// pauseStats sleeps before each repeated statistics pass, which it recognizes by an sstable that
+// has failed before.
 func (d *damages) pauseStats(err error) {
 	table := err.Error()
 	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
@@ -375,7 +376,8 @@ func (d *damages) pauseStats(err error) {
 	}
 }
 
-// pauseCompactions returns for how long there will be none, 0 if there is a pause already.
+// pauseCompactions starts a compaction pause and returns its length, or 0 if a pause is in
+// progress.
 func (d *damages) pauseCompactions() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -391,7 +393,7 @@ func (d *damages) pauseCompactions() time.Duration {
 	return d.compactionsPause
 }
 
-// compactionsIn returns when compactions may begin.
+// compactionsIn returns the time until compactions may resume.
 func (d *damages) compactionsIn() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()

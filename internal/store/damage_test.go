@@ -20,8 +20,8 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// manyTopics makes a closed store with partitions 1 to n and settings, in all kinds of files,
-// and returns its files and the values of each partition.
+// manyTopics creates a closed store with settings and partitions 1 to n, in all kinds of files. It
+// returns the files and each partition's values.
 func manyTopics(t *testing.T, n int) (files, map[base.PartitionID][]string) {
 	t.Helper()
 	fs := NewMemFS()
@@ -45,9 +45,9 @@ func manyTopics(t *testing.T, n int) (files, map[base.PartitionID][]string) {
 	return readFiles(t, fs, "log"), want
 }
 
-// TestDamageIsContained flips bits of the files of a closed store. At most one partition
-// suffers, and the store tells which; the others are whole and take writes. It can be removed,
-// and its space comes back with the damaged file.
+// TestCorruptionIsContained flips bits in the files of a closed store. At most one partition is
+// affected, and the store reports which; the others stay intact and writable. Removing that
+// partition frees its space, including the corrupt file.
 func TestDamageIsContained(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -142,8 +142,8 @@ func testDamage(t *testing.T, fs FS, damaged string, want map[base.PartitionID][
 	require.NoError(t, s.Close())
 }
 
-// TestDamageTakesNoProcessor: what Pebble tries again and again it does in pauses. In the
-// bubble the clock moves on only while nothing runs.
+// TestCorruptionRetriesBackOff checks that Pebble's retries on a corrupt file are paused. In the
+// synctest bubble, time advances only while all goroutines are blocked.
 func TestDamageTakesNoProcessor(t *testing.T) {
 	testenv.Sequential(t)
 	whole, want := manyTopics(t, 3)

@@ -9,20 +9,20 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// ProducerState is what a partition remembers of an idempotent producer.
+// ProducerState is a partition's state for one idempotent producer.
 type ProducerState struct {
 	ID            int64
 	Epoch         int16
 	LastSequence  int32 // -1: none in this epoch
-	LastTimestamp int64 // when its newest batch came, ms
-	// CoordinatorEpoch is that of its last transaction marker, or -1, and TransactionStart the
-	// first offset of its open transaction, or -1.
+	LastTimestamp int64 // append time of its latest batch, ms
+	// CoordinatorEpoch is the coordinator epoch of its last transaction marker, or -1.
+	// TransactionStart is the first offset of its open transaction, or -1.
 	CoordinatorEpoch int32
 	TransactionStart base.Offset
 }
 
-// Producers returns the producers that are remembered, by ascending id. It waits for
-// its turn among the commits, or the commands of the shard, and writes nothing.
+// Producers returns the tracked producers in ascending ID order. It is serialized with commits, or
+// with the shard's commands, and writes nothing.
 func (p *Partition) Producers() (states []ProducerState, err error) {
 	look := func(*pebble.Batch) error {
 		if p.app.dropped {
@@ -52,8 +52,8 @@ func (p *Partition) Producers() (states []ProducerState, err error) {
 	return states, err
 }
 
-// DiskUsage returns how large the volume of the directory is and what of it can be
-// used, or an error where the file system does not tell, as in memory.
+// DiskUsage returns the total and usable size of the directory's volume. It returns an error if the
+// file system, such as an in-memory one, does not report them.
 func (s *Store) DiskUsage() (totalBytes, usableBytes uint64, err error) {
 	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
 	return u.TotalBytes, u.AvailBytes, err

@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// makeDir makes a directory with its parents, and makes them durable: what is
-// in it would be lost with the entry of any of them.
+// makeDir creates a directory and its parents durably. Losing the entry of any of them would lose
+// the directory's contents.
 func makeDir(fsys FS, dir string) error {
 	var made []string
 	for d := dir; ; {
@@ -46,8 +46,8 @@ func SyncDir(fsys FS, dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// LinkDir makes a copy of a directory in which no Store is open. Tables, blob files and the value log,
-// which never change, are hard links where the file system has them.
+// LinkDir copies a directory in which no Store is open. Immutable files (sstables, blob files and
+// the value log) are hard-linked if the file system supports it.
 func LinkDir(fsys FS, from, to string) error {
 	if err := makeDir(fsys, to); err != nil {
 		return err
@@ -87,7 +87,7 @@ func isImmutable(name string) bool {
 	return false
 }
 
-// FS is the file system that the store was opened with.
+// FS returns the file system that the store was opened with.
 func (s *Store) FS() FS {
 	if p, ok := s.opts.FS.(patientFS); ok {
 		return p.FS
@@ -95,7 +95,8 @@ func (s *Store) FS() FS {
 	return s.opts.FS
 }
 
-// ResolvePath returns the absolute path of what lies on a disk; elsewhere it only cleans it.
+// ResolvePath returns the absolute form of path on the OS file system. On other file systems it
+// only cleans the path.
 func ResolvePath(fsys FS, path string) (string, error) {
 	if vfs.Root(fsys) == vfs.Default {
 		return filepath.Abs(path)

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// EpochAt returns the leader epoch in which the batch was appended that has an offset, or the
-// one before if none has it; -1 if the log has none up to there.
+// EpochAt returns the leader epoch of the batch that contains an offset or, if none does, of the
+// preceding batch. It returns -1 if there is no such batch.
 func (p *Partition) EpochAt(offset base.Offset) (epoch base.LeaderEpoch, err error) {
 	if err := p.store.beginRead(); err != nil {
 		return -1, err
@@ -35,12 +35,12 @@ func (p *Partition) EpochAt(offset base.Offset) (epoch base.LeaderEpoch, err err
 	return e.epoch, nil
 }
 
-// EpochEnd returns the largest leader epoch that is not above the given one and has
-// batches, and the offset where it ends: where the next epoch begins, or the high
-// watermark. Without such an epoch, since its batches were removed, it returns the given
-// one and where the log goes on, as Kafka's LeaderEpochFileCache.endOffsetFor does: -1 would
-// tell a client that records were lost, and it would skip what it has not read. For a
-// negative epoch, which is none, it returns -1 and -1 (OffsetForLeaderEpoch, KIP-101).
+// EpochEnd returns the largest leader epoch at or below epoch that has batches, and its end offset:
+// the start of the next epoch, or the high watermark (OffsetForLeaderEpoch, KIP-101).
+//
+// If all such batches were removed, it returns the given epoch and the offset at which the log
+// continues, like Kafka's LeaderEpochFileCache.endOffsetFor. Returning -1 would signal data loss
+// and make the client skip unread records. For a negative (undefined) epoch it returns -1, -1.
 func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end base.Offset, err error) {
 	if err := p.store.beginRead(); err != nil {
 		return -1, -1, err
@@ -73,7 +73,7 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 		}
 		return bad == nil
 	}
-	// Epochs do not fall from one batch to the next.
+	// Epochs never decrease from one batch to the next.
 	i := sort.Search(int(hi-lo), func(i int) bool {
 		if bad != nil {
 			return true

@@ -7,80 +7,76 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Errors about a partition do not name it: its id means nothing to a user, and
-// the caller knows the topic.
+// Partition errors do not name the partition: its ID means nothing to a user, and the caller knows
+// the topic.
 
-// Errors to branch on.
+// Sentinel errors.
 var (
 	// ErrClosed is returned by every call on a closed Store.
 	ErrClosed = errors.New("store is closed")
-	// ErrFailed is wrapped by what every write returns after the disk failed.
-	// The cause is wrapped beside it.
-	ErrFailed = errors.New("storage has failed and takes no more writes; reopen the log once the disk is healthy")
+	// ErrFailed is wrapped, together with the cause, by the error of every write after a disk
+	// failure.
+	ErrFailed = errors.New("storage failed and no longer accepts writes; reopen the log once the disk is healthy")
 	// ErrCorrupt is matched by a *CorruptBatchError and by errors about files
 	// that cannot be decoded.
 	ErrCorrupt = errors.New("corrupt data")
-	// ErrNewerFormat is returned by Open for a directory that a later version wrote.
-	ErrNewerFormat = errors.New("the directory was written by a newer version, which is needed to open it")
-	// ErrLocked is returned by Open when another Store has the directory.
-	ErrLocked = errors.New("the directory is in use by another process, or another Log of this one; close that first, or take another directory")
+	// ErrNewerFormat is returned by Open for a directory written by a newer version.
+	ErrNewerFormat = errors.New("data directory was written by a newer version, which is required to open it")
+	// ErrLocked is returned by Open when another Store holds the directory lock.
+	ErrLocked = errors.New("directory is in use by another process or another Log in this process; close it first, or use " +
+		"another directory")
 	// ErrPartitionDropped is returned for a partition that was deleted.
 	ErrPartitionDropped = errors.New("partition was deleted")
 
-	// ErrLogApplied is returned for Raft log entries that would replace, or remove,
-	// what was applied to the partitions.
-	ErrLogApplied = errors.New("entries of the Raft log are applied already")
-	// ErrNotApplied is returned for the removal of Raft log entries that were not
-	// applied to the partitions yet.
-	ErrNotApplied = errors.New("entries of the Raft log are not applied yet")
-	// ErrStopped is returned by what was asked to stop before its end.
+	// ErrLogApplied is returned for a write that would overwrite or truncate applied Raft log
+	// entries.
+	ErrLogApplied = errors.New("the Raft log entries are already applied")
+	// ErrNotApplied is returned for the removal of Raft log entries that are not yet applied.
+	ErrNotApplied = errors.New("the Raft log entries are not yet applied")
+	// ErrStopped is returned by an operation that was stopped before it completed.
 	ErrStopped = errors.New("stopped")
-	// ErrReplicaExists is returned for the removal of a shard whose Raft log is
-	// still there.
-	ErrReplicaExists = errors.New("the shard still has a replica here; remove that first")
-	// ErrUnknownPartition is what a command for a partition gets that its shard does
-	// not have.
-	ErrUnknownPartition = errors.New("the shard has no such partition")
-	// ErrPartitionExists is what the creation of a partition gets whose id is taken
-	// by another shard or by a partition that is not replicated.
-	ErrPartitionExists = errors.New("the partition exists already, elsewhere")
-	// ErrReplicated is returned for a change of a replicated partition that only its
-	// shard may make.
-	ErrReplicated = errors.New("the partition is replicated: only its shard's commands change it")
-	// ErrAppliedRegressed is returned when a shard's partitions would go back: its
-	// disk lost what was durable, or an entry is applied for the second time.
-	ErrAppliedRegressed = errors.New("the applied index of the shard went backwards")
-	// ErrShardImporting is returned by reads of a shard whose partitions are being
-	// replaced by those of a Raft snapshot, or were half replaced when the process ended.
-	ErrShardImporting = errors.New("the shard's partitions are being replaced by a snapshot")
-	// ErrShardStaging is what StageShard returns while another call stages the shard.
-	ErrShardStaging = errors.New("the shard is being staged already")
-	// ErrNotStaged is what InstallShard returns when nothing was staged.
-	ErrNotStaged = errors.New("the shard was not staged")
-	// ErrReplicaRemoved is returned for a write to a Raft log that was removed
-	// meanwhile.
+	// ErrReplicaExists is returned for the removal of a shard whose Raft log still exists.
+	ErrReplicaExists = errors.New("shard still has a local replica; remove the replica first")
+	// ErrUnknownPartition is returned for a command whose partition is not in the shard.
+	ErrUnknownPartition = errors.New("shard has no such partition")
+	// ErrPartitionExists is returned for the creation of a partition whose ID is used by another
+	// shard or by a standalone partition.
+	ErrPartitionExists = errors.New("partition already exists outside this shard")
+	// ErrReplicated is returned for a direct change to a replicated partition.
+	ErrReplicated = errors.New("partition is replicated and can only be changed through its shard")
+	// ErrAppliedRegressed is returned when a shard's applied index would move backwards, because
+	// the disk lost durable data or an entry is applied twice.
+	ErrAppliedRegressed = errors.New("shard's applied index went backwards")
+	// ErrShardImporting is returned by reads of a shard while a Raft snapshot is being installed,
+	// or after a process exit interrupted the installation.
+	ErrShardImporting = errors.New("shard is installing a snapshot")
+	// ErrShardStaging is returned by StageShard while another call is staging the shard.
+	ErrShardStaging = errors.New("shard is already being staged")
+	// ErrNotStaged is returned by InstallShard if nothing was staged.
+	ErrNotStaged = errors.New("shard is not staged")
+	// ErrReplicaRemoved is returned for a write to a Raft log that has been removed.
 	ErrReplicaRemoved = errors.New("replica was removed")
 	// ErrLogRange is matched by *LogRangeError.
-	ErrLogRange = errors.New("outside of the Raft log")
+	ErrLogRange = errors.New("outside the Raft log")
 
 	// ErrOutOfOrderSequence is Kafka's OUT_OF_ORDER_SEQUENCE_NUMBER.
 	ErrOutOfOrderSequence = errors.New("out of order sequence number")
 	// ErrInvalidProducerEpoch is Kafka's INVALID_PRODUCER_EPOCH.
 	ErrInvalidProducerEpoch = errors.New("invalid producer epoch")
 
-	// ErrNoTransactions is returned for a batch of a transaction, or a marker, whose partition is
-	// in a cluster.
-	ErrNoTransactions = errors.New("not all nodes of the cluster know transactions: upgrade them, or produce without a transactional id")
-	// ErrInvalidTransactionState is Kafka's INVALID_TXN_STATE: a batch without a transaction, or one of
-	// the producer's next epoch, while a transaction of the producer is open.
-	ErrInvalidTransactionState = errors.New("the producer has an open transaction in the partition: end it first")
-	// ErrTransactionEnded is returned for a batch of a transaction, or a marker, when another
-	// transaction of the producer has ended since the coordinator was asked: ask it again. A
-	// marker that is written a second time gets it, too.
-	ErrTransactionEnded = errors.New("a transaction of the producer has ended meanwhile")
-	// ErrCoordinatorFenced is Kafka's TRANSACTION_COORDINATOR_FENCED: a marker of a transaction
-	// coordinator that another one has followed.
-	ErrCoordinatorFenced = errors.New("the transaction coordinator was replaced by a later one")
+	// ErrNoTransactions is returned for a transactional batch or marker in a cluster whose nodes do
+	// not all support transactions.
+	ErrNoTransactions = errors.New("not all cluster nodes support transactions; upgrade them, or produce without a transactional ID")
+	// ErrInvalidTransactionState is Kafka's INVALID_TXN_STATE: the producer has an open
+	// transaction, and the batch is non-transactional or has a later producer epoch.
+	ErrInvalidTransactionState = errors.New("producer has an open transaction in the partition; end it first")
+	// ErrTransactionEnded is returned for a transactional batch or marker if a transaction of the
+	// producer has ended since the coordinator was consulted. The caller should consult the
+	// coordinator again. It is also returned for a duplicate marker.
+	ErrTransactionEnded = errors.New("producer's transaction ended concurrently")
+	// ErrCoordinatorFenced is Kafka's TRANSACTION_COORDINATOR_FENCED: the marker is from a
+	// superseded transaction coordinator.
+	ErrCoordinatorFenced = errors.New("transaction coordinator was fenced by a newer coordinator")
 )
 
 // OffsetOutOfRangeError is returned for a read outside
@@ -110,7 +106,7 @@ func (e *CorruptBatchError) Error() string {
 
 func (e *CorruptBatchError) Unwrap() []error { return []error{ErrCorrupt, e.Cause} }
 
-// SequenceError tells what an idempotent append should have brought. It
+// SequenceError reports the epoch and sequence that an idempotent append should have had. It
 // matches ErrOutOfOrderSequence or ErrInvalidProducerEpoch.
 type SequenceError struct {
 	Partition     base.PartitionID
@@ -129,15 +125,15 @@ func (e *SequenceError) Error() string {
 
 func (e *SequenceError) Unwrap() error { return e.Rule }
 
-// TransactionError tells what a partition knows of a producer whose batch or marker it refused. It
-// matches ErrInvalidTransactionState, ErrTransactionEnded or ErrCoordinatorFenced.
+// TransactionError reports a partition's transaction state for a producer whose batch or marker was
+// rejected. It matches ErrInvalidTransactionState, ErrTransactionEnded or ErrCoordinatorFenced.
 type TransactionError struct {
 	Partition        base.PartitionID
 	ProducerID       int64
 	Epoch            int16       // of the batch
-	First            base.Offset // of the open transaction, or -1
-	Ended            base.Offset // the last marker, or -1
-	Expected         base.Offset // what the batch took for the last marker
+	First            base.Offset // first offset of the open transaction, or -1
+	Ended            base.Offset // offset of the last marker, or -1
+	Expected         base.Offset // the last marker offset that the batch expected
 	CoordinatorEpoch int32       // of the last marker, or -1
 	Rule             error
 }
@@ -146,9 +142,9 @@ func (e *TransactionError) Error() string {
 	s := fmt.Sprintf("%v: producer %d, epoch %d", e.Rule, e.ProducerID, e.Epoch)
 	switch e.Rule {
 	case ErrInvalidTransactionState:
-		s += fmt.Sprintf(", since offset %d", e.First)
+		s += fmt.Sprintf(", open since offset %d", e.First)
 	case ErrTransactionEnded:
-		s += fmt.Sprintf(", at offset %d, the last one known was %d", e.Ended, e.Expected)
+		s += fmt.Sprintf(", last marker at offset %d, expected %d", e.Ended, e.Expected)
 	case ErrCoordinatorFenced:
 		s += fmt.Sprintf(", coordinator epoch %d", e.CoordinatorEpoch)
 	}
@@ -157,18 +153,18 @@ func (e *TransactionError) Error() string {
 
 func (e *TransactionError) Unwrap() error { return e.Rule }
 
-// LogRangeError is returned for a Raft log entry that the log of the replica does
-// not have, or has no place for. It matches ErrLogRange.
+// LogRangeError is returned for a Raft log index that the replica's log does not contain or cannot
+// append. It matches ErrLogRange.
 type LogRangeError struct {
 	Shard   base.ShardID
 	Replica base.ReplicaID
 	Index   base.RaftIndex
-	First   base.RaftIndex // of the log
-	Last    base.RaftIndex // First - 1 if it is empty
+	First   base.RaftIndex // first index of the log
+	Last    base.RaftIndex // First - 1 if the log is empty
 }
 
 func (e *LogRangeError) Error() string {
-	return fmt.Sprintf("shard %d replica %d: entry %d is %v, which has [%d, %d]", e.Shard, e.Replica, e.Index, ErrLogRange, e.First, e.Last)
+	return fmt.Sprintf("shard %d replica %d: entry %d is %v [%d, %d]", e.Shard, e.Replica, e.Index, ErrLogRange, e.First, e.Last)
 }
 
 func (e *LogRangeError) Unwrap() error { return ErrLogRange }

@@ -7,8 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Exists tells whether there is a Store in a directory, which it does not make. A nil fs is the operating
-// system's.
+// Exists reports whether dir contains a Store. It creates nothing. A nil fs means the OS file
+// system.
 func Exists(fs FS, dir string) (bool, error) {
 	if fs == nil {
 		fs = vfs.Default
@@ -18,7 +18,7 @@ func Exists(fs FS, dir string) (bool, error) {
 	}
 	desc, err := pebble.Peek(dir, fs)
 	if err != nil {
-		return false, fmt.Errorf("looking at %s: %w", dir, err)
+		return false, fmt.Errorf("inspecting %s: %w", dir, err)
 	}
 	return desc.Exists, nil
 }

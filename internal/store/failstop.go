@@ -11,40 +11,37 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// flushCategory is how Pebble tells that a file will hold a memtable.
+// flushCategory is the write category that Pebble uses for memtable flushes.
 const flushCategory vfs.DiskWriteCategory = "pebble-memtable-flush"
 
-// errStopped is what Pebble's background work gets after a failure.
-var errStopped = errors.New("the store has failed and writes no more files")
+// errStopped is returned to Pebble's background work after a failure.
+var errStopped = errors.New("store has failed; file writes are disabled")
 
-// failStopFS stands between Pebble and the disk. Pebble has no way out when it
-// cannot write: for the write-ahead log and the manifest it panics with locks
-// held, some of which end the process and some every later call; for blob files
-// it runs into a nil pointer on a goroutine of its own; and a flush that failed
-// is tried again and again without a pause.
+// failStopFS shields Pebble from write errors, which Pebble cannot recover from. On a write-ahead
+// log or manifest error it panics with locks held, which either ends the process or blocks every
+// later call. On a blob file error it dereferences a nil pointer in a background goroutine. It
+// retries a failed flush endlessly without backoff.
 //
-// With the first error of a write the file system freezes: the directory stays
-// as it is at that moment, as after a crash, and the store is told, which from
-// then on takes no writes and acknowledges none. Pebble is not told and goes on
-// in memory: what belongs to the log, the manifest and their markers is taken
-// and thrown away; tables that are being written, and those that a flush
-// writes, go to files in memory, together no more than the memtables held and
-// the running compactions were about to write, so that nobody waits for a flush
-// for ever; further compactions wait for Close. Reads go on, of the disk and of
-// those files. Opening the directory again recovers it as after a crash.
+// The first write error freezes the file system: the directory is left as after a crash, and the
+// store is notified and stops accepting and acknowledging writes. Pebble sees no error and
+// continues in memory. Writes to the write-ahead log, the manifest and their markers are discarded.
+// Sstables in progress and later flushes go to in-memory files, so that no flush blocks forever;
+// their total is bounded by the memtables plus the output of running compactions. New compactions
+// block until Close. Reads continue, from disk and from the in-memory files. Reopening the
+// directory performs normal crash recovery.
 type failStopFS struct {
 	vfs.FS
 	dir    string
 	onFail func(error)
 
 	frozen atomic.Bool
-	// read is the name of the file that was opened last for reading.
+	// read is the name of the file most recently opened for reading.
 	read atomic.Pointer[string]
 
 	stopOnce sync.Once
-	stop     chan struct{} // closed by release: nothing waits any more
+	stop     chan struct{} // closed by release to unblock compactions
 
-	mem   *vfs.MemFS // what was made since the freeze
+	mem   *vfs.MemFS // files created since the freeze
 	mu    sync.Mutex
 	inMem map[string]bool // the names in mem
 }
@@ -62,21 +59,20 @@ func newFailStopFS(inner vfs.FS, dir string, onFail func(error)) *failStopFS {
 	}
 }
 
-// freeze stops all writes. The store must know of its failure before: a commit
-// whose fsync is only pretended would else find no failure behind it and be
-// acknowledged.
+// freeze stops all writes. The store must already have recorded its failure. Otherwise a commit
+// whose fsync was skipped would see no failure and be acknowledged.
 func (g *failStopFS) freeze() { g.frozen.Store(true) }
 
-// release ends the waiting of compactions, before the database is closed.
+// release unblocks waiting compactions. Call it before closing the database.
 func (g *failStopFS) release() { g.stopOnce.Do(func() { close(g.stop) }) }
 
-// trip reports an error; the file system is frozen when it returns.
+// trip reports an error and freezes the file system.
 func (g *failStopFS) trip(op, name string, err error) {
 	g.onFail(fmt.Errorf("%s %s: %w", op, name, err))
 	g.freeze()
 }
 
-// owns tells whether a file belongs to the store and not to a checkpoint.
+// owns reports whether a file belongs to the store rather than a checkpoint.
 func (g *failStopFS) owns(name string) bool { return g.PathDir(name) == g.dir }
 
 func isTable(name string) bool {
@@ -99,7 +95,7 @@ func (g *failStopFS) create(op, name string, category vfs.DiskWriteCategory, do 
 	}
 	switch {
 	case isTable(name) && category == vfs.WriteCategoryUnspecified:
-		return nil, errStopped // a table that is added, by a caller who has an error to return
+		return nil, errStopped // an sstable for ingestion; that caller can return an error
 	case isTable(name) && category != flushCategory:
 		<-g.stop
 		return nil, errStopped
@@ -129,12 +125,12 @@ func (g *failStopFS) isInMem(name string) bool {
 	return g.inMem[name]
 }
 
-// Create makes a file, in memory after a failure.
+// Create creates a file, in memory after a failure.
 func (g *failStopFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return g.create("creating", name, category, func() (vfs.File, error) { return g.FS.Create(name, category) })
 }
 
-// ReuseForWrite makes a file of an old one, in memory after a failure.
+// ReuseForWrite recycles a file, or creates one in memory after a failure.
 func (g *failStopFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return g.create("creating", newname, category, func() (vfs.File, error) {
 		return g.FS.ReuseForWrite(oldname, newname, category)
@@ -155,7 +151,7 @@ func (g *failStopFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error)
 	return g.FS.Open(name, opts...)
 }
 
-// lastRead returns the base name of the file that was opened last for reading.
+// lastRead returns the base name of the file most recently opened for reading.
 func (g *failStopFS) lastRead() string {
 	if name := g.read.Load(); name != nil {
 		return g.PathBase(*name)
@@ -172,12 +168,12 @@ func (g *failStopFS) OpenDir(name string) (vfs.File, error) {
 	return &failStopFile{File: f, fs: g, name: name}, nil
 }
 
-// has tells whether a file belongs to the store, or is in a directory of it.
+// has reports whether a file is in the store's directory or one of its subdirectories.
 func (g *failStopFS) has(name string) bool {
 	return strings.HasPrefix(name, strings.TrimSuffix(g.PathJoin(g.dir, "x"), "x"))
 }
 
-// Remove removes a file, but leaves the disk alone after a failure.
+// Remove removes a file. After a failure it does not modify the disk.
 func (g *failStopFS) Remove(name string) error {
 	if g.has(name) && g.frozen.Load() {
 		g.mu.Lock()
@@ -191,7 +187,7 @@ func (g *failStopFS) Remove(name string) error {
 	return g.FS.Remove(name)
 }
 
-// RemoveAll removes a directory, but leaves the disk alone after a failure.
+// RemoveAll removes a directory. After a failure it does not modify the disk.
 func (g *failStopFS) RemoveAll(name string) error {
 	if g.has(name) && g.frozen.Load() {
 		return nil
@@ -199,8 +195,8 @@ func (g *failStopFS) RemoveAll(name string) error {
 	return g.FS.RemoveAll(name)
 }
 
-// Link makes a hard link. After a failure the error is one for which Pebble does not
-// try to copy the file instead.
+// Link creates a hard link. After a failure it returns an error that keeps Pebble from falling back
+// to a copy.
 func (g *failStopFS) Link(oldname, newname string) error {
 	if g.owns(newname) && g.frozen.Load() {
 		return fmt.Errorf("%w: %w", errStopped, fs.ErrPermission)
@@ -224,24 +220,24 @@ func (g *failStopFS) Stat(name string) (vfs.FileInfo, error) {
 	return g.FS.Stat(name)
 }
 
-// Unwrap returns the file system below.
+// Unwrap returns the underlying file system.
 func (g *failStopFS) Unwrap() vfs.FS { return g.FS }
 
-// failStopFile is a file, or the directory, that is written to.
+// failStopFile is a writable file, or the store's directory.
 type failStopFile struct {
 	vfs.File
 	fs    *failStopFS
 	name  string
 	table bool
 
-	written int64    // bytes of a table on disk
-	mem     vfs.File // where a table goes on after a failure
+	written int64    // sstable bytes written to disk
+	mem     vfs.File // where an sstable continues after a failure
 }
 
 var _ vfs.File = (*failStopFile)(nil)
 
-// do calls write unless it is too late for that; done tells that it succeeded.
-// The error is nil when Pebble must not be told.
+// do calls write unless the file system is frozen, and reports in done whether it succeeded. Errors
+// that Pebble must not see are returned as nil.
 func (f *failStopFile) do(op string, write func() error) (done bool, err error) {
 	if f.fs.frozen.Load() {
 		return false, nil
@@ -273,8 +269,8 @@ func (f *failStopFile) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// moveToMem copies what is written so far to a file in memory. What cannot be
-// read back stays zero, for a read's checksum to find.
+// moveToMem copies the bytes written so far to an in-memory file. Unreadable parts are left as
+// zeros, which a later checksum verification detects.
 func (f *failStopFile) moveToMem() (err error) {
 	if f.mem != nil {
 		return nil
@@ -316,13 +312,13 @@ func (f *failStopFile) SyncData() error {
 	return err
 }
 
-// SyncTo begins to make a prefix durable.
+// SyncTo starts syncing a prefix of the file.
 func (f *failStopFile) SyncTo(length int64) (full bool, err error) {
 	_, err = f.do("fsync of", func() (err error) { full, err = f.File.SyncTo(length); return err })
 	return full, err
 }
 
-// Close closes the file, always.
+// Close closes the file, even after a failure.
 func (f *failStopFile) Close() error {
 	err := f.File.Close()
 	if f.mem != nil {

@@ -7,10 +7,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Failure returns the error that made the store stop taking writes, or nil.
+// Failure returns the error that stopped the store from accepting writes, or nil.
 func (s *Store) Failure() error { return s.usableDisk() }
 
-// usableDisk returns the first failure of the disk, or nil.
+// diskErr returns the first disk failure, or nil.
 func (s *Store) usableDisk() error {
 	if f := s.failure.Load(); f != nil {
 		return *f
@@ -18,14 +18,14 @@ func (s *Store) usableDisk() error {
 	return nil
 }
 
-// fail makes the store refuse writes from now on and leaves the disk as it is;
-// the first cause stays.
+// fail makes the store reject all further writes and freezes the directory. Only the first cause is
+// kept.
 func (s *Store) fail(cause error) error {
 	err := fmt.Errorf("%w: %w", ErrFailed, cause)
 	first := s.failure.CompareAndSwap(nil, &err)
 	s.fs.freeze()
 	if first {
-		s.opts.Logger.Error("storage failed; no more writes are taken", "dir", s.opts.Dir, "err", cause)
+		s.opts.Logger.Error("storage failed; rejecting all writes", "dir", s.opts.Dir, "err", cause)
 		if s.opts.OnFail != nil && s.opened.Load() {
 			s.opts.OnFail(err)
 		}
@@ -33,23 +33,22 @@ func (s *Store) fail(cause error) error {
 	return *s.failure.Load()
 }
 
-// failOnPanic, deferred, fails the store for a panic on the way to a write.
+// failOnPanic, when deferred, fails the store if the write path panics.
 func (s *Store) failOnPanic(doing string, err *error) {
 	if r := recover(); r != nil {
 		*err = s.fail(fmt.Errorf("%s: %v", doing, r))
 	}
 }
 
-// caught, deferred, makes an error of a panic of Pebble, which meets some
-// kinds of damage with one.
+// recoverPanic, when deferred, converts a panic to ErrCorrupt. Pebble panics on some kinds of
+// corruption.
 func (s *Store) caught(doing string, err *error) {
 	if r := recover(); r != nil {
 		*err = errors.Join(*err, fmt.Errorf("%s in %s: %w: %v", doing, s.opts.Dir, ErrCorrupt, r))
 	}
 }
 
-// readError makes an error of the database one that says where, and whether a
-// file is damaged.
+// readError adds context to a database error, and wraps ErrCorrupt if a file is corrupt.
 func (s *Store) readError(what string, err error) error {
 	switch {
 	case err == nil:

@@ -48,7 +48,7 @@ func isSync(op errorfs.Op) bool {
 func isWAL(op errorfs.Op) bool      { return strings.HasSuffix(op.Path, ".log") }
 func isManifest(op errorfs.Op) bool { return strings.Contains(op.Path, "MANIFEST") }
 
-// within fails the test if fn takes so long that it must hang.
+// within fails the test if fn appears to hang.
 func within(t testing.TB, what string, fn func()) {
 	t.Helper()
 	done := make(chan struct{})
@@ -56,11 +56,11 @@ func within(t testing.TB, what string, fn func()) {
 	select {
 	case <-done:
 	case <-time.After(3 * time.Minute):
-		panic(what + " hangs") // with all stacks
+		panic(what + " hangs") // prints all stacks
 	}
 }
 
-// acks collects what was acknowledged: the value of each offset.
+// acks collects the acknowledged value of each offset.
 type acks struct {
 	mu     sync.Mutex
 	values map[base.PartitionID]map[base.Offset]string
@@ -80,7 +80,7 @@ func (a *acks) add(p base.PartitionID, at base.Offset, values ...string) {
 	}
 }
 
-// require checks that a store has all of it, and valid partitions.
+// require checks that a store has all acknowledged values and that its partitions are valid.
 func (a *acks) require(t testing.TB, s *Store) {
 	t.Helper()
 	for id, want := range a.values {
@@ -134,13 +134,12 @@ func writeUntilFailure(t testing.TB, s *Store, a *acks) error {
 	return nil
 }
 
-// TestDiskFaults breaks the disk at each kind of write that the store does. The
-// store must fail, with the cause, and go no further: what is durable stays
-// readable, nothing hangs, Close works, and opening again, of the directory as
-// it is or as a power loss leaves it, finds all that was acknowledged.
+// TestDiskFaults injects a disk error into each kind of write. The store must fail-stop with the
+// cause: durable data stays readable, nothing hangs, and Close works. Reopening the directory, as
+// is or after a power loss, must find all acknowledged data.
 func TestDiskFaults(t *testing.T) {
 	for name, point := range faultPoints() {
-		// For good, and once.
+		// Inject both permanent and one-time faults.
 		for i, cause := range []error{syscall.ENOSPC, syscall.EIO} {
 			t.Run(fmt.Sprintf("%s/%v", name, cause), func(t *testing.T) {
 				t.Parallel()
@@ -150,13 +149,13 @@ func TestDiskFaults(t *testing.T) {
 	}
 }
 
-// faultPoint is a kind of writes. Batches of apart bytes go to the value log meanwhile.
+// faultPoint selects a kind of write. apart is the Options.ApartBytes to use.
 type faultPoint struct {
 	hit   func(op errorfs.Op) bool
 	apart int
 }
 
-// faultPoints are the kinds of writes that a store does.
+// faultPoints returns the kinds of write that a store performs.
 func faultPoints() map[string]faultPoint {
 	points := map[string]faultPoint{
 		"value create":          {isValueOp(errorfs.OpCreate), 1},
@@ -187,8 +186,8 @@ func faultPoints() map[string]faultPoint {
 	return points
 }
 
-// isAnyWrite leaves out space that cannot be taken ahead, which shows again in the write, and
-// removals, of which nothing depends.
+// isAnyWrite excludes preallocation, whose failure resurfaces in the write, and removals, on which
+// nothing depends.
 func isAnyWrite(op errorfs.Op) bool {
 	return op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpFilePreallocate && op.Kind != errorfs.OpRemove
 }
@@ -258,8 +257,8 @@ func testDiskFault(t *testing.T, point faultPoint, cause error, once bool) {
 	require.NoError(t, s.Close())
 }
 
-// TestHungFsync: while the disk does not answer appends wait, and go on when
-// it does. What waits is not readable, the rest is.
+// TestHungFsync checks that appends block while an fsync hangs and resume afterwards. The blocked
+// batches are not readable; earlier ones are.
 func TestHungFsync(t *testing.T) {
 	var f faults
 	s, p := openPartition(t, Options{FS: f.wrap(NewMemFS())})
@@ -307,9 +306,8 @@ func TestHungFsync(t *testing.T) {
 	require.Equal(t, base.Offset(1+writers), p.HighWatermark())
 }
 
-// TestNothingIsReadableBeforeItsFsync crashes at every fsync of the log: what a
-// reader could see at that moment is there after the crash. Large batches take
-// another way through Pebble.
+// TestNothingIsReadableBeforeItsFsync crashes at every fsync of the write-ahead log. Data readable
+// at that moment must survive the crash. Large batches take a different path through Pebble.
 func TestNothingIsReadableBeforeItsFsync(t *testing.T) {
 	for _, size := range []int{100, smallMemTable * 3 / 4} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
@@ -344,7 +342,7 @@ func TestNothingIsReadableBeforeItsFsync(t *testing.T) {
 			value := strings.Repeat("v", size)
 			for i := range 10 {
 				require.Equal(t, base.Offset(1+i), appendTo(t, p, sealed(t, -1, -1, -1, 1, value)))
-				// And the moment after the acknowledgement.
+				// Also crash immediately after the acknowledgment.
 				s2, err := Open(Options{Dir: "log", FS: disk.CrashClone(vfs.CrashCloneCfg{})})
 				require.NoError(t, err)
 				p2, err := s2.Partition(1)
@@ -358,16 +356,15 @@ func TestNothingIsReadableBeforeItsFsync(t *testing.T) {
 	}
 }
 
-// TestReplayedLogIsDurable: what a killed process left in the operating
-// system's cache is readable after the next open, so it must survive a power
-// loss from then on.
+// TestReplayedLogIsDurable checks that data that a killed process left in the page cache survives a
+// power loss after the next Open, which makes it readable.
 func TestReplayedLogIsDurable(t *testing.T) {
 	disk := faultdisk.NewMem()
 	var f faults
 	f.set(func(op errorfs.Op) error { return nil })
 	s, p := openPartition(t, Options{FS: f.wrap(disk)})
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, "a"))
-	// acks=1: the fsync never comes, the process dies first.
+	// acks=1: the process dies before the fsync.
 	release := make(chan struct{})
 	f.set(func(op errorfs.Op) error {
 		if isWAL(op) && isSync(op) {
@@ -384,7 +381,7 @@ func TestReplayedLogIsDurable(t *testing.T) {
 	})
 	<-applied
 	var killed *faultdisk.Mem
-	require.Eventually(t, func() bool { // the log writer hands it to the file soon
+	require.Eventually(t, func() bool { // the log writer writes to the file asynchronously
 		killed = disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))})
 		s2, err := Open(Options{Dir: "log", FS: killed})
 		require.NoError(t, err)
@@ -406,8 +403,7 @@ func TestReplayedLogIsDurable(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestReadFault: a disk that cannot be read is an error of the read, and of
-// nothing else.
+// TestReadFault checks that a disk read error fails only that read.
 func TestReadFault(t *testing.T) {
 	var f faults
 	s, p := openPartition(t, Options{FS: f.wrap(NewMemFS()), CacheBytes: 1, TailCacheBytes: 1})
@@ -438,8 +434,8 @@ func TestUpdateThatPanics(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestNewDirectoriesAreDurable: what is acknowledged is not lost with a parent
-// directory that was made for it.
+// TestNewDirectoriesAreDurable checks that acknowledged data is not lost through an unsynced, newly
+// created parent directory.
 func TestNewDirectoriesAreDurable(t *testing.T) {
 	disk := faultdisk.NewMem()
 	s, err := Open(Options{Dir: "/a/b/c", FS: disk})
@@ -455,8 +451,8 @@ func TestNewDirectoriesAreDurable(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestExpiredBeforeDuringAnAppend: a record that comes while retention looks at a partition of
-// which all is expired stays.
+// TestExpiredBeforeDuringAnAppend checks that a record appended while retention scans a fully
+// expired partition is kept.
 func TestExpiredBeforeDuringAnAppend(t *testing.T) {
 	t.Parallel()
 	var f faults
@@ -477,7 +473,8 @@ func TestExpiredBeforeDuringAnAppend(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestOffsetForSizeDuringATrim: what a trim removes is not counted once more.
+// TestOffsetForSizeDuringATrim checks that batches removed by a concurrent trim are not counted
+// twice.
 func TestOffsetForSizeDuringATrim(t *testing.T) {
 	t.Parallel()
 	var f faults

@@ -8,9 +8,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// The versions of the keys and values of this package. A directory has the lowest that has
-// what it uses, for older versions to read: formatRaft with Raft logs and replicated
-// partitions, formatValues with a value log, formatTransactions with transactions or rows.
+// The versions of the on-disk format. A directory uses the lowest version that covers its features,
+// so that older releases can read it: formatRaft for Raft logs and replicated partitions,
+// formatValues for the value log, formatTransactions for transactions or rows.
 const (
 	formatVersion      = 1
 	formatRaft         = 2
@@ -20,13 +20,14 @@ const (
 
 const formatKey = "format"
 
-// formatMark is what the format record says, at least.
+// formatMark caches a lower bound of the stored format version.
 type formatMark struct {
 	version atomic.Int32
 	raising sync.Mutex // held to raise version
 }
 
-// checkFormat refuses a directory that a later version wrote and marks a new one.
+// checkFormat rejects a directory written by a newer version, and writes the format record in a new
+// directory.
 func (s *Store) checkFormat() error {
 	v, ok, err := s.Get(formatKey)
 	if err != nil {
@@ -36,7 +37,7 @@ func (s *Store) checkFormat() error {
 		if empty, err := s.isEmpty(); err != nil {
 			return err
 		} else if !empty {
-			return fmt.Errorf("%w: the database has no format record: it is damaged, or of another program", ErrCorrupt)
+			return fmt.Errorf("%w: database has no format record; it is corrupt or belongs to another program", ErrCorrupt)
 		}
 		return s.Update(func(tx *Tx) error { return tx.Set(formatKey, []byte{formatVersion}) })
 	}
@@ -47,18 +48,18 @@ func (s *Store) checkFormat() error {
 	return nil
 }
 
-// readableFormat looks at a format record.
+// readableFormat returns an error unless v is a format record that this version can read.
 func readableFormat(v []byte) error {
 	if len(v) != 1 {
 		return fmt.Errorf("%w: the format record has %d bytes", ErrCorrupt, len(v))
 	}
 	if v[0] > formatTransactions {
-		return fmt.Errorf("%w: its format is %d, this version reads up to %d", ErrNewerFormat, v[0], formatTransactions)
+		return fmt.Errorf("%w: directory has format %d, this version reads up to %d", ErrNewerFormat, v[0], formatTransactions)
 	}
 	return nil
 }
 
-// isEmpty tells whether the database has no key at all.
+// isEmpty reports whether the database has no keys.
 func (s *Store) isEmpty() (empty bool, err error) {
 	defer s.caught("reading", &err)
 	it, err := s.db.NewIter(nil)
@@ -69,8 +70,8 @@ func (s *Store) isEmpty() (empty bool, err error) {
 	return empty, s.readError("the first key", it.Close())
 }
 
-// raiseFormat says in the directory that it has what comes with a format, before the first
-// key that a version which does not know that would not understand.
+// raiseFormat durably raises the directory's format version. Call it before writing the first key
+// that older versions would not understand.
 func (s *Store) raiseFormat(to byte) error {
 	if s.format.version.Load() >= int32(to) {
 		return nil
@@ -87,7 +88,7 @@ func (s *Store) raiseFormat(to byte) error {
 	return nil
 }
 
-// markTransactions says in the directory that it has transactions, before the first batch of one.
+// markTransactions raises the format version before the first transactional batch is written.
 func (s *Store) markTransactions(appends []*Append) error {
 	if s.format.version.Load() >= formatTransactions {
 		return nil
@@ -105,7 +106,7 @@ func (s *Store) markTransactions(appends []*Append) error {
 	return nil
 }
 
-// kinds are those of the keys that a partition may have.
+// kinds returns the key kinds that a partition may have.
 func (s *Store) kinds() []byte {
 	kinds := []byte{kindData, kindIndex, kindState, kindProducers}
 	if s.format.version.Load() >= formatTransactions {
@@ -114,5 +115,5 @@ func (s *Store) kinds() []byte {
 	return kinds
 }
 
-// markRaft says in the directory that it has a Raft side.
+// markRaft raises the format version to formatRaft.
 func (s *Store) markRaft() error { return s.raiseFormat(formatRaft) }

@@ -5,10 +5,10 @@ import (
 	"sync/atomic"
 )
 
-// gate keeps the database open for who is inside. Once it is shut nobody comes in.
+// gate keeps the database open while operations are in progress, and admits no new ones once shut.
 type gate struct {
 	closed   atomic.Bool
-	entering sync.RWMutex // held to enter, and by shut, after which all see closed
+	entering sync.RWMutex // held by beginRead and shut, so that every later beginRead sees closed
 	inside   sync.WaitGroup
 }
 
@@ -20,8 +20,8 @@ func (g *gate) usable() error {
 	return nil
 }
 
-// beginRead keeps the database open until endRead. Reads go on after a failed
-// write, because what is durable stays readable.
+// beginRead keeps the database open until endRead. It succeeds after a write failure, because
+// durable data stays readable.
 func (g *gate) beginRead() error {
 	g.entering.RLock()
 	defer g.entering.RUnlock()
@@ -34,7 +34,8 @@ func (g *gate) beginRead() error {
 
 func (g *gate) endRead() { g.inside.Done() }
 
-// shut reports whether the gate was open. It does not wait for those inside.
+// shut closes the gate and reports whether it was open. It does not wait for operations in
+// progress.
 func (g *gate) shut() bool {
 	g.entering.Lock()
 	defer g.entering.Unlock()

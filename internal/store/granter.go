@@ -8,21 +8,21 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// granter lets Pebble run as many compactions as its options allow. It does
-// what Pebble's own does, but belongs to the store: an Open that fails leaves
-// the goroutine of Pebble's own behind, with all that it holds on to.
+// compactionScheduler lets Pebble run as many compactions as its options allow. It replaces
+// Pebble's equivalent scheduler, whose goroutine, and everything that it references, leaks when
+// Open fails.
 //
-// Only the goroutine gives permissions. Whoever asks for one is refused and wakes
-// it, and so does each compaction that ends: it then looks at what waits, which
-// is at least what was refused before. So nothing that waits is overlooked, as it
-// could be if a permission were given in two places, each of which counts on the other.
+// Only the scheduler's goroutine issues grants. Every request is denied and wakes the goroutine, as
+// does every finished compaction. The goroutine then checks for waiting compactions, which include
+// all denied earlier. This avoids the lost wakeups that are possible when two code paths issue
+// grants and each relies on the other.
 type granter struct {
-	poke chan struct{} // of capacity 1: a compaction may wait, or there may be room
+	poke chan struct{} // capacity 1: a compaction may be waiting, or a slot may be free
 	stop chan struct{} // closed by Unregister
 	wg   sync.WaitGroup
 
 	db      pebble.DBForCompaction // set by Register
-	running atomic.Int32           // raised by the goroutine only
+	running atomic.Int32           // incremented only by the goroutine
 
 	stopOnce sync.Once
 }
@@ -36,7 +36,7 @@ func newGranter() *granter {
 	return &granter{poke: make(chan struct{}, 1), stop: make(chan struct{})}
 }
 
-// Register begins to serve a database.
+// Register starts scheduling for a database.
 func (g *granter) Register(_ int, db pebble.DBForCompaction) {
 	g.db = db
 	g.wg.Go(func() {
@@ -51,16 +51,16 @@ func (g *granter) Register(_ int, db pebble.DBForCompaction) {
 	})
 }
 
-// Unregister ends it; nothing is granted once it has returned. It may be called
-// twice, and without Register.
+// Unregister stops the scheduler; no grant is issued after it returns. It may be called twice, or
+// without Register.
 func (g *granter) Unregister() {
 	g.stopOnce.Do(func() { close(g.stop) })
 	g.wg.Wait()
 }
 
-// grant gives permissions until there is no room or nothing waits.
+// grant starts compactions until no slot is free or none is waiting.
 func (g *granter) grant() {
-	// One compaction always has room: it is the end of one that brings the next look.
+	// Always allow one compaction, because its completion triggers the next check.
 	for int(g.running.Load()) < max(1, g.db.GetAllowedWithoutPermission()) {
 		if waiting, _ := g.db.GetWaitingCompaction(); !waiting {
 			return
@@ -73,14 +73,15 @@ func (g *granter) grant() {
 	}
 }
 
-// givenUp is how Pebble's panic begins when it is to run a compaction that nobody wants any more.
+// canceledCompactionPanic is the prefix of Pebble's panic when it schedules a canceled manual
+// compaction.
 const givenUp = "did not find manual compaction"
 
-// schedule runs the compaction that waits, and reports whether there was one.
+// schedule runs the waiting compaction and reports whether there was one.
 //
-// Pebble v2.1.7 keeps what it has picked for a Compact whose context ends, and panics when that gets its
-// permission. By then it has forgotten the pick and changed nothing else, and it lets go of its locks: so the next
-// look finds what really waits.
+// Pebble v2.1.7 keeps the compaction that it picked for a Compact call whose context has ended, and
+// panics when that compaction is granted. By then it has discarded the pick and changed nothing
+// else, and it releases its locks, so the next check finds the compactions that are really waiting.
 func (g *granter) schedule() bool {
 	defer func() {
 		r := recover()
@@ -100,40 +101,41 @@ func (g *granter) wake() {
 	}
 }
 
-// TrySchedule refuses. Pebble then lets the compaction wait, and holds the lock that
-// GetWaitingCompaction needs until it does.
+// TrySchedule always denies the request. Pebble then marks the compaction as waiting, and until
+// then holds the lock that GetWaitingCompaction needs.
 func (g *granter) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	g.wake()
 	return false, nil
 }
 
-// UpdateGetAllowedWithoutPermission tells that there may be room for more.
+// UpdateGetAllowedWithoutPermission signals that more compactions may be allowed.
 func (g *granter) UpdateGetAllowedWithoutPermission() { g.wake() }
 
-// Started is part of a permission; nothing is measured.
+// Started implements pebble.CompactionGrantHandle. It does nothing.
 func (g *granter) Started() {}
 
-// MeasureCPU is part of a permission; nothing is measured.
+// MeasureCPU implements pebble.CompactionGrantHandle. It does nothing.
 func (g *granter) MeasureCPU(pebble.CompactionGoroutineKind) {}
 
-// CumulativeStats is part of a permission; nothing is measured.
+// CumulativeStats implements pebble.CompactionGrantHandle. It does nothing.
 func (g *granter) CumulativeStats(pebble.CompactionGrantHandleStats) {}
 
-// Done ends a compaction.
+// Done releases a finished compaction's slot.
 func (g *granter) Done() {
 	g.running.Add(-1)
 	g.wake()
 }
 
-// pausingScheduler is a granter that sees none waiting while they pause, and none before the store is
-// open: Pebble's Open, when it fails, does not wait for those that it has begun, and they end
-// the process. And before groupTables they would mix partitions in a table.
+// pausingScheduler is a compactionScheduler that starts no compactions during a corruption pause or
+// before the store is open. A failing pebble.Open does not wait for compactions that it started,
+// and they crash the process. Compactions before groupTables would also mix partitions in one
+// sstable.
 type pausingScheduler struct {
 	*granter
 	damages *damages
 }
 
-// Register begins to serve a database.
+// Register starts scheduling for a database.
 func (s pausingScheduler) Register(n int, db pebble.DBForCompaction) {
 	s.granter.Register(n, pausingDB{db, s.damages})
 }
@@ -143,7 +145,7 @@ type pausingDB struct {
 	damages *damages
 }
 
-// GetWaitingCompaction tells whether a compaction can run.
+// GetWaitingCompaction reports whether a compaction can run.
 func (d pausingDB) GetWaitingCompaction() (bool, pebble.WaitingCompaction) {
 	if !d.damages.opened.Load() || d.damages.compactionsIn() > 0 {
 		return false, pebble.WaitingCompaction{}

@@ -11,23 +11,23 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// compactingDB asks for compactions as a pebble.DB does: what is refused waits, and while
-// one waits the scheduler is not asked again.
+// compactingDB requests compactions like a pebble.DB: a denied compaction waits, and no further
+// request is made while one is waiting.
 type compactingDB struct {
 	g       *granter
 	allowed int
-	// asked is called when the scheduler has its answer whether a compaction waits, before
-	// it can do anything about it.
+	// asked is called after the scheduler has checked for a waiting compaction, before it can act
+	// on the result.
 	asked func()
 
 	mu      sync.Mutex
-	todo    int // compactions that are to run
+	todo    int // pending compactions
 	waiting bool
 	running int
-	most    int // that ran at a time
+	most    int // maximum concurrent compactions
 }
 
-// add brings work and asks for a permission.
+// add adds n compactions and requests a grant.
 func (d *compactingDB) add(n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -47,7 +47,7 @@ func (d *compactingDB) runLocked() {
 	d.most = max(d.most, d.running)
 }
 
-// end ends a compaction that runs.
+// end finishes a running compaction.
 func (d *compactingDB) end() {
 	d.mu.Lock()
 	d.running--
@@ -79,8 +79,7 @@ func (d *compactingDB) Schedule(pebble.CompactionGrantHandle) bool {
 	return true
 }
 
-// A compaction may be asked for at the moment at which the scheduler has found that none
-// waits.
+// A compaction may be requested just after the scheduler has found none waiting.
 func TestGranterOverlooksNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGranter()
@@ -128,7 +127,7 @@ func TestGranterKeepsTheLimit(t *testing.T) {
 	}
 }
 
-// heldGranter gives permissions only when the test says so.
+// manualScheduler issues grants only when the test triggers them.
 type heldGranter struct {
 	*granter
 	asked chan struct{}
@@ -144,7 +143,7 @@ func (g heldGranter) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	return false, nil
 }
 
-// A Log that is closed gives up reclaiming space, perhaps while that waits for its permission.
+// Closing a Log cancels Reclaim, possibly while its compaction is waiting for a grant.
 func TestGranterAfterACompactionWasGivenUp(t *testing.T) {
 	t.Parallel()
 	g := heldGranter{newGranter(), make(chan struct{}, 1)}
@@ -163,7 +162,7 @@ func TestGranterAfterACompactionWasGivenUp(t *testing.T) {
 	require.ErrorIs(t, <-ended, context.Canceled)
 	g.grant()
 	require.Zero(t, g.running.Load())
-	require.Len(t, g.poke, 1, "Pebble asks no more until it has been looked at again")
+	require.Len(t, g.poke, 1, "Pebble makes no further request until the scheduler checks again")
 	g.grant()
 
 	go func() { ended <- db.Compact(t.Context(), []byte("a"), []byte("c"), false) }()

@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// wantHugePages asks for pages of 2 MiB for the memory of a large slice. Most systems give them to who asks only,
-// and Go does not.
+// wantHugePages requests 2 MiB pages for a large slice. Most systems provide them only on request,
+// and Go does not request them.
 func wantHugePages[T byte | uint64](s []T) {
 	const page = 2 << 20
 	if len(s)*int(unsafe.Sizeof(T(0))) < 2*page {
@@ -16,6 +16,6 @@ func wantHugePages[T byte | uint64](s []T) {
 	b := unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(s))), len(s)*int(unsafe.Sizeof(s[0])))
 	b = b[-uintptr(unsafe.Pointer(unsafe.SliceData(b)))%page:]
 	if b = b[:len(b)/page*page]; len(b) > 0 {
-		_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // without them it only takes longer
+		_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // only an optimization
 	}
 }

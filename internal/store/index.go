@@ -21,27 +21,27 @@ var errIndexEntry = errors.New("index entry cannot be decoded")
 // indexEntry describes one batch; its key holds the base offset.
 type indexEntry struct {
 	lastOffsetDelta int32
-	records         int32 // in the batch as it is stored now
-	size            int32 // bytes of the batch as it is stored now
+	records         int32 // current record count of the batch
+	size            int32 // current size of the batch in bytes
 	epoch           base.LeaderEpoch
-	maxTimestamp    int64  // highest of the partition up to this batch, ms
-	bytesTotal      uint64 // appended up to this batch, never reduced
+	maxTimestamp    int64  // running maximum up to this batch, ms; see timeBlock
+	bytesTotal      uint64 // cumulative bytes appended, never reduced
 	recordsTotal    uint64
 
 	producerID    int64 // -1: none
 	producerEpoch int16
-	baseSequence  int32 // -1: none, as of a marker
+	baseSequence  int32 // -1: none, as for a marker
 
 	txn              txnKind
 	coordinatorEpoch int32 // of a marker
 
-	// Of a batch of a replicated partition; both are 0 otherwise, and of one that was there before
-	// the partition was replicated, see implied.
-	position   base.RaftIndex // where its data is
-	appendedAt int64          // ms, the highest that the partition's commands said up to here
+	// These fields are set only in replicated partitions. They are 0 for batches written before the
+	// partition became replicated; see implied.
+	position   base.RaftIndex // position in the data key
+	appendedAt int64          // running maximum of the partition's command times, ms
 }
 
-// lastOffset is that of a batch which begins at the given offset.
+// lastOffset returns the last offset of the batch, given its base offset.
 func (e *indexEntry) lastOffset(at base.Offset) base.Offset {
 	return at + base.Offset(e.lastOffsetDelta)
 }
@@ -141,21 +141,21 @@ func (e *indexEntry) decodeTransaction(d *varintDecoder, sequenced bool) {
 	}
 }
 
-// implied sets the position of a batch that was there before its partition was replicated, see
-// AdoptShard: it is where it was, at its base offset.
+// implied fills in the position of a batch written before its partition became replicated (see
+// AdoptShard). Such a batch stays at its base offset.
 func (e *indexEntry) implied(at base.Offset) {
 	if e.position == 0 {
 		e.position = base.RaftIndex(at)
 	}
 }
 
-// varintDecoder reads varints until one is bad; what it returns then is 0.
+// varintDecoder reads varints. After an invalid one, it returns only 0.
 type varintDecoder struct {
 	b   []byte
 	bad bool
 }
 
-// uvarint reads one that must not exceed limit.
+// uvarint reads a value that must not exceed limit.
 func (d *varintDecoder) uvarint(limit uint64) uint64 {
 	v, n := binary.Uvarint(d.b)
 	if n <= 0 || v > limit {

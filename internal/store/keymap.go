@@ -9,15 +9,14 @@ import (
 )
 
 const (
-	// keySlotBytes is what one key takes in a keyMap.
+	// keySlotBytes is the size of one keyMap slot.
 	keySlotBytes = 16 + 8
-	// keyMapMinSlots keeps a map useful whatever bound was asked for.
+	// keyMapMinSlots is the minimum size of a keyMap, regardless of the memory limit.
 	keyMapMinSlots = 64
 )
 
-// keyHash stands for a record's key: 128 bits of its SHA-256. Two keys that
-// share one would be taken for one key and a record would be lost, so it must
-// be a hash for which nobody can make such keys.
+// keyHash is the first 128 bits of the SHA-256 of a record key. A collision would lose a record, so
+// the hash must be collision-resistant.
 type keyHash [16]byte
 
 func hashKey(key []byte) keyHash {
@@ -25,10 +24,10 @@ func hashKey(key []byte) keyHash {
 	return keyHash(sum[:16])
 }
 
-// keyMap maps keys to the offset of their last record in a table of fixed size.
+// keyMap is a fixed-size hash table that maps each key to the offset of its last record.
 //
-// Invariants: len(hashes) == len(offsets); used slots have an offset >= 0,
-// empty ones -1; used <= limit < len(offsets), so that a search ends.
+// Invariants: len(hashes) == len(offsets); used slots have an offset >= 0, empty ones -1; used <=
+// limit < len(offsets), so that probing terminates.
 type keyMap struct {
 	hashes  []keyHash
 	offsets []base.Offset
@@ -36,10 +35,9 @@ type keyMap struct {
 	limit   int
 }
 
-// newKeyMap returns a map for up to keys keys that takes about limitBytes at
-// most, and for fewer keys if that does not suffice.
+// newKeyMap returns a map for the given number of keys, or for as many as fit in about limitBytes.
 func newKeyMap(keys uint64, limitBytes int64) *keyMap {
-	// A third stays empty: the searches stay short.
+	// A third of the slots stays empty, to keep probe sequences short.
 	slots := max(keyMapMinSlots, limitBytes/keySlotBytes)
 	if keys < uint64(slots)*2/3 {
 		slots = max(keyMapMinSlots, int64(keys+keys/2)+1)
@@ -58,13 +56,13 @@ func (m *keyMap) alloc(slots int) {
 	m.used, m.limit = 0, slots*2/3
 }
 
-// hasRoom tells whether n more keys fit.
+// hasCapacity reports whether n more keys fit.
 func (m *keyMap) hasRoom(n int32) bool { return m.used+int(n) <= m.limit }
 
-// grow makes an empty map that n keys fit into.
+// grow replaces the table with an empty one that fits n keys.
 func (m *keyMap) grow(n int32) { m.alloc(max(keyMapMinSlots, int(n)*3/2+2)) }
 
-// slot returns where a hash is or would be put.
+// slot returns the slot that holds h, or where h would be inserted.
 func (m *keyMap) slot(h *keyHash) int {
 	n := uint64(len(m.offsets))
 	i, _ := bits.Mul64(binary.LittleEndian.Uint64(h[:]), n)
@@ -76,7 +74,7 @@ func (m *keyMap) slot(h *keyHash) int {
 	return int(i)
 }
 
-// put notes that the key's last record so far is at the given offset.
+// put sets the offset of the key's last record.
 func (m *keyMap) put(h keyHash, at base.Offset) {
 	i := m.slot(&h)
 	if m.offsets[i] < 0 {

@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// The kinds of keys; doc.go has the picture.
+// Key kinds. The package documentation describes the layout.
 const (
 	kindMeta      byte = 0x01
 	kindState     byte = 0x02
@@ -50,7 +50,7 @@ func entryOffset(k []byte) base.Offset {
 	return base.Offset(binary.BigEndian.Uint64(k[entryKeyLen-8:]))
 }
 
-// partitionEnd is behind all keys of a kind and a partition.
+// partitionEnd returns the exclusive upper bound of a partition's keys of one kind.
 func partitionEnd(kind byte, p base.PartitionID) []byte {
 	if p+1 == 0 {
 		return []byte{kind + 1}

@@ -9,19 +9,19 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// latestTime is the highest timestamp of a partition's records. It is looked for when it is
-// asked for and something was removed since. Partition.mu guards all but looking.
+// latestTime caches the maximum timestamp of a partition's records. It is recomputed on demand
+// after records are removed. Partition.mu guards all fields except scanMu.
 type latestTime struct {
-	looking  sync.Mutex // held by who looks; it is taken before Partition.mu
-	ms       int64      // -1: there is no record
+	looking  sync.Mutex // held during a scan; acquired before Partition.mu
+	ms       int64      // -1: no records
 	known    bool
-	removals int   // counts what made it unknown
-	appended int64 // the highest of what came since the look began
+	removals int   // number of invalidations
+	appended int64 // maximum timestamp appended since the scan began
 }
 
 func (l *latestTime) append(ms int64) {
 	l.ms, l.appended = max(l.ms, ms), max(l.appended, ms)
-	l.known = l.known && l.ms >= 0 // else all are from before 1970, which -1 does not tell
+	l.known = l.known && l.ms >= 0 // a negative maximum is ambiguous with -1, so rescan
 }
 
 func (l *latestTime) forget() {
@@ -29,8 +29,8 @@ func (l *latestTime) forget() {
 	l.removals++
 }
 
-// MaxTimestamp is the highest timestamp of the records that are there, in ms, or -1. While
-// they cannot be looked at, it is the highest that is known of.
+// MaxTimestamp returns the maximum timestamp (ms) of the stored records, or -1. If they cannot be
+// read, it returns the last known value.
 func (p *Partition) MaxTimestamp() int64 {
 	l := &p.latest
 	p.mu.RLock()
@@ -71,7 +71,7 @@ func (p *Partition) MaxTimestamp() int64 {
 	return latest
 }
 
-// latest returns the highest timestamp of all records; found is false if there is none.
+// latest returns the maximum timestamp of all records. found is false if there are none.
 func (t *timeScan) latest() (ms int64, found bool, err error) {
 	type block struct {
 		first, last base.Offset
@@ -91,7 +91,8 @@ func (t *timeScan) latest() (ms int64, found bool, err error) {
 	if t.err != nil {
 		return 0, false, t.err
 	}
-	// Entries of older versions repeat the maximum of the blocks before: the oldest first.
+	// Entries written by older versions repeat the maximum of earlier blocks, so break ties oldest
+	// first.
 	slices.SortStableFunc(blocks, func(a, b block) int { return cmp.Compare(b.bound, a.bound) })
 	look := func() error {
 		at, records, err := t.time()
@@ -110,7 +111,7 @@ func (t *timeScan) latest() (ms int64, found bool, err error) {
 		if err := look(); err != nil {
 			return 0, false, err
 		}
-		// What had the bound may be gone: then it is any of them.
+		// The record that set the bound may have been removed; then any batch may have the maximum.
 		for ok := t.before(b.last + 1); ok && t.at >= b.first && (!found || t.e.maxTimestamp > ms); ok = t.prev() {
 			if err := look(); err != nil {
 				return 0, false, err

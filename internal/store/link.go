@@ -29,7 +29,7 @@ func (l linkFallbackFS) Link(oldname, newname string) error {
 // Unwrap returns the underlying file system.
 func (l linkFallbackFS) Unwrap() vfs.FS { return l.FS }
 
-// Link gives every Store the fallback.
+// Link applies linkFallbackFS to every Store.
 func (p patientFS) Link(oldname, newname string) error {
 	return linkFallbackFS{p.FS}.Link(oldname, newname)
 }

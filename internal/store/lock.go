@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// lockDirectory takes the directory for this Store. The error is ErrLocked if another has
-// it, in this process or another.
+// lockDirectory locks the directory for this Store. It returns ErrLocked if another Store, in any
+// process, holds the lock.
 func (s *Store) lockDirectory() (*pebble.Lock, error) {
 	lock, err := pebble.LockDirectory(s.opts.Dir, locking(s.opts.FS))
 	if err != nil {
@@ -20,8 +20,8 @@ func (s *Store) lockDirectory() (*pebble.Lock, error) {
 	return lock, nil
 }
 
-// LockFile makes a file, and the directories that it is in, and holds its lock until Close. The error is ErrLocked if
-// another has it, in this process or another.
+// LockFile creates a file and its parent directories, and locks the file until Close. It returns
+// ErrLocked if the lock is already held, in any process.
 func LockFile(fsys FS, name string) (io.Closer, error) {
 	if err := makeDir(fsys, fsys.PathDir(name)); err != nil {
 		return nil, err
@@ -42,16 +42,16 @@ func lockError(err error) error {
 	case errors.Is(err, syscall.EAGAIN):
 		return ErrLocked
 	case errors.Is(err, syscall.ENOLCK), errors.Is(err, errors.ErrUnsupported):
-		return fmt.Errorf("its file system cannot lock files, which keeps a second process out: %w; "+
-			"turn locks on where it is mounted, or use a directory on a local disk", err)
+		return fmt.Errorf("file system cannot lock files, which is required to exclude other processes: %w; enable locking on "+
+			"the mount, or use a directory on a local disk", err)
 	}
 	return err
 }
 
-// lockFS locks files for as long as they are open. Pebble's own lock on Unix is a record
-// lock of the process: it is gone as soon as the process closes the file anywhere, as a
-// backup does that reads the whole directory.
+// lockFS ties a lock to the open file. On Unix, Pebble uses a per-process POSIX record lock, which
+// is released when the process closes any descriptor of the file, for example during a backup that
+// reads the whole directory.
 type lockFS struct{ vfs.FS }
 
-// Lock returns syscall.EAGAIN if another has the lock.
+// Lock returns syscall.EAGAIN if the lock is already held.
 func (lockFS) Lock(name string) (io.Closer, error) { return lock(name) }

@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// lockFile takes a lock of flock. On these systems it and the record lock that earlier
-// versions of leat take keep each other out.
+// lockFile takes a flock lock. On these systems it conflicts with the record lock that earlier
+// versions of leat take.
 func lockFile(f *os.File) error { return syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) }
 
 func unlockFile(f *os.File) error { return syscall.Flock(int(f.Fd()), syscall.LOCK_UN) }

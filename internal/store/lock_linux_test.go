@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A process that is being started has the files of its parent for a moment.
+// A child process that is starting briefly shares its parent's open files.
 func TestLockEndsWithCloseWhileInherited(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "LOCK")
 	l, err := lock(name)

@@ -13,7 +13,7 @@ import (
 // sharingViolation is Windows' ERROR_SHARING_VIOLATION.
 const sharingViolation = syscall.Errno(32)
 
-// lock is Pebble's. On Windows it belongs to the open file, which nobody else can open.
+// lock uses Pebble's lock. On Windows it is tied to the open file, which is opened exclusively.
 func lock(name string) (io.Closer, error) {
 	l, err := vfs.Default.Lock(name)
 	if errors.Is(err, sharingViolation) {

@@ -20,15 +20,15 @@ import (
 
 const lockChildEnv = "LEAT_TEST_LOCK"
 
-// lockers are how a directory may be locked by another process.
+// lockers are the ways in which another process may lock a directory.
 var lockers = map[string]func(dir string) (io.Closer, error){
 	"this version": func(dir string) (io.Closer, error) { return Open(Options{Dir: dir}) },
-	// Versions that had no lock but Pebble's.
+	// Earlier versions used only Pebble's lock.
 	"an earlier version": func(dir string) (io.Closer, error) { return pebble.LockDirectory(dir, vfs.Default) },
 }
 
-// TestLockChild is the other process: it locks the directory, says how that went, and
-// has it until its input ends.
+// TestLockChild is the child process. It locks the directory, prints the result, and holds the lock
+// until stdin is closed.
 func TestLockChild(t *testing.T) {
 	how, dir, ok := strings.Cut(os.Getenv(lockChildEnv), ":")
 	if !ok {
@@ -47,8 +47,8 @@ func TestLockChild(t *testing.T) {
 	}
 }
 
-// lockElsewhere lets another process lock a directory and returns what it said; release
-// ends it.
+// lockInChildProcess locks a directory from a child process and returns the child's output. release
+// ends the child.
 func lockElsewhere(t *testing.T, how, dir string) (answer string, release func()) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestLockChild$")
@@ -79,7 +79,7 @@ func TestLockOutlivesReadingTheFiles(t *testing.T) {
 			require.Contains(t, files, filepath.Join(dir, "LOCK"))
 			for _, name := range files {
 				_, err := os.ReadFile(name)
-				if filepath.Base(name) != "LOCK" { // which Windows lets nobody read
+				if filepath.Base(name) != "LOCK" { // unreadable on Windows
 					require.NoError(t, err)
 				}
 			}

@@ -8,10 +8,10 @@ import (
 	"os"
 )
 
-// openFile is a file that is locked.
+// openFile is a locked file.
 type openFile struct{ f *os.File }
 
-// lock opens a file, or makes it, and locks it.
+// lock opens or creates a file and locks it.
 func lock(name string) (io.Closer, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o666)
 	if err != nil {
@@ -23,6 +23,6 @@ func lock(name string) (io.Closer, error) {
 	return openFile{f}, nil
 }
 
-// Close gives the lock up. It does not leave that to the closing of the file, which a
-// process that is being started may have open for a moment more.
+// Close unlocks the file explicitly, because a child process that is starting may briefly keep the
+// file open.
 func (o openFile) Close() error { return errors.Join(unlockFile(o.f), o.f.Close()) }

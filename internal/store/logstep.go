@@ -6,18 +6,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// logStepBytes is how far ahead of its end a file of the write-ahead log takes
-// space.
+// logStepBytes is the preallocation increment of write-ahead log files.
 const logStepBytes = 4 << 20
 
-// logStepFS lets the files of the write-ahead log take their space as they grow.
-// Pebble would take a memtable's worth for each at once, and keeps some for later:
-// a Log that holds a few records would have 70 MiB on disk, and after some use
-// 400 MiB.
+// logStepFS preallocates write-ahead log files incrementally. Pebble would preallocate a full
+// memtable's size for each file and keep several for recycling, so a Log with a few records would
+// use 70 MiB of disk, and 400 MiB after some use.
 //
-// The files are longer than what was written to them, by zeros. Pebble reads them like
-// what an earlier use of the file has left. An fsync that finds a file as long as before
-// takes a quarter less time: it does not write the inode.
+// The files are extended with zeros beyond the written data, which Pebble treats like the leftovers
+// in a recycled file. An fsync is a quarter faster if the file size is unchanged, because it does
+// not write the inode.
 type logStepFS struct {
 	vfs.FS
 	v *volume
@@ -25,19 +23,19 @@ type logStepFS struct {
 
 var _ vfs.FS = logStepFS{}
 
-// Create makes a file.
+// Create creates a file.
 func (s logStepFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := s.FS.Create(name, category)
 	return s.asLogFile(f, name, err)
 }
 
-// ReuseForWrite makes a file of an old one.
+// ReuseForWrite recycles a file.
 func (s logStepFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := s.FS.ReuseForWrite(oldname, newname, category)
 	return s.asLogFile(f, newname, err)
 }
 
-// Unwrap returns the file system below.
+// Unwrap returns the underlying file system.
 func (s logStepFS) Unwrap() vfs.FS { return s.FS }
 
 func (s logStepFS) asLogFile(f vfs.File, name string, err error) (vfs.File, error) {
@@ -49,24 +47,23 @@ func (s logStepFS) asLogFile(f vfs.File, name string, err error) (vfs.File, erro
 		l.path = name
 	}
 	if info, err := f.Stat(); err == nil {
-		l.taken = info.Size() // by an earlier use
+		l.taken = info.Size() // allocated by the file's previous use
 	}
 	return l, nil
 }
 
-// logFile is a file of the write-ahead log, written from its begin to its end by
-// one goroutine.
+// logFile is a write-ahead log file, written sequentially by one goroutine.
 type logFile struct {
 	vfs.File
 	v     *volume
-	path  string // "" if it is not on a disk
-	end   int64  // behind the last byte written
-	taken int64  // space was taken up to here
+	path  string // "" unless on the OS file system
+	end   int64  // bytes written
+	taken int64  // bytes allocated
 }
 
 var _ vfs.File = (*logFile)(nil)
 
-// Preallocate does nothing: Write takes the space.
+// Preallocate does nothing; Write allocates the space.
 func (*logFile) Preallocate(int64, int64) error { return nil }
 
 // Write appends to the file.
@@ -75,8 +72,7 @@ func (l *logFile) Write(p []byte) (int, error) {
 		from := l.taken
 		step := l.v.scaled(logStepBytes, 16)
 		l.taken = (need/step + 1) * step
-		// Both only save the file system work. If there is no space, the write
-		// says so.
+		// Both calls are only optimizations. If the disk is full, the write reports it.
 		_ = l.File.Preallocate(from, l.taken-from)
 		if l.path != "" {
 			_ = os.Truncate(l.path, l.taken)

@@ -11,8 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestASmallLogTakesLittleDisk looks at the blocks that the files take, which
-// their sizes do not tell.
+// TestWALPreallocationIsSmall checks the files' allocated blocks, which their sizes do not show.
 func TestASmallLogTakesLittleDisk(t *testing.T) {
 	dir := t.TempDir()
 	s, err := Open(Options{Dir: dir})

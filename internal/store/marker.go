@@ -6,16 +6,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// markerFS makes Pebble's markers outlive a power loss. A marker is an empty file whose
-// name says something, such as which MANIFEST is current; to change it, Pebble makes the
-// next one, removes the last, and syncs the directory. Of changes that were not synced a
-// power loss may take any and leave the others: there would be a marker without its
-// MANIFEST, or none. So the directory is synced before each of the two as well.
+// markerFS makes Pebble's markers safe against power loss. A marker is an empty file whose name
+// encodes a value, such as the current MANIFEST. To change it, Pebble creates the new marker,
+// removes the old one, and syncs the directory. A power loss may keep any subset of unsynced
+// directory changes, leaving a marker without its MANIFEST, or no marker. markerFS therefore also
+// syncs the directory before each of the two steps.
 type markerFS struct{ vfs.FS }
 
 var _ vfs.FS = markerFS{}
 
-// Create makes a file. What a marker names is durable before it.
+// Create creates a file. For a marker, it first makes the referenced file durable.
 func (m markerFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if m.names(name) {
 		if err := SyncDir(m.FS, m.PathDir(name)); err != nil {
@@ -25,7 +25,7 @@ func (m markerFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	return m.FS.Create(name, category)
 }
 
-// Remove removes a file. The next marker is durable before the last one goes.
+// Remove removes a file. For a marker, it first makes the new marker durable.
 func (m markerFS) Remove(name string) error {
 	if m.isMarker(name) {
 		if err := SyncDir(m.FS, m.PathDir(name)); err != nil {
@@ -35,12 +35,12 @@ func (m markerFS) Remove(name string) error {
 	return m.FS.Remove(name)
 }
 
-// Unwrap returns the file system below.
+// Unwrap returns the underlying file system.
 func (m markerFS) Unwrap() vfs.FS { return m.FS }
 
 func (m markerFS) isMarker(name string) bool { return strings.HasPrefix(m.PathBase(name), "marker.") }
 
-// names tells whether a file is a marker that names another file.
+// names reports whether a file is a marker that references another file.
 func (m markerFS) names(name string) bool {
 	return strings.HasPrefix(m.PathBase(name), "marker.manifest.")
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// kept appends a batch of one large record that lies in m.
+// kept appends a batch with one large record, backed by m.
 func kept(t *testing.T, p *Partition, m *Memory) {
 	t.Helper()
 	a := sealed(t, -1, -1, -1, 1, string(make([]byte, 600)))
@@ -14,7 +14,8 @@ func kept(t *testing.T, p *Partition, m *Memory) {
 	appendTo(t, p, a)
 }
 
-// Memory is free once its maker and the tail have let go of it, unless a reader got it.
+// Memory is freed once its creator and the tail cache have released it, unless a reader received
+// it.
 func TestMemoryIsFreeAfterTheTail(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -49,7 +50,7 @@ func TestMemoryIsFreeAfterTheTail(t *testing.T) {
 	}
 }
 
-// A batch that is refused, or a retry of one that is there, is nobody's but the caller's.
+// The store holds no reference for a rejected or duplicate batch.
 func TestMemoryOfABatchThatIsNotKept(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
@@ -70,7 +71,7 @@ func TestMemoryOfABatchThatIsNotKept(t *testing.T) {
 	}
 }
 
-// Nil is memory that is not used again.
+// A nil Memory stands for a buffer that is not reused.
 func TestNilMemory(t *testing.T) {
 	t.Parallel()
 	var m *Memory

@@ -29,14 +29,14 @@ var (
 	metaSteps = flag.Int("store.steps", 400, "steps of a run of TestMetamorphic")
 )
 
-// TestMetamorphic does random things to a store and to the model and compares.
+// TestMetamorphic applies random operations to a store and to the model, and compares them.
 //
 //	go test ./internal/store -run TestMetamorphic -store.seed N
 func TestMetamorphic(t *testing.T) {
 	forSeeds(t, func(t *testing.T, seed uint64) { newMetamorphic(t, seed).run(*metaSteps) })
 }
 
-// forSeeds calls run as a subtest for each of some seeds, or for the one that -store.seed gives.
+// forSeeds calls run in a subtest for each of several seeds, or only for -store.seed.
 func forSeeds(t *testing.T, run func(t *testing.T, seed uint64)) {
 	for i := range uint64(*metaRuns) {
 		seed := *metaSeed
@@ -52,7 +52,7 @@ func forSeeds(t *testing.T, run func(t *testing.T, seed uint64)) {
 	}
 }
 
-// fixedClock stands at one time.
+// fixedClock always returns the same time.
 type fixedClock struct {
 	base.SystemClock
 	now time.Time
@@ -114,7 +114,7 @@ func (x *metamorphic) say(format string, args ...any) {
 	x.history = append(x.history, fmt.Sprintf(format, args...))
 }
 
-// weighted is an operation of a random run, and how often it comes beside the others.
+// weighted is a random operation and its relative frequency.
 type weighted struct {
 	weight int
 	op     func()
@@ -172,14 +172,14 @@ func (x *metamorphic) records() []kv {
 			out[i].value += strings.Repeat("x", x.r.IntN(3000))
 		case 5:
 			if x.r.IntN(10) == 0 {
-				out[i].value += strings.Repeat("y", 100<<10) // over a memtable's half
+				out[i].value += strings.Repeat("y", 100<<10) // more than half a memtable
 			}
 		}
 	}
 	return out
 }
 
-// batch makes up a batch: a new one, a retry, or one that breaks a rule.
+// batch generates a new, duplicate or invalid batch.
 func (x *metamorphic) batch(m *modelPartition) modelAppend {
 	a := modelAppend{records: x.records(), ts: x.now - int64(x.r.IntN(100_000)), id: -1, epoch: -1, seq: -1}
 	if x.r.IntN(2) == 0 {
@@ -344,7 +344,7 @@ func (x *metamorphic) drop() {
 	require.ErrorIs(x.t, p.Read(&Fetch{}, 0, 100), ErrPartitionDropped)
 	_, err := p.Compact(x.t.Context(), CompactOptions{})
 	require.ErrorIs(x.t, err, ErrPartitionDropped)
-	// A store that is asked for the id anew shows nothing old.
+	// Reopening the ID shows no old data.
 	p, err = x.s.Partition(id)
 	x.ok(err)
 	x.ok(newModelPartition().check(p))
@@ -397,9 +397,8 @@ func (x *metamorphic) crash() {
 	x.ok(x.m.check(x.s))
 }
 
-// crashUnderLoad crashes while appends are on their way. Those that were
-// acknowledged by then must be there at their offsets, of the others any may
-// be, whole, once, and in the order that they were written in.
+// crashUnderLoad crashes with appends in flight. Acknowledged appends must survive at their
+// offsets. Any other append may survive, but only completely, once, and in write order.
 func (x *metamorphic) crashUnderLoad() {
 	type flight struct {
 		id    base.PartitionID
@@ -424,7 +423,7 @@ func (x *metamorphic) crashUnderLoad() {
 			f.acked.Store(true)
 		})
 	}
-	time.Sleep(time.Duration(x.r.IntN(200)) * time.Microsecond) // any moment is a good one
+	time.Sleep(time.Duration(x.r.IntN(200)) * time.Microsecond) // crash at an arbitrary moment
 	var acked []bool
 	for _, f := range flights {
 		acked = append(acked, f.acked.Load())

@@ -18,41 +18,41 @@ type counters struct {
 	commits         base.Histogram
 }
 
-// CommitLatencyUnit is where the first bucket of Metrics.CommitLatency ends.
+// CommitLatencyUnit is the upper bound of the first bucket of Metrics.CommitLatency.
 const CommitLatencyUnit = 10 * time.Microsecond
 
-// Metrics is a snapshot of what the store did since it was opened and of what
-// it holds.
+// Metrics is a snapshot of the store's counters since Open and of its current size.
 type Metrics struct {
 	AppendedBatches int64
 	AppendedRecords int64
 	AppendedBytes   int64
-	// CommitLatency counts the commits by the nanoseconds from their hand-over to
-	// the write-ahead log until they were durable and could be read, and the writes
-	// of Raft logs until they were durable.
+	// CommitLatency is a histogram, in nanoseconds, of the time from submitting a commit to the
+	// write-ahead log until it is durable and readable. It includes Raft log writes, measured until
+	// they are durable.
 	CommitLatency    [base.HistogramBuckets]int64
 	CommitLatencySum int64 // ns
-	// WALBytes were written to the write-ahead log. FlushedBytes went from memtables to
-	// tables and blob files, or to the value log; CompactedBytes again by compactions.
+	// WALBytes were written to the write-ahead log. FlushedBytes were written from memtables to
+	// sstables and blob files, or to the value log. CompactedBytes were rewritten by Pebble
+	// compactions.
 	WALBytes       uint64
 	FlushedBytes   uint64
 	CompactedBytes uint64
-	// DiskBytes is what the directory's files take.
+	// DiskBytes is the size of the directory's files.
 	DiskBytes uint64
-	// MemTableBytes and CacheBytes are in memory.
+	// MemTableBytes and CacheBytes are the memory used by memtables and the block cache.
 	MemTableBytes uint64
 	CacheBytes    int64
-	// CacheHits and CacheMisses count the blocks looked for in the block cache.
+	// CacheHits and CacheMisses count block cache lookups.
 	CacheHits   int64
 	CacheMisses int64
-	// TailBytes is what recent batches take in memory, of which TailHits reads
-	// were served, TailMisses were not.
+	// TailBytes is the size of the tail cache. TailHits and TailMisses count the reads that it did
+	// and did not serve.
 	TailBytes  int64
 	TailHits   int64
 	TailMisses int64
-	// GarbageBytes is what was removed and waits for Reclaim.
+	// GarbageBytes is the size of removed data that awaits Reclaim.
 	GarbageBytes int64
-	// ScrubbedBytes were read to find damage, and Damages is how much was found, in any way.
+	// ScrubbedBytes were read by Scrub. Damages is the number of corruptions found by any means.
 	ScrubbedBytes int64
 	Damages       int
 }
@@ -86,7 +86,7 @@ func (s *Store) Metrics() Metrics {
 		m.CompactedBytes += l.TableBytesCompacted + l.BlobBytesCompacted
 		blobsFlushed += l.BlobBytesFlushed
 	}
-	// Pebble counts the blob files of a flush as those of a compaction too.
+	// Pebble also counts the blob files of a flush as compacted bytes.
 	m.CompactedBytes -= min(blobsFlushed, m.CompactedBytes)
 	m.FlushedBytes += s.values.writtenBytes()
 	m.DiskBytes = s.dbBytes(pm) + uint64(s.values.files.total())

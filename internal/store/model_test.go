@@ -11,19 +11,19 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// The model is what a store should be, in the plainest words: slices and maps.
+// The model is a reference implementation of the store, built from slices and maps.
 
 type modelBatch struct {
 	base, last base.Offset
 	records    []kv  // with their offsets; fewer after a compaction
-	ts         int64 // of every record that it had
-	horizon    int64 // of its tombstones, 0 for none
+	ts         int64 // timestamp of all its original records
+	horizon    int64 // delete horizon of its tombstones; 0 for none
 }
 
 type modelProducer struct {
 	epoch   int16
 	batches []modelWindow // at most five
-	heard   int64         // in a replicated partition: when the last batch came
+	heard   int64         // append time of the last batch, in a replicated partition
 }
 
 type modelWindow struct {
@@ -43,18 +43,17 @@ func newModelPartition() *modelPartition {
 	return &modelPartition{producers: map[int64]*modelProducer{}}
 }
 
-// modelAppend is a batch to append and what should come of it.
+// modelAppend is a batch to append to the model.
 type modelAppend struct {
 	records []kv
 	ts      int64
 	id      int64 // -1: not idempotent
 	epoch   int16
 	seq     int32
-	now     int64 // when it came, for a replicated partition
+	now     int64 // append time, for a replicated partition
 }
 
-// append returns the offset that the batch should get, whether it is a retry,
-// or the rule that it breaks.
+// append returns the expected offset and duplicate flag, or the expected error.
 func (m *modelPartition) append(a modelAppend) (at base.Offset, dup bool, err error) {
 	n := int32(len(a.records))
 	now := max(m.now, a.now)
@@ -114,7 +113,7 @@ func (m *modelPartition) readable(b *modelBatch) bool {
 	return slices.ContainsFunc(b.records, func(r kv) bool { return r.offset >= m.start })
 }
 
-// offsetForTime is OffsetForTime: the first batch with a record of ms or later.
+// offsetForTime models OffsetForTime: the first batch with a record at or after ms.
 func (m *modelPartition) offsetForTime(ms int64) (base.Offset, bool) {
 	for _, b := range m.batches {
 		if b.ts >= ms && m.readable(&b) {
@@ -190,14 +189,14 @@ func (m *modelPartition) compact(o CompactOptions) {
 	m.compactedTo = max(m.compactedTo, end)
 }
 
-// model is all partitions and settings.
+// model holds all partitions and settings.
 type model struct {
 	partitions map[base.PartitionID]*modelPartition
 	settings   map[string]string
 	nextID     base.PartitionID
 }
 
-// check compares a store with the model, completely.
+// check compares the entire store with the model.
 func (m *model) check(s *Store) error {
 	got := map[string]string{}
 	if err := s.Scan("", func(name string, value []byte) error {
@@ -264,7 +263,7 @@ func (m *modelPartition) checkBatches(got [][]byte, want []modelBatch) error {
 	return nil
 }
 
-// checkRead reads somewhere and compares.
+// checkRead compares a read at a random offset with the model.
 func (m *modelPartition) checkRead(r *rand.Rand, p *Partition) error {
 	from := m.start - 2 + base.Offset(r.Int64N(int64(m.next-m.start)+5))
 	maxBytes := []int{0, -1, 1, 500, 5000, 1 << 20, math.MaxInt}[r.IntN(7)]

@@ -8,9 +8,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// NextBatch returns the base offset of the first batch that begins after the
-// given offset, or the high watermark when none does. It looks at the index
-// only, so that a reader finds the way around a damaged batch.
+// NextBatch returns the base offset of the first batch that begins after the given offset, or the
+// high watermark if there is none. It reads only the index, so a reader can use it to skip a
+// corrupt batch.
 func (p *Partition) NextBatch(after base.Offset) (next base.Offset, err error) {
 	if err := p.store.beginRead(); err != nil {
 		return 0, err

@@ -9,9 +9,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// removeObsolete removes the files that Pebble's Open would remove only after it has written new ones:
-// write-ahead logs that are flushed, and the output of flushes and compactions that did not finish. On a
-// full volume without a reserve, that is the only space to be had. names are those in the directory.
+// removeObsolete removes the files that Pebble's Open would remove only after it has written new
+// ones: flushed write-ahead logs, and the output of unfinished flushes and compactions. On a full
+// volume without a reserve, no other space can be freed. names lists the directory.
 func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {
 	fsys := s.opts.FS
 	desc, err := pebble.Peek(s.opts.Dir, fsys)
@@ -74,5 +74,5 @@ func (o *openedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	return o.FS.Open(name, opts...)
 }
 
-// Unwrap returns the file system below.
+// Unwrap returns the underlying file system.
 func (o *openedFS) Unwrap() vfs.FS { return o.FS }

@@ -14,14 +14,14 @@ import (
 	"github.com/leatlog/leat/internal/openfiles"
 )
 
-// Open opens or makes the store in a directory. It returns ErrLocked when
-// another process has it, ErrNewerFormat when it is too new, and errors that
-// name the file when one is damaged.
+// Open opens or creates the store in a directory. It returns ErrLocked if the directory is in use,
+// ErrNewerFormat if a newer version wrote it, and an error that names the file if a file is
+// corrupt.
 func Open(opts Options) (_ *Store, err error) {
 	opts = opts.withDefaults()
 	defer func() {
 		if isNoSpace(err) {
-			err = fmt.Errorf("%w: free as much space on the volume of %s as its *.log files take: %w", ErrDiskFull, opts.Dir, err)
+			err = fmt.Errorf("%w: free at least the total size of the *.log files on the volume of %s: %w", ErrDiskFull, opts.Dir, err)
 		}
 	}()
 	if err := resolveDir(&opts); err != nil {
@@ -50,7 +50,7 @@ func Open(opts Options) (_ *Store, err error) {
 	s.db = db
 	s.committer.batches = &batchPool{db: db, spareMax: maxCommitsInFlight, bytesMax: 4 * maxCommitBytes}
 	s.direct = &batchPool{db: db, spareMax: maxSpareDirect, bytesMax: maxSpareDirectBytes}
-	// What removes something comes after the look at the format.
+	// Steps that delete data must follow the format check.
 	for _, step := range []func() error{s.usableDisk, s.healSettings, s.checkFormat, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables} {
 		if err := step(); err != nil {
 			return nil, errors.Join(fmt.Errorf("opening %s: %w", s.opts.Dir, err), s.Close())
@@ -59,7 +59,7 @@ func Open(opts Options) (_ *Store, err error) {
 	space.measured(int64(s.dbBytes(s.db.Metrics())))
 	s.DiskFull() // probes, and so creates the reserve
 	s.opened.Store(true)
-	s.damages.opened.Store(true) // from now on there are compactions, which divide tables as groupTables says
+	s.damages.opened.Store(true) // enables compactions, which split sstables as set by groupTables
 	s.compactions.UpdateGetAllowedWithoutPermission()
 	if vfs.Root(opts.FS) == vfs.Default {
 		s.files.Start(spareFiles)
@@ -69,10 +69,8 @@ func Open(opts Options) (_ *Store, err error) {
 	return s, nil
 }
 
-// resolveDir makes the directory, and gives it the name that it has in whatever
-// way it was named: files are made in it for as long as the store is open, also
-// when the process changes its working directory, and the lock within a process
-// is on the name.
+// resolveDir creates the directory and makes its path canonical. The store must keep creating files
+// there if the process changes its working directory, and the in-process lock is keyed by path.
 func resolveDir(o *Options) error {
 	onDisk := o.FS == vfs.Default
 	if onDisk {
@@ -95,7 +93,7 @@ func resolveDir(o *Options) error {
 	return nil
 }
 
-// openDB opens Pebble; it panics on some kinds of damage.
+// openDB opens Pebble, and recovers from its panics on some kinds of corruption.
 func (s *Store) openDB() (db *pebble.DB, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -119,7 +117,7 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	s.values.fileBytes = s.volume.scaled(s.values.fileBytes, 2)
 	o := s.pebbleOptions()
 	o.Lock, o.Cache = lock, pebble.NewCache(s.opts.CacheBytes)
-	defer o.Cache.Unref() // the database has it, too
+	defer o.Cache.Unref() // the database holds its own reference
 	s.rows.cache.init(s.opts.CacheBytes/2, func(bytes int) { o.Cache.Reserve(bytes) })
 	s.compactions = newGranter()
 	o.Experimental.CompactionScheduler = pausingScheduler{s.compactions, &s.damages}
@@ -135,7 +133,7 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	return db, nil
 }
 
-// prepareSpace finds the space that opening a directory on a full volume needs.
+// prepareSpace frees the space needed to open a directory on a full volume.
 func (s *Store) prepareSpace(lock *pebble.Lock) error {
 	names, err := s.opts.FS.List(s.opts.Dir)
 	if err != nil {
@@ -150,9 +148,8 @@ func (s *Store) prepareSpace(lock *pebble.Lock) error {
 	return nil
 }
 
-// checkFiles looks at what Pebble would overlook, or tell in its own words: a
-// format of a later version, and a manifest marker that is missing, in which
-// case it would begin anew.
+// checkFiles detects conditions that Pebble would miss or report obscurely: a newer format, and a
+// missing manifest marker, for which Pebble would create a new database.
 func (s *Store) checkFiles() error {
 	names, err := s.opts.FS.List(s.opts.Dir)
 	if err != nil {
@@ -163,7 +160,7 @@ func (s *Store) checkFiles() error {
 		_, marker, _ := strings.Cut(name, "marker.format-version.")
 		_, format, _ := strings.Cut(marker, ".")
 		if v, err := strconv.ParseUint(format, 10, 64); err == nil && v > uint64(pebble.FormatNewest) {
-			return fmt.Errorf("opening %s: %w: %s says that the database's format is %d, this version reads up to %d",
+			return fmt.Errorf("opening %s: %w: %s indicates database format %d, this version reads up to %d",
 				s.opts.Dir, ErrNewerFormat, name, v, uint64(pebble.FormatNewest))
 		}
 	}
@@ -176,7 +173,7 @@ func (s *Store) checkFiles() error {
 	}
 	for _, name := range names {
 		if isTable(name) || strings.HasSuffix(name, ".log") {
-			return fmt.Errorf("opening %s: %w: there is %s, but no marker.manifest file that says which MANIFEST is current",
+			return fmt.Errorf("opening %s: %w: found %s, but no marker.manifest file that names the current MANIFEST",
 				s.opts.Dir, ErrCorrupt, name)
 		}
 	}
@@ -185,7 +182,7 @@ func (s *Store) checkFiles() error {
 
 func (s *Store) openError(err error) error {
 	if pebble.IsCorruptionError(err) {
-		// Pebble's own words do not say which file of the write-ahead log it is.
+		// Pebble's error does not name the write-ahead log file.
 		return fmt.Errorf("opening %s: %w in %s: %w", s.opts.Dir, ErrCorrupt, s.fs.lastRead(), err)
 	}
 	return fmt.Errorf("opening %s: %w", s.opts.Dir, err)

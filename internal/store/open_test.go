@@ -18,9 +18,8 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// TestOpenFaults lets the disk fail at each write of Open and Close in turn,
-// with a log to replay. Open gives an error and nothing else, the next one has
-// all that was acknowledged.
+// TestOpenFaults fails each write of Open and Close in turn, with a write-ahead log to replay. Open
+// must only return an error, and the next Open must find all acknowledged data.
 func TestOpenFaults(t *testing.T) {
 	testenv.Sequential(t)
 	for _, once := range []bool{false, true} {
@@ -52,13 +51,13 @@ func TestOpenFaults(t *testing.T) {
 				var err error
 				within(t, fmt.Sprintf("Open with fault %d", n), func() { s, err = Open(o) })
 				opened := err == nil
-				if opened { // an obsolete file that cannot be removed is no failure; else it is met later
+				if opened { // failing to remove an obsolete file is not an error; other faults surface later
 					within(t, fmt.Sprintf("Close with fault %d", n), func() { err = s.Close() })
 				} else {
 					require.Nil(t, s)
 					require.ErrorIs(t, err, syscall.ENOSPC, "fault %d", n)
 					require.ErrorContains(t, err, "log")
-					require.Zero(t, notices.Load(), "nobody has the store yet")
+					require.Zero(t, notices.Load(), "no notification before Open returns")
 				}
 				if err != nil {
 					require.ErrorIs(t, err, syscall.ENOSPC, "fault %d", n)
@@ -109,7 +108,7 @@ func TestDirectoryThatCannotBeUsed(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "mine", string(data))
 
-	// A read-only file system, told apart from a directory in use.
+	// A read-only file system must not be reported as a directory in use.
 	for _, cause := range []error{syscall.EROFS, syscall.EACCES} {
 		disk := vfs.NewMem()
 		s, err := Open(Options{Dir: "log", FS: disk})
@@ -146,8 +145,8 @@ func TestNewerFormat(t *testing.T) {
 	require.ErrorContains(t, err, "log")
 }
 
-// TestForeignDirectory: files of others are left alone, a database of another
-// program is refused.
+// TestForeignDirectory checks that unrelated files are preserved and that another program's
+// database is rejected.
 func TestForeignDirectory(t *testing.T) {
 	fs := vfs.NewMem()
 	require.NoError(t, fs.MkdirAll("log", 0o755))

@@ -9,53 +9,52 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// FS is the file system that a Store lives on.
+// FS is the file system of a Store.
 type FS = vfs.FS
 
-// Disk is the operating system's.
+// Disk returns the OS file system.
 func Disk() FS { return vfs.Default }
 
-// NewMemFS returns an empty file system in memory.
+// NewMemFS returns an empty in-memory file system.
 func NewMemFS() FS { return vfs.NewMem() }
 
-// Options says where a Store lives and what it may use. Zero values mean the
-// defaults.
+// Options configure a Store. Zero values select the defaults.
 type Options struct {
-	// Dir is the directory; it is made if it is missing.
+	// Dir is the data directory. It is created if missing.
 	Dir string
-	// FS is the file system; nil means the operating system's.
+	// FS is the file system; nil means the OS file system.
 	FS FS
-	// Clock dates the expiry of producer ids; nil means the system's.
+	// Clock is used to expire producer IDs; nil means the system clock.
 	Clock base.Clock
-	// Logger receives diagnostics; nil means none.
+	// Logger receives diagnostics; nil disables them.
 	Logger *slog.Logger
 	// CacheBytes bounds the block cache. Default 32 MiB.
 	CacheBytes int64
 	// MemTableBytes is the size of one memtable, of which up to four exist under
 	// load. Default 16 MiB.
 	MemTableBytes int64
-	// TailCacheBytes bounds the recent batches kept in memory. Default 32 MiB.
+	// TailCacheBytes bounds the tail cache of recent batches. Default 32 MiB.
 	TailCacheBytes int64
-	// ProducerIDExpiration is for how long a silent producer is remembered
-	// (producer.id.expiration.ms). Default one day. In a replicated partition it is
-	// always one day: see replicatedProducerExpiration.
+	// ProducerIDExpiration is how long the state of an idle producer is kept
+	// (producer.id.expiration.ms). Default one day. Replicated partitions always use one day; see
+	// replicatedProducerExpiration.
 	ProducerIDExpiration time.Duration
-	// ApartBytes is for tests that want much to happen in the value log: every batch of so
-	// many bytes goes there, and its files are small. Default 0: minApartBytes and
-	// minApartCommit say which go there.
+	// ApartBytes lets tests exercise the value log: every batch of at least this size goes there,
+	// and its files are small. With the default of 0, minValueLogBytes and minValueLogCommit
+	// decide.
 	ApartBytes int
 	// GuardSpace makes the store reserve disk space and reject writes before its volume is full; see
 	// volume. On a small volume it lowers MemTableBytes.
 	GuardSpace bool
-	// OnDamage is called when Damages returns more than before. What goes for OnFail goes
-	// for it, too.
+	// OnDamage is called when new corruption is recorded; see Damages. The restrictions on OnFail
+	// apply.
 	OnDamage func()
-	// OnFail is called once, when the store stops taking writes. It must not
-	// block nor call the store: what it is called from may hold Pebble's locks.
+	// OnFail is called once, when the store stops accepting writes. It must not block or call the
+	// store, because the caller may hold Pebble's locks.
 	OnFail func(error)
 
-	// blobMinAge is how old a file of values must be to be written anew. One
-	// second, so that a deleted topic frees the files that it shares with others.
+	// blobMinAge is the minimum age for rewriting a blob file. The default is one second, so that
+	// deleting a topic frees the files that it shares with other topics.
 	blobMinAge time.Duration
 }
 

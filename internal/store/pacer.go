@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// pacer holds work to a number of bytes a second. It spares the disk, so that
-// it goes by the time that really passes and not by the store's clock.
+// pacer limits work to a byte rate. It protects the disk, so it uses real time rather than the
+// store's clock.
 type pacer struct {
-	bytesPerSecond int64 // 0: no bound
+	bytesPerSecond int64 // 0: unlimited
 	next           time.Time
 }
 
-// spent waits until what was spent fits the bound, or ctx ends.
+// spent accounts for bytes and blocks until the rate is within the limit or ctx is done.
 func (p *pacer) spent(ctx context.Context, bytes int64) error {
 	if p.bytesPerSecond <= 0 || bytes <= 0 {
 		return ctx.Err()
 	}
 	now := time.Now()
 	if p.next.Before(now) {
-		p.next = now // what was not used is not saved up
+		p.next = now // unused budget does not accumulate
 	}
 	p.next = p.next.Add(time.Duration(float64(bytes) / float64(p.bytesPerSecond) * float64(time.Second)))
 	t := time.NewTimer(p.next.Sub(now))

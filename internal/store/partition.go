@@ -14,76 +14,74 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// Partition is one partition's key range. It is obtained from Store.Partition,
-// there is one per id, and all methods may be called concurrently.
+// Partition is one partition's key range. Store.Partition returns one instance per ID. All methods
+// may be called concurrently.
 type Partition struct {
 	id    base.PartitionID
 	store *Store
-	// sh is the shard that the partition belongs to, nil for one that is not
-	// replicated.
+	// sh is the partition's shard, or nil if it is not replicated.
 	sh *shard
 
-	// hw bounds the readers; it moves only once the batches below are durable.
+	// hw is the high watermark. It advances only once the batches below it are durable.
 	hw       atomic.Int64
 	logStart atomic.Int64
-	bytes    atomic.Int64 // stored: appended less removed
+	bytes    atomic.Int64 // appended minus removed
 	records  atomic.Int64
-	// compactedTo is where the records begin that no compaction has seen.
+	// compactedTo is the first offset that compaction has not seen.
 	compactedTo atomic.Int64
 	// tombstonesTo is above every tombstone that compaction has removed.
 	tombstonesTo atomic.Int64
-	// unstable is one above the first offset of the oldest transaction that is open as far as
-	// readers know, or 0.
+	// unstable is 1 + the first offset of the oldest open transaction, as published to readers, or
+	// 0.
 	unstable atomic.Int64
-	// abortedTo is above the last marker with an aborted transaction on disk, or 0.
+	// abortedTo is above the marker of the last stored aborted transaction, or 0.
 	abortedTo    atomic.Int64
 	abortedIndex abortedIndex
-	// removing counts the compactions that remove markers, before they do; see Read.
+	// removing is incremented before a compaction removes markers; see Read.
 	removing atomic.Uint64
 
-	// leaving is set before a commit that removes the partition, see Leaving.
+	// leaving is set before the commit that removes the partition; see Leaving.
 	leaving atomic.Bool
 
-	// hidden says that what creates the partition is not committed yet. It is
-	// guarded by Store.mu.
+	// hidden means that the partition's creation is not yet committed. It is guarded by Store.mu.
 	hidden bool
 
-	// app belongs to the commit leader, and in a replicated partition to who holds
-	// sh.mu; nobody else touches it, but for what transactions says.
+	// app is owned by the commit leader or, in a replicated partition, by the holder of sh.mu. The
+	// only exception is documented on transactions.
 	app appendState
 
-	// compaction is held for a whole compaction, maintenance for one piece of the
-	// work that removes: a trim, a piece of a compaction.
+	// compaction is held for a whole compaction. maintenance is held for one removal step: a trim
+	// or a compaction chunk.
 	compaction  base.WaitMutex
 	maintenance sync.Mutex
 
-	Times AppendTimes // the leader's
+	Times AppendTimes // used by the partition leader
 
-	// rows is nil for a partition that keeps none. The commit leader changes it, see rows.go.
+	// rows is nil unless the partition materializes rows. The commit leader updates it; see
+	// rows.go.
 	rows      atomic.Pointer[partitionRows]
 	placement atomic.Pointer[recordbatch.Placement] // see SetPlacement
-	keeping   sync.Mutex                            // held by KeepRows; before maintenance
+	keeping   sync.Mutex                            // held by KeepRows; acquired before maintenance
 
 	mu       sync.RWMutex // lock order: compaction, maintenance, mu
 	tail     tailRing
 	latest   latestTime
 	watchers []chan<- struct{}
 	dropped  bool
-	removed  uint64 // removing, as far as the tail shows it
+	removed  uint64 // the value of removing that the tail cache reflects
 }
 
-// appendState is where the next batch goes.
+// appendState is the state needed to append the next batch.
 type appendState struct {
 	partitionState
-	appendTime    int64 // of the newest batch with LogAppendTime, or 0
+	appendTime    int64 // of the latest LogAppendTime batch, or 0
 	producers     producerTable
 	sinceSnapshot int
-	timeBlock     base.Offset // of the last batch, see reach
+	timeBlock     base.Offset // of the last batch; see trackTimestamp
 	dropped       bool
 }
 
-// reset makes it what it was before anything was read or written. The transactions may be read
-// meanwhile.
+// reset restores the zero state. The transaction state may be read concurrently.
 func (a *appendState) reset() {
 	a.partitionState = partitionState{}
 	a.producers.entries = nil
@@ -91,12 +89,12 @@ func (a *appendState) reset() {
 	a.appendTime, a.sinceSnapshot, a.timeBlock, a.dropped = 0, 0, 0, false
 }
 
-// ID returns the id that the partition was opened with.
+// ID returns the partition's ID.
 func (p *Partition) ID() base.PartitionID { return p.id }
 
-// HighWatermark is the offset after the last record that may be read: all below
-// is durable. It is never that of a moment in which only some batches of an Append.With can be
-// read. It must not be called with mu held, which the others may need.
+// HighWatermark returns the offset after the last readable record; everything below it is durable.
+// It never reflects a partially published atomic group (Append.With). It must not be called with mu
+// held, which the publisher may need.
 func (p *Partition) HighWatermark() base.Offset {
 	for {
 		if n := p.store.showing.Load(); n&1 == 0 {
@@ -108,37 +106,35 @@ func (p *Partition) HighWatermark() base.Offset {
 	}
 }
 
-// AtEnd reports whether a reader at an offset has to wait for what comes next, be it the
-// end of the partition.
+// AtEnd reports whether a reader at an offset must wait, either for new records or for the
+// partition's removal to complete.
 func (p *Partition) AtEnd(at base.Offset) bool { return at == p.HighWatermark() || p.Leaving() }
 
-// Leaving reports whether the partition, which is not replicated, is removed or about to
-// be. Its data goes before that is durable and told: who finds nothing and then sees that
-// it is leaving cannot say that nothing was there.
+// Leaving reports whether a standalone partition is removed or about to be. Its data disappears
+// before the removal is durable and published, so an empty read is inconclusive if Leaving then
+// returns true.
 func (p *Partition) Leaving() bool { return p.leaving.Load() }
 
-// LogStart is the first offset that may be read; retention and DeleteRecords
-// move it.
+// LogStart returns the log start offset, the first readable offset. Retention and DeleteRecords
+// advance it.
 func (p *Partition) LogStart() base.Offset { return base.Offset(p.logStart.Load()) }
 
-// SizeBytes is what the batches of the partition take, as they are stored and
-// without Pebble's overhead.
+// SizeBytes returns the stored size of the partition's batches, excluding Pebble's overhead.
 func (p *Partition) SizeBytes() int64 { return p.bytes.Load() }
 
-// Records counts the stored records, those below LogStart in a batch that is
-// still needed included.
+// Records returns the number of stored records, including those below LogStart in a partially
+// trimmed batch.
 func (p *Partition) Records() int64 { return p.records.Load() }
 
-// Watch makes the partition send on c, without blocking, whenever the high
-// watermark or the log start moved or the partition was dropped. c should have
-// room for one. Unwatch ends it.
+// Watch makes the partition do a non-blocking send on c whenever the high watermark or log start
+// offset moves or the partition is dropped, until Unwatch. c should have capacity 1.
 func (p *Partition) Watch(c chan<- struct{}) {
 	p.mu.Lock()
 	p.watchers = append(p.watchers, c)
 	p.mu.Unlock()
 }
 
-// Unwatch ends one Watch of c.
+// Unwatch cancels one Watch of c.
 func (p *Partition) Unwatch(c chan<- struct{}) {
 	p.mu.Lock()
 	if i := slices.Index(p.watchers, c); i >= 0 {
@@ -156,11 +152,10 @@ func (p *Partition) wakeLocked() {
 	}
 }
 
-// load reads what the partition left on disk.
+// load reads the partition's state from disk.
 func (p *Partition) load() error { return p.loadFrom(p.store.db) }
 
-// loadFrom reads what the partition left in the database, or in a Pebble snapshot
-// of it.
+// loadFrom reads the partition's state from the database or a Pebble snapshot.
 func (p *Partition) loadFrom(db pebble.Reader) error {
 	st := &p.app.partitionState
 	st.maxTimestamp = -1
@@ -195,7 +190,7 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 		return err
 	}
 	var e indexEntry
-	st.maxTimestamp = -1 // what the state says may be removed
+	st.maxTimestamp = -1 // the stored maximum may belong to a removed batch
 	if it.Last() {
 		last := entryOffset(it.Key())
 		if err := e.decode(it.Value()); err != nil {
@@ -214,7 +209,7 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 		if err := e.decode(it.Value()); err != nil {
 			return errors.Join(&CorruptBatchError{p.id, at, err}, it.Close())
 		}
-		heard := now // when it was is not stored
+		heard := now // the actual append time is not stored
 		if p.sh != nil {
 			heard = e.appendedAt
 			p.app.producers.forgetExpired(e.producerID, heard)

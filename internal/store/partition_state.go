@@ -8,27 +8,27 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// partitionState is what a partition knows that its index entries cannot tell:
-// where it begins, and the totals at the moment its prefix was removed.
-// The floors hold when no index entry is left.
+// partitionState holds what cannot be derived from a partition's index entries: the log start
+// offset, and the totals at the time its prefix was removed. These lower bounds apply when no index
+// entry remains.
 type partitionState struct {
 	logStart       base.Offset
-	next           base.Offset // no offset below is given out again
+	next           base.Offset // lower offsets are never reassigned
 	maxTimestamp   int64
-	bytesTotal     uint64 // appended, and by what compaction made batches larger
+	bytesTotal     uint64 // bytes appended, plus batch growth from compaction
 	recordsTotal   uint64
-	bytesRemoved   uint64 // of bytesTotal, by retention, DeleteRecords and compaction
+	bytesRemoved   uint64 // removed by retention, DeleteRecords and compaction
 	recordsRemoved uint64
-	compactedTo    base.Offset // the cleaner has seen every record below
+	compactedTo    base.Offset // the cleaner has seen every record below this offset
 
-	// epoch is the highest leader epoch of a batch. It is stored for replicated
-	// partitions only, as what follows.
+	// epoch is the highest leader epoch of any batch. This and the following fields are stored only
+	// for replicated partitions.
 	epoch      base.LeaderEpoch
 	shard      base.ShardID // 0: not replicated
-	appendedAt int64        // ms, the highest of the commands that were accepted
+	appendedAt int64        // highest time of an accepted command, ms
 }
 
-// stored is the bytes of all batches.
+// stored returns the total size of the stored batches.
 func (s *partitionState) stored() int64 { return int64(s.bytesTotal - s.bytesRemoved) }
 
 const (

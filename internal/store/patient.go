@@ -12,12 +12,12 @@ import (
 	"github.com/leatlog/leat/internal/openfiles"
 )
 
-// spareFiles is how many open files the store has in reserve on a disk. A flush and two
-// compactions have no more than that open at a time beside the tables that are read.
+// spareFiles is the number of file descriptors that a store on the OS file system reserves. It
+// covers a flush and two compactions, not counting their input sstables.
 const spareFiles = 16
 
-// patientFS lies below failStopFS, which gives up with the first error, and lets only
-// those errors through that stay: see openfiles.Waiter.
+// retryFS retries transient errors; see openfiles.Waiter. It is layered under failStopFS, which
+// fails the store on the first error that it sees.
 type patientFS struct {
 	vfs.FS
 	files *openfiles.Waiter
@@ -41,17 +41,17 @@ func (p patientFS) written(name string, try func() (vfs.File, error)) (vfs.File,
 	return patientFile{f}, nil
 }
 
-// Create makes a file.
+// Create creates a file.
 func (p patientFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return p.written(name, func() (vfs.File, error) { return p.FS.Create(name, category) })
 }
 
-// ReuseForWrite makes a file of an old one.
+// ReuseForWrite recycles a file.
 func (p patientFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	first := true
 	return p.written(newname, func() (vfs.File, error) {
 		if !first {
-			// The file is renamed before it is opened.
+			// The failed attempt may already have renamed the file.
 			if _, err := p.FS.Stat(oldname); errors.Is(err, fs.ErrNotExist) {
 				return p.FS.OpenReadWrite(newname, category)
 			}
@@ -82,7 +82,7 @@ func (p patientFS) Lock(name string) (c io.Closer, err error) {
 	return c, err
 }
 
-// List lists a directory, which it opens for that.
+// List lists a directory, which needs a file descriptor.
 func (p patientFS) List(dir string) (names []string, err error) {
 	err = p.files.Do(dir, func() (err error) { names, err = p.FS.List(dir); return err })
 	return names, err
@@ -94,13 +94,13 @@ func (p patientFS) Stat(name string) (info vfs.FileInfo, err error) {
 	return info, err
 }
 
-// RemoveAll removes a directory, which it lists for that.
+// RemoveAll removes a directory, which needs a file descriptor.
 func (p patientFS) RemoveAll(name string) error {
 	return p.files.Do(name, func() error { return p.FS.RemoveAll(name) })
 }
 
-// GetDiskUsage tells how much room there is. Nothing depends on that: Pebble, for which
-// other errors would be failures of the disk, goes on with what it was told before.
+// GetDiskUsage returns the disk usage. It wraps every error in vfs.ErrUnsupported, so that Pebble
+// keeps its previous value instead of treating the error as a disk failure.
 func (p patientFS) GetDiskUsage(path string) (u vfs.DiskUsage, err error) {
 	err = interrupted(func() (err error) { u, err = p.FS.GetDiskUsage(path); return err })
 	if err != nil && !errors.Is(err, vfs.ErrUnsupported) {
@@ -109,16 +109,16 @@ func (p patientFS) GetDiskUsage(path string) (u vfs.DiskUsage, err error) {
 	return u, err
 }
 
-// Unwrap returns the file system below.
+// Unwrap returns the underlying file system.
 func (p patientFS) Unwrap() vfs.FS { return p.FS }
 
-// patientFile is a file that is written to, or synced, without regard to signals.
+// retryFile retries writes and fsyncs that are interrupted by a signal.
 type patientFile struct{ vfs.File }
 
 var _ vfs.File = patientFile{}
 
-// interruptions is how often in a row a signal may interrupt a call. Go's own sends some;
-// for a file system that says nothing else it is an error like others.
+// maxEINTRRetries limits consecutive retries after EINTR. The Go runtime's own signals cause some
+// interruptions; persistent EINTR is treated like any other error.
 const interruptions = 1000
 
 func interrupted(try func() error) error {
@@ -155,7 +155,7 @@ func (f patientFile) Sync() error { return interrupted(f.File.Sync) }
 // SyncData makes the data of the file durable.
 func (f patientFile) SyncData() error { return interrupted(f.File.SyncData) }
 
-// SyncTo begins to make a prefix durable.
+// SyncTo starts syncing a prefix of the file.
 func (f patientFile) SyncTo(length int64) (full bool, err error) {
 	err = interrupted(func() (err error) { full, err = f.File.SyncTo(length); return err })
 	return full, err

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 )
 
-// takesFile tells the operations for which a process needs one more open file.
+// needsDescriptor reports whether an operation needs a new file descriptor.
 func takesFile(op errorfs.Op) bool {
 	switch op.Kind {
 	case errorfs.OpCreate, errorfs.OpOpen, errorfs.OpOpenDir, errorfs.OpReuseForWrite, errorfs.OpList:
@@ -24,8 +24,8 @@ func takesFile(op errorfs.Op) bool {
 	return false
 }
 
-// TestFilesRunOut: every kind of file cannot be opened for a while, again and again. Writes
-// wait for it, and the store does not fail.
+// TestRetryFSDescriptorExhaustion repeatedly makes opening each kind of file fail for a while.
+// Writes must wait, and the store must not fail.
 func TestFilesRunOut(t *testing.T) {
 	for _, cause := range []error{syscall.EMFILE, syscall.ENFILE, syscall.EINTR} {
 		t.Run(cause.Error(), func(t *testing.T) {
@@ -68,8 +68,8 @@ func TestFilesRunOut(t *testing.T) {
 	}
 }
 
-// TestCloseWithoutFiles: Close does not wait for files as long as writes do. What was
-// acknowledged is there after it.
+// TestCloseDuringDescriptorExhaustion checks that Close waits less long for descriptors than writes
+// do, and that acknowledged data survives.
 func TestCloseWithoutFiles(t *testing.T) {
 	t.Parallel()
 	disk := faultdisk.NewMem()
@@ -113,7 +113,7 @@ func TestCloseWithoutFiles(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// renamingFS opens no file that it has renamed, at first.
+// renamingFS fails its first ReuseForWrite after renaming the file.
 type renamingFS struct {
 	vfs.FS
 	failed bool
@@ -130,7 +130,8 @@ func (r *renamingFS) ReuseForWrite(oldname, newname string, category vfs.DiskWri
 	return r.FS.ReuseForWrite(oldname, newname, category)
 }
 
-// TestReuseForWriteAgain: the operating system's ReuseForWrite renames the file first.
+// TestRetryFSReuseForWriteAfterRename covers the OS implementation of ReuseForWrite, which renames
+// the file before opening it.
 func TestReuseForWriteAgain(t *testing.T) {
 	t.Parallel()
 	s, err := Open(Options{Dir: "log", FS: &renamingFS{FS: NewMemFS()}})
@@ -148,7 +149,7 @@ func TestReuseForWriteAgain(t *testing.T) {
 	require.NotContains(t, names, "old")
 }
 
-// TestDiskUsageFails: a disk that does not tell how full it is is no broken disk.
+// TestDiskUsageFails checks that a failure to report disk usage does not fail the store.
 func TestDiskUsageFails(t *testing.T) {
 	t.Parallel()
 	var f faults

@@ -11,16 +11,16 @@ import (
 	"github.com/leatlog/leat/internal/openfiles"
 )
 
-// maxBlobReferences is how many blob files the tables of a key range may refer to
-// before a compaction writes their values anew. Each memtable makes one, so that
-// values are not rewritten below 16,000 memtables.
+// maxBlobReferences is the number of blob files that the sstables of a key range may reference
+// before a compaction rewrites their values. Each memtable produces one, so values are not
+// rewritten below 16,000 memtables.
 const maxBlobReferences = 16_000
 
-// blobGarbageRatio is the share of all values that must be unused before files
-// that are used in part are written anew.
+// blobGarbageRatio is the fraction of all values that must be garbage before partially used files
+// are rewritten.
 const blobGarbageRatio = 0.5
 
-// pebbleOptions are the settings that the design measured.
+// pebbleOptions returns Pebble's options, whose values were chosen by measurement.
 func (s *Store) pebbleOptions() *pebble.Options {
 	o := &pebble.Options{
 		FS:                          tableBufferFS{logStepFS{markerFS{s.wal}, s.volume}},
@@ -29,7 +29,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		MemTableStopWritesThreshold: 4,
 		MaxOpenFiles:                openfiles.Tables(),
 		FlushSplitBytes:             128 << 20,
-		// Space that retention freed comes back without waiting for a flush.
+		// Free the space of range deletions from retention without waiting for a regular flush.
 		FlushDelayDeleteRange:      5 * time.Second,
 		CompactionConcurrencyRange: func() (int, int) { return 1, 2 },
 		L0CompactionThreshold:      2,
@@ -50,23 +50,23 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		}
 	}
 	o.Experimental.SpanPolicyFunc = s.tableSpan
-	// Batches arrive compressed, or are meant not to be.
+	// Batches are either already compressed or intentionally uncompressed.
 	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	o.EventListener = s.events()
 	s.wal.listen(o.EventListener)
 	return o
 }
 
-// events are the background happenings that matter to the store.
+// events returns the listener for Pebble's background events.
 func (s *Store) events() *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError: s.backgroundError,
-		DataCorruption:  s.fileDamaged, // the read that met it returns the error
+		DataCorruption:  s.fileDamaged, // the affected read also returns the error
 	}
 }
 
-// pebbleLogger hands Pebble's messages to the store's logger. Its Fatalf is
-// where Pebble would end the process: it fails the store instead.
+// pebbleLogger forwards Pebble's messages to the store's logger. Fatalf fails the store instead of
+// exiting the process.
 type pebbleLogger struct{ s *Store }
 
 var _ pebble.Logger = pebbleLogger{}

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Peek is what can be told of a partition without opening it.
+// Peek is the partition state that is available without opening the partition.
 type Peek struct {
 	LogStart      base.Offset
 	HighWatermark base.Offset
@@ -18,24 +18,23 @@ type Peek struct {
 	Bytes         int64 // as Partition.SizeBytes
 	Records       int64 // as Partition.Records
 	MaxTimestamp  int64 // as Partition.MaxTimestamp
-	// OldestTimestamp is the highest timestamp of the first batch, in ms: nothing expires
-	// before it does. It is -1 when there is no batch.
+	// OldestTimestamp is the maximum timestamp (ms) of the first batch, or -1 if there is no batch.
+	// No batch expires before the first.
 	OldestTimestamp int64
 	// StartEpoch is as Partition.EpochAt(LogStart).
 	StartEpoch base.LeaderEpoch
 }
 
-// Peek calls fn for each of ids in turn; err is that of the one partition, such as
-// a *CorruptBatchError. It costs a read of the state and two
-// seeks in the index for each, and nothing stays in memory: opening a partition
-// also reads its idempotence state. One that is open answers for itself, so that
-// the high watermark is always that of what is durable.
+// Peek calls fn for each of ids in turn, passing any error for that partition, such as a
+// *CorruptBatchError. Each partition costs one state read and two index seeks. Unlike opening a
+// partition, Peek does not load producer state or keep anything in memory. For an open partition it
+// uses the in-memory state, so the high watermark covers only durable data.
 func (s *Store) Peek(ids []base.PartitionID, fn func(i int, p Peek, err error)) (err error) {
 	if err := s.beginRead(); err != nil {
 		return err
 	}
 	defer s.endRead()
-	defer s.caught("looking at partitions", &err)
+	defer s.caught("inspecting partitions", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{
 		LowerBound: entryKey(kindIndex, 0, 0),
 		UpperBound: []byte{kindIndex + 1},
@@ -100,8 +99,8 @@ func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
 		}
 	}
 
-	// What was read may be of a commit that is not durable yet, but only if the
-	// partition is open: it was opened before it was appended to.
+	// The values read may come from a commit that is not yet durable, but only if the partition is
+	// open, because it must be opened before an append.
 	s.mu.Lock()
 	p := s.partitions[id]
 	s.mu.Unlock()
@@ -129,8 +128,8 @@ func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
 	}, nil
 }
 
-// peekTimes returns the highest timestamps of a partition's first batch and of all, -1 for
-// none.
+// peekTimes returns the maximum timestamps of a partition's first batch and of all its batches, or
+// -1 for none.
 func (s *Store) peekTimes(id base.PartitionID, st *partitionState) (oldest, latest int64, err error) {
 	t, err := s.newTimeScan(id, st.logStart, st.next)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// TestPeekSeesWhatOpeningSees looks at partitions of all kinds before and after
-// they are opened.
+// TestPeekMatchesOpenPartition peeks at partitions in various states before and after they are
+// opened.
 func TestPeekSeesWhatOpeningSees(t *testing.T) {
 	fs := NewMemFS()
 	s, err := Open(Options{Dir: "log", FS: fs})
@@ -23,7 +23,7 @@ func TestPeekSeesWhatOpeningSees(t *testing.T) {
 	}
 	for id := base.PartitionID(1); id <= 6; id++ {
 		oldest[id] = -1
-		if id == 2 || id == 5 { // empty, between others
+		if id == 2 || id == 5 { // empty, between nonempty partitions
 			continue
 		}
 		for i := range 8 {
@@ -31,9 +31,9 @@ func TestPeekSeesWhatOpeningSees(t *testing.T) {
 		}
 		oldest[id] = int64(id)
 	}
-	require.NoError(t, part(3).TrimTo(5)) // into a batch
+	require.NoError(t, part(3).TrimTo(5)) // within a batch
 	oldest[3] = 203
-	require.NoError(t, part(4).TrimTo(16)) // all
+	require.NoError(t, part(4).TrimTo(16)) // everything
 	oldest[4] = -1
 	require.NoError(t, s.Close())
 
@@ -48,7 +48,7 @@ func TestPeekSeesWhatOpeningSees(t *testing.T) {
 		return peeks
 	}
 	closed := look()
-	require.Empty(t, s.partitions, "a look opened partitions")
+	require.Empty(t, s.partitions, "Peek opened partitions")
 	for i, id := range ids {
 		p := part(id)
 		epoch, err := p.EpochAt(p.LogStart())
@@ -61,8 +61,7 @@ func TestPeekSeesWhatOpeningSees(t *testing.T) {
 	require.Equal(t, closed, look())
 }
 
-// TestPeekOfAnOpenPartitionIsBoundByWhatIsDurable looks while a batch is written
-// but not fsynced.
+// TestPeekExcludesUnsyncedData peeks while a batch is written but not fsynced.
 func TestPeekOfAnOpenPartitionIsBoundByWhatIsDurable(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p, err := s.Partition(1)
@@ -81,7 +80,7 @@ func TestPeekOfAnOpenPartitionIsBoundByWhatIsDurable(t *testing.T) {
 	require.True(t, looked)
 }
 
-// TestPeekTellsOfTheOneThatIsDamaged damages one partition of three.
+// TestPeekReportsCorruptPartition corrupts one of three partitions.
 func TestPeekTellsOfTheOneThatIsDamaged(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	for id := base.PartitionID(1); id <= 3; id++ {

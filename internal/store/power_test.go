@@ -15,9 +15,9 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// unorderedFS is a disk that calls crash before each sync of a directory, with a copy for
-// each of some power losses at that moment. Of the names that were added to and removed
-// from a directory since its last sync, a power loss takes and leaves any.
+// unorderedFS calls crash before each directory sync, with clones for several possible power losses
+// at that moment. A power loss may keep any subset of the entries added to or removed from a
+// directory since its last sync.
 type unorderedFS struct {
 	*faultdisk.Mem
 	crash func(*faultdisk.Mem)
@@ -69,13 +69,13 @@ func (d *unorderedDir) Sync() error {
 	return d.File.Sync()
 }
 
-// quiet is a logger of Pebble.
+// quiet is a Pebble logger that discards info messages.
 type quiet struct{ pebble.Logger }
 
 func (quiet) Infof(string, ...any) {}
 
-// TestPowerLossAtDirectorySyncs ends Open, Close and Checkpoint at each sync of a directory.
-// What is left opens, with all that was there.
+// TestPowerLossAtDirectorySyncs interrupts Open, Close and Checkpoint at each directory sync. The
+// result must open with all earlier data.
 func TestPowerLossAtDirectorySyncs(t *testing.T) {
 	testenv.Sequential(t)
 	disk := faultdisk.NewMem()
@@ -85,7 +85,7 @@ func TestPowerLossAtDirectorySyncs(t *testing.T) {
 	check := func(t *testing.T, fs FS, dir string) {
 		s, err := Open(Options{Dir: dir, FS: fs})
 		if err != nil {
-			names, _ := fs.List(dir) // only to tell
+			names, _ := fs.List(dir) // only for the failure message
 			require.NoError(t, err, "%v", names)
 		}
 		a.require(t, s)

@@ -13,38 +13,36 @@ import (
 )
 
 const (
-	// sequenceWindow is how many batches of a producer are remembered; a retry
-	// of one of them gets its first offset again (KIP-98).
+	// sequenceWindow is the number of batches tracked per producer. A retry of one of them gets the
+	// original offset (KIP-98).
 	sequenceWindow = 5
-	// maxProducersPerPartition bounds the idempotence state; beyond it the
-	// producer that has been silent for longest is forgotten. Those with an open
-	// transaction do not count: there are as many as their coordinator allows.
+	// maxProducersPerPartition bounds the producer state; beyond it, the longest-idle producer is
+	// evicted. Producers with an open transaction do not count; their coordinator limits them.
 	maxProducersPerPartition = 10_000
-	// producerSnapshotEvery is after how many batches of a partition the state
-	// is written down, so that opening replays no more index entries than that.
+	// producerSnapshotEvery is the number of batches between producer snapshots. It bounds the
+	// index entries replayed when a partition is opened.
 	producerSnapshotEvery = 4096
 )
 
-// producedBatch is one batch of the window.
+// producedBatch is one batch in the sequence window.
 type producedBatch struct {
 	firstSequence int32
 	lastSequence  int32
 	baseOffset    base.Offset
 }
 
-// producerEntry is what a partition remembers of one producer.
+// producerEntry is a partition's state for one producer.
 //
-// Invariants: 0 <= count <= sequenceWindow; the batches [0, count) are in append
-// order, the newest last. count is 0 only while a marker, or offsets of a group, are
-// all that came in the epoch.
+// Invariants: 0 <= count <= sequenceWindow; the batches [0, count) are in append order, the newest
+// last. count is 0 only if the epoch has had nothing but markers or transactional offset commits.
 type producerEntry struct {
 	epoch         int16
 	count         int8
 	batches       [sequenceWindow]producedBatch
-	lastTimestamp int64 // when the newest batch came, ms
+	lastTimestamp int64 // append time of the latest batch, ms
 }
 
-// lastSequence returns that of the newest batch, or recordbatch.NoSequence.
+// lastSequence returns the last sequence of the latest batch, or recordbatch.NoSequence.
 func (e *producerEntry) lastSequence() int32 {
 	if e.count == 0 {
 		return recordbatch.NoSequence
@@ -52,7 +50,7 @@ func (e *producerEntry) lastSequence() int32 {
 	return e.batches[e.count-1].lastSequence
 }
 
-// nextSequence returns what the producer's next batch begins with.
+// nextSequence returns the expected base sequence of the producer's next batch.
 func (e *producerEntry) nextSequence() int32 {
 	if e.count == 0 {
 		return 0
@@ -80,12 +78,12 @@ func sequenceAfter(s int32, n int32) int32 {
 	return int32((int64(s) + int64(n)) & math.MaxInt32)
 }
 
-// check tells whether a batch may be appended. A retry that is remembered
-// returns its entry of the window.
+// check validates a batch's epoch and sequence. For a duplicate, it returns the original batch from
+// the sequence window.
 func (t *producerTable) check(p base.PartitionID, id int64, epoch int16, firstSequence, records int32) (retry *producedBatch, err error) {
 	e := t.entries[id]
 	if e == nil {
-		return nil, nil // Kafka's rule: an unknown producer may begin anywhere
+		return nil, nil // as in Kafka, an unknown producer may start at any sequence
 	}
 	fail := func(rule error, expectedNext int32) error {
 		return &SequenceError{Partition: p, ProducerID: id, Epoch: epoch, Sequence: firstSequence,
@@ -113,14 +111,14 @@ func (t *producerTable) check(p base.PartitionID, id int64, epoch int16, firstSe
 	return nil, nil
 }
 
-// record remembers an appended batch.
+// record adds an appended batch to the sequence window.
 func (t *producerTable) record(id int64, epoch int16, firstSequence, records int32, at base.Offset, timestamp int64) {
 	e := t.entry(id, epoch)
 	e.lastTimestamp = timestamp
 	e.push(producedBatch{firstSequence: firstSequence, lastSequence: sequenceAfter(firstSequence, records-1), baseOffset: at})
 }
 
-// entry returns that of a producer in an epoch.
+// entry returns the producer's entry for an epoch, creating or resetting it as needed.
 func (t *producerTable) entry(id int64, epoch int16) *producerEntry {
 	e := t.entries[id]
 	if e == nil {
@@ -137,16 +135,15 @@ func (t *producerTable) entry(id int64, epoch int16) *producerEntry {
 	return e
 }
 
-// makeRoom lets one more producer without an open transaction be remembered.
+// evictIfFull frees capacity for one more producer without an open transaction.
 func (t *producerTable) makeRoom() {
 	if len(t.entries)-len(t.txns.open) >= maxProducersPerPartition {
 		t.forgetSilent()
 	}
 }
 
-// forgetSilent drops the producer whose newest batch is the oldest of all, the
-// smallest id among equals, so that every replica drops the same. One with an open
-// transaction stays.
+// evictOldest removes the longest-idle producer that has no open transaction. Ties go to the
+// smallest ID, so that all replicas evict the same producer.
 func (t *producerTable) forgetSilent() {
 	victim := int64(-1)
 	for id, e := range t.entries {
@@ -166,8 +163,8 @@ func (t *producerTable) forget(id int64) {
 	t.txns.forget(id)
 }
 
-// expire drops what was silent since before the given time
-// (producer.id.expiration.ms) and has no open transaction.
+// expire removes producers that were last active before the given time (producer.id.expiration.ms)
+// and have no open transaction.
 func (t *producerTable) expire(before int64) {
 	for id, e := range t.entries {
 		if e.lastTimestamp < before && !t.txns.isOpen(id) {
@@ -176,7 +173,7 @@ func (t *producerTable) expire(before int64) {
 	}
 }
 
-// enter remembers an appended batch, by its index entry.
+// trackBatch updates the producer state from the index entry of an appended batch.
 func (t *producerTable) enter(at base.Offset, e *indexEntry, now int64) {
 	if e.producerID < 0 {
 		return
@@ -190,14 +187,13 @@ func (t *producerTable) enter(at base.Offset, e *indexEntry, now int64) {
 	}
 }
 
-// replicatedProducerExpiration is for how long a replicated partition remembers a
-// silent producer. It is not a setting: replicas that differed in it would differ
-// in what they take for a retry.
+// replicatedProducerExpiration is how long a replicated partition keeps an idle producer's state.
+// It is not configurable, because replicas with different values would disagree about duplicates.
 const replicatedProducerExpiration = 24 * time.Hour
 
-// forgetExpired forgets a producer that was silent for
-// replicatedProducerExpiration when a command says that it is now, in ms, and has no open
-// transaction. Every replica does so at the same commands, whenever expire came by last.
+// forgetExpired removes a producer that has no open transaction and has been idle for
+// replicatedProducerExpiration at the command time now (ms). All replicas do this at the same
+// commands, regardless of when expire last ran.
 func (t *producerTable) forgetExpired(id, now int64) {
 	if e := t.entries[id]; e != nil && e.lastTimestamp < now-replicatedProducerExpiration.Milliseconds() && !t.txns.isOpen(id) {
 		t.forget(id)
@@ -206,14 +202,13 @@ func (t *producerTable) forgetExpired(id, now int64) {
 
 const (
 	producersVersion = 1
-	// producersVersionTransactions is that of a table with transactions.
+	// producersVersionTransactions is the version of a snapshot that includes transaction state.
 	producersVersionTransactions = 2
 )
 
 var errProducerSnapshot = errors.New("producer snapshot cannot be decoded")
 
-// encode writes the table as it was when the partition ended at next; equal
-// tables give equal bytes.
+// encode returns a snapshot of the table at end offset next. The encoding is deterministic.
 func (t *producerTable) encode(next base.Offset) []byte {
 	b := make([]byte, 0, 16+len(t.entries)*48)
 	version := byte(producersVersion)
@@ -244,8 +239,7 @@ func (t *producerTable) encode(next base.Offset) []byte {
 	return b
 }
 
-// decode replaces the table; it returns the offset that the snapshot covers,
-// exclusively.
+// decode replaces the table with a snapshot and returns the snapshot's exclusive end offset.
 func (t *producerTable) decode(b []byte) (base.Offset, error) {
 	if len(b) == 0 || (b[0] != producersVersion && b[0] != producersVersionTransactions) {
 		return 0, errProducerSnapshot
@@ -254,7 +248,7 @@ func (t *producerTable) decode(b []byte) (base.Offset, error) {
 	d := varintDecoder{b: b[1:]}
 	next := base.Offset(d.uvarint(math.MaxInt64))
 	most := uint64(maxProducersPerPartition)
-	if withTransactions { // open ones are not bounded here
+	if withTransactions { // producers with open transactions are exempt from the limit
 		most = uint64(len(d.b))
 	}
 	n := d.uvarint(most)

@@ -11,11 +11,10 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// Fetch is the result of a Read. It may be used again; the bytes of an earlier
-// Read stay valid.
+// Fetch is the result of a Read. It may be reused; batches from an earlier Read stay valid.
 type Fetch struct {
-	// Batches are whole batches in offset order. The first may begin below the
-	// offset that was asked for. They must not be written to.
+	// Batches are complete batches in offset order. The first may begin below the requested offset.
+	// They must not be modified.
 	Batches [][]byte
 	// Bytes is the sum of their lengths.
 	Bytes int
@@ -25,29 +24,28 @@ type Fetch struct {
 	// LastStable is the last stable offset, also as of the read.
 	LastStable base.Offset
 
-	// Committed says to read up to the last stable offset only, and to tell of the aborted
-	// transactions that the batches are of, or may be. Read sets Aborted anew.
+	// Committed selects read_committed: Read stops at the last stable offset, and replaces Aborted
+	// with the aborted transactions that the batches may belong to.
 	Committed bool
 	Aborted   []AbortedTransaction
 
-	// Alloc gives memory of n bytes for batches that are read from disk. What is in it
-	// does not matter. Nil is fresh memory; a caller that is done with the batches at some
-	// point may have it used again.
+	// Alloc returns n bytes, with arbitrary contents, for batches read from disk. If it is nil,
+	// Read allocates from the heap. It lets a caller reuse memory once it is done with the batches.
 	Alloc func(n int) []byte
 
-	end base.Offset // what is read lies below
-	gen generation  // as of the tail's batches
+	end base.Offset // exclusive upper bound of the read
+	gen generation  // when the batches were taken from the tail cache
 
 	// sorted is sortedFrom by producer and marker, for IsAborted. It is stale unless sortedFrom is Aborted.
 	sorted, sortedFrom []AbortedTransaction
 }
 
-// forget drops what was read.
+// forget discards the results of a read.
 func (f *Fetch) forget() {
 	f.Batches, f.Bytes, f.Aborted, f.sortedFrom = f.Batches[:0], 0, f.Aborted[:0], nil
 }
 
-// alloc returns memory of n bytes with any content.
+// alloc returns n bytes with arbitrary contents.
 func (f *Fetch) alloc(n int) []byte {
 	if f.Alloc != nil {
 		return f.Alloc(n)
@@ -55,16 +53,16 @@ func (f *Fetch) alloc(n int) []byte {
 	return make([]byte, n)
 }
 
-// keep copies a batch that was read from disk. arena is what small ones share.
+// keep copies a batch that was read from disk. Small batches share arena.
 func (f *Fetch) keep(v []byte, arena *[]byte) []byte {
 	switch {
 	case len(v) >= cloneBytes && f.Alloc == nil:
-		return bytes.Clone(v) // not zeroed before
+		return bytes.Clone(v) // avoids zeroing
 	case len(v) >= cloneBytes:
 		b := f.Alloc(len(v))
 		return b[:copy(b, v):len(v)]
 	case cap(*arena)-len(*arena) < len(v):
-		// Many partitions of which each has one small batch should not take much.
+		// Grow gradually, so that many partitions with one small batch each use little memory.
 		*arena = f.alloc(min(arenaBytes, max(len(v), 4*cap(*arena))))[:0]
 	}
 	n := len(*arena)
@@ -72,15 +70,15 @@ func (f *Fetch) keep(v []byte, arena *[]byte) []byte {
 	return (*arena)[n:len(*arena):len(*arena)]
 }
 
-// Read finds the batches from the one that holds offset from on, up to the high
-// watermark and to about maxBytes; at least one batch if there is one. At the
-// high watermark, or from the last stable offset on if only what is committed is
-// wanted, it returns no batch and no error. Outside of [LogStart,
-// HighWatermark] it returns an *OffsetOutOfRangeError, for a damaged batch a
-// *CorruptBatchError, beside the batches before it.
+// Read returns batches in f, starting with the batch that contains from, up to the high watermark
+// and about maxBytes. It returns at least one batch if any is available. At the high watermark, or
+// at or above the last stable offset if f.Committed is set, it returns no batches and no error.
 //
-// Recent batches come from memory and are shared with other readers; older ones
-// are read from disk into fresh memory, or that of f.Alloc.
+// If from is outside [LogStart, HighWatermark], it returns an *OffsetOutOfRangeError. For a corrupt
+// batch it returns a *CorruptBatchError along with the preceding batches.
+//
+// Recent batches come from the tail cache and are shared with other readers. Older batches are read
+// from disk into new memory, or memory from f.Alloc.
 func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 	f.forget()
 	if err := p.store.beginRead(); err != nil {
@@ -105,7 +103,7 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 	found, err := p.readTail(f, from, maxBytes)
 	if found && f.Committed && int64(from) < p.abortedTo.Load() {
 		if found, err = p.tailAborted(f, from); err == nil && found && from < p.LogStart() {
-			f.LogStart = p.LogStart() // a trim may have removed what is missing here
+			f.LogStart = p.LogStart() // a trim may have removed aborted transaction entries
 			f.forget()
 			return p.outOfRange(from)
 		}
@@ -120,8 +118,8 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 	if err := p.readDisk(f, from, maxBytes); err != nil {
 		return err
 	}
-	// A trim that came between may have removed what was asked for: the log
-	// start moves before the data goes, so this look is decisive.
+	// A concurrent trim may have removed the requested data. The log start offset advances before
+	// data is removed, so this check is sufficient.
 	if f.LogStart = p.LogStart(); from < f.LogStart {
 		f.forget()
 		return p.outOfRange(from)
@@ -142,13 +140,13 @@ func (p *Partition) isDropped() bool {
 	return p.dropped
 }
 
-// readTail takes what is in memory; found is false when the offset is older.
+// readTail reads from the tail cache. found is false if from is older than the cache.
 func (p *Partition) readTail(f *Fetch, from base.Offset, maxBytes int) (found bool, err error) {
 	proposed, err := p.takeTail(f, from, maxBytes)
 	if err != nil || len(proposed) == 0 {
 		return len(f.Batches) > 0, err
 	}
-	// Copied without the lock. Who reads the same meanwhile makes a copy of its own.
+	// Copy without the lock. Concurrent readers of the same batches each create their own copy.
 	for i, b := range proposed {
 		proposed[i] = b.stamped()
 		f.Batches[len(f.Batches)-len(proposed)+i] = proposed[i].bytes
@@ -161,8 +159,7 @@ func (p *Partition) readTail(f *Fetch, from base.Offset, maxBytes int) (found bo
 	return true, nil
 }
 
-// takeTail takes what is in memory and returns the batches at the end of it that are to
-// be stamped before anybody gets them.
+// takeTail adds cached batches to f and returns the suffix of them that must be stamped before use.
 func (p *Partition) takeTail(f *Fetch, from base.Offset, maxBytes int) (proposed []tailBatch, err error) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
@@ -171,11 +168,11 @@ func (p *Partition) takeTail(f *Fetch, from base.Offset, maxBytes int) (proposed
 	}
 	f.gen = p.generationLocked()
 	for _, b := range p.tail.find(from) {
-		// A batch is pushed before the high watermark moves past it.
+		// A batch enters the cache before the high watermark passes it.
 		if b.base >= f.end || (f.Bytes > 0 && f.Bytes+len(b.bytes) > maxBytes) {
 			break
 		}
-		b.memory.Share() // while the tail holds it, which p.mu keeps it doing
+		b.memory.Share() // p.mu keeps the cache's reference alive
 		if b.proposed || len(proposed) > 0 {
 			proposed = append(proposed, b)
 		}
@@ -186,13 +183,13 @@ func (p *Partition) takeTail(f *Fetch, from base.Offset, maxBytes int) (proposed
 }
 
 const (
-	// cloneBytes is from where on a batch read from disk gets memory of its own,
-	// which need not be zeroed first; smaller ones share pieces of arenaBytes.
+	// cloneBytes is the size from which a batch read from disk gets its own allocation, which needs
+	// no zeroing. Smaller batches share arenas of up to arenaBytes.
 	cloneBytes = 16 << 10
 	arenaBytes = 64 << 10
 )
 
-// readDisk reads from Pebble and checks every batch.
+// readDisk reads batches from Pebble and verifies them.
 func (p *Partition) readDisk(f *Fetch, from base.Offset, maxBytes int) (err error) {
 	if p.sh != nil {
 		return p.readReplicated(f, from, maxBytes)
@@ -206,10 +203,10 @@ func (p *Partition) readDisk(f *Fetch, from base.Offset, maxBytes int) (err erro
 	return errors.Join(err, p.diskAborted(f, it.Iterator, from))
 }
 
-// readBatches reads the batches that an iterator shows and checks each.
+// readBatches reads batches from an iterator and verifies them.
 func (p *Partition) readBatches(f *Fetch, it *dataIter, from base.Offset, maxBytes int) error {
 
-	// A consumer that goes on where it stopped asks for a base offset.
+	// A sequential consumer usually requests a base offset.
 	key := entryKey(kindData, p.id, from)
 	ok := it.SeekGE(key)
 	if !ok || entryOffset(it.Key()) != from {
@@ -243,8 +240,8 @@ func (p *Partition) readBatches(f *Fetch, it *dataIter, from base.Offset, maxByt
 	return it.Error()
 }
 
-// verified returns the header of a batch that was read, or tried to, from under a data key,
-// once its checksum and its offset were found right.
+// verified checks the result of reading a data key, including the batch's checksum and base offset,
+// and returns the batch header.
 func (p *Partition) verified(key, v []byte, err error) (h recordbatch.Header, _ error) {
 	at := entryOffset(key)
 	if err == nil {
@@ -254,14 +251,14 @@ func (p *Partition) verified(key, v []byte, err error) (h recordbatch.Header, _ 
 		return h, p.readError(at, err)
 	}
 	if h.BaseOffset != at {
-		return h, &CorruptBatchError{p.id, at, fmt.Errorf("the batch says base offset %d", h.BaseOffset)}
+		return h, &CorruptBatchError{p.id, at, fmt.Errorf("batch header has base offset %d", h.BaseOffset)}
 	}
 	return h, nil
 }
 
-// readError makes an error about one batch. Damage that Pebble's own checksums
-// found is told like damage that ours found, and so is a batch of a kind that
-// none was when it was stored.
+// readError wraps an error from reading one batch. It returns a *CorruptBatchError for a checksum
+// failure in Pebble or in the batch, and for an unsupported magic or codec, which no batch had when
+// it was stored.
 func (p *Partition) readError(at base.Offset, err error) error { return readError(at, err, p.id) }
 
 func readError(at base.Offset, err error, id base.PartitionID) error {
@@ -272,7 +269,7 @@ func readError(at base.Offset, err error, id base.PartitionID) error {
 	return fmt.Errorf("reading the batch at offset %d: %w", at, err)
 }
 
-// caught, deferred, makes an error of a panic of Pebble, and notes damage.
+// recoverPanic, when deferred, converts a Pebble panic to an error and records any corruption.
 func (p *Partition) caught(err *error) {
 	if r := recover(); r != nil {
 		*err = errors.Join(*err, fmt.Errorf("reading from %s: %w: %v", p.store.opts.Dir, ErrCorrupt, r))

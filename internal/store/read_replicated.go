@@ -12,20 +12,19 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// batchJoin goes over the batches of a replicated partition in the order of their
-// offsets: over the index, which says where each one's data is. Data that no index
-// entry points to is passed over: of entries that are not applied yet, that were
-// refused, or that are trimmed and wait to be removed.
+// batchJoin iterates over the batches of a replicated partition in offset order, by joining index
+// entries with their data. It skips data without an index entry: entries that are unapplied,
+// rejected, or trimmed and awaiting removal.
 type batchJoin struct {
 	p     *Partition
 	index *pebble.Iterator
 	data  *dataIter
-	at    base.Offset // of the batch it stands at
+	at    base.Offset // base offset of the current batch
 	entry indexEntry
 	key   [entryKeyLen]byte
 	ok    bool
 	err   error
-	found bool // data stands at a batch
+	found bool // data is positioned at a batch
 }
 
 // join opens a batchJoin over the batches with base offsets in [0, hi). It must
@@ -37,7 +36,7 @@ func (p *Partition) join(r pebble.Reader, hi base.Offset) (*batchJoin, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A clone sees what the other sees, whatever is removed in between.
+	// A clone has the same view, regardless of concurrent removals.
 	index, err := data.Clone(pebble.CloneOptions{IterOptions: p.bounds(kindIndex, 0, hi)})
 	if err != nil {
 		return nil, errors.Join(err, data.Close())
@@ -45,9 +44,9 @@ func (p *Partition) join(r pebble.Reader, hi base.Offset) (*batchJoin, error) {
 	return &batchJoin{p: p, index: index, data: data}, nil
 }
 
-// seek goes to the batch that holds an offset, or the first behind it.
+// seek moves to the batch that contains an offset, or else the next batch.
 func (j *batchJoin) seek(from base.Offset) bool {
-	// The first that begins at from or before; it may end before, too.
+	// Start at the last batch that begins at or before from. It may also end before from.
 	j.ok = j.index.SeekLT(entryKey(kindIndex, j.p.id, from+1)) || j.index.First()
 	for j.load() && j.entry.lastOffset(j.at) < from {
 		j.ok = j.index.Next()
@@ -55,7 +54,7 @@ func (j *batchJoin) seek(from base.Offset) bool {
 	return j.ok
 }
 
-// next goes on to the next batch.
+// next moves to the next batch.
 func (j *batchJoin) next() bool {
 	j.ok = j.index.Next()
 	return j.load()
@@ -81,8 +80,8 @@ func (j *batchJoin) load() bool {
 	return j.ok
 }
 
-// bytes returns the data of the batch, as it was proposed, with its checksum
-// checked. It is valid until the join moves.
+// bytes returns the verified data of the current batch, as proposed. The data is valid until the
+// join moves.
 func (j *batchJoin) bytes() ([]byte, recordbatch.Header, error) {
 	if err := j.find(); err != nil {
 		return nil, recordbatch.Header{}, err
@@ -92,10 +91,10 @@ func (j *batchJoin) bytes() ([]byte, recordbatch.Header, error) {
 	return v, h, err
 }
 
-// find moves data to the batch.
+// find positions the data iterator at the current batch.
 func (j *batchJoin) find() error {
 	putEntryKey(j.key[:], kindData, j.p.id, base.Offset(j.entry.position))
-	// Most often nothing lies between two batches.
+	// Usually the next data key is the next batch.
 	j.found = j.found && j.data.Next() && bytes.Equal(j.data.Key(), j.key[:])
 	if !j.found {
 		j.found = j.data.SeekGE(j.key[:]) && bytes.Equal(j.data.Key(), j.key[:])
@@ -104,13 +103,13 @@ func (j *batchJoin) find() error {
 		if err := j.data.Error(); err != nil {
 			return j.p.readError(j.at, err)
 		}
-		return &CorruptBatchError{j.p.id, j.at, fmt.Errorf("its data at position %d is missing", j.entry.position)}
+		return &CorruptBatchError{j.p.id, j.at, fmt.Errorf("batch data at position %d is missing", j.entry.position)}
 	}
 	return nil
 }
 
-// verified returns the header of the data that was read, or tried to, once it was found to
-// be what the index entry is of.
+// verified checks the result of reading the current batch against its checksum and index entry, and
+// returns the batch header.
 func (j *batchJoin) verified(v []byte, err error) (h recordbatch.Header, _ error) {
 	if err == nil {
 		h, err = recordbatch.Verify(v)
@@ -120,15 +119,15 @@ func (j *batchJoin) verified(v []byte, err error) (h recordbatch.Header, _ error
 	}
 	if int(j.entry.size) != len(v) || j.entry.lastOffsetDelta != h.LastOffsetDelta {
 		return h, &CorruptBatchError{j.p.id, j.at,
-			fmt.Errorf("its data has %d bytes and last offset delta %d, the index entry says %d and %d",
+			fmt.Errorf("batch data has %d bytes and last offset delta %d, but its index entry has %d and %d",
 				len(v), h.LastOffsetDelta, j.entry.size, j.entry.lastOffsetDelta)}
 	}
 	h.BaseOffset, h.LeaderEpoch = j.at, j.entry.epoch
 	return h, nil
 }
 
-// stamp gives a copy of a batch's data what the index entry says; neither is a
-// part of the checksum.
+// stamp sets the base offset and leader epoch from the index entry in a copy of the batch. The
+// checksum covers neither.
 func (j *batchJoin) stamp(b []byte) {
 	recordbatch.SetBaseOffset(b, j.at)
 	recordbatch.SetLeaderEpoch(b, j.entry.epoch)
@@ -136,14 +135,13 @@ func (j *batchJoin) stamp(b []byte) {
 
 func (j *batchJoin) close() error { return errors.Join(j.data.Close(), j.index.Close()) }
 
-// indexError makes an error about the index entry of one batch.
+// indexError wraps an error in a batch's index entry.
 func (p *Partition) indexError(at base.Offset, err error) error {
 	return &CorruptBatchError{p.id, at, err}
 }
 
-// steady sets the error to ErrShardImporting if the partition is being replaced,
-// and what it returns does if it was meanwhile: what was read is nothing to go by
-// then.
+// guardImport sets *err to ErrShardImporting if a Raft snapshot is replacing the partition. The
+// returned function does the same if an import has begun since, which invalidates the data read.
 func (p *Partition) steady(err *error) func() {
 	if p.sh == nil {
 		return func() {}
@@ -174,7 +172,7 @@ func (p *Partition) readReplicated(f *Fetch, from base.Offset, maxBytes int) (er
 	return errors.Join(err, p.diskAborted(f, j.index, from))
 }
 
-// read is readBatches of a replicated partition.
+// read is readBatches for a replicated partition.
 func (j *batchJoin) read(f *Fetch, from base.Offset, maxBytes int) error {
 	var arena []byte
 	for ok := j.seek(from); ok; ok = j.next() {
@@ -225,9 +223,8 @@ func (p *Partition) scanReplicated(lo, hi base.Offset, fn func(b storedBatch) (b
 	return j.err
 }
 
-// unloggedEnd returns the offset below which no batch is an entry of the Raft log
-// any more: what may be rewritten. It is above all offsets in a partition that is
-// not replicated.
+// unloggedEnd returns the offset below which batches are no longer in the Raft log and may be
+// rewritten. For a standalone partition it is the maximum offset.
 func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 	if p.sh == nil {
 		return 1<<63 - 1, nil
@@ -247,10 +244,10 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 	var bad error
 	lo := p.LogStart()
 	key := entryKey(kindIndex, p.id, 0)
-	// Positions grow with offsets.
+	// Positions increase with offsets.
 	i := sort.Search(int(hw-lo), func(i int) bool {
 		putEntryKey(key, kindIndex, p.id, lo+base.Offset(i))
-		// The batch that holds the offset, or the first behind it.
+		// Seek to the first batch that begins at or after the offset.
 		if bad != nil || !it.SeekGE(key) {
 			return true
 		}
@@ -263,7 +260,7 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 		return 0, err
 	}
 	if i == 0 {
-		// The log may start inside of a batch, which is found from before.
+		// The log may start within a batch, whose key precedes the log start offset.
 		putEntryKey(key, kindIndex, p.id, lo)
 		if it.SeekLT(key) {
 			if err := p.decodeIndex(it, &e); err != nil {

@@ -14,28 +14,27 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// reclaimGapBytes is up to what size the live part of a partition is taken along
-// when what was removed before it and behind it is compacted in one go: its
-// values stay where they are, only its keys are written again.
+// reclaimGapBytes is the largest live part of a partition that Reclaim includes in order to compact
+// the garbage before and after it in one pass. Only the live keys are rewritten, not their values.
 const reclaimGapBytes = 64 << 20
 
-// garbage notes what was removed and may still take space on disk.
+// garbage tracks removed data that may still occupy disk space.
 //
-// The database frees a file of values once no table refers to it, and the tables
-// are so small, for they hold keys only, that its own compactions may not come to
-// them for as long as the Log is small or idle. Reclaim sees to it.
+// Pebble frees a blob file once no sstable references it. The sstables hold only keys and are so
+// small that Pebble may never compact them while the Log is small or idle, so Reclaim compacts them
+// explicitly.
 type garbage struct {
 	// emptied is called when a partition has lost all its batches.
 	emptied func()
-	// searched and swept belong to ReclaimPromptly: it has searched the value log since the disk became
-	// full, and has run compactDeletions since Open.
+	// searched and swept are owned by ReclaimPromptly. They record that it has scanned the value
+	// log since the disk became full, and has run compactDeletions since Open.
 	searched, swept bool
 
 	mu    sync.Mutex
 	spans map[base.PartitionID]garbageSpan
 	bytes int64 // sum over spans
-	// looked says that the value log was looked through since Open, or since a Reclaim that
-	// did not come to its end: more may have been removed than spans tells.
+	// scanned is false until the value log has been scanned after Open or after an incomplete
+	// Reclaim. Until then there may be more garbage than spans records.
 	looked bool
 	// pins are the shards whose Raft logs keep files of the value log from being rewritten.
 	pins map[base.ShardID]logPin
@@ -49,9 +48,9 @@ type logPin struct {
 
 type garbageSpan struct {
 	bytes int64
-	// upTo is the offset below which something was removed.
+	// upTo is the offset below which data was removed.
 	upTo base.Offset
-	// live is about what the partition still stores.
+	// live is the partition's approximate remaining size.
 	live int64
 }
 
@@ -89,7 +88,7 @@ func (g *garbage) lookAgain() {
 	g.looked = false
 }
 
-// take returns what there is to reclaim, for the caller to do.
+// take returns and clears the recorded garbage, which the caller must reclaim.
 func (g *garbage) take() (spans map[base.PartitionID]garbageSpan, looked bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -98,20 +97,21 @@ func (g *garbage) take() (spans map[base.PartitionID]garbageSpan, looked bool) {
 	return spans, looked
 }
 
-// GarbageBytes is what trims, compactions and dropped partitions removed since
-// the last Reclaim, or since the store was opened.
+// GarbageBytes returns the bytes removed by trims, compactions and partition drops since the last
+// Reclaim or since Open.
 func (s *Store) GarbageBytes() int64 {
 	s.garbage.mu.Lock()
 	defer s.garbage.mu.Unlock()
 	return s.garbage.bytes
 }
 
-// Reclaim gives back the space of what was removed, and returns when the files
-// that hold nothing else are gone or about to go. It writes the keys around what
-// was removed once more, not the values. A file of values in which more than
-// half is still in use is left as it is; what is only partly used is written
-// again by the database in the background, once it is a second old. The error is
-// ErrClosed, ErrFailed, or ctx's; what was not reclaimed is for the next call.
+// Reclaim frees the disk space of removed data, and returns when files that hold only garbage are
+// deleted or about to be. It rewrites the keys adjacent to removed data, but not their values. A
+// value file that is more than half live is left unchanged. Pebble rewrites partially used blob
+// files in the background once they are a second old.
+//
+// The error is ErrClosed, ErrFailed, or ctx's error. The next call retries whatever was not
+// reclaimed.
 func (s *Store) Reclaim(ctx context.Context) (err error) {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -154,7 +154,7 @@ func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
 				return ErrClosed
 			}
 			if pebble.IsCorruptionError(err) {
-				continue // the other ranges have nothing to do with it
+				continue // other ranges are unaffected
 			}
 			return fmt.Errorf("reclaiming space of partitions %d to %d: %w", r.ids[0], r.ids[len(r.ids)-1], err)
 		}
@@ -162,13 +162,12 @@ func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
 	return nil
 }
 
-// reclaimDueBytes is the least for which ReclaimDue does something.
+// reclaimDueBytes is the minimum garbage for which ReclaimDue acts.
 const reclaimDueBytes = 1 << 20
 
-// ReclaimDue is Reclaim for when it is worth it: when a sixteenth of the disk's
-// bytes were removed, so that keys are not written again and again. It also has
-// files looked at that became old enough to be written anew, which the database
-// of an idle store does not do by itself.
+// ReclaimDue calls Reclaim once garbage reaches a sixteenth of the store's disk usage, which avoids
+// rewriting keys repeatedly. It also triggers a check for blob files that have become old enough to
+// rewrite, which Pebble does not do in an idle store.
 func (s *Store) ReclaimDue(ctx context.Context) error {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -192,20 +191,20 @@ func (s *Store) ReclaimDue(ctx context.Context) error {
 func (s *Store) rewriteBlobs(m *pebble.Metrics, bytesMin int64) error {
 	all, used := m.BlobFiles.ValueSize, m.BlobFiles.ReferencedValueSize
 	if all > used && all-used >= uint64(bytesMin) && float64(all-used) > s.blobRewriteRatio()*float64(all) {
-		return s.Flush() // after it, Pebble looks for compactions to do
+		return s.Flush() // a flush makes Pebble check for compactions
 	}
 	return nil
 }
 
-// reclaimRange is partitions with consecutive ids, from the start of the first to
-// an offset of the last.
+// reclaimRange covers partitions with consecutive IDs, from the start of the first to offset upTo
+// of the last.
 type reclaimRange struct {
 	ids  []base.PartitionID
 	upTo base.Offset
 }
 
-// reclaimRanges joins neighbours: the keys of many small partitions are in one
-// table, which would be written anew for each of them.
+// reclaimRanges merges adjacent partitions. Many small partitions share one sstable, which would
+// otherwise be rewritten for each of them.
 func reclaimRanges(spans map[base.PartitionID]garbageSpan) []reclaimRange {
 	var out []reclaimRange
 	live := int64(0)

@@ -14,11 +14,11 @@ import (
 // fullGarbageRatio replaces blobGarbageRatio while the disk is full.
 const fullGarbageRatio = 0.1
 
-// SpaceNews receives when ReclaimPromptly may have work: a partition was dropped or emptied, or the disk
-// became full. It is for one receiver.
+// SpaceNews returns a channel that is signaled when ReclaimPromptly may have work: a partition was
+// dropped or emptied, or the disk became full. It supports one receiver.
 func (s *Store) SpaceNews() <-chan struct{} { return s.volume.news }
 
-// PromptBytes is the least garbage that is worth a ReclaimPromptly.
+// PromptBytes returns the minimum garbage that justifies a ReclaimPromptly.
 func (s *Store) PromptBytes() int64 { return s.volume.scaled(reclaimDueBytes, 32) }
 
 // LogsHoldSpace reports whether a Raft log keeps at least PromptBytes from being reclaimed.
@@ -48,9 +48,9 @@ func (s *Store) blobRewriteRatio() float64 {
 	return s.garbageRatio()
 }
 
-// ReclaimPromptly is Reclaim for a caller who waits for the space: it also shrinks the write-ahead log, and
-// on a full disk it looks for garbage that Reclaim has left or does not know. It is cheap when there is
-// nothing to do. Calls must not overlap.
+// ReclaimPromptly is Reclaim for a caller that is waiting for the space. It also shrinks the
+// write-ahead log and, on a full disk, searches for garbage that Reclaim skipped or does not track.
+// It is cheap when there is nothing to do. Calls must not overlap.
 func (s *Store) ReclaimPromptly(ctx context.Context) (err error) {
 	full, _ := s.DiskFull()
 	if err := s.beginRead(); err != nil {
@@ -84,12 +84,12 @@ func (s *Store) ReclaimPromptly(ctx context.Context) (err error) {
 	return errors.Join(err, s.rewriteBlobs(m, s.PromptBytes()))
 }
 
-// compactDeletions compacts the tables that delete batches. The garbage of deletions that preceded
-// Open is known in no other way.
+// compactDeletions compacts the sstables that contain batch deletions. This is the only way to find
+// garbage from deletions before Open.
 func (s *Store) compactDeletions(ctx context.Context) error {
 	levels, err := s.db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter([]byte{kindData}, []byte{kindData + 1}))
 	if err != nil {
-		return s.readError("the properties of tables", err)
+		return s.readError("sstable properties", err)
 	}
 	for _, level := range levels {
 		for _, t := range level {

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// fillStore writes about 16 MiB that four partitions share evenly, in files
-// that hold all four.
+// fillStore writes about 16 MiB, spread evenly over four partitions, so that each file holds data
+// of all four.
 func fillStore(t *testing.T, s *Store) []*Partition {
 	t.Helper()
 	var ps []*Partition
@@ -32,8 +32,7 @@ func fillStore(t *testing.T, s *Store) []*Partition {
 	return ps
 }
 
-// awaitDisk waits for Pebble to have less than limit bytes in its files, the
-// write-ahead log aside.
+// awaitDisk waits until Pebble's files, excluding the write-ahead log, total less than limit bytes.
 func awaitDisk(t *testing.T, s *Store, limit uint64) {
 	t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
@@ -70,8 +69,8 @@ func TestReclaimAfterTrim(t *testing.T) {
 	awaitDisk(t, s, 1<<20)
 }
 
-// TestReclaimRewritesWhatIsUsedInPart drops three partitions of four: every file
-// is used to a quarter.
+// TestReclaimRewritesPartiallyUsedFiles drops three of four partitions, which leaves every file a
+// quarter live.
 func TestReclaimRewritesWhatIsUsedInPart(t *testing.T) {
 	s := openSmall(t, time.Nanosecond)
 	ps := fillStore(t, s)
@@ -83,7 +82,7 @@ func TestReclaimRewritesWhatIsUsedInPart(t *testing.T) {
 		return nil
 	}))
 	require.NoError(t, s.Reclaim(t.Context()))
-	awaitDisk(t, s, 9<<20) // half of all may stay unused
+	awaitDisk(t, s, 9<<20) // up to half may remain garbage
 	require.Equal(t, before, values(t, ps[3], 0))
 }
 
@@ -95,8 +94,8 @@ func TestReclaimGivesUp(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	require.ErrorIs(t, s.Reclaim(ctx), context.Canceled)
-	require.Equal(t, garbage, s.GarbageBytes(), "what was not reclaimed is kept in mind")
-	require.NoError(t, s.ReclaimDue(t.Context())) // a quarter of all: worth it
+	require.Equal(t, garbage, s.GarbageBytes(), "unreclaimed garbage is still tracked")
+	require.NoError(t, s.ReclaimDue(t.Context())) // a quarter of the data, so Reclaim is due
 	require.Zero(t, s.GarbageBytes())
 }
 
@@ -111,7 +110,7 @@ func TestReclaimRanges(t *testing.T) {
 	})
 	require.Equal(t, []reclaimRange{
 		{[]base.PartitionID{1, 2}, 20},
-		{[]base.PartitionID{3}, 30}, // too much lies between it and 2
+		{[]base.PartitionID{3}, 30}, // too much live data separates it from partition 2
 		{[]base.PartitionID{5, 6}, 60},
 	}, got)
 }

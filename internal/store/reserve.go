@@ -127,8 +127,9 @@ func (v *volume) withReserve(optional bool, write func() error) error {
 	}
 }
 
-// reserveFS lies below failStopFS and repeats, with space from the reserve, what fails for lack of space.
-// A failed fsync is not repeated: the operating system may have dropped the data.
+// reserveFS is layered under failStopFS. It retries operations that fail for lack of space after
+// releasing part of the reserve. A failed fsync is not retried: the operating system may have
+// dropped the data.
 type reserveFS struct {
 	vfs.FS
 	v *volume
@@ -180,7 +181,7 @@ func (r reserveFS) Link(oldname, newname string) error {
 	return r.v.withReserve(false, func() error { return r.FS.Link(oldname, newname) })
 }
 
-// Unwrap returns the file system below.
+// Unwrap returns the underlying file system.
 func (r reserveFS) Unwrap() vfs.FS { return r.FS }
 
 type reserveFile struct {

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// scanIndex calls fn for the entries with base offsets in [lo, hi) until it
-// returns false. The entry is fn's until it returns.
+// scanIndex calls fn for the index entries with base offsets in [lo, hi) until it returns false.
+// The entry is valid only during the call.
 func (p *Partition) scanIndex(lo, hi base.Offset, fn func(at base.Offset, e *indexEntry) bool) (err error) {
 	if err := p.store.beginRead(); err != nil {
 		return err
@@ -47,8 +47,8 @@ func (p *Partition) scanIndex(lo, hi base.Offset, fn func(at base.Offset, e *ind
 	return it.Error()
 }
 
-// storedBatch is a batch and its index entry. The bytes are valid only until
-// the function that got it returns.
+// storedBatch is a batch and its index entry. The bytes are valid only during the callback that
+// receives them.
 type storedBatch struct {
 	at     base.Offset
 	header recordbatch.Header
@@ -56,8 +56,8 @@ type storedBatch struct {
 	entry  *indexEntry
 }
 
-// scanBatches calls fn for the batches from the one that holds lo on up to hi
-// until it returns false, with their checksum checked.
+// scanBatches calls fn for each verified batch, from the batch that contains lo up to hi, until fn
+// returns false.
 func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool, error)) (err error) {
 	if err := p.store.beginRead(); err != nil {
 		return err
@@ -72,7 +72,7 @@ func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool
 		return err
 	}
 	defer func() { err = errors.Join(err, data.Close()) }()
-	// A clone sees what the other sees, whatever is trimmed in between.
+	// A clone has the same view, regardless of concurrent trims.
 	index, err := data.Clone(pebble.CloneOptions{IterOptions: p.bounds(kindIndex, 0, hi)})
 	if err != nil {
 		return err
@@ -98,7 +98,7 @@ func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool
 			found = index.Next()
 		}
 		if !found || entryOffset(index.Key()) != at {
-			return &CorruptBatchError{p.id, at, errors.Join(errors.New("the batch has no index entry"), index.Error())}
+			return &CorruptBatchError{p.id, at, errors.Join(errors.New("batch has no index entry"), index.Error())}
 		}
 		iv, err := index.ValueAndErr()
 		if err == nil {
@@ -114,7 +114,7 @@ func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool
 	return data.Error()
 }
 
-// bounds are those of the entries of one kind in [lo, hi).
+// bounds returns the iterator bounds for the entries of one kind in [lo, hi).
 func (p *Partition) bounds(kind byte, lo, hi base.Offset) *pebble.IterOptions {
 	return &pebble.IterOptions{LowerBound: entryKey(kind, p.id, lo), UpperBound: entryKey(kind, p.id, hi)}
 }

@@ -12,32 +12,33 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// ScrubOptions say how a Store reads all that it has, to find damage before a reader does.
+// ScrubOptions configure scrubbing, which reads all stored data to find corruption before a reader
+// does.
 type ScrubOptions struct {
-	// BytesPerSecond bounds what is read; 0 or less is no bound.
+	// BytesPerSecond limits the read rate; 0 or less means unlimited.
 	BytesPerSecond int64
-	// Delay is how long it rests after each start of the process, and Every the time from the beginning
-	// of one reading of everything to the next, if that is not under way still. Default 10 minutes, 7 days.
+	// Delay is the wait after each process start. Every is the interval between the starts of two
+	// full passes, unless a pass takes longer. The defaults are 10 minutes and 7 days.
 	Delay, Every time.Duration
 }
 
 const (
 	defaultScrubDelay = 10 * time.Minute
 	defaultScrubEvery = 7 * 24 * time.Hour
-	// scrubPiece is how much is read at a time, without a pause.
+	// scrubChunkBytes is the amount read between pauses.
 	scrubPiece = 1 << 20
-	// scrubPartitionBytes is what a partition counts at least: there may be many, with nothing in them.
+	// scrubPartitionBytes is the cost charged per partition, because there may be many empty ones.
 	scrubPartitionBytes = 4 << 10
-	// scrubNote is after how long it is noted where the reading is.
+	// scrubSaveInterval is how often progress is saved.
 	scrubNote = 5 * time.Minute
-	// scrubRetry is after how long it goes on after an error that was none of what is stored.
+	// scrubRetry is the retry delay after an error other than corruption.
 	scrubRetry = time.Minute
 )
 
-// scrubSetting has a scrubState as JSON.
+// scrubSetting is the setting that holds a scrubState as JSON.
 const scrubSetting = "scrub"
 
-// scrubState is how far the reading is. What it is behind was read since Began.
+// scrubState is the progress of a pass. Everything before its position has been read since Began.
 type scrubState struct {
 	Began     int64            `json:"began_ms"` // 0: never
 	Partition base.PartitionID `json:"partition,omitempty"`
@@ -45,10 +46,11 @@ type scrubState struct {
 	Ended     bool             `json:"ended,omitempty"`
 }
 
-// Scrub reads all that the store has, again and again and slowly, until ctx ends, and checks it. What is damaged
-// OnDamage tells, as if a reader had met it. A process that starts again goes on where the one before was.
+// Scrub repeatedly reads and verifies all stored data, at a limited rate, until ctx is done. It
+// reports corruption through OnDamage, as a read would. After a restart it resumes from the saved
+// position.
 //
-// It uses no timers but one, and goes by the time that really passes, as all that spares the disk.
+// It uses a single timer and, like other disk rate limits, real time rather than the store's clock.
 func (s *Store) Scrub(ctx context.Context, o ScrubOptions) {
 	if o.Delay == 0 {
 		o.Delay = defaultScrubDelay
@@ -70,13 +72,13 @@ func (s *Store) Scrub(ctx context.Context, o ScrubOptions) {
 			if ctx.Err() != nil || errors.Is(err, ErrClosed) || s.Failure() != nil {
 				return
 			}
-			s.opts.Logger.Warn("reading all that is stored, to find damage, was interrupted", "dir", s.opts.Dir, "err", err)
+			s.opts.Logger.Warn("scrub failed; retrying", "dir", s.opts.Dir, "err", err)
 			rest = scrubRetry
 		}
 	}
 }
 
-// scrubDue reads what is due and returns for how long nothing is.
+// scrubDue runs a pass if one is due, and returns the delay until the next call.
 func (s *Store) scrubDue(ctx context.Context, o ScrubOptions) (rest time.Duration, err error) {
 	var at scrubState
 	v, ok, err := s.Get(scrubSetting)
@@ -84,12 +86,12 @@ func (s *Store) scrubDue(ctx context.Context, o ScrubOptions) (rest time.Duratio
 		return 0, err
 	}
 	if ok && json.Unmarshal(v, &at) != nil {
-		at = scrubState{} // from the beginning, then
+		at = scrubState{} // restart from the beginning
 	}
 	now := s.opts.Clock.Now()
 	if at.Ended || at.Began == 0 {
 		if rest := time.UnixMilli(at.Began).Add(o.Every).Sub(now); at.Began > 0 && rest > 0 {
-			return min(rest, o.Every), nil // a clock may have been set back
+			return min(rest, o.Every), nil // the clock may have been set back
 		}
 		at = scrubState{Began: now.UnixMilli()}
 	}
@@ -98,15 +100,15 @@ func (s *Store) scrubDue(ctx context.Context, o ScrubOptions) (rest time.Duratio
 		return 0, errors.Join(err, x.note())
 	}
 	x.at = scrubState{Began: at.Began, Ended: true}
-	return time.Second, x.note() // how long to rest is looked up
+	return time.Second, x.note() // the next call computes the real delay
 }
 
-// scrub is one reading of everything.
+// scrub is one pass over all stored data.
 type scrub struct {
 	s     *Store
 	at    scrubState
 	pace  pacer
-	read  int64 // and not paced yet
+	read  int64 // bytes read but not yet charged to pace
 	noted time.Time
 }
 
@@ -119,12 +121,12 @@ func (x *scrub) note() error {
 	return x.s.Update(func(tx *Tx) error { return tx.Set(scrubSetting, v) })
 }
 
-// run reads the partitions, one after the other, and then the rest.
+// run reads each partition in turn, and then the remaining keys.
 func (x *scrub) run(ctx context.Context) error {
 	for {
 		id, sh, ok, err := x.next()
 		if errors.Is(err, ErrCorrupt) {
-			break // the file was told of, and what is behind it cannot be found
+			break // the file is already reported, and later partitions cannot be found
 		}
 		if err != nil {
 			return err
@@ -151,7 +153,7 @@ func (x *scrub) run(ctx context.Context) error {
 	return x.rest(ctx, true)
 }
 
-// next returns the partition that is to be read now: the first from x.at.Partition on that has a batch.
+// next returns the first partition at or after x.at.Partition that has a batch.
 func (x *scrub) next() (id base.PartitionID, sh *shard, ok bool, err error) {
 	s := x.s
 	if err := s.beginRead(); err != nil {
@@ -159,7 +161,7 @@ func (x *scrub) next() (id base.PartitionID, sh *shard, ok bool, err error) {
 	}
 	defer s.endRead()
 	if id, ok, err = x.first(kindIndex); errors.Is(err, ErrCorrupt) {
-		id, ok, err = x.first(kindData) // tables of its own, which tell as well
+		id, ok, err = x.first(kindData) // data keys are in separate sstables and also identify the partition
 	}
 	if !ok || err != nil {
 		return 0, nil, false, err
@@ -167,13 +169,13 @@ func (x *scrub) next() (id base.PartitionID, sh *shard, ok bool, err error) {
 	v, ok, err := s.get(partitionKey(kindState, id))
 	var st partitionState
 	if err != nil || !ok || st.decode(v) != nil || st.shard == 0 {
-		return id, nil, true, nil // a state that is damaged was told of
+		return id, nil, true, nil // a corrupt state was already reported
 	}
 	sh, err = s.shard(st.shard)
 	return id, sh, true, err
 }
 
-// first returns the first partition from x.at.Partition on that has a key of a kind.
+// first returns the first partition at or after x.at.Partition that has a key of the given kind.
 func (x *scrub) first(kind byte) (id base.PartitionID, ok bool, err error) {
 	defer x.s.caught("reading the partitions", &err)
 	it, err := x.s.db.NewIter(&pebble.IterOptions{LowerBound: partitionKey(kind, x.at.Partition), UpperBound: []byte{kind + 1}})
@@ -186,8 +188,8 @@ func (x *scrub) first(kind byte) (id base.PartitionID, ok bool, err error) {
 	return id, ok, x.s.readError("the partitions", it.Close())
 }
 
-// partition reads the batches of a partition from x.at.Offset on, and all else that it has. What is damaged
-// p has told of, and the reading goes on behind it.
+// partition reads a partition's batches from x.at.Offset on, and then its other keys. p reports any
+// corruption, and the scrub continues after it.
 func (x *scrub) partition(ctx context.Context, p *Partition) error {
 	for more := true; more; {
 		more = false
@@ -200,7 +202,7 @@ func (x *scrub) partition(ctx context.Context, p *Partition) error {
 		})
 		switch {
 		case errors.Is(err, ErrShardImporting), errors.Is(err, ErrPartitionDropped):
-			more = false // what comes is read next time
+			more = false // the next pass reads the new data
 		case errors.Is(err, ErrCorrupt):
 			bad := x.at.Offset
 			var batch *CorruptBatchError
@@ -226,7 +228,7 @@ func (x *scrub) partition(ctx context.Context, p *Partition) error {
 	return x.rest(ctx, false)
 }
 
-// behind returns where the next batch begins, 0 if there is none.
+// nextBatchAfter returns the base offset of the first batch after bad, or 0 if there is none.
 func (x *scrub) behind(p *Partition, bad base.Offset) (next base.Offset, err error) {
 	if err := x.s.beginRead(); err != nil {
 		return 0, err
@@ -244,7 +246,7 @@ func (x *scrub) behind(p *Partition, bad base.Offset) (next base.Offset, err err
 	return 0, nil
 }
 
-// keys reads the keys of [from, to) with their values. The database checks them, and tells.
+// keys reads the keys and values in [from, to). Pebble verifies them and reports corruption.
 func (x *scrub) keys(ctx context.Context, from, to []byte) error {
 	for from != nil {
 		next, n, err := x.s.readKeys(from, to, scrubPiece)
@@ -262,7 +264,8 @@ func (x *scrub) keys(ctx context.Context, from, to []byte) error {
 	return nil
 }
 
-// rest keeps to the pace, now and then or at once, and notes how far it is.
+// throttle applies the rate limit after each chunk, or immediately if now is set, and periodically
+// saves progress.
 func (x *scrub) rest(ctx context.Context, now bool) error {
 	if !now && x.read < scrubPiece {
 		return ctx.Err()
@@ -276,26 +279,26 @@ func (x *scrub) rest(ctx context.Context, now bool) error {
 	return err
 }
 
-// readKeys reads the keys of [from, to) with their values, up to about maxBytes, and returns where it goes on,
-// nil for nowhere. The error is ErrCorrupt where the database finds damage; next is nil then.
+// readKeys reads the keys and values in [from, to), up to about maxBytes, and returns the key to
+// resume at, or nil at the end. If Pebble finds corruption, it returns ErrCorrupt and a nil next.
 func (s *Store) readKeys(from, to []byte, maxBytes int64) (next []byte, read int64, err error) {
 	if err := s.beginRead(); err != nil {
 		return nil, 0, err
 	}
 	defer s.endRead()
-	defer s.caught("looking for damage", &err)
+	defer s.caught("checking for corruption", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
-		return nil, 0, s.readError("what is stored", err)
+		return nil, 0, s.readError("stored keys", err)
 	}
-	defer func() { err = errors.Join(err, s.readError("what is stored", it.Close())) }()
+	defer func() { err = errors.Join(err, s.readError("stored keys", it.Close())) }()
 	for ok := it.First(); ok; ok = it.Next() {
 		if read >= maxBytes {
 			return append([]byte(nil), it.Key()...), read, nil
 		}
 		v, err := it.ValueAndErr()
 		if err != nil {
-			return nil, read, s.readError("what is stored", err)
+			return nil, read, s.readError("stored keys", err)
 		}
 		read += int64(len(it.Key()) + len(v))
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// scrubFor opens a store on files, lets it scrub for a while, and returns what it found and read.
+// scrubFor opens a store, scrubs it for d, and returns the corruptions found and the bytes read.
 func scrubFor(t *testing.T, fs FS, o ScrubOptions, d time.Duration) ([]Damage, int64) {
 	t.Helper()
 	s, err := Open(Options{Dir: "log", FS: fs, ApartBytes: 2000, Clock: base.SystemClock{}})
@@ -34,7 +34,8 @@ func scrubFor(t *testing.T, fs FS, o ScrubOptions, d time.Duration) ([]Damage, i
 	return found, read
 }
 
-// TestScrub damages one file after the other, and has it found while nobody reads.
+// TestScrub corrupts each file in turn and checks that the scrub finds the corruption without any
+// reader.
 func TestScrub(t *testing.T) {
 	testenv.Sequential(t)
 	partitions := testenv.Size(2, 4)
@@ -61,7 +62,8 @@ func TestScrub(t *testing.T) {
 	})
 }
 
-// TestScrubGoesOn reads everything once in a while, at the pace that is given, over several lives of the process.
+// TestScrubResumesAfterRestart checks that the scrub periodically reads everything, at the
+// configured rate, across process restarts.
 func TestScrubGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := NewMemFS()
@@ -94,7 +96,7 @@ func TestScrubGoesOn(t *testing.T) {
 		require.Equal(t, began, at.Began)
 		require.False(t, at.Ended)
 		_, second := scrubFor(t, fs, o, 15*time.Minute)
-		require.InDelta(t, all, first+second, 3*scrubPiece, "nothing is read again but what was read since the last note")
+		require.InDelta(t, all, first+second, 3*scrubPiece, "only data read since the last saved position is read again")
 		require.Equal(t, scrubState{Began: began, Ended: true}, state())
 		_, third := scrubFor(t, fs, o, 6*24*time.Hour)
 		require.Zero(t, third)

@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// kindMetaCopy are the settings once more. Without them nothing of the directory can be used,
-// and they are small. Each of the two kinds has tables of its own, see tableSpan.
+// kindMetaCopy keys hold a second copy of the settings, which are small and without which the
+// directory is unusable. The two kinds are in separate sstables; see tableSpan.
 const kindMetaCopy byte = 0x0d
 
 // Get returns a setting of the node.
@@ -23,8 +23,8 @@ func (s *Store) Get(name string) (value []byte, ok bool, err error) {
 	return s.get(metaKey(name))
 }
 
-// Scan calls fn for each setting whose name begins with prefix, in the order of
-// names. The value is fn's to keep.
+// Scan calls fn for each setting whose name begins with prefix, in name order. fn may retain the
+// value.
 func (s *Store) Scan(prefix string, fn func(name string, value []byte) error) (err error) {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -48,7 +48,7 @@ func (s *Store) Scan(prefix string, fn func(name string, value []byte) error) (e
 	return s.readError("settings", it.Error())
 }
 
-// setMeta writes a setting, and its copy.
+// setMeta writes a setting and its copy.
 func setMeta(b *pebble.Batch, name string, value []byte) error {
 	key := metaKey(name)
 	if err := b.Set(key, value, nil); err != nil {
@@ -58,7 +58,7 @@ func setMeta(b *pebble.Batch, name string, value []byte) error {
 	return b.Set(key, value, nil)
 }
 
-// deleteMeta removes a setting, and its copy.
+// deleteMeta removes a setting and its copy.
 func deleteMeta(b *pebble.Batch, name string) error {
 	key := metaKey(name)
 	if err := b.Delete(key, nil); err != nil {
@@ -68,10 +68,10 @@ func deleteMeta(b *pebble.Batch, name string) error {
 	return b.Delete(key, nil)
 }
 
-// setting is a key of one of the two kinds, without the kind.
+// setting is a setting or its copy, without the key kind.
 type setting struct{ name, value []byte }
 
-// settings reads all of one kind.
+// settings reads all settings of one key kind.
 func (s *Store) settings(kind byte) (all []setting, err error) {
 	defer s.caught("reading settings", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kind}, UpperBound: []byte{kind + 1}})
@@ -88,8 +88,8 @@ func (s *Store) settings(kind byte) (all []setting, err error) {
 	return all, s.readError("settings", it.Close())
 }
 
-// healSettings makes settings and copy the same: the settings count, unless they are damaged.
-// A version that knows no copy may have been here since.
+// repairSettings reconciles the settings with their copy. The originals take precedence unless they
+// are corrupt, because a version that does not maintain the copy may have changed them.
 func (s *Store) healSettings() error {
 	all, err := s.settings(kindMeta)
 	intact, cerr := s.settings(kindMetaCopy)
@@ -99,7 +99,7 @@ func (s *Store) healSettings() error {
 		return err
 	case err != nil:
 		from, to = intact, kindMeta
-		s.opts.Logger.Error("the settings are damaged and are restored from their copy", "dir", s.opts.Dir, "err", err)
+		s.opts.Logger.Error("settings are corrupt; restoring them from the redundant copy", "dir", s.opts.Dir, "err", err)
 	case cerr != nil && !errors.Is(cerr, ErrCorrupt):
 		return cerr
 	case cerr == nil && equalSettings(all, intact):
@@ -107,10 +107,10 @@ func (s *Store) healSettings() error {
 	}
 	format := slices.IndexFunc(from, func(v setting) bool { return string(v.name) == formatKey })
 	if format < 0 || readableFormat(from[format].value) != nil {
-		return nil // checkFormat refuses the directory, in which nothing is to change
+		return nil // checkFormat rejects this directory, so leave it unchanged
 	}
 	if damaged := errors.Join(err, cerr); damaged != nil {
-		// What cannot be read cannot be overwritten either.
+		// Unreadable keys cannot be overwritten, so excise them first.
 		if err := s.excise([]byte{to}, []byte{to + 1}); err != nil {
 			return errors.Join(damaged, err)
 		}
@@ -140,12 +140,12 @@ func equalSettings(a, b []setting) bool {
 	return true
 }
 
-// excise removes the keys of [from, to) with the tables that hold nothing else, which it does
-// not read.
+// excise removes the keys in [from, to), and the sstables that hold nothing else, without reading
+// them.
 func (s *Store) excise(from, to []byte) (err error) {
-	defer s.caught("removing what is damaged", &err)
+	defer s.caught("removing corrupt data", &err)
 	if err := s.db.Excise(context.Background(), pebble.KeyRange{Start: from, End: to}); err != nil {
-		return fmt.Errorf("removing what is damaged from %s: %w", s.opts.Dir, err)
+		return fmt.Errorf("removing corrupt data from %s: %w", s.opts.Dir, err)
 	}
 	return nil
 }

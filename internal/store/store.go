@@ -16,7 +16,7 @@ import (
 // Store is the database of one node. All methods may be called concurrently.
 type Store struct {
 	opts      Options
-	showing   atomic.Uint64 // odd while batches are shown that readers see at once, see together.go
+	showing   atomic.Uint64 // odd while an atomic group is being published; see atomic_group.go
 	db        *pebble.DB
 	fs        *failStopFS
 	wal       *walFS
@@ -31,11 +31,11 @@ type Store struct {
 	damages   damages
 	rows      rowLog
 	rowViews  rowViews
-	// compactions grants them.
+	// compactions schedules Pebble's compactions.
 	compactions *granter
 	group       tableGroup
 
-	direct *batchPool // of writeDirectly and Apply
+	direct *batchPool // for writeDirectly and Apply
 	format formatMark
 
 	gate
@@ -47,10 +47,9 @@ type Store struct {
 	partitions map[base.PartitionID]*Partition
 }
 
-// Close ends the store. Calls that wait for an fsync are let finish; later ones
-// get ErrClosed. After a failure it returns that failure; the database is closed
-// all the same, and the directory can be opened again. The second call returns
-// nil.
+// Close closes the store. Calls that are waiting for an fsync complete; later calls return
+// ErrClosed. After a disk failure Close returns that failure, but still closes the database, so the
+// directory can be reopened. A second call returns nil.
 func (s *Store) Close() (err error) {
 	if !s.shut() {
 		return nil
@@ -60,15 +59,15 @@ func (s *Store) Close() (err error) {
 	s.committer.drain()
 	s.inside.Wait()
 	if s.wedged.Load() {
-		// Pebble holds its own locks for ever, so that its Close would hang.
-		return fmt.Errorf("closing %s: the database cannot be closed before the process ends: %w", s.opts.Dir, s.usableDisk())
+		// Pebble will never release its locks, so its Close would hang.
+		return fmt.Errorf("closing %s: database cannot be closed until the process exits: %w", s.opts.Dir, s.usableDisk())
 	}
 	defer s.caught("closing the database", &err)
 	s.fs.release()
 	err = errors.Join(s.rowViews.closeOld(time.Time{}, true), s.committer.batches.close(), s.direct.close(), s.raft.close(), s.values.close())
 	if s.usableDisk() == nil {
-		// Nothing is left in the write-ahead log then: the tables have checksums for
-		// all that they hold, and the next Open has nothing to replay.
+		// Flush to empty the write-ahead log: sstables have checksums for all their data, and the
+		// next Open has nothing to replay.
 		err = errors.Join(err, s.db.Flush())
 	}
 	if err = errors.Join(err, s.db.Close()); s.usableDisk() != nil {
@@ -80,8 +79,7 @@ func (s *Store) Close() (err error) {
 	return nil
 }
 
-// Partition returns the partition of an id, which is empty if it was never
-// written to.
+// Partition returns the partition with the given ID. A partition that was never written is empty.
 func (s *Store) Partition(id base.PartitionID) (p *Partition, err error) {
 	if err := s.beginRead(); err != nil {
 		return nil, err
@@ -105,8 +103,8 @@ func (s *Store) Partition(id base.PartitionID) (p *Partition, err error) {
 	return p, nil
 }
 
-// Forget lets go of a partition that was dropped, or that was asked for after it
-// had been. It must not be used any more.
+// Forget evicts a partition that was dropped, or was opened after being dropped. p must not be used
+// afterwards.
 func (s *Store) Forget(p *Partition) {
 	s.mu.Lock()
 	if s.partitions[p.id] == p {

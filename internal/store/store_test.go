@@ -19,7 +19,7 @@ func openMem(t *testing.T, fs FS) *Store {
 	return s
 }
 
-// sealed returns a batch of the given values, each its own timestamp.
+// sealed returns a batch of the given values, each with its own timestamp.
 func sealed(t testing.TB, producer int64, epoch int16, seq int32, ts int64, values ...string) *Append {
 	t.Helper()
 	o := recordbatch.FinishOptions{ProducerID: producer, ProducerEpoch: epoch, BaseSequence: seq}
@@ -164,8 +164,8 @@ func TestIdempotence(t *testing.T) {
 	require.ErrorIs(t, again(0, 14).Err, ErrInvalidProducerEpoch)
 }
 
-// TestProducersOfOldRecordsAreRemembered: for how long a producer was silent is not told by
-// the timestamps of its records, which may be those of an import.
+// TestProducerExpiryIgnoresRecordTimestamps checks that a producer's idle time does not depend on
+// record timestamps, which may be old in imported data.
 func TestProducersOfOldRecordsAreRemembered(t *testing.T) {
 	t.Parallel()
 	s, p := openPartition(t, Options{FS: NewMemFS()})

@@ -10,23 +10,23 @@ import (
 )
 
 const (
-	// tableGroups is into about how many groups the partitions are divided.
+	// tableGroups is the approximate number of groups into which partitions are divided.
 	tableGroups = 8
-	// groupedBytes is up to what size of the database they are. Each group has files of its
-	// own from each memtable, which are too many in a large one.
+	// groupedBytes is the database size up to which partitions are grouped. Each flush writes
+	// separate files per group, which would be too many in a large database.
 	groupedBytes = 1 << 30
 )
 
-// tableGroup is how many partitions, whose ids follow on each other, share tables. 0: all.
+// tableGroup holds the number of consecutive partition IDs that share sstables; 0 means all.
 type tableGroup struct {
 	size atomic.Uint64
 
 	// Guarded by Store.mu:
 	all       bool             // size stays 0
-	low, high base.PartitionID // the ids in use are in [low, high]
+	low, high base.PartitionID // the IDs in use are in [low, high]
 }
 
-// add notes that a partition is in use.
+// add records that a partition is in use.
 func (g *tableGroup) add(id base.PartitionID) {
 	if g.all {
 		return
@@ -38,7 +38,7 @@ func (g *tableGroup) add(id base.PartitionID) {
 	g.size.Store((uint64(g.high-g.low) + tableGroups) / tableGroups)
 }
 
-// groupTables sets how many partitions share tables.
+// groupTables sets how many partitions share sstables.
 func (s *Store) groupTables() error {
 	if s.dbBytes(s.db.Metrics()) > groupedBytes {
 		s.mu.Lock()
@@ -57,14 +57,14 @@ func (s *Store) groupTables() error {
 			s.group.add(base.PartitionID(binary.BigEndian.Uint64(it.Key()[1:])))
 		}
 	}
-	_ = it.Close() // who reads what is damaged is told
+	_ = it.Close() // corruption is reported when the data is read
 	return nil
 }
 
-// tableSpan tells Pebble where a table has to end: it holds one kind of keys, and in a small
-// store those of few partitions, in most of one. So a table that is damaged is about some
-// partitions and never about the topics' names, and what is written later to other partitions
-// can be compacted without it. With its partitions it can be removed unread.
+// tableSpan tells Pebble where an sstable must end. Each sstable holds one key kind and, in a small
+// store, only a few partitions, usually one. A corrupt sstable therefore affects only some
+// partitions and never topic metadata, does not block the compaction of other partitions, and can
+// be removed unread along with its partitions.
 func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err error) {
 	switch kind := from[0]; kind {
 	case kindState, kindProducers, kindData, kindIndex, kindAborted, kindRows:

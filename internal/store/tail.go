@@ -9,19 +9,19 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// tailBatch is a batch that was published and is still in memory.
+// tailBatch is a published batch in the tail cache.
 type tailBatch struct {
 	base, last base.Offset
 	bytes      []byte
-	memory     *Memory // of bytes, held; nil: it is not used again
-	// proposed says that bytes are what was proposed, which others read too and which
-	// must not be changed: readers get a copy with base and epoch in it. Most batches
-	// of a follower are never read from here.
+	memory     *Memory // a held reference for bytes; nil if the buffer is not reused
+	// proposed means that bytes is the Raft proposal, which is shared and must not be modified.
+	// Readers get a copy stamped with base and epoch. Most batches on a follower are never read
+	// from the cache.
 	proposed bool
 	epoch    base.LeaderEpoch
 }
 
-// stamped returns the batch as readers get it.
+// stamped returns the batch with its base offset and leader epoch set.
 func (b *tailBatch) stamped() tailBatch {
 	if !b.proposed {
 		return *b
@@ -32,17 +32,16 @@ func (b *tailBatch) stamped() tailBatch {
 	return tailBatch{base: b.base, last: b.last, bytes: own}
 }
 
-// tailRing holds the newest batches of one partition, oldest first. They follow
-// each other without a hole but for those that compaction removed for good:
-// they are added in publication order, and what is still stored is only ever
-// dropped from the front. It is guarded by Partition.mu.
+// tailRing holds the most recent batches of one partition, oldest first. It has no gaps except for
+// batches that compaction deleted: batches are added in publication order and evicted only from the
+// front. It is guarded by Partition.mu.
 type tailRing struct {
 	batches []tailBatch
 }
 
 func (r *tailRing) push(b tailBatch) { r.batches = append(r.batches, b) }
 
-// dropFront forgets the oldest batch if it begins at the given offset.
+// dropFront evicts the oldest batch if it begins at the given offset.
 func (r *tailRing) dropFront(at base.Offset) bool {
 	if len(r.batches) == 0 || r.batches[0].base != at {
 		return false
@@ -56,9 +55,8 @@ func (r *tailRing) dropFront(at base.Offset) bool {
 	return true
 }
 
-// rewrite does what a compaction did, in the order of offsets, to the batches
-// that are in memory. Their share of the cache's bound stays what it was until
-// their turn to be evicted comes.
+// rewrite applies a compaction's edits, which are in offset order, to the cached batches. The
+// batches count toward the cache limit at their original size until they are evicted.
 func (r *tailRing) rewrite(edits []edit) {
 	if len(r.batches) == 0 || len(edits) == 0 || edits[len(edits)-1].at < r.batches[0].base {
 		return
@@ -82,7 +80,7 @@ func (r *tailRing) rewrite(edits []edit) {
 	r.batches = kept
 }
 
-// replace puts a stamped batch in the place of the proposed one.
+// replace replaces a proposed batch with its stamped copy.
 func (r *tailRing) replace(b tailBatch) {
 	i := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].base >= b.base })
 	if i < len(r.batches) && r.batches[i].base == b.base && r.batches[i].proposed {
@@ -90,8 +88,8 @@ func (r *tailRing) replace(b tailBatch) {
 	}
 }
 
-// find returns the batches from the one that holds the offset on, or nil when
-// the offset is older than what is kept.
+// find returns the batches starting with the one that contains from, or nil if from is older than
+// the cache.
 func (r *tailRing) find(from base.Offset) []tailBatch {
 	if len(r.batches) == 0 || from < r.batches[0].base {
 		return nil
@@ -100,8 +98,8 @@ func (r *tailRing) find(from base.Offset) []tailBatch {
 	return r.batches[i:]
 }
 
-// tailCache bounds the bytes of all rings of a store: first in, first out over
-// all partitions. Lock order: mu, Partition.mu.
+// tailCache bounds the total size of a store's rings, with FIFO eviction across partitions. Lock
+// order: mu, Partition.mu.
 type tailCache struct {
 	limitBytes int64
 
@@ -117,8 +115,8 @@ type tailRef struct {
 	bytes int64
 }
 
-// added accounts for a batch that was pushed to p's ring and evicts the oldest
-// ones beyond the limit. It returns the bytes of all that is kept.
+// added accounts for a batch pushed to p's ring and evicts the oldest batches beyond the limit. It
+// returns the resulting cache size.
 func (c *tailCache) added(p *Partition, b tailBatch) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

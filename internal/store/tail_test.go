@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// TestTailSharesWhatWasProposed reads batches of a replicated partition from memory: the
-// memory of a large one stays what was proposed, and readers share a copy with its offset.
+// TestTailSharesProposalBuffer reads a replicated partition from the tail cache. A large batch is
+// cached in its proposal buffer, and readers share one copy stamped with its offset.
 func TestTailSharesWhatWasProposed(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
@@ -24,7 +24,7 @@ func TestTailSharesWhatWasProposed(t *testing.T) {
 	at, _, err := r.append(7, large)
 	require.NoError(t, err)
 	require.Equal(t, base.Offset(1), at)
-	require.False(t, p.tail.batches[0].proposed, "a small one is a copy from the begin")
+	require.False(t, p.tail.batches[0].proposed, "a small batch is copied immediately")
 	require.True(t, p.tail.batches[1].proposed)
 	require.Same(t, &large.Batch[0], &p.tail.batches[1].bytes[0])
 	r.mustAppend(7, "behind")
@@ -44,7 +44,7 @@ func TestTailSharesWhatWasProposed(t *testing.T) {
 	require.Len(t, first, 3)
 	require.Len(t, second, 2)
 	require.Same(t, &first[1][0], &second[0][0], "one copy for all readers")
-	require.False(t, p.tail.batches[1].proposed, "what was proposed is let go")
+	require.False(t, p.tail.batches[1].proposed, "the proposal buffer is released")
 	require.Equal(t, proposed, large.Batch)
 	require.NoError(t, p.valid())
 }

@@ -13,16 +13,16 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// timeBlock is how many offsets share a running maximum of timestamps.
+// timeBlock is the number of offsets that share a running maximum timestamp.
 //
-// An index entry has the highest timestamp of the batches up to its own whose base offset
-// lies in the same block (those of older versions: of the whole partition). It never falls
-// within a block, so that a search finds the first entry that reaches a time. But it is a
-// bound only: what it counts may have been removed since. Who goes by it looks at the batch
-// too, and one record from the future spoils the bound of its own block at most.
+// An index entry holds the maximum timestamp of the batches up to its own whose base offsets are in
+// the same block (in older versions, in the whole partition). The value never decreases within a
+// block, so binary search finds the first entry that reaches a given time. It is only an upper
+// bound, because the batch that set it may have been removed, so callers also check the batch. A
+// record with a future timestamp inflates the bound of its own block only.
 const timeBlock base.Offset = 1 << 18
 
-// reach takes the timestamp of a batch that is appended at an offset into maxTimestamp.
+// trackTimestamp updates maxTimestamp for a batch appended at an offset.
 func (a *appendState) reach(at base.Offset, ms int64) {
 	if block := at / timeBlock; block != a.timeBlock {
 		a.timeBlock, a.maxTimestamp = block, ms
@@ -31,26 +31,25 @@ func (a *appendState) reach(at base.Offset, ms int64) {
 	a.maxTimestamp = max(a.maxTimestamp, ms)
 }
 
-// boundsAreTimes reports whether the first and the last index entry have the highest timestamps
-// of the first batch and of all: nothing was removed, there is one block, and the bound is above
-// the -1 that the first begins with.
+// boundsAreTimes reports whether the first and last index entries hold the exact maximum timestamps
+// of the first batch and of the partition. That requires that nothing was removed, that there is
+// only one block, and that the bound is above its initial value of -1.
 func (s *partitionState) boundsAreTimes() bool {
 	return s.next == 0 || s.logStart == 0 && s.bytesRemoved == 0 && s.next <= timeBlock && s.maxTimestamp >= 0
 }
 
-// timeScan finds batches of a partition by the timestamps that they have. It stands at an
-// index entry.
+// timeScan is a cursor over index entries that finds a partition's batches by timestamp.
 type timeScan struct {
 	s         *Store
 	id        base.PartitionID
 	start, hw base.Offset // only records in [start, hw) count
 	index     *pebble.Iterator
-	data      *dataIter // opened when the first batch is looked at
+	data      *dataIter // opened on the first batch read
 	unpack    *recordbatch.Decompressor
 
 	at  base.Offset
 	e   indexEntry
-	err error // ends every move
+	err error // once set, all moves fail
 }
 
 func (s *Store) newTimeScan(id base.PartitionID, start, hw base.Offset) (*timeScan, error) {
@@ -71,7 +70,7 @@ func (t *timeScan) close() error {
 	return err
 }
 
-// scanTimes gives fn a timeScan over what the partition has.
+// scanTimes calls fn with a timeScan over the partition.
 func (p *Partition) scanTimes(fn func(t *timeScan) error) (err error) {
 	if err := p.store.beginRead(); err != nil {
 		return err
@@ -91,7 +90,7 @@ func (p *Partition) scanTimes(fn func(t *timeScan) error) (err error) {
 	return cmp.Or(fn(t), t.err)
 }
 
-// load decodes the entry that the index moved to, if it did.
+// load decodes the current index entry if moved is true.
 func (t *timeScan) load(moved bool) bool {
 	if t.err != nil {
 		return false
@@ -116,7 +115,7 @@ func (t *timeScan) load(moved bool) bool {
 func (t *timeScan) next() bool { return t.load(t.index.Next()) }
 func (t *timeScan) prev() bool { return t.load(t.index.Prev()) }
 
-// from moves to the first batch that begins at an offset or behind it.
+// from moves to the first batch that begins at or after an offset.
 func (t *timeScan) from(at base.Offset) bool {
 	return t.load(t.index.SeekGE(entryKey(kindIndex, t.id, at)))
 }
@@ -126,7 +125,7 @@ func (t *timeScan) before(at base.Offset) bool {
 	return t.load(t.index.SeekLT(entryKey(kindIndex, t.id, at)))
 }
 
-// holding moves to the batch that holds an offset, or to the first behind it.
+// holding moves to the batch that contains an offset, or else the next batch.
 func (t *timeScan) holding(at base.Offset) bool {
 	if t.before(at+1) && t.e.lastOffset(t.at) >= at {
 		return true
@@ -134,18 +133,18 @@ func (t *timeScan) holding(at base.Offset) bool {
 	return t.from(at + 1)
 }
 
-// first moves to the first batch in [lo, hi] for which reached returns true; once it does, it
-// does for all that follow. The batch at hi is such a one.
+// first moves to the first batch in [lo, hi] for which reached returns true. reached must be
+// monotonic, and true for the batch at hi.
 func (t *timeScan) first(lo, hi base.Offset, reached func(e *indexEntry) bool) bool {
 	i := sort.Search(int(hi-lo), func(i int) bool { return !t.from(lo+base.Offset(i)) || reached(&t.e) })
 	return t.from(lo + base.Offset(i))
 }
 
-// time returns the highest timestamp of the batch that the scan is at, and whether it has
-// records. A batch that cannot be read has what the index says of it: who reads it is told.
+// time returns the maximum timestamp of the current batch and whether it has records. For a corrupt
+// batch it returns the bound from the index; readers of the batch get the error.
 func (t *timeScan) time() (ms int64, records bool, err error) {
 	b, h, err := t.batch()
-	if err == nil && t.at < t.start && h.NumRecords > 0 { // the log starts inside of it
+	if err == nil && t.at < t.start && h.NumRecords > 0 { // the log starts within the batch
 		ms, records, err = t.timeInside(b)
 	} else if err == nil {
 		ms, records = h.MaxTimestamp, h.NumRecords > 0
@@ -173,7 +172,7 @@ func (t *timeScan) batch() ([]byte, recordbatch.Header, error) {
 		key = positionKey(t.id, t.e.position)
 	}
 	if !t.data.SeekGE(key) || string(t.data.Key()) != string(key) {
-		return nil, recordbatch.Header{}, cmp.Or(t.data.Error(), error(&CorruptBatchError{t.id, t.at, errors.New("the batch is missing")}))
+		return nil, recordbatch.Header{}, cmp.Or(t.data.Error(), error(&CorruptBatchError{t.id, t.at, errors.New("batch data is missing")}))
 	}
 	b, err := t.data.batch()
 	if err != nil {
@@ -183,7 +182,7 @@ func (t *timeScan) batch() ([]byte, recordbatch.Header, error) {
 	return b, h, err
 }
 
-// timeInside is time for the records of a batch that are not below the log start.
+// timeInside is like time, but ignores records below the log start offset.
 func (t *timeScan) timeInside(b []byte) (ms int64, records bool, err error) {
 	if t.unpack == nil {
 		t.unpack = recordbatch.NewDecompressor(0)
@@ -193,7 +192,7 @@ func (t *timeScan) timeInside(b []byte) (ms int64, records bool, err error) {
 		return 0, false, err
 	}
 	ms = math.MinInt64
-	removed := t.start - t.at // the data of a replicated batch does not say where it begins
+	removed := t.start - t.at // a replicated batch's data has no valid base offset
 	for it.Next() {
 		if r := it.Record(); r.Offset-it.Header().BaseOffset >= removed {
 			ms, records = max(ms, r.Timestamp), true
@@ -202,8 +201,8 @@ func (t *timeScan) timeInside(b []byte) (ms int64, records bool, err error) {
 	return ms, records, it.Err()
 }
 
-// find moves to the first batch, from the one that holds an offset on, whose highest
-// timestamp lies in [lo, hi]. One that compaction has emptied counts unless withRecords.
+// find moves to the first batch whose maximum timestamp is in [lo, hi], starting at the batch that
+// contains from. If withRecords is set, it skips batches emptied by compaction.
 func (t *timeScan) find(from base.Offset, lo, hi int64, withRecords bool) (found bool, err error) {
 	for ok := t.holding(from); ok; {
 		first := t.at
@@ -231,9 +230,9 @@ func (t *timeScan) find(from base.Offset, lo, hi int64, withRecords bool) (found
 	return false, t.err
 }
 
-// oldTo returns the end of what is older than a time, from an offset on: the first batch that
-// has a timestamp in [ms, ahead]. One above ahead lies too far in the future to be meant: it
-// tells nothing, and the batch is as old as the one behind it. Without one it stays.
+// oldTo returns the end of the batches, starting at from, that are older than ms: the offset of the
+// first batch with a timestamp in [ms, ahead]. A timestamp above ahead is implausible, so such a
+// batch takes the age of the next batch, and is kept if there is none.
 func (t *timeScan) oldTo(from base.Offset, ms, ahead int64) (base.Offset, error) {
 	end := t.hw
 	found, err := t.find(from, ms, ahead, false)
@@ -256,8 +255,8 @@ func (t *timeScan) oldTo(from base.Offset, ms, ahead int64) (base.Offset, error)
 	return max(end, from), t.err
 }
 
-// newest returns where the batches begin that were of at most so many bytes when they were
-// appended, up to the end.
+// newest returns the start of the longest suffix of the log whose size, as appended, is at most
+// bytes.
 func (t *timeScan) newest(bytes int64) base.Offset {
 	if !t.before(t.hw) || t.at < t.start {
 		return t.hw
@@ -269,9 +268,9 @@ func (t *timeScan) newest(bytes int64) base.Offset {
 	return t.at
 }
 
-// OffsetForTime finds the first batch with a record whose timestamp is at least ms: it
-// returns the batch's base offset, or found=false when every record is older. The caller
-// looks into it for the record itself (ListOffsets by timestamp).
+// OffsetForTime returns the base offset of the first batch that has a record with a timestamp of at
+// least ms. found is false if all records are older. The caller searches the batch for the record
+// (ListOffsets by timestamp).
 func (p *Partition) OffsetForTime(ms int64) (at base.Offset, found bool, err error) {
 	err = p.scanTimes(func(t *timeScan) error {
 		if found, err = t.find(t.start, ms, math.MaxInt64, true); found {
@@ -282,9 +281,8 @@ func (p *Partition) OffsetForTime(ms int64) (at base.Offset, found bool, err err
 	return at, found && err == nil, err
 }
 
-// ExpiredBefore returns the offset up to which every record is older than the given timestamp
-// in ms: what retention.ms removes. Timestamps above ahead are not meant, see oldTo. It is
-// never above the high watermark.
+// ExpiredBefore returns the offset below which all records are older than ms, for retention.ms.
+// Timestamps above ahead are implausible; see oldTo. The result never exceeds the high watermark.
 func (p *Partition) ExpiredBefore(ms, ahead int64) (to base.Offset, err error) {
 	err = p.scanTimes(func(t *timeScan) error {
 		to, err = t.oldTo(t.start, ms, ahead)

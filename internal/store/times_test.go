@@ -16,11 +16,11 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// future is further ahead than any clock will be.
+// future is a timestamp later than any real clock.
 const future = int64(250_000_000_000_000)
 
-// spanning is a batch of two records with other offsets between them, as compaction leaves
-// one, so that few batches reach over many blocks.
+// spanning returns a batch of two records with an offset gap between them, as after compaction, so
+// that few batches span many blocks.
 func spanning(t testing.TB, span int32, first, last int64) *Append {
 	t.Helper()
 	return toAppend(t, batchtest.New(t, nobody, func(b *recordbatch.Builder) error {
@@ -30,8 +30,8 @@ func spanning(t testing.TB, span int32, first, last int64) *Append {
 	}))
 }
 
-// asOfOldVersion gives the index the maxima that the first version wrote: of all that was ever
-// appended to the partition.
+// rewriteLegacyTimestamps rewrites the index with the maxima that older versions stored, which
+// cover everything ever appended to the partition.
 func asOfOldVersion(t testing.TB, p *Partition, highest int64) {
 	t.Helper()
 	require.NoError(t, p.store.commit(&task{wake: make(chan signal, 1), build: func(b *pebble.Batch) error {
@@ -45,7 +45,7 @@ func asOfOldVersion(t testing.TB, p *Partition, highest int64) {
 	}}))
 }
 
-// times is a partition as it is, read as a whole: the highest timestamp of each batch.
+// batchTime is the maximum timestamp of one batch, found by reading the whole partition.
 type batchTime struct {
 	at      base.Offset
 	ms      int64
@@ -72,8 +72,8 @@ func batchTimes(t testing.TB, p *Partition) (out []batchTime) {
 	return out
 }
 
-// TestTimesAreThoseOfWhatIsThere asks for times of a partition from which things go, with some
-// timestamps from the future, and compares with a look at every batch.
+// TestTimestampQueriesMatchStoredBatches runs timestamp queries on a partition with removals and
+// future timestamps, and compares the results with a full scan.
 func TestTimesAreThoseOfWhatIsThere(t *testing.T) {
 	testenv.Sequential(t)
 	for seed := range testenv.Size[uint64](3, 30) {
@@ -153,7 +153,7 @@ func TestTimesAreThoseOfWhatIsThere(t *testing.T) {
 	}
 }
 
-// Records from before 1970 have times as others do.
+// Negative timestamps are handled like any others.
 func TestTimesBefore1970(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	for i, ms := range []int64{-5000, -3000, -4000} {
@@ -175,8 +175,8 @@ func TestTimesBefore1970(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// A record from the future does not keep those before it from being compacted, nor does one
-// that is gone.
+// A record with a future timestamp, present or removed, does not block the compaction of earlier
+// records.
 func TestCompactPastTheFuture(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	appendTo(t, p, keyed(t, nobody, 10, kv{"a", "1", 0}))

@@ -7,16 +7,17 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// Batches that go together (Append.With) are in one commit, so that a crash leaves all of them or
-// none. Readers must not see some of them either: who has read one, and then looks into the partition
-// of another, has to find it there. The high watermarks of the partitions move one after the other,
-// so Store.showing is odd meanwhile, and who wants to know a high watermark waits until it is even.
-// Who reads without any of this going on pays for two loads of a number that hardly changes.
+// The batches of an atomic group (Append.With) share one commit, so a crash leaves all or none.
+// They must also become visible atomically: a reader that has seen one batch must find the others
+// in their partitions. High watermarks advance one at a time, so Store.publishSeq acts as a
+// seqlock: it is odd during publication, and HighWatermark waits until it is even. Without atomic
+// groups, a read costs two extra loads of a value that rarely changes.
 
-// ErrRefusedWith is the error of a batch that is not stored because another one is not that it goes with.
-var ErrRefusedWith = errors.New("refused with another batch, with which it was to be stored")
+// ErrRefusedWith is the error of a batch that was rejected because another batch in its atomic
+// group was.
+var ErrRefusedWith = errors.New("another batch in the same atomic write was rejected")
 
-// together splits off the first batch with those that go with it.
+// nextAtomicGroup splits off the first batch and the rest of its atomic group.
 func together(appends []*Append) (group, rest []*Append) {
 	if len(appends) == 0 {
 		return nil, nil
@@ -25,8 +26,8 @@ func together(appends []*Append) (group, rest []*Append) {
 	return appends[:n], appends[n:]
 }
 
-// admitTogether reports whether all batches of a group will be appended. If not, it refuses them. A
-// single one is asked for nothing here. Only the commit leader calls it.
+// admitAtomicGroup reports whether all batches of a group can be appended, and rejects all of them
+// otherwise. It does not check a group of one. Only the commit leader calls it.
 func admitTogether(group []*Append) bool {
 	if len(group) == 1 {
 		return true
@@ -34,7 +35,7 @@ func admitTogether(group []*Append) bool {
 	for _, bad := range group {
 		kind, _, idempotent, err := bad.inspect()
 		if err == nil && (kind != txnNone || idempotent) {
-			err = fmt.Errorf("%w: a batch of producer %d cannot be stored with others", recordbatch.ErrInvalidRecord, bad.Header.ProducerID)
+			err = fmt.Errorf("%w: batch of producer %d cannot be part of an atomic write", recordbatch.ErrInvalidRecord, bad.Header.ProducerID)
 		}
 		if err == nil {
 			continue

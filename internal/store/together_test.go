@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// withEachOther returns a batch with a value for each partition; they go together.
+// atomicGroupOf returns an atomic group with one batch for each partition.
 func withEachOther(t testing.TB, value string, ps ...*Partition) []*Append {
 	t.Helper()
 	out := make([]*Append, len(ps))
@@ -39,7 +39,8 @@ func openPartitions(t testing.TB, s *Store, n int) []*Partition {
 	return ps
 }
 
-// TestTogetherOrNot: what is refused takes along what goes with it, and nothing else of the call.
+// TestAtomicGroupRejectedAsUnit checks that a rejected batch fails its atomic group, but no other
+// batch in the call.
 func TestTogetherOrNot(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	ps := openPartitions(t, s, 3)
@@ -61,7 +62,7 @@ func TestTogetherOrNot(t *testing.T) {
 	require.NoError(t, ps[0].valid())
 }
 
-// TestTogetherIsSeenAtOnce: who sees that one of the batches is there sees the others.
+// TestAtomicGroupVisibility checks that a reader that sees one batch of a group sees all of them.
 func TestTogetherIsSeenAtOnce(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	ps := openPartitions(t, s, 16)
@@ -72,7 +73,8 @@ func TestTogetherIsSeenAtOnce(t *testing.T) {
 	for range 2 {
 		readers.Go(func() {
 			for !done.Load() {
-				// The last is shown after the first, and the other way round would tell nothing.
+				// The last partition is published after the first, so reading in the reverse order
+				// would prove nothing.
 				if a, b := first.HighWatermark(), last.HighWatermark(); b < a {
 					halves.Add(1)
 				}
@@ -91,11 +93,12 @@ func TestTogetherIsSeenAtOnce(t *testing.T) {
 	writers.Wait()
 	done.Store(true)
 	readers.Wait()
-	require.Zero(t, halves.Load(), "looks at half a commit")
+	require.Zero(t, halves.Load(), "reads that saw a partial commit")
 	require.EqualValues(t, 800, last.HighWatermark())
 }
 
-// TestTogetherAfterPowerLoss: whenever the power goes, all of the batches are there, or none.
+// TestAtomicGroupAfterPowerLoss checks that a power loss at any time leaves all batches of a group
+// or none.
 func TestTogetherAfterPowerLoss(t *testing.T) {
 	for seed := range uint64(10) {
 		rnd := rand.New(rand.NewPCG(seed, 0))

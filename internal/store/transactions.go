@@ -16,44 +16,45 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// txnKind is what a batch is to a transaction; the index has it.
+// txnKind is a batch's role in a transaction. It is stored in the index.
 type txnKind byte
 
 const (
 	txnNone  txnKind = iota
-	txnData          // records of a transaction
-	txnPlain         // records of a transaction without sequences, as a coordinator writes them
+	txnData          // transactional records
+	txnPlain         // transactional records without sequences, written by a coordinator
 	txnAbort         // a marker
 	txnCommit
 )
 
 func (k txnKind) isMarker() bool { return k >= txnAbort }
 
-// transaction is what a partition knows of a producer's transactions.
+// transaction is a partition's transaction state for one producer.
 type transaction struct {
-	first            base.Offset // of the open one, or -1
-	ended            base.Offset // of the last marker, or -1
+	first            base.Offset // first offset of the open transaction, or -1
+	ended            base.Offset // offset of the last marker, or -1
 	coordinatorEpoch int32       // of the last marker, or -1
 }
 
-// openTransaction is one that no marker has ended yet.
+// openTransaction is a transaction that has no marker yet.
 type openTransaction struct {
 	producer int64
 	first    base.Offset
 }
 
-// transactions are those of one partition. The commit leader alone writes, and of a replicated one
-// who holds sh.mu; it needs mu for that only. Others need it to read.
+// transactions is the transaction state of one partition. The only writer is the commit leader or,
+// in a replicated partition, the holder of sh.mu. The writer needs mu only to write; other
+// goroutines need it to read.
 //
-// Invariants: open has the transactions whose first is not -1, by ascending first offset;
-// each producer here is one of the producerTable as well.
+// Invariants: open holds the transactions whose first is not -1, by ascending first offset; every
+// producer here is also in the producerTable.
 type transactions struct {
 	mu        sync.RWMutex
 	producers map[int64]transaction
 	open      []openTransaction
 }
 
-// of returns what is known of a producer.
+// of returns a producer's transaction state.
 func (t *transactions) of(id int64) transaction {
 	if x, ok := t.producers[id]; ok {
 		return x
@@ -61,7 +62,7 @@ func (t *transactions) of(id int64) transaction {
 	return transaction{first: -1, ended: -1, coordinatorEpoch: -1}
 }
 
-// set notes what is known of a producer now.
+// set updates a producer's transaction state.
 func (t *transactions) set(id int64, x transaction) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -82,7 +83,7 @@ func (t *transactions) set(id int64, x transaction) {
 	}
 }
 
-// reset forgets all.
+// reset clears all state.
 func (t *transactions) reset() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -99,10 +100,10 @@ func (t *transactions) forget(id int64) {
 	t.mu.Unlock()
 }
 
-// isOpen tells whether a producer has an open transaction.
+// isOpen reports whether a producer has an open transaction.
 func (t *transactions) isOpen(id int64) bool { return len(t.open) > 0 && t.of(id).first >= 0 }
 
-// unstable returns where the oldest open transaction begins, or -1.
+// unstable returns the first offset of the oldest open transaction, or -1.
 func (t *transactions) unstable() base.Offset {
 	if len(t.open) == 0 {
 		return -1
@@ -110,11 +111,11 @@ func (t *transactions) unstable() base.Offset {
 	return t.open[0].first
 }
 
-// Transaction returns what the partition knows of a producer's transactions: where the open one
-// begins, and the offset of the last marker, each -1 if there is none. Who appends a transactional
-// batch asks for it first, and then the transaction coordinator: see Append.Ended. It may be
-// ahead of what can be read, and in a replicated partition behind what the others have: who goes by
-// that is refused.
+// Transaction returns the first offset of a producer's open transaction and the offset of its last
+// marker, each -1 if there is none. Before appending a transactional batch, call Transaction and
+// then consult the transaction coordinator; see Append.Ended. The result may be ahead of the
+// readable data. In a replicated partition it may lag other replicas; an append based on a stale
+// result is rejected.
 func (p *Partition) Transaction(producerID int64) (first, ended base.Offset) {
 	t := &p.app.producers.txns
 	t.mu.RLock()
@@ -123,12 +124,13 @@ func (p *Partition) Transaction(producerID int64) (first, ended base.Offset) {
 	return x.first, x.ended
 }
 
-// LastStable is the offset up to which all transactions have ended: what a reader of committed
-// records may read. It is the first offset of the oldest open transaction, or the log start if
-// that is higher, and else the high watermark.
+// LastStable returns the last stable offset, the limit for read_committed readers. With an open
+// transaction, it is the first offset of the oldest one, or the log start offset if that is higher.
+// Otherwise it is the high watermark.
 func (p *Partition) LastStable() base.Offset { return p.stableBelow(p.HighWatermark()) }
 
-// Unstable returns where the oldest open transaction begins, or the log start if that is higher.
+// Unstable returns the first offset of the oldest open transaction, or the log start offset if that
+// is higher.
 func (p *Partition) Unstable() (first base.Offset, open bool) {
 	if first = base.Offset(p.unstable.Load()) - 1; first < 0 {
 		return 0, false
@@ -136,8 +138,8 @@ func (p *Partition) Unstable() (first base.Offset, open bool) {
 	return max(first, p.LogStart()), true
 }
 
-// stableBelow returns the last stable offset as of a high watermark, which was read before: a
-// transaction that began since lies above it.
+// stableBelow returns the last stable offset for a previously loaded high watermark. A transaction
+// that began since then lies above hw.
 func (p *Partition) stableBelow(hw base.Offset) base.Offset {
 	if first, open := p.Unstable(); open {
 		return min(hw, first)
@@ -145,15 +147,15 @@ func (p *Partition) stableBelow(hw base.Offset) base.Offset {
 	return hw
 }
 
-// setUnstable notes where the oldest open transaction begins, or -1. For who reads the last
-// stable offset it comes before the high watermark.
+// setUnstable publishes the first offset of the oldest open transaction, or -1. Call it before
+// advancing the high watermark, so that readers compute a correct last stable offset.
 func (p *Partition) setUnstable(first base.Offset) {
 	if u := int64(first) + 1; p.unstable.Load() != u {
 		p.unstable.Store(u)
 	}
 }
 
-// transactional tells what a batch is to a transaction, and of a marker what it says.
+// transactional returns a batch's role in a transaction and, for a marker, its contents.
 func (a *Append) transactional() (kind txnKind, m recordbatch.Marker, err error) {
 	h := &a.Header
 	switch {
@@ -168,15 +170,15 @@ func (a *Append) transactional() (kind txnKind, m recordbatch.Marker, err error)
 		}
 		return txnAbort, m, nil
 	case h.ProducerID < 0 || h.ProducerEpoch < 0:
-		return txnNone, m, fmt.Errorf("%w: transactional, of producer %d with epoch %d", recordbatch.ErrInvalidRecord, h.ProducerID, h.ProducerEpoch)
+		return txnNone, m, fmt.Errorf("%w: transactional batch has producer ID %d and epoch %d", recordbatch.ErrInvalidRecord, h.ProducerID, h.ProducerEpoch)
 	case h.BaseSequence == recordbatch.NoSequence:
 		return txnPlain, m, nil
 	}
 	return txnData, m, nil
 }
 
-// admit tells whether a batch of a producer may be appended as far as its transactions go. The
-// epoch and the sequence of one that has sequences were found right before.
+// admit checks a batch against its producer's transaction state. If the batch has sequences, its
+// epoch and sequence have already been validated.
 func (t *producerTable) admit(a *Append, kind txnKind, m recordbatch.Marker) error {
 	h := &a.Header
 	x := t.txns.of(h.ProducerID)
@@ -195,7 +197,7 @@ func (t *producerTable) admit(a *Append, kind txnKind, m recordbatch.Marker) err
 	case a.Ended != x.ended:
 		return fail(ErrTransactionEnded)
 	case !kind.isMarker() && x.first >= 0 && e != nil && h.ProducerEpoch > e.epoch:
-		return fail(ErrInvalidTransactionState) // the marker of the last one is on its way, and would end both
+		return fail(ErrInvalidTransactionState) // the previous transaction's marker is in flight and would end both
 	case kind == txnData && a.NewEpoch && e == nil && h.BaseSequence != 0:
 		return &SequenceError{Partition: a.Partition.id, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence,
 			ExpectedEpoch: h.ProducerEpoch, Rule: ErrOutOfOrderSequence}
@@ -214,12 +216,12 @@ func (t *producerTable) staleEpoch(a *Append) error {
 		ExpectedEpoch: e.epoch, ExpectedNext: e.nextSequence(), Rule: ErrInvalidProducerEpoch}
 }
 
-// follow notes what a batch of a transaction, or a marker, changes.
+// trackTxnBatch updates the transaction state for a transactional batch or marker.
 func (t *producerTable) follow(at base.Offset, e *indexEntry, now int64) {
 	x := t.txns.of(e.producerID)
 	if e.txn.isMarker() {
 		if x.first >= 0 {
-			t.makeRoom() // it is about to count
+			t.makeRoom() // the producer is about to count toward the limit
 		}
 		x = transaction{first: -1, ended: at, coordinatorEpoch: e.coordinatorEpoch}
 	} else if x.first < 0 {
@@ -235,13 +237,13 @@ const abortedVersion = 1
 
 var errAborted = errors.New("aborted transaction cannot be decoded")
 
-// abortedEntry is what is stored of an aborted transaction, under the offset of its marker. It is
-// there for as long as the marker is.
+// abortedEntry is a stored aborted transaction, keyed by its marker's offset. It exists as long as
+// the marker does.
 type abortedEntry struct {
 	marker   base.Offset
 	producer int64
 	first    base.Offset
-	stable   base.Offset // the last stable offset behind the marker
+	stable   base.Offset // the last stable offset after the marker
 }
 
 func (e *abortedEntry) encode() []byte {
@@ -264,15 +266,15 @@ func (e *abortedEntry) decode(b []byte) error {
 	return nil
 }
 
-// ofTransaction says in an index entry what its batch is to a transaction.
+// ofTransaction sets the transaction fields of an index entry.
 func (e *indexEntry) ofTransaction(kind txnKind, h *recordbatch.Header, m recordbatch.Marker) {
 	if kind != txnNone {
 		e.txn, e.producerID, e.producerEpoch, e.coordinatorEpoch = kind, h.ProducerID, h.ProducerEpoch, m.CoordinatorEpoch
 	}
 }
 
-// enterWithTransaction is enter for a batch that may be of a transaction. It returns where the oldest
-// one that is open begins then, or -1.
+// indexTxnBatch is indexBatch for a batch that may be transactional. It returns the first offset of
+// the oldest transaction that is open afterwards, or -1.
 func (p *Partition) enterWithTransaction(b *pebble.Batch, at base.Offset, e *indexEntry, now int64, long time.Duration) (unstable base.Offset, err error) {
 	txns := &p.app.producers.txns
 	first := base.Offset(-1)
@@ -295,12 +297,12 @@ func (p *Partition) enterWithTransaction(b *pebble.Batch, at base.Offset, e *ind
 
 // noteAborted stores an aborted transaction with its marker.
 func (p *Partition) noteAborted(b *pebble.Batch, e abortedEntry) error {
-	// Who reads looks for it from now on, so that nobody does too late.
+	// Update abortedTo first, so that no reader misses the entry.
 	p.abortedTo.Store(int64(e.marker) + 1)
 	return b.Set(entryKey(kindAborted, p.id, e.marker), e.encode(), nil)
 }
 
-// loadAborted looks for the last aborted transaction.
+// loadAborted initializes abortedTo from the last aborted transaction.
 func (p *Partition) loadAborted(db pebble.Reader) error {
 	if p.store.format.version.Load() < formatTransactions {
 		return nil
@@ -315,9 +317,9 @@ func (p *Partition) loadAborted(db pebble.Reader) error {
 	return it.Close()
 }
 
-// scanAborted calls fn for the aborted transactions that have offsets in [lo, hi). Those that
-// are open at hi are not among them. The iterator is over the partition's aborted transactions, and
-// was created after gen was taken.
+// scanAborted calls fn for the aborted transactions that have offsets in [lo, hi), excluding
+// transactions that are still open. The iterator must cover the partition's aborted transactions,
+// and must have been created after gen was taken.
 func (p *Partition) scanAborted(it *pebble.Iterator, gen generation, lo, hi base.Offset, fn func(e *abortedEntry)) error {
 	var e abortedEntry
 	unrelated := 0
@@ -331,7 +333,7 @@ func (p *Partition) scanAborted(it *pebble.Iterator, gen generation, lo, hi base
 			unrelated++
 		}
 		if e.stable >= hi {
-			break // all that began below hi had ended
+			break // every transaction that began below hi had ended
 		}
 		if unrelated < abortedRunEntries {
 			ok = it.Next()
@@ -361,15 +363,15 @@ func (p *Partition) decodeAborted(it *pebble.Iterator, e *abortedEntry) error {
 	return nil
 }
 
-// AbortedTransaction is one of which a reader got batches. The producer's batches from First on
-// up to its next abort marker are not committed.
+// AbortedTransaction is an aborted transaction that overlaps a read. The producer's batches from
+// First up to its next abort marker are not committed.
 type AbortedTransaction struct {
 	ProducerID int64
 	First      base.Offset
-	Marker     base.Offset // which ends it
+	Marker     base.Offset // offset of the abort marker
 }
 
-// IsAborted tells whether a batch that was read is of an aborted transaction. It takes logarithmic
+// IsAborted reports whether a fetched batch belongs to an aborted transaction. It takes logarithmic
 // time, and must not be called concurrently.
 func (f *Fetch) IsAborted(h *recordbatch.Header) bool {
 	if len(f.Aborted) == 0 || !h.IsTransactional() || h.IsControl() {
@@ -388,9 +390,10 @@ func compareAborted(a, b AbortedTransaction) int {
 	return cmp.Or(cmp.Compare(a.ProducerID, b.ProducerID), cmp.Compare(a.Marker, b.Marker))
 }
 
-// readAborted adds the aborted transactions of the batches that were read from an offset on. The
-// iterator is over the partition's, and must not show what came of them later: a reader drops a
-// producer's batches until it meets the marker, and would drop what is committed if that is gone.
+// readAborted adds the aborted transactions for the batches in f, which were read starting at from.
+// The iterator must not reflect later removals of those batches' markers: a reader drops a
+// producer's batches until it sees the marker, and would drop committed batches if the marker were
+// gone.
 func (p *Partition) readAborted(f *Fetch, view *pebble.Iterator, from base.Offset) error {
 	last, err := recordbatch.ParseHeader(f.Batches[len(f.Batches)-1])
 	if err != nil {
@@ -401,8 +404,8 @@ func (p *Partition) readAborted(f *Fetch, view *pebble.Iterator, from base.Offse
 	})
 }
 
-// diskAborted is readAborted for batches from the disk. What it sees is what the iterator that found
-// them does, whatever is trimmed or compacted in between.
+// diskAborted is readAborted for batches read from disk. It uses the same view as the iterator that
+// read them, regardless of concurrent trims or compactions.
 func (p *Partition) diskAborted(f *Fetch, it *pebble.Iterator, from base.Offset) error {
 	if !f.Committed || len(f.Batches) == 0 || int64(from) >= p.abortedTo.Load() {
 		return nil
@@ -417,9 +420,10 @@ func (p *Partition) diskAborted(f *Fetch, it *pebble.Iterator, from base.Offset)
 	return err
 }
 
-// tailAborted is readAborted for batches from the tail. It returns false, and no batches, when
-// markers were removed since, by a compaction or with the partition, or a Raft snapshot replaced it:
-// they are to be read from disk then, with what is told of them.
+// tailAborted is readAborted for batches from the tail cache. It returns false and discards the
+// batches if, since they were taken, markers were removed by a compaction or a partition drop, or a
+// Raft snapshot replaced the partition. The caller must then read the batches and aborted
+// transactions from disk.
 func (p *Partition) tailAborted(f *Fetch, from base.Offset) (same bool, err error) {
 	view, err := p.store.db.NewIter(p.bounds(kindAborted, 0, math.MaxInt64))
 	if err != nil {

@@ -9,25 +9,25 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// TrimTo moves the log start to the given offset and frees the batches that lie
-// wholly below it. It never moves the log start back; above the high watermark
-// it returns an *OffsetOutOfRangeError and changes nothing. When it returns, the
-// new log start is durable.
+// TrimTo advances the log start offset to the given offset and deletes the batches entirely below
+// it. It never moves the log start offset back. For an offset above the high watermark it returns
+// an *OffsetOutOfRangeError and changes nothing. The new log start offset is durable when it
+// returns.
 func (p *Partition) TrimTo(to base.Offset) error {
 	_, err := p.Trim(to)
 	return err
 }
 
-// TrimStats is what a trim did.
+// TrimStats summarizes a trim.
 type TrimStats struct {
-	From, To base.Offset // the log start before and after
-	// Bytes and Records are those of the batches that went. A batch that the log
-	// start now lies in is not among them.
+	From, To base.Offset // the log start offset before and after
+	// Bytes and Records count the deleted batches, excluding a batch that contains the new log
+	// start offset.
 	Bytes, Records int64
 }
 
-// Trim is TrimTo that tells what it did. A replicated partition is trimmed by a
-// command of its shard only: ErrReplicated.
+// Trim is like TrimTo but also returns statistics. It returns ErrReplicated for a replicated
+// partition, which only a shard command may trim.
 func (p *Partition) Trim(to base.Offset) (TrimStats, error) {
 	p.maintenance.Lock()
 	defer p.maintenance.Unlock()
@@ -42,8 +42,8 @@ func (p *Partition) Trim(to base.Offset) (TrimStats, error) {
 	if to > p.HighWatermark() {
 		return none, p.outOfRange(to)
 	}
-	// Nothing below the high watermark is added while maintenance is held, so
-	// what goes can be counted outside of the commit.
+	// Nothing below the high watermark changes while maintenance is held, so the batches can be
+	// counted outside the commit.
 	var below []base.Offset
 	cut, bytes, records, err := p.countBelow(to, func(at base.Offset) {
 		if len(below) <= trimKeysMax {
@@ -58,11 +58,11 @@ func (p *Partition) Trim(to base.Offset) (TrimStats, error) {
 		st.bytesRemoved += bytes
 		st.recordsRemoved += records
 		st.compactedTo = max(st.compactedTo, to)
-		// Readers must see the new start before the data goes; see Read.
+		// Readers must see the new log start offset before the data is removed; see Read.
 		p.logStart.Store(int64(to))
 		return errors.Join(
 			p.removeBatches(b, below, cut),
-			// The idempotence state outlives the index entries it came from.
+			// Producer state must outlive the index entries that it was derived from.
 			p.snapshotProducers(b),
 			p.trimRows(b, to),
 		)
@@ -74,13 +74,13 @@ func (p *Partition) Trim(to base.Offset) (TrimStats, error) {
 	return TrimStats{From: from, To: to, Bytes: int64(bytes), Records: int64(records)}, nil
 }
 
-// trimKeysMax is up to how many batches a trim removes one by one. A removed range is looked at
-// by every iterator that is opened after it, until the database has written it to a table: the
-// trims of thousands of partitions, one after the other, would each be slower than the last.
+// trimKeysMax is the maximum number of batches that a trim removes with point deletes. Every new
+// iterator processes a range deletion until it is flushed, so successive trims of thousands of
+// partitions would get progressively slower.
 const trimKeysMax = 256
 
-// removeBatches removes the batches below a cut. below has where they begin, or the first of
-// them if there are more than trimKeysMax.
+// removeBatches deletes the batches below cut. below holds their base offsets, or only the first
+// ones if there are more than trimKeysMax.
 func (p *Partition) removeBatches(b *pebble.Batch, below []base.Offset, cut base.Offset) (err error) {
 	kinds := []byte{kindData, kindIndex}
 	if p.abortedTo.Load() > 0 {
@@ -98,15 +98,14 @@ func (p *Partition) removeBatches(b *pebble.Batch, below []base.Offset, cut base
 	return err
 }
 
-// StoredBelow tells what a trim to an offset removes, as long as nobody else removes any of
-// it.
+// StoredBelow returns what a trim to an offset would remove, barring concurrent removals.
 func (p *Partition) StoredBelow(to base.Offset) (TrimStats, error) {
 	_, bytes, records, err := p.countBelow(to, func(base.Offset) {})
 	return TrimStats{From: p.LogStart(), To: to, Bytes: int64(bytes), Records: int64(records)}, err
 }
 
-// countBelow counts the batches that lie below an offset as a whole, tells where each begins,
-// and returns where the first one behind them does.
+// countBelow counts the batches entirely below an offset and calls each with their base offsets.
+// cut is where the remaining batches begin.
 func (p *Partition) countBelow(to base.Offset, each func(at base.Offset)) (cut base.Offset, bytes, records uint64, err error) {
 	cut = to
 	err = p.scanIndex(0, to, func(at base.Offset, e *indexEntry) bool {
@@ -122,9 +121,8 @@ func (p *Partition) countBelow(to base.Offset, each func(at base.Offset)) (cut b
 	return cut, bytes, records, err
 }
 
-// change commits a change of the partition together with its state record. fn
-// runs alone, see task.build; published, if set, runs with p.mu held once the
-// change is durable.
+// change commits a change to the partition together with its state record. fn runs exclusively; see
+// task.build. published, if not nil, runs with p.mu held once the change is durable.
 func (p *Partition) change(fn func(b *pebble.Batch, st *partitionState) error, published func()) error {
 	var bytesRemoved, recordsRemoved int64
 	var compactedTo base.Offset
@@ -166,8 +164,8 @@ func (p *Partition) change(fn func(b *pebble.Batch, st *partitionState) error, p
 	return p.store.commit(t)
 }
 
-// changeReplicated makes a change of this replica alone, between two Applies. It
-// is not durable when it returns, but before anything that is written later is.
+// changeReplicated applies a change to the local replica only, between two Apply calls. The change
+// is not durable on return, but becomes durable no later than any subsequent write.
 func (p *Partition) changeReplicated(t *task) error {
 	if err := p.store.beginRead(); err != nil {
 		return err
@@ -186,15 +184,15 @@ func (p *Partition) changeReplicated(t *task) error {
 	return nil
 }
 
-// OffsetForSize returns the lowest offset from which on the partition takes at
-// most limit bytes: what retention.bytes removes lies below. As Kafka does, it
-// keeps a batch that would bring the size below the limit.
+// OffsetForSize returns the offset below which retention.bytes removes batches to bring the
+// partition down to limit bytes. Like Kafka, it keeps a batch whose removal would bring the size
+// below the limit.
 func (p *Partition) OffsetForSize(limit int64) (base.Offset, error) {
 	if p.SizeBytes() <= limit {
 		return p.LogStart(), nil
 	}
-	// What a trim or a compaction removes leaves the index before it leaves the size, and
-	// would be taken off what remains once more: both are looked at while there is neither.
+	// A trim or compaction removes batches from the index before it updates the size, so they could
+	// be subtracted twice. Exclude both while reading the size and opening the iterator.
 	p.maintenance.Lock()
 	goOn := p.maintenance.Unlock
 	if p.sh != nil {
@@ -209,7 +207,7 @@ func (p *Partition) OffsetForSize(limit int64) (base.Offset, error) {
 		return to, nil
 	}
 	err := p.scanIndex(0, p.HighWatermark(), func(at base.Offset, e *indexEntry) bool {
-		goOn() // the scan sees the index as it was when it began
+		goOn() // the iterator has a consistent view from here on
 		if over -= int64(e.size); over < 0 {
 			return false
 		}

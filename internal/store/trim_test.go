@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Removed ranges slow down every iterator until they are in a table: a trim leaves none unless
-// it removes many batches.
+// Range deletions slow down every iterator until they are flushed, so a trim uses them only for
+// many batches.
 func TestTrimLeavesNoRangeForFewBatches(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	for _, tt := range []struct{ batches, ranges, keys int }{{0, 0, 0}, {3, 0, 6}, {trimKeysMax, 0, 2 * trimKeysMax}, {trimKeysMax + 1, 2, 0}} {
@@ -40,8 +40,8 @@ func TestTrimLeavesNoRangeForFewBatches(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// BenchmarkTrimOfManyPartitions is retention that comes to 10,000 partitions, one after the
-// other: the last takes no longer than the first.
+// BenchmarkTrimOfManyPartitions trims 10,000 partitions in sequence, as retention does. The last
+// trim should be no slower than the first.
 func BenchmarkTrimOfManyPartitions(b *testing.B) {
 	const n = 10_000
 	for b.Loop() {

@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Tx is a change of settings and partitions that becomes durable as a whole.
+// Tx is an atomic change to settings and partitions.
 type Tx struct {
 	s         *Store
 	b         *pebble.Batch
@@ -16,10 +16,10 @@ type Tx struct {
 	published []func()
 }
 
-// Update runs fn and stores what it did, all or nothing, and returns when that
-// is durable. fn runs alone: no append and no other Update is between what it
-// reads and what it writes; it must be short and must not call Append or Update.
-// An error of fn undoes what it did and is returned as it is; so does a panic.
+// Update runs fn, commits its changes atomically, and returns when they are durable. fn runs
+// exclusively: no append or other Update comes between its reads and writes. It must be short and
+// must not call Append or Update. If fn returns an error or panics, its changes are discarded; its
+// error is returned unchanged.
 func (s *Store) Update(fn func(tx *Tx) error) error {
 	tx := &Tx{s: s}
 	return s.commit(&task{
@@ -46,12 +46,12 @@ func (s *Store) Update(fn func(tx *Tx) error) error {
 	})
 }
 
-// run calls fn; a panic of it is an error, so that the others of the commit do
-// not suffer.
+// run calls fn and converts a panic to an error, so that the other tasks in the commit are
+// unaffected.
 func (tx *Tx) run(fn func(tx *Tx) error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("panic in an update: %v\n%s", r, debug.Stack())
+			err = fmt.Errorf("panic in store update: %v\n%s", r, debug.Stack())
 		}
 	}()
 	return fn(tx)
@@ -70,9 +70,9 @@ func (tx *Tx) Delete(name string) error { return deleteMeta(tx.b, name) }
 // before any later change is durable.
 func (tx *Tx) OnDurable(fn func()) { tx.published = append(tx.published, fn) }
 
-// DropPartition removes a partition with all that it holds. Appends and reads
-// get ErrPartitionDropped from then on; the id must not be used again. A
-// replicated one is removed by its shard only: ErrReplicated.
+// DropPartition removes a partition and all its data. Later appends and reads return
+// ErrPartitionDropped, and the ID must not be reused. It returns ErrReplicated for a replicated
+// partition, which only its shard may remove.
 func (tx *Tx) DropPartition(p *Partition) error {
 	if p.sh != nil {
 		return ErrReplicated

@@ -9,25 +9,26 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// abortedWindow is for how many offsets a compaction looks for aborted transactions at once.
+// abortedWindow is the number of offsets for which a compaction loads aborted transactions at a
+// time.
 const abortedWindow base.Offset = 1 << 16
 
-// txnCleaner is what one pass over a partition knows of its transactions. All that it is asked
-// about lies below the last stable offset, so that each has ended.
+// txnCleaner tracks transactions during one pass over a partition. The pass stays below the last
+// stable offset, so every transaction has ended.
 type txnCleaner struct {
-	// known are the aborted transactions with offsets in [from, to), of each producer in the order
-	// of their markers.
+	// known holds the aborted transactions with offsets in [from, to), per producer in marker
+	// order.
 	known    map[int64][]abortedEntry
 	from, to base.Offset
-	// data are the producers of which there were records since their last marker.
+	// data is the set of producers that have had records since their last marker.
 	data map[int64]struct{}
 }
 
-// begin begins a pass.
+// begin starts a pass.
 func (t *txnCleaner) begin() { *t = txnCleaner{data: make(map[int64]struct{})} }
 
-// aborted tells whether a batch with records is of an aborted transaction. It notes that the
-// marker, which is to come, is needed.
+// aborted reports whether a data batch belongs to an aborted transaction. It also records that the
+// transaction's marker is still needed.
 func (t *txnCleaner) aborted(p *Partition, b *storedBatch) (bool, error) {
 	if !b.header.IsTransactional() {
 		return false, nil
@@ -63,8 +64,9 @@ func (t *txnCleaner) load(p *Partition, from base.Offset) (err error) {
 	})
 }
 
-// filterMarker returns a marker as it is while there are records of its transaction. After the
-// first pass without any it has its time until it goes, with what is known of the transaction.
+// filterMarker returns a marker unchanged while its transaction has records. The first pass that
+// finds none sets a delete horizon, after which the marker and its aborted transaction entry are
+// removed.
 func (c *cleaner) filterMarker(b *storedBatch) ([]byte, error) {
 	h := &b.header
 	_, needed := c.txns.data[h.ProducerID]

@@ -13,8 +13,9 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// TestReadCommittedWhileOthersWork: readers see each committed record once and in order, and no
-// aborted one, while compactions remove what was aborted, with its markers, as soon as they may.
+// TestReadCommittedDuringCompaction checks that readers see each committed record once, in order,
+// and no aborted record, while compactions remove aborted records and their markers as early as
+// possible.
 func TestReadCommittedWhileOthersWork(t *testing.T) {
 	const producers, transactions, readers = 3, 80, 2
 	for _, tail := range []int64{1 << 10, 1 << 20} {
@@ -74,7 +75,7 @@ func TestReadCommittedWhileOthersWork(t *testing.T) {
 						select {
 						case <-wake:
 						case <-done:
-							over = true // one look more
+							over = true // read once more
 						}
 					}
 				})
@@ -88,17 +89,17 @@ func TestReadCommittedWhileOthersWork(t *testing.T) {
 			for i := range got {
 				require.Equal(t, all, got[i])
 			}
-			for range 3 { // the data, the time of the markers, the markers
+			for range 3 { // remove the data, set the markers' delete horizon, remove the markers
 				compact(t, p, CompactOptions{Now: 1 << 40})
 			}
-			require.LessOrEqual(t, abortedKeys(t, s), 1, "all went, but for what ends the log")
+			require.LessOrEqual(t, abortedKeys(t, s), 1, "all are removed except the one at the end of the log")
 			require.NoError(t, s.Close())
 		})
 	}
 }
 
-// TestTailIsOlderThanMarkers: batches that were taken from memory before a compaction removed their
-// marker are not handed out without what told that they were aborted.
+// TestTailReadDetectsRemovedMarkers checks that batches taken from the tail cache before a
+// compaction removed their marker are not returned without their aborted transaction.
 func TestTailIsOlderThanMarkers(t *testing.T) {
 	for compactions, same := range []bool{true, true, true, false} {
 		s, p := openPartition(t, Options{})
@@ -109,7 +110,7 @@ func TestTailIsOlderThanMarkers(t *testing.T) {
 		found, err := p.readTail(&f, 0, 1<<20)
 		require.NoError(t, err)
 		require.True(t, found)
-		for range compactions { // the data, the time of the marker, the marker
+		for range compactions { // remove the data, set the marker's delete horizon, remove the marker
 			compact(t, p, CompactOptions{Now: 1000})
 		}
 		got, err := p.tailAborted(&f, 0)

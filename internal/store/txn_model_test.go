@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// txnRequest is a batch or a marker as somebody sent it, maybe more than once.
+// txnRequest is a batch or marker request, which may be sent more than once.
 type txnRequest struct {
 	kind     txnKind
 	producer int64
@@ -25,13 +25,14 @@ type txnRequest struct {
 	seq      int32
 	ended    base.Offset
 	newEpoch bool
-	epochOf  int32 // of the coordinator
+	epochOf  int32 // coordinator epoch
 	records  []kv
-	update   *UpdateConditions // of a replicated table
-	holds    bool              // there is no batch, only the conditions
+	update   *UpdateConditions // for a replicated table
+	holds    bool              // conditions only, without a batch
 }
 
-// txnModel is a partition with transactions: all that was ever appended, and rules in plain words.
+// txnModel is a reference model of a partition with transactions. It keeps every batch ever
+// appended.
 type txnModel struct {
 	log         []txnModelBatch
 	start       base.Offset
@@ -68,7 +69,7 @@ func (m *txnModel) producer(id int64) txnModelProducer {
 	return txnModelProducer{epoch: -1, first: -1, ended: -1, coordinatorOf: -1}
 }
 
-// append returns what should come of a request.
+// append returns the expected result of a request.
 func (m *txnModel) append(a txnRequest) (at base.Offset, dup bool, err error) {
 	p := m.producer(a.producer)
 	at = m.next()
@@ -125,8 +126,8 @@ func (m *txnModel) append(a txnRequest) (at base.Offset, dup bool, err error) {
 	return at, false, nil
 }
 
-// appendAt is append in a replicated partition, which forgets at a command's time who was silent for a
-// day.
+// appendAt is append for a replicated partition, which expires producers that have been idle for a
+// day at the command's time.
 func (m *txnModel) appendAt(a txnRequest, now int64) (at base.Offset, dup bool, err error) {
 	now = max(now, m.appendedAt)
 	if p := m.producers[a.producer]; p != nil && p.first < 0 && p.heard < now-replicatedProducerExpiration.Milliseconds() {
@@ -165,7 +166,7 @@ func (m *txnModel) stable() base.Offset {
 	return max(stable, m.start)
 }
 
-// committed returns the records that count, up to the last stable offset, whatever was removed.
+// committed returns the committed records below the last stable offset, including removed ones.
 func (m *txnModel) committed() (out []kv) {
 	counts, stable := m.counts(), m.stable()
 	for i, b := range m.log {
@@ -181,7 +182,7 @@ func (m *txnModel) committed() (out []kv) {
 	return out
 }
 
-// counts tells of each batch whether its records are committed.
+// counts reports for each batch whether its records are committed.
 func (m *txnModel) counts() []bool {
 	counts := make([]bool, len(m.log))
 	committed := map[int64]bool{} // by the producer's next marker
@@ -194,8 +195,8 @@ func (m *txnModel) counts() []bool {
 	return counts
 }
 
-// check compares what a reader of committed records gets from an offset on. What compaction may
-// have removed may be missing, but for the last record of each key that has a value.
+// check compares a read_committed read from an offset with the model. Records that compaction may
+// have removed can be missing, but not the last record of a key that has a value.
 func (m *txnModel) check(p *Partition, from base.Offset, maxBytes int) error {
 	if p.LastStable() != m.stable() || p.HighWatermark() != m.next() || p.LogStart() != m.start {
 		return fmt.Errorf("stable up to %d, has [%d, %d); want %d, [%d, %d)", p.LastStable(), p.LogStart(), p.HighWatermark(), m.stable(), m.start, m.next())
@@ -244,13 +245,13 @@ type txnRun struct {
 	now       time.Time
 	values    int
 	copies    int
-	rows      bool // the partition keeps them
-	rowClocks int  // 0: as it is
+	rows      bool // the partition materializes rows
+	rowClocks int  // 0: unchanged
 	history   []string
 }
 
-// TestTransactionsMetamorphic has several producers with transactions, whose requests come late
-// and twice, and compares with the model.
+// TestTransactionsMetamorphic runs several transactional producers with delayed and duplicated
+// requests, and compares the store with the model.
 func TestTransactionsMetamorphic(t *testing.T) {
 	forSeeds(t, func(t *testing.T, seed uint64) {
 		x := &txnRun{t: t, r: rand.New(rand.NewPCG(seed, 2)), disk: faultdisk.NewMem(), now: time.UnixMilli(1_700_000_000_000)}
@@ -308,7 +309,7 @@ func (x *txnRun) checkAll() {
 	}
 }
 
-// request makes one that is right, as a rule, or repeats one.
+// request generates a request, usually a valid one, or repeats an earlier request.
 func (x *txnRun) request(m *txnModel) txnRequest {
 	if len(x.sent) > 0 && x.r.IntN(5) == 0 {
 		return x.sent[max(0, len(x.sent)-1-x.r.IntN(30))]
@@ -345,7 +346,7 @@ func (x *txnRun) request(m *txnModel) txnRequest {
 	return a
 }
 
-// build makes the batch of a request.
+// build returns the batch of a request.
 func (q *txnRequest) build(t testing.TB) *Append {
 	if q.kind.isMarker() {
 		return toAppend(t, recordbatch.BuildMarker(recordbatch.Marker{Commit: q.kind == txnCommit, CoordinatorEpoch: q.epochOf}, q.producer, q.epoch, 5))
@@ -409,7 +410,7 @@ func (x *txnRun) compact() {
 }
 
 func (x *txnRun) checkpoint() {
-	x.copies++ // a crash may bring a removed one back
+	x.copies++ // a crash may bring back a removed checkpoint
 	o := x.opts
 	o.Dir = fmt.Sprint("copies/", x.copies)
 	x.ok(x.s.Checkpoint(o.Dir))

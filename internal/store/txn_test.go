@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// inTransaction returns a transactional batch, which expects what the partition knows now.
+// inTransaction returns a transactional batch whose Ended matches the partition's current state.
 func inTransaction(t testing.TB, p *Partition, producer int64, epoch int16, seq int32, records ...kv) *Append {
 	t.Helper()
 	o := recordbatch.FinishOptions{ProducerID: producer, ProducerEpoch: epoch, BaseSequence: seq, Transactional: true}
@@ -22,7 +22,7 @@ func inTransaction(t testing.TB, p *Partition, producer int64, epoch int16, seq 
 	return a
 }
 
-// marker returns the marker of a transaction, which expects what the partition knows now.
+// marker returns a transaction marker whose Ended matches the partition's current state.
 func marker(t testing.TB, p *Partition, producer int64, epoch int16, m recordbatch.Marker) *Append {
 	t.Helper()
 	a := toAppend(t, recordbatch.BuildMarker(m, producer, epoch, 10))
@@ -36,8 +36,8 @@ var (
 	aborts  = recordbatch.Marker{}
 )
 
-// readCommitted reads as Kafka's consumers do with isolation.level=read_committed. It returns the
-// records and the position behind them.
+// readCommitted reads like a Kafka consumer with isolation.level=read_committed. It returns the
+// records and the next offset.
 func readCommitted(p *Partition, from base.Offset, maxBytes int) (out []kv, next base.Offset, err error) {
 	f := Fetch{Committed: true}
 	for {
@@ -113,7 +113,7 @@ func TestTransactionsMoveTheLastStableOffset(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []kv{{"a", "plain", 0}, {"c", "committed", 2}, {"d", "between", 3}}, got)
 		require.Equal(t, base.Offset(6), next)
-		require.Len(t, readAll(t, p, 0), 6, "others see all, with the markers")
+		require.Len(t, readAll(t, p, 0), 6, "read_uncommitted sees everything, including markers")
 		s, p = reopen(t, s, 1)
 	}
 	require.NoError(t, s.Close())
@@ -137,14 +137,14 @@ func TestTransactionsAreRefused(t *testing.T) {
 	require.ErrorIs(t, try(late), ErrTransactionEnded)
 	err := try(lateMarker)
 	require.ErrorIs(t, err, ErrTransactionEnded)
-	require.ErrorContains(t, err, "producer 1, epoch 0, at offset 1, the last one known was -1")
+	require.ErrorContains(t, err, "producer 1, epoch 0, last marker at offset 1, expected -1")
 	require.ErrorIs(t, try(marker(t, p, 1, 0, recordbatch.Marker{CoordinatorEpoch: 2})), ErrCoordinatorFenced)
 	retry := inTransaction(t, p, 1, 0, 0, x)
 	retry.Ended = -1
-	require.NoError(t, try(retry), "a batch that is remembered is told its offset again, whatever ended")
+	require.NoError(t, try(retry), "a duplicate gets its original offset, even after its transaction ended")
 	require.True(t, retry.Duplicate)
 
-	// With transaction.version 2 a marker brings a new epoch.
+	// With transaction.version 2, a marker bumps the epoch.
 	second := marker(t, p, 1, 0, recordbatch.Marker{CoordinatorEpoch: 3})
 	second.NewEpoch = true
 	require.ErrorIs(t, try(second), ErrInvalidProducerEpoch)
@@ -158,7 +158,7 @@ func TestTransactionsAreRefused(t *testing.T) {
 	ahead.NewEpoch = true
 	require.ErrorIs(t, try(ahead), ErrOutOfOrderSequence, "the batch before was refused")
 
-	// Offsets of a group have no sequences.
+	// Transactional offset commits have no sequences.
 	offsets := func(epoch int16) *Append { return inTransaction(t, p, 2, epoch, recordbatch.NoSequence, x) }
 	require.NoError(t, try(offsets(4)))
 	require.NoError(t, try(offsets(4)))
@@ -181,7 +181,7 @@ func TestTransactionsAreRefused(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestRetentionPassesAnOpenTransaction: it stays open, and ends as any other.
+// TestRetentionPassesAnOpenTransaction checks that the transaction stays open and ends normally.
 func TestRetentionPassesAnOpenTransaction(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	appendTo(t, p, inTransaction(t, p, 1, 0, 0, kv{"a", "1", 0}, kv{"b", "1", 0}))
@@ -207,7 +207,7 @@ func TestRetentionPassesAnOpenTransaction(t *testing.T) {
 	require.Equal(t, []kv{{"e", "1", 8}}, got)
 	require.Equal(t, base.Offset(9), next)
 	require.NoError(t, p.TrimTo(9))
-	require.Zero(t, abortedKeys(t, s), "what is known of a transaction goes with its marker")
+	require.Zero(t, abortedKeys(t, s), "an aborted transaction entry is removed with its marker")
 	require.NoError(t, s.Close())
 }
 
@@ -223,8 +223,8 @@ func abortedKeys(t testing.TB, s *Store) (n int) {
 	return n
 }
 
-// TestCompactRemovesTransactions: what was aborted goes at once, a marker once there is none of
-// its data and delete.retention.ms is over.
+// TestCompactRemovesTransactions checks that aborted records are removed immediately, and a marker
+// once its data is gone and delete.retention.ms has passed.
 func TestCompactRemovesTransactions(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	appendTo(t, p, inTransaction(t, p, 1, 0, 0, kv{"a", "aborted", 0}))
@@ -244,14 +244,14 @@ func TestCompactRemovesTransactions(t *testing.T) {
 		}
 		return offsets
 	}
-	require.Equal(t, []base.Offset{1, 2, 3, 5, 6, 7}, at(time.Hour), "an aborted record replaces none, nor does an open one")
+	require.Equal(t, []base.Offset{1, 2, 3, 5, 6, 7}, at(time.Hour), "aborted and uncommitted records supersede nothing")
 	require.Equal(t, 1, abortedKeys(t, s))
-	require.Equal(t, []base.Offset{1, 2, 3, 5, 6, 7}, at(4*time.Hour), "the marker leads a reader up to the open one")
+	require.Equal(t, []base.Offset{1, 2, 3, 5, 6, 7}, at(4*time.Hour), "the marker advances readers to the open transaction")
 
 	appendTo(t, p, marker(t, p, 3, 0, commits)) // 8
 	appendTo(t, p, keyed(t, nobody, 10, kv{"c", "plain", 0}))
 	require.Equal(t, []base.Offset{1, 3, 5, 7, 8, 9}, at(5*time.Hour))
-	require.Equal(t, []base.Offset{1, 3, 5, 7, 8, 9}, at(5*time.Hour+59*time.Minute), "3 is of a record that is there")
+	require.Equal(t, []base.Offset{1, 3, 5, 7, 8, 9}, at(5*time.Hour+59*time.Minute), "marker 3 still has a record")
 	require.Equal(t, []base.Offset{1, 3, 7, 8, 9}, at(6*time.Hour))
 	require.Zero(t, abortedKeys(t, s))
 	require.Equal(t, []base.Offset{1, 3, 7, 9}, at(7*time.Hour))
@@ -267,7 +267,8 @@ func TestCompactRemovesTransactions(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestOpenTransactionsAreNotForgotten: neither by time nor by number.
+// TestOpenTransactionsAreNotEvicted checks that neither expiry nor the producer limit evicts a
+// producer with an open transaction.
 func TestOpenTransactionsAreNotForgotten(t *testing.T) {
 	var p producerTable
 	enter := func(id int64, kind txnKind, at base.Offset, now int64) {
@@ -298,8 +299,8 @@ func TestOpenTransactionsAreNotForgotten(t *testing.T) {
 	require.Contains(t, p.entries, int64(2))
 }
 
-// TestNoTransactionHangs goes through all interleavings of one producer, one partition, one
-// coordinator, and requests that are late: none may open a transaction that nobody ends.
+// TestNoTransactionHangs explores all interleavings of one producer, one partition, one coordinator
+// and delayed requests. None may leave a hanging transaction.
 func TestNoTransactionHangs(t *testing.T) {
 	for _, newEpochs := range []bool{false, true} {
 		t.Run(fmt.Sprintf("newEpochs=%v", newEpochs), func(t *testing.T) {
@@ -310,7 +311,7 @@ func TestNoTransactionHangs(t *testing.T) {
 				x := todo[0]
 				todo = todo[1:]
 				if x.open && (!x.registered || x.coordinator == hangNone) {
-					t.Fatalf("%+v: nobody ends the transaction", x)
+					t.Fatalf("%+v: hanging transaction", x)
 				}
 				for _, n := range x.next(newEpochs, &refused) {
 					if !seen[n] {
@@ -325,15 +326,15 @@ func TestNoTransactionHangs(t *testing.T) {
 	}
 }
 
-// Of the coordinator in a hangState.
+// Coordinator states in a hangState.
 const (
 	hangNone int8 = iota
 	hangOngoing
 	hangEnding
 )
 
-// hangRequest is a produce request: 0 none, 1 sent, 2 noted what has ended and asks, 3 verified,
-// 4 done.
+// hangRequest is a produce request. Its stages are 0 none, 1 sent, 2 last marker read and
+// coordinator being consulted, 3 verified, 4 done.
 type hangRequest struct {
 	stage, txn int8
 	noted      base.Offset
@@ -342,16 +343,16 @@ type hangRequest struct {
 type hangState struct {
 	coordinator int8
 	registered  bool // the partition is in the transaction
-	k           int8 // serial of the transaction, and the producer's epoch if each has a new one
-	producing   bool // as the client sees it
-	// Of the partition. Offsets are small: ended counts markers.
+	k           int8 // transaction number, and the producer epoch if each transaction bumps it
+	producing   bool // from the client's point of view
+	// Partition state. To keep offsets small, ended counts markers.
 	open  bool
 	ended base.Offset
-	last  int16 // the producer's epoch, or -1 if it is not known
+	last  int16 // the producer's epoch, or -1 if unknown
 	r     [3]hangRequest
 }
 
-// table returns what the partition knows.
+// table returns the partition's producer state.
 func (x *hangState) table() *producerTable {
 	t := new(producerTable)
 	if x.last >= 0 {
@@ -367,7 +368,7 @@ func (x *hangState) table() *producerTable {
 	return t
 }
 
-// append does what an append does.
+// append simulates an append.
 func (x *hangState) append(kind txnKind, epoch int16, noted base.Offset, newEpoch bool) error {
 	t := x.table()
 	a := &Append{Partition: &Partition{id: 1}, Ended: noted, NewEpoch: newEpoch}
@@ -409,7 +410,7 @@ func (x hangState) next(newEpochs bool, refused *int) (out []hangState) {
 				break
 			}
 		}
-		// The client may have given up requests that are on their way.
+		// The client may have abandoned requests that are still in flight.
 		add(func(n *hangState) { n.producing, n.coordinator = false, hangEnding })
 	}
 	if x.coordinator == hangEnding {
@@ -433,7 +434,7 @@ func (x hangState) next(newEpochs bool, refused *int) (out []hangState) {
 		case 1:
 			add(func(n *hangState) {
 				n.r[i].noted, n.r[i].stage = n.ended, 2
-				if n.open { // no need to ask
+				if n.open { // no verification needed
 					n.r[i].stage = 3
 				}
 			})
@@ -459,8 +460,8 @@ func (x hangState) next(newEpochs bool, refused *int) (out []hangState) {
 	return out
 }
 
-// TestAbortedTransactionsThatCannotBeRead: who reads committed records gets an error, never what was
-// aborted; others read on.
+// TestReadCommittedWithCorruptAbortedEntry checks that read_committed readers get an error, never
+// aborted records, and that other readers are unaffected.
 func TestAbortedTransactionsThatCannotBeRead(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	appendTo(t, p, inTransaction(t, p, 1, 0, 0, kv{"a", "aborted", 0}))
@@ -480,6 +481,6 @@ func TestAbortedTransactionsThatCannotBeRead(t *testing.T) {
 	require.True(t, damaged.Touches(1))
 	require.False(t, damaged.Touches(2))
 	require.NoError(t, s.Update(func(tx *Tx) error { return tx.DropPartition(p) }))
-	require.Zero(t, abortedKeys(t, s), "they go with their partition")
+	require.Zero(t, abortedKeys(t, s), "aborted transaction entries are removed with their partition")
 	require.NoError(t, s.Close())
 }

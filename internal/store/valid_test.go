@@ -8,9 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// valid checks the invariants of a partition that nobody writes to meanwhile:
-// data and index agree, the totals are what the entries add up to, the tail is a
-// part of what is stored.
+// valid checks the invariants of a partition without concurrent writes: data and index agree, the
+// totals match the entries, and the tail cache is a subset of the stored batches.
 func (p *Partition) valid() error {
 	var bytes, records int64
 	start, hw := p.LogStart(), p.HighWatermark()
@@ -74,7 +73,7 @@ func (p *Partition) valid() error {
 			return fmt.Errorf("tail: %d follows %d", b.base, p.tail.batches[i-1].last)
 		}
 		if b.last < start {
-			continue // trimmed; readers are kept from it
+			continue // trimmed, so not visible to readers
 		}
 		if !slices.Equal(stored[b.base], b.stamped().bytes) {
 			return fmt.Errorf("tail: the batch at %d is not what is stored", b.base)
@@ -110,7 +109,7 @@ func (t *producerTable) valid() error {
 	return nil
 }
 
-// valid checks that the list of open transactions is that of the producers.
+// valid checks that the list of open transactions matches the per-producer state.
 func (t *transactions) valid() error {
 	open := 0
 	for id, x := range t.producers {

@@ -23,9 +23,9 @@ import (
 
 func isValues(op errorfs.Op) bool { return strings.HasSuffix(op.Path, valueSuffix) }
 
-// TestValueLogStaysFailed: what an fsync failed for may be gone although the next one
-// succeeds, and after a write that failed nobody knows where the file ends. So nothing
-// becomes durable any more, also for those who were not the ones to get the error.
+// TestValueLogStaysFailed checks that nothing is reported durable after an error, even to callers
+// that did not see it. Data may be lost after a failed fsync even if the next succeeds, and the
+// file's end is unknown after a failed write.
 func TestValueLogStaysFailed(t *testing.T) {
 	batch := make([]byte, smallValueFileBytes/2)
 	write := func(l *valueLog) error { _, err := l.write(batch); return err }
@@ -56,8 +56,8 @@ func TestValueLogStaysFailed(t *testing.T) {
 	}
 }
 
-// TestNewerFormatIsLeftAlone: an Open that does not know a directory's format removes
-// nothing there, for it cannot tell what is in use.
+// TestOpenDoesNotModifyNewerFormat checks that Open removes nothing from a directory of an unknown
+// format, where it cannot determine what is live.
 func TestNewerFormatIsLeftAlone(t *testing.T) {
 	fsys := NewMemFS()
 	s, p := openPartition(t, Options{FS: fsys, ApartBytes: 1})
@@ -65,7 +65,7 @@ func TestNewerFormatIsLeftAlone(t *testing.T) {
 	files := valueFilesOf(t, fsys)
 	require.Len(t, files, 1)
 	require.NoError(t, s.Update(func(tx *Tx) error {
-		// As a later version might, it says elsewhere what the files hold.
+		// Simulate a newer version that indexes the value log differently.
 		from, to := []byte{kindValue}, []byte{kindValue + 1}
 		return errors.Join(tx.b.DeleteRange(from, to, nil), tx.Set(formatKey, []byte{formatTransactions + 1}))
 	}))
@@ -75,8 +75,8 @@ func TestNewerFormatIsLeftAlone(t *testing.T) {
 	require.Equal(t, files, valueFilesOf(t, fsys))
 }
 
-// TestCheckpointWhileAReaderEnds: a file that only a reader from before kept goes while the
-// files are linked. Nothing in the checkpoint refers to it.
+// TestCheckpointDuringValueFileRemoval removes a file, pinned only by an older reader, while a
+// checkpoint links the files. The checkpoint does not reference that file.
 func TestCheckpointWhileAReaderEnds(t *testing.T) {
 	var f faults
 	fsys := f.wrap(NewMemFS())
@@ -109,8 +109,8 @@ func TestCheckpointWhileAReaderEnds(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestReclaimGivesUpOnTheValueLog: a Reclaim that was interrupted has not looked through the
-// value log.
+// TestReclaimCanceledRescansValueLog checks that an interrupted Reclaim does not count as a scan of
+// the value log.
 func TestReclaimGivesUpOnTheValueLog(t *testing.T) {
 	fsys := NewMemFS()
 	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
@@ -130,8 +130,8 @@ func TestReclaimGivesUpOnTheValueLog(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestDamageIsNotMoved: a batch that was read wrong is not put into the place of the one on
-// disk, which may be right.
+// TestReclaimDoesNotMoveCorruptBatch checks that a misread batch does not replace the copy on disk,
+// which may be intact.
 func TestDamageIsNotMoved(t *testing.T) {
 	fsys := NewMemFS()
 	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
@@ -168,8 +168,8 @@ func TestDamageIsNotMoved(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestReclaimWhereTablesCannotBeRead: a batch of which the reference cannot be read at the
-// moment is in use.
+// TestReclaimWithUnreadableSSTables checks that a batch whose reference is temporarily unreadable
+// is treated as live.
 func TestReclaimWhereTablesCannotBeRead(t *testing.T) {
 	var f faults
 	fsys := f.wrap(NewMemFS())
@@ -198,8 +198,8 @@ func TestReclaimWhereTablesCannotBeRead(t *testing.T) {
 	require.Empty(t, valueFilesOf(t, fsys))
 }
 
-// TestCrashAtAnyWrite takes the power before each write of a history in which files of the
-// value log come, are moved and go, and a checkpoint is made.
+// TestCrashAtAnyWrite simulates a power loss before each write of a history that creates, moves and
+// removes value log files and creates a checkpoint.
 func TestCrashAtAnyWrite(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -283,8 +283,8 @@ func TestCrashAtAnyWrite(t *testing.T) {
 	}
 }
 
-// TestReclaimGoesOnBehindDamage: a partition that cannot be opened keeps the files that have
-// something of it, and no others.
+// TestReclaimContinuesAfterCorruption checks that a partition that cannot be opened pins only the
+// files that contain its batches.
 func TestReclaimGoesOnBehindDamage(t *testing.T) {
 	fsys := NewMemFS()
 	s, a := openPartition(t, Options{FS: fsys, ApartBytes: 1})

@@ -5,20 +5,21 @@ import (
 	"sync"
 )
 
-// valueFiles are the files of a valueLog that exist, and who may be reading them.
+// valueFiles tracks the files of a valueLog and their readers.
 type valueFiles struct {
 	remove func(n uint64)
 
 	mu      sync.Mutex
-	sizes   map[uint64]int64 // of those that may be in use
-	bytes   int64            // of all, those included that wait to be removed
+	sizes   map[uint64]int64 // of the files that may have live data
+	bytes   int64            // total size, including files pending removal
 	current *valueEpoch
 }
 
-// valueEpoch is a time in which no file went. Its readers may find references to what went
-// at its end, and so may those of earlier epochs: the files stay until all of them are done.
+// valueEpoch is a period in which no file was dropped. Readers in this or an earlier epoch may
+// still hold references to the file dropped at its end, so the file is deleted only when all of
+// them are done.
 type valueEpoch struct {
-	holders int // readers, the epoch before, and valueFiles if it is the current one
+	holders int // readers, plus the previous epoch, plus valueFiles for the current epoch
 	gone    map[uint64]int64
 	next    *valueEpoch
 }
@@ -28,7 +29,7 @@ func (f *valueFiles) begin() {
 	f.current = &valueEpoch{holders: 1}
 }
 
-// add notes that a file has grown.
+// add records that a file has grown.
 func (f *valueFiles) add(n uint64, bytes int64) {
 	f.mu.Lock()
 	f.sizes[n] += bytes
@@ -48,7 +49,7 @@ func (f *valueFiles) total() int64 {
 	return f.bytes
 }
 
-// upTo returns the numbers of the files up to one, ascending.
+// upTo returns the file numbers up to last, in ascending order.
 func (f *valueFiles) upTo(last uint64) (out []uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -61,8 +62,8 @@ func (f *valueFiles) upTo(last uint64) (out []uint64) {
 	return out
 }
 
-// hold keeps all files that Pebble refers to now until release. It comes before the
-// iterator or the Pebble snapshot whose references are followed.
+// hold pins all files that Pebble currently references until release. Call it before creating the
+// iterator or Pebble snapshot whose references will be followed.
 func (f *valueFiles) hold() *valueEpoch {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -79,7 +80,7 @@ func (f *valueFiles) release(e *valueEpoch) {
 	}
 }
 
-// releaseLocked returns the files that nobody reads any more.
+// releaseLocked returns the dropped files that have no readers left.
 func (f *valueFiles) releaseLocked(e *valueEpoch) (gone []uint64) {
 	for ; e != nil; e = e.next {
 		if e.holders--; e.holders > 0 {
@@ -93,18 +94,18 @@ func (f *valueFiles) releaseLocked(e *valueEpoch) (gone []uint64) {
 	return gone
 }
 
-// drop removes a file that Pebble has forgotten, now or once its readers are done.
+// drop deletes a file that Pebble no longer references, as soon as it has no readers.
 func (f *valueFiles) drop(n uint64) {
 	f.mu.Lock()
 	size, ok := f.sizes[n]
-	if !ok { // another Reclaim was faster
+	if !ok { // a concurrent Reclaim dropped it
 		f.mu.Unlock()
 		return
 	}
 	e := f.current
 	e.gone = map[uint64]int64{n: size}
 	delete(f.sizes, n)
-	e.next = &valueEpoch{holders: 2} // e, and f
+	e.next = &valueEpoch{holders: 2} // held by e and f
 	f.current = e.next
 	gone := f.releaseLocked(e)
 	f.mu.Unlock()

@@ -18,10 +18,9 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// TestValueLogUnderLoad has replicated partitions and others share the files of the value
-// log while all that removes, moves and copies runs at once. Whatever a crash or a
-// checkpoint leaves in between has all that was known to be durable, and in the end nothing
-// stays of what was removed.
+// TestValueLogUnderLoad has replicated and standalone partitions share value log files while all
+// removing, moving and copying operations run concurrently. Every crash image and checkpoint must
+// contain all data known to be durable, and all garbage must be reclaimed in the end.
 func TestValueLogUnderLoad(t *testing.T) {
 	t.Parallel()
 	disk := faultdisk.NewMem()
@@ -42,7 +41,7 @@ func TestValueLogUnderLoad(t *testing.T) {
 			}
 		})
 	}
-	// One partition keeps all that it gets, the other next to nothing.
+	// One partition keeps all its data, the other almost none.
 	kept, err := s.Partition(1)
 	require.NoError(t, err)
 	trimmed, err := s.Partition(2)

@@ -16,58 +16,57 @@ import (
 const (
 	valueDir    = "values"
 	valueSuffix = ".values"
-	// valueFileBytes is where a file takes no more batches; one batch may be larger.
+	// valueFileBytes is the size at which a file is rolled. A single batch may be larger.
 	valueFileBytes = 64 << 20
-	// smallValueFileBytes is that with Options.ApartBytes.
+	// smallValueFileBytes replaces valueFileBytes when Options.ApartBytes is set.
 	smallValueFileBytes = 256 << 10
-	// An fsync that finds its space allocated takes less time. So space is asked for ahead,
-	// and as much as a file has already, between these.
+	// An fsync is faster if the space is already allocated. A file is therefore preallocated by its
+	// current size, clamped to these bounds.
 	minValueSpace, maxValueSpace = 1 << 20, 8 << 20
 
-	// valueCategory is what the file system counts these files under.
+	// valueCategory is the write category of value log files.
 	valueCategory vfs.DiskWriteCategory = "values"
 )
 
-// valueLog keeps large batches, so that each is written once. Through Pebble it would be
-// written twice, to the write-ahead log and from the memtable to a blob file, and copied
-// some eight times on the way. Pebble keeps where the batch lies, under the data key.
+// valueLog stores large batches so that each is written only once. Pebble would write a batch
+// twice, to the write-ahead log and to a blob file, and copy it about eight times. Pebble holds
+// only a reference, under the data key.
 //
-// The files are numbered, only the last is written to, and an Open begins a new one. The
-// order that makes a crash harmless: a file is durable before Pebble is told of what it
-// holds (write, sync, then the commit), and Pebble has durably forgotten what a file holds
-// before the file goes (reclaimValues).
+// Files are numbered, only the last is written, and each Open starts a new one. Crash safety
+// depends on two orderings: a file's data is durable before Pebble references it (write, sync, then
+// commit), and Pebble's references are durably deleted before the file is (reclaimValues).
 type valueLog struct {
 	fs        FS
 	dir       string
-	fileBytes int64 // where a file takes no more batches
-	// onDisk says that a write leaves its argument as it is, as those of os.File do. Pebble's
-	// contract allows otherwise, and its file system in memory does it under the race detector.
+	fileBytes int64 // size at which a file is rolled
+	// onDisk means that Write does not modify its argument, as with os.File. Pebble's vfs contract
+	// allows modification, and its in-memory file system does so under the race detector.
 	onDisk bool
 
-	// commits is read-held from the write of a batch until Pebble has what refers to it.
-	// Whoever looks for what is in use has to hold it once, for those to end that may have
-	// written to a file which is closed by now.
+	// commits is read-locked from the write of a batch until Pebble has its reference. A scan for
+	// live data must first write-lock it once, to wait for commits that wrote to a file that is now
+	// closed.
 	commits sync.RWMutex
 
 	mu      sync.Mutex
-	file    vfs.File // the last one; nil until something is written
-	number  uint64   // of file, and of the last one if there is none
+	file    vfs.File // the last file; nil until something is written
+	number  uint64   // number of file, or of the last file if file is nil
 	size    int64    // of file
-	space   int64    // asked for, in file
-	written int64    // to all files since Open
-	durable int64    // of written
-	bulk    bool     // see inBulk
+	space   int64    // bytes preallocated in file
+	written int64    // bytes written to all files since Open
+	durable int64    // the part of written that is synced
+	bulk    bool     // see enableBulk
 	syncing bool
 	synced  sync.Cond // on mu: syncing has become false
-	// failed is the first error of writing. From then on nothing is written nor becomes
-	// durable: another fsync may succeed although what the first was for is lost, and where
-	// the file ends is not known after a write that failed.
+	// failed is the first write error. After it, nothing is written or reported durable: a later
+	// fsync may succeed although the data of the failed one is lost, and the file's end is unknown
+	// after a failed write.
 	failed error
 
 	files valueFiles
 }
 
-// openValueLog looks at what is there.
+// openValueLog lists the existing files.
 func openValueLog(fsys FS, o *Options) (*valueLog, error) {
 	l := &valueLog{
 		fs: fsys, dir: fsys.PathJoin(o.Dir, valueDir),
@@ -79,8 +78,8 @@ func openValueLog(fsys FS, o *Options) (*valueLog, error) {
 	l.synced.L = &l.mu
 	l.files.remove = func(n uint64) {
 		if err := l.fs.Remove(l.path(n)); err != nil {
-			// It is tried again by the next Open.
-			o.Logger.Warn("removing a file of which nothing is in use failed", "file", l.path(n), "err", err)
+			// The next Open retries.
+			o.Logger.Warn("removing unused value log file failed", "file", l.path(n), "err", err)
 		}
 	}
 	l.files.begin()
@@ -116,8 +115,8 @@ func (l *valueLog) path(n uint64) string {
 	return l.fs.PathJoin(l.dir, fmt.Sprintf("%08d%s", n, valueSuffix))
 }
 
-// write adds a batch. The caller holds commits, and calls sync before it tells anybody.
-// The bytes must not change meanwhile and are not retained.
+// write appends a batch. The caller must hold commits, and must call sync before publishing the
+// reference. b must not change during the call and is not retained.
 func (l *valueLog) write(b []byte) (valueRef, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -138,10 +137,10 @@ func (l *valueLog) write(b []byte) (valueRef, error) {
 			return valueRef{}, err
 		}
 	}
-	// Space that is asked for ahead makes fsyncs cheap, and a bulkFile has few: there it only costs time.
+	// Preallocation speeds up fsyncs. A bulkFile has few, so there it only costs time.
 	if end := l.size + int64(len(b)); end > l.space && !l.bulk {
 		l.space = max(end, min(end+min(max(l.size, minValueSpace), maxValueSpace), l.fileBytes))
-		// Only for speed; a disk that is full fails the write.
+		// Only an optimization; if the disk is full, the write fails.
 		_ = l.file.Preallocate(l.size, l.space-l.size)
 	}
 	ref := newValueRef(l.number, l.size, b)
@@ -177,7 +176,7 @@ func (l *valueLog) createLocked() error {
 	return nil
 }
 
-// close makes the last file durable, and the next write begins another.
+// close syncs and closes the last file. The next write starts a new file.
 func (l *valueLog) close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -190,7 +189,7 @@ func (l *valueLog) close() error {
 	return l.closeLocked()
 }
 
-// closeLocked is close while there is a file, and no fsync of it is under way.
+// closeLocked implements close. It requires an open file with no fsync in progress.
 func (l *valueLog) closeLocked() error {
 	f := l.file
 	l.file = nil
@@ -202,13 +201,13 @@ func (l *valueLog) closeLocked() error {
 	}
 	l.durable = l.written
 	if l.onDisk {
-		// What was asked for ahead stays taken otherwise.
+		// Release the unused preallocated space.
 		_ = os.Truncate(l.path(l.number), l.size)
 	}
 	return nil
 }
 
-// failLocked notes an error of the last file; the first stays.
+// failLocked records an error on the last file. Only the first error is kept.
 func (l *valueLog) failLocked(doing string, err error) error {
 	if l.failed == nil {
 		l.failed = fmt.Errorf("%s %s: %w", doing, l.path(l.number), err)
@@ -216,7 +215,7 @@ func (l *valueLog) failLocked(doing string, err error) error {
 	return l.failed
 }
 
-// sync returns when all that was written before the call is durable. Calls share an fsync.
+// sync returns when everything written before the call is durable. Concurrent calls share an fsync.
 func (l *valueLog) sync() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -243,33 +242,33 @@ func (l *valueLog) sync() error {
 	return nil
 }
 
-// inBulk makes the files that are begun from now on bulkFiles.
+// enableBulk makes all files created from now on bulkFiles.
 func (l *valueLog) inBulk() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.bulk = true
 }
 
-// writtenBytes is what was written since Open.
+// writtenBytes returns the bytes written since Open.
 func (l *valueLog) writtenBytes() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return uint64(l.written)
 }
 
-// seal closes the last file, so that none is written to that exists now, and returns its
-// number.
+// seal closes the last file, so that no existing file is written again, and returns its number.
 func (l *valueLog) seal() (last uint64, err error) {
 	if err := l.close(); err != nil {
 		return 0, err
 	}
-	// Who wrote to them has told Pebble by the time that this is held.
+	// Once the lock is acquired, all writers of those files have committed their references to
+	// Pebble.
 	l.commits.Lock()
 	defer l.commits.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.file != nil {
-		return l.number - 1, nil // somebody was faster
+		return l.number - 1, nil // a concurrent write started a new file
 	}
 	return l.number, nil
 }

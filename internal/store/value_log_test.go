@@ -24,8 +24,8 @@ func valueFilesOf(t *testing.T, fsys FS) []string {
 	return names
 }
 
-// TestLargeBatchesAreWrittenOnce: by default, a commit with large batches writes them to the
-// value log only, and a small one goes to Pebble as a whole.
+// TestLargeBatchesAreWrittenOnce checks that, by default, a large commit writes its batches only to
+// the value log, and a small commit goes entirely to Pebble.
 func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 	fsys := NewMemFS()
 	s, p := openPartition(t, Options{FS: fsys, TailCacheBytes: 1})
@@ -71,8 +71,8 @@ func fillValues(t *testing.T, a, b *Partition) {
 	}
 }
 
-// TestReclaimMovesWhatIsLeft trims the partition that has the most of every file: what the
-// other one has moves, and the files go.
+// TestReclaimMovesLiveBatches trims the partition that occupies most of every file. The other
+// partition's batches are moved, and the files are removed.
 func TestReclaimMovesWhatIsLeft(t *testing.T) {
 	fsys := NewMemFS()
 	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
@@ -87,7 +87,7 @@ func TestReclaimMovesWhatIsLeft(t *testing.T) {
 	require.Equal(t, files, valueFilesOf(t, fsys), "nothing was removed yet")
 	require.NoError(t, a.TrimTo(a.HighWatermark()))
 	require.NoError(t, s.Close())
-	s, _ = openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1}) // nobody has asked for b
+	s, _ = openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1}) // b is not opened
 	require.NoError(t, s.Reclaim(t.Context()))
 	require.Empty(t, valueFilesOf(t, fsys))
 	require.Zero(t, countKeys(t, s, kindValue))
@@ -101,7 +101,7 @@ func TestReclaimMovesWhatIsLeft(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestFilesStayForTheirReaders: what is read from a shard's View is there until that is
+// TestValueFilesPinnedByReaders checks that a shard View's data stays readable until the View is
 // closed.
 func TestFilesStayForTheirReaders(t *testing.T) {
 	fsys := NewMemFS()
@@ -127,8 +127,8 @@ func TestFilesStayForTheirReaders(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestValuesOfALostCommit: a crash between the fsync of the batches and that of the
-// write-ahead log leaves a file that nobody knows.
+// TestValueFileOrphanedByCrash crashes between the fsyncs of the value log and the write-ahead log,
+// which leaves an unreferenced file.
 func TestValuesOfALostCommit(t *testing.T) {
 	disk := faultdisk.NewMem()
 	var f faults
@@ -151,8 +151,8 @@ func TestValuesOfALostCommit(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestReclaimOfWhatWaitedForTheRaftLog: what the Raft log still has keeps its file, with all
-// the garbage in it, until the log was shortened.
+// TestReclaimAfterRaftLogTruncation checks that a batch still in the Raft log pins its file,
+// including the garbage, until the log is truncated.
 func TestReclaimOfWhatWaitedForTheRaftLog(t *testing.T) {
 	fsys := NewMemFS()
 	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
@@ -176,8 +176,8 @@ func TestReclaimOfWhatWaitedForTheRaftLog(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestReclaimRemembersNoDroppedPartition: what the Raft log still has of a partition that was
-// dropped does not bring that back to memory.
+// TestReclaimDoesNotLoadDroppedPartition checks that Raft log payloads of a dropped partition do
+// not load that partition into memory again.
 func TestReclaimRemembersNoDroppedPartition(t *testing.T) {
 	s, _ := openPartition(t, Options{ApartBytes: 1})
 	r := newReplica(t, s, 16)
@@ -191,8 +191,8 @@ func TestReclaimRemembersNoDroppedPartition(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestReclaimLeavesNoSmallFiles: each Reclaim ends the last file, and in a Log that gets
-// little these would become many.
+// TestReclaimLeavesNoSmallFiles checks that small files do not accumulate in a low-traffic Log,
+// although each Reclaim seals the last file.
 func TestReclaimLeavesNoSmallFiles(t *testing.T) {
 	fsys := NewMemFS()
 	s, p := openPartition(t, Options{FS: fsys, TailCacheBytes: 1})

@@ -9,13 +9,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// dataIter is an iterator over data keys that follows the references to the value log.
+// dataIter is an iterator over data keys that resolves value log references.
 type dataIter struct {
 	*pebble.Iterator
 	values *valueLog
-	files  *valueEpoch // held for it, unless somebody else does
+	files  *valueEpoch // the iterator's hold on the files; nil if the owner holds them
 
-	file   vfs.File // open is the file that was read last
+	file   vfs.File // the most recently read file, kept open
 	number uint64
 	buf    []byte
 }
@@ -31,7 +31,7 @@ func (s *Store) newDataIter(r pebble.Reader, o *pebble.IterOptions) (*dataIter, 
 	return &dataIter{Iterator: it, values: s.values, files: files}, nil
 }
 
-// size returns how many bytes batch will.
+// size returns the length of the current batch.
 func (d *dataIter) size() (int, error) {
 	v, err := d.ValueAndErr()
 	if err != nil {
@@ -43,7 +43,7 @@ func (d *dataIter) size() (int, error) {
 	return len(v), nil
 }
 
-// batch returns the batch that the iterator is at. The bytes are valid until it moves.
+// batch returns the current batch. The bytes are valid until the iterator moves.
 func (d *dataIter) batch() ([]byte, error) {
 	b, _, err := d.batchTo(func(n int) []byte {
 		if cap(d.buf) < n {
@@ -54,8 +54,8 @@ func (d *dataIter) batch() ([]byte, error) {
 	return b, err
 }
 
-// batchTo is batch that puts the bytes into memory that alloc gives, unless Pebble has them:
-// mine tells whether it did.
+// batchTo is like batch, but reads a value log batch into memory from alloc. mine is false if the
+// bytes belong to Pebble instead.
 func (d *dataIter) batchTo(alloc func(n int) []byte) (b []byte, mine bool, err error) {
 	v, err := d.ValueAndErr()
 	if err != nil {
@@ -73,12 +73,12 @@ func (d *dataIter) batchTo(alloc func(n int) []byte) (b []byte, mine bool, err e
 		err = d.values.corrupt(&ref, io.ErrUnexpectedEOF)
 	}
 	if err == nil && headSum(b) != ref.head {
-		err = d.values.corrupt(&ref, errors.New("the header does not match its checksum"))
+		err = d.values.corrupt(&ref, errors.New("batch header checksum mismatch"))
 	}
 	return b, true, err
 }
 
-// open makes d.file that of a reference.
+// open sets d.file to the file that ref points to.
 func (d *dataIter) open(ref *valueRef) error {
 	if d.file != nil && d.number == ref.file {
 		return nil

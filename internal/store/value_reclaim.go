@@ -13,11 +13,12 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// smallestValueFile is the part of a whole file that one has to have in use to be kept.
-// Every Reclaim ends the last file, and in a store that gets little these would be many.
+// A file is kept only if its live data exceeds 1/smallestValueFile of the full file size. Every
+// Reclaim seals the last file, so a store with little traffic would otherwise accumulate small
+// files.
 const smallestValueFile = 64
 
-// syncValues makes durable what was written to the value log.
+// syncValues fsyncs the value log.
 func (s *Store) syncValues() error {
 	if err := s.values.sync(); err != nil {
 		return s.fail(err)
@@ -25,21 +26,21 @@ func (s *Store) syncValues() error {
 	return nil
 }
 
-// sweepValues removes the files that Pebble does not know: of commits that a crash took, and
-// those that an earlier life did not come to remove.
+// sweepValues removes the files that Pebble does not reference: those of commits lost in a crash,
+// and those that a previous process did not get to delete.
 func (s *Store) sweepValues() (err error) {
 	files := s.values.files.upTo(s.values.number)
 	if len(files) == 0 {
 		return nil
 	}
-	defer s.caught("reading what the value log holds", &err)
+	defer s.caught("reading the value log index", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindValue}, UpperBound: []byte{kindValue + 1}})
 	if err != nil {
-		return s.readError("what the value log holds", err)
+		return s.readError("the value log index", err)
 	}
 	defer func() {
 		if cerr := it.Close(); !pebble.IsCorruptionError(cerr) {
-			err = errors.Join(err, s.readError("what the value log holds", cerr))
+			err = errors.Join(err, s.readError("the value log index", cerr))
 		}
 	}()
 	for _, n := range files {
@@ -48,45 +49,45 @@ func (s *Store) sweepValues() (err error) {
 		}
 		if err := it.Error(); err != nil {
 			if pebble.IsCorruptionError(err) {
-				continue // it stays, for what it holds may be in use
+				continue // keep the file, which may have live data
 			}
-			return s.readError("what the value log holds", err)
+			return s.readError("the value log index", err)
 		}
 		s.values.files.drop(n)
 	}
 	return nil
 }
 
-// CheckValueFiles returns ErrCorrupt if a file of the value log is missing. It reads none of them, and is for a store
-// that nobody else uses.
+// CheckValueFiles returns ErrCorrupt if a value log file is missing. It does not read the files.
+// The store must not be in concurrent use.
 func (s *Store) CheckValueFiles() (err error) {
 	if err := s.beginRead(); err != nil {
 		return err
 	}
 	defer s.endRead()
-	defer s.caught("reading what the value log holds", &err)
+	defer s.caught("reading the value log index", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindValue}, UpperBound: []byte{kindValue + 1}})
 	if err != nil {
-		return s.readError("what the value log holds", err)
+		return s.readError("the value log index", err)
 	}
-	defer func() { err = errors.Join(err, s.readError("what the value log holds", it.Close())) }()
+	defer func() { err = errors.Join(err, s.readError("the value log index", it.Close())) }()
 	for n := uint64(0); it.SeekGE(valueKey(n, 0, 0)); n++ {
 		if n = binary.BigEndian.Uint64(it.Key()[1:]); s.values.files.size(n) == 0 {
-			return fmt.Errorf("%w: %s is missing, or empty", ErrCorrupt, s.values.path(n))
+			return fmt.Errorf("%w: %s is missing or empty", ErrCorrupt, s.values.path(n))
 		}
 	}
 	return nil
 }
 
-// liveValue is a batch in the value log that Pebble refers to.
+// liveValue is a batch in the value log that Pebble references.
 type liveValue struct {
 	p   base.PartitionID
 	at  base.Offset
 	ref valueRef
 }
 
-// reclaimValues removes the files of the value log of which nothing is in use. What is in
-// use of a file that is garbage for the most part is moved into Pebble before.
+// reclaimValues removes value log files that have no live data. It first moves the live batches of
+// files that are mostly garbage into Pebble.
 func (s *Store) reclaimValues(ctx context.Context) error {
 	last, err := s.values.seal()
 	if err != nil {
@@ -107,7 +108,7 @@ func (s *Store) reclaimValues(ctx context.Context) error {
 		most := max(int64(float64(size)*(1-ratio)), s.values.fileBytes/smallestValueFile)
 		live, used, err := s.liveValues(n, most)
 		if errors.Is(err, ErrCorrupt) {
-			continue // what of it is in use is not known
+			continue // the file's live data is unknown
 		}
 		if err != nil {
 			return err
@@ -119,16 +120,17 @@ func (s *Store) reclaimValues(ctx context.Context) error {
 		if errors.Is(err, ErrFailed) || errors.Is(err, ErrClosed) {
 			return err
 		}
-		if err != nil && !errors.Is(err, ErrDiskFull) { // of this file or one partition; the others do not wait for it
-			s.opts.Logger.Error("what is in use of a file cannot be moved; the file is kept", "file", s.values.path(n), "err", err)
+		if err != nil && !errors.Is(err, ErrDiskFull) { // specific to this file or partition; continue with the others
+			s.opts.Logger.Error("moving live data out of value log file failed; keeping the file", "file", s.values.path(n), "err", err)
 		}
 		if !all {
-			// So that another Reclaim is due, whether more is removed or not.
+			// Keep the garbage recorded, so that another Reclaim is due even if nothing more is
+			// removed.
 			s.garbage.keep(live[0].p, size-used, 1, s.sizeIfOpen(live[0].p))
 			s.addPins(pins, live, size-used)
 			continue
 		}
-		// The fsync makes durable, too, what was removed and moved before.
+		// This fsync also makes the preceding removals and moves durable.
 		from, to := valueKeys(n)
 		if err := s.writeDirectly(true, func(b *pebble.Batch) error { return b.DeleteRange(from, to, nil) }); err != nil {
 			return err
@@ -138,7 +140,8 @@ func (s *Store) reclaimValues(ctx context.Context) error {
 	return nil
 }
 
-// addPins notes the Raft logs that still have live batches of a file with that much garbage.
+// addPins records the Raft logs that still contain live batches of a file with the given bytes of
+// garbage.
 func (s *Store) addPins(pins map[base.ShardID]logPin, live []liveValue, bytes int64) {
 	last := make(map[base.ShardID]base.RaftIndex)
 	s.mu.Lock()
@@ -155,23 +158,23 @@ func (s *Store) addPins(pins map[base.ShardID]logPin, live []liveValue, bytes in
 	}
 }
 
-// liveValues returns what is in use of a file, and how many bytes that is. Above most it
-// looks no further.
+// liveValues returns the live batches of a file and their total size. It stops once the size
+// exceeds most.
 func (s *Store) liveValues(file uint64, most int64) (live []liveValue, used int64, err error) {
-	defer s.caught("reading what the value log holds", &err)
+	defer s.caught("reading the value log index", &err)
 	from, to := valueKeys(file)
 	held, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
-		return nil, 0, s.readError("what the value log holds", err)
+		return nil, 0, s.readError("the value log index", err)
 	}
-	defer func() { err = errors.Join(err, s.readError("what the value log holds", held.Close())) }()
+	defer func() { err = errors.Join(err, s.readError("the value log index", held.Close())) }()
 	data, err := held.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{
 		LowerBound: []byte{kindData}, UpperBound: []byte{kindData + 1},
 	}})
 	if err != nil {
-		return nil, 0, s.readError("what the value log holds", err)
+		return nil, 0, s.readError("the value log index", err)
 	}
-	defer func() { err = errors.Join(err, s.readError("what the value log holds", data.Close())) }()
+	defer func() { err = errors.Join(err, s.readError("the value log index", data.Close())) }()
 	var key [entryKeyLen]byte
 	for ok := held.First(); ok; ok = held.Next() {
 		v := liveValue{
@@ -180,17 +183,17 @@ func (s *Store) liveValues(file uint64, most int64) (live []liveValue, used int6
 		}
 		putEntryKey(key[:], kindData, v.p, v.at)
 		if !data.SeekGE(key[:]) || !bytes.Equal(data.Key(), key[:]) {
-			if err := data.Error(); err != nil { // the next seek forgets it
-				return nil, 0, s.readError("what the value log holds", err)
+			if err := data.Error(); err != nil { // the next seek would clear the error
+				return nil, 0, s.readError("the value log index", err)
 			}
 			continue
 		}
 		b, err := data.ValueAndErr()
 		if err != nil {
-			return nil, 0, s.readError("what the value log holds", err)
+			return nil, 0, s.readError("the value log index", err)
 		}
 		if v.ref, ok = decodeValueRef(b); !ok || v.ref.file != file {
-			continue // compacted, or replaced in the Raft log
+			continue // compacted, or overwritten in the Raft log
 		}
 		live = append(live, v)
 		if used += int64(v.ref.size); used > most {
@@ -200,8 +203,8 @@ func (s *Store) liveValues(file uint64, most int64) (live []liveValue, used int6
 	return live, used, nil
 }
 
-// moveValues puts batches of the value log under their data keys. all is false if some have
-// to stay for now.
+// moveValues moves batches from the value log to their data keys. all is false if some cannot be
+// moved yet.
 func (s *Store) moveValues(live []liveValue) (all bool, err error) {
 	for len(live) > 0 {
 		n, size := 0, 0
@@ -210,7 +213,7 @@ func (s *Store) moveValues(live []liveValue) (all bool, err error) {
 			n++
 		}
 		p, _, err := s.lookup(live[0].p)
-		if err != nil || p == nil { // the Raft log has it, of a partition that is to come or was dropped
+		if err != nil || p == nil { // a Raft log payload of a partition that is not yet created or was dropped
 			return false, err
 		}
 		if all, err := p.moveValues(live[:n]); err != nil || !all {
@@ -221,18 +224,18 @@ func (s *Store) moveValues(live []liveValue) (all bool, err error) {
 	return true, nil
 }
 
-// moveValues is that of one partition, and makes one commit.
+// moveValues moves batches of one partition, in one commit.
 func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
-	// Trims and compactions, which remove what is moved here, are kept out.
+	// Exclude trims and compactions, which could remove the batches being moved.
 	p.maintenance.Lock()
 	defer p.maintenance.Unlock()
 	last := live[len(live)-1].at
 	if p.sh == nil {
 		if last >= p.HighWatermark() {
-			return false, nil // the same, and somebody has asked for the partition
+			return false, nil // also a Raft log payload, but the partition has been opened
 		}
 	} else if p.sh.importing() || base.RaftIndex(last) >= p.store.firstLogged(p.sh.id) {
-		return false, nil // the Raft log may remove it at any time
+		return false, nil // the Raft log may remove the batch at any time
 	}
 	size := 0
 	for _, v := range live {
@@ -253,7 +256,7 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 				return err
 			}
 			if ref, isRef := decodeValueRef(now); !ok || !isRef || ref != v.ref {
-				continue // a command removed it
+				continue // removed by a Raft command
 			}
 			if err := b.Set(key, batches[i], nil); err != nil {
 				return err
@@ -267,8 +270,7 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 	return err == nil, err
 }
 
-// readValues reads batches from the value log; of one that is not there any more it
-// returns nil.
+// readValues reads batches from the value log. The result is nil for a batch that no longer exists.
 func (p *Partition) readValues(live []liveValue) (batches [][]byte, err error) {
 	defer p.caught(&err)
 	it, err := p.store.newDataIter(p.store.db, &pebble.IterOptions{

@@ -12,19 +12,19 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// kindValue are the keys that say what a file of the value log holds.
+// kindValue keys list the batches in each value log file.
 const kindValue byte = 0x0c
 
 const (
-	// minApartBytes is from where on a batch may go to the value log. Small ones are
-	// better off in Pebble, which sorts them by partition.
+	// minValueLogBytes is the minimum size of a batch in the value log. Smaller batches are better
+	// kept in Pebble, which sorts them by partition.
 	minApartBytes = 8 << 10
-	// minApartCommit is how much of such batches a commit must have: to write less a
-	// second time is cheaper than the fsync of another file.
+	// minValueLogCommit is the minimum total size of such batches in a commit. Below it, writing
+	// them twice is cheaper than an fsync of another file.
 	minApartCommit = 128 << 10
 )
 
-// valueRef says where in the value log a batch lies.
+// valueRef is the location of a batch in the value log.
 type valueRef struct {
 	file   uint64
 	offset uint32
@@ -34,9 +34,9 @@ type valueRef struct {
 
 const (
 	valueRefVersion = 1
-	valueRefLen     = 1 + 8 + 4 + 4 + 4 // less than any batch
-	// valueHeadLen is what the checksum of a batch does not cover, which is its own place
-	// and what is before it.
+	valueRefLen     = 1 + 8 + 4 + 4 + 4 // shorter than any batch
+	// valueHeadLen is the length of the prefix that a batch's checksum does not cover: the checksum
+	// field and everything before it.
 	valueHeadLen = 21
 )
 
@@ -55,7 +55,8 @@ func (r *valueRef) put(b []byte) {
 	binary.BigEndian.PutUint32(b[17:], r.head)
 }
 
-// decodeValueRef returns what is under a data key, if it is a reference and not a batch.
+// decodeValueRef decodes the value of a data key. ok is false if the value is a batch rather than a
+// reference.
 func decodeValueRef(v []byte) (r valueRef, ok bool) {
 	if len(v) != valueRefLen || v[0] != valueRefVersion {
 		return r, false
@@ -70,7 +71,8 @@ func decodeValueRef(v []byte) (r valueRef, ok bool) {
 
 const valueKeyLen = 1 + 8 + entryKeyLen - 1 // kind, file, partition, position
 
-// valueKey says that a file has a batch of a partition, which may have gone since.
+// valueKey returns the key that records a partition's batch in a file. The batch may have been
+// removed since.
 func valueKey(file uint64, p base.PartitionID, position base.Offset) []byte {
 	k := make([]byte, valueKeyLen)
 	putValueKey(k, file, p, position)
@@ -85,14 +87,13 @@ func putValueKey(k []byte, file uint64, p base.PartitionID, position base.Offset
 	binary.BigEndian.PutUint64(k[17:], uint64(position))
 }
 
-// valueKeys are the bounds of the keys of a file.
+// valueKeys returns the bounds of a file's keys.
 func valueKeys(file uint64) (from, to []byte) {
 	return valueKey(file, 0, 0), append(valueKey(file, math.MaxUint64, -1), 0)
 }
 
-// apart tells whether the large batches of a commit, which are of so many bytes together,
-// go to the value log. If so, the caller holds valueLog.commits until Pebble has the
-// commit.
+// useValueLog reports whether a commit's large batches, largeBytes in total, go to the value log.
+// If so, the caller must hold valueLog.commits until the commit is applied to Pebble.
 func (s *Store) apart(largeBytes int) (bool, error) {
 	if largeBytes == 0 || s.opts.ApartBytes == 0 && largeBytes < minApartCommit {
 		return false, nil
@@ -100,7 +101,7 @@ func (s *Store) apart(largeBytes int) (bool, error) {
 	return true, s.raiseFormat(formatValues)
 }
 
-// largeBytes is the size of a batch if it may go to the value log.
+// largeBytes returns the size of a batch that is eligible for the value log, or 0.
 func (s *Store) largeBytes(b []byte) int {
 	if least := cmp.Or(s.opts.ApartBytes, minApartBytes); len(b) < least {
 		return 0
@@ -108,8 +109,8 @@ func (s *Store) largeBytes(b []byte) int {
 	return len(b)
 }
 
-// setData puts a batch under its data key, and with apart a large one to the value log,
-// which is to be synced before Pebble gets b.
+// setData stores a batch under its data key. If apart is set, a large batch goes to the value log,
+// which must be synced before b is applied.
 func (s *Store) setData(b *pebble.Batch, p base.PartitionID, at base.Offset, batch []byte, apart bool) error {
 	if !apart || s.largeBytes(batch) == 0 {
 		op := b.SetDeferred(entryKeyLen, len(batch))

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestFullFilesTakeNoMoreThanTheyHold: the space that a file of the value log asked for
-// ahead is given back when nothing more comes.
+// TestValueFilesReleasePreallocation checks that a value log file releases its preallocated space
+// when it is closed.
 func TestFullFilesTakeNoMoreThanTheyHold(t *testing.T) {
 	dir := t.TempDir()
 	s, err := Open(Options{Dir: dir})

@@ -17,9 +17,9 @@ const (
 	// memTablesPerHeadroom sizes the headroom: four memtables can wait for a flush, and their
 	// write-ahead logs take as much again.
 	memTablesPerHeadroom = 8
-	// headroomShare is the inverse of the share of a small volume that the headroom takes.
+	// On a small volume the headroom is 1/headroomShare of its size.
 	headroomShare = 16
-	// The bounds of the headroom that apply whatever the size of the memtables.
+	// The lower bounds of the headroom, regardless of the memtable size.
 	minSmallHeadroom, minLargeHeadroom = 2 << 20, 128 << 20
 	// minReserveBytes is the reserve of an empty store.
 	minReserveBytes = 1 << 20
@@ -47,7 +47,7 @@ func (e *DiskFullError) Error() string {
 		ErrDiskFull, e.Dir, node, e.FreeBytes, e.NeededBytes)
 }
 
-// Unwrap returns ErrDiskFull, and the error by which programs recognize a full disk.
+// Unwrap returns ErrDiskFull and syscall.ENOSPC.
 func (e *DiskFullError) Unwrap() []error { return []error{ErrDiskFull, syscall.ENOSPC} }
 
 // volume keeps a store from filling its file system. Writes have three priorities:
@@ -85,7 +85,7 @@ type volume struct {
 type volumeState struct {
 	at    time.Duration // since volume.opened
 	free  int64
-	spare int64 // what internal writes can use
+	spare int64 // bytes available to internal writes
 	// keep is the part of the reserve that internal writes must leave.
 	keep int64
 	// depleted reports that the reserve is smaller than it should be.
@@ -258,7 +258,7 @@ func (v *volume) notify() {
 	}
 }
 
-// admitSpace rejects batches that are stored together if the volume has no space for their records.
+// admitSpace rejects an atomic group if the volume has no space for its records.
 func (s *Store) admitSpace(group []*Append) bool {
 	bytes := 0
 	for _, a := range group {

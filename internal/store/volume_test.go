@@ -51,7 +51,8 @@ func TestOpenFullVolumeWithoutReserve(t *testing.T) {
 	}
 }
 
-// TestInternalWritesLeaveSpaceForRecovery writes what a full disk still accepts until that is rejected too.
+// TestInternalWritesLeaveSpaceForRecovery issues internal writes on a full disk until they are
+// rejected too.
 func TestInternalWritesLeaveSpaceForRecovery(t *testing.T) {
 	t.Parallel()
 	disk := quotaDisk(32 << 20)
@@ -76,7 +77,7 @@ func TestInternalWritesLeaveSpaceForRecovery(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestCompactionWithoutSpaceKeepsStore compacts more than the volume and the reserve can take.
+// TestCompactionWithoutSpaceKeepsStore compacts more data than fits in the volume and the reserve.
 func TestCompactionWithoutSpaceKeepsStore(t *testing.T) {
 	t.Parallel()
 	disk := quotaDisk(32 << 20)

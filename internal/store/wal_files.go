@@ -16,7 +16,7 @@ const emptyWALName = "EMPTY-WAL"
 
 func isWALFile(name string) bool { return strings.HasSuffix(name, ".log") }
 
-// walFS can empty the obsolete files of the write-ahead log, of which Pebble keeps five for reuse.
+// walFS can empty obsolete write-ahead log files, of which Pebble keeps five for recycling.
 type walFS struct {
 	vfs.FS
 	v *volume
@@ -50,7 +50,7 @@ func (w *walFS) Remove(name string) error {
 	return w.FS.Remove(name)
 }
 
-// Unwrap returns the file system below.
+// Unwrap returns the underlying file system.
 func (w *walFS) Unwrap() vfs.FS { return w.FS }
 
 func (w *walFS) forgetLocked(name string) {

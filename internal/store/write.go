@@ -7,22 +7,23 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// What is kept of the batches that are written directly: as many, and so much memory of each.
+// Limits of the batch pool for direct writes: the number of batches, and the memory retained by
+// each.
 const (
 	maxSpareDirect      = 8
 	maxSpareDirectBytes = 4 << 20
 )
 
-// writeDirectly builds a Pebble batch and writes it, beside the commits of
-// standalone partitions: Pebble joins the fsyncs of all that come at once. An
-// error of build is returned as it is, and nothing is written then.
+// writeDirectly builds and writes a Pebble batch, bypassing the committer of standalone partitions;
+// Pebble groups concurrent fsyncs itself. If build fails, nothing is written and its error is
+// returned unchanged.
 func (s *Store) writeDirectly(sync bool, build func(b *pebble.Batch) error) (err error) {
 	if err := s.usableDisk(); err != nil {
 		return err
 	}
 	defer s.failOnPanic("writing to the database", &err)
 	b := s.direct.get()
-	began := time.Now() // how fast the disk is, whatever the store's clock says
+	began := time.Now() // real time, not the store's clock: this measures the disk
 	if err := build(b); err != nil || b.Empty() {
 		s.direct.put(b)
 		return err
@@ -46,8 +47,8 @@ func (s *Store) apply(b *pebble.Batch, o *pebble.WriteOptions) error {
 	return s.writing("writing to the database", func() error { return s.db.Apply(b, o) })
 }
 
-// writing calls what changes the database, and fails the store if that fails. Pebble panics
-// where it cannot go on, with its locks held.
+// writing calls do, which modifies the database, and fails the store on an error or panic. Pebble
+// panics on unrecoverable errors, with its locks held.
 func (s *Store) writing(doing string, do func() error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -58,13 +59,12 @@ func (s *Store) writing(doing string, do func() error) (err error) {
 	if err := do(); err != nil {
 		return s.fail(fmt.Errorf("%s: %w", doing, err))
 	}
-	// Pebble is not told of a failing fsync, see failStopFS, and reports some failures
-	// through its logger only.
+	// failStopFS hides fsync errors from Pebble, and Pebble reports some failures only through its
+	// logger.
 	return s.usableDisk()
 }
 
-// SyncApplied returns once all that was applied, and all else that was written
-// before, is durable.
+// SyncApplied returns once all applied entries and all other earlier writes are durable.
 func (s *Store) SyncApplied() error {
 	if err := s.beginRead(); err != nil {
 		return err

@@ -6,22 +6,20 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// tableWriteBytes is how much of a table is collected before it goes to the
-// operating system.
+// tableWriteBytes is the size of the sstable write buffer.
 const tableWriteBytes = 512 << 10
 
-// tableBufferFS collects the writes to tables and blob files. Pebble hands them
-// down in pieces of at most a block, and a block here is a record batch: with
-// 1,000 partitions and batches of 32 to 64 KiB that were three times as many
-// calls to the operating system, and a quarter of the time spent in it.
+// tableBufferFS buffers writes to sstables and blob files. Pebble writes at most one block at a
+// time, and here a block is one record batch. With 1,000 partitions and batches of 32 to 64 KiB,
+// unbuffered writes tripled the system calls and took a quarter of the system time.
 //
-// It lies above failStopFS, which therefore sees the bytes in their order and
-// decides what a failing disk means.
+// It is layered above failStopFS, which therefore sees the bytes in order and handles disk
+// failures.
 type tableBufferFS struct{ vfs.FS }
 
 var _ vfs.FS = tableBufferFS{}
 
-// Create makes a file.
+// Create creates a file.
 func (b tableBufferFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := b.FS.Create(name, category)
 	if err != nil || !isTable(name) {
@@ -30,19 +28,18 @@ func (b tableBufferFS) Create(name string, category vfs.DiskWriteCategory) (vfs.
 	return &tableBuffer{File: f}, nil
 }
 
-// Unwrap returns the file system below.
+// Unwrap returns the underlying file system.
 func (b tableBufferFS) Unwrap() vfs.FS { return b.FS }
 
-// tableBuffer is a table that is being written, from its begin to its end, by one
-// goroutine.
+// tableBuffer is an sstable that one goroutine writes sequentially.
 type tableBuffer struct {
 	vfs.File
-	buf []byte // written to tableBuffer and not yet to File; its capacity is tableWriteBytes
+	buf []byte // bytes not yet written to File; capacity tableWriteBytes
 }
 
 var _ vfs.File = (*tableBuffer)(nil)
 
-// Write appends to the file. An error may be that of earlier bytes.
+// Write appends to the file. An error may result from earlier buffered bytes.
 func (t *tableBuffer) Write(p []byte) (int, error) {
 	if len(t.buf)+len(p) > tableWriteBytes {
 		if err := t.flush(); err != nil {
@@ -76,7 +73,7 @@ func (t *tableBuffer) WriteAt(p []byte, at int64) (int, error) {
 	return t.File.WriteAt(p, at)
 }
 
-// Read reads on.
+// Read reads from the current position.
 func (t *tableBuffer) Read(p []byte) (int, error) {
 	if err := t.flush(); err != nil {
 		return 0, err
@@ -116,7 +113,7 @@ func (t *tableBuffer) SyncData() error {
 	return t.File.SyncData()
 }
 
-// SyncTo begins to make a prefix durable.
+// SyncTo starts syncing a prefix of the file.
 func (t *tableBuffer) SyncTo(length int64) (bool, error) {
 	if err := t.flush(); err != nil {
 		return false, err
@@ -124,7 +121,7 @@ func (t *tableBuffer) SyncTo(length int64) (bool, error) {
 	return t.File.SyncTo(length)
 }
 
-// Close writes what is left and closes the file, always.
+// Close flushes the buffer and closes the file, even if the flush fails.
 func (t *tableBuffer) Close() error {
 	err := t.flush()
 	t.buf = nil

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// TestTableBufferWritesEverythingInOrder compares a buffered file with what was
-// written to it, looking at it in between.
+// TestTableBufferWritesEverythingInOrder compares a buffered file with the data written to it, with
+// reads between the writes.
 func TestTableBufferWritesEverythingInOrder(t *testing.T) {
 	testenv.Sequential(t)
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -27,7 +27,7 @@ func TestTableBufferWritesEverythingInOrder(t *testing.T) {
 		for i := range p {
 			p[i] = byte(rng.Uint32())
 		}
-		want = append(want, p...) // before: under the race detector Pebble's MemFS spoils p
+		want = append(want, p...) // copy first: under the race detector Pebble's MemFS overwrites p
 		n, err := f.Write(p)
 		require.NoError(t, err)
 		require.Equal(t, len(p), n)
@@ -57,7 +57,7 @@ func TestTableBufferWritesEverythingInOrder(t *testing.T) {
 	require.True(t, bytes.Equal(want, got))
 }
 
-// brokenFile refuses every write.
+// brokenFile fails every write.
 type brokenFile struct{ vfs.File }
 
 var errBroken = errors.New("broken")
@@ -68,7 +68,7 @@ func (brokenFile) Close() error              { return nil }
 func TestTableBufferTellsALateError(t *testing.T) {
 	b := &tableBuffer{File: brokenFile{}}
 	_, err := b.Write([]byte("x"))
-	require.NoError(t, err, "it is collected")
+	require.NoError(t, err, "the write is buffered")
 	require.ErrorIs(t, b.Close(), errBroken)
 	b = &tableBuffer{File: brokenFile{}}
 	_, err = b.Write([]byte("x"))
