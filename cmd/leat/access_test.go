@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// passwordFile writes a password as an editor saves it.
+// passwordFile writes a password to a file, with a CRLF line ending.
 func passwordFile(t testing.TB, password string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "password.txt")
@@ -24,7 +24,7 @@ func passwordFile(t testing.TB, password string) string {
 	return file
 }
 
-// TestAccess lets an administrator make a user, who may then do what rules let him.
+// TestAccess has an administrator create a user, whose access is then governed by ACLs.
 func TestAccess(t *testing.T) {
 	t.Parallel()
 	log := newLog(t)
@@ -36,22 +36,22 @@ func TestAccess(t *testing.T) {
 	run := func(who []string, args ...string) string { return mustLeat(t, "", append(args, who...)...) }
 	fail := func(who []string, args ...string) string { return failLeat(t, exitFailed, append(args, who...)...) }
 
-	require.Contains(t, fail([]string{"--brokers", addr}, "topic", "list"), "a user (--user)")
-	require.Contains(t, fail(as("root", "root"), "topic", "list"), "hint: --user and --password-file say who logs in")
+	require.Contains(t, fail([]string{"--brokers", addr}, "topic", "list"), "SASL (--user)")
+	require.Contains(t, fail(as("root", "root"), "topic", "list"), "hint: check --user and --password-file")
 	run(admin, "topic", "create", "orders", "secrets")
 	require.Equal(t, "set shop\n", mustLeat(t, "geheim ä\n", append([]string{"user", "set", "shop"}, admin...)...))
 	require.Equal(t, []listedUser{{"root", []string{"SCRAM-SHA-256", "SCRAM-SHA-512"}}, {"shop", []string{"SCRAM-SHA-256", "SCRAM-SHA-512"}}},
 		parse[[]listedUser](t, run(admin, "user", "list", "--json")))
 
-	// Kafka's tools take who logs in from a file.
+	// Kafka's tools read credentials from a properties file.
 	file := filepath.Join(t.TempDir(), "client.properties")
 	require.NoError(t, os.WriteFile(file, []byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nbootstrap.servers="+addr+"\n"+
 		"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \\\n  username=\"root\" \\\n  password=\"r00t\";\n"), 0o600))
 	require.Contains(t, mustLeat(t, "", "topic", "list", "--command-config", file), "secrets")
 
-	// Without a rule he sees nothing.
+	// Without an ACL the user sees no topics.
 	require.Equal(t, "[]\n", run(shop, "topic", "list", "--json"))
-	require.Equal(t, "no: no rule lets him\n", run(admin, "acl", "explain", "shop", "write", "topic:orders"))
+	require.Equal(t, "no: no ACL allows it\n", run(admin, "acl", "explain", "shop", "write", "topic:orders"))
 	require.Equal(t, "shop may write topic:ord*\n", run(admin, "acl", "allow", "shop", "write", "topic:ord*"))
 	require.Equal(t, "yes: shop may write topic:ord*\n", run(admin, "acl", "explain", "shop", "write", "topic:orders"))
 	mustLeat(t, "one\n", append([]string{"produce", "orders"}, shop...)...)
@@ -59,20 +59,20 @@ func TestAccess(t *testing.T) {
 	require.Contains(t, fail(shop, "topic", "delete", "orders"), "TOPIC_AUTHORIZATION_FAILED")
 	require.Contains(t, fail(shop, "user", "list"), "CLUSTER_AUTHORIZATION_FAILED")
 
-	// A rule that denies wins.
+	// Deny overrides allow.
 	run(admin, "acl", "deny", "*", "write", "topic:orders")
 	require.Equal(t, "no: everybody may not write topic:orders\n", run(admin, "acl", "explain", "shop", "write", "topic:orders"))
 	require.Len(t, parse[[]listedRule](t, run(admin, "acl", "list", "--on", "topic:orders", "--json")), 2)
 	require.Equal(t, "deleted: everybody may not write topic:orders\n", run(admin, "acl", "delete", "*", "write", "topic:orders"))
 	require.Equal(t, "deleted: shop may write topic:ord*\n", run(admin, "acl", "delete", "shop"))
-	require.Contains(t, fail(admin, "acl", "delete", "shop"), "no rule is like that")
+	require.Contains(t, fail(admin, "acl", "delete", "shop"), "no matching ACL")
 
 	require.Equal(t, "deleted shop\n", run(admin, "user", "delete", "shop"))
 	require.Contains(t, fail(admin, "user", "delete", "shop"), `"leat user list" shows the users`)
-	require.Contains(t, fail(shop, "topic", "list"), "hint: --user")
+	require.Contains(t, fail(shop, "topic", "list"), "hint: check --user")
 }
 
-// The ACL commands prepare rules on a broker without an authorizer, and warn only there.
+// The ACL commands can prepare ACLs on a broker without an authorizer, and warn only there.
 func TestACLCommandsWithoutAuthorizer(t *testing.T) {
 	t.Parallel()
 	log := newLog(t)
@@ -89,7 +89,8 @@ func TestACLCommandsWithoutAuthorizer(t *testing.T) {
 	require.Contains(t, r.stdout, "shop")
 	require.Empty(t, r.stderr)
 
-	// A rule that matches no client cannot be written by mistake, but one from another tool can be deleted.
+	// An ACL that matches no client cannot be created by mistake, but one from another tool can be
+	// deleted.
 	require.Contains(t, failLeat(t, exitFailed, append([]string{"acl", "deny", "shop", "read", "topic:a", "--from", "10.0.0.0/8"}, secured...)...), "which no client has")
 	group := access.Rule{Resource: access.Resource{Type: kmsg.ACLResourceTypeTopic, Pattern: kmsg.ACLResourcePatternTypeLiteral, Name: "a"},
 		Host: access.AnyHost, Operation: kmsg.ACLOperationRead}
@@ -100,17 +101,17 @@ func TestACLCommandsWithoutAuthorizer(t *testing.T) {
 	require.Equal(t, "deleted: Group:ops may read topic:a\n", mustLeat(t, "", append([]string{"acl", "delete", "Group:ops"}, secured...)...))
 }
 
-// TestAccessUsage gives what cannot be meant.
+// TestAccessUsage checks the usage errors of the ACL, quota and authentication flags.
 func TestAccessUsage(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[string][]string{
 		"names no resource":                     {"acl", "allow", "a", "write", "orders"},
 		"is no operation":                       {"acl", "allow", "a", "writes", "topic:orders"},
-		"explain tells of one operation":        {"acl", "explain", "a", "read,write", "topic:orders"},
-		"name one resource, without *":          {"acl", "explain", "a", "read", "topic:*"},
-		"give a user alone, or a user":          {"acl", "delete", "a", "read"},
-		"--user must say who logs in":           {"topic", "list", "--password-file", "x"},
-		"--user a needs a password":             {"topic", "list", "--user", "a"},
+		"specify exactly one operation":         {"acl", "explain", "a", "read,write", "topic:orders"},
+		"specify one resource, without *":       {"acl", "explain", "a", "read", "topic:*"},
+		"specify either a user, or a user":      {"acl", "delete", "a", "read"},
+		"require --user":                        {"topic", "list", "--password-file", "x"},
+		"--user a requires a password":          {"topic", "list", "--user", "a"},
 		`--sasl-mechanism "MD5" must be`:        {"topic", "list", "--user", "a", "--password-file", passwordFile(t, "b"), "--sasl-mechanism", "MD5"},
 		"is empty":                              {"topic", "list", "--user", "a", "--password-file", passwordFile(t, "")},
 		"nothing to set":                        {"quota", "set", "--of-user", "a"},
@@ -121,13 +122,13 @@ func TestAccessUsage(t *testing.T) {
 	}
 }
 
-// TestCommandConfig reads the properties of Kafka's clients, and tells of what it cannot use.
+// TestCommandConfig checks the errors for unsupported Kafka client properties.
 func TestCommandConfig(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"security.protocol=SASL\n":                                                                    ":1: security.protocol: \"SASL\" must be PLAINTEXT",
-		"security.protocol=SSL\nssl.truststore.location=/a.jks\n":                                     ":2: ssl.truststore.location: is one of Java's stores",
-		"security.protocol=SASL_SSL\n":                                                                "sasl.mechanism must say how to log in",
+		"security.protocol=SSL\nssl.truststore.location=/a.jks\n":                                     ":2: ssl.truststore.location: Java keystores are not supported",
+		"security.protocol=SASL_SSL\n":                                                                "sasl.mechanism is required",
 		"security.protocol=SASL_SSL\nsasl.mechanism=GSSAPI\n":                                         `:2: sasl.mechanism: "GSSAPI" must be`,
 		"security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.jaas.config=x required user=\"a\";\n": ":3: sasl.jaas.config: must have username",
 	} {
@@ -156,7 +157,7 @@ func TestQuotas(t *testing.T) {
 	require.Contains(t, fail(exitFailed, "quota", "delete", "--of-user", "u"), `user "u" has no quota`)
 }
 
-// TestServeAdmin starts a broker that stores its first administrator.
+// TestServeAdmin starts a broker that creates its first administrator.
 func TestServeAdmin(t *testing.T) {
 	t.Parallel()
 	dir, file := t.TempDir(), passwordFile(t, "r00t")
@@ -165,11 +166,11 @@ func TestServeAdmin(t *testing.T) {
 	require.Equal(t, exitFailed, leatIn(t, testContext(t), "", "topic", "list", "--brokers", r.Listen).status)
 	require.Equal(t, exitOK, p.end(t, os.Interrupt))
 
-	// He is there the next time, without his password.
+	// The user survives a restart without the password file.
 	p, r = startServe(t, "--dir", dir, "--listen", "127.0.0.1:0", "--super-user", "root")
 	require.Contains(t, mustLeat(t, "", "topic", "list", "--brokers", r.Listen, "--user", "root", "--password-file", file), "t")
 	require.Equal(t, exitOK, p.end(t, os.Interrupt))
 
 	require.Contains(t, failLeat(t, exitFailed, "serve", "--in-memory", "--listen", "127.0.0.1:0", "--authorize"), "no super user can log in")
-	require.Contains(t, failLeat(t, exitUsage, "serve", "--in-memory", "--admin", "root"), "--admin root needs a password")
+	require.Contains(t, failLeat(t, exitUsage, "serve", "--in-memory", "--admin", "root"), "--admin root requires an initial password")
 }

@@ -15,19 +15,20 @@ func (a *app) aclCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "acl",
 		Aliases: []string{"acls"},
-		Short:   "Say what users may do, and ask why",
-		Long: "A rule lets a user do something to a resource, or keeps him from it. Who has no rule may\n" +
-			"do nothing, but for super users, who may do everything. Rules are Kafka's ACLs.\n\n" +
-			"Resources: topic:orders, topic:orders-* for all that begin so, topic:* for all;\n" +
-			"group:billing in the same way; cluster.\n" +
+		Short:   "Manage ACLs and explain authorization decisions",
+		Long: "An ACL allows or denies a user an operation on a resource. Without a matching ACL, access is\n" +
+			"denied. Superusers bypass ACLs.\n\n" +
+			"Resources: topic:orders, topic:orders-* for a prefix, topic:* for all topics;\n" +
+			"group:billing, with the same patterns; cluster.\n" +
 			"Operations: read, write, create, delete, alter, describe, describe-configs,\n" +
-			"alter-configs, cluster-action, idempotent-write, all. Users: a name, or * for everybody.",
+			"alter-configs, cluster-action, idempotent-write, all. Users: a name, or * for all users.",
 	}
 	cmd.AddCommand(a.aclListCommand(), a.aclAddCommand("allow", false), a.aclAddCommand("deny", true), a.aclDeleteCommand(), a.aclExplainCommand())
 	return cmd
 }
 
-// asksACLs is asks for a command about ACLs. It warns after a success if the brokers do not enforce them.
+// withACLClient is withClient for ACL commands. After a success it warns if the brokers do not
+// enforce ACLs.
 func (a *app) asksACLs(run func(ctx context.Context, c *kgo.Client, args []string) error) func(*cobra.Command, []string) error {
 	return a.asks(func(ctx context.Context, c *kgo.Client, args []string) error {
 		if err := run(ctx, c, args); err != nil {
@@ -40,7 +41,7 @@ func (a *app) asksACLs(run func(ctx context.Context, c *kgo.Client, args []strin
 	})
 }
 
-// listedRule is how acl list tells of a rule.
+// listedRule is an ACL in the JSON output of acl list.
 type listedRule struct {
 	Resource  string `json:"resource"`
 	User      string `json:"user"`

@@ -15,11 +15,11 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// parseRules reads USER OPERATION[,OPERATION] RESOURCE...
+// parseRules parses USER OPERATION[,OPERATION] RESOURCE...
 func parseRules(args []string, host string, deny bool) ([]access.Rule, error) {
 	user := strings.TrimPrefix(args[0], access.Principal(""))
 	if user == "" {
-		return nil, usagef("the user's name is empty")
+		return nil, usagef("user name is empty")
 	}
 	var rules []access.Rule
 	for _, text := range args[2:] {
@@ -36,16 +36,16 @@ func parseRules(args []string, host string, deny bool) ([]access.Rule, error) {
 		}
 	}
 	if len(rules) == 0 {
-		return nil, usagef("no operation is named")
+		return nil, usagef("no operation specified")
 	}
 	return rules, nil
 }
 
 func (a *app) aclAddCommand(verb string, deny bool) *cobra.Command {
 	var host string
-	short := "Let a user do something"
+	short := "Allow a user to perform operations on resources"
 	if deny {
-		short = "Keep a user from something, whatever else allows it"
+		short = "Deny a user operations on resources; overrides allow ACLs"
 	}
 	cmd := &cobra.Command{
 		Use:   verb + " USER OPERATION[,OPERATION] RESOURCE...",
@@ -54,14 +54,14 @@ func (a *app) aclAddCommand(verb string, deny bool) *cobra.Command {
 			"  leat acl " + verb + " billing read topic:orders-* group:billing",
 		Args: cobra.MinimumNArgs(3),
 	}
-	cmd.Flags().StringVar(&host, "from", access.AnyHost, "only from this `address`")
+	cmd.Flags().StringVar(&host, "from", access.AnyHost, "apply only to clients from this `address`")
 	var rules []access.Rule
 	cmd.PreRunE = func(_ *cobra.Command, args []string) (err error) {
 		rules, err = parseRules(args, host, deny)
 		return err
 	}
 	cmd.RunE = a.asksACLs(func(ctx context.Context, c *kgo.Client, _ []string) error {
-		for i := range rules { // brokers also store rules that match no client
+		for i := range rules { // brokers would store an ACL that matches no client
 			if err := rules[i].Validate(); err != nil {
 				return err
 			}
@@ -100,11 +100,11 @@ func (a *app) aclDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "delete USER [OPERATION[,OPERATION] RESOURCE...]",
 		Aliases: []string{"rm"},
-		Short:   "Delete rules: those named, or all of a user",
+		Short:   "Delete the specified ACLs, or all ACLs of a user",
 		Example: "  leat acl delete alice write topic:orders\n  leat acl delete alice",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 && len(args) < 3 {
-				return errors.New("give a user alone, or a user, operations and resources")
+				return errors.New("specify either a user, or a user with operations and resources")
 			}
 			return nil
 		},
@@ -138,7 +138,7 @@ func (a *app) aclDeleteCommand() *cobra.Command {
 		}
 		deleted, err := accessadmin.DeleteRules(ctx, c, filters...)
 		if err == nil && len(deleted) == 0 {
-			return hintf(errors.New("no rule is like that"), "\"leat acl list\" shows the rules")
+			return hintf(errors.New("no matching ACL"), "\"leat acl list\" shows the ACLs")
 		}
 		return errors.Join(err, a.tellRules(deleted, "deleted: "))
 	})

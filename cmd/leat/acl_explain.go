@@ -12,23 +12,23 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// explained is how acl explain answers.
+// explained is the JSON output of acl explain.
 type explained struct {
 	Allowed bool        `json:"allowed"`
-	Rule    *listedRule `json:"rule"` // null if none is about it
+	Rule    *listedRule `json:"rule"` // null if no ACL matches
 }
 
 func (a *app) aclExplainCommand() *cobra.Command {
 	var host string
 	cmd := &cobra.Command{
 		Use:   "explain USER OPERATION RESOURCE",
-		Short: "Tell whether a user may do something, and which rule decides",
-		Long: "Explain tells by the rules that the brokers store. Super users are set where the brokers\n" +
-			"are configured, and may do everything.",
+		Short: "Show whether an operation is allowed, and which ACL decides",
+		Long: "Explain evaluates the ACLs stored on the brokers. It does not account for superusers, who are\n" +
+			"set in the broker configuration and bypass ACLs.",
 		Example: "  leat acl explain alice write topic:orders",
 		Args:    cobra.ExactArgs(3),
 	}
-	cmd.Flags().StringVar(&host, "from", "", "as if from this `address`; without it rules for single addresses do not count")
+	cmd.Flags().StringVar(&host, "from", "", "client `address` to evaluate; without it, host-specific ACLs are ignored")
 	var rules []access.Rule
 	cmd.PreRunE = func(_ *cobra.Command, args []string) (err error) {
 		rules, err = parseRules(args, "", false)
@@ -36,11 +36,11 @@ func (a *app) aclExplainCommand() *cobra.Command {
 		case err != nil:
 			return err
 		case len(rules) > 1:
-			return usagef("explain tells of one operation")
+			return usagef("specify exactly one operation")
 		case rules[0].Pattern != kmsg.ACLResourcePatternTypeLiteral || rules[0].Name == access.Everybody:
-			return usagef("name one resource, without *")
+			return usagef("specify one resource, without *")
 		case rules[0].Operation == kmsg.ACLOperationAll || rules[0].User == access.Everybody:
-			return usagef("name one user and one operation")
+			return usagef("specify one user and one operation")
 		}
 		return nil
 	}

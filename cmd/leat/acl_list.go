@@ -17,11 +17,11 @@ func (a *app) aclListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
-		Short:   "List the rules",
+		Short:   "List ACLs",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().StringVar(&user, "for", "", "only the rules that name this `user`")
-	cmd.Flags().StringVar(&on, "on", "", "only the rules that apply to this `resource`, such as topic:orders")
+	cmd.Flags().StringVar(&user, "for", "", "list only the ACLs of this `user`")
+	cmd.Flags().StringVar(&on, "on", "", "list only the ACLs that apply to this `resource`, such as topic:orders")
 	cmd.RunE = a.asksACLs(func(ctx context.Context, c *kgo.Client, _ []string) error {
 		filter := accessadmin.AnyRule()
 		if user != "" {

@@ -18,24 +18,24 @@ const (
 	exitUsage  = 2
 )
 
-// app is one run of the program. It is used by one goroutine at a time, but for stderr.
+// app holds the state of one invocation. Except for stderr, it is not safe for concurrent use.
 type app struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	getenv         func(name string) string
 
-	client connection // the flags of all commands that talk to brokers
+	client connection // flags shared by all commands that connect to brokers
 	json   bool
 
 	changes changeTracker
-	running bool // the command line was right, the command has begun
+	running bool // the command line was valid and the command has started
 }
 
 func newApp(stdin io.Reader, stdout, stderr io.Writer, getenv func(string) string) *app {
 	return &app{stdin: stdin, stdout: stdout, stderr: stderr, getenv: getenv}
 }
 
-// usageError is a command line that says something which cannot be done.
+// usageError reports an invalid command line.
 type usageError struct{ err error }
 
 func (e *usageError) Error() string { return e.err.Error() }
@@ -43,7 +43,7 @@ func (e *usageError) Unwrap() error { return e.err }
 
 func usagef(format string, args ...any) error { return &usageError{fmt.Errorf(format, args...)} }
 
-// hintError adds to an error what can be done about it.
+// hintError attaches advice to an error.
 type hintError struct {
 	err  error
 	hint string
@@ -69,17 +69,17 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if !a.running || errors.As(err, &usage) {
 		status = exitUsage
 	}
-	if errors.Is(err, syscall.EPIPE) { // who reads our output has seen enough
+	if errors.Is(err, syscall.EPIPE) { // the reader of stdout has closed the pipe
 		return status
 	}
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		err = errors.New("interrupted")
 	}
-	if cmd.Name() != "consume" { // its commits are not what has timed out
+	if cmd.Name() != "consume" { // a timeout of consume is not about its offset commits
 		err = a.changes.explain(err)
 	}
 	message := errorText(err)
-	if status == exitUsage { // about the user's own input, and may have several lines of help
+	if status == exitUsage { // quotes the user's own input, and may span several lines
 		message = escape(strings.TrimSpace(err.Error()), "\n\t")
 	}
 	fmt.Fprintf(a.stderr, "%s: %s\n", cmd.CommandPath(), message)
@@ -87,13 +87,13 @@ func (a *app) run(ctx context.Context, args []string) int {
 		fmt.Fprintf(a.stderr, "hint: %s\n", escape(hint, ""))
 	}
 	if status == exitUsage {
-		fmt.Fprintf(a.stderr, "usage: %s\n%q tells more\n", cmd.UseLine(), cmd.CommandPath()+" --help")
+		fmt.Fprintf(a.stderr, "usage: %s\nsee %q for details\n", cmd.UseLine(), cmd.CommandPath()+" --help")
 	}
 	return status
 }
 
-// does makes the RunE of a command. A name that is given twice is meant once: brokers
-// refuse a request that has it twice.
+// runE adapts f to cobra's RunE. It removes duplicate arguments, because brokers reject a request
+// that repeats a name.
 func (a *app) does(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		a.running = true
@@ -104,9 +104,9 @@ func (a *app) does(f func(ctx context.Context, args []string) error) func(*cobra
 func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "leat",
-		Short: "A log with Kafka's model: serve one, and use it or any Kafka",
-		Long: "leat serves a log to Kafka's clients (leat serve), and works with topics, records and\n" +
-			"groups over Kafka's protocol, of leat and of any other Kafka.",
+		Short: "Run a Kafka-compatible broker, and administer leat or Kafka clusters",
+		Long: "leat runs a Kafka-compatible broker (leat serve). Its other commands manage topics, records and\n" +
+			"consumer groups over the Kafka protocol, and work with leat and with any other Kafka broker.",
 		Version:       version(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -118,14 +118,14 @@ func (a *app) root() *cobra.Command {
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON")
 	a.client.addFlags(root.PersistentFlags(), a.getenv)
 	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.benchCommand())
-	root.InitDefaultCompletionCmd() // else it comes too late for the next line
+	root.InitDefaultCompletionCmd() // cobra would add it too late for the calls below
 	decimalCommand(root)
 	noStrayArguments(root)
 	return root
 }
 
-// noStrayArguments makes a command that only has others tell of a word that is none of
-// them, where cobra would show its help and succeed.
+// noStrayArguments makes parent commands reject an unknown subcommand. By default cobra prints the
+// help and succeeds.
 func noStrayArguments(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
 		noStrayArguments(c)
@@ -135,7 +135,7 @@ func noStrayArguments(cmd *cobra.Command) {
 			if len(args) == 0 {
 				return cmd.Help()
 			}
-			msg := fmt.Sprintf("there is no command %q", args[0])
+			msg := fmt.Sprintf("unknown command %q", args[0])
 			if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 				msg += fmt.Sprintf("; did you mean %q?", near[0])
 			}
@@ -146,7 +146,7 @@ func noStrayArguments(cmd *cobra.Command) {
 	}
 }
 
-// version is what the Go tool knows of the build.
+// version returns the module version from the build info.
 func version() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok || info.Main.Version == "" {

@@ -14,7 +14,7 @@ import (
 
 const defaultBenchTopic = "leat-bench"
 
-// benchConfig is what the benchmarks' flags say.
+// benchConfig holds the flags shared by the benchmarks.
 type benchConfig struct {
 	topic    string
 	records  int64
@@ -23,11 +23,11 @@ type benchConfig struct {
 
 func (c *benchConfig) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&c.topic, "topic", defaultBenchTopic, "`topic` to use")
-	cmd.Flags().Int64VarP(&c.records, "records", "n", 0, "end after so many `records`")
-	cmd.Flags().DurationVarP(&c.duration, "duration", "d", 0, "end after so long (default 10s, without --records)")
+	cmd.Flags().Int64VarP(&c.records, "records", "n", 0, "stop after this many `records`")
+	cmd.Flags().DurationVarP(&c.duration, "duration", "d", 0, "stop after this duration (default 10s without --records)")
 }
 
-// validate returns a usageError, or sets what is not given.
+// validate applies defaults, or returns a usageError.
 func (c *benchConfig) validate() error {
 	if c.records < 0 || c.duration < 0 {
 		return usagef("--records and --duration must not be negative")
@@ -38,7 +38,7 @@ func (c *benchConfig) validate() error {
 	return nil
 }
 
-// within ends when the time of the benchmark is over.
+// withDuration returns a context that is done after --duration.
 func (c *benchConfig) within(ctx context.Context) (context.Context, context.CancelFunc) {
 	if c.duration == 0 {
 		return context.WithCancel(ctx)
@@ -46,7 +46,7 @@ func (c *benchConfig) within(ctx context.Context) (context.Context, context.Canc
 	return context.WithTimeout(ctx, c.duration)
 }
 
-// total is for a progress bar.
+// total returns the total for a progress bar, or -1 if it is unknown.
 func (c *benchConfig) total() int64 {
 	if c.records == 0 {
 		return -1
@@ -54,19 +54,19 @@ func (c *benchConfig) total() int64 {
 	return c.records
 }
 
-// benchResult is how a benchmark tells what it measured.
+// benchResult is the JSON output of a benchmark.
 type benchResult struct {
 	Workload         string       `json:"workload"` // produce or consume
 	Topic            string       `json:"topic"`
 	Records          int64        `json:"records"`
-	Bytes            int64        `json:"bytes"` // of keys and values
+	Bytes            int64        `json:"bytes"` // keys and values
 	Seconds          float64      `json:"seconds"`
 	RecordsPerSecond float64      `json:"records_per_second"`
 	MiBPerSecond     float64      `json:"mib_per_second"`
 	Latency          benchLatency `json:"latency_ms"`
 }
 
-// benchLatency is the time until a record was acknowledged, or a fetch answered, in ms.
+// benchLatency is the acknowledgement or fetch latency in milliseconds.
 type benchLatency struct {
 	P50  float64 `json:"p50"`
 	P99  float64 `json:"p99"`
@@ -86,23 +86,23 @@ func newBenchResult(workload, topic string, records, bytes int64, took time.Dura
 
 func (r *benchResult) write(w io.Writer) {
 	fmt.Fprintf(w, "%d records, %s in %.2f s: %.0f records/s, %.1f MiB/s\n", r.Records, formatBytes(r.Bytes), r.Seconds, r.RecordsPerSecond, r.MiBPerSecond)
-	what := "acknowledged after"
+	what := "ack latency"
 	if r.Workload == "consume" {
-		what = "fetches answered after"
+		what = "fetch latency"
 	}
-	fmt.Fprintf(w, "%s: p50 %.3f ms, p99 %.3f ms, p99.9 %.3f ms, at most %.3f ms\n", what, r.Latency.P50, r.Latency.P99, r.Latency.P999, r.Latency.Max)
+	fmt.Fprintf(w, "%s: p50 %.3f ms, p99 %.3f ms, p99.9 %.3f ms, max %.3f ms\n", what, r.Latency.P50, r.Latency.P99, r.Latency.P999, r.Latency.Max)
 }
 
 func (a *app) benchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure how fast brokers take and hand out records",
+		Short: "Measure produce and consume throughput and latency",
 	}
 	cmd.AddCommand(a.benchProduceCommand(), a.benchConsumeCommand())
 	return cmd
 }
 
-// benchTopic makes the topic if it is missing, and reports whether it did.
+// benchTopic creates the topic if it is missing, and reports whether it did.
 func (a *app) benchTopic(ctx context.Context, client *kgo.Client, topic string, partitions int32, replicationFactor int16) (made bool, err error) {
 	within, cancel := a.within(ctx)
 	defer cancel()
@@ -113,6 +113,6 @@ func (a *app) benchTopic(ctx context.Context, client *kgo.Client, topic string, 
 	case r.Err != kerr.TopicAlreadyExists:
 		return false, about(err, r.ErrMessage, "creating topic %q", topic)
 	}
-	_, err = a.ensureTopic(ctx, client, topic, true) // waits until it is known
+	_, err = a.ensureTopic(ctx, client, topic, true) // waits for the metadata to propagate
 	return made, err
 }

@@ -16,7 +16,7 @@ func (a *app) benchConsumeCommand() *cobra.Command {
 	var batchBytesMax byteSize
 	cmd := &cobra.Command{
 		Use:     "consume",
-		Short:   "Measure how fast records are handed out, from the earliest to the last",
+		Short:   "Measure consume throughput, from the earliest to the latest offset",
 		Example: "  leat bench consume --topic orders\n  leat bench consume --records 1000000 --json",
 		Args:    cobra.NoArgs,
 	}
@@ -29,7 +29,7 @@ func (a *app) benchConsumeCommand() *cobra.Command {
 	return cmd
 }
 
-// fetchHook notes how long fetches take.
+// fetchHook records Fetch latencies.
 type fetchHook struct{ l *latencies }
 
 var _ kgo.HookBrokerE2E = fetchHook{}
@@ -40,7 +40,7 @@ func (h fetchHook) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2
 	}
 }
 
-// remaining returns what there is to read of a topic.
+// remaining returns the offset ranges of the topic's non-empty partitions.
 func (a *app) remaining(ctx context.Context, topic string) (spans, error) {
 	admin, err := a.connect(ctx)
 	if err != nil {
@@ -60,7 +60,7 @@ func (a *app) remaining(ctx context.Context, topic string) (spans, error) {
 	}
 	left.dropEmpty()
 	if len(left) == 0 {
-		return nil, hintf(fmt.Errorf("topic %q has no records", topic), "\"leat bench produce\" makes some")
+		return nil, hintf(fmt.Errorf("topic %q has no records", topic), "run \"leat bench produce\" first")
 	}
 	return left, nil
 }

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// benchProduceConfig is what bench produce's flags say.
+// benchProduceConfig holds the flags of bench produce.
 type benchProduceConfig struct {
 	benchConfig
 	producerFlags
@@ -31,20 +31,20 @@ func (a *app) benchProduceCommand() *cobra.Command {
 	c := benchProduceConfig{size: 1024}
 	cmd := &cobra.Command{
 		Use:   "produce",
-		Short: "Measure how fast records are acknowledged",
+		Short: "Measure produce throughput and acknowledgement latency",
 		Example: "  leat bench produce --size 100 --duration 30s\n" +
-			"  leat bench produce --in-flight 1 --records 10000   # a client that waits for each",
+			"  leat bench produce --in-flight 1 --records 10000   # a synchronous producer",
 		Args: cobra.NoArgs,
 	}
 	f := cmd.Flags()
 	c.benchConfig.addFlags(cmd)
-	f.VarP(&c.size, "size", "s", "value of each record; its bytes are random")
-	f.Int32VarP(&c.partitions, "partitions", "p", 6, "`partitions` of the topic, if it has to be made")
-	f.Int16VarP(&c.replicationFactor, "replication-factor", "r", -1, "`replicas` of the topic, if it has to be made; -1 is the brokers' default")
-	f.IntVar(&c.inFlight, "in-flight", 10_000, "`records` that wait for their acknowledgement at a time")
-	f.Float64Var(&c.rate, "rate", 0, "at most so many `records` a second")
-	f.DurationVar(&c.linger, "linger", 0, "wait so long for more records before sending (linger.ms)")
-	f.BoolVar(&c.deleteTopic, "delete", false, "delete the topic in the end, if it was made here")
+	f.VarP(&c.size, "size", "s", "size of each record's random value")
+	f.Int32VarP(&c.partitions, "partitions", "p", 6, "number of `partitions`, if the topic is created")
+	f.Int16VarP(&c.replicationFactor, "replication-factor", "r", -1, "number of `replicas`, if the topic is created; -1 is the broker default")
+	f.IntVar(&c.inFlight, "in-flight", 10_000, "maximum number of unacknowledged `records`")
+	f.Float64Var(&c.rate, "rate", 0, "maximum `records` per second")
+	f.DurationVar(&c.linger, "linger", 0, "time to wait for more records before sending (linger.ms)")
+	f.BoolVar(&c.deleteTopic, "delete", false, "delete the topic afterwards, if this command created it")
 	c.producerFlags.add(cmd)
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		switch {
@@ -68,7 +68,7 @@ func (a *app) benchProduce(ctx context.Context, c *benchProduceConfig) (err erro
 	}
 	client, err := a.connect(ctx, append(opts,
 		kgo.DefaultProduceTopic(c.topic),
-		kgo.MaxBufferedRecords(c.inFlight+1), // one is still counted while it is acknowledged
+		kgo.MaxBufferedRecords(c.inFlight+1), // a record still counts while its callback runs
 		kgo.MaxBufferedBytes(producerBufferBytes+int(c.size)),
 		kgo.ProducerBatchMaxBytes(max(1_000_012, int32(c.size)+batchOverheadBytes)),
 		kgo.BrokerMaxWriteBytes(max(100<<20, int32(c.size)+1<<20)),
@@ -113,14 +113,15 @@ func (a *app) benchProduce(ctx context.Context, c *benchProduceConfig) (err erro
 	return a.print(r, r.write)
 }
 
-// produceLoad produces until the time or the records are over or one fails, and waits
-// for all acknowledgements. Interrupted it tells of what it did.
+// produceLoad produces until the duration or record count is reached or a record fails, and then
+// waits for all acknowledgements. If interrupted, it returns the count so far.
 func (a *app) produceLoad(ctx context.Context, client *kgo.Client, c *benchProduceConfig, value []byte, l *latencies, bar *progress) (n int64, err error) {
 	producing, stop := c.within(ctx)
 	defer stop()
 	var mu sync.Mutex // guards n and err
 	pace := newPace(c.rate)
-	// The client would bound them, too, but the wait for that is not a record's latency.
+	// The client also limits buffered records, but waiting for that limit must not count as
+	// latency.
 	inFlight := semaphore.NewWeighted(int64(c.inFlight))
 	for i := int64(0); (c.records == 0 || i < c.records) && pace.wait(producing) == nil && inFlight.Acquire(producing, 1) == nil; i++ {
 		begin := time.Now()

@@ -17,8 +17,8 @@ func serveTLSLog(t testing.TB, certFile, keyFile string) (addr string) {
 	return leattest.ServeKafka(t, newLog(t), leat.WithKafkaTLS(config))
 }
 
-// newLog opens a Log in memory. The package's goroutines are checked at its end: tests
-// run beside each other.
+// newLog opens an in-memory Log. Goroutine leaks are checked once for the package, because tests
+// run in parallel.
 func newLog(t testing.TB) *leat.Log {
 	t.Helper()
 	log, err := leat.Open(t.Context(), leat.Config{InMemory: true, Groups: leat.GroupsConfig{InitialRebalanceDelay: leat.AtOnce}})

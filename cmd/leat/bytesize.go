@@ -25,7 +25,7 @@ func (b *byteSize) Set(s string) error {
 func (b *byteSize) String() string { return strconv.FormatInt(int64(*b), 10) }
 func (*byteSize) Type() string     { return "bytes" }
 
-// formatBytes tells a number of bytes to people.
+// formatBytes formats n in human-readable units.
 func formatBytes(n int64) string {
 	switch {
 	case n >= 1<<40:

@@ -5,7 +5,7 @@ import "github.com/spf13/cobra"
 func (a *app) clusterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
-		Short: "Show the brokers, move partitions between them, let nodes join and leave, and back all up",
+		Short: "Inspect, resize, rebalance, back up and recover a cluster",
 	}
 	cmd.AddCommand(a.clusterStatusCommand(), a.clusterJoinCommand(), a.clusterReplicateCommand(), a.clusterReassignCommand(), a.clusterDrainCommand(), a.clusterRemoveCommand(), a.clusterRecoverCommand(), a.clusterBackupCommand())
 	return cmd

@@ -13,25 +13,25 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// backedUp is how cluster backup tells what it did.
+// backupResult is the JSON output of cluster backup.
 type backedUp struct {
 	Dir string `json:"dir"`
 	backup.Result
 	Seconds float64 `json:"seconds"`
-	// LeftOut is what the brokers do not tell, or not this user.
+	// LeftOut lists the data that the brokers do not expose, or that this user may not read.
 	LeftOut []string `json:"left_out"`
 }
 
 func (a *app) clusterBackupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup DIR",
-		Short: "Copy all topics, groups and rules to a directory that leat serve opens",
-		Long: "Backup copies what the brokers have to a directory of this machine. \"leat serve --dir DIR\" opens\n" +
-			"it, alone or as the first node of a new cluster. What an earlier backup there has is not copied\n" +
-			"again, and an interrupted one is resumed. Topics keep the configs that they inherit from the brokers.\n\n" +
+		Short: "Back up topics, consumer groups and ACLs to a data directory",
+		Long: "Backup copies the cluster's data to a local directory. \"leat serve --dir DIR\" opens it, standalone\n" +
+			"or as the first node of a new cluster. Backups into the same directory are incremental, and an\n" +
+			"interrupted backup is resumed. Topics keep the configs that they inherit from the brokers.\n\n" +
 			"The user needs these ACLs:\n" +
 			"  read and describe-configs on all topics, describe on the cluster\n" +
-			"  describe-configs on the cluster and on all groups, or quotas and some configs are left out\n" +
+			"  describe-configs on the cluster and on all groups, or quotas and some configs are omitted\n" +
 			"  alter-configs on the cluster, to pause commits briefly if transactions or updates never pause",
 		Example: "  leat cluster backup /backups/leat",
 		Args:    cobra.ExactArgs(1),
@@ -42,10 +42,10 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 			return err
 		}
 		return a.print(out, func(w io.Writer) {
-			fmt.Fprintf(w, "%s has %d partitions of %d topics; %s were copied, %s/s\n", out.Dir, out.Partitions, out.Topics,
+			fmt.Fprintf(w, "%s has %d partitions of %d topics; copied %s at %s/s\n", out.Dir, out.Partitions, out.Topics,
 				formatBytes(out.Bytes), formatBytes(int64(float64(out.Bytes)/out.Seconds)))
 			for _, what := range out.LeftOut {
-				fmt.Fprintf(w, "left out: %s\n", printable(what))
+				fmt.Fprintf(w, "omitted: %s\n", printable(what))
 			}
 			for _, what := range out.Warnings {
 				fmt.Fprintf(w, "warning: %s\n", printable(what))
@@ -55,7 +55,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 	return cmd
 }
 
-// backUp copies what the brokers have to dir.
+// backUp backs up the cluster to dir.
 func (a *app) backUp(ctx context.Context, fsys store.FS, dir string) (backedUp, error) {
 	client, err := a.connect(ctx)
 	if err != nil {
@@ -71,7 +71,7 @@ func (a *app) backUp(ctx context.Context, fsys store.FS, dir string) (backedUp, 
 		Dir: dir,
 		FS:  fsys,
 		Begin: func(partitions int, bytes int64) {
-			if bytes == 0 { // the brokers do not tell
+			if bytes == 0 { // the brokers do not report sizes
 				bytes = -1
 			}
 			bar = a.progress(bytes, fmt.Sprintf("bytes of %d partitions", partitions))
@@ -80,7 +80,7 @@ func (a *app) backUp(ctx context.Context, fsys store.FS, dir string) (backedUp, 
 	})
 	bar.end()
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
-		return backedUp{}, hintf(err, "the next \"leat cluster backup %s\" goes on with what there is", dir)
+		return backedUp{}, hintf(err, "run \"leat cluster backup %s\" again to resume", dir)
 	}
 	if err != nil {
 		return backedUp{}, err

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/properties"
 )
 
-// keepAll has the topic properties that decide what retention deletes, with values that delete nothing.
+// keepAll maps the topic properties that control retention to values that delete nothing.
 var keepAll = map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
 
 // topicConfigs are the properties that a topic sets and those that it inherits from the broker.
@@ -32,7 +32,7 @@ func (s *backupSource) describe(ctx context.Context, topics []*backup.Topic) err
 			fresh = append(fresh, t.Name)
 		}
 	}
-	configs, err := readTwice("the configs of topics", func() (map[string]topicConfigs, error) { return s.readTopicConfigs(ctx, fresh) })
+	configs, err := readTwice("topic configs", func() (map[string]topicConfigs, error) { return s.readTopicConfigs(ctx, fresh) })
 	if err != nil {
 		return err
 	}
@@ -70,10 +70,10 @@ func (s *backupSource) readTopicConfigs(ctx context.Context, names []string) (ma
 		all[rc.Name] = c
 	}
 	if errors.Is(err, kerr.TopicAuthorizationFailed) {
-		return nil, fmt.Errorf("a backup needs the ACL describe-configs on all topics (leat acl allow USER describe-configs 'topic:*'): %w", err)
+		return nil, fmt.Errorf("backup requires the describe-configs ACL on all topics (leat acl allow USER describe-configs 'topic:*'): %w", err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the configs of topics: %w", err)
+		return nil, fmt.Errorf("topic configs: %w", err)
 	}
 	for _, name := range names {
 		for _, property := range slices.Sorted(maps.Keys(keepAll)) {
@@ -93,7 +93,7 @@ func (c topicConfigs) value(name string) (string, bool) {
 	return v, ok
 }
 
-// setConfigs gives t its own properties, and adds what it inherits to the backup's defaults.
+// setConfigs sets t's own properties, and adds the inherited ones to the backup's defaults.
 func (s *backupSource) setConfigs(t *backup.Topic, c topicConfigs) {
 	t.Properties = c.own
 	for name, value := range c.inherited {
@@ -115,14 +115,14 @@ func (s *backupSource) setConfigs(t *backup.Topic, c topicConfigs) {
 		value, _ := c.value(name)
 		if new(leat.TopicConfig).SetProperty(name, value) != nil {
 			maps.Copy(t.Properties, keepAll)
-			s.warnings = append(s.warnings, fmt.Sprintf("topic %q: leat does not support %s=%q, so the backup keeps all its records without a limit", t.Name, name, value))
+			s.warnings = append(s.warnings, fmt.Sprintf("topic %q: leat does not support %s=%q, so the backup has unlimited retention", t.Name, name, value))
 			return
 		}
 	}
 }
 
-// readOffsetsRetention returns the longest offsets.retention.minutes of the brokers. The error is
-// errors.ErrUnsupported if one does not report it.
+// readOffsetsRetention returns the largest offsets.retention.minutes of the brokers. It returns
+// errors.ErrUnsupported if a broker does not report the property.
 func (s *backupSource) readOffsetsRetention(ctx context.Context) (minutes int64, err error) {
 	for _, node := range s.brokers() {
 		value, err := ownProperty(ctx, s.client, node, properties.OffsetsRetention)

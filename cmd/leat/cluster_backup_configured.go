@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// configuredSet is what rules and quotas are stored in on their way into a backup.
+// configuredSet is an in-memory access.Store that collects ACLs and quotas for a backup.
 type configuredSet map[raftmeta.Resource]map[string]string
 
 var _ access.Store = configuredSet{}
@@ -40,8 +40,8 @@ func (c configuredSet) AlterConfigured(_ context.Context, r raftmeta.Resource, f
 	return err
 }
 
-// readConfigured reads the configs of groups, the ACLs, the quotas and the retention of offsets. What
-// the user may not read, or leat cannot store, is noted as left out. Any other failure is an error.
+// readConfigured reads group configs, ACLs, quotas and the offset retention. Data that the user may
+// not read, or that leat cannot store, is recorded in leftOut. Any other failure is an error.
 func (s *backupSource) readConfigured(ctx context.Context) error {
 	type result struct {
 		set              configuredSet
@@ -56,7 +56,7 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 			key  kmsg.Key
 			add  func() error
 		}{
-			{"the configs of groups", kmsg.DescribeConfigs, func() error { return s.addGroups(ctx, r.set) }},
+			{"group configs", kmsg.DescribeConfigs, func() error { return s.addGroups(ctx, r.set) }},
 			{"rules", kmsg.DescribeACLs, func() error { return s.addRules(ctx, book) }},
 			{"quotas", kmsg.DescribeClientQuotas, func() error { return s.addQuotas(ctx, book) }},
 			{"offsets.retention.minutes, so committed offsets expire only if the restored broker sets it", kmsg.DescribeConfigs, func() (err error) {
@@ -92,18 +92,19 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 	return nil
 }
 
-// noteUsers notes that users are left out, if there are any.
+// noteUsers records in leftOut that SCRAM users, if there are any, are not backed up.
 func (s *backupSource) noteUsers(ctx context.Context) {
 	ctx, cancel := s.a.within(ctx)
 	defer cancel()
 	if users, err := s.adm.DescribeUserSCRAMs(ctx); err != nil && !s.lacks(ctx, kmsg.DescribeUserSCRAMCredentials, err) {
 		s.leftOut = append(s.leftOut, fmt.Sprintf("users: %v", err))
 	} else if len(users) > 0 {
-		s.leftOut = append(s.leftOut, fmt.Sprintf("%d users: their keys cannot be read; \"leat user\" creates them again, and Log.Checkpoint includes them", len(users)))
+		s.leftOut = append(s.leftOut, fmt.Sprintf("%d users: SCRAM credentials cannot be read; recreate them with \"leat user\", or use Log.Checkpoint, "+
+			"which includes them", len(users)))
 	}
 }
 
-// denied reports whether an ACL is missing.
+// denied reports whether err is a cluster or group authorization failure.
 func denied(err error) bool {
 	return errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed)
 }
@@ -120,7 +121,8 @@ func (s *backupSource) lacks(ctx context.Context, key kmsg.Key, err error) bool 
 		!slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() })
 }
 
-// unsupported marks errors about what the brokers have and leat cannot store.
+// unsupported joins errs, which concern data that leat cannot store, and wraps them in
+// errors.ErrUnsupported.
 func unsupported(errs []error) error {
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("%w: %w", errors.ErrUnsupported, err)

@@ -132,8 +132,8 @@ func TestClusterBackupWithFaultyResponses(t *testing.T) {
 	}
 }
 
-// TestClusterBackupWithLaggingBroker has each of three brokers in turn not know the newest topic and
-// the newest partition. The backup has both, or fails; a topic that was deleted is dropped.
+// TestClusterBackupWithLaggingBroker makes each of three brokers in turn miss the newest topic and
+// partition. The backup has both, or fails; a deleted topic is dropped.
 func TestClusterBackupWithLaggingBroker(t *testing.T) {
 	t.Parallel()
 	c, err := kfake.NewCluster(kfake.NumBrokers(3), kfake.SeedTopics(3, "grown", "new", "old"))
@@ -197,7 +197,7 @@ func TestClusterBackupKeepsInheritedConfigs(t *testing.T) {
 	t.Parallel()
 	for name, row := range map[string]struct {
 		defaults leat.TopicConfig
-		policy   *string // that the broker reports instead
+		policy   *string // reported by the broker instead of the real policy
 		want     map[string]string
 	}{
 		"compact": {defaults: leat.TopicConfig{CleanupPolicy: leat.Compact, DeleteRetention: time.Hour, MaxMessageBytes: 5 << 20}},

@@ -22,14 +22,14 @@ func (s *backupSource) retry(ctx context.Context, try func(context.Context) erro
 		if ended := pause.Wait(ctx, nil); ended != nil {
 			return errors.Join(ended, err)
 		}
-		if again := try(ctx); again == nil || ctx.Err() == nil { // else the previous error says more
+		if again := try(ctx); again == nil || ctx.Err() == nil { // otherwise the previous error is more informative
 			err = again
 		}
 	}
 	return err
 }
 
-// mayPass reports whether a request that has failed may succeed later.
+// isRetriable reports whether a failed request may succeed later.
 func mayPass(err error) bool {
 	var code *kerr.Error
 	if errors.As(err, &code) {
@@ -38,13 +38,13 @@ func mayPass(err error) bool {
 	return !errors.Is(err, errors.ErrUnsupported)
 }
 
-// newRetryPause returns the pauses between the attempts of one request.
+// newRetryPause returns the backoff for the retries of one request.
 func newRetryPause() *engine.Backoff {
 	return engine.NewBackoff(base.SystemClock{}, 100*time.Millisecond, 100*time.Millisecond)
 }
 
-// readTwice returns what two consecutive reads agree on. A list of configs, ACLs or quotas that is
-// stale or incomplete cannot be recognized in any other way.
+// readTwice calls read twice, and fails if the results differ. There is no other way to detect a
+// stale or incomplete list of configs, ACLs or quotas.
 func readTwice[T any](what string, read func() (T, error)) (T, error) {
 	first, err := read()
 	if err != nil {

@@ -19,22 +19,22 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// backupSource is brokers as a backup sees them.
+// backupSource implements backup.Source over the Kafka protocol.
 type backupSource struct {
 	a                 *app
 	client            *kgo.Client
 	adm               *kadm.Client
-	updates           bool // the brokers tell of them, see watchUpdates
+	updates           bool // the broker reports updates; see watchUpdates
 	leftOut, warnings []string
-	// What does not change with every round: what is said of topics, and the rest.
-	read       bool // the first round has read it
+	// These fields are read once per backup, not in every round.
+	read       bool // set by the first round
 	described  map[engine.TopicID]*backup.Topic
 	configured []backup.Configured
 	defaults   engine.Defaults
 
 	mu      sync.Mutex
 	nodes   []int32
-	listed  map[string]topicShape // by the last listing; replaced, never changed
+	listed  map[string]topicShape // from the last listing; replaced, never mutated
 	leaders map[topicPartition]int32
 }
 
@@ -61,7 +61,7 @@ func (s *backupSource) Contents(ctx context.Context) (*backup.Contents, error) {
 	return all, nil
 }
 
-// addTopics sets the cluster's id and its topics, with their bounds and configs.
+// addTopics fills in the cluster id and the topics, with their offset bounds and configs.
 func (s *backupSource) addTopics(ctx context.Context, all *backup.Contents) (err error) {
 	var dirs logDirs
 	if !s.read {
@@ -92,7 +92,7 @@ func (s *backupSource) addTopics(ctx context.Context, all *backup.Contents) (err
 		}
 	}
 	if dirs.err != nil {
-		s.warnings = append(s.warnings, fmt.Sprintf("topics that this user may not see are missing, if there are any: DescribeLogDirs: %v", dirs.err))
+		s.warnings = append(s.warnings, fmt.Sprintf("topics hidden from this user, if any, are missing: DescribeLogDirs: %v", dirs.err))
 	}
 	return nil
 }
@@ -103,13 +103,14 @@ func (s *backupSource) brokers() []int32 {
 	return s.nodes
 }
 
-// Hold implements backup.Source. Only nodes of leat are asked: another Kafka would keep the property for ever.
+// Hold implements backup.Source. It first checks that each broker is a leat node, because Kafka
+// would store the property permanently.
 func (s *backupSource) Hold(ctx context.Context, on bool) error {
 	var all errgroup.Group
 	for _, node := range s.brokers() {
 		all.Go(func() error {
 			if _, err := ownProperty(ctx, s.client, node, holdProperty); err != nil {
-				return fmt.Errorf("node %d does not tell of %s: %w", node, holdProperty, err)
+				return fmt.Errorf("node %d does not report %s: %w", node, holdProperty, err)
 			}
 			resp, err := s.client.Broker(int(node)).Request(ctx, nodeSwitch(node, holdProperty, on))
 			if err != nil {
@@ -121,7 +122,7 @@ func (s *backupSource) Hold(ctx context.Context, on bool) error {
 	return all.Wait()
 }
 
-// lead notes who leads the partitions of a topic.
+// setLeaders records the partition leaders of a topic.
 func (s *backupSource) lead(d *kadm.TopicDetail) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,18 +131,18 @@ func (s *backupSource) lead(d *kadm.TopicDetail) {
 	}
 }
 
-// logDirs is what the brokers store. They report that for all topics, including those that are
-// hidden from the user or missing from a Metadata response.
+// logDirs is the result of DescribeLogDirs. It covers all topics, including those that are hidden
+// from the user or missing from a Metadata response.
 type logDirs struct {
 	topics map[string]topicShape
 	bytes  map[topicPartition]int64
-	err    error // why it may be incomplete: hosted services may reject the request
+	err    error // why the result may be incomplete; hosted services may reject the request
 }
 
 func (s *backupSource) readLogDirs(ctx context.Context) (logDirs, error) {
 	dirs, err := s.adm.DescribeAllLogDirs(ctx, nil)
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
-		return logDirs{}, fmt.Errorf("cannot verify that the user sees all topics: the user needs the right to describe the cluster: %w", err)
+		return logDirs{}, fmt.Errorf("cannot verify that the user sees all topics: the describe ACL on the cluster is required: %w", err)
 	}
 	all := logDirs{topics: make(map[string]topicShape), bytes: make(map[topicPartition]int64), err: err}
 	dirs.Each(func(d kadm.DescribedLogDir) {
@@ -154,8 +155,8 @@ func (s *backupSource) readLogDirs(ctx context.Context) (logDirs, error) {
 	return all, nil
 }
 
-// addBounds adds where the partitions begin and end. A partition without offsets is an error, unless
-// its topic has been deleted.
+// addBounds fills in the log start and end offset of each partition. A partition without offsets is
+// an error, unless its topic has been deleted.
 func (s *backupSource) addBounds(ctx context.Context, topics []*backup.Topic) error {
 	if len(topics) == 0 {
 		return nil
@@ -204,7 +205,8 @@ func listedOffset(all kadm.ListedOffsets, topic string, partition int32) (base.O
 	return base.Offset(o.Offset), o.Err
 }
 
-// Fetch implements backup.Source. What passes, such as another leader, is waited for as --timeout says.
+// Fetch implements backup.Source. Transient errors, such as a leader change, are retried until
+// --timeout.
 func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int, _ *backup.Memory) ([][]byte, error) {
 	within, cancel := s.a.within(ctx)
 	defer cancel()
@@ -213,7 +215,7 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return batches, err
-		case errors.Is(err, kerr.OffsetOutOfRange): // retention was there
+		case errors.Is(err, kerr.OffsetOutOfRange): // retention has deleted the offset
 			starts, lerr := s.adm.ListStartOffsets(within, t.Name)
 			if lerr != nil {
 				return nil, errors.Join(err, lerr)
@@ -236,7 +238,7 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 		}
 		if d := found[t.Name]; d.Err == nil && engine.TopicID(d.ID) == t.ID {
 			s.lead(&d)
-		} else if now, err := s.list(within, nil); err == nil && !now.has(t) { // that broker may only lag
+		} else if now, err := s.list(within, nil); err == nil && !now.has(t) { // a single broker's metadata may be stale
 			return nil, backup.ErrGone
 		}
 	}
@@ -277,9 +279,9 @@ func (s *backupSource) fetch(ctx context.Context, t *backup.Topic, number int32,
 		batch, more, err := recordbatch.Next(rest)
 		if err != nil {
 			if len(batches) == 0 {
-				return nil, fmt.Errorf("what broker %d sends from offset %d on: %w", leader, from, err)
+				return nil, fmt.Errorf("batch from broker %d at offset %d: %w", leader, from, err)
 			}
-			break // brokers cut the last one off
+			break // brokers may truncate the last batch
 		}
 		batches, rest = append(batches, batch), more
 	}

@@ -20,7 +20,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// TestClusterBackupRights copies for who sees all, with the rules, and for nobody else.
+// TestClusterBackupRequiresACLs checks that only a user who sees all topics can back up, and that
+// the backup includes ACLs and quotas.
 func TestClusterBackupRights(t *testing.T) {
 	t.Parallel()
 	access := leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "r00t"}})
@@ -36,7 +37,7 @@ func TestClusterBackupRights(t *testing.T) {
 	run("", "acl", "allow", "bob", "read", "topic:t")
 	run("", "quota", "set", "--of-user", "bob", "--produce", "1MiB")
 	backup := append([]string{"cluster", "backup", dir}, bob...)
-	require.Contains(t, failLeat(t, exitFailed, backup...), "right to describe the cluster")
+	require.Contains(t, failLeat(t, exitFailed, backup...), "describe ACL on the cluster")
 	run("", "acl", "allow", "bob", "describe", "cluster")
 	require.Contains(t, failLeat(t, exitFailed, backup...), "topics secret: TOPIC_AUTHORIZATION_FAILED")
 	for _, operation := range []string{"read", "describe-configs"} {
@@ -44,7 +45,7 @@ func TestClusterBackupRights(t *testing.T) {
 	}
 	warnings := parse[backedUp](t, mustLeat(t, "", append(backup, "--json")...)).Warnings
 	require.Len(t, warnings, 1)
-	require.Contains(t, warnings[0], "describe-configs on the cluster")
+	require.Contains(t, warnings[0], "describe-configs ACL on the cluster")
 	run("", "acl", "allow", "bob", "describe-configs", "cluster")
 	require.Empty(t, parse[backedUp](t, mustLeat(t, "", append(backup, "--json")...)).Warnings)
 
@@ -60,7 +61,7 @@ func TestClusterBackupRights(t *testing.T) {
 	require.Equal(t, quotas, run("", "quota", "list"))
 }
 
-// TestClusterBackup copies over Kafka's protocol, copies again what is new, and serves the copy.
+// TestClusterBackup takes a full and an incremental backup, and then serves the backup.
 func TestClusterBackup(t *testing.T) {
 	t.Parallel()
 	in, _ := leatOn(t, leattest.ServeKafka(t, newLog(t)))
@@ -96,7 +97,8 @@ func TestClusterBackup(t *testing.T) {
 	require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
 }
 
-// TestClusterBackupAmidTransactions: commits that never pause are held back for a moment, and are whole in the copy.
+// TestClusterBackupDuringTransactions checks that continuous commits are paused briefly, so that
+// each transaction is complete in the backup.
 func TestClusterBackupAmidTransactions(t *testing.T) {
 	testenv.SoakOnly(t, "runs three processes under load")
 	const partitions, writers = 3, 24
@@ -158,11 +160,11 @@ func TestClusterBackupWaitsForLeaders(t *testing.T) {
 	addrs := addrtest.FreeN(t, 6)
 	nodes := startNodes(t, addrs)
 	in, fail := leatOn(t, addrs[3])
-	in("", "topic", "create", "all", "--replication-factor", "3") // waits until each node can be given replicas
+	in("", "topic", "create", "all", "--replication-factor", "3") // waits until every node can take replicas
 	in("", "topic", "create", "t", "-p", "12", "--replication-factor", "1")
 	require.Zero(t, nodes[2].end(t, syscall.SIGTERM), nodes[2].diagnostics())
 	dir := filepath.Join(t.TempDir(), "copy")
-	require.Contains(t, fail(exitFailed, "cluster", "backup", dir, "--timeout", "10s"), "did not answer within 10s")
+	require.Contains(t, fail(exitFailed, "cluster", "backup", dir, "--timeout", "10s"), "did not respond within 10s")
 	nodes[2] = startProcess(t, nodes[2].cmd.Args[1:]...)
 	in("", "cluster", "backup", dir)
 	for _, p := range nodes {
@@ -170,8 +172,8 @@ func TestClusterBackupWaitsForLeaders(t *testing.T) {
 	}
 }
 
-// A Log without a cluster stores what Process has read and made without a transaction. Each record here makes
-// the next, so in a copy of one moment there is one that the group has not read.
+// A standalone Log commits the offsets and output of Process without a Kafka transaction. Here each
+// record produces the next, so in a consistent backup the group's lag is exactly 1.
 func TestClusterBackupAmidUpdates(t *testing.T) {
 	t.Parallel()
 	l := newLog(t)
@@ -207,7 +209,7 @@ func TestClusterBackupAmidUpdates(t *testing.T) {
 	}
 }
 
-// commitToEach stores a value in each partition of a topic, in one transaction.
+// commitToEach produces a value to each partition of a topic, in one transaction.
 func commitToEach(ctx context.Context, client *kgo.Client, topic string, partitions int32, value string) error {
 	if err := client.BeginTransaction(); err != nil {
 		return err

@@ -19,7 +19,7 @@ import (
 // brokersAtOnce bounds the Metadata responses that a listing holds in memory.
 const brokersAtOnce = 8
 
-// topicShape is what is known of a topic's identity and size. A zero id is unknown.
+// topicShape is a topic's id and partition count. A zero id means unknown.
 type topicShape struct {
 	id         engine.TopicID
 	partitions int
@@ -41,10 +41,10 @@ func (s *backupSource) list(ctx context.Context, stored map[string]topicShape) (
 	l := &topicListing{topics: make(map[string]topicShape), leaders: make(map[topicPartition]int32)}
 	m, err := s.adm.BrokerMetadata(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("listing the brokers: %w", err)
+		return nil, fmt.Errorf("listing brokers: %w", err)
 	}
 	if l.nodes = m.Brokers.NodeIDs(); len(l.nodes) == 0 {
-		return nil, errors.New("the cluster's metadata lists no broker")
+		return nil, errors.New("cluster metadata lists no brokers")
 	}
 	for asked := 0; asked < len(l.nodes); { // a response may name more brokers
 		nodes := l.nodes[asked:]
@@ -91,7 +91,7 @@ func (s *backupSource) list(ctx context.Context, stored map[string]topicShape) (
 	return l, nil
 }
 
-// askBrokers adds to l what each of the nodes knows of the named topics, or of all if names is nil.
+// askBrokers adds each node's metadata for the named topics to l. Nil names means all topics.
 func (s *backupSource) askBrokers(ctx context.Context, l *topicListing, nodes []int32, names []string) error {
 	var all errgroup.Group
 	all.SetLimit(brokersAtOnce)
@@ -109,7 +109,7 @@ func (s *backupSource) askBrokers(ctx context.Context, l *topicListing, nodes []
 			if err == nil {
 				err = l.add(resp)
 			}
-			return about(err, "", "the metadata of broker %d", node)
+			return about(err, "", "metadata of broker %d", node)
 		})
 	}
 	return all.Wait()
@@ -124,7 +124,7 @@ func (l *topicListing) add(resp *kmsg.MetadataResponse) error {
 	if id := text(resp.ClusterID); l.cluster == "" {
 		l.cluster = id
 	} else if id != l.cluster {
-		return fmt.Errorf("it belongs to cluster %q, and other brokers to %q", id, l.cluster)
+		return fmt.Errorf("broker belongs to cluster %q, other brokers to %q", id, l.cluster)
 	}
 	for _, b := range resp.Brokers {
 		if !slices.Contains(l.nodes, b.NodeID) {
@@ -142,12 +142,12 @@ func (l *topicListing) add(resp *kmsg.MetadataResponse) error {
 		case t.TopicID == engine.TopicID{}:
 			return fmt.Errorf("topic %q has no id, which a later backup needs to recognize it: %w", name, errors.ErrUnsupported)
 		case known && now.id != t.TopicID:
-			return fmt.Errorf("topic %q has another id on other brokers", name)
+			return fmt.Errorf("topic %q has a different id on other brokers", name)
 		}
 		now.id = t.TopicID
 		for _, p := range t.Partitions {
 			now.partitions = max(now.partitions, int(p.Partition)+1)
-			if p.Leader >= 0 { // Fetch corrects one that is stale
+			if p.Leader >= 0 { // Fetch corrects a stale leader
 				l.leaders[topicPartition{name, p.Partition}] = p.Leader
 			}
 		}
@@ -156,10 +156,10 @@ func (l *topicListing) add(resp *kmsg.MetadataResponse) error {
 	return nil
 }
 
-// has reports whether t is still listed, and not another topic of its name.
+// has reports whether t is still listed under the same topic id.
 func (l *topicListing) has(t *backup.Topic) bool { return l.topics[t.Name].id == t.ID }
 
-// backupTopics returns the topics in the order of their names, without their bounds.
+// backupTopics returns the topics sorted by name, without offset bounds.
 func (l *topicListing) backupTopics() (all []*backup.Topic) {
 	for _, name := range slices.Sorted(maps.Keys(l.topics)) {
 		t := l.topics[name]

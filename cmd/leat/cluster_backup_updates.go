@@ -11,14 +11,14 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// watchUpdates finds out whether the brokers are a Log without a cluster, whose updates are no transactions. It warns
-// if this user may not know.
+// watchUpdates detects a standalone Log, whose updates do not use Kafka transactions. It adds a
+// warning if the user is not authorized to check.
 func (s *backupSource) watchUpdates(ctx context.Context) error {
 	err := s.retry(ctx, func(ctx context.Context) (err error) {
-		s.updates, err = readTwice("the brokers", func() (bool, error) {
+		s.updates, err = readTwice("brokers", func() (bool, error) {
 			m, err := s.adm.BrokerMetadata(ctx)
 			if err != nil || !slices.Equal(m.Brokers.NodeIDs(), []int32{engine.AloneID}) {
-				return false, about(err, "", "listing the brokers")
+				return false, about(err, "", "listing brokers")
 			}
 			if _, err = s.lastUpdate(ctx); errors.Is(err, errors.ErrUnsupported) {
 				return false, nil
@@ -28,14 +28,14 @@ func (s *backupSource) watchUpdates(ctx context.Context) error {
 		return err
 	})
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
-		s.warnings = append(s.warnings, "what Log.Update or Log.Process stored meanwhile may be in some partitions and not in others: "+
-			"to see that it is not, the user needs the right describe-configs on the cluster")
+		s.warnings = append(s.warnings, "concurrent Log.Update or Log.Process transactions may be backed up partially: a consistent backup "+
+			"requires the describe-configs ACL on the cluster")
 		return nil
 	}
 	return err
 }
 
-// updatedDuring calls fn, and tells whether a Log without a cluster has stored an update meanwhile.
+// updatedDuring calls fn, and reports whether a standalone Log committed an update in the meantime.
 func (s *backupSource) updatedDuring(ctx context.Context, fn func() error) (bool, error) {
 	if !s.updates {
 		return false, fn()
@@ -53,7 +53,7 @@ func (s *backupSource) updatedDuring(ctx context.Context, fn func() error) (bool
 
 func (s *backupSource) lastUpdate(ctx context.Context) (mark string, err error) {
 	if mark, err = ownProperty(ctx, s.client, engine.AloneID, lastUpdateProperty); err != nil {
-		return "", fmt.Errorf("node %d does not tell of %s: %w", engine.AloneID, lastUpdateProperty, err)
+		return "", fmt.Errorf("node %d does not report %s: %w", engine.AloneID, lastUpdateProperty, err)
 	}
 	return mark, nil
 }

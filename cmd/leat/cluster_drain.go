@@ -10,12 +10,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// drainedNode is how cluster drain tells of the node.
+// drainedNode is the JSON output of cluster drain.
 type drainedNode struct {
 	Node       int32  `json:"node"`
 	Draining   bool   `json:"draining"`
-	ShardsLeft int    `json:"shards_left"`        // that have a replica on it; none: it may be removed
-	Obstacle   string `json:"obstacle,omitempty"` // to moving them
+	ShardsLeft int    `json:"shards_left"`        // shards with a replica on the node; at 0 it can be removed
+	Obstacle   string `json:"obstacle,omitempty"` // why the replicas cannot move
 }
 
 func (a *app) clusterDrainCommand() *cobra.Command {
@@ -23,15 +23,15 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
 		Short: "Move all replicas off a node, so that it can be removed",
-		Long: "Drain lets a node of a leat cluster get no new replicas, and moves those that it has to\n" +
-			"the others. The node may be down. It waits until the node is empty; interrupted or with\n" +
-			"--wait=false the cluster goes on by itself. --cancel ends that: what has moved stays where\n" +
-			"it is, until the cluster evens its nodes out.",
+		Long: "Drain stops assigning replicas to a node of a leat cluster, and moves its replicas to other nodes.\n" +
+			"The node may be down. The command waits until the node is empty; if it is interrupted, or with\n" +
+			"--wait=false, the drain continues in the background. --cancel stops a drain: replicas that have\n" +
+			"moved stay where they are until the cluster rebalances.",
 		Example:           "  leat cluster drain 4 && leat cluster remove 4\n  leat cluster drain 4 --cancel",
 		Args:              nodeArgument,
 		ValidArgsFunction: a.completeNode,
 	}
-	cmd.Flags().BoolVar(&cancel, "cancel", false, "let the node keep what it has, and get replicas again")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the drain: the node keeps its replicas and is assigned new ones")
 	cmd.Flags().BoolVar(&wait, "wait", true, "wait until the node is empty")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "wait")
 	cmd.RunE = a.does(func(ctx context.Context, args []string) error {
@@ -41,8 +41,8 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 		}
 		defer client.Close()
 		node := nodeID(args[0])
-		// Another Kafka takes any property of a broker and does nothing for this one:
-		// only who tells of it drains.
+		// Kafka accepts any broker property and would ignore this one, so check that the broker
+		// reports it.
 		if _, err := a.nodeStateOf(ctx, client, node); err != nil {
 			return err
 		}
@@ -61,21 +61,21 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 		return a.print(drainedNode{node, s.draining, s.shards, s.obstacle}, func(w io.Writer) {
 			switch {
 			case cancel:
-				fmt.Fprintf(w, "node %d keeps its replicas\n", node)
+				fmt.Fprintf(w, "node %d is not draining\n", node)
 			case s.shards > 0:
-				fmt.Fprintf(w, "node %d is being drained: replicas of %d shards are left\n", node, s.shards)
+				fmt.Fprintf(w, "node %d is draining: replicas of %d shards remain\n", node, s.shards)
 				if s.obstacle != "" {
 					row(w, s.obstacle)
 				}
 			default:
-				fmt.Fprintf(w, "node %d is empty and may be removed: leat cluster remove %d\n", node, node)
+				fmt.Fprintf(w, "node %d is empty and can be removed: leat cluster remove %d\n", node, node)
 			}
 		})
 	})
 	return cmd
 }
 
-// setDraining begins or ends the draining of a node.
+// setDraining starts or cancels the drain of a node.
 func (a *app) setDraining(ctx context.Context, client *kgo.Client, node int32, draining bool) error {
 	ctx, cancel := a.within(ctx)
 	defer cancel()
@@ -86,7 +86,7 @@ func (a *app) setDraining(ctx context.Context, client *kgo.Client, node int32, d
 	return switched(node, resp)
 }
 
-// awaitDrained waits until no shard has a replica on a node that drains.
+// awaitDrained waits until no shard has a replica on the draining node.
 func (a *app) awaitDrained(ctx context.Context, client *kgo.Client, node int32, s nodeState) (nodeState, error) {
 	total, done, told := s.shards, 0, ""
 	bar := a.progress(int64(total), "shards")
@@ -100,13 +100,13 @@ func (a *app) awaitDrained(ctx context.Context, client *kgo.Client, node int32, 
 		p := pace{interval: reassignPoll, next: time.Now().Add(reassignPoll)}
 		err := p.wait(ctx)
 		if err != nil {
-			return s, fmt.Errorf("node %d still has replicas of %d shards, which go on moving: %w", node, s.shards, err)
+			return s, fmt.Errorf("node %d still has replicas of %d shards; the drain continues: %w", node, s.shards, err)
 		}
 		if s, err = a.nodeStateOf(ctx, client, node); err != nil {
-			return s, fmt.Errorf("node %d is being drained, and asking how far failed: %w", node, err)
+			return s, fmt.Errorf("node %d is draining, but checking its progress failed: %w", node, err)
 		}
 		if !s.draining {
-			return s, fmt.Errorf("node %d is not drained any more: somebody cancelled it", node)
+			return s, fmt.Errorf("drain of node %d was cancelled", node)
 		}
 		if total-s.shards > done {
 			bar.add(total - s.shards - done)

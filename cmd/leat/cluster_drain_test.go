@@ -28,7 +28,7 @@ func TestClusterJoin(t *testing.T) {
 		"--raft-listen", addrs[6], brokers}
 	four := startProcess(t, join...)
 	require.Zero(t, four.end(t, syscall.SIGTERM), four.diagnostics())
-	four = startProcess(t, join...) // the same words start it again
+	four = startProcess(t, join...) // the same command restarts the node
 	mustLeat(t, "", "topic", "create", "t", "--partitions", "8", brokers)
 	mustLeat(t, "", "cluster", "drain", "4", brokers)
 	mustLeat(t, "", "cluster", "remove", "4", brokers)
@@ -38,7 +38,7 @@ func TestClusterJoin(t *testing.T) {
 	}
 }
 
-// TestClusterDrainRemove empties a node of four and takes it out.
+// TestClusterDrainRemove drains and removes one of four nodes.
 func TestClusterDrainRemove(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -59,7 +59,7 @@ func TestClusterDrainRemove(t *testing.T) {
 		}
 		require.Len(t, status(), 4)
 		require.Positive(t, status()[4].Replicas)
-		require.Contains(t, c.fail("cluster", "remove", "4"), `hint: "leat cluster drain 4" empties it`)
+		require.Contains(t, c.fail("cluster", "remove", "4"), `hint: run "leat cluster drain 4" first`)
 		require.Contains(t, c.fail("cluster", "remove", "9"), "BROKER_ID_NOT_REGISTERED")
 		require.Contains(t, c.fail("cluster", "drain", "9"), "the cluster has no node 9")
 
@@ -67,10 +67,10 @@ func TestClusterDrainRemove(t *testing.T) {
 		require.True(t, begun.Draining)
 		require.True(t, *status()[4].Draining)
 		require.Contains(t, c.must("", "cluster", "status"), "draining")
-		require.Equal(t, "node 4 keeps its replicas\n", c.must("", "cluster", "drain", "4", "--cancel"))
+		require.Equal(t, "node 4 is not draining\n", c.must("", "cluster", "drain", "4", "--cancel"))
 		require.False(t, *status()[4].Draining)
 
-		require.Equal(t, "node 4 is empty and may be removed: leat cluster remove 4\n", c.must("", "cluster", "drain", "4"))
+		require.Equal(t, "node 4 is empty and can be removed: leat cluster remove 4\n", c.must("", "cluster", "drain", "4"))
 		require.Zero(t, status()[4].Replicas)
 		var removed removedNode
 		require.NoError(t, json.Unmarshal([]byte(c.must("", "cluster", "remove", "4", "--json")), &removed))
@@ -84,23 +84,24 @@ func TestClusterDrainRemove(t *testing.T) {
 	})
 }
 
-// TestClusterDrainElsewhere refuses to drain where nothing would move.
+// TestClusterDrainElsewhere checks that drain, remove and join fail on brokers that are not a leat
+// cluster.
 func TestClusterDrainElsewhere(t *testing.T) {
 	t.Parallel()
 	onBrokers(t, func(t *testing.T, brokers string) {
 		id := fmt.Sprint(parse[clusterStatus](t, mustLeat(t, "", "cluster", "status", "--json", "--brokers", brokers)).Brokers[0].ID)
-		if id == "0" { // no node of leat has that number
+		if id == "0" { // 0 is not a valid leat node id
 			id = "1"
 		}
 		failLeat(t, exitFailed, "cluster", "drain", id, "--brokers", brokers)
 		require.Contains(t, failLeat(t, exitFailed, "cluster", "remove", id, "--brokers", brokers), "hint: ")
 	})
 	brokers := leattest.ServeKafka(t, newLog(t))
-	require.Contains(t, failLeat(t, exitFailed, "cluster", "drain", "1", "--brokers", brokers), "hint: only a cluster of leat")
-	require.Contains(t, failLeat(t, exitFailed, "cluster", "remove", "1", "--brokers", brokers), "none serves UnregisterBroker")
+	require.Contains(t, failLeat(t, exitFailed, "cluster", "drain", "1", "--brokers", brokers), "hint: only a leat cluster")
+	require.Contains(t, failLeat(t, exitFailed, "cluster", "remove", "1", "--brokers", brokers), "UnregisterBroker is not supported")
 	join := []string{"cluster", "join", "--in-memory", "--raft-listen", "127.0.0.1:1", "--brokers", brokers}
-	require.Contains(t, failLeat(t, exitUsage, join...), "--node-id must say")
-	require.Contains(t, failLeat(t, exitFailed, append(join, "--node-id", "4")...), "hint: --brokers has to name nodes of a leat cluster")
+	require.Contains(t, failLeat(t, exitUsage, join...), "require --node-id")
+	require.Contains(t, failLeat(t, exitFailed, append(join, "--node-id", "4")...), "hint: --brokers must name nodes of a leat cluster")
 	for _, args := range [][]string{{"drain"}, {"drain", "x"}, {"drain", "0"}, {"remove", "1", "2"}, {"drain", "1", "--cancel", "--wait"}} {
 		failLeat(t, exitUsage, append(append([]string{"cluster"}, args...), "--brokers", "127.0.0.1:1")...)
 	}

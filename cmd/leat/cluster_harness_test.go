@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// memoryCluster is three nodes in memory, for commands that run in a bubble of testing/synctest.
-// Its default replication factor is 2.
+// memoryCluster is three in-memory nodes, for commands that run in a testing/synctest bubble. Its
+// default replication factor is 2.
 type memoryCluster struct {
 	*leattest.Cluster
 	t *testing.T

@@ -15,12 +15,12 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 	var c serveConfig
 	cmd := &cobra.Command{
 		Use:   "join",
-		Short: "Serve a log as a new node of a cluster",
-		Long: "Join is \"leat serve --join\" for whoever knows a broker of the cluster, and not its nodes:\n" +
-			"it asks --brokers for the cluster's id and for the addresses that --seeds would have. It\n" +
-			"serves until SIGINT or SIGTERM. Replicas move to the new node by themselves; \"leat cluster\n" +
-			"status\" shows how many it has.\n\n" +
-			"To start the node again, call \"leat serve\" or this with the same flags.",
+		Short: "Start a new node and add it to a cluster",
+		Long: "Join is \"leat serve --join\" for when only a client address of the cluster is known: it queries\n" +
+			"--brokers for the cluster id and the Raft addresses that --seeds would list. It serves until\n" +
+			"SIGINT or SIGTERM. Replicas move to the new node automatically; \"leat cluster status\" shows\n" +
+			"how many it has.\n\n" +
+			"To restart the node, run \"leat serve\" or this command with the same flags.",
 		Example: "  leat cluster join --brokers h1:9092 --node-id 4 --dir data --listen h4:9092 --raft-listen h4:7001",
 		Args:    cobra.NoArgs,
 	}
@@ -40,7 +40,7 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 			return err
 		}
 		c.cluster.join = true
-		if _, err := c.cluster.config(&c); err != nil { // before anybody is asked
+		if _, err := c.cluster.config(&c); err != nil { // validate the flags before connecting
 			return err
 		}
 		return join(cmd, args)
@@ -48,8 +48,8 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 	return cmd
 }
 
-// findCluster asks the brokers which cluster they are, and where its nodes reach each
-// other. A cluster with TLS is asked with the node's own certificate.
+// findCluster queries the brokers for the cluster id and the Raft addresses. With TLS it presents
+// the node's own certificate.
 func (a *app) findCluster(ctx context.Context, c *serveConfig) error {
 	a.client.tlsCA, a.client.tlsCert, a.client.tlsKey = c.cluster.tlsCA, c.tls.cert, c.tls.key
 	client, err := a.connect(ctx)
@@ -66,7 +66,7 @@ func (a *app) findCluster(ctx context.Context, c *serveConfig) error {
 	if len(m.Brokers) == 0 {
 		return errNoBrokers
 	}
-	// The node itself may be in it, when it is started again.
+	// After a restart the list may include this node.
 	self := int32(c.cluster.nodeID)
 	others := slices.DeleteFunc(m.Brokers.NodeIDs(), func(id int32) bool { return id == self })
 	seeds, err := seedsOf(ctx, client, others)
@@ -80,10 +80,10 @@ func (a *app) findCluster(ctx context.Context, c *serveConfig) error {
 	return nil
 }
 
-// errNoNodes is what a Kafka gets that is no cluster of leat.
-var errNoNodes = errors.New("the brokers are not nodes that another could join")
+// errNoNodes is returned for brokers that are not a leat cluster.
+var errNoNodes = errors.New("the brokers are not a leat cluster that a node can join")
 
-// seedsOf returns nodes as --seeds has them.
+// seedsOf returns the Raft addresses of nodes in the format of --seeds.
 func seedsOf(ctx context.Context, client *kgo.Client, ids []int32) (seeds []string, err error) {
 	told, err := nodeProperties(ctx, client, []string{raftProperty}, ids...)
 	for id, properties := range told {
@@ -92,7 +92,8 @@ func seedsOf(ctx context.Context, client *kgo.Client, ids []int32) (seeds []stri
 		}
 	}
 	if len(seeds) == 0 {
-		return nil, hintf(errors.Join(errNoNodes, err), "--brokers has to name nodes of a leat cluster (leat serve --node-id); --seeds names their Raft addresses where the brokers are too old to tell")
+		return nil, hintf(errors.Join(errNoNodes, err), "--brokers must name nodes of a leat cluster (leat serve --node-id); if they are too old to report "+
+			"their Raft addresses, pass those with --seeds")
 	}
 	slices.Sort(seeds)
 	return seeds, nil

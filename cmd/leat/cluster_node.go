@@ -14,50 +14,51 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The properties by which a cluster of leat tells how far a node is drained. Other
-// Kafkas have none of them.
+// Broker properties through which leat nodes report their state. Kafka has none of them.
 const (
 	drainingProperty = "leat.node.draining"
 	shardsProperty   = "leat.node.shards"
 	obstacleProperty = "leat.node.draining.obstacle"
 	raftProperty     = "leat.node.raft.address"
-	// These only the node itself tells.
+	// Only the node itself reports these.
 	transfersProperty = "leat.node.transfers"
 	troublesProperty  = "leat.node.troubles"
-	// lastUpdateProperty is of a Log without a cluster: a mark that each update changes, empty while one is stored.
+	// lastUpdateProperty is reported by a standalone Log: a token that changes with each update,
+	// and is empty while an update is being committed.
 	lastUpdateProperty = "leat.node.last.update"
-	// holdProperty is only set, at the node itself: it commits no transaction and no update for a second.
+	// holdProperty must be set on the node itself. It pauses the commits of transactions and
+	// updates for one second.
 	holdProperty = "leat.node.hold.commits"
 )
 
-// nodeState is what those properties say.
+// nodeState is the drain state of a node.
 type nodeState struct {
 	draining bool
-	shards   int    // which have a replica on the node
-	obstacle string // to handing them over
+	shards   int    // shards with a replica on the node
+	obstacle string // why the replicas cannot move
 }
 
-// errNoDrain is what a broker gets that does not know of draining.
-var errNoDrain = errors.New("the brokers cannot drain a node")
+// errNoDrain is returned for brokers that do not support draining.
+var errNoDrain = errors.New("the brokers do not support draining")
 
-// nodeArgument reads the one argument of a command that is about a node.
+// nodeArgument validates that the only argument is a node id.
 func nodeArgument(_ *cobra.Command, args []string) error {
 	if len(args) != 1 {
-		return usagef("accepts 1 arg, the number of a node, received %d", len(args))
+		return usagef("accepts 1 arg, the node id, received %d", len(args))
 	}
 	if n, err := strconv.ParseInt(args[0], 10, 32); err != nil || n < 1 {
-		return usagef("%q is not the number of a node, see \"leat cluster status\"", args[0])
+		return usagef("invalid node id %q; see \"leat cluster status\"", args[0])
 	}
 	return nil
 }
 
-// nodeID is for what nodeArgument has accepted.
+// nodeID parses an argument that nodeArgument has validated.
 func nodeID(arg string) int32 {
 	n, _ := strconv.ParseInt(arg, 10, 32)
 	return int32(n)
 }
 
-// completeNode completes one argument with the number of a broker.
+// completeNode completes a single argument with a broker id.
 func (a *app) completeNode(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
@@ -71,9 +72,9 @@ func (a *app) completeNode(cmd *cobra.Command, args []string, begun string) ([]c
 	})
 }
 
-// askAny asks one broker after the other until one answers, for what all of them know or
-// pass on; the client itself would ask the very node that it is about, which may be down.
-// That node comes last.
+// askAny sends req, which any broker can serve or forward, to each broker in turn until one
+// responds. Node last is tried last: kgo would route the request to the node that it concerns,
+// which may be down.
 func askAny(ctx context.Context, client *kgo.Client, last int32, req kmsg.Request) (kmsg.Response, error) {
 	brokers, err := listBrokers(ctx, kadm.NewClient(client))
 	if err != nil {
@@ -96,7 +97,7 @@ func askAny(ctx context.Context, client *kgo.Client, last int32, req kmsg.Reques
 	return nil, errors.Join(errs...)
 }
 
-// nodeSwitch is the request that sets a property of a node to true or false.
+// setNodePropertyRequest returns a request that sets a boolean property of a node.
 func nodeSwitch(node int32, property string, on bool) kmsg.Request {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
@@ -108,7 +109,7 @@ func nodeSwitch(node int32, property string, on bool) kmsg.Request {
 	return req
 }
 
-// switched returns what the answer to a nodeSwitch says.
+// setNodePropertyError returns the error in the response to a setNodePropertyRequest.
 func switched(node int32, resp kmsg.Response) error {
 	for _, o := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
 		return about(kerr.ErrorForCode(o.ErrorCode), text(o.ErrorMessage), "node %d", node)
@@ -116,8 +117,8 @@ func switched(node int32, resp kmsg.Response) error {
 	return fmt.Errorf("node %d: %w", node, errNoAnswer)
 }
 
-// nodeProperties asks for properties of nodes that only a cluster of leat has. The map has
-// those that a node is told to have; the error says what is missing of the others.
+// nodeProperties describes leat-specific properties of nodes. The map holds the reported properties
+// by node; the error covers the nodes that are missing from it.
 func nodeProperties(ctx context.Context, client *kgo.Client, names []string, ids ...int32) (map[int32]map[string]string, error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -155,8 +156,8 @@ func nodeProperties(ctx context.Context, client *kgo.Client, names []string, ids
 	return told, errors.Join(untold...)
 }
 
-// nodeStates asks for the states of nodes. Those that are not told are missing in
-// the map; the error says why, errNoDrain where brokers do not know of it.
+// nodeStates returns the drain states of nodes. The error covers the nodes that are missing from
+// the map, and is errNoDrain if the brokers do not support draining.
 func nodeStates(ctx context.Context, client *kgo.Client, ids ...int32) (map[int32]nodeState, error) {
 	told, err := nodeProperties(ctx, client, []string{drainingProperty, shardsProperty, obstacleProperty}, ids...)
 	untold := []error{err}
@@ -174,7 +175,7 @@ func nodeStates(ctx context.Context, client *kgo.Client, ids ...int32) (map[int3
 
 func stateOf(properties map[string]string) (s nodeState, err error) {
 	if len(properties) < 3 {
-		return s, hintf(errNoDrain, "only a cluster of leat drains its nodes; \"leat cluster reassign\" moves partitions of any Kafka")
+		return s, hintf(errNoDrain, "only a leat cluster can drain nodes; \"leat cluster reassign\" moves partitions on any Kafka cluster")
 	}
 	if s.draining, err = strconv.ParseBool(properties[drainingProperty]); err != nil {
 		return s, fmt.Errorf("%s: %w", drainingProperty, err)
@@ -186,7 +187,7 @@ func stateOf(properties map[string]string) (s nodeState, err error) {
 	return s, nil
 }
 
-// nodeStateOf asks for the state of one node.
+// nodeStateOf returns the drain state of one node.
 func (a *app) nodeStateOf(ctx context.Context, client *kgo.Client, node int32) (nodeState, error) {
 	ctx, cancel := a.within(ctx)
 	defer cancel()
@@ -198,7 +199,7 @@ func (a *app) nodeStateOf(ctx context.Context, client *kgo.Client, node int32) (
 	return s, err
 }
 
-// text is "" for nil.
+// text returns *s, or "" if s is nil.
 func text(s *string) string {
 	if s == nil {
 		return ""

@@ -13,17 +13,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// reassignPoll is the time between two looks at partitions that move.
+// reassignPoll is the interval at which reassignment progress is polled.
 const reassignPoll = 500 * time.Millisecond
 
-// reassignment is how cluster reassign tells of a partition.
+// reassignment is a partition in the JSON output of cluster reassign.
 type reassignment struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
 	Before    []int32 `json:"before"`
 	After     []int32 `json:"after"`
-	Along     bool    `json:"along"`    // of a topic that was not named, but shares a shard with one
-	Executed  bool    `json:"executed"` // asked for, and with --wait done
+	Along     bool    `json:"along"`    // its topic was not named, but shares a shard with a named topic
+	Executed  bool    `json:"executed"` // requested, and with --wait completed
 }
 
 func (a *app) clusterReassignCommand() *cobra.Command {
@@ -32,23 +32,23 @@ func (a *app) clusterReassignCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reassign TOPIC...",
 		Short: "Move the partitions of topics to other brokers",
-		Long: "Reassign spreads the replicas of topics over the brokers of --to, as many of each\n" +
-			"partition as it has. It shows what would move, and moves it with --execute, waiting until\n" +
-			"that is done; interrupted or with --wait=false the brokers go on by themselves.\n\n" +
-			"In a cluster of leat partitions share shards, also with those of other topics, and a shard\n" +
-			"moves as a whole. What moves along is shown too, and --execute moves it only with --other-topics.",
+		Long: "Reassign spreads the replicas of topics over the brokers in --to, keeping each partition's\n" +
+			"replication factor. It prints the plan; --execute applies it and waits for completion. If it is\n" +
+			"interrupted, or with --wait=false, the reassignment continues in the background.\n\n" +
+			"In a leat cluster, partitions of different topics can share a shard, and a shard moves as a\n" +
+			"whole. The plan includes those partitions, and --execute moves them only with --other-topics.",
 		Example:           "  leat cluster reassign orders --to 2,3,4\n  leat cluster reassign orders --to 2,3,4 --execute",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: a.completeTopics,
 	}
-	cmd.Flags().Int32SliceVar(&to, "to", nil, "ids of the `brokers` that are to have the partitions")
+	cmd.Flags().Int32SliceVar(&to, "to", nil, "ids of the target `brokers`")
 	cmd.Flags().BoolVar(&execute, "execute", false, "move the partitions")
-	cmd.Flags().BoolVar(&others, "other-topics", false, "with --execute, also move partitions of other topics, where they share shards with these")
-	cmd.Flags().BoolVar(&wait, "wait", true, "with --execute, wait until they have moved")
+	cmd.Flags().BoolVar(&others, "other-topics", false, "with --execute, also move partitions of other topics that share shards with these")
+	cmd.Flags().BoolVar(&wait, "wait", true, "with --execute, wait for the reassignment to complete")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		slices.Sort(to)
 		if to = slices.Compact(to); len(to) == 0 {
-			return usagef("--to must name the brokers, see \"leat cluster status\"")
+			return usagef("--to must list the target brokers; see \"leat cluster status\"")
 		}
 		return nil
 	}
@@ -70,8 +70,8 @@ func (a *app) clusterReassignCommand() *cobra.Command {
 		}
 		if execute && len(moves) > 0 {
 			if along > 0 && !others {
-				return hintf(fmt.Errorf("nothing was moved: %d partitions of other topics share shards with these, and would move along", along),
-					"--other-topics moves them too; without --execute all that would move is shown")
+				return hintf(fmt.Errorf("nothing was moved: %d partitions of other topics share shards with these and would move too", along),
+					"use --other-topics to move them too, or omit --execute to see the full plan")
 			}
 			if err := a.reassign(ctx, client, moves); err != nil {
 				return err
@@ -89,18 +89,18 @@ func (a *app) clusterReassignCommand() *cobra.Command {
 			}
 			flags := "--execute"
 			if along > 0 {
-				fmt.Fprintf(w, "\n%d of these are partitions of other topics, which share shards and move along\n", along)
+				fmt.Fprintf(w, "\n%d of these partitions belong to other topics; they move because they share shards\n", along)
 				flags += " --other-topics"
 			}
 			if !execute {
-				fmt.Fprintf(w, "\nnothing was moved; %s does it\n", flags)
+				fmt.Fprintf(w, "\nnothing was moved; use %s to apply this plan\n", flags)
 			}
 		})
 	})
 	return cmd
 }
 
-// planReassignment returns what has to move for topics to be on the brokers of to.
+// planReassignment returns the moves that place topics on the brokers in to.
 func (a *app) planReassignment(ctx context.Context, client *kgo.Client, topics []string, to []int32) ([]reassignment, error) {
 	ctx, cancel := a.within(ctx)
 	defer cancel()
@@ -131,7 +131,7 @@ func (a *app) planReassignment(ctx context.Context, client *kgo.Client, topics [
 	return planMoves(found, others, shards, m.Brokers.NodeIDs(), to)
 }
 
-// reassign asks for moves.
+// reassign requests the moves.
 func (a *app) reassign(ctx context.Context, client *kgo.Client, moves []reassignment) error {
 	ctx, cancel := a.within(ctx)
 	defer cancel()
@@ -155,17 +155,17 @@ func (a *app) reassign(ctx context.Context, client *kgo.Client, moves []reassign
 	return errors.Join(errs...)
 }
 
-// planMoves spreads replicas and first replicas, which lead, evenly over brokers. The
-// partitions of a shard go to the same ones, also those of other topics. It leaves out the
-// partitions that are there already.
+// planMoves spreads replicas and preferred leaders evenly over the brokers in to. All partitions of
+// a shard get the same replicas, including those of other topics. Partitions that are already in
+// place are omitted.
 func planMoves(topics, others []kadm.TopicDetail, shards partitionShards, brokers, to []int32) ([]reassignment, error) {
 	for _, id := range to {
 		if !slices.Contains(brokers, id) {
-			return nil, hintf(fmt.Errorf("there is no broker %d", id), "\"leat cluster status\" shows the brokers")
+			return nil, hintf(fmt.Errorf("broker %d does not exist", id), "\"leat cluster status\" shows the brokers")
 		}
 	}
 	moves := []reassignment{}
-	shared := make(map[string][]int32) // where shards go
+	shared := make(map[string][]int32) // target replicas by shard
 	for i, d := range slices.Concat(topics, others) {
 		along := i >= len(topics)
 		turn := 0
@@ -177,7 +177,7 @@ func planMoves(topics, others []kadm.TopicDetail, shards partitionShards, broker
 					continue
 				}
 				if len(p.Replicas) > len(to) {
-					return nil, fmt.Errorf("topic %q partition %d has %d replicas, --to names only %d brokers", d.Topic, p.Partition, len(p.Replicas), len(to))
+					return nil, fmt.Errorf("topic %q partition %d has %d replicas, but --to lists only %d brokers", d.Topic, p.Partition, len(p.Replicas), len(to))
 				}
 				after = make([]int32, len(p.Replicas))
 				for j := range after {
@@ -196,7 +196,7 @@ func planMoves(topics, others []kadm.TopicDetail, shards partitionShards, broker
 	return moves, nil
 }
 
-// awaitMoves waits until no partition of moves is under way.
+// awaitMoves waits until no partition in moves is being reassigned.
 func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moves []reassignment) error {
 	var set kadm.TopicsSet
 	for _, m := range moves {
@@ -209,7 +209,7 @@ func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moves []reassign
 		under, err := adm.ListPartitionReassignments(within, set)
 		cancel()
 		if err != nil {
-			return fmt.Errorf("the partitions are moving, and asking how far failed: %w", err)
+			return fmt.Errorf("the reassignment has started, but checking its progress failed: %w", err)
 		}
 		n := 0
 		under.Each(func(kadm.ListPartitionReassignmentsResponse) { n++ })
@@ -219,7 +219,7 @@ func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moves []reassign
 		}
 		p := pace{interval: reassignPoll, next: time.Now().Add(reassignPoll)}
 		if err := p.wait(ctx); err != nil {
-			return fmt.Errorf("%d partitions are still moving, and go on: %w", left, err)
+			return fmt.Errorf("%d partitions are still moving; the reassignment continues: %w", left, err)
 		}
 	}
 	return nil

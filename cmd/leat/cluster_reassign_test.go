@@ -8,24 +8,24 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestClusterReassign moves a topic whose shards have partitions of another one, and of the
-// groups' offsets.
+// TestClusterReassign moves a topic that shares shards with another topic and with
+// __consumer_offsets.
 func TestClusterReassign(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newMemoryCluster(t)
-		// The partitions of t begin at another shard than the first.
+		// Make the partitions of t start at a shard other than the first.
 		c.must("", "topic", "create", "other", "--partitions", "5")
 		c.must("a\nb\nc\n", "produce", "other")
 		c.must("", "group", "reset", "g", "--topic", "other", "--to-latest", "--execute")
-		c.must("", "topic", "create", "t", "--partitions", "12") // as many as there are shards
+		c.must("", "topic", "create", "t", "--partitions", "12") // one for each shard
 
-		// All nodes get as much as before: the cluster, which balances itself, leaves that.
+		// The plan keeps the load even, so the cluster's rebalancer does not undo it.
 		reassign := func(flags ...string) []string {
 			return append([]string{"cluster", "reassign", "t", "--to", "1,2,3"}, flags...)
 		}
-		require.Contains(t, c.must("", reassign()...), "nothing was moved; --execute --other-topics does it")
-		require.Contains(t, c.fail(reassign("--execute")...), "and would move along\nhint: --other-topics")
+		require.Contains(t, c.must("", reassign()...), "nothing was moved; use --execute --other-topics to apply this plan")
+		require.Contains(t, c.fail(reassign("--execute")...), "and would move too\nhint: use --other-topics")
 		moved := parse[[]reassignment](t, c.must("", reassign("--execute", "--other-topics", "--json")...))
 		topics := make(map[string]bool)
 		for _, m := range moved {
@@ -35,6 +35,6 @@ func TestClusterReassign(t *testing.T) {
 		}
 		require.Equal(t, map[string]bool{"t": true, "other": true, "__consumer_offsets": true}, topics)
 		require.Eventually(t, func() bool { return c.must("", reassign("--json")...) == "[]\n" }, 20*time.Second, 10*time.Millisecond,
-			"all is there; the node that is asked may be a moment behind")
+			"nothing is left to move, once the metadata has propagated")
 	})
 }

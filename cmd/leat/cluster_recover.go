@@ -22,29 +22,30 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 	var others []string
 	cmd := &cobra.Command{
 		Use:   "recover --dir DIR --lost NODES",
-		Short: "Go on without a majority whose disks are lost for good",
-		Long: "Recover is for a cluster of leat that has lost the disks of half of its nodes or more. It works\n" +
-			"in the directory of a node that is left, which must be stopped. It shows what is there, and\n" +
-			"--execute lets the cluster go on with it. What only the lost nodes had is gone, and they can\n" +
-			"never come back. A copy of the directory is kept beside it.\n\n" +
-			"Where fewer are lost the cluster runs, but partitions may stand still that had most of their replicas\n" +
-			"there. \"leat cluster status\" names the nodes with their last ones: run it there, on one after the other.\n\n" +
-			"If several nodes are left, run it with --json on each, and then with --execute and --others on\n" +
-			"each. docs/cluster.md has it step by step, under \"Without a majority\".",
+		Short: "Recover from permanent quorum loss (may lose data)",
+		Long: "Recover is for a leat cluster that has lost the disks of half of its nodes or more. It operates on\n" +
+			"the data directory of a surviving node, which must be stopped. It reports the surviving data;\n" +
+			"--execute forces a reconfiguration without the lost nodes. Data that only those nodes had is\n" +
+			"lost, and they can never rejoin. A copy of the directory is kept next to it.\n\n" +
+			"If fewer nodes are lost, the cluster runs, but partitions that lost most of their replicas may be\n" +
+			"unavailable. \"leat cluster status\" names the nodes with their last replicas: run recover on\n" +
+			"those nodes, one at a time.\n\n" +
+			"If several nodes survive, run recover with --json on each, and then with --execute and --others on\n" +
+			"each. See \"Recovering from quorum loss\" in the manual for the steps.",
 		Example: "  leat cluster recover --dir data --lost 2,3\n  leat cluster recover --dir data --lost 2,3 --execute",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().StringVar(&cfg.Dir, "dir", "", "`directory` of the node")
-	cmd.Flags().UintSliceVar(&lost, "lost", nil, "numbers of the `nodes` that never come back")
-	cmd.Flags().StringSliceVar(&others, "others", nil, "`files` with what --json has printed on the other nodes that are left")
-	cmd.Flags().BoolVar(&cfg.Execute, "execute", false, "do it")
+	cmd.Flags().StringVar(&cfg.Dir, "dir", "", "data `directory` of the surviving node")
+	cmd.Flags().UintSliceVar(&lost, "lost", nil, "ids of the permanently lost `nodes`")
+	cmd.Flags().StringSliceVar(&others, "others", nil, "`files` with the --json output of the other surviving nodes")
+	cmd.Flags().BoolVar(&cfg.Execute, "execute", false, "perform the recovery")
 	hideInherited(cmd, "json")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		switch {
 		case cfg.Dir == "":
-			return usagef("--dir must name the directory of a node that is left")
+			return usagef("--dir must name the data directory of a surviving node")
 		case len(lost) == 0:
-			return usagef("--lost must name the nodes that never come back")
+			return usagef("--lost must list the permanently lost nodes")
 		}
 		return nil
 	}
@@ -59,7 +60,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 			}
 			r, err := cluster.ParseRemains(b)
 			if err != nil {
-				return fmt.Errorf("%s is not what \"leat cluster recover --json\" prints: %w", name, err)
+				return fmt.Errorf("%s is not the output of \"leat cluster recover --json\": %w", name, err)
 			}
 			cfg.Others = append(cfg.Others, r)
 		}
@@ -68,11 +69,11 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 		var missing *cluster.OthersError
 		switch {
 		case errors.As(err, &majority) && len(majority.Next) > 0:
-			return hintf(err, "start this node, and run this on node %d", majority.Next[0])
+			return hintf(err, "start this node, and run this command on node %d", majority.Next[0])
 		case errors.As(err, &majority):
-			return hintf(err, "then \"leat cluster drain %[1]d\" and \"leat cluster remove %[1]d\" take out a node that does not come back", majority.Lost[0])
+			return hintf(err, "then remove a lost node with \"leat cluster drain %[1]d\" and \"leat cluster remove %[1]d\"", majority.Lost[0])
 		case errors.As(err, &missing):
-			return hintf(err, "run this there with --json and without --execute, and name the files that it prints with --others")
+			return hintf(err, "run this command on those nodes with --json and without --execute, and pass the output files with --others")
 		case err != nil:
 			return err
 		}
@@ -81,25 +82,26 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 	return cmd
 }
 
-// printRecovery tells people of what is left, and of what was done.
+// printRecovery prints the surviving data, or the result of the recovery.
 func (a *app) printRecovery(r *cluster.Recovery, now time.Time) error {
 	return a.print(r, func(w io.Writer) { writeRecovery(w, r, now) })
 }
 
 func writeRecovery(w io.Writer, r *cluster.Recovery, now time.Time) {
 	if r.Copy != "" {
-		fmt.Fprintf(w, "node %d goes on without %s\n", r.Node, cluster.NodeList(r.Lost))
+		fmt.Fprintf(w, "node %d was reconfigured without %s\n", r.Node, cluster.NodeList(r.Lost))
 		if r.Runs {
-			fmt.Fprintln(w, "start it; its partitions take writes again once the cluster has agreed, which may take some seconds")
+			fmt.Fprintln(w, "start this node; its partitions accept writes once the cluster has applied the change, which may "+
+				"take a few seconds")
 			if len(r.Next) > 0 {
-				fmt.Fprintf(w, "then do the same on %s, one after the other\n", cluster.NodeList(r.Next))
+				fmt.Fprintf(w, "then repeat this on %s, one at a time\n", cluster.NodeList(r.Next))
 			}
 		} else if r.First != r.Node {
 			fmt.Fprintf(w, "start node %d first, then this one\n", r.First)
 		} else {
-			fmt.Fprintln(w, "start it, then add others with empty directories and new numbers")
+			fmt.Fprintln(w, "start this node, then add nodes with empty directories and new ids")
 		}
-		fmt.Fprintf(w, "the directory as it was is in %s\n", r.Copy)
+		fmt.Fprintf(w, "a copy of the original directory is in %s\n", r.Copy)
 		return
 	}
 	row(w, "SHARD", "RECORDS", "NEWEST RECORD", "PARTITIONS")
@@ -113,30 +115,31 @@ func writeRecovery(w io.Writer, r *cluster.Recovery, now time.Time) {
 		}
 		row(w, s.Shard, records, when(newest, now), partitionNames(s.Partitions))
 	}
-	fmt.Fprintf(w, "\nWhat was acknowledged after these times may be missing, on %s.\n", cluster.NodeList(r.Lost))
+	fmt.Fprintf(w, "\nRecords acknowledged after these times may have been lost with %s.\n", cluster.NodeList(r.Lost))
 	if len(r.Gone) > 0 {
-		fmt.Fprintf(w, "No replica is left of %s.\n", partitionNames(r.Gone))
+		fmt.Fprintf(w, "No replica survives of %s.\n", partitionNames(r.Gone))
 	}
 	if len(r.Anew) > 0 {
-		fmt.Fprintf(w, "Without any record begin again %s.\n", partitionNames(r.Anew))
+		fmt.Fprintf(w, "These partitions restart empty: %s.\n", partitionNames(r.Anew))
 	}
 	if len(r.Several) > 0 {
-		fmt.Fprintf(w, "More than one replica is left of %s, and none goes on: read them with a consumer of the library, and delete the topics.\n", partitionNames(r.Several))
+		fmt.Fprintf(w, "Several replicas survive of %s, and these partitions cannot be recovered: read them with a library "+
+			"consumer, and delete the topics.\n", partitionNames(r.Several))
 	}
 	if len(r.Next) > 0 {
-		fmt.Fprintf(w, "The last replicas of other partitions are on %s: run this there next.\n", cluster.NodeList(r.Next))
+		fmt.Fprintf(w, "The last replicas of other partitions are on %s: run this command there next.\n", cluster.NodeList(r.Next))
 	}
 	if r.First == 0 {
 		is := "is"
 		if len(r.Left) > 1 {
 			is = "are"
 		}
-		fmt.Fprintf(w, "N%s %s left too, and may have more: run this there as well.\n", cluster.NodeList(r.Left)[1:], is)
+		fmt.Fprintf(w, "N%s %s also left and may have more data: run this command there as well.\n", cluster.NodeList(r.Left)[1:], is)
 	}
-	fmt.Fprintln(w, "Nothing has been changed. --execute goes on with this; what is missing stays so.")
+	fmt.Fprintln(w, "Nothing was changed. --execute recovers with this data; missing records are lost permanently.")
 }
 
-// when tells a time in ms and how long ago that is; -1 is none.
+// formatTimestamp formats a Unix time in milliseconds with its age. A negative time means none.
 func when(ms int64, now time.Time) string {
 	if ms < 0 {
 		return "-"
@@ -149,7 +152,7 @@ func when(ms int64, now time.Time) string {
 	return fmt.Sprintf("%s (%s ago)", t.Format(time.DateTime), age)
 }
 
-// partitionNames names partitions by topic: "orders 0,2; payments 1".
+// partitionNames formats partitions grouped by topic: "orders 0,2; payments 1".
 func partitionNames(all []cluster.RemainingPartition) string {
 	all = slices.SortedFunc(slices.Values(all), func(a, b cluster.RemainingPartition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))

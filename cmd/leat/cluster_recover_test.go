@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster"
 )
 
-// What a person in trouble reads is short.
+// The recovery report stays short, because an operator reads it during an incident.
 func TestPrintRecovery(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 12, 20, 21, 0, 0, 0, time.Local)
@@ -32,45 +32,41 @@ func TestPrintRecovery(t *testing.T) {
 		require.NoError(t, a.printRecovery(r, now))
 		return out.String()
 	}
-	require.Equal(t, `SHARD  RECORDS  NEWEST RECORD                    PARTITIONS
-16     3        2026-12-20 20:58:30 (1m30s ago)  orders 0,6
-17     7        2026-12-19 19:00:00 (26h0m ago)  a 0; b 2
-
-What was acknowledged after these times may be missing, on nodes 2, 3 and 4.
-No replica is left of orders 1.
-Node 5 is left too, and may have more: run this there as well.
-Nothing has been changed. --execute goes on with this; what is missing stays so.
-`, show())
+	require.Equal(t, "SHARD  RECORDS  NEWEST RECORD                    PARTITIONS\n"+
+		"16     3        2026-12-20 20:58:30 (1m30s ago)  orders 0,6\n"+
+		"17     7        2026-12-19 19:00:00 (26h0m ago)  a 0; b 2\n\n"+
+		"Records acknowledged after these times may have been lost with nodes 2, 3 and 4.\n"+
+		"No replica survives of orders 1.\n"+
+		"Node 5 is also left and may have more data: run this command there as well.\n"+
+		"Nothing was changed. --execute recovers with this data; missing records are lost permanently.\n", show())
 	r.Copy, r.First = "data-before", 5
-	require.Equal(t, `node 1 goes on without nodes 2, 3 and 4
-start node 5 first, then this one
-the directory as it was is in data-before
-`, show())
+	require.Equal(t, "node 1 was reconfigured without nodes 2, 3 and 4\n"+
+		"start node 5 first, then this one\n"+
+		"a copy of the original directory is in data-before\n", show())
 
-	// The cluster runs.
+	// The cluster still has a metadata quorum.
 	r.Copy, r.First, r.Runs, r.Left, r.Gone, r.Next = "", 1, true, nil, nil, []base.NodeID{3, 5}
 	r.Shards, r.Several = r.Shards[1:2], []cluster.RemainingPartition{{Topic: "b", Partition: 4}}
-	require.Equal(t, `SHARD  RECORDS  NEWEST RECORD                    PARTITIONS
-16     3        2026-12-20 20:58:30 (1m30s ago)  orders 0,6
-
-What was acknowledged after these times may be missing, on nodes 2, 3 and 4.
-More than one replica is left of b 4, and none goes on: read them with a consumer of the library, and delete the topics.
-The last replicas of other partitions are on nodes 3 and 5: run this there next.
-Nothing has been changed. --execute goes on with this; what is missing stays so.
-`, show())
+	require.Equal(t, "SHARD  RECORDS  NEWEST RECORD                    PARTITIONS\n"+
+		"16     3        2026-12-20 20:58:30 (1m30s ago)  orders 0,6\n\n"+
+		"Records acknowledged after these times may have been lost with nodes 2, 3 and 4.\n"+
+		"Several replicas survive of b 4, and these partitions cannot be recovered: read them with a library "+
+		"consumer, and delete the topics.\n"+
+		"The last replicas of other partitions are on nodes 3 and 5: run this command there next.\n"+
+		"Nothing was changed. --execute recovers with this data; missing records are lost permanently.\n", show())
 	r.Copy = "data-before"
-	require.Equal(t, `node 1 goes on without nodes 2, 3 and 4
-start it; its partitions take writes again once the cluster has agreed, which may take some seconds
-then do the same on nodes 3 and 5, one after the other
-the directory as it was is in data-before
-`, show())
+	require.Equal(t, "node 1 was reconfigured without nodes 2, 3 and 4\n"+
+		"start this node; its partitions accept writes once the cluster has applied the change, which may "+
+		"take a few seconds\n"+
+		"then repeat this on nodes 3 and 5, one at a time\n"+
+		"a copy of the original directory is in data-before\n", show())
 }
 
-// The command line says what is missing, and makes no directory.
+// Errors name the missing flag, and no directory is created.
 func TestRecoverUsage(t *testing.T) {
 	t.Parallel()
 	require.Contains(t, failLeat(t, exitUsage, "cluster", "recover", "--lost", "2"), "--dir must name")
-	require.Contains(t, failLeat(t, exitUsage, "cluster", "recover", "--dir", t.TempDir()), "--lost must name")
+	require.Contains(t, failLeat(t, exitUsage, "cluster", "recover", "--dir", t.TempDir()), "--lost must list")
 	dir := t.TempDir()
 	require.Contains(t, failLeat(t, exitFailed, "cluster", "recover", "--dir", dir+"/none", "--lost", "2"), "there is no log in it")
 	require.NoDirExists(t, dir+"/none")

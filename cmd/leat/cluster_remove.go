@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// removedNode is how cluster remove tells of the node.
+// removedNode is the JSON output of cluster remove.
 type removedNode struct {
 	Node    int32 `json:"node"`
 	Removed bool  `json:"removed"`
@@ -24,10 +24,9 @@ type removedNode struct {
 func (a *app) clusterRemoveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove NODE",
-		Short: "Take a drained node out of the cluster for good",
-		Long: "Remove takes a node that \"leat cluster drain\" has emptied out of the cluster. Its number\n" +
-			"is refused from then on. If the node runs, stop it. A broker of another Kafka has to be\n" +
-			"stopped before.",
+		Short: "Permanently remove a drained node from the cluster",
+		Long: "Remove decommissions a node that \"leat cluster drain\" has emptied. Its id cannot be used again.\n" +
+			"If the node is running, stop it afterwards. A Kafka broker must be stopped first.",
 		Args:              nodeArgument,
 		ValidArgsFunction: a.completeNode,
 	}
@@ -37,7 +36,7 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 			return err
 		}
 		return a.print(removedNode{node, true}, func(w io.Writer) {
-			row(w, "removed node "+args[0]+": stop it if it runs, its number is not to be used again")
+			row(w, "removed node "+args[0]+": stop it if it is running, and do not reuse its id")
 		})
 	})
 	return cmd
@@ -59,13 +58,14 @@ func removeNode(ctx context.Context, client *kgo.Client, node int32) error {
 	resp := answer.(*kmsg.UnregisterBrokerResponse)
 	err = about(kerr.ErrorForCode(resp.ErrorCode), text(resp.ErrorMessage), "node %d", node)
 	if errors.Is(err, kerr.InvalidRequest) {
-		err = hintf(err, "\"leat cluster drain %d\" empties it", node)
+		err = hintf(err, "run \"leat cluster drain %d\" first", node)
 	}
 	return err
 }
 
-// mayBeRemoved refuses a broker of another Kafka that runs. A cluster of leat refuses a node
-// that has replicas; Kafka forgets any broker, which then serves nobody until it starts again.
+// mayBeRemoved returns an error for a running Kafka broker. A leat cluster rejects the removal of a
+// node that has replicas, but Kafka unregisters any broker, which then serves no clients until it
+// restarts.
 func mayBeRemoved(ctx context.Context, client *kgo.Client, node int32) error {
 	brokers, err := listBrokers(ctx, kadm.NewClient(client))
 	if err != nil || !slices.Contains(brokers, node) {
@@ -73,8 +73,8 @@ func mayBeRemoved(ctx context.Context, client *kgo.Client, node int32) error {
 	}
 	states, err := nodeStates(ctx, client, node)
 	if errors.Is(err, errNoDrain) {
-		return hintf(fmt.Errorf("broker %d is running, and its partitions would be lost to clients", node),
-			"\"leat cluster reassign\" moves partitions to other brokers; then stop it, and remove it")
+		return hintf(fmt.Errorf("broker %d is running, and removing it would make its partitions unavailable", node),
+			"move its partitions with \"leat cluster reassign\", stop the broker, and then remove it")
 	}
 	if _, ok := states[node]; !ok {
 		return fmt.Errorf("broker %d is running, and whether it holds replicas is unknown: %w", node, cmp.Or(err, errNoAnswer))
@@ -82,7 +82,7 @@ func mayBeRemoved(ctx context.Context, client *kgo.Client, node int32) error {
 	return nil
 }
 
-// servesRemoval asks whether any broker takes UnregisterBroker.
+// servesRemoval returns an error if no broker supports UnregisterBroker.
 func servesRemoval(ctx context.Context, adm *kadm.Client) error {
 	brokers, err := adm.ApiVersions(ctx)
 	if err != nil {
@@ -90,9 +90,9 @@ func servesRemoval(ctx context.Context, adm *kadm.Client) error {
 	}
 	for _, b := range brokers {
 		if _, ok := b.KeyMaxVersion(int16(kmsg.UnregisterBroker)); ok || b.Err != nil {
-			return nil // where one is not known, the request itself tells
+			return nil // if a broker's versions are unknown, let the request decide
 		}
 	}
-	return hintf(errors.New("the brokers do not remove nodes: none serves UnregisterBroker"),
-		"a node is removed from a cluster; a broker that is on its own is stopped")
+	return hintf(errors.New("the brokers cannot remove nodes: UnregisterBroker is not supported"),
+		"only cluster nodes can be removed; stop a standalone broker instead")
 }

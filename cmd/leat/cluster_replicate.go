@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// factorProperty is the replication factor of topics that name none.
+// factorProperty is the replication factor of topics that do not specify one.
 const factorProperty = "default.replication.factor"
 
-// replication is how cluster replicate tells of the replication factor.
+// replication is the JSON output of cluster replicate.
 type replication struct {
 	Before int `json:"before"`
 	After  int `json:"after"`
@@ -25,23 +25,23 @@ func (a *app) clusterReplicateCommand() *cobra.Command {
 	var wait bool
 	cmd := &cobra.Command{
 		Use:   "replicate FACTOR",
-		Short: "Change how many replicas partitions have by default",
-		Long: "Replicate changes the replication factor of topics that name none: of new ones, and of all\n" +
-			"partitions that have as many replicas as the default was. It is for a cluster that has\n" +
-			"grown. It waits until the replicas are there; interrupted or with --wait=false the cluster\n" +
-			"goes on by itself.",
+		Short: "Change the default replication factor",
+		Long: "Replicate changes the default replication factor, for example after the cluster has grown. It\n" +
+			"applies to new topics, and to all partitions whose replica count equals the old default. The\n" +
+			"command waits for the new replicas; if it is interrupted, or with --wait=false, the change\n" +
+			"continues in the background.",
 		Example: "  leat cluster replicate 3",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return usagef("accepts 1 arg, the replication factor, received %d", len(args))
 			}
 			if n, err := strconv.ParseInt(args[0], 10, 16); err != nil || n < 1 {
-				return usagef("%q is not a replication factor", args[0])
+				return usagef("invalid replication factor %q", args[0])
 			}
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&wait, "wait", true, "wait until the replicas are there")
+	cmd.Flags().BoolVar(&wait, "wait", true, "wait for the new replicas")
 	cmd.RunE = a.does(func(ctx context.Context, args []string) error {
 		client, err := a.connect(ctx)
 		if err != nil {
@@ -62,14 +62,14 @@ func (a *app) clusterReplicateCommand() *cobra.Command {
 			}
 		}
 		return a.print(r, func(w io.Writer) {
-			fmt.Fprintf(w, "the default replication factor is %d, and was %d\n", r.After, r.Before)
+			fmt.Fprintf(w, "the default replication factor is %d (was %d)\n", r.After, r.Before)
 		})
 	})
 	return cmd
 }
 
-// replicates returns an error for brokers that are no cluster of leat: another Kafka may take
-// the property, and do nothing for the partitions that there are.
+// checkLeatCluster returns an error unless the brokers are a leat cluster. Kafka might accept the
+// property without changing existing partitions.
 func (a *app) replicates(ctx context.Context, client *kgo.Client) error {
 	ctx, cancel := a.within(ctx)
 	defer cancel()
@@ -83,11 +83,11 @@ func (a *app) replicates(ctx context.Context, client *kgo.Client) error {
 			return nil
 		}
 	}
-	return hintf(errors.Join(errors.New("the brokers do not change how many replicas partitions have"), err),
-		"only a cluster of leat does; \"leat cluster reassign\" moves partitions of any Kafka")
+	return hintf(errors.Join(errors.New("the brokers cannot change the replication factor of existing partitions"), err),
+		"only a leat cluster can; \"leat cluster reassign\" moves partitions on any Kafka cluster")
 }
 
-// setFactor returns when the replicas are on their way.
+// setFactor sets the default replication factor. It returns once the reassignments have started.
 func (a *app) setFactor(ctx context.Context, adm *kadm.Client, factor string) (r replication, err error) {
 	ctx, cancel := a.within(ctx)
 	defer cancel()
@@ -120,7 +120,7 @@ func (a *app) setFactor(ctx context.Context, adm *kadm.Client, factor string) (r
 	return r, errors.Join(errs...)
 }
 
-// awaitReplicas waits until no partition is under way.
+// awaitReplicas waits until no partition is being reassigned.
 func (a *app) awaitReplicas(ctx context.Context, adm *kadm.Client) error {
 	within, cancel := a.within(ctx)
 	defer cancel()

@@ -7,8 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestClusterReplicate gives the partitions of three nodes, which have two replicas, one on
-// each.
+// TestClusterReplicate raises the replication factor of a three-node cluster from 2 to 3.
 func TestClusterReplicate(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -25,15 +24,16 @@ func TestClusterReplicate(t *testing.T) {
 		require.Equal(t, replication{2, 3}, parse[replication](t, c.must("", "cluster", "replicate", "3", "--json")))
 		require.Equal(t, 4*3, replicas())
 		require.Contains(t, c.fail("cluster", "replicate", "4"), "hint: the replication factor must not exceed the number of brokers")
-		require.Equal(t, "the default replication factor is 3, and was 3\n", c.must("", "cluster", "replicate", "3"))
+		require.Equal(t, "the default replication factor is 3 (was 3)\n", c.must("", "cluster", "replicate", "3"))
 	})
 }
 
-// TestClusterReplicateElsewhere refuses where the partitions that there are would stay.
+// TestClusterReplicateElsewhere checks that the command fails on brokers that would not change
+// existing partitions.
 func TestClusterReplicateElsewhere(t *testing.T) {
 	t.Parallel()
 	onBrokers(t, func(t *testing.T, brokers string) {
-		require.Contains(t, failLeat(t, exitFailed, "cluster", "replicate", "1", "--brokers", brokers), "hint: only a cluster of leat")
+		require.Contains(t, failLeat(t, exitFailed, "cluster", "replicate", "1", "--brokers", brokers), "hint: only a leat cluster")
 	})
 	for _, args := range [][]string{{}, {"x"}, {"0"}, {"1", "2"}} {
 		failLeat(t, exitUsage, append([]string{"cluster", "replicate", "--brokers", "127.0.0.1:1"}, args...)...)

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/test/addrtest"
 )
 
-// A node whose disk takes nothing any more ends, and says why.
+// A node exits with an explanation when writes to its disk fail.
 func TestServeClusterEndsWithItsDisk(t *testing.T) {
 	t.Parallel()
 	addrs := addrtest.FreeN(t, 2)
@@ -18,5 +18,5 @@ func TestServeClusterEndsWithItsDisk(t *testing.T) {
 	r := leatIn(t, testContext(t), "", "topic", "create", "t", "--timeout", "1s", "--brokers", addrs[0])
 	require.NotZero(t, r.status)
 	require.Equal(t, exitFailed, p.await(t), p.diagnostics())
-	require.Contains(t, p.diagnostics(), unix.EFBIG.Error()+"\nhint: start the node again")
+	require.Contains(t, p.diagnostics(), unix.EFBIG.Error()+"\nhint: free disk space and restart the node")
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// TestServeCluster forms a cluster of three processes and ends them.
+// TestServeCluster bootstraps a cluster of three processes and stops them.
 func TestServeCluster(t *testing.T) {
 	testenv.SoakOnly(t, "runs three processes")
 	t.Parallel()
@@ -51,7 +51,7 @@ func TestServeCluster(t *testing.T) {
 	}
 }
 
-// startNodes starts three nodes, whose Raft addresses come first.
+// startNodes starts three nodes. addrs lists the Raft addresses, then the client addresses.
 func startNodes(t *testing.T, addrs []string) []*process {
 	t.Helper()
 	var seeds []string
@@ -79,8 +79,8 @@ func TestServeClusterRefusals(t *testing.T) {
 	t.Parallel()
 	certFile, keyFile, _, _ := certificateFiles(t)
 	for _, tt := range []struct{ args, want string }{
-		{"--seeds 1=127.0.0.1:7001", "--node-id must say"},
-		{"--node-id 1", "--raft-listen must say"},
+		{"--seeds 1=127.0.0.1:7001", "require --node-id"},
+		{"--node-id 1", "requires --raft-listen"},
 		{"--node-id 1 --raft-listen 127.0.0.1:7001 --seeds 127.0.0.1:7001", "the form node=host:port"},
 		{"--node-id 1 --raft-listen 127.0.0.1:7001 --seeds 1=127.0.0.1:7001,1=127.0.0.1:7002", "node 1 twice"},
 		{"--node-id 1 --raft-listen 127.0.0.1:7001 --tls-cert " + certFile + " --tls-key " + keyFile, "--raft-tls-ca"},

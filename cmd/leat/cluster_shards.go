@@ -11,14 +11,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// partitionShardsProperty tells the shards of a topic's partitions, by their numbers. Only
-// topics of a cluster of leat have it.
+// partitionShardsProperty lists the shard of each partition of a topic, in partition order. Only a
+// leat cluster reports it.
 const partitionShardsProperty = "leat.partition.shards"
 
-// partitionShards is the shards of partitions by topic: what is in one moves together.
+// partitionShards maps a topic to the shards of its partitions. Partitions in one shard move
+// together.
 type partitionShards map[string][]string
 
-// of returns the shard of a partition, "" if it moves alone.
+// of returns the shard of a partition, or "" if the partition moves independently.
 func (s partitionShards) of(topic string, partition int32) string {
 	if list := s[topic]; int(partition) < len(list) {
 		return list[partition]
@@ -26,8 +27,8 @@ func (s partitionShards) of(topic string, partition int32) string {
 	return ""
 }
 
-// askPartitionShards asks for the shards of topics. Other Kafkas than leat's have none, and
-// some do not let everybody ask: the topics that are not told of are missing.
+// askPartitionShards returns the shards of topics. A topic is omitted if the broker is not leat, or
+// if the user may not describe its configs.
 func askPartitionShards(ctx context.Context, client *kgo.Client, topics []string) (partitionShards, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, name := range topics {
@@ -44,12 +45,12 @@ func askPartitionShards(ctx context.Context, client *kgo.Client, topics []string
 	for _, r := range resp.Resources {
 		answered[r.ResourceName] = true
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil && !errors.Is(err, kerr.TopicAuthorizationFailed) {
-			return nil, about(err, text(r.ErrorMessage), "the shards of topic %q", r.ResourceName)
+			return nil, about(err, text(r.ErrorMessage), "shards of topic %q", r.ResourceName)
 		}
 		i := slices.IndexFunc(r.Configs, func(p kmsg.DescribeConfigsResponseResourceConfig) bool { return p.Name == partitionShardsProperty })
 		if i >= 0 {
 			shards[r.ResourceName] = strings.Split(text(r.Configs[i].Value), ",")
 		}
 	}
-	return shards, unanswered("the shards of topic", topics, answered)
+	return shards, unanswered("shards of topic", topics, answered)
 }

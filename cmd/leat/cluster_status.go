@@ -17,22 +17,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// clusterStatus is how cluster status tells of the cluster.
+// clusterStatus is the JSON output of cluster status.
 type clusterStatus struct {
-	Cluster         string              `json:"cluster"`    // "" if the brokers do not tell
+	Cluster         string              `json:"cluster"`    // "" if the brokers do not report it
 	Controller      int32               `json:"controller"` // -1 if there is none
-	Quorum          bool                `json:"quorum"`     // without one, the rest is the last known state
+	Quorum          bool                `json:"quorum"`     // if false, the other fields are the last known state
 	Brokers         []brokerStatus      `json:"brokers"`
-	Topics          int                 `json:"topics"` // with the brokers' own
+	Topics          int                 `json:"topics"` // including internal topics
 	Partitions      int                 `json:"partitions"`
 	UnderReplicated []troubledPartition `json:"under_replicated"`
 	WithoutLeader   []troubledPartition `json:"without_leader"`
-	OneReplica      int                 `json:"one_replica"` // partitions of which there is one copy only
+	OneReplica      int                 `json:"one_replica"` // partitions with a single replica
 	Transfers       []transfer          `json:"transfers"`
-	Troubles        []string            `json:"troubles"` // damage and dead nodes, and what becomes of it
+	Troubles        []string            `json:"troubles"` // alerts: corruption, dead nodes and their repair
 	Unknown         []string            `json:"unknown"`  // what could not be determined, and why
 
-	replicas map[int32]int // of each broker, dead ones too
+	replicas map[int32]int // replica count by broker, including dead brokers
 }
 
 type brokerStatus struct {
@@ -41,7 +41,7 @@ type brokerStatus struct {
 	Rack        *string `json:"rack"`
 	Leaders     int     `json:"leaders"`
 	Replicas    int     `json:"replicas"`
-	Draining    *bool   `json:"draining"`    // null if the brokers do not tell
+	Draining    *bool   `json:"draining"`    // null if the brokers do not report it
 	Down        bool    `json:"down"`        // fenced, or unreachable in a cluster without a quorum
 	Unreachable bool    `json:"unreachable"` // not fenced, but it did not respond to this command
 }
@@ -49,7 +49,7 @@ type brokerStatus struct {
 type troubledPartition struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
-	Leader    int32   `json:"leader"` // -1 without one
+	Leader    int32   `json:"leader"` // -1 if there is none
 	Replicas  []int32 `json:"replicas"`
 	InSync    []int32 `json:"in_sync"`
 }
@@ -57,7 +57,7 @@ type troubledPartition struct {
 func (a *app) clusterStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show brokers, their leaders and replicas, partitions in trouble and replicas on their way",
+		Short: "Show brokers, unhealthy partitions and replica transfers",
 		Args:  cobra.NoArgs,
 	}
 	cmd.RunE = a.asks(func(ctx context.Context, client *kgo.Client, _ []string) error {
@@ -72,7 +72,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 		if err := a.print(s, s.write); err != nil || s.Quorum {
 			return err
 		}
-		return hintf(errors.New("the cluster has no quorum: no broker that responds knows a controller"),
+		return hintf(errors.New("the cluster has no quorum: no reachable broker knows a controller"),
 			"start the nodes that are down, or repair the network between them")
 	})
 	return cmd
@@ -86,20 +86,20 @@ func newClusterStatus(v clusterView) *clusterStatus {
 	s := &clusterStatus{Cluster: text(v.ClusterID), Controller: v.ControllerID, Quorum: v.ControllerID >= 0, Topics: len(v.Topics),
 		UnderReplicated: []troubledPartition{}, WithoutLeader: []troubledPartition{}, Transfers: []transfer{}, Troubles: []string{}, Unknown: []string{},
 		replicas: make(map[int32]int)}
-	// Without a quorum nobody fences a node, so its replicas stay in the metadata as they were.
+	// Without a quorum no controller fences a dead node, so the metadata still lists its replicas.
 	isDown := func(id int32) bool { return !s.Quorum && v.unreachable[id] != nil }
 	leaders := make(map[int32]int)
 	for _, t := range v.Topics {
 		name := text(t.Topic)
 		if t.ErrorCode != 0 || len(t.Partitions) == 0 {
-			s.addUnknown(cmp.Or(kerr.ErrorForCode(t.ErrorCode), errNoAnswer), "the partitions of topic %q", name)
+			s.addUnknown(cmp.Or(kerr.ErrorForCode(t.ErrorCode), errNoAnswer), "partitions of topic %q", name)
 		}
 		for _, p := range t.Partitions {
 			if isDown(p.Leader) {
 				p.Leader = -1
 			}
 			if p.ErrorCode != 0 && len(p.Replicas) == 0 {
-				s.addUnknown(kerr.ErrorForCode(p.ErrorCode), "the replicas of topic %q partition %d", name, p.Partition)
+				s.addUnknown(kerr.ErrorForCode(p.ErrorCode), "replicas of topic %q partition %d", name, p.Partition)
 			}
 			s.count(troubledPartition{name, p.Partition, p.Leader, some(p.Replicas), some(slices.DeleteFunc(p.ISR, isDown))}, leaders)
 		}
@@ -110,21 +110,21 @@ func newClusterStatus(v clusterView) *clusterStatus {
 		})
 	}
 	if n := s.Partitions - len(s.WithoutLeader); !s.Quorum && n > 0 {
-		s.addUnknown(errors.New("there is no quorum"), "whether %d more partitions have a leader", n)
+		s.addUnknown(errors.New("no quorum"), "whether %d more partitions have a leader", n)
 	}
 	for _, b := range v.Brokers {
 		err := v.unreachable[b.NodeID]
 		s.Brokers = append(s.Brokers, brokerStatus{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Rack: b.Rack,
 			Leaders: leaders[b.NodeID], Replicas: s.replicas[b.NodeID], Down: isDown(b.NodeID), Unreachable: err != nil})
 		if !isDown(b.NodeID) {
-			s.addUnknown(err, "the state of broker %d, which does not answer", b.NodeID)
+			s.addUnknown(err, "state of unreachable broker %d", b.NodeID)
 		}
 	}
 	s.sortBrokers()
 	return s
 }
 
-// addUnknown records that err, unless it is nil, kept something from being determined.
+// addUnknown records that err prevented something from being determined. It ignores a nil err.
 func (s *clusterStatus) addUnknown(err error, format string, args ...any) {
 	if err != nil {
 		s.Unknown = append(s.Unknown, about(err, "", format, args...).Error())
@@ -135,7 +135,7 @@ func (s *clusterStatus) sortBrokers() {
 	slices.SortFunc(s.Brokers, func(a, b brokerStatus) int { return int(a.ID) - int(b.ID) })
 }
 
-// addDown adds the brokers that are registered and fenced, which the metadata leaves out.
+// addDown adds the fenced brokers, which Metadata responses omit.
 func (s *clusterStatus) addDown(ctx context.Context, client *kgo.Client, timeout time.Duration) {
 	var from kmsg.Requestor = client
 	if i := slices.IndexFunc(s.Brokers, func(b brokerStatus) bool { return !b.Unreachable }); i >= 0 {
@@ -187,7 +187,7 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 		return json.Unmarshal([]byte(cmp.Or(properties[troublesProperty], "[]")), &troubles[i])
 	})
 	for i, err := range errs {
-		s.addUnknown(err, "the alerts and transfers of broker %d", s.Brokers[i].ID)
+		s.addUnknown(err, "alerts and transfers of broker %d", s.Brokers[i].ID)
 		s.Transfers, s.Troubles = append(s.Transfers, transfers[i]...), append(s.Troubles, troubles[i]...)
 	}
 	slices.SortFunc(s.Transfers, func(a, b transfer) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.To, b.To)) })
@@ -252,7 +252,7 @@ func (s *clusterStatus) write(w io.Writer) {
 		fmt.Fprintln(w, "unknown:", escape(u, ""))
 	}
 	if s.OneReplica > 0 {
-		fmt.Fprintf(w, "%d partitions have one replica only, and are lost with its disk\n", s.OneReplica)
+		fmt.Fprintf(w, "%d partitions have only one replica and would not survive a disk failure\n", s.OneReplica)
 	}
 	for _, list := range [][]troubledPartition{s.WithoutLeader, s.UnderReplicated} {
 		for _, p := range list {

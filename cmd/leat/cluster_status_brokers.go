@@ -12,15 +12,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// clusterView is the best metadata that the brokers have, and which of them respond.
+// clusterView is the best available metadata, and the set of unreachable brokers.
 type clusterView struct {
 	*kmsg.MetadataResponse
 	unreachable map[int32]error
 }
 
-// viewCluster asks every broker, since a cluster without a quorum cannot fence the nodes that
-// are down. It prefers the metadata of a broker that knows a controller: the first one asked may
-// be isolated. It waits up to step for an election, and as long for each broker.
+// viewCluster queries every broker, because a cluster without a quorum cannot fence dead nodes. It
+// prefers the metadata of a broker that knows a controller, since the first broker may be isolated.
+// It waits up to step for an election, and as long for each broker.
 func viewCluster(ctx context.Context, client *kgo.Client, step time.Duration) (v clusterView, err error) {
 	if v.MetadataResponse, err = askMetadata(ctx, client, true); err != nil {
 		return v, err
@@ -54,14 +54,14 @@ func viewCluster(ctx context.Context, client *kgo.Client, step time.Duration) (v
 		case informed == nil && len(v.unreachable) < len(errs):
 			v.ControllerID = -1
 		}
-		// A broker that has just lost its majority names the controller until an election timeout.
+		// A broker that has just lost quorum reports the old controller until an election timeout.
 		if v.ControllerID >= 0 && 2*len(v.unreachable) < len(errs) || time.Now().After(until) {
 			return v, nil
 		}
 	}
 }
 
-// askMetadata asks for all topics, or only for brokers and controller. It bypasses kgo's cache.
+// askMetadata requests all topics, or only the brokers and the controller. It bypasses kgo's cache.
 func askMetadata(ctx context.Context, from kmsg.Requestor, topics bool) (*kmsg.MetadataResponse, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	if !topics {

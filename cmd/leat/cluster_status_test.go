@@ -45,7 +45,7 @@ func TestClusterStatusWithoutQuorum(t *testing.T) {
 	})
 }
 
-// The first broker that is asked is isolated, or an election is in progress.
+// The first broker queried is isolated, or an election is in progress.
 func TestClusterStatusFindsController(t *testing.T) {
 	t.Parallel()
 	p, responses := kafkatest.NewProxy(t, threeBrokers(t).addr), 0

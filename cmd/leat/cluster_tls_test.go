@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/test/certtest"
 )
 
-// pemFiles writes a certificate of an authority, its key and the authority's own.
+// pemFiles writes a certificate signed by a, its key, and the CA certificate.
 func pemFiles(t *testing.T, a *certtest.Authority) (cert, key, ca string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -52,8 +52,8 @@ func openNode(t *testing.T, args ...string) (*leat.Log, error) {
 	return l, err
 }
 
-// TestServeClusterClientCA opens two nodes whose clients have another authority than
-// they have. Each reaches what the other leads.
+// TestServeClusterClientCA opens two nodes whose clients use a different CA than the nodes. Each
+// node can reach the partitions that the other leads.
 func TestServeClusterClientCA(t *testing.T) {
 	t.Parallel()
 	cert, key, ca := pemFiles(t, certtest.New(t))
@@ -85,7 +85,8 @@ func TestServeClusterClientCA(t *testing.T) {
 	failLeat(t, exitFailed, append([]string{"topic", "list", "--timeout", "2s"}, brokers...)...) // without a certificate
 }
 
-// TestClusterDrainNeedsCertificate uses a cluster whose clients need none for the rest.
+// TestClusterDrainNeedsCertificate checks that cluster administration requires a client certificate
+// even if other requests do not.
 func TestClusterDrainNeedsCertificate(t *testing.T) {
 	t.Parallel()
 	cert, key, ca := pemFiles(t, certtest.New(t))
@@ -96,7 +97,7 @@ func TestClusterDrainNeedsCertificate(t *testing.T) {
 	brokers := []string{"--brokers", addrs[1], "--tls-ca", ca}
 	mustLeat(t, "", append([]string{"topic", "create", "t"}, brokers...)...)
 	for _, args := range [][]string{{"cluster", "drain", "1"}, {"cluster", "remove", "1"}, {"cluster", "replicate", "1"}} {
-		require.Contains(t, failLeat(t, exitFailed, append(args, brokers...)...), "hint: --tls-cert and --tls-key", args)
+		require.Contains(t, failLeat(t, exitFailed, append(args, brokers...)...), "or with --tls-cert and --tls-key", args)
 	}
 	mustLeat(t, "", append([]string{"cluster", "drain", "1", "--wait=false", "--tls-cert", cert, "--tls-key", key}, brokers...)...)
 }

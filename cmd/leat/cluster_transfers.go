@@ -14,23 +14,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// transfer is a replica that is built on a broker from what another sends.
+// transfer is a snapshot transfer that builds a replica on a broker.
 type transfer struct {
 	Shard   uint64  `json:"shard"`
-	From    int32   `json:"from"` // 0 if it is not known
+	From    int32   `json:"from"` // 0 if unknown
 	To      int32   `json:"to"`
 	Bytes   int64   `json:"bytes"`
-	Total   int64   `json:"total"` // about
+	Total   int64   `json:"total"` // an estimate
 	Seconds float64 `json:"seconds"`
-	Refused string  `json:"refused,omitempty"` // why it does not go for now
+	Refused string  `json:"refused,omitempty"` // why the transfer is currently rejected
 }
 
 func (t *transfer) write(w io.Writer) {
 	if t.Refused != "" {
-		fmt.Fprintf(w, "shard %d cannot go from broker %s to broker %d: %s\n", t.Shard, broker(t.From), t.To, printable(t.Refused))
+		fmt.Fprintf(w, "shard %d cannot be transferred from broker %s to broker %d: %s\n", t.Shard, broker(t.From), t.To, printable(t.Refused))
 		return
 	}
-	fmt.Fprintf(w, "shard %d goes from broker %s to broker %d: %s of %s", t.Shard, broker(t.From), t.To, formatBytes(t.Bytes), formatBytes(max(t.Bytes, t.Total)))
+	fmt.Fprintf(w, "transferring shard %d from broker %s to broker %d: %s of %s", t.Shard, broker(t.From), t.To, formatBytes(t.Bytes), formatBytes(max(t.Bytes, t.Total)))
 	if t.Total > 0 {
 		fmt.Fprintf(w, ", %d %%", min(100, 100*t.Bytes/t.Total))
 	}
@@ -47,7 +47,7 @@ func broker(id int32) string {
 	return strconv.Itoa(int(id))
 }
 
-// incomingTransfers returns what is sent to a broker, from the value of its transfersProperty.
+// incomingTransfers parses a broker's transfersProperty and returns its incoming transfers.
 func incomingTransfers(id int32, value string) (out []transfer, err error) {
 	var list []struct {
 		Shard    uint64
@@ -69,8 +69,8 @@ func incomingTransfers(id int32, value string) (out []transfer, err error) {
 	return out, nil
 }
 
-// ownProperty asks a broker for a property that only it knows of itself. The error is
-// errors.ErrUnsupported if it has none of that name.
+// ownProperty queries a broker for a property that only that broker reports. It returns
+// errors.ErrUnsupported if the broker does not have the property.
 func ownProperty(ctx context.Context, client *kgo.Client, id int32, name string) (string, error) {
 	properties, err := ownProperties(ctx, client, id, name)
 	value, ok := properties[name]

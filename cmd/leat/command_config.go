@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// applyFile takes what --command-config says of how to reach the brokers: the client properties that
-// Kafka's tools read. Flags that were given win. What is not about connecting has no effect.
+// applyFile applies the connection settings in --command-config, a Kafka client properties file.
+// Explicit flags take precedence. Other properties are ignored.
 func (c *connection) applyFile() error {
 	if c.file == "" {
 		return nil
@@ -52,11 +52,11 @@ func (c *connection) applyFile() error {
 		c.tls = true
 		for _, store := range []string{"ssl.truststore", "ssl.keystore"} {
 			if value(store+".location") != "" && !strings.EqualFold(value(store+".type"), "PEM") {
-				return problem(store+".location", "is one of Java's stores, which cannot be read; write it to a PEM file (openssl pkcs12 -nodes) and say %s.type=PEM", store)
+				return problem(store+".location", "Java keystores are not supported; convert the store to PEM (openssl pkcs12 -nodes) and set %s.type=PEM", store)
 			}
 		}
 		set("tls-ca", &c.tlsCA, value("ssl.truststore.location"))
-		set("tls-cert", &c.tlsCert, value("ssl.keystore.location")) // has both
+		set("tls-cert", &c.tlsCert, value("ssl.keystore.location")) // contains certificate and key
 		set("tls-key", &c.tlsKey, value("ssl.keystore.location"))
 	}
 	if !strings.HasPrefix(protocol, "SASL") {
@@ -65,9 +65,9 @@ func (c *connection) applyFile() error {
 	mechanism, jaas := value("sasl.mechanism"), value("sasl.jaas.config")
 	if !slices.Contains(mechanisms, mechanism) {
 		if mechanism == "" {
-			return usagef("--command-config: %s: sasl.mechanism must say how to log in, as security.protocol is %s", c.file, protocol)
+			return usagef("--command-config: %s: sasl.mechanism is required when security.protocol is %s", c.file, protocol)
 		}
-		return problem("sasl.mechanism", "%q must be %s; for OAuth there is --token-file", mechanism, strings.Join(mechanisms, ", "))
+		return problem("sasl.mechanism", "%q must be %s; for OAuth use --token-file", mechanism, strings.Join(mechanisms, ", "))
 	}
 	user, password, err := jaasLogin(jaas)
 	if err != nil {
@@ -77,15 +77,14 @@ func (c *connection) applyFile() error {
 		return problem("sasl.jaas.config", "%v", err)
 	}
 	if c.flags.Changed("user") {
-		return nil // who has a password of his own
+		return nil // --user has its own password
 	}
 	c.login.user, c.login.password = user, password
 	set("sasl-mechanism", &c.login.mechanism, mechanism)
 	return nil
 }
 
-// jaasOption is one of the options in a line of Java's JAAS, and jaasEscape a character of its value
-// that has a backslash before it.
+// jaasOption matches an option in a JAAS line, and jaasEscape a backslash escape in its value.
 var (
 	jaasOption = regexp.MustCompile(`(\w+)\s*=\s*"((?:[^"\\]|\\.)*)"`)
 	jaasEscape = regexp.MustCompile(`\\(.)`)
@@ -95,7 +94,7 @@ var (
 //
 //	org.apache.kafka.common.security.scram.ScramLoginModule required username="a" password="b";
 //
-// Its errors do not show the line.
+// Its errors do not quote the line.
 func jaasLogin(line string) (user, password string, err error) {
 	for _, m := range jaasOption.FindAllStringSubmatch(line, -1) {
 		value := jaasEscape.ReplaceAllString(m[2], "$1")

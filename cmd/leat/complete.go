@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// completionTimeout is how long a shell is kept waiting for names.
+// completionTimeout bounds the broker requests of a shell completion.
 const completionTimeout = 2 * time.Second
 
 // completeTopics completes arguments with the names of topics.
@@ -37,8 +37,8 @@ func (a *app) completeGroups(cmd *cobra.Command, args []string, begun string) ([
 	})
 }
 
-// completeNames lists names without those that are given already. A broker that is not
-// there completes nothing.
+// completeNames returns the listed names that match the prefix and are not already arguments. It
+// returns no names if the brokers are unreachable.
 func (a *app) completeNames(cmd *cobra.Command, given []string, begun string, list func(context.Context, *kadm.Client) ([]string, error)) ([]cobra.Completion, cobra.ShellCompDirective) {
 	ctx := cmd.Context()
 	if ctx == nil {
@@ -64,7 +64,7 @@ func (a *app) completeNames(cmd *cobra.Command, given []string, begun string, li
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// completeWords completes a flag with one of a few words.
+// completeWords registers fixed completions for a flag.
 func completeWords(cmd *cobra.Command, flag string, words ...string) {
 	err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
 	if err != nil {

@@ -12,11 +12,11 @@ import (
 
 var standardAuthorizers = []string{"org.apache.kafka.metadata.authorizer.StandardAuthorizer", "kafka.security.authorizer.AclAuthorizer"}
 
-// accessFlags are the flags that make clients authenticate.
+// accessFlags are the flags that enable authentication.
 var accessFlags = []string{"authorize", "admin", "super-user", "allow-anonymous", "allow-without-rule", "session-lifetime",
 	"certificate-names", "sasl-enabled-mechanisms", "require-sasl", "token-keys"}
 
-// loginModules are Kafka's own JAAS modules, by the mechanism's prefix.
+// loginModules maps a mechanism's prefix to Kafka's built-in JAAS module.
 var loginModules = map[string]string{
 	"plain":         commonSecurity + "plain.PlainLoginModule",
 	"scram-sha-256": commonSecurity + "scram.ScramLoginModule",
@@ -26,14 +26,15 @@ var loginModules = map[string]string{
 
 const jwksProperty = "sasl.oauthbearer.jwks.endpoint.url"
 
-// readAccess honours the properties of authentication and authorization, and reports whether they
-// or leat's own flags turn these on. certificates says that clients must present one.
+// readAccess applies the authentication and authorization properties, and reports whether they or
+// leat's flags enable access control. certificates means that clients must present a certificate.
 func (b *kafkaBroker) readAccess(a *serveAccess, certificates bool) (on bool, err error) {
 	l := b.clients
 	authorizer, superUsers := b.take("", "authorizer.class.name"), b.take("", "super.users")
 	if authorizer.value != "" {
 		if !slices.Contains(standardAuthorizers, authorizer.value) {
-			return false, authorizer.problem(b.file, "only Kafka's StandardAuthorizer has a counterpart, and without another one everybody might do everything; a program that embeds leat can decide by KafkaAccess.Allow")
+			return false, authorizer.problem(b.file, "only Kafka's StandardAuthorizer is supported, and ignoring this authorizer could grant access to "+
+				"everyone; a program that embeds leat can use KafkaAccess.Allow")
 		}
 		b.give(authorizer.setting, "authorize", "true")
 	}
@@ -44,7 +45,7 @@ func (b *kafkaBroker) readAccess(a *serveAccess, certificates bool) (on bool, er
 			anonymousSuperUser = anonymousSuperUser || user == "ANONYMOUS"
 		}
 	}
-	// These make clients authenticate whatever the listener's protocol is, although Kafka would not.
+	// Unlike in Kafka, these settings enable authentication regardless of the listener's protocol.
 	expectsLogins := slices.ContainsFunc(accessFlags, func(f string) bool { return b.own[f] }) ||
 		b.gives("super-user") || b.lookup(l.name, "oauthbearer", jwksProperty).value != ""
 	if !expectsLogins && !l.sasl && authorizer.value == "" {
@@ -57,10 +58,11 @@ func (b *kafkaBroker) readAccess(a *serveAccess, certificates bool) (on bool, er
 	case anonymousSuperUser || !expectsLogins:
 		b.give(*b.protocolSetting(), "allow-anonymous", "true")
 	default:
-		b.notes = append(b.notes, "the listener has no SASL, but other settings make clients authenticate; --allow-anonymous admits them as Kafka would")
+		b.notes = append(b.notes, "the listener has no SASL, but other settings require authentication; --allow-anonymous admits "+
+			"unauthenticated clients, as Kafka would")
 	}
 	if l.sasl && authorizer.value == "" && !b.own["allow-without-rule"] && !b.own["authorize"] {
-		b.give(*b.protocolSetting(), "allow-without-rule", "true") // authenticated users may do everything
+		b.give(*b.protocolSetting(), "allow-without-rule", "true") // authenticated users have full access
 	} else {
 		b.pass("", "allow.everyone.if.no.acl.found", "allow-without-rule")
 	}
@@ -68,7 +70,7 @@ func (b *kafkaBroker) readAccess(a *serveAccess, certificates bool) (on bool, er
 	return true, b.readSASL(a)
 }
 
-// readSASL honours the enabled mechanisms, and the properties of each.
+// readSASL applies the enabled mechanisms and their properties.
 func (b *kafkaBroker) readSASL(a *serveAccess) error {
 	s := b.take("", "sasl.enabled.mechanisms")
 	listed := splitList(strings.ToUpper(s.value))
@@ -88,7 +90,7 @@ func (b *kafkaBroker) readSASL(a *serveAccess) error {
 	}
 	if len(listed) > 0 {
 		missing := slices.DeleteFunc(listed, func(m string) bool { return slices.Contains(enabled, m) })
-		problem := strings.Join(missing, ", ") + " is not there; clients can log in by " + strings.Join(mechanisms, ", ") + ", and OAUTHBEARER with " + jwksProperty
+		problem := strings.Join(missing, ", ") + " is not available; supported mechanisms are " + strings.Join(mechanisms, ", ") + ", and OAUTHBEARER with " + jwksProperty
 		if len(enabled) == 0 && b.clients.stated && !b.clients.sasl { // meant for another listener
 			s.read = false
 			return nil
@@ -112,7 +114,8 @@ func (b *kafkaBroker) readSASL(a *serveAccess) error {
 	return b.readTokens(&a.tokens)
 }
 
-// readJAAS honours a mechanism's sasl.jaas.config, which Kafka reads only with both prefixes.
+// readJAAS applies a mechanism's sasl.jaas.config, which Kafka reads only with both the listener
+// and the mechanism prefix.
 func (b *kafkaBroker) readJAAS(a *serveAccess, mechanism string) error {
 	s := b.security[scope{b.clients.name, mechanism, "sasl.jaas.config"}]
 	if s == nil || s.value == "" {
@@ -136,7 +139,7 @@ func (b *kafkaBroker) readJAAS(a *serveAccess, mechanism string) error {
 		case oneOf("username", "password", "tokenauth", "clientId", "clientSecret", "scope")(o.name),
 			strings.HasPrefix(o.name, "unsecuredLogin"), strings.HasPrefix(o.name, "extension_"): // the broker's own credentials
 		default:
-			return s.problem(b.file, "option %s may restrict access and cannot be honoured", o.name)
+			return s.problem(b.file, "option %s may restrict access and is not supported", o.name)
 		}
 	}
 	return nil
@@ -150,7 +153,7 @@ func (b *kafkaBroker) readTokens(t *leat.KafkaTokens) error {
 	b.pass(mechanism, "sasl.oauthbearer.sub.claim.name", "token-user-claim")
 	for _, d := range []struct {
 		property   string
-		unit, zero time.Duration // zero stands for Kafka's 0, which is leat's default
+		unit, zero time.Duration // zero replaces Kafka's 0, which would select leat's default
 		field      *time.Duration
 	}{
 		{"sasl.oauthbearer.clock.skew.seconds", time.Second, -1, &t.ClockSkew},
@@ -167,8 +170,8 @@ func (b *kafkaBroker) readTokens(t *leat.KafkaTokens) error {
 	return nil
 }
 
-// least takes a numeric property in several scopes, and returns the setting with the smallest
-// value; nil if none sets a limit.
+// least marks a numeric property as read in several scopes, and returns the setting with the
+// smallest value, or nil if none sets a limit.
 func (b *kafkaBroker) least(property string, scopes ...scope) (least *securitySetting, value int64, err error) {
 	for _, at := range scopes {
 		s := b.security[scope{at.listener, at.mechanism, property}]
@@ -178,7 +181,7 @@ func (b *kafkaBroker) least(property string, scopes ...scope) (least *securitySe
 		s.read = true
 		n, err := strconv.ParseInt(s.value, 10, 64)
 		if err != nil || n < 0 {
-			return nil, 0, s.problem(b.file, "%q must be a whole number, 0 or more", s.value)
+			return nil, 0, s.problem(b.file, "%q must be a non-negative integer", s.value)
 		}
 		if least == nil || n < value {
 			least, value = s, n

@@ -15,21 +15,21 @@ import (
 )
 
 const (
-	// configFileBytesMax bounds what is read of a config file, and what its YAML aliases expand to.
+	// configFileBytesMax bounds the size of a config file and the expansion of its YAML aliases.
 	configFileBytesMax = 1 << 20
-	// settingsMax bounds its settings. A Kafka broker has fewer than 400 properties.
+	// settingsMax bounds the number of settings. A Kafka broker has fewer than 400 properties.
 	settingsMax = 2000
-	// nameRunesMax and messageRunesMax bound what an error repeats of it.
+	// nameRunesMax and messageRunesMax bound how much of the file an error quotes.
 	nameRunesMax, messageRunesMax = 200, 600
 )
 
-// setting is what a config file says under one name.
+// setting is one entry of a config file.
 type setting struct {
 	name string
-	flag string // that it is for; "": the one of its name
+	flag string // the flag it sets; "" means the flag of the same name
 	line int
 	form settingForm
-	// values are one scalar, the elements of a list, or name=value of each line of a map.
+	// values holds one scalar, the elements of a list, or name=value for each entry of a map.
 	values []string
 }
 
@@ -43,10 +43,10 @@ const (
 	otherSetting // nested
 )
 
-// applyConfigFile gives the flags that a config file names the values that it has, but for those
-// that were set on the command line. The file is YAML, one mapping of names to a value, a list or
-// a map of values, or the properties file of a Kafka broker; in both a setting has the name of its
-// flag or the one that Kafka gives it. Errors name the file, the line and the name.
+// applyConfigFile sets flags from the config file, except those given on the command line. The file
+// is either a Kafka broker's properties file, or one YAML mapping from names to a scalar, a list or
+// a map of scalars. In both formats a setting uses the flag's name or Kafka's. Errors include the
+// file, line and setting name.
 func applyConfigFile(c *serveConfig, flags *pflag.FlagSet) error {
 	file := c.file
 	settings, err := readConfigFile(file)
@@ -54,7 +54,7 @@ func applyConfigFile(c *serveConfig, flags *pflag.FlagSet) error {
 		return err
 	}
 	if len(settings) > settingsMax {
-		return usagef("the config file %s has %d settings, the limit is %d", file, len(settings), settingsMax)
+		return usagef("config file %s has %d settings, the limit is %d", file, len(settings), settingsMax)
 	}
 	if settings, err = fromKafka(c, settings, flags); err != nil {
 		return err
@@ -64,10 +64,10 @@ func applyConfigFile(c *serveConfig, flags *pflag.FlagSet) error {
 		s := &settings[i]
 		flag := flags.Lookup(s.flagName())
 		if flag == nil || flag.Name == "config" || flag.Name == "help" {
-			return s.problem(file, "there is no such setting%s; the settings are the flags without their dashes, and Kafka's of a broker", newNearNames(flags).hint(s.name))
+			return s.problem(file, "unknown setting%s; use flag names without the leading dashes, or Kafka broker properties", newNearNames(flags).hint(s.name))
 		}
 		if first, twice := seen[flag.Name]; twice && !isRepeatable(flag) {
-			return s.problem(file, "%s is set in line %d already", flag.Name, first.line)
+			return s.problem(file, "%s is already set on line %d", flag.Name, first.line)
 		}
 		seen[flag.Name] = s
 	}
@@ -84,7 +84,7 @@ func applyConfigFile(c *serveConfig, flags *pflag.FlagSet) error {
 	return nil
 }
 
-// problem is an error about a setting.
+// problem returns a usageError that points to the setting.
 func (s *setting) problem(file, format string, args ...any) error {
 	return usagef("%s:%d: %s: %s", file, s.line, abridge(s.name, nameRunesMax), abridge(fmt.Sprintf(format, args...), messageRunesMax))
 }
@@ -97,10 +97,10 @@ func abridge(text string, n int) string {
 	return text
 }
 
-// isRepeatable tells of a flag whose values add up.
+// isRepeatable reports whether a flag accumulates its values.
 func isRepeatable(flag *pflag.Flag) bool { return flag.Value.Type() == "stringArray" }
 
-// set gives a flag the setting's values.
+// set assigns the setting's values to a flag.
 func (s *setting) set(flags *pflag.FlagSet, flag *pflag.Flag) error {
 	_, isList := flag.Value.(pflag.SliceValue)
 	switch {
@@ -121,7 +121,7 @@ func (s *setting) set(flags *pflag.FlagSet, flag *pflag.Flag) error {
 	return fmt.Errorf("must be a value (%s)", flag.Value.Type())
 }
 
-// boolWord returns what Go calls the words for yes and no that YAML has had.
+// boolWord maps YAML 1.1 booleans (yes, no, on, off) to Go's.
 func boolWord(s string) string {
 	switch strings.ToLower(s) {
 	case "yes", "on":
@@ -132,18 +132,18 @@ func boolWord(s string) string {
 	return s
 }
 
-// readConfigFile returns what the file says, in its order.
+// readConfigFile returns the file's settings in order.
 func readConfigFile(file string) ([]setting, error) {
 	f, err := os.Open(file)
 	if err != nil {
-		return nil, fmt.Errorf("the config file: %w", err)
+		return nil, fmt.Errorf("config file: %w", err)
 	}
 	text, err := io.ReadAll(io.LimitReader(f, configFileBytesMax+1))
 	if err := errors.Join(err, f.Close()); err != nil {
-		return nil, fmt.Errorf("the config file: %w", err)
+		return nil, fmt.Errorf("config file: %w", err)
 	}
 	if len(text) > configFileBytesMax {
-		return nil, usagef("the config file %s is larger than %s", file, formatBytes(configFileBytesMax))
+		return nil, usagef("config file %s is larger than %s", file, formatBytes(configFileBytesMax))
 	}
 	properties := isProperties(file, text)
 	if text, err = decodeText(text, properties); err != nil {
@@ -159,8 +159,8 @@ func readConfigFile(file string) ([]setting, error) {
 	return settings, nil
 }
 
-// isProperties tells a file of Java's properties from YAML: by its name, else by the first line
-// that says something.
+// isProperties distinguishes a Java properties file from YAML, by its extension or else by its
+// first line that is not blank or a comment.
 func isProperties(file string, text []byte) bool {
 	switch strings.ToLower(filepath.Ext(file)) {
 	case ".properties":
@@ -184,7 +184,7 @@ func parseYAML(file string, text []byte) ([]setting, error) {
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	switch err := dec.Decode(&doc); {
 	case errors.Is(err, io.EOF):
-		return nil, nil // it is empty
+		return nil, nil // empty file
 	case err != nil:
 		return nil, yamlError(file, text, err)
 	}
@@ -210,7 +210,7 @@ func parseYAML(file string, text []byte) ([]setting, error) {
 		s := setting{name: key.Value, line: key.Line}
 		s.form, s.values = valuesOf(value)
 		if first, twice := lines[s.name]; twice {
-			return nil, s.problem(file, "is set in line %d already", first)
+			return nil, s.problem(file, "already set on line %d", first)
 		}
 		lines[s.name] = s.line
 		size += len(cmp.Or(value.Alias, value).Content)
@@ -225,8 +225,8 @@ func parseYAML(file string, text []byte) ([]setting, error) {
 	return out, nil
 }
 
-// yamlError says in which line the text stops to be YAML; the parser tells where the mapping
-// begins, or counts from 0.
+// yamlError returns an error with the line at which the text stops being valid YAML. The parser's
+// own line number is the start of the mapping, or is zero-based.
 func yamlError(file string, text []byte, err error) error {
 	msg := strings.TrimPrefix(err.Error(), "yaml: ")
 	if line, rest, ok := strings.Cut(msg, ": "); ok && strings.HasPrefix(line, "line ") {
@@ -235,16 +235,16 @@ func yamlError(file string, text []byte, err error) error {
 	lines := bytes.SplitAfter(text, []byte("\n"))
 	msg = abridge(msg, messageRunesMax)
 	if len(lines) > yamlErrorLinesMax || len(lines)*len(text) > yamlErrorBytesMax {
-		return usagef("%s: this is not YAML: %s", file, msg)
+		return usagef("%s: invalid YAML: %s", file, msg)
 	}
-	bad := len(lines) // behind the longest beginning that is YAML
+	bad := len(lines) // the line after the longest valid prefix
 	for end := len(text); bad > 1; bad-- {
 		end -= len(lines[bad-1])
 		if yaml.Unmarshal(text[:end], new(yaml.Node)) == nil {
 			break
 		}
 	}
-	return usagef("%s:%d: this is not YAML, here or in the line before: %s: %q", file, bad, msg, abridge(string(bytes.TrimSpace(lines[bad-1])), nameRunesMax))
+	return usagef("%s:%d: invalid YAML on this or the previous line: %s: %q", file, bad, msg, abridge(string(bytes.TrimSpace(lines[bad-1])), nameRunesMax))
 }
 
 // These bound the work of yamlError, which parses the text once for each line.
@@ -255,7 +255,7 @@ const (
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
 
-// valuesOf returns what a value of the file's mapping says.
+// valuesOf returns the form and the values of a YAML node.
 func valuesOf(n *yaml.Node) (settingForm, []string) {
 	isScalar := func(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && !isNull(n) }
 	if n.Kind == yaml.AliasNode {

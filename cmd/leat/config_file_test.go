@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// configIn returns what serve makes of a config file and flags.
+// configIn returns the serveConfig that results from a config file and flags.
 func configIn(t testing.TB, name, text string, args ...string) (*serveConfig, error) {
 	t.Helper()
 	var c serveConfig
@@ -40,7 +40,7 @@ zookeeper.connect=localhost:2181
 group.initial.rebalance.delay.ms=0
 `
 
-// TestConfigFileOfKafka reads the files that Kafka's brokers are started with.
+// TestConfigFileKafkaProperties reads Kafka server.properties files.
 func TestConfigFileOfKafka(t *testing.T) {
 	t.Parallel()
 	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(brokersOwn)
@@ -53,7 +53,7 @@ func TestConfigFileOfKafka(t *testing.T) {
 		"Latin-1 in comment": "# f\xfcr uns\n" + brokersOwn,
 		"blanks":             strings.ReplaceAll(brokersOwn, "=", " = "),
 		"colons":             strings.ReplaceAll(brokersOwn, "=", ": "),
-		"set twice":          "num.partitions=9\n" + brokersOwn, // the last one counts
+		"set twice":          "num.partitions=9\n" + brokersOwn, // the last setting wins
 		"continued":          strings.ReplaceAll(brokersOwn, "localhost:9092", "\\\n   localhost:9092"),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -64,7 +64,7 @@ func TestConfigFileOfKafka(t *testing.T) {
 			require.Equal(t, "/tmp/kafka-logs", c.dir)
 			require.Equal(t, 3, c.defaultPartitions)
 			require.Equal(t, []string{"retention.ms=604800000"}, c.topicDefaults)
-			require.Zero(t, c.cluster, "one broker is a log on its own")
+			require.Zero(t, c.cluster, "a single broker is standalone")
 			require.Equal(t, []string{"num.network.threads", "offsets.topic.replication.factor", "zookeeper.connect"}, c.unused)
 		})
 	}
@@ -108,7 +108,7 @@ connections.max.idle.ms=60000
 	require.Equal(t, []string{"log.cleaner.io.max.bytes.per.second", "log.segment.delete.delay.ms", "queued.max.request.bytes"}, c.unused)
 }
 
-// TestConfigFileAccess reads who may use a Kafka broker.
+// TestConfigFileAccess reads Kafka's authentication and authorization properties.
 func TestConfigFileAccess(t *testing.T) {
 	t.Parallel()
 	c, err := configIn(t, "server.properties", `listeners=SASL_PLAINTEXT://127.0.0.1:9092
@@ -125,10 +125,10 @@ connections.max.reauth.ms=60000
 
 	c, err = configIn(t, "server.properties", "listeners=SASL_PLAINTEXT://127.0.0.1:9092\n")
 	require.NoError(t, err)
-	require.Equal(t, serveAccess{withoutRule: true, requireSASL: true}, c.access, "without an authorizer who logs in may do everything")
+	require.Equal(t, serveAccess{withoutRule: true, requireSASL: true}, c.access, "without an authorizer, authenticated users have full access")
 }
 
-// TestConfigFileYAML reads settings as people write them in YAML.
+// TestConfigFileYAML reads the same settings in several YAML styles.
 func TestConfigFileYAML(t *testing.T) {
 	t.Parallel()
 	for name, text := range map[string]string{
@@ -154,27 +154,27 @@ func TestConfigFileYAML(t *testing.T) {
 	}
 }
 
-// TestConfigFileErrors looks for the file, the line and the name that was meant.
+// TestConfigFileErrors checks that errors include the file, the line and a suggested name.
 func TestConfigFileErrors(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ name, text, want string }{
-		{"a.yaml", "dir: a\n\ndefault_partitions: 3\n", ":3: default_partitions: there is no such setting; did you mean default-partitions?"},
-		{"a.yaml", "dir: a\nnum.partition: 3\n", ":2: num.partition: there is no such setting; did you mean num.partitions?"},
-		{"a.properties", "num.partition=3\n", ":1: num.partition: there is no such setting; did you mean num.partitions?"},
-		{"a.yaml", "dir: a\nnum.partitions: 3\ndefault-partitions: 3\n", ":3: default-partitions: default-partitions is set in line 2 already"},
-		{"a.yaml", "dir: a\ncache-bytes: \"6\"4MiB\nlisten: b\n", ":2: this is not YAML"},
-		{"a.yaml", "dir: a\ntopic-default: [a=b\n", ":2: this is not YAML"},
+		{"a.yaml", "dir: a\n\ndefault_partitions: 3\n", ":3: default_partitions: unknown setting; did you mean default-partitions?"},
+		{"a.yaml", "dir: a\nnum.partition: 3\n", ":2: num.partition: unknown setting; did you mean num.partitions?"},
+		{"a.properties", "num.partition=3\n", ":1: num.partition: unknown setting; did you mean num.partitions?"},
+		{"a.yaml", "dir: a\nnum.partitions: 3\ndefault-partitions: 3\n", ":3: default-partitions: default-partitions is already set on line 2"},
+		{"a.yaml", "dir: a\ncache-bytes: \"6\"4MiB\nlisten: b\n", ":2: invalid YAML"},
+		{"a.yaml", "dir: a\ntopic-default: [a=b\n", ":2: invalid YAML"},
 		{"a.yaml", "dir: a\n# f\xfcr uns\n", ":2: is not UTF-8"},
 		{"a.yaml", "default-partitions: 0x1g\n", ":1: default-partitions: "},
 		{"a.yaml", "default-partitions: {a: b}\n", ":1: default-partitions: must be a value (int)"},
 		{"a.properties", "a=b\\u00g0\n", `:1: "\\u00g0" must have four hexadecimal digits`},
-		{"a.properties", "log.dirs=/a,/b\n", ":1: log.dirs: names 2 directories"},
-		{"a.properties", "listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=GSSAPI\n", ":2: sasl.enabled.mechanisms: GSSAPI is not there"},
+		{"a.properties", "log.dirs=/a,/b\n", ":1: log.dirs: lists 2 directories"},
+		{"a.properties", "listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=GSSAPI\n", ":2: sasl.enabled.mechanisms: GSSAPI is not available"},
 		{"a.properties", "listeners=localhost:9092\n", ":1: listeners: \"localhost:9092\" must have the form PLAINTEXT://host:port"},
-		{"a.properties", "listeners=SSL://:9092\nssl.keystore.location=/k.jks\n", ":2: ssl.keystore.location: is one of Java's stores"},
-		{"a.properties", "authorizer.class.name=x\n", ":1: authorizer.class.name: only Kafka's StandardAuthorizer has a counterpart"},
-		{"a.properties", "process.roles=controller\n", ":1: process.roles: must have broker"},
-		{"a.properties", "log.retention.hours=soon\n", ":1: log.retention.hours: \"soon\" must be a whole number"},
+		{"a.properties", "listeners=SSL://:9092\nssl.keystore.location=/k.jks\n", ":2: ssl.keystore.location: Java keystores are not supported"},
+		{"a.properties", "authorizer.class.name=x\n", ":1: authorizer.class.name: only Kafka's StandardAuthorizer is supported"},
+		{"a.properties", "process.roles=controller\n", ":1: process.roles: must include broker"},
+		{"a.properties", "log.retention.hours=soon\n", ":1: log.retention.hours: \"soon\" must be an integer"},
 	} {
 		c, err := configIn(t, tt.name, tt.text)
 		require.Error(t, err, tt.text)
@@ -182,7 +182,7 @@ func TestConfigFileErrors(t *testing.T) {
 	}
 }
 
-// Files of the largest size, in the shapes that cost the most, take linear time and get short errors.
+// Worst-case files of the maximum size are parsed in linear time and get short errors.
 func TestConfigFileLarge(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -220,7 +220,7 @@ func TestConfigFileLarge(t *testing.T) {
 	}
 }
 
-// TestDecimalFlags gives numbers that pflag alone takes for octal.
+// TestDecimalFlags passes numbers that pflag would parse as octal.
 func TestDecimalFlags(t *testing.T) {
 	t.Parallel()
 	for in, want := range map[string]int{"010": 10, "-010": -10, "0": 0, "00": 0, "0x10": 16, "7": 7, "08": 8} {
@@ -234,14 +234,14 @@ func TestDecimalFlags(t *testing.T) {
 	}
 }
 
-// TestServeRefusesKafkasDirectory does not make a log beside a broker's segments.
+// TestServeRejectsKafkaDirectory checks that no log is created in a Kafka broker's log directory.
 func TestServeRefusesKafkasDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "meta.properties"), []byte("version=1\n"), 0o600))
 	r := leatIn(t, testContext(t), "", "serve", "--listen", "127.0.0.1:0", "--dir", dir)
 	require.Equal(t, exitFailed, r.status)
-	require.Contains(t, r.stderr, dir+" is the directory of a Kafka broker")
+	require.Contains(t, r.stderr, dir+" is a Kafka broker's log directory")
 	entries, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Len(t, entries, 1)

@@ -8,11 +8,10 @@ import (
 
 type loginOption struct{ name, value string }
 
-// errJAAS quotes nothing, since the text has passwords.
+// errJAAS does not quote the text, which contains passwords.
 var errJAAS = errors.New(`must have the form: module required name="value" ... ;`)
 
-// parseJAAS reads a JAAS configuration with one login module. Of options with the same name the
-// last counts.
+// parseJAAS parses a JAAS configuration with one login module. The last of duplicate options wins.
 func parseJAAS(text string) (module string, options []loginOption, err error) {
 	var tokens []jaasToken
 	for {

@@ -15,18 +15,18 @@ import (
 	"github.com/leatlog/leat/internal/properties"
 )
 
-// kafkaConfig is what a config of Kafka's brokers stands for: a flag of serve, or a property that
-// topics inherit.
+// kafkaConfig is the leat equivalent of a Kafka broker config: a flag of serve, or a topic default.
 type kafkaConfig struct {
 	flag     string
-	unit     string // of the number that Kafka has where the flag is a duration
-	cluster  bool   // means something only to a node of a cluster
+	unit     string // unit of Kafka's number, if the flag is a duration
+	cluster  bool   // applies only to cluster nodes
 	property string
-	millis   int64 // in one of the value's unit, where the property is in milliseconds; 0: as it is
+	millis   int64 // milliseconds per unit, if the property is in milliseconds; 0 means no conversion
 }
 
-// kafkaConfigs is the configs that have a counterpart each. Those that are read together are in
-// kafkaBroker, those about security in securityProperties. Of several names of a property the one in the smallest unit counts, as in Kafka.
+// kafkaConfigs lists the configs that map one-to-one. Interdependent configs are handled by
+// kafkaBroker, and security configs by securityProperties. If a property has several names, the one
+// with the smallest unit wins, as in Kafka.
 var kafkaConfigs = map[string]kafkaConfig{
 	"auto.create.topics.enable":           {flag: "auto-create-topics"},
 	"num.partitions":                      {flag: "default-partitions"},
@@ -57,13 +57,13 @@ var kafkaConfigs = map[string]kafkaConfig{
 	"broker.session.timeout.ms":         {flag: "node-session-timeout", unit: "ms", cluster: true},
 	"leader.replication.throttled.rate": {flag: "snapshot-bytes-per-second", cluster: true},
 
-	// Beside those that a property of topics names as its default.
+	// These are in addition to the broker defaults named in properties.Topics.
 	"log.retention.hours":   {property: "retention.ms", millis: 60 * 60 * 1000},
 	"log.retention.minutes": {property: "retention.ms", millis: 60 * 1000},
 	"log.roll.hours":        {property: "segment.ms", millis: 60 * 60 * 1000},
 }
 
-// findKafkaConfig returns what a config of Kafka's brokers stands for.
+// findKafkaConfig returns the leat equivalent of a Kafka broker config.
 func findKafkaConfig(name string) (kafkaConfig, bool) {
 	if c, ok := kafkaConfigs[name]; ok {
 		return c, true
@@ -76,17 +76,17 @@ func findKafkaConfig(name string) (kafkaConfig, bool) {
 	return kafkaConfig{}, false
 }
 
-// flagName is the flag that a setting goes to.
+// flagName returns the name of the flag that the setting sets.
 func (s *setting) flagName() string { return cmp.Or(s.flag, s.name) }
 
-// fromKafka translates the settings that have Kafka's names into those of flags. What has no flag
-// goes to c directly, and so do the names of the settings that mean nothing here.
+// fromKafka translates Kafka properties into flag settings. Values that have no flag, and the names
+// of ignored settings, are stored in c.
 func fromKafka(c *serveConfig, in []setting, flags *pflag.FlagSet) ([]setting, error) {
 	b := newKafkaBroker(c.file, in, flags)
 	if err := b.readListeners(); err != nil {
 		return nil, err
 	}
-	defaults := make(map[string]setting) // of topics, by the topic's property
+	defaults := make(map[string]setting) // topic defaults, by topic property
 	for _, s := range in {
 		if flags.Lookup(s.name) != nil || !strings.Contains(s.name, ".") && s.name != "listeners" {
 			b.out = append(b.out, s)
@@ -138,19 +138,19 @@ func fromKafka(c *serveConfig, in []setting, flags *pflag.FlagSet) ([]setting, e
 	return b.out, nil
 }
 
-// isNoLimit tells of a number by which Kafka has no bound where leat always has one.
+// isNoLimit reports whether value means unlimited in Kafka. leat always has a limit.
 func isNoLimit(value string) bool {
 	f, err := strconv.ParseFloat(value, 64)
 	return err == nil && (f == -1 || f >= math.MaxInt64)
 }
 
-// inProperty returns a value of the broker's config as name=value of the topic's.
+// inProperty converts a broker config value to name=value of the topic property.
 func (c *kafkaConfig) inProperty(value string) (string, error) {
 	value = strings.TrimSpace(value)
 	if c.millis > 1 {
 		n, err := strconv.ParseInt(value, 10, 32)
 		if err != nil {
-			return "", fmt.Errorf("%q must be a whole number", value)
+			return "", fmt.Errorf("%q must be an integer", value)
 		}
 		if value = "-1"; n >= 0 {
 			value = strconv.FormatInt(n*c.millis, 10)
@@ -159,21 +159,21 @@ func (c *kafkaConfig) inProperty(value string) (string, error) {
 	return c.property + "=" + value, nil
 }
 
-// kafkaBroker translates the configs that say together who a broker is, where it listens and who
-// may use it.
+// kafkaBroker translates the interdependent configs for a broker's identity, listeners and access
+// control.
 type kafkaBroker struct {
 	file     string
-	own      map[string]bool    // flags that are set by their own names, here or on the command line
-	settings map[string]setting // of kafkaBrokerConfigs
+	own      map[string]bool    // flags set under their own names, in the file or on the command line
+	settings map[string]setting // those in kafkaBrokerConfigs
 	security map[scope]*securitySetting
 	near     nearNames
 
-	// isNode says that the file or the command line makes a node of a cluster: a controller that is
-	// the only one makes a standalone log.
+	// isNode is set if the file or the command line configures a cluster node. A single quorum
+	// voter means standalone.
 	isNode              bool
 	clients, controller kafkaListener
 
-	out    []setting // for flags
+	out    []setting // flag settings
 	unused []string  // names of settings without effect
 	notes  []string  // warnings about differences from Kafka
 }
@@ -204,13 +204,13 @@ func (b *kafkaBroker) list(name string) []string {
 	return splitList(strings.Join(b.settings[name].values, ","))
 }
 
-// give sets a flag; errors about the value point to s.
+// setFlag adds a setting for a flag. Errors about the value point to s.
 func (b *kafkaBroker) give(s setting, flag, value string) {
 	s.flag, s.form, s.values = flag, scalarSetting, []string{value}
 	b.out = append(b.out, s)
 }
 
-// gives reports whether give has set a flag.
+// hasFlag reports whether setFlag has set a flag.
 func (b *kafkaBroker) gives(flag string) bool {
 	return slices.ContainsFunc(b.out, func(s setting) bool { return s.flag == flag })
 }
@@ -220,23 +220,23 @@ func (b *kafkaBroker) problem(name, format string, args ...any) error {
 	return s.problem(b.file, format, args...)
 }
 
-// other takes a setting that has no flag of its own.
+// other handles a setting that has no flag.
 func (b *kafkaBroker) other(s setting) error {
 	if security, err := b.classify(s); security {
 		return err
 	}
 	if hint := b.near.hint(s.name); hint != "" {
-		return s.problem(b.file, "there is no such setting%s", hint)
+		return s.problem(b.file, "unknown setting%s", hint)
 	}
 	b.unused = append(b.unused, s.name)
 	return nil
 }
 
 func (b *kafkaBroker) directory() error {
-	for _, name := range []string{"log.dirs", "log.dir"} { // Kafka's order
+	for _, name := range []string{"log.dirs", "log.dir"} { // Kafka's precedence
 		dirs := b.list(name)
 		if len(dirs) > 1 {
-			return b.problem(name, "names %d directories; a log is in one", len(dirs))
+			return b.problem(name, "lists %d directories; leat supports only one", len(dirs))
 		}
 		if len(dirs) == 1 {
 			b.give(b.settings[name], "dir", dirs[0])
@@ -246,13 +246,13 @@ func (b *kafkaBroker) directory() error {
 	return nil
 }
 
-// node sets the flags of a cluster's node.
+// node sets the flags of a cluster node.
 func (b *kafkaBroker) node() error {
 	if roles := b.list("process.roles"); len(roles) > 0 && !slices.Contains(roles, "broker") {
-		return b.problem("process.roles", "must have broker: every node is one here, and those that keep the metadata are chosen among them")
+		return b.problem("process.roles", "must include broker: every leat node is a broker, and the metadata voters are chosen among them")
 	}
 	if servers := b.list("controller.quorum.bootstrap.servers"); len(servers) > 1 && !b.isNode {
-		return b.problem("controller.quorum.bootstrap.servers", "says several addresses without their nodes; name the nodes of the cluster by controller.quorum.voters=1@host:port,2@... or --seeds")
+		return b.problem("controller.quorum.bootstrap.servers", "lists several addresses without node ids; use controller.quorum.voters=1@host:port,2@... or --seeds")
 	}
 	id := "node.id"
 	if _, ok := b.settings[id]; !ok {
@@ -284,7 +284,7 @@ func (b *kafkaBroker) node() error {
 	return nil
 }
 
-// secure honours the settings that classify has filed.
+// secure applies the settings that classify has collected.
 func (b *kafkaBroker) secure(c *serveConfig) (err error) {
 	b.pass("", "delete.topic.enable", "delete-topics")
 	if err := errors.Join(b.limitConnections(), b.checkController()); err != nil {

@@ -11,11 +11,11 @@ import (
 type kafkaListener struct {
 	name      string // in lower case
 	addr      string
-	stated    bool // the file says which protocol it has
+	stated    bool // the file specifies its protocol
 	tls, sasl bool
 }
 
-// addresses reads a property of the form NAME://host:port,...
+// addresses parses a property of the form NAME://host:port,...
 func (b *kafkaBroker) addresses(property string) (out []kafkaListener, err error) {
 	s := b.settings[property]
 	for _, l := range b.list(property) {
@@ -28,7 +28,7 @@ func (b *kafkaBroker) addresses(property string) (out []kafkaListener, err error
 	return out, nil
 }
 
-// readListeners finds the listener for clients and the controller's, with their protocols.
+// readListeners finds the client listener and the controller listener, and their protocols.
 func (b *kafkaBroker) readListeners() error {
 	listeners, err := b.addresses("listeners")
 	if err != nil {
@@ -54,7 +54,7 @@ func (b *kafkaBroker) readListeners() error {
 				b.controller = l
 			}
 		case b.clients.stated:
-			return s.problem(b.file, "has two listeners for clients, %s and %s, and leat serves one: remove the other",
+			return s.problem(b.file, "has two client listeners, %s and %s, but leat supports only one: remove the other",
 				strings.ToUpper(b.clients.name), strings.ToUpper(l.name))
 		default:
 			b.clients = l
@@ -87,12 +87,12 @@ func (b *kafkaBroker) protocolSetting() *setting {
 	return &s
 }
 
-// securesController reports whether the file demands TLS or SASL between the nodes of a cluster.
+// securesController reports whether the file requires TLS or SASL between cluster nodes.
 func (b *kafkaBroker) securesController() bool {
 	return b.isNode && (b.controller.tls || b.controller.sasl)
 }
 
-// listen sets the address for clients, and the one that is advertised to them.
+// listen sets the client listener's address and advertised address.
 func (b *kafkaBroker) listen() error {
 	advertised, err := b.addresses("advertised.listeners")
 	if err != nil || b.clients.addr == "" {
@@ -103,7 +103,7 @@ func (b *kafkaBroker) listen() error {
 		if a.name != b.clients.name {
 			continue
 		}
-		host, port, _ := net.SplitHostPort(a.addr) // addresses has checked both
+		host, port, _ := net.SplitHostPort(a.addr) // validated by addresses
 		if host == "" {
 			host, _, _ = net.SplitHostPort(b.clients.addr)
 			if host == "" || net.ParseIP(host).IsUnspecified() {
@@ -117,8 +117,8 @@ func (b *kafkaBroker) listen() error {
 	return nil
 }
 
-// limitConnections honours the limits on connections. To Kafka 0 admits nobody, to leat it is the
-// default.
+// limitConnections applies the connection limits. In Kafka 0 admits no client; in leat it would
+// select the default.
 func (b *kafkaBroker) limitConnections() error {
 	for _, limit := range [][2]string{{"max.connections", "max-connections"}, {"max.connections.per.ip", "max-connections-per-address"}} {
 		property, flag := limit[0], limit[1]
@@ -128,7 +128,7 @@ func (b *kafkaBroker) limitConnections() error {
 			return err
 		case least == nil:
 		case n == 0:
-			return least.problem(b.file, "0 admits no client and cannot be honoured")
+			return least.problem(b.file, "0 would reject all clients and is not supported")
 		default:
 			b.give(least.setting, flag, least.value)
 		}

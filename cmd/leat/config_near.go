@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/properties"
 )
 
-// nearNames is the names of all settings, for suggestions.
+// nearNames holds the names of all settings, for spelling suggestions.
 type nearNames []string
 
 func newNearNames(flags *pflag.FlagSet) nearNames {
@@ -22,13 +22,13 @@ func newNearNames(flags *pflag.FlagSet) nearNames {
 	return names
 }
 
-// hint returns "; did you mean ...?" for a name that is likely a slip of a setting's, else "".
+// hint returns "; did you mean ...?" if name looks like a misspelled setting, or else "".
 func (candidates nearNames) hint(name string) string {
 	plain := strings.NewReplacer("_", "-", " ", "-").Replace(strings.ToLower(name))
 	best, distance := "", 3
 	for _, c := range candidates {
 		if c == name {
-			return "" // it is one of Kafka's that means nothing here
+			return "" // a known Kafka property that leat ignores
 		}
 		if max(len(plain)-len(c), len(c)-len(plain)) >= distance {
 			continue
@@ -43,7 +43,7 @@ func (candidates nearNames) hint(name string) string {
 	return "; did you mean " + best + "?"
 }
 
-// editDistance is how many letters are to be changed, added and taken away to make b of a.
+// editDistance returns the Levenshtein distance between a and b.
 func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -9,15 +9,14 @@ import (
 	"unicode/utf16"
 )
 
-// parseProperties reads the format of java.util.Properties, in UTF-8: "name=value", "name: value"
-// or "name value" in a line, # and ! for comments, a backslash to go on in the next line, and \t,
-// \n, \r, \f and \uXXXX. As in Java the last of several settings of a name counts. Errors begin
-// with the number of the line.
+// parseProperties parses the java.util.Properties format in UTF-8: "name=value", "name: value" or
+// "name value" lines, # and ! comments, backslash continuations, and the escapes \t, \n, \r, \f and
+// \uXXXX. As in Java, the last setting of a name wins. Errors begin with the line number.
 func parseProperties(text []byte) ([]setting, error) {
 	const blanks = " \t\f"
 	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n")
 	var out []setting
-	last := make(map[string]int) // the line that counts, by name
+	last := make(map[string]int) // line of the last setting, by name
 	for i := 0; i < len(lines); i++ {
 		at, line := i+1, strings.TrimLeft(lines[i], blanks)
 		if line == "" || line[0] == '#' || line[0] == '!' {
@@ -31,7 +30,7 @@ func parseProperties(text []byte) ([]setting, error) {
 			}
 		}
 		line = joined.String() + line
-		end := 0 // of the name
+		end := 0 // end of the name
 		for end < len(line) && !strings.ContainsRune("=:"+blanks, rune(line[end])) {
 			if line[end] == '\\' {
 				end++
@@ -56,7 +55,7 @@ func parseProperties(text []byte) ([]setting, error) {
 	return slices.DeleteFunc(out, func(s setting) bool { return s.line != last[s.name] }), nil
 }
 
-// isContinued tells of a line that ends in a backslash which is not itself escaped.
+// isContinued reports whether line ends in an unescaped backslash.
 func isContinued(line string) bool {
 	return (len(line)-len(strings.TrimRight(line, `\`)))%2 == 1
 }
@@ -80,11 +79,11 @@ func unescapeProperty(s string) (string, error) {
 			out.WriteByte(s[i])
 			continue
 		}
-		var units []uint16 // a character may be two of them
+		var units []uint16 // a character may be a surrogate pair
 		for i--; strings.HasPrefix(s[i:], `\u`); i += 6 {
 			n, err := strconv.ParseUint(s[i+2:min(i+6, len(s))], 16, 16)
 			if err != nil || i+6 > len(s) {
-				return "", fmt.Errorf(`%q must have four hexadecimal digits behind \u`, s[i:min(i+6, len(s))])
+				return "", fmt.Errorf(`%q must have four hexadecimal digits after \u`, s[i:min(i+6, len(s))])
 			}
 			units = append(units, uint16(n))
 		}

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// This file classifies the properties of a Kafka broker that bear on access. The rule is to fail
-// closed: such a property is honoured, or known to restrict nothing, or startup fails and names it.
-// The same goes for an unknown property whose name suggests security.
+// This file classifies the Kafka broker properties that affect access. The rule is to fail closed:
+// such a property is applied, or is known to restrict nothing, or startup fails and names it. An
+// unknown property whose name suggests security also fails startup.
 
 // securityUse says what leat does with a property.
 type securityUse uint8
@@ -34,14 +34,15 @@ const (
 type securityProperty struct {
 	use    securityUse
 	prefix prefixDepth // the most specific form that is honoured
-	// neutral reports values that leat satisfies without being told. The empty value always is one.
+	// neutral reports whether leat's behavior already satisfies a value. The empty value is always
+	// neutral.
 	neutral func(value string) bool
 	advice  string
 }
 
 const (
 	commonSecurity = "org.apache.kafka.common.security."
-	adviceEmbed    = "leat cannot load Java classes; a program that embeds it can use the functions of KafkaAccess"
+	adviceEmbed    = "leat cannot load Java classes; a program that embeds leat can use the callbacks in KafkaAccess"
 )
 
 var securityProperties = map[string]securityProperty{
@@ -145,7 +146,7 @@ func findSecurityProperty(name string) (p securityProperty, ok bool) {
 	return securityProperty{advice: "leat does not know this property"}, securityWords.MatchString(name)
 }
 
-// scope is a property's name, split. Listener and mechanism are in lower case.
+// scope is a property name split into its parts. Listener and mechanism are in lower case.
 type scope struct{ listener, mechanism, property string }
 
 // securitySetting is a setting that leat can honour.
@@ -153,7 +154,7 @@ type securitySetting struct {
 	setting
 	scope
 	value string
-	read  bool // it has taken effect
+	read  bool // the setting has been applied
 }
 
 const listenerNamePrefix = "listener.name."
@@ -165,7 +166,7 @@ func (b *kafkaBroker) scopeOf(name string) (at scope) {
 		return scope{property: name}
 	}
 	at.listener, at.property, _ = strings.Cut(rest, ".")
-	if n := len(b.clients.name); n > 0 && len(rest) > n && strings.EqualFold(rest[:n+1], b.clients.name+".") { // it may contain dots
+	if n := len(b.clients.name); n > 0 && len(rest) > n && strings.EqualFold(rest[:n+1], b.clients.name+".") { // a listener name may contain dots
 		at.listener, at.property = rest[:n], rest[n+1:]
 	}
 	at.listener = strings.ToLower(at.listener)
@@ -175,16 +176,16 @@ func (b *kafkaBroker) scopeOf(name string) (at scope) {
 	return at
 }
 
-// isForController reports whether a name has the prefix of a controller listener. Besides the one
-// for clients, a file can define no others.
+// isForController reports whether a name has the prefix of a controller listener. Apart from the
+// client listener, a file can define no others.
 func (b *kafkaBroker) isForController(name string) bool {
 	return slices.ContainsFunc(b.list("controller.listener.names"), func(listener string) bool {
 		return strings.HasPrefix(strings.ToLower(name), listenerNamePrefix+strings.ToLower(listener)+".")
 	})
 }
 
-// classify files a setting that is about security for later, or rejects it. It reports whether
-// the setting is about security.
+// classify stores a security setting for later, or rejects it. It reports whether the setting
+// concerns security.
 func (b *kafkaBroker) classify(s setting) (bool, error) {
 	at := b.scopeOf(s.name)
 	p, ok := findSecurityProperty(at.property)
@@ -215,11 +216,11 @@ func (b *kafkaBroker) classify(s setting) (bool, error) {
 	case p.isNeutral(value):
 		b.unused = append(b.unused, s.name)
 	case p.use == rejected:
-		return true, s.problem(b.file, "may restrict access and cannot be honoured: %s%s; remove it to start without it", p.advice, b.near.hint(at.property))
+		return true, s.problem(b.file, "may restrict access and is not supported: %s%s; remove it to start without it", p.advice, b.near.hint(at.property))
 	case !ours:
 		return true, s.problem(b.file, "may restrict access, but listeners does not define %s", at.listener)
 	default:
-		return true, s.problem(b.file, "may restrict access and cannot be honoured with this prefix")
+		return true, s.problem(b.file, "may restrict access and is not supported with this prefix")
 	}
 	return true, nil
 }
@@ -235,22 +236,23 @@ func (b *kafkaBroker) lookup(listener, mechanism, property string) *securitySett
 	return &securitySetting{setting: setting{name: property}}
 }
 
-// take is lookup for the clients' listener by a caller that honours the result.
+// take looks up a property of the client listener and marks it as applied.
 func (b *kafkaBroker) take(mechanism, property string) *securitySetting {
 	s := b.lookup(b.clients.name, mechanism, property)
 	s.read = true
 	return s
 }
 
-// pass gives a flag the value of a property, if it has one.
+// pass sets a flag to the value of a property, if the property is set.
 func (b *kafkaBroker) pass(mechanism, property, flag string) {
 	if s := b.take(mechanism, property); s.value != "" {
 		b.give(s.setting, flag, s.value)
 	}
 }
 
-// accountForUnread lists the settings that nothing has taken: Kafka would not use them on this
-// listener either. If the file states no listener, it is not known what they were meant for.
+// accountForUnread records the settings that were not applied as unused; Kafka would not use them
+// on this listener either. If the file specifies no listener, their purpose is unknown, and a
+// restrictive setting is an error.
 func (b *kafkaBroker) accountForUnread(usesTLS, authenticates bool) error {
 	var first *securitySetting
 	for _, s := range b.security {
@@ -265,7 +267,7 @@ func (b *kafkaBroker) accountForUnread(usesTLS, authenticates bool) error {
 		}
 	}
 	if first != nil {
-		return first.problem(b.file, "may restrict access, but would have no effect: state a listener with SSL or SASL in listeners")
+		return first.problem(b.file, "may restrict access, but would have no effect: add an SSL or SASL listener to listeners")
 	}
 	return nil
 }

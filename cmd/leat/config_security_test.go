@@ -26,7 +26,7 @@ func brokerConfigs(t *testing.T) (all []brokerConfig) {
 	return all
 }
 
-// effectOf returns what a properties file configures, without what it only warns about.
+// effectOf returns the configuration that a properties file produces, without its warnings.
 func effectOf(t *testing.T, text string) (effect serveConfig, unused []string, err error) {
 	c, err := configIn(t, "server.properties", text)
 	unused = c.unused
@@ -68,7 +68,7 @@ authorizer.class.name=
 	require.NoError(t, err)
 	for _, p := range brokerConfigs(t) {
 		_, _, err := effectOf(t, p.name+"="+p.byDefault+"\nlisteners=PLAINTEXT://127.0.0.1:9092\n")
-		if p.byDefault != "" || !strings.HasPrefix(p.name, "log.r") { // Kafka takes no empty number either
+		if p.byDefault != "" || !strings.HasPrefix(p.name, "log.r") { // Kafka also rejects an empty number
 			require.NoError(t, err, "the default of %s", p.name)
 		}
 		if p.restrictive == "" {
@@ -108,21 +108,21 @@ func TestConfigFailsClosed(t *testing.T) {
 		ssl + "ssl.client.authh=required":                  "did you mean ssl.client.auth?",
 		ssl + "listener.name.ssl.ssl.crl.location=x":       "ssl.crl.location: may restrict access",
 		ssl + "ssl.client.auth=true":                       "ssl.client.auth: must be required",
-		ssl + "ssl.client.auth=required":                   "ssl.client.auth: needs the authorities",
+		ssl + "ssl.client.auth=required":                   "ssl.client.auth: requires a CA",
 		ssl + "ssl.enabled.protocols=TLSv1.1":              "ssl.enabled.protocols: must include",
-		ssl + "ssl.cipher.suites=TLS_AES_256_GCM_SHA384":   "ssl.cipher.suites: single suites of TLS 1.3",
+		ssl + "ssl.cipher.suites=TLS_AES_256_GCM_SHA384":   "ssl.cipher.suites: individual TLS 1.3 suites",
 		ssl + "ssl.cipher.suites=TLS_DHE_X":                "ssl.cipher.suites: has no suite",
 		"listeners=SSL://:9092":                            "listeners: the listener uses TLS, but has no certificate",
 		"listener.security.protocol.map=PLAINTEXT:SSL":     "the listener uses TLS, but has no certificate",
 		"listeners=SECURE://:9092":                         "must map SECURE",
-		"listeners=PLAINTEXT://:1,SSL://:2":                "two listeners for clients, PLAINTEXT and SSL",
+		"listeners=PLAINTEXT://:1,SSL://:2":                "two client listeners, PLAINTEXT and SSL",
 		"ssl.client.auth=required":                         "ssl.client.auth: may restrict access, but would have no effect",
 		"sasl.enabled.mechanisms=PLAIN":                    "sasl.enabled.mechanisms: may restrict access, but would have no effect",
 		"listener.name.a.ssl.client.auth=required":         "listeners does not define a",
 		ssl + "listener.name.sll.ssl.client.auth=required": "listeners does not define sll",
-		"max.connections.per.ip=0":                         "max.connections.per.ip: 0 admits no client",
+		"max.connections.per.ip=0":                         "max.connections.per.ip: 0 would reject all clients",
 		"authorizer.class.name=my.StandardAuthorizer":      "authorizer.class.name: only Kafka's",
-		node + "listener.security.protocol.map=C:SSL":      "the controller listener C uses TLS or SASL",
+		node + "listener.security.protocol.map=C:SSL":      "controller listener C uses TLS or SASL",
 		plain + `user_a="${file:/secrets:s3cret}";`:        "config providers are not supported",
 		plain + `user_a="s3cret`:                           "sasl.jaas.config: must have the form",
 		sasl + own + "oauthbearer.sasl.jaas.config=" + commonSecurity + `oauthbearer.OAuthBearerLoginModule required unsecuredValidatorRequiredScope="s3cret";`: "option unsecuredValidatorRequiredScope",
@@ -137,7 +137,8 @@ func TestConfigFailsClosed(t *testing.T) {
 	}
 }
 
-// A file that made clients authenticate in released builds does not start to admit anonymous ones.
+// A file that required authentication in released versions must not start admitting anonymous
+// clients.
 func TestConfigKeepsAuthentication(t *testing.T) {
 	t.Parallel()
 	const authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true\n"

@@ -49,7 +49,7 @@ func TestServePropertiesAdmitWhomKafkaAdmits(t *testing.T) {
 	stranger, _, _ := certtest.New(t).Sign(t)
 	withTLS := func(version uint16, certs ...tls.Certificate) kgo.Opt {
 		c := &tls.Config{RootCAs: authority.Pool, MaxVersion: version}
-		if len(certs) > 0 { // whichever authorities the broker names
+		if len(certs) > 0 { // regardless of the CAs that the broker requests
 			c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &certs[0], nil }
 		}
 		return kgo.DialTLSConfig(c)
@@ -162,7 +162,8 @@ func TestConfigAdvertisedWithoutHost(t *testing.T) {
 	}
 }
 
-// The flags of a cluster's node: the requirement outlives them, until it is withdrawn.
+// A cluster node's authentication requirement outlives its flags, until --no-authentication
+// withdraws it.
 func TestServeNodeRemembersAuthentication(t *testing.T) {
 	t.Parallel()
 	addrs, dir := addrtest.FreeN(t, 2), t.TempDir()

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// readTLS honours the ssl.* properties of the clients' listener. It reports whether clients must
+// readTLS applies the ssl.* properties of the client listener. It reports whether clients must
 // present a certificate.
 func (b *kafkaBroker) readTLS(t *serveTLS) (certificates bool, err error) {
 	for _, step := range []func(*serveTLS) error{b.keystore, b.clientAuth, b.protocols, b.cipherSuites} {
@@ -18,11 +18,12 @@ func (b *kafkaBroker) readTLS(t *serveTLS) (certificates bool, err error) {
 	return !t.optionalClientCert && (b.own["tls-client-ca"] || b.gives("tls-client-ca")), nil
 }
 
-// pemStore returns the location of a key or trust store; Java's own formats cannot be read.
+// pemStore returns the location of a keystore or truststore. Java's own formats are not supported.
 func (b *kafkaBroker) pemStore(store string) (*securitySetting, error) {
 	location := b.take("", store+".location")
 	if location.value != "" && !strings.EqualFold(b.take("", store+".type").value, "PEM") {
-		return nil, location.problem(b.file, "is one of Java's stores, which cannot be read; write certificate and key to PEM files (openssl pkcs12 -nodes) and name them by tls-cert, tls-key and tls-client-ca, or say %s.type=PEM", store)
+		return nil, location.problem(b.file, "Java keystores are not supported; convert the certificate and key to PEM (openssl pkcs12 -nodes), "+
+			"and set tls-cert, tls-key and tls-client-ca, or %s.type=PEM", store)
 	}
 	return location, nil
 }
@@ -52,7 +53,7 @@ func (b *kafkaBroker) keystore(t *serveTLS) error {
 	if file.value == "" {
 		return b.protocolSetting().problem(b.file, "the listener uses TLS, but has no certificate: set ssl.keystore.location, or tls-cert and tls-key")
 	}
-	b.give(file.setting, "tls-cert", file.value) // it has both
+	b.give(file.setting, "tls-cert", file.value) // contains certificate and key
 	b.give(file.setting, "tls-key", file.value)
 	return nil
 }
@@ -66,7 +67,7 @@ func (b *kafkaBroker) clientAuth(t *serveTLS) error {
 	case "", "none":
 		return nil
 	case "requested":
-		t.optionalClientCert = !b.own["tls-client-ca"] // which makes certificates mandatory
+		t.optionalClientCert = !b.own["tls-client-ca"] // that flag makes certificates mandatory
 	case "required":
 	default:
 		return auth.problem(b.file, "must be required, requested or none")
@@ -89,7 +90,8 @@ func (b *kafkaBroker) clientAuth(t *serveTLS) error {
 		return nil
 	}
 	if file.value == "" {
-		return auth.problem(b.file, "needs the authorities of client certificates: set ssl.truststore.location, ssl.truststore.certificates or tls-client-ca")
+		return auth.problem(b.file, "requires a CA for client certificates: set ssl.truststore.location, ssl.truststore.certificates or "+
+			"tls-client-ca")
 	}
 	b.give(file.setting, "tls-client-ca", file.value)
 	return nil
@@ -98,7 +100,8 @@ func (b *kafkaBroker) clientAuth(t *serveTLS) error {
 // pemBlock matches a PEM block also after a properties file has dropped its line breaks.
 var pemBlock = regexp.MustCompile(`(-----BEGIN [A-Z0-9 ]+-----)([A-Za-z0-9+/=\s]*)(-----END [A-Z0-9 ]+-----)`)
 
-// inlinePEM returns the PEM text in a property, whose name takes the place of the flag's file.
+// inlinePEM returns the PEM text in a property, and sets the flag to the property's name in place
+// of a file name.
 func (b *kafkaBroker) inlinePEM(s *securitySetting, flag string) (string, error) {
 	if b.own[flag] {
 		return "", nil
@@ -130,7 +133,7 @@ func (b *kafkaBroker) protocols(t *serveTLS) error {
 	return nil
 }
 
-// cipherSuites restricts the suites of TLS 1.2. Go's TLS 1.3 has all of its suites or is off.
+// cipherSuites restricts the TLS 1.2 suites. Go cannot disable individual TLS 1.3 suites.
 func (b *kafkaBroker) cipherSuites(t *serveTLS) error {
 	s := b.take("", "ssl.cipher.suites")
 	names := splitList(s.value)
@@ -159,23 +162,24 @@ func (b *kafkaBroker) cipherSuites(t *serveTLS) error {
 	case only12 && t.minVersion == tls.VersionTLS13:
 		return s.problem(b.file, "has no suite that leat supports in an enabled TLS version")
 	case !only12 && len(missing13) > 0:
-		return s.problem(b.file, "single suites of TLS 1.3 cannot be disabled: add %s, or remove all of TLS 1.3", strings.Join(missing13, " and "))
+		return s.problem(b.file, "individual TLS 1.3 suites cannot be disabled: add %s, or remove all TLS 1.3 suites", strings.Join(missing13, " and "))
 	}
 	return nil
 }
 
-// checkController makes sure that nodes are protected from strangers if Kafka's controllers would
-// be. They use mutual TLS, with the clients' versions and suites.
+// checkController requires nodes to authenticate each other if Kafka's controllers would. Nodes use
+// mTLS, with the client listener's versions and suites.
 func (b *kafkaBroker) checkController() error {
 	if !b.securesController() {
 		return nil
 	}
 	if !b.own["raft-tls-ca"] {
-		return b.protocolSetting().problem(b.file, "the controller listener %s uses TLS or SASL; leat's nodes authenticate each other by mutual TLS, which needs raft-tls-ca", strings.ToUpper(b.controller.name))
+		return b.protocolSetting().problem(b.file, "controller listener %s uses TLS or SASL; leat nodes authenticate each other with mTLS, which "+
+			"requires raft-tls-ca", strings.ToUpper(b.controller.name))
 	}
 	for _, property := range []string{"ssl.enabled.protocols", "ssl.cipher.suites"} {
 		if s := b.lookup(b.controller.name, "", property); s.value != "" && s.value != b.lookup(b.clients.name, "", property).value {
-			return s.problem(b.file, "must be the same for the controller listener and the one for clients")
+			return s.problem(b.file, "must be the same for the controller listener and the client listener")
 		}
 	}
 	return nil

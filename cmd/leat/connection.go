@@ -22,7 +22,7 @@ const (
 	defaultTimeout = 15 * time.Second
 )
 
-// connection is how to reach the brokers.
+// connection holds the client connection flags.
 type connection struct {
 	brokers []string
 	tls     bool
@@ -30,9 +30,9 @@ type connection struct {
 	tlsCert string
 	tlsKey  string
 	login   login
-	file    string         // Kafka's client properties, which have the same
-	flags   *pflag.FlagSet // that say what was given
-	timeout time.Duration  // of what is asked, more than 0
+	file    string         // --command-config
+	flags   *pflag.FlagSet // to check which flags were set
+	timeout time.Duration  // for broker requests; positive
 
 	// dial replaces the operating system's network in tests. It cannot be combined with TLS.
 	dial func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -44,14 +44,14 @@ func (c *connection) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 		brokers = defaultBrokers
 	}
 	f.StringSliceVar(&c.brokers, "brokers", splitList(brokers), "`host:port` of one or more brokers; env "+brokersEnv)
-	f.BoolVar(&c.tls, "tls", false, "use TLS; the system's certificate authorities are trusted")
+	f.BoolVar(&c.tls, "tls", false, "use TLS, trusting the system's certificate authorities")
 	f.StringVar(&c.tlsCA, "tls-ca", "", "trust the certificate authorities in this PEM `file` instead; implies --tls")
-	f.StringVar(&c.tlsCert, "tls-cert", "", "show the certificate in this PEM `file`; implies --tls")
+	f.StringVar(&c.tlsCert, "tls-cert", "", "PEM `file` with the client certificate for mTLS; implies --tls")
 	f.StringVar(&c.tlsKey, "tls-key", "", "PEM `file` with the key of --tls-cert")
 	c.login.addFlags(f, getenv)
 	c.flags = f
-	f.StringVar(&c.file, "command-config", "", "`file` with the properties of a Kafka client, as Kafka's tools take it; flags given here win")
-	f.DurationVar(&c.timeout, "timeout", defaultTimeout, "how long to wait for the brokers' answers")
+	f.StringVar(&c.file, "command-config", "", "Kafka client properties `file`, as for Kafka's tools; flags take precedence")
+	f.DurationVar(&c.timeout, "timeout", defaultTimeout, "timeout for broker requests")
 }
 
 // options returns the client's options, or a usageError.
@@ -64,14 +64,14 @@ func (c *connection) options() ([]kgo.Opt, error) {
 		return nil, usagef("--brokers must name at least one broker")
 	}
 	if c.timeout <= 0 {
-		return nil, usagef("--timeout must be more than 0")
+		return nil, usagef("--timeout must be positive")
 	}
 	o := []kgo.Opt{
 		kgo.SeedBrokers(c.brokers...),
 		kgo.ClientID("leat-cli"),
 		kgo.DialTimeout(c.timeout),
 		kgo.RetryTimeout(c.timeout),
-		kgo.MetadataMinAge(50 * time.Millisecond), // what was just changed is asked for again
+		kgo.MetadataMinAge(50 * time.Millisecond), // commands read metadata right after changing it
 		// kgo refreshes no sooner after a response that omitted a topic.
 		kgo.MetadataMaxAge(min(max(c.timeout, time.Second), 5*time.Minute)),
 	}
@@ -127,13 +127,13 @@ func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error)
 	return c, nil
 }
 
-// within bounds what is asked of the brokers by --timeout.
+// withTimeout returns a context that is done after --timeout.
 func (a *app) within(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, a.client.timeout,
 		fmt.Errorf("%s %w within %v", strings.Join(a.client.brokers, ", "), errTimedOut, a.client.timeout))
 }
 
-// unreachable tells why no broker was reached.
+// unreachable wraps a connection error and adds a hint.
 func (a *app) unreachable(ctx context.Context, err error) error {
 	var eof *kgo.ErrFirstReadEOF
 	var record tls.RecordHeaderError
@@ -143,28 +143,29 @@ func (a *app) unreachable(ctx context.Context, err error) error {
 	case ctx.Err() != nil && !errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return ctx.Err()
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
-		return hintf(wrapped, "--user and --password-file say who logs in")
+		return hintf(wrapped, "check --user and --password-file")
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
-		return hintf(wrapped, "the brokers have another way to log in, see --sasl-mechanism")
+		return hintf(wrapped, "the brokers use a different SASL mechanism; see --sasl-mechanism")
 	case errors.Is(err, kerr.IllegalSaslState):
-		return hintf(wrapped, "nobody logs in at these brokers: leave out --user")
+		return hintf(wrapped, "the brokers do not use SASL: omit --user")
 	case errors.As(err, &record):
-		return hintf(wrapped, "the broker does not speak TLS here: leave out --tls, or give another address")
+		return hintf(wrapped, "this listener does not use TLS: omit --tls, or use another address")
 	case errors.As(err, &eof):
-		return hintf(wrapped, "the broker hung up: it may want TLS (--tls, --tls-ca), a user (--user), a certificate (--tls-cert), or something else than Kafka's protocol")
+		return hintf(wrapped, "the broker closed the connection: it may require TLS (--tls, --tls-ca), SASL (--user) or a client "+
+			"certificate (--tls-cert), or it may not be a Kafka listener")
 	case strings.Contains(err.Error(), "x509:"), strings.Contains(err.Error(), "tls:"):
-		return hintf(wrapped, "--tls-ca names the file with the authority that signed the broker's certificate, --tls-cert the certificate to show")
+		return hintf(wrapped, "set --tls-ca to the CA that signed the broker's certificate, and --tls-cert to the client certificate")
 	}
-	return hintf(wrapped, "\"leat serve --dir data\" starts a broker on %s; --brokers or %s names others", defaultBrokers, brokersEnv)
+	return hintf(wrapped, "\"leat serve --dir data\" starts a broker on %s; use --brokers or %s for another address", defaultBrokers, brokersEnv)
 }
 
-// administers makes the RunE of a command that asks brokers for something, all of which
-// they have to answer within --timeout.
+// withAdmin returns a RunE that connects and calls f with an admin client. All of f must finish
+// within --timeout.
 func (a *app) administers(f func(ctx context.Context, adm *kadm.Client, args []string) error) func(*cobra.Command, []string) error {
 	return a.asks(func(ctx context.Context, c *kgo.Client, args []string) error { return f(ctx, kadm.NewClient(c), args) })
 }
 
-// asks is administers with a client that can ask for what kadm cannot.
+// withClient is withAdmin with a kgo client, for requests that kadm does not cover.
 func (a *app) asks(f func(ctx context.Context, c *kgo.Client, args []string) error) func(*cobra.Command, []string) error {
 	return a.does(func(ctx context.Context, args []string) error {
 		c, err := a.connect(ctx)
@@ -176,7 +177,7 @@ func (a *app) asks(f func(ctx context.Context, c *kgo.Client, args []string) err
 		defer cancel()
 		err = f(within, c, args)
 		if errors.Is(err, context.DeadlineExceeded) && context.Cause(within) != nil && ctx.Err() == nil {
-			err = hintf(context.Cause(within), "--timeout waits longer")
+			err = hintf(context.Cause(within), "increase --timeout to wait longer")
 		}
 		return err
 	})

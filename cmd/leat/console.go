@@ -26,7 +26,7 @@ import (
 
 const defaultConsoleAddr = "127.0.0.1:8080"
 
-// consoleConfig is what flags say of the web console.
+// consoleConfig holds the flags of the web console.
 type consoleConfig struct {
 	listen       string
 	readOnly     bool
@@ -35,34 +35,34 @@ type consoleConfig struct {
 }
 
 func (c *consoleConfig) addFlags(f *pflag.FlagSet) {
-	f.BoolVar(&c.readOnly, "console-read-only", false, "let the console change nothing")
-	f.StringVar(&c.passwordFile, "console-password-file", "", "`file` with a password that the console's pages ask for, with any user name")
-	f.BoolVar(&c.login, "console-login", false, "have users log in to the console, who may do there what they may do elsewhere")
+	f.BoolVar(&c.readOnly, "console-read-only", false, "make the console read-only")
+	f.StringVar(&c.passwordFile, "console-password-file", "", "`file` with a shared password for the console (HTTP basic auth, any user name)")
+	f.BoolVar(&c.login, "console-login", false, "require console users to log in, and apply their ACLs")
 }
 
-// consoleCommand shows any brokers in a browser.
+// consoleCommand serves the web console for any brokers.
 func (a *app) consoleCommand() *cobra.Command {
 	var c consoleConfig
 	var t serveTLS
 	var insecure bool
 	cmd := &cobra.Command{
 		Use:   "console",
-		Short: "Show topics, records, groups and brokers in a browser",
-		Long: "Console serves pages that show what is in the brokers' topics, who reads them, and what\n" +
-			"needs attention, until SIGINT or SIGTERM. They work with leat and any other Kafka.\n" +
-			"\"leat serve --console\" has them without a process of their own.",
+		Short: "Serve the web console for topics, records, groups and brokers",
+		Long: "Console serves a web UI for topics, consumer groups and alerts, until SIGINT or SIGTERM. It works\n" +
+			"with leat and with any other Kafka cluster. \"leat serve --console\" serves the same UI from the\n" +
+			"broker's process.",
 		Example: "  leat console --brokers kafka:9092\n  leat console --brokers kafka:9092 --user ada --password-file ada.txt --read-only\n" +
 			"  leat console --brokers kafka:9092 --login",
 		Args: cobra.NoArgs,
 	}
 	f := cmd.Flags()
-	f.StringVar(&c.listen, "listen", defaultConsoleAddr, "`host:port` for browsers; port 0 takes a free one")
-	f.BoolVar(&c.readOnly, "read-only", false, "change nothing")
-	f.StringVar(&c.passwordFile, "console-password-file", "", "`file` with a password that the pages ask for, with any user name")
-	f.BoolVar(&c.login, "login", false, "have users of the brokers log in, who may do what the brokers let them")
-	f.StringVar(&t.cert, "listen-tls-cert", "", "PEM `file` with the certificate to show browsers; makes them use TLS")
+	f.StringVar(&c.listen, "listen", defaultConsoleAddr, "`host:port` to serve HTTP on; port 0 picks a free port")
+	f.BoolVar(&c.readOnly, "read-only", false, "make the console read-only")
+	f.StringVar(&c.passwordFile, "console-password-file", "", "`file` with a shared password for the console (HTTP basic auth, any user name)")
+	f.BoolVar(&c.login, "login", false, "require users to log in with their broker credentials, and apply their ACLs")
+	f.StringVar(&t.cert, "listen-tls-cert", "", "PEM `file` with the console's certificate; enables HTTPS")
 	f.StringVar(&t.key, "listen-tls-key", "", "PEM `file` with the key of --listen-tls-cert")
-	f.BoolVar(&insecure, "insecure", false, "allow an address that other machines can reach without TLS")
+	f.BoolVar(&insecure, "insecure", false, "allow a non-loopback address without TLS")
 	cmd.RunE = a.does(func(ctx context.Context, _ []string) error {
 		client, err := a.client.options()
 		if err != nil {
@@ -73,11 +73,11 @@ func (a *app) consoleCommand() *cobra.Command {
 			return err
 		}
 		logger := slog.New(slog.NewTextHandler(a.stderr, nil))
-		client = append(client, kgo.DialTimeout(min(a.client.timeout, 2*time.Second))) // one that is gone must not hold up the pages
+		client = append(client, kgo.DialTimeout(min(a.client.timeout, 2*time.Second))) // a dead broker must not block pages
 		opts := c.options(logger)
 		if c.login {
 			if a.client.login.user != "" || a.client.login.tokenFile != "" {
-				return usagef("--login has everybody log in by himself: leave out --user and --token-file")
+				return usagef("--login uses each user's own credentials: omit --user and --token-file")
 			}
 			opts = append(opts, console.Login())
 		}
@@ -120,13 +120,13 @@ func (c *consoleConfig) options(logger *slog.Logger) []console.Option {
 // startFor serves the console of a Log.
 func (c *consoleConfig) startFor(ctx context.Context, log *leat.Log, s *serveConfig, t *tls.Config, logger *slog.Logger) (*consoleServer, error) {
 	if s.access.option != nil && c.passwordFile == "" && !c.login {
-		return nil, hintf(usagef("--console would let everybody in who can connect to it, and clients have to log in"),
-			"give --console-login, or --console-password-file; whoever knows that password may do everything in the console")
+		return nil, hintf(usagef("clients must authenticate, but --console would be open without authentication"),
+			"use --console-login, or --console-password-file; that password grants full access to the console")
 	}
 	opts := c.options(logger)
 	if c.login {
 		if s.access.option == nil {
-			return nil, hintf(usagef("--console-login: clients do not log in here, so nobody could"), "give --admin too")
+			return nil, hintf(usagef("--console-login requires authentication, which is not enabled"), "also set --admin")
 		}
 		opts = append(opts, console.Login(s.access.option))
 	}
@@ -152,7 +152,8 @@ const consoleNeedsAuthentication = "the cluster requires authentication, and thi
 	"restart the node with --console-password-file, or with --console-login and the cluster's flags such as --admin"
 
 // whileClusterIsOpen guards a console that asks for no credentials, and so acts with the node's
-// rights. When the node inherits authentication it rejects requests, and cancels those in progress.
+// privileges. When the node inherits authentication it rejects requests, and cancels those in
+// progress.
 func whileClusterIsOpen(log *leat.Log, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		inherits, changed := log.InheritsAuthentication()
@@ -179,7 +180,7 @@ func whileClusterIsOpen(log *leat.Log, next http.Handler) http.Handler {
 	})
 }
 
-// consoleServer is the console of serve.
+// consoleServer is the console started by serve.
 type consoleServer struct {
 	*webServer
 	pages io.Closer
@@ -187,7 +188,7 @@ type consoleServer struct {
 
 func (s *consoleServer) close() error { return errors.Join(s.pages.Close(), s.webServer.close()) }
 
-// start serves pages at the address.
+// start serves pages on c.listen.
 func (c *consoleConfig) start(ctx context.Context, flag string, pages http.Handler, t *tls.Config, insecure bool, logger *slog.Logger) (*webServer, error) {
 	password := ""
 	if c.passwordFile != "" {
@@ -201,33 +202,32 @@ func (c *consoleConfig) start(ctx context.Context, flag string, pages http.Handl
 		return nil, err
 	}
 	if tcp, ok := ln.Addr().(*net.TCPAddr); c.login && t == nil && (!ok || !tcp.IP.IsLoopback()) {
-		err := usagef("%s %s: other machines can reach this address, and others on the way would see the passwords of users", flag, c.listen)
-		return nil, errors.Join(hintf(err, "give a certificate and its key; --insecure is not enough for logins"), ln.Close())
+		err := usagef("%s %s: address is not loopback, and passwords would be sent in plaintext", flag, c.listen)
+		return nil, errors.Join(hintf(err, "set a TLS certificate and key; --insecure does not allow logins without TLS"), ln.Close())
 	}
 	if tcp, ok := ln.Addr().(*net.TCPAddr); password == "" && !c.login && !insecure && (!ok || !tcp.IP.IsLoopback()) {
-		err := usagef("%s %s: other machines can reach this address, and whoever opens the console may do everything", flag, c.listen)
-		return nil, errors.Join(hintf(err, "give --console-password-file, or --insecure to let everyone in who can connect"), ln.Close())
+		err := usagef("%s %s: address is not loopback, and the console would grant full access without authentication", flag, c.listen)
+		return nil, errors.Join(hintf(err, "use --console-password-file, or --insecure to allow unauthenticated access"), ln.Close())
 	}
 	return startWeb(ctx, "console", ln, t, "/", guardConsole(pages, password, ln.Addr()), logger), nil
 }
 
-// guardConsole asks for the password, if there is one. On a loopback address it refuses requests to
-// names: a page on the web can have its own name lead to this machine, and would then be taken for
-// one of ours by the browser.
+// guardConsole requires the password, if one is set. On a loopback address it also rejects host
+// names other than localhost, to prevent DNS rebinding.
 func guardConsole(next http.Handler, password string, at net.Addr) http.Handler {
 	tcp, ok := at.(*net.TCPAddr)
 	local := ok && tcp.IP.IsLoopback()
 	want := sha256.Sum256([]byte(password))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if host := hostOf(r.Host); local && host != "localhost" && net.ParseIP(host) == nil {
-			http.Error(w, fmt.Sprintf("This console is for this machine only: open http://%s/", at), http.StatusMisdirectedRequest)
+			http.Error(w, fmt.Sprintf("This console accepts only local requests: open http://%s/", at), http.StatusMisdirectedRequest)
 			return
 		}
 		if password != "" {
 			_, shown, _ := r.BasicAuth()
 			if got := sha256.Sum256([]byte(shown)); subtle.ConstantTimeCompare(got[:], want[:]) != 1 {
 				w.Header().Set("WWW-Authenticate", `Basic realm="leat", charset="UTF-8"`)
-				http.Error(w, "The console asks for its password.", http.StatusUnauthorized)
+				http.Error(w, "The console requires a password.", http.StatusUnauthorized)
 				return
 			}
 		}

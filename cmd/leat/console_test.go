@@ -21,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TestConsole has the same pages of serve and of a process of their own.
+// TestConsole checks the pages of serve --console and of the console command.
 func TestConsole(t *testing.T) {
 	t.Parallel()
 	p, r := startServe(t, "--in-memory", "--console", "127.0.0.1:0")
@@ -37,7 +37,7 @@ func TestConsole(t *testing.T) {
 		require.Equal(t, url == at.Console, strings.Contains(body, "read-only"))
 	}
 
-	// A page on the web can have its name lead here, and is refused.
+	// DNS rebinding: requests for other host names are rejected.
 	req, err := http.NewRequestWithContext(testContext(t), http.MethodGet, r.Console, nil)
 	require.NoError(t, err)
 	for host, want := range map[string]int{"evil.example:8080": http.StatusMisdirectedRequest, "127.0.0.1.evil.example": http.StatusMisdirectedRequest,
@@ -68,12 +68,12 @@ func TestConsoleAsksForAPassword(t *testing.T) {
 	require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
 
 	for args, want := range map[string]string{
-		"--console :0": "hint: give --tls-cert and --tls-key",
-		"--console 127.0.0.1:0 --authorize --super-user ada":                   "hint: give --console-login, or --console-password-file",
-		"--console 127.0.0.1:0 --console-login":                                "clients do not log in here",
-		"--console-login":                                                      "--console must say where",
-		"--console :0 --console-login --insecure --authorize --super-user ada": "would see the passwords",
-		"--console-read-only":                                                  "--console must say where",
+		"--console :0": "hint: set --tls-cert and --tls-key",
+		"--console 127.0.0.1:0 --authorize --super-user ada":                   "hint: use --console-login, or --console-password-file",
+		"--console 127.0.0.1:0 --console-login":                                "--console-login requires authentication",
+		"--console-login":                                                      "require --console",
+		"--console :0 --console-login --insecure --authorize --super-user ada": "passwords would be sent in plaintext",
+		"--console-read-only":                                                  "require --console",
 		"--console nowhere":                                                    "must have the form host:port",
 	} {
 		r := leatIn(t, testContext(t), "", append([]string{"serve", "--in-memory", "--listen", "127.0.0.1:0"}, strings.Fields(args)...)...)
@@ -82,7 +82,7 @@ func TestConsoleAsksForAPassword(t *testing.T) {
 	}
 }
 
-// TestConsoleLogin has users of the brokers log in to the console of serve, and to one of its own.
+// TestConsoleLogin logs in with broker credentials, to serve --console and to the console command.
 func TestConsoleLogin(t *testing.T) {
 	t.Parallel()
 	secret := passwordFile(t, "r00t")
@@ -104,12 +104,13 @@ func TestConsoleLogin(t *testing.T) {
 		require.Contains(t, string(b), "An empty log")
 		client.CloseIdleConnections()
 	}
-	require.Contains(t, failLeat(t, exitUsage, "console", "--login", "--brokers", r.Listen, "--user", "root", "--password-file", secret), "leave out --user")
+	require.Contains(t, failLeat(t, exitUsage, "console", "--login", "--brokers", r.Listen, "--user", "root", "--password-file", secret), "omit --user")
 	require.Zero(t, other.end(t, syscall.SIGTERM), other.diagnostics())
 	require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
 }
 
-// TestConsoleCommands copies the line that stores a record again into a shell, and has the same record.
+// TestConsoleCommands runs the shell command from a record's page, and checks that it produces the
+// same record.
 func TestConsoleCommands(t *testing.T) {
 	t.Parallel()
 	p, r := startServe(t, "--in-memory", "--console", "127.0.0.1:0")

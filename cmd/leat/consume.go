@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/admin/recordjson"
 )
 
-// consumeConfig is what consume's flags say.
+// consumeConfig holds the flags of consume.
 type consumeConfig struct {
 	topics     []string
 	partitions []int32
@@ -36,9 +36,10 @@ func (a *app) consumeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC...",
 		Short: "Print the records of topics",
-		Long: "Consume prints records, from the earliest on and then those that come, until it is\n" +
-			"interrupted. With --group it is a member of a group: it goes on where the group was, and\n" +
-			"commits what it has printed.\n\nVerbs of --format: " + formatHelp,
+		Long: "Consume prints records from the earliest offset and follows new records until it is interrupted.\n" +
+			"With --group it joins a consumer group, resumes from the committed offsets, and commits the\n" +
+			"records that it has printed.\n\n" +
+			"Verbs of --format: " + formatHelp,
 		Example: "  leat consume orders --offset -10\n" +
 			"  leat consume orders --since 10m --format '%T %p/%o %k: %v\\n'\n" +
 			"  leat consume orders --json --exit-at-end | jq -r .key\n" +
@@ -47,16 +48,16 @@ func (a *app) consumeCommand() *cobra.Command {
 		ValidArgsFunction: a.completeTopics,
 	}
 	f := cmd.Flags()
-	f.Int32SliceVarP(&c.partitions, "partition", "p", nil, "only these `partitions`")
-	f.StringVarP(&c.offset, "offset", "o", "", "`where` to begin: earliest, latest, an offset, or -N for the last N of each partition (default earliest)")
-	f.StringVar(&c.since, "since", "", "begin at this `time`: how long ago, such as 10m, or RFC 3339")
-	f.StringVarP(&c.group, "group", "g", "", "be a member of this `group`; --offset and --since then are for partitions without a commit")
-	f.Int64VarP(&c.count, "count", "n", 0, "end after so many `records`")
-	f.BoolVarP(&c.exitAtEnd, "exit-at-end", "e", false, "end behind the last record that there was at the start")
-	f.BoolVarP(&c.follow, "follow", "f", false, "wait for more records; so it does without --exit-at-end")
-	f.BoolVar(&c.committed, "read-committed", false, "leave out records of transactions that are open or aborted")
-	f.StringVar(&c.output, "output", "raw", "raw, which is each value and a newline, or json, as --json")
-	f.StringVar(&c.format, "format", "", "print each record by this `template`")
+	f.Int32SliceVarP(&c.partitions, "partition", "p", nil, "consume only these `partitions`")
+	f.StringVarP(&c.offset, "offset", "o", "", "start `position`: earliest, latest, an offset, or -N for the last N of each partition (default earliest)")
+	f.StringVar(&c.since, "since", "", "start at this `time`: a duration ago, such as 10m, or RFC 3339")
+	f.StringVarP(&c.group, "group", "g", "", "join this consumer `group`; --offset and --since then apply to partitions without a committed offset")
+	f.Int64VarP(&c.count, "count", "n", 0, "exit after this many `records`")
+	f.BoolVarP(&c.exitAtEnd, "exit-at-end", "e", false, "exit at the end offsets that the partitions had at startup")
+	f.BoolVarP(&c.follow, "follow", "f", false, "wait for new records; the default without --exit-at-end")
+	f.BoolVar(&c.committed, "read-committed", false, "skip records of open or aborted transactions")
+	f.StringVar(&c.output, "output", "raw", "raw (each value and a newline) or json (same as --json)")
+	f.StringVar(&c.format, "format", "", "print each record with this `template`")
 	addBatchBytesFlag(f, &c.batchBytesMax)
 	completeWords(cmd, "offset", "earliest", "latest")
 	completeWords(cmd, "output", "raw", "json")
@@ -67,13 +68,13 @@ func (a *app) consumeCommand() *cobra.Command {
 	return cmd
 }
 
-// recordWriter returns what writes a record as it is to be printed, or a usageError.
+// recordWriter returns the function that prints a record in the selected format, or a usageError.
 func (a *app) recordWriter(c *consumeConfig) (func(*bufio.Writer, *kgo.Record) error, error) {
 	switch {
 	case c.output != "raw" && c.output != "json":
 		return nil, usagef("--output %q must be raw or json; --format takes a template", c.output)
 	case c.format != "" && (a.json || c.output == "json"):
-		return nil, usagef("--format and JSON exclude each other")
+		return nil, usagef("--format and JSON output are mutually exclusive")
 	case a.json || c.output == "json":
 		return recordjson.Write, nil
 	case c.format != "":
@@ -102,11 +103,11 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 	case err != nil:
 		return err
 	case c.exitAtEnd && c.follow:
-		return usagef("--exit-at-end and --follow exclude each other")
+		return usagef("--exit-at-end and --follow are mutually exclusive")
 	case c.count < 0:
 		return usagef("--count must not be negative")
 	case c.group != "" && len(c.partitions) > 0:
-		return usagef("--group and --partition exclude each other: the group assigns partitions")
+		return usagef("--group and --partition are mutually exclusive: the group assigns partitions")
 	}
 	total := int64(-1)
 	if c.count > 0 {
@@ -130,14 +131,14 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 		within, cancel := a.within(context.WithoutCancel(ctx))
 		defer cancel()
 		if cerr := client.CommitMarkedOffsets(within); cerr != nil {
-			err = errors.Join(err, fmt.Errorf("committing for group %q: %w", c.group, cerr))
+			err = errors.Join(err, fmt.Errorf("committing offsets of group %q: %w", c.group, cerr))
 		}
 	}
 	return err
 }
 
-// consumeClient returns a client that consumes what c asks for, or nil if that is
-// nothing. It tells p where the partitions end.
+// consumeClient returns a client configured by c, or nil if there is nothing to consume. With
+// --exit-at-end it sets the end offsets in p.
 func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, p *printing, opts ...kgo.Opt) (*kgo.Client, error) {
 	admin, err := a.connect(ctx)
 	if err != nil {
@@ -152,7 +153,7 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 		return nil, err
 	}
 	opts = append(append(opts, p.budget.options()...),
-		kgo.KeepControlRecords(), // they tell how far a partition was read
+		kgo.KeepControlRecords(), // they advance the read position
 		kgo.FetchMaxWait(500*time.Millisecond),
 		kgo.ConsumeStartOffset(begin.clientOffset()),
 		kgo.ConsumeResetOffset(begin.resetOffset()),
@@ -189,13 +190,13 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 		}
 		opts = append(opts, kgo.ConsumePartitions(at))
 	default:
-		opts = append(opts, kgo.ConsumeTopics(c.topics...)) // partitions that are added too
+		opts = append(opts, kgo.ConsumeTopics(c.topics...)) // includes partitions that are added later
 	}
 	return a.connect(ctx, opts...)
 }
 
-// choosePartitions returns the partitions of topics, or those of them that are chosen,
-// each of which must be there.
+// choosePartitions returns the chosen partitions of each topic, or all if chosen is empty. A
+// missing partition is an error.
 func choosePartitions(ctx context.Context, adm *kadm.Client, topics []string, chosen []int32) (map[string][]int32, error) {
 	details, err := adm.ListTopicsWithInternal(ctx, topics...)
 	if err != nil {

@@ -14,19 +14,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// endCheckInterval is how often consume --exit-at-end looks at what is left.
+// endCheckInterval is how often consume --exit-at-end checks the remaining offsets.
 const endCheckInterval = 500 * time.Millisecond
 
-// isAtEnd takes off what is left but will not come: the client tells records, and not that it
-// has read on where there are none, and in a group it tells only what is its own. It reports
-// whether nothing is left for this client. What cannot be asked now is asked the next time.
+// isAtEnd drops remaining offsets that this client will never receive, and reports whether it is
+// done. kgo delivers records but does not report skipping a gap, and in a group it delivers only
+// this member's partitions. Failed requests are retried on the next call.
 func (p *printing) isAtEnd(ctx context.Context, client *kgo.Client) (bool, error) {
 	adm := kadm.NewClient(client)
 	if group := p.config.group; group != "" {
 		if commits, err := adm.FetchOffsets(ctx, group); err == nil {
 			p.left.skipTo(func(topic string, partition int32) int64 {
 				if o, ok := commits.Lookup(topic, partition); ok && o.Err == nil {
-					return o.At // another member has read that far
+					return o.At // another member has consumed up to here
 				}
 				return 0
 			})
@@ -40,7 +40,7 @@ func (p *printing) isAtEnd(ctx context.Context, client *kgo.Client) (bool, error
 	return len(p.left) == 0 || p.config.group != "" && p.left.areOfOthers(ctx, adm, client, p.config.group), nil
 }
 
-// skipTo begins at an offset of each partition, where that is further.
+// skipTo advances the start of each span to the given offset, if that is larger.
 func (s spans) skipTo(offset func(topic string, partition int32) int64) {
 	for topic, partitions := range s {
 		for n, sp := range partitions {
@@ -50,16 +50,16 @@ func (s spans) skipTo(offset func(topic string, partition int32) int64) {
 	}
 }
 
-// skipRemoved goes on at the next record in partitions of which none has come since the last
-// time: retention or compaction may have removed what there was. An empty response proves no such
-// thing, as brokers also send one while their storage is slow; empty responses for longer than
-// the timeout are an error.
+// skipRemoved advances to the next record in partitions that made no progress since the last check,
+// because retention or compaction may have removed records. An empty response does not prove that,
+// as brokers also send one while their storage is slow. Empty responses for longer than the timeout
+// are an error.
 func (p *printing) skipRemoved(ctx context.Context, client *kgo.Client) error {
 	s, adm := p.left, kadm.NewClient(client)
 	names := slices.Collect(maps.Keys(s))
 	starts, err := adm.ListStartOffsets(ctx, names...)
 	if err != nil {
-		return nil // asked again the next time
+		return nil // retried on the next check
 	}
 	s.skipTo(func(topic string, partition int32) int64 { return offsetOr(starts, topic, partition, 0) })
 	topics, err := adm.ListTopicsWithInternal(ctx, names...)
@@ -79,7 +79,7 @@ func (p *printing) skipRemoved(ctx context.Context, client *kgo.Client) error {
 				sp.emptySince = time.Now()
 			case time.Since(sp.emptySince) > p.timeout:
 				return hintf(fmt.Errorf("topic %q partition %d: the leader has returned no records at offset %d for %v, but the end is at %d",
-					topic, n, sp.from, p.timeout, sp.to), "--timeout waits longer")
+					topic, n, sp.from, p.timeout, sp.to), "increase --timeout to wait longer")
 			}
 			sp.moved = false
 			s.set(topic, n, sp)
@@ -88,8 +88,9 @@ func (p *printing) skipRemoved(ctx context.Context, client *kgo.Client) error {
 	return nil
 }
 
-// nextRecord returns the offset of the first record in a span of a partition, its end if there
-// is none, or how far it got; empty is true if the leader returned no batch there.
+// nextRecord returns the offset of the first record in sp, or the end of sp if there is none. If a
+// fetch fails, it returns the offset reached. empty is true if the leader returned no batch at that
+// offset.
 func (p *printing) nextRecord(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, partition int32, sp span) (offset int64, empty bool) {
 	of := kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, Topic: topic.Topic, Partition: partition}
 	req := kmsg.NewPtrFetchRequest()
@@ -124,8 +125,8 @@ func (p *printing) nextRecord(ctx context.Context, client *kgo.Client, topic kad
 	return sp.to, false
 }
 
-// areOfOthers reports whether other members of the group have all partitions, and no rebalance
-// is under way that could bring this one some of them.
+// assignedToOthers reports whether all partitions in s are assigned to other group members, with no
+// rebalance in progress.
 func (s spans) areOfOthers(ctx context.Context, adm *kadm.Client, client *kgo.Client, group string) bool {
 	g, err := describeMembers(ctx, adm, group)
 	if err != nil || g.State != "Stable" {

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// The client tells nothing of where records were, so that it would be waited for for ever.
+// kgo does not report skipping removed records, so consume must not wait for them forever.
 func TestConsumeEndsBehindRemovedRecords(t *testing.T) {
 	t.Parallel()
 	log := newLog(t)
@@ -24,7 +24,7 @@ func TestConsumeEndsBehindRemovedRecords(t *testing.T) {
 	mustLeat(t, "a=1\nb=\n", "produce", "t", "-K", "=", "--empty-is-null", "--brokers", brokers)
 	part, err := topic.Partition(0)
 	require.NoError(t, err)
-	for range 2 { // a tombstone goes with the second
+	for range 2 { // the second pass removes the tombstone
 		_, err := topic.Compact(t.Context())
 		require.NoError(t, err)
 	}
@@ -37,7 +37,7 @@ func TestConsumeEndsBehindRemovedRecords(t *testing.T) {
 	}
 }
 
-// Another member of the group keeps what it has, and never commits.
+// Another group member keeps its partition and never commits.
 func TestConsumeEndsWithoutWhatOthersRead(t *testing.T) {
 	t.Parallel()
 	onBrokers(t, func(t *testing.T, brokers string) {
@@ -57,7 +57,7 @@ func TestConsumeEndsWithoutWhatOthersRead(t *testing.T) {
 	})
 }
 
-// What lies behind the end is not printed, and so is for who comes next.
+// Records past the end are neither printed nor committed, so the next consumer gets them.
 func TestConsumeCommitsWhatItPrinted(t *testing.T) {
 	t.Parallel()
 	brokers := leattest.ServeKafka(t, newLog(t))
@@ -74,10 +74,10 @@ func TestConsumeCommitsWhatItPrinted(t *testing.T) {
 	defer stop()
 	writeAndStop := func(w *bufio.Writer, r *kgo.Record) error { stop(); return write(w, r) } // the rest of the poll is still handled
 	p := printing{config: c, write: writeAndStop, out: bufio.NewWriter(&out), bar: &progress{}, budget: newDecodeBudget(0), timeout: time.Minute,
-		left: spans{"t": {0: {from: 0, to: 1}, 1: {from: 0, to: 1}}}} // when b was not there yet
+		left: spans{"t": {0: {from: 0, to: 1}, 1: {from: 0, to: 1}}}} // the end offsets before b was produced
 	require.NoError(t, p.run(ctx, client))
 	require.NoError(t, client.CommitMarkedOffsets(testContext(t)))
-	client.CloseAllowingRebalance() // it leaves the group
+	client.CloseAllowingRebalance() // leaves the group
 	require.Equal(t, "a\n", out.String())
 	require.Equal(t, "b\n", mustLeat(t, "", "consume", "t", "--group", "g", "--exit-at-end", "--brokers", brokers))
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// TestConsumeIntoHead ends a member whose output nobody reads any more, as in "leat consume | head",
-// though no record comes that it could print. It leaves its group.
+// TestConsumeIntoHead checks that a group member exits and leaves its group when its output pipe is
+// closed, as in "leat consume | head", even if no further record arrives.
 func TestConsumeIntoHead(t *testing.T) {
 	t.Parallel()
 	log := newLog(t)

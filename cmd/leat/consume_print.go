@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// printing prints what a client consumes. It is used by one goroutine.
+// recordPrinter prints the records that a client consumes. It is not safe for concurrent use.
 type printing struct {
 	config  *consumeConfig
 	write   func(*bufio.Writer, *kgo.Record) error
@@ -21,14 +21,14 @@ type printing struct {
 	budget  *decodeBudget
 	timeout time.Duration // how long a leader may return nothing before the end
 
-	// isRead reports whether there is still somebody who reads out; nil: there is.
+	// isRead reports whether stdout still has a reader. If it is nil, a reader is assumed.
 	isRead func() bool
 
-	left    spans // what is to be read before it ends; nil: it does not end
+	left    spans // offsets to read before exiting; nil means follow forever
 	printed int64
 }
 
-// run prints until ctx ends, which is no error, or what is asked for is printed.
+// run prints until the requested records are printed or ctx is done. Cancellation is not an error.
 func (p *printing) run(ctx context.Context, client *kgo.Client) error {
 	checked := time.Now()
 	for {
@@ -43,7 +43,7 @@ func (p *printing) run(ctx context.Context, client *kgo.Client) error {
 		for records := fetches.RecordIter(); !records.Done() && !done && err == nil; {
 			r := records.Next()
 			if p.left.isBehind(r) {
-				continue // nor is it committed
+				continue // neither printed nor committed
 			}
 			if !r.Attrs.IsControl() {
 				err = p.write(p.out, r)
@@ -78,7 +78,8 @@ func (p *printing) run(ctx context.Context, client *kgo.Client) error {
 	}
 }
 
-// poll waits for records, or until it is time to look at what is left, or who reads.
+// poll waits for records, or until the next check of the remaining offsets and the output pipe is
+// due.
 func (p *printing) poll(ctx context.Context, client *kgo.Client) kgo.Fetches {
 	if p.left == nil && p.isRead == nil {
 		return client.PollFetches(ctx)
@@ -92,19 +93,19 @@ func (p *printing) poll(ctx context.Context, client *kgo.Client) kgo.Fetches {
 	return fetches
 }
 
-// fetchError returns the first error that the client does not get over by itself.
+// fetchError returns the first error that the client does not recover from by itself.
 func fetchError(fetches kgo.Fetches) error {
 	for _, e := range fetches.Errors() {
 		if errors.Is(e.Err, errBatchDeferred) {
-			continue // it is fetched again
+			continue // the batch is fetched again
 		}
 		var lost *kgo.ErrDataLoss
 		if errors.As(e.Err, &lost) {
-			continue // it goes on at the earliest
+			continue // the client resumes at the earliest offset
 		}
 		var session *kgo.ErrGroupSession
 		if errors.As(e.Err, &session) && kerr.IsRetriable(session.Err) {
-			continue // it joins the group again, which gets another coordinator, say
+			continue // the client rejoins, for example after a coordinator change
 		}
 		if e.Topic == "" {
 			return e.Err
@@ -114,7 +115,7 @@ func fetchError(fetches kgo.Fetches) error {
 	return nil
 }
 
-// isBehind reports whether a record lies behind what is to be read of its partition.
+// isPastEnd reports whether a record lies beyond its partition's span.
 func (s spans) isBehind(r *kgo.Record) bool {
 	if s == nil {
 		return false
@@ -123,7 +124,7 @@ func (s spans) isBehind(r *kgo.Record) bool {
 	return !ok || r.Offset >= sp.to
 }
 
-// read takes off what has been read with a record.
+// read advances the partition's span past r.
 func (s spans) read(r *kgo.Record) {
 	if sp, ok := s[r.Topic][r.Partition]; ok {
 		sp.from, sp.moved, sp.emptySince = r.Offset+1, true, time.Time{}
@@ -131,7 +132,7 @@ func (s spans) read(r *kgo.Record) {
 	}
 }
 
-// set keeps a span, or drops it if it is empty.
+// set stores a span, or removes it if it is empty.
 func (s spans) set(topic string, partition int32, sp span) {
 	if sp.from < sp.to {
 		s[topic][partition] = sp
@@ -143,7 +144,7 @@ func (s spans) set(topic string, partition int32, sp span) {
 	}
 }
 
-// dropEmpty drops the partitions of which nothing is to be read.
+// dropEmpty removes the empty spans.
 func (s spans) dropEmpty() {
 	for topic, partitions := range s {
 		for n, sp := range partitions {
@@ -152,7 +153,7 @@ func (s spans) dropEmpty() {
 	}
 }
 
-// from begins where a group has committed.
+// from starts each span at the group's committed offset, if there is one.
 func (s spans) from(ctx context.Context, client *kgo.Client, group string) error {
 	commits, err := committed(ctx, client, group)
 	if err != nil {

@@ -10,11 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// start is where consume begins in a partition.
+// start is the position at which consume starts in a partition.
 type start struct {
 	kind   startKind
-	offset int64     // of fromOffset; how many before the end, of fromTail
-	at     time.Time // of fromTime
+	offset int64     // the offset for fromOffset; the distance from the end for fromTail
+	at     time.Time // for fromTime
 }
 
 type startKind int
@@ -27,11 +27,11 @@ const (
 	fromTime
 )
 
-// parseStart reads --offset and --since, one of which may be "".
+// parseStart parses --offset and --since. At most one may be set.
 func parseStart(offset, since string, now time.Time) (start, error) {
 	switch {
 	case offset != "" && since != "":
-		return start{}, usagef("--offset and --since exclude each other")
+		return start{}, usagef("--offset and --since are mutually exclusive")
 	case since != "":
 		at, err := parseTime(since, now)
 		if err != nil {
@@ -53,11 +53,11 @@ func parseStart(offset, since string, now time.Time) (start, error) {
 	return start{kind: fromOffset, offset: n}, nil
 }
 
-// parseTime reads a time, RFC 3339 or how long ago.
+// parseTime parses an RFC 3339 time, a date, or a duration before now.
 func parseTime(s string, now time.Time) (time.Time, error) {
 	if d, err := time.ParseDuration(s); err == nil {
 		if d < 0 {
-			return time.Time{}, fmt.Errorf("%q must not be negative: it is how long ago", s)
+			return time.Time{}, fmt.Errorf("%q must not be negative: the duration counts back from now", s)
 		}
 		return now.Add(-d), nil
 	}
@@ -66,10 +66,10 @@ func parseTime(s string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("%q must be how long ago, such as 10m or 36h, or a time such as 2026-01-31T12:00:00Z", s)
+	return time.Time{}, fmt.Errorf("%q must be a duration, such as 10m or 36h, or a time, such as 2026-01-31T12:00:00Z", s)
 }
 
-// clientOffset is the start in the client's terms.
+// clientOffset converts s to a kgo.Offset.
 func (s start) clientOffset() kgo.Offset {
 	o := kgo.NewOffset()
 	switch s.kind {
@@ -85,8 +85,8 @@ func (s start) clientOffset() kgo.Offset {
 	return o.AtStart()
 }
 
-// resetOffset is where to go on when a partition does not have the offset to begin at,
-// being shorter or trimmed: at the nearest that it has.
+// resetOffset is the position to use if the start offset is out of range: the nearest offset that
+// the partition has.
 func (s start) resetOffset() kgo.Offset {
 	if s.kind == fromTime {
 		return kgo.NewOffset().AtStart()
@@ -97,20 +97,20 @@ func (s start) resetOffset() kgo.Offset {
 // span is the offsets [from, to) of a partition.
 type span struct {
 	from, to int64
-	moved    bool // a record was read since isAtEnd looked last
+	moved    bool // a record was read since the last isAtEnd
 	// emptySince is when the leader began to return nothing at from; zero if it does not.
 	emptySince time.Time
 }
 
-// spans are the spans of partitions of topics.
+// spans holds a span for each topic and partition.
 type spans map[string]map[int32]span
 
-// resolve returns what there is to be read now of each of the partitions, from the start on.
-// committed makes it end where transactions are undecided.
+// resolve returns the span from s to the current end of each partition. If committed is set, the
+// end is the last stable offset.
 func (s start) resolve(ctx context.Context, adm *kadm.Client, partitions map[string][]int32, committed bool) (spans, error) {
 	first, err := listOffsets(ctx, partitions, adm.ListStartOffsets)
 	if err != nil {
-		return nil, fmt.Errorf("asking for the first offsets: %w", err)
+		return nil, fmt.Errorf("listing start offsets: %w", err)
 	}
 	listEnds := adm.ListEndOffsets
 	if committed {
@@ -118,7 +118,7 @@ func (s start) resolve(ctx context.Context, adm *kadm.Client, partitions map[str
 	}
 	ends, err := listOffsets(ctx, partitions, listEnds)
 	if err != nil {
-		return nil, fmt.Errorf("asking for the last offsets: %w", err)
+		return nil, fmt.Errorf("listing end offsets: %w", err)
 	}
 	var times kadm.ListedOffsets
 	if s.kind == fromTime {
@@ -126,7 +126,7 @@ func (s start) resolve(ctx context.Context, adm *kadm.Client, partitions map[str
 			return adm.ListOffsetsAfterMilli(ctx, s.at.UnixMilli(), topics...)
 		})
 		if err != nil {
-			return nil, fmt.Errorf("asking for offsets by time: %w", err)
+			return nil, fmt.Errorf("listing offsets by time: %w", err)
 		}
 	}
 	out := make(spans)

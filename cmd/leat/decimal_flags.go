@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// decimalCommand makes the flags of a command and of those below it read 010 as ten.
+// decimalCommand applies decimalFlags to cmd and its subcommands.
 func decimalCommand(cmd *cobra.Command) {
 	decimalFlags(cmd.Flags())
 	for _, c := range cmd.Commands() {
@@ -15,7 +15,7 @@ func decimalCommand(cmd *cobra.Command) {
 	}
 }
 
-// decimalFlags makes flags read 010 as ten: pflag takes it for octal.
+// decimalFlags makes integer flags parse 010 as ten. pflag would parse it as octal.
 func decimalFlags(flags *pflag.FlagSet) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		switch f.Value.Type() {

@@ -1,9 +1,8 @@
-// Command leat is leat's command line: it serves a Log to Kafka's clients, and does over
-// Kafka's protocol what people do with Kafka's scripts, against leat and any other Kafka.
+// Command leat serves a Log to Kafka clients, and replaces Kafka's admin scripts. Its client
+// commands use the Kafka protocol, and work with leat and with any other Kafka cluster.
 //
-// One file holds one command. Each runs on an [app], which has the streams and the flags
-// that all of them share, so that tests run the commands as they are. What goes to
-// stdout is the answer, as text for people or, with --json, in the shapes that
-// docs/cli.md tells; all else goes to stderr. The exit status is 0, 1 when a command
-// failed, or 2 when it was called in a wrong way and did nothing.
+// Each command has its own file and runs on an [app], which holds the standard streams and the
+// shared flags, so that tests can run commands in process. Results go to stdout, as text or, with
+// --json, in the formats documented in docs/cli.md. Everything else goes to stderr. The exit status
+// is 0 on success, 1 on failure, and 2 on a usage error, in which case nothing was done.
 package main

@@ -25,15 +25,15 @@ func (a *app) groupCommand() *cobra.Command {
 	return cmd
 }
 
-// describedGroup is how group describe tells of a group.
+// describedGroup is a group in the JSON output of group describe.
 type describedGroup struct {
 	Group       string           `json:"group"`
 	State       string           `json:"state"`
 	Type        string           `json:"type"` // consumer (KIP-848) or classic
 	Assignor    string           `json:"assignor"`
 	Coordinator int32            `json:"coordinator"`
-	Lag         int64            `json:"lag"`         // of all partitions whose lag is known
-	LagUnknown  int              `json:"lag_unknown"` // the number of the other partitions
+	Lag         int64            `json:"lag"`         // sum over the partitions whose lag is known
+	LagUnknown  int              `json:"lag_unknown"` // number of partitions whose lag is unknown
 	Members     []groupMember    `json:"members"`
 	Partitions  []groupPartition `json:"partitions"`
 }
@@ -54,14 +54,14 @@ type topicPartition struct {
 type groupPartition struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	Committed *int64 `json:"committed"` // null without a commit
-	LogStart  *int64 `json:"log_start"` // null if it is not known
-	End       *int64 `json:"end"`       // the same
-	Lag       *int64 `json:"lag"`       // the same
-	Member    string `json:"member"`    // "" if nobody has it
+	Committed *int64 `json:"committed"` // null if no offset is committed
+	LogStart  *int64 `json:"log_start"` // null if unknown
+	End       *int64 `json:"end"`       // null if unknown
+	Lag       *int64 `json:"lag"`       // null if unknown
+	Member    string `json:"member"`    // "" if unassigned
 }
 
-// describeMembers asks for a group of either protocol; its partitions are not filled in.
+// describeMembers describes a classic or KIP-848 group. It does not fill in Partitions.
 func describeMembers(ctx context.Context, adm *kadm.Client, group string) (*describedGroup, error) {
 	g, err := describeConsumer(ctx, adm, group)
 	if err == nil || ctx.Err() != nil {
@@ -70,7 +70,7 @@ func describeMembers(ctx context.Context, adm *kadm.Client, group string) (*desc
 	if !errors.Is(err, kerr.GroupIDNotFound) && !errors.Is(err, kerr.UnsupportedVersion) && !someBrokerLacks(ctx, adm, kmsg.ConsumerGroupDescribe) {
 		return nil, about(err, "", "group %q", group) // DescribeGroups would not find a KIP-848 group
 	}
-	// Not of KIP-848, or of a broker that does not know it.
+	// The group is classic, or the broker does not support KIP-848.
 	all, err := adm.DescribeGroups(ctx, group)
 	d, ok := all[group]
 	switch {
@@ -130,8 +130,8 @@ func describeConsumer(ctx context.Context, adm *kadm.Client, group string) (*des
 	return g, nil
 }
 
-// committed asks for what a group has committed, and again while the group gets a
-// coordinator: brokers that have had no group yet first make the topic for them.
+// committed fetches a group's committed offsets. It retries while the group has no coordinator,
+// because brokers create the offsets topic on first use.
 func committed(ctx context.Context, client *kgo.Client, group string) (kadm.OffsetResponses, error) {
 	for again := newPace(5); ; {
 		commits, err := kadm.NewClient(client).FetchOffsets(ctx, group)
@@ -142,16 +142,16 @@ func committed(ctx context.Context, client *kgo.Client, group string) (kadm.Offs
 			err = confirmNoCommits(ctx, client, group)
 		}
 		switch {
-		case err == nil, errors.Is(err, kerr.GroupIDNotFound): // which has committed nothing
+		case err == nil, errors.Is(err, kerr.GroupIDNotFound): // an unknown group has no offsets
 			return commits, nil
 		case !kerr.IsRetriable(err) && !errors.Is(err, errNoAnswer) || again.wait(ctx) != nil:
-			return nil, fmt.Errorf("the offsets of group %q: %w", group, err)
+			return nil, fmt.Errorf("offsets of group %q: %w", group, err)
 		}
 	}
 }
 
-// confirmNoCommits asks the coordinator directly, because kgo turns a response that omits the
-// group into one without commits. The error is errNoAnswer if that may have happened.
+// confirmNoCommits queries the coordinator directly, because kgo turns a response that omits the
+// group into one without commits. It returns errNoResult if that may have happened.
 func confirmNoCommits(ctx context.Context, client *kgo.Client, group string) error {
 	coordinator, ok := kadm.NewClient(client).FindGroupCoordinators(ctx, group)[group]
 	if !ok || coordinator.Err != nil {
@@ -163,7 +163,7 @@ func confirmNoCommits(ctx context.Context, client *kgo.Client, group string) err
 	req.Groups = append(req.Groups, g)
 	resp, err := req.RequestWith(ctx, client.Broker(int(coordinator.NodeID)))
 	switch {
-	case err != nil || resp.Version < 8: // which has no list of groups
+	case err != nil || resp.Version < 8: // older versions have no list of groups
 		return err
 	case len(resp.Groups) == 0 || slices.ContainsFunc(resp.Groups[0].Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool { return len(t.Partitions) > 0 }):
 		return errNoAnswer
@@ -171,8 +171,8 @@ func confirmNoCommits(ctx context.Context, client *kgo.Client, group string) err
 	return kerr.ErrorForCode(resp.Groups[0].ErrorCode)
 }
 
-// describeGroup asks for a group with its partitions: those it has committed for, and
-// those that its members have.
+// describeGroup describes a group, including its assigned partitions and those with committed
+// offsets.
 func describeGroup(ctx context.Context, client *kgo.Client, group string) (*describedGroup, error) {
 	adm := kadm.NewClient(client)
 	g, err := describeMembers(ctx, adm, group)
@@ -200,13 +200,13 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 		}
 	}
 	var starts, ends kadm.ListedOffsets
-	if len(names) > 0 { // none would be all
+	if len(names) > 0 { // an empty list would mean all topics
 		var startsErr, endsErr error
 		starts, startsErr = adm.ListStartOffsets(ctx, names...)
 		ends, endsErr = adm.ListEndOffsets(ctx, names...)
 		if err := errors.Join(startsErr, endsErr); err != nil && ctx.Err() != nil {
 			return nil, err
-		} // what of them failed, a deleted topic say, is null
+		} // offsets that failed, such as those of a deleted topic, are null
 	}
 	for tp, member := range owner {
 		p := groupPartition{Topic: tp.Topic, Partition: tp.Partition, Member: member,
@@ -248,7 +248,7 @@ func offsetPointer(l kadm.ListedOffsets, tp topicPartition) *int64 {
 	return nil
 }
 
-// maybe tells a number that may be missing.
+// formatOptional formats *n, or "-" if n is nil.
 func maybe(n *int64) string {
 	if n == nil {
 		return "-"

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// deletedGroup is how group delete tells of a group.
+// deletedGroup is a group in the JSON output of group delete.
 type deletedGroup struct {
 	Group   string `json:"group"`
 	Deleted bool   `json:"deleted"`
@@ -19,7 +19,7 @@ func (a *app) groupDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "delete GROUP...",
 		Aliases:           []string{"rm"},
-		Short:             "Delete groups without members, with their offsets",
+		Short:             "Delete empty groups and their committed offsets",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: a.completeGroups,
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// listedGroup is how group list tells of a group.
+// listedGroup is a group in the JSON output of group list.
 type listedGroup struct {
 	Group        string `json:"group"`
 	State        string `json:"state"`
@@ -30,12 +30,12 @@ func (a *app) groupListCommand() *cobra.Command {
 		Short:   "List consumer groups",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().StringSliceVar(&states, "state", nil, "only groups in these `states`: Stable, Empty, ...")
+	cmd.Flags().StringSliceVar(&states, "state", nil, "list only groups in these `states`: Stable, Empty, ...")
 	cmd.RunE = a.asks(func(ctx context.Context, client *kgo.Client, _ []string) error {
 		groups, err := listGroups(ctx, client, states)
 		for again := newPace(5); kerr.IsRetriable(err) && again.wait(ctx) == nil; { // a coordinator is loading or moving
 			next, nextErr := listGroups(ctx, client, states)
-			if nextErr == nil || ctx.Err() == nil { // else the previous error names the cause
+			if nextErr == nil || ctx.Err() == nil { // otherwise the previous error names the cause
 				groups, err = next, nextErr
 			}
 		}
@@ -78,9 +78,9 @@ func listGroups(ctx context.Context, client *kgo.Client, states []string) ([]lis
 	return slices.CompactFunc(groups, func(a, b listedGroup) bool { return a.Group == b.Group }), checkCoordinators(ctx, client, asked)
 }
 
-// checkCoordinators returns an error if a partition of the offsets topic is not led by one of
-// the brokers that were asked: no response mentions its groups then. A client that may not
-// describe the topic cannot check.
+// checkCoordinators returns an error if a partition of the offsets topic is not led by a broker in
+// asked, because its groups are then in no response. The check is skipped if the client may not
+// describe the topic.
 func checkCoordinators(ctx context.Context, client *kgo.Client, asked map[int32]bool) error {
 	const offsetsTopic = "__consumer_offsets"
 	req := kmsg.NewPtrMetadataRequest()

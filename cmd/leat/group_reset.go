@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// resetGroup is how group reset tells what it did, or would do.
+// resetGroup is the JSON output of group reset.
 type resetGroup struct {
 	Group      string           `json:"group"`
 	Executed   bool             `json:"executed"`
@@ -26,11 +26,11 @@ type resetGroup struct {
 type resetPartition struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	Before    *int64 `json:"before"` // null without a commit
+	Before    *int64 `json:"before"` // null if no offset is committed
 	After     int64  `json:"after"`
 }
 
-// resetConfig is what group reset's flags say.
+// resetConfig holds the flags of group reset.
 type resetConfig struct {
 	topics             []string // name or name:0,1
 	allTopics          bool
@@ -46,10 +46,9 @@ func (a *app) groupResetCommand() *cobra.Command {
 	var c resetConfig
 	cmd := &cobra.Command{
 		Use:   "reset GROUP",
-		Short: "Commit other offsets for a group without members",
-		Long: "Reset shows which offsets it would commit for a group, and commits them with --execute.\n" +
-			"The group must not have members. An offset that a partition does not have becomes the\n" +
-			"nearest that it has.",
+		Short: "Reset the committed offsets of an empty group",
+		Long: "Reset prints the new offsets for a group, and commits them with --execute. The group must have no\n" +
+			"active members. Offsets that are out of range are clamped to the partition's range.",
 		Example: "  leat group reset billing --topic orders --to-earliest\n" +
 			"  leat group reset billing --all-topics --to-time 2h --execute\n" +
 			"  leat group reset billing --topic orders:0,3 --shift-by -100 --execute",
@@ -58,14 +57,14 @@ func (a *app) groupResetCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringArrayVar(&c.topics, "topic", nil, "`topic` or topic:partition,... to reset; may be repeated")
-	f.BoolVar(&c.allTopics, "all-topics", false, "reset all that the group has committed for")
-	f.BoolVar(&c.earliest, "to-earliest", false, "to the first offset")
-	f.BoolVar(&c.latest, "to-latest", false, "behind the last record")
-	f.Int64Var(&c.offset, "to-offset", 0, "to this `offset`")
-	f.StringVar(&c.time, "to-time", "", "to the first record at or after this `time`: how long ago, such as 2h, or RFC 3339")
-	f.Int64Var(&c.shift, "shift-by", 0, "by so `many` records, back if negative")
+	f.BoolVar(&c.allTopics, "all-topics", false, "reset all partitions that have a committed offset")
+	f.BoolVar(&c.earliest, "to-earliest", false, "reset to the log start offset")
+	f.BoolVar(&c.latest, "to-latest", false, "reset to the end offset")
+	f.Int64Var(&c.offset, "to-offset", 0, "reset to this `offset`")
+	f.StringVar(&c.time, "to-time", "", "reset to the first record at or after this `time`: a duration ago, such as 2h, or RFC 3339")
+	f.Int64Var(&c.shift, "shift-by", 0, "shift by this many `records`, backward if negative")
 	f.BoolVar(&c.execute, "execute", false, "commit the offsets")
-	f.BoolVar(&c.dryRun, "dry-run", false, "only show the offsets; so it does without --execute")
+	f.BoolVar(&c.dryRun, "dry-run", false, "only print the offsets; the default without --execute")
 	cmd.MarkFlagsMutuallyExclusive("to-earliest", "to-latest", "to-offset", "to-time", "shift-by")
 	cmd.MarkFlagsMutuallyExclusive("topic", "all-topics")
 	cmd.MarkFlagsMutuallyExclusive("execute", "dry-run")
@@ -93,7 +92,7 @@ func (a *app) groupResetCommand() *cobra.Command {
 	return cmd
 }
 
-// chosen returns the partitions that --topic names by topic, nil being all of a topic.
+// chosen returns the partitions listed in --topic, by topic. Nil means all partitions.
 func (c *resetConfig) chosen() (map[string][]int32, error) {
 	out := make(map[string][]int32)
 	for _, t := range c.topics {
@@ -117,12 +116,12 @@ func (a *app) groupReset(ctx context.Context, client *kgo.Client, group string, 
 	adm := kadm.NewClient(client)
 	g, err := describeMembers(ctx, adm, group)
 	switch {
-	case errors.Is(err, kerr.GroupIDNotFound) && !c.allTopics: // the commit makes it
+	case errors.Is(err, kerr.GroupIDNotFound) && !c.allTopics: // the commit creates the group
 	case err != nil:
 		return err
 	case len(g.Members) > 0:
-		return hintf(fmt.Errorf("group %q has %d members, which would go on where they are", group, len(g.Members)),
-			"stop the members first, see \"leat group describe %s\"", group)
+		return hintf(fmt.Errorf("group %q has %d active members, which would ignore the new offsets", group, len(g.Members)),
+			"stop the members first; see \"leat group describe %s\"", group)
 	}
 	commits, err := committed(ctx, client, group)
 	if err != nil {
@@ -144,7 +143,7 @@ func (a *app) groupReset(ctx context.Context, client *kgo.Client, group string, 
 			offsets.AddOffset(p.Topic, p.Partition, p.After, -1)
 		}
 		if err := adm.CommitAllOffsets(ctx, group, offsets); err != nil {
-			return fmt.Errorf("committing for group %q: %w", group, err)
+			return fmt.Errorf("committing offsets of group %q: %w", group, err)
 		}
 	}
 	return a.print(r, func(w io.Writer) {
@@ -153,7 +152,7 @@ func (a *app) groupReset(ctx context.Context, client *kgo.Client, group string, 
 			row(w, p.Topic, p.Partition, maybe(p.Before), p.After)
 		}
 		if !c.execute {
-			fmt.Fprintln(w, "\nnothing was committed; --execute does it")
+			fmt.Fprintln(w, "\nnothing was committed; use --execute to commit these offsets")
 		}
 	})
 }
@@ -207,8 +206,8 @@ func (c *resetConfig) resolve(ctx context.Context, adm *kadm.Client, chosen map[
 			case c.hasOffset:
 				p.After = c.offset
 			case c.isShift && p.Before == nil:
-				return nil, hintf(fmt.Errorf("topic %q partition %d: there is no commit to shift", topic, n),
-					"name the partitions that have one, or use --to-offset")
+				return nil, hintf(fmt.Errorf("topic %q partition %d: no committed offset to shift", topic, n),
+					"specify only partitions with a committed offset, or use --to-offset")
 			case c.isShift:
 				p.After = *p.Before + c.shift
 			default:

@@ -27,7 +27,7 @@ func TestGroups(t *testing.T) {
 		require.Contains(t, fail(exitFailed, "group", "describe", "g"), `group "g": GROUP_ID_NOT_FOUND`)
 		require.Contains(t, fail(exitFailed, "group", "describe", "g"), "hint: \"leat group list\"")
 
-		// A group that is not there yet gets offsets, only when that is wanted.
+		// A reset creates a missing group, but only with --execute.
 		r := reset("--topic", "t", "--to-offset", "3")
 		require.False(t, r.Executed)
 		require.Equal(t, []resetPartition{{"t", 0, nil, 0}, {"t", 1, nil, 3}}, r.Partitions)
@@ -56,7 +56,7 @@ func TestGroups(t *testing.T) {
 		require.Equal(t, one(0), reset("--topic", "t:1", "--to-earliest").Partitions)
 		require.Equal(t, one(0), reset("--topic", "t:1", "--to-time", "1h").Partitions)
 		require.Equal(t, one(4), reset("--topic", "t:1", "--to-time", "2999-01-01").Partitions)
-		require.Contains(t, in("", "group", "reset", "g", "--all-topics", "--to-latest"), "nothing was committed; --execute does it")
+		require.Contains(t, in("", "group", "reset", "g", "--all-topics", "--to-latest"), "nothing was committed; use --execute")
 		reset("--all-topics", "--to-latest", "--execute")
 		require.Zero(t, parse[[]describedGroup](t, in("", "group", "describe", "g", "--json"))[0].Lag)
 
@@ -77,7 +77,7 @@ func TestGroups(t *testing.T) {
 	})
 }
 
-// TestGroupWithMembers shows the members of a group of the classic protocol.
+// TestGroupWithMembers describes the members of a classic group.
 func TestGroupWithMembers(t *testing.T) {
 	t.Parallel()
 	onBrokers(t, func(t *testing.T, brokers string) {
@@ -101,7 +101,7 @@ func TestGroupWithMembers(t *testing.T) {
 	})
 }
 
-// TestGroupOfTheNewProtocol shows the members that a program has in its own process.
+// TestGroupDescribeKIP848 describes an in-process member of a KIP-848 group.
 func TestGroupOfTheNewProtocol(t *testing.T) {
 	t.Parallel()
 	log := newLog(t)
@@ -137,8 +137,8 @@ func TestCluster(t *testing.T) {
 	require.Equal(t, 6, leaders)
 	require.NotNil(t, s.UnderReplicated)
 	require.Contains(t, mustLeat(t, "", "cluster", "status", "--brokers", brokers), "0 partitions are under-replicated, 0 have no leader")
-	require.Contains(t, failLeat(t, exitFailed, "cluster", "reassign", "t", "--to", "9,1,2", "--brokers", brokers), "there is no broker 9")
-	require.Contains(t, failLeat(t, exitUsage, "cluster", "reassign", "t", "--brokers", brokers), "--to must name")
+	require.Contains(t, failLeat(t, exitFailed, "cluster", "reassign", "t", "--to", "9,1,2", "--brokers", brokers), "broker 9 does not exist")
+	require.Contains(t, failLeat(t, exitUsage, "cluster", "reassign", "t", "--brokers", brokers), "--to must list")
 	plan := parse[[]reassignment](t, mustLeat(t, "", "cluster", "reassign", "t", "--to", "0,1,2", "--json", "--brokers", brokers))
 	for _, m := range plan {
 		require.False(t, m.Executed)
@@ -149,7 +149,7 @@ func TestCluster(t *testing.T) {
 	require.Zero(t, r.status, r.stderr)
 }
 
-// TestClusterOfOne is a broker on its own.
+// TestClusterOfOne runs cluster commands against a standalone broker.
 func TestClusterOfOne(t *testing.T) {
 	t.Parallel()
 	onBrokers(t, func(t *testing.T, brokers string) {
@@ -158,15 +158,15 @@ func TestClusterOfOne(t *testing.T) {
 		require.NotEmpty(t, s.Cluster)
 		require.Len(t, s.Brokers, 1)
 		require.Equal(t, brokers, s.Brokers[0].Address)
-		require.GreaterOrEqual(t, s.Partitions, 3) // and the broker's own
+		require.GreaterOrEqual(t, s.Partitions, 3) // plus internal topics
 		require.Equal(t, s.Partitions, s.Brokers[0].Leaders)
 		require.Equal(t, s.Brokers[0].ID, s.Controller)
 		id := fmt.Sprint(s.Controller)
-		require.Equal(t, "[]\n", mustLeat(t, "", "cluster", "reassign", "t", "--to", id, "--json", "--brokers", brokers), "it is there")
+		require.Equal(t, "[]\n", mustLeat(t, "", "cluster", "reassign", "t", "--to", id, "--json", "--brokers", brokers), "nothing needs to move")
 	})
 }
 
-// Brokers that have had no group yet have no coordinator for the first, for a while.
+// A broker's first group has no coordinator for a while.
 func TestConsumeAsTheFirstGroup(t *testing.T) {
 	t.Parallel()
 	c, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
@@ -188,15 +188,15 @@ func TestConsumeAsTheFirstGroup(t *testing.T) {
 	require.Equal(t, "a\n", mustLeat(t, "", "consume", "t", "--group", "g", "--exit-at-end", "--brokers", brokers))
 }
 
-// A group may have no coordinator for longer than the client asks at a time. It tells that,
-// and joins again by itself.
+// A group may lack a coordinator for longer than kgo retries. kgo reports the error and rejoins by
+// itself.
 func TestConsumeJoinsAgain(t *testing.T) {
 	t.Parallel()
 	c, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	mustLeat(t, "a\n", "produce", "t", "--brokers", brokers)
 	c.ControlKey(int16(kmsg.JoinGroup), func(req kmsg.Request) (kmsg.Response, error, bool) { // once
 		resp := req.ResponseKind().(*kmsg.JoinGroupResponse)
-		resp.ErrorCode = kerr.RequestTimedOut.Code // which the client tells at once
+		resp.ErrorCode = kerr.RequestTimedOut.Code // kgo reports this error immediately
 		return resp, nil, true
 	})
 	require.Equal(t, "a\n", mustLeat(t, "", "consume", "t", "--group", "g", "--count", "1", "--brokers", brokers))

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// latencies counts durations in buckets that are at most 1/64 of their value wide. It may
-// be used concurrently. Its zero value is empty.
+// latencies is a histogram whose buckets are at most 1/64 of their value wide. It is safe for
+// concurrent use. The zero value is empty.
 type latencies struct {
 	mu     sync.Mutex
 	counts [(64 - latencyBits + 1) << latencyBits]int64
@@ -16,13 +16,13 @@ type latencies struct {
 	max    time.Duration
 }
 
-// latencyBits is how many bits behind the first one a bucket tells apart.
+// latencyBits is the number of bits after the leading one that distinguish buckets.
 const latencyBits = 6
 
 // bucketOf returns the bucket of d.
 func bucketOf(d time.Duration) int {
 	v := uint64(max(d, 0))
-	exp := bits.Len64(v) - 1 - latencyBits // how many low bits a bucket does not tell
+	exp := bits.Len64(v) - 1 - latencyBits // low bits that the bucket discards
 	if exp <= 0 {
 		return int(v)
 	}
@@ -47,8 +47,7 @@ func (l *latencies) add(d time.Duration) {
 	l.max = max(l.max, d)
 }
 
-// quantile returns a duration that the part q of all does not exceed, at most 1/64 too
-// large; 0 if there is none.
+// quantile returns the q-quantile, overestimated by at most 1/64, or 0 if the histogram is empty.
 func (l *latencies) quantile(q float64) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// splitList splits a list at commas, without blanks and empty elements.
+// splitList splits s at commas, trims spaces and drops empty elements.
 func splitList(s string) []string {
 	var out []string
 	for e := range strings.SplitSeq(s, ",") {
@@ -16,7 +16,7 @@ func splitList(s string) []string {
 	return out
 }
 
-// distinct returns a list without what is in it already.
+// distinct returns list without duplicates, in order.
 func distinct(list []string) []string {
 	var out []string
 	for _, e := range list {

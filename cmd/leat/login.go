@@ -23,10 +23,10 @@ const (
 	passwordEnv = "LEAT_PASSWORD"
 )
 
-// login is who a command logs in as.
+// login holds the SASL credentials of a command.
 type login struct {
 	user         string
-	password     string // of the environment
+	password     string // from the environment or --command-config
 	passwordFile string
 	mechanism    string
 	tokenFile    string
@@ -36,22 +36,22 @@ var mechanisms = []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"}
 
 func (l *login) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 	l.password = getenv(passwordEnv)
-	f.StringVar(&l.user, "user", getenv(userEnv), "log in as this `user`; env "+userEnv+", and "+passwordEnv+" for the password")
+	f.StringVar(&l.user, "user", getenv(userEnv), "authenticate as this `user`; env "+userEnv+", and "+passwordEnv+" for the password")
 	f.StringVar(&l.passwordFile, "password-file", "", "`file` with the password of --user")
-	f.StringVar(&l.mechanism, "sasl-mechanism", "", "how to log in: "+strings.Join(mechanisms, ", ")+" (default what the brokers have of SCRAM)")
-	f.StringVar(&l.tokenFile, "token-file", "", "log in by the OAuth token in this `file`")
+	f.StringVar(&l.mechanism, "sasl-mechanism", "", "SASL mechanism: "+strings.Join(mechanisms, ", ")+" (default the SCRAM mechanism that the brokers support)")
+	f.StringVar(&l.tokenFile, "token-file", "", "authenticate with the OAuth token in this `file`")
 }
 
-// options returns what a client logs in with, none for nobody.
+// options returns the client's SASL options, or none without credentials.
 func (l *login) options() ([]kgo.Opt, error) {
 	if l.tokenFile != "" {
 		if l.user != "" || l.mechanism != "" {
-			return nil, usagef("--token-file says who logs in: leave out --user and --sasl-mechanism")
+			return nil, usagef("--token-file cannot be combined with --user or --sasl-mechanism")
 		}
 		if _, err := readSecret("--token-file", l.tokenFile, nil); err != nil {
 			return nil, err
 		}
-		// It is read again for each connection, as it may be a new one.
+		// The file is read for each connection, because the token may have been rotated.
 		return []kgo.Opt{kgo.SASL(oauth.Oauth(func(context.Context) (oauth.Auth, error) {
 			token, err := readSecret("--token-file", l.tokenFile, nil)
 			return oauth.Auth{Token: token}, err
@@ -59,7 +59,7 @@ func (l *login) options() ([]kgo.Opt, error) {
 	}
 	if l.user == "" {
 		if l.passwordFile != "" || l.mechanism != "" {
-			return nil, usagef("--user must say who logs in")
+			return nil, usagef("--password-file and --sasl-mechanism require --user")
 		}
 		return nil, nil
 	}
@@ -71,7 +71,7 @@ func (l *login) options() ([]kgo.Opt, error) {
 		}
 	}
 	if password == "" {
-		return nil, usagef("--user %s needs a password: give --password-file, or set %s", l.user, passwordEnv)
+		return nil, usagef("--user %s requires a password: use --password-file, or set %s", l.user, passwordEnv)
 	}
 	auth := scram.Auth{User: l.user, Pass: password}
 	all := map[string]sasl.Mechanism{
@@ -89,11 +89,11 @@ func (l *login) options() ([]kgo.Opt, error) {
 	return []kgo.Opt{kgo.SASL(m)}, nil
 }
 
-// secretBytesMax bounds a file with a password or token: who names another file learns of it.
+// secretBytesMax bounds a password or token file, to catch a wrong file name.
 const secretBytesMax = 64 << 10
 
-// readSecret returns what is in a file, without the end of its line. "-" is stdin, unless that is
-// nil.
+// readSecret returns the content of a file without the trailing newline. The name "-" means stdin,
+// unless stdin is nil.
 func readSecret(flag, file string, stdin io.Reader) (string, error) {
 	in := stdin
 	if file != "-" || stdin == nil {
@@ -112,7 +112,7 @@ func readSecret(flag, file string, stdin io.Reader) (string, error) {
 	secret = strings.TrimRight(secret, "\r\n")
 	switch {
 	case len(b) > secretBytesMax:
-		return "", usagef("%s %s has more than %d KiB, which is no password and no token", flag, file, secretBytesMax>>10)
+		return "", usagef("%s %s is larger than %d KiB, too large for a password or token", flag, file, secretBytesMax>>10)
 	case secret == "":
 		return "", usagef("%s %s is empty", flag, file)
 	case strings.ContainsAny(secret, "\r\n\x00"), !utf8.ValidString(secret):
@@ -121,7 +121,7 @@ func readSecret(flag, file string, stdin io.Reader) (string, error) {
 	return secret, nil
 }
 
-// newPassword returns the one that a user is to get: of a file, or typed twice by who sits at a
+// newPassword reads a user's new password from a file or stdin, or prompts for it twice on a
 // terminal.
 func (a *app) newPassword(file string) (string, error) {
 	stdin, ok := a.stdin.(*os.File)
@@ -141,14 +141,14 @@ func (a *app) newPassword(file string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	again, err := ask("once more: ")
+	again, err := ask("repeat password: ")
 	switch {
 	case err != nil:
 		return "", err
 	case password == "":
 		return "", errors.New("the password is empty")
 	case password != again:
-		return "", errors.New("these were two different passwords")
+		return "", errors.New("passwords do not match")
 	}
 	return password, nil
 }

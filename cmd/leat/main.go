@@ -8,10 +8,10 @@ import (
 )
 
 func main() {
-	// Who reads our output may have seen enough. Writing to it is an error then, so that a member
-	// leaves its group; the signal would end the process at once.
+	// The reader of stdout may close the pipe. SIGPIPE would kill the process at once; with a write
+	// error instead, a consumer can leave its group.
 	signal.Ignore(syscall.SIGPIPE)
-	// The first SIGINT or SIGTERM shuts the command down; the second ends the process.
+	// The first SIGINT or SIGTERM shuts the command down gracefully; the second kills the process.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
 	os.Exit(newApp(os.Stdin, os.Stdout, os.Stderr, os.Getenv).run(ctx, os.Args[1:]))

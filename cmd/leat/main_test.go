@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// asProgramEnv makes the test binary be the program.
+// asProgramEnv makes the test binary run main.
 const asProgramEnv = "LEAT_TEST_AS_PROGRAM"
 
 func TestMain(m *testing.M) {
@@ -27,13 +27,13 @@ func TestMain(m *testing.M) {
 	testenv.Main(m)
 }
 
-// result is what a run of the program left.
+// result is the outcome of running a command.
 type result struct {
 	status         int
 	stdout, stderr string
 }
 
-// leatIn runs the program in this process, without the environment.
+// leatIn runs a command in this process, with an empty environment.
 func leatIn(t testing.TB, ctx context.Context, stdin string, args ...string) result {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
@@ -57,10 +57,10 @@ func testContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// process is a run of the program as a process of its own.
+// process is a command running in a child process.
 type process struct {
 	cmd   *exec.Cmd
-	ready string // its first line
+	ready string // the first line of stdout
 
 	mu     sync.Mutex
 	stderr bytes.Buffer
@@ -108,7 +108,7 @@ func (p *process) end(t testing.TB, sig os.Signal) int {
 	return p.await(t)
 }
 
-// await waits until the process ends and returns the exit status.
+// await waits for the process to exit, and returns the exit status.
 func (p *process) await(t testing.TB) int {
 	t.Helper()
 	ended := make(chan struct{})

@@ -15,8 +15,7 @@ static void tune(void) {
 */
 import "C"
 
-// tuneMalloc bounds what glibc keeps of the memory that Pebble gives back: memtables, and
-// blocks of the cache as large as record batches. By itself it has eight arenas for each
-// processor, and once a memtable was freed returns only what is above 32 MiB in each; under
-// load that was 100 MiB and more that nothing used.
+// tuneMalloc limits how much freed Pebble memory glibc retains: memtables, and cache blocks as
+// large as record batches. By default glibc has eight arenas per processor, and once a memtable has
+// been freed it trims each arena only above 32 MiB. Under load that leaves 100 MiB or more unused.
 func tuneMalloc() { C.tune() }

@@ -2,5 +2,5 @@
 
 package main
 
-// tuneMalloc has nothing to do: all memory is Go's, or that of another malloc.
+// tuneMalloc does nothing without glibc.
 func tuneMalloc() {}

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// errTimedOut is part of the cause of a context that --timeout has ended.
-var errTimedOut = errors.New("did not answer")
+// errTimedOut is wrapped in the cause of a context that --timeout has cancelled.
+var errTimedOut = errors.New("did not respond")
 
 // changeTracker is a client hook that records whether a command has sent a request that changes
 // something. Brokers may still apply such a request after it has timed out.

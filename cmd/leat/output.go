@@ -8,8 +8,8 @@ import (
 	"text/tabwriter"
 )
 
-// print prints v as JSON with --json, else what text writes, in columns that tabs
-// separate. Names must be written with row or printable, which also escape tabs and newlines.
+// print prints v as JSON with --json. Otherwise it calls text, and aligns its tab-separated
+// columns. Names must be written with row or printable, which also escape tabs and newlines.
 func (a *app) print(v any, text func(w io.Writer)) error {
 	if a.json {
 		enc := json.NewEncoder(escapingWriter{a.stdout})
@@ -33,7 +33,7 @@ func row(w io.Writer, cells ...any) {
 	fmt.Fprintln(w)
 }
 
-// brokerIDs tells a list of brokers.
+// brokerIDs formats a list of broker ids.
 func brokerIDs(ids []int32) string {
 	if len(ids) == 0 {
 		return "none"
@@ -45,7 +45,7 @@ func brokerIDs(ids []int32) string {
 	return strings.Join(s, ",")
 }
 
-// some returns s, not nil, so that JSON has [] for it.
+// nonNil returns s, or an empty slice if s is nil, so that it encodes as [] in JSON.
 func some[S ~[]E, E any](s S) S {
 	if s == nil {
 		return S{}

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// pace lets things happen so many times a second. It is used by one goroutine.
+// pace limits the rate of events. It is not safe for concurrent use.
 type pace struct {
-	interval time.Duration // 0: there is no limit
+	interval time.Duration // 0 means unlimited
 	next     time.Time
 }
 
@@ -18,8 +18,8 @@ func newPace(perSecond float64) pace {
 	return pace{interval: time.Duration(float64(time.Second) / perSecond)}
 }
 
-// wait waits for the next time, or returns ctx's error. What was late is made up for,
-// up to a second.
+// wait blocks until the next event is due, or returns ctx's error. A late caller can catch up by at
+// most one second.
 func (p *pace) wait(ctx context.Context) error {
 	if p.interval == 0 {
 		return ctx.Err()

@@ -18,16 +18,16 @@ import (
 
 const (
 	defaultRecordBytesMax = 1 << 20
-	recordBytesMaxMax     = 256 << 20 // what a topic of leat can allow
-	batchOverheadBytes    = 4 << 10   // what a batch of one record has besides it, amply
-	batchBytesDefault     = 1_000_012 // kgo's, which Kafka's and leat's topics take unless they are told otherwise
-	batchBytesMin         = 512       // the least that kgo takes
+	recordBytesMaxMax     = 256 << 20 // the most that a leat topic can allow
+	batchOverheadBytes    = 4 << 10   // generous overhead of a single-record batch
+	batchBytesDefault     = 1_000_012 // kgo's default, which Kafka and leat topics accept by default
+	batchBytesMin         = 512       // kgo's minimum
 	producerBufferBytes   = 64 << 20
 	deliveryTimeoutMin    = 2 * time.Minute // Kafka's delivery.timeout.ms
 	deliveryRetries       = 50
 )
 
-// produceConfig is what produce's flags say.
+// produceConfig holds the flags of produce.
 type produceConfig struct {
 	producerFlags
 	input          string // lines or json
@@ -46,7 +46,7 @@ type produceConfig struct {
 	offsets        bool
 }
 
-// produced is how produce tells what it did.
+// produced is the JSON output of produce.
 type produced struct {
 	Topic   string `json:"topic"`
 	Records int64  `json:"records"`
@@ -57,11 +57,11 @@ func (a *app) produceCommand() *cobra.Command {
 	c := produceConfig{maxRecordBytes: defaultRecordBytesMax}
 	cmd := &cobra.Command{
 		Use:   "produce TOPIC",
-		Short: "Store records that are read from stdin",
-		Long: "Produce stores the lines of stdin, each as the value of a record, or what they tell in\n" +
-			"JSON, in the form in which \"leat consume --json\" prints records. It ends with stdin, when\n" +
-			"all is acknowledged. The first record that fails ends it too, and so do brokers that\n" +
-			"acknowledge nothing for --timeout, or for 2 minutes without that flag.",
+		Short: "Produce records from stdin",
+		Long: "Produce writes each line of stdin as the value of a record. With --input json, each line is a record\n" +
+			"in the format of \"leat consume --json\". It exits at the end of the input, once all records are\n" +
+			"acknowledged. It stops at the first record that fails, or if the brokers acknowledge nothing for\n" +
+			"--timeout (2 minutes if that flag is not set).",
 		Example: "  echo hello | leat produce orders\n" +
 			"  echo ada:lamp | leat produce orders --key-separator : --header source=web\n" +
 			"  leat consume orders --json --exit-at-end | leat produce copy --input json",
@@ -69,17 +69,18 @@ func (a *app) produceCommand() *cobra.Command {
 		ValidArgsFunction: a.completeTopic,
 	}
 	f := cmd.Flags()
-	f.StringVarP(&c.input, "input", "i", "lines", "what stdin has: lines or json")
-	f.StringVar(&c.encoding, "encoding", encodingAuto, "what stdin is written in: auto, which is UTF-8 or what a byte-order mark says, a name such as latin1, or binary, for bytes as they are")
-	f.StringVarP(&c.delimiter, "delimiter", "D", `\n`, `what is between two records, to the letter; \n, \t, \0, \xHH are characters (default the end of a line, \r\n too)`)
-	f.StringVarP(&c.keySeparator, "key-separator", "K", "", "lines are key, this `text`, value")
-	f.StringVarP(&c.key, "key", "k", "", "`key` of records that have none of their own")
+	f.StringVarP(&c.input, "input", "i", "lines", "input format: lines or json")
+	f.StringVar(&c.encoding, "encoding", encodingAuto, "input encoding: auto (UTF-8, or as the byte-order mark indicates), a name such as latin1, or binary "+
+		"(raw bytes)")
+	f.StringVarP(&c.delimiter, "delimiter", "D", `\n`, `literal record delimiter; supports the escapes \n, \t, \0, \xHH (default line endings, including \r\n)`)
+	f.StringVarP(&c.keySeparator, "key-separator", "K", "", "split each line into key and value at this `text`")
+	f.StringVarP(&c.key, "key", "k", "", "`key` for records that have none")
 	f.StringArrayVarP(&c.headers, "header", "H", nil, "add the header `name=value`; may be repeated")
-	f.Int32VarP(&c.partition, "partition", "p", -1, "store in this `partition`, whatever the key")
-	f.BoolVar(&c.emptyNull, "empty-is-null", false, "store an empty value as null: a tombstone, in a compacted topic")
-	f.Float64Var(&c.rate, "rate", 0, "at most so many `records` a second")
-	f.Var(&c.maxRecordBytes, "max-record-bytes", "refuse longer records")
-	f.BoolVar(&c.create, "create", false, "make the topic if it is missing")
+	f.Int32VarP(&c.partition, "partition", "p", -1, "produce to this `partition`, regardless of the key")
+	f.BoolVar(&c.emptyNull, "empty-is-null", false, "produce an empty value as null (a tombstone in a compacted topic)")
+	f.Float64Var(&c.rate, "rate", 0, "maximum `records` per second")
+	f.Var(&c.maxRecordBytes, "max-record-bytes", "reject larger records")
+	f.BoolVar(&c.create, "create", false, "create the topic if it does not exist")
 	f.BoolVar(&c.offsets, "offsets", false, "print partition and offset of each record")
 	c.producerFlags.add(cmd)
 	completeWords(cmd, "input", "lines", "json")
@@ -90,7 +91,7 @@ func (a *app) produceCommand() *cobra.Command {
 	return cmd
 }
 
-// reader returns what reads records from r, or a usageError.
+// reader returns a recordReader for r, or a usageError.
 func (c *produceConfig) reader(r io.Reader) (*recordReader, error) {
 	delimiter, err := unescaped(c.delimiter)
 	if err != nil {
@@ -106,9 +107,9 @@ func (c *produceConfig) reader(r io.Reader) (*recordReader, error) {
 	case c.input != "lines" && c.input != "json":
 		return nil, usagef("--input %q must be lines or json", c.input)
 	case c.input == "json" && (separator != "" || c.emptyNull):
-		return nil, usagef("--key-separator and --empty-is-null are for --input lines")
+		return nil, usagef("--key-separator and --empty-is-null require --input lines")
 	case separator != "" && c.hasKey:
-		return nil, usagef("--key and --key-separator exclude each other")
+		return nil, usagef("--key and --key-separator are mutually exclusive")
 	case c.maxRecordBytes < 1 || c.maxRecordBytes > recordBytesMaxMax:
 		return nil, usagef("--max-record-bytes must be from 1 to %d", recordBytesMaxMax)
 	case c.partition < -1:
@@ -117,7 +118,7 @@ func (c *produceConfig) reader(r io.Reader) (*recordReader, error) {
 		return nil, usagef("--rate must not be negative")
 	}
 	if !c.hasDelimiter && c.encoding != encodingBinary {
-		delimiter = "" // the end of a line
+		delimiter = "" // any line ending
 	}
 	if r, err = decodeInput(r, c.encoding); err != nil {
 		return nil, usagef("--encoding %w", err)
@@ -130,9 +131,9 @@ func (c *produceConfig) reader(r io.Reader) (*recordReader, error) {
 	return rr, nil
 }
 
-// patience is for how long a record is tried. The client counts from the timestamp of a
-// record, which those in JSON bring along: these are tried a number of times, in which
-// brokers that are away can come back.
+// retryOption bounds how long a record is retried. kgo measures the delivery timeout from the
+// record's timestamp, which JSON input supplies. JSON records therefore get a retry count instead,
+// large enough for a broker to restart.
 func (c *produceConfig) patience(timeout time.Duration) kgo.Opt {
 	if c.input == "json" {
 		return kgo.RecordRetries(deliveryRetries)
@@ -227,8 +228,8 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	return a.print(done, func(w io.Writer) { fmt.Fprintf(w, "stored %d records in %s\n", done.Records, topic) })
 }
 
-// batchBytes returns how large batches may be: one of the longest record, and no more than the
-// topic's max.message.bytes, as the client fills them whatever the topic.
+// batchBytes returns the batch size limit: enough for the largest record, but at most the topic's
+// max.message.bytes, which kgo does not take into account.
 func (c *produceConfig) batchBytes(rules *topicRules) int32 {
 	longest := max(batchBytesDefault, int32(c.maxRecordBytes)+batchOverheadBytes)
 	if rules.batchBytesMax > 0 {

@@ -21,7 +21,7 @@ func encoded(t testing.TB, e encoding.Encoding, s string) string {
 	return out
 }
 
-// TestProduceFiles stores the same records from a file however it was saved.
+// TestProduceFiles produces the same records from input in various encodings and line endings.
 func TestProduceFiles(t *testing.T) {
 	t.Parallel()
 	brokers := leattest.ServeKafka(t, newLog(t))
@@ -62,7 +62,7 @@ func TestProduceFiles(t *testing.T) {
 	}
 }
 
-// TestProduceBytes stores what is no text as it is.
+// TestProduceBytes produces binary input unchanged.
 func TestProduceBytes(t *testing.T) {
 	t.Parallel()
 	brokers := leattest.ServeKafka(t, newLog(t))
@@ -70,8 +70,8 @@ func TestProduceBytes(t *testing.T) {
 		"binary":    {"\xff\xfe\x00\r\n\xef\xbb\xbf\r\n", "--encoding binary", "\xff\xfe\x00\r|\xef\xbb\xbf\r|", ""},
 		"delimiter": {"a\r\nb\r\n", `-D \n`, "a\r|b\r|", ""},
 		"zero":      {"a\nb\x00c\x00", `-D \0`, "a\nb|c|", ""},
-		"latin1":    {"a\nbj\xf6rn\n", "", "a|bj\xf6rn|", "hint: line 2 of the input is not UTF-8 and was stored as it is; --encoding latin1"},
-		"cr":        {"a\rb\r", "", "a\rb|", `hint: line 1 of the input has carriage returns in it; if those end its lines, say --delimiter '\r'`},
+		"latin1":    {"a\nbj\xf6rn\n", "", "a|bj\xf6rn|", "hint: line 2 of the input is not UTF-8 and was stored unchanged; use --encoding latin1"},
+		"cr":        {"a\rb\r", "", "a\rb|", `hint: line 1 of the input contains carriage returns; if they are line endings, use --delimiter '\r'`},
 	} {
 		r := leatIn(t, testContext(t), tt.stdin, append([]string{"produce", topic, "--create", "--brokers", brokers}, strings.Fields(tt.args)...)...)
 		require.Zero(t, r.status, r.stderr)
@@ -83,7 +83,8 @@ func TestProduceBytes(t *testing.T) {
 	}
 }
 
-// TestProduceRefusesInput names the line, and stores what is before it, and nothing behind.
+// TestProduceRejectsInvalidInput checks that the error names the line, and that only the records
+// before it are stored.
 func TestProduceRefusesInput(t *testing.T) {
 	t.Parallel()
 	log := newLog(t)
@@ -95,8 +96,8 @@ func TestProduceRefusesInput(t *testing.T) {
 		{"small", "--max-record-bytes 100", "1\n2\n3\n" + long + "\n5\n", "line 4 of the input is longer than 100 bytes"},
 		{"compacted", "-i json", `{"key":"1"}` + "\n\n" + `{"key":"2"}` + "\n" + `{"key":"3"}` + "\n" + `{"value":"x"}` + "\n" + `{"key":"5"}`, `line 5 of the input: topic "compacted": INVALID_RECORD`},
 		{"small", "-i json", `{"value":"1"}` + "\n" + `{"value":"2"}` + "\n" + `{"value":"3"}` + "\n" + `{"timestamp":"2999-01-01T00:00:00Z","value":"4"}` + "\n" + `{"value":"5"}`, `line 4 of the input: topic "small": INVALID_TIMESTAMP`},
-		{"small", "-i json", `{"value":"1"}` + "\n" + `{"value":"2"}` + "\n" + `{"value":"3"}` + "\n" + `{"value":"bj` + "\xf6" + `rn"}`, "line 4 of the input is not UTF-8, as JSON is"},
-		{"small", "-i json", `{"value":"1"}` + "\n" + `{"value":"\ud83d\ude00"}` + "\n" + `{"value":"3"}` + "\n" + `{"value":"\ud83d"}`, `line 4 of the input has \ud83d, which is half a character`},
+		{"small", "-i json", `{"value":"1"}` + "\n" + `{"value":"2"}` + "\n" + `{"value":"3"}` + "\n" + `{"value":"bj` + "\xf6" + `rn"}`, "line 4 of the input is not UTF-8, which JSON requires"},
+		{"small", "-i json", `{"value":"1"}` + "\n" + `{"value":"\ud83d\ude00"}` + "\n" + `{"value":"3"}` + "\n" + `{"value":"\ud83d"}`, `line 4 of the input has the unpaired surrogate \ud83d`},
 		{"small", "-K :", "1:a\n2:b\n3:c\n4\n", `line 4 of the input has no key separator ":"`},
 	} {
 		topic, cfg := fmt.Sprint(tt.topic, i), leat.TopicConfig{Partitions: 4, MaxMessageBytes: 1000}
@@ -114,5 +115,5 @@ func TestProduceRefusesInput(t *testing.T) {
 	r := leatIn(t, testContext(t), encoded(t, unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM), "one\ntwo\n"), "produce", "u", "--create", "--brokers", brokers)
 	require.Equal(t, exitFailed, r.status)
 	require.Contains(t, r.stderr, "line 1 of the input looks like UTF-16 without a byte-order mark")
-	require.Contains(t, r.stderr, "hint: --encoding utf-16be reads that")
+	require.Contains(t, r.stderr, "hint: use --encoding utf-16be to decode it")
 }

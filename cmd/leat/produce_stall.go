@@ -12,8 +12,8 @@ import (
 // diagnosisTimeout bounds the search for the cause of a stall.
 const diagnosisTimeout = 2 * time.Second
 
-// stallError ends a production for which the brokers acknowledge nothing. The client alone would
-// retry some errors without end.
+// stallError is returned when the brokers stop acknowledging records. kgo would retry some errors
+// forever.
 type stallError struct {
 	topic   string
 	limit   time.Duration
@@ -24,7 +24,7 @@ func (e *stallError) Error() string {
 	return fmt.Sprintf("topic %q: no record was acknowledged for %v; %d pending records may or may not be stored", e.topic, e.limit, e.pending)
 }
 
-// stallLimit is --timeout if that is given. The default is long enough for a broker to restart.
+// stallLimit returns --timeout if it is set. The default is long enough for a broker to restart.
 func (a *app) stallLimit() time.Duration {
 	if a.client.flags != nil && a.client.flags.Changed("timeout") {
 		return a.client.timeout
@@ -66,8 +66,8 @@ func (p *production) awaitStall(ctx context.Context, limit time.Duration) error 
 	}
 }
 
-// withFullDisks adds to err the nearly full volumes of a topic's replicas, as far as the brokers tell.
-// The client does not pass on the message of an error that it retries.
+// withFullDisks adds to err the nearly full disks that the brokers report for a topic's replicas.
+// kgo does not pass on the message of an error that it retries.
 func withFullDisks(ctx context.Context, client *kgo.Client, topic string, partitions int, err error) error {
 	ctx, cancel := context.WithTimeout(ctx, diagnosisTimeout)
 	defer cancel()

@@ -36,7 +36,7 @@ func stalledProduce(t *testing.T, brokers, want, stdin string, args ...string) (
 func TestProduceTimeoutOnRetriableErrors(t *testing.T) {
 	t.Parallel()
 	inputs := map[string]string{"lines": "v\n", "json": `{"value":"v"}` + "\n"}
-	// The client retries each in its own way; after the last two it never gives a record up.
+	// kgo retries each error differently, and retries the last two forever.
 	for i, cause := range []*kerr.Error{kerr.KafkaStorageError, kerr.NotLeaderForPartition, kerr.NotEnoughReplicas, kerr.RequestTimedOut, kerr.NotEnoughReplicasAfterAppend} {
 		t.Run(cause.Message, func(t *testing.T) {
 			t.Parallel()

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// producerFlags is what commands that produce share.
+// producerFlags holds the flags shared by the commands that produce.
 type producerFlags struct {
 	compression string
 	acks        string
@@ -30,8 +30,8 @@ func compressionNames() (names []string) {
 }
 
 func (p *producerFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&p.compression, "compression", "z", "none", "`codec` for batches: "+strings.Join(compressionNames(), ", "))
-	cmd.Flags().StringVar(&p.acks, "acks", "all", "wait for `all` replicas in sync, for the leader (1), or for nobody (0)")
+	cmd.Flags().StringVarP(&p.compression, "compression", "z", "none", "compression `codec`: "+strings.Join(compressionNames(), ", "))
+	cmd.Flags().StringVar(&p.acks, "acks", "all", "wait for `all` in-sync replicas, for the leader (1), or not at all (0)")
 	completeWords(cmd, "compression", compressionNames()...)
 	completeWords(cmd, "acks", "all", "1", "0")
 }

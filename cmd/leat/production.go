@@ -13,48 +13,48 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// stored is how produce --offsets tells of a record.
+// stored is a record in the JSON output of produce --offsets.
 type stored struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"` // -1 with --acks 0
 }
 
-// production is what became of the records so far.
+// production tracks the outcome of the records of one produce command.
 type production struct {
 	topic  string
 	reader *recordReader
 	bar    *progress
-	tell   func(*kgo.Record) error // nil: tell nothing
-	odd    string                  // what is odd about the input
+	tell   func(*kgo.Record) error // prints an acknowledged record; may be nil
+	odd    string                  // warning about the input
 
 	mu      sync.Mutex
 	records int64 // acknowledged
 	bytes   int64
-	err     error // the first
-	failed  int64 // the first record of the input that was refused, counted from 1; 0: none
-	// pending records have no outcome yet. progress is when the last one got its outcome, or the first
-	// became pending.
+	err     error // the first error
+	failed  int64 // 1-based input position of the first rejected record; 0 if none
+	// pending counts the records without an outcome. progress is the time of the last outcome, or
+	// when the first record became pending.
 	pending  int64
 	progress time.Time
 }
 
-// stored tells how much of the input is in the topic: all up to the record that failed, and what
-// was on its way behind that.
+// stored describes how much of the input was stored: all records before the failed one, and those
+// that were in flight after it.
 func (p *production) stored() string {
 	if p.failed == 0 || p.records < p.failed {
 		return fmt.Sprintf("%d records were stored", p.records)
 	}
-	return fmt.Sprintf("the %d records before it were stored, and %d behind it", p.failed-1, p.records-p.failed+1)
+	return fmt.Sprintf("the %d records before it were stored, and %d after it", p.failed-1, p.records-p.failed+1)
 }
 
-// produceAll produces what reader has, each record as prepare left it, until the input
-// or ctx ends or something fails, and waits for what is under way. After ctx has ended
-// that takes --timeout at most. The error is a *stallError if the brokers stop acknowledging.
+// produceAll passes each record of reader to prepare and produces it, until the input ends, ctx is
+// done or a record fails. It then waits for the records in flight, for at most --timeout after ctx
+// is done. The error is a *stallError if the brokers stop acknowledging.
 func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *recordReader, p *production, prepare func(*kgo.Record) error, pace pace) error {
 	reading, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	// Not under ctx: what was read is stored when the user has seen enough.
+	// Detached from ctx, so that records already read are still delivered after an interrupt.
 	sending, stall := context.WithCancelCause(context.WithoutCancel(ctx))
 	var watch sync.WaitGroup
 	defer watch.Wait()
@@ -130,13 +130,14 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.failed != 0 || err == nil { // the first of the input, which may not be the first to be told
+	if p.failed != 0 || err == nil { // the first failure in input order, which may not be the first reported
 		err = p.err
 	}
 	return err
 }
 
-// flush waits for all acknowledgements until limit ends, but for at most --timeout after ctx has ended.
+// flush waits for all acknowledgements until limit is done, but for at most --timeout after ctx is
+// done.
 func (a *app) flush(ctx, limit context.Context, client *kgo.Client) error {
 	interruptible, interrupt := context.WithCancel(limit)
 	defer interrupt()
@@ -149,12 +150,12 @@ func (a *app) flush(ctx, limit context.Context, client *kgo.Client) error {
 	return client.Flush(grace)
 }
 
-// done notes what became of the nth record, which was the piece at of the input, and returns the
-// error that ends all.
+// done records the outcome of the nth record, which came from input position at. A returned error
+// stops the command.
 func (p *production) done(r *kgo.Record, n, at int64, err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	defer func() { p.pending, p.progress = p.pending-1, time.Now() }() // after tell, which can block
+	defer func() { p.pending, p.progress = p.pending-1, time.Now() }() // after report, which can block
 	if err != nil {
 		err = fmt.Errorf("%s: topic %q partition %d: %w", p.reader.place(at), p.topic, r.Partition, err)
 		if p.failed == 0 || n < p.failed {
@@ -191,14 +192,14 @@ func (a *app) tellStored(r *kgo.Record) error {
 	return err
 }
 
-// endInput waits for the goroutine that reads stdin, which has been told to end. A read
-// of a terminal or a pipe that is under way cannot be ended; the process ends it.
+// endInput waits for the goroutine that reads stdin, which has been cancelled. A blocked read of a
+// terminal or pipe cannot be interrupted, and is left to process exit.
 func (a *app) endInput(ended <-chan struct{}) {
 	if _, ok := a.stdin.(*os.File); ok {
 		return
 	}
 	if c, ok := a.stdin.(io.Closer); ok {
-		_ = c.Close() // to end a read; nobody wants the rest
+		_ = c.Close() // unblocks the read; the rest is discarded
 	}
 	<-ended
 }

@@ -10,22 +10,20 @@ import (
 	"golang.org/x/term"
 )
 
-// progress shows on a terminal how far something is; elsewhere it shows nothing. Its
-// methods may be called concurrently.
+// progress is a progress bar that is shown only on a terminal. It is safe for concurrent use.
 type progress struct {
-	bar *progressbar.ProgressBar // nil: nothing is shown
-	end func()                   // takes it off the screen; may be called again
+	bar *progressbar.ProgressBar // nil if hidden
+	end func()                   // removes the bar; idempotent
 }
 
-// isTerminal reports whether somebody looks at a stream.
+// isTerminal reports whether stream is a terminal.
 func isTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// progress begins to show how much of total is done, -1 if that is not known. It shows
-// nothing where stderr is no terminal, or where one of others is one: what is typed or
-// printed there would mix with it.
+// progress starts a progress bar; total is -1 if unknown. The bar is hidden if stderr is not a
+// terminal, or if a stream in others is one, because its text would mix with the bar.
 func (a *app) progress(total int64, what string, others ...any) *progress {
 	if !isTerminal(a.stderr) || slices.ContainsFunc(others, isTerminal) {
 		return &progress{end: func() {}}
@@ -37,21 +35,21 @@ func (a *app) progress(total int64, what string, others ...any) *progress {
 		progressbar.OptionShowIts(),
 		progressbar.OptionSetItsString(what),
 		progressbar.OptionThrottle(100*time.Millisecond),
-		progressbar.OptionSetSpinnerChangeInterval(0), // it has no goroutine then
+		progressbar.OptionSetSpinnerChangeInterval(0), // avoids a background goroutine
 		progressbar.OptionClearOnFinish(),
 	)
-	_ = bar.RenderBlank() // the first of total may take long
+	_ = bar.RenderBlank() // the first step may take a long time
 	return &progress{bar: bar, end: sync.OnceFunc(func() { _ = bar.Finish() })}
 }
 
-// add says that n more are done.
+// add advances the bar by n.
 func (p *progress) add(n int) {
 	if p.bar != nil {
-		_ = p.bar.Add(n) // a screen that cannot be written to is no reason to end
+		_ = p.bar.Add(n) // a display error must not fail the command
 	}
 }
 
-// clear makes room for a line, up to the next add.
+// clear erases the bar until the next add, so that a line can be printed.
 func (p *progress) clear() {
 	if p.bar != nil {
 		_ = p.bar.Clear()

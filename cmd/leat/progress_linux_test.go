@@ -16,12 +16,12 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// terminal is a pseudo terminal, which keeps what is written to it.
+// terminal is a pseudo-terminal that records its output.
 type terminal struct {
-	*os.File // for programs
+	*os.File // the program's side
 	typing   *os.File
 	written  bytes.Buffer
-	read     chan error // what ended the reading
+	read     chan error // the error that ended reading
 }
 
 func newTerminal(t testing.TB) *terminal {
@@ -36,7 +36,7 @@ func newTerminal(t testing.TB) *terminal {
 	term := &terminal{typing: ptmx, read: make(chan error, 1)}
 	term.File, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|syscall.O_NOCTTY, 0)
 	require.NoError(t, err)
-	t.Cleanup(func() { term.Close() }) // which ends the reading
+	t.Cleanup(func() { term.Close() }) // also ends the reading goroutine
 	go func() {
 		_, err := term.written.ReadFrom(ptmx)
 		term.read <- err
@@ -48,13 +48,13 @@ func newTerminal(t testing.TB) *terminal {
 func (term *terminal) end(t testing.TB) string {
 	t.Helper()
 	require.NoError(t, term.Close())
-	if err := <-term.read; !errors.Is(err, syscall.EIO) { // the end, as Linux tells it
+	if err := <-term.read; !errors.Is(err, syscall.EIO) { // Linux reports the end as EIO
 		t.Fatalf("reading from the terminal: %v", err)
 	}
 	return term.written.String()
 }
 
-// screen returns the lines that are seen after text was written to an empty terminal.
+// screen returns what an empty terminal shows after text is written to it.
 func screen(text string) string {
 	lines, column := [][]rune{nil}, 0
 	for _, r := range text {
@@ -79,7 +79,7 @@ func screen(text string) string {
 	return strings.Join(out, "\n")
 }
 
-// TestProgress draws a bar where somebody looks, and leaves nothing of it.
+// TestProgress checks that the bar is drawn only on a terminal, and is erased afterwards.
 func TestProgress(t *testing.T) {
 	t.Parallel()
 	c, brokers := fakeKafka(t, kfake.NumBrokers(2), kfake.SeedTopics(1, "t"))
@@ -116,7 +116,7 @@ func TestProgress(t *testing.T) {
 	}
 }
 
-// TestProgressDoesNotMix draws no bar into what is typed and printed on the same terminal.
+// TestProgressDoesNotMix checks that no bar is drawn if stdin or stdout is also a terminal.
 func TestProgressDoesNotMix(t *testing.T) {
 	t.Parallel()
 	brokers := leattest.ServeKafka(t, newLog(t))
@@ -128,7 +128,7 @@ func TestProgressDoesNotMix(t *testing.T) {
 	}
 	var stdout bytes.Buffer
 	typed := newTerminal(t)
-	_, err := typed.typing.WriteString("c\n\x04") // and the end, as Ctrl-D
+	_, err := typed.typing.WriteString("c\n\x04") // Ctrl-D ends the input
 	require.NoError(t, err)
 	a := newApp(typed.File, &stdout, term.File, func(string) string { return "" })
 	require.Zero(t, a.run(testContext(t), []string{"produce", "t", "--brokers", brokers}))

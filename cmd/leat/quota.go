@@ -17,25 +17,25 @@ func (a *app) quotaCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "quota",
 		Aliases: []string{"quotas"},
-		Short:   "Bound what users and clients use of each broker",
-		Long: "A quota is for a user, a client id, or the two together. Of several that fit a client the\n" +
-			"most exact counts. --default-user and --default-client are for all that have none of\n" +
-			"their own, each for itself. Who is over it is slowed down, not refused.",
+		Short:   "Manage per-broker quotas for users and clients",
+		Long: "A quota applies to a user, a client id, or both. If several quotas match a client, the most specific\n" +
+			"one applies. --default-user and --default-client apply separately to each user or client that has\n" +
+			"no quota of its own. A client that exceeds its quota is throttled, not rejected.",
 	}
 	cmd.AddCommand(a.quotaListCommand(), a.quotaSetCommand(), a.quotaDeleteCommand())
 	return cmd
 }
 
-// quotaKeys are Kafka's, by the names of the flags.
+// quotaKeys maps flags to Kafka's quota keys.
 var quotaKeys = []struct{ flag, key, usage string }{
-	{"produce", "producer_byte_rate", "`bytes` a second that are produced, such as 10MiB"},
-	{"consume", "consumer_byte_rate", "`bytes` a second that are consumed"},
-	{"requests", "request_percentage", "`percent` of a processor's time; 200 is two processors"},
-	{"changes", "controller_mutation_rate", "`partitions` a second that are made and deleted"},
-	{"connections", "connection_creation_rate", "`connections` a second, of an address"},
+	{"produce", "producer_byte_rate", "produced `bytes` per second, such as 10MiB"},
+	{"consume", "consumer_byte_rate", "consumed `bytes` per second"},
+	{"requests", "request_percentage", "request time in `percent` of one CPU; 200 is two CPUs"},
+	{"changes", "controller_mutation_rate", "`partitions` created and deleted per second"},
+	{"connections", "connection_creation_rate", "new `connections` per second from an address"},
 }
 
-// quotaEntity is whom a quota is for.
+// quotaEntity holds the flags that select a quota entity.
 type quotaEntity struct {
 	user, client, address                      string
 	defaultUser, defaultClient, defaultAddress bool
@@ -45,10 +45,10 @@ func (e *quotaEntity) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&e.user, "of-user", "", "for this `user`")
 	f.StringVar(&e.client, "of-client", "", "for this client `id`")
-	f.BoolVar(&e.defaultUser, "default-user", false, "for each user without a quota of his own")
-	f.BoolVar(&e.defaultClient, "default-client", false, "for each client id without one of its own")
-	f.StringVar(&e.address, "of-address", "", "for the connections of this IP `address`")
-	f.BoolVar(&e.defaultAddress, "default-address", false, "for those of each address without a quota of its own")
+	f.BoolVar(&e.defaultUser, "default-user", false, "for each user without a specific quota")
+	f.BoolVar(&e.defaultClient, "default-client", false, "for each client id without a specific quota")
+	f.StringVar(&e.address, "of-address", "", "for connections from this IP `address`")
+	f.BoolVar(&e.defaultAddress, "default-address", false, "for each IP address without a specific quota")
 	cmd.MarkFlagsMutuallyExclusive("of-user", "default-user", "of-address", "default-address")
 	cmd.MarkFlagsMutuallyExclusive("of-client", "default-client", "of-address", "default-address")
 	cmd.MarkFlagsOneRequired("of-user", "default-user", "of-client", "default-client", "of-address", "default-address")
@@ -69,14 +69,14 @@ func (e *quotaEntity) entity() (q kadm.ClientQuotaEntity) {
 	return q
 }
 
-// listedQuota is how quota list tells of a quota; a name is null for the default.
+// listedQuota is a quota in the JSON output of quota list. A null name is the default entity.
 type listedQuota struct {
 	For    map[string]*string `json:"for"`
 	Quotas map[string]float64 `json:"quotas"`
 }
 
 func (a *app) quotaListCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the quotas", Args: cobra.NoArgs}
+	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List quotas", Args: cobra.NoArgs}
 	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, _ []string) error {
 		all, err := accessadmin.Quotas(ctx, c)
 		if err != nil {
@@ -112,14 +112,14 @@ func (a *app) quotaSetCommand() *cobra.Command {
 	values := make([]string, len(quotaKeys))
 	cmd := &cobra.Command{
 		Use:   "set",
-		Short: "Set quotas; others of the same user or client stay",
+		Short: "Set quotas; the entity's other quotas are unchanged",
 		Example: "  leat quota set --of-user alice --produce 10MiB --consume 50MiB\n" +
 			"  leat quota set --default-client --requests 50",
 		Args: cobra.NoArgs,
 	}
 	e.addFlags(cmd)
 	for i, k := range quotaKeys {
-		cmd.Flags().StringVar(&values[i], k.flag, "", k.usage+"; none is no bound")
+		cmd.Flags().StringVar(&values[i], k.flag, "", k.usage+"; none removes the limit")
 	}
 	var ops []kadm.AlterClientQuotaOp
 	cmd.PreRunE = func(*cobra.Command, []string) error {
@@ -134,7 +134,7 @@ func (a *app) quotaSetCommand() *cobra.Command {
 			ops = append(ops, op)
 		}
 		if len(ops) == 0 {
-			return usagef("nothing to set: give --produce, --consume, --requests, --changes or --connections")
+			return usagef("nothing to set: use --produce, --consume, --requests, --changes or --connections")
 		}
 		return nil
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// transactional returns a client that stores records of topic t in transactions.
+// transactional returns a transactional producer for topic t.
 func transactional(t testing.TB, brokers, id string) *kgo.Client {
 	t.Helper()
 	c, err := kgo.NewClient(kgo.SeedBrokers(brokers), kgo.TransactionalID(id), kgo.DefaultProduceTopic("t"))
@@ -18,7 +18,7 @@ func transactional(t testing.TB, brokers, id string) *kgo.Client {
 	return c
 }
 
-// TestReadCommitted leaves out what transactions have not committed.
+// TestReadCommitted checks that --read-committed skips aborted and open transactions.
 func TestReadCommitted(t *testing.T) {
 	t.Parallel()
 	check := func(t *testing.T, brokers string) {
@@ -40,7 +40,7 @@ func TestReadCommitted(t *testing.T) {
 		require.Equal(t, "plain\ncommitted\n", consume("--read-committed", "--exit-at-end"))
 		require.Equal(t, "plain\ncommitted\naborted\n", consume("--exit-at-end"))
 
-		// What lies behind an open transaction is held back until that ends.
+		// Records after an open transaction are withheld until it ends.
 		open := transactional(t, brokers, "open")
 		require.NoError(t, open.BeginTransaction())
 		store(open, "open")

@@ -4,5 +4,5 @@ package main
 
 import "io"
 
-// watchReader returns nil: only a write finds out that nobody reads a pipe.
+// watchReader returns nil: on this platform only a write detects a closed pipe.
 func watchReader(io.Writer) func() bool { return nil }

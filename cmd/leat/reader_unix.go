@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// watchReader returns what reports whether a pipe is still read, which a command that has nothing
-// to write would not notice; nil if w is no pipe.
+// watchReader returns a function that reports whether the pipe w still has a reader, which an idle
+// command would not otherwise notice. It returns nil if w is not a pipe.
 func watchReader(w io.Writer) func() bool {
 	f, ok := w.(*os.File)
 	if !ok {
@@ -21,10 +21,10 @@ func watchReader(w io.Writer) func() bool {
 		return nil
 	}
 	return func() bool {
-		fds := []unix.PollFd{{Fd: int32(f.Fd())}} // errors are told unasked
+		fds := []unix.PollFd{{Fd: int32(f.Fd())}} // poll always reports errors and hangups
 		n, err := unix.Poll(fds, 0)
 		if errors.Is(err, unix.EINTR) {
-			return true // the next look tells
+			return true // checked again on the next call
 		}
 		return err != nil || n == 0 || fds[0].Revents&(unix.POLLERR|unix.POLLHUP) == 0
 	}

@@ -21,9 +21,9 @@ const (
 	// decodedBytesMax is how much memory decompressed records may occupy before they are polled.
 	// The batch that crosses it is still decoded.
 	decodedBytesMax = 64 << 20
-	// defaultBatchBytesMax leaves room for the largest payload that a leat broker accepts.
+	// defaultBatchBytesMax is large enough for the largest payload that a leat broker accepts.
 	defaultBatchBytesMax = 2 * recordbatch.DefaultMaxDecompressedBytes
-	// recordOverhead and headerOverhead are about what kgo allocates for a record and a header.
+	// recordOverhead and headerOverhead approximate kgo's allocations for a record and a header.
 	recordOverhead, headerOverhead = 200, 40
 	// decodeIdle is how long after a batch was admitted its records are assumed to be decoded.
 	decodeIdle = 250 * time.Millisecond
@@ -40,8 +40,8 @@ type decodeBudget struct {
 
 	mu       sync.Mutex
 	unpacker *recordbatch.Decompressor
-	held     int64     // by records that were decoded and not polled
-	admitted time.Time // the last batch
+	held     int64     // bytes of records that were decoded but not polled
+	admitted time.Time // when the last batch was admitted
 }
 
 var _ kgo.Decompressor = (*decodeBudget)(nil)
@@ -49,7 +49,7 @@ var _ kgo.Decompressor = (*decodeBudget)(nil)
 // addBatchBytesFlag adds the flag whose value newDecodeBudget takes.
 func addBatchBytesFlag(f *pflag.FlagSet, batchBytesMax *byteSize) {
 	*batchBytesMax = defaultBatchBytesMax
-	f.Var(batchBytesMax, "max-batch-bytes", "fail at a compressed batch whose decoded records need more memory")
+	f.Var(batchBytesMax, "max-batch-bytes", "fail on a compressed batch whose decoded records need more memory than this")
 }
 
 // newDecodeBudget returns a budget; batchBytesMax 0 is the default.
@@ -75,7 +75,7 @@ func (b *decodeBudget) Decompress(src []byte, codec kgo.CompressionCodecType) ([
 	records, err := b.unpacker.Decompress(recordbatch.Codec(codec), src)
 	size := decodedSize(records)
 	if errors.Is(err, recordbatch.ErrDecompressedTooLarge) || size > b.batchBytesMax {
-		return nil, hintf(fmt.Errorf("its records need more than %s of memory", formatBytes(b.batchBytesMax)), "--max-batch-bytes raises the limit")
+		return nil, hintf(fmt.Errorf("decoded batch needs more than %s of memory", formatBytes(b.batchBytesMax)), "--max-batch-bytes raises the limit")
 	}
 	if err != nil {
 		return nil, err

@@ -34,7 +34,7 @@ func produceBatch(t *testing.T, addr, topic string, partition int32, batch []byt
 	require.Zero(t, kafkatest.Dial(t, addr).Ask(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
 }
 
-// Whatever makes records large once decoded, and whatever the codec, a batch over the limit is an error.
+// A batch whose decoded size exceeds the limit is an error, for every codec and record shape.
 func TestConsumeRejectsBatchOverBudget(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()

@@ -11,15 +11,15 @@ import (
 // timeFormat is RFC 3339 with the milliseconds that Kafka keeps.
 const timeFormat = "2006-01-02T15:04:05.000Z07:00"
 
-// formatHelp tells of the verbs of recordFormat.
-const formatHelp = `%t topic, %p partition, %o offset, %k key, %v value, %h headers (a=1,b=2), %T time,
-%m time in ms since 1970, %K and %V length of key and value (-1 if null), %% a percent
-sign; \n, \t, \r, \0, \\ and \xHH are characters`
+// formatHelp documents the verbs of recordFormat.
+const formatHelp = "%t topic, %p partition, %o offset, %k key, %v value, %h headers (a=1,b=2), %T time,\n" +
+	"%m Unix time in ms, %K and %V key and value length (-1 if null), %% a percent sign;\n" +
+	"escapes: \\n, \\t, \\r, \\0, \\\\ and \\xHH"
 
-// recordFormat writes records by a template. It is made by parseFormat.
+// recordFormat is a parsed --format template.
 type recordFormat []formatPart
 
-// formatPart is text, and behind it a verb, 0 for none.
+// formatPart is literal text followed by a verb; verb 0 means none.
 type formatPart struct {
 	text string
 	verb byte
@@ -43,7 +43,7 @@ func parseFormat(s string) (recordFormat, error) {
 				f = append(f, formatPart{text.String(), verb})
 				text.Reset()
 			default:
-				return nil, fmt.Errorf("%q has the unknown verb %%%c; there are\n%s", s, verb, formatHelp)
+				return nil, fmt.Errorf("%q has the unknown verb %%%c; valid verbs:\n%s", s, verb, formatHelp)
 			}
 		case c == '\\':
 			i++
@@ -62,8 +62,8 @@ func parseFormat(s string) (recordFormat, error) {
 	return f, nil
 }
 
-// unescape writes the character that s, the text behind a backslash, begins with, and
-// returns how long its name is.
+// unescape decodes the escape at the start of s, the text after a backslash, and returns the number
+// of bytes consumed.
 func unescape(s string, to *strings.Builder) (n int, err error) {
 	if i := strings.IndexByte(`ntr0\`, s[0]); i >= 0 {
 		to.WriteByte("\n\t\r\x00\\"[i])
@@ -78,7 +78,7 @@ func unescape(s string, to *strings.Builder) (n int, err error) {
 	return 0, fmt.Errorf(`\%c must be one of \n, \t, \r, \0, \\ and \xHH`, s[0])
 }
 
-// unescaped returns s with its escapes as characters.
+// unescaped returns s with its escapes decoded.
 func unescaped(s string) (string, error) {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
@@ -95,7 +95,7 @@ func unescaped(s string) (string, error) {
 	return b.String(), nil
 }
 
-// appendTo appends a record.
+// appendTo appends the formatted record to b.
 func (f recordFormat) appendTo(b []byte, r *kgo.Record) []byte {
 	for _, p := range f {
 		b = append(b, p.text...)

@@ -13,22 +13,21 @@ import (
 	"github.com/leatlog/leat/internal/admin/recordjson"
 )
 
-// recordReader reads records that a delimiter separates. It is used by one goroutine.
+// recordReader reads delimited records. It is not safe for concurrent use.
 type recordReader struct {
 	scanner   *bufio.Scanner
 	bytesMax  int
 	json      bool
-	lines     bool   // it ends pieces where any system ends a line
-	isText    bool   // it is not said that the bytes are meant as they are
-	separator []byte // between key and value; nil: there is no key
+	lines     bool   // split at \n or \r\n
+	isText    bool   // check the input for encoding mistakes
+	separator []byte // between key and value; nil if there is no key
 	emptyNull bool   // an empty value is null
-	unit      string // what a piece is called: line or record
-	read      int64  // pieces so far
-	odd       string // what is odd about the first piece that is
+	unit      string // "line" or "record", for messages
+	read      int64  // items read so far
+	odd       string // warning about the first suspicious item
 }
 
-// newRecordReader reads pieces that end in delimiter; "" stands for lines, whose end is that of any
-// system.
+// newRecordReader returns a reader that splits r at delimiter. An empty delimiter means \n or \r\n.
 func newRecordReader(r io.Reader, delimiter string, bytesMax int) *recordReader {
 	unit, lines := "record", delimiter == ""
 	if lines || delimiter == "\n" {
@@ -54,11 +53,11 @@ func newRecordReader(r io.Reader, delimiter string, bytesMax int) *recordReader 
 	return &recordReader{scanner: s, bytesMax: bytesMax, unit: unit, lines: lines}
 }
 
-// place names a piece of the input, counted from 1.
+// position describes the nth item of the input, counted from 1.
 func (r *recordReader) place(n int64) string { return fmt.Sprintf("%s %d of the input", r.unit, n) }
 
-// next returns a record, its bytes being the caller's, and which piece it was, or io.EOF. A
-// partition that the input does not name is -1.
+// next returns the next record and its input position, or io.EOF. The caller owns the record's
+// bytes. The partition is -1 unless the input specifies one.
 func (r *recordReader) next() (rec *kgo.Record, at int64, err error) {
 	for {
 		if !r.scanner.Scan() {
@@ -74,7 +73,7 @@ func (r *recordReader) next() (rec *kgo.Record, at int64, err error) {
 		r.read++
 		piece := bytes.Clone(r.scanner.Bytes())
 		if r.json && len(bytes.TrimSpace(piece)) == 0 {
-			continue // between records
+			continue // blank line between records
 		}
 		if len(piece) > r.bytesMax {
 			r.read--
@@ -90,7 +89,7 @@ func (r *recordReader) next() (rec *kgo.Record, at int64, err error) {
 
 func (r *recordReader) tooLong() error {
 	return hintf(fmt.Errorf("%s is longer than %d bytes", r.place(r.read+1), r.bytesMax),
-		"--max-record-bytes allows more; --delimiter says what is between records")
+		"raise --max-record-bytes, or set --delimiter")
 }
 
 func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
@@ -119,30 +118,32 @@ func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
 	return rec, nil
 }
 
-// look returns an error for a piece that was not meant as it is, and notes what may be so.
+// checkEncoding returns an error if piece is clearly in the wrong encoding, and records a warning
+// if it may be.
 func (r *recordReader) look(piece []byte) error {
 	if name := utf16Like(piece); name != "" && r.read == 1 {
-		return hintf(errors.New("looks like UTF-16 without a byte-order mark"), "--encoding %s reads that, --encoding binary takes the bytes as they are", name)
+		return hintf(errors.New("looks like UTF-16 without a byte-order mark"), "use --encoding %s to decode it, or --encoding binary to keep the raw bytes", name)
 	}
 	switch {
 	case r.odd != "" || utf8.Valid(piece):
 		if r.read == 1 && r.odd == "" && r.lines && bytes.IndexByte(piece, '\r') >= 0 {
-			r.odd = r.place(1) + ` has carriage returns in it; if those end its lines, say --delimiter '\r'`
+			r.odd = r.place(1) + ` contains carriage returns; if they are line endings, use --delimiter '\r'`
 		}
 	case r.json:
-		return hintf(errors.New("is not UTF-8, as JSON is"), "--encoding latin1, windows-1252 or the like says what it is")
+		return hintf(errors.New("is not UTF-8, which JSON requires"), "set --encoding, for example to latin1 or windows-1252")
 	default:
-		r.odd = r.place(r.read) + " is not UTF-8 and was stored as it is; --encoding latin1, windows-1252 or the like converts, --encoding binary says that it is no text"
+		r.odd = r.place(r.read) + " is not UTF-8 and was stored unchanged; use --encoding latin1, windows-1252 or similar to convert " +
+			"it, or --encoding binary for binary data"
 	}
 	return nil
 }
 
-// utf16Like names the byte order of what seems to be Latin letters in UTF-16.
+// utf16Like returns the encoding's name if b looks like Latin text in UTF-16, or else "".
 func utf16Like(b []byte) string {
 	if len(b) < 4 {
 		return ""
 	}
-	zeros := [2]int{} // at even and odd places
+	zeros := [2]int{} // at even and odd indexes
 	for i, c := range b {
 		if c == 0 {
 			zeros[i%2]++

@@ -10,13 +10,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// Package kadm returns whatever a response lists. The functions here make what a response leaves
-// out an error, so that no command reports it as empty or done.
+// Package kadm returns whatever a response lists. The functions here turn an omission into an
+// error, so that no command reports it as empty or successful.
 
 // errNoBrokers is returned for a Metadata response without content.
 var errNoBrokers = errors.New("the Metadata response lists no brokers")
 
-// unanswered returns an error for each of names that has no entry in results.
+// missingResults returns an error for each of names that has no entry in results.
 func unanswered[V any](kind string, names []string, results map[string]V) error {
 	var errs []error
 	for _, name := range names {
@@ -77,7 +77,7 @@ func listOffsets(ctx context.Context, partitions map[string][]int32, list func(c
 	topics := slices.Sorted(maps.Keys(partitions))
 	offsets, listErr := list(ctx, topics...)
 	for _, topic := range topics {
-		if o, ok := offsets.Lookup(topic, -1); ok { // kadm's place for the error of a topic
+		if o, ok := offsets.Lookup(topic, -1); ok { // kadm reports a topic error as partition -1
 			return nil, about(o.Err, "", "topic %q", topic)
 		}
 		for _, n := range partitions[topic] {

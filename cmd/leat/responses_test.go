@@ -21,8 +21,8 @@ import (
 // concurrentRuns is high because runs mostly wait for the client's backoff.
 const concurrentRuns = 24
 
-// impatient returns the context and flags for a run in which retries cannot succeed. It may end
-// at any point, so a slow machine only makes it check less.
+// shortTimeout returns the context and flags for a run in which retries cannot succeed. The run may
+// end at any point, so a slow machine only makes it check less.
 func impatient(t *testing.T) (context.Context, []string) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	t.Cleanup(cancel)
@@ -36,8 +36,8 @@ func paceFetches(_ kmsg.Request, resp kmsg.Response) {
 	}
 }
 
-// eachScenario runs a subtest for each scenario. They run side by side, whatever -parallel says,
-// and would slow down other tests: callers must not be parallel.
+// eachScenario runs a subtest for each scenario. The subtests run concurrently regardless of
+// -parallel, and would slow down other tests: callers must not be parallel.
 func eachScenario(t *testing.T, test func(t *testing.T, s *scenario)) {
 	var all errgroup.Group
 	all.SetLimit(5)

@@ -24,7 +24,7 @@ type scenario struct {
 	on      func(*testing.T) target
 	prepare []string // command lines that run before, without the proxy
 	line    string   // NAME stands for a name that is new in each run
-	write   kmsg.Key // of the request whose success the command reports; Produce for none
+	write   kmsg.Key // the request whose success the command reports; Produce means none
 	fails   bool     // even without a fault
 	// marksUnknown matches output that visibly says that something is unknown.
 	marksUnknown string
@@ -74,7 +74,7 @@ var scenarios = []scenario{
 	{on: threeBrokers, line: "cluster reassign orders --to 2 --execute", compared: "^TOPIC", write: kmsg.AlterPartitionAssignments},
 }
 
-// withoutScenario are the commands that have none, and why.
+// withoutScenario lists the commands that have no scenario, with the reason.
 var withoutScenario = map[string]string{
 	"serve":           "sends no request",
 	"cluster recover": "sends no request",

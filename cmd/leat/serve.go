@@ -22,12 +22,12 @@ func (a *app) serveCommand() *cobra.Command {
 	var c serveConfig
 	cmd := &cobra.Command{
 		Use:   "serve",
-		Short: "Serve a log to Kafka's clients",
-		Long: "Serve opens a log, or makes it, and serves it to Kafka's clients in any language, until\n" +
-			"SIGINT or SIGTERM; a second one ends it at once. When clients can connect it prints a\n" +
-			"line with the address. Diagnostics go to stderr.\n\n" +
-			"Whoever can connect may do everything, unless --authorize or --admin makes clients log in.\n" +
-			"An address that other machines can reach needs --tls-cert and --tls-key, or --insecure.",
+		Short: "Run a Kafka-compatible broker",
+		Long: "Serve opens or creates a log and serves it to Kafka clients until SIGINT or SIGTERM; a second signal\n" +
+			"exits immediately. Once clients can connect, it prints a line with the address. Log messages go to\n" +
+			"stderr.\n\n" +
+			"There is no authentication or authorization unless --authorize or --admin is set. A non-loopback\n" +
+			"address requires --tls-cert and --tls-key, or --insecure.",
 		Example: "  leat serve --dir data\n" +
 			"  leat serve --dir data --console 127.0.0.1:8080\n" +
 			"  leat serve --dir data --metrics 127.0.0.1:9308\n" +
@@ -42,7 +42,7 @@ func (a *app) serveCommand() *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, name := range []string{"brokers", "tls", "tls-ca", "timeout", "user", "password-file", "sasl-mechanism", "token-file", "command-config"} {
 			if cmd.Flags().Changed(name) {
-				return usagef("--%s is for commands that connect to brokers, serve is one; see --listen, --tls-cert and --admin", name)
+				return usagef("--%s is a client flag and does not apply to serve; see --listen, --tls-cert and --admin", name)
 			}
 		}
 		if err := c.applyFile(cmd.LocalNonPersistentFlags()); err != nil {
@@ -53,8 +53,7 @@ func (a *app) serveCommand() *cobra.Command {
 	return cmd
 }
 
-// hideInherited keeps the flags that cmd has from its parents, but for those in keep,
-// out of its help.
+// hideInherited hides inherited flags, except those in keep, from cmd's help.
 func hideInherited(cmd *cobra.Command, keep ...string) {
 	help := cmd.HelpFunc()
 	cmd.SetHelpFunc(func(c *cobra.Command, args []string) {
@@ -68,26 +67,27 @@ func hideInherited(cmd *cobra.Command, keep ...string) {
 	})
 }
 
-// refuseKafkasDirectory keeps a log from being made beside the segments of a Kafka broker, whose
-// topics would seem to be gone.
+// rejectKafkaDirectory prevents creating a log in a Kafka broker's log directory, whose topics
+// would appear to be lost.
 func refuseKafkasDirectory(dir string) error {
 	if dir == "" {
 		return nil
 	}
 	marker := filepath.Join(dir, "meta.properties")
 	if _, err := os.Stat(marker); err != nil {
-		return nil // it is none, or not there yet; Open tells what else is wrong
+		return nil // not Kafka's, or missing; Open reports other problems
 	}
-	return hintf(fmt.Errorf("%s is the directory of a Kafka broker (it has %s), whose files are not leat's", dir, filepath.Base(marker)),
-		"take another --dir; while that broker runs, \"leat consume --json\" from it into \"leat produce --input json\" moves a topic over")
+	return hintf(fmt.Errorf("%s is a Kafka broker's log directory (it contains %s), which leat cannot read", dir, filepath.Base(marker)),
+		"use another --dir; to migrate a topic from the running broker, pipe \"leat consume --json\" into "+
+			"\"leat produce --input json\"")
 }
 
 // ready is what serve prints when clients can connect.
 type ready struct {
-	Listen    string `json:"listen,omitempty"`    // the address it really has
-	Node      uint64 `json:"node,omitempty"`      // of a cluster
-	Advertise string `json:"advertise,omitempty"` // what clients are told, if it is another
-	Dir       string `json:"dir,omitempty"`       // "" in memory
+	Listen    string `json:"listen,omitempty"`    // the bound address
+	Node      uint64 `json:"node,omitempty"`      // node id in a cluster
+	Advertise string `json:"advertise,omitempty"` // the advertised address, if different
+	Dir       string `json:"dir,omitempty"`       // "" if in memory
 	Metrics   string `json:"metrics,omitempty"`   // URL
 	Console   string `json:"console,omitempty"`   // URL
 }
@@ -95,11 +95,11 @@ type ready struct {
 // unusedRunesMax bounds the warning about unused settings; all of Kafka's fit.
 const unusedRunesMax = 16 << 10
 
-// serve runs until ctx ends or something fails for good.
+// serve runs until ctx is done or a fatal error occurs.
 func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	defer func() {
 		if errors.Is(err, access.ErrNoAdmin) { // the library's text names a Go field
-			err = hintf(access.ErrNoAdmin, "give --admin and --admin-password-file")
+			err = hintf(access.ErrNoAdmin, "set --admin and --admin-password-file")
 		}
 	}()
 	tuneMemory()
@@ -112,7 +112,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		return err
 	}
 	if len(c.unused) > 0 {
-		logger.Warn("these settings of Kafka's have no counterpart here, and no effect", "file", c.file, "settings", abridge(strings.Join(c.unused, ", "), unusedRunesMax))
+		logger.Warn("config file: ignoring unsupported Kafka settings", "file", c.file, "settings", abridge(strings.Join(c.unused, ", "), unusedRunesMax))
 	}
 	for _, note := range c.notes {
 		logger.Warn("config file: behaviour differs from Kafka", "file", c.file, "difference", abridge(note, messageRunesMax))
@@ -136,7 +136,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if cfg.Cluster != nil {
 		r.Node = cfg.Cluster.NodeID
 		failed := make(chan error, 1)
-		cfg.Hooks.StorageFailed = func(err error) { failed <- err } // it is called once
+		cfg.Hooks.StorageFailed = func(err error) { failed <- err } // called at most once
 		serveClients = func(ctx context.Context, _ *leat.Log, ready func()) error {
 			ready()
 			return awaitEnd(ctx, failed)
@@ -158,7 +158,8 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	}
 	log, err := leat.Open(ctx, cfg)
 	if errors.Is(err, leat.ErrAuthenticationRequired) {
-		return hintf(err, "start this node with the other nodes' flags for authentication, such as --admin, --token-keys or --tls-client-ca; --no-authentication on each node turns it off")
+		return hintf(err, "start this node with the same authentication flags as the other nodes, such as --admin, "+
+			"--token-keys or --tls-client-ca; to disable authentication, set --no-authentication on every node")
 	}
 	if err != nil {
 		return err
@@ -173,7 +174,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 			return merr
 		}
 		defer func() { err = errors.Join(err, metrics.close()) }()
-		context.AfterFunc(metrics.ended, cancel) // serve ends with it
+		context.AfterFunc(metrics.ended, cancel) // serve stops if the metrics server does
 		r.Metrics = metrics.url
 	}
 	if c.console.listen != "" {
@@ -195,14 +196,14 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	return errors.Join(told, err)
 }
 
-// announced is a listener that calls ready before it waits for the first connection:
-// ServeKafka has found nothing wrong with its options by then.
+// announced is a listener that calls ready before the first Accept. By then ServeKafka has
+// validated its options.
 type announced struct {
 	net.Listener
-	ready func() // nil once it was called
+	ready func() // nil after the call
 }
 
-// Accept waits for a connection.
+// Accept implements net.Listener.
 func (l *announced) Accept() (net.Conn, error) {
 	if l.ready != nil {
 		l.ready()
@@ -237,8 +238,7 @@ func (a *app) tellReady(r ready) error {
 	return err
 }
 
-// listen binds addr, the value of a flag. Unless it is safe, only loopback addresses are
-// bound.
+// listen binds addr, the value of flag. Unless safe is set, addr must be a loopback address.
 func listen(flag, addr string, safe bool) (net.Listener, error) {
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -246,16 +246,15 @@ func listen(flag, addr string, safe bool) (net.Listener, error) {
 		if errors.As(err, &op) {
 			return nil, usagef("%s %q must have the form host:port: %w", flag, addr, err)
 		}
-		return nil, hintf(fmt.Errorf("%s %s: %w", flag, addr, err), "choose another address by %s", flag)
+		return nil, hintf(fmt.Errorf("%s %s: %w", flag, addr, err), "choose another address with %s", flag)
 	}
 	if tcp, ok := ln.Addr().(*net.TCPAddr); !safe && (!ok || !tcp.IP.IsLoopback()) {
-		err := usagef("%s %s: other machines can reach this address, and it would be without TLS", flag, addr)
-		err = hintf(err, "give --tls-cert and --tls-key, or --insecure to let everyone in who can connect")
+		err := usagef("%s %s: address is not loopback, and TLS is not enabled", flag, addr)
+		err = hintf(err, "set --tls-cert and --tls-key, or --insecure to allow plaintext connections from any host")
 		return nil, errors.Join(err, ln.Close())
 	}
 	return ln, nil
 }
 
-// closeGrace is how long the answers that are under way on HTTP ports may take
-// when serve ends.
+// closeGrace is how long in-flight HTTP responses may take during shutdown.
 const closeGrace = 2 * time.Second

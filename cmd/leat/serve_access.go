@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// serveAccess is who may use the listener, and for what.
+// serveAccess holds the authentication and authorization flags of serve.
 type serveAccess struct {
 	authorize bool
 	off       bool // withdraws the cluster's requirement
@@ -21,53 +21,53 @@ type serveAccess struct {
 	certificateNames         string
 	mechanisms               []string
 	requireSASL              bool
-	plainUsers               []leat.KafkaUser // of sasl.jaas.config; nil without it
+	plainUsers               []leat.KafkaUser // from sasl.jaas.config; nil if that is not set
 
 	tokens leat.KafkaTokens
 
-	adminPassword string // of the environment
+	adminPassword string // from the environment
 
 	// load sets these. option is for the console's login page, which always uses SCRAM; it is nil
-	// if everybody may do everything.
+	// if access control is off.
 	option, listenerOption leat.KafkaOption
 }
 
 const adminPasswordEnv = "LEAT_ADMIN_PASSWORD"
 
 func (a *serveAccess) addFlags(f *pflag.FlagSet) {
-	f.BoolVar(&a.authorize, "authorize", false, "make clients log in, and let them do what \"leat acl\" says; the flags from here to --token-user-claim imply it")
-	f.StringVar(&a.admin, "admin", "", "a super `user`, who is stored if he is not there")
-	f.StringVar(&a.adminPasswordFile, "admin-password-file", "", "`file` with the password that --admin gets then; or env "+adminPasswordEnv)
-	f.StringArrayVar(&a.superUsers, "super-user", nil, "a `user` who may do everything, such as CN=ops for a certificate (super.users); may be repeated")
-	f.BoolVar(&a.anonymous, "allow-anonymous", false, "let in clients that do not log in, as user ANONYMOUS")
-	f.BoolVar(&a.withoutRule, "allow-without-rule", false, "let everybody who is let in use what no rule is about (allow.everyone.if.no.acl.found)")
-	f.DurationVar(&a.session, "session-lifetime", 0, "`time` after which clients have to log in again (connections.max.reauth.ms, default never)")
-	f.StringVar(&a.certificateNames, "certificate-names", "", "`rules` that make users of certificates' subjects (ssl.principal.mapping.rules)")
+	f.BoolVar(&a.authorize, "authorize", false, "require authentication and enforce ACLs (see \"leat acl\"); implied by the flags from here to --token-user-claim")
+	f.StringVar(&a.admin, "admin", "", "`name` of a superuser to create if missing")
+	f.StringVar(&a.adminPasswordFile, "admin-password-file", "", "`file` with the initial password of --admin; or env "+adminPasswordEnv)
+	f.StringArrayVar(&a.superUsers, "super-user", nil, "`user` who bypasses ACLs, such as CN=ops for a certificate (super.users); may be repeated")
+	f.BoolVar(&a.anonymous, "allow-anonymous", false, "accept unauthenticated clients as user ANONYMOUS")
+	f.BoolVar(&a.withoutRule, "allow-without-rule", false, "allow access to resources that have no ACL (allow.everyone.if.no.acl.found)")
+	f.DurationVar(&a.session, "session-lifetime", 0, "`time` after which clients must reauthenticate (connections.max.reauth.ms, default never)")
+	f.StringVar(&a.certificateNames, "certificate-names", "", "`rules` that map certificate subjects to user names (ssl.principal.mapping.rules)")
 	f.StringSliceVar(&a.mechanisms, "sasl-enabled-mechanisms", nil, "the only SASL `mechanisms` that clients may use (sasl.enabled.mechanisms, default all)")
 	f.BoolVar(&a.requireSASL, "require-sasl", false, "do not accept a client certificate in place of SASL, as on a SASL_SSL listener")
-	f.StringVar(&a.tokens.Keys, "token-keys", "", "`file` or https URL with the JSON Web Key Set that signs OAuth tokens (sasl.oauthbearer.jwks.endpoint.url)")
-	f.StringVar(&a.tokens.Issuer, "token-issuer", "", "`issuer` that tokens must name (sasl.oauthbearer.expected.issuer)")
+	f.StringVar(&a.tokens.Keys, "token-keys", "", "`file` or https URL with the JWKS that verifies OAuth tokens (sasl.oauthbearer.jwks.endpoint.url)")
+	f.StringVar(&a.tokens.Issuer, "token-issuer", "", "required token `issuer` (sasl.oauthbearer.expected.issuer)")
 	f.StringVar(&a.tokens.Audience, "token-audience", "", "comma-separated `audiences`, of which a token must name one; without it, tokens with an audience are rejected (sasl.oauthbearer.expected.audience)")
-	f.StringVar(&a.tokens.UserClaim, "token-user-claim", "", "`claim` that has the user's name (sasl.oauthbearer.sub.claim.name, default sub)")
-	f.BoolVar(&a.off, "no-authentication", false, "withdraw this node's requirement that a cluster's clients authenticate; it ends when every node has")
+	f.StringVar(&a.tokens.UserClaim, "token-user-claim", "", "token `claim` that holds the user name (sasl.oauthbearer.sub.claim.name, default sub)")
+	f.BoolVar(&a.off, "no-authentication", false, "withdraw this node's requirement that clients authenticate; authentication ends once every node has this flag")
 }
 
-// load reads what the flags name, and sets the options.
+// load validates the flags, reads the password file and sets the options.
 func (a *serveAccess) load() error {
 	if a.tokens.Keys == "" && a.tokens != (leat.KafkaTokens{}) {
-		return usagef("--token-keys must say who signs tokens")
+		return usagef("token settings require --token-keys")
 	}
 	on := a.authorize || a.admin != "" || len(a.superUsers) > 0 || a.anonymous || a.withoutRule || a.session != 0 ||
 		a.certificateNames != "" || a.tokens.Keys != "" || len(a.mechanisms) > 0 || a.requireSASL
 	if a.off {
 		if on {
-			return usagef("--no-authentication excludes --admin, --authorize and the other settings that make clients authenticate")
+			return usagef("--no-authentication cannot be combined with --admin, --authorize or other settings that enable authentication")
 		}
 		a.listenerOption = leat.WithKafkaNoAuthentication()
 	}
 	if !on {
 		if a.adminPasswordFile != "" {
-			return usagef("--admin must say whose password --admin-password-file has")
+			return usagef("--admin-password-file requires --admin")
 		}
 		return nil
 	}
@@ -89,7 +89,7 @@ func (a *serveAccess) load() error {
 	return nil
 }
 
-// password is the one that the administrator is stored with.
+// password returns the initial password of --admin.
 func (a *serveAccess) password() (string, error) {
 	password := a.adminPassword
 	if a.adminPasswordFile != "" {
@@ -99,7 +99,7 @@ func (a *serveAccess) password() (string, error) {
 		}
 	}
 	if password == "" {
-		return "", usagef("--admin %s needs a password for the first start: give --admin-password-file, or set %s", a.admin, adminPasswordEnv)
+		return "", usagef("--admin %s requires an initial password: use --admin-password-file, or set %s", a.admin, adminPasswordEnv)
 	}
 	return password, nil
 }

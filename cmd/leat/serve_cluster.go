@@ -12,9 +12,9 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// serveCluster is what serve's flags say of the node of a cluster that it is.
+// serveCluster holds the cluster flags of serve.
 type serveCluster struct {
-	nodeID            uint64 // 0: none
+	nodeID            uint64 // 0 means standalone
 	clusterID         string
 	raftListen        string
 	raftAdvertise     string
@@ -30,35 +30,36 @@ type serveCluster struct {
 }
 
 func (c *serveCluster) addFlags(f *pflag.FlagSet) {
-	f.Uint64Var(&c.nodeID, "node-id", 0, "`number` of this node in a cluster; makes it one (node.id)")
-	f.StringVar(&c.clusterID, "cluster-id", "", "`name` of the cluster (default made when it is formed)")
-	f.StringVar(&c.raftListen, "raft-listen", "", "`host:port` for the other nodes (default the one of --raft-advertise)")
-	f.StringVar(&c.raftAdvertise, "raft-advertise", "", "`host:port` that the other nodes connect to (default the one of --raft-listen)")
-	f.StringSliceVar(&c.seeds, "seeds", nil, "`node=host:port,...` of the nodes that form the cluster, this one included, or with --join of some that are in it")
-	f.BoolVar(&c.join, "join", false, "enter a cluster that exists")
-	f.StringVar(&c.rack, "rack", "", "`name` of where the node is; replicas are spread over racks (broker.rack)")
-	f.IntVar(&c.replicationFactor, "replication-factor", 0, "`replicas` of topics that do not say how many, set when the cluster is formed (default 3, or one for each seed if they are fewer)")
-	f.StringVar(&c.tlsCA, "raft-tls-ca", "", "PEM `file` with who signs the nodes' certificates, which --tls-cert is one of")
-	f.DurationVar(&c.heartbeatInterval, "node-heartbeat-interval", 0, "`time` between two signs of life of the node (broker.heartbeat.interval.ms, default 2s)")
-	f.DurationVar(&c.sessionTimeout, "node-session-timeout", 0, "`time` without one after which a node is taken for dead (broker.session.timeout.ms, default 9s)")
-	f.Var(&c.snapshotRate, "snapshot-bytes-per-second", "what the node sends to new replicas (leader.replication.throttled.rate, default 112MiB)")
-	f.DurationVar(&c.replaceAfter, "replace-after", 0, "`time` after which the replicas of a dead node are rebuilt on others, negative for never (default 30m)")
+	f.Uint64Var(&c.nodeID, "node-id", 0, "`id` of this node; enables cluster mode (node.id)")
+	f.StringVar(&c.clusterID, "cluster-id", "", "cluster `id` (default generated at bootstrap)")
+	f.StringVar(&c.raftListen, "raft-listen", "", "`host:port` to listen on for Raft traffic (default --raft-advertise)")
+	f.StringVar(&c.raftAdvertise, "raft-advertise", "", "Raft `host:port` that other nodes connect to (default --raft-listen)")
+	f.StringSliceVar(&c.seeds, "seeds", nil, "`node=host:port,...` of the nodes that bootstrap the cluster, including this one; with --join, of "+
+		"existing members")
+	f.BoolVar(&c.join, "join", false, "join an existing cluster")
+	f.StringVar(&c.rack, "rack", "", "`rack` of this node; replicas are spread over racks (broker.rack)")
+	f.IntVar(&c.replicationFactor, "replication-factor", 0, "default number of `replicas`, set at bootstrap (default 3, or the number of seeds if smaller)")
+	f.StringVar(&c.tlsCA, "raft-tls-ca", "", "PEM `file` with the CA that signs the nodes' certificates (--tls-cert), for mTLS between nodes")
+	f.DurationVar(&c.heartbeatInterval, "node-heartbeat-interval", 0, "`interval` between node heartbeats (broker.heartbeat.interval.ms, default 2s)")
+	f.DurationVar(&c.sessionTimeout, "node-session-timeout", 0, "`time` without a heartbeat after which a node is fenced (broker.session.timeout.ms, default 9s)")
+	f.Var(&c.snapshotRate, "snapshot-bytes-per-second", "rate limit for snapshots sent to new replicas (leader.replication.throttled.rate, default 112MiB)")
+	f.DurationVar(&c.replaceAfter, "replace-after", 0, "`time` after which a dead node's replicas are rebuilt on other nodes; negative for never (default 30m)")
 }
 
-// config returns nil for a log that is on its own.
+// config returns the cluster configuration, or nil for a standalone Log.
 func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 	if c.nodeID == 0 {
 		if c.clusterID != "" || c.raftListen != "" || c.raftAdvertise != "" || len(c.seeds) > 0 || c.join || c.rack != "" || c.replicationFactor != 0 || c.tlsCA != "" ||
 			c.heartbeatInterval != 0 || c.sessionTimeout != 0 || c.snapshotRate != 0 || c.replaceAfter != 0 {
-			return nil, usagef("--node-id must say which node of the cluster this is")
+			return nil, usagef("cluster flags require --node-id")
 		}
 		return nil, nil
 	}
 	switch {
 	case c.raftListen == "" && c.raftAdvertise == "":
-		return nil, usagef("--raft-listen must say where the other nodes reach this one")
+		return nil, usagef("--node-id requires --raft-listen or --raft-advertise")
 	case (s.tls.isSet() || c.tlsCA != "") && (s.tls.cert == "" || s.tls.key == "" || c.tlsCA == ""):
-		return nil, usagef("a node's TLS needs --tls-cert, --tls-key and --raft-tls-ca")
+		return nil, usagef("TLS in a cluster requires --tls-cert, --tls-key and --raft-tls-ca")
 	}
 	cfg := &leat.ClusterConfig{
 		NodeID:            c.nodeID,
@@ -96,13 +97,13 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 	return cfg, nil
 }
 
-// awaitEnd returns when ctx ends, or the error of the disk when that has failed: the Log of a
-// cluster's node serves clients by itself, and takes no part any more until it is opened again.
+// awaitEnd blocks until ctx is done or storage fails. A cluster node's Log runs its own listener,
+// and after a storage failure it stays out of the cluster until it is reopened.
 func awaitEnd(ctx context.Context, failed <-chan error) error {
 	select {
 	case <-ctx.Done():
 		return nil
 	case err := <-failed:
-		return hintf(err, "start the node again when its disk has room, or with an empty directory on another one")
+		return hintf(err, "free disk space and restart the node, or start it with an empty directory on another disk")
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/leatprom"
 )
 
-// startMetrics serves metrics of the log until close.
+// startMetrics starts the HTTP server for metrics and health checks.
 func startMetrics(ctx context.Context, log *leat.Log, c *serveConfig, t *tls.Config, logger *slog.Logger) (*webServer, error) {
 	ln, err := listen("--metrics", c.metrics, t != nil || c.insecure)
 	if err != nil {
@@ -25,7 +25,7 @@ func startMetrics(ctx context.Context, log *leat.Log, c *serveConfig, t *tls.Con
 	return startWeb(ctx, "metrics", ln, t, "/metrics", metricsHandler(log, c.pprof, logger), logger), nil
 }
 
-// groupLagMax is how many groups have a lag of their own in the metrics.
+// groupLagMax bounds the groups that have their own lag metric.
 const groupLagMax = 1000
 
 func metricsHandler(log *leat.Log, profiles bool, logger *slog.Logger) http.Handler {
@@ -41,7 +41,7 @@ func metricsHandler(log *leat.Log, profiles bool, logger *slog.Logger) http.Hand
 		case err != nil:
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		case log.Metrics().Storage.Failed:
-			http.Error(w, "the disk failed: writes are refused", http.StatusServiceUnavailable)
+			http.Error(w, "storage failed: writes are rejected", http.StatusServiceUnavailable)
 		default:
 			fmt.Fprintln(w, "ok")
 		}

@@ -53,7 +53,7 @@ func get(t testing.TB, c *http.Client, url string) (status int, body string) {
 	return resp.StatusCode, string(b)
 }
 
-// TestServeKeepsRecords ends serve by each signal, and starts it again on the directory.
+// TestServeKeepsRecords stops serve with each signal, and restarts it on the same directory.
 func TestServeKeepsRecords(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
@@ -61,7 +61,7 @@ func TestServeKeepsRecords(t *testing.T) {
 		p, r := startServe(t, "--dir", dir)
 		require.Equal(t, dir, r.Dir)
 		require.Empty(t, r.Metrics)
-		require.EqualValues(t, i, produceOne(t, r.Listen, "t", "v").Offset, "what was there before is there")
+		require.EqualValues(t, i, produceOne(t, r.Listen, "t", "v").Offset, "earlier records survive")
 		status := p.end(t, sig)
 		if sig == syscall.SIGKILL {
 			require.Equal(t, -1, status)
@@ -79,8 +79,8 @@ func TestServeTellsPeopleWhereItIs(t *testing.T) {
 	require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
 }
 
-// TestServeIsNotReady has options that only the listener refuses: who waits for the line must
-// not take it for a broker.
+// TestServeIsNotReady passes options that only the listener rejects. The ready line must not be
+// printed.
 func TestServeIsNotReady(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{{"--advertise", "example.org"}, {"--max-connections", "-1"}} {
@@ -117,7 +117,7 @@ func TestServeMetrics(t *testing.T) {
 	require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
 }
 
-// certificateFiles writes a certificate for 127.0.0.1 that signs itself, and its key.
+// certificateFiles writes a self-signed certificate for 127.0.0.1, and its key.
 func certificateFiles(t testing.TB) (certFile, keyFile string, cert tls.Certificate, pool *x509.CertPool) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -142,8 +142,7 @@ func certificateFiles(t testing.TB) (certFile, keyFile string, cert tls.Certific
 	return certFile, keyFile, cert, pool
 }
 
-// TestServeTLS serves clients that show a certificate, on an address that other machines
-// can reach, and the metrics too.
+// TestServeTLS serves Kafka clients and metrics with mTLS on a non-loopback address.
 func TestServeTLS(t *testing.T) {
 	t.Parallel()
 	certFile, keyFile, cert, pool := certificateFiles(t)
@@ -164,7 +163,7 @@ func TestServeTLS(t *testing.T) {
 	_, err = (&http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}}}).Get(url)
 	require.Error(t, err, "without a certificate")
 
-	// The files are replaced: new connections see and need the new certificate.
+	// After the files are replaced, new connections use and require the new certificate.
 	newCert, newKey, cert, pool := certificateFiles(t)
 	later := time.Now().Add(time.Minute)
 	for from, to := range map[string]string{newCert: certFile, newKey: keyFile} {
@@ -178,7 +177,7 @@ func TestServeTLS(t *testing.T) {
 	require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
 }
 
-// TestServeConfigFile takes settings from a file, over which the flags win.
+// TestServeConfigFile reads settings from a file. Flags take precedence.
 func TestServeConfigFile(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "leat.yaml")
@@ -196,11 +195,11 @@ func TestServeConfigFile(t *testing.T) {
 	require.Contains(t, p.diagnostics(), `"msg":"shutting down"`)
 
 	for _, tt := range []struct{ text, want string }{
-		{"in-memory: true\nlisten: 127.0.0.1:0\nretension: 7\n", file + `:3: retension: there is no such setting`},
-		{"brokers: [a]\n", file + ":1: brokers: there is no such setting"},
-		{"config: x\n", file + ":1: config: there is no such setting"},
-		{"[1]: x\n", file + ":1: : there is no such setting"},
-		{"dir: a\ndir: b\n", "line 1 already"},
+		{"in-memory: true\nlisten: 127.0.0.1:0\nretension: 7\n", file + `:3: retension: unknown setting`},
+		{"brokers: [a]\n", file + ":1: brokers: unknown setting"},
+		{"config: x\n", file + ":1: config: unknown setting"},
+		{"[1]: x\n", file + ":1: : unknown setting"},
+		{"dir: a\ndir: b\n", "already set on line 1"},
 		{"default-partitions: many\n", file + ":1: default-partitions: "},
 		{"default-partitions: [1, 2]\n", "must be a value (int)"},
 		{"topic-default: [[a]]\n", "must be a list of plain values"},
@@ -208,9 +207,9 @@ func TestServeConfigFile(t *testing.T) {
 		{"- dir\n", file + ":1: must be lines of the form"},
 		{"dir: [\n", "yaml"},
 		{"dir: a\n---\ndir: b\n", "more than one YAML document"},
-		{"", "--dir must name"},
-		{"# nothing\n", "--dir must name"},
-		{"~\n", "--dir must name"},
+		{"", "either --dir or --in-memory"},
+		{"# nothing\n", "either --dir or --in-memory"},
+		{"~\n", "either --dir or --in-memory"},
 		{strings.Repeat("#", configFileBytesMax+1), "is larger than 1.0 MiB"},
 	} {
 		write(tt.text)
@@ -230,17 +229,17 @@ func TestServeRefusals(t *testing.T) {
 	for _, tt := range []struct {
 		args   string
 		status int
-		want   string // a part of stderr
+		want   string // substring of stderr
 	}{
-		{"", exitUsage, "--dir must name the directory"},
-		{"--dir d --in-memory", exitUsage, "exclude each other"},
+		{"", exitUsage, "either --dir or --in-memory is required"},
+		{"--dir d --in-memory", exitUsage, "mutually exclusive"},
 		{"--in-memory extra", exitUsage, `unknown command "extra"`},
-		{"--in-memory --listen 0.0.0.0:0", exitUsage, "hint: give --tls-cert and --tls-key, or --insecure"},
-		{"--in-memory --listen :0", exitUsage, "other machines can reach this address"},
-		{"--in-memory --listen 127.0.0.1:0 --metrics :0", exitUsage, "--metrics :0: other machines"},
+		{"--in-memory --listen 0.0.0.0:0", exitUsage, "hint: set --tls-cert and --tls-key, or --insecure"},
+		{"--in-memory --listen :0", exitUsage, "address is not loopback"},
+		{"--in-memory --listen 127.0.0.1:0 --metrics :0", exitUsage, "--metrics :0: address is not loopback"},
 		{"--in-memory --listen nowhere", exitUsage, "must have the form host:port"},
 		{"--in-memory --listen " + taken.Addr().String(), exitFailed, "address already in use"},
-		{"--in-memory --listen 127.0.0.1:0 --pprof", exitUsage, "--pprof needs --metrics"},
+		{"--in-memory --listen 127.0.0.1:0 --pprof", exitUsage, "--pprof requires --metrics"},
 		{"--in-memory --listen 127.0.0.1:0 --default-partitions 0", exitUsage, "--default-partitions must be"},
 		{"--in-memory --listen 127.0.0.1:0 --topic-default retention", exitUsage, "property=value"},
 		{"--in-memory --listen 127.0.0.1:0 --topic-default retention.ms=soon", exitUsage, "retention.ms"},
@@ -253,7 +252,7 @@ func TestServeRefusals(t *testing.T) {
 		{"--in-memory --tls-cert " + certFile + " --tls-key " + certFile, exitFailed, "with the key"},
 		{"--in-memory --tls-cert " + certFile + " --tls-key " + keyFile + " --tls-client-ca " + keyFile, exitFailed, "no PEM certificate"},
 		{"--in-memory --tls-cert /nonexistent --tls-key " + keyFile, exitFailed, "/nonexistent"},
-		{"--in-memory --brokers b:1", exitUsage, "--brokers is for commands that connect"},
+		{"--in-memory --brokers b:1", exitUsage, "--brokers is a client flag"},
 		{"--config /nonexistent", exitUsage, "/nonexistent"},
 		{"--dir /dev/null/x --listen 127.0.0.1:0", exitFailed, "/dev/null"},
 	} {
@@ -267,7 +266,7 @@ func TestServeRefusals(t *testing.T) {
 	}
 }
 
-// TestServeLocked starts a second server on the directory of another.
+// TestServeLocked starts a second server on a directory that is in use.
 func TestServeLocked(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

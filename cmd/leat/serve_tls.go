@@ -7,11 +7,11 @@ import (
 	"github.com/leatlog/leat/internal/auth/tlsfile"
 )
 
-// serveTLS is a server's TLS.
+// serveTLS holds a server's TLS settings.
 type serveTLS struct {
 	cert, key, clientCA string // files
 
-	// The rest has no flags, only Kafka's properties. A text replaces the file.
+	// The other fields have no flags, only Kafka properties. Inline PEM text replaces the file.
 	certText, keyText, clientCAText string
 	keyPassword                     string
 	optionalClientCert              bool
@@ -21,7 +21,7 @@ type serveTLS struct {
 
 func (t *serveTLS) isSet() bool { return t.cert != "" || t.key != "" || t.clientCA != "" }
 
-// source returns what reads the files. nodesCA is empty without a cluster.
+// source returns a function that loads the files. nodesCA is empty for a standalone Log.
 func (t *serveTLS) source(nodesCA string) func() (*tls.Config, error) {
 	o := tlsfile.Options{
 		Cert: tlsfile.PEM{File: t.cert, Text: t.certText}, Key: tlsfile.PEM{File: t.key, Text: t.keyText}, CA: tlsfile.PEM{File: nodesCA},
@@ -34,13 +34,13 @@ func (t *serveTLS) source(nodesCA string) func() (*tls.Config, error) {
 	return o.Source()
 }
 
-// load returns nil when TLS is not asked for.
+// load returns the TLS configuration, or nil if TLS is not enabled.
 func (t *serveTLS) load() (*tls.Config, error) {
 	switch {
 	case !t.isSet():
 		return nil, nil
 	case t.cert == "" || t.key == "":
-		return nil, usagef("TLS needs both --tls-cert and --tls-key")
+		return nil, usagef("TLS requires both --tls-cert and --tls-key")
 	}
 	return tlsfile.Listener(t.source(""))
 }
@@ -65,8 +65,8 @@ func (c *serveConfig) kafkaOptions(t *tls.Config) []leat.KafkaOption {
 	return o
 }
 
-// clusterKafkaOptions is kafkaOptions for the node of a cluster, whose own TLS and
-// addresses go for its clients too.
+// clusterKafkaOptions is kafkaOptions for a cluster node, whose ClusterConfig already sets TLS and
+// the client addresses.
 func (c *serveConfig) clusterKafkaOptions() []leat.KafkaOption {
 	clients := *c
 	clients.advertise = ""

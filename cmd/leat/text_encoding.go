@@ -15,10 +15,10 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// The encodings that --encoding has besides the names that the web uses, such as latin1.
+// Values of --encoding in addition to the WHATWG encoding names, such as latin1.
 const (
-	encodingAuto   = "auto"   // UTF-8, or what a byte-order mark says
-	encodingBinary = "binary" // bytes as they are
+	encodingAuto   = "auto"   // UTF-8, or as the byte-order mark indicates
+	encodingBinary = "binary" // raw bytes
 )
 
 // decodeInput returns r as UTF-8, without a byte-order mark.
@@ -34,13 +34,13 @@ func decodeInput(r io.Reader, name string) (io.Reader, error) {
 		return nil, fmt.Errorf("%q must be %s, %s, or the name of an encoding, such as latin1, windows-1252, utf-16le or shift_jis", name, encodingAuto, encodingBinary)
 	}
 	if e == encoding.Replacement {
-		return nil, fmt.Errorf("%q cannot be read", name)
+		return nil, fmt.Errorf("%q is not supported", name)
 	}
 	return transform.NewReader(r, unicode.BOMOverride(e.NewDecoder())), nil
 }
 
-// markedReader reads text that may begin with a byte-order mark. It looks for one only where
-// the first byte is one of a mark's, so that it does not wait for more of a terminal's first line.
+// markedReader reads text that may begin with a byte-order mark. It looks for a mark only if the
+// first byte could start one, so that it does not block for more input from a terminal.
 type markedReader struct {
 	buffered *bufio.Reader
 	decoded  io.Reader // nil before the first read
@@ -49,15 +49,15 @@ type markedReader struct {
 func (m *markedReader) Read(b []byte) (int, error) {
 	if m.decoded == nil {
 		m.decoded = m.buffered
-		if first, _ := m.buffered.Peek(1); len(first) == 1 && first[0] >= 0xef { // an error comes again
+		if first, _ := m.buffered.Peek(1); len(first) == 1 && first[0] >= 0xef { // the next Read returns any error again
 			m.decoded = transform.NewReader(m.buffered, unicode.BOMOverride(transform.Nop))
 		}
 	}
 	return m.decoded.Read(b)
 }
 
-// decodeText is decodeInput for a file of settings. What is not UTF-8 is an error that begins with
-// the number of the line, or is taken for Latin-1 where that is the format's.
+// decodeText is decodeInput for a config file. Invalid UTF-8 is decoded as Latin-1 if latin1 is
+// set; otherwise it is an error that begins with the line number.
 func decodeText(text []byte, latin1 bool) ([]byte, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), text)
 	if err != nil || utf8.Valid(text) {

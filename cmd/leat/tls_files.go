@@ -11,7 +11,7 @@ import (
 func loadCertificate(certFile, keyFile string) (tls.Certificate, error) {
 	cert, err := tls.LoadX509KeyPair(certFile, keyFile)
 	if err != nil {
-		return cert, fmt.Errorf("the certificate %s with the key %s: %w", certFile, keyFile, err)
+		return cert, fmt.Errorf("loading certificate %s with key %s: %w", certFile, keyFile, err)
 	}
 	return cert, nil
 }
@@ -24,7 +24,7 @@ func loadPool(file string) (*x509.CertPool, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%s has no PEM certificate that can be read", file)
+		return nil, fmt.Errorf("%s contains no valid PEM certificate", file)
 	}
 	return pool, nil
 }

@@ -29,8 +29,8 @@ func property(flag, s string) (name, value string, err error) {
 	return name, value, nil
 }
 
-// topicsOf returns the details of topics, of all if none are named, and an error for those
-// that are not there.
+// topicsOf returns the details of the named topics, or of all topics if names is empty. The error
+// covers the missing topics.
 func topicsOf(details kadm.TopicDetails, names []string) ([]kadm.TopicDetail, error) {
 	if len(names) == 0 {
 		return details.Sorted(), nil
@@ -51,9 +51,9 @@ func topicsOf(details kadm.TopicDetails, names []string) ([]kadm.TopicDetail, er
 	return out, errors.Join(errs...)
 }
 
-// awaitTopics waits until a broker tells of a change, so that the next command sees it: brokers
-// of Apache Kafka hear of it after it was answered. What ctx leaves no time for has changed
-// all the same.
+// awaitTopics waits until a change appears in the metadata, so that the next command sees it.
+// Apache Kafka propagates metadata after it responds. If ctx is done first, the change has still
+// been made.
 func awaitTopics(ctx context.Context, adm *kadm.Client, names []string, changed func(kadm.TopicDetail) bool) {
 	for again := newPace(20); ; {
 		details, err := adm.ListTopicsWithInternal(ctx, names...)
@@ -64,8 +64,8 @@ func awaitTopics(ctx context.Context, adm *kadm.Client, names []string, changed 
 	}
 }
 
-// replicationFactor returns that of most partitions; they all have the same but while
-// replicas move.
+// replicationFactor returns the topic's replica count. Partitions differ only during a
+// reassignment.
 func replicationFactor(d *kadm.TopicDetail) int {
 	return d.Partitions.NumReplicas()
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// alteredTopic is how topic alter tells of a topic.
+// alteredTopic is a topic in the JSON output of topic alter.
 type alteredTopic struct {
 	Name    string `json:"name"`
-	Altered bool   `json:"altered"` // false if it was only tried
+	Altered bool   `json:"altered"` // false with --dry-run
 }
 
 func (a *app) topicAlterCommand() *cobra.Command {
@@ -29,14 +29,14 @@ func (a *app) topicAlterCommand() *cobra.Command {
 		ValidArgsFunction: a.completeTopics,
 	}
 	f := cmd.Flags()
-	f.IntVarP(&partitions, "partitions", "p", 0, "add partitions up to this `number`; keys then land in other partitions")
+	f.IntVarP(&partitions, "partitions", "p", 0, "increase the partition count to this `number`; changes the mapping of keys to partitions")
 	f.StringArrayVarP(&set, "config", "c", nil, "set `property=value`; may be repeated")
-	f.StringArrayVar(&remove, "delete-config", nil, "set a `property` back to its default; may be repeated")
-	f.BoolVar(&dryRun, "dry-run", false, "only check whether it would succeed")
+	f.StringArrayVar(&remove, "delete-config", nil, "reset a `property` to its default; may be repeated")
+	f.BoolVar(&dryRun, "dry-run", false, "validate the request without applying it")
 	var changes []kadm.AlterConfig
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if !f.Changed("partitions") && len(set)+len(remove) == 0 {
-			return usagef("nothing to alter: give --partitions, --config or --delete-config")
+			return usagef("nothing to alter: use --partitions, --config or --delete-config")
 		}
 		for _, s := range set {
 			name, value, err := property("config", s)
@@ -96,15 +96,15 @@ func alterConfigs(ctx context.Context, adm *kadm.Client, changes []kadm.AlterCon
 		if r.Err == nil {
 			altered = append(altered, r.Name)
 		}
-		errs = append(errs, about(r.Err, r.ErrMessage, "the configs of topic %q", r.Name))
+		errs = append(errs, about(r.Err, r.ErrMessage, "configs of topic %q", r.Name))
 	}
 	if err == nil {
-		errs = append(errs, unanswered("the configs of topic", topics, answered))
+		errs = append(errs, unanswered("configs of topic", topics, answered))
 	}
 	return altered, errors.Join(errs...)
 }
 
-// addPartitions lets topics have n partitions.
+// addPartitions increases the partition count of topics to n.
 func addPartitions(ctx context.Context, adm *kadm.Client, n int, dryRun bool, topics []string) error {
 	details, err := adm.ListTopics(ctx, topics...)
 	if err != nil {
@@ -116,7 +116,7 @@ func addPartitions(ctx context.Context, adm *kadm.Client, n int, dryRun bool, to
 	}
 	for _, d := range found {
 		if len(d.Partitions) >= n {
-			return hintf(fmt.Errorf("topic %q has %d partitions, it cannot have %d", d.Topic, len(d.Partitions), n),
+			return hintf(fmt.Errorf("topic %q has %d partitions and cannot be changed to %d", d.Topic, len(d.Partitions), n),
 				"partitions can only be added")
 		}
 	}
@@ -140,9 +140,9 @@ func partitionErrors(answers kadm.CreatePartitionsResponses, err error, topics .
 	if err != nil {
 		return err
 	}
-	errs := []error{unanswered("the partitions of topic", topics, answers)}
+	errs := []error{unanswered("partitions of topic", topics, answers)}
 	for _, r := range answers.Sorted() {
-		errs = append(errs, about(r.Err, r.ErrMessage, "the partitions of topic %q", r.Topic))
+		errs = append(errs, about(r.Err, r.ErrMessage, "partitions of topic %q", r.Topic))
 	}
 	return errors.Join(errs...)
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// createdTopic is how topic create tells of a topic.
+// createdTopic is a topic in the JSON output of topic create.
 type createdTopic struct {
 	Name              string `json:"name"`
-	Partitions        int32  `json:"partitions"`         // -1 if the broker does not tell
-	ReplicationFactor int16  `json:"replication_factor"` // the same
-	Created           bool   `json:"created"`            // false if it was there, or only tried
+	Partitions        int32  `json:"partitions"`         // -1 if the broker does not report it
+	ReplicationFactor int16  `json:"replication_factor"` // -1 if the broker does not report it
+	Created           bool   `json:"created"`            // false if it already existed, or with --dry-run
 }
 
 func (a *app) topicCreateCommand() *cobra.Command {
@@ -33,15 +33,15 @@ func (a *app) topicCreateCommand() *cobra.Command {
 		Args: cobra.MinimumNArgs(1),
 	}
 	f := cmd.Flags()
-	f.Int32VarP(&partitions, "partitions", "p", -1, "number of partitions; -1 is the brokers' default")
-	f.Int16VarP(&replicationFactor, "replication-factor", "r", -1, "number of replicas; -1 is the brokers' default")
-	f.StringArrayVarP(&configs, "config", "c", nil, "`property=value` by Kafka's names, such as retention.ms=86400000; may be repeated")
-	f.BoolVar(&ifNotExists, "if-not-exists", false, "succeed if a topic is there already")
-	f.BoolVar(&dryRun, "dry-run", false, "only check whether it would succeed")
+	f.Int32VarP(&partitions, "partitions", "p", -1, "number of partitions; -1 is the broker default")
+	f.Int16VarP(&replicationFactor, "replication-factor", "r", -1, "number of replicas; -1 is the broker default")
+	f.StringArrayVarP(&configs, "config", "c", nil, "topic config as `property=value`, such as retention.ms=86400000; may be repeated")
+	f.BoolVar(&ifNotExists, "if-not-exists", false, "succeed if a topic already exists")
+	f.BoolVar(&dryRun, "dry-run", false, "validate the request without applying it")
 	properties := make(map[string]*string)
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if (partitions < 1 && partitions != -1) || (replicationFactor < 1 && replicationFactor != -1) {
-			return usagef("--partitions and --replication-factor must be at least 1, or -1 for the brokers' default")
+			return usagef("--partitions and --replication-factor must be at least 1, or -1 for the broker default")
 		}
 		for _, c := range configs {
 			name, value, err := property("config", c)
@@ -95,8 +95,8 @@ func (a *app) topicCreateCommand() *cobra.Command {
 	return cmd
 }
 
-// ensureTopic returns the number of partitions of a topic. With create it makes a
-// topic that is missing.
+// ensureTopic returns the number of partitions of a topic. If create is set, it creates a missing
+// topic.
 func (a *app) ensureTopic(ctx context.Context, client *kgo.Client, topic string, create bool) (int, error) {
 	ctx, cancel := a.within(ctx)
 	defer cancel()
@@ -114,13 +114,13 @@ func (a *app) ensureTopic(ctx context.Context, client *kgo.Client, topic string,
 	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		return 0, about(err, r.ErrMessage, "creating topic %q", topic)
 	}
-	for again := newPace(20); ; { // until the broker that is asked has heard of it
+	for again := newPace(20); ; { // wait for the metadata to propagate
 		details, err := adm.ListTopicsWithInternal(ctx, topic)
 		if d := details[topic]; err == nil && d.Err == nil && len(d.Partitions) > 0 {
 			return len(d.Partitions), nil
 		}
 		if again.wait(ctx) != nil {
-			return 0, fmt.Errorf("topic %q was created and is not there yet: %w", topic, context.Cause(ctx))
+			return 0, fmt.Errorf("topic %q was created, but is not in the metadata yet: %w", topic, context.Cause(ctx))
 		}
 	}
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// deletedTopic is how topic delete tells of a topic.
+// deletedTopic is a topic in the JSON output of topic delete.
 type deletedTopic struct {
 	Name    string `json:"name"`
-	Deleted bool   `json:"deleted"` // false if it was not there
+	Deleted bool   `json:"deleted"` // false if it did not exist
 }
 
 func (a *app) topicDeleteCommand() *cobra.Command {
@@ -25,7 +25,7 @@ func (a *app) topicDeleteCommand() *cobra.Command {
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: a.completeTopics,
 	}
-	cmd.Flags().BoolVar(&ifExists, "if-exists", false, "succeed if a topic is not there")
+	cmd.Flags().BoolVar(&ifExists, "if-exists", false, "succeed if a topic does not exist")
 	cmd.RunE = a.administers(func(ctx context.Context, adm *kadm.Client, topics []string) error {
 		answers, err := adm.DeleteTopics(ctx, topics...)
 		if err != nil {
@@ -47,7 +47,7 @@ func (a *app) topicDeleteCommand() *cobra.Command {
 				if t.Deleted {
 					row(w, "deleted "+t.Name)
 				} else {
-					row(w, t.Name+" is not there")
+					row(w, t.Name+" does not exist")
 				}
 			}
 		})

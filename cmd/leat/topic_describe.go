@@ -15,10 +15,10 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// errNoAnswer is for what a broker was asked for and left out.
-var errNoAnswer = errors.New("the brokers did not answer for it")
+// errNoResult is returned when a response omits something that the request named.
+var errNoAnswer = errors.New("missing from the broker's response")
 
-// describedTopic is how topic describe tells of a topic.
+// describedTopic is a topic in the JSON output of topic describe.
 type describedTopic struct {
 	Name       string               `json:"name"`
 	ID         string               `json:"id"`
@@ -29,18 +29,18 @@ type describedTopic struct {
 
 type describedPartition struct {
 	Partition      int32   `json:"partition"`
-	Leader         int32   `json:"leader"` // -1 without one
+	Leader         int32   `json:"leader"` // -1 if there is none
 	LeaderEpoch    int32   `json:"leader_epoch"`
 	Replicas       []int32 `json:"replicas"`
 	InSync         []int32 `json:"in_sync"`
 	Offline        []int32 `json:"offline"`
-	LogStartOffset int64   `json:"log_start_offset"` // -1 if it is not known
-	HighWatermark  int64   `json:"high_watermark"`   // the same
+	LogStartOffset int64   `json:"log_start_offset"` // -1 if unknown
+	HighWatermark  int64   `json:"high_watermark"`   // -1 if unknown
 }
 
 type describedConfig struct {
 	Name      string  `json:"name"`
-	Value     *string `json:"value"` // null if it is secret
+	Value     *string `json:"value"` // null if sensitive
 	Source    string  `json:"source"`
 	IsDefault bool    `json:"is_default"`
 }
@@ -53,7 +53,7 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: a.completeTopics,
 	}
-	cmd.Flags().BoolVar(&allConfigs, "all-configs", false, "show properties that have their defaults too; --json always does")
+	cmd.Flags().BoolVar(&allConfigs, "all-configs", false, "also show properties with default values; --json always does")
 	cmd.RunE = a.administers(func(ctx context.Context, adm *kadm.Client, names []string) error {
 		topics, failed := describeTopics(ctx, adm, names)
 		if topics == nil {
@@ -72,8 +72,8 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 	return cmd
 }
 
-// describeTopics returns the topics that can be described, nil without any, and an error for
-// the others.
+// describeTopics returns the topics that could be described, or nil if none could. The error covers
+// the rest.
 func describeTopics(ctx context.Context, adm *kadm.Client, names []string) ([]describedTopic, error) {
 	details, err := adm.ListTopicsWithInternal(ctx, names...)
 	if err != nil {
@@ -87,7 +87,7 @@ func describeTopics(ctx context.Context, adm *kadm.Client, names []string) ([]de
 	for _, d := range found {
 		names = append(names, d.Topic)
 	}
-	// Partitions without a leader have no offsets to tell, and are shown all the same.
+	// Partitions without a leader have no offsets, but are still shown.
 	starts, startsErr := adm.ListStartOffsets(ctx, names...)
 	ends, endsErr := adm.ListEndOffsets(ctx, names...)
 	if err := errors.Join(startsErr, endsErr); err != nil && ctx.Err() != nil {
@@ -109,11 +109,11 @@ func describeTopics(ctx context.Context, adm *kadm.Client, names []string) ([]de
 			})
 		}
 		rc, err := configs.On(d.Topic, nil)
-		if err != nil { // kadm calls a missing result an unknown topic
+		if err != nil { // kadm reports a missing result as an unknown topic
 			rc.Err = errNoAnswer
 		}
 		if err := rc.Err; err != nil {
-			errs = append(errs, about(err, rc.ErrMessage, "the configs of topic %q", d.Topic))
+			errs = append(errs, about(err, rc.ErrMessage, "configs of topic %q", d.Topic))
 			continue
 		}
 		for _, c := range rc.Configs {
@@ -125,7 +125,7 @@ func describeTopics(ctx context.Context, adm *kadm.Client, names []string) ([]de
 	return out, errors.Join(errs...)
 }
 
-// offsetOr returns a listed offset, or none where there is none.
+// offsetOr returns a listed offset, or none if it is missing or failed.
 func offsetOr(l kadm.ListedOffsets, topic string, partition int32, none int64) int64 {
 	o, ok := l.Lookup(topic, partition)
 	if !ok || o.Err != nil {
@@ -161,7 +161,7 @@ func (t *describedTopic) write(w io.Writer, allConfigs bool) {
 	}
 }
 
-// known tells an offset, -1 being one that is not known.
+// formatOffset formats an offset, or "-" if it is unknown (negative).
 func known(offset int64) string {
 	if offset < 0 {
 		return "-"

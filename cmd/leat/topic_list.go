@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// listedTopic is how topic list tells of a topic.
+// listedTopic is a topic in the JSON output of topic list.
 type listedTopic struct {
 	Name              string `json:"name"`
 	Partitions        int    `json:"partitions"`
@@ -25,7 +25,7 @@ func (a *app) topicListCommand() *cobra.Command {
 		Short:   "List topics",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().BoolVar(&internal, "internal", false, "list the brokers' own topics too")
+	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
 	cmd.RunE = a.administers(func(ctx context.Context, adm *kadm.Client, _ []string) error {
 		details, failed := allTopics(ctx, adm)
 		if details == nil {

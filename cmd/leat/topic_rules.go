@@ -14,18 +14,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// topicRules is what a topic takes, as far as brokers tell it. A batch is refused as a whole, when
-// others behind it are on their way: so produce looks at each record first, and stores nothing of
-// what is behind a bad one.
+// topicRules holds a topic's record constraints, as far as the brokers report them. A broker
+// rejects a whole batch while later batches are already in flight, so produce validates each record
+// first and sends nothing after an invalid one.
 type topicRules struct {
 	topic         string
-	batchBytesMax int32 // 0: not known
+	batchBytesMax int32 // 0 if unknown
 	needsKeys     bool
-	// How many ms a timestamp may lie behind and ahead of the brokers' clock.
+	// before and after are how many milliseconds a timestamp may be behind or ahead of the broker's
+	// clock.
 	before, after int64
 }
 
-// topicRules asks for the rules of a topic. Brokers need not tell them to everybody.
+// topicRules fetches the constraints of a topic. If the user may not describe its configs, there
+// are none.
 func (a *app) topicRules(ctx context.Context, client *kgo.Client, topic string) topicRules {
 	ctx, cancel := a.within(ctx)
 	defer cancel()
@@ -55,21 +57,21 @@ func (a *app) topicRules(ctx context.Context, client *kgo.Client, topic string) 
 	return rules
 }
 
-// clockSlackMillis is what the clocks here and of the brokers may differ by: what lies so close to a bound
-// is left to the brokers.
+// clockSlackMillis is the assumed maximum clock skew between client and broker. Timestamps this
+// close to a limit are left for the broker to check.
 const clockSlackMillis = 60_000
 
-// check returns what the topic has against a record.
+// check returns an error if the topic would reject r.
 func (t *topicRules) check(r *kgo.Record, now time.Time) error {
 	if n := batchLength(r); t.batchBytesMax > 0 && n > int64(t.batchBytesMax) {
-		return fmt.Errorf("topic %q: %w: it takes %d bytes, max.message.bytes is %d", t.topic, kerr.MessageTooLarge, n, t.batchBytesMax)
+		return fmt.Errorf("topic %q: %w: record needs %d bytes, max.message.bytes is %d", t.topic, kerr.MessageTooLarge, n, t.batchBytesMax)
 	}
 	if t.needsKeys && r.Key == nil {
-		return hintf(fmt.Errorf("topic %q: %w: it has no key, which a compacted topic needs", t.topic, kerr.InvalidRecord),
-			"--key-separator says where a line's key ends, --key gives all the same one")
+		return hintf(fmt.Errorf("topic %q: %w: record has no key, which a compacted topic requires", t.topic, kerr.InvalidRecord),
+			"use --key-separator to split lines into key and value, or --key to set one key for all records")
 	}
 	if r.Timestamp.IsZero() {
-		return nil // it will be now
+		return nil // the client sets the current time
 	}
 	if age := now.UnixMilli() - r.Timestamp.UnixMilli(); age-clockSlackMillis > t.before || -age-clockSlackMillis > t.after {
 		return fmt.Errorf("topic %q: %w: %s is further from now than message.timestamp.before.max.ms and message.timestamp.after.max.ms allow",
@@ -78,10 +80,10 @@ func (t *topicRules) check(r *kgo.Record, now time.Time) error {
 	return nil
 }
 
-// batchLength is how long a batch of this record alone is before compression, which is what the
-// client compares with the topic's limit.
+// batchLength returns the uncompressed size of a batch that holds only r, which kgo compares with
+// the topic's limit.
 func batchLength(r *kgo.Record) int64 {
-	const header = 65 // with the length that the client counts in
+	const header = 65 // including the length prefix, which kgo counts
 	bytes := func(n int) int { return kbin.VarintLen(int32(n)) + n }
 	n := 3 + bytes(len(r.Key)) + bytes(len(r.Value)) + kbin.VarintLen(int32(len(r.Headers)))
 	for _, h := range r.Headers {

@@ -18,22 +18,21 @@ func (a *app) userCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "user",
 		Aliases: []string{"users"},
-		Short:   "List, set and delete the users that clients log in as",
-		Long: "The brokers store keys, from which nobody learns a password. What a user may do\n" +
-			"is set by \"leat acl\".",
+		Short:   "List, set and delete SCRAM users",
+		Long:    "The brokers store salted SCRAM credentials, not passwords. Use \"leat acl\" to grant permissions.",
 	}
 	cmd.AddCommand(a.userListCommand(), a.userSetCommand(), a.userDeleteCommand())
 	return cmd
 }
 
-// listedUser is how user list tells of a user.
+// listedUser is a user in the JSON output of user list.
 type listedUser struct {
 	User       string   `json:"user"`
 	Mechanisms []string `json:"mechanisms"`
 }
 
 func (a *app) userListCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the users", Args: cobra.NoArgs}
+	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List users", Args: cobra.NoArgs}
 	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, _ []string) error {
 		all, err := accessadmin.Users(ctx, c)
 		if err != nil {
@@ -44,7 +43,7 @@ func (a *app) userListCommand() *cobra.Command {
 			users = append(users, listedUser{u.Name, u.Mechanisms})
 		}
 		return a.print(users, func(w io.Writer) {
-			row(w, "USER", "LOGS IN BY")
+			row(w, "USER", "MECHANISMS")
 			for _, u := range users {
 				row(w, u.User, strings.Join(u.Mechanisms, ", "))
 			}
@@ -57,10 +56,10 @@ func (a *app) userSetCommand() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use:   "set USER",
-		Short: "Make a user, or give one another password",
-		Long: "The password is asked for, or is the line on standard input or in --new-password-file.\n" +
-			"The brokers get what is made of it and not the password, but who sees that can log in\n" +
-			"too: use TLS. Who is logged in with the old password is disconnected.",
+		Short: "Create a user, or change a user's password",
+		Long: "The password is read from a prompt, from stdin or from --new-password-file. The brokers receive a\n" +
+			"salted hash, not the password, but the hash is enough to authenticate: use TLS. Clients that\n" +
+			"authenticated with the old password are disconnected.",
 		Example: "  leat user set alice\n" +
 			"  leat user set alice --new-password-file alice.txt",
 		Args: cobra.ExactArgs(1),
@@ -84,7 +83,7 @@ func (a *app) userDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "delete USER",
 		Aliases: []string{"rm"},
-		Short:   "Delete a user, who is disconnected; the rules for him stay",
+		Short:   "Delete a user and disconnect the user's clients; ACLs are kept",
 		Args:    cobra.ExactArgs(1),
 	}
 	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, args []string) error {

@@ -11,17 +11,17 @@ import (
 	"time"
 )
 
-// webServer is an HTTP port.
+// webServer is an HTTP server.
 type webServer struct {
-	name   string // of what it serves
+	name   string // for error messages
 	url    string
 	server *http.Server
-	ended  context.Context // ends when it serves no more, for whatever reason
-	err    error           // why, to be read when ended is
+	ended  context.Context // done when the server has stopped, for any reason
+	err    error           // why it stopped; valid once ended is done
 }
 
-// startWeb serves a handler until close; path is where its first page is. On an address that other
-// machines can reach it uses TLS, if there is any.
+// startWeb serves handler until close is called. path completes the reported URL. t, if not nil, is
+// used only on non-loopback addresses.
 func startWeb(ctx context.Context, name string, ln net.Listener, t *tls.Config, path string, handler http.Handler, logger *slog.Logger) *webServer {
 	s := &webServer{name: name, url: "http://" + ln.Addr().String() + path}
 	if tcp, ok := ln.Addr().(*net.TCPAddr); t != nil && (!ok || !tcp.IP.IsLoopback()) {
@@ -41,19 +41,19 @@ func startWeb(ctx context.Context, name string, ln net.Listener, t *tls.Config, 
 	go func() { // close waits for it
 		defer end()
 		if err := s.server.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-			s.err = fmt.Errorf("the port for the %s: %w", name, err)
+			s.err = fmt.Errorf("%s server: %w", name, err)
 		}
 	}()
 	return s
 }
 
-// close lets the answers under way end, for a while.
+// close shuts the server down, and waits up to closeGrace for in-flight responses.
 func (s *webServer) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeGrace)
 	defer cancel()
 	err := s.server.Shutdown(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = s.server.Close() // a profile, say
+		err = s.server.Close() // for example, a profile is still running
 	}
 	<-s.ended.Done()
 	return errors.Join(err, s.err)

@@ -15,11 +15,11 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// kafkaEnv names a broker of Apache Kafka that has no topics, as "make test-clients" starts
-// one. Its tests share it, and so need -parallel 1.
+// kafkaEnv names an empty Apache Kafka broker, such as the one that "make test-clients" starts. The
+// tests share it, and so need -parallel 1.
 const kafkaEnv = "LEAT_TEST_KAFKA"
 
-// onBrokers runs a test against leat and against other Kafkas.
+// onBrokers runs a test against leat and against other Kafka implementations.
 func onBrokers(t *testing.T, test func(t *testing.T, brokers string)) {
 	t.Run("leat", func(t *testing.T) {
 		t.Parallel()
@@ -42,7 +42,7 @@ func onOtherKafkas(t *testing.T, test func(t *testing.T, brokers string)) {
 	})
 }
 
-// fakeKafka starts a cluster of franz-go's Kafka for tests, and returns the address of a broker.
+// fakeKafka starts a kfake cluster, and returns the address of a broker.
 func fakeKafka(t *testing.T, opts ...kfake.Opt) (c *kfake.Cluster, brokers string) {
 	t.Helper()
 	c, err := kfake.NewCluster(opts...)
@@ -51,7 +51,7 @@ func fakeKafka(t *testing.T, opts ...kfake.Opt) (c *kfake.Cluster, brokers strin
 	return c, c.ListenAddrs()[0]
 }
 
-// deleteAll leaves brokers without groups and topics, but for their own.
+// deleteAll deletes all groups and all non-internal topics.
 func deleteAll(t *testing.T, brokers string) {
 	for _, g := range parse[[]listedGroup](t, mustLeat(t, "", "group", "list", "--json", "--brokers", brokers)) {
 		mustLeat(t, "", "group", "delete", g.Group, "--brokers", brokers)
@@ -135,13 +135,13 @@ func TestTopics(t *testing.T) {
 
 		require.Contains(t, fail(exitFailed, "topic", "describe", "none"), "hint: \"leat topic list\" shows")
 		require.Equal(t, "deleted a\n", run("topic", "delete", "a"))
-		require.Equal(t, "a is not there\n", run("topic", "delete", "a", "--if-exists"))
+		require.Equal(t, "a does not exist\n", run("topic", "delete", "a", "--if-exists"))
 		require.Contains(t, fail(exitFailed, "topic", "delete", "a"), `topic "a": UNKNOWN_TOPIC_OR_PARTITION`)
 	})
 }
 
-// TestSomeFail names what is there together with what is not: the one is told on stdout, the
-// other on stderr.
+// TestSomeFail names an existing and a missing object. The first is reported on stdout, the second
+// on stderr.
 func TestSomeFail(t *testing.T) {
 	t.Parallel()
 	onBrokers(t, func(t *testing.T, brokers string) {
@@ -177,7 +177,7 @@ func TestProduceConsume(t *testing.T) {
 		in("", "topic", "create", "t", "-p", "2")
 		require.Empty(t, in("", "consume", "t", "--exit-at-end"))
 
-		// Keys, headers and partitions go in and come out.
+		// Keys, headers and partitions round-trip.
 		require.Equal(t, "stored 2 records in t\n",
 			in("ada:lamp\nbob:\n", "produce", "t", "-K", ":", "-H", "from=web", "-H", "n=1", "-p", "1", "--empty-is-null", "-z", "zstd"))
 		require.Equal(t, "t 1 0 ada=lamp 3/4 from=web,n=1 100%\tA\nt 1 1 bob= 3/-1 from=web,n=1 100%\tA\n",
@@ -192,7 +192,7 @@ func TestProduceConsume(t *testing.T) {
 		require.Empty(t, in("", "consume", "t", "-e", "--since", "2999-01-01T00:00:00Z"))
 		require.Contains(t, fail(exitFailed, "consume", "t", "-p", "7"), `topic "t" has no partition 7: it has 2`)
 
-		// JSON goes round, with bytes that are no text.
+		// JSON round-trips, including binary data.
 		const odd = `{"timestamp":"2026-01-02T03:04:05.678Z","partition":1,"key":null,"value_base64":"/wA=","headers":[{"key":"h","value":null},{"key":"g","value_base64":"/w=="}]}`
 		require.JSONEq(t, `{"topic":"t","records":2,"bytes":9}`, in(odd+"\n\n"+`{"key":"k","value":"<&>"}`, "produce", "t", "-i", "json", "--json"))
 		all := in("", "consume", "t", "-e", "--json")
@@ -212,7 +212,7 @@ func TestProduceConsume(t *testing.T) {
 		require.ElementsMatch(t, strings.Split(in("", "consume", "t", "-e", "--format", `%k %v %h %m\n`), "\n"),
 			strings.Split(in("", "consume", "copy", "-e", "--format", `%k %v %h %m\n`), "\n"))
 
-		// Offsets as they are acknowledged; other acks; a pace.
+		// --offsets, --acks and --rate.
 		require.Equal(t, "0\t4\n0\t5\n", in("a\nb", "produce", "copy", "--offsets", "-p", "0", "--rate", "1000"))
 		require.JSONEq(t, `{"topic":"copy","partition":0,"offset":6}`, in("c", "produce", "copy", "--offsets", "--json", "-p", "0", "--acks", "1"))
 		in("d", "produce", "copy", "--acks", "0", "-p", "0")
@@ -220,7 +220,7 @@ func TestProduceConsume(t *testing.T) {
 	})
 }
 
-// More than a batch holds goes in as several, of topics with any limit.
+// Input larger than one batch is split, whatever the topic's limit.
 func TestProduceMoreThanABatch(t *testing.T) {
 	t.Parallel()
 	onBrokers(t, func(t *testing.T, brokers string) {
@@ -257,7 +257,8 @@ func TestConsumeGroup(t *testing.T) {
 	})
 }
 
-// TestProduceKeepsKafkasPartitions stores keys where Kafka's own clients do.
+// TestProduceKeepsKafkasPartitions checks that keys map to the same partitions as in Kafka's own
+// clients.
 func TestProduceKeepsKafkasPartitions(t *testing.T) {
 	t.Parallel()
 	log := newLog(t)
@@ -284,45 +285,45 @@ func TestUsage(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ args, want string }{
 		{"nonsense", `unknown command "nonsense"`},
-		{"topic lst", `there is no command "lst"; did you mean "list"?`},
-		{"completion bsh", `there is no command "bsh"; did you mean "bash"?`},
+		{"topic lst", `unknown command "lst"; did you mean "list"?`},
+		{"completion bsh", `unknown command "bsh"; did you mean "bash"?`},
 		{"topic list --nonsense", "unknown flag: --nonsense"},
 		{"topic list extra", `unknown command "extra"`},
 		{"topic create", "requires at least 1 arg"},
 		{"topic create a -p 0", "must be at least 1"},
-		{"topic list --timeout 0s", "--timeout must be more than 0"},
+		{"topic list --timeout 0s", "--timeout must be positive"},
 		{"topic list --timeout soon", "invalid argument"},
 		{"topic list --brokers ,", "--brokers must name"},
 		{"topic list --tls-cert x", "must be given together"},
 		{"bench produce -n -1", "must not be negative"},
 		{"bench produce --in-flight 0", "--in-flight must be"},
 		{"bench produce -s many", "is not a number of bytes"},
-		{"cluster reassign t", "--to must name"},
+		{"cluster reassign t", "--to must list"},
 		{"produce", "accepts 1 arg"},
 		{"produce t -i xml", "must be lines or json"},
 		{"produce t -z rar", "must be one of none, gzip"},
 		{"produce t --acks 2", "must be all, 1 or 0"},
 		{"produce t -H x", "name=value"},
-		{"produce t -k a -K b", "exclude each other"},
-		{"produce t -i json -K b", "are for --input lines"},
+		{"produce t -k a -K b", "mutually exclusive"},
+		{"produce t -i json -K b", "require --input lines"},
 		{"produce t -D \\q", "must be one of"},
 		{"produce t --max-record-bytes 1GiB", "must be from 1 to"},
 		{"produce t --rate -1", "must not be negative"},
 		{"consume t -o soon", "must be earliest, latest"},
-		{"consume t -o 1 --since 1m", "exclude each other"},
-		{"consume t --since soon", "how long ago"},
+		{"consume t -o 1 --since 1m", "mutually exclusive"},
+		{"consume t --since soon", "must be a duration"},
 		{"consume t --since -5m", "must not be negative"},
-		{"consume t -e -f", "exclude each other"},
+		{"consume t -e -f", "mutually exclusive"},
 		{"consume t -n -1", "must not be negative"},
-		{"consume t -g g -p 0", "exclude each other"},
+		{"consume t -g g -p 0", "mutually exclusive"},
 		{"consume t --format %x", "unknown verb %x"},
 		{"consume t --format %", "must not end in %"},
-		{"consume t --format %v --json", "exclude each other"},
+		{"consume t --format %v --json", "mutually exclusive"},
 		{"consume t --output xml", "must be raw or json"},
 	} {
 		stderr := failLeat(t, exitUsage, append(strings.Fields(tt.args), "--brokers=127.0.0.1:1")[:len(strings.Fields(tt.args))+b2i(!strings.Contains(tt.args, "--brokers"))]...)
 		if strings.Contains(stderr, "cannot reach") {
-			t.Errorf("%q: it is checked too late: %s", tt.args, stderr)
+			t.Errorf("%q: validated only after connecting: %s", tt.args, stderr)
 		}
 		require.Contains(t, stderr, tt.want, tt.args)
 		require.Contains(t, stderr, "--help", tt.args)
@@ -336,7 +337,7 @@ func b2i(b bool) int {
 	return 0
 }
 
-// TestUnreachable tells what may be wrong.
+// TestUnreachable checks the hints for connection failures.
 func TestUnreachable(t *testing.T) {
 	t.Parallel()
 	certFile, keyFile, _, _ := certificateFiles(t)
@@ -344,7 +345,7 @@ func TestUnreachable(t *testing.T) {
 	plain := leattest.ServeKafka(t, newLog(t))
 	require.Contains(t, failLeat(t, exitFailed, "topic", "list", "--brokers", plain, "--tls"), "cannot reach a broker at "+plain)
 	secure := serveTLSLog(t, certFile, keyFile)
-	require.Contains(t, failLeat(t, exitFailed, "topic", "list", "--brokers", secure), "hint: the broker hung up: it may want TLS")
-	require.Contains(t, failLeat(t, exitFailed, "topic", "list", "--brokers", secure, "--tls"), "hint: --tls-ca names the file")
+	require.Contains(t, failLeat(t, exitFailed, "topic", "list", "--brokers", secure), "hint: the broker closed the connection: it may require TLS")
+	require.Contains(t, failLeat(t, exitFailed, "topic", "list", "--brokers", secure, "--tls"), "hint: set --tls-ca to the CA")
 	require.Equal(t, "[]\n", mustLeat(t, "", "topic", "list", "--brokers", secure, "--tls-ca", certFile, "--json"))
 }
