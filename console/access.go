@@ -16,10 +16,10 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// accessAPIs is which of the pages about access the brokers serve.
+// accessAPIs records which access control APIs the brokers support.
 type accessAPIs struct{ Users, Rights, Quotas bool }
 
-// First is the page that the menu leads to, "" if there is none.
+// First returns the page that the Access menu item links to, or "" if there is none.
 func (a accessAPIs) First() string {
 	switch {
 	case a.Users:
@@ -32,11 +32,11 @@ func (a accessAPIs) First() string {
 	return ""
 }
 
-// askAccessAPIs asks what the brokers serve. It returns nil if none responds.
+// askAccessAPIs queries the brokers' API versions. It returns nil if no broker responds.
 func askAccessAPIs(ctx context.Context, client *kgo.Client) *accessAPIs {
 	all, err := kadm.NewClient(client).ApiVersions(ctx)
 	if err != nil {
-		return nil // the next one who looks asks again
+		return nil // retried on the next page load
 	}
 	var a *accessAPIs // nil until a broker has responded
 	for _, b := range all {
@@ -55,13 +55,14 @@ func askAccessAPIs(ctx context.Context, client *kgo.Client) *accessAPIs {
 	return a
 }
 
-// isDenied reports whether an error says that somebody lacks a right.
+// isDenied reports whether err is an authorization failure.
 func isDenied(err error) bool {
 	return errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed) ||
 		errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, kerr.TransactionalIDAuthorizationFailed)
 }
 
-// lacks tells which right is missing for an action, if that is what an error says.
+// explainDenied turns an authorization failure into a pageError that names the missing ACL. It
+// returns other errors unchanged.
 func (c *Console) lacks(err error, a access.Action) error {
 	if !isDenied(err) {
 		return err
@@ -72,7 +73,7 @@ func (c *Console) lacks(err error, a access.Action) error {
 	}
 	on := access.Resource{Type: a.Type, Pattern: kmsg.ACLResourcePatternTypeLiteral, Name: a.Name}
 	op := access.OperationText(a.Operation)
-	p := &pageError{status: http.StatusForbidden, text: fmt.Sprintf("%s may not %s %s.", who, op, on), todo: "It takes that right, which somebody who manages users can give:", err: err}
+	p := &pageError{status: http.StatusForbidden, text: fmt.Sprintf("%s is not authorized to %s %s.", who, op, on), todo: "An administrator can add the missing ACL:", err: err}
 	if strings.HasPrefix(name, access.Principal("")) { // the command strips the prefix once
 		name = access.Principal(name)
 	}
@@ -82,8 +83,8 @@ func (c *Console) lacks(err error, a access.Action) error {
 	return p
 }
 
-// told is an error about a list in words, for a page that has more to show. It returns those that are no
-// answer of the brokers'.
+// listError turns a broker's error about a list into a message, for a page that has more to show.
+// Authentication failures, and errors that are not from a broker, are returned as errors.
 func (c *Console) told(err error, a access.Action) (string, error) {
 	err = c.lacks(err, a)
 	var refused *kerr.Error
@@ -93,7 +94,7 @@ func (c *Console) told(err error, a access.Action) (string, error) {
 	return sentence(err), nil
 }
 
-// sentence is an error in a page that has more to show.
+// errorSentence formats err for display inside a page.
 func sentence(err error) string {
 	if err == nil {
 		return ""
@@ -103,7 +104,7 @@ func sentence(err error) string {
 	case errors.As(err, &p) && p.command != "":
 		return p.text + " " + p.todo + " " + p.command
 	case errors.Is(err, kerr.SecurityDisabled):
-		return "These brokers have no rules: whoever can connect may do everything."
+		return "These brokers have no authorizer: every client has full access."
 	}
 	return "The list is unknown: " + err.Error()
 }

@@ -27,16 +27,16 @@ func TestUsers(t *testing.T) {
 	log := leattest.New(t)
 	var said bytes.Buffer
 	v := visit(t, "/", newConsole(t, log, console.WithLogger(slog.New(slog.NewTextHandler(&said, &slog.HandlerOptions{Level: slog.LevelDebug})))))
-	require.Contains(t, words(v.see("users")), "No user is stored.")
+	require.Contains(t, words(v.see("users")), "No users yet.")
 	const secret = "hush hush"
 	_, body := v.send("users", "action", "set", "name", "ada", "password", secret, "again", secret)
 	require.Contains(t, words(body), "ada can log in with the new password.")
 	require.Contains(t, words(body), "ada SCRAM-SHA-256, -512")
 	require.NotContains(t, body, secret)
 	for want, form := range map[string][]string{
-		"two different passwords": {"name", "ada", "password", secret, "again", "hush"},
-		"is empty":                {"name", "ada"},
-		"A user has a name":       {"password", secret, "again", secret},
+		"passwords do not match": {"name", "ada", "password", secret, "again", "hush"},
+		"is empty":               {"name", "ada"},
+		"Enter a user name":      {"password", secret, "again", secret},
 	} {
 		status, body := v.send("users", append(form, "action", "set")...)
 		require.Equal(t, http.StatusBadRequest, status)
@@ -46,7 +46,7 @@ func TestUsers(t *testing.T) {
 	status, _ := v.send("users", "action", "delete", "name", "bob")
 	require.Equal(t, http.StatusNotFound, status)
 	_, body = v.send("users", "action", "delete", "name", "ada")
-	require.Contains(t, words(body), "ada is deleted.")
+	require.Contains(t, words(body), "ada was deleted.")
 	require.NotContains(t, said.String(), "hush")
 	require.NotContains(t, visit(t, "/", newConsole(t, log, console.ReadOnly())).see("users"), `method="post"`)
 }
@@ -54,7 +54,7 @@ func TestUsers(t *testing.T) {
 func TestRights(t *testing.T) {
 	log := leattest.New(t)
 	v := visit(t, "/", newConsole(t, log))
-	require.Contains(t, words(v.see("rights")), "There is no rule yet.")
+	require.Contains(t, words(v.see("rights")), "No ACLs yet.")
 	require.Contains(t, words(v.see("rights")), "ACLs are stored but not enforced")
 	add := func(user, operation, kind, name, deny string) string {
 		t.Helper()
@@ -62,16 +62,17 @@ func TestRights(t *testing.T) {
 		require.Equal(t, http.StatusOK, status, body)
 		return words(body)
 	}
-	require.Contains(t, add("ada", "write", "topic", "orders-*", ""), "The rule is stored. ")
-	require.Contains(t, add("*", "read", "topic", "orders-eu", ""), "everybody yes read topic:orders-eu anywhere Change")
+	require.Contains(t, add("ada", "write", "topic", "orders-*", ""), "The ACL was stored. ")
+	require.Contains(t, add("*", "read", "topic", "orders-eu", ""), "everybody allow read topic:orders-eu any Change")
 	add("bob", "read", "topic", "*", "1")
 	add("ops", "alter", "cluster", "", "")
 	ask := func(query string) string { return words(v.see("rights?" + query)) }
-	require.Contains(t, ask("do=write&kind=topic&name=orders-eu&user=ada"), "yes ada ada may write topic:orders-*")
-	require.Contains(t, ask("do=delete&kind=topic&name=orders-eu&user=ada"), "no ada no rule lets him")
-	require.Contains(t, ask("do=read&kind=topic&name=orders-eu"), "yes everybody everybody may read topic:orders-eu yes ada everybody may read topic:orders-eu no bob bob may not read topic:*")
-	require.Contains(t, ask("do=alter&kind=cluster"), "yes ops ops may alter cluster")
-	require.Contains(t, ask("do=alter&kind=group&name=g"), "Nobody may")
+	require.Contains(t, ask("do=write&kind=topic&name=orders-eu&user=ada"), "allowed ada ada may write topic:orders-*")
+	require.Contains(t, ask("do=delete&kind=topic&name=orders-eu&user=ada"), "denied ada no ACL allows it")
+	require.Contains(t, ask("do=read&kind=topic&name=orders-eu"), "allowed everybody everybody may read topic:orders-eu allowed ada everybody may read topic:orders-eu "+
+		"denied bob bob may not read topic:*")
+	require.Contains(t, ask("do=alter&kind=cluster"), "allowed ops ops may alter cluster")
+	require.Contains(t, ask("do=alter&kind=group&name=g"), "Denied for all users")
 	for query, want := range map[string]string{"do=read&kind=topic&name=a*": "without *", "do=sing&kind=topic&name=a": "is no operation", "do=read&kind=topic": "names no"} {
 		status, body, _ := v.open("rights?" + query)
 		require.Equal(t, http.StatusBadRequest, status, query)
@@ -79,23 +80,23 @@ func TestRights(t *testing.T) {
 		require.NotEmpty(t, body)
 	}
 
-	// A rule is changed in a form that is filled in with it, and deleted by its button.
+	// An ACL is changed in a prefilled form, and deleted with its button.
 	change := regexp.MustCompile(`<a href="([^"#]*)#rule" aria-label="Change: ada`).FindStringSubmatch(v.see("rights"))
 	require.NotNil(t, change)
 	filled := v.see(html.UnescapeString(change[1]))
 	require.Contains(t, filled, `value="orders-*"`)
 	key := html.UnescapeString(regexp.MustCompile(`name="rule" value="([^"]+)"><input type="hidden" name="search"`).FindStringSubmatch(filled[strings.Index(filled, `id="rule"`):])[1])
 	_, body := v.send("rights", "rule", key, "user", "ada", "operation", "all", "kind", "topic", "name", "orders-*", "from", "127.0.0.9")
-	require.Contains(t, words(body), "The rule is changed.")
-	require.Contains(t, words(body), "ada yes all topic:orders-* 127.0.0.9")
-	require.NotContains(t, words(body), "ada yes write")
+	require.Contains(t, words(body), "The ACL was changed.")
+	require.Contains(t, words(body), "ada allow all topic:orders-* 127.0.0.9")
+	require.NotContains(t, words(body), "ada allow write")
 	keys := regexp.MustCompile(`name="action" value="delete">.*?name="rule" value="([^"]+)"`).FindAllStringSubmatch(body, -1)
 	require.Len(t, keys, 4)
 	for _, k := range keys {
 		_, body = v.send("rights", "action", "delete", "rule", html.UnescapeString(k[1]))
-		require.Contains(t, words(body), "The rule is deleted.")
+		require.Contains(t, words(body), "The ACL was deleted.")
 	}
-	require.Contains(t, words(body), "There is no rule yet.")
+	require.Contains(t, words(body), "No ACLs yet.")
 	for _, bad := range [][]string{{"user", "", "operation", "read", "kind", "topic", "name", "t"}, {"user", "a", "operation", "read", "kind", "topic"}, {"action", "delete"}, {"action", "delete", "rule", "[]"}, {"rule", "{"}} {
 		status, _ := v.send("rights", bad...)
 		require.Equal(t, http.StatusBadRequest, status, bad)
@@ -106,7 +107,7 @@ func TestRights(t *testing.T) {
 func TestQuotas(t *testing.T) {
 	v := visit(t, "/", newConsole(t, leattest.New(t)))
 	_, body := v.send("quotas", "user", "ada", "client", "*", "producer_byte_rate", "10MiB", "request_percentage", "50%")
-	require.Contains(t, words(body), `The quota holds.`)
+	require.Contains(t, words(body), `The quota was set.`)
 	require.Contains(t, words(body), `any client of user "ada" 10 MiB – 50 % – – Change`)
 	filled := v.see("quotas?user=ada&client=*")
 	require.Contains(t, filled, `value="10MiB"`)
@@ -118,10 +119,10 @@ func TestQuotas(t *testing.T) {
 		require.Equal(t, http.StatusBadRequest, status, "%v: %s", bad, body)
 	}
 	_, body = v.send("quotas", "action", "delete", "user", "ada", "client", "*")
-	require.Contains(t, words(body), "There is no quota")
+	require.Contains(t, words(body), "No quotas")
 }
 
-// TestLogin has two users in a console, each with the rights that rules give them.
+// TestLogin logs two users in to one console, each subject to their own ACLs.
 func TestLogin(t *testing.T) {
 	log := leattest.New(t)
 	makeTopic(t, log, "orders", 1)
@@ -143,15 +144,15 @@ func TestLogin(t *testing.T) {
 			enter := func(v *visitor, page, user, password string) (int, string) {
 				return v.send("login?to="+url.QueryEscape(page), "to", page, "user", user, "password", password)
 			}
-			require.Contains(t, words(root.see("topic?name=orders")), "Log in With the name") // it leads there
+			require.Contains(t, words(root.see("topic?name=orders")), "Log in Use your broker") // redirected to the login page
 			before := failed.Load()
 			status, body := enter(root, "", "root", "root")
 			require.Equal(t, http.StatusForbidden, status)
-			require.Contains(t, words(body), "The name or the password is wrong.")
-			require.Equal(t, before+1, failed.Load(), "one form is one login")
+			require.Contains(t, words(body), "Incorrect user name or password.")
+			require.Equal(t, before+1, failed.Load(), "one submission is one authentication attempt")
 			_, body = enter(root, "topic?name=orders", "root", "r00t")
 			require.Contains(t, words(body), "root Log out")
-			require.Contains(t, words(body), "orders Records Settings 1 record")
+			require.Contains(t, words(body), "orders Records Configuration 1 record")
 
 			_, body = root.send("users", "action", "set", "name", who, "password", "a", "again", "a")
 			require.Contains(t, words(body), who+" can log in")
@@ -161,34 +162,34 @@ func TestLogin(t *testing.T) {
 			require.NotContains(t, ada.see("topics"), "secrets")
 			status, body, _ = ada.open("records?topic=orders")
 			require.Equal(t, http.StatusForbidden, status)
-			require.Contains(t, words(body), who+" may not read topic:orders.")
+			require.Contains(t, words(body), who+" is not authorized to read topic:orders.")
 			require.Contains(t, words(body), "leat acl allow "+who+" read topic:orders")
 			status, body = ada.send("topics", "name", "mine")
 			require.Equal(t, http.StatusForbidden, status)
 			require.Contains(t, words(body), "leat acl allow "+who+" create topic:mine")
 			require.Contains(t, words(ada.see("topic?name=orders")), "leat acl allow "+who+" describe-configs topic:orders")
-			require.Contains(t, words(ada.see("users")), who+" may not describe cluster.")
-			require.Contains(t, words(ada.see("rights")), who+" may not describe cluster.")
-			require.Contains(t, words(ada.see("quotas")), who+" may not describe-configs cluster.")
+			require.Contains(t, words(ada.see("users")), who+" is not authorized to describe cluster.")
+			require.Contains(t, words(ada.see("rights")), who+" is not authorized to describe cluster.")
+			require.Contains(t, words(ada.see("quotas")), who+" is not authorized to describe-configs cluster.")
 			_, _ = root.send("rights", "user", who, "operation", "read", "kind", "topic", "name", "orders")
 			require.Contains(t, ada.see("records?topic=orders"), "two lamps")
 
-			// With another password he is out, and his page says so.
+			// A password change ends the user's session, and the page says so.
 			_, _ = root.send("users", "action", "set", "name", who, "password", "b", "again", "b")
 			for {
-				if _, body, _ = ada.open("users"); strings.Contains(body, "not logged in any more") || strings.Contains(body, "With the name") {
+				if _, body, _ = ada.open("users"); strings.Contains(body, "Your session has ended") || strings.Contains(body, "Use your broker") {
 					break
 				}
 				require.NoError(t, t.Context().Err())
 			}
 			_, body = root.send("", "action", "none")
-			require.NotContains(t, words(body), "Log in With")
+			require.NotContains(t, words(body), "Log in Use")
 			token := tokenField.FindStringSubmatch(root.see(""))[1]
 			resp, err := root.client.PostForm(root.base+"logout", url.Values{"token": {token}})
 			require.NoError(t, err)
 			_, body, _ = root.read(resp)
-			require.Contains(t, words(body), "Log in With the name")
-			require.Contains(t, words(root.see("")), "Log in With the name")
+			require.Contains(t, words(body), "Log in Use your broker")
+			require.Contains(t, words(root.see("")), "Log in Use your broker")
 		})
 	}
 }
@@ -196,14 +197,14 @@ func TestLogin(t *testing.T) {
 func TestLoginOptions(t *testing.T) {
 	log := leattest.New(t)
 	_, err := console.New(log, console.Login())
-	require.ErrorContains(t, err, "give it leat.WithKafkaAccess")
+	require.ErrorContains(t, err, "pass leat.WithKafkaAccess")
 	_, err = console.New(log, console.Login(leat.WithKafkaAccess(leat.KafkaAccess{SuperUsers: []string{"User:x"}})))
 	require.ErrorContains(t, err, "SuperUsers")
 	_, err = console.Connect([]kgo.Opt{kgo.SASL(scram.Auth{User: "a", Pass: "b"}.AsSha256Mechanism())}, console.Login())
-	require.ErrorContains(t, err, "leave out kgo.SASL")
+	require.ErrorContains(t, err, "omit kgo.SASL")
 
-	// Cookies are for this site, and over TLS for no other connection. Without it passwords are taken on
-	// this machine only.
+	// Cookies are SameSite, and Secure over TLS. Without TLS, passwords are accepted only on
+	// loopback.
 	c := newConsole(t, log, console.Login(leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "r00t"}})))
 	ask := func(method, at string, header http.Header, form url.Values) *http.Response {
 		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(at), Port: 80}),

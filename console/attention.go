@@ -8,32 +8,32 @@ import (
 )
 
 const (
-	// fullPercent is from where on a disk is told to be nearly full, in hundredths.
+	// fullPercent is the disk usage, in percent, that raises an alert.
 	fullPercent = 85
-	// behindSpan is for how long a group has to get further behind until somebody is told.
+	// behindSpan is how long a group's lag must grow before it raises an alert.
 	behindSpan = 30 * time.Second
-	// troublesMax bounds how many of a kind are listed one by one.
+	// alertsMax bounds how many items of one kind are listed individually.
 	troublesMax = 5
 )
 
-// trouble is something that needs attention.
+// alert is a problem shown on the overview page.
 type trouble struct {
-	Bad  bool   // data cannot be read or written, or may get lost; else it can wait
-	Text string // what it is
-	Todo string // what to do
+	Bad  bool   // data is unavailable or at risk; otherwise a warning
+	Text string // the problem
+	Todo string // the advice
 	Link string
 }
 
-// troubles finds what needs attention, the worst first.
+// alerts returns the current alerts, the most severe first.
 func (c *Console) troubles(s *snapshot, samples []sample) (out []trouble) {
 	if c.log != nil && c.log.Metrics().Storage.Failed {
-		out = append(out, trouble{true, "The disk failed, and nothing is stored any more.", "Free space or replace the disk, then start the program again. What was acknowledged is there.", link("cluster")})
+		out = append(out, trouble{true, "Storage has failed, and writes are rejected.", "Free disk space or replace the disk, then restart the process. Acknowledged records are not lost.", link("cluster")})
 	}
 	for i, gap := range s.Gaps {
 		if i == 0 && s.NoQuorum() {
 			out = append(out, trouble{true, gap, "Start a majority of the nodes, and check the network between them.", link("cluster")})
 		} else {
-			out = append(out, trouble{false, gap, "Check that all nodes run and are reachable.", link("cluster")})
+			out = append(out, trouble{false, gap, "Check that all nodes are running and reachable.", link("cluster")})
 		}
 	}
 	var offline, behind []string
@@ -55,28 +55,28 @@ func (c *Console) troubles(s *snapshot, samples []sample) (out []trouble) {
 		}
 	}
 	if len(offline) > 0 {
-		out = append(out, trouble{true, "Partitions without a leader can neither be read nor written: " + some(offline) + ".", "Start the nodes that are down. The cluster's page shows which.", link("cluster")})
+		out = append(out, trouble{true, "Partitions without a leader cannot be read or written: " + some(offline) + ".", "Start the nodes that are down; the Cluster page lists them.", link("cluster")})
 	}
 	for _, n := range s.Nodes {
 		if n.Down {
-			out = append(out, trouble{true, fmt.Sprintf("Node %d at %s is down.", n.ID, n.Addr), "Start it again. If it is gone for good, drain it on the cluster's page, so that the others take its replicas.", link("cluster")})
+			out = append(out, trouble{true, fmt.Sprintf("Node %d at %s is down.", n.ID, n.Addr), "Restart it. If it is lost permanently, drain it on the Cluster page to move its replicas to other nodes.", link("cluster")})
 		}
 		if n.Silent {
-			out = append(out, trouble{true, fmt.Sprintf("Node %d at %s does not answer.", n.ID, n.Addr), "See whether it runs, and whether this machine reaches it.", link("cluster")})
+			out = append(out, trouble{true, fmt.Sprintf("Node %d at %s is unreachable.", n.ID, n.Addr), "Check that it is running, and reachable from this machine.", link("cluster")})
 		}
 		if n.DirErr != nil {
-			out = append(out, trouble{true, fmt.Sprintf("The disk of node %d failed.", n.ID), "Look at its log, mend or replace the disk, and start the node again.", link("cluster")})
+			out = append(out, trouble{true, fmt.Sprintf("The disk of node %d failed.", n.ID), "Check its log, repair or replace the disk, and restart the node.", link("cluster")})
 		}
 		if n.Total > 0 && 100*(n.Total-n.Usable)/n.Total >= fullPercent {
-			out = append(out, trouble{n.Usable < n.Total/20, fmt.Sprintf("The disk of node %d is %d %% full: %s are left.", n.ID, 100*(n.Total-n.Usable)/n.Total, formatBytes(n.Usable)),
-				"Make room, or keep less: lower retention.ms or retention.bytes of the largest topics.", link("topics", "sort", "size")})
+			out = append(out, trouble{n.Usable < n.Total/20, fmt.Sprintf("The disk of node %d is %d %% full: %s free.", n.ID, 100*(n.Total-n.Usable)/n.Total, formatBytes(n.Usable)),
+				"Free disk space, or lower retention.ms or retention.bytes of the largest topics.", link("topics", "sort", "size")})
 		}
 		if n.Obstacle != "" {
-			out = append(out, trouble{false, fmt.Sprintf("Node %d cannot hand over all of its replicas.", n.ID), n.Obstacle, link("cluster")})
+			out = append(out, trouble{false, fmt.Sprintf("The drain of node %d is blocked.", n.ID), n.Obstacle, link("cluster")})
 		}
 	}
 	if len(behind) > 0 {
-		out = append(out, trouble{false, "Some replicas are not up to date: " + some(behind) + ".", "Wait if a node was just started. Else see whether a node is down or slow.", link("cluster")})
+		out = append(out, trouble{false, "Some partitions are under-replicated: " + some(behind) + ".", "Wait if a node has just started. Otherwise, check whether a node is down or slow.", link("cluster")})
 	}
 	out = append(out, groupTroubles(s, samples)...)
 	slices.SortStableFunc(out, func(a, b trouble) int {
@@ -98,24 +98,23 @@ func groupTroubles(s *snapshot, samples []sample) (out []trouble) {
 		case g.Lag <= 0:
 		case g.Idle():
 			if idle++; idle <= troublesMax {
-				out = append(out, trouble{false, fmt.Sprintf("Nobody works for group %s, and %s.", g.Name, plural(g.Lag, "record waits", "records wait")),
-					"Start its program. If it is not needed any more, delete the group.", link("group", "name", g.Name)})
+				out = append(out, trouble{false, fmt.Sprintf("Group %s has no active members; its lag is %s.", g.Name, plural(g.Lag, "record", "records")),
+					"Start its consumers, or delete the group if it is no longer needed.", link("group", "name", g.Name)})
 			}
 		case fallsBehind(samples, g.Name):
 			if slow++; slow <= troublesMax {
-				out = append(out, trouble{false, fmt.Sprintf("Group %s falls behind: %s, and the number grows.", g.Name, plural(g.Lag, "record waits", "records wait")),
-					"Start more members, up to one for each partition, or see what slows them down.", link("group", "name", g.Name)})
+				out = append(out, trouble{false, fmt.Sprintf("Group %s is falling behind: its lag is %s and growing.", g.Name, plural(g.Lag, "record", "records")),
+					"Add consumers, up to one per partition, or find out why they are slow.", link("group", "name", g.Name)})
 			}
 		}
 	}
 	if more := max(idle-troublesMax, 0) + max(slow-troublesMax, 0); more > 0 {
-		out = append(out, trouble{false, plural(more, "more group has", "more groups have") + " records that wait.", "The list of groups has them all.", link("groups")})
+		out = append(out, trouble{false, plural(more, "more group has", "more groups have") + " lag.", "See the Groups page.", link("groups")})
 	}
 	return out
 }
 
-// fallsBehind reports whether a group's lag has grown for a while: from each third of the time to the
-// next.
+// fallsBehind reports whether a group's lag has grown in each third of behindSpan.
 func fallsBehind(samples []sample, group string) bool {
 	if len(samples) == 0 {
 		return false
@@ -140,7 +139,7 @@ func fallsBehind(samples []sample, group string) bool {
 	return true
 }
 
-// some names a few of a list.
+// abbreviateList joins the first few items of list, and counts the rest.
 func some(list []string) string {
 	if len(list) > troublesMax {
 		return strings.Join(list[:troublesMax], ", ") + fmt.Sprintf(" and %d more", len(list)-troublesMax)

@@ -19,9 +19,9 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-var picturesFlag = flag.String("leat.pictures", "", "`directory` that the browser's test writes its pictures to; default one of its own")
+var picturesFlag = flag.String("leat.pictures", "", "`directory` for the browser test's screenshots; default a temporary one")
 
-// fill makes a log such as somebody might have: a shop's, of the last ten minutes.
+// fill populates a log with ten minutes of a shop's records.
 func fill(t *testing.T, log *leat.Log) {
 	t.Helper()
 	seeded := rand.New(rand.NewPCG(1, 2))
@@ -67,7 +67,7 @@ func fill(t *testing.T, log *leat.Log) {
 	}
 }
 
-// TestBrowser uses the console in headless Chromium, as somebody would. make check-console runs it.
+// TestBrowser drives the console in headless Chromium. make check-console runs it.
 func TestBrowser(t *testing.T) {
 	if os.Getenv("LEAT_CHECK_CONSOLE") == "" {
 		t.Skip("make check-console runs it, with Chromium")
@@ -108,15 +108,15 @@ func TestBrowser(t *testing.T) {
 
 	b.size(1200, 760, "light")
 	b.open(base)
-	require.Contains(t, b.text("#attention"), "Nobody works for group shipping")
-	// What happens is seen without loading the page.
+	require.Contains(t, b.text("#attention"), "Group shipping has no active members")
+	// The page updates without a reload.
 	store(t, log, "clicks", 3, strings.Split(strings.Repeat("click ", 40), " ")...)
 	b.until(`document.querySelector("#summary").innerText.includes("32,841 records")`)
 	b.until(`document.querySelectorAll("#charts .l1").length === 2`)
 	b.picture(filepath.Join(pictures, "overview.png"))
 	fine("the overview")
 
-	// A record is stored, found and read.
+	// Produce, find and read a record.
 	b.open(base + "records?topic=orders")
 	b.leaving(func() {
 		b.eval(`(() => {
@@ -127,7 +127,7 @@ func TestBrowser(t *testing.T) {
 			form.requestSubmit();
 		})()`)
 	})
-	require.Contains(t, b.text(".done"), "The record is stored in partition")
+	require.Contains(t, b.text(".done"), "The record was produced to partition")
 	b.leaving(func() {
 		b.eval(`(() => {
 			const form = document.querySelector("form.query");
@@ -146,7 +146,7 @@ func TestBrowser(t *testing.T) {
 	b.until(`document.querySelector("#rows .record pre").innerText.includes("3c 73 63 72 69 70 74")`)
 	fine("a record that would be a script")
 
-	// The live view shows what comes, until it is stopped.
+	// The live view shows new records until it is stopped.
 	b.open(base + "records?topic=shipments&follow=1")
 	b.until(`document.querySelector("#found").innerText.includes("Waiting")`)
 	store(t, log, "shipments", 1, "on its way")
@@ -155,7 +155,7 @@ func TestBrowser(t *testing.T) {
 	b.until(`document.querySelector("#found").innerText.includes("Stopped")`)
 	fine("the live view")
 
-	// Offsets are reset, after a look at what that does.
+	// Preview and reset offsets.
 	b.open(base + "group?name=shipping")
 	b.leaving(func() {
 		b.eval(`(() => {
@@ -164,9 +164,9 @@ func TestBrowser(t *testing.T) {
 			form.requestSubmit();
 		})()`)
 	})
-	require.Contains(t, b.text(".lead"), "Nothing is changed yet.")
+	require.Contains(t, b.text(".lead"), "Nothing has been changed yet.")
 	b.leaving(func() { b.eval(`document.querySelector(".decide button").click()`) })
-	require.Contains(t, b.text("#sums"), "0 records left to process")
+	require.Contains(t, b.text("#sums"), "lag of 0 records")
 	fine("the reset")
 
 	b.open(base + "records?topic=orders&where=json&name=customer.name&text=ada&from=newest")
@@ -176,7 +176,7 @@ func TestBrowser(t *testing.T) {
 	b.picture(filepath.Join(pictures, "records.png"))
 	fine("the search")
 
-	// A rule is made by its form, in which a cluster has no name, and is the answer to a question.
+	// Create an ACL in the form, which hides the name field for the cluster. Then check access.
 	b.open(base + "rights")
 	b.leaving(func() {
 		b.eval(`(() => {
@@ -189,14 +189,14 @@ func TestBrowser(t *testing.T) {
 			form.requestSubmit();
 		})()`)
 	})
-	require.Contains(t, b.text(".done"), "The rule is stored.")
+	require.Contains(t, b.text(".done"), "The ACL was stored.")
 	b.open(base + "rights?do=read&kind=topic&name=orders")
 	require.Contains(t, b.text(".answer"), "billing may read topic:orders")
 	b.picture(filepath.Join(pictures, "rights.png"))
 	fine("the rights")
 	require.NoError(t, member.Close())
 
-	// Who logs in gets to the page that he wanted.
+	// Logging in redirects to the requested page.
 	access := leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "secret"}})
 	b.open(visit(t, "/shop/log/", newConsole(t, log, console.Login(access))).base + "topics?search=ord")
 	require.Equal(t, "", b.eval(nameless))
@@ -215,14 +215,14 @@ func TestBrowser(t *testing.T) {
 	fine("the login")
 }
 
-// nameless returns what can be used and has no name for those who do not see it.
+// nameless is a script that lists the controls without an accessible name.
 const nameless = `[...document.querySelectorAll("a, button, input:not([type=hidden]), select, textarea, summary, img, meter, progress")].filter((e) => {
 	if (e.tagName === "IMG") return !e.hasAttribute("alt");
 	const says = ["A", "BUTTON", "SUMMARY"].includes(e.tagName) ? [e] : [...(e.labels || [])];
 	return !e.ariaLabel && !says.some((one) => one.textContent.trim());
 }).map((e) => e.outerHTML).join("\n")`
 
-// number is eval for one.
+// number is eval for a numeric result.
 func (b *browser) number(script string) (n int) {
 	b.t.Helper()
 	_, err := fmt.Sscan(b.eval(script), &n)
@@ -230,7 +230,7 @@ func (b *browser) number(script string) (n int) {
 	return n
 }
 
-// fillAccess has users, rules and quotas such as a shop might have.
+// fillAccess creates a shop's users, ACLs and quotas.
 func fillAccess(v *visitor) {
 	v.t.Helper()
 	send := func(page string, fields ...string) {

@@ -57,7 +57,7 @@ func TestSmallBatchesCostBoundedMemory(t *testing.T) {
 			w := request{page: page}.to(t, c)
 			runtime.ReadMemStats(&after)
 			require.Equal(t, http.StatusOK, w.Code, page)
-			require.NotContains(t, w.Body.String(), "ended early", page)
+			require.NotContains(t, w.Body.String(), "Aborted:", page)
 			require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(6*size), page)
 		}
 	}

@@ -7,36 +7,36 @@ import (
 	"time"
 )
 
-// The size of a chart in its own units; the page stretches it.
+// The size of a chart in SVG units. The page scales it.
 const (
 	chartWidth  = 600
 	chartHeight = 120
 )
 
-// chart is some lines over the last minutes, drawn by the server: it needs no script.
+// chart is a line chart of the last minutes. It is rendered on the server and needs no script.
 type chart struct {
 	Title string
-	Top   string // what the highest place means
-	From  string // when it begins
+	Top   string // label of the y axis maximum
+	From  string // label of the x axis start
 	Lines []chartLine
 }
 
-// chartLine is one of a chart's.
+// chartLine is one series of a chart.
 type chartLine struct {
 	Name string
-	Now  string // its last value
-	Path string // of SVG
-	Area string // the same, down to the ground; only of the first
+	Now  string // the latest value
+	Path string // SVG path
+	Area string // Path closed down to the x axis; only for the first line
 }
 
-// point is a value at a moment. An unknown one interrupts the line.
+// point is a value at a time. An unknown value breaks the line.
 type point struct {
 	at    time.Time
 	value float64
 }
 
-// newChart draws lines from a moment to now. format tells values, whose units are a thousand apart, or
-// 1024.
+// newChart draws lines that end at now. format formats values, and thousand is the factor between
+// their units: 1000 or 1024.
 func newChart(title string, now time.Time, thousand float64, format func(float64) string, names []string, lines ...[]point) chart {
 	top := 0.0
 	for _, l := range lines {
@@ -81,7 +81,7 @@ func newChart(title string, now time.Time, thousand float64, format func(float64
 	return c
 }
 
-// niceTop returns the next of 1, 2, 5, 10, 20, … of a unit.
+// niceTop rounds f up to 1, 2, 5, 10, 20, … of a unit.
 func niceTop(f, thousand float64) float64 {
 	if f <= 1 {
 		return 1
@@ -98,8 +98,8 @@ func niceTop(f, thousand float64) float64 {
 	return 10 * ten
 }
 
-// rates returns how much a counter grew a second between samples. A sample that does not have it
-// breaks the line, and one with a gap has an unknown rate.
+// rates returns a counter's per-second growth between samples. Samples without the counter are
+// skipped, and a sample with a gap has an unknown rate.
 func rates(samples []sample, of func(*sample) (n int64, ok, gap bool)) (out []point) {
 	for i := 1; i < len(samples); i++ {
 		a, ok, _ := of(&samples[i-1])
@@ -113,7 +113,7 @@ func rates(samples []sample, of func(*sample) (n int64, ok, gap bool)) (out []po
 	return out
 }
 
-// charts are those of the overview.
+// charts returns the charts of the overview page.
 func charts(samples []sample, now time.Time) []chart {
 	stored := rates(samples, func(s *sample) (int64, bool, bool) { return s.stored, true, s.storedGap })
 	read := rates(samples, func(s *sample) (int64, bool, bool) { return s.read, !s.past, s.readGap })
@@ -122,12 +122,12 @@ func charts(samples []sample, now time.Time) []chart {
 	size := func(f float64) string { return formatBytes(int64(f)) + "/s" }
 	count := func(f float64) string { return formatRate(f) + "/s" }
 	return []chart{
-		newChart("Records", now, 1000, count, []string{"stored", "processed by groups"}, stored, read),
+		newChart("Records", now, 1000, count, []string{"stored", "committed by groups"}, stored, read),
 		newChart("Bytes", now, 1024, size, []string{"stored", "read"}, in, out),
 	}
 }
 
-// lagChart is that of a group.
+// lagChart returns the chart of a group's lag.
 func lagChart(samples []sample, group string, now time.Time) chart {
 	var lag []point
 	for _, s := range samples {
@@ -135,5 +135,5 @@ func lagChart(samples []sample, group string, now time.Time) chart {
 			lag = append(lag, point{s.at, float64(n)})
 		}
 	}
-	return newChart("Records left to process", now, 1000, func(f float64) string { return formatCount(int64(f)) }, []string{"lag"}, lag)
+	return newChart("Consumer lag", now, 1000, func(f float64) string { return formatCount(int64(f)) }, []string{"lag"}, lag)
 }

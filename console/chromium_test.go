@@ -19,11 +19,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// browserPatience bounds each answer of the browser: a busy machine may take its time.
+// browserTimeout bounds each response of the browser, generously for a busy machine.
 const browserPatience = time.Minute
 
-// browser is a headless Chromium with one page. It is told what to do over pipes, by the DevTools
-// protocol: https://chromedevtools.github.io/devtools-protocol/
+// browser is a headless Chromium with one page, controlled over pipes with the DevTools protocol:
+// https://chromedevtools.github.io/devtools-protocol/
 type browser struct {
 	t       *testing.T
 	to      *os.File
@@ -32,8 +32,8 @@ type browser struct {
 	mu      sync.Mutex
 	last    int
 	answers map[int]chan message
-	loaded  chan struct{} // gets one for each page that was loaded
-	errors  []string      // that the page had
+	loaded  chan struct{} // receives a value for each page load
+	errors  []string      // errors logged by the page
 }
 
 type message struct {
@@ -47,7 +47,7 @@ type message struct {
 	} `json:"error,omitempty"`
 }
 
-// startBrowser starts Chromium, which ends with the test.
+// startBrowser starts Chromium, and stops it when the test ends.
 func startBrowser(t *testing.T) *browser {
 	path, err := exec.LookPath("chromium")
 	require.NoError(t, err, "the browser's tests need Debian's package chromium, or the like")
@@ -58,7 +58,7 @@ func startBrowser(t *testing.T) *browser {
 	cmd := exec.Command(path, "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--hide-scrollbars", "--force-device-scale-factor=1",
 		"--no-first-run", "--disable-background-networking", "--disable-component-update", "--lang=en-US",
 		"--user-data-dir="+filepath.Join(t.TempDir(), "profile"), "--remote-debugging-pipe", "about:blank")
-	cmd.ExtraFiles = []*os.File{theirIn, theirOut} // 3 and 4
+	cmd.ExtraFiles = []*os.File{theirIn, theirOut} // file descriptors 3 and 4
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	var said bytes.Buffer
 	cmd.Stderr = &said
@@ -72,14 +72,14 @@ func startBrowser(t *testing.T) *browser {
 	}()
 	t.Cleanup(func() {
 		b.call("Browser.close", nil, nil)
-		_ = cmd.Wait()                                      // it is killed if it does not end by itself
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // its helpers, if some are left
+		_ = cmd.Wait()                                      // killed if it does not exit by itself
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // any remaining child processes
 		_ = ourOut.Close()
 		_ = ourIn.Close()
 		<-read
 		if t.Failed() {
 			for line := range strings.Lines(said.String()) {
-				if !strings.Contains(line, "dbus") { // it misses a desktop
+				if !strings.Contains(line, "dbus") { // noise from running without a desktop
 					t.Log("chromium said: " + line)
 				}
 			}
@@ -97,7 +97,7 @@ func startBrowser(t *testing.T) *browser {
 	return b
 }
 
-// read takes what the browser says until it ends.
+// read dispatches the browser's messages until it exits.
 func (b *browser) read(from *os.File) {
 	r := bufio.NewReaderSize(from, 1<<20)
 	for {
@@ -139,7 +139,7 @@ func (b *browser) note(err string) {
 	b.errors = append(b.errors, err)
 }
 
-// complaints returns the errors on the browser's console since it was asked last.
+// takeErrors returns the errors on the browser's console since the last call.
 func (b *browser) complaints() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -148,7 +148,7 @@ func (b *browser) complaints() []string {
 	return errs
 }
 
-// call asks the browser for something and waits for the answer.
+// call sends a DevTools command and waits for the response.
 func (b *browser) call(method string, params, result any) {
 	b.t.Helper()
 	p, err := json.Marshal(params)
@@ -172,7 +172,7 @@ func (b *browser) call(method string, params, result any) {
 	select {
 	case m = <-answer:
 	case <-time.After(browserPatience):
-		require.FailNow(b.t, "the browser does not answer", method)
+		require.FailNow(b.t, "the browser did not respond", method)
 	}
 	if m.Error != nil {
 		require.FailNow(b.t, m.Error.Message, method)
@@ -182,13 +182,13 @@ func (b *browser) call(method string, params, result any) {
 	}
 }
 
-// open goes to an address, and returns when the page is there.
+// open navigates to url, and waits for the page to load.
 func (b *browser) open(url string) {
 	b.t.Helper()
 	b.leaving(func() { b.call("Page.navigate", map[string]any{"url": url}, nil) })
 }
 
-// leaving does something that leads to another page, and returns when that is there.
+// navigating calls do, which must cause a navigation, and waits for the page to load.
 func (b *browser) leaving(do func()) {
 	b.t.Helper()
 	for len(b.loaded) > 0 {
@@ -198,11 +198,11 @@ func (b *browser) leaving(do func()) {
 	select {
 	case <-b.loaded:
 	case <-time.After(browserPatience):
-		require.FailNow(b.t, "the page does not come")
+		require.FailNow(b.t, "the page did not load")
 	}
 }
 
-// eval returns what a script in the page does, which may be a promise.
+// eval evaluates a script in the page, and awaits the result if it is a promise.
 func (b *browser) eval(script string) string {
 	b.t.Helper()
 	var r struct {
@@ -225,7 +225,7 @@ func (b *browser) until(condition string) {
 	})`)
 }
 
-// text returns what somebody reads of an element.
+// text returns the visible text of an element.
 func (b *browser) text(selector string) string {
 	b.t.Helper()
 	q, err := json.Marshal(selector)
@@ -233,14 +233,14 @@ func (b *browser) text(selector string) string {
 	return b.eval("document.querySelector(" + string(q) + ")?.innerText ?? 'there is no ' + " + string(q))
 }
 
-// size makes the window so large, in light or dark.
+// size sets the window size and the color scheme.
 func (b *browser) size(width, height int, scheme string) {
 	b.t.Helper()
 	b.call("Emulation.setDeviceMetricsOverride", map[string]any{"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 500}, nil)
 	b.call("Emulation.setEmulatedMedia", map[string]any{"features": []map[string]string{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
 }
 
-// picture writes what is to be seen as a PNG.
+// screenshot writes a PNG screenshot to file.
 func (b *browser) picture(file string) {
 	b.t.Helper()
 	var r struct{ Data string }

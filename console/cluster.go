@@ -18,8 +18,8 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// The properties by which nodes of leat tell how far they are drained, and what they send each
-// other. Other Kafkas have none of them.
+// Broker properties through which leat nodes report their drain state and snapshot transfers. Kafka
+// has none of them.
 const (
 	drainingProperty  = "leat.node.draining"
 	shardsProperty    = "leat.node.shards"
@@ -27,10 +27,10 @@ const (
 	transfersProperty = "leat.node.transfers"
 )
 
-// transfer is a replica on its way.
+// transfer is a snapshot transfer that builds a replica.
 type transfer struct {
 	Shard    uint64 `json:"shard"`
-	Node     int32  `json:"node"` // that sends it, 0 if it is not known
+	Node     int32  `json:"node"` // the sender; 0 if unknown
 	To       int32  `json:"-"`
 	Incoming bool   `json:"incoming"`
 	Bytes    int64  `json:"bytes"`
@@ -38,7 +38,7 @@ type transfer struct {
 	Refused  string `json:"refused"`
 }
 
-// clusterData is what the page of the nodes shows.
+// clusterData is the data of the cluster page.
 type clusterData struct {
 	Now       *snapshot
 	Nodes     []*node
@@ -83,9 +83,10 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 	return c.render(w, r, "cluster", http.StatusOK, page{Title: "Cluster", Section: "cluster", Live: s.pace(), Data: &d, Gaps: gaps})
 }
 
-// askNodes asks one node after the other until one answers: the one that it is about may be down.
+// askNodes sends req to each live node in turn until one responds. The node that req concerns may
+// be down.
 func askNodes(ctx context.Context, client *kgo.Client, nodes []*node, req kmsg.Request) (resp kmsg.Response, err error) {
-	err = errors.New("there is no node to ask")
+	err = errors.New("no node is available")
 	for _, n := range nodes {
 		if n.Down {
 			continue
@@ -107,7 +108,7 @@ func propertiesOf(names []string, nodes ...int32) *kmsg.DescribeConfigsRequest {
 	return req
 }
 
-// drainStates fills in how far nodes are drained. Other Kafkas do not tell.
+// drainStates fills in the drain state of nodes. Kafka brokers do not report one.
 func drainStates(ctx context.Context, client *kgo.Client, nodes []*node) error {
 	ids := make([]int32, len(nodes))
 	for i, n := range nodes {
@@ -151,7 +152,7 @@ func drainStates(ctx context.Context, client *kgo.Client, nodes []*node) error {
 	return err
 }
 
-// transfersTo asks a node what is sent to it.
+// transfersTo returns a node's incoming transfers.
 func transfersTo(ctx context.Context, client *kgo.Client, id int32) (out []transfer, err error) {
 	answer, err := client.Broker(int(id)).Request(ctx, propertiesOf([]string{transfersProperty}, id))
 	if err != nil {
@@ -179,19 +180,19 @@ func transfersTo(ctx context.Context, client *kgo.Client, id int32) (out []trans
 	return out, err
 }
 
-// drain begins or ends the draining of a node.
+// drain starts or cancels the drain of a node.
 func (c *Console) drain(ctx context.Context, w http.ResponseWriter, r *http.Request, client *kgo.Client, s *snapshot) error {
 	id, err := strconv.ParseInt(r.PostForm.Get("node"), 10, 32)
 	at := slices.IndexFunc(s.Nodes, func(n *node) bool { return int64(n.ID) == id })
 	if err != nil || at < 0 {
-		return wrongInput("There is no node %q.", r.PostForm.Get("node"))
+		return wrongInput("Node %q does not exist.", r.PostForm.Get("node"))
 	}
 	n := s.Nodes[at]
 	if !n.Drains && s.NodesErr != nil {
 		return unavailable(s.NodesErr, "The state of node %d is unknown. Nothing was changed.", n.ID)
 	}
 	if !n.Drains {
-		return wrongInput("These brokers cannot drain a node. Only those of leat can.")
+		return wrongInput("These brokers do not support draining. Only leat nodes do.")
 	}
 	value := strconv.FormatBool(r.PostForm.Get("action") == "drain")
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()

@@ -13,12 +13,13 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// TestCluster looks at three nodes through one, while another goes away and comes back.
+// TestCluster views a three-node cluster through one node, while another is drained and then
+// killed.
 func TestCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		access := leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "secret"}})
 		nodes := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, c *leat.Config) {
-			// Nobody gets in without a login.
+			// All clients must authenticate.
 			c.Cluster = &leat.ClusterConfig{HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 2 * time.Second, Kafka: []leat.KafkaOption{access}}
 		}))
 		_, err := nodes.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 12})
@@ -38,7 +39,7 @@ func TestCluster(t *testing.T) {
 		_, last := v.find("topic=t&text=in")
 		require.Equal(t, 12, last.Found)
 		require.Contains(t, words(v.see("cluster")), "3 nodes")
-		require.Regexp(t, `Nodes Node Address State Leads Stored 1 node1:\d+ up .* 3 node3:\d+ up`, words(v.see("")))
+		require.Regexp(t, `Nodes Node Address State Leaders Size 1 node1:\d+ up .* 3 node3:\d+ up`, words(v.see("")))
 		status, body := v.send("cluster", "node", "3", "action", "drain")
 		require.Equal(t, 200, status)
 		require.Contains(t, words(body), "draining")
@@ -55,9 +56,9 @@ func TestCluster(t *testing.T) {
 		}
 
 		nodes.Kill(3)
-		// It does not hide the others: see wants each page to be there.
+		// A dead node does not break the pages: see requires status 200.
 		require.Eventually(t, func() bool {
-			return containsAll(words(v.see("")), "Node 3 at node3:", "is down. Start it again.")
+			return containsAll(words(v.see("")), "Node 3 at node3:", "is down. Restart it.")
 		}, time.Minute, time.Second)
 		require.Contains(t, words(v.see("topic?name=t")), "in sync: ")
 	})

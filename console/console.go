@@ -23,33 +23,35 @@ import (
 )
 
 const (
-	// patience is how long brokers may take for what a page needs.
+	// requestTimeout bounds the broker requests of one page.
 	patience = 15 * time.Second
-	// readersMax bounds those who read or search records at a time: each holds one Fetch response and batchBytes.
+	// readersMax bounds concurrent reads and searches of records. Each holds one Fetch response and
+	// batchBytes.
 	readersMax = 8
-	// formBytesMax bounds a form. The largest has a record's value, or the offsets of a group.
+	// formBytesMax bounds the size of a form. The largest forms carry a record's value or a group's
+	// offsets.
 	formBytesMax = 24 << 20
 )
 
-// Option is an option of New and Connect.
+// Option configures a [Console] in [New] and [Connect].
 type Option func(*Console)
 
-// ReadOnly refuses everything that changes something, and leaves its buttons out.
+// ReadOnly rejects all changes and hides their controls.
 func ReadOnly() Option { return func(c *Console) { c.readOnly = true } }
 
-// Login asks who comes for the name and password of a user of the brokers, who log in by SCRAM. All that he
-// does then is done as that user: he sees and changes what rules let him, see docs/access.md. A session ends
-// when it was not used for half an hour, and after 12 hours.
+// Login requires users to log in with their broker credentials, using SCRAM. Every request is then
+// made as that user and is subject to the user's ACLs; see docs/access.md. A session expires after
+// 30 minutes of inactivity, or 12 hours after login.
 //
-// For a Log the options are those of a listener, with leat.WithKafkaAccess among them; with Connect there
-// are none, and the client's options log nobody in.
+// With [New], pass the options of a Kafka listener, including [leat.WithKafkaAccess]. With
+// [Connect], pass no options; the client options must not configure SASL.
 //
-// Passwords are taken over TLS, and on addresses that only this machine reaches.
+// Passwords are accepted only over TLS, on a loopback address or on a Unix socket.
 func Login(listener ...leat.KafkaOption) Option {
 	return func(c *Console) { c.logins, c.listener = newLogins(), listener }
 }
 
-// WithLogger has diagnostics written to a logger. The default is none.
+// WithLogger sets the logger. By default nothing is logged.
 func WithLogger(l *slog.Logger) Option {
 	return func(c *Console) {
 		if l != nil {
@@ -58,44 +60,44 @@ func WithLogger(l *slog.Logger) Option {
 	}
 }
 
-// Console is the http.Handler. Its pages lie beside each other: the last element of the path says
-// which one is meant, so that it works below any path, with http.StripPrefix and without.
+// Console is an [http.Handler] that serves the web console. It routes by the last element of the
+// request path, so it works under any prefix, with or without [http.StripPrefix].
 type Console struct {
 	readOnly bool
 	logger   *slog.Logger
-	log      *leat.Log // nil: other brokers, or the rights of a user
-	options  []kgo.Opt // of clients
+	log      *leat.Log // nil for remote brokers and for user sessions
+	options  []kgo.Opt // client options
 	listener []leat.KafkaOption
-	memory   *memoryListener // nil: other brokers
-	ctx      context.Context // ends with Close
+	memory   *memoryListener // nil for remote brokers
+	ctx      context.Context // cancelled by Close
 	cancel   context.CancelFunc
-	secret   []byte // that tokens are made with
+	secret   []byte // HMAC key for CSRF tokens
 	readers  chan struct{}
 	large    chan struct{} // see largeBatchesMax
 	handlers map[string]handler
 	pages    *pages
 
-	// With Login, logins has a console for each who is here, whose user he is. Nobody looks through the
-	// one that has them.
+	// With Login, the root Console only routes requests: logins holds one Console per session, and
+	// user is set in those.
 	logins *logins
 	user   string
-	expire func() // ends the session of user
+	expire func() // ends the user's session
 
 	mu     sync.Mutex
 	client *kgo.Client
 	closed bool
-	served chan struct{} // closed when the Log serves memory no longer; nil: it never did
+	served chan struct{} // closed when the in-memory listener stops; nil if it never started
 
 	state state
 }
 
-// handler answers one page. An error becomes a page that tells it.
+// handler serves one page. A returned error is rendered as an error page.
 type handler func(w http.ResponseWriter, r *http.Request) error
 
-// ErrClosed is what pages tell after Close.
-var ErrClosed = errors.New("console: it is closed")
+// ErrClosed is the error that pages show after [Console.Close].
+var ErrClosed = errors.New("console: closed")
 
-// New returns a console of a Log. Close it before the Log.
+// New returns a console for log. Close the console before the Log.
 func New(log *leat.Log, opts ...Option) (*Console, error) {
 	if log == nil {
 		return nil, errors.New("console: New: the Log is nil")
@@ -104,8 +106,10 @@ func New(log *leat.Log, opts ...Option) (*Console, error) {
 	return newConsole(log, memory, []kgo.Opt{kgo.SeedBrokers(memoryAddr), kgo.Dialer(memory.dial)}, opts)
 }
 
-// Connect returns a console of the brokers that client options reach: at least kgo.SeedBrokers. An
-// error is one about the options; brokers that cannot be reached are told in the pages.
+// Connect returns a console for remote brokers. The client options must include at least
+// kgo.SeedBrokers.
+//
+// Connect returns an error only for invalid options. Unreachable brokers are reported on the pages.
 func Connect(client []kgo.Opt, opts ...Option) (*Console, error) {
 	return newConsole(nil, nil, client, opts)
 }
@@ -148,13 +152,13 @@ func (c *Console) allPages() map[string]handler {
 
 func (c *Console) clientOptions() []kgo.Opt {
 	versions := kversion.Stable()
-	versions.SetMaxKeyVersion(int16(kmsg.OffsetFetch), 9) // later ones name no topics, which the client then asks for and keeps
+	versions.SetMaxKeyVersion(int16(kmsg.OffsetFetch), 9) // later versions omit topic names, so kgo would fetch and cache their metadata
 	own := []kgo.Opt{
 		kgo.MaxVersions(versions),
 		kgo.ClientID("leat-console"),
 		kgo.RetryTimeout(patience),
-		kgo.MetadataMinAge(changePause), // what was just changed is asked for again
-		kgo.MetadataMaxAge(time.Hour),   // the most that it takes: nobody needs it while nobody looks
+		kgo.MetadataMinAge(changePause), // pages read metadata right after changing it
+		kgo.MetadataMaxAge(time.Hour),   // kgo's maximum; an idle console needs no metadata
 		kgo.RecordPartitioner(partitioner.ByChoice(kgo.StickyKeyPartitioner(nil))),
 		kgo.ProducerBatchMaxBytes(formBytesMax),
 		kgo.BrokerMaxWriteBytes(2 * formBytesMax),
@@ -165,7 +169,7 @@ func (c *Console) clientOptions() []kgo.Opt {
 	return append(own, c.options...)
 }
 
-// connect returns the client, which is made when somebody looks for the first time.
+// connect returns the client, and creates it on first use.
 func (c *Console) connect() (*kgo.Client, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -184,7 +188,7 @@ func (c *Console) connect() (*kgo.Client, error) {
 	return client, nil
 }
 
-// serveMemory lets clients reach the Log, once c.mu is held.
+// serveMemory starts serving the Log on the in-memory listener. c.mu must be held.
 func (c *Console) serveMemory() {
 	if c.log != nil && c.served == nil {
 		c.served = make(chan struct{})
@@ -196,7 +200,7 @@ func (c *Console) awaitMemory() {
 	defer close(c.served)
 	err := c.log.ServeKafka(c.ctx, c.memory, append([]leat.KafkaOption{leat.WithKafkaAdvertised(memoryAddr)}, c.listener...)...)
 	if err != nil && !errors.Is(err, leat.ErrClosed) {
-		c.logger.Error("console: the log does not serve it", "err", err)
+		c.logger.Error("console: in-memory Kafka listener failed", "err", err)
 	}
 }
 
@@ -208,7 +212,7 @@ func (c *Console) admin() (*kadm.Client, error) {
 	return kadm.NewClient(client), nil
 }
 
-// Close ends what pages are waiting for and closes the connections. It may be called again.
+// Close cancels requests in progress and closes the broker connections. It is idempotent.
 func (c *Console) Close() error {
 	c.mu.Lock()
 	client, served := c.client, c.served
@@ -227,7 +231,7 @@ func (c *Console) Close() error {
 	return nil
 }
 
-// ServeHTTP answers a page.
+// ServeHTTP implements [http.Handler].
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
@@ -241,14 +245,14 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer context.AfterFunc(c.ctx, cancel)()
 	r = r.WithContext(ctx)
 	err := c.serve(w, r)
-	if err == nil || r.Context().Err() != nil && c.ctx.Err() == nil { // nobody waits for the answer any more
+	if err == nil || r.Context().Err() != nil && c.ctx.Err() == nil { // the browser has disconnected
 		return
 	}
 	c.fail(w, r, err)
 }
 
 func (c *Console) serve(w http.ResponseWriter, r *http.Request) error {
-	if r.URL.Path == "" { // of http.StripPrefix: links lead from a directory
+	if r.URL.Path == "" { // after http.StripPrefix; relative links need the trailing slash
 		asked, _, _ := strings.Cut(r.RequestURI, "?")
 		w.Header().Set("Location", "./"+path.Base("/"+asked)+"/")
 		w.WriteHeader(http.StatusMovedPermanently)
@@ -260,7 +264,7 @@ func (c *Console) serve(w http.ResponseWriter, r *http.Request) error {
 	}
 	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodPost {
 		w.Header().Set("Allow", "GET, HEAD, POST")
-		return &pageError{status: http.StatusMethodNotAllowed, text: "Pages are read with GET and changed with POST.", todo: "Use one of them."}
+		return &pageError{status: http.StatusMethodNotAllowed, text: "Method not allowed.", todo: "Use GET to read a page, or POST to make a change."}
 	}
 	if c.logins != nil {
 		return c.serveVisitor(w, r, name)
@@ -277,16 +281,16 @@ func (c *Console) serve(w http.ResponseWriter, r *http.Request) error {
 	return serve(w, r)
 }
 
-var errNoPage = &pageError{status: http.StatusNotFound, text: "There is no such page.", todo: "The menu above has all of them."}
+var errNoPage = &pageError{status: http.StatusNotFound, text: "Page not found.", todo: "Choose a page from the menu."}
 
-// refreshing is the key of a context for a page that looks again by itself.
+// refreshing is the context key that marks an automatic page refresh.
 type refreshing struct{}
 
-// within bounds what a page asks brokers for.
+// requestContext returns the context for a page's broker requests, bounded by requestTimeout.
 func within(r *http.Request) (context.Context, context.CancelFunc) {
 	ctx := r.Context()
-	if r.Header.Get("Leat-Refresh") != "" { // the script says so
+	if r.Header.Get("Leat-Refresh") != "" { // set by script.js
 		ctx = context.WithValue(ctx, refreshing{}, true)
 	}
-	return context.WithTimeoutCause(ctx, patience, fmt.Errorf("the brokers did not answer within %s", patience))
+	return context.WithTimeoutCause(ctx, patience, fmt.Errorf("the brokers did not respond within %s", patience))
 }

@@ -26,14 +26,14 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// visitor is somebody with a browser that runs no scripts.
+// visitor is a browser without JavaScript.
 type visitor struct {
 	t      *testing.T
 	base   string // ends in a slash
 	client *http.Client
 }
 
-// visit serves a handler, below a path, until the test ends.
+// visit serves h under path until the test ends.
 func visit(t *testing.T, path string, h http.Handler) *visitor {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -41,7 +41,7 @@ func visit(t *testing.T, path string, h http.Handler) *visitor {
 	return visitOver(t, ln, new(http.Transport), path, h)
 }
 
-// visitInMemory is visit for a bubble of testing/synctest.
+// visitInMemory is visit for a testing/synctest bubble.
 func visitInMemory(t *testing.T, h http.Handler) *visitor {
 	t.Helper()
 	host := faultnet.New(1).Node("127.0.0.1")
@@ -80,7 +80,7 @@ func (v *visitor) read(resp *http.Response) (int, string, http.Header) {
 	return resp.StatusCode, string(b), resp.Header
 }
 
-// see returns a page that is there.
+// see returns a page, and requires status 200.
 func (v *visitor) see(page string) string {
 	v.t.Helper()
 	status, body, _ := v.open(page)
@@ -90,7 +90,7 @@ func (v *visitor) see(page string) string {
 
 var tokenField = regexp.MustCompile(`name="token" value="([^"]+)"`)
 
-// send fills in a form of a page, and returns where that leads.
+// send submits a page's form, and returns the resulting page.
 func (v *visitor) send(page string, fields ...string) (status int, body string) {
 	v.t.Helper()
 	_, from, _ := v.open(page)
@@ -140,7 +140,7 @@ func newConsole(t *testing.T, log *leat.Log, opts ...console.Option) *console.Co
 	return c
 }
 
-// store stores records with values, one a millisecond, in a partition.
+// store produces values to a partition, with timestamps one millisecond apart.
 func store(t *testing.T, log *leat.Log, topic string, partition int32, values ...string) {
 	t.Helper()
 	p, err := log.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
@@ -179,27 +179,27 @@ func TestPages(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			v.t = t
 			for page, want := range map[string]string{
-				"": "1 topic with 2 records", "topics": "orders 2", "topic?name=orders": "Groups that work on it Name State Records left here billing no members 1", "records?topic=orders": "two lamps",
-				"record?topic=orders&partition=1&offset=0": "two lamps", "groups": "billing no members 1 orders", "group?name=billing": "1 record left to process", "cluster": "1 node",
+				"": "1 topic with 2 records", "topics": "orders 2", "topic?name=orders": "Consumer groups Name State Lag in this topic billing no members 1", "records?topic=orders": "two lamps",
+				"record?topic=orders&partition=1&offset=0": "two lamps", "groups": "billing no members 1 orders", "group?name=billing": "lag of 1 record", "cluster": "1 node",
 			} {
 				require.Contains(t, words(v.see(page)), want, page)
 			}
 			require.Contains(t, v.see("style.css"), "body")
 			require.Contains(t, v.see("script.js"), "refresh")
-			require.Contains(t, words(v.see("")), "Nobody works for group billing, and 1 record waits. Start its program.")
+			require.Contains(t, words(v.see("")), "Group billing has no active members; its lag is 1 record. Start its consumers")
 			status, body, _ := v.open("nothing")
 			require.Equal(t, http.StatusNotFound, status)
-			require.Contains(t, body, "There is no such page.")
+			require.Contains(t, body, "Page not found.")
 			for _, page := range []string{"topic?name=no", "records?topic=no", "record?topic=orders&partition=1&offset=7", "group?name=no"} {
 				status, body, _ := v.open(page)
 				require.Equal(t, http.StatusNotFound, status, page)
-				require.Contains(t, body, "There is no ", page)
+				require.Contains(t, body, "does not exist.", page)
 			}
 		})
 	}
 }
 
-// TestLinksStay follows every link of every page: none leads out of the console, or nowhere.
+// TestLinksStayInConsole follows every link of every page. None is broken or leaves the console.
 func TestLinksStay(t *testing.T) {
 	log := leattest.New(t)
 	makeTopic(t, log, "a.b_c-d", 2)
@@ -222,7 +222,7 @@ func TestLinksStay(t *testing.T) {
 		require.NoError(t, err)
 		status, body, h := v.read(resp)
 		if strings.Contains(page, "record?") && status == http.StatusNotFound {
-			continue // the one before or behind
+			continue // the previous or next record does not exist
 		}
 		require.Equal(t, http.StatusOK, status, page)
 		if !strings.HasPrefix(h.Get("Content-Type"), "text/html") {
@@ -247,7 +247,7 @@ func TestProduceAndFind(t *testing.T) {
 	v := visit(t, "/", newConsole(t, log))
 	status, body := v.send("records?topic=orders", "topic", "orders", "key", "ada", "value", "{\"customer\": {\"name\": \"Ada\"}, \"items\": [\"lamp\"]}", "headers", "source=web\r\nempty=", "partition", "3")
 	require.Equal(t, http.StatusOK, status, body)
-	require.Contains(t, words(body), "The record is stored in partition 3 at offset 0.")
+	require.Contains(t, words(body), "The record was produced to partition 3 at offset 0.")
 	for i := range 30 {
 		status, _ = v.send("records?topic=orders", "topic", "orders", "key", fmt.Sprint("k", i), "value", "nothing of the kind")
 		require.Equal(t, http.StatusOK, status)
@@ -278,7 +278,7 @@ func TestProduceAndFind(t *testing.T) {
 	}
 }
 
-// TestPaging reads a topic page by page, from both ends: each record comes once, in the order of time.
+// TestPaging pages through a topic from both ends. Each record appears once, in timestamp order.
 func TestPaging(t *testing.T) {
 	log := leattest.New(t)
 	makeTopic(t, log, "t", 3)
@@ -316,8 +316,8 @@ func TestPaging(t *testing.T) {
 	}
 }
 
-// TestFollow reads records as they are stored.
-// TestSearchOfManyPartitions goes through more than are read at a time, from a time on that only some have records of.
+// TestSearchOfManyPartitions searches more partitions than are read at a time, from a time after
+// which only some have records.
 func TestSearchOfManyPartitions(t *testing.T) {
 	const partitions = 200
 	log := leattest.New(t)
@@ -358,14 +358,14 @@ func TestFollow(t *testing.T) {
 	defer resp.Body.Close()
 	dec := json.NewDecoder(resp.Body)
 	var e event
-	require.NoError(t, dec.Decode(&e)) // it has begun
+	require.NoError(t, dec.Decode(&e)) // the stream has started
 	store(t, log, "t", 99, "old", "new")
 	for e.Found == 0 {
 		require.NoError(t, dec.Decode(&e))
 	}
 	require.Contains(t, words(e.Rows), "k1 new")
 	require.NotContains(t, e.Rows, "old")
-	require.NoError(t, c.Close()) // ends it
+	require.NoError(t, c.Close()) // ends the stream
 	for err == nil {
 		err = dec.Decode(&e)
 	}
@@ -376,23 +376,23 @@ func TestTopicChanges(t *testing.T) {
 	v := visit(t, "/", newConsole(t, log))
 	require.Contains(t, words(v.see("")), "An empty log")
 	_, body := v.send("topics", "name", "orders", "partitions", "2")
-	require.Contains(t, words(body), "The topic is there.")
+	require.Contains(t, words(body), "The topic was created.")
 	status, body := v.send("topics", "name", "orders")
 	require.Equal(t, http.StatusBadRequest, status)
-	require.Contains(t, words(body), "was refused")
+	require.Contains(t, words(body), "was rejected")
 	_, body = v.send("topic?name=orders", "name", "orders", "action", "set", "setting", "retention.ms", "value", "86400000")
 	require.Contains(t, words(body), "retention.ms 86400000 24 hours")
 	status, _ = v.send("topic?name=orders", "name", "orders", "action", "set", "setting", "retention.ms", "value", "long")
 	require.Equal(t, http.StatusBadRequest, status)
 	_, body = v.send("topic?name=orders", "name", "orders", "action", "inherit", "setting", "retention.ms")
-	require.Contains(t, words(body), "all is inherited")
+	require.Contains(t, words(body), "all configs are inherited")
 	_, body = v.send("topic?name=orders", "name", "orders", "action", "partitions", "partitions", "5")
 	require.Contains(t, words(body), "5 partitions")
 	status, body = v.send("topic?name=orders", "name", "orders", "action", "delete", "confirm", "order")
 	require.Equal(t, http.StatusBadRequest, status)
 	require.Contains(t, words(body), "Nothing was deleted")
 	_, body = v.send("topic?name=orders", "name", "orders", "action", "delete", "confirm", "orders")
-	require.Contains(t, words(body), "Topic orders is deleted.")
+	require.Contains(t, words(body), "Topic orders was deleted.")
 	_, err := log.Topic(t.Context(), "orders")
 	require.ErrorIs(t, err, leat.ErrUnknownTopic)
 }
@@ -416,11 +416,11 @@ func TestReset(t *testing.T) {
 		to, field, value, says string
 		ends                   leat.Offset
 	}{
-		{"oldest", "", "", "2 records again", 0},
+		{"oldest", "", "", "2 records reprocessed", 0},
 		{"newest", "", "", "4 records skipped", 4},
-		{"shift", "number", "-3", "3 records again", 1},
+		{"shift", "number", "-3", "3 records reprocessed", 1},
 		{"offset", "number", "99", "3 records skipped", 4},
-		{"time", "time", "2026-01-01", "4 records again", 0},
+		{"time", "time", "2026-01-01", "4 records reprocessed", 0},
 	} {
 		before := committed()
 		_, body := v.send("group?name=g", "name", "g", "action", "preview", "to", c.to, c.field, c.value)
@@ -429,7 +429,7 @@ func TestReset(t *testing.T) {
 		m := plan.FindStringSubmatch(body)
 		require.NotNil(t, m)
 		_, body = v.send("group?name=g", "name", "g", "action", "reset", "plan", html.UnescapeString(m[1]))
-		require.Contains(t, words(body), "goes on from the new offsets")
+		require.Contains(t, words(body), "The offsets were reset.")
 		require.Equal(t, c.ends, committed(), c.to)
 	}
 
@@ -439,13 +439,13 @@ func TestReset(t *testing.T) {
 	require.NoError(t, err)
 	status, body := v.send("group?name=g", "name", "g", "action", "preview", "to", "newest")
 	require.Equal(t, http.StatusConflict, status)
-	require.Contains(t, words(body), "Group g has 1 member, which would go on")
+	require.Contains(t, words(body), "Group g has 1 member, which would ignore the change")
 	require.NoError(t, member.Close())
 	_, body = v.send("group?name=g", "name", "g", "action", "delete", "confirm", "g")
-	require.Contains(t, words(body), "Group g is deleted.")
+	require.Contains(t, words(body), "Group g was deleted.")
 }
 
-// TestTextStaysText stores what would be a part of the page, if it were not text.
+// TestPagesEscapeHTML checks that HTML in records and names is escaped.
 func TestTextStaysText(t *testing.T) {
 	log := leattest.New(t)
 	makeTopic(t, log, "t", 1)
@@ -478,7 +478,7 @@ func TestTextStaysText(t *testing.T) {
 	require.Equal(t, `attachment; filename="t-0-0.value"`, h.Get("Content-Disposition"))
 }
 
-// TestForgedForms sends forms that no page of the console had.
+// TestForgedForms checks the CSRF protection and read-only mode.
 func TestForgedForms(t *testing.T) {
 	log := leattest.New(t)
 	makeTopic(t, log, "t", 1)
@@ -520,7 +520,7 @@ func TestForgedForms(t *testing.T) {
 	}())
 }
 
-// TestLarge has a record of 10 MiB and a topic of many partitions: pages stay small.
+// TestLarge checks that pages stay small with a 10 MiB record and a topic of many partitions.
 func TestLarge(t *testing.T) {
 	log := leattest.New(t)
 	_, err := log.CreateTopic(t.Context(), "large", leat.TopicConfig{Partitions: 1, MaxMessageBytes: 12 << 20})

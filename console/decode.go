@@ -22,7 +22,7 @@ const (
 	largeBatchesMax = 2
 	// legacyBytes bounds a decompressed message of formats 0 and 1, whose records are decoded at once.
 	legacyBytes = 8 << 20
-	// The length of the rest of a batch ends at lengthEnd, and its format is at magicAt, in all formats.
+	// In all message formats, the length field ends at lengthEnd and the magic byte is at magicAt.
 	lengthEnd, magicAt = 12, 16
 )
 

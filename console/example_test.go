@@ -10,7 +10,8 @@ import (
 	"github.com/leatlog/leat/console"
 )
 
-// The console below a path of the program's own mux, behind a middleware that decides who gets in.
+// This example mounts the console under a path of the program's mux, behind middleware that
+// authorizes requests.
 func ExampleNew() {
 	log, err := leat.Open(context.Background(), leat.Config{InMemory: true})
 	if err != nil {
@@ -23,7 +24,7 @@ func ExampleNew() {
 	}
 	defer pages.Close()
 
-	operator := false // what the program's own sessions would say
+	operator := false // stands in for the program's own session check
 	mux := http.NewServeMux()
 	mux.HandleFunc("/log/", func(w http.ResponseWriter, r *http.Request) {
 		if !operator {

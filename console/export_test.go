@@ -7,10 +7,10 @@ import (
 
 var sharedPages pages
 
-// WithSharedTemplates spares tests that create many consoles the parsing of the templates.
+// WithSharedTemplates avoids parsing the templates again in tests that create many consoles.
 func WithSharedTemplates() Option { return func(c *Console) { c.pages = &sharedPages } }
 
-// PinSnapshot takes a snapshot that pages use until something is changed, however slow the test is.
+// PinSnapshot takes a snapshot that pages use until the next change, however slow the test is.
 func (c *Console) PinSnapshot(ctx context.Context) error {
 	s, err := c.look(ctx)
 	if err == nil {

@@ -108,7 +108,7 @@ func (b *faultyBroker) faults() (all []kafkatest.Fault) {
 			continue
 		}
 		all = append(all, f)
-		if f.Repeat = true; f.Code != kerr.UnknownServerError.Code && (f.Skip == 0 || f.Key == kmsg.ListOffsets) { // what clients retry
+		if f.Repeat = true; f.Code != kerr.UnknownServerError.Code && (f.Skip == 0 || f.Key == kmsg.ListOffsets) { // errors that clients retry
 			all = append(all, f)
 		}
 	}
@@ -116,10 +116,11 @@ func (b *faultyBroker) faults() (all []kafkatest.Fault) {
 }
 
 var (
-	marked    = regexp.MustCompile(`(?i)unknown|cannot be read|ended early|does not answer|^none$|^in sync`)
-	explained = regexp.MustCompile(`(is|are|be) unknown|unknown number|ended early`) // in no correct page
-	// alarms may say anything: they are not mistaken for health. The rest varies with time.
-	alarms   = regexp.MustCompile(`(?s)<ul class="troubles">.*?</ul>|<div id="gaps".*?</div>|"(end|unread)":"(The result is incomplete|It ended early)[^\n]*`)
+	marked    = regexp.MustCompile(`(?i)unknown|cannot be read|aborted:|unreachable|^none$|^in sync`)
+	explained = regexp.MustCompile(`(is|are|be) unknown|unknown number|Aborted:`) // matches no correct page
+	// alarms may say anything, because they cannot be mistaken for health. variable matches text
+	// that changes with time.
+	alarms   = regexp.MustCompile(`(?s)<ul class="troubles">.*?</ul>|<div id="gaps".*?</div>|"(end|unread)":"(The result is incomplete|Aborted:)[^\n]*`)
 	variable = regexp.MustCompile(`(?s)<figure.*?</figure>|<header>.*?</header>|\d+ (s|min|h) ago|"(found|scanned|total)":\d+`)
 	clauses  = regexp.MustCompile(`<[^>]*>|, | with |\\n|[{}]|","`)
 )
@@ -169,7 +170,8 @@ var snapshotPages = []request{
 	{"group", "name=stopped&action=preview&to=oldest"}, {"group", "name=stopped&action=preview&to=shift&number=1"},
 }
 
-// testSnapshotFaults changes each response of which the snapshot is made, and checks the pages that use it.
+// testSnapshotFaults injects faults into each response that the snapshot is built from, and checks
+// the pages that use it.
 func testSnapshotFaults(t *testing.T, b *faultyBroker, pages []request, wanted func(kafkatest.Fault) bool) {
 	run := func(f kafkatest.Fault, each func(i int, w *httptest.ResponseRecorder)) []kafkatest.Fault {
 		b.Inject(f)
@@ -258,7 +260,7 @@ func TestFaultsInPages(t *testing.T) {
 	}, func(t *testing.T, r request) { testPageFaults(t, newFaultyBroker(t), r) })
 }
 
-// action is a change, and the request of Kafka's that makes it.
+// action is a change, and the Kafka request that performs it.
 type action struct {
 	request
 	key     kmsg.Key
@@ -281,7 +283,7 @@ func testActionFaults(t *testing.T, b *faultyBroker, a action) {
 		case f.Key == kmsg.DeleteGroups && f.Kind == kafkatest.Fail && f.Repeat: // the retry finds the group deleted
 		case f.Key == a.key && (f.Repeat || f.Code == kerr.UnknownServerError.Code):
 			assert.GreaterOrEqual(t, w.Code, http.StatusBadRequest, f)
-			if f.Kind != kafkatest.Fail && a.key != kmsg.CreateTopics && a.key != kmsg.DeleteTopics && a.key != kmsg.CreatePartitions { // whose retries are rejected
+			if f.Kind != kafkatest.Fail && a.key != kmsg.CreateTopics && a.key != kmsg.DeleteTopics && a.key != kmsg.CreatePartitions { // retries of these are rejected
 				assert.Contains(t, page, "outcome is unknown", f)
 			}
 		case f.Key != a.key:
@@ -362,7 +364,7 @@ func TestLiveViewReportsFaults(t *testing.T) {
 		b.Inject(f)
 		c := b.connect(t)
 		page := request{page: "find?topic=orders&partition=1&follow=1&from=oldest"}.to(t, c).Body.String()
-		require.Regexp(t, `"end":"(The result is incomplete|It ended early)`, page, f)
+		require.Regexp(t, `"end":"(The result is incomplete|Aborted:)`, page, f)
 		require.NoError(t, c.Close())
 	}
 }
@@ -385,7 +387,7 @@ func TestLostQuorumIsNotShownAsEmpty(t *testing.T) {
 		} {
 			text := words(request{page: page}.to(t, c).Body.String())
 			require.Contains(t, text, want, page)
-			require.NotRegexp(t, `\b0 records|is empty|Nothing needs attention|no group yet|No record matches|\d up\b`, text, page)
+			require.NotRegexp(t, `\b0 records|is empty|No alerts|no groups yet|No record matches|\d up\b`, text, page)
 		}
 	})
 }

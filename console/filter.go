@@ -8,10 +8,10 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// filter says which records are looked for.
+// filter selects the records of a search.
 type filter struct {
-	Where string // "" is anywhere; key, value, header or json
-	Name  string // of a header, empty for any; or the path in JSON
+	Where string // key, value, header or json; "" means anywhere
+	Name  string // a header name (empty for any), or a JSON path
 	Text  string
 	text  []byte
 	path  []string
@@ -26,7 +26,7 @@ func parseFilter(q url.Values) filter {
 	return f
 }
 
-// parsePath takes apart a path such as customer.name, $.items[0].price or items.0.price.
+// parsePath splits a path such as customer.name, $.items[0].price or items.0.price.
 func parsePath(s string) (path []string) {
 	s = strings.TrimPrefix(strings.TrimPrefix(s, "$"), ".")
 	for part := range strings.SplitSeq(strings.NewReplacer("[", ".", "]", "", `"`, "", "'", "").Replace(s), ".") {
@@ -37,7 +37,7 @@ func parsePath(s string) (path []string) {
 	return path
 }
 
-// Empty reports whether all records are meant.
+// Empty reports whether the filter matches all records.
 func (f *filter) Empty() bool {
 	return f.Text == "" && (f.Name == "" || f.Where == "" || f.Where == "key" || f.Where == "value")
 }
@@ -71,7 +71,7 @@ func (f *filter) matchHeader(r *recordbatch.Record) bool {
 	return false
 }
 
-// matchJSON looks for the text in what lies at the path.
+// matchJSON reports whether the JSON value at the filter's path contains its text.
 func (f *filter) matchJSON(value []byte) bool {
 	if !looksLikeJSON(value) || !bytes.Contains(value, f.text) && !bytes.ContainsAny(value, `\`) {
 		return false
@@ -86,7 +86,7 @@ func (f *filter) matchJSON(value []byte) bool {
 	}
 }
 
-// looksLikeJSON reports whether bytes begin like an object or a list.
+// looksLikeJSON reports whether b begins like a JSON object or array.
 func looksLikeJSON(b []byte) bool {
 	b = bytes.TrimLeft(b, " \t\r\n")
 	return len(b) > 1 && (b[0] == '{' || b[0] == '[')

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// groupsData is what the list of groups shows.
+// groupsData is the data of the group list page.
 type groupsData struct {
 	Search string
 	Groups []*group
@@ -43,28 +43,28 @@ func (c *Console) groups(w http.ResponseWriter, r *http.Request) error {
 	d.Groups, d.Paging = part(r, d.Groups)
 	said := ""
 	if name := r.URL.Query().Get("deleted"); name != "" && s.groups[name] == nil && s.GroupsErr == nil {
-		said = fmt.Sprintf("Group %s is deleted.", name)
+		said = fmt.Sprintf("Group %s was deleted.", name)
 	}
 	return c.render(w, r, "groups", http.StatusOK, page{Title: "Groups", Section: "groups", Live: max(s.pace(), 5), Data: &d, Done: said, Gaps: s.Gaps})
 }
 
-// byLag sorts the groups with an unknown lag first, then those with the highest.
+// byLag sorts groups with an unknown lag first, then by descending lag.
 func byLag(a, b *group) int { return cmp.Compare(uint64(b.Lag), uint64(a.Lag)) }
 
-// member is one of a group.
+// member is a member of a consumer group.
 type member struct {
 	ID, Client, Host string
 	Partitions       []topicPartition
 }
 
-// groupLine is a partition that a group works on.
+// groupLine is a group's position in one partition.
 type groupLine struct {
 	topicPartition
-	Committed, End, Lag int64 // -1 if they are not known
+	Committed, End, Lag int64 // -1 if unknown
 	Member              string
 }
 
-// groupData is what the page of a group shows.
+// groupData is the data of the group page.
 type groupData struct {
 	Group    *group
 	State    string
@@ -76,7 +76,7 @@ type groupData struct {
 	Assignor string
 }
 
-// describe returns the members of a group of either protocol.
+// describe returns the state, assignor and members of a classic or KIP-848 group.
 func (c *Console) describe(ctx context.Context, g *group) (state, assignor string, members []member, err error) {
 	adm, err := c.admin()
 	if err != nil {
@@ -99,7 +99,7 @@ func (c *Console) describe(ctx context.Context, g *group) (state, assignor strin
 	if strings.EqualFold(g.Type, "consumer") && !errors.Is(err, kerr.GroupIDNotFound) { // DescribeGroups would report no members
 		return "", "", nil, failed(cmp.Or(err, errIncomplete))
 	}
-	// It is not of KIP-848, or the broker does not know that.
+	// The group is classic, or the broker does not support KIP-848.
 	all, err := adm.DescribeGroups(ctx, name)
 	d, ok := all[name]
 	if err = cmp.Or(err, d.Err); err != nil || !ok {
@@ -135,7 +135,7 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 		return unavailable(s.GroupsErr, "It is unknown whether group %q exists.", name)
 	}
 	if g == nil {
-		return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("There is no group %q.", name), todo: "It may have been deleted, or its offsets have expired. The list of groups has those that there are."}
+		return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("Group %q does not exist.", name), todo: "It may have been deleted, or its offsets may have expired. See the Groups page."}
 	}
 	if r.Method == http.MethodPost {
 		return c.changeGroup(ctx, w, r, s, g)
@@ -171,40 +171,40 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 	d.Lines, d.Paging = part(r, d.Lines)
 	said := ""
 	if r.URL.Query().Get("did") == "reset" {
-		said = "The group goes on from the new offsets."
+		said = "The offsets were reset."
 	}
 	return c.render(w, r, "group", http.StatusOK, page{Title: name, Section: "groups", Live: s.pace(), Data: &d, Done: said, Gaps: s.Gaps})
 }
 
-// move is a partition whose offset is to be changed.
+// move is the planned offset reset of one partition.
 type move struct {
 	Topic     string `json:"t"`
 	Partition int32  `json:"p"`
 	To        int64  `json:"o"`
 	From      int64  `json:"-"` // -1 if nothing is committed
-	Left      int64  `json:"-"` // records that the group has to do then
+	Left      int64  `json:"-"` // the lag after the reset
 }
 
-// Change tells what the move does.
+// Change describes the effect of the move.
 func (m *move) Change() string {
 	switch d := m.To - m.From; {
 	case m.From < 0:
-		return "starts here"
+		return "first commit"
 	case d == 0:
 		return "stays"
 	case d < 0:
-		return plural(-d, "record", "records") + " again"
+		return plural(-d, "record", "records") + " reprocessed"
 	default:
 		return plural(d, "record", "records") + " skipped"
 	}
 }
 
-// resetData is what the preview of a reset shows.
+// resetData is the data of the reset preview page.
 type resetData struct {
 	Group *group
 	Moves []move
 	Shown []move
-	Plan  string // what the form commits
+	Plan  string // the offsets that the form commits, as JSON
 	Again int64
 	Skips int64
 }
@@ -219,8 +219,8 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 		return err
 	}
 	if len(members) > 0 {
-		return &pageError{status: http.StatusConflict, text: fmt.Sprintf("Group %s has %s, which would go on where they are.", g.Name, plural(len(members), "member", "members")),
-			todo: "Stop them first, then do it again. Nothing was changed."}
+		return &pageError{status: http.StatusConflict, text: fmt.Sprintf("Group %s has %s, which would ignore the change.", g.Name, plural(len(members), "member", "members")),
+			todo: "Stop the members, then try again. Nothing was changed."}
 	}
 	f := r.PostForm
 	switch f.Get("action") {
@@ -229,7 +229,7 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 	case "reset":
 		var moves []move
 		if err := json.Unmarshal([]byte(f.Get("plan")), &moves); err != nil || len(moves) == 0 {
-			return wrongInput("There is no plan to carry out.")
+			return wrongInput("The reset plan is missing or invalid.")
 		}
 		var offsets kadm.Offsets
 		for _, m := range moves {
@@ -237,18 +237,18 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 				return unavailable(t.Err, "The partitions of %s are unknown. Nothing was changed.", t.Name)
 			}
 			if s.find(topicPartition{m.Topic, m.Partition}) == nil || m.To < 0 {
-				return wrongInput("Partition %d of %s is not there any more. Nothing was changed.", m.Partition, m.Topic)
+				return wrongInput("Partition %d of %s no longer exists. Nothing was changed.", m.Partition, m.Topic)
 			}
 			offsets.AddOffset(m.Topic, m.Partition, m.To, -1)
 		}
 		if err := adm.CommitAllOffsets(ctx, g.Name, offsets); err != nil {
-			return refusal("The reset of group "+g.Name, c.lacks(err, access.OnGroup(kmsg.ACLOperationRead, g.Name)), "")
+			return refusal("Resetting the offsets of group "+g.Name, c.lacks(err, access.OnGroup(kmsg.ACLOperationRead, g.Name)), "")
 		}
 		c.forget()
 		return done(w, r, "group", "name", g.Name, "did", "reset")
 	case "delete":
 		if typed := f.Get("confirm"); typed != g.Name && typed != oneLine(g.Name) {
-			return wrongInput("Nothing was deleted: the name that was typed is not %s.", g.Name)
+			return wrongInput("Nothing was deleted: the confirmation does not match %s.", g.Name)
 		}
 		answer, err := adm.DeleteGroup(ctx, g.Name)
 		if err = cmp.Or(err, answer.Err); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
@@ -257,10 +257,10 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 		c.forget()
 		return done(w, r, "groups", "deleted", g.Name)
 	}
-	return wrongInput("There is no such change.")
+	return wrongInput("Unknown action.")
 }
 
-// previewReset shows what a reset would do, and has a form that does just that.
+// previewReset renders the effect of a reset, with a form that commits exactly those offsets.
 func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *http.Request, s *snapshot, g *group) error {
 	f := r.PostForm
 	if g.Err != nil {
@@ -282,7 +282,7 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 	case "oldest", "newest":
 	case "offset", "shift":
 		if number, err = strconv.ParseInt(strings.TrimSpace(f.Get("number")), 10, 64); err != nil {
-			return wrongInput("%q is no number of records.", f.Get("number"))
+			return wrongInput("%q is not an integer.", f.Get("number"))
 		}
 	case "time":
 		at, err := parseTime(f.Get("time"))
@@ -299,7 +299,7 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 			return unavailable(err, "The offsets at that time are unknown, so no reset can be planned.")
 		}
 	default:
-		return wrongInput("Say where the group is to go on.")
+		return wrongInput("Choose a position to reset to.")
 	}
 	d := resetData{Group: g, Moves: []move{}}
 	for _, t := range topics {
@@ -322,7 +322,7 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 				m.To = m.From + number
 			default:
 				if m.To = times.of(t.Name, p.Number).offset(); m.To < 0 {
-					m.To = p.End // nothing is that new
+					m.To = p.End // no record at or after that time
 				}
 			}
 			m.To = min(max(m.To, p.Start), p.End)
@@ -339,5 +339,5 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 		return err
 	}
 	d.Plan, d.Shown = string(plan), d.Moves[:min(len(d.Moves), linesMax)]
-	return c.render(w, r, "reset", http.StatusOK, page{Title: "Reset " + g.Name, Section: "groups", Data: &d})
+	return c.render(w, r, "reset", http.StatusOK, page{Title: "Reset offsets of " + g.Name, Section: "groups", Data: &d})
 }

@@ -10,20 +10,20 @@ import (
 )
 
 const (
-	// cookieName is of the cookie that a token belongs to. It tells nobody who somebody is.
+	// cookieName is the cookie that a CSRF token is bound to. It does not identify a user.
 	cookieName = "leat_console"
 	tokenField = "token"
 )
 
-// token returns what a form of this browser has to bring along. Other sites can make a browser send
-// a form, with its cookies, but cannot read our pages, which have the token.
+// token returns the CSRF token that this browser's forms must include. Another site can make the
+// browser submit a form with its cookies, but cannot read the token from the console's pages.
 func (c *Console) token(w http.ResponseWriter, r *http.Request) string {
 	value := ""
 	if cookie, err := r.Cookie(cookieName); err == nil && len(cookie.Value) >= 26 {
 		value = cookie.Value
 	} else {
 		value = rand.Text()
-		// Without a path it is for the directory of the page, wherever that is.
+		// Without a Path, the cookie applies to the directory at which the console is mounted.
 		http.SetCookie(w, &http.Cookie{Name: cookieName, Value: value, HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: r.TLS != nil})
 	}
 	return c.tokenOf(value)
@@ -35,18 +35,18 @@ func (c *Console) tokenOf(cookie string) string {
 	return base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// admit refuses a form that changes something and does not come from our own pages.
+// admit rejects a POST if the console is read-only or the CSRF check fails.
 func (c *Console) admit(w http.ResponseWriter, r *http.Request) error {
 	if c.readOnly {
-		return &pageError{status: http.StatusForbidden, text: "This console only reads.", todo: "Whoever started it can leave out its option for that."}
+		return &pageError{status: http.StatusForbidden, text: "This console is read-only.", todo: "To make changes, start it without the read-only option."}
 	}
 	return c.checkForm(w, r)
 }
 
-// checkForm reads a form, and refuses one that does not come from our own pages.
+// checkForm parses a form, and rejects cross-origin requests and invalid CSRF tokens.
 func (c *Console) checkForm(w http.ResponseWriter, r *http.Request) error {
-	forged := &pageError{status: http.StatusForbidden, text: "Nothing was changed: the form did not come from a page of this console, or the console was started anew since.",
-		todo: "Go back, load the page again, and send the form once more."}
+	forged := &pageError{status: http.StatusForbidden, text: "Nothing was changed: the form did not come from this console, or the console has restarted.",
+		todo: "Go back, reload the page, and submit the form again."}
 	if err := http.NewCrossOriginProtection().Check(r); err != nil {
 		return forged
 	}
@@ -54,10 +54,10 @@ func (c *Console) checkForm(w http.ResponseWriter, r *http.Request) error {
 	if err := r.ParseForm(); err != nil {
 		var large *http.MaxBytesError
 		if errors.As(err, &large) {
-			return &pageError{status: http.StatusRequestEntityTooLarge, text: "That is more than a form may have, which is 24 MiB.",
+			return &pageError{status: http.StatusRequestEntityTooLarge, text: "The form exceeds the limit of 24 MiB.",
 				todo: "Use \"leat produce\" for larger records."}
 		}
-		return &pageError{status: http.StatusBadRequest, text: "The form cannot be read.", todo: "Send it from a page of this console.", err: err}
+		return &pageError{status: http.StatusBadRequest, text: "The form is malformed.", todo: "Submit it from a page of this console.", err: err}
 	}
 	cookie, err := r.Cookie(cookieName)
 	if err != nil || !hmac.Equal([]byte(r.PostForm.Get(tokenField)), []byte(c.tokenOf(cookie.Value))) {

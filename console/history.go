@@ -12,54 +12,54 @@ import (
 const (
 	// historySpan is how far charts go back.
 	historySpan = 10 * time.Minute
-	// samplesMax bounds what is remembered: one who looks all the time has a sample every 2 s.
+	// samplesMax bounds the history. A page that stays open adds a sample every 2 s.
 	samplesMax = 360
-	// lagGroupsMax bounds the groups whose lag is remembered.
+	// lagGroupsMax bounds the groups whose lag is recorded.
 	lagGroupsMax = 200
-	// rateSpan is about how long the rates of topics are averaged over, and marksMax how many times
-	// are remembered for it.
+	// rateSpan is the approximate window of topic rates, and marksMax the number of marks kept for
+	// it.
 	rateSpan = 20 * time.Second
 	marksMax = 4
-	// pastLookups bounds the partitions that are asked for what was stored before somebody looked,
-	// all times together: a broker unpacks a batch for each.
+	// pastLookups bounds the total offset-by-time lookups that backfill the charts. A broker
+	// decompresses a batch for each.
 	pastLookups = 600
 	pastPoints  = 20
 )
 
-// history is what was seen while somebody looked. Its counters only grow.
+// history holds the samples taken while pages were open. Its counters are monotonic.
 type history struct {
 	samples []sample // oldest first
-	marks   []mark   // the same
+	marks   []mark   // oldest first
 	last    *snapshot
-	sum     sample // of now
+	sum     sample // the current totals
 }
 
-// sample is what had happened by a moment.
+// sample holds cumulative counters at one time.
 type sample struct {
 	at       time.Time
-	past     bool  // from the times of records, which know nothing of what was read
+	past     bool  // backfilled from record timestamps; has no read counts
 	stored   int64 // records
 	read     int64 // records that groups have committed
-	in, out  int64 // bytes; out is -1 if it is not known
+	in, out  int64 // bytes; out is -1 if unknown
 	groupLag map[string]int64
-	// What was stored or read since the sample before is unknown.
+	// These are set if the change since the previous sample is unknown.
 	storedGap, inGap, readGap bool
 }
 
-// mark has the ends of topics at a moment, for their rates.
+// mark holds the end offsets of topics at one time, for computing rates.
 type mark struct {
 	at   time.Time
 	ends map[string]int64
 }
 
-// traffic is what a Log has counted, ok is false if there is none, or it is one node of several.
+// traffic holds a Log's byte counters. ok is false for remote brokers and for a cluster node.
 type traffic struct {
 	in, out int64
 	ok      bool
 }
 
-// commits is how often a Log has stored something, -1 if it is not known of all that there is: as long as it
-// is the same, so is what was stored.
+// commits returns a counter that changes whenever a standalone Log commits a write or a group's
+// assignment changes. It returns -1 for remote brokers and for a cluster node.
 func (c *Console) commits() int64 {
 	if c.log == nil {
 		return -1
@@ -82,7 +82,7 @@ func (c *Console) traffic() traffic {
 	return traffic{m.Produce.Bytes, m.Fetch.Bytes + max(m.Kafka.BytesOut-c.memory.sent.Load(), 0), true}
 }
 
-// add takes note of a snapshot, and sets the rates of its topics.
+// add records a snapshot, and sets the rates of its topics.
 func (h *history) add(s *snapshot, t traffic) {
 	h.count(s)
 	if h.last == nil || !t.ok {
@@ -106,7 +106,7 @@ func (h *history) add(s *snapshot, t traffic) {
 	h.rate(s)
 }
 
-// count adds what has happened since the last snapshot.
+// count adds the changes since the last snapshot to the totals.
 func (h *history) count(s *snapshot) {
 	last := cmp.Or(h.last, s)
 	h.sum.storedGap, h.sum.inGap, h.sum.readGap = false, false, s.GroupsErr != nil || last.GroupsErr != nil
@@ -142,7 +142,7 @@ func (h *history) count(s *snapshot) {
 	}
 }
 
-// rate sets the rates of topics by what their ends were a while ago.
+// rate sets the rates of topics from their earlier end offsets.
 func (h *history) rate(s *snapshot) {
 	for len(h.marks) > 1 && s.At.Sub(h.marks[1].at) >= rateSpan {
 		h.marks = slices.Delete(h.marks, 0, 1)
@@ -172,8 +172,8 @@ func (h *history) rate(s *snapshot) {
 	}
 }
 
-// addPast begins the chart of what was stored with what the times of records tell, so that it shows
-// something at once. It is left out where much would have to be looked up.
+// addPast backfills the produce chart from record timestamps, so that it is not empty on the first
+// visit. It does nothing if that would take too many lookups.
 func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot, t traffic) {
 	var topics []*topic
 	partitions := 0
@@ -202,7 +202,7 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 				return false
 			}
 		}
-		return true // nothing came since
+		return true // no records in that period
 	})
 	if news == 0 || pastLookups/news < 2 {
 		return
@@ -239,13 +239,13 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 		h.samples = append(h.samples, one)
 		h.marks = []mark{m}
 	}
-	for i := len(h.samples) - 2; i >= 0; i-- { // the times of records need not grow
+	for i := len(h.samples) - 2; i >= 0; i-- { // record timestamps need not be monotonic
 		a, b := &h.samples[i], &h.samples[i+1]
 		a.stored, a.in = min(a.stored, b.stored), min(a.in, b.in)
 	}
 }
 
-// seen returns a copy of the samples.
+// samples returns a copy of the samples.
 func (c *Console) seen() []sample {
 	c.state.mu.Lock()
 	defer c.state.mu.Unlock()

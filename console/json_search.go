@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// A JSON search walks the bytes of a value and builds nothing: Go values would take up to a hundred times
-// their size.
+// A JSON search scans the bytes of a value without decoding it: Go values would take up to a
+// hundred times as much memory.
 
 const (
 	jsonSpace = " \t\r\n"

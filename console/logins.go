@@ -24,41 +24,40 @@ import (
 )
 
 const (
-	// sessionsMax bounds who is logged in: the one who did nothing for the longest time has to log in
-	// again when there are more.
+	// sessionsMax bounds the sessions. Beyond it, the least recently used session is evicted.
 	sessionsMax = 50
-	// sessionIdle and sessionLife are when a session ends that is not used, and any.
+	// sessionIdle is the idle timeout of a session, and sessionLife its maximum lifetime.
 	sessionIdle = 30 * time.Minute
 	sessionLife = 12 * time.Hour
-	// loginsMax bounds those who log in at a time: brokers let them wait where many have failed.
+	// loginsMax bounds concurrent login attempts, which brokers delay after repeated failures.
 	loginsMax = 16
-	// sessionCookie is of the cookie that says who somebody is.
+	// sessionCookie is the name of the session cookie.
 	sessionCookie = "leat_console_user"
 )
 
-// logins are who is here. Cookies are remembered by their hashes: who reads the memory of this process
-// has no use for them.
+// logins is the session store. It keeps only hashes of the cookies, so that a memory dump does not
+// reveal them.
 type logins struct {
 	entering chan struct{}
 
 	mu       sync.Mutex
 	sessions map[[sha256.Size]byte]*session
 	closed   bool
-	ended    sync.WaitGroup // the goroutines that end sessions; Add needs mu and not closed
+	ended    sync.WaitGroup // goroutines that close sessions; Add requires mu and !closed
 }
 
-// session is a user who has logged in.
+// session is the state of a logged-in user.
 type session struct {
 	console     *Console
 	began, used time.Time
-	timer       *time.Timer // ends it
+	timer       *time.Timer // expires the session
 }
 
 func newLogins() *logins {
 	return &logins{entering: make(chan struct{}, loginsMax), sessions: make(map[[sha256.Size]byte]*session)}
 }
 
-// add begins a session, and returns what its cookie has.
+// add starts a session, and returns its cookie value.
 func (l *logins) add(one *Console) (string, error) {
 	cookie := rand.Text()
 	key := sha256.Sum256([]byte(cookie))
@@ -85,7 +84,7 @@ func (l *logins) add(one *Console) (string, error) {
 	return cookie, nil
 }
 
-// find returns the console of who sends a request, nil if he is not logged in.
+// find returns the console of the request's session, or nil if there is none.
 func (l *logins) find(r *http.Request) *Console {
 	cookie, err := r.Cookie(sessionCookie)
 	if err != nil {
@@ -108,8 +107,8 @@ func (l *logins) remove(key [sha256.Size]byte) {
 	l.removeLocked(key)
 }
 
-// removeLocked ends a session. What its pages wait for ends too, in a goroutine: one of them may be what has
-// called this.
+// removeLocked ends a session. It closes the session's console in a goroutine, because the caller
+// may be one of that console's requests.
 func (l *logins) removeLocked(key [sha256.Size]byte) {
 	s := l.sessions[key]
 	if s == nil || l.closed {
@@ -133,14 +132,15 @@ func (l *logins) close() {
 	l.ended.Wait()
 }
 
-// end is Close for who has nobody to tell of an error. There is none.
+// end closes c and logs any error.
 func (c *Console) end() {
 	if err := c.Close(); err != nil {
-		c.logger.Error("console: a session did not end well", "err", err)
+		c.logger.Error("console: closing session failed", "err", err)
 	}
 }
 
-// checkLogin returns an error for options with which nobody could log in, or somebody is already.
+// checkLogin returns an error if the options make login impossible, or already authenticate the
+// client.
 func (c *Console) checkLogin() error {
 	if c.log != nil {
 		var o kafka.Options
@@ -150,25 +150,25 @@ func (c *Console) checkLogin() error {
 			}
 		}
 		if o.Access == nil {
-			return errors.New("console: Login: nobody could log in at the Log: give it leat.WithKafkaAccess, as for its listener")
+			return errors.New("console: Login: authentication is not configured: pass leat.WithKafkaAccess, as for the Log's listener")
 		}
 		return o.Access.Err
 	}
 	if len(c.listener) > 0 {
-		return errors.New("console: Login: its options are for a Log; brokers have their own")
+		return errors.New("console: Login: listener options apply only to a Log, not to Connect")
 	}
-	client, err := kgo.NewClient(c.options...) // it connects to nobody yet
+	client, err := kgo.NewClient(c.options...) // does not connect yet
 	if err != nil {
 		return fmt.Errorf("console: %w", err)
 	}
 	defer client.Close()
 	if m, ok := client.OptValue(kgo.SASL).([]sasl.Mechanism); ok && len(m) > 0 {
-		return errors.New("console: Login: the client's options have a user, as whom everybody would be there: leave out kgo.SASL")
+		return errors.New("console: Login: the client options have credentials that all users would share: omit kgo.SASL")
 	}
 	return nil
 }
 
-// as returns a console for somebody who logs in, coming from an address.
+// forUser returns a console that authenticates as user, whose browser is at address from.
 func (c *Console) as(user, password string, from net.Addr) *Console {
 	one := &Console{readOnly: c.readOnly, logger: c.logger, secret: c.secret, readers: c.readers, large: c.large, pages: c.pages, user: user}
 	one.ctx, one.cancel = context.WithCancel(c.ctx)
@@ -181,14 +181,14 @@ func (c *Console) as(user, password string, from net.Addr) *Console {
 	return one
 }
 
-// enter logs in at a broker. It asks the next one only if it does not reach the first: where a password is
-// wrong, that is one failed login.
+// authenticate authenticates with a seed broker. It tries the next broker only if one is
+// unreachable, so that a wrong password counts as a single failure.
 func (c *Console) enter(ctx context.Context) error {
 	client, err := c.connect()
 	if err != nil {
 		return err
 	}
-	err = errors.New("there is no broker to ask")
+	err = errors.New("no broker is available")
 	for _, b := range client.SeedBrokers() {
 		if _, err = b.Request(ctx, kmsg.NewPtrMetadataRequest()); err == nil || ctx.Err() != nil ||
 			errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, kerr.UnsupportedSaslMechanism) {
@@ -198,7 +198,7 @@ func (c *Console) enter(ctx context.Context) error {
 	return err
 }
 
-// serveVisitor answers a page for who has logged in, and asks others to.
+// serveVisitor routes a request to its session's console, or redirects to the login page.
 func (c *Console) serveVisitor(w http.ResponseWriter, r *http.Request, name string) error {
 	switch name {
 	case "style.css", "script.js", "icon.svg":
@@ -209,7 +209,7 @@ func (c *Console) serveVisitor(w http.ResponseWriter, r *http.Request, name stri
 	one := c.logins.find(r)
 	switch {
 	case one == nil && r.Method == http.MethodPost:
-		return &pageError{status: http.StatusForbidden, text: "You are not logged in any more, and nothing was changed.", todo: "Log in, and send the form once more."}
+		return &pageError{status: http.StatusForbidden, text: "Your session has expired, and nothing was changed.", todo: "Log in, and submit the form again."}
 	case one == nil && c.handlers[name] == nil && name != "logout":
 		return errNoPage
 	case one == nil:
@@ -229,7 +229,7 @@ func (c *Console) serveVisitor(w http.ResponseWriter, r *http.Request, name stri
 	return nil
 }
 
-// setSession sets the cookie, or deletes it.
+// setSession sets the session cookie, or deletes it if value is empty.
 func (c *Console) setSession(w http.ResponseWriter, r *http.Request, value string) {
 	cookie := &http.Cookie{Name: sessionCookie, Value: value, HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: overTLS(r)}
 	if value == "" {
@@ -238,12 +238,12 @@ func (c *Console) setSession(w http.ResponseWriter, r *http.Request, value strin
 	http.SetCookie(w, cookie)
 }
 
-// overTLS reports whether the browser's connection is encrypted, up to here or to a proxy.
+// overTLS reports whether the browser uses TLS, to this server or to a proxy.
 func overTLS(r *http.Request) bool {
 	return r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https"
 }
 
-// isHidden reports whether nobody else can read what a browser sends.
+// isConfidential reports whether the request arrived over TLS, loopback or a Unix socket.
 func isHidden(r *http.Request) bool {
 	if overTLS(r) {
 		return true
@@ -257,16 +257,16 @@ func isHidden(r *http.Request) bool {
 	return false
 }
 
-// loginData is what the page that asks for a password shows.
+// loginData is the data of the login page.
 type loginData struct {
 	To, User string
 	Err      string
 }
 
-// login asks for a name and a password, and logs in.
+// login serves the login form and handles its submission.
 func (c *Console) login(w http.ResponseWriter, r *http.Request) error {
 	if !isHidden(r) {
-		return &pageError{status: http.StatusForbidden, text: "Passwords are taken over TLS only.", todo: "Open this page by https, or on the machine itself. A proxy that has TLS says so by X-Forwarded-Proto: https."}
+		return &pageError{status: http.StatusForbidden, text: "Logging in requires TLS.", todo: "Open this page over HTTPS or on localhost. A proxy that terminates TLS must set X-Forwarded-Proto: https."}
 	}
 	if r.Method != http.MethodPost {
 		return c.render(w, r, "login", http.StatusOK, page{Title: "Log in", Data: &loginData{To: r.URL.Query().Get("to")}})
@@ -279,9 +279,9 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		switch {
 		case errors.Is(err, kerr.SaslAuthenticationFailed):
-			d.Err = "The name or the password is wrong."
+			d.Err = "Incorrect user name or password."
 		case errors.Is(err, kerr.UnsupportedSaslMechanism), errors.Is(err, kerr.IllegalSaslState):
-			d.Err = "Nobody can log in at these brokers by SCRAM, which the console does."
+			d.Err = "These brokers do not support SCRAM authentication, which the console requires."
 		default:
 			return unreachable(r.Context(), err)
 		}
@@ -298,7 +298,7 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// admitUser returns the console of somebody whose password is right.
+// admitUser verifies a user's password, and returns a console for the user.
 func (c *Console) admitUser(r *http.Request, user, password string) (*Console, error) {
 	ctx, cancel := within(r)
 	defer cancel()
@@ -332,7 +332,7 @@ func (c *Console) admitUser(r *http.Request, user, password string) (*Console, e
 	return one, nil
 }
 
-// pageAt returns the address of one of our pages, the first for what is none.
+// pageAt returns to if it addresses a console page, or else the overview's address.
 func (c *Console) pageAt(to string) string {
 	u, err := url.Parse(to)
 	if err != nil || u.Scheme != "" || u.Host != "" || c.handlers[u.Path] == nil || u.Path == "" {

@@ -10,16 +10,17 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// memoryAddr stands for the Log of this process.
+// memoryAddr is the broker address of the in-process Log.
 const memoryAddr = "leat.internal:9092"
 
-// dialPatience bounds connecting to another node: one that is gone must not hold up what others know.
+// dialTimeout bounds connecting to another node, so that a dead node does not delay the responses
+// of the others.
 const dialPatience = time.Second
 
-// memoryListener is a listener whose connections are in memory.
+// memoryListener is a net.Listener for in-memory connections.
 type memoryListener struct {
 	log   *leat.Log
-	sent  atomic.Int64 // bytes that we got
+	sent  atomic.Int64 // bytes sent to the console
 	conns chan net.Conn
 	once  sync.Once
 	ended chan struct{} // closed by Close
@@ -39,8 +40,8 @@ func (l *memoryListener) dial(ctx context.Context, _, addr string) (net.Conn, er
 	return l.connect(ctx, nil)
 }
 
-// dialFor is dial for a client that logs in. To this listener it comes from the address of the browser:
-// rules may be for single ones, and failed logins are counted by them.
+// dialFor is dial for a logged-in user. The listener sees the browser's address as the remote
+// address, because ACLs can be host-specific and authentication failures are counted by address.
 func (l *memoryListener) dialFor(from net.Addr) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, _, addr string) (net.Conn, error) {
 		if addr != memoryAddr {
@@ -52,7 +53,7 @@ func (l *memoryListener) dialFor(from net.Addr) func(ctx context.Context, networ
 	}
 }
 
-// connect connects to the listener; from is who it takes the client for, nil for nobody.
+// connect connects to the listener. If from is not nil, the listener sees it as the remote address.
 func (l *memoryListener) connect(ctx context.Context, from net.Addr) (net.Conn, error) {
 	ours, theirs := net.Pipe()
 	if from != nil {
@@ -84,10 +85,10 @@ func (l *memoryListener) Close() error {
 	return nil
 }
 
-// Addr is one that other machines do not reach.
+// Addr returns a Unix address, which counts as local.
 func (l *memoryListener) Addr() net.Addr { return &net.UnixAddr{Name: "console", Net: "unix"} }
 
-// conn is one from another address.
+// conn overrides the remote address of a connection.
 type conn struct {
 	net.Conn
 	from net.Addr
@@ -96,7 +97,7 @@ type conn struct {
 // RemoteAddr implements net.Conn.
 func (c *conn) RemoteAddr() net.Addr { return c.from }
 
-// countedConn counts what is read from it.
+// countedConn counts the bytes read from a connection.
 type countedConn struct {
 	net.Conn
 	got *atomic.Int64

@@ -13,21 +13,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The times of a ListOffsets that are none.
+// Special ListOffsets timestamps.
 const (
 	latest   = -1
 	earliest = -2
-	newest   = -3 // the record with the latest time
+	newest   = -3 // the record with the largest timestamp
 )
 
-// listed is an offset that a broker told.
+// listed is the ListOffsets result for one partition.
 type listed struct {
 	partition int32
 	err       error // why the offset is unknown
-	at, time  int64 // at is -1 without an error if no record is as new as the time that was asked for
+	at, time  int64 // at is -1 without an error if no record is at or after the requested time
 }
 
-// offset returns -1 both if it is unknown and if there is none: check err to distinguish them.
+// offset returns -1 both if the offset is unknown and if there is none; check err to distinguish
+// them.
 func (l listed) offset() int64 {
 	if l.err != nil {
 		return unknown
@@ -35,12 +36,12 @@ func (l listed) offset() int64 {
 	return l.at
 }
 
-// final says that asking again tells nothing else.
+// final reports whether a retry would not change the result.
 func (l listed) final() bool {
 	return l.err == nil || errors.As(l.err, new(*kerr.Error)) && !kerr.IsRetriable(l.err)
 }
 
-// offsets are those of topics' partitions, in their order.
+// offsets holds ListOffsets results by topic, sorted by partition.
 type offsets map[string][]listed
 
 func (o offsets) find(topic string, partition int32) *listed {
@@ -71,7 +72,7 @@ func (o offsets) err() error {
 	return nil
 }
 
-// add takes over the outcome of a request.
+// add records the outcome of a request.
 func (o offsets) add(req *kmsg.ListOffsetsRequest, answer kmsg.Response, err error) {
 	resp, ok := answer.(*kmsg.ListOffsetsResponse)
 	if err != nil || !ok {
@@ -95,13 +96,13 @@ func (o offsets) add(req *kmsg.ListOffsetsRequest, answer kmsg.Response, err err
 	}
 }
 
-// listedAtOnce is how many partitions a leader is asked for at a time: requests and answers of many take more
-// memory than what is kept of them.
+// listedAtOnce bounds the partitions in one request. Requests and responses need more memory than
+// the results that are kept.
 const listedAtOnce = 1000
 
-// listOffsets asks for an offset of each partition of topics: the first of a time, or what the
-// constants above say. Partitions that nobody answers for have an error. With committed the
-// latest is what consumers of committed records read up to.
+// listOffsets lists one offset for each partition of topics: the first at or after time, or the one
+// that a special timestamp selects. A partition without a response has an error. If committed is
+// set, latest means the last stable offset.
 func listOffsets(ctx context.Context, client *kgo.Client, topics []*topic, time int64, committed bool) offsets {
 	out := make(offsets, len(topics))
 	leaders := make(map[int32]struct{})
@@ -109,7 +110,7 @@ func listOffsets(ctx context.Context, client *kgo.Client, topics []*topic, time 
 		list := make([]listed, len(t.Partitions))
 		for i, p := range t.Partitions {
 			list[i] = listed{partition: p.Number, err: kerr.LeaderNotAvailable}
-			if p.Leader >= 0 { // else nobody can tell
+			if p.Leader >= 0 { // without a leader there is no broker to query
 				list[i].err = errIncomplete
 				leaders[p.Leader] = struct{}{}
 			}
@@ -117,7 +118,7 @@ func listOffsets(ctx context.Context, client *kgo.Client, topics []*topic, time 
 		slices.SortFunc(list, func(a, b listed) int { return cmp.Compare(a.partition, b.partition) })
 		out[t.Name] = list
 	}
-	// Each leader is asked by itself: the client would first ask for the metadata again.
+	// Query each leader directly, because kgo would first refresh its metadata.
 	var mu sync.Mutex // guards out
 	var asking sync.WaitGroup
 	for leader := range leaders {
@@ -131,7 +132,7 @@ func listOffsets(ctx context.Context, client *kgo.Client, topics []*topic, time 
 		})
 	}
 	asking.Wait()
-	// Some leaders have moved: the client finds out where to.
+	// Retry partitions whose leader has changed, and let kgo find the new one.
 	for req := range listRequests(topics, time, committed, func(t string, p *partition) bool { return p.Leader >= 0 && !out.of(t, p.Number).final() }) {
 		for _, shard := range client.RequestSharded(ctx, req) {
 			if part, ok := shard.Req.(*kmsg.ListOffsetsRequest); ok {
@@ -142,7 +143,7 @@ func listOffsets(ctx context.Context, client *kgo.Client, topics []*topic, time 
 	return out
 }
 
-// listRequests are the requests for those of topics' partitions that are wanted.
+// listRequests yields the requests for the wanted partitions of topics.
 func listRequests(topics []*topic, time int64, committed bool, wanted func(topic string, p *partition) bool) iter.Seq[*kmsg.ListOffsetsRequest] {
 	return func(yield func(*kmsg.ListOffsetsRequest) bool) {
 		var req *kmsg.ListOffsetsRequest

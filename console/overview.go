@@ -9,15 +9,15 @@ import (
 // listedMax is how many topics, groups and nodes the overview lists.
 const listedMax = 8
 
-// overviewData is what the first page shows.
+// overviewData is the data of the overview page.
 type overviewData struct {
 	Now      *snapshot
 	Troubles []trouble
 	Charts   []chart
 	Topics   []*topic // with the most records
-	Groups   []*group // those with the most to do
-	Nodes    []*node  // the first ones: those that are down are among Troubles
-	Count    int      // of topics that are no internal ones
+	Groups   []*group // with the highest lag
+	Nodes    []*node  // the first few; nodes that are down appear in Troubles
+	Count    int      // number of non-internal topics
 	Records  int64
 	Bytes    int64
 	Rate     float64

@@ -22,29 +22,29 @@ import (
 //go:embed assets pages
 var files embed.FS
 
-// pages are the templates, which are read when somebody looks for the first time.
+// pages holds the templates, which are parsed on first use.
 type pages struct {
 	once sync.Once
 	all  map[string]*template.Template
 	err  error
 }
 
-// page is what all templates get.
+// page is the data passed to every template.
 type page struct {
 	Title    string
-	Section  string // of the menu
+	Section  string // the current menu item
 	ReadOnly bool
 	Token    string
-	User     string // who has logged in
-	Closed   bool   // nobody has, and has to
+	User     string // the logged-in user
+	Closed   bool   // login is required, and there is no session
 	Access   accessAPIs
-	Live     int      // seconds after which what changes is loaded again; 0: it is not
-	Done     string   // what the form before this page did
+	Live     int      // refresh interval in seconds; 0 disables refreshing
+	Done     string   // confirmation of the previous form
 	Gaps     []string // why values on the page are unknown
 	Data     any
 }
 
-// asset answers with an embedded file.
+// asset returns a handler that serves an embedded file.
 func asset(name, kind string) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		b, err := files.ReadFile("assets/" + name)
@@ -82,7 +82,7 @@ func (p *pages) load() {
 	}
 }
 
-// template returns the one of a page.
+// template returns the template of a page.
 func (c *Console) template(name string) (*template.Template, error) {
 	c.pages.once.Do(c.pages.load)
 	if c.pages.err != nil {
@@ -91,7 +91,7 @@ func (c *Console) template(name string) (*template.Template, error) {
 	return c.pages.all[name], nil
 }
 
-// render answers with a page.
+// render writes a page.
 func (c *Console) render(w http.ResponseWriter, r *http.Request, name string, status int, p page) error {
 	t, err := c.template(name)
 	if err != nil {
@@ -110,17 +110,17 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, name string, st
 	w.WriteHeader(status)
 	_, err = w.Write(b.Bytes())
 	if err != nil {
-		c.logger.Debug("console: a page was not taken", "err", err)
+		c.logger.Debug("console: writing page failed", "err", err)
 	}
 	return nil
 }
 
-// pageError is an error that says what to do, in a page with a status.
+// pageError is an error with an HTTP status and advice, rendered as an error page.
 type pageError struct {
 	status     int
 	text, todo string
-	command    string // for a shell, that does it
-	err        error  // the reason, nil if the text has it
+	command    string // shell command that fixes the problem
+	err        error  // the cause; nil if text states it
 }
 
 func (e *pageError) Error() string {
@@ -132,20 +132,20 @@ func (e *pageError) Error() string {
 
 func (e *pageError) Unwrap() error { return e.err }
 
-// fail answers with a page that tells an error.
+// fail renders err as an error page.
 func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
 	var p *pageError
 	if !errors.As(err, &p) {
-		p = &pageError{status: http.StatusInternalServerError, text: "That did not work.", todo: "Nothing else was changed. Try it again, or look into the log of the program.", err: err}
+		p = &pageError{status: http.StatusInternalServerError, text: "The request failed.", todo: "Nothing else was changed. Try again, or check the server's log.", err: err}
 		var refused *kerr.Error
 		if errors.As(err, &refused) {
-			p.status, p.todo = http.StatusBadGateway, "The brokers refused it: change what you asked for, or see what they say."
+			p.status, p.todo = http.StatusBadGateway, "The brokers rejected the request. See their error below."
 		}
 	}
-	c.logger.Debug("console: a page failed", "path", r.URL.Path, "err", err)
+	c.logger.Debug("console: request failed", "path", r.URL.Path, "err", err)
 	if errors.Is(err, kerr.SaslAuthenticationFailed) && c.expire != nil {
 		c.expire()
-		p = &pageError{status: http.StatusForbidden, text: "You are not logged in any more.", todo: "Your user was deleted, or has got another password. Log in again."}
+		p = &pageError{status: http.StatusForbidden, text: "Your session has ended.", todo: "Your user was deleted, or your password was changed. Log in again."}
 	}
 	reason := p.command
 	if p.err != nil && reason == "" {
@@ -153,12 +153,12 @@ func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
 	}
 	data := struct{ Text, Todo, Reason string }{p.text, p.todo, reason}
 	if err := c.render(w, r, "error", p.status, page{Title: p.text, Data: data}); err != nil {
-		c.logger.Error("console: the page of an error failed", "err", err)
+		c.logger.Error("console: rendering error page failed", "err", err)
 		http.Error(w, p.text, p.status)
 	}
 }
 
-// done leads to another page after a form was carried out, so that loading it again does nothing.
+// redirect redirects to a page after a POST, so that reloading does not repeat the change.
 func done(w http.ResponseWriter, r *http.Request, page string, query ...string) error {
 	// Location is relative to the page, as all links are.
 	w.Header().Set("Location", link(page, query...))
@@ -166,7 +166,7 @@ func done(w http.ResponseWriter, r *http.Request, page string, query ...string) 
 	return nil
 }
 
-// link returns the address of a page, which lies beside all others.
+// link returns the relative URL of a page. All pages are in one directory.
 func link(page string, query ...string) string {
 	v := make(url.Values)
 	for i := 0; i+1 < len(query); i += 2 {
@@ -183,7 +183,7 @@ func link(page string, query ...string) string {
 	return page + "?" + v.Encode()
 }
 
-// functions are those of the templates.
+// functions are the template functions.
 var functions = template.FuncMap{
 	"link": func(page string, query ...any) string {
 		texts := make([]string, len(query))
@@ -208,13 +208,13 @@ var functions = template.FuncMap{
 	"form":       func(p *page, data any) formData { return formData{p, data} },
 }
 
-// formData is for templates that need what is common to all pages besides their own.
+// formData passes the common page data to a template along with its own.
 type formData struct {
 	Page *page
 	Data any
 }
 
-// formatBytes tells a size to three digits.
+// formatBytes formats a size with three significant digits.
 func formatBytes(n int64) string {
 	if n < 0 {
 		return "unknown"
@@ -242,7 +242,7 @@ func threeDigits(f float64) string {
 	return strconv.FormatFloat(f, 'f', 0, 64)
 }
 
-// formatCount tells a number with its thousands apart; a negative one is not known.
+// formatCount formats a number with thousands separators. A negative number is "unknown".
 func formatCount(number any) string {
 	n, err := strconv.ParseInt(fmt.Sprint(number), 10, 64)
 	if err != nil || n < 0 {
@@ -255,7 +255,7 @@ func formatCount(number any) string {
 	return s
 }
 
-// formatRate tells how many a second.
+// formatRate formats a per-second rate.
 func formatRate(f float64) string {
 	switch {
 	case f < 0:
@@ -272,7 +272,7 @@ func formatRate(f float64) string {
 	return "–"
 }
 
-// plural tells a number of things.
+// plural formats a count with the singular or plural noun.
 func plural(number any, one, more string) string {
 	s := formatCount(number)
 	switch s {

@@ -17,24 +17,23 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// quotaLimit is one limit of a quota, as forms and the list have it.
+// quotaLimit is one limit of a quota, for the form and the list.
 type quotaLimit struct {
 	Key, Label, Hint string
-	Value            string // that a form is filled in with
-	Shown            string // for people
+	Value            string // the form's value
+	Shown            string // human-readable
 }
 
-// quotaLimits are all that there can be.
+// quotaLimits lists all supported limits.
 var quotaLimits = []quotaLimit{
 	{Key: access.ProducerBytes.String(), Label: "Produce / s", Hint: "10MiB"},
 	{Key: access.ConsumerBytes.String(), Label: "Consume / s", Hint: "50MiB"},
 	{Key: access.RequestTime.String(), Label: "Processor", Hint: "50%"},
-	{Key: access.Mutations.String(), Label: "Partitions made / s", Hint: "10"},
+	{Key: access.Mutations.String(), Label: "Partition changes / s", Hint: "10"},
 	{Key: access.Connections.String(), Label: "Connections / s", Hint: "20"},
 }
 
-// quotaLine is whom a quota is for, and its limits. A star as a name stands for each that has no quota of
-// its own.
+// quotaLine is a quota entity with its limits. The name * means the default entity.
 type quotaLine struct {
 	User, Client, Address string
 	For                   string
@@ -76,7 +75,7 @@ func newQuotaLine(q *kadm.DescribedClientQuota) quotaLine {
 	return l
 }
 
-// entity is whom a form names.
+// quotaEntity returns the entity that a form names.
 func quotaEntity(f url.Values) (e kadm.ClientQuotaEntity, err error) {
 	for _, part := range []struct{ field, kind string }{{"user", access.QuotaUser}, {"client", access.QuotaClient}, {"address", access.QuotaIP}} {
 		switch name := strings.TrimSpace(f.Get(part.field)); name {
@@ -88,16 +87,16 @@ func quotaEntity(f url.Values) (e kadm.ClientQuotaEntity, err error) {
 		}
 	}
 	if len(e) == 0 {
-		return nil, wrongInput("A quota is for a user, a client or an address: name one.")
+		return nil, wrongInput("Enter a user, a client id or an address.")
 	}
 	return e, nil
 }
 
-// quotasData is what the list of quotas shows.
+// quotasData is the data of the quotas page.
 type quotasData struct {
 	Quotas []quotaLine
 	Paging paging
-	Change quotaLine // that the form is filled in with
+	Change quotaLine // prefills the form
 	Err    string
 }
 
@@ -116,7 +115,7 @@ func (c *Console) quotas(ctx context.Context, client *kgo.Client, w http.Respons
 		d.Quotas = append(d.Quotas, l)
 	}
 	d.Quotas, d.Paging = part(r, d.Quotas)
-	said := map[string]string{"set": "The quota holds.", "deleted": "The quota is deleted."}[q.Get("did")]
+	said := map[string]string{"set": "The quota was set.", "deleted": "The quota was deleted."}[q.Get("did")]
 	return c.render(w, r, "quotas", http.StatusOK, page{Title: "Quotas", Section: "quotas", Data: &d, Done: said})
 }
 
@@ -133,8 +132,9 @@ func (c *Console) changeQuotas(ctx context.Context, client *kgo.Client, w http.R
 		}
 		return done(w, r, "quotas", "did", "deleted")
 	}
-	// Brokers refuse limits that are not for a thing, such as connections of a user, also to take them
-	// away: only those are named that the form has, or that were there.
+	// Brokers reject a limit that does not apply to the entity, such as connections for a user,
+	// even when it is being removed. Send only the limits that the form sets or that existed
+	// before.
 	had := strings.Fields(f.Get("had"))
 	var ops []kadm.AlterClientQuotaOp
 	for _, l := range quotaLimits {
@@ -152,15 +152,15 @@ func (c *Console) changeQuotas(ctx context.Context, client *kgo.Client, w http.R
 		ops = append(ops, op)
 	}
 	if len(ops) == 0 {
-		return wrongInput("The quota has no limit: fill in one.")
+		return wrongInput("Enter at least one limit.")
 	}
 	if err := accessadmin.AlterQuotas(ctx, client, e, ops); err != nil {
-		return refusal("The quota", c.lacks(err, alter), "")
+		return refusal("Setting the quota", c.lacks(err, alter), "")
 	}
 	return done(w, r, "quotas", "did", "set")
 }
 
-// Had names the limits of a quota that there are.
+// Had returns the keys of the limits that are set.
 func (l quotaLine) Had() string {
 	var keys []string
 	for _, one := range l.Limits {

@@ -14,27 +14,27 @@ import (
 )
 
 const (
-	// fetchBytes bounds an answer, and partitionBytes the part of a partition; a single batch may be
-	// larger.
+	// fetchBytes bounds a Fetch response, and partitionBytes each partition's share. A single batch
+	// may be larger.
 	fetchBytes     = 4 << 20
 	partitionBytes = 256 << 10
-	// leaderAttempts is how often a leader is looked for that has moved.
+	// leaderAttempts bounds the retries after a leader change.
 	leaderAttempts = 5
 	leaderPause    = 200 * time.Millisecond
 )
 
-// forever is where a span ends that is followed.
+// forever is the end of a span that is followed live.
 const forever = 1 << 62
 
-// span is offsets of a partition that are to be read: [from, to).
+// span is the offset range [from, to) of a partition to read.
 type span struct {
 	partition *partition
 	from, to  int64
 }
 
-// read reads spans of a topic and hands over each record, those of a partition in their order, until
-// all is read or each returns false. Records are not kept after each has returned: it copies what it
-// needs. Spans are left where reading came to.
+// read calls each for the records in spans, in offset order within a partition, until all are read
+// or each returns false. each must copy what it keeps. The spans are advanced past the records
+// read.
 func (c *Console) read(ctx context.Context, t *topic, spans []*span, each recordFunc) error {
 	client, err := c.connect()
 	if err != nil {
@@ -54,8 +54,8 @@ func (c *Console) read(ctx context.Context, t *topic, spans []*span, each record
 		var failed error
 		for leader, list := range byLeader {
 			if leader < 0 {
-				return &pageError{status: 503, text: fmt.Sprintf("Partition %d of %s has no leader, so nobody can read it.", list[0].partition.Number, t.Name),
-					todo: "Start the nodes that have its replicas; the topic's page names them."}
+				return &pageError{status: 503, text: fmt.Sprintf("Partition %d of %s has no leader and cannot be read.", list[0].partition.Number, t.Name),
+					todo: "Start the nodes that host its replicas; the topic page lists them."}
 			}
 			err := c.fetch(ctx, client, t, leader, list, 0, d)
 			if isTransient(err) {
@@ -84,7 +84,7 @@ func isTransient(err error) bool {
 	return kerr.IsRetriable(err) || errors.Is(err, kerr.FencedLeaderEpoch) || errors.Is(err, errIncomplete)
 }
 
-// followLeaders finds out who leads now.
+// followLeaders waits briefly, and then refreshes the leaders of spans.
 func (c *Console) followLeaders(ctx context.Context, topic string, spans []*span) error {
 	pause := time.NewTimer(leaderPause)
 	defer pause.Stop()
@@ -106,8 +106,8 @@ func (c *Console) followLeaders(ctx context.Context, topic string, spans []*span
 	return nil
 }
 
-// fetch asks a leader once, and moves the spans. If none moves although records may be left, the error is
-// errIncomplete.
+// fetch sends one Fetch request to leader, and advances the spans. It returns errIncomplete if no
+// span advances although records may remain.
 func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leader int32, spans []*span, wait time.Duration, d *decoder) error {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel = int32(wait.Milliseconds()), 1, fetchBytes, 1
@@ -138,7 +138,7 @@ func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leade
 				continue
 			}
 			from, err := s.from, kerr.ErrorForCode(rp.ErrorCode)
-			if errors.Is(err, kerr.OffsetOutOfRange) && rp.LogStartOffset > s.from { // retention was quicker
+			if errors.Is(err, kerr.OffsetOutOfRange) && rp.LogStartOffset > s.from { // retention has deleted the offset
 				s.from, moved = rp.LogStartOffset, true
 				continue
 			}
@@ -146,7 +146,7 @@ func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leade
 				err = d.partition(ctx, s, rp)
 			}
 			if err != nil {
-				return c.lacks(fmt.Errorf("topic %q partition %d from offset %d on: %w", t.Name, rp.Partition, s.from, err), access.OnTopic(kmsg.ACLOperationRead, t.Name))
+				return c.lacks(fmt.Errorf("topic %q partition %d at offset %d: %w", t.Name, rp.Partition, s.from, err), access.OnTopic(kmsg.ACLOperationRead, t.Name))
 			}
 			if d.ended {
 				return nil
@@ -156,7 +156,7 @@ func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leade
 				end = rp.HighWatermark
 			}
 			if end >= 0 && s.from >= end {
-				if finished++; s.to < forever { // there is less than there was
+				if finished++; s.to < forever { // the partition ends before the span does
 					s.from = s.to
 				}
 			}

@@ -26,14 +26,14 @@ const (
 	hexBytes   = 4 << 10
 	// headersMax is how many headers a page shows.
 	headersMax = 100
-	// downloadPieceBytes is how much of a download a client must accept within patience.
+	// downloadPieceBytes is how much of a download a client must accept within requestTimeout.
 	downloadPieceBytes = 64 << 10
-	// treeNodesMax and treeDepthMax bound the JSON that is shown folded.
+	// treeNodesMax and treeDepthMax bound the JSON that is shown as a tree.
 	treeNodesMax = 5000
 	treeDepthMax = 40
 )
 
-// recordData is what the page of one record shows.
+// recordData is the data of the record page.
 type recordData struct {
 	Topic     *topic
 	Partition int32
@@ -42,12 +42,12 @@ type recordData struct {
 	Bytes     int // of the value
 	Key       preview
 	Headers   []headerText
-	Command   string // that stores it again, "" if it is too long for a shell
+	Command   string // shell command that produces the record again; "" if it is too large
 	View      string // of the value: text, json or hex
 	IsJSON    bool
 	Tree      *jsonNode
 	Text      multiline
-	Cut       bool // the value goes on
+	Cut       bool // the value is truncated
 }
 
 type headerText struct {
@@ -131,7 +131,7 @@ func (c *Console) record(w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
-// mostlyText reports whether bytes are to be read rather than looked at.
+// mostlyText reports whether b should be shown as text rather than hex.
 func mostlyText(b []byte) bool {
 	b = b[:min(len(b), hexBytes)]
 	strange := 0
@@ -145,7 +145,7 @@ func mostlyText(b []byte) bool {
 	return strange*10 <= len(b)
 }
 
-// download answers with the bytes of a key or value, as a file that no browser opens.
+// download serves the bytes of a key or value as an attachment, which browsers do not render.
 func (c *Console) download(w http.ResponseWriter, r *http.Request) error {
 	ctx, cancel := within(r)
 	defer cancel()
@@ -160,7 +160,7 @@ func (c *Console) download(w http.ResponseWriter, r *http.Request) error {
 		h.Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s-%d-%d.%s"`, fileName(t.Name), partition, rec.Offset, what))
 		h.Set("Content-Length", strconv.Itoa(len(b)))
 		if err := writePieces(w, b); err != nil {
-			c.logger.Debug("console: a download was not taken", "err", err)
+			c.logger.Debug("console: writing download failed", "err", err)
 		}
 	})
 }
@@ -179,7 +179,7 @@ func writePieces(w http.ResponseWriter, b []byte) error {
 	return nil
 }
 
-// fileName keeps of a name what is safe in one of a file.
+// fileName replaces the characters of s that are unsafe in a file name.
 func fileName(s string) string {
 	return strings.TrimLeft(strings.Map(func(r rune) rune {
 		if r < 0x80 && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("._-", r)) {
@@ -189,17 +189,17 @@ func fileName(s string) string {
 	}, s), ".-")
 }
 
-// jsonNode is a value in JSON, to be folded.
+// jsonNode is a node of the collapsible JSON tree.
 type jsonNode struct {
-	Name     string // in an object, or the place in a list
+	Name     string // object key or array index
 	Named    bool
 	Kind     string    // object, list, text, or other
-	Text     multiline // of a value without children
+	Text     multiline // for a leaf
 	Children []*jsonNode
 	Open     bool
 }
 
-// Summary tells what is in a folded one.
+// Summary describes the content of a collapsed node.
 func (n *jsonNode) Summary() string {
 	if n.Kind == "list" {
 		return plural(len(n.Children), "item", "items")
@@ -207,9 +207,9 @@ func (n *jsonNode) Summary() string {
 	return plural(len(n.Children), "field", "fields")
 }
 
-var errTree = errors.New("it is too large to be shown folded")
+var errTree = errors.New("JSON is too large to show as a tree")
 
-// newTree reads JSON, with its fields in their order.
+// newTree parses JSON, and preserves the order of fields.
 func newTree(b []byte) (*jsonNode, error) {
 	if len(b) > 1<<20 {
 		return nil, errTree
@@ -222,7 +222,7 @@ func newTree(b []byte) (*jsonNode, error) {
 		return nil, err
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("there is more than one value")
+		return nil, errors.New("more than one JSON value")
 	}
 	return n, nil
 }
@@ -258,7 +258,7 @@ func readNode(dec *json.Decoder, left *int, depth int) (*jsonNode, error) {
 			child.Name, child.Named = name, true
 			n.Children = append(n.Children, child)
 		}
-		_, err = dec.Token() // its end
+		_, err = dec.Token() // the closing delimiter
 		n.Open = n.Open && len(n.Children) <= 50
 	case string:
 		n.Kind, n.Text = "text", visible([]byte(v))

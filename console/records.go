@@ -23,20 +23,20 @@ import (
 )
 
 const (
-	// followWait is for how long a broker holds back an answer when there is nothing new.
+	// followWait is the Fetch max wait of the live view.
 	followWait = 5 * time.Second
-	// progressPause is the least time between two words about how far a search is.
+	// progressPause is the minimum interval between progress events of a search.
 	progressPause = 200 * time.Millisecond
 )
 
-// recordsQuery is what the page of records is asked for.
+// recordsQuery holds the query parameters of the records page.
 type recordsQuery struct {
 	Topic     string
-	Partition string // "" is all
+	Partition string // "" means all
 	From      string // newest, oldest, offset or time
 	Offset    string
 	Time      string
-	At        string // where a page goes on
+	At        string // pagination cursor
 	Follow    bool
 	filter
 }
@@ -50,7 +50,7 @@ func parseRecordsQuery(q url.Values) recordsQuery {
 	return r
 }
 
-// Link returns the address of a page with the same question.
+// Link returns the URL of a page with the same query.
 func (q *recordsQuery) Link(page, at string) string {
 	follow := ""
 	if q.Follow {
@@ -60,10 +60,10 @@ func (q *recordsQuery) Link(page, at string) string {
 		"where", q.Where, "name", q.Name, "text", q.Text, "follow", follow, "at", at)
 }
 
-// Streams reports whether a script shows what is found as it comes.
+// Streams reports whether script.js streams the results.
 func (q *recordsQuery) Streams() bool { return q.Follow || !q.Empty() }
 
-// partitionsMax is of how many partitions the answer is at most. A search goes through all.
+// partitionsMax returns the maximum number of partitions to read. A search covers all.
 func (q *recordsQuery) partitionsMax() int {
 	switch {
 	case q.Follow:
@@ -78,7 +78,7 @@ func wrongInput(format string, args ...any) error {
 	return &pageError{status: http.StatusBadRequest, text: fmt.Sprintf(format, args...), todo: "Go back and correct it."}
 }
 
-// topicOf returns the topic that a page is about.
+// topicOf returns the current snapshot and the named topic, or a pageError.
 func (c *Console) topicOf(ctx context.Context, name string) (*snapshot, *topic, error) {
 	s, err := c.look(ctx)
 	if err != nil {
@@ -89,7 +89,7 @@ func (c *Console) topicOf(ctx context.Context, name string) (*snapshot, *topic, 
 		return nil, nil, unavailable(nil, "It is unknown whether topic %q exists: the cluster has no controller.", name)
 	}
 	if t == nil {
-		return nil, nil, &pageError{status: http.StatusNotFound, text: fmt.Sprintf("There is no topic %q.", name), todo: "It may have been deleted. The list of topics has those that there are."}
+		return nil, nil, &pageError{status: http.StatusNotFound, text: fmt.Sprintf("Topic %q does not exist.", name), todo: "It may have been deleted. See the Topics page."}
 	}
 	if t.Err != nil {
 		return nil, nil, unavailable(t.Err, "The partitions of topic %s are unknown.", name)
@@ -97,7 +97,7 @@ func (c *Console) topicOf(ctx context.Context, name string) (*snapshot, *topic, 
 	return s, t, nil
 }
 
-// scanOf returns what answers a question.
+// scanOf returns the scan for a query.
 func (c *Console) scanOf(ctx context.Context, t *topic, q *recordsQuery) (*scan, error) {
 	client, err := c.connect()
 	if err != nil {
@@ -123,7 +123,7 @@ func (c *Console) scanOf(ctx context.Context, t *topic, q *recordsQuery) (*scan,
 	case q.From == "offset":
 		from, err := strconv.ParseInt(q.Offset, 10, 64)
 		if err != nil || from < 0 {
-			return nil, wrongInput("%q is no offset, which is a number from 0 on.", q.Offset)
+			return nil, wrongInput("%q is not a valid offset. Enter a non-negative integer.", q.Offset)
 		}
 		starts = make(map[int32]int64)
 		for _, p := range partitions {
@@ -155,7 +155,7 @@ func sortNewestFirst(ctx context.Context, client *kgo.Client, t *topic, partitio
 	return times.err()
 }
 
-// parseTime reads a time as browsers write it, which is UTC here, or with a zone.
+// parseTime parses RFC 3339, or a browser's date and time format as UTC.
 func parseTime(s string) (time.Time, error) {
 	s = strings.TrimSpace(s)
 	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05.999999999", "2006-01-02T15:04", "2006-01-02 15:04:05.999999999", "2006-01-02 15:04", "2006-01-02"} {
@@ -163,29 +163,29 @@ func parseTime(s string) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, wrongInput("%q is no time. 2026-05-04 13:30 is one, in UTC.", s)
+	return time.Time{}, wrongInput("%q is not a valid time. Use UTC, for example 2026-05-04 13:30.", s)
 }
 
-// borrow waits for a turn to read, which is to be given back.
+// acquireReader waits for one of the readersMax slots. The caller must call back to release it.
 func (c *Console) borrow(ctx context.Context) (back func(), err error) {
 	select {
 	case c.readers <- struct{}{}:
 		return func() { <-c.readers }, nil
 	case <-ctx.Done():
-		return nil, &pageError{status: http.StatusServiceUnavailable, text: fmt.Sprintf("%d others read or search already.", readersMax), todo: "Stop a search or a live view, and try again."}
+		return nil, &pageError{status: http.StatusServiceUnavailable, text: fmt.Sprintf("%d other reads or searches are in progress.", readersMax), todo: "Stop a search or a live view, and try again."}
 	}
 }
 
-// recordsData is what the page of records shows.
+// recordsData is the data of the records page.
 type recordsData struct {
 	Query     recordsQuery
 	Topic     *topic
 	Rows      []row
-	Next      string   // where the next page goes on
-	Cut       int      // only so many partitions are shown; 0 for all
+	Next      string   // cursor of the next page
+	Cut       int      // number of partitions shown; 0 means all
 	Unordered bool     // see scan
 	Unread    []string // why records are missing
-	Stream    string   // the address that a script reads from
+	Stream    string   // URL that script.js streams from
 }
 
 func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
@@ -231,27 +231,27 @@ func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
 	return c.render(w, r, "records", http.StatusOK, page{Title: t.Name + ": records", Section: "topics", Data: &d, Done: producedWhere(r.URL.Query()), Gaps: d.Unread})
 }
 
-// producedWhere tells of the record that a form has stored.
+// producedWhere returns the confirmation for a record that the form has produced.
 func producedWhere(q url.Values) string {
 	partition, err := strconv.ParseInt(q.Get("stored"), 10, 32)
 	offset, err2 := strconv.ParseInt(q.Get("as"), 10, 64)
 	if err != nil || err2 != nil {
 		return ""
 	}
-	return fmt.Sprintf("The record is stored in partition %d at offset %d.", partition, offset)
+	return fmt.Sprintf("The record was produced to partition %d at offset %d.", partition, offset)
 }
 
-// event is a line of what find sends.
+// event is one line of find's response.
 type event struct {
-	Rows    string `json:"rows,omitempty"` // HTML, of our template
+	Rows    string `json:"rows,omitempty"` // HTML rendered by the rows template
 	Found   int    `json:"found"`
 	Scanned int64  `json:"scanned"`
 	Total   int64  `json:"total"`
 	Unread  string `json:"unread,omitempty"` // which partitions are skipped
-	End     string `json:"end,omitempty"`    // why nothing more comes
+	End     string `json:"end,omitempty"`    // why the stream has ended
 }
 
-// find sends the records that it finds as they are found, and how far it is, as lines of JSON.
+// find streams matching records and search progress as JSON lines.
 func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	asked, cancel := within(r)
 	defer cancel()
@@ -275,7 +275,8 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	}
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	out := http.NewResponseController(w)
-	// The server's timeouts are for pages; this may go on for hours. Who cannot set them has none.
+	// The server's timeouts are meant for pages, but a stream may last for hours. A writer that
+	// does not support deadlines has none.
 	if err := out.SetReadDeadline(time.Time{}); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return err
 	}
@@ -319,25 +320,25 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	}
 	switch {
 	case sent != nil || r.Context().Err() != nil:
-		return nil // it was stopped
+		return nil // the browser has disconnected
 	case err != nil:
-		e.End = "It ended early: " + oneLine(err.Error())
+		e.End = "Aborted: " + oneLine(err.Error())
 	case s.unread() != "":
 		e.End = s.unread()
 	case e.Found >= foundMax:
-		e.End = fmt.Sprintf("These are the first %d. Narrow the search down to see others.", foundMax)
+		e.End = fmt.Sprintf("Showing the first %d matches. Narrow the search to see others.", foundMax)
 	case e.Found == 0:
-		e.End = "No record matches. Upper and lower case differ."
+		e.End = "No record matches. The search is case-sensitive."
 	default:
-		e.End = "That is all."
+		e.End = "Search complete."
 	}
 	if err := tell(nil); err != nil {
-		c.logger.Debug("console: the end of a search was not taken", "err", err)
+		c.logger.Debug("console: writing end of search failed", "err", err)
 	}
 	return nil
 }
 
-// follow hands over records as they are stored, until each returns false.
+// follow passes new records to each as they arrive, until each returns false.
 func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) error {
 	if err := s.locate(ctx, s.places); err != nil {
 		return err
@@ -366,7 +367,7 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 		return len(rows) < foundMax
 	})
 	for {
-		// One round at a time, so that what came is shown before there is more.
+		// Fetch one round at a time, so that records are shown as soon as they arrive.
 		failed, err := c.round(ctx, s.topic, spans, d)
 		if failed == nil {
 			failingSince = time.Time{}
@@ -389,7 +390,8 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 	}
 }
 
-// round is read for one answer of each leader. failed is an error that a later round may not have.
+// round sends one Fetch request to each leader. failed is a transient error that a later round may
+// not have.
 func (c *Console) round(ctx context.Context, t *topic, spans []*span, d *decoder) (failed, err error) {
 	client, err := c.connect()
 	if err != nil {
@@ -400,7 +402,7 @@ func (c *Console) round(ctx context.Context, t *topic, spans []*span, d *decoder
 		byLeader[s.partition.Leader] = append(byLeader[s.partition.Leader], s)
 	}
 	wait := followWait
-	if len(byLeader) > 1 { // they are asked in turn
+	if len(byLeader) > 1 { // leaders are queried sequentially
 		wait = followWait / time.Duration(10*len(byLeader))
 	}
 	for leader, list := range byLeader {
@@ -418,7 +420,7 @@ func (c *Console) round(ctx context.Context, t *topic, spans []*span, d *decoder
 	return failed, err
 }
 
-// produce stores the record of a form.
+// produce produces the record in a form.
 func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	client, err := c.connect()
 	if err != nil {
@@ -429,7 +431,7 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 	if err != nil {
 		return err
 	}
-	// Browsers send the end of a line as two characters.
+	// Browsers submit line endings as CRLF.
 	text := func(name string) string { return strings.ReplaceAll(f.Get(name), "\r\n", "\n") }
 	rec := &kgo.Record{Topic: t.Name, Partition: -1, Value: []byte(text("value"))}
 	if f.Get("tombstone") != "" {
@@ -457,7 +459,7 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 	}
 	stored, err := client.ProduceSync(ctx, rec).First()
 	if err != nil && !isRejection(err) {
-		return refusal("Storing the record", err, "")
+		return refusal("Producing the record", err, "")
 	}
 	if err != nil {
 		return c.lacks(fmt.Errorf("the record was not stored in topic %q: %w", t.Name, err), access.OnTopic(kmsg.ACLOperationWrite, t.Name))
@@ -495,8 +497,8 @@ func (c *Console) withRecord(ctx context.Context, q url.Values, use func(t *topi
 		return false
 	})
 	if !found && (err == nil || errors.Is(err, kerr.OffsetOutOfRange)) {
-		return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("There is no record at offset %d of partition %d of %s.", at, n, t.Name),
-			todo: "Retention or compaction may have removed it, or nothing was stored there. Look at the records that there are."}
+		return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("The record at offset %d of partition %d of %s does not exist.", at, n, t.Name),
+			todo: "Retention or compaction may have removed it, or the offset was never written. See the topic's records."}
 	}
 	return err
 }

@@ -17,35 +17,36 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// The operations and kinds of resources that forms offer. Rules may have others, of Kafka's.
+// The operations and resource types that the forms offer. Stored ACLs may use others that Kafka
+// defines.
 var (
 	ruleOperations = []string{"read", "write", "create", "delete", "alter", "describe", "describe-configs", "alter-configs", "idempotent-write", "cluster-action"}
 	ruleKinds      = []string{"topic", "group", "cluster", "transactional-id"}
 )
 
-// ruleLine is a rule in the list.
+// ruleLine is an ACL in the list.
 type ruleLine struct {
 	User, Operation, Resource, Host string
 	Deny                            bool
-	Key                             string // for forms
+	Key                             string // identifies the ACL in forms
 }
 
 func newRuleLine(r *access.Rule) ruleLine {
 	l := ruleLine{User: r.User, Operation: access.OperationText(r.Operation), Resource: r.Resource.String(), Host: r.Host, Deny: r.Deny}
 	key, err := json.Marshal([]any{l.User, l.Operation, l.Resource, l.Host, l.Deny, r.NotUser})
-	if err == nil { // there is nothing in it that JSON has not
+	if err == nil { // these values always encode
 		l.Key = escapeUnseen(string(key))
 	}
 	return l
 }
 
-// Kind and Name are the two halves of a resource.
+// Kind returns the resource type.
 func (l ruleLine) Kind() string { kind, _, _ := strings.Cut(l.Resource, ":"); return kind }
 
-// Name is how people write the name, with a star at the end of a beginning.
+// Name returns the resource name, with a trailing * for a prefix.
 func (l ruleLine) Name() string { _, name, _ := strings.Cut(l.Resource, ":"); return name }
 
-// parseRuleKey reads the Key of a ruleLine.
+// parseRuleKey parses the Key of a ruleLine.
 func parseRuleKey(key string) (access.Rule, error) {
 	var r access.Rule
 	var operation, resource string
@@ -57,12 +58,12 @@ func parseRuleKey(key string) (access.Rule, error) {
 		r.Operation, err = access.ParseOperation(operation)
 	}
 	if err != nil || r.ValidateStorable() != nil {
-		return access.Rule{}, wrongInput("No rule was named.")
+		return access.Rule{}, wrongInput("No valid ACL was specified.")
 	}
 	return r, nil
 }
 
-// rule reads what a form says of one.
+// rule parses and validates the ACL in a form.
 func (l ruleLine) rule() (r access.Rule, err error) {
 	r = access.Rule{User: strings.TrimPrefix(strings.TrimSpace(l.User), access.Principal("")), Host: strings.TrimSpace(l.Host), Deny: l.Deny}
 	if r.Host == "" {
@@ -74,12 +75,12 @@ func (l ruleLine) rule() (r access.Rule, err error) {
 		}
 	}
 	if err != nil {
-		return r, wrongInput("That is no rule: %v.", err)
+		return r, wrongInput("Invalid ACL: %v.", err)
 	}
 	return r, nil
 }
 
-// resourceText is a resource of a form's kind and name.
+// resourceText joins a form's resource type and name.
 func resourceText(kind, name string) string {
 	if kind == "cluster" {
 		return kind
@@ -87,30 +88,30 @@ func resourceText(kind, name string) string {
 	return kind + ":" + strings.TrimSpace(name)
 }
 
-// verdict is whether somebody may do something, and why.
+// verdict is the authorization decision for one user, with its reason.
 type verdict struct {
 	User    string
 	Allowed bool
 	Why     string
 }
 
-// question is "who may do this?", of one user or of all.
+// accessCheck is an authorization query, for one user or for all, with its results.
 type question struct {
 	User, Operation, Kind, Name, Host string
 	Verdicts                          []verdict
 	More                              int // users that are not shown
 }
 
-// rightsData is what the list of rules shows.
+// aclsData is the data of the ACLs page.
 type rightsData struct {
 	Search            string
 	Rules             []ruleLine
 	Paging            paging
 	Question          question
-	Change            ruleLine // that a form is filled in with
+	Change            ruleLine // prefills the form
 	Operations, Kinds []string
-	Err               string // why there are no rules
-	Warning           string // that the rules are not enforced
+	Err               string // why the ACLs cannot be listed
+	Warning           string // set if ACLs are not enforced
 }
 
 func (c *Console) rights(ctx context.Context, client *kgo.Client, w http.ResponseWriter, r *http.Request) error {
@@ -141,15 +142,16 @@ func (c *Console) rights(ctx context.Context, client *kgo.Client, w http.Respons
 	if d.Question, err = answer(q, rules); err != nil {
 		return err
 	}
-	said := map[string]string{"added": "The rule holds.", "changed": "The rule is changed.", "deleted": "The rule is deleted."}[q.Get("did")]
+	said := map[string]string{"added": "The ACL was added.", "changed": "The ACL was changed.", "deleted": "The ACL was deleted."}[q.Get("did")]
 	if q.Get("did") == "added" && d.Warning != "" {
-		said = "The rule is stored."
+		said = "The ACL was stored."
 	}
 	return c.render(w, r, "rights", http.StatusOK, page{Title: "Rights", Section: "rights", Data: &d, Done: said})
 }
 
-// storedRules returns all rules. Kafka says that security is disabled where nobody can store one, and earlier
-// builds of leat where nobody has yet: it tells of one resource all the same.
+// storedRules returns all ACLs. Kafka returns SECURITY_DISABLED if it has no authorizer. Older leat
+// versions also return it while no ACL is stored, but they do respond to a query for a single
+// resource.
 func storedRules(ctx context.Context, client *kgo.Client) ([]access.Rule, error) {
 	rules, err := accessadmin.Rules(ctx, client, accessadmin.AnyRule())
 	if errors.Is(err, kerr.SecurityDisabled) {
@@ -160,7 +162,7 @@ func storedRules(ctx context.Context, client *kgo.Client) ([]access.Rule, error)
 	return rules, err
 }
 
-// answer tells by the rules who may do what the query asks about.
+// checkAccess evaluates the authorization query in q against rules.
 func answer(q url.Values, rules []access.Rule) (a question, err error) {
 	a = question{User: strings.TrimSpace(q.Get("user")), Operation: q.Get("do"), Kind: q.Get("kind"), Name: strings.TrimSpace(q.Get("name")), Host: strings.TrimSpace(q.Get("from"))}
 	if a.Operation == "" {
@@ -172,14 +174,14 @@ func answer(q url.Values, rules []access.Rule) (a question, err error) {
 	}
 	on, err := access.ParseResource(resourceText(a.Kind, a.Name))
 	if err == nil && (on.Name == access.AnyName || on.Pattern != kmsg.ACLResourcePatternTypeLiteral) {
-		err = errors.New("name one " + a.Kind + ", without *")
+		err = errors.New("specify one " + a.Kind + ", without *")
 	}
 	if err != nil {
 		return a, wrongInput("%v.", err)
 	}
 	set := access.NewRules(rules)
 	users := []string{a.User}
-	if a.User == "" { // all that a rule names
+	if a.User == "" { // check every user that has an ACL
 		users = nil
 		for i := range rules {
 			users = append(users, rules[i].User)
@@ -190,7 +192,7 @@ func answer(q url.Values, rules []access.Rule) (a question, err error) {
 	for _, user := range users {
 		decided := set.Decide(user, a.Host, access.Action{Operation: op, Type: on.Type, Name: on.Name})
 		if a.User == "" && decided.Rule == nil {
-			continue // nothing is said of him
+			continue // no ACL of this user matches
 		}
 		if len(a.Verdicts) == linesMax {
 			a.More++
@@ -220,22 +222,22 @@ func (c *Console) changeRights(ctx context.Context, client *kgo.Client, w http.R
 		}
 		errs, err := accessadmin.AddRules(ctx, client, rule)
 		if err = c.lacks(errors.Join(append(errs, err)...), alter); err != nil {
-			return refusal("The rule", err, "")
+			return refusal("Adding the ACL", err, "")
 		}
 		did = "added"
 		if old != nil && *old == rule {
 			old = nil
 		}
-		if old != nil { // what it replaces goes last: nobody is without both
+		if old != nil { // the old ACL is deleted last, so that one of the two always exists
 			did = "changed"
 		}
 	} else if old == nil {
-		return wrongInput("No rule was named.")
+		return wrongInput("No valid ACL was specified.")
 	}
 	if old != nil {
 		_, err := accessadmin.DeleteRules(ctx, client, accessadmin.OneRule(old))
 		if err = c.lacks(err, alter); err != nil {
-			return refusal("Deleting the rule", err, "")
+			return refusal("Deleting the ACL", err, "")
 		}
 	}
 	return done(w, r, "rights", "did", did, "search", f.Get("search"))

@@ -14,16 +14,17 @@ import (
 )
 
 const (
-	// rowsMax is how many records a page has, and foundMax how many a search shows.
+	// rowsMax is the number of records on a page, and foundMax the maximum number of search
+	// results.
 	rowsMax  = 50
 	foundMax = 500
-	// partitionsMax bounds the partitions that are read at a time, and followedMax those whose new records are
-	// waited for.
+	// partitionsMax bounds the partitions that are read at a time, and followedMax those in a live
+	// view.
 	partitionsMax = 64
 	followedMax   = 1000
-	// stepBytes is about what is read of a partition at a time.
+	// stepBytes is the approximate size of one read from a partition.
 	stepBytes = 2 << 20
-	// previewBytes is how much of a key or value the list of records has.
+	// previewBytes is how much of a key or value the record list shows.
 	previewBytes = 300
 )
 
@@ -36,11 +37,11 @@ type row struct {
 	Headers    int
 }
 
-// preview is the beginning of some bytes.
+// preview is the beginning of a key or value.
 type preview struct {
 	Text  multiline
-	Bytes int  // of all
-	Null  bool // there are none
+	Bytes int  // the full length
+	Null  bool // nil, as opposed to empty
 	Cut   bool
 }
 
@@ -54,35 +55,36 @@ func newRow(partition int32, r *recordbatch.Record) row {
 	return row{partition, int64(r.Offset), time.UnixMilli(r.Timestamp), newPreview(r.Key), newPreview(r.Value), r.NumHeaders}
 }
 
-// scan goes through partitions of a topic: back from the newest record, or forward.
+// scan iterates over partitions of a topic, backward from the newest record or forward.
 type scan struct {
 	console   *Console
 	topic     *topic
 	filter    filter
 	back      bool
-	since     time.Time // of the first records; zero for any
+	since     time.Time // start time; zero for none
 	places    []*place
-	scanned   int64 // offsets
-	total     int64 // that there are, as far as is known
-	unordered bool  // it is unknown whether places are the partitions with the newest records
+	scanned   int64 // offsets scanned so far
+	total     int64 // estimated offsets to scan
+	unordered bool  // it is unknown whether the cursors cover the partitions with the newest records
 }
 
-// place is how far a scan is in a partition: [low, high) is left.
+// cursor is a scan's position in one partition: [low, high) remains.
 type place struct {
 	partition *partition
 	low, high int64
-	located   bool  // else low and high are only what was asked for
-	err       error // why it is skipped: its offsets are unknown
+	located   bool  // if false, low and high are only the requested bounds
+	err       error // why the partition is skipped: its offsets are unknown
 	step      int64
-	rows      []row // that were read and not taken, the next one last
+	rows      []row // read but not yet returned; the next row is last
 }
 
 func (p *place) left() bool { return p.err == nil && p.low < p.high }
 
-// guess is how many offsets a place has that is not located.
+// guess estimates the number of offsets of a cursor that is not located.
 func (p *place) guess() int64 { return max(min(p.high, p.partition.End)-p.low, 0) }
 
-// add adds partitions: what is between starts, or where one begins, and ends, or where it ends.
+// add adds partitions to the scan, bounded by starts and ends, or else by each partition's own
+// range.
 func (s *scan) add(partitions []*partition, starts, ends map[int32]int64) {
 	for _, p := range partitions {
 		at := &place{partition: p, low: max(p.Start, starts[p.Number]), high: forever, step: rowsMax}
@@ -92,7 +94,7 @@ func (s *scan) add(partitions []*partition, starts, ends map[int32]int64) {
 		if n := p.Records(); n > 0 && p.Bytes > 0 {
 			at.step = max(min(at.step, stepBytes*n/p.Bytes), 1)
 		}
-		if p.End < 0 { // asking again would hold up the other partitions
+		if p.End < 0 { // retrying would delay the other partitions
 			at.located, at.err = true, cmp.Or(s.topic.offsetsErr, errIncomplete)
 		}
 		s.total += at.guess()
@@ -100,8 +102,8 @@ func (s *scan) add(partitions []*partition, starts, ends map[int32]int64) {
 	}
 }
 
-// locate asks where places begin and end. A search does so when it comes to them: for thousands of partitions that
-// takes longer than to find the first records.
+// locate lists the offsets that bound the cursors. A search does this lazily, because for thousands
+// of partitions it takes longer than finding the first records.
 func (s *scan) locate(ctx context.Context, places []*place) error {
 	places = slices.DeleteFunc(slices.Clone(places), func(p *place) bool { return p.located })
 	client, err := s.console.connect()
@@ -117,7 +119,7 @@ func (s *scan) locate(ctx context.Context, places []*place) error {
 	stable := listOffsets(ctx, client, []*topic{asked}, latest, true)
 	var began offsets
 	if !s.since.IsZero() {
-		// Times before 1970 would be taken for what the negative ones stand for.
+		// Times before 1970 would be mistaken for the special negative timestamps.
 		began = listOffsets(ctx, client, []*topic{asked}, max(s.since.UnixMilli(), 0), false)
 	}
 	for _, p := range places {
@@ -132,14 +134,14 @@ func (s *scan) locate(ctx context.Context, places []*place) error {
 		if p.high = min(p.high, end.at); from.at >= 0 {
 			p.low = max(p.low, from.at)
 		} else {
-			p.low = forever // nothing is that new
+			p.low = forever // no record at or after that time
 		}
 		s.total += max(p.high-p.low, 0)
 	}
 	return context.Cause(ctx)
 }
 
-// unread says which partitions were skipped, or returns "".
+// unread returns a message that lists the skipped partitions, or "".
 func (s *scan) unread() string {
 	var numbers []string
 	var err error
@@ -154,8 +156,8 @@ func (s *scan) unread() string {
 	return oneLine(fmt.Sprintf("The result is incomplete. These partitions were not read, because their offsets are unknown: %s (%v)", some(numbers), err))
 }
 
-// advance reads the next piece of some places, whose rows it sets. A small batch can hold millions of
-// matches, so a place keeps a bounded number of them and leaves the others for its next piece.
+// advance reads the next chunk of each cursor into its rows. A small batch can hold millions of
+// matches, so a cursor keeps a bounded number and leaves the rest for its next chunk.
 func (s *scan) advance(ctx context.Context, places []*place) error {
 	spans := make([]*span, len(places))
 	byNumber := make(map[int32]int, len(places))
@@ -204,8 +206,8 @@ func (s *scan) advance(ctx context.Context, places []*place) error {
 	return err
 }
 
-// page returns the next records in the order of their times, as far as partitions allow: each is read
-// without gaps, so that the next page goes on where this one ends.
+// page returns the next records, merged by timestamp as far as offset order allows. Each partition
+// is read without gaps, so that the next page continues where this one ends.
 func (s *scan) page(ctx context.Context, limit int) (rows []row, err error) {
 	if err := s.locate(ctx, s.places); err != nil {
 		return nil, err
@@ -244,7 +246,8 @@ func (s *scan) before(a, b *row) bool {
 	return a.Time.Before(b.Time)
 }
 
-// search hands over what it finds piece by piece, until all is read or each returns false.
+// search passes the matches to each, chunk by chunk, until the scan is complete or each returns
+// false.
 func (s *scan) search(ctx context.Context, each func(found []row) bool) error {
 	for {
 		var some []*place
@@ -263,7 +266,7 @@ func (s *scan) search(ctx context.Context, each func(found []row) bool) error {
 		err := s.advance(ctx, some)
 		var found []row
 		for _, p := range some {
-			slices.Reverse(p.rows) // records of the same time stay in the order of the scan
+			slices.Reverse(p.rows) // records with equal timestamps stay in scan order
 			found = append(found, p.rows...)
 			p.rows = nil
 		}
@@ -282,7 +285,7 @@ func (s *scan) search(ctx context.Context, each func(found []row) bool) error {
 	}
 }
 
-// rest tells where the next page goes on, "" if there is none. It is read by parsePlaces.
+// rest returns the position of the next page for parseCursors, or "" if there is none.
 func (s *scan) rest() string {
 	var b strings.Builder
 	more := false
@@ -308,7 +311,7 @@ func (s *scan) rest() string {
 	return b.String()
 }
 
-// parsePlaces reads partition:offset,partition:offset. What is none is left out.
+// parseCursors parses partition:offset,partition:offset, and skips invalid entries.
 func parsePlaces(s string) map[int32]int64 {
 	if s == "" {
 		return nil

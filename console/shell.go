@@ -17,9 +17,9 @@ import (
 // commandBytes is the size of the largest record for which a shell command is offered.
 const commandBytes = 16 << 10
 
-// shellCommand returns a command line in which operands are text for both the shell and the program.
-// prefix is the program with its subcommands, and flags are appended as they are. The result is "" if an
-// operand contains NUL, which no argument can.
+// shellCommand returns a command line in which neither the shell nor the program interprets the
+// operands. prefix is the program with its subcommands, and flags are appended verbatim. The result
+// is "" if an operand contains NUL, which no argument can.
 func shellCommand(prefix string, operands []string, flags ...string) string {
 	quoted := make([]string, len(operands))
 	for i, o := range operands {
@@ -49,7 +49,8 @@ func shellQuote(s string) string {
 	var b strings.Builder
 	b.WriteString("$'")
 	for _, c := range []byte(s) {
-		// A quote is written as a number too: a shell without the notation must not leave the quotes.
+		// Escape quotes numerically too, so that a shell without this notation stays inside the
+		// quotes.
 		if c < ' ' || c > '~' || c == '\'' || c == '\\' {
 			fmt.Fprintf(&b, `\%03o`, c)
 		} else {
@@ -75,8 +76,8 @@ func produceCommand(r *kgo.Record) string {
 	return shellCommand(`printf '%s\n' `+shellQuote(string(line))+" | leat produce", []string{r.Topic}, flags...)
 }
 
-// escapeUnseen replaces the invisible characters in JSON, such as bidirectional marks, with their escapes,
-// so that the JSON passes through a page unchanged and means what it seems to.
+// escapeUnseen escapes invisible characters in JSON, such as bidirectional marks, so that the JSON
+// passes through a page unchanged and hides nothing.
 func escapeUnseen(s string) string {
 	var b strings.Builder
 	for _, r := range s {
@@ -91,7 +92,7 @@ func escapeUnseen(s string) string {
 	return b.String()
 }
 
-// isLine reports whether bytes are a line of text that a shell and leat produce take as it is.
+// isLine reports whether b is a line of text that a shell and leat produce accept unchanged.
 func isLine(b []byte) bool {
 	return len(b) > 0 && utf8.Valid(b) && !bytes.ContainsFunc(b, func(r rune) bool { return !unicode.IsGraphic(r) })
 }

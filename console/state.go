@@ -12,62 +12,63 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// freshness is for how long what brokers said is good enough: several who look share it.
+// freshness is how long a snapshot is cached and shared between requests.
 const freshness = time.Second
 
-// Pages that look again by themselves are content with less, so that an open one costs little however much
-// the brokers have: asking takes a small part of the time, one in askedShare, and at rest everything is asked
-// for every restFreshness.
+// Automatic refreshes accept an older snapshot, so that an open page is cheap on any cluster.
+// Querying the brokers takes at most 1/askedShare of the time, but a full snapshot is fetched at
+// least every restFreshness, even when the Log is idle.
 const (
 	askedShare    = 150
 	restFreshness = 30 * time.Second
 )
 
-// slowFreshness is the same for what changes slowly.
+// slowFreshness is how long slowly changing values are cached: log start offsets and disk usage.
 const slowFreshness = 10 * time.Second
 
-// nodePatience is for how long the answers of all nodes are waited for, once there is one.
+// nodeTimeout bounds the wait for all nodes, once one node has responded.
 const nodePatience = 4 * time.Second
 
-// changePatience is for how long a change is looked for that brokers have made, every changePause.
+// changeTimeout bounds the wait for a change to appear in the metadata, which is polled every
+// changePause.
 const (
 	changePatience = 3 * time.Second
 	changePause    = 20 * time.Millisecond
 )
 
-// state is what is known of the brokers. Nobody keeps it up to date but who looks.
+// state caches the state of the brokers. Only page requests refresh it.
 type state struct {
-	access atomic.Pointer[accessAPIs] // nil: nobody has asked yet
+	access atomic.Pointer[accessAPIs] // nil until first queried
 
-	mu      base.WaitMutex // held while brokers are asked, so that they are asked once
+	mu      base.WaitMutex // held during a refresh, so that concurrent requests share it
 	now     *snapshot
-	commits int64 // of the Log before now was asked for, -1 if they are not known
+	commits int64 // Console.commits before now was fetched; -1 if unknown
 	history history
 }
 
-// snapshot is all that the brokers have, at one moment. It is not changed once it is made.
+// snapshot is the state of the cluster at one time. It is immutable once built.
 type snapshot struct {
 	At         time.Time
 	Cluster    string
 	Controller int32
-	Nodes      []*node  // by their numbers
-	Topics     []*topic // by their names
-	Groups     []*group // by their names
+	Nodes      []*node  // sorted by id
+	Topics     []*topic // sorted by name
+	Groups     []*group // sorted by name
 	GroupsErr  error    // why Groups may be incomplete
-	NodesErr   error    // why Nodes may lack those that are down, or their drain states
+	NodesErr   error    // why Nodes may lack fenced nodes or drain states
 	Gaps       []string // see gaps
 
 	topics map[string]*topic
 	groups map[string]*group
-	slow   time.Time     // when it was asked where partitions begin, and what they take on disk
-	asked  time.Time     // when it was asked for: At is later if nothing has changed since
-	took   time.Duration // to ask for it
+	slow   time.Time     // when log start offsets and disk usage were fetched
+	asked  time.Time     // when it was fetched; At is later if nothing has changed since
+	took   time.Duration // how long fetching took
 }
 
 // NoQuorum reports whether the cluster has no controller, so that its metadata may be stale.
 func (s *snapshot) NoQuorum() bool { return s.Controller < 0 }
 
-// again returns what there is now, if nothing has changed.
+// renewed returns a copy of s with the current time, for when nothing has changed.
 func (s *snapshot) again() *snapshot {
 	now := *s
 	now.At = time.Now()
@@ -79,21 +80,21 @@ func (s *snapshot) again() *snapshot {
 	return &now
 }
 
-// pace is how many seconds a page waits until it looks again.
+// refreshSeconds returns the refresh interval of a page.
 func (s *snapshot) pace() int { return min(max(int(s.took/(20*time.Millisecond)), 2), 5) }
 
 type node struct {
 	ID                int32
 	Addr, Rack        string
 	Down, Controller  bool
-	Silent            bool  // it does not answer
+	Silent            bool  // unreachable
 	Leaders, Replicas int   // unknown if the metadata is incomplete
 	Bytes             int64 // of its replicas, or unknown
-	Total, Usable     int64 // of its disk, -1 if it is not known
-	Drains, Draining  bool  // whether brokers can drain it, and do
-	Shards            int   // that have a replica on it
+	Total, Usable     int64 // disk space; -1 if unknown
+	Drains, Draining  bool  // supports draining; is draining
+	Shards            int   // shards with a replica on the node
 	Obstacle          string
-	DirErr            error // of a disk that failed
+	DirErr            error // a failed log directory
 	DirsErr           error // why its disks are unknown
 }
 
@@ -101,45 +102,45 @@ type topic struct {
 	Name       string
 	ID         [16]byte
 	Internal   bool
-	Partitions []*partition // by their numbers
-	Records    int64        // from the start to the end, or unknown; fewer are there if it is compacted
+	Partitions []*partition // sorted by number
+	Records    int64        // end minus start offsets, or unknown; an upper bound if compacted
 	Bytes      int64        // of one replica, or unknown
-	Rate       float64      // records a second, or unknown
+	Rate       float64      // records per second, or unknown
 	Err        error        // why Partitions is incomplete
-	Replicas   int          // of each partition
+	Replicas   int          // replication factor
 
-	ends       int64 // sum of its partitions' ends, or unknown
+	ends       int64 // sum of the partitions' end offsets, or unknown
 	offsetsErr error // why an offset is unknown
 }
 
 func (t *topic) gap() error { return cmp.Or(t.Err, t.offsetsErr) }
 
-// partition is small, as there may be many.
+// partition is kept small, because there may be many.
 type partition struct {
 	Number     int32
-	Leader     int32 // -1 without one
+	Leader     int32 // -1 if there is none
 	Epoch      int32
 	on         *placement
-	Start, End int64 // -1 if they are not known
-	Bytes      int64 // the same
+	Start, End int64 // -1 if unknown
+	Bytes      int64 // -1 if unknown
 }
 
-// placement is the nodes that have a partition, and those of them in sync. Partitions share it.
+// placement is a replica set and its ISR. Partitions with the same placement share one value.
 type placement struct{ replicas, inSync []int32 }
 
-// Replicas are the nodes that have it, ISR those that are in sync.
+// Replicas returns the ids of the nodes that host the partition.
 func (p *partition) Replicas() []int32 { return p.on.replicas }
 func (p *partition) ISR() []int32      { return p.on.inSync }
 
-// Records is how many there are at most, or unknown.
+// Records returns an upper bound on the number of records, or unknown.
 func (p *partition) Records() int64 { return p.lag(0) }
 
-// Behind reports whether a replica is not in sync.
+// Behind reports whether the partition is under-replicated.
 func (p *partition) Behind() bool { return len(p.on.inSync) < len(p.on.replicas) }
 
 type group struct {
 	Name, State, Type string
-	Lag               int64 // of all partitions that it has committed for, or unknown
+	Lag               int64 // sum over the partitions with a committed offset, or unknown
 	Topics            []string
 	Err               error // why commits may be incomplete
 
@@ -149,7 +150,7 @@ type group struct {
 // Idle reports whether a group has no members.
 func (g *group) Idle() bool { return g.State == "Empty" || g.State == "Dead" }
 
-// commits are the offsets of topics from which a group goes on, in the order of the partitions.
+// commits holds a group's committed offsets by topic, sorted by partition.
 type commits map[string][]commit
 
 type commit struct {
@@ -187,7 +188,7 @@ func (a topicPartition) compare(b topicPartition) int {
 	return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 }
 
-// look returns what the brokers have now, or had a moment ago.
+// loadSnapshot returns a recent snapshot, from the cache if possible.
 func (c *Console) look(ctx context.Context) (*snapshot, error) {
 	client, err := c.connect()
 	if err != nil {
@@ -230,15 +231,15 @@ func (c *Console) look(ctx context.Context) (*snapshot, error) {
 	return now, nil
 }
 
-// forget makes the next look ask again: something was changed.
+// invalidate drops the cached snapshot after a change.
 func (c *Console) forget() {
 	c.state.mu.Lock()
 	defer c.state.mu.Unlock()
 	c.state.now = nil
 }
 
-// await waits until a change is seen: brokers may tell of it a moment after they have made it. It gives
-// up after a while, for the page that comes next tells what there is.
+// await polls until made reports that a change is visible, because metadata may propagate after the
+// response. It gives up after changeTimeout; the next page then shows the current state.
 func (c *Console) await(ctx context.Context, made func(s *snapshot) bool) {
 	ctx, cancel := context.WithTimeout(ctx, changePatience)
 	defer cancel()
@@ -261,5 +262,5 @@ func unreachable(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
-	return &pageError{status: 502, text: "The brokers cannot be reached.", todo: "Look whether they run, and whether the address is right. This page can be loaded again at any time.", err: err}
+	return &pageError{status: 502, text: "The brokers are unreachable.", todo: "Check that they are running and that the address is correct, then reload this page.", err: err}
 }

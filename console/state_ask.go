@@ -16,7 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ask asks the brokers for everything, but for what before has that changes slowly.
+// fetchSnapshot queries the brokers for a new snapshot. It reuses the slowly changing values of
+// before while they are fresh.
 func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, error) {
 	at := time.Now()
 	s := &snapshot{At: at, asked: at, topics: make(map[string]*topic), groups: make(map[string]*group)}
@@ -29,7 +30,7 @@ func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, 
 		b := &m.Brokers[i]
 		s.Nodes = append(s.Nodes, newNode(b.NodeID, b.Host, b.Port, b.Rack, b.NodeID == m.Controller))
 	}
-	// The client would keep what it is told of all topics, if it were asked for them by itself.
+	// Query a node directly, because kgo would cache the metadata of all topics.
 	all := kmsg.NewPtrMetadataRequest()
 	all.Topics = nil
 	answer, err := askNodes(ctx, client, s.Nodes, all)
@@ -45,7 +46,7 @@ func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, 
 	}
 	s.addTopics(metadata.Topics)
 
-	// A node that is gone does not answer, and what the others say is shown all the same.
+	// A dead node does not respond, but the responses of the other nodes are still shown.
 	whole := ctx
 	ctx, cancel := context.WithTimeout(whole, nodePatience)
 	defer cancel()
@@ -72,7 +73,7 @@ func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, 
 	s.Nodes = append(s.Nodes, down...)
 	slices.SortFunc(s.Nodes, func(a, b *node) int { return cmp.Compare(a.ID, b.ID) })
 	if len(s.Nodes) > 1 {
-		ctx, cancel := context.WithTimeout(whole, nodePatience) // a node that is gone may have used up the first
+		ctx, cancel := context.WithTimeout(whole, nodePatience) // a dead node may have used up the first timeout
 		defer cancel()
 		s.NodesErr = cmp.Or(s.NodesErr, drainStates(ctx, client, s.Nodes))
 	}
@@ -92,7 +93,8 @@ func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, 
 	return s, nil
 }
 
-// addOffsets sets the offsets of the partitions and the totals. With nil starts it keeps those it has.
+// addOffsets sets the offsets of the partitions and the totals. If starts is nil, it keeps the
+// current log start offsets.
 func (t *topic) addOffsets(starts, ends offsets) {
 	if t.Err != nil {
 		t.Records, t.Bytes, t.ends = unknown, unknown, unknown
@@ -125,7 +127,7 @@ func (s *snapshot) addTopics(all []kmsg.MetadataResponseTopic) {
 	placements := make(placements)
 	for i := range all {
 		d := &all[i]
-		if d.Topic == nil { // it is asked for by its id only
+		if d.Topic == nil { // only in responses to requests by topic id
 			continue
 		}
 		t := &topic{Name: *d.Topic, ID: d.TopicID, Internal: d.IsInternal || strings.HasPrefix(*d.Topic, "__"), Err: kerr.ErrorForCode(d.ErrorCode)}
@@ -147,7 +149,7 @@ func (s *snapshot) addTopics(all []kmsg.MetadataResponseTopic) {
 	slices.SortFunc(s.Topics, func(a, b *topic) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// placements are those that there are, by their numbers.
+// placements interns placements by their node ids.
 type placements map[string]*placement
 
 func (m placements) of(replicas, inSync []int32) *placement {
@@ -182,7 +184,7 @@ func (s *snapshot) hasSlowFor(next *snapshot) bool {
 	return true
 }
 
-// keepSlow takes over from before what was not asked for again.
+// keepSlow copies the slowly changing values from before.
 func (s *snapshot) keepSlow(before *snapshot) {
 	s.slow = before.slow
 	for _, n := range s.Nodes {
@@ -199,7 +201,7 @@ func (s *snapshot) keepSlow(before *snapshot) {
 	}
 }
 
-// addDirs takes over what nodes say of their disks.
+// addDirs adds the DescribeLogDirs responses.
 func (s *snapshot) addDirs(shards []kgo.ResponseShard) {
 	for _, n := range s.Nodes {
 		at := slices.IndexFunc(shards, func(shard kgo.ResponseShard) bool { return shard.Meta.NodeID == n.ID })
@@ -269,8 +271,8 @@ func (s *snapshot) countReplicas() {
 	}
 }
 
-// downNodes returns the nodes that are registered and dead, which the metadata leaves out. Brokers
-// that cannot tell of them need not.
+// downNodes returns the fenced nodes, which Metadata responses omit. It returns no error if the
+// brokers do not support DescribeCluster.
 func downNodes(ctx context.Context, client *kgo.Client, known []*node) (down []*node, err error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType, req.IncludeFencedBrokers = 1, true
@@ -303,13 +305,13 @@ func mayServe(ctx context.Context, client *kgo.Client, key kmsg.Key) bool {
 	return err != nil || resp.ErrorCode != 0 || slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() })
 }
 
-// addGroups takes over which groups there are, and what they have committed.
+// addGroups adds the groups and their committed offsets.
 func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) {
 	// No node lists the groups of a partition that has no leader.
 	if t := s.topics["__consumer_offsets"]; t != nil && slices.ContainsFunc(t.Partitions, func(p *partition) bool { return p.Leader < 0 }) {
 		s.GroupsErr = kerr.CoordinatorNotAvailable
 	}
-	coordinated := make(map[int32][]string) // by the nodes
+	coordinated := make(map[int32][]string) // by coordinator
 	for _, shard := range client.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest()) {
 		resp, ok := shard.Resp.(*kmsg.ListGroupsResponse)
 		if err := shard.Err; err != nil || !ok {
@@ -328,13 +330,13 @@ func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) {
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
 		s.Groups = append(s.Groups, s.groups[name])
 	}
-	// Who lists a group coordinates it, and is asked by itself: the client would ask for all that there is of the
-	// groups' topics too, and keep it.
+	// The node that lists a group is its coordinator. Query it directly, because kgo would also
+	// fetch and cache the metadata of the groups' topics.
 	var left []string
 	for id, names := range coordinated {
 		answer, err := client.Broker(int(id)).RetriableRequest(ctx, commitsOf(names))
 		resp, ok := answer.(*kmsg.OffsetFetchResponse)
-		if err != nil || !ok || resp.Version < 8 { // which has one group only
+		if err != nil || !ok || resp.Version < 8 { // older versions support only one group
 			left = append(left, names...)
 			continue
 		}
@@ -399,7 +401,7 @@ func (g *group) addCommits(topics []kmsg.OffsetFetchResponseGroupTopic) {
 	}
 }
 
-// find returns a partition, nil if there is none.
+// find returns a partition, or nil if it does not exist.
 func (s *snapshot) find(tp topicPartition) *partition {
 	t := s.topics[tp.Topic]
 	if t == nil {
@@ -412,7 +414,7 @@ func (s *snapshot) find(tp topicPartition) *partition {
 	return t.Partitions[at]
 }
 
-// lag is how many records are left to read from an offset on, -1 if that is not known.
+// lag returns the number of offsets between from and the end, or unknown.
 func (p *partition) lag(from int64) int64 {
 	if p == nil || p.Start < 0 || p.End < 0 {
 		return unknown

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// TestPagesThatLookAgain has the brokers asked when something was stored, and then not more often than a
-// part of the time allows.
+// TestAutoRefreshQueriesOnlyAfterWrites checks that an automatic refresh queries the brokers only
+// after a write, and within its share of the time.
 func TestPagesThatLookAgain(t *testing.T) {
 	log := leattest.New(t)
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1})
@@ -27,7 +27,8 @@ func TestPagesThatLookAgain(t *testing.T) {
 		require.NoError(t, err)
 	}
 	again := context.WithValue(t.Context(), refreshing{}, true)
-	// look looks at a time when the last answer is too old for who loads a page, and has taken so long.
+	// look loads a snapshot as if the cached one had expired for a page load, and had taken took to
+	// fetch.
 	look := func(ctx context.Context, took time.Duration) *snapshot {
 		if now := c.state.now; now != nil {
 			old := *now
@@ -40,7 +41,7 @@ func TestPagesThatLookAgain(t *testing.T) {
 	}
 
 	store()
-	look(t.Context(), 0) // the log stores something when it is asked for groups for the first time
+	look(t.Context(), 0) // the first query for groups makes the Log write
 	first := look(t.Context(), 0)
 	require.EqualValues(t, 1, first.topics["t"].Records)
 	same := look(again, 0)
@@ -51,5 +52,5 @@ func TestPagesThatLookAgain(t *testing.T) {
 	require.EqualValues(t, 2, look(again, 0).topics["t"].Records)
 	store()
 	require.EqualValues(t, 2, look(again, time.Hour).topics["t"].Records)
-	require.EqualValues(t, 3, look(t.Context(), time.Hour).topics["t"].Records, "who loads a page sees what there is")
+	require.EqualValues(t, 3, look(t.Context(), time.Hour).topics["t"].Records, "a page load shows the current state")
 }

@@ -13,8 +13,8 @@ import (
 // multiline is a result of visible. Templates keep its newlines and tabs.
 type multiline string
 
-// visible returns bytes as text with newlines and tabs. Other invisible characters, such as bidirectional
-// marks, and invalid UTF-8 are replaced with their numbers.
+// visible converts b to text, keeping newlines and tabs. Other invisible characters, such as
+// bidirectional marks, and invalid UTF-8 are replaced with numeric escapes.
 func visible(b []byte) multiline { return multiline(escape(string(b), "\n\t")) }
 
 // oneLine is visible for names and messages: it replaces newlines and tabs too.
@@ -53,8 +53,8 @@ func printable(v any) any {
 	return v
 }
 
-// escapeActions pipes all that the templates print through printable, so that no page can show a
-// client's control characters raw. It must be called before the first execution.
+// escapeActions pipes all template output through printable, so that no page can show a client's
+// control characters raw. It must be called before the first execution.
 func escapeActions(t *template.Template) {
 	for _, one := range t.Templates() {
 		if one.Tree != nil {

@@ -46,7 +46,7 @@ func TestPagesShowControlCharacters(t *testing.T) {
 		require.Equal(t, http.StatusSeeOther, request{html.UnescapeString(action[1]), form}.to(t, c).Code, page)
 	}
 	submit("quotas", "action=delete&client="+url.QueryEscape(shown))
-	require.Contains(t, request{page: "quotas"}.to(t, c).Body.String(), "There is no quota")
+	require.Contains(t, request{page: "quotas"}.to(t, c).Body.String(), "No quotas")
 	submit("group?name="+escaped, url.Values{"action": {"delete"}, "name": {shown}, "confirm": {shown}}.Encode())
 	require.NotContains(t, request{page: "groups"}.to(t, c).Body.String(), shown)
 }

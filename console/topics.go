@@ -20,13 +20,13 @@ import (
 // linesMax is how many topics, partitions or groups a page lists.
 const linesMax = 200
 
-// paging says which part of a list a page has.
+// paging describes the part of a list that a page shows.
 type paging struct {
 	From, To, All int
 	Before, Next  string // links, "" at the ends
 }
 
-// part returns the piece of a list that starts where the query says.
+// paginate returns the page of list that the start parameter selects.
 func part[T any](r *http.Request, list []T) ([]T, paging) {
 	from, err := strconv.Atoi(r.URL.Query().Get("start"))
 	if err != nil || from < 0 || from >= len(list) {
@@ -48,12 +48,12 @@ func part[T any](r *http.Request, list []T) ([]T, paging) {
 	return list[from:to], p
 }
 
-// topicsData is what the list of topics shows.
+// topicsData is the data of the topic list page.
 type topicsData struct {
 	Search, Sort string
 	Internal     bool
 	Topics       []*topic
-	Hidden       int // internal ones
+	Hidden       int // number of hidden internal topics
 	Paging       paging
 	Nodes        int
 }
@@ -93,26 +93,27 @@ func (c *Console) topics(w http.ResponseWriter, r *http.Request) error {
 	d.Topics, d.Paging = part(r, d.Topics)
 	said := ""
 	if name := q.Get("deleted"); name != "" && s.topics[name] == nil {
-		said = fmt.Sprintf("Topic %s is deleted.", name)
+		said = fmt.Sprintf("Topic %s was deleted.", name)
 	}
 	return c.render(w, r, "topics", http.StatusOK, page{Title: "Topics", Section: "topics", Live: max(s.pace(), 5), Data: &d, Done: said, Gaps: s.Gaps})
 }
 
-// refusal tells why a change failed, or that its outcome is unknown.
+// changeError returns a pageError for a change that was rejected or whose outcome is unknown, or
+// nil if err is nil.
 func refusal(what string, err error, message string) error {
 	if err == nil {
 		return nil
 	}
-	if p := (*pageError)(nil); errors.As(err, &p) { // it says what to do
+	if p := (*pageError)(nil); errors.As(err, &p) { // already has advice
 		return err
 	}
 	if message != "" {
 		err = fmt.Errorf("%s (%w)", message, err)
 	}
 	if !isRejection(err) {
-		return &pageError{status: http.StatusBadGateway, text: what + ": the outcome is unknown.", todo: "The change may have been made. Check that before you try again.", err: err}
+		return &pageError{status: http.StatusBadGateway, text: what + ": the outcome is unknown.", todo: "The change may have been applied. Check before you try again.", err: err}
 	}
-	return &pageError{status: http.StatusBadRequest, text: what + " was refused.", todo: "Go back and correct what the brokers did not like.", err: err}
+	return &pageError{status: http.StatusBadRequest, text: what + " was rejected.", todo: "Go back and correct the error below.", err: err}
 }
 
 func (c *Console) createTopic(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
@@ -125,45 +126,45 @@ func (c *Console) createTopic(ctx context.Context, w http.ResponseWriter, r *htt
 	partitions, replicas := int64(-1), int64(-1)
 	if v := f.Get("partitions"); v != "" {
 		if partitions, err = strconv.ParseInt(v, 10, 32); err != nil || partitions < 1 {
-			return wrongInput("%q is no number of partitions.", v)
+			return wrongInput("%q is not a valid number of partitions.", v)
 		}
 	}
 	if v := f.Get("replicas"); v != "" {
 		if replicas, err = strconv.ParseInt(v, 10, 16); err != nil || replicas < 1 {
-			return wrongInput("%q is no number of replicas.", v)
+			return wrongInput("%q is not a valid replication factor.", v)
 		}
 	}
 	answer, err := adm.CreateTopic(ctx, int32(partitions), int16(replicas), nil, name)
 	may := access.OnTopic(kmsg.ACLOperationCreate, name)
-	if err := refusal(fmt.Sprintf("The new topic %q", name), c.lacks(err, may), answer.ErrMessage); err != nil {
+	if err := refusal(fmt.Sprintf("Creating topic %q", name), c.lacks(err, may), answer.ErrMessage); err != nil {
 		return err
 	}
 	c.await(ctx, func(s *snapshot) bool { return s.topics[name] != nil })
 	return done(w, r, "topic", "name", name, "did", "created")
 }
 
-// setting is a property of a topic.
+// setting is a topic config.
 type setting struct {
 	Name, Value string
-	Plain       string // the value for people, "" if that is the same
-	Set         bool   // for this topic; else it is inherited
-	From        string // whom it is inherited from
+	Plain       string // human-readable value; "" if it is the same
+	Set         bool   // overridden for this topic, not inherited
+	From        string // source of an inherited value
 }
 
-// topicData is what the page of a topic shows.
+// topicData is the data of the topic page.
 type topicData struct {
 	Topic      *topic
 	Partitions []*partition
 	Paging     paging
 	Settings   []setting
 	SetCount   int
-	// SettingsErr is why there are no settings.
+	// SettingsErr is why the configs cannot be shown.
 	SettingsErr string
 	Groups      []topicGroup
 	Troubled    bool
 }
 
-// topicGroup is a group that reads a topic, and what it has left there.
+// topicGroup is a group that consumes a topic, with its lag in that topic.
 type topicGroup struct {
 	Group *group
 	Lag   int64
@@ -200,11 +201,11 @@ func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
 			d.SetCount++
 		}
 	}
-	said := map[string]string{"created": "The topic is there.", "set": "The setting is changed.", "inherited": "The setting is inherited again.", "partitions": "The partitions are there."}
+	said := map[string]string{"created": "The topic was created.", "set": "The config was changed.", "inherited": "The config was reset to its default.", "partitions": "The partitions were added."}
 	return c.render(w, r, "topic", http.StatusOK, page{Title: t.Name, Section: "topics", Live: max(s.pace(), 5), Data: &d, Done: said[r.URL.Query().Get("did")], Gaps: s.Gaps})
 }
 
-// settings returns the properties of a topic, those that were set for it first.
+// settings returns the configs of a topic, overrides first.
 func (c *Console) settings(ctx context.Context, name string) (out []setting, err error) {
 	adm, err := c.admin()
 	if err != nil {
@@ -219,7 +220,7 @@ func (c *Console) settings(ctx context.Context, name string) (out []setting, err
 		rc.Err = errIncomplete
 	}
 	if rc.Err != nil {
-		return nil, fmt.Errorf("the settings of topic %q: %w", name, rc.Err)
+		return nil, fmt.Errorf("configs of topic %q: %w", name, rc.Err)
 	}
 	for i := range rc.Configs {
 		p := &rc.Configs[i]
@@ -245,7 +246,7 @@ func (c *Console) settings(ctx context.Context, name string) (out []setting, err
 	return out, nil
 }
 
-// plainValue tells a property's value for people, where its unit is in the name.
+// plainValue returns a human-readable form of a config whose name ends in a unit, or "".
 func plainValue(name, value string) string {
 	n, err := strconv.ParseInt(value, 10, 64)
 	if err != nil {
@@ -296,14 +297,14 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		if len(answers) > 0 {
 			one = answers[0]
 		}
-		if err := refusal("The setting "+a.Name, c.lacks(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
+		if err := refusal("Changing "+a.Name, c.lacks(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
 			return err
 		}
 		return done(w, r, "topic", "name", t.Name, "did", did)
 	case "partitions":
 		n, err := strconv.ParseInt(f.Get("partitions"), 10, 32)
 		if err != nil || int(n) <= len(t.Partitions) {
-			return wrongInput("A topic with %s can only get more of them, not %q.", plural(len(t.Partitions), "partition", "partitions"), f.Get("partitions"))
+			return wrongInput("The topic has %s, and the count can only be increased; got %q.", plural(len(t.Partitions), "partition", "partitions"), f.Get("partitions"))
 		}
 		answers, err := adm.UpdatePartitions(ctx, int(n), t.Name)
 		may := access.OnTopic(kmsg.ACLOperationAlter, t.Name)
@@ -311,14 +312,14 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		if !ok {
 			one.Err = errIncomplete
 		}
-		if err := refusal("The change to "+plural(n, "partition", "partitions"), c.lacks(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
+		if err := refusal("Increasing the topic to "+plural(n, "partition", "partitions"), c.lacks(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
 			return err
 		}
 		c.await(ctx, func(s *snapshot) bool { now := s.topics[t.Name]; return now != nil && len(now.Partitions) >= int(n) })
 		return done(w, r, "topic", "name", t.Name, "did", "partitions")
 	case "delete":
 		if f.Get("confirm") != t.Name {
-			return wrongInput("Nothing was deleted: the name that was typed is not %s.", t.Name)
+			return wrongInput("Nothing was deleted: the confirmation does not match %s.", t.Name)
 		}
 		answer, err := adm.DeleteTopic(ctx, t.Name)
 		may := access.OnTopic(kmsg.ACLOperationDelete, t.Name)
@@ -328,5 +329,5 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		c.await(ctx, func(s *snapshot) bool { return s.topics[t.Name] == nil })
 		return done(w, r, "topics", "deleted", t.Name)
 	}
-	return wrongInput("There is no such change.")
+	return wrongInput("Unknown action.")
 }

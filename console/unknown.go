@@ -36,7 +36,7 @@ func isRejection(err error) bool {
 	return errors.As(err, &code) && code != kerr.UnknownServerError && code != kerr.RequestTimedOut && code != kerr.NotEnoughReplicasAfterAppend
 }
 
-// gaps explains the unknown values of a snapshot, a sentence each.
+// gaps explains the unknown values of a snapshot, one sentence each.
 func (s *snapshot) gaps() (out []string) {
 	note := func(err error, format string, args ...any) {
 		if err != nil {
@@ -63,7 +63,7 @@ func (s *snapshot) gaps() (out []string) {
 	note(groupErr, "The committed offsets of these groups are unknown: %s", some(groups))
 	note(s.NodesErr, "It is unknown whether nodes are down or draining")
 	for _, n := range s.Nodes {
-		if !isDenied(n.DirsErr) { // ACLs that hide the disks are no fault
+		if !isDenied(n.DirsErr) { // a denied request is not a fault
 			note(n.DirsErr, "The disk usage of node %d is unknown", n.ID)
 		}
 	}

@@ -15,26 +15,26 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// tellMechanisms names some in a short way: SCRAM-SHA-256, -512.
+// formatMechanisms abbreviates a list of mechanisms: SCRAM-SHA-256, -512.
 func tellMechanisms(list []string) string {
 	const same = "SCRAM-SHA"
 	s := strings.Join(list, ", ")
 	return strings.ReplaceAll(s, ", "+same, ", ")
 }
 
-// usersData is what the list of users shows.
+// usersData is the data of the users page.
 type usersData struct {
 	Search string
 	Users  []accessadmin.User
 	Paging paging
-	Set    string // who is to get another password
-	Err    string // why there is no list
+	Set    string // the user whose password the form changes
+	Err    string // why the users cannot be listed
 }
 
-// accessHandler serves one of the pages of who may do what.
+// accessHandler serves one of the users, ACLs and quotas pages.
 type accessHandler func(ctx context.Context, client *kgo.Client, w http.ResponseWriter, r *http.Request) error
 
-// accessPage serves a list, and what its forms change.
+// accessPage returns a handler that calls change for POST requests and show for all others.
 func (c *Console) accessPage(show, change accessHandler) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		ctx, cancel := within(r)
@@ -69,7 +69,7 @@ func (c *Console) users(ctx context.Context, client *kgo.Client, w http.Response
 	d.Users, d.Paging = part(r, d.Users)
 	said := ""
 	if name := q.Get("name"); name != "" {
-		said = map[string]string{"set": "%s can log in with the new password.", "deleted": "%s is deleted. The rules for him stay."}[q.Get("did")]
+		said = map[string]string{"set": "%s can log in with the new password.", "deleted": "%s was deleted. The user's ACLs were kept."}[q.Get("did")]
 		if said != "" {
 			said = fmt.Sprintf(said, name)
 		}
@@ -81,7 +81,7 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 	f := r.PostForm
 	name := strings.TrimSpace(f.Get("name"))
 	if name == "" {
-		return wrongInput("A user has a name.")
+		return wrongInput("Enter a user name.")
 	}
 	switch f.Get("action") {
 	case "set":
@@ -90,11 +90,11 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 		case password == "":
 			return wrongInput("The password of %s is empty.", name)
 		case password != f.Get("again"):
-			return wrongInput("These were two different passwords. Nothing was changed.")
+			return wrongInput("The passwords do not match. Nothing was changed.")
 		}
 		err := accessadmin.SetPassword(ctx, client, name, password)
 		if err = c.lacks(err, access.OnCluster(kmsg.ACLOperationAlter)); err != nil {
-			return refusal("The password of "+name, err, "")
+			return refusal("Setting the password of "+name, err, "")
 		}
 		return done(w, r, "users", "did", "set", "name", name)
 	case "delete":
@@ -104,14 +104,14 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 		}
 		err = accessadmin.DeleteUser(ctx, client, name)
 		if errors.Is(err, kerr.ResourceNotFound) {
-			return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("There is no user %q.", name), todo: "The list of users has those that there are."}
+			return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("User %q does not exist.", name), todo: "See the Users page."}
 		}
 		if err = c.lacks(err, access.OnCluster(kmsg.ACLOperationAlter)); err != nil {
 			return refusal("Deleting "+name, err, "")
 		}
 		return done(w, r, "users", "did", "deleted", "name", name)
 	}
-	return wrongInput("There is no such change.")
+	return wrongInput("Unknown action.")
 }
 
 // typedUser returns the user that a typed name stands for: the list shows control characters escaped.

@@ -1,11 +1,11 @@
-// Pages work without this script, but for searching and the live view. It asks for nothing while
-// the page is not seen. All HTML comes from the server, which has made text of what records hold.
+// Only search and the live view require this script. It does not refresh a hidden page. All HTML
+// comes from the server, which escapes record contents.
 "use strict";
 
 const find = (selector, within = document) => within.querySelector(selector);
 const all = (selector, within = document) => [...within.querySelectorAll(selector)];
 
-// What changes is loaded again.
+// Refresh the data-live elements periodically.
 const every = Number(document.body.dataset.every) * 1000;
 let timer = 0;
 
@@ -14,7 +14,7 @@ async function refresh() {
   if (!every || document.hidden) return;
   try {
     const answer = await fetch(location.href, { headers: { Accept: "text/html", "Leat-Refresh": "1" } });
-    if (answer.redirected) location.reload(); // to log in again
+    if (answer.redirected) location.reload(); // the session has expired
     if (!answer.ok) throw new Error(answer.statusText);
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
     for (const old of all("[data-live]")) {
@@ -37,7 +37,7 @@ if (every) {
   document.addEventListener("visibilitychange", refresh);
 }
 
-// Fields that only some choices need.
+// Show only the fields that the selected option needs.
 for (const form of all("form")) {
   const choices = all("select[data-shows]", form);
   const show = () => {
@@ -52,7 +52,7 @@ for (const form of all("form")) {
   }
 }
 
-// A record opens below its line, and its views in its place.
+// A record expands below its row, and its views replace it in place.
 async function load(link) {
   const answer = await fetch(link.getAttribute("href") + "&part=1");
   if (answer.redirected) location.reload();
@@ -94,7 +94,7 @@ document.addEventListener("click", async (event) => {
 });
 for (const b of all("[data-copy]")) b.hidden = !navigator.clipboard;
 
-// A search, or new records as they are stored: one line of JSON after the other.
+// Search results and the live view are streamed as JSON lines.
 const progress = find("#progress");
 
 async function follow() {
@@ -127,14 +127,14 @@ async function follow() {
       }
       bar.value = last.total ? Math.min(last.scanned / last.total, 1) : 1;
       found.textContent = live
-        ? (last.found ? count(last.found) + " since you look" : "Waiting for new records")
+        ? (last.found ? count(last.found) + " received" : "Waiting for new records")
         : count(last.found) + " found, " + last.scanned.toLocaleString("en") + " of " + last.total.toLocaleString("en") + " searched";
       if (last.unread && !end) found.textContent += ". " + last.unread;
     }
   } catch (err) {
-    end = stop.signal.aborted ? "Stopped." : "It ended early: " + err.message;
+    end = stop.signal.aborted ? "Stopped." : "Aborted: " + err.message;
   }
-  found.textContent += ". " + (end || "It ended early: the connection was lost.");
+  found.textContent += ". " + (end || "Aborted: the connection was lost.");
   bar.hidden = button.hidden = true;
 }
 if (progress) follow();
