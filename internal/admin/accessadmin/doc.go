@@ -1,5 +1,5 @@
-// Package accessadmin asks brokers about users, rules and quotas, and changes them, by Kafka's protocol:
-// for the command line and the console.
+// Package accessadmin lists and changes users, ACLs and quotas over the Kafka protocol. The CLI and
+// the console share it.
 package accessadmin
 
 import (
@@ -8,9 +8,9 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// Refusal is an error of a broker's, with what it says about it.
+// BrokerError is a Kafka error code with the broker's message.
 type Refusal struct {
-	Err     error // of package kerr
+	Err     error // from package kerr
 	Message string
 }
 
@@ -25,7 +25,7 @@ func (r *Refusal) Error() string {
 // Unwrap returns the error without the message.
 func (r *Refusal) Unwrap() error { return r.Err }
 
-// refusal returns nil for no error.
+// brokerError returns a *BrokerError, or nil if code is 0.
 func refusal(code int16, message *string) error {
 	if err := kerr.ErrorForCode(code); err != nil {
 		return &Refusal{err, wire.String(message)}

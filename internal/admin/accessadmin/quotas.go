@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/admin/bytesize"
 )
 
-// TellEntity is whom a quota is for, in words: the client, then the user.
+// FormatEntity describes a quota entity in words, the client before the user.
 func TellEntity(q kadm.ClientQuotaEntity) string {
 	words := make([]string, len(q))
 	for i, c := range q {
@@ -32,7 +32,7 @@ func TellEntity(q kadm.ClientQuotaEntity) string {
 	return strings.Join(words, " of ")
 }
 
-// Quotas returns all quotas, by whom they are for.
+// Quotas returns all quotas, sorted by entity.
 func Quotas(ctx context.Context, c *kgo.Client) (kadm.DescribedClientQuotas, error) {
 	all, err := kadm.NewClient(c).DescribeClientQuotas(ctx, false, nil)
 	slices.SortFunc(all, func(a, b kadm.DescribedClientQuota) int {
@@ -41,8 +41,8 @@ func Quotas(ctx context.Context, c *kgo.Client) (kadm.DescribedClientQuotas, err
 	return all, err
 }
 
-// QuotaOp reads the value of a quota: a size for what is counted in bytes, else a number. "none" is no
-// bound.
+// QuotaOp parses a quota value: a size for byte rates, otherwise a number. "none" removes the
+// quota.
 func QuotaOp(key, text string) (kadm.AlterClientQuotaOp, error) {
 	if text == "none" {
 		return kadm.AlterClientQuotaOp{Key: key, Remove: true}, nil
@@ -58,28 +58,28 @@ func QuotaOp(key, text string) (kadm.AlterClientQuotaOp, error) {
 	return kadm.AlterClientQuotaOp{Key: key, Value: v}, nil
 }
 
-// AlterQuotas changes quotas of a user, a client or an address.
+// AlterQuotas changes the quotas of a user, a client or an address.
 func AlterQuotas(ctx context.Context, c *kgo.Client, e kadm.ClientQuotaEntity, ops []kadm.AlterClientQuotaOp) error {
 	answers, err := kadm.NewClient(c).AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: e, Ops: ops}})
 	if err == nil && len(answers) == 0 {
-		err = fmt.Errorf("the quotas of %s: %w", TellEntity(e), errNoResult)
+		err = fmt.Errorf("quotas of %s: %w", TellEntity(e), errNoResult)
 	}
 	errs := []error{err}
 	for _, r := range answers {
 		if r.Err != nil {
-			errs = append(errs, fmt.Errorf("the quotas of %s: %w", TellEntity(r.Entity), &Refusal{r.Err, r.ErrMessage}))
+			errs = append(errs, fmt.Errorf("quotas of %s: %w", TellEntity(r.Entity), &Refusal{r.Err, r.ErrMessage}))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// DeleteQuotas deletes all quotas that are for e, and returns false if there are none.
+// DeleteQuotas deletes all quotas of e, and reports whether there were any.
 func DeleteQuotas(ctx context.Context, c *kgo.Client, e kadm.ClientQuotaEntity) (bool, error) {
 	var match []kadm.DescribeClientQuotaComponent
 	for _, c := range e {
 		d := kadm.DescribeClientQuotaComponent{Type: c.Type, MatchName: c.Name}
 		if c.Name == nil {
-			d.MatchType = 1 // the default
+			d.MatchType = 1 // match the default entity
 		}
 		match = append(match, d)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// AnyRule asks for all rules.
+// AnyRule returns a filter that matches all ACLs.
 func AnyRule() *kmsg.DescribeACLsRequest {
 	f := kmsg.NewPtrDescribeACLsRequest()
 	f.ResourceType, f.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
@@ -24,15 +24,16 @@ func AnyRule() *kmsg.DescribeACLsRequest {
 	return f
 }
 
-// RulesFor asks for the rules that apply to one resource.
+// RulesFor returns a filter for the ACLs that apply to one resource.
 func RulesFor(kind kmsg.ACLResourceType, name string) *kmsg.DescribeACLsRequest {
 	f := AnyRule()
 	f.ResourceType, f.ResourceName, f.ResourcePatternType = kind, &name, kmsg.ACLResourcePatternTypeMatch
 	return f
 }
 
-// EnforcementWarning returns a warning unless the brokers enforce the rules that they store. A leat broker
-// without an authorizer serves Rules, AddRules and DeleteRules, so that rules can be prepared.
+// EnforcementWarning returns a warning unless the brokers enforce the ACLs that they store. A leat
+// broker without an authorizer serves Rules, AddRules and DeleteRules, so that ACLs can be
+// prepared.
 func EnforcementWarning(ctx context.Context, c *kgo.Client) string {
 	resp, err := RulesFor(kmsg.ACLResourceTypeCluster, access.ClusterName).RequestWith(ctx, c)
 	if err == nil {
@@ -42,12 +43,12 @@ func EnforcementWarning(ctx context.Context, c *kgo.Client) string {
 	case err == nil, errors.Is(err, kerr.ClusterAuthorizationFailed):
 		return ""
 	case errors.Is(err, kerr.SecurityDisabled):
-		return `ACLs are stored but not enforced: every client may do everything until the brokers run with access control ("leat serve --admin")`
+		return `ACLs are stored but not enforced: every client has full access until the brokers run with access control ("leat serve --admin")`
 	}
 	return fmt.Sprintf("cannot tell whether ACLs are enforced: %v", err)
 }
 
-// Rules returns the rules that a filter matches, sorted.
+// Rules returns the ACLs that match filter, sorted.
 func Rules(ctx context.Context, c *kgo.Client, filter *kmsg.DescribeACLsRequest) ([]access.Rule, error) {
 	wire.AskStoredACLs(&filter.UnknownTags)
 	resp, err := filter.RequestWith(ctx, c)
@@ -55,7 +56,7 @@ func Rules(ctx context.Context, c *kgo.Client, filter *kmsg.DescribeACLsRequest)
 		return nil, err
 	}
 	if err := refusal(resp.ErrorCode, resp.ErrorMessage); err != nil {
-		return nil, fmt.Errorf("the rules: %w", err)
+		return nil, fmt.Errorf("describing ACLs: %w", err)
 	}
 	var rules []access.Rule
 	for _, r := range resp.Resources {
@@ -71,14 +72,14 @@ func Rules(ctx context.Context, c *kgo.Client, filter *kmsg.DescribeACLsRequest)
 	return rules, nil
 }
 
-// told is a rule as brokers tell it.
+// ruleFromACL converts the fields of a Kafka ACL to a Rule.
 func told(on access.Resource, principal, host string, op kmsg.ACLOperation, permission kmsg.ACLPermissionType) access.Rule {
 	r := access.Rule{Resource: on, Host: host, Operation: op, Deny: permission == kmsg.ACLPermissionTypeDeny}
 	r.SetPrincipal(principal)
 	return r
 }
 
-// permission is Kafka's type of what a rule does.
+// permission returns the Kafka permission type of r.
 func permission(r *access.Rule) kmsg.ACLPermissionType {
 	if r.Deny {
 		return kmsg.ACLPermissionTypeDeny
@@ -86,7 +87,7 @@ func permission(r *access.Rule) kmsg.ACLPermissionType {
 	return kmsg.ACLPermissionTypeAllow
 }
 
-// AddRules stores rules. errs has the error of each, nil where it was stored.
+// AddRules creates ACLs. errs has one entry for each, nil on success.
 func AddRules(ctx context.Context, c *kgo.Client, rules ...access.Rule) (errs []error, err error) {
 	req := kmsg.NewPtrCreateACLsRequest()
 	wire.AskStoredACLs(&req.UnknownTags)
@@ -102,7 +103,7 @@ func AddRules(ctx context.Context, c *kgo.Client, rules ...access.Rule) (errs []
 		return nil, err
 	}
 	if len(resp.Results) != len(rules) {
-		return nil, fmt.Errorf("the broker answered for %d of %d rules", len(resp.Results), len(rules))
+		return nil, fmt.Errorf("the broker returned results for %d of %d ACLs", len(resp.Results), len(rules))
 	}
 	for _, r := range resp.Results {
 		errs = append(errs, refusal(r.ErrorCode, r.ErrorMessage))
@@ -110,7 +111,7 @@ func AddRules(ctx context.Context, c *kgo.Client, rules ...access.Rule) (errs []
 	return errs, nil
 }
 
-// OneRule is a filter that matches one rule and no other.
+// OneRule returns a filter that matches exactly r.
 func OneRule(r *access.Rule) kmsg.DeleteACLsRequestFilter {
 	f := kmsg.NewDeleteACLsRequestFilter()
 	f.ResourceType, f.ResourcePatternType, f.ResourceName = r.Type, r.Pattern, &r.Name
@@ -118,8 +119,8 @@ func OneRule(r *access.Rule) kmsg.DeleteACLsRequestFilter {
 	return f
 }
 
-// DeleteRules deletes the rules that filters match and returns them, also with an error, which is about the
-// others.
+// DeleteRules deletes the ACLs that match filters. It returns the deleted ACLs even if others
+// failed.
 func DeleteRules(ctx context.Context, c *kgo.Client, filters ...kmsg.DeleteACLsRequestFilter) (deleted []access.Rule, err error) {
 	req := kmsg.NewPtrDeleteACLsRequest()
 	wire.AskStoredACLs(&req.UnknownTags)
@@ -130,11 +131,11 @@ func DeleteRules(ctx context.Context, c *kgo.Client, filters ...kmsg.DeleteACLsR
 	}
 	var errs []error
 	if len(resp.Results) != len(filters) {
-		errs = append(errs, fmt.Errorf("the broker answered for %d of %d filters", len(resp.Results), len(filters)))
+		errs = append(errs, fmt.Errorf("the broker returned results for %d of %d filters", len(resp.Results), len(filters)))
 	}
 	for _, r := range resp.Results {
 		if err := refusal(r.ErrorCode, r.ErrorMessage); err != nil {
-			errs = append(errs, fmt.Errorf("the rules: %w", err))
+			errs = append(errs, fmt.Errorf("deleting ACLs: %w", err))
 		}
 		for _, m := range r.MatchingACLs {
 			on := access.Resource{Type: m.ResourceType, Pattern: m.ResourcePatternType, Name: m.ResourceName}
@@ -149,7 +150,7 @@ func DeleteRules(ctx context.Context, c *kgo.Client, filters ...kmsg.DeleteACLsR
 	return deleted, errors.Join(errs...)
 }
 
-// Sentence tells a rule to people: "ada may read topic:orders".
+// FormatRule describes an ACL in words: "ada may read topic:orders".
 func Sentence(r *access.Rule) string {
 	who, verb := r.User, "may"
 	if who == access.Everybody {
@@ -165,10 +166,10 @@ func Sentence(r *access.Rule) string {
 	return s
 }
 
-// Why tells what decided.
+// Explain describes the ACL that produced a decision.
 func Why(d access.Decision) string {
 	if d.Rule == nil {
-		return "no rule lets him"
+		return "no ACL allows it"
 	}
 	return Sentence(d.Rule)
 }

@@ -16,16 +16,16 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// errNoResult is returned when a response leaves out what the request named.
-var errNoResult = errors.New("the response has no result for it")
+// errNoResult is returned when a response omits something that the request named.
+var errNoResult = errors.New("missing from the broker's response")
 
-// User is one that can log in by SCRAM.
+// User is a user with SCRAM credentials.
 type User struct {
 	Name       string
 	Mechanisms []string // sorted
 }
 
-// Users returns those of the given names, or all, by their names.
+// Users returns the named users, or all users if names is empty, sorted by name.
 func Users(ctx context.Context, c *kgo.Client, names ...string) ([]User, error) {
 	described, err := kadm.NewClient(c).DescribeUserSCRAMs(ctx, names...)
 	if err != nil {
@@ -46,7 +46,8 @@ func Users(ctx context.Context, c *kgo.Client, names ...string) ([]User, error) 
 	return users, nil
 }
 
-// iterations is how often a new password is hashed. It and iterationsMax are Kafka's bounds.
+// iterations is the PBKDF2 iteration count of a new password. It and iterationsMax are Kafka's
+// bounds.
 const iterations, iterationsMax = 4096, 16384
 
 var mechanisms = []kadm.ScramMechanism{kadm.ScramSha512, kadm.ScramSha256}
@@ -92,7 +93,7 @@ func SetPassword(ctx context.Context, c *kgo.Client, user, password string) erro
 	return nil
 }
 
-// DeleteUser deletes a user. The error is kerr.ResourceNotFound if there is none.
+// DeleteUser deletes a user. It returns kerr.ResourceNotFound if the user does not exist.
 func DeleteUser(ctx context.Context, c *kgo.Client, user string) error {
 	users, err := Users(ctx, c, user)
 	if err != nil {
@@ -112,7 +113,8 @@ func DeleteUser(ctx context.Context, c *kgo.Client, user string) error {
 	return nil
 }
 
-// alter changes the keys for one mechanism: brokers refuse a request that names a user twice.
+// alter changes the credentials for one mechanism. Brokers reject a request that names a user
+// twice.
 func alter(ctx context.Context, c *kgo.Client, user string, del []kadm.DeleteSCRAM, set []kadm.UpsertSCRAM) error {
 	answers, err := kadm.NewClient(c).AlterUserSCRAMs(ctx, del, set)
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package bytesize reads sizes as people write them: 1048576, 64MiB or 10MB.
+// Package bytesize parses and formats human-readable sizes, such as 1048576, 64MiB or 10MB.
 package bytesize
 
 import (
@@ -11,12 +11,12 @@ import (
 var units = []struct {
 	name  string
 	bytes int64
-}{ // the larger first, a name that ends in another before that
+}{ // larger units first; B last, because it is a suffix of the others
 	{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10},
 	{"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"kB", 1e3}, {"KB", 1e3}, {"B", 1},
 }
 
-// Parse returns a number of bytes, from 0 on.
+// Parse parses a non-negative number of bytes.
 func Parse(s string) (int64, error) {
 	number, unit := strings.TrimSpace(s), int64(1)
 	for _, u := range units {
@@ -35,7 +35,7 @@ func Parse(s string) (int64, error) {
 	return n * unit, nil
 }
 
-// Exact returns what Parse reads as n, in the largest unit that has no fraction.
+// Exact formats n in the largest binary unit that divides it. Parse accepts the result.
 func Exact(n int64) string {
 	for _, u := range units {
 		if u.bytes&(u.bytes-1) == 0 && n > 0 && n%u.bytes == 0 && u.bytes > 1 {

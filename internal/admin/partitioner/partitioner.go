@@ -1,10 +1,10 @@
-// Package partitioner chooses partitions for a client of Kafka's whose user may do so.
+// Package partitioner provides a kgo partitioner that lets the caller choose a record's partition.
 package partitioner
 
 import "github.com/twmb/franz-go/pkg/kgo"
 
-// ByChoice stores records in the partition that they name, and those that name none,
-// by a negative one, where the other partitioner says.
+// ByChoice returns a partitioner that uses a record's Partition field. If that is negative, it
+// delegates to other.
 func ByChoice(other kgo.Partitioner) kgo.Partitioner { return byChoice{other} }
 
 type byChoice struct{ other kgo.Partitioner }
@@ -15,14 +15,14 @@ func (b byChoice) ForTopic(topic string) kgo.TopicPartitioner {
 	return &topicByChoice{other: b.other.ForTopic(topic)}
 }
 
-// topicByChoice is called by one goroutine at a time, first RequiresConsistency for a
-// record and then Partition, the latter twice where the record begins a batch. Before the
-// second time the client has written into the record what came of the first, so whether
-// a record names its partition is kept from the beginning. It matters where some
-// partitions have no leader yet: what the client wrote is no index among the others.
+// topicByChoice is called by one goroutine at a time: first RequiresConsistency for a record, then
+// Partition, twice if the record starts a batch. Before the second call kgo has written the first
+// result into the record, so the first call remembers whether the caller chose the partition. This
+// matters while some partitions have no leader: the number that kgo wrote is then not an index into
+// the available partitions.
 type topicByChoice struct {
 	other  kgo.TopicPartitioner
-	chosen bool // the record names its partition
+	chosen bool // the record specifies its partition
 }
 
 var _ kgo.TopicPartitionerOnNewBatch = (*topicByChoice)(nil)

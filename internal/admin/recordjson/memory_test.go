@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
-// The line is six times the size of the value, and is never held.
+// The line is six times the size of the value, and is never held in memory.
 func TestWriteEscapesInPieces(t *testing.T) {
 	r := &kgo.Record{Value: make([]byte, 4<<20)}
 	const bound = 16 << 20

@@ -1,5 +1,6 @@
-// Package recordjson is the form that a record has as a line of JSON: leat consume --json prints it, leat
-// produce --input json reads it, and the console shows it to be stored again.
+// Package recordjson encodes a record as a line of JSON. leat consume --json prints this format,
+// leat produce --input json reads it, and the console uses it in commands that produce a record
+// again.
 package recordjson
 
 import (
@@ -16,20 +17,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Record is a record in JSON. Bytes that are not UTF-8 are in the field that ends in _base64.
+// Record is the JSON form of a record. Bytes that are not valid UTF-8 go in the field that ends in
+// _base64.
 type Record struct {
 	Topic       string     `json:"topic,omitempty"`
 	Partition   *int32     `json:"partition,omitempty"`
 	Offset      *int64     `json:"offset,omitempty"`
 	Timestamp   *time.Time `json:"timestamp,omitempty"`
-	Key         *string    `json:"key"` // null is no key
+	Key         *string    `json:"key"` // null means no key
 	KeyBase64   []byte     `json:"key_base64,omitempty"`
 	Value       *string    `json:"value"` // null is a tombstone
 	ValueBase64 []byte     `json:"value_base64,omitempty"`
 	Headers     []Header   `json:"headers,omitzero"`
 }
 
-// Header is one of a Record's.
+// Header is a record header.
 type Header struct {
 	Key         string  `json:"key"`
 	Value       *string `json:"value"`
@@ -47,11 +49,11 @@ func bytesOf(text *string, base64 []byte, field string) ([]byte, error) {
 	return base64, nil
 }
 
-// Parse reads a line of JSON. What the record leaves out is the program's choice:
-// no partition is -1, no timestamp is zero. Topic and offset are not taken over.
+// Parse parses a line of JSON. A missing partition becomes -1, and a missing timestamp is zero.
+// Topic and offset are ignored.
 func Parse(line []byte) (*kgo.Record, error) {
 	if e := halfCharacter(line); e != "" {
-		return nil, fmt.Errorf("has %s, which is half a character; bytes that are no text go into key_base64 and value_base64", e)
+		return nil, fmt.Errorf("has the unpaired surrogate %s; use key_base64 and value_base64 for binary data", e)
 	}
 	var j struct {
 		Record
@@ -60,7 +62,7 @@ func Parse(line []byte) (*kgo.Record, error) {
 	dec := json.NewDecoder(bytes.NewReader(line))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&j); err != nil {
-		return nil, fmt.Errorf("is not a record in JSON: %w", err)
+		return nil, fmt.Errorf("is not a valid JSON record: %w", err)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return nil, errors.New("has more than one JSON value")
@@ -104,8 +106,8 @@ func (t *timestamp) UnmarshalJSON(b []byte) error {
 	return t.Time.UnmarshalJSON(b)
 }
 
-// halfCharacter returns an escape of JSON that stands for one half of a character alone. Package
-// json makes the same replacement character of each, so that different keys would become one.
+// unpairedSurrogate returns the first escape in line that is an unpaired UTF-16 surrogate, or "".
+// Package json decodes all of them to U+FFFD, so different keys would collide.
 func halfCharacter(line []byte) string {
 	for i := 0; i < len(line); i++ {
 		if line[i] != '\\' {
@@ -124,7 +126,7 @@ func halfCharacter(line []byte) string {
 	return ""
 }
 
-// unicodeEscape reads an escape of the form \uXXXX that b begins with.
+// unicodeEscape parses the \uXXXX escape at the start of b.
 func unicodeEscape(b []byte) (rune, bool) {
 	if len(b) < 6 || b[0] != '\\' || b[1] != 'u' {
 		return 0, false

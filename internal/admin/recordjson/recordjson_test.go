@@ -26,7 +26,7 @@ func TestWriteThenParse(t *testing.T) {
 		got, err := recordjson.Parse(line)
 		require.NoError(t, err, string(line))
 		want := r
-		want.Topic, want.Offset = "", 0 // for the reader to choose
+		want.Topic, want.Offset = "", 0 // Parse ignores both
 		require.Equal(t, &want, got, string(line))
 
 		line, err = recordjson.AppendContent(nil, &r)
@@ -83,7 +83,7 @@ func TestParseRefuses(t *testing.T) {
 		`{"value":"a"} {}`:                "more than one JSON value",
 		`{"valeu":"a"}`:                   `unknown field "valeu"`,
 		`{"key":"a","key_base64":"Yg=="}`: "both key and key_base64",
-		`{"value":"\ud83d"}`:              "half a character",
+		`{"value":"\ud83d"}`:              "unpaired surrogate",
 		`{"partition":-1}`:                "must not be negative",
 		`{"headers":[{"key":"h","value":"a","value_base64":"Yg=="}]}`: `header "h": has both`,
 	} {

@@ -14,8 +14,8 @@ import (
 // size by up to six.
 const pieceBytes = 32 << 10
 
-// Write writes a record as a line of JSON, in the form of Record. It needs little memory however
-// large the record is.
+// Write writes a record as a line of JSON, in the form of Record. It uses little memory regardless
+// of the record's size.
 func Write(w *bufio.Writer, r *kgo.Record) error {
 	at := r.Timestamp.UTC()
 	place, err := json.Marshal(Record{Topic: r.Topic, Partition: &r.Partition, Offset: &r.Offset, Timestamp: &at})
@@ -41,7 +41,7 @@ func AppendContent(to []byte, r *kgo.Record) ([]byte, error) {
 type lineWriter struct {
 	out   *bufio.Writer
 	piece bytes.Buffer
-	enc   *json.Encoder // to piece
+	enc   *json.Encoder // writes to piece
 }
 
 func writeLine(out *bufio.Writer, start string, r *kgo.Record, withHeaders bool) error {
@@ -72,7 +72,7 @@ func writeLine(out *bufio.Writer, start string, r *kgo.Record, withHeaders bool)
 
 func (w *lineWriter) raw(s string) { _, _ = w.out.WriteString(s) }
 
-// field writes b as text, or in the field for base64 if it is not UTF-8.
+// field writes b as text, or in the _base64 field if it is not valid UTF-8.
 func (w *lineWriter) field(name string, b []byte) {
 	w.raw(`"` + name + `":`)
 	switch {
@@ -98,7 +98,7 @@ func (w *lineWriter) text(b []byte) {
 			n++
 		}
 		w.piece.Reset()
-		_ = w.enc.Encode(string(b[:n])) // a string to a bytes.Buffer cannot fail
+		_ = w.enc.Encode(string(b[:n])) // encoding a string to a bytes.Buffer cannot fail
 		_, _ = w.out.Write(w.piece.Bytes()[1 : w.piece.Len()-len("\"\n")])
 		b = b[n:]
 	}
