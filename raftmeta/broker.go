@@ -8,42 +8,42 @@ import (
 // A Broker is a node of the cluster. It is immutable.
 type Broker struct {
 	ID NodeID
-	// Incarnation is of the life that registered last, Directory of what it
-	// found on disk.
+	// Incarnation identifies the process that registered last, and Directory its data directory.
 	Incarnation Incarnation
 	Directory   Directory
-	// Epoch is the Raft index of that registration: what a node says under an
-	// older epoch is refused (Kafka's broker epoch).
+	// Epoch is the Raft index of that registration (Kafka's broker epoch). Commands that carry an
+	// older epoch are rejected.
 	Epoch RaftIndex
 
-	// RaftAddr and ClientAddr are host:port, for peers and for Kafka's clients;
-	// no two brokers share one.
+	// RaftAddr and ClientAddr are the host:port addresses for peers and for Kafka clients. They are
+	// unique among brokers.
 	RaftAddr   string
 	ClientAddr string
-	Rack       string // broker.rack; "" is no rack, which is a rack of its own for each node
+	Rack       string // broker.rack; a node without a rack counts as its own rack
 
-	// Software is the version that the node runs, for people. MinVersion and
-	// MaxVersion are the metadata versions that it understands.
+	// Software is the human-readable version of the node's build. MinVersion and MaxVersion are the
+	// range of metadata versions that it supports.
 	Software   string
 	MinVersion MetadataVersion
 	MaxVersion MetadataVersion
 
-	// Fenced is true from a registration until the first UnfenceBroker, and after
-	// a FenceBroker: the node is taken for dead and leads nothing.
+	// Fenced is true from registration until the first UnfenceBroker, and after a FenceBroker. A
+	// fenced node is presumed dead and leads no shards.
 	Fenced bool
-	// Draining is true for a node that is to lose its replicas; it gets no new ones.
+	// Draining is true while the node's replicas are being moved off it. It gets no new replicas.
 	Draining bool
-	// Replaced is true for a node that was dead for so long that its replicas are rebuilt on
-	// others, until it is back for good.
+	// Replaced is true if the node was down for so long that its replicas are rebuilt on other
+	// nodes. It is cleared once the node has returned and stayed up.
 	Replaced bool
-	// Removed is true for ever once the node was removed; its id never returns.
+	// Removed is true once the node has been removed. Removal is permanent, and the ID is never
+	// reused.
 	Removed bool
 }
 
-// BrokerState is what may be done with a broker.
+// BrokerState is the lifecycle state of a broker.
 type BrokerState uint8
 
-// The states of a broker. A draining one may be fenced too.
+// The broker states. A draining broker may also be fenced.
 const (
 	BrokerActive BrokerState = iota
 	BrokerFenced
@@ -66,8 +66,7 @@ func (s BrokerState) String() string {
 	return fmt.Sprintf("BrokerState(%d)", uint8(s))
 }
 
-// State returns the broker's state: the last that holds in the order in which
-// they are declared.
+// State returns the broker's state. If several apply, it returns the one declared last.
 func (b *Broker) State() BrokerState {
 	switch {
 	case b.Removed:
@@ -80,13 +79,13 @@ func (b *Broker) State() BrokerState {
 	return BrokerActive
 }
 
-// Eligible reports whether the broker may get replicas: it is active.
+// Eligible reports whether the broker is active and can therefore be assigned replicas.
 func (b *Broker) Eligible() bool { return b.State() == BrokerActive }
 
 // Live reports whether the broker is neither fenced nor removed.
 func (b *Broker) Live() bool { return !b.Fenced && !b.Removed }
 
-// rack returns the broker's failure domain. A node without a rack is one alone.
+// rack returns the broker's failure domain. A node without a rack is its own domain.
 func (b *Broker) rack() string {
 	if b.Rack == "" {
 		return fmt.Sprintf("\x00%d", b.ID)
@@ -143,7 +142,7 @@ func decodeBroker(d *decoder) *Broker {
 	}
 	flags := d.byte()
 	if flags&^(brokerFenced|brokerDraining|brokerRemoved|brokerReplaced) != 0 {
-		d.fail("flags %#x of a broker", flags)
+		d.fail("invalid broker flags %#x", flags)
 	}
 	b.Fenced, b.Draining, b.Removed, b.Replaced = flags&brokerFenced != 0, flags&brokerDraining != 0, flags&brokerRemoved != 0, flags&brokerReplaced != 0
 	return b

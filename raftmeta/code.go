@@ -5,65 +5,64 @@ import (
 	"strings"
 )
 
-// Code says what became of a command. It is an error, so that
-// errors.Is(err, TopicExists) works; OK is none.
+// Code is the outcome of a command. It implements error, so that errors.Is(err, TopicExists) works.
+// OK means success.
 type Code uint8
 
-// The codes. The numbers are stored.
+// The result codes. Their values are part of the encoding.
 const (
 	OK Code = 0
-	// Malformed is a command that cannot be decoded.
+	// Malformed means that the command cannot be decoded.
 	Malformed Code = 1
-	// Unsupported is a command of a kind or version that this metadata version
-	// does not have.
+	// Unsupported means that the cluster's metadata version does not include the command's kind or
+	// version.
 	Unsupported Code = 2
-	// Reserved is a kind that is kept for later: users and ACLs.
+	// Reserved means that the command's kind is reserved for future use (users and ACLs).
 	Reserved Code = 3
-	// NotBootstrapped is any command but Bootstrap on a cluster without an id.
+	// NotBootstrapped means that the cluster has no ID yet, and accepts only Bootstrap and Found.
 	NotBootstrapped Code = 4
-	// AlreadyBootstrapped is a Bootstrap with another id than the cluster has.
+	// AlreadyBootstrapped means that a Bootstrap carries an ID other than the cluster's.
 	AlreadyBootstrapped Code = 5
-	// ClusterMismatch is a broker of another cluster.
+	// ClusterMismatch means that the broker belongs to another cluster.
 	ClusterMismatch Code = 6
-	// InvalidRequest is a request that no state of the cluster would allow.
+	// InvalidRequest means that the request is invalid in any cluster state.
 	InvalidRequest Code = 7
-	// Stale is a command that was decided on metadata which has changed since:
-	// decide anew.
+	// Stale means that the metadata changed after the command was planned. Plan the command again.
 	Stale Code = 8
-	// StaleEpoch is a command in the name of a registration that is over.
+	// StaleEpoch means that the command carries the broker epoch of a superseded registration.
 	StaleEpoch Code = 9
-	// UnknownNode is a node that never registered.
+	// UnknownNode means that the node has never registered.
 	UnknownNode Code = 10
-	// NodeRemoved is a node that was removed from the cluster; its id never returns.
+	// NodeRemoved means that the node was removed from the cluster. Its ID cannot be reused.
 	NodeRemoved Code = 11
-	// NodeIDInUse is a second live node with the same id.
+	// NodeIDInUse means that another live node has the same ID.
 	NodeIDInUse Code = 12
-	// AddressInUse is an address that another broker has.
+	// AddressInUse means that another broker has the same address.
 	AddressInUse Code = 13
-	// HasReplicas is the removal of a node that still has replicas: drain it first.
+	// HasReplicas means that the node to be removed still has replicas. Drain it first.
 	HasReplicas Code = 14
-	// UnsupportedVersion is a broker, or a metadata version, that does not go with
-	// the others.
+	// UnsupportedVersion means that a broker or metadata version is incompatible with the rest of
+	// the cluster.
 	UnsupportedVersion Code = 15
-	// TopicExists is a topic whose name or id is taken.
+	// TopicExists means that the topic's name or ID is already in use.
 	TopicExists Code = 16
-	// UnknownTopic is a topic that is not, or not any more.
+	// UnknownTopic means that the topic does not exist or was deleted.
 	UnknownTopic Code = 17
-	// UnknownShard is a shard that is not, or not any more.
+	// UnknownShard means that the shard does not exist or was deleted.
 	UnknownShard Code = 18
-	// NotMoving is a step of a move of a shard that is not moving.
+	// NotMoving means that the request refers to a move, but the shard is not moving.
 	NotMoving Code = 19
-	// Exhausted is an id that cannot be given out because there are no more.
+	// Exhausted means that no more IDs, or no more resources with configs, can be allocated.
 	Exhausted Code = 20
-	// Halted is every command after one that this software is too old for.
+	// Halted means that the Machine has stopped applying commands, because this build is too old
+	// for an earlier command. See [Machine.Err].
 	Halted Code = 21
-	// NotEnoughBrokers is a replication factor above the number of active brokers.
+	// NotEnoughBrokers means that the replication factor exceeds the number of active brokers.
 	NotEnoughBrokers Code = 22
-	// PartialShard is a reassignment that names some partitions of a shard and
-	// not the others.
+	// PartialShard means that a reassignment names only some of a shard's partitions.
 	PartialShard Code = 23
-	// Unrecoverable is a shard without a majority of live voters: until enough of them come
-	// back, if they do, its replicas cannot be changed.
+	// Unrecoverable means that a shard has no quorum of live voters. Its replicas cannot be changed
+	// unless enough voters return.
 	Unrecoverable Code = 24
 
 	codes = 25
@@ -77,7 +76,7 @@ var codeNames = [codes]string{
 	"partial shard", "unrecoverable",
 }
 
-// String returns the code in words.
+// String returns the name of the code.
 func (c Code) String() string {
 	if int(c) < len(codeNames) {
 		return codeNames[c]
@@ -85,21 +84,20 @@ func (c Code) String() string {
 	return fmt.Sprintf("Code(%d)", uint8(c))
 }
 
-// Error returns the code in words.
+// Error returns the name of the code, prefixed with the package name.
 func (c Code) Error() string { return "raftmeta: " + c.String() }
 
-// Retriable reports whether the same request may succeed when it is decided anew
-// on the newest Image.
+// Retriable reports whether the request may succeed if it is planned again on the latest Image.
 func (c Code) Retriable() bool { return c == Stale }
 
-// An Error is a refused request: a code to branch on, by errors.Is or in the
-// field, and what exactly was wrong.
+// An Error describes a rejected request. Test its Code directly or with errors.Is; Message has the
+// details.
 type Error struct {
 	Code    Code
 	Message string
 }
 
-// Error returns the message, or the code where there is none.
+// Error returns the message, or the name of the code if the message is empty.
 func (e *Error) Error() string {
 	if e.Message == "" {
 		return e.Code.Error()
@@ -114,7 +112,7 @@ func refuse(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-// plural returns "1 shard", "2 shards".
+// plural formats a count with its noun, as in "1 shard" or "2 shards".
 func plural(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -122,7 +120,7 @@ func plural(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// join10 joins what it is given with commas, and counts what is beyond the tenth.
+// join10 joins the first ten items with commas and appends a count of the rest.
 func join10[T any](items []T) string {
 	var b strings.Builder
 	for i, item := range items {

@@ -8,21 +8,20 @@ import (
 	"unicode/utf8"
 )
 
-// stringBytesMax bounds every string of the metadata, as Kafka's protocol does.
+// stringBytesMax is the maximum length of a string in the metadata, as in the Kafka protocol.
 const stringBytesMax = math.MaxInt16
 
-// errMalformed is what every error of a decoder is.
+// errMalformed is wrapped by every decoding error.
 var errMalformed = errors.New("malformed")
 
-// encoder appends fields: fixed bytes, uvarints, and strings and lists with their
-// length in front.
+// encoder appends fixed-size fields, uvarints, and length-prefixed strings and lists.
 type encoder []byte
 
 func (e *encoder) byte(b byte)      { *e = append(*e, b) }
 func (e *encoder) uvarint(v uint64) { *e = binary.AppendUvarint(*e, v) }
 func (e *encoder) id(v [16]byte)    { *e = append(*e, v[:]...) }
 
-// varint appends a number that may be negative.
+// varint appends a signed integer.
 func (e *encoder) varint(v int64) { *e = binary.AppendVarint(*e, v) }
 
 func (e *encoder) bool(v bool) {
@@ -38,9 +37,9 @@ func (e *encoder) string(s string) {
 	*e = append(*e, s...)
 }
 
-// decoder takes fields off the front of b. After the first error everything reads
-// as zero; finish tells it. It never allocates more than a small multiple of what
-// b holds, whatever b claims.
+// decoder consumes fields from the front of b. After the first error, every read returns zero and
+// finish returns the error. It allocates at most a small multiple of len(b), whatever lengths the
+// input declares.
 type decoder struct {
 	b   []byte
 	err error
@@ -55,7 +54,7 @@ func (d *decoder) fail(format string, args ...any) {
 
 func (d *decoder) byte() byte {
 	if len(d.b) == 0 {
-		d.fail("it ends too early")
+		d.fail("unexpected end of input")
 		return 0
 	}
 	b := d.b[0]
@@ -66,15 +65,15 @@ func (d *decoder) byte() byte {
 func (d *decoder) bool() bool {
 	b := d.byte()
 	if b > 1 {
-		d.fail("%d is neither false nor true", b)
+		d.fail("invalid boolean %d", b)
 	}
 	return b == 1
 }
 
 func (d *decoder) uvarint() uint64 {
 	v, n := binary.Uvarint(d.b)
-	if n <= 0 || (n > 1 && d.b[n-1] == 0) { // a number has one form only
-		d.fail("not a number")
+	if n <= 0 || (n > 1 && d.b[n-1] == 0) { // only the shortest encoding is valid
+		d.fail("invalid varint")
 		return 0
 	}
 	d.b = d.b[n:]
@@ -86,7 +85,7 @@ func (d *decoder) varint() int64 {
 	return int64(v>>1) ^ -int64(v&1)
 }
 
-// int32 takes a uvarint that fits an int32.
+// int32 reads a uvarint that must fit in an int32.
 func (d *decoder) int32() int32 {
 	v := d.uvarint()
 	if v > math.MaxInt32 {
@@ -98,7 +97,7 @@ func (d *decoder) int32() int32 {
 
 func (d *decoder) id() (v [16]byte) {
 	if len(d.b) < len(v) {
-		d.fail("it ends in an id")
+		d.fail("truncated id")
 		return v
 	}
 	copy(v[:], d.b)
@@ -109,37 +108,37 @@ func (d *decoder) id() (v [16]byte) {
 func (d *decoder) string() string {
 	n := d.uvarint()
 	if n > uint64(len(d.b)) || n > stringBytesMax {
-		d.fail("a string of %d bytes", n)
+		d.fail("invalid string length %d", n)
 		return ""
 	}
 	s := string(d.b[:n])
 	d.b = d.b[n:]
 	if !utf8.ValidString(s) {
-		d.fail("a string that is not UTF-8")
+		d.fail("string is not valid UTF-8")
 		return ""
 	}
 	return s
 }
 
-// count takes the length of a list whose elements take elementBytes at least.
+// count reads the length of a list whose elements occupy at least elementBytes each.
 func (d *decoder) count(elementBytes int) int {
 	n := d.uvarint()
 	if n > uint64(len(d.b)/elementBytes) {
-		d.fail("a list of %d elements in %d bytes", n, len(d.b))
+		d.fail("list of %d elements does not fit in %d bytes", n, len(d.b))
 		return 0
 	}
 	return int(n)
 }
 
-// finish returns the first error; bytes that are left over are one.
+// finish returns the first error. Trailing bytes are an error.
 func (d *decoder) finish() error {
 	if d.err == nil && len(d.b) > 0 {
-		d.fail("%d bytes too many", len(d.b))
+		d.fail("%d trailing bytes", len(d.b))
 	}
 	return d.err
 }
 
-// list appends a list whose elements put encodes.
+// list appends a list, encoding each element with put.
 func list[T any](e *encoder, elements []T, put func(*encoder, T)) {
 	e.uvarint(uint64(len(elements)))
 	for _, x := range elements {
@@ -147,7 +146,7 @@ func list[T any](e *encoder, elements []T, put func(*encoder, T)) {
 	}
 }
 
-// takeList takes what list appended; an empty list is nil.
+// takeList reads a list written by list. An empty list is returned as nil.
 func takeList[T any](d *decoder, elementBytes int, take func(*decoder) T) []T {
 	n := d.count(elementBytes)
 	if n == 0 {
@@ -163,7 +162,7 @@ func takeList[T any](d *decoder, elementBytes int, take func(*decoder) T) []T {
 	return elements
 }
 
-// number is an id or another unsigned integer.
+// number is an ID or other unsigned integer.
 type number interface {
 	~uint8 | ~uint16 | ~uint32 | ~uint64
 }
@@ -176,7 +175,7 @@ func takeNumbers[T number](d *decoder) []T {
 	return takeList(d, 1, func(d *decoder) T { return takeNumber[T](d) })
 }
 
-// takeNumber takes a uvarint that fits T.
+// takeNumber reads a uvarint that must fit in T.
 func takeNumber[T number](d *decoder) T {
 	v := d.uvarint()
 	if uint64(T(v)) != v {

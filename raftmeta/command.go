@@ -2,24 +2,23 @@ package raftmeta
 
 import "fmt"
 
-// A Command is a change of the metadata that was decided on, ready to be
-// proposed. Its apply checks again what may have changed since; it reads no
-// clock, no randomness and no map in its order.
+// A Command is a planned metadata change, ready to be proposed. Applying it rechecks whatever may
+// have changed since it was planned, and is deterministic: it does not depend on a clock,
+// randomness or map iteration order.
 type Command interface {
-	// header returns the command's kind, the version of its form, and the
-	// metadata version since which the cluster may use it.
+	// header returns the command's kind, its encoding version, and the first metadata version that
+	// allows it.
 	header() (Kind, byte, MetadataVersion)
 	encode(e *encoder)
-	// apply changes img, which nobody else has yet and whose index is the
-	// command's; where it refuses, img is thrown away. It fills in what of the
-	// result its command has to say.
+	// apply modifies img, which is not yet published and has the command's index, and fills in the
+	// command's fields of result. If apply returns an error, img is discarded.
 	apply(img *Image, result *Result) *Error
 }
 
-// Kind is what a command does. The numbers are stored.
+// Kind identifies the type of a command. Its values are persisted.
 type Kind uint8
 
-// The kinds of commands.
+// The command kinds.
 const (
 	KindBootstrap           Kind = 1
 	KindRegisterBroker      Kind = 2
@@ -44,7 +43,7 @@ const (
 	KindAllocateProducerIDs Kind = 48
 	KindSetClusterSetting   Kind = 49
 	KindSetConfigs          Kind = 50
-	// KindUser and KindACL are kept for users and ACLs, and refused until then.
+	// KindUser and KindACL are reserved for users and ACLs. Commands of these kinds are rejected.
 	KindUser Kind = 64
 	KindACL  Kind = 65
 )
@@ -106,8 +105,7 @@ func (k Kind) String() string {
 	return fmt.Sprintf("Kind(%d)", uint8(k))
 }
 
-// EncodeCommand returns the command as bytes to propose; the package
-// documentation has the layout.
+// EncodeCommand encodes a command for proposal. See the package documentation for the format.
 func EncodeCommand(c Command) []byte {
 	kind, version, _ := c.header()
 	var e encoder
@@ -117,10 +115,11 @@ func EncodeCommand(c Command) []byte {
 	return e
 }
 
-// DecodeCommand decodes what EncodeCommand returned. The error is an *Error:
-// Malformed, Reserved, or Unsupported for a kind or version that this software
-// does not know. What it allocates is bounded by the length of b, of which it
-// keeps nothing.
+// DecodeCommand decodes the output of EncodeCommand. It does not retain b, and its allocations are
+// bounded by len(b).
+//
+// The error is an *Error with code Malformed, Reserved, or Unsupported if this build does not know
+// the kind or version.
 func DecodeCommand(b []byte) (Command, error) {
 	c, refusal := decodeCommand(b)
 	if refusal != nil {
@@ -133,10 +132,10 @@ func decodeCommand(b []byte) (Command, *Error) {
 	d := &decoder{b: b}
 	kind, version := Kind(d.byte()), d.byte()
 	if d.err != nil {
-		return nil, refuse(Malformed, "a command of %s", plural(len(b), "byte"))
+		return nil, refuse(Malformed, "command of %s is too short", plural(len(b), "byte"))
 	}
 	if kind == KindUser || kind == KindACL {
-		return nil, refuse(Reserved, "kind %v of commands is reserved", kind)
+		return nil, refuse(Reserved, "command kind %v is reserved", kind)
 	}
 	if version != 1 {
 		return nil, refuse(Unsupported, "version %d of command %v is not known", version, kind)

@@ -2,17 +2,16 @@ package raftmeta
 
 import "slices"
 
-// RegisterBroker makes a node known, or known anew after a restart. It is fenced
-// until an UnfenceBroker.
+// RegisterBroker registers a node, initially and after each restart. The node is fenced until an
+// UnfenceBroker.
 //
-// A node that comes back under another directory has lost its replicas: they
-// become ReplicaLost and are replaced under new ids. While a broker is not
-// fenced, its id can be registered from its own directory only. A removed node is
-// refused for ever. A registration of the same incarnation again only changes
-// what the broker says about itself, and keeps its epoch.
+// A node that registers with a different directory has lost its replicas: they become ReplicaLost
+// and are replaced under new IDs. While a broker is not fenced, its ID can be registered only with
+// its current directory. A removed node is always rejected. Registering the same incarnation again
+// updates the broker's attributes and keeps its epoch.
 type RegisterBroker struct {
 	Node        NodeID // 1 to NodeIDMax
-	ClusterID   string // as the node's directory has it; "" is a node without one yet
+	ClusterID   string // from the node's directory; empty if it has none yet
 	Incarnation Incarnation
 	Directory   Directory
 	RaftAddr    string
@@ -79,45 +78,45 @@ func (c *RegisterBroker) apply(img *Image, result *Result) *Error {
 	return nil
 }
 
-// check refuses a registration that is wrong or does not go with the others.
+// check rejects a registration that is invalid or conflicts with the cluster.
 func (c *RegisterBroker) check(img *Image) *Error {
 	if c.ClusterID != "" && c.ClusterID != img.clusterID {
-		return refuse(ClusterMismatch, "node %d belongs to cluster %q, and this is %q", c.Node, c.ClusterID, img.clusterID)
+		return refuse(ClusterMismatch, "node %d belongs to cluster %q, but this is cluster %q", c.Node, c.ClusterID, img.clusterID)
 	}
 	if c.Node == 0 || c.Node > NodeIDMax {
-		return refuse(InvalidRequest, "node id %d is not within 1 and %d", c.Node, NodeIDMax)
+		return refuse(InvalidRequest, "node id %d must be between 1 and %d", c.Node, NodeIDMax)
 	}
 	if c.RaftAddr == "" || c.ClientAddr == "" {
-		return refuse(InvalidRequest, "node %d registers without a Raft address or without a client address", c.Node)
+		return refuse(InvalidRequest, "node %d must register with both a Raft address and a client address", c.Node)
 	}
 	if v := img.settings.MetadataVersion; v < c.MinVersion || v > c.MaxVersion {
-		return refuse(UnsupportedVersion, "node %d (%s) understands metadata versions %d to %d, and the cluster uses %d", c.Node, c.Software, c.MinVersion, c.MaxVersion, v)
+		return refuse(UnsupportedVersion, "node %d (%s) supports metadata versions %d to %d, but the cluster uses %d", c.Node, c.Software, c.MinVersion, c.MaxVersion, v)
 	}
 	old := img.Broker(c.Node)
 	if old != nil {
 		switch {
 		case old.Removed:
-			return refuse(NodeRemoved, "node %d was removed from the cluster; it can only come back under another id and with an empty directory", c.Node)
+			return refuse(NodeRemoved, "node %d was removed from the cluster; it can rejoin only with a new id and an empty directory", c.Node)
 		case old.Directory != c.Directory && !old.Fenced:
-			return refuse(NodeIDInUse, "node %d is alive at %s; a second node cannot have its id", c.Node, old.RaftAddr)
+			return refuse(NodeIDInUse, "node id %d is in use by a live node at %s", c.Node, old.RaftAddr)
 		case old.Directory == c.Directory && old.RaftAddr != c.RaftAddr:
-			return refuse(InvalidRequest, "node %d has Raft address %s, which cannot become %s: remove the node and add it under another id", c.Node, old.RaftAddr, c.RaftAddr)
+			return refuse(InvalidRequest, "node %d cannot change its Raft address from %s to %s: remove the node and add it with a new id", c.Node, old.RaftAddr, c.RaftAddr)
 		}
 	}
 	for b := range img.Brokers() {
 		switch {
 		case b.ID == c.Node:
 		case b.RaftAddr == c.RaftAddr:
-			return refuse(AddressInUse, "Raft address %s of node %d is node %d's", c.RaftAddr, c.Node, b.ID)
+			return refuse(AddressInUse, "Raft address %s of node %d is in use by node %d", c.RaftAddr, c.Node, b.ID)
 		case b.ClientAddr == c.ClientAddr:
-			return refuse(AddressInUse, "client address %s of node %d is node %d's", c.ClientAddr, c.Node, b.ID)
+			return refuse(AddressInUse, "client address %s of node %d is in use by node %d", c.ClientAddr, c.Node, b.ID)
 		}
 	}
 	return nil
 }
 
-// RebuildBroker is a RegisterBroker of a node that gives up the directory that it has. It is refused if a shard
-// would lose the majority of its voters by that.
+// RebuildBroker is a RegisterBroker for a node that discards its data directory. It is rejected if
+// a shard would lose its quorum as a result.
 type RebuildBroker struct{ RegisterBroker }
 
 func (*RebuildBroker) header() (Kind, byte, MetadataVersion) { return KindRebuildBroker, 1, MetadataV3 }
@@ -131,8 +130,8 @@ func (c *RebuildBroker) apply(img *Image, result *Result) *Error {
 	return c.RegisterBroker.apply(img, result)
 }
 
-// loseReplicas marks the replicas of a node whose directory is gone. A move that
-// is to bring one there brings it under a new id.
+// loseReplicas marks the replicas on a node whose directory is gone as lost. If a move targets the
+// node, it gets a replacement replica with a new ID.
 func (img *Image) loseReplicas(node NodeID) {
 	for s := range img.ShardsOn(node) {
 		img.putShard(s.lose(node))
@@ -155,7 +154,7 @@ func (s *Shard) lose(node NodeID) *Shard {
 	return c
 }
 
-// A BrokerEpoch names one registration of a broker.
+// A BrokerEpoch identifies one registration of a broker.
 type BrokerEpoch struct {
 	Node  NodeID
 	Epoch RaftIndex // Broker.Epoch
@@ -170,7 +169,7 @@ func decodeBrokerEpoch(d *decoder) BrokerEpoch {
 	return BrokerEpoch{Node: takeNumber[NodeID](d), Epoch: takeNumber[RaftIndex](d)}
 }
 
-// broker returns the broker if the registration is its newest.
+// broker returns the broker if c is its latest registration.
 func (c *BrokerEpoch) broker(img *Image) (*Broker, *Error) {
 	b, err := img.present(c.Node)
 	if err != nil {
@@ -182,22 +181,22 @@ func (c *BrokerEpoch) broker(img *Image) (*Broker, *Error) {
 	return b, nil
 }
 
-// present returns a broker that is not removed.
+// present returns the broker, or an error if it is unknown or removed.
 func (img *Image) present(node NodeID) (*Broker, *Error) {
 	b := img.Broker(node)
 	switch {
 	case b == nil:
-		return nil, refuse(UnknownNode, "node %d is not known", node)
+		return nil, refuse(UnknownNode, "unknown node %d", node)
 	case b.Removed:
 		return nil, refuse(NodeRemoved, "node %d was removed from the cluster", node)
 	}
 	return b, nil
 }
 
-// UnfenceBroker says that the node is alive again.
+// UnfenceBroker marks a node as alive.
 type UnfenceBroker struct{ BrokerEpoch }
 
-// FenceBroker says that the node is taken for dead.
+// FenceBroker fences a node that is presumed dead.
 type FenceBroker struct{ BrokerEpoch }
 
 func (*UnfenceBroker) header() (Kind, byte, MetadataVersion) { return KindUnfenceBroker, 1, MetadataV1 }
@@ -216,8 +215,8 @@ func (c *BrokerEpoch) fence(img *Image, fenced bool) *Error {
 	return err
 }
 
-// DrainBroker says that the node is to lose its replicas, or with Cancel that it
-// may keep what it has. The moves are commands of their own (PlanDrain).
+// DrainBroker marks a node as draining. With Cancel, it ends the drain, and the node keeps its
+// remaining replicas. The replicas are moved by separate commands; see [PlanDrain].
 type DrainBroker struct {
 	Node   NodeID
 	Cancel bool
@@ -240,9 +239,10 @@ func (c *DrainBroker) apply(img *Image, _ *Result) *Error {
 	return err
 }
 
-// RemoveBroker removes a node that has no replicas any more, but for one of the
-// metadata, by which it learns of its removal. Its id never returns. PlanMetadata then
-// takes that replica out. The last node that votes on the metadata cannot be removed.
+// RemoveBroker permanently removes a node. Its ID is never reused.
+//
+// The node must have no replicas except its metadata replica, through which it learns of the
+// removal and which [PlanMetadata] removes afterwards. The last metadata voter cannot be removed.
 type RemoveBroker struct {
 	Node NodeID
 }
@@ -275,10 +275,12 @@ func (c *RemoveBroker) apply(img *Image, _ *Result) *Error {
 	return nil
 }
 
-// ReplaceBroker says that a node has been dead for so long that its replicas are to be rebuilt on
-// others, or with Cancel that it is back for good, and is to have as many as the rest. It stays a member all the time.
-// The moves are commands of their own (PlanUpkeep). A node that is alive again meanwhile is not replaced:
-// Stale.
+// ReplaceBroker marks a node as down for so long that its replicas must be rebuilt on other nodes.
+// With Cancel, it clears the mark of a node that has returned and stayed up, so that the node gets
+// its share of replicas again. The node remains a member throughout. The replicas are moved by
+// separate commands; see [PlanUpkeep].
+//
+// Replacing a node that has come back in the meantime fails with Stale.
 type ReplaceBroker struct {
 	BrokerEpoch
 	Cancel bool

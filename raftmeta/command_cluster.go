@@ -5,16 +5,16 @@ import (
 	"slices"
 )
 
-// Bootstrap gives a new cluster its id and is its first command. A second one
-// with the same id changes nothing.
+// Bootstrap is the first command of a new cluster and sets its ID. Repeating it with the same ID is
+// a no-op.
 type Bootstrap struct {
-	// ClusterID is 1 to 64 bytes; Kafka's are 22 characters of base64.
+	// ClusterID is 1 to 64 bytes long. Kafka uses 22 characters of base64.
 	ClusterID string
-	// Founders is the nodes that started the metadata's Raft group, with replica
-	// ids 1, 2, ... in this order.
+	// Founders lists the initial members of the metadata Raft group, which have replica IDs 1, 2,
+	// ... in this order.
 	Founders []NodeID
-	// ShardsPerFactor, DefaultReplicationFactor and MinInsyncReplicas are the
-	// Settings to begin with; 0 means the default.
+	// ShardsPerFactor, DefaultReplicationFactor and MinInsyncReplicas are the initial Settings.
+	// Zero selects the default.
 	ShardsPerFactor          int
 	DefaultReplicationFactor int
 	MinInsyncReplicas        int
@@ -50,7 +50,7 @@ func (c *Bootstrap) apply(img *Image, _ *Result) *Error {
 		return nil
 	}
 	if img.clusterID != "" {
-		return refuse(AlreadyBootstrapped, "the cluster has id %q already, not %q", img.clusterID, c.ClusterID)
+		return refuse(AlreadyBootstrapped, "cluster already has id %q, not %q", img.clusterID, c.ClusterID)
 	}
 	if err := checkNodes(c.Founders); err != nil {
 		return err
@@ -71,7 +71,7 @@ func (c *Bootstrap) apply(img *Image, _ *Result) *Error {
 	return nil
 }
 
-// newShard returns a shard that the nodes start, the first of which should lead.
+// newShard returns a shard with the given initial members. The first is the preferred leader.
 func newShard(id ShardID, kind ShardKind, topic TopicID, nodes []NodeID) *Shard {
 	s := &Shard{
 		ID: id, Kind: kind, Topic: topic, Factor: len(nodes),
@@ -83,11 +83,10 @@ func newShard(id ShardID, kind ShardKind, topic TopicID, nodes []NodeID) *Shard 
 	return s
 }
 
-// checkNodes refuses lists of nodes that are empty, name one twice, or hold what
-// is no node id.
+// checkNodes rejects a node list that is empty or too long, or has a duplicate or invalid ID.
 func checkNodes(nodes []NodeID) *Error {
 	if len(nodes) == 0 || len(nodes) > replicationFactorMax {
-		return refuse(InvalidRequest, "%s: there must be 1 to %d", plural(len(nodes), "replica"), replicationFactorMax)
+		return refuse(InvalidRequest, "%s: the count must be between 1 and %d", plural(len(nodes), "replica"), replicationFactorMax)
 	}
 	return checkDistinct(nodes)
 }
@@ -96,17 +95,17 @@ func checkDistinct(nodes []NodeID) *Error {
 	sorted := slices.Sorted(slices.Values(nodes))
 	for i, node := range sorted {
 		if node == 0 || node > NodeIDMax {
-			return refuse(InvalidRequest, "node id %d is not within 1 and %d", node, NodeIDMax)
+			return refuse(InvalidRequest, "node id %d must be between 1 and %d", node, NodeIDMax)
 		}
 		if i > 0 && sorted[i-1] == node {
-			return refuse(InvalidRequest, "node %d is named twice", node)
+			return refuse(InvalidRequest, "node %d is listed twice", node)
 		}
 	}
 	return nil
 }
 
-// SetClusterSetting sets one of the Settings. The metadata version only grows,
-// and only to one that every broker understands; every node halts that does not.
+// SetClusterSetting sets one of the Settings. The metadata version can only increase, and only to a
+// version that every broker supports. A node that does not support it halts.
 type SetClusterSetting struct {
 	Setting Setting
 	Value   uint64
@@ -125,19 +124,20 @@ func (c *SetClusterSetting) apply(img *Image, _ *Result) *Error { return c.set(i
 
 func (c *SetClusterSetting) set(img *Image) *Error {
 	if c.Setting.highest() == 0 {
-		return refuse(Unsupported, "setting %d is not known", uint8(c.Setting))
+		return refuse(Unsupported, "unknown setting %d", uint8(c.Setting))
 	}
 	if c.Value == 0 || c.Value > c.Setting.highest() {
-		return refuse(InvalidRequest, "%v of %d is not within 1 and %d", c.Setting, c.Value, c.Setting.highest())
+		return refuse(InvalidRequest, "%v is %d, but must be between 1 and %d", c.Setting, c.Value, c.Setting.highest())
 	}
 	switch c.Setting {
 	case SettingShardsPerFactor:
 		img.settings.ShardsPerFactor = int(c.Value)
 	case SettingDefaultReplicationFactor:
 		if v := int(c.Value); v != img.settings.GrowTo || v == img.settings.DefaultReplicationFactor {
-			img.settings.GrowTo = 0 // somebody wants another, or PlanGrowth has looked twice
+			img.settings.GrowTo = 0 // another factor was requested, or PlanGrowth has finished its second pass
 		} else {
-			// Who has not heard of it may still plan shards with one replica: they are Stale from now on.
+			// Nodes that have not seen this change may still plan shards with one replica. Make
+			// those commands Stale.
 			img.nextShard++
 		}
 		img.settings.DefaultReplicationFactor = int(c.Value)
@@ -146,11 +146,11 @@ func (c *SetClusterSetting) set(img *Image) *Error {
 	case SettingMetadataVersion:
 		v := MetadataVersion(c.Value)
 		if v < img.settings.MetadataVersion {
-			return refuse(UnsupportedVersion, "metadata version %d is in use and cannot become %d: it only grows", img.settings.MetadataVersion, v)
+			return refuse(UnsupportedVersion, "cannot downgrade metadata version from %d to %d", img.settings.MetadataVersion, v)
 		}
 		for b := range img.Brokers() {
 			if v < b.MinVersion || v > b.MaxVersion {
-				return refuse(UnsupportedVersion, "node %d (%s) understands metadata versions %d to %d, not %d", b.ID, b.Software, b.MinVersion, b.MaxVersion, v)
+				return refuse(UnsupportedVersion, "node %d (%s) supports metadata versions %d to %d, not %d", b.ID, b.Software, b.MinVersion, b.MaxVersion, v)
 			}
 		}
 		img.settings.MetadataVersion = v
@@ -158,8 +158,8 @@ func (c *SetClusterSetting) set(img *Image) *Error {
 	return nil
 }
 
-// AllocateProducerIDs gives the broker the next block of ProducerIDBlock producer
-// ids. What it does not use is lost; no id is given out twice.
+// AllocateProducerIDs allocates the next block of ProducerIDBlock producer IDs to a broker. No ID
+// is allocated twice, even if the broker does not use it.
 type AllocateProducerIDs struct {
 	BrokerEpoch
 }
@@ -173,7 +173,7 @@ func (c *AllocateProducerIDs) apply(img *Image, result *Result) *Error {
 		return err
 	}
 	if img.nextProducerID > math.MaxInt64-ProducerIDBlock {
-		return refuse(Exhausted, "all producer ids are given out")
+		return refuse(Exhausted, "producer ids exhausted")
 	}
 	result.FirstProducerID = img.nextProducerID
 	img.nextProducerID += ProducerIDBlock

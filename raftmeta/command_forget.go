@@ -5,28 +5,29 @@ import (
 	"slices"
 )
 
-// Forget lets a cluster go on without its majority. The nodes whose directories are lost are removed, and
-// each Raft group goes on with the one replica that was made its only member before. The replication factor
-// grows again by itself, see PlanGrowth.
+// Forget recovers a cluster that has lost its metadata quorum. It removes the nodes whose
+// directories are lost, and each Raft group continues with the one replica that a forced
+// reconfiguration has already made its only member. The replication factor is then restored
+// automatically; see [PlanGrowth].
 //
-// A shard of which no replica is left keeps the lost ones: its partitions are gone until their topics are
-// deleted, see PlanReplaceLost.
+// A shard with no surviving replica keeps its lost replicas. Its partitions are unavailable until
+// their topics are deleted; see [PlanReplaceLost].
 type Forget struct {
 	Nodes []NodeID
-	// Kept has the replicas that go on, sorted by shard, the metadata's among them.
+	// Kept lists the surviving replicas, including the metadata replica, sorted by shard.
 	Kept []KeptReplica
-	// NextShard, NextPartition and NextProducerID are the first that may be given out: what is left of the
-	// metadata may not know the last that were.
+	// NextShard, NextPartition and NextProducerID are the lowest IDs that may be allocated, because
+	// the surviving metadata may lack the latest allocations.
 	NextShard      ShardID
 	NextPartition  PartitionID
 	NextProducerID int64
 }
 
-// KeptReplica is a replica that has become the only member of its group.
+// KeptReplica is a replica that has become the only member of its Raft group.
 type KeptReplica struct {
 	Shard   ShardID
 	Replica ReplicaID
-	// NextReplica is the first id that the group has not seen.
+	// NextReplica is the first replica ID that the group has not used.
 	NextReplica ReplicaID
 }
 
@@ -60,7 +61,7 @@ func decodeForget(d *decoder) *Forget {
 	}
 }
 
-// Done tells whether an image shows the command.
+// Done reports whether img already reflects the command.
 func (c *Forget) Done(img *Image) bool {
 	return !slices.ContainsFunc(c.Nodes, func(n NodeID) bool {
 		b := img.Broker(n)
@@ -70,7 +71,7 @@ func (c *Forget) Done(img *Image) bool {
 
 func (c *Forget) apply(img *Image, _ *Result) *Error {
 	if len(c.Nodes) == 0 {
-		return refuse(InvalidRequest, "no node is named that is lost")
+		return refuse(InvalidRequest, "no lost nodes specified")
 	}
 	if err := checkDistinct(c.Nodes); err != nil {
 		return err
@@ -86,14 +87,14 @@ func (c *Forget) apply(img *Image, _ *Result) *Error {
 			k := c.Kept[i]
 			r, known := s.Replica(k.Replica)
 			if !known || !r.State.Runs() || slices.Contains(c.Nodes, r.Node) {
-				return refuse(InvalidRequest, "shard %d has no replica %d on a node that is left", s.ID, k.Replica)
+				return refuse(InvalidRequest, "shard %d has no replica %d on a surviving node", s.ID, k.Replica)
 			}
 			n.Replicas = []Replica{{Node: r.Node, ID: r.ID, State: ReplicaVoter}}
 			n.Preferred = []NodeID{r.Node}
 			n.NextReplica = max(n.NextReplica, k.NextReplica)
 		} else {
 			if s.Kind == ShardMetadata {
-				return refuse(InvalidRequest, "no replica of the metadata is left")
+				return refuse(InvalidRequest, "no surviving metadata replica")
 			}
 			n.abandon()
 		}
@@ -101,7 +102,7 @@ func (c *Forget) apply(img *Image, _ *Result) *Error {
 		img.putShard(n)
 	}
 	for _, id := range c.Nodes {
-		b := Broker{ID: id} // a founder that has never registered
+		b := Broker{ID: id} // an initial member that never registered
 		if old := img.Broker(id); old != nil {
 			b = *old
 		}
@@ -109,7 +110,7 @@ func (c *Forget) apply(img *Image, _ *Result) *Error {
 		img.putBroker(&b)
 		img.configured = without(img.configured, Resource.compare, NodeResource(id))
 	}
-	// Who does not know that a cluster can go on like this cannot take part any more.
+	// Exclude builds that do not support quorum-loss recovery.
 	img.settings.MetadataVersion = max(img.settings.MetadataVersion, MetadataV3)
 	if to := img.settings.DefaultReplicationFactor; to > 1 {
 		img.settings.GrowTo, img.settings.DefaultReplicationFactor = to, 1
@@ -120,7 +121,7 @@ func (c *Forget) apply(img *Image, _ *Result) *Error {
 	return nil
 }
 
-// abandon makes of all replicas of a shard lost ones, one for each node that was to have a voter.
+// abandon replaces the shard's replicas with one lost replica for each node in Preferred.
 func (s *Shard) abandon() {
 	var lost []Replica
 	for _, r := range s.Replicas {

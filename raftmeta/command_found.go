@@ -5,20 +5,22 @@ import (
 	"slices"
 )
 
-// Found is the Bootstrap of a cluster that begins with what a node has from when it was alone. All
-// shards are on that node, the only founder; the replication factor grows by itself, see PlanGrowth.
+// Found is a Bootstrap for a cluster that starts from the data of a standalone node. All shards
+// start on that node, which is the only initial member. The replication factor then grows
+// automatically; see [PlanGrowth].
 type Found struct {
-	// Bootstrap has the replication factor that partitions are to have once there are nodes for it.
+	// Bootstrap holds the replication factor that partitions get once there are enough nodes.
 	Bootstrap
-	// MetadataVersion is the version to begin with, MetadataV3 at least: it has all that is brought.
+	// MetadataVersion is the initial version. It must be at least MetadataV3 and cover all imported
+	// state.
 	MetadataVersion MetadataVersion
 
-	// Shards has the owner of each shard, no id for one that topics share. The first has the id
-	// FirstShard, the Image's NextShard, the others follow.
+	// Shards holds the owning topic of each shard, or the zero ID for a shared shard. Shard IDs are
+	// consecutive from FirstShard, which must equal the Image's NextShard.
 	FirstShard ShardID
 	Shards     []TopicID
 	Topics     []*Topic
-	// Configured are the resources with configs; their Changed is not looked at.
+	// Configured lists the resources that have configs. Their Changed fields are ignored.
 	Configured []*Configured
 
 	NextPartition  PartitionID
@@ -60,11 +62,11 @@ func (c *Found) apply(img *Image, result *Result) *Error {
 	}
 	switch {
 	case len(c.Founders) != 1:
-		return refuse(InvalidRequest, "a cluster that begins with topics has one founder, not %d", len(c.Founders))
+		return refuse(InvalidRequest, "bootstrap from a standalone log requires exactly one initial member, not %d", len(c.Founders))
 	case c.MetadataVersion < MetadataV3:
-		return refuse(InvalidRequest, "a cluster that begins with topics has metadata version %d at least, not %d", MetadataV3, c.MetadataVersion)
+		return refuse(InvalidRequest, "bootstrap from a standalone log requires metadata version %d or later, not %d", MetadataV3, c.MetadataVersion)
 	case c.FirstShard != img.nextShard:
-		return refuse(InvalidRequest, "the first shard is %d, not %d", img.nextShard, c.FirstShard)
+		return refuse(InvalidRequest, "first shard id must be %d, not %d", img.nextShard, c.FirstShard)
 	}
 	img.settings.MetadataVersion = c.MetadataVersion
 	img.settings.GrowTo, img.settings.DefaultReplicationFactor = img.settings.DefaultReplicationFactor, 1
@@ -90,9 +92,9 @@ func (c *Found) apply(img *Image, result *Result) *Error {
 	for _, r := range c.Configured {
 		switch {
 		case img.Configured(r.Resource) != nil || len(r.Configs) == 0:
-			return refuse(InvalidRequest, "the configs of %q come twice, or there are none", r.Name)
+			return refuse(InvalidRequest, "configs of %q are duplicated or empty", r.Name)
 		case img.configured.len() >= configuredMax:
-			return refuse(Exhausted, "%d groups, users and other resources have configs of their own, and more cannot have", configuredMax)
+			return refuse(Exhausted, "limit of %d groups, users and other resources with their own configs reached", configuredMax)
 		}
 		if err := checkConfigs(r.Name, r.Configs); err != nil {
 			return err
@@ -102,15 +104,15 @@ func (c *Found) apply(img *Image, result *Result) *Error {
 	return nil
 }
 
-// bring adds a topic that has its partitions already, to those that were seen.
+// importTopic adds a topic whose partitions are already assigned, and records their IDs in seen.
 func (img *Image) bring(t *Topic, seen map[PartitionID]struct{}) *Error {
 	switch {
 	case t.Name == "" || len(t.Name) > topicNameBytesMax:
 		return refuse(InvalidRequest, "topic name %q must have 1 to %d bytes", t.Name, topicNameBytesMax)
 	case t.ID == TopicID{} || img.Topic(t.Name) != nil || img.TopicByID(t.ID) != nil:
-		return refuse(InvalidRequest, "topic %q comes twice, or has no id", t.Name)
+		return refuse(InvalidRequest, "topic %q is duplicated or has no id", t.Name)
 	case len(t.Partitions) == 0 || len(t.Partitions) > TopicPartitionsMax:
-		return refuse(InvalidRequest, "topic %q has %d partitions: there must be 1 to %d", t.Name, len(t.Partitions), TopicPartitionsMax)
+		return refuse(InvalidRequest, "topic %q has %d partitions, but must have between 1 and %d", t.Name, len(t.Partitions), TopicPartitionsMax)
 	}
 	if err := checkConfigs(t.Name, t.Configs); err != nil {
 		return err
@@ -119,7 +121,7 @@ func (img *Image) bring(t *Topic, seen map[PartitionID]struct{}) *Error {
 		s := img.Shard(p.Shard)
 		if _, twice := seen[p.ID]; twice || p.ID >= img.nextPartition ||
 			s == nil || s.Kind == ShardMetadata || s.Kind == ShardDedicated && s.Topic != t.ID {
-			return refuse(InvalidRequest, "topic %q: partition %d of shard %d is another's, or of none that come", t.Name, p.ID, p.Shard)
+			return refuse(InvalidRequest, "topic %q: partition %d in shard %d is duplicated or invalid, or the shard is not available to the topic", t.Name, p.ID, p.Shard)
 		}
 		seen[p.ID] = struct{}{}
 	}

@@ -2,26 +2,30 @@ package raftmeta
 
 import "slices"
 
-// KeepReplicas gives up nodes whose disks are lost for good, of a cluster whose metadata has its majority.
-// They are removed. Shards that have lost theirs with them go on with the one replica that is left, each on
-// the word of its node, which then makes that replica the only member of the Raft group. The others that
-// stand still wait for that of theirs.
+// KeepReplicas removes nodes whose disks are permanently lost from a cluster that still has its
+// metadata quorum.
 //
-// It is refused if a node that was taken for lost has registered again since, as StaleEpoch, or is alive.
+// A shard that lost its quorum with those nodes continues with its one surviving replica, once the
+// node of that replica has confirmed it. That node then makes the replica the only member of the
+// Raft group. Other shards without a quorum wait for the confirmation of their own surviving node.
+//
+// The command is rejected if a node that was declared lost is alive, or with StaleEpoch if it has
+// registered again since.
 type KeepReplicas struct {
-	Lost []BrokerEpoch // those that were removed before may be among them
+	Lost []BrokerEpoch // may include nodes that are already removed
 	Kept []KeptShard
 }
 
-// KeptShard is a shard that goes on with one replica.
+// KeptShard is a shard that continues with a single surviving replica.
 type KeptShard struct {
 	KeptReplica
-	// Voters are the nodes that are to have its replicas, that of the one that is left among them.
+	// Voters lists the nodes that will hold the shard's replicas, including the node of the
+	// surviving replica.
 	Voters []NodeID
 }
 
-// header has the first version, as a node that is lost may have been too old for a later one. Those that are
-// left are looked at by apply.
+// header returns MetadataV1, because a lost node may have been too old for a later version. apply
+// checks the versions of the surviving nodes.
 func (*KeepReplicas) header() (Kind, byte, MetadataVersion) { return KindKeepReplicas, 1, MetadataV1 }
 
 func (c *KeepReplicas) encode(e *encoder) {
@@ -49,18 +53,18 @@ func (c *KeepReplicas) apply(img *Image, _ *Result) *Error {
 	for _, k := range c.Kept {
 		s := img.Shard(k.Shard)
 		if s == nil || !img.lastOf(s, lost, k.Replica) {
-			return refuse(Stale, "replica %d is not what is left of shard %d", k.Replica, k.Shard)
+			return refuse(Stale, "replica %d is not the sole survivor of shard %d", k.Replica, k.Shard)
 		}
 		r, _ := s.Replica(k.Replica)
 		if !slices.Contains(k.Voters, r.Node) {
-			return refuse(InvalidRequest, "shard %d goes on with its replica on node %d, and is to have none there", k.Shard, r.Node)
+			return refuse(InvalidRequest, "shard %d: node %d has the surviving replica but is not among the voters", k.Shard, r.Node)
 		}
 		if err := checkNodes(k.Voters); err != nil {
 			return err
 		}
 		for _, n := range k.Voters {
 			if _, err := img.present(n); err != nil || slices.Contains(lost, n) {
-				return refuse(Stale, "node %d cannot have a replica of shard %d", n, k.Shard)
+				return refuse(Stale, "node %d cannot host a replica of shard %d", n, k.Shard)
 			}
 		}
 		n := s.clone()
@@ -81,10 +85,10 @@ func (c *KeepReplicas) apply(img *Image, _ *Result) *Error {
 	return nil
 }
 
-// checkLost refuses nodes that are not lost.
+// checkLost returns an error unless all of the nodes can be declared lost.
 func checkLost(img *Image, lost []BrokerEpoch) *Error {
 	if len(lost) == 0 {
-		return refuse(InvalidRequest, "no node is named that is lost")
+		return refuse(InvalidRequest, "no lost nodes specified")
 	}
 	nodes := nodesOf(lost)
 	if err := checkDistinct(nodes); err != nil {
@@ -93,17 +97,17 @@ func checkLost(img *Image, lost []BrokerEpoch) *Error {
 	for _, l := range lost {
 		switch b := img.Broker(l.Node); {
 		case b == nil:
-			return refuse(UnknownNode, "node %d is not known", l.Node)
+			return refuse(UnknownNode, "unknown node %d", l.Node)
 		case b.Removed:
 		case b.Epoch != l.Epoch:
-			return refuse(StaleEpoch, "node %d has started again since it was taken for lost", l.Node)
+			return refuse(StaleEpoch, "node %d has restarted since it was declared lost", l.Node)
 		case b.Live():
 			return refuse(InvalidRequest, "node %d is not lost: it is alive", l.Node)
 		}
 	}
 	for b := range img.Brokers() {
 		if b.MaxVersion < MetadataV3 && !slices.Contains(nodes, b.ID) {
-			return refuse(UnsupportedVersion, "node %d runs %s, which is too old for this: upgrade it first", b.ID, b.Software)
+			return refuse(UnsupportedVersion, "node %d runs %s, which is too old for this operation: upgrade it first", b.ID, b.Software)
 		}
 	}
 	return nil
@@ -117,8 +121,9 @@ func nodesOf(all []BrokerEpoch) []NodeID {
 	return nodes
 }
 
-// giveUp removes a node whose disk is lost. The shards that have their majority get replicas elsewhere, see
-// PlanReplaceLost; the node's replica of the metadata goes as that of every removed one.
+// removeLost removes a node whose disk is lost. Shards that still have a quorum get replacement
+// replicas on other nodes; see PlanReplaceLost. The node's metadata replica is removed like that of
+// any removed node.
 func (img *Image) giveUp(node NodeID) {
 	b := *img.Broker(node)
 	if b.Removed {
@@ -134,16 +139,16 @@ func (img *Image) giveUp(node NodeID) {
 	}
 }
 
-// Remaining returns the replicas of a shard that may vote and are not on nodes that are lost, or were
-// removed. stands says that they are no majority: the shard never goes on by itself.
+// Remaining returns the shard's potential voters that are not on lost or removed nodes. stands is
+// true if they do not form a quorum, in which case the shard cannot recover by itself.
 func (img *Image) Remaining(s *Shard, lost []NodeID) (left []Replica, stands bool) {
-	var voters []NodeID // a group has one replica on a node: of several it is the oldest
+	var voters []NodeID // a group has one replica per node; only the oldest counts
 	for _, r := range s.Replicas {
 		b := img.Broker(r.Node)
 		gone := r.State == ReplicaLost || slices.Contains(lost, r.Node) || b != nil && b.Removed
 		switch r.State {
 		case ReplicaVoter, ReplicaLeaving, ReplicaLost, ReplicaDamaged:
-		case ReplicaRemoving: // as in majority
+		case ReplicaRemoving: // as in quorum
 			if gone && !slices.Contains(s.Before, r.Node) {
 				continue
 			}
@@ -161,14 +166,15 @@ func (img *Image) Remaining(s *Shard, lost []NodeID) (left []Replica, stands boo
 	return left, len(left) <= len(voters)/2
 }
 
-// lastOf tells whether a replica is what is left of a shard that stands still.
+// isSoleSurvivor reports whether a replica is the only remaining voter of a data shard that has
+// lost its quorum.
 func (img *Image) lastOf(s *Shard, lost []NodeID, id ReplicaID) bool {
 	left, stands := img.Remaining(s, lost)
 	return s.Kind != ShardMetadata && stands && len(left) == 1 && left[0].ID == id
 }
 
-// GoesOnWith tells whether a shard has no other voter than a replica: then, and only then, that may be made
-// the only member of the Raft group.
+// GoesOnWith reports whether the replica is the shard's only voter. Only then may a forced
+// reconfiguration make it the only member of the Raft group.
 func (s *Shard) GoesOnWith(id ReplicaID) bool {
 	r, ok := s.Replica(id)
 	if !ok || r.State != ReplicaVoter {
@@ -179,9 +185,11 @@ func (s *Shard) GoesOnWith(id ReplicaID) bool {
 	})
 }
 
-// PlanKeepReplicas returns the command by which nodes are given up, and the shards go on of which the replicas
-// are the last. Those that have moved since, or have their majority, are left out; it is nil when
-// nothing is left to do. The error is an *Error, as that of the command.
+// PlanKeepReplicas returns the command that removes the lost nodes and recovers the shards for
+// which a replica in kept is the sole survivor. It skips shards that have moved since or have a
+// quorum, and returns nil if no shard remains.
+//
+// The error is an *Error, as for the command itself.
 func PlanKeepReplicas(img *Image, lost []BrokerEpoch, kept []KeptReplica) (*KeepReplicas, error) {
 	if err := checkLost(img, lost); err != nil {
 		return nil, err
@@ -198,7 +206,7 @@ func PlanKeepReplicas(img *Image, lost []BrokerEpoch, kept []KeptReplica) (*Keep
 		for len(nodes) < s.Factor {
 			n, ok := l.pick(nodes)
 			if !ok {
-				break // as many as there are
+				break // use as many nodes as are available
 			}
 			nodes = append(nodes, n)
 		}

@@ -2,17 +2,17 @@ package raftmeta
 
 import "slices"
 
-// shardReplicasMax bounds what moves that are changed again and again pile up.
+// shardReplicasMax limits the replicas that accumulate when a move is retargeted repeatedly.
 const shardReplicasMax = 1024
 
-// MoveShard begins to bring the replicas of a shard to other nodes, or changes
-// the aim of a move that is under way. New replicas get new ids. The plans make
-// it; Shard and NextStep then tell what is to be done in the Raft group.
+// MoveShard starts moving a shard's replicas to other nodes, or changes the target of a move in
+// progress. New replicas get new IDs. The Plan functions create it, and [NextStep] then derives the
+// Raft membership changes from the Shard.
 type MoveShard struct {
 	Shard   ShardID
 	Version uint64 // Shard.Version
-	// Voters is the nodes that are to have the voters, in the order in which they
-	// should lead; Observers those that are to have replicas without a vote.
+	// Voters lists the target nodes of the voters, in order of leader preference. Observers lists
+	// the target nodes of the non-voting replicas.
 	Voters    []NodeID
 	Observers []NodeID
 }
@@ -50,26 +50,25 @@ func (c *MoveShard) apply(img *Image, _ *Result) *Error {
 	s = s.clone()
 	s.aim(c.Voters, c.Observers)
 	if len(s.Replicas) > shardReplicasMax {
-		return refuse(InvalidRequest, "shard %d has %d replicas that come, stay or go; wait until some are gone", s.ID, len(s.Replicas))
+		return refuse(InvalidRequest, "shard %d has %d replicas, including pending additions and removals; wait until some are removed", s.ID, len(s.Replicas))
 	}
 	img.putShard(s)
 	return nil
 }
 
-// versioned returns the shard if it is as a command knows it.
+// versioned returns the shard if it still has the given version.
 func (img *Image) versioned(id ShardID, version uint64) (*Shard, *Error) {
 	s := img.Shard(id)
 	switch {
 	case s == nil:
-		return nil, refuse(UnknownShard, "shard %d is not known", id)
+		return nil, refuse(UnknownShard, "unknown shard %d", id)
 	case s.Version != version:
-		return nil, refuse(Stale, "shard %d was changed meanwhile: it has version %d, not %d", id, s.Version, version)
+		return nil, refuse(Stale, "shard %d was modified concurrently: it has version %d, not %d", id, s.Version, version)
 	}
 	return s, nil
 }
 
-// aim sets what a move is to end with, and the states of the replicas that
-// follow from it.
+// setTarget sets the target of a move and updates the replica states accordingly.
 func (s *Shard) aim(voters, observers []NodeID) {
 	if !s.Moving() {
 		s.Before = s.Preferred
@@ -80,7 +79,7 @@ func (s *Shard) aim(voters, observers []NodeID) {
 	stays := make(map[NodeID]bool)
 	for i, r := range s.Replicas {
 		state := r.State.aimed(slices.Contains(voters, r.Node), slices.Contains(observers, r.Node))
-		if state.Stays() && stays[r.Node] { // one that stays is enough for a node
+		if state.Stays() && stays[r.Node] { // keep at most one replica per node
 			state = ReplicaRemoving
 		}
 		s.Replicas[i].State = state
@@ -100,9 +99,9 @@ func (s *Shard) aim(voters, observers []NodeID) {
 	}
 }
 
-// aimed returns the state of a replica once its node is to have a voter, an
-// observer or neither. What may be in the group and must not stay is removed
-// from it; a voter cannot become an observer.
+// forTarget returns a replica's new state, given whether the target has a voter, an observer or
+// neither on its node. A replica that may be in the Raft group and cannot stay is marked for
+// removal. A voter cannot become an observer.
 func (s ReplicaState) aimed(voter, observer bool) ReplicaState {
 	switch s {
 	case ReplicaVoter:
@@ -110,8 +109,8 @@ func (s ReplicaState) aimed(voter, observer bool) ReplicaState {
 			return ReplicaRemoving
 		}
 	case ReplicaRemoving:
-		// It votes still, or it is an observer or about to become one or the other:
-		// as a voter that is to be it is promoted if it is not one yet.
+		// The replica may be a voter or an observer, or about to become either. ReplicaAdding
+		// promotes it if it is not a voter yet.
 		if voter {
 			return ReplicaAdding
 		}
@@ -130,10 +129,9 @@ func (s ReplicaState) aimed(voter, observer bool) ReplicaState {
 	return s
 }
 
-// AdvanceMove notes how far a replica of a moving shard is. There are three
-// notes: ReplicaVoter, after it was promoted in the Raft group; ReplicaLeaving,
-// before it is removed from it; and ReplicaGone after that, by which the shard
-// forgets the replica.
+// AdvanceMove records the progress of one replica of a moving shard. State is ReplicaVoter after
+// the replica was promoted in the Raft group, ReplicaLeaving before it is removed from the group,
+// or ReplicaGone after its removal, which deletes it from the shard.
 type AdvanceMove struct {
 	Shard   ShardID
 	Version uint64 // Shard.Version
@@ -153,7 +151,7 @@ func (c *AdvanceMove) encode(e *encoder) {
 func decodeAdvanceMove(d *decoder) *AdvanceMove {
 	c := &AdvanceMove{Shard: takeNumber[ShardID](d), Version: d.uvarint(), Replica: takeNumber[ReplicaID](d), State: ReplicaState(d.byte())}
 	if c.State > ReplicaGone {
-		d.fail("state %d of a replica", c.State)
+		d.fail("invalid replica state %d", c.State)
 	}
 	return c
 }
@@ -181,7 +179,7 @@ func (c *AdvanceMove) apply(img *Image, _ *Result) *Error {
 	return refuse(InvalidRequest, "shard %d has no replica %d", c.Shard, c.Replica)
 }
 
-// advances reports whether a replica may go from one state to another.
+// advances reports whether AdvanceMove allows the transition from s to the given state.
 func (s ReplicaState) advances(to ReplicaState) bool {
 	switch to {
 	case ReplicaVoter:
@@ -194,7 +192,7 @@ func (s ReplicaState) advances(to ReplicaState) bool {
 	return false
 }
 
-// moving is versioned for a shard that must be moving.
+// moving is like versioned, but also requires the shard to be moving.
 func (img *Image) moving(id ShardID, version uint64) (*Shard, *Error) {
 	s, err := img.versioned(id, version)
 	if err == nil && !s.Moving() {
@@ -203,8 +201,8 @@ func (img *Image) moving(id ShardID, version uint64) (*Shard, *Error) {
 	return s, err
 }
 
-// CompleteMove says that the Raft group is what the move was for: who was to vote
-// votes, and who was to go is gone.
+// CompleteMove records that the Raft group has reached the target of the move: all new voters are
+// promoted and all departing replicas are removed.
 type CompleteMove struct {
 	Shard   ShardID
 	Version uint64 // Shard.Version
@@ -229,7 +227,7 @@ func (c *CompleteMove) apply(img *Image, _ *Result) *Error {
 			s.Replicas[i].State = ReplicaObserver
 		case ReplicaVoter, ReplicaObserver:
 		default:
-			return refuse(InvalidRequest, "the move of shard %d is not complete: replica %d on node %d is %v", s.ID, r.ID, r.Node, r.State)
+			return refuse(InvalidRequest, "move of shard %d is incomplete: replica %d on node %d is %v", s.ID, r.ID, r.Node, r.State)
 		}
 	}
 	s.Factor = len(s.Target)
@@ -238,8 +236,7 @@ func (c *CompleteMove) apply(img *Image, _ *Result) *Error {
 	return nil
 }
 
-// SetPreferredLeaders changes the order in which the nodes of a shard should
-// lead.
+// SetPreferredLeaders changes a shard's order of leader preference.
 type SetPreferredLeaders struct {
 	Shard     ShardID
 	Version   uint64 // Shard.Version
@@ -266,7 +263,7 @@ func (c *SetPreferredLeaders) apply(img *Image, _ *Result) *Error {
 		return err
 	}
 	if !slices.Equal(slices.Sorted(slices.Values(c.Preferred)), slices.Sorted(slices.Values(s.Preferred))) {
-		return refuse(InvalidRequest, "shard %d has its voters on nodes %s, and not on %s", s.ID, join10(s.Preferred), join10(c.Preferred))
+		return refuse(InvalidRequest, "shard %d has its voters on nodes %s, not on %s", s.ID, join10(s.Preferred), join10(c.Preferred))
 	}
 	if slices.Equal(c.Preferred, s.Preferred) {
 		return nil
@@ -277,12 +274,13 @@ func (c *SetPreferredLeaders) apply(img *Image, _ *Result) *Error {
 	return nil
 }
 
-// LoseReplica says that the node of a replica has met data of it that is not what was
-// written. The replica goes on with what is whole until another one has taken its place.
+// LoseReplica marks a replica as corrupt. The replica continues to serve its intact data until it
+// has been replaced.
 //
-// It is refused, as Unrecoverable, while the others of the shard have no majority that lives: one of
-// them has to have what is damaged, and they are to decide without this one. So is that of the
-// metadata, as InvalidRequest. A replica that is gone or about to go is none to replace.
+// The command is rejected with Unrecoverable unless the shard's other voters have a live quorum,
+// because one of them must supply the corrupt data and they must be able to commit without this
+// replica. It is rejected with InvalidRequest for the metadata shard. It is a no-op for a replica
+// that is gone or about to be removed.
 type LoseReplica struct {
 	Shard   ShardID
 	Replica ReplicaID
@@ -299,9 +297,9 @@ func (c *LoseReplica) apply(img *Image, _ *Result) *Error {
 	s := img.Shard(c.Shard)
 	switch {
 	case s == nil:
-		return refuse(UnknownShard, "shard %d is not known", c.Shard)
+		return refuse(UnknownShard, "unknown shard %d", c.Shard)
 	case s.Kind == ShardMetadata:
-		return refuse(InvalidRequest, "shard %d holds the metadata: a node that cannot read it comes back with an empty directory", c.Shard)
+		return refuse(InvalidRequest, "shard %d is the metadata shard: restart a node that cannot read it with an empty directory", c.Shard)
 	}
 	i := slices.IndexFunc(s.Replicas, func(r Replica) bool { return r.ID == c.Replica })
 	if i < 0 || s.Replicas[i].State == ReplicaLeaving || s.Replicas[i].State == ReplicaLost || s.Replicas[i].State == ReplicaDamaged {

@@ -7,18 +7,18 @@ import (
 )
 
 const (
-	topicNameBytesMax = 249 // Kafka's
+	topicNameBytesMax = 249 // Kafka's limit
 
-	// TopicPartitionsMax is how many partitions a topic may have.
+	// TopicPartitionsMax is the maximum number of partitions in a topic.
 	TopicPartitionsMax = 100_000
 )
 
-// NewShard is a shard that a command makes: it gets the command's FirstShard as
-// its id, the next one of the same command the next id.
+// NewShard describes a shard that a command creates. The new shards of a command get consecutive
+// IDs, starting at its FirstShard.
 type NewShard struct {
-	// Dedicated shards take partitions of the command's topic only.
+	// Dedicated restricts the shard to partitions of the command's topic.
 	Dedicated bool
-	// Nodes is where the replicas are, in the order in which they should lead.
+	// Nodes lists the nodes of the replicas, in order of leader preference.
 	Nodes []NodeID
 }
 
@@ -35,7 +35,7 @@ func takeNewShards(d *decoder) []NewShard {
 	})
 }
 
-// CreateTopic makes a topic whose placement is decided. PlanCreateTopic makes it.
+// CreateTopic creates a topic with a given placement. Use [PlanCreateTopic] to build it.
 type CreateTopic struct {
 	Name      string
 	ID        TopicID
@@ -44,11 +44,10 @@ type CreateTopic struct {
 	Factor    int
 	CreatedMs int64
 
-	// FirstShard is the Image's NextShard if NewShards are to be made; otherwise it
-	// is not looked at.
+	// FirstShard must equal the Image's NextShard. It is ignored if NewShards is empty.
 	FirstShard ShardID
 	NewShards  []NewShard
-	// Shards is the shard of each partition, of old ones and of NewShards.
+	// Shards holds the shard of each partition: an existing shard or one of NewShards.
 	Shards []ShardID
 }
 
@@ -87,13 +86,13 @@ func (c *CreateTopic) apply(img *Image, result *Result) *Error {
 	case c.ID == TopicID{}:
 		return refuse(InvalidRequest, "topic %q has no id", c.Name)
 	case c.Factor < 1 || c.Factor > replicationFactorMax:
-		return refuse(InvalidRequest, "topic %q: replication factor %d is not within 1 and %d", c.Name, c.Factor, replicationFactorMax)
+		return refuse(InvalidRequest, "topic %q: replication factor %d must be between 1 and %d", c.Name, c.Factor, replicationFactorMax)
 	case img.Topic(c.Name) != nil:
-		return refuse(TopicExists, "topic %q exists", c.Name)
+		return refuse(TopicExists, "topic %q already exists", c.Name)
 	case img.TopicByID(c.ID) != nil:
-		return refuse(TopicExists, "topic id %v is topic %q's", c.ID, img.TopicByID(c.ID).Name)
+		return refuse(TopicExists, "topic id %v is in use by topic %q", c.ID, img.TopicByID(c.ID).Name)
 	case img.wasDeleted(c.ID):
-		return refuse(UnknownTopic, "topic %q was created before with this id, and is deleted", c.Name)
+		return refuse(UnknownTopic, "topic %q was already created with this id and has been deleted", c.Name)
 	}
 	if err := checkConfigs(c.Name, c.Configs); err != nil {
 		return err
@@ -102,15 +101,15 @@ func (c *CreateTopic) apply(img *Image, result *Result) *Error {
 	return img.extend(t, c.FirstShard, c.NewShards, c.Shards, result)
 }
 
-// extend makes shards, and gives a topic that is not in use yet partitions in
-// old and new ones.
+// extend creates the new shards and adds partitions, in new and existing shards, to t, which must
+// not be published yet.
 func (img *Image) extend(t *Topic, firstShard ShardID, made []NewShard, shards []ShardID, result *Result) *Error {
 	if n := len(t.Partitions) + len(shards); len(shards) == 0 || n > TopicPartitionsMax {
-		return refuse(InvalidRequest, "topic %q with %d partitions and %d new ones: there must be a new one, and at most %d in all", t.Name, len(t.Partitions), len(shards), TopicPartitionsMax)
+		return refuse(InvalidRequest, "topic %q with %d partitions cannot add %d: at least one must be added, and the total must not exceed %d", t.Name, len(t.Partitions), len(shards), TopicPartitionsMax)
 	}
 	if len(made) > 0 {
 		if firstShard != img.nextShard {
-			return refuse(Stale, "topic %q: other shards were made meanwhile", t.Name)
+			return refuse(Stale, "topic %q: other shards were created concurrently", t.Name)
 		}
 		result.FirstShard = firstShard
 	}
@@ -135,7 +134,7 @@ func (img *Image) extend(t *Topic, firstShard ShardID, made []NewShard, shards [
 	t.Partitions = slices.Grow(slices.Clip(t.Partitions), len(shards))
 	for _, id := range shards {
 		if s := img.Shard(id); s == nil || s.Kind == ShardMetadata || (s.Kind == ShardDedicated && s.Topic != t.ID) {
-			return refuse(Stale, "topic %q: shard %d is not there for it", t.Name, id)
+			return refuse(Stale, "topic %q: shard %d is not available to the topic", t.Name, id)
 		}
 		t.Partitions = append(t.Partitions, Partition{ID: img.nextPartition, Shard: id})
 		img.nextPartition++
@@ -146,7 +145,7 @@ func (img *Image) extend(t *Topic, firstShard ShardID, made []NewShard, shards [
 	return nil
 }
 
-// DeleteTopic deletes a topic with its partitions and the shards dedicated to it.
+// DeleteTopic deletes a topic, its partitions and its dedicated shards.
 type DeleteTopic struct {
 	ID TopicID
 }
@@ -174,19 +173,19 @@ func (c *DeleteTopic) apply(img *Image, _ *Result) *Error {
 	return nil
 }
 
-// known returns the topic with the id.
+// known returns the topic with the given ID, or an UnknownTopic error.
 func (img *Image) known(id TopicID) (*Topic, *Error) {
 	t := img.TopicByID(id)
 	if t == nil {
-		return nil, refuse(UnknownTopic, "topic id %v is not known", id)
+		return nil, refuse(UnknownTopic, "unknown topic id %v", id)
 	}
 	return t, nil
 }
 
-// AddPartitions gives a topic more partitions. PlanAddPartitions makes it.
+// AddPartitions adds partitions to a topic. Use [PlanAddPartitions] to build it.
 type AddPartitions struct {
 	Topic TopicID
-	// Count is how many partitions the topic has before.
+	// Count is the topic's partition count before the change.
 	Count int
 
 	FirstShard ShardID // as in CreateTopic
@@ -226,11 +225,11 @@ func (c *AddPartitions) apply(img *Image, result *Result) *Error {
 	return img.extend(&changed, c.FirstShard, c.NewShards, c.Shards, result)
 }
 
-// SetTopicConfigs sets and deletes configs of a topic; a name in both is set.
-// Names and values are checked before, by who knows what they mean.
+// SetTopicConfigs sets and deletes topic configs. A name that is in both Set and Delete is set. The
+// caller must validate names and values.
 type SetTopicConfigs struct {
 	Topic TopicID
-	// Version is the Topic.Version that the change was decided on, or 0 for any.
+	// Version is the Topic.Version that the change was planned on, or 0 for any version.
 	Version uint64
 	Set     map[string]string
 	Delete  []string
@@ -257,7 +256,7 @@ func (c *SetTopicConfigs) apply(img *Image, _ *Result) *Error {
 		return err
 	}
 	if c.Version != 0 && c.Version != t.Version {
-		return refuse(Stale, "topic %q was changed meanwhile: it has version %d, not %d", t.Name, t.Version, c.Version)
+		return refuse(Stale, "topic %q was modified concurrently: it has version %d, not %d", t.Name, t.Version, c.Version)
 	}
 	changed := *t
 	changed.Configs = c.change(t.Configs)
@@ -272,7 +271,7 @@ func (c *SetTopicConfigs) apply(img *Image, _ *Result) *Error {
 	return nil
 }
 
-// change returns what configs become, nil for none.
+// change returns a copy of configs with the command applied, or nil if the result is empty.
 func (c *SetTopicConfigs) change(configs map[string]string) map[string]string {
 	changed := make(map[string]string, len(configs)+len(c.Set))
 	maps.Copy(changed, configs)
@@ -286,8 +285,8 @@ func (c *SetTopicConfigs) change(configs map[string]string) map[string]string {
 	return changed
 }
 
-// topicConfigsMax and topicConfigsBytesMax bound what a topic's configs can grow
-// to: a topic is one record of a snapshot.
+// topicConfigsMax and topicConfigsBytesMax limit a topic's configs, because a topic is a single
+// snapshot record.
 const (
 	topicConfigsMax      = 1000
 	topicConfigsBytesMax = 1 << 20
@@ -295,16 +294,16 @@ const (
 
 func checkConfigs(topic string, configs map[string]string) *Error {
 	bytes := 0
-	for name, value := range configs { // a sum knows no order
+	for name, value := range configs { // the sum is independent of iteration order
 		bytes += len(name) + len(value)
 	}
 	if len(configs) > topicConfigsMax || bytes > topicConfigsBytesMax {
-		return refuse(InvalidRequest, "topic %q would have %s of %d bytes; at most %d of %d", topic, plural(len(configs), "config"), bytes, topicConfigsMax, topicConfigsBytesMax)
+		return refuse(InvalidRequest, "topic %q would have %s of %d bytes; the limits are %d configs and %d bytes", topic, plural(len(configs), "config"), bytes, topicConfigsMax, topicConfigsBytesMax)
 	}
 	return nil
 }
 
-// String returns what the command does, for a log line.
+// String describes the command for logging.
 func (c *CreateTopic) String() string {
 	return fmt.Sprintf("create topic %q with %s, replication factor %d and %s", c.Name, plural(len(c.Shards), "partition"), c.Factor, plural(len(c.NewShards), "new shard"))
 }

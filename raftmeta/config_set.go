@@ -2,9 +2,9 @@ package raftmeta
 
 import "iter"
 
-// A ConfigSet is the configs of all resources at one moment. It is immutable, its maps included, and
-// the zero value is empty. Sets share what they have in common, so that changing one and comparing
-// two cost only as much as what differs.
+// A ConfigSet is a snapshot of the configs of all resources. It is immutable, including its maps,
+// and the zero value is empty. Sets share structure, so the cost of updating or comparing them is
+// proportional to the difference.
 type ConfigSet struct {
 	tree tree[Resource, *Configured]
 }
@@ -34,7 +34,8 @@ func (s ConfigSet) Names(kind ResourceKind) (names []string) {
 	return names
 }
 
-// With returns the set in which a resource has the given configs, which may be empty. It retains the map.
+// With returns a copy of s in which the resource has the given configs, which may be empty. It
+// retains the map.
 func (s ConfigSet) With(r Resource, configs map[string]string) ConfigSet {
 	if len(configs) == 0 {
 		return ConfigSet{without(s.tree, Resource.compare, r)}

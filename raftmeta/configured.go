@@ -8,24 +8,25 @@ import (
 	"strconv"
 )
 
-// ResourceKind is what a Configured is. The numbers are stored, and are Kafka's for resources
-// of configs.
+// ResourceKind is the type of a Resource. Its values are persisted, and match Kafka's config
+// resource types.
 type ResourceKind uint8
 
-// The kinds of resources that have configs here. Those of topics are the Topic's. From 128 on
-// they are leat's own, and package access says what is stored.
+// The resource kinds. Topic configs are stored in the Topic instead. Kinds from 128 up are specific
+// to leat, and package access defines their contents.
 const (
-	// ResourceNode is a node by its number, or with an empty name all of them.
+	// ResourceNode is a node, named by its ID. The empty name holds the defaults for all nodes.
 	ResourceNode ResourceKind = 4
-	// ResourceGroup is a group of consumers.
+	// ResourceGroup is a consumer group.
 	ResourceGroup ResourceKind = 32
-	// ResourceUser is a user by name, with the keys by which he logs in.
+	// ResourceUser is a user, identified by name, and holds the user's credentials.
 	ResourceUser ResourceKind = 128
-	// ResourceRules is what rules are about, such as a topic, with these.
+	// ResourceRules is a resource that ACLs apply to, such as a topic, and holds those ACLs.
 	ResourceRules ResourceKind = 129
-	// ResourceQuota is users and clients, with the bounds of what they may use.
+	// ResourceQuota is a quota entity (users and clients) and holds its quotas.
 	ResourceQuota ResourceKind = 130
-	// ResourceNodes is the nodes together, with the secret by which they know each other.
+	// ResourceNodes stands for all nodes, and holds the secret with which they authenticate to each
+	// other.
 	ResourceNodes ResourceKind = 131
 )
 
@@ -33,13 +34,13 @@ func (k ResourceKind) known() bool {
 	return k == ResourceNode || k == ResourceGroup || k >= ResourceUser && k <= ResourceNodes
 }
 
-// A Resource names something besides a topic that has configs.
+// A Resource identifies an entity, other than a topic, that can have configs.
 type Resource struct {
 	Kind ResourceKind
 	Name string
 }
 
-// NodeResource returns the resource that a node is.
+// NodeResource returns the Resource for a node.
 func NodeResource(id NodeID) Resource {
 	return Resource{ResourceNode, strconv.FormatUint(uint64(id), 10)}
 }
@@ -48,26 +49,27 @@ func (r Resource) compare(other Resource) int {
 	return cmp.Or(cmp.Compare(r.Kind, other.Kind), cmp.Compare(r.Name, other.Name))
 }
 
-// A Configured is a resource with the configs that were set for it, one at least. It is
-// immutable, its map included.
+// A Configured is a resource and its configs, of which there is at least one. It is immutable,
+// including its map.
 type Configured struct {
 	Resource
-	// Configs are by Kafka's names. Nothing here checks the values.
+	// Configs is keyed by Kafka property name. This package does not validate the values.
 	Configs map[string]string
 	// Changed is the Raft index of the last change.
 	Changed RaftIndex
 }
 
-// configuredMax bounds how many resources have configs: clients name groups as they like.
+// configuredMax limits the number of resources with configs, because clients can choose arbitrary
+// group names.
 const configuredMax = 100_000
 
-// Configured returns what was set for a resource, nil for nothing.
+// Configured returns the configs of a resource, or nil if it has none.
 func (img *Image) Configured(r Resource) *Configured {
 	c, _ := get(img.configured, Resource.compare, r)
 	return c
 }
 
-// AllConfigured yields the resources of a kind that have configs, by name.
+// AllConfigured yields the resources of a kind that have configs, sorted by name.
 func (img *Image) AllConfigured(kind ResourceKind) iter.Seq[*Configured] {
 	return func(yield func(*Configured) bool) {
 		for r, c := range from(img.configured, Resource.compare, Resource{Kind: kind}) {
@@ -92,19 +94,18 @@ func decodeConfigured(d *decoder) *Configured {
 func takeResource(d *decoder) Resource {
 	r := Resource{Kind: ResourceKind(d.byte()), Name: d.string()}
 	if !r.Kind.known() {
-		d.fail("a resource of kind %d", r.Kind)
+		d.fail("invalid resource kind %d", r.Kind)
 	}
 	return r
 }
 
-// SetConfigs replaces the configs of a resource. Names and values are checked before, by who
-// knows what they mean.
+// SetConfigs replaces the configs of a resource. The caller must validate names and values.
 type SetConfigs struct {
 	Resource
-	// Changed is the Configured.Changed that the change was decided on, 0 for a resource
-	// that had no configs.
+	// Changed is the Configured.Changed that the change was planned on, or 0 if the resource had no
+	// configs.
 	Changed RaftIndex
-	// Configs are all that the resource has from now on; none is fine.
+	// Configs is the complete new set of configs. It may be empty.
 	Configs map[string]string
 }
 
@@ -130,14 +131,14 @@ func (c *SetConfigs) apply(img *Image, _ *Result) *Error {
 	}
 	switch {
 	case changed != c.Changed:
-		return refuse(Stale, "the configs of %q were changed meanwhile, at index %d", c.Name, changed)
+		return refuse(Stale, "configs of %q were modified concurrently at index %d", c.Name, changed)
 	case maps.Equal(had, c.Configs):
 		return nil
 	case len(c.Configs) == 0:
 		img.configured = without(img.configured, Resource.compare, c.Resource)
 		return nil
 	case old == nil && img.configured.len() >= configuredMax:
-		return refuse(Exhausted, "%d groups, users and other resources have configs of their own, and more cannot have", configuredMax)
+		return refuse(Exhausted, "limit of %d groups, users and other resources with their own configs reached", configuredMax)
 	}
 	if err := checkConfigs(strconv.Quote(c.Name), c.Configs); err != nil {
 		return err
@@ -150,21 +151,23 @@ func (img *Image) putConfigured(c *Configured) {
 	img.configured = with(img.configured, Resource.compare, c.Resource, c)
 }
 
-// PlanVersion returns what raises the metadata version to v, nil if it is that or a later one
-// already. The error is an *Error: UnsupportedVersion while a node is in the cluster that does
-// not know v, or that has not said yet what it knows.
+// PlanVersion returns the command that raises the metadata version to v, or nil if the version is
+// already at least v.
+//
+// The error is an *Error with code UnsupportedVersion if a node does not support v or has not
+// registered its supported versions yet.
 func PlanVersion(img *Image, v MetadataVersion) (*SetClusterSetting, error) {
 	if img.settings.MetadataVersion >= v {
 		return nil, nil
 	}
 	for b := range img.Brokers() {
 		if b.MaxVersion < v {
-			return nil, refuse(UnsupportedVersion, "node %d runs %s, which is too old for this: upgrade it first", b.ID, b.Software)
+			return nil, refuse(UnsupportedVersion, "node %d runs %s, which is too old for this operation: upgrade it first", b.ID, b.Software)
 		}
 	}
 	if meta := img.Shard(MetadataShard); meta != nil {
 		if i := slices.IndexFunc(meta.Replicas, func(r Replica) bool { return img.Broker(r.Node) == nil }); i >= 0 {
-			return nil, refuse(UnsupportedVersion, "node %d has not registered yet, and may be too old for this", meta.Replicas[i].Node)
+			return nil, refuse(UnsupportedVersion, "node %d has not registered yet and may be too old for this operation", meta.Replicas[i].Node)
 		}
 	}
 	return &SetClusterSetting{Setting: SettingMetadataVersion, Value: uint64(v)}, nil

@@ -5,47 +5,46 @@ import (
 	"iter"
 )
 
-// A Delta is two images and what differs between them. What it finds costs what
-// was changed, not what there is. It may be kept and read by several goroutines
-// at once.
+// A Delta is the difference between two images. The cost of iterating over it is proportional to
+// the changes, not to the size of the images. It may be retained, and is safe for concurrent use.
 type Delta struct {
 	From, To *Image
 }
 
-// Change is one thing in the two images of a Delta: Old is nil where To has it
-// anew, New is nil where To has it no more.
+// Change holds the two versions of an entity in a Delta. Old is nil if the entity was created, and
+// New is nil if it was deleted.
 type Change[T any] struct {
 	Old, New *T
 }
 
-// Settings reports whether the cluster's id or its Settings changed.
+// Settings reports whether the cluster ID or the Settings changed.
 func (d Delta) Settings() bool {
 	return d.From.settings != d.To.settings || d.From.clusterID != d.To.clusterID
 }
 
-// Brokers yields the brokers that changed, by id.
+// Brokers yields the changed brokers in ID order.
 func (d Delta) Brokers() iter.Seq[Change[Broker]] {
 	return changes(d.From.brokers.tree, d.To.brokers.tree, cmp.Compare[NodeID])
 }
 
-// Shards yields the shards that changed, by id. A shard changes too when it gets
-// or loses partitions; Partitions has those.
+// Shards yields the changed shards in ID order. Gaining or losing partitions counts as a change;
+// see Shard.Partitions.
 func (d Delta) Shards() iter.Seq[Change[Shard]] {
 	return changes(d.From.shards.tree, d.To.shards.tree, cmp.Compare[ShardID])
 }
 
-// Topics yields the topics that changed, by name. One that was deleted and
-// created anew is one change, of two ids.
+// Topics yields the changed topics in name order. A topic that was deleted and recreated is a
+// single change whose Old and New have different IDs.
 func (d Delta) Topics() iter.Seq[Change[Topic]] {
 	return changes(d.From.topics.tree, d.To.topics.tree, cmp.Compare[string])
 }
 
-// Configured yields the nodes and groups whose configs changed.
+// Configured yields the resources whose configs changed.
 func (d Delta) Configured() iter.Seq[Change[Configured]] {
 	return changes(d.From.configured, d.To.configured, Resource.compare)
 }
 
-// Empty reports whether nothing differs but the index.
+// Empty reports whether the images differ in nothing but their index.
 func (d Delta) Empty() bool {
 	if d.Settings() || d.From.nextProducerID != d.To.nextProducerID {
 		return false
@@ -65,8 +64,8 @@ func (d Delta) Empty() bool {
 	return true
 }
 
-// encodable is what a Delta compares where the images share nothing: after a
-// Restore.
+// encodable lets a Delta compare values by their encoding when the images share no structure, as
+// after a Restore.
 type encodable[T any] interface {
 	*T
 	encode(*encoder)
@@ -83,7 +82,7 @@ func changes[K, T any, P encodable[T]](old, new tree[K, P], compare func(a, b K)
 	}
 }
 
-// samePartitions compares what the encoding of a shard leaves to the topics.
+// samePartitions compares the partition counts of two shards, which their encoding omits.
 func samePartitions(a, b any) bool {
 	x, ok := a.(*Shard)
 	return !ok || x.Partitions == b.(*Shard).Partitions

@@ -1,59 +1,56 @@
-// Package raftmeta is the metadata of a cluster: brokers, shards and their
-// replicas, topics and the shard of each partition, configs, blocks of producer
-// ids. It has the part of Kafka's KRaft controller (KIP-500, KIP-631).
+// Package raftmeta implements the metadata state machine of a leat cluster: brokers, shards and
+// their replicas, topics and the shard of each partition, configs, and producer ID blocks. It
+// corresponds to Kafka's KRaft controller (KIP-500, KIP-631).
 //
-// # Nouns
+// This is a low-level package that most programs do not need. To run a cluster, use package leat.
 //
-// An [Image] is all the metadata at one Raft index; it never changes. A [Command]
-// is a change that was decided on. A [Machine] applies commands in the order of
-// the Raft log and makes images of them; the same commands make the same images,
-// results and snapshots on every node. A [Delta] is two images and what differs;
-// a [Watcher] tells of deltas. A Plan function decides: it takes an Image and a
-// request and returns a Command. A [Liveness] judges who is alive.
+// # Concepts
 //
-// A shard is a Raft group that replicates a set of partitions ([Shard]); shard 1
-// is the metadata's own. A broker is a node of the cluster ([Broker]). A
-// directory is what a node has on disk ([Directory]).
+// An [Image] is an immutable view of all metadata at one Raft index. A [Command] is a planned
+// change. A [Machine] applies commands in Raft log order and produces images. The same commands
+// produce the same images, results and snapshots on every node. A [Delta] is the difference between
+// two images, and a [Watcher] delivers deltas. A Plan function turns an Image and a request into a
+// Command. A [Liveness] decides from heartbeats which brokers are alive.
 //
-// Everything here only computes. There is no goroutine, no clock and no network:
-// who hosts a Machine in a Raft group proposes commands, sends and hears
-// heartbeats, and carries out what the Image says.
+// A [Shard] is a Raft group. A data shard replicates a set of partitions, and shard 1 replicates
+// the metadata. The leader of shard 1 is the controller. An observer is a non-voting replica (a
+// Raft learner). A [Broker] is a node of the cluster, and a [Directory] identifies its data
+// directory.
 //
-// # Handlers decide, apply replays
+// The package starts no goroutines, reads no clock and uses no network. The caller hosts the
+// Machine in a Raft group, proposes commands, exchanges heartbeats, and acts on the Image.
 //
-// The node that is asked for something plans it on its newest Image, with all the
-// checks and choices, and proposes the command. Apply checks again only what may
-// have changed since. A command that lost such a race changes nothing and has the
-// result [Stale]: plan anew. Commands name the version of what they change, or an
-// id that only one of two racing commands can be the first to use.
+// # Planning and applying commands
 //
-// # What the nodes owe
+// The node that receives a request plans it on its latest Image, performing all validation and
+// making all choices, and then proposes the command. Apply rechecks only what may have changed
+// since. A command that has lost a race changes nothing and fails with [Stale], and the caller
+// plans it again. To detect races, a command carries the version of the entity that it changes, or
+// an ID that only the first of two racing commands can use.
 //
-//   - A node registers under a new [Incarnation] whenever it starts, and waits for
-//     the Image to show its own Directory before it starts replicas. It never starts
-//     one that is [ReplicaLost]: that belonged to a directory that is gone.
-//   - Replica ids, shard ids and partition ids are never used again. A shard or
-//     partition on disk with an id below [Image.NextShard] or [Image.NextPartition]
-//     that is not in the Image was deleted.
-//   - The leader of a moving shard carries out [NextStep] until the move is
-//     complete.
-//   - A node whose Machine has an error ([Machine.Err]) must stop: it is too old for
-//     the cluster's metadata version.
+// # Node responsibilities
 //
-// # Two releases in one cluster
+//   - A node registers with a new [Incarnation] each time it starts, and waits for the Image to
+//     show its own Directory before it starts replicas. It never starts a [ReplicaLost] replica,
+//     which belonged to a directory that no longer exists.
+//   - Replica, shard and partition IDs are never reused. A shard or partition on disk that is not
+//     in the Image, and whose ID is below [Image.NextShard] or [Image.NextPartition], has been
+//     deleted.
+//   - The leader of a moving shard executes [NextStep] until the move is complete.
+//   - A node whose Machine has halted ([Machine.Err]) must stop, because it is too old for the
+//     cluster's metadata version.
 //
-// Every form of a command has a metadata version since which it may be used
-// ([MetadataVersion]). A node that knows a newer form refuses it while the
-// cluster's version is older, with the same result as a node that does not know it.
-// The version is raised ([SetClusterSetting]) once all brokers understand the new
-// one.
+// # Rolling upgrades
 //
-// # Layout of commands, results and snapshots
+// Each encoding of a command requires a minimum [MetadataVersion]. While the cluster's version is
+// lower, a node that supports the command rejects it with the same result as a node that does not.
+// The version is raised ([SetClusterSetting]) only after all brokers support the new version.
 //
-// A number is a uvarint, in the shortest form; a signed one is a zig-zag varint. A
-// string is its length and its UTF-8 bytes, 32,767 at most. A list is its length
-// and its elements. Configs are a list of pairs of strings, by name. An id is 16
-// bytes. A flag is a byte, 0 or 1.
+// # Encoding of commands, results and snapshots
+//
+// A number is a uvarint in its shortest form, and a signed number is a zig-zag varint. A string is
+// a length followed by at most 32,767 bytes of UTF-8. A list is a length followed by the elements.
+// Configs are a list of string pairs, sorted by name. An id is 16 bytes. A flag is a byte, 0 or 1.
 //
 //	command   kind:byte version:byte(1) fields
 //
@@ -117,6 +114,6 @@
 //	 7 deleted  topics:[id], if there are any
 //	 5 end      -
 //
-// The records of a snapshot come in this order of their kinds, and each kind in
-// that of its keys. The crc is the CRC-32C of all bytes before it, big-endian.
+// Snapshot records appear in the order of the kinds above, and in key order within each kind. The
+// crc is the big-endian CRC-32C of all preceding bytes.
 package raftmeta

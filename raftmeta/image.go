@@ -6,27 +6,26 @@ import (
 	"slices"
 )
 
-// An Image is all the metadata as it was at one Raft index. It never changes,
-// and what it returns must not be changed either; it may be kept for as long as
-// anybody likes, and read by several goroutines at once. The images of a Machine
-// share what is the same in both.
+// An Image is an immutable view of all metadata at one Raft index. Callers must not modify the
+// values that it returns. An Image may be retained indefinitely, and is safe for concurrent use.
+// Successive images of a Machine share unchanged data.
 type Image struct {
 	index     RaftIndex
 	clusterID string
 	settings  Settings
 
-	brokers ordered[NodeID, *Broker] // removed ones too
+	brokers ordered[NodeID, *Broker] // includes removed brokers
 	shards  ordered[ShardID, *Shard]
 	topics  ordered[string, *Topic]
 
-	// topicIDs has the same topics as topics; partitions has the partitions of all
-	// of them.
+	// topicIDs indexes topics by ID, and partitions indexes the partitions of all topics.
 	topicIDs   tree[TopicID, *Topic]
 	partitions tree[partitionKey, PartitionRef]
 
 	configured tree[Resource, *Configured]
 
-	// deleted has the ids of the topics that were deleted last, the newest at the end; none before MetadataV3.
+	// deleted holds the IDs of the most recently deleted topics, newest last. It is empty before
+	// MetadataV3.
 	deleted []TopicID
 
 	nextShard      ShardID
@@ -49,37 +48,37 @@ func emptyImage() *Image {
 	return &Image{settings: DefaultSettings(), nextShard: FirstShard, nextPartition: FirstPartition}
 }
 
-// Index returns the Raft index of the last command that the image has seen.
+// Index returns the Raft index of the last command applied to the image.
 func (img *Image) Index() RaftIndex { return img.index }
 
-// ClusterID returns the cluster's id, "" before Bootstrap.
+// ClusterID returns the cluster ID, or "" before Bootstrap.
 func (img *Image) ClusterID() string { return img.clusterID }
 
-// Settings returns what holds for the whole cluster.
+// Settings returns the cluster-wide settings.
 func (img *Image) Settings() Settings { return img.settings }
 
-// Transacts tells whether partitions may have transactions: every broker knows them, and none that
-// does not can join any more. It stays so.
+// Transacts reports whether transactions are enabled: every broker supports them, and brokers that
+// do not can no longer join. Once true, it stays true.
 func (img *Image) Transacts() bool { return img.settings.MetadataVersion >= MetadataV3 }
 
-// NextProducerID returns the first producer id that was not given out yet.
+// NextProducerID returns the first unallocated producer ID.
 func (img *Image) NextProducerID() int64 { return img.nextProducerID }
 
-// NextPartition returns the first partition id that was not given out yet: a
-// partition with a lower id that is not in the image was deleted.
+// NextPartition returns the first unallocated partition ID. A partition with a lower ID that is not
+// in the image has been deleted.
 func (img *Image) NextPartition() PartitionID { return img.nextPartition }
 
-// NextShard returns the first shard id that was not given out yet: a shard with a
-// lower id that is not in the image was deleted.
+// NextShard returns the first unallocated shard ID. A shard with a lower ID that is not in the
+// image has been deleted.
 func (img *Image) NextShard() ShardID { return img.nextShard }
 
-// Broker returns the broker with the id, also a removed one, or nil.
+// Broker returns the broker with the given ID, even if it was removed, or nil.
 func (img *Image) Broker(id NodeID) *Broker {
 	b, _ := img.brokers.get(id)
 	return b
 }
 
-// Brokers yields the brokers that are not removed, by id.
+// Brokers yields the brokers that have not been removed, in ID order.
 func (img *Image) Brokers() iter.Seq[*Broker] {
 	return func(yield func(*Broker) bool) {
 		for _, b := range img.brokers.all() {
@@ -90,7 +89,7 @@ func (img *Image) Brokers() iter.Seq[*Broker] {
 	}
 }
 
-// RemovedBrokers yields the brokers that were removed, by id.
+// RemovedBrokers yields the removed brokers in ID order.
 func (img *Image) RemovedBrokers() iter.Seq[*Broker] {
 	return func(yield func(*Broker) bool) {
 		for _, b := range img.brokers.all() {
@@ -101,13 +100,13 @@ func (img *Image) RemovedBrokers() iter.Seq[*Broker] {
 	}
 }
 
-// Shard returns the shard with the id, or nil.
+// Shard returns the shard with the given ID, or nil.
 func (img *Image) Shard(id ShardID) *Shard {
 	s, _ := img.shards.get(id)
 	return s
 }
 
-// Shards yields all shards by id, the metadata's first.
+// Shards yields all shards in ID order, starting with the metadata shard.
 func (img *Image) Shards() iter.Seq[*Shard] {
 	return func(yield func(*Shard) bool) {
 		for _, s := range img.shards.all() {
@@ -118,8 +117,8 @@ func (img *Image) Shards() iter.Seq[*Shard] {
 	}
 }
 
-// ShardsOn yields, by id, the shards that have a replica of any state on the
-// node. Shard.On tells which of them should run there.
+// ShardsOn yields, in ID order, the shards that have a replica in any state on the node. [Shard.On]
+// reports which replica should run there.
 func (img *Image) ShardsOn(node NodeID) iter.Seq[*Shard] {
 	return func(yield func(*Shard) bool) {
 		for _, s := range img.shards.all() {
@@ -130,7 +129,7 @@ func (img *Image) ShardsOn(node NodeID) iter.Seq[*Shard] {
 	}
 }
 
-// PartitionsOf yields the partitions of a shard, by partition id.
+// PartitionsOf yields the partitions of a shard in partition ID order.
 func (img *Image) PartitionsOf(shard ShardID) iter.Seq2[PartitionID, PartitionRef] {
 	return func(yield func(PartitionID, PartitionRef) bool) {
 		for k, ref := range from(img.partitions, partitionKey.compare, partitionKey{shard: shard}) {
@@ -141,28 +140,28 @@ func (img *Image) PartitionsOf(shard ShardID) iter.Seq2[PartitionID, PartitionRe
 	}
 }
 
-// PartitionIn returns whose the partition of a shard is; false when the shard
-// has no such partition.
+// PartitionIn returns the topic and number of a partition in a shard, or false if the shard has no
+// such partition.
 func (img *Image) PartitionIn(shard ShardID, id PartitionID) (PartitionRef, bool) {
 	return get(img.partitions, partitionKey.compare, partitionKey{shard, id})
 }
 
-// Partitions returns how many partitions there are in all topics.
+// Partitions returns the total number of partitions in all topics.
 func (img *Image) Partitions() int { return img.partitions.len() }
 
-// Topic returns the topic with the name, or nil.
+// Topic returns the topic with the given name, or nil.
 func (img *Image) Topic(name string) *Topic {
 	t, _ := img.topics.get(name)
 	return t
 }
 
-// TopicByID returns the topic with the id, or nil.
+// TopicByID returns the topic with the given ID, or nil.
 func (img *Image) TopicByID(id TopicID) *Topic {
 	t, _ := get(img.topicIDs, TopicID.compare, id)
 	return t
 }
 
-// Topics yields all topics by name, internal ones too.
+// Topics yields all topics, including internal topics, in name order.
 func (img *Image) Topics() iter.Seq[*Topic] {
 	return func(yield func(*Topic) bool) {
 		for _, t := range img.topics.all() {
@@ -173,8 +172,8 @@ func (img *Image) Topics() iter.Seq[*Topic] {
 	}
 }
 
-// Partition returns where partition n of a topic is; false when there is no such
-// topic or partition.
+// Partition returns the location of partition n of a topic, or false if the topic or partition does
+// not exist.
 func (img *Image) Partition(topic string, n int32) (Partition, bool) {
 	t := img.Topic(topic)
 	if t == nil || n < 0 || int(n) >= len(t.Partitions) {
@@ -183,11 +182,9 @@ func (img *Image) Partition(topic string, n int32) (Partition, bool) {
 	return t.Partitions[n], true
 }
 
-// LeaderPreference returns the nodes that may lead a shard in the order in which
-// they should: of the nodes that have a voter, first the active ones in the
-// shard's order, then those that drain, those
-// whose replica is damaged, and the fenced ones. It is nil for an
-// unknown shard; the slice is the caller's.
+// LeaderPreference returns the nodes that have a voter of the shard, in order of leader preference:
+// active nodes in the shard's preferred order, then draining nodes, nodes with a corrupt replica,
+// and fenced nodes. It returns nil for an unknown shard. The caller owns the slice.
 func (img *Image) LeaderPreference(id ShardID) []NodeID {
 	s := img.Shard(id)
 	if s == nil {
@@ -199,7 +196,7 @@ func (img *Image) LeaderPreference(id ShardID) []NodeID {
 			nodes = append(nodes, node)
 		}
 	}
-	// Who votes still but is to go comes behind who stays.
+	// Voters that will be removed rank behind voters that stay.
 	var damaged []NodeID
 	for _, r := range s.Replicas {
 		if (r.State == ReplicaRemoving || r.State == ReplicaDamaged) && !slices.Contains(nodes, r.Node) {
@@ -225,7 +222,7 @@ func (img *Image) LeaderPreference(id ShardID) []NodeID {
 	return nodes
 }
 
-// putBroker, putShard and putTopic change an image that nobody else has yet.
+// putBroker, putShard and putTopic modify an image that is not yet published.
 func (img *Image) putBroker(b *Broker) { img.brokers = img.brokers.with(b.ID, b) }
 func (img *Image) putShard(s *Shard)   { img.shards = img.shards.with(s.ID, s) }
 
@@ -234,8 +231,8 @@ func (img *Image) putTopic(t *Topic) {
 	img.topicIDs = with(img.topicIDs, TopicID.compare, t.ID, t)
 }
 
-// index adds partitions [lo, len) of a topic to the index and to the counts of
-// their shards.
+// addPartitions adds t.Partitions[lo:] to the partition index and to the partition counts of their
+// shards.
 func (img *Image) addPartitions(t *Topic, lo int) {
 	counts := make(map[ShardID]int)
 	for n, p := range t.Partitions[lo:] {
@@ -245,7 +242,7 @@ func (img *Image) addPartitions(t *Topic, lo int) {
 	img.count(counts)
 }
 
-// removePartitions takes all partitions of a topic out of the index and of the
+// removePartitions removes a topic's partitions from the partition index and from the partition
 // counts of their shards.
 func (img *Image) removePartitions(t *Topic) {
 	counts := make(map[ShardID]int)
@@ -256,8 +253,8 @@ func (img *Image) removePartitions(t *Topic) {
 	img.count(counts)
 }
 
-// count adds to the numbers of partitions of shards. The order does not show in
-// the result: each shard is changed once.
+// count adjusts the partition counts of shards. Map iteration order does not affect the result,
+// because each shard is updated once.
 func (img *Image) count(counts map[ShardID]int) {
 	for id, n := range counts {
 		if s := img.Shard(id); s != nil {

@@ -6,31 +6,32 @@ import (
 	"time"
 )
 
-// DefaultSessionTimeout is after how long without a heartbeat a broker is
-// fenced (broker.session.timeout.ms).
+// DefaultSessionTimeout is how long a broker may go without a heartbeat before it is fenced
+// (broker.session.timeout.ms).
 const DefaultSessionTimeout = 9 * time.Second
 
-// A Liveness judges by heartbeats which brokers are alive. The node that leads
-// the metadata has one, and makes a new one whenever it comes to lead: then every
-// broker has a whole session to be heard of. It reads no clock, and is not safe
-// for concurrent use.
+// A Liveness tracks broker heartbeats and decides which brokers are alive. The controller creates a
+// new Liveness each time it becomes the metadata leader, which gives every broker a full session to
+// send a heartbeat.
+//
+// A Liveness reads no clock, and is not safe for concurrent use.
 type Liveness struct {
 	timeout time.Duration
 	started time.Time
 	heard   map[NodeID]heartbeat
-	seen    map[NodeID]time.Time // when Decide found each node in an image first
-	back    map[NodeID]time.Time // since when nodes that were replaced live again
+	seen    map[NodeID]time.Time // when Decide first saw each node in an image
+	back    map[NodeID]time.Time // since when each replaced node has been live again
 }
 
-// heartbeat is when a life of a broker was heard of last.
+// heartbeat is the latest heartbeat from a broker.
 type heartbeat struct {
 	incarnation Incarnation
 	at          time.Time
 	ready       bool
 }
 
-// NewLiveness returns a tracker that fences who was not heard of for timeout, 0
-// being DefaultSessionTimeout, counted from now.
+// NewLiveness returns a tracker that fences brokers after timeout without a heartbeat, counting
+// from now. A timeout of 0 selects DefaultSessionTimeout.
 func NewLiveness(timeout time.Duration, now time.Time) *Liveness {
 	if timeout <= 0 {
 		timeout = DefaultSessionTimeout
@@ -38,22 +39,21 @@ func NewLiveness(timeout time.Duration, now time.Time) *Liveness {
 	return &Liveness{timeout: timeout, started: now, heard: make(map[NodeID]heartbeat), seen: make(map[NodeID]time.Time), back: make(map[NodeID]time.Time)}
 }
 
-// Heartbeat notes that the node's life was heard of at a time. ready says that
-// the node has caught up with the metadata and may be unfenced; one that is to
-// shut down says that it is not, and is fenced at once. A heartbeat of an
-// incarnation that is not the one that registered counts for nothing.
+// Heartbeat records a heartbeat from an incarnation of the node. ready means that the node has
+// caught up with the metadata and may be unfenced. A node that is shutting down reports that it is
+// not ready, and is fenced immediately. Decide ignores heartbeats from any incarnation but the
+// registered one.
 func (l *Liveness) Heartbeat(node NodeID, incarnation Incarnation, ready bool, now time.Time) {
 	l.heard[node] = heartbeat{incarnation, now, ready}
 }
 
-// Decide returns the commands that make the fences of the image what the
-// heartbeats say at a time, by node, and when it should be asked again if no
-// heartbeat comes before; zero for never. It returns the same commands again
-// until the image shows them.
+// Decide returns the commands, in node order, that fence or unfence brokers according to their
+// heartbeats. It also returns when to call Decide again if no heartbeat arrives first, or the zero
+// time for never. It keeps returning the same commands until the image reflects them.
 func (l *Liveness) Decide(img *Image, now time.Time) (commands []Command, next time.Time) {
 	for node := range l.heard {
 		if b := img.Broker(node); b == nil || b.Removed {
-			delete(l.heard, node) // what is kept is bounded by the brokers there are
+			delete(l.heard, node) // bounds the map by the number of brokers
 		}
 	}
 	for b := range img.Brokers() {
@@ -81,16 +81,16 @@ func (l *Liveness) Decide(img *Image, now time.Time) (commands []Command, next t
 	return commands, next
 }
 
-// Silence is how long a broker has not been heard of.
+// Silence is the time since a broker's last heartbeat.
 type Silence struct {
 	Node NodeID
 	For  time.Duration
 }
 
-// Silent returns for each broker how long it has not been heard of at a time,
-// the longest first. Any of its lives counts, for a node that starts again registers
-// before its first heartbeat. One that was not heard of yet counts from when Decide saw
-// it first, or from the beginning.
+// Silent returns the time since each broker's last heartbeat, longest first. A heartbeat from any
+// incarnation counts, because a restarted node registers before it sends its first heartbeat. For a
+// broker that has sent none, the time counts from when Decide first saw it, or else from the
+// creation of the Liveness.
 func (l *Liveness) Silent(img *Image, now time.Time) []Silence {
 	var silent []Silence
 	for b := range img.Brokers() {
@@ -104,8 +104,8 @@ func (l *Liveness) Silent(img *Image, now time.Time) []Silence {
 	return silent
 }
 
-// Dead returns the nodes that are fenced, and that were not heard of for so long at a time, the longest first:
-// PlanReplaceDead takes them.
+// Dead returns the fenced nodes that have sent no heartbeat for at least after, longest first. The
+// result is the input to [PlanReplaceDead].
 func (l *Liveness) Dead(img *Image, after time.Duration, now time.Time) (nodes []NodeID) {
 	for _, s := range l.Silent(img, now) {
 		if s.For >= after && img.Broker(s.Node).Fenced {
@@ -115,8 +115,9 @@ func (l *Liveness) Dead(img *Image, after time.Duration, now time.Time) (nodes [
 	return nodes
 }
 
-// Back returns what ends the replacement of nodes that live again, and have done so without a break for so long.
-// Ask it often: a break is what it sees.
+// Back returns the commands that cancel the replacement of nodes that have been continuously live
+// for at least after. Call it frequently: it notices an interruption only if it is called during
+// one.
 func (l *Liveness) Back(img *Image, after time.Duration, now time.Time) (commands []Command) {
 	for b := range img.Brokers() {
 		if !b.Replaced || !b.Live() {

@@ -7,16 +7,16 @@ import (
 	"strings"
 )
 
-// load is what the nodes have to carry, as it will be once all moves that are
-// under way, and those that a plan has decided on, are complete.
+// load is the projected load of each node after all moves in progress, and those of the current
+// plan, have completed.
 type load struct {
 	img      *Image
-	eligible []NodeID // that may get replicas, sorted
+	eligible []NodeID // nodes that can be assigned replicas, sorted
 	replicas map[NodeID]int
-	leaders  map[NodeID]int // shards that the node should lead
+	leaders  map[NodeID]int // number of shards with this preferred leader
 }
 
-// newLoad counts the shards of partitions; the metadata's is not worth counting.
+// newLoad computes the load from the data shards. The metadata shard is negligible.
 func newLoad(img *Image) *load {
 	l := &load{img: img, replicas: make(map[NodeID]int), leaders: make(map[NodeID]int)}
 	for b := range img.Brokers() {
@@ -57,7 +57,7 @@ func (l *load) rack(node NodeID) string {
 	return ""
 }
 
-// racks returns how many different racks the nodes are in.
+// racks returns the number of distinct racks among nodes.
 func (l *load) racks(nodes []NodeID) int {
 	seen := make(map[string]bool)
 	for _, node := range nodes {
@@ -66,7 +66,7 @@ func (l *load) racks(nodes []NodeID) int {
 	return len(seen)
 }
 
-// shared returns how many of the nodes are in the rack of node.
+// shared returns how many other members of nodes are in the same rack as node.
 func (l *load) shared(node NodeID, nodes []NodeID) int {
 	n := 0
 	for _, other := range nodes {
@@ -77,9 +77,9 @@ func (l *load) shared(node NodeID, nodes []NodeID) int {
 	return n
 }
 
-// pick returns the node that should get the next replica of a shard that is on
-// nodes: in a rack with as few of them as can be, and there the one with the least
-// to carry. There is none when all eligible ones are taken.
+// pick chooses the node for the next replica of a shard that is already on nodes. It prefers the
+// rack with the fewest of the shard's replicas, then the least loaded node. It returns false if
+// every eligible node already has a replica.
 func (l *load) pick(nodes []NodeID) (NodeID, bool) {
 	var best NodeID
 	for _, node := range l.eligible {
@@ -99,9 +99,8 @@ func (l *load) better(a, b NodeID, nodes []NodeID) bool {
 	) < 0
 }
 
-// place picks the nodes of a new shard and counts them. The nodes are in the
-// order in which they should lead; turn is a number that varies with the shard,
-// so that what one node led does not fall to the same other one each time.
+// place chooses the nodes of a new shard, in order of leader preference, and adds them to the load.
+// turn varies by shard, so that the shards led by one node do not all fail over to the same node.
 func (l *load) place(factor, turn int) ([]NodeID, bool) {
 	var nodes []NodeID
 	for range factor {
@@ -118,7 +117,7 @@ func (l *load) place(factor, turn int) ([]NodeID, bool) {
 	return nodes, true
 }
 
-// order puts the node that leads the least first, and the rest in turn behind.
+// order puts the node that leads the fewest shards first, followed by the rest rotated by turn.
 func (l *load) order(nodes []NodeID, turn int) []NodeID {
 	nodes = slices.Sorted(slices.Values(nodes))
 	first := slices.MinFunc(nodes, func(a, b NodeID) int {
@@ -132,8 +131,7 @@ func (l *load) order(nodes []NodeID, turn int) []NodeID {
 	return ordered
 }
 
-// tooFew returns the refusal of a replication factor that the eligible nodes do
-// not suffice for.
+// tooFew returns the error for a replication factor that exceeds the number of eligible nodes.
 func (l *load) tooFew(what string, factor int) *Error {
 	counts := make([]int, BrokerRemoved)
 	brokers := 0
@@ -147,22 +145,22 @@ func (l *load) tooFew(what string, factor int) *Error {
 			parts = append(parts, fmt.Sprintf("%d %v", n, BrokerState(state)))
 		}
 	}
-	return refuse(NotEnoughBrokers, "%s: replication factor %d needs as many active brokers, and of %s there are %s",
+	return refuse(NotEnoughBrokers, "%s: not enough active brokers for replication factor %d (the cluster has %s: %s)",
 		what, factor, plural(brokers, "broker"), strings.Join(parts, ", "))
 }
 
-// spread evens out how many shards the nodes lead by changing who is first of as
-// few shards as it can. Of each shard it is given the nodes that could lead, the
-// first of which does; counts has what they lead with these shards and with
-// others that stay as they are. No node ends more than one above another that
-// could take something from it, directly or through others.
+// spread balances leadership by changing the first node of as few shards as possible. Each element
+// of shards lists a shard's candidates, with the current leader first. counts holds the number of
+// shards that each node leads, including shards that are not passed in. Afterwards, no node leads
+// over one shard more than any node that could take a shard from it, directly or through a chain of
+// transfers.
 func spread(shards [][]NodeID, counts map[NodeID]int) {
 	for evenOut(shards, counts) {
 	}
 }
 
-// evenOut makes one node lead one shard less, and one that leads at least two
-// less one more; the nodes between them hand on what they get.
+// evenOut shifts one leadership from a node to a node that leads at least two fewer shards, if
+// necessary through intermediate nodes whose counts do not change.
 func evenOut(shards [][]NodeID, counts map[NodeID]int) bool {
 	led := make(map[NodeID][]int)
 	var nodes []NodeID
@@ -206,15 +204,15 @@ func evenOut(shards [][]NodeID, counts map[NodeID]int) bool {
 	return false
 }
 
-// lead brings node to the front and keeps the order of the rest.
+// lead moves node to the front and preserves the order of the rest.
 func lead(nodes []NodeID, node NodeID) {
 	i := slices.Index(nodes, node)
 	copy(nodes[1:i+1], nodes[:i])
 	nodes[0] = node
 }
 
-// settle gives the moved shards the leaders that make the whole as even as it
-// can be, without changing the leaders of others.
+// balanceLeaders chooses the leaders of the moved shards so that overall leadership is as even as
+// possible. It does not change the leaders of other shards.
 func (l *load) settle(moves []*MoveShard) {
 	leads := make([][]NodeID, len(moves))
 	for i, m := range moves {

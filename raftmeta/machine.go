@@ -5,37 +5,36 @@ import (
 	"sync/atomic"
 )
 
-// A Machine is the replicated state machine of the metadata: commands in, images
-// out. The same commands at the same indexes make the same images, results and
-// snapshots on every node.
+// A Machine is the replicated state machine for the metadata. It applies commands and produces
+// images. The same commands at the same indexes produce the same images, results and snapshots on
+// every node.
 //
-// Apply, ApplyCommand and Restore must not be called concurrently with each other; everything
-// else may be, with all.
+// Apply, ApplyCommand and Restore must not be called concurrently with each other. All other
+// methods are safe to call at any time.
 type Machine struct {
 	image  atomic.Pointer[Image]
-	halted atomic.Pointer[Error] // once set, the image stays as it is
+	halted atomic.Pointer[Error] // once set, the image no longer changes
 
 	mu       sync.Mutex
 	watchers map[*Watcher]struct{}
 }
 
-// NewMachine returns a machine with the image of a cluster that is not
-// bootstrapped, at index 0.
+// NewMachine returns a machine at index 0, with the image of a cluster that is not bootstrapped.
 func NewMachine() *Machine {
 	m := &Machine{watchers: make(map[*Watcher]struct{})}
 	m.image.Store(emptyImage())
 	return m
 }
 
-// Numbers are ids that a cluster gives out next. Those that are zero are the first ones.
+// Numbers holds the next IDs that a cluster allocates. A zero field selects the first ID.
 type Numbers struct {
 	Shard      ShardID
 	Partition  PartitionID
 	ProducerID int64
 }
 
-// NewMachineAt is NewMachine for a cluster that is late in its life: it gives out its ids from
-// some on. All machines of the cluster must be made with the same.
+// NewMachineAt is like NewMachine, but allocates IDs starting at n, as a long-running cluster
+// would. All machines of a cluster must be created with the same n.
 func NewMachineAt(n Numbers) *Machine {
 	m := NewMachine()
 	img := emptyImage()
@@ -46,12 +45,12 @@ func NewMachineAt(n Numbers) *Machine {
 	return m
 }
 
-// Image returns the newest image.
+// Image returns the latest image.
 func (m *Machine) Image() *Image { return m.image.Load() }
 
-// Err returns nil, or why the machine takes no commands any more: the cluster
-// uses a metadata version that this software does not know, or an index came
-// twice. The node has to stop; the metadata of the others is sound.
+// Err returns the reason why the machine has halted, or nil. A machine halts if the cluster uses a
+// metadata version that this build does not support, or if an index is applied twice. The node must
+// then stop. The metadata on other nodes is unaffected.
 func (m *Machine) Err() error {
 	if err := m.halted.Load(); err != nil {
 		return err
@@ -59,16 +58,16 @@ func (m *Machine) Err() error {
 	return nil
 }
 
-// Apply is ApplyCommand with the result as bytes, as who hosts the machine wants
-// it.
+// Apply is like ApplyCommand, but returns the encoded result, as the Raft layer requires.
 func (m *Machine) Apply(index RaftIndex, command []byte) []byte {
 	return m.ApplyCommand(index, command).Encode()
 }
 
-// ApplyCommand applies the command at a Raft index, which must be above that of
-// the image, and returns the result. A command that cannot be decoded, or is refused,
-// changes nothing but the index. It keeps nothing of command. After a failure
-// that Err tells, every result has the code Halted.
+// ApplyCommand applies the command at a Raft index, which must be greater than the index of the
+// current image, and returns the result. It does not retain command.
+//
+// A command that is malformed or rejected changes only the index. Once the machine has halted (see
+// [Machine.Err]), every result has the code Halted.
 func (m *Machine) ApplyCommand(index RaftIndex, command []byte) Result {
 	if err := m.halted.Load(); err != nil {
 		return Result{Code: Halted, Message: err.Message, Index: index}
@@ -85,8 +84,9 @@ func (m *Machine) ApplyCommand(index RaftIndex, command []byte) Result {
 		next.index = index
 		result = Result{Code: err.Code, Message: err.Message, Index: index}
 	} else if v := next.settings.MetadataVersion; v > MetadataVersionMax {
-		// The others go on with it; what follows cannot be understood here.
-		return m.halt(index, refuse(Halted, "the cluster uses metadata version %d, and this software knows those up to %d: upgrade this node", v, MetadataVersionMax))
+		// The other nodes continue with this version, and this build cannot interpret later
+		// commands.
+		return m.halt(index, refuse(Halted, "the cluster uses metadata version %d, but this build supports only up to %d: upgrade this node", v, MetadataVersionMax))
 	}
 	m.publish(&next)
 	return result
@@ -99,16 +99,16 @@ func apply(img *Image, command []byte, result *Result) *Error {
 	}
 	kind, version, since := c.header()
 	if img.settings.MetadataVersion < since {
-		// Refused as a node that does not know it refuses it.
+		// Return the same result as an older build that does not know the command.
 		return refuse(Unsupported, "version %d of command %v is not known", version, kind)
 	}
 	if img.clusterID == "" && kind != KindBootstrap && kind != KindFound {
-		return refuse(NotBootstrapped, "the cluster has no id yet")
+		return refuse(NotBootstrapped, "cluster is not bootstrapped")
 	}
 	return c.apply(img, result)
 }
 
-// halt ends the machine; what waits for it learns of it.
+// halt stops the machine and wakes its watchers.
 func (m *Machine) halt(index RaftIndex, err *Error) Result {
 	m.halted.Store(err)
 	m.wake()

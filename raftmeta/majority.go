@@ -2,23 +2,24 @@ package raftmeta
 
 import "slices"
 
-// majority is what an image tells of the majority of a shard's voters, without which
-// the shard takes no writes, and its replicas cannot be changed either.
+// quorumState is the state of a shard's quorum according to an image. Without a quorum, a shard
+// accepts neither writes nor membership changes.
 type majority uint8
 
 const (
 	majorityLive majority = iota
-	// majorityDown is that too many of them are on nodes that are down.
+	// quorumDown means that too many voters are on nodes that are down.
 	majorityDown
-	// majorityLost is that too many were lost with their directories: it never
-	// comes back.
+	// quorumLost means that too many voters were lost with their directories. The loss is
+	// permanent.
 	majorityLost
 )
 
-// majority tells of the shard's voters. The image does not know them all during a move: a
-// replica that comes counts once it is known to vote, and one that is to go if its node had
-// one before the move, or lives. One that is lost or leaving counts always: where there is a
-// majority it is gone soon. The metadata has a majority where it is changed.
+// quorum returns the state of the shard's quorum. During a move, the image does not know the exact
+// set of voters. A new replica counts once it is known to vote. A replica marked for removal counts
+// if its node is live or had a replica before the move. Lost and leaving replicas always count,
+// because they are removed promptly if there is a quorum. The metadata shard necessarily has a
+// quorum whenever the metadata changes.
 func (img *Image) majority(s *Shard) majority {
 	if s.Kind == ShardMetadata {
 		return majorityLive
@@ -33,10 +34,10 @@ func (img *Image) majority(s *Shard) majority {
 	return majorityLost
 }
 
-// voters counts the shard's voters as majority does: all, those that are not lost, and those that live. What is
-// on the nodes of gone counts as lost.
+// voters counts the shard's voters by the rules of quorum: all of them, those that are not lost,
+// and those that are live. Replicas on the nodes in gone count as lost.
 func (img *Image) voters(s *Shard, gone []NodeID) (all, left, live int) {
-	var nodes []NodeID // a group has one replica on a node: of several it is the oldest
+	var nodes []NodeID // a group has one replica per node; only the oldest counts
 	for _, r := range s.Replicas {
 		b := img.Broker(r.Node)
 		lost := r.State == ReplicaLost || slices.Contains(gone, r.Node)
@@ -68,8 +69,8 @@ func (img *Image) voters(s *Shard, gone []NodeID) (all, left, live int) {
 	return len(nodes), left, live
 }
 
-// sparesDirectory returns nil if every shard keeps the majority of its voters without what is on a node, and on
-// others whose directories are as useless. Else it returns an Unrecoverable.
+// checkDirectoryLoss returns an Unrecoverable error if a shard would lose its quorum without the
+// replicas on node. others lists further nodes whose directories are unusable.
 func (img *Image) sparesDirectory(node NodeID, others []NodeID) *Error {
 	others = slices.DeleteFunc(slices.Clone(others), func(n NodeID) bool { return n == node })
 	gone := append(slices.Clone(others), node)
@@ -84,11 +85,12 @@ func (img *Image) sparesDirectory(node NodeID, others []NodeID) *Error {
 	if len(lost) == 0 {
 		return nil
 	}
-	return refuse(Unrecoverable, "%s (%s) would lose the majority of their replicas with the directory of node %d", plural(len(lost), "shard"), join10(lost), node)
+	return refuse(Unrecoverable, "%s (%s) would lose quorum without the data directory of node %d", plural(len(lost), "shard"), join10(lost), node)
 }
 
-// spares returns nil if a replica that is damaged can be replaced: without it the voters that live
-// are a majority, and one of them is whole as far as is known. Else it returns an Unrecoverable.
+// checkReplaceable returns an Unrecoverable error unless a corrupt replica can be replaced. The
+// other voters must have a live quorum, and at least one live voter must not be known to be
+// corrupt.
 func (img *Image) spares(s *Shard, damaged Replica) *Error {
 	others, live, whole := 0, 0, 0
 	for _, r := range s.Replicas {
@@ -97,7 +99,7 @@ func (img *Image) spares(s *Shard, damaged Replica) *Error {
 		}
 		switch r.State {
 		case ReplicaVoter, ReplicaRemoving, ReplicaLeaving, ReplicaLost, ReplicaDamaged:
-		default: // it may have nothing yet
+		default: // may have no data yet
 			continue
 		}
 		others++
@@ -110,11 +112,12 @@ func (img *Image) spares(s *Shard, damaged Replica) *Error {
 	}
 	switch {
 	case others == 0:
-		return refuse(Unrecoverable, "shard %d has no other replica than the damaged one on node %d: what cannot be read of it is lost", s.ID, damaged.Node)
+		return refuse(Unrecoverable, "shard %d has a corrupt replica on node %d and no other replica: its unreadable data is lost", s.ID, damaged.Node)
 	case live <= others/2:
-		return refuse(Unrecoverable, "shard %d has a damaged replica on node %d, which cannot be replaced without a majority of the others: start the nodes that are down (%s)", s.ID, damaged.Node, join10(img.down([]ShardID{s.ID})))
+		return refuse(Unrecoverable, "shard %d has a corrupt replica on node %d, which cannot be replaced without a quorum of the other "+
+			"replicas: start the nodes that are down (%s)", s.ID, damaged.Node, join10(img.down([]ShardID{s.ID})))
 	case whole == 0:
-		return refuse(Unrecoverable, "shard %d has a damaged replica on node %d, and no whole one that lives to replace it from", s.ID, damaged.Node)
+		return refuse(Unrecoverable, "shard %d has a corrupt replica on node %d and no live, intact replica to rebuild it from", s.ID, damaged.Node)
 	}
 	return nil
 }

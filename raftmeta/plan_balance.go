@@ -5,13 +5,14 @@ import (
 	"slices"
 )
 
-// PlanBalance returns the moves that even out the replicas over the active nodes
-// with as little movement as it takes, after a node joined or left: no two of
-// them end more than one replica apart, unless racks ask for it. First come
-// moves of shards that have more than one replica in a rack while there are
-// enough racks. Shards that are moving, have lost a replica or a damaged one, or have no majority of live
-// voters are left alone, and count as what they are going to be; so are nodes that are just back from
-// where others took their replicas, see ReplaceBroker. Run PlanLeaders when the moves are complete.
+// PlanBalance returns a minimal set of moves that balances replicas across the active nodes, for
+// example after a node has joined or left. Afterwards, replica counts differ by at most one, unless
+// rack constraints require otherwise. It first separates replicas that share a rack, if there are
+// enough racks. Call [PlanLeaders] when the moves are complete.
+//
+// It skips shards that are moving, have a lost or corrupt replica, or have no live quorum, and
+// counts them at their target placement. It also skips nodes that are still marked as replaced; see
+// [ReplaceBroker].
 func PlanBalance(img *Image) []*MoveShard {
 	l := newLoad(img)
 	l.eligible = slices.DeleteFunc(l.eligible, func(n NodeID) bool { return img.Broker(n).Replaced })
@@ -23,8 +24,8 @@ func PlanBalance(img *Image) []*MoveShard {
 			nodes[s.ID] = slices.Clone(s.Preferred)
 		}
 	}
-	// swap takes the shard's replica from a node to another one. Who leads a shard
-	// keeps its place; its counts are settled at the end.
+	// swap moves the shard's replica from one node to another and keeps its position in the leader
+	// preference. Leaders are balanced at the end.
 	swap := func(s *Shard, from, to NodeID) {
 		l.remove(nodes[s.ID], nodes[s.ID])
 		nodes[s.ID][slices.Index(nodes[s.ID], from)] = to
@@ -46,8 +47,7 @@ func PlanBalance(img *Image) []*MoveShard {
 	return moves
 }
 
-// separate moves one replica of a shard from a rack that has another one to a
-// rack that has none.
+// separate moves one replica of a shard from a rack that has several to a rack that has none.
 func (l *load) separate(nodes []NodeID, swap func(from, to NodeID)) bool {
 	from := NodeID(0)
 	for _, node := range nodes {
@@ -88,9 +88,9 @@ func (l *load) level(shards []*Shard, nodes map[ShardID][]NodeID, swap func(s *S
 	return false
 }
 
-// movable returns a shard that can go from a node to another without its racks
-// becoming fewer: rather one that moves anyway, then one that is not led there,
-// then the one with the fewest partitions.
+// movable returns a shard that can move between the two nodes without spanning fewer racks. It
+// prefers a shard that the plan already moves, then one that from does not lead, then the one with
+// the fewest partitions.
 func (l *load) movable(shards []*Shard, nodes map[ShardID][]NodeID, from, to NodeID) *Shard {
 	var best *Shard
 	rank := func(s *Shard) (moves, leads int) {
@@ -125,9 +125,8 @@ func (l *load) movable(shards []*Shard, nodes map[ShardID][]NodeID, from, to Nod
 	return best
 }
 
-// PlanLeaders returns the changes of preferred leaders that even out how many
-// shards each node should lead; as few as it takes. Shards that are moving are left
-// alone.
+// PlanLeaders returns a minimal set of preferred leader changes that balances leadership across the
+// nodes. It skips shards that are moving.
 func PlanLeaders(img *Image) []*SetPreferredLeaders {
 	l := newLoad(img)
 	var shards []*Shard

@@ -4,18 +4,21 @@ import (
 	"slices"
 )
 
-// PlanReplaceDead decides whether the replicas of a node that has been dead for long are to be rebuilt on
-// others, and returns what says so, with the moves that come of it, which PlanUpkeep makes. It ends with a
-// ReplaceBroker that cancels it, once the node is back and stays: only then is it given others by
-// PlanBalance. dead is the nodes that nobody has heard of for long enough, in the order in which they are to
-// be looked at. It is one node at a time, and nil when there is none.
+// PlanReplaceDead decides whether to rebuild the replicas of a dead node on other nodes. dead
+// lists, in the order to consider them, the nodes that have sent no heartbeat for long enough. Only
+// one node is replaced at a time.
 //
-// The error is an *Error, and says why a node is not replaced: NotEnoughBrokers where no other node may
-// have its replicas, or Unrecoverable where so many are away that it will rather be the network.
+// It returns the ReplaceBroker command, or nil if there is no node to replace, and the moves that
+// [PlanUpkeep] will make as a result. Once the node has returned and stayed up, a ReplaceBroker
+// with Cancel ends the replacement. Only then does [PlanBalance] assign it replicas again.
+//
+// The error is an *Error that explains why a node is not replaced: NotEnoughBrokers if no other
+// node can take its replicas, or Unrecoverable if so many nodes are down that a network partition
+// is more likely.
 func PlanReplaceDead(img *Image, dead []NodeID) (*ReplaceBroker, []*MoveShard, error) {
 	for b := range img.Brokers() {
 		if b.Replaced && img.hasData(b.ID) {
-			return nil, nil, nil // one after the other
+			return nil, nil, nil // one node at a time
 		}
 	}
 	for _, node := range dead {
@@ -37,8 +40,8 @@ func PlanReplaceDead(img *Image, dead []NodeID) (*ReplaceBroker, []*MoveShard, e
 	return nil, nil, nil
 }
 
-// calm returns nil if the nodes that are dead may well be, and not just out of reach. Else it is an *Error
-// that is Unrecoverable.
+// checkMassOutage returns an Unrecoverable *Error if the nodes that are down are more likely
+// unreachable than dead.
 func (img *Image) calm() error {
 	type rack struct{ nodes, live int }
 	racks := make(map[string]*rack)
@@ -59,17 +62,17 @@ func (img *Image) calm() error {
 		}
 	}
 	if live <= all/2 {
-		return refuse(Unrecoverable, "only %d of %s live: that will be the network, and no replicas are rebuilt", live, plural(all, "node"))
+		return refuse(Unrecoverable, "only %d of %s alive, which suggests a network partition; not rebuilding replicas", live, plural(all, "node"))
 	}
 	for _, name := range names {
 		if r := racks[name]; r.nodes > 1 && r.live == 0 {
-			return refuse(Unrecoverable, "all %d nodes of rack %q are away: that will be the network or its power, and no replicas are rebuilt", r.nodes, name)
+			return refuse(Unrecoverable, "all %d nodes of rack %q are down, which suggests a network or power outage; not rebuilding replicas", r.nodes, name)
 		}
 	}
 	return nil
 }
 
-// hasData reports whether a shard of partitions has a voter on the node, or is to have one.
+// hasData reports whether any data shard has a current or planned voter on the node.
 func (img *Image) hasData(node NodeID) bool {
 	for s := range img.ShardsOn(node) {
 		if s.Kind != ShardMetadata && slices.Contains(s.Voters(), node) {
@@ -79,12 +82,12 @@ func (img *Image) hasData(node NodeID) bool {
 	return false
 }
 
-// replaceDead returns the moves that go on with what ReplaceBroker began. The replicas that a node still has when
-// it comes back it keeps: what was to take their place is given up.
+// replaceDead returns the moves that carry out a ReplaceBroker. A node that returns keeps the
+// replicas that it still has, and the moves that would replace them are canceled.
 func replaceDead(img *Image) (moves []*MoveShard, err error) {
 	for b := range img.Brokers() {
 		switch {
-		case !b.Replaced || b.Draining: // who drains leaves anyway
+		case !b.Replaced || b.Draining: // a draining node loses its replicas anyway
 		case b.Live():
 			for s := range img.ShardsOn(b.ID) {
 				if m := s.stay(img, b.ID); m != nil {
@@ -102,8 +105,8 @@ func replaceDead(img *Image) (moves []*MoveShard, err error) {
 	return moves, err
 }
 
-// stay returns the move that leaves a replica where it is, of a shard that is on its way from the node and
-// changes nothing else; nil if there is none that can stay.
+// cancelMoveFrom returns the command that cancels a move whose only change is to take the replica
+// off node. It returns nil if there is no such move or the replica cannot stay.
 func (s *Shard) stay(img *Image, node NodeID) *MoveShard {
 	if s.Kind == ShardMetadata || !s.Moving() || slices.Contains(s.Target, node) || !slices.Contains(s.Before, node) {
 		return nil

@@ -6,30 +6,29 @@ import (
 	"slices"
 )
 
-// PlanDrain returns the moves that take the shards of partitions off a node. It
-// does not matter whether the node is alive; it is not to be active, so drain it
-// by a DrainBroker first. Shards that are moving away already are left alone. When
-// nothing comes back, the node has none any more, or they are all on the way.
+// PlanDrain returns the moves that take all data shards off a node. The node may be up or down, but
+// must have been marked by [DrainBroker]. Shards that are already moving off the node are skipped.
+// An empty result without an error means that the node has no data shards left, or that all of them
+// are moving.
 //
-// The error is an *Error: UnknownNode, NodeRemoved, InvalidRequest for a node that
-// does not drain, NotEnoughBrokers when some shard finds no other node, or
-// Unrecoverable when some has no majority of live voters that could hand it over; or
-// two of them joined. The moves for the other shards are returned with it.
+// The error is an *Error, or two of them joined: UnknownNode, NodeRemoved, InvalidRequest if the
+// node is not draining, NotEnoughBrokers if a shard has no other node to move to, or Unrecoverable
+// if a shard has no live quorum. The moves for the other shards are returned along with the error.
 func PlanDrain(img *Image, node NodeID) ([]*MoveShard, error) {
 	b, refusal := img.present(node)
 	if refusal != nil {
 		return nil, refusal
 	}
 	if !b.Draining {
-		return nil, refuse(InvalidRequest, "node %d does not drain", node)
+		return nil, refuse(InvalidRequest, "node %d is not draining", node)
 	}
 	moves, err := img.leave(node)
 	unable, _ := img.stranded(node)
 	return moves, errors.Join(err, unable)
 }
 
-// leave returns the moves that take the shards of partitions off a node which gets no new ones. The error
-// is an *Error that is NotEnoughBrokers if some shard finds no other node.
+// evacuate returns the moves that take all data shards off a node that is not eligible for new
+// replicas. The error is a NotEnoughBrokers *Error if a shard has no other node to move to.
 func (img *Image) leave(node NodeID) ([]*MoveShard, error) {
 	l := newLoad(img)
 	var moves []*MoveShard
@@ -65,9 +64,9 @@ func cannotHandOver(node NodeID, shards []ShardID) string {
 	return fmt.Sprintf("node %d cannot hand over %s (%s)", node, plural(len(shards), "shard"), join10(shards))
 }
 
-// Stranded returns why a node cannot be drained any further: an error as PlanDrain's that
-// is Unrecoverable, once all the shards of partitions that it has left are without a
-// majority of live voters. It is nil before that, and for a node without any.
+// Stranded returns an Unrecoverable error, as PlanDrain does, if a drain cannot progress because
+// none of the node's remaining data shards has a live quorum. It returns nil if any of them has a
+// quorum, or if the node has none.
 func Stranded(img *Image, node NodeID) error {
 	err, others := img.stranded(node)
 	if others {
@@ -76,8 +75,8 @@ func Stranded(img *Image, node NodeID) error {
 	return err
 }
 
-// stranded returns an error that names the shards on a node that have no majority of live
-// voters, and whether there are others.
+// stranded returns an error that names the shards on a node that have no live quorum, and reports
+// whether the node has other data shards.
 func (img *Image) stranded(node NodeID) (err error, others bool) {
 	var down, lost []ShardID
 	for s := range img.ShardsOn(node) {
@@ -92,10 +91,11 @@ func (img *Image) stranded(node NodeID) (err error, others bool) {
 	}
 	var errs []error
 	if len(down) > 0 {
-		errs = append(errs, refuse(Unrecoverable, "%s without a majority of their replicas: start the nodes that are down (%s), with an empty directory if theirs is lost", cannotHandOver(node, down), join10(img.down(down))))
+		errs = append(errs, refuse(Unrecoverable, "%s without a quorum: start the nodes that are down (%s), with an empty directory if theirs is lost", cannotHandOver(node, down), join10(img.down(down))))
 	}
 	if len(lost) > 0 {
-		errs = append(errs, refuse(Unrecoverable, "%s whose majority of replicas was lost with the directories of their nodes: it cannot be removed; end the drain and use it on", cannotHandOver(node, lost)))
+		errs = append(errs, refuse(Unrecoverable, "%s whose quorum was lost with the data directories of other nodes: the node cannot be removed; "+
+			"cancel the drain and keep using it", cannotHandOver(node, lost)))
 	}
 	return errors.Join(errs...), others
 }

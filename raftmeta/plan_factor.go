@@ -6,20 +6,20 @@ import (
 	"slices"
 )
 
-// PlanReplicationFactor returns the move that gives a shard, and so all of its
-// partitions, another replication factor; nil when it has that already, or is about
-// to. A move that is under way gets another aim.
+// PlanReplicationFactor returns the move that changes the replication factor of a shard, and thus
+// of all its partitions. It returns nil if the shard already has that factor or is moving to it. A
+// move in progress is retargeted.
 //
-// The error is an *Error: UnknownShard, InvalidRequest, or NotEnoughBrokers.
+// The error is an *Error with code UnknownShard, InvalidRequest or NotEnoughBrokers.
 func PlanReplicationFactor(img *Image, shard ShardID, factor int) (*MoveShard, error) {
 	s := img.Shard(shard)
 	switch {
 	case s == nil:
-		return nil, refuse(UnknownShard, "shard %d is not known", shard)
+		return nil, refuse(UnknownShard, "unknown shard %d", shard)
 	case s.Kind == ShardMetadata:
-		return nil, refuse(InvalidRequest, "shard %d holds the metadata, which is on every node", shard)
+		return nil, refuse(InvalidRequest, "shard %d is the metadata shard, which is replicated to every node", shard)
 	case factor < 1 || factor > replicationFactorMax:
-		return nil, refuse(InvalidRequest, "shard %d: replication factor %d is not within 1 and %d", shard, factor, replicationFactorMax)
+		return nil, refuse(InvalidRequest, "shard %d: replication factor %d must be between 1 and %d", shard, factor, replicationFactorMax)
 	}
 	if factor == len(s.Preferred) {
 		return nil, nil
@@ -39,16 +39,16 @@ func PlanReplicationFactor(img *Image, shard ShardID, factor int) (*MoveShard, e
 	return s.to(nodes), nil
 }
 
-// PlanDefaultReplicationFactor returns the next command on the way from one default
-// replication factor to another: each shard that has the old one gets the new one, and
-// at last topics do that name none. So one that was left halfway is gone on with by
-// asking for the same again. Nil is that all is done, or moves. Which topics asked for
-// the old factor by name is not known: they go along.
+// PlanDefaultReplicationFactor returns the next command that changes the default replication factor
+// from old to factor. It first moves each shard that has the old factor, and finally changes the
+// default for new topics, so an interrupted change can be resumed by repeating the request. It
+// returns nil when everything is done or in progress. Topics that explicitly requested the old
+// factor cannot be distinguished, and change too.
 //
-// The error is an *Error: InvalidRequest, or NotEnoughBrokers.
+// The error is an *Error with code InvalidRequest or NotEnoughBrokers.
 func PlanDefaultReplicationFactor(img *Image, old, factor int) (Command, error) {
 	if factor < 1 || factor > replicationFactorMax {
-		return nil, refuse(InvalidRequest, "default replication factor %d is not within 1 and %d", factor, replicationFactorMax)
+		return nil, refuse(InvalidRequest, "default replication factor %d must be between 1 and %d", factor, replicationFactorMax)
 	}
 	if l := newLoad(img); len(l.eligible) < factor {
 		return nil, l.tooFew("new topics", factor)
@@ -68,9 +68,8 @@ func PlanDefaultReplicationFactor(img *Image, old, factor int) (Command, error) 
 	return &SetClusterSetting{Setting: SettingDefaultReplicationFactor, Value: uint64(factor)}, nil
 }
 
-// worst returns the place of the node that a shard can best do without: one that
-// may get no replicas, then one that shares its rack, then the one with the most
-// to carry.
+// worst returns the index of the best node to drop from a shard: an ineligible node, then one that
+// shares its rack, then the most loaded.
 func (l *load) worst(nodes []NodeID) int {
 	inactive := func(n NodeID) int {
 		if slices.Contains(l.eligible, n) {

@@ -1,9 +1,11 @@
 package raftmeta
 
-// PlanGrowth returns the next command on the way from the one replica with which a cluster began that
-// a single node has founded, see Found, to the replication factor that it was given: nil while there are
-// too few nodes for that, and once all is done or moves. It is done when everything has been looked at
-// once more, since a topic may have been made meanwhile. To set another default replication factor ends it.
+// PlanGrowth returns the next command that grows shards from a single replica to Settings.GrowTo,
+// as after a bootstrap from a standalone node; see [Found]. It returns nil while there are too few
+// nodes, and when everything is done or in progress.
+//
+// Growth finishes only after a second pass over the shards, because a topic may have been created
+// in the meantime. Setting a different default replication factor cancels it.
 func PlanGrowth(img *Image) Command {
 	to := img.settings.GrowTo
 	if to == 0 || len(newLoad(img).eligible) < to {

@@ -6,15 +6,15 @@ import (
 	"slices"
 )
 
-// PlanReplaceLost returns the moves that replace, on the same nodes and under
-// new ids, the replicas that were lost with their directories, and those that are
-// damaged once the others can spare them. Those of nodes that were given up, see KeepReplicas, are replaced on
-// others. Shards that are moving replace them by themselves.
+// PlanReplaceLost returns the moves that replace lost replicas, and corrupt replicas that the rest
+// of the shard can do without. A replacement gets a new ID on the same node, or on another node if
+// the original was removed; see [KeepReplicas]. Moving shards are skipped, because their move
+// replaces such replicas.
 //
-// The error is an *Error that is Unrecoverable when the voters that are left of
-// some shards are no majority, or too few of them live, or NotEnoughBrokers when there is no other node, or
-// several of them joined; the moves for the other shards are returned with it. Shards without partitions have lost
-// nothing.
+// The error is an *Error, or several joined: Unrecoverable if a shard's surviving or live voters
+// are not a quorum, or NotEnoughBrokers if there is no other node. The moves for the other shards
+// are returned along with the error. A shard without partitions has no data to lose, so its lack of
+// a quorum is not reported.
 func PlanReplaceLost(img *Image) ([]*MoveShard, error) {
 	var moves []*MoveShard
 	var down, lost, stuck []ShardID
@@ -50,10 +50,12 @@ func PlanReplaceLost(img *Image) ([]*MoveShard, error) {
 	}
 	var errs []error
 	if len(down) > 0 {
-		errs = append(errs, refuse(Unrecoverable, "%s (%s) have lost replicas with a node's directory, which cannot be replaced without a majority of the others: start the nodes that are down (%s)", plural(len(down), "shard"), join10(down), join10(img.down(down))))
+		errs = append(errs, refuse(Unrecoverable, "%s (%s) lost replicas with a node's data directory and cannot replace them without a quorum: start "+
+			"the nodes that are down (%s)", plural(len(down), "shard"), join10(down), join10(img.down(down))))
 	}
 	if len(lost) > 0 {
-		errs = append(errs, refuse(Unrecoverable, "%s (%s) have lost the majority of their replicas with the directories of their nodes; where a node has the last replica, \"leat cluster recover\" goes on with that, and other partitions are gone until their topics are deleted", plural(len(lost), "shard"), join10(lost)))
+		errs = append(errs, refuse(Unrecoverable, "%s (%s) lost quorum permanently because data directories were lost; if a node has the last replica, "+
+			"\"leat cluster recover\" continues from it; other partitions are unavailable until their topics are deleted", plural(len(lost), "shard"), join10(lost)))
 	}
 	if len(stuck) > 0 {
 		errs = append(errs, l.tooFew(fmt.Sprintf("%s (%s)", plural(len(stuck), "shard"), join10(stuck)), img.Shard(stuck[0]).Factor))
@@ -61,13 +63,14 @@ func PlanReplaceLost(img *Image) ([]*MoveShard, error) {
 	return moves, errors.Join(errs...)
 }
 
-// gone tells whether a node was removed.
+// gone reports whether a node has been removed.
 func (img *Image) gone(node NodeID) bool {
 	b := img.Broker(node)
 	return b != nil && b.Removed
 }
 
-// without returns the nodes with others in place of those that are gone; false if there are too few.
+// without returns nodes with a substitute for each node that is gone, or false if there are too few
+// substitutes.
 func (l *load) without(nodes []NodeID, gone func(NodeID) bool) ([]NodeID, bool) {
 	nodes = slices.Clone(nodes)
 	for i, n := range nodes {
@@ -84,14 +87,16 @@ func (l *load) without(nodes []NodeID, gone func(NodeID) bool) ([]NodeID, bool) 
 	return nodes, true
 }
 
-// mendable reports whether the shard has a damaged replica that the others can spare.
+// repairable reports whether the shard has a corrupt replica that can be replaced.
 func (img *Image) mendable(s *Shard) bool {
 	return slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.State == ReplicaDamaged && img.spares(s, r) == nil })
 }
 
-// PlanLoseReplica returns what the node of a damaged replica should propose: a LoseReplica, or before it what
-// the cluster needs to know that. Nil is that the replica is replaced already, or gone. The error is an *Error, as that of the
-// command, or of PlanVersion.
+// PlanLoseReplica returns the command that the node of a corrupt replica should propose: a
+// LoseReplica, or first the metadata version upgrade that it requires. It returns nil if the
+// replica is already being replaced or is gone.
+//
+// The error is an *Error, as for the command itself or for [PlanVersion].
 func PlanLoseReplica(img *Image, shard ShardID, replica ReplicaID) (Command, error) {
 	s := img.Shard(shard)
 	if s == nil {
@@ -114,9 +119,12 @@ func PlanLoseReplica(img *Image, shard ShardID, replica ReplicaID) (Command, err
 	return &LoseReplica{Shard: shard, Replica: replica}, nil
 }
 
-// PlanRebuild returns what makes a node known whose directory is of no use any more and is given up, or before it
-// what the cluster needs to know that. The error is an *Error: Unrecoverable if a shard would lose its majority by
-// it, also where the directories of others are to be given up too, or that of PlanVersion.
+// PlanRebuild returns the command that registers a node that is discarding its unusable data
+// directory: a RebuildBroker, or first the metadata version upgrade that it requires. others lists
+// further nodes whose directories will be discarded.
+//
+// The error is an *Error: Unrecoverable if a shard would lose its quorum, or an error from
+// [PlanVersion].
 func PlanRebuild(img *Image, r RegisterBroker, others []NodeID) (Command, error) {
 	if err := img.sparesDirectory(r.Node, others); err != nil {
 		return nil, err

@@ -2,15 +2,17 @@ package raftmeta
 
 import "slices"
 
-// MetadataVotersMax is how many nodes vote about the metadata at most; the others
-// follow without a vote, so that every node has the Image.
+// MetadataVotersMax is the maximum number of voters in the metadata shard. All other nodes are
+// observers, so that every node has the Image.
 const MetadataVotersMax = 5
 
-// PlanMetadata returns the move that brings the metadata's own Raft group to what
-// it should be, or nil when it is, or is on the way. Every node that is not
-// removed has a replica. Of one to three nodes all vote, of four three, of more five, and
-// racks are spread. Who votes keeps its vote until it is removed, also while it drains and
-// where four vote then: a voter that became an observer would need a replica of a new id.
+// PlanMetadata returns the move that brings the metadata shard to its desired membership, or nil if
+// the shard has that membership or is moving to it.
+//
+// Every node that is not removed has a replica. With up to three nodes, all are voters; with four,
+// three are; with more, five are. Voters are spread across racks. A voter keeps its vote until it
+// is removed, even while it drains and even if that leaves four voters, because demoting it would
+// require a new replica ID.
 func PlanMetadata(img *Image) *MoveShard {
 	s := img.Shard(MetadataShard)
 	if s == nil {
@@ -32,8 +34,8 @@ func PlanMetadata(img *Image) *MoveShard {
 		b := img.Broker(n)
 		return b != nil && b.Live()
 	}
-	// A founder that has not registered yet keeps its vote until there are enough
-	// others: nobody has said that it goes.
+	// An initial member that has not registered yet keeps its vote, because its removal has not
+	// been requested.
 	voters := slices.DeleteFunc(slices.Clone(s.Preferred), func(n NodeID) bool {
 		b := img.Broker(n)
 		return b != nil && (b.Removed || b.Draining && !s.votes(n))
@@ -73,8 +75,8 @@ func PlanMetadata(img *Image) *MoveShard {
 	return m
 }
 
-// votersWanted returns how many of all nodes should vote about the metadata, where those of
-// may can be given a vote. Who drains and votes is counted until it is removed.
+// votersWanted returns the desired number of metadata voters among all, of which only the nodes in
+// may can be promoted. A draining voter counts until it is removed.
 func (s *Shard) votersWanted(may, all []NodeID) int {
 	want := len(may)
 	for _, n := range all {
@@ -84,20 +86,19 @@ func (s *Shard) votersWanted(may, all []NodeID) int {
 	}
 	want = min(want, MetadataVotersMax)
 	if want == 4 {
-		return 3 // four bear the loss of one, as three do
+		return 3 // four voters tolerate only one failure, as three do
 	}
 	return want
 }
 
-// votes reports whether the node has a replica that votes already.
+// votes reports whether the node already has a voting replica.
 func (s *Shard) votes(node NodeID) bool {
 	return slices.ContainsFunc(s.Replicas, func(r Replica) bool {
 		return r.Node == node && (r.State == ReplicaVoter || r.State == ReplicaRemoving)
 	})
 }
 
-// observers returns the nodes that have, or in a move are to have, replicas
-// without a vote, sorted.
+// observers returns the sorted nodes that have observers or, during a move, will have them.
 func (s *Shard) observers() []NodeID {
 	if s.Moving() {
 		return s.Observers

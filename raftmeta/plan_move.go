@@ -2,8 +2,7 @@ package raftmeta
 
 import "slices"
 
-// to returns the move that brings the shard's voters to the nodes, with the
-// observers that it has.
+// to returns the move that places the shard's voters on nodes and keeps its observers.
 func (s *Shard) to(nodes []NodeID) *MoveShard {
 	m := &MoveShard{Shard: s.ID, Version: s.Version, Voters: nodes, Observers: slices.Clone(s.Observers)}
 	if !s.Moving() {
@@ -17,8 +16,8 @@ func (s *Shard) to(nodes []NodeID) *MoveShard {
 	return m
 }
 
-// replace returns the shard's preferred order with other nodes: who stays keeps
-// its place, and who comes takes that of one who goes, or the end.
+// replace returns the leader preference for a new set of nodes. Remaining nodes keep their
+// positions. New nodes take the positions of departing nodes, or go last.
 func replace(preferred, nodes []NodeID) []NodeID {
 	var come []NodeID
 	for _, node := range nodes {

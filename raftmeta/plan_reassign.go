@@ -5,40 +5,38 @@ import (
 	"slices"
 )
 
-// A Reassignment asks for the replicas of one partition, as Kafka's
-// AlterPartitionReassignments does (KIP-455).
+// A Reassignment requests a replica assignment for one partition, like Kafka's
+// AlterPartitionReassignments (KIP-455).
 type Reassignment struct {
 	Topic     string
 	Partition int32
-	// Replicas is the nodes, the first of which should lead; nil cancels the move
-	// that is under way.
+	// Replicas lists the target nodes, preferred leader first. Nil cancels the move in progress.
 	Replicas []NodeID
 }
 
-// PlanReassignment turns reassignments of partitions into moves of shards. Since
-// the partitions of a shard have the same replicas, all of them must be asked to
-// go to the same nodes in the same order.
+// PlanReassignment converts partition reassignments into shard moves. The partitions of a shard
+// share their replicas, so all of them must be reassigned to the same nodes in the same order.
 //
-// There is an error, or nil, for each of the requests, an *Error: UnknownTopic,
-// InvalidRequest, UnknownNode, NodeRemoved, PartialShard which names the partitions
-// that are missing, or NotMoving for a cancellation of nothing. The moves are of
-// the shards of which no request has one, by id.
+// It returns the moves, in shard ID order, of the shards for which no request failed, and one error
+// per request. Each error is nil or an *Error: UnknownTopic, InvalidRequest, UnknownNode,
+// NodeRemoved, PartialShard (which names the missing partitions), or NotMoving if there is no move
+// to cancel.
 func PlanReassignment(img *Image, requests []Reassignment) ([]*MoveShard, []error) {
 	errs := make([]error, len(requests))
-	byShard := make(map[ShardID][]int) // the requests of a shard
+	byShard := make(map[ShardID][]int) // indexes into requests
 	asked := make(map[string]map[int32]int)
 	var order []ShardID
 	for i, r := range requests {
 		p, ok := img.Partition(r.Topic, r.Partition)
 		if !ok {
-			errs[i] = refuse(UnknownTopic, "partition %d of topic %q is not known", r.Partition, r.Topic)
+			errs[i] = refuse(UnknownTopic, "unknown partition %d of topic %q", r.Partition, r.Topic)
 			continue
 		}
 		if asked[r.Topic] == nil {
 			asked[r.Topic] = make(map[int32]int)
 		}
 		if _, twice := asked[r.Topic][r.Partition]; twice {
-			errs[i] = refuse(InvalidRequest, "partition %d of topic %q is named twice", r.Partition, r.Topic)
+			errs[i] = refuse(InvalidRequest, "partition %d of topic %q is listed twice", r.Partition, r.Topic)
 		}
 		asked[r.Topic][r.Partition] = i
 		if byShard[p.Shard] == nil {
@@ -65,13 +63,14 @@ func PlanReassignment(img *Image, requests []Reassignment) ([]*MoveShard, []erro
 	return moves, errs
 }
 
-// reassign returns the move of one shard that the requests at the indexes ask
-// for; nil when it is there already.
+// reassign returns the move of one shard for the requests at the given indexes, or nil if the shard
+// already has that assignment.
 func reassign(img *Image, s *Shard, requests []Reassignment, indexes []int, asked map[string]map[int32]int) (*MoveShard, error) {
 	first := requests[indexes[0]]
 	for _, i := range indexes {
 		if r := requests[i]; !slices.Equal(r.Replicas, first.Replicas) || (r.Replicas == nil) != (first.Replicas == nil) {
-			return nil, refuse(InvalidRequest, "partitions %s-%d and %s-%d share shard %d and have the same replicas always; they cannot go to different nodes (%s and %s)",
+			return nil, refuse(InvalidRequest, "partitions %s-%d and %s-%d share shard %d and always have the same replicas; they cannot be "+
+				"assigned to different nodes (%s and %s)",
 				first.Topic, first.Partition, r.Topic, r.Partition, s.ID, join10(first.Replicas), join10(r.Replicas))
 		}
 	}
@@ -84,7 +83,7 @@ func reassign(img *Image, s *Shard, requests []Reassignment, indexes []int, aske
 	}
 	if len(missing) > 0 {
 		slices.Sort(missing)
-		return nil, refuse(PartialShard, "the partitions of shard %d move together, and the request lacks %s of them: %s", s.ID, plural(len(missing), "partition"), join10(missing))
+		return nil, refuse(PartialShard, "the partitions of shard %d move together, but the request omits %s: %s", s.ID, plural(len(missing), "partition"), join10(missing))
 	}
 	if first.Replicas == nil {
 		return cancel(img, s)
@@ -98,7 +97,7 @@ func reassign(img *Image, s *Shard, requests []Reassignment, indexes []int, aske
 			return nil, err
 		}
 		if b.Draining && !slices.Contains(s.Voters(), node) {
-			return nil, refuse(InvalidRequest, "node %d drains and gets no replicas", node)
+			return nil, refuse(InvalidRequest, "node %d is draining and cannot be assigned replicas", node)
 		}
 	}
 	if slices.Equal(first.Replicas, s.Preferred) && !s.Lost() && !s.Damaged() {
@@ -107,15 +106,15 @@ func reassign(img *Image, s *Shard, requests []Reassignment, indexes []int, aske
 	return s.to(slices.Clone(first.Replicas)), nil
 }
 
-// cancel returns the move back to the nodes that had the voters. Replicas that
-// are gone meanwhile come back under new ids.
+// cancel returns the move that restores the shard's previous voters. Replicas that were already
+// removed are recreated with new IDs.
 func cancel(img *Image, s *Shard) (*MoveShard, error) {
 	if !s.Moving() {
 		return nil, refuse(NotMoving, "shard %d is not moving", s.ID)
 	}
 	for _, node := range s.Before {
 		if _, err := img.present(node); err != nil {
-			return nil, refuse(err.Code, "shard %d cannot go back: %s", s.ID, err.Message)
+			return nil, refuse(err.Code, "cannot cancel the move of shard %d: %s", s.ID, err.Message)
 		}
 	}
 	return s.to(slices.Clone(s.Before)), nil

@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// redirect returns the moves that give others that are under way another aim, since a node
-// that was to get a replica is gone: the replica stays where it was if it may, or goes to
-// another node. Nodes that had a replica before the move keep it, as without one, unless they were removed.
+// redirect retargets moves in progress whose destination node is gone. The replica stays on its
+// original node if possible, or else goes to another node. A node that had a replica before the
+// move keeps it, as it would without a move, unless the node was removed.
 //
-// It also returns the moves that nothing but the return of a node lets go on, and an error
-// that names them: an *Error that is NotEnoughBrokers, or Unrecoverable for shards without a
-// majority of live voters; or both joined.
+// It also returns the shards whose moves cannot progress until a node returns, and an error that
+// names them: an *Error with code NotEnoughBrokers, or Unrecoverable for shards without a live
+// quorum, or both joined.
 func redirect(img *Image, gone []NodeID) (moves []*MoveShard, waiting []ShardID, err error) {
 	isGone := func(n NodeID) bool { return slices.Contains(gone, n) || img.gone(n) }
 	l := newLoad(img)
@@ -44,7 +44,7 @@ func redirect(img *Image, gone []NodeID) (moves []*MoveShard, waiting []ShardID,
 			l.add(nodes, nodes)
 			moves = append(moves, s.to(nodes))
 		}
-		// The last of the others goes only when those that stay are a majority that lives.
+		// The last departing voter is removed only when the target voters have a live quorum.
 		here := slices.DeleteFunc(nodes, isGone)
 		if stuck || len(here) <= len(s.Target)/2 {
 			waiting = append(waiting, s.ID)
@@ -53,20 +53,20 @@ func redirect(img *Image, gone []NodeID) (moves []*MoveShard, waiting []ShardID,
 	l.settle(moves)
 	var errs []error
 	if len(waiting) > 0 {
-		errs = append(errs, refuse(NotEnoughBrokers, "%s for nodes that are down (%s): start these, or drain them when there are others to take their place", movesWait(waiting), join10(img.down(waiting))))
+		errs = append(errs, refuse(NotEnoughBrokers, "%s for nodes that are down (%s): start those nodes, or drain them if other nodes can take their place", movesWait(waiting), join10(img.down(waiting))))
 	}
 	if len(down) > 0 {
-		errs = append(errs, refuse(Unrecoverable, "%s for a majority of their replicas: start the nodes that are down (%s)", movesWait(down), join10(img.down(down))))
+		errs = append(errs, refuse(Unrecoverable, "%s for a quorum: start the nodes that are down (%s)", movesWait(down), join10(img.down(down))))
 	}
 	return moves, waiting, errors.Join(errs...)
 }
 
 func movesWait(shards []ShardID) string {
-	return fmt.Sprintf("the moves of %s (%s) wait", plural(len(shards), "shard"), join10(shards))
+	return fmt.Sprintf("moves of %s (%s) are waiting", plural(len(shards), "shard"), join10(shards))
 }
 
-// instead returns the node that should get a replica of a moving shard that is to be on
-// nodes: one that still has it, or else another.
+// substitute returns a replacement destination for a replica of a moving shard whose target is
+// nodes. It prefers a node that still has a replica.
 func (l *load) instead(s *Shard, nodes []NodeID) (NodeID, bool) {
 	for _, r := range s.Replicas {
 		if r.State == ReplicaRemoving && slices.Contains(l.eligible, r.Node) && !slices.Contains(nodes, r.Node) {

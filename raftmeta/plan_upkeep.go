@@ -5,20 +5,22 @@ import (
 	"slices"
 )
 
-// PlanUpkeep returns what the node that leads the metadata should propose now, so
-// that the cluster comes to what it should be: lost and damaged replicas are replaced,
-// draining nodes lose theirs, those of nodes that stay dead are rebuilt on others, the metadata has its voters and observers, what one node has brought
-// gets its replicas; and once nothing of that is due or under way, replicas are evened out,
-// and then leaders. Nodes that are gone have been down for longer than a restart takes:
-// moves do not wait for them where there is another way.
+// PlanUpkeep returns the maintenance commands that the controller should propose now, at most one
+// per shard. They replace lost and corrupt replicas, move replicas off draining nodes, rebuild the
+// replicas of dead nodes, adjust the metadata shard's voters and observers, and grow single-replica
+// shards (see [PlanGrowth]). When none of that is needed or in progress, they balance replicas, and
+// then leaders.
 //
-// It starts moves only while fewer than movesMax shards of partitions are moving, not
-// counting those that cannot go on until a node comes back; 0 or less is no limit. There
-// is at most one command for each shard. It is to be asked again when the image, or who is
-// gone, has changed; nothing comes back when all is done or on its way.
+// gone lists the nodes that have been down for longer than a restart takes. Moves do not wait for
+// these nodes if there is an alternative.
 //
-// The error tells what cannot be done, in *Errors as those of PlanDrain and
-// PlanReplaceLost; what can be is returned with it.
+// New moves start only while fewer than movesMax data shards are moving, not counting moves that
+// are blocked until a node returns. A movesMax of 0 or less means no limit. Call PlanUpkeep again
+// whenever the image or gone changes. It returns no commands when everything is done or in
+// progress.
+//
+// The error describes the work that cannot be done, with *Error values like those of [PlanDrain]
+// and [PlanReplaceLost]. The commands for the remaining work are returned along with it.
 func PlanUpkeep(img *Image, movesMax int, gone []NodeID) ([]Command, error) {
 	u := upkeep{img: img, left: movesMax, limited: movesMax > 0, planned: make(map[ShardID]bool)}
 	moves, waiting, err := redirect(img, gone)
@@ -55,7 +57,7 @@ func PlanUpkeep(img *Image, movesMax int, gone []NodeID) ([]Command, error) {
 	default:
 		u.commands = append(u.commands, c)
 	}
-	if !u.busy && img.settings.GrowTo == 0 { // else the only replicas would move, and soon there are more
+	if !u.busy && img.settings.GrowTo == 0 { // during growth, balancing would move sole replicas that are about to be joined by others
 		u.add(PlanBalance(img))
 	}
 	if !u.busy {
@@ -66,13 +68,13 @@ func PlanUpkeep(img *Image, movesMax int, gone []NodeID) ([]Command, error) {
 	return u.commands, errors.Join(errs...)
 }
 
-// upkeep collects commands.
+// maintenancePlan collects the commands of PlanUpkeep.
 type upkeep struct {
 	img      *Image
 	commands []Command
 	planned  map[ShardID]bool
-	busy     bool // something moves, or is to
-	left     int  // how many more shards of partitions may move
+	busy     bool // a move is in progress or needed
+	left     int  // how many more data shards may start moving
 	limited  bool
 }
 
@@ -80,7 +82,7 @@ func (u *upkeep) add(moves []*MoveShard) {
 	for _, m := range moves {
 		u.busy = true
 		s := u.img.Shard(m.Shard)
-		// The aim of a move that is under way is changed in any case.
+		// Retargeting a move in progress does not count against the limit.
 		starts := s.Kind != ShardMetadata && !s.Moving()
 		if u.planned[m.Shard] || starts && u.limited && u.left <= 0 {
 			continue

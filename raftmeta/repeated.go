@@ -5,23 +5,24 @@ import (
 	"slices"
 )
 
-// deletedMax is how many deleted topics an image remembers: many more than are deleted while somebody waits for
-// an answer.
+// deletedMax is the number of deleted topics that an image remembers. It far exceeds the number of
+// deletions during one request.
 const deletedMax = 1000
 
-// noteDeleted remembers a topic that is deleted, see deleted.
+// noteDeleted records the ID of a deleted topic in img.deleted.
 func (img *Image) noteDeleted(id TopicID) {
 	kept := img.deleted[max(0, len(img.deleted)+1-deletedMax):]
 	img.deleted = append(slices.Clone(kept), id)
 }
 
-// wasDeleted tells whether there was a topic with the id lately. Its creation may come once more, from who had no
-// answer to it, and is not to bring it back.
+// wasDeleted reports whether a topic with the ID was deleted recently. A proposer that got no
+// response may retry the CreateTopic, which must not recreate the topic.
 func (img *Image) wasDeleted(id TopicID) bool { return slices.Contains(img.deleted, id) }
 
-// Shows tells whether an image has what a command does that was refused. It is for who may
-// have proposed the command before, without an answer: then this is why. It is false for the
-// kinds of commands that are not refused for that.
+// Shows reports whether img already reflects a rejected command. A caller that may have proposed
+// the command before, without getting a response, uses it to recognize a rejection that was caused
+// by its own earlier attempt. It returns false for command kinds that are not rejected when
+// repeated.
 func Shows(img *Image, cmd Command) bool {
 	switch c := cmd.(type) {
 	case *CreateTopic:

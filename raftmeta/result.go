@@ -1,29 +1,28 @@
 package raftmeta
 
-// A Result is what became of a command. Every node computes the same one.
+// A Result is the outcome of a command. Every node computes the same Result.
 type Result struct {
 	Code    Code
-	Message string // of a refusal
+	Message string // the reason for a rejection
 
-	// Index is the Raft index of the command: an Image at it or behind shows the
-	// change.
+	// Index is the Raft index of the command. An Image at this index or later reflects the change.
 	Index RaftIndex
-	// Epoch is the broker's epoch, of RegisterBroker.
+	// Epoch is the broker epoch assigned by RegisterBroker.
 	Epoch RaftIndex
-	// FirstProducerID is the first of a block of ProducerIDBlock ids, of
+	// FirstProducerID is the start of the block of ProducerIDBlock IDs allocated by
 	// AllocateProducerIDs.
 	FirstProducerID int64
-	// FirstPartition is the id of the first of the partitions that were made, the
-	// others follow; FirstShard that of the first shard. 0 when there is none.
+	// FirstPartition and FirstShard are the first of the consecutive IDs of the partitions and
+	// shards that were created, or 0 if there are none.
 	FirstPartition PartitionID
 	FirstShard     ShardID
 }
 
-// ProducerIDBlock is how many producer ids AllocateProducerIDs gives out at a
-// time, and a Log without a cluster reserves.
+// ProducerIDBlock is the number of producer IDs that AllocateProducerIDs allocates, and that a
+// standalone Log reserves, at a time.
 const ProducerIDBlock = 1000
 
-// Err returns the refusal, an *Error, or nil.
+// Err returns an *Error if the command was rejected, and nil otherwise.
 func (r Result) Err() error {
 	if r.Code == OK {
 		return nil
@@ -33,7 +32,7 @@ func (r Result) Err() error {
 
 const resultVersion = 1
 
-// Encode returns the result as bytes; the package documentation has the layout.
+// Encode encodes the result. See the package documentation for the format.
 func (r Result) Encode() []byte {
 	var e encoder
 	e.byte(resultVersion)
@@ -47,12 +46,12 @@ func (r Result) Encode() []byte {
 	return e
 }
 
-// DecodeResult decodes what Encode returned. It returns an *Error that is
-// Malformed or Unsupported for anything else.
+// DecodeResult decodes the output of Encode. For any other input, it returns an *Error with code
+// Malformed or Unsupported.
 func DecodeResult(b []byte) (Result, error) {
 	d := decoder{b: b}
 	if v := d.byte(); d.err == nil && v != resultVersion {
-		return Result{}, refuse(Unsupported, "version %d of a result", v)
+		return Result{}, refuse(Unsupported, "unsupported result version %d", v)
 	}
 	r := Result{
 		Code:            Code(d.byte()),

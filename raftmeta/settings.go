@@ -2,52 +2,54 @@ package raftmeta
 
 import "fmt"
 
-// MetadataVersion says which commands and which forms of them the cluster uses
-// (Kafka's metadata.version). It is raised once every broker understands the new
-// one, so that brokers of two releases never differ about a command: when something is
-// asked for that needs it, see PlanVersion.
+// MetadataVersion determines which commands and encodings the cluster may use (Kafka's
+// metadata.version). It is raised only when every broker supports the new version, so that brokers
+// of different releases never disagree about a command, and only when a request needs it; see
+// [PlanVersion].
 type MetadataVersion uint16
 
 const (
 	// MetadataV1 is the first metadata version.
 	MetadataV1 MetadataVersion = 1
-	// MetadataV2 has the configs of nodes and groups.
+	// MetadataV2 adds node and group configs.
 	MetadataV2 MetadataVersion = 2
-	// MetadataV3 has transactions, see Image.Transacts, and what a node brings that was alone, see Found.
+	// MetadataV3 adds transactions (see [Image.Transacts]) and bootstrap from a standalone node
+	// (see [Found]).
 	MetadataV3 MetadataVersion = 3
-	// MetadataV4 has ACLs in extension segments, which earlier builds would ignore; see package access.
+	// MetadataV4 adds ACLs in extension segments, which earlier builds would ignore; see package
+	// access.
 	MetadataV4 MetadataVersion = 4
 
-	// MetadataVersionMin and MetadataVersionMax are what this software understands.
+	// MetadataVersionMin and MetadataVersionMax are the range of versions that this build supports.
 	MetadataVersionMin = MetadataV1
 	MetadataVersionMax = MetadataV4
 )
 
-// Settings is what holds for the whole cluster.
+// Settings holds the cluster-wide settings.
 type Settings struct {
-	// ShardsPerFactor is how many shared shards there are for each replication
-	// factor, once as many partitions need them. Default 12.
+	// ShardsPerFactor is the number of shared shards per replication factor. They are created as
+	// partitions need them. Default 12.
 	ShardsPerFactor int
-	// DefaultReplicationFactor is of topics that name none
+	// DefaultReplicationFactor applies to topics that do not specify a factor
 	// (default.replication.factor). Default 3.
 	DefaultReplicationFactor int
-	// MinInsyncReplicas is of topics that set none (min.insync.replicas). Default 1.
+	// MinInsyncReplicas applies to topics that do not set min.insync.replicas. Default 1.
 	MinInsyncReplicas int
-	// MetadataVersion is the version in use; it only grows.
+	// MetadataVersion is the version in use. It never decreases.
 	MetadataVersion MetadataVersion
-	// GrowTo is the replication factor that PlanGrowth is to reach, 0 for none.
+	// GrowTo is the target replication factor of PlanGrowth, or 0 if there is none.
 	GrowTo int
 }
 
-// DefaultSettings returns what a new cluster has.
+// DefaultSettings returns the settings of a new cluster.
 func DefaultSettings() Settings {
 	return Settings{ShardsPerFactor: 12, DefaultReplicationFactor: 3, MinInsyncReplicas: 1, MetadataVersion: MetadataV1}
 }
 
-// Setting names one of the Settings in a command. The numbers are stored.
+// Setting identifies one of the Settings in a command. Its values are persisted.
 type Setting uint8
 
-// The settings of a cluster.
+// The cluster settings.
 const (
 	SettingShardsPerFactor          Setting = 1
 	SettingDefaultReplicationFactor Setting = 2
@@ -75,8 +77,8 @@ func (s Setting) String() string {
 	return fmt.Sprintf("Setting(%d)", uint8(s))
 }
 
-// highest returns the highest value of the setting, 0 for an unknown one. The
-// lowest is 1.
+// highest returns the maximum value of the setting, or 0 if the setting is unknown. The minimum is
+// always 1.
 func (s Setting) highest() uint64 {
 	switch s {
 	case SettingShardsPerFactor:

@@ -5,48 +5,47 @@ import (
 	"slices"
 )
 
-// A Shard is a Raft group that replicates a set of partitions, or the metadata.
-// It is the unit of replication, leadership and movement: to Kafka's clients, the
-// replicas and the leader of a partition are its shard's. It is immutable.
+// A Shard is a Raft group that replicates either a set of partitions (a data shard) or the
+// metadata. It is the unit of replication, leadership and reassignment: Kafka clients see a shard's
+// replicas and leader as those of each of its partitions. A Shard is immutable.
 type Shard struct {
 	ID   ShardID
 	Kind ShardKind
-	// Topic is whose partitions a dedicated shard takes.
+	// Topic is the topic that owns a dedicated shard.
 	Topic TopicID
-	// Factor is the replication factor of the partitions it takes. A move to
-	// another factor changes it when it completes.
+	// Factor is the replication factor of the shard's partitions. A move to another factor updates
+	// it on completion.
 	Factor int
 
-	// Initial is the nodes that started the group, whose replica ids are 1, 2, ...
-	// in this order. A replica with a higher id joins. It never changes.
+	// Initial lists the group's initial members, which have replica IDs 1, 2, ... in this order.
+	// Replicas with higher IDs join the existing group. Initial never changes.
 	Initial []NodeID
-	// Replicas is all that belong to the group or are coming or going, by id.
+	// Replicas lists all replicas in ID order, including those being added or removed.
 	Replicas []Replica
-	// Preferred is the nodes of the voters, in a move of those to be, in the order
-	// in which they should lead.
+	// Preferred lists the nodes of the voters, or of the target voters during a move, in order of
+	// leader preference.
 	Preferred []NodeID
-	// Target is the nodes that are to have the voters, and Observers those that are
-	// to have the replicas without a vote, both sorted and both nil unless the
-	// shard is moving.
+	// Target and Observers list the target nodes of the voters and of the non-voting replicas. Both
+	// are sorted, and nil unless the shard is moving.
 	Target    []NodeID
 	Observers []NodeID
-	// Before is what Preferred was before the move, nil unless the shard is moving:
-	// a move that is cancelled goes back there.
+	// Before is the value of Preferred before the move, which canceling the move restores. It is
+	// nil unless the shard is moving.
 	Before []NodeID
-	// NextReplica is the id of the next replica: ids are never used again.
+	// NextReplica is the next replica ID to allocate. IDs are never reused.
 	NextReplica ReplicaID
 
-	// Partitions is how many partitions the shard has.
+	// Partitions is the number of partitions in the shard.
 	Partitions int
-	// Version grows with every change but that of Partitions: a command names the
-	// version that it was decided on.
+	// Version increases with every change except changes to Partitions. A command carries the
+	// version that it was planned on.
 	Version uint64
 }
 
-// ShardKind is what a shard is for.
+// ShardKind identifies what a shard replicates.
 type ShardKind uint8
 
-// The kinds of shards. The numbers are stored.
+// The shard kinds. Their values are persisted.
 const (
 	ShardMetadata  ShardKind = iota // the metadata itself
 	ShardShared                     // partitions of any topic with its replication factor
@@ -74,32 +73,32 @@ type Replica struct {
 	State ReplicaState
 }
 
-// ReplicaState is what a replica is in its group.
+// ReplicaState is the role of a replica in its Raft group.
 type ReplicaState uint8
 
-// The states of a replica. The numbers are stored.
+// The replica states. Their values are persisted.
 const (
-	// ReplicaVoter votes.
+	// ReplicaVoter is a voting member.
 	ReplicaVoter ReplicaState = iota
-	// ReplicaObserver has the data and no vote, for good.
+	// ReplicaObserver is a permanent non-voting member (a Raft learner).
 	ReplicaObserver
-	// ReplicaAdding is to vote: it is being added without a vote, or catching up.
+	// ReplicaAdding is a future voter that is being added as a learner or is catching up.
 	ReplicaAdding
 	// ReplicaAddingObserver is being added as an observer.
 	ReplicaAddingObserver
-	// ReplicaRemoving still votes or observes and is to be removed; a move that is
-	// changed may keep it.
+	// ReplicaRemoving is still a voter or observer, but is marked for removal. Retargeting the move
+	// may keep it.
 	ReplicaRemoving
-	// ReplicaLeaving is being removed and cannot stay.
+	// ReplicaLeaving is being removed, and can no longer be kept.
 	ReplicaLeaving
-	// ReplicaLost belonged to a directory that its node no longer has. It must not
-	// be started, and has to be removed.
+	// ReplicaLost belonged to a directory that its node no longer has. It must not be started, and
+	// must be removed.
 	ReplicaLost
-	// ReplicaGone is no state of a replica of a shard: it is what AdvanceMove says
-	// of one that is not in the Raft group any more.
+	// ReplicaGone never appears in a Shard. AdvanceMove uses it to report that a replica has left
+	// the Raft group.
 	ReplicaGone
-	// ReplicaDamaged is one of which its node has met data that is not what was written.
-	// It votes or observes, and serves what is whole, until another takes its place.
+	// ReplicaDamaged is a replica in which its node has found corrupt data. It remains a voter or
+	// observer, and serves its intact data, until it has been replaced.
 	ReplicaDamaged
 	replicaStates
 )
@@ -129,8 +128,8 @@ func (s ReplicaState) String() string {
 	return fmt.Sprintf("ReplicaState(%d)", uint8(s))
 }
 
-// Stays reports whether a replica in this state is to be in the group when the
-// shard's move has completed.
+// Stays reports whether a replica in this state remains in the group after the shard's move has
+// completed.
 func (s ReplicaState) Stays() bool {
 	switch s {
 	case ReplicaVoter, ReplicaObserver, ReplicaAdding, ReplicaAddingObserver:
@@ -139,8 +138,8 @@ func (s ReplicaState) Stays() bool {
 	return false
 }
 
-// Runs reports whether the node of a replica in this state should have it
-// started, if it is in the Raft group.
+// Runs reports whether a replica in this state should be running, provided that it is in the Raft
+// group.
 func (s ReplicaState) Runs() bool { return s != ReplicaLost }
 
 // Moving reports whether the shard's replicas are being changed.
@@ -151,12 +150,12 @@ func (s *Shard) Lost() bool {
 	return slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.State == ReplicaLost })
 }
 
-// Damaged reports whether the shard has a replica that is damaged.
+// Damaged reports whether the shard has a corrupt replica.
 func (s *Shard) Damaged() bool {
 	return slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.State == ReplicaDamaged })
 }
 
-// Replica returns the replica with the id.
+// Replica returns the replica with the given ID.
 func (s *Shard) Replica(id ReplicaID) (Replica, bool) {
 	i := slices.IndexFunc(s.Replicas, func(r Replica) bool { return r.ID == id })
 	if i < 0 {
@@ -165,9 +164,9 @@ func (s *Shard) Replica(id ReplicaID) (Replica, bool) {
 	return s.Replicas[i], true
 }
 
-// On returns the shard's replica on the node that should run there; false when
-// there is none, or only a lost one. Of two it is the older: it runs until it is
-// known to be out of the group, and only then comes the one that replaces it.
+// On returns the replica that should run on the node, or false if the node has none or only a lost
+// one. If there are two, it returns the older, which runs until it is known to have left the group.
+// Only then does its replacement start.
 func (s *Shard) On(node NodeID) (Replica, bool) {
 	i := slices.IndexFunc(s.Replicas, func(r Replica) bool { return r.Node == node && r.State.Runs() })
 	if i < 0 {
@@ -176,8 +175,8 @@ func (s *Shard) On(node NodeID) (Replica, bool) {
 	return s.Replicas[i], true
 }
 
-// Voters returns the nodes that have the voters, in a move those that are to
-// have them, in the order of replica ids. The slice is the caller's.
+// Voters returns the nodes of the voters, or of the target voters during a move, in replica ID
+// order. The caller owns the slice.
 func (s *Shard) Voters() []NodeID {
 	var nodes []NodeID
 	for _, r := range s.Replicas {
@@ -190,10 +189,10 @@ func (s *Shard) Voters() []NodeID {
 	return nodes
 }
 
-// Joins reports whether a replica joins a group that others started.
+// Joins reports whether a replica joins the existing group, rather than being an initial member.
 func (s *Shard) Joins(id ReplicaID) bool { return id > ReplicaID(len(s.Initial)) }
 
-// clone returns a copy that may be changed, of the next version.
+// clone returns a mutable copy with the next version.
 func (s *Shard) clone() *Shard {
 	c := *s
 	c.Replicas = slices.Clone(s.Replicas)
@@ -201,7 +200,7 @@ func (s *Shard) clone() *Shard {
 	return &c
 }
 
-// add gives the shard a replica under a new id.
+// add adds a replica with a new ID.
 func (s *Shard) add(node NodeID, state ReplicaState) {
 	s.Replicas = append(s.Replicas, Replica{Node: node, ID: s.NextReplica, State: state})
 	s.NextReplica++
@@ -226,7 +225,7 @@ func (s *Shard) encode(e *encoder) {
 	e.uvarint(s.Version)
 }
 
-// decodeShard decodes all but Partitions, which the topics tell.
+// decodeShard decodes every field except Partitions, which is derived from the topics.
 func decodeShard(d *decoder) *Shard {
 	s := &Shard{
 		ID:      takeNumber[ShardID](d),
@@ -237,7 +236,7 @@ func decodeShard(d *decoder) *Shard {
 		Replicas: takeList(d, 3, func(d *decoder) Replica {
 			r := Replica{Node: takeNumber[NodeID](d), ID: takeNumber[ReplicaID](d), State: ReplicaState(d.byte())}
 			if r.State == ReplicaGone || r.State >= replicaStates {
-				d.fail("state %d of a replica", r.State)
+				d.fail("invalid replica state %d", r.State)
 			}
 			return r
 		}),
@@ -249,7 +248,7 @@ func decodeShard(d *decoder) *Shard {
 		Version:     d.uvarint(),
 	}
 	if s.Kind >= shardKinds {
-		d.fail("kind %d of a shard", s.Kind)
+		d.fail("invalid shard kind %d", s.Kind)
 	}
 	return s
 }

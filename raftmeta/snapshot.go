@@ -14,14 +14,15 @@ const (
 	snapshotMagic   = "leatmeta"
 	snapshotVersion = 1
 
-	// snapshotRecordBytesMax bounds a record: a topic with all its partitions.
+	// snapshotRecordBytesMax is the maximum size of a record, such as a topic with all its
+	// partitions.
 	snapshotRecordBytesMax = 64 << 20
 
-	// pieceBytes is what is allocated at once for what a record claims to be.
+	// pieceBytes is the initial allocation for a record, whose declared length is not trusted.
 	pieceBytes = 64 << 10
 )
 
-// The kinds of a snapshot's records, in the order in which they come.
+// The snapshot record kinds, in the order in which they appear.
 const (
 	recordCluster = 1
 	recordBroker  = 2
@@ -32,23 +33,23 @@ const (
 	recordEnd     = 5
 )
 
-// recordTurn tells in which order the kinds come.
+// recordOrder maps each record kind to its position in a snapshot.
 var recordTurn = [...]int{recordCluster: 1, recordBroker: 2, recordShard: 3, recordTopic: 4, recordConfigs: 5, recordDeleted: 6, recordEnd: 7}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrBadSnapshot is what a Restore returns for what is not a whole snapshot of a
-// version that this software knows.
-var ErrBadSnapshot = errors.New("raftmeta: bad Raft snapshot of the metadata")
+// ErrBadSnapshot is returned by Restore if the input is not a complete, valid snapshot of a version
+// that this build supports.
+var ErrBadSnapshot = errors.New("raftmeta: invalid metadata snapshot")
 
-// ErrClosed is what a closed Watcher returns.
-var ErrClosed = errors.New("raftmeta: the watcher is closed")
+// ErrClosed is returned by a closed Watcher.
+var ErrClosed = errors.New("raftmeta: watcher closed")
 
-// Snapshot writes the newest image. It does not hold up Apply.
+// Snapshot writes the latest image to w. It does not block Apply.
 func (m *Machine) Snapshot(w io.Writer) error { return m.Image().Snapshot(w) }
 
-// Snapshot writes the image; the package documentation has the layout. Equal
-// images are equal bytes.
+// Snapshot writes the image to w. Equal images produce identical bytes. See the package
+// documentation for the format.
 func (img *Image) Snapshot(w io.Writer) error {
 	s := &snapshotWriter{w: bufio.NewWriter(w)}
 	s.write([]byte(snapshotMagic))
@@ -102,7 +103,7 @@ func (img *Image) Snapshot(w io.Writer) error {
 
 type snapshotWriter struct {
 	w   *bufio.Writer
-	crc uint32 // of all that was written
+	crc uint32 // of all bytes written
 	err error
 }
 
@@ -116,15 +117,16 @@ func (s *snapshotWriter) write(b []byte) {
 func (s *snapshotWriter) record(kind byte, payload []byte) {
 	head := binary.AppendUvarint([]byte{kind}, uint64(len(payload)))
 	if len(payload) > snapshotRecordBytesMax && s.err == nil {
-		s.err = fmt.Errorf("a record of %d bytes", len(payload))
+		s.err = fmt.Errorf("record of %d bytes is too large", len(payload))
 	}
 	s.write(head)
 	s.write(payload)
 }
 
-// Restore replaces the image by the one that Snapshot wrote. Where it returns an
-// error, ErrBadSnapshot or the reader's, the image stays what it was. It reads
-// nothing behind the snapshot's end but what it buffers.
+// Restore replaces the current image with a snapshot read from r. It does not read past the end of
+// the snapshot, except for buffering.
+//
+// The error is ErrBadSnapshot or the reader's error. After an error, the image is unchanged.
 func (m *Machine) Restore(r io.Reader) error {
 	if err := m.Err(); err != nil {
 		return err
@@ -137,8 +139,8 @@ func (m *Machine) Restore(r io.Reader) error {
 	return nil
 }
 
-// ReadImage reads the image that Snapshot wrote, with the errors of
-// Machine.Restore.
+// ReadImage reads an image that was written by Snapshot. It returns the same errors as
+// [Machine.Restore].
 func ReadImage(r io.Reader) (*Image, error) {
 	s := &snapshotReader{r: bufio.NewReader(r)}
 	img, err := s.image()
@@ -146,7 +148,7 @@ func ReadImage(r io.Reader) (*Image, error) {
 	case err == nil:
 		return img, nil
 	case errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF):
-		return nil, fmt.Errorf("%w: it ends too early", ErrBadSnapshot)
+		return nil, fmt.Errorf("%w: unexpected end of input", ErrBadSnapshot)
 	case errors.Is(err, errMalformed):
 		return nil, fmt.Errorf("%w: %w", ErrBadSnapshot, err)
 	}
@@ -155,7 +157,7 @@ func ReadImage(r io.Reader) (*Image, error) {
 
 type snapshotReader struct {
 	r   *bufio.Reader
-	crc uint32 // of all that was read
+	crc uint32 // of all bytes read
 }
 
 func (s *snapshotReader) image() (*Image, error) {
@@ -164,10 +166,10 @@ func (s *snapshotReader) image() (*Image, error) {
 		return nil, err
 	}
 	if !bytes.HasPrefix(head, []byte(snapshotMagic)) {
-		return nil, fmt.Errorf("%w: it does not begin as one", errMalformed)
+		return nil, fmt.Errorf("%w: bad magic number", errMalformed)
 	}
 	if v := head[len(snapshotMagic)]; v != snapshotVersion {
-		return nil, fmt.Errorf("%w: version %d, and %d is known", errMalformed, v, snapshotVersion)
+		return nil, fmt.Errorf("%w: unsupported version %d, expected %d", errMalformed, v, snapshotVersion)
 	}
 	img := emptyImage()
 	for last := byte(0); last != recordEnd; {
@@ -175,9 +177,9 @@ func (s *snapshotReader) image() (*Image, error) {
 		if err != nil {
 			return nil, err
 		}
-		// The cluster comes first and once, then each kind in its turn.
+		// The cluster record appears exactly once, first. The other kinds follow in order.
 		if int(kind) >= len(recordTurn) || recordTurn[kind] < recordTurn[last] || (last == 0) != (kind == recordCluster) {
-			return nil, fmt.Errorf("%w: a record of kind %d after one of kind %d", errMalformed, kind, last)
+			return nil, fmt.Errorf("%w: unexpected record of kind %d after kind %d", errMalformed, kind, last)
 		}
 		last = kind
 		d := &decoder{b: payload}
@@ -192,10 +194,10 @@ func (s *snapshotReader) image() (*Image, error) {
 		return nil, err
 	}
 	if got := binary.BigEndian.Uint32(sum); got != want {
-		return nil, fmt.Errorf("%w: checksum %08x, and it has %08x", errMalformed, want, got)
+		return nil, fmt.Errorf("%w: checksum mismatch: computed %08x, stored %08x", errMalformed, want, got)
 	}
 	if v := img.settings.MetadataVersion; v < MetadataVersionMin || v > MetadataVersionMax {
-		return nil, fmt.Errorf("%w: metadata version %d, and this software knows %d to %d", errMalformed, v, MetadataVersionMin, MetadataVersionMax)
+		return nil, fmt.Errorf("%w: unsupported metadata version %d; this build supports %d to %d", errMalformed, v, MetadataVersionMin, MetadataVersionMax)
 	}
 	return img, nil
 }
@@ -216,25 +218,25 @@ func (s *snapshotReader) put(img *Image, kind byte, d *decoder) {
 	case recordBroker:
 		if b := decodeBroker(d); d.err == nil {
 			if img.Broker(b.ID) != nil {
-				d.fail("node %d twice", b.ID)
+				d.fail("duplicate node %d", b.ID)
 			}
 			img.putBroker(b)
 		}
 	case recordShard:
 		if sh := decodeShard(d); d.err == nil {
 			if img.Shard(sh.ID) != nil {
-				d.fail("shard %d twice", sh.ID)
+				d.fail("duplicate shard %d", sh.ID)
 			}
 			img.putShard(sh)
 		}
 	case recordTopic:
 		if t := decodeTopic(d); d.err == nil {
 			if img.Topic(t.Name) != nil || img.TopicByID(t.ID) != nil {
-				d.fail("topic %q twice", t.Name)
+				d.fail("duplicate topic %q", t.Name)
 			}
 			for _, p := range t.Partitions {
 				if _, taken := img.PartitionIn(p.Shard, p.ID); taken || img.Shard(p.Shard) == nil {
-					d.fail("partition %d of topic %q in shard %d", p.ID, t.Name, p.Shard)
+					d.fail("invalid partition %d of topic %q in shard %d", p.ID, t.Name, p.Shard)
 					return
 				}
 			}
@@ -244,19 +246,19 @@ func (s *snapshotReader) put(img *Image, kind byte, d *decoder) {
 	case recordConfigs:
 		if c := decodeConfigured(d); d.err == nil {
 			if img.Configured(c.Resource) != nil || len(c.Configs) == 0 {
-				d.fail("the configs of %q twice, or none", c.Name)
+				d.fail("configs of %q are duplicated or empty", c.Name)
 			}
 			img.putConfigured(c)
 		}
 	case recordDeleted:
 		if img.deleted = takeList(d, 16, func(d *decoder) TopicID { return d.id() }); len(img.deleted) > deletedMax {
-			d.fail("%d deleted topics", len(img.deleted))
+			d.fail("too many deleted topics: %d", len(img.deleted))
 		}
 	}
 }
 
-// record reads a record; memory grows with what is there, not with what it
-// claims.
+// record reads a record. Memory use grows with the bytes actually read, not with the declared
+// length.
 func (s *snapshotReader) record() (kind byte, payload []byte, err error) {
 	k, err := s.read(1)
 	if err != nil {
@@ -267,7 +269,7 @@ func (s *snapshotReader) record() (kind byte, payload []byte, err error) {
 		return 0, nil, err
 	}
 	if n > snapshotRecordBytesMax {
-		return 0, nil, fmt.Errorf("%w: a record of %d bytes", errMalformed, n)
+		return 0, nil, fmt.Errorf("%w: record of %d bytes is too large", errMalformed, n)
 	}
 	payload, err = s.read(int(n))
 	return k[0], payload, err
@@ -287,7 +289,7 @@ func (s *snapshotReader) read(n int) ([]byte, error) {
 	return b, nil
 }
 
-// uvarint reads a number of up to four bytes.
+// uvarint reads a uvarint of up to four bytes.
 func (s *snapshotReader) uvarint() (uint64, error) {
 	var n uint64
 	for shift := 0; shift < 28; shift += 7 {
@@ -300,5 +302,5 @@ func (s *snapshotReader) uvarint() (uint64, error) {
 			return n, nil
 		}
 	}
-	return 0, fmt.Errorf("%w: the length of a record has more than four bytes", errMalformed)
+	return 0, fmt.Errorf("%w: record length exceeds four bytes", errMalformed)
 }

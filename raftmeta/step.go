@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// Membership is what a Raft group consists of, as the group itself says.
+// Membership is the membership of a Raft group, as reported by the group itself.
 type Membership struct {
 	Voters    []ReplicaID
-	Observers []ReplicaID // without a vote: for good, or until they are promoted
-	Leader    ReplicaID   // 0: unknown
-	// Down is the voters that do not answer: those on fenced nodes, and those that
-	// the leader knows of. A replica that was lost need not be named.
+	Observers []ReplicaID // non-voting, permanently or until promoted
+	Leader    ReplicaID   // 0 if unknown
+	// Down lists the unresponsive voters: those on fenced nodes, and those that the leader knows to
+	// be down. Lost replicas need not be listed.
 	Down []ReplicaID
 }
 
@@ -20,8 +20,8 @@ func (m Membership) Has(id ReplicaID) bool {
 	return slices.Contains(m.Voters, id) || slices.Contains(m.Observers, id)
 }
 
-// spares reports whether the voters that answer are a majority without the
-// replica too.
+// hasQuorumWithout reports whether the responsive voters still form a quorum after the replica is
+// removed.
 func (m Membership) spares(s *Shard, id ReplicaID) bool {
 	if !slices.Contains(m.Voters, id) {
 		return true
@@ -36,27 +36,27 @@ func (m Membership) spares(s *Shard, id ReplicaID) bool {
 	return up > (len(m.Voters)-1)/2
 }
 
-// StepKind is what a Step asks for.
+// StepKind is the action of a Step.
 type StepKind uint8
 
-// The kinds of steps.
+// The step kinds.
 const (
-	// StepNone is that nothing is to be done.
+	// StepNone means that there is nothing to do.
 	StepNone StepKind = iota
-	// StepAddObserver adds the replica to the Raft group without a vote.
+	// StepAddObserver adds the replica to the Raft group as a non-voting member.
 	StepAddObserver
-	// StepPromote gives the replica, which is without a vote, one. Do it when it has
-	// caught up; until then wait and ask again.
+	// StepPromote promotes the non-voting replica to a voter. If the replica has not caught up yet,
+	// wait and call NextStep again.
 	StepPromote
 	// StepRemove removes the replica from the Raft group.
 	StepRemove
-	// StepTransfer asks the leader to let the replica lead.
+	// StepTransfer transfers leadership to the replica.
 	StepTransfer
-	// StepPropose proposes Command to the metadata.
+	// StepPropose proposes Command to the metadata shard.
 	StepPropose
 )
 
-// String returns the kind in words.
+// String returns the name of the kind.
 func (k StepKind) String() string {
 	switch k {
 	case StepNone:
@@ -75,23 +75,24 @@ func (k StepKind) String() string {
 	return fmt.Sprintf("StepKind(%d)", uint8(k))
 }
 
-// A Step is the next thing to do for a shard that is moving.
+// A Step is the next action in the move of a shard.
 type Step struct {
 	Kind    StepKind
-	Replica Replica // of what Kind says
-	Command Command // of StepPropose
+	Replica Replica // the replica that the action applies to
+	Command Command // for StepPropose
 }
 
-// NextStep returns what comes next in the move of a shard, given what its Raft
-// group is. Whoever leads the shard carries the step out, waits until it shows in
-// the Image or the group, and asks again; the one who leads next goes on from the
-// same two. It changes the voters one at a time. A new replica gets its vote
-// when it has caught up, before an old one loses its own; so no more than one voter
-// in excess of what the shard had or is to have is there, and one that fails
-// during the move does no more harm than before it. Lost replicas go first, and a damaged one
-// does not lead, nor goes while no other is whole. No voter
-// goes while the others that answer are no majority: then there is nothing to do
-// until a node comes back, or the move gets another aim.
+// NextStep returns the next step in the move of a shard, given the membership of its Raft group.
+// The shard's leader executes the step, waits until the Image or the group reflects it, and calls
+// NextStep again. A new leader can resume from the same two inputs.
+//
+// Voters change one at a time. A new replica is promoted once it has caught up, and before an old
+// voter is removed. The group therefore has at most one voter more than its original or target
+// size, and a failure during the move is no worse than a failure before it.
+//
+// Lost replicas are removed first. A corrupt replica gives up leadership, and is not removed unless
+// another replica is intact. No voter is removed unless the remaining responsive voters form a
+// quorum. In that case there is nothing to do until a node returns or the move is retargeted.
 func NextStep(s *Shard, m Membership) Step {
 	if !s.Moving() {
 		return Step{}
@@ -117,7 +118,7 @@ func NextStep(s *Shard, m Membership) Step {
 			return Step{Kind: StepRemove, Replica: r}
 		}
 	}
-	// What is built is built from the leader's.
+	// New replicas are built from the leader's data, so the leader must not be corrupt.
 	if lead, ok := s.Replica(m.Leader); ok && lead.State == ReplicaDamaged {
 		if to, ok := s.successor(m); ok {
 			return Step{Kind: StepTransfer, Replica: to}
@@ -137,7 +138,7 @@ func NextStep(s *Shard, m Membership) Step {
 			continue
 		}
 		if !m.Has(r.ID) {
-			// A group has one replica on a node: the old one goes first.
+			// A group has at most one replica per node, so the old replica must leave first.
 			if !s.occupied(r.Node, r.ID, m) {
 				return Step{Kind: StepAddObserver, Replica: r}
 			}
@@ -169,10 +170,10 @@ func NextStep(s *Shard, m Membership) Step {
 	return Step{Kind: StepPropose, Command: &CompleteMove{Shard: s.ID, Version: s.Version}}
 }
 
-// forgotten returns the members of the group that the shard has forgotten, as lost ones. Such
-// a one was not in the group yet when it was to go, and was added all the same: by a leader
-// that knew an old image, or by a request that came late. While it is there, its node can
-// get no other. What has an id that the image does not know yet is left alone.
+// orphans returns, as lost replicas, the group members that the shard no longer lists. Such a
+// replica was dropped before it had joined the group, and was then added anyway by a leader with a
+// stale image or by a delayed request. It prevents its node from getting another replica. Members
+// whose IDs the image has not allocated yet are ignored.
 func (s *Shard) forgotten(m Membership) []Replica {
 	var all []Replica
 	for _, id := range slices.Concat(m.Voters, m.Observers) {
@@ -188,9 +189,9 @@ func (s *Shard) occupied(node NodeID, id ReplicaID, m Membership) bool {
 	return slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.Node == node && r.ID != id && m.Has(r.ID) })
 }
 
-// dispensable returns the replica that should go next of those that are to: one
-// that has no vote or does not answer, then one whose node waits for it to go
-// where that is asked for, the leader last.
+// nextToRemove chooses among the replicas that are marked for removal. It prefers an observer or an
+// unresponsive voter, then, if waiting is set, a replica that blocks its replacement on the same
+// node. The leader goes last.
 func (s *Shard) dispensable(m Membership, waiting bool) (Replica, bool) {
 	best, bestRank := Replica{}, 0
 	for _, r := range s.Replicas {
@@ -214,15 +215,16 @@ func (s *Shard) dispensable(m Membership, waiting bool) (Replica, bool) {
 	return best, bestRank > 0
 }
 
-// whole reports whether a voter that answers, other than the replica, has all as far as is known.
+// hasIntactVoter reports whether a responsive voter other than the given replica is not known to be
+// corrupt.
 func (s *Shard) whole(m Membership, than ReplicaID) bool {
 	return slices.ContainsFunc(s.Replicas, func(r Replica) bool {
 		return r.ID != than && (r.State == ReplicaVoter || r.State == ReplicaRemoving) && slices.Contains(m.Voters, r.ID) && !slices.Contains(m.Down, r.ID)
 	})
 }
 
-// successor returns the replica that should lead instead of the leader: the
-// first in the preferred order that votes, answers and stays.
+// successor returns the target of a leadership transfer: the first responsive voter in preferred
+// order that stays in the group.
 func (s *Shard) successor(m Membership) (Replica, bool) {
 	for _, node := range s.Preferred {
 		for _, r := range s.Replicas {

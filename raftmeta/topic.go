@@ -5,36 +5,36 @@ import (
 	"slices"
 )
 
-// A Topic is a named set of partitions. It is immutable, its map included.
+// A Topic is a named set of partitions. It is immutable, including its map.
 type Topic struct {
 	Name string
 	ID   TopicID
-	// Internal is true for the library's own topics.
+	// Internal is true for topics that leat itself uses.
 	Internal bool
-	// Configs is what was set for the topic, by Kafka's names. Nothing here checks
-	// the values.
+	// Configs holds the topic's config overrides, keyed by Kafka property name. This package does
+	// not validate the values.
 	Configs map[string]string
-	// Factor is the replication factor that it was created with. What a partition
-	// has now is its shard's.
+	// Factor is the replication factor at creation. A partition's current factor is that of its
+	// shard.
 	Factor int
-	// CreatedMs is when it was created, Unix milliseconds, by the clock of the node
-	// that was asked to.
+	// CreatedMs is the creation time in Unix milliseconds, by the clock of the node that handled
+	// the request.
 	CreatedMs int64
-	// Partitions is the partitions, by number.
+	// Partitions is indexed by partition number.
 	Partitions []Partition
-	// Version grows with every change of the topic.
+	// Version increases with every change to the topic.
 	Version uint64
 }
 
-// A Partition is where one partition of a topic is.
+// A Partition is the location of one partition of a topic.
 type Partition struct {
-	// ID names the partition in the whole cluster. It is never used again.
+	// ID identifies the partition cluster-wide. It is never reused.
 	ID PartitionID
-	// Shard is the shard that replicates it.
+	// Shard is the shard that replicates the partition.
 	Shard ShardID
 }
 
-// A PartitionRef says whose a partition is.
+// A PartitionRef identifies a partition by topic and number.
 type PartitionRef struct {
 	Topic  TopicID
 	Number int32 // within the topic
@@ -69,7 +69,7 @@ func decodeTopic(d *decoder) *Topic {
 	}
 }
 
-// putConfigs appends a map in the order of its keys.
+// putConfigs appends a map in key order.
 func putConfigs(e *encoder, configs map[string]string) {
 	list(e, slices.Sorted(maps.Keys(configs)), func(e *encoder, name string) {
 		e.string(name)
@@ -77,7 +77,7 @@ func putConfigs(e *encoder, configs map[string]string) {
 	})
 }
 
-// takeConfigs takes what putConfigs appended; no configs are nil.
+// takeConfigs reads a map written by putConfigs. An empty map is returned as nil.
 func takeConfigs(d *decoder) map[string]string {
 	n := d.count(2)
 	if n == 0 {

@@ -5,10 +5,9 @@ import (
 	"iter"
 )
 
-// tree is an immutable ordered map: an AVL tree whose changes copy the path to
-// what they change and share the rest, so that a change costs the logarithm of
-// the size and an older tree stays what it was. The zero tree is empty. Its order
-// is what makes snapshots and plans the same on every node.
+// tree is an immutable ordered map, implemented as a persistent AVL tree. An update copies the path
+// to the changed node and shares the rest, so it costs O(log n) and leaves older trees intact. The
+// zero tree is empty. Its ordering makes snapshots and plans identical on every node.
 type tree[K, V any] struct {
 	root *node[K, V]
 }
@@ -17,8 +16,8 @@ type node[K, V any] struct {
 	key         K
 	value       V
 	left, right *node[K, V]
-	height      int32 // of a leaf: 1
-	size        int   // with both subtrees
+	height      int32 // 1 for a leaf
+	size        int   // including both subtrees
 }
 
 func (n *node[K, V]) heightOf() int32 {
@@ -35,7 +34,7 @@ func (n *node[K, V]) sizeOf() int {
 	return n.size
 }
 
-// len returns how many keys there are.
+// len returns the number of keys.
 func (t tree[K, V]) len() int { return t.root.sizeOf() }
 
 // get returns the value of key.
@@ -54,12 +53,12 @@ func get[K, V any](t tree[K, V], compare func(a, b K) int, key K) (V, bool) {
 	return none, false
 }
 
-// with returns the tree in which key has value.
+// with returns a copy of t in which key maps to value.
 func with[K, V any](t tree[K, V], compare func(a, b K) int, key K, value V) tree[K, V] {
 	return tree[K, V]{insert(t.root, compare, key, value)}
 }
 
-// without returns the tree in which key is not.
+// without returns a copy of t without key.
 func without[K, V any](t tree[K, V], compare func(a, b K) int, key K) tree[K, V] {
 	return tree[K, V]{remove(t.root, compare, key)}
 }
@@ -73,7 +72,7 @@ func walk[K, V any](n *node[K, V], yield func(K, V) bool) bool {
 	return n == nil || walk(n.left, yield) && yield(n.key, n.value) && walk(n.right, yield)
 }
 
-// from yields the keys that are not below lo, in order.
+// from yields the entries with keys >= lo, in order.
 func from[K, V any](t tree[K, V], compare func(a, b K) int, lo K) iter.Seq2[K, V] {
 	var visit func(n *node[K, V], yield func(K, V) bool) bool
 	visit = func(n *node[K, V], yield func(K, V) bool) bool {
@@ -88,7 +87,7 @@ func from[K, V any](t tree[K, V], compare func(a, b K) int, lo K) iter.Seq2[K, V
 	return func(yield func(K, V) bool) { visit(t.root, yield) }
 }
 
-// join makes a balanced node of subtrees whose heights differ by two at most.
+// join builds a balanced node from subtrees whose heights differ by at most two.
 func join[K, V any](key K, value V, left, right *node[K, V]) *node[K, V] {
 	switch lh, rh := left.heightOf(), right.heightOf(); {
 	case lh > rh+1:
@@ -107,7 +106,7 @@ func join[K, V any](key K, value V, left, right *node[K, V]) *node[K, V] {
 	return leaf(key, value, left, right)
 }
 
-// leaf makes a node of subtrees whose heights differ by one at most.
+// leaf builds a node from subtrees whose heights differ by at most one.
 func leaf[K, V any](key K, value V, left, right *node[K, V]) *node[K, V] {
 	return &node[K, V]{
 		key: key, value: value, left: left, right: right,
@@ -155,7 +154,7 @@ func remove[K, V any](n *node[K, V], compare func(a, b K) int, key K) *node[K, V
 	return join(next.key, next.value, n.left, remove(n.right, compare, next.key))
 }
 
-// first returns the node of n's lowest key.
+// first returns the node with the lowest key in the subtree n.
 func first[K, V any](n *node[K, V]) *node[K, V] {
 	for n.left != nil {
 		n = n.left
@@ -163,16 +162,15 @@ func first[K, V any](n *node[K, V]) *node[K, V] {
 	return n
 }
 
-// A change is a key whose value is not the same in two trees.
+// A change is a key whose value differs between two trees.
 type change[K, V any] struct {
 	key       K
 	old, new  V
-	had, have bool // whether the key is in the old tree and in the new one
+	had, have bool // whether the key is in the old and in the new tree
 }
 
-// diff yields what differs between two trees, by key. It skips what they share,
-// so that it costs what was changed times the logarithm of the size; same
-// decides about values that it cannot skip.
+// diff yields the differences between two trees in key order. It skips shared subtrees, so it costs
+// O(changes * log n). same compares the values that cannot be skipped.
 func diff[K, V any](old, new tree[K, V], compare func(a, b K) int, same func(a, b V) bool) iter.Seq[change[K, V]] {
 	return func(yield func(change[K, V]) bool) {
 		a, b := newCursor(old.root), newCursor(new.root)
@@ -185,8 +183,8 @@ func diff[K, V any](old, new tree[K, V], compare func(a, b K) int, same func(a, 
 				a.pop()
 				b.pop()
 			case x != nil && x.whole && (y == nil || !y.whole || x.n.height >= y.n.height):
-				// The taller is taken apart first: a subtree that both share is met
-				// as the top of both. One that lies behind the other's key stays whole.
+				// Expand the taller subtree first, so that a shared subtree reaches the top of both
+				// stacks. Do not expand a subtree whose keys all follow the other cursor's key.
 				if y != nil && !y.whole && compare(y.n.key, first(x.n).key) < 0 {
 					b.pop()
 					if !yield(change[K, V]{key: y.n.key, new: y.n.value, have: true}) {
@@ -231,12 +229,12 @@ func diff[K, V any](old, new tree[K, V], compare func(a, b K) int, same func(a, 
 	}
 }
 
-// A cursor goes over a tree in order and can step over whole subtrees.
+// A cursor iterates over a tree in order and can skip whole subtrees.
 type cursor[K, V any] struct {
 	stack []pending[K, V]
 }
 
-// pending is a subtree that the cursor has yet to go over, or only its root.
+// pending is a subtree, or only its root, that the cursor has yet to visit.
 type pending[K, V any] struct {
 	n     *node[K, V]
 	whole bool
@@ -254,7 +252,7 @@ func (c *cursor[K, V]) push(n *node[K, V]) {
 	}
 }
 
-// top returns what comes next, nil at the end.
+// top returns the next item, or nil at the end.
 func (c *cursor[K, V]) top() *pending[K, V] {
 	if len(c.stack) == 0 {
 		return nil
@@ -265,7 +263,7 @@ func (c *cursor[K, V]) top() *pending[K, V] {
 
 func (c *cursor[K, V]) pop() { c.stack = c.stack[:len(c.stack)-1] }
 
-// open replaces the subtree on top by its left, its root and its right.
+// open replaces the top subtree with its left subtree, root and right subtree.
 func (c *cursor[K, V]) open() {
 	n := c.top().n
 	c.pop()
@@ -274,7 +272,7 @@ func (c *cursor[K, V]) open() {
 	c.push(n.left)
 }
 
-// ordered is the map for keys that have an order of their own.
+// ordered is a tree with naturally ordered keys.
 type ordered[K cmp.Ordered, V any] struct {
 	tree[K, V]
 }

@@ -5,12 +5,12 @@ import (
 	"sync"
 )
 
-// A Watcher tells of changes of a Machine's image. It holds one image, the last
-// that it told of, and no queue: who is slow gets one Delta over many changes.
-// Close it when it is not needed any more.
+// A Watcher reports changes to a Machine's image. It keeps only the last image that it reported and
+// has no queue, so a slow reader gets one Delta that spans many changes. Close it when it is no
+// longer needed.
 type Watcher struct {
 	m *Machine
-	// news has room for one: there is something to tell. It is never closed.
+	// news has capacity 1 and signals a possible change. It is never closed.
 	news chan struct{}
 	// closed is closed by Close.
 	closed    chan struct{}
@@ -20,8 +20,8 @@ type Watcher struct {
 	last *Image
 }
 
-// Watch returns a watcher whose first Delta begins with from. A nil from is the
-// image of an empty cluster, so that the first Delta tells of all there is.
+// Watch returns a watcher whose first Delta starts at from. If from is nil, the first Delta starts
+// at the image of an empty cluster, and thus covers all metadata.
 func (m *Machine) Watch(from *Image) *Watcher {
 	if from == nil {
 		from = emptyImage()
@@ -30,7 +30,7 @@ func (m *Machine) Watch(from *Image) *Watcher {
 	m.mu.Lock()
 	m.watchers[w] = struct{}{}
 	m.mu.Unlock()
-	w.wake() // what is there may be news already
+	w.wake() // the current image may already be newer than from
 	return w
 }
 
@@ -41,12 +41,12 @@ func (w *Watcher) wake() {
 	}
 }
 
-// News delivers a value when Take may have something to tell, or the machine
-// halted. It is never closed.
+// News returns a channel that receives a value when Take may have a change to return, or when the
+// machine has halted. The channel is never closed.
 func (w *Watcher) News() <-chan struct{} { return w.news }
 
-// Take returns what changed since the last Take or Next; false when there is no
-// newer image. The Delta may be Empty: a refused command has an index too.
+// Take returns the changes since the last Take or Next, or false if there is no newer image. The
+// Delta may be Empty, because a rejected command also advances the index.
 func (w *Watcher) Take() (Delta, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -55,9 +55,9 @@ func (w *Watcher) Take() (Delta, bool) {
 	return d, d.To.index != d.From.index
 }
 
-// Next waits for a newer image and returns what changed since the last Take or
-// Next. The error is that of ctx, or the machine's once it halted, or ErrClosed
-// after Close.
+// Next blocks until there is a newer image, and returns the changes since the last Take or Next.
+//
+// It returns the context's error, the machine's error once it has halted, or ErrClosed after Close.
 func (w *Watcher) Next(ctx context.Context) (Delta, error) {
 	for {
 		if d, ok := w.Take(); ok {
@@ -76,7 +76,7 @@ func (w *Watcher) Next(ctx context.Context) (Delta, error) {
 	}
 }
 
-// Close ends the watching; it may be called more than once.
+// Close stops the watcher. It may be called more than once.
 func (w *Watcher) Close() {
 	w.closeOnce.Do(func() {
 		w.m.mu.Lock()
@@ -86,8 +86,8 @@ func (w *Watcher) Close() {
 	})
 }
 
-// Wait waits until the machine has applied index, and returns its image then. A
-// node that was told the result of a command at index sees its change so.
+// Wait blocks until the machine has applied index, and returns the current image. A node that has
+// received the Result of a command uses Wait to observe the change locally.
 func (m *Machine) Wait(ctx context.Context, index RaftIndex) (*Image, error) {
 	if img := m.Image(); img.index >= index {
 		return img, nil
