@@ -9,9 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// AdoptShard makes partitions that are not replicated those of a new shard, whose only replica has the
-// id 1 and is at a Raft address. It is for a store that no Node has opened yet; store.Tx.AdoptShard has
-// more of it.
+// AdoptShard converts unreplicated partitions into a new shard whose only replica has id 1 and the
+// address raftAddr. No Node may have opened the store yet. See store.Tx.AdoptShard for details.
 func AdoptShard(tx *store.Tx, shard base.ShardID, raftAddr string, partitions []store.AdoptedPartition) error {
 	const replica = 1
 	members := map[uint64]string{replica: raftAddr}
@@ -19,16 +18,16 @@ func AdoptShard(tx *store.Tx, shard base.ShardID, raftAddr string, partitions []
 		Records: func(index base.RaftIndex, term uint64) (r store.AdoptedRecords, err error) {
 			b := pb.Bootstrap{Type: pb.OnDiskStateMachine, Addresses: members}
 			if r.Bootstrap, err = b.Marshal(); err != nil {
-				return r, fmt.Errorf("shard %d: the bootstrap record: %w", shard, err)
+				return r, fmt.Errorf("shard %d: encode bootstrap record: %w", shard, err)
 			}
 			s := pb.Snapshot{
 				ShardID: uint64(shard), Type: pb.OnDiskStateMachine,
 				Index: uint64(index), OnDiskIndex: uint64(index), Term: term,
-				Dummy:      true, // the state is on disk already: there is no file
+				Dummy:      true, // the state is already on disk, so there is no snapshot file
 				Membership: pb.Membership{ConfigChangeId: uint64(index), Addresses: members},
 			}
 			if r.Snapshot, err = s.Marshal(); err != nil {
-				return r, fmt.Errorf("shard %d: the Raft snapshot's record: %w", shard, err)
+				return r, fmt.Errorf("shard %d: encode Raft snapshot record: %w", shard, err)
 			}
 			r.State = encodeRaftState(pb.State{Term: term, Commit: uint64(index)})
 			return r, nil

@@ -9,13 +9,16 @@ import (
 	"time"
 )
 
-// CallHandler answers a call of a peer. It may run several times at once; ctx
-// ends when the caller's time is over or the Transport closes. body is the
-// handler's own, and what it returns is not changed until it was sent. A
-// *CallError reaches the caller with its code, any other error with its text.
+// CallHandler serves a call (an RPC) from a peer. The handler owns body, and must not modify the
+// returned response until it has been sent.
+//
+// A *CallError reaches the caller with its code; any other error only with its text.
+//
+// A handler may be called concurrently. ctx is canceled when the caller's timeout expires or the
+// Transport closes.
 type CallHandler func(ctx context.Context, from Peer, kind uint8, body []byte) ([]byte, error)
 
-// CallError is an error that a CallHandler returns for the caller to branch on.
+// CallError is a CallHandler error with a code that the caller can branch on.
 type CallError struct {
 	Code    uint16
 	Message string
@@ -24,30 +27,30 @@ type CallError struct {
 func (e *CallError) Error() string { return e.Message }
 
 const (
-	// maxCalls bounds the calls that a node makes at once; more wait.
+	// maxCalls limits a node's concurrent outgoing calls; further calls wait.
 	maxCalls = 64
-	// callTimeout is the time of a call whose context has no deadline, and of
-	// any at most.
+	// callTimeout is the default and maximum timeout of a call.
 	callTimeout = time.Minute
-	// maxErrorBytes bounds the text of an error that is sent.
+	// maxErrorBytes limits the error text in a response.
 	maxErrorBytes = 4096
 )
 
-// A call's body is its kind u8, the time it has in milliseconds u32, and the
-// caller's bytes. A reply's is its status u8 (0: fine), and the handler's bytes,
-// or the error's code u16 and text.
+// The body of a call is its kind u8, its timeout in milliseconds u32, and the request. The body of
+// a reply is its status u8 (0: success), followed by either the response or the error's code u16
+// and text.
 
-// Call sends a request to the node at an address and returns its answer. It
-// blocks until then, at most a minute. The errors are a *RemoteError for what
-// the peer's handler returned, a *RefusedError, those of the network, or ctx's;
-// when the connection ended after the request was sent it matches ErrTimeout,
-// for the request may have been served.
+// Call sends a request to the node at addr and returns the response. It blocks for at most one
+// minute.
+//
+// The error is a *RemoteError if the peer's handler failed, a *RefusedError, a network error or
+// ctx's error. If the connection closes after the request was sent, the error matches ErrTimeout,
+// because the peer may have served the request.
 func (t *Transport) Call(ctx context.Context, addr string, kind uint8, body []byte) ([]byte, error) {
 	return t.call(ctx, callPeer{addr: addr}, kind, body)
 }
 
-// Ask is Call for what may be served twice, such as a read. It takes over the connection of an Ask before it,
-// which spares the handshakes, and a new one if that has ended.
+// Ask is like Call, for idempotent requests such as reads. It reuses the connection of an earlier
+// Ask to avoid the handshakes, and retries on a new connection if that one has closed.
 func (t *Transport) Ask(ctx context.Context, addr string, kind uint8, body []byte) ([]byte, error) {
 	return t.call(ctx, callPeer{addr: addr, kept: true}, kind, body)
 }
@@ -82,13 +85,13 @@ func (t *Transport) call(ctx context.Context, to callPeer, kind uint8, body []by
 		case t.ctx.Err() != nil:
 			err = ErrClosed
 		case before:
-			continue // the peer may have closed it before it got this
+			continue // the peer may have closed the idle connection before the request arrived
 		}
-		return nil, fmt.Errorf("call of %s: %w: %w", to.addr, ErrTimeout, err)
+		return nil, fmt.Errorf("call %s: %w: %w", to.addr, ErrTimeout, err)
 	}
 }
 
-// exchange sends a request over a connection that is the caller's, and is not afterwards.
+// exchange sends a request on c and reads the reply. It takes ownership of c.
 func (t *Transport) exchange(ctx context.Context, c *conn, kind uint8, body []byte) (reply []byte, err error) {
 	stop := context.AfterFunc(ctx, func() { c.raw.Close() })
 	defer func() {
@@ -117,7 +120,7 @@ func decodeReply(addr string, reply []byte) ([]byte, error) {
 	return nil, remote
 }
 
-// serveCalls answers one call after the other.
+// serveCalls serves the connection's calls sequentially.
 func (c *conn) serveCalls() error {
 	for {
 		body, err := c.receive(frameCall, c.t.timeouts.idle)
@@ -152,7 +155,7 @@ func (c *conn) serveCalls() error {
 
 func (c *conn) answer(kind uint8, timeout time.Duration, body []byte) ([]byte, error) {
 	if c.t.cfg.Call == nil {
-		return nil, errors.New("this node takes no calls")
+		return nil, errors.New("node has no call handler")
 	}
 	ctx, cancel := context.WithTimeout(c.t.ctx, timeout)
 	defer cancel()

@@ -7,28 +7,29 @@ import (
 	"slices"
 )
 
-// callDial is a connection for a call that is being made. It does not end with the call:
-// where a handshake takes longer than a call has, as on a machine that is out of
-// processors, each would begin anew and none ever arrive.
+// callDial is a connection attempt for a call. It outlives the call that started it. Otherwise, if
+// the handshake took longer than the call's timeout, as on a CPU-starved machine, every call would
+// start over and none would succeed.
 type callDial struct {
 	to    callPeer
-	conn  chan *conn    // gives the connection to one call
-	ended chan struct{} // closed when there is none to be had any more
-	err   error         // why, once ended; nil if nobody came for it
+	conn  chan *conn    // delivers the connection to one call
+	ended chan struct{} // closed when no connection is available any more
+	err   error         // set when ended is closed; nil if no call took the connection
 }
 
-// callPeer is whom a call goes to.
+// callPeer identifies the target of a call.
 type callPeer struct {
 	addr    string
-	cluster string // the id that the peer was told
-	kept    bool   // such a connection is for one call after the other
+	cluster string // the cluster id sent in the handshake
+	kept    bool   // the connection is reused for successive calls
 }
 
 func newCallDial(to callPeer) *callDial {
 	return &callDial{to: to, conn: make(chan *conn), ended: make(chan struct{})}
 }
 
-// callConn returns a connection for one call. The caller runs untrack once, or keepConn.
+// callConn returns a connection for one call. The caller must release it once, with untrack or
+// keepConn.
 func (t *Transport) callConn(ctx context.Context, to callPeer) (*conn, error) {
 	for {
 		d, err := t.dialForCall(to)
@@ -49,7 +50,7 @@ func (t *Transport) callConn(ctx context.Context, to callPeer) (*conn, error) {
 	}
 }
 
-// dialForCall takes over what a call has left whose time was over, or begins anew.
+// dialForCall takes over a parked dial, such as that of a call that timed out, or starts a new one.
 func (t *Transport) dialForCall(to callPeer) (*callDial, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -66,7 +67,7 @@ func (t *Transport) dialForCall(to callPeer) (*callDial, error) {
 	return d, nil
 }
 
-// leaveDial leaves a connection to the next call.
+// parkDial leaves a dial to the next call.
 func (t *Transport) leaveDial(d *callDial) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,7 +78,7 @@ func (t *Transport) leaveDial(d *callDial) {
 	}
 }
 
-// setLeft is called with t.mu.
+// setIdleDials requires t.mu.
 func (t *Transport) setLeft(to callPeer, left []*callDial) {
 	if len(left) > 0 {
 		t.left[to] = left
@@ -86,7 +87,8 @@ func (t *Transport) setLeft(to callPeer, left []*callDial) {
 	}
 }
 
-// keepConn leaves the connection of a call that has its answer to the next one, if it is for several.
+// keepConn parks the connection of a completed call for the next call, and reports whether the
+// connection is reusable.
 func (t *Transport) keepConn(c *conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -100,7 +102,7 @@ func (t *Transport) keepConn(c *conn) bool {
 	return true
 }
 
-// runDial connects, and keeps the connection for a while if nobody waits for it.
+// runDial connects, and keeps the connection for a while if no call is waiting for it.
 func (t *Transport) runDial(d *callDial) {
 	c, err := t.dial(t.ctx, d.to.addr, purposeCalls)
 	if err == nil {
@@ -110,10 +112,10 @@ func (t *Transport) runDial(d *callDial) {
 	t.endDial(d, err)
 }
 
-// errTaken says that a call has the connection.
+// errTaken means that a call took the connection.
 var errTaken = errors.New("taken")
 
-// offer hands a connection to the next call, or closes it if none comes for a while.
+// offer hands c to the next call, or closes c if no call arrives within the dial timeout.
 func (t *Transport) offer(d *callDial, c *conn) error {
 	timer := t.cfg.Clock.NewTimer(t.timeouts.dial)
 	defer timer.Stop()

@@ -7,8 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// A command is what a data shard's Raft log carries. All numbers are
-// big-endian:
+// A command is the payload of an entry in a data shard's Raft log. All integers are big-endian:
 //
 //	append:           | kind 1 u8 | version u8 | partition u64 | leader epoch i32 |
 //	                  | now i64, milliseconds | the record batch ... |
@@ -17,22 +16,23 @@ import (
 //	trim:             | kind 4 u8 | version u8 | partition u64 | new log start offset i64 |
 //	barrier:          | kind 5 u8 | version u8 |
 //	fence:            | kind 6 u8 | version u8 | leader epoch i32 |
-//	append of a       | kind 7 u8 | version u8 | partition u64 | leader epoch i32 |
-//	 transaction:     | now i64, milliseconds | offset of the producer's last marker i64 |
+//	transactional     | kind 7 u8 | version u8 | partition u64 | leader epoch i32 |
+//	 append:          | now i64, milliseconds | offset of the producer's last marker i64 |
 //	                  | flags u8: 1, each transaction has a new epoch | the record batch ... |
 //	create table:     | kind 8 u8 | version u8 | partition u64 |
 //	append of an      | kind 9 u8 | version u8 | partition u64 | leader epoch i32 |
 //	 update that read | now i64, milliseconds | offset of the producer's last marker i64 |
-//	 rows:            | flags u8, as of kind 7 | producer id i64 | producer epoch i16 |
-//	                  | bytes of the conditions u32 | the conditions, as store.UpdateConditions |
-//	                  | the record batch, or nothing; only then producer id and epoch count |
+//	 rows:            | flags u8, as for kind 7 | producer id i64 | producer epoch i16 |
+//	                  | length of the conditions u32 | the conditions, as store.UpdateConditions |
+//	                  | the record batch, if any; producer id and epoch are used only without one |
 //
-// An append's batch is not kept in the Raft log but where it is read: splitAppend finds it,
-// also in what a log has from earlier releases. So the form of an append cannot change.
-// Nodes that know no transactions stop at kinds 7 to 9: see Config.Transacts.
-// What time stamps, limits and authorisation have to say is decided
-// before a command is proposed. docs/ARCHITECTURE.md says how a new command is
-// introduced.
+// The batch of an append is stored with its partition, not in the Raft log. splitAppend locates the
+// batch by this layout, also in logs written by earlier releases, so the layout of an append can
+// never change.
+//
+// Nodes without transaction support stop at kinds 7 to 9; see Config.Transacts. Timestamps, limits
+// and authorization are handled before a command is proposed. docs/ARCHITECTURE.md explains how to
+// add a command.
 
 type commandKind uint8
 
@@ -53,7 +53,7 @@ const (
 
 	appendHeaderBytes      = 2 + 8 + 4 + 8
 	transactionHeaderBytes = appendHeaderBytes + 8 + 1
-	updateHeaderBytes      = transactionHeaderBytes + 8 + 2 + 4 // without the conditions
+	updateHeaderBytes      = transactionHeaderBytes + 8 + 2 + 4 // excluding the conditions
 
 	flagNewEpoch = 1 << 0
 )
@@ -65,17 +65,17 @@ type command struct {
 	epoch     base.LeaderEpoch
 	nowMillis int64
 	offset    base.Offset
-	ended     base.Offset // of a transaction's append, as newEpoch
+	ended     base.Offset // ended and newEpoch are set for transactional appends
 	newEpoch  bool
-	batch     []byte // aliases what was decoded
+	batch     []byte // aliases the decoded buffer
 
-	// Of an update:
+	// Set for kindUpdate:
 	producer      int64
 	producerEpoch int16
-	conditions    []byte // aliases what was decoded
+	conditions    []byte // aliases the decoded buffer
 }
 
-// appendTo appends the encoding.
+// appendTo appends the encoded command to b.
 func (c *command) appendTo(b []byte) []byte {
 	b = append(b, byte(c.kind), commandVersion)
 	switch c.kind {
@@ -109,8 +109,8 @@ func (c *command) appendTo(b []byte) []byte {
 	return b
 }
 
-// splitAppend returns the batch of an encoded append, as a part of b, and its partition; of
-// any other command there is no batch.
+// splitAppend returns the partition and the batch of an encoded append. The batch aliases b, and is
+// nil for any other command.
 func splitAppend(b []byte) (partition base.PartitionID, batch []byte) {
 	if len(b) <= appendHeaderBytes || b[1] != commandVersion {
 		return 0, nil
@@ -138,8 +138,7 @@ func splitAppend(b []byte) (partition base.PartitionID, batch []byte) {
 	return base.PartitionID(binary.BigEndian.Uint64(b[2:])), b[header:]
 }
 
-// decodeCommand decodes a command; it returns ErrUnknownCommand for one of a
-// later version.
+// decodeCommand decodes a command. It returns ErrUnknownCommand for a command of a newer version.
 func decodeCommand(b []byte) (command, error) {
 	d := decoder{buf: b}
 	c := command{kind: commandKind(d.uint8())}

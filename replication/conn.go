@@ -10,30 +10,29 @@ import (
 	"time"
 )
 
-// readBufferBytes is a connection's buffer for small frames.
+// readBufferBytes is the size of a connection's buffer for small frames.
 const readBufferBytes = 32 << 10
 
-// conn is a connection to a peer. Its reading and its writing side belong to one
-// goroutine each.
+// conn is a connection to a peer. One goroutine may read and one may write at a time.
 type conn struct {
 	t        *Transport
-	raw      net.Conn // what is closed to end it
+	raw      net.Conn // closed to end the connection
 	accepted bool
 	peer     Peer
 
 	c net.Conn      // raw, or TLS over it
-	r *bufio.Reader // reads c
-	w *bufio.Writer // writes c; nil when c is TCP, which takes all parts at once
+	r *bufio.Reader // reads from c
+	w *bufio.Writer // writes to c; nil for plain TCP, which supports vectored writes
 
-	bufs   net.Buffers // scratch of send
-	to     callPeer    // of one that was dialled for calls
-	called bool        // one went over it before
+	bufs   net.Buffers // scratch space for send
+	to     callPeer    // set if dialed for calls
+	called bool        // has already carried a call
 
 	handshaking bool    // guarded by t.mu
 	purpose     purpose // set once, guarded by t.mu
 }
 
-// secure sets up reading and writing, with TLS if that is configured.
+// secure sets up the reader and writer, with TLS if configured.
 func (c *conn) secure(ctx context.Context, config func() (*tls.Config, error), wrap func(net.Conn, *tls.Config) *tls.Conn) error {
 	c.c = c.raw
 	if c.t.cfg.TLS != nil {
@@ -55,22 +54,22 @@ func (c *conn) secure(ctx context.Context, config func() (*tls.Config, error), w
 	return nil
 }
 
-// plainTextAlert is TLS's alert unexpected_message, as it is in plain text.
+// plainTextAlert is an unencrypted TLS unexpected_message alert.
 var plainTextAlert = []byte{21, 3, 3, 0, 2, 2, 10}
 
-// alertPlainText tells who sends no TLS that this is what it is. crypto/tls leaves that to
-// its callers; who only finds the connection closed would try for ever.
+// alertPlainText sends a TLS alert to a peer that does not use TLS. crypto/tls leaves this to its
+// callers, and a peer that only saw the connection close would retry forever.
 func (c *conn) alertPlainText(handshake error) {
 	var record tls.RecordHeaderError
 	if !errors.As(handshake, &record) || record.Conn == nil {
 		return
 	}
 	if err := c.raw.SetWriteDeadline(time.Now().Add(c.t.timeouts.of(int64(len(plainTextAlert))))); err == nil {
-		_, _ = c.raw.Write(plainTextAlert) // the connection ends either way
+		_, _ = c.raw.Write(plainTextAlert) // the connection is closed regardless
 	}
 }
 
-// send writes one frame, within its time.
+// send writes one frame, with a deadline that depends on its size.
 func (c *conn) send(t frameType, parts ...[]byte) error {
 	var size int64
 	for _, p := range parts {
@@ -88,7 +87,8 @@ func (c *conn) send(t frameType, parts ...[]byte) error {
 	return c.w.Flush()
 }
 
-// receive reads one frame, which may be long in coming but not in arriving.
+// receive reads one frame. It waits up to idle for the header; the body must then arrive within the
+// frame timeout.
 func (c *conn) receive(t frameType, idle time.Duration) ([]byte, error) {
 	h, err := c.header(idle, c.t.cfg.MaxFrameBytes, t)
 	if err != nil {
@@ -97,7 +97,7 @@ func (c *conn) receive(t frameType, idle time.Duration) ([]byte, error) {
 	return h.readBody(c.r)
 }
 
-// header reads the header of a frame of some types, whose body is to be read next.
+// header reads the header of a frame of one of the given types. The caller must read the body next.
 func (c *conn) header(idle time.Duration, limit int, types ...frameType) (frameHeader, error) {
 	if err := c.c.SetReadDeadline(time.Now().Add(idle)); err != nil {
 		return frameHeader{}, err
@@ -117,7 +117,7 @@ func (c *conn) header(idle time.Duration, limit int, types ...frameType) (frameH
 	return h, nil
 }
 
-// serve runs an accepted connection until it ends.
+// serve serves an accepted connection until it closes.
 func (c *conn) serve() error {
 	h, err := c.welcome()
 	if err != nil {

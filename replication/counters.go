@@ -5,18 +5,18 @@ import (
 	"sync/atomic"
 )
 
-// Counters is what became of the proposals to a Node's shards since it was opened.
+// Counters counts the outcomes of proposals to a Node's shards since the Node was opened.
 type Counters struct {
-	// Proposals were handed to Raft, and Busy were not, for too much is waiting.
+	// Proposals counts proposals submitted to Raft. Busy counts those rejected with ErrBusy.
 	Proposals int64
 	Busy      int64
-	// Dropped were given up by Raft, as when the leader changes, and of TimedOut
-	// there is no answer.
+	// Dropped counts proposals that Raft dropped, for example on a leader change. TimedOut counts
+	// those that timed out.
 	Dropped  int64
 	TimedOut int64
 }
 
-// Counters returns a snapshot.
+// Counters returns the current values of the counters.
 func (n *Node) Counters() Counters {
 	return Counters{
 		Proposals: n.counters.proposals.Load(),
@@ -30,7 +30,7 @@ type counters struct {
 	proposals, busy, dropped, timedOut atomic.Int64
 }
 
-// proposed counts what became of handing over a proposal.
+// proposed counts the result of submitting a proposal.
 func (c *counters) proposed(err error) {
 	switch {
 	case err == nil:

@@ -15,15 +15,14 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// DataShard is a Shard of partitions, which are read from the store.
+// DataShard is a Shard that replicates partitions. Reads go directly to the store.
 type DataShard struct{ *Shard }
 
-// ErrOtherReplica is returned by StartData when the shard's partitions that are
-// in the store come from another replica: they must be removed first, with
-// RemoveReplicaData and the store's RemoveShard.
-var ErrOtherReplica = errors.New("the shard's data here are of another replica")
+// ErrOtherReplica is returned by StartData if the store holds partitions of the shard that belong
+// to another replica. Remove them first with RemoveReplicaData and the store's RemoveShard.
+var ErrOtherReplica = errors.New("local shard data belongs to another replica")
 
-// StartData starts a replica of a shard of partitions.
+// StartData starts a replica of a data shard.
 func (n *Node) StartData(c ShardConfig) (*DataShard, error) {
 	applied, err := n.cfg.Store.AppliedIndex(c.Shard)
 	if err != nil {
@@ -40,7 +39,7 @@ func (n *Node) StartData(c ShardConfig) (*DataShard, error) {
 	}
 	machine := &dataMachine{store: n.cfg.Store, shard: c.Shard, opened: applied, fault: n.fault, outgoing: n.outgoing, partitions: n.cfg.OnPartitions, rowsAtOnce: applyRowBytes, log: n.newLogCut(c.Shard, applied)}
 	s, err := n.start(c, partitionShard, func(members map[uint64]dragonboat.Target, rc config.Config) error {
-		rc.SnapshotEntries = 0 // see logCut
+		rc.SnapshotEntries = 0 // see logCompactor
 		return n.host.StartOnDiskReplica(members, c.Join, func(uint64, uint64) statemachine.IOnDiskStateMachine { return machine }, rc)
 	})
 	if err != nil {
@@ -49,34 +48,33 @@ func (n *Node) StartData(c ShardConfig) (*DataShard, error) {
 	return &DataShard{s}, nil
 }
 
-// Applied returns the Raft index up to which the partitions are here.
+// Applied returns the Raft index that the local partitions have applied.
 func (s *DataShard) Applied() (base.RaftIndex, error) { return s.node.cfg.Store.AppliedIndex(s.id) }
 
 // AppendCommand is a record batch to append to a partition of the shard.
 type AppendCommand struct {
 	Partition base.PartitionID
-	// Epoch is the leader epoch of the batch; it never gets a lower one than the
-	// batch before it.
+	// Epoch is the batch's leader epoch. The stored epoch is never lower than that of the previous
+	// batch.
 	Epoch base.LeaderEpoch
-	// NowMillis is the leader's time, in ms since 1970: producer ids expire by
-	// it.
+	// NowMillis is the leader's time in Unix milliseconds, used to expire producer ids.
 	NowMillis int64
-	// Batch is a whole record batch, which has been validated: what is stored is
-	// these bytes. They are not kept.
+	// Batch is a complete, validated record batch, stored verbatim. Append does not retain the
+	// slice.
 	Batch []byte
-	// Ended and NewEpoch are for a batch of a transaction, or a marker, and as in
-	// store.Append. They mean nothing for others.
+	// Ended and NewEpoch are as in store.Append. They are ignored unless Batch is transactional or
+	// a marker.
 	Ended    base.Offset
 	NewEpoch bool
-	// Update is for a batch of a transaction that was decided on rows of the partition. Without a batch the
-	// partition was only read: then Producer and ProducerEpoch say whose transaction it is, and the offset is
-	// base.NoOffset.
+	// Update holds the read conditions of a transaction that read rows of the partition. If Batch
+	// is empty, the transaction only read the partition: Producer and ProducerEpoch then identify
+	// the transaction, and the resulting offset is base.NoOffset.
 	Update        *store.UpdateConditions
 	Producer      int64
 	ProducerEpoch int16
 }
 
-// command returns what is proposed for a batch.
+// command returns the command to propose.
 func (c *AppendCommand) command() command {
 	out := command{kind: kindAppend, partition: c.Partition, epoch: c.Epoch, nowMillis: c.NowMillis, batch: c.Batch}
 	if c.Update != nil {
@@ -84,31 +82,33 @@ func (c *AppendCommand) command() command {
 		out.producer, out.producerEpoch, out.conditions = c.Producer, c.ProducerEpoch, c.Update.AppendTo(nil)
 		return out
 	}
-	// What cannot be parsed is refused when it is applied.
+	// A batch that cannot be parsed is rejected when it is applied.
 	if h, err := recordbatch.ParseHeader(c.Batch); err == nil && (h.IsTransactional() || h.IsControl()) {
 		out.kind, out.ended, out.newEpoch = kindTransaction, c.Ended, c.NewEpoch
 	}
 	return out
 }
 
-// AppendResult is where a batch is.
+// AppendResult is the position of an appended batch.
 type AppendResult struct {
-	// Offset is that of the first record.
+	// Offset is the offset of the first record.
 	Offset base.Offset
-	// Duplicate says that it was there already, as a producer's retry.
+	// Duplicate reports that the batch is a producer's retry of a batch that was already stored.
 	Duplicate bool
 }
 
-// PendingAppend is an append under way. It belongs to one goroutine.
+// PendingAppend is an in-flight append. It is not safe for concurrent use.
 type PendingAppend struct{ pending *pending }
 
-// Append proposes to append a batch. Batches of one goroutine are applied in the
-// order of the calls. Only the leader proposes; ErrBusy says that too much is
-// waiting, ErrTooLarge that the batch does not fit a frame of the transport,
-// store.ErrNoTransactions that it is of a transaction and not all nodes know those.
+// Append proposes a batch without waiting for it to commit. Only the leader can propose. Batches
+// appended by one goroutine are applied in call order.
+//
+// Append returns ErrBusy if too many proposals are pending, ErrTooLarge if the batch does not fit
+// in a transport frame, and store.ErrNoTransactions if the batch is transactional and some node
+// does not support transactions.
 func (s *DataShard) Append(c AppendCommand) (*PendingAppend, error) {
 	if len(c.Batch) == 0 && c.Update == nil {
-		return nil, fmt.Errorf("shard %d: partition %d: an empty batch", s.id, c.Partition)
+		return nil, fmt.Errorf("shard %d: partition %d: empty batch", s.id, c.Partition)
 	}
 	cmd := c.command()
 	if cmd.kind != kindAppend && !s.transacts() {
@@ -127,18 +127,21 @@ func (s *DataShard) Append(c AppendCommand) (*PendingAppend, error) {
 	return &PendingAppend{p}, nil
 }
 
-// transacts tells whether all nodes know transactions, and tables.
+// transacts reports whether all nodes support transactions and tables.
 func (s *DataShard) transacts() bool { return s.node.cfg.Transacts != nil && s.node.cfg.Transacts() }
 
-// maxSpareCommandBytes bounds the memory that is kept for the next command.
+// maxSpareCommandBytes limits the size of a pooled command buffer.
 const maxSpareCommandBytes = 1 << 20
 
-// Wait returns the outcome once the batch is durable on a majority and readable
-// here. Errors of the partition are store.ErrUnknownPartition, a
-// *store.SequenceError, a *store.TransactionError and recordbatch.ErrInvalidRecord; of a table also
-// store.ErrRowChanged and recordbatch.ErrTooLarge, and store.ErrNoRows for conditions where there are no rows;
-// those of replication are in this package. With ErrTimeout, which ctx's end is too, and
-// ErrShardStopped the outcome is unknown. After ctx's end it may be called again.
+// Wait blocks until the batch is durable on a quorum and readable on this node, and returns its
+// position. If ctx ends first, Wait returns an error that matches ErrTimeout and may be called
+// again.
+//
+// The partition rejects a batch with store.ErrUnknownPartition, a *store.SequenceError, a
+// *store.TransactionError or recordbatch.ErrInvalidRecord. A table may also return
+// store.ErrRowChanged or recordbatch.ErrTooLarge, and a partition that is not a table returns
+// store.ErrNoRows for read conditions. Replication errors are those of this package; after
+// ErrTimeout or ErrShardStopped the outcome is unknown.
 func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
 	if err := p.pending.wait(ctx); err != nil {
 		return AppendResult{Offset: base.NoOffset}, err
@@ -153,15 +156,15 @@ func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
 	return AppendResult{Offset: at, Duplicate: duplicate}, nil
 }
 
-// CreatePartition makes an empty partition; one that the shard has stays as it is.
-// store.ErrPartitionExists says that the id belongs elsewhere.
+// CreatePartition creates an empty partition. It does nothing if the shard already has the
+// partition, and returns store.ErrPartitionExists if the id is in use outside the shard.
 func (s *DataShard) CreatePartition(ctx context.Context, id base.PartitionID) error {
 	_, err := s.run(ctx, &command{kind: kindCreatePartition, partition: id})
 	return err
 }
 
-// CreateTable is CreatePartition for one of a table, which keeps rows from its beginning on.
-// store.ErrNoTransactions says that not all nodes know those.
+// CreateTable is like CreatePartition for a partition of a table, which maintains rows from its
+// first record. It returns store.ErrNoTransactions if some node does not support tables.
 func (s *DataShard) CreateTable(ctx context.Context, id base.PartitionID) error {
 	if !s.transacts() {
 		return store.ErrNoTransactions
@@ -170,8 +173,8 @@ func (s *DataShard) CreateTable(ctx context.Context, id base.PartitionID) error 
 	return err
 }
 
-// DropPartition removes a partition with all that it holds; the id is not used
-// again. One that is gone already is not an error.
+// DropPartition deletes a partition and its data. The id is never reused. Dropping a partition that
+// does not exist is not an error.
 func (s *DataShard) DropPartition(ctx context.Context, id base.PartitionID) error {
 	_, err := s.run(ctx, &command{kind: kindDropPartition, partition: id})
 	if errors.Is(err, store.ErrUnknownPartition) {
@@ -180,33 +183,31 @@ func (s *DataShard) DropPartition(ctx context.Context, id base.PartitionID) erro
 	return err
 }
 
-// Trim moves the log start of a partition up to an offset and returns where it is
-// then, which may be further. An offset above the partition's end is a
+// Trim advances a partition's log start offset to the given offset and returns the resulting log
+// start offset, which may be higher. An offset beyond the end of the partition returns a
 // *store.OffsetOutOfRangeError.
 func (s *DataShard) Trim(ctx context.Context, id base.PartitionID, to base.Offset) (logStart base.Offset, err error) {
 	return s.run(ctx, &command{kind: kindTrim, partition: id, offset: to})
 }
 
-// Fence makes the shard refuse every append of a lower leader epoch from then on, with
-// ErrNotLeader: what a former leader proposed and is still on its way does not count
-// any more. It is also a Barrier.
+// Fence makes the shard reject all later appends with a lower leader epoch with ErrNotLeader, so
+// that a former leader's in-flight proposals have no effect. Fence also acts as a Barrier.
 func (s *DataShard) Fence(ctx context.Context, epoch base.LeaderEpoch) error {
 	_, err := s.run(ctx, &command{kind: kindFence, epoch: epoch})
 	return err
 }
 
-// Barrier proposes a command that changes nothing and waits until it is applied:
-// all that was proposed before has an outcome then.
+// Barrier proposes a no-op and waits until it is applied. At that point every earlier proposal has
+// an outcome.
 func (s *DataShard) Barrier(ctx context.Context) error {
 	_, err := s.run(ctx, &command{kind: kindBarrier})
 	return err
 }
 
-// ForgetFirst removes the first entry of the shard's Raft log, unless it is gone already,
-// so that a replica which has nothing is sent a Raft snapshot. It would be sent the log
-// from its beginning else, if that is still all there: through the write-ahead
-// logs, and without a limit. Replicas that have something catch up from the log as before.
-// The first entry of a shard that has applied nothing else stays.
+// ForgetFirst removes the first entry of the shard's Raft log, if still present, so that an empty
+// replica is sent a Raft snapshot. With a complete log the replica would instead be sent every
+// entry, unthrottled and through the write-ahead logs. Replicas that have data still catch up from
+// the log. The entry is kept if the shard has applied nothing else.
 func (s *DataShard) ForgetFirst(ctx context.Context) error {
 	ctx, cancel := s.node.bound(ctx)
 	defer cancel()
@@ -215,7 +216,7 @@ func (s *DataShard) ForgetFirst(ctx context.Context) error {
 		if err != nil || first > 1 || last < 2 {
 			return err
 		}
-		// A Raft snapshot is recorded where something was applied since the last.
+		// A snapshot is recorded only if an entry was applied since the last snapshot.
 		if err := s.Barrier(ctx); err != nil {
 			return err
 		}
@@ -228,7 +229,7 @@ func (s *DataShard) ForgetFirst(ctx context.Context) error {
 		if err != nil && !errors.Is(err, ErrRejected) {
 			return err
 		}
-		// The entry is removed beside it.
+		// The entry is removed asynchronously.
 		if err := s.node.pause(ctx); err != nil {
 			return err
 		}

@@ -13,30 +13,30 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// dataMachine applies the commands of a shard to its partitions in the store. It
-// decides nothing: what a command comes to depends on the commands before it
-// alone.
+// dataMachine applies a shard's commands to its partitions in the store. It is deterministic: the
+// result of a command depends only on earlier commands.
 //
-// dragonboat panics on errors, so one fails the node instead, as in logDB.
+// dragonboat panics on errors, so an error fails the node instead, as in logDB.
 type dataMachine struct {
 	store    *store.Store
 	shard    base.ShardID
-	opened   base.RaftIndex // the applied index when it was started
+	opened   base.RaftIndex // applied index at startup
 	fault    *fault
 	outgoing *outgoing
-	// fence is the lowest leader epoch of which an append is taken, kept as
-	// fenceSetting. It belongs to the goroutine that applies.
+	// fence is the lowest leader epoch whose appends are accepted, stored as fenceSetting. Only the
+	// apply goroutine uses it.
 	fence base.LeaderEpoch
-	// partitions is told that there are others, or fewer; it may be nil.
+	// partitions, if not nil, is called when partitions are added or removed.
 	partitions func(base.ShardID)
-	rowsAtOnce int // applyRowBytes, but for tests
+	rowsAtOnce int // applyRowBytes, except in tests
 	log        *logCut
 }
 
-// applyRowBytes is from how many bytes of rows on what was applied is committed before more is.
+// applyRowBytes is the size of pending rows at which the store batch is committed before more
+// entries are applied.
 const applyRowBytes = 64 << 20
 
-// fenceSetting is the shard's setting that holds the fence, as u32.
+// fenceSetting is the shard setting that stores the fence, as a u32.
 const fenceSetting = "leader-epoch-fence"
 
 func (m *dataMachine) loadFence() error {
@@ -52,7 +52,7 @@ func (m *dataMachine) loadFence() error {
 
 var _ statemachine.IOnDiskStateMachine = (*dataMachine)(nil)
 
-// Open returns the index up to which the partitions are.
+// Open returns the applied index.
 func (m *dataMachine) Open(<-chan struct{}) (uint64, error) {
 	applied, err := m.store.AppliedIndex(m.shard)
 	if err != nil {
@@ -66,15 +66,15 @@ func (m *dataMachine) Open(<-chan struct{}) (uint64, error) {
 	return uint64(applied), nil
 }
 
-// fail fails the node and waits for its end.
+// fail fails the node and blocks until it is closed.
 func (m *dataMachine) fail(what string, err error) {
 	m.fault.fail(fmt.Errorf("shard %d: %s: %w", m.shard, what, err))
 	m.fault.wait()
 }
 
-// Update applies entries, all in one batch of the store.
+// Update applies entries in one store batch, or in several if their rows exceed rowsAtOnce.
 func (m *dataMachine) Update(entries []statemachine.Entry) ([]statemachine.Entry, error) {
-	if m.fault.err() != nil { // they may never have been written
+	if m.fault.err() != nil { // the entries may never have been written
 		m.fault.wait()
 		return entries, nil
 	}
@@ -124,7 +124,8 @@ func (m *dataMachine) partitionsChanged() {
 	}
 }
 
-// applyOne returns the result of a command and its kind, or an error that is no result.
+// applyOne returns a command's result and kind. A rejection is part of the result; the error is
+// fatal.
 func (m *dataMachine) applyOne(a *store.Apply, e *statemachine.Entry) (statemachine.Result, commandKind, error) {
 	c, err := decodeCommand(e.Cmd)
 	if errors.Is(err, ErrUnknownCommand) {
@@ -167,9 +168,9 @@ func (m *dataMachine) append(a *store.Apply, c *command, index base.RaftIndex) (
 	}
 	h, err := recordbatch.ParseHeader(c.batch)
 	if err == nil && h.Size() != len(c.batch) {
-		err = fmt.Errorf("a batch of %d bytes in %d", h.Size(), len(c.batch))
+		err = fmt.Errorf("batch of %d bytes in a payload of %d", h.Size(), len(c.batch))
 	}
-	if err != nil { // the same on every replica
+	if err != nil { // fails identically on every replica
 		err = fmt.Errorf("%w: %w", recordbatch.ErrInvalidRecord, err)
 		return a.Append(store.AppendCommand{Partition: c.partition, Position: index, Refuse: err})
 	}
@@ -179,8 +180,8 @@ func (m *dataMachine) append(a *store.Apply, c *command, index base.RaftIndex) (
 			return a.Append(store.AppendCommand{Partition: c.partition, Position: index, Refuse: err})
 		}
 	}
-	// The store keeps the batch. dragonboat does not promise that it may, but leaves the
-	// memory of a command to the garbage collector and never uses it again.
+	// The store retains the batch. dragonboat does not document that this is safe, but it never
+	// reuses a command's memory.
 	return a.Append(store.AppendCommand{
 		Partition:     c.partition,
 		Position:      index,
@@ -195,7 +196,8 @@ func (m *dataMachine) append(a *store.Apply, c *command, index base.RaftIndex) (
 	})
 }
 
-// holdRows is append for a command without a batch.
+// lockRows applies an append without a batch, which only validates and locks the rows that a
+// transaction read.
 func (m *dataMachine) holdRows(a *store.Apply, c *command, index base.RaftIndex) (base.Offset, bool, error) {
 	if c.epoch < m.fence {
 		return 0, false, errFenced
@@ -216,10 +218,10 @@ func (m *dataMachine) holdRows(a *store.Apply, c *command, index base.RaftIndex)
 	})
 }
 
-// Lookup has nothing to say: the store is read directly.
+// Lookup is unused; reads go directly to the store.
 func (m *dataMachine) Lookup(any) (any, error) { return nil, nil }
 
-// Sync makes durable what was applied.
+// Sync makes the applied state durable.
 func (m *dataMachine) Sync() error {
 	if m.fault.err() == nil {
 		if err := m.store.SyncApplied(); err != nil {
@@ -229,18 +231,18 @@ func (m *dataMachine) Sync() error {
 	return nil
 }
 
-// PrepareSnapshot pins the partitions as they are; SaveSnapshot lets them go.
+// PrepareSnapshot pins the current state of the partitions, and SaveSnapshot hands it on.
 func (m *dataMachine) PrepareSnapshot() (any, error) {
 	v, err := m.store.View(m.shard)
 	if err != nil {
-		m.fail("view for a Raft snapshot", err)
+		m.fail("open view for Raft snapshot", err)
 		return (*store.View)(nil), nil
 	}
 	return v, nil
 }
 
-// SaveSnapshot writes a ticket for the partitions; the connection that dragonboat
-// makes for it sends them.
+// SaveSnapshot writes only a snapshot reference. The connection that dragonboat opens for the
+// reference sends the partitions.
 func (m *dataMachine) SaveSnapshot(prepared any, w io.Writer, _ <-chan struct{}) error {
 	v, _ := prepared.(*store.View)
 	if v == nil {
@@ -252,24 +254,24 @@ func (m *dataMachine) SaveSnapshot(prepared any, w io.Writer, _ <-chan struct{})
 	}
 	if _, err := w.Write(t.append(nil)); err != nil {
 		if v := m.outgoing.claim(t); v != nil {
-			_ = v.Close() // it has read nothing
+			_ = v.Close() // nothing was read from the view
 		}
-		return statemachine.ErrSnapshotStreaming // the receiver went away
+		return statemachine.ErrSnapshotStreaming // the receiver disconnected
 	}
 	return nil
 }
 
-// maxTicketFileBytes bounds what is read of a Raft snapshot's file.
+// maxSnapshotRefFileBytes limits how much of a Raft snapshot file is read.
 const maxTicketFileBytes = 64 << 10
 
-// RecoverFromSnapshot replaces all partitions by those that were staged.
+// RecoverFromSnapshot replaces all partitions with the staged ones.
 func (m *dataMachine) RecoverFromSnapshot(r io.Reader, _ <-chan struct{}) error {
 	if m.fault.err() != nil {
 		m.fault.wait()
 		return statemachine.ErrSnapshotStopped
 	}
 	if err := m.install(r); err != nil {
-		m.fail("install a Raft snapshot", err)
+		m.fail("install Raft snapshot", err)
 		return statemachine.ErrSnapshotStopped
 	}
 	m.partitionsChanged()
@@ -286,7 +288,7 @@ func (m *dataMachine) install(r io.Reader) error {
 		return err
 	}
 	if t.shard != m.shard {
-		return fmt.Errorf("%w: it is of shard %d", store.ErrCorrupt, t.shard)
+		return fmt.Errorf("%w: snapshot belongs to shard %d", store.ErrCorrupt, t.shard)
 	}
 	if err := m.store.InstallShard(t.shard, t.applied); err != nil {
 		return err

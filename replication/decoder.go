@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// decoder takes fields off the front of bytes. The first field that is not
-// there fails it; what follows then is zero.
+// decoder reads fields from the front of a buffer. The first missing field sets err, and later
+// reads return zero values.
 type decoder struct {
 	buf []byte
 	err error
@@ -50,7 +50,7 @@ func (d *decoder) uint64() uint64 {
 func (d *decoder) uvarint() uint64 {
 	v, n := binary.Uvarint(d.buf)
 	if n <= 0 {
-		d.fail("a varint is cut off or too long")
+		d.fail("truncated or overlong varint")
 		return 0
 	}
 	d.buf = d.buf[n:]
@@ -60,7 +60,7 @@ func (d *decoder) uvarint() uint64 {
 // take returns the next n bytes, which alias the input.
 func (d *decoder) take(n int) []byte {
 	if n < 0 || n > len(d.buf) {
-		d.fail("it ends within a field")
+		d.fail("truncated field")
 		return nil
 	}
 	b := d.buf[:n:n]
@@ -68,41 +68,41 @@ func (d *decoder) take(n int) []byte {
 	return b
 }
 
-// bytes returns bytes with a uvarint length before them, which alias the input.
+// bytes reads a byte slice with a uvarint length prefix. The result aliases the input.
 func (d *decoder) bytes() []byte {
 	n := d.uvarint()
 	if n > uint64(len(d.buf)) {
-		d.fail("it ends within a field")
+		d.fail("truncated field")
 		return nil
 	}
 	return d.take(int(n))
 }
 
-// string returns a string with a uvarint length before it.
+// string reads a string with a uvarint length prefix.
 func (d *decoder) string(limit int) string {
 	b := d.bytes()
 	if len(b) > limit {
-		d.fail("a string is too long")
+		d.fail("string too long")
 		return ""
 	}
 	return string(b)
 }
 
-// count returns a uvarint count of things of which each takes at least itemBytes
-// of the input, and of which there are at most limit.
+// count reads a uvarint item count. It fails if the count exceeds limit, or if the remaining input
+// has less than itemBytes per item.
 func (d *decoder) count(itemBytes, limit int) int {
 	n := d.uvarint()
 	if n > uint64(limit) || n > uint64(len(d.buf)/itemBytes) {
-		d.fail("a count is larger than its limit or than the input")
+		d.fail("count exceeds its limit or the input size")
 		return 0
 	}
 	return int(n)
 }
 
-// finish fails a decoder that has bytes left, and returns its error.
+// finish returns the decoder's error. Trailing bytes are an error.
 func (d *decoder) finish() error {
 	if d.err == nil && len(d.buf) != 0 {
-		d.fail("bytes are left over")
+		d.fail("trailing bytes")
 	}
 	return d.err
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// stallPause is how long a follower without disk space keeps its leader from sending entries again.
+// stallPause is how long a follower with a full disk keeps its leader from resending entries.
 const stallPause = 3 * time.Second
 
 // stalls records when each shard last dropped entries for lack of disk space.
 type stalls struct {
-	last    atomic.Pointer[time.Time] // of any shard
+	last    atomic.Pointer[time.Time] // across all shards
 	byShard sync.Map                  // shard id to time.Time; cleared once none is recent
 }
 
@@ -28,14 +28,16 @@ func (s *stalls) note(shard uint64) {
 	s.last.Store(&now)
 }
 
-// recent reports whether a shard has dropped entries so recently that its leader may not have tried again.
+// recent reports whether a shard dropped entries so recently that its leader may not have retried
+// yet.
 func (s *stalls) recent() bool {
 	last := s.last.Load()
 	return last != nil && time.Since(*last) < 3*stallPause
 }
 
-// quiet replaces the heartbeat responses of stalled shards. A leader sends all missing entries again at each
-// heartbeat response. A response to replication that acknowledges nothing only marks the follower as alive.
+// quiet replaces the heartbeat responses of stalled shards. A leader resends all missing entries on
+// each heartbeat response, whereas a replication response that acknowledges nothing only marks the
+// follower as alive.
 func (s *stalls) quiet(messages []pb.Message) {
 	last := s.last.Load()
 	if last == nil {
@@ -62,9 +64,9 @@ func (t *Transport) Stalled() bool {
 	return r != nil && r.stalls.recent()
 }
 
-// dropUnstorable cuts each message before the first batch for which the store has no space, and drops
-// a message of which nothing remains. To Raft that is a lost message: the replica lags, and the leader
-// sends the entries again. An entry that is in the log is always applied.
+// dropUnstorable truncates each message before the first batch for which the store has no space,
+// and drops messages that become empty. Raft sees a lost message: the replica lags, and the leader
+// resends the entries. An entry that reaches the log is always applied.
 func (r *raftTransport) dropUnstorable(messages []pb.Message) []pb.Message {
 	if r.hasPartitions == nil {
 		return messages
@@ -91,13 +93,13 @@ func (r *raftTransport) dropUnstorable(messages []pb.Message) []pb.Message {
 	return kept
 }
 
-// hasPartitions reports whether a data shard of that id was started.
+// hasPartitions reports whether shard was started as a data shard.
 func (n *Node) hasPartitions(shard uint64) bool {
 	kind, err := n.logs.kind(shard)
 	return err == nil && kind == partitionShard
 }
 
-// reserveFS lies below raftFS and lets dragonboat's files use the store's reserve.
+// reserveFS sits below raftFS and lets dragonboat's files use the store's disk reserve.
 type reserveFS struct {
 	vfs.FS
 	store *store.Store

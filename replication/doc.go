@@ -1,54 +1,52 @@
-// Package replication carries partitions and metadata over the nodes of a
-// cluster with Raft. It is the only package that knows dragonboat, whose
-// multi-group Raft it runs.
+// Package replication replicates partitions and cluster metadata with Raft.
 //
-// # Nouns
+// This is a low-level package that most programs do not need: to run a cluster, use package leat.
+// It is the only package that imports dragonboat, the multi-group Raft library.
 //
-// A shard is a Raft group; it replicates many partitions, or the cluster's
-// metadata. A replica is a node's part in a shard. A Raft index is a position in
-// a shard's Raft log, never an offset.
+// # Terms
 //
-// A Transport is a node's port for its peers: Raft messages, Raft snapshots, and
-// calls, which work before a node belongs to a cluster.
+// A shard is a Raft group. It replicates either a set of partitions or the cluster's metadata. A
+// replica is one node's member of a shard. A Raft index is a position in a shard's Raft log, not a
+// partition offset.
 //
-// # What goes over a connection
+// A [Node] runs the replicas of one node. A [Transport] is the node's port for its peers. It
+// carries Raft messages, Raft snapshots and calls (RPCs). Calls also work before the node has
+// joined a cluster.
 //
-// Every connection begins with the four bytes LEAT from both sides, and a
-// handshake that tells version, cluster and node. What follows are frames; all
-// numbers are big-endian:
+// # Wire protocol
+//
+// Both sides open a connection with the four bytes LEAT and a handshake that exchanges protocol
+// version, cluster id and node id. Frames follow, with big-endian integers:
 //
 //	0 | body length u32 | CRC-32C of the body u32 | type u8 |
 //	9 | the body ...
 //
-// With TLS, both sides show a certificate of the cluster's authority before any
-// of this. A length over the bound ends the connection before memory is
-// allocated for it, and a body gets memory as it arrives. What is not of the
-// protocol ends its own connection and no other.
+// With TLS, both sides first present a certificate from the cluster's CA (mTLS). A length above the
+// limit closes the connection before any allocation, and memory for a body is allocated as the body
+// arrives. A protocol violation closes only the offending connection.
 //
-// # What a Node promises
+// # Guarantees
 //
-// A command that was answered is on the disks of a majority, and every replica
-// comes to the same result, in the same order. The Raft log is kept in the node's
-// store, where an append's batch is written once and to the place from which it is
-// read. A replica that was away gets what it missed from the log, or, if that does
-// not reach back far enough, a Raft snapshot of the whole shard.
+// An acknowledged command is durable on a quorum, and every replica computes the same results in
+// the same order. The Raft log is kept in the node's store, which writes an appended batch once, to
+// the location that readers use. A lagging replica catches up from the log or, if the log has been
+// compacted too far, from a Raft snapshot of the whole shard.
 //
-// A disk that fails, a file that cannot be understood and a replica whose log is
-// lost fail the Node, not the process: it is cut off from its peers, which go on
-// without it, every call returns the reason, and Close works. What a failed Node
-// knew is on disk as of that moment. dragonboat panics when an invariant of its own
-// is broken, on goroutines of its own: that cannot be caught, and ends the process.
+// A disk failure, a corrupt file or a lost replica log fails the Node, not the process. A failed
+// Node disconnects from its peers, which continue without it. Every call returns the cause, Close
+// still works, and the disk keeps the state as of the failure. The exception is a violation of
+// dragonboat's own invariants: dragonboat then panics on its own goroutines, which cannot be
+// recovered and terminates the process.
 //
-// A replica must never come back without its log under its old id: a node that
-// lost its disk is given new replica ids. A Node notices it, but only once the
-// leader has spoken to it, and by then it may have voted.
+// A replica that lost its log must never restart under its old id; a node that lost its disk gets
+// new replica ids. A Node detects a lost log only when the leader contacts it, and by then it may
+// have voted.
 //
-// What waits is bounded: the bytes of a shard's proposals, frames, connections,
-// calls. A caller that goes over gets ErrBusy, and nothing was proposed.
+// Pending proposal bytes per shard, frames, connections and calls are all bounded. A proposal over
+// the limit returns [ErrBusy] and is not proposed.
 //
 // # Process-wide state
 //
-// dragonboat has state that all Nodes of a process share: its loggers, and
-// settings that it reads from a file dragonboat-soft-settings.json in the
-// working directory, if there is one.
+// All Nodes in a process share dragonboat's loggers, and the settings that dragonboat reads from
+// dragonboat-soft-settings.json in the working directory, if that file exists.
 package replication

@@ -7,15 +7,16 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// errExcluded ends the snapshots of a node that is excluded.
-var errExcluded = errors.New("its node does not belong to the cluster any more")
+// errExcluded aborts a snapshot from an excluded node.
+var errExcluded = errors.New("sender is no longer a cluster member")
 
-// Exclude has the shards of partitions here hear nothing more of nodes that were removed from the cluster, for
-// the life of this Node. They may not know yet, and take themselves for a majority: a replica that goes on
-// without them would follow their leader, and lose what it has. When Exclude returns, nothing that they
-// sent is on its way to a replica that is started later.
+// Exclude makes this Node's data shards ignore the given nodes, which were removed from the
+// cluster, until the Node is closed. Removed nodes may not know of their removal yet and still form
+// a quorum; a replica that continues without them would follow their leader and lose its data. Once
+// Exclude returns, no message from them can reach a replica that is started later.
 //
-// What they say about the metadata is heard: a node learns by that shard that it was removed.
+// Messages to the metadata shard are still delivered, because a node learns of its removal through
+// that shard.
 func (n *Node) Exclude(nodes []base.NodeID) {
 	n.mu.Lock()
 	var all []base.NodeID
@@ -33,7 +34,7 @@ func (n *Node) Exclude(nodes []base.NodeID) {
 	}
 }
 
-// excludes tells whether what a node says to a shard is for nobody here.
+// excludes reports whether messages from a node to a shard must be dropped.
 func (n *Node) excludes(from base.NodeID, shard uint64) bool {
 	all := n.excluded.Load()
 	if all == nil || !slices.Contains(*all, from) {

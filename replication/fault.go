@@ -6,10 +6,10 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// fault is how a Node fails: once, for ever, and without dragonboat noticing.
-// What cannot go on waits for the Node's Close.
+// fault records the failure of a Node. A failure is permanent and hidden from dragonboat:
+// goroutines that cannot continue block until the Node is closed.
 type fault struct {
-	seal func() // cuts the node off
+	seal func() // disconnects the node from its peers
 
 	once     sync.Once
 	failed   chan struct{} // closed by fail
@@ -22,8 +22,7 @@ func newFault(seal func()) *fault {
 	return &fault{seal: seal, failed: make(chan struct{}), released: make(chan struct{})}
 }
 
-// fail fails the node. It must come before whatever follows from the error that
-// is hidden.
+// fail fails the node. A caller that hides an error from dragonboat must call fail first.
 func (f *fault) fail(cause error) {
 	f.once.Do(func() {
 		f.seal()
@@ -32,7 +31,7 @@ func (f *fault) fail(cause error) {
 	})
 }
 
-// err returns why the node failed, nil if it has not.
+// err returns the cause of the failure, or nil.
 func (f *fault) err() error {
 	select {
 	case <-f.failed:
@@ -42,16 +41,16 @@ func (f *fault) err() error {
 	}
 }
 
-// wait waits until the Node is being closed.
+// wait blocks until the Node is closing.
 func (f *fault) wait() { <-f.released }
 
-// release ends the waiting.
+// release unblocks wait.
 func (f *fault) release() { f.release1.Do(func() { close(f.released) }) }
 
-// failedError matches store.ErrFailed, whatever its cause.
+// failedError matches store.ErrFailed regardless of its cause.
 type failedError struct{ cause error }
 
-func (e *failedError) Error() string { return "replication has stopped: " + e.cause.Error() }
+func (e *failedError) Error() string { return "replication stopped: " + e.cause.Error() }
 
 // Unwrap returns store.ErrFailed and the cause.
 func (e *failedError) Unwrap() []error { return []error{store.ErrFailed, e.cause} }

@@ -11,26 +11,26 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Standing is how far the Raft log of a replica goes whose node does not run. Of several replicas that are
-// left of a group, the one that is ahead has the most.
+// Standing is the end position of the Raft log of a replica on a stopped node. Among a shard's
+// surviving replicas, the one that is [Standing.Ahead] has the most complete log.
 type Standing struct {
-	Term  uint64         `json:"term"` // of the last entry
+	Term  uint64         `json:"term"` // term of the last entry
 	Index base.RaftIndex `json:"index"`
-	// NextReplica is the first id that the log has not seen.
+	// NextReplica is higher than every replica id in the log.
 	NextReplica base.ReplicaID `json:"next_replica"`
 }
 
-// Ahead tells whether a replica has what another lacks, as in an election.
+// Ahead reports whether s is more up to date than other, by Raft's election rule.
 func (s Standing) Ahead(other Standing) bool {
 	return s.Term > other.Term || s.Term == other.Term && s.Index > other.Index
 }
 
-// pastOf is what Stand and Force look at.
+// replicaLog is the part of a replica's Raft state that Stand and Force need.
 type pastOf struct {
 	Standing
 	state    pb.State
-	snapshot pb.Snapshot // empty: the log begins with the group
-	changes  []pb.Entry  // of the members
+	snapshot pb.Snapshot // empty if the log starts at the shard's creation
+	changes  []pb.Entry  // membership changes
 }
 
 func readPast(s *store.Store, r store.LogReplica) (p pastOf, err error) {
@@ -47,7 +47,7 @@ func readPast(s *store.Store, r store.LogReplica) (p pastOf, err error) {
 		return p, err
 	} else if ok {
 		if err := p.snapshot.Unmarshal(v); err != nil {
-			return p, fmt.Errorf("%w: the record of the Raft snapshot: %w", store.ErrCorrupt, err)
+			return p, fmt.Errorf("%w: Raft snapshot record: %w", store.ErrCorrupt, err)
 		}
 		p.Term, p.Index = p.snapshot.Term, base.RaftIndex(p.snapshot.Index)
 		m := p.snapshot.Membership
@@ -79,7 +79,7 @@ func readPast(s *store.Store, r store.LogReplica) (p pastOf, err error) {
 	})
 }
 
-// Stand returns how far a replica's log goes.
+// Stand returns the end position of a replica's Raft log.
 func Stand(s *store.Store, r store.LogReplica) (Standing, error) {
 	p, err := readPast(s, r)
 	if err != nil {
@@ -88,16 +88,21 @@ func Stand(s *store.Store, r store.LogReplica) (Standing, error) {
 	return p.Standing, err
 }
 
-// termsUnknown is more elections than there are while a replica that is the best one left was away.
+// forcedTermIncrement exceeds the number of elections that the best surviving replica can have
+// missed.
 const termsUnknown = 1 << 16
 
-// Force returns what makes a replica the only member of its group, at a Raft address: the first entries or
-// the Raft snapshot say so, and the log changes no members any more. All else in the log stays, and counts
-// as committed: it may have been acknowledged. The term is above all that the others can have reached, so that
-// who follows the shard, as Kafka's clients do, takes the next leader for the newest. It is for a replica that
-// does not run, and whose node starts it once what is returned is stored.
+// Force returns the records that make a replica the only member of its shard, at the Raft address
+// addr, for recovery from quorum loss. The replica must be stopped; store the records, then start
+// it.
 //
-// What is behind a Raft snapshot is removed from the log at once, since it tells of other members.
+// The new membership is written into the Raft snapshot or the first log entries, and all other
+// membership changes in the log become no-ops. Every other entry is kept and treated as committed,
+// because it may have been acknowledged. The term is raised above any term that the other replicas
+// can have reached, so that observers such as Kafka clients accept the next leader as the newest.
+//
+// Force immediately removes the entries covered by the Raft snapshot, because they refer to other
+// members.
 func Force(s *store.Store, r store.LogReplica, addr string, partitions bool) (f store.ForcedReplica, err error) {
 	defer func() {
 		if err != nil {
@@ -110,7 +115,7 @@ func Force(s *store.Store, r store.LogReplica, addr string, partitions bool) (f 
 		return f, err
 	}
 	self := map[uint64]string{uint64(r.Replica): addr}
-	if p.Index == 0 { // it has never run: the group begins with it
+	if p.Index == 0 { // the replica never ran: bootstrap the shard with it
 		kind := pb.RegularStateMachine
 		if partitions {
 			kind = pb.OnDiskStateMachine
@@ -142,7 +147,7 @@ func Force(s *store.Store, r store.LogReplica, addr string, partitions bool) (f 
 			return f, err
 		}
 		if f.Snapshot == nil && !f.Votes && change.ReplicaID == uint64(r.Replica) && change.Type != pb.RemoveNode {
-			// Where the log begins with the group, this is how a new member learns who else is.
+			// Without a snapshot, a new member learns the membership from this entry.
 			f.Votes = true
 			change = pb.ConfigChange{Type: pb.AddNode, ReplicaID: uint64(r.Replica), Address: addr, Initialize: true}
 			next.Type = pb.ConfigChangeEntry
@@ -153,14 +158,14 @@ func Force(s *store.Store, r store.LogReplica, addr string, partitions bool) (f 
 		f.Entries = append(f.Entries, store.LogEntry{Index: base.RaftIndex(e.Index), Head: appendLogHead(nil, &next, len(next.Cmd))})
 	}
 	if f.Snapshot == nil && !f.Votes {
-		return f, errors.New("the log does not say how the replica came into its group")
+		return f, errors.New("Raft log has no entry that adds the replica to its shard")
 	}
 	f.State = encodeRaftState(pb.State{Term: max(p.state.Term, p.Term) + termsUnknown, Commit: uint64(p.Index)})
 	return f, nil
 }
 
-// ReadMeta brings a machine to where the log of a replica ends, that StartMeta would start: what is not
-// committed is applied too. Dir and fs are as in a Config.
+// ReadMeta restores m from a stopped metadata replica (see StartMeta) and applies its whole log,
+// including uncommitted entries. dir and fs are as in Config.
 func ReadMeta(s *store.Store, r store.LogReplica, fs *FS, dir string, m MetaMachine) error {
 	if fs == nil {
 		fs = osFS()
@@ -175,15 +180,15 @@ func ReadMeta(s *store.Store, r store.LogReplica, fs *FS, dir string, m MetaMach
 			if err != nil || e.Type != pb.EncodedEntry || len(e.Cmd) < 2 {
 				return true, err
 			}
-			if e.Cmd[0] != 0 { // as in headOf
-				return false, fmt.Errorf("%w: entry %d has the encoding %#x", ErrUnknownCommand, e.Index, e.Cmd[0])
+			if e.Cmd[0] != 0 { // see headOf
+				return false, fmt.Errorf("%w: entry %d has encoding %#x", ErrUnknownCommand, e.Index, e.Cmd[0])
 			}
 			m.Apply(le.Index, e.Cmd[1:])
 			return true, nil
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("the metadata, replica %d: %w", r.Replica, err)
+		return fmt.Errorf("read metadata replica %d: %w", r.Replica, err)
 	}
 	return nil
 }

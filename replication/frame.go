@@ -9,39 +9,39 @@ import (
 	"slices"
 )
 
-// preamble begins every connection, from both sides, before the first frame: it
-// tells the protocol from others that come to the port by mistake.
+// preamble is sent by both sides before the first frame, to detect other protocols that connect to
+// the port by mistake.
 const preamble = "LEAT"
 
-// frameType says what a frame's body is.
+// frameType identifies the contents of a frame's body.
 type frameType uint8
 
 const (
-	frameHello    frameType = 1 // the dialling side's first frame
-	frameWelcome  frameType = 2 // the accepting side's answer
+	frameHello    frameType = 1 // the dialer's first frame
+	frameWelcome  frameType = 2 // the acceptor's response
 	frameMessages frameType = 3 // Raft messages
-	frameChunk    frameType = 4 // a piece of a Raft snapshot
+	frameChunk    frameType = 4 // a chunk of a Raft snapshot
 	frameCall     frameType = 5 // a request
-	frameReply    frameType = 6 // its answer
-	frameShard    frameType = 7 // what a shard's partitions follow
-	framePiece    frameType = 8 // a piece of them
+	frameReply    frameType = 6 // a response
+	frameShard    frameType = 7 // header that precedes a shard's partition data
+	framePiece    frameType = 8 // a piece of partition data
 )
 
 const (
-	// frameHeaderBytes is a frame's header: the length of the body u32, the
-	// CRC-32C of the body u32, the type u8.
+	// frameHeaderBytes is the size of a frame header: body length u32, CRC-32C of the body u32,
+	// type u8.
 	frameHeaderBytes = 9
-	// maxHelloBytes bounds the frames before a peer is known.
+	// maxHelloBytes limits the size of handshake frames.
 	maxHelloBytes = 1024
-	// frameStepBytes is how much of a body gets memory before any of it has
-	// arrived: what a header claims costs its sender as much as the receiver.
+	// frameStepBytes is the most that is allocated for a body before any of it arrives. To make the
+	// receiver allocate more, a peer must actually send the data.
 	frameStepBytes = 1 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// writeFrame writes a frame whose body is the parts, one after the other. The
-// parts are not kept; bufs is scratch space to reuse.
+// writeFrame writes a frame whose body is the concatenation of parts. It does not retain parts;
+// bufs is reusable scratch space.
 func writeFrame(w io.Writer, t frameType, bufs *net.Buffers, parts ...[]byte) error {
 	var size int
 	var crc uint32
@@ -61,8 +61,7 @@ func writeFrame(w io.Writer, t frameType, bufs *net.Buffers, parts ...[]byte) er
 	return err
 }
 
-// readFrameHeader reads a frame's header; an io.EOF says that the connection
-// ended between two frames.
+// readFrameHeader reads a frame header. It returns io.EOF if the connection closed between frames.
 func readFrameHeader(r io.Reader) (frameHeader, error) {
 	var b [frameHeaderBytes]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
@@ -81,29 +80,28 @@ type frameHeader struct {
 	t    frameType
 }
 
-// check refuses a frame of another type or of a larger body than expected.
+// check rejects a frame of the wrong type or with a body larger than limit.
 func (h frameHeader) check(want frameType, limit int) error {
 	return h.checkAny(limit, want)
 }
 
-// checkAny is check for one of some types.
+// checkAny is like check but accepts any of several types.
 func (h frameHeader) checkAny(limit int, want ...frameType) error {
 	if !slices.Contains(want, h.t) {
-		return fmt.Errorf("%w: type %d where %v is expected", ErrBadFrame, h.t, want)
+		return fmt.Errorf("%w: got type %d, want %v", ErrBadFrame, h.t, want)
 	}
 	if h.size > int64(limit) {
-		return fmt.Errorf("%w: a body of %d bytes, over the limit of %d", ErrBadFrame, h.size, limit)
+		return fmt.Errorf("%w: body of %d bytes exceeds the limit of %d", ErrBadFrame, h.size, limit)
 	}
 	return nil
 }
 
-// readBody reads the body of a checked header into memory of its own, which
-// grows with what has arrived.
+// readBody reads the body of a checked header into a new buffer that grows as data arrives.
 func (h frameHeader) readBody(r io.Reader) ([]byte, error) {
 	return h.readBodyTo(r, make([]byte, min(h.size, frameStepBytes)))
 }
 
-// readBodyTo reads the body into memory that is there, as far as that goes.
+// readBodyTo reads the body into the given buffer, or into a larger one if it does not fit.
 func (h frameHeader) readBodyTo(r io.Reader, room []byte) ([]byte, error) {
 	body := room[:min(h.size, int64(len(room)))]
 	for filled := 0; ; {
@@ -123,12 +121,12 @@ func (h frameHeader) readBodyTo(r io.Reader, room []byte) ([]byte, error) {
 		body = grown
 	}
 	if crc := crc32.Checksum(body, castagnoli); crc != h.crc {
-		return nil, fmt.Errorf("%w: checksum %08x where the header has %08x", ErrBadFrame, crc, h.crc)
+		return nil, fmt.Errorf("%w: checksum %08x does not match the header's %08x", ErrBadFrame, crc, h.crc)
 	}
 	return body, nil
 }
 
-// readFrame reads a frame of one type.
+// readFrame reads a frame of the given type.
 func readFrame(r io.Reader, want frameType, limit int) ([]byte, error) {
 	h, err := readFrameHeader(r)
 	if err != nil {

@@ -12,29 +12,28 @@ import (
 	"github.com/lni/vfs"
 )
 
-// FS is a file system for dragonboat's own files: the Raft snapshots of the
-// metadata, and those of data shards while they are received.
+// FS is a file system for dragonboat's own files: Raft snapshots of the metadata, and incoming Raft
+// snapshots of data shards.
 type FS struct{ fs vfs.FS }
 
-// hostDir is what takes the place of the machine's name in paths.
+// hostDir replaces the hostname in paths.
 const hostDir = "node"
 
-// raftFS is the file system of one Node. dragonboat puts the machine's name into
-// its paths, so that a container that comes back under another name would not
-// find its files: here all names lead to one directory.
+// raftFS is the file system of one Node. dragonboat puts the hostname into its paths, so a
+// container restarted under another name would not find its files. raftFS maps every hostname to
+// the same directory.
 //
-// It panics when a file cannot be written, but for the error that says that a Raft
-// snapshot was stopped, which it takes as part of being closed. So an error fails
-// the node and becomes that one.
+// dragonboat panics on any write error except ErrSnapshotStopped, which it treats as part of
+// shutdown. raftFS therefore fails the node on an error and returns ErrSnapshotStopped instead.
 type raftFS struct {
 	vfs.FS
-	from, to string // prefixes of paths
+	from, to string // path prefixes
 	fault    *fault
 }
 
 var _ config.IFS = (*raftFS)(nil)
 
-// newRaftFS returns the file system for a Node's directory, which is absolute.
+// newRaftFS returns the file system for a Node's directory. dir must be absolute.
 func newRaftFS(inner vfs.FS, dir string, f *fault) (*raftFS, error) {
 	host, err := os.Hostname()
 	if err != nil {
@@ -48,7 +47,7 @@ func newRaftFS(inner vfs.FS, dir string, f *fault) (*raftFS, error) {
 	}, nil
 }
 
-// name returns the path that a file has here.
+// name maps a dragonboat path to the actual path.
 func (r *raftFS) name(name string) string {
 	if rest, ok := strings.CutPrefix(name, r.from); ok && (rest == "" || os.IsPathSeparator(rest[0])) {
 		return r.to + rest
@@ -56,10 +55,9 @@ func (r *raftFS) name(name string) string {
 	return name
 }
 
-// mkdirSynced makes a directory, and those above it, that a power loss does not
-// take again.
+// mkdirSynced durably creates a directory and its parents.
 func mkdirSynced(fs vfs.FS, dir string) error {
-	var made []string // the directories that get a new entry
+	var made []string // directories that gain an entry
 	for at := dir; fs.PathDir(at) != at; at = fs.PathDir(at) {
 		_, err := fs.Stat(at)
 		if err == nil {
@@ -85,16 +83,14 @@ func mkdirSynced(fs vfs.FS, dir string) error {
 	return nil
 }
 
-// receiving is in the path of a Raft snapshot that comes in.
+// receiving appears in the path of an incoming Raft snapshot.
 const receiving = ".receiving"
 
-// settle fails the node for an error of a write. os.ErrNotExist and os.ErrExist
-// are answers.
+// failOnError fails the node on a write error. os.ErrNotExist and os.ErrExist are passed through.
 //
-// What is received is written by a goroutine of the Transport, within its
-// handler: dragonboat has no error there that it does not panic for. That
-// goroutine is ended, with all its deferred calls; its connection is of no use any
-// more.
+// Incoming snapshots are written by a Transport goroutine inside dragonboat's handler, which panics
+// on every error. That goroutine is therefore terminated with Goexit, which runs its deferred
+// calls; its connection is useless by then.
 func (r *raftFS) settle(name string, err error) error {
 	if err == nil || errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrExist) {
 		return err
@@ -106,10 +102,10 @@ func (r *raftFS) settle(name string, err error) error {
 	return statemachine.ErrSnapshotStopped
 }
 
-// unheard is settle for what dragonboat must hear nothing of, since it panics for every
-// error after it has removed something: a removal, of which the next start removes what is
-// left over, and the sync of a directory. A Raft snapshot whose directory may be lost is
-// none: a node that has failed records no more.
+// failSilently is like failOnError but hides the error from dragonboat, which panics on any error
+// once it has removed a file. It is used for removals, whose leftovers the next start cleans up,
+// and for directory syncs. A snapshot whose directory may be lost never becomes valid, because a
+// failed node records no more snapshots.
 func (r *raftFS) unheard(err error) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		r.fault.fail(err)
@@ -118,7 +114,7 @@ func (r *raftFS) unheard(err error) error {
 	return err
 }
 
-// raftFile settles errors of writes in the same way.
+// raftFile passes write errors through failOnError.
 type raftFile struct {
 	vfs.File
 	fs   *raftFS
@@ -157,11 +153,11 @@ func (r *raftFS) Create(name string) (vfs.File, error) {
 	return r.written(name, f, err)
 }
 
-// wholeSuffix is added to the name of a wholeFile until that is durable.
+// atomicFileSuffix is appended to the name of an atomicFile until the file is durable.
 const wholeSuffix = ".new"
 
-// wholeFile gets its name when it is closed, if it was synced. dragonboat writes two files in place at its first
-// start, and would never start again with what a crash has left of one.
+// atomicFile is renamed into place on Close if it was synced. dragonboat writes two files in place
+// at its first start, and could never start again if a crash left either incomplete.
 type wholeFile struct {
 	vfs.File
 	fs     *raftFS
@@ -200,7 +196,7 @@ func (r *raftFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	return r.FS.Open(r.name(name), opts...)
 }
 
-// OpenDir opens a directory, to sync it.
+// OpenDir opens a directory for syncing.
 func (r *raftFS) OpenDir(name string) (vfs.File, error) {
 	f, err := r.FS.OpenDir(r.name(name))
 	if errors.Is(err, os.ErrNotExist) {
@@ -209,7 +205,7 @@ func (r *raftFS) OpenDir(name string) (vfs.File, error) {
 	return &raftDir{f, r}, r.unheard(err)
 }
 
-// raftDir is a directory; without a File one that could not be opened.
+// raftDir is an open directory. File is nil if opening failed.
 type raftDir struct {
 	vfs.File
 	fs *raftFS
@@ -229,7 +225,7 @@ func (d *raftDir) Close() error {
 	return d.fs.unheard(d.File.Close())
 }
 
-// Stat tells that it is a directory, which is all that dragonboat asks.
+// Stat reports only that this is a directory, which is all that dragonboat checks.
 func (d *raftDir) Stat() (os.FileInfo, error) { return isDir{}, nil }
 
 type isDir struct{ os.FileInfo }

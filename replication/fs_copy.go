@@ -8,8 +8,8 @@ import (
 	"github.com/lni/vfs"
 )
 
-// CopyDir copies the directory of a Node that does not run, durably. It is small; what is not there needs
-// no copy. A nil fs is the operating system's.
+// CopyDir durably copies the directory of a stopped Node, which is small. A missing source is not
+// an error. A nil fs means the operating system's file system.
 func CopyDir(fs *FS, from, to string) error {
 	if fs == nil {
 		fs = osFS()

@@ -10,21 +10,21 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// NewFS returns a file system for dragonboat's own files that keeps them on one of
-// a Store, so that a test's disk loses, fills and fails both alike.
+// NewFS returns an FS backed by a store's file system, so that a test's simulated crashes, full
+// disks and I/O errors affect dragonboat and the store alike.
 func NewFS(fs store.FS) *FS { return &FS{storeFS{fs}} }
 
-// storeFS is a store's file system as dragonboat wants it. What it does not
-// implement is of the same form in both.
+// storeFS adapts a store's file system to dragonboat's interface. The methods that it does not
+// override have the same signature in both.
 type storeFS struct{ store.FS }
 
 var _ vfs.FS = storeFS{}
 
-// diskCategory is what the store's file system counts dragonboat's writes under.
+// diskCategory is the category under which the store's file system counts dragonboat's writes.
 const diskCategory = "raft"
 
 func (s storeFS) Create(name string) (vfs.File, error) {
-	// Only what is opened for reading and writing can be written at an offset.
+	// Only a file opened read-write supports WriteAt.
 	f, err := s.FS.Create(name, diskCategory)
 	if err != nil {
 		return nil, err
@@ -88,7 +88,7 @@ func (s storeFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: u.AvailBytes, TotalBytes: u.TotalBytes, UsedBytes: u.UsedBytes}, err
 }
 
-// storeFile is a file of a storeFS, with the position that dragonboat's have.
+// storeFile is a file of a storeFS. It tracks the seek position that dragonboat expects.
 type storeFile struct {
 	f interface {
 		io.Closer

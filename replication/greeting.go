@@ -11,14 +11,14 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 )
 
-// dial connects and greets a peer. The connection is tracked; the caller runs
-// untrack once.
+// dial connects to a peer and performs the handshake. The connection is tracked; the caller must
+// call untrack once.
 func (t *Transport) dial(ctx context.Context, addr string, p purpose) (*conn, error) {
 	if t.sealed.Load() && p != purposeCalls {
 		return nil, ErrClosed
 	}
 	if !isAddress(addr) {
-		return nil, fmt.Errorf("replication: the peer's address %q is not host:port", addr)
+		return nil, fmt.Errorf("replication: peer address %q is not host:port", addr)
 	}
 	if t.cfg.TLS == nil && !t.cfg.Insecure && !isLoopback(addr) {
 		return nil, fmt.Errorf("replication: %s: %w", addr, ErrInsecure)
@@ -40,7 +40,7 @@ func (t *Transport) dial(ctx context.Context, addr string, p purpose) (*conn, er
 	}
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
 	err = c.greet(ctx, addr, p)
-	if !stop() && err == nil { // it was closed just now
+	if !stop() && err == nil { // ctx just closed the connection
 		err = ctx.Err()
 	}
 	if err == nil {
@@ -85,12 +85,12 @@ func (c *conn) greet(ctx context.Context, addr string, p purpose) error {
 		return err
 	}
 	if !c.t.sameCluster(p, c.t.ClusterID(), c.peer.ClusterID) {
-		return fmt.Errorf("node %d belongs to cluster %q, this one to %q", c.peer.Node, c.peer.ClusterID, c.t.ClusterID())
+		return fmt.Errorf("node %d belongs to cluster %q, but this node belongs to %q", c.peer.Node, c.peer.ClusterID, c.t.ClusterID())
 	}
 	return nil
 }
 
-// welcome is the accepting side of the handshake.
+// serverHandshake performs the accepting side of the handshake.
 func (c *conn) welcome() (hello, error) {
 	ctx, cancel := context.WithTimeout(c.t.ctx, c.t.timeouts.dial)
 	defer cancel()
@@ -120,13 +120,13 @@ func (c *conn) welcome() (hello, error) {
 		return hello{}, err
 	}
 	if refused != nil {
-		return hello{}, fmt.Errorf("refused node %d at %s: %s: %s", h.peer.Node, h.peer.Addr, refused.Reason, refused.Detail)
+		return hello{}, fmt.Errorf("rejected node %d at %s: %s: %s", h.peer.Node, h.peer.Addr, refused.Reason, refused.Detail)
 	}
 	return h, nil
 }
 
-// greeted ends a connection's handshake. It fails if the transport has been
-// sealed meanwhile, which closes what it finds by its purpose.
+// finishHandshake marks c's handshake as complete. It fails if the transport was sealed during the
+// handshake, because seal selects connections by their purpose.
 func (t *Transport) greeted(c *conn, p purpose) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -141,18 +141,18 @@ func (t *Transport) greeted(c *conn, p purpose) error {
 	return nil
 }
 
-// admit returns why a peer that greeted may not come in, nil if it may.
+// admit returns the reason to reject a peer's hello, or nil to accept it.
 func (t *Transport) admit(h *hello) *RefusedError {
 	self := t.self()
 	switch {
 	case spoken.common(h.versions) == 0:
 		return &RefusedError{Reason: RefusedVersion,
-			Detail: fmt.Sprintf("this node speaks versions %v of the nodes' protocol, not %v", spoken, h.versions)}
+			Detail: fmt.Sprintf("this node supports peer protocol versions %v, not %v", spoken, h.versions)}
 	case h.raftTypes != raftio.TransportBinVersion:
 		return &RefusedError{Reason: RefusedVersion,
-			Detail: fmt.Sprintf("this node has version %d of Raft's types, not %d", raftio.TransportBinVersion, h.raftTypes)}
+			Detail: fmt.Sprintf("this node uses Raft message format version %d, not %d", raftio.TransportBinVersion, h.raftTypes)}
 	case t.sealed.Load():
-		return &RefusedError{Reason: RefusedFailed, Detail: "this node takes no part until it is restarted on a healthy disk"}
+		return &RefusedError{Reason: RefusedFailed, Detail: "this node is out of service until it is restarted on a healthy disk"}
 	case h.peer.Node == self.Node && h.peer.Addr != self.Addr:
 		return &RefusedError{Reason: RefusedNode,
 			Detail: fmt.Sprintf("node id %d is in use by %s", self.Node, self.Addr)}
@@ -164,7 +164,7 @@ func (t *Transport) admit(h *hello) *RefusedError {
 		if f := t.cfg.OnEarly; f != nil {
 			f(h.peer)
 		}
-		return &RefusedError{Reason: RefusedNotReady, Detail: "this node takes no part in replication now"}
+		return &RefusedError{Reason: RefusedNotReady, Detail: "replication is not running on this node"}
 	}
 	return nil
 }
@@ -175,8 +175,8 @@ func (t *Transport) tellOther(clusterID string) {
 	}
 }
 
-// sameCluster tells whether two may talk. Calls are also for those who do not
-// belong to a cluster yet.
+// sameCluster reports whether nodes with cluster ids a and b may connect. Calls are also allowed if
+// either node has not joined a cluster yet.
 func (t *Transport) sameCluster(p purpose, a, b string) bool {
 	if p == purposeCalls && (a == "" || b == "") {
 		return true

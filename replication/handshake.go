@@ -11,26 +11,26 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// A connection begins with the preamble and a hello of the dialling side, which
-// the other answers with the preamble and a welcome.
+// The dialer opens a connection with the preamble and a hello. The acceptor responds with the
+// preamble and a welcome.
 //
 //	hello:   | oldest version u16 | purpose u8 | Raft types' version u32 | node id u64 |
-//	         | cluster id string | address string | newest version u16, if it is another |
+//	         | cluster id string | address string | newest version u16, if different |
 //	welcome: | reason u8 | version u16 | detail string | node id u64 | cluster id string |
 //
-// A string has its length before it, a uvarint. A hello is sent before it is known what the
-// other side understands: later builds only add to its end, which earlier ones skip. A welcome
-// is of the version that it names, but for its first three fields, which stay.
+// Strings have a uvarint length prefix. A hello is sent before the peer's version is known, so
+// newer builds may only append fields, which older builds skip. A welcome is encoded in the version
+// that it names, but its first three fields never change.
 
-// versions is the range of versions of what goes over a connection that a build speaks. Two
-// nodes speak the newest that both do.
+// versions is the range of wire protocol versions that a build supports. Two nodes use the newest
+// version that both support.
 type versions struct{ oldest, newest uint16 }
 
-// spoken gets a new version with every change of what follows the handshake, and keeps those
-// of the builds that nodes may be upgraded from while others run.
+// supportedVersions gains a version whenever the protocol after the handshake changes, and keeps
+// the versions of all builds from which a rolling upgrade is supported.
 var spoken = versions{oldest: 2, newest: 2}
 
-// common returns the version that two builds speak with each other, 0 if there is none.
+// common returns the newest version in both ranges, or 0 if there is none.
 func (v versions) common(other versions) uint16 {
 	if newest := min(v.newest, other.newest); newest >= max(v.oldest, other.oldest) {
 		return newest
@@ -40,7 +40,7 @@ func (v versions) common(other versions) uint16 {
 
 func (v versions) String() string { return fmt.Sprintf("%d to %d", v.oldest, v.newest) }
 
-// purpose is what a connection is for.
+// purpose is the kind of traffic that a connection carries.
 type purpose uint8
 
 const (
@@ -50,29 +50,29 @@ const (
 )
 
 const (
-	// maxClusterIDBytes bounds a cluster id; Kafka's have 22 bytes. One that people choose has up to 64,
-	// and what nodes tell each other may add to it.
+	// maxClusterIDBytes limits a cluster id. Kafka's ids have 22 bytes and user-chosen ids up to
+	// 64; the id that nodes exchange may add to that.
 	maxClusterIDBytes = 96
-	// maxAddressBytes bounds host:port.
+	// maxAddressBytes limits host:port.
 	maxAddressBytes = 261
 	maxDetailBytes  = 512
 )
 
-// RefusalReason is why a peer refused a connection.
+// RefusalReason is the reason why a peer refused a connection.
 type RefusalReason uint8
 
-// The reasons of a refusal. They go over the wire.
+// Refusal reasons. The values are part of the wire protocol.
 const (
-	// RefusedVersion: the two speak no common version of the protocol.
+	// RefusedVersion means that the nodes have no protocol version in common.
 	RefusedVersion RefusalReason = 1
-	// RefusedCluster: the peer belongs to another cluster.
+	// RefusedCluster means that the peer belongs to another cluster.
 	RefusedCluster RefusalReason = 2
-	// RefusedNode: the node id is the peer's own: two nodes have the same, or a
-	// node has dialled itself under a foreign address.
+	// RefusedNode means that the peer has the same node id: either two nodes share an id, or a node
+	// dialed itself under another address.
 	RefusedNode RefusalReason = 3
-	// RefusedNotReady: the peer takes no part in replication yet, or any more.
+	// RefusedNotReady means that the peer has not started replication yet, or has stopped it.
 	RefusedNotReady RefusalReason = 4
-	// RefusedFailed: the peer's storage has failed.
+	// RefusedFailed means that the peer's storage has failed.
 	RefusedFailed RefusalReason = 5
 )
 
@@ -92,12 +92,12 @@ func (r RefusalReason) String() string {
 	return fmt.Sprintf("reason %d", uint8(r))
 }
 
-// Peer is who is at the other end of a connection, as it said itself; with TLS
-// it has a certificate of the cluster's authority.
+// Peer is the identity that the other end of a connection claimed in the handshake. With TLS, the
+// peer also presented a certificate from the cluster's CA.
 type Peer struct {
 	Node      base.NodeID
-	ClusterID string // empty before the peer belongs to a cluster
-	Addr      string // its Raft address
+	ClusterID string // empty until the peer has joined a cluster
+	Addr      string // Raft address
 }
 
 type hello struct {
@@ -124,7 +124,7 @@ func (h *hello) append(b []byte) []byte {
 	return b
 }
 
-// decodeHello decodes a hello, also of a later build.
+// decodeHello decodes a hello, ignoring fields added by newer builds.
 func decodeHello(body []byte) (hello, error) {
 	d := decoder{buf: body}
 	var h hello
@@ -142,12 +142,12 @@ func decodeHello(body []byte) (hello, error) {
 		return hello{}, d.err
 	}
 	if h.purpose < purposeMessages || h.purpose > purposeCalls || h.peer.Node == 0 || !isAddress(h.peer.Addr) {
-		return hello{}, fmt.Errorf("%w: a hello without a purpose, a node id or an address", ErrBadFrame)
+		return hello{}, fmt.Errorf("%w: hello lacks a valid purpose, node id or address", ErrBadFrame)
 	}
 	return h, nil
 }
 
-// appendWelcome appends a welcome of a version; a nil refusal is one that lets the peer in.
+// appendWelcome appends a welcome in the given version. A nil refused accepts the peer.
 func appendWelcome(b []byte, version uint16, refused *RefusedError, self Peer) []byte {
 	var detail string
 	if refused == nil {
@@ -162,8 +162,7 @@ func appendWelcome(b []byte, version uint16, refused *RefusedError, self Peer) [
 	return appendString(b, self.ClusterID)
 }
 
-// decodeWelcome decodes a welcome from a peer at an address; a refusal is an
-// error.
+// decodeWelcome decodes a welcome from the peer at addr. A refusal is returned as a *RefusedError.
 func decodeWelcome(body []byte, addr string) (Peer, error) {
 	d := decoder{buf: body}
 	reason := RefusalReason(d.uint8())
@@ -174,36 +173,36 @@ func decodeWelcome(body []byte, addr string) (Peer, error) {
 	}
 	if reason != 0 {
 		refused := &RefusedError{Addr: addr, Reason: reason, Detail: detail}
-		d.uint64() // its node id
+		d.uint64() // the peer's node id
 		if id := d.string(maxClusterIDBytes); d.err == nil {
 			refused.ClusterID = id
 		}
 		return Peer{}, refused
 	}
 	if spoken.common(versions{version, version}) == 0 {
-		return Peer{}, fmt.Errorf("%w: welcomed in version %d, this node speaks %v", ErrBadFrame, version, spoken)
+		return Peer{}, fmt.Errorf("%w: peer chose version %d, but this node supports %v", ErrBadFrame, version, spoken)
 	}
 	p := Peer{Addr: addr, Node: base.NodeID(d.uint64()), ClusterID: d.string(maxClusterIDBytes)}
 	if err := d.finish(); err != nil {
 		return Peer{}, err
 	}
 	if p.Node == 0 {
-		return Peer{}, fmt.Errorf("%w: a welcome without a node id", ErrBadFrame)
+		return Peer{}, fmt.Errorf("%w: welcome lacks a node id", ErrBadFrame)
 	}
 	return p, nil
 }
 
-// readPreamble fails on what is not of this protocol with the first bytes.
+// readPreamble reads the preamble, so that another protocol is rejected at its first bytes.
 func readPreamble(r io.Reader) error {
 	var b [len(preamble)]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
 		if errors.Is(err, io.ErrUnexpectedEOF) {
-			err = fmt.Errorf("%w: it ends within the preamble", ErrBadFrame)
+			err = fmt.Errorf("%w: truncated preamble", ErrBadFrame)
 		}
 		return err
 	}
 	if string(b[:]) != preamble {
-		return fmt.Errorf("%w: it begins with %q, which is not the peers' protocol", ErrBadFrame, b[:])
+		return fmt.Errorf("%w: connection starts with %q, which is not the peer protocol", ErrBadFrame, b[:])
 	}
 	return nil
 }

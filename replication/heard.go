@@ -7,22 +7,23 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Heard tells the leader that a replica has just answered, which is for one that does not
-// vote and does not catch up. It does nothing where this replica does not lead.
+// Heard injects a heartbeat response from replica into the local leader, to unblock a learner
+// (non-voting replica) that is not catching up. It does nothing if the local replica is not the
+// leader.
 //
-// dragonboat sends nothing to a replica that has missed a message until that answers a
-// heartbeat, and no heartbeats to those without a vote while a linearizable read waits for
-// voters. A read that waited for a voter which was removed since, so that one voter is left,
-// waits until there is another leader.
+// dragonboat sends nothing to a replica that missed a message until the replica responds to a
+// heartbeat, and sends no heartbeats to learners while a linearizable read waits for voters. A read
+// that waits for a voter that was since removed, leaving a single voter, stays pending until the
+// leader changes.
 func (s *Shard) Heard(replica base.ReplicaID) {
 	r := s.node.cfg.Transport.raft.Load()
 	if r == nil {
 		return
 	}
-	// Without a term a message is of the one that there is, and without a hint it confirms
-	// no read.
+	// A message without a term counts for the current term, and one without a hint confirms no
+	// read.
 	answer := pb.Message{Type: pb.HeartbeatResp, ShardID: uint64(s.id), From: uint64(replica), To: uint64(s.replica)}
-	_ = r.deliver(func() { // else the node is closing
+	_ = r.deliver(func() { // fails only if the node is closing
 		r.messages(pb.MessageBatch{Requests: []pb.Message{answer}, DeploymentId: r.deployment, BinVer: raftio.TransportBinVersion})
 	})
 }

@@ -21,7 +21,7 @@ func (n *Node) openHost(fs *raftFS) (*dragonboat.NodeHost, error) {
 		RTTMillisecond:    uint64(n.cfg.Tick / time.Millisecond),
 		RaftAddress:       n.cfg.Transport.Addr(),
 		RaftEventListener: listener{n},
-		// What is over these is dropped and sent again.
+		// Messages beyond these limits are dropped and resent.
 		MaxSendQueueSize:    64 << 20,
 		MaxReceiveQueueSize: 64 << 20,
 		Expert: config.ExpertConfig{
@@ -34,8 +34,8 @@ func (n *Node) openHost(fs *raftFS) (*dragonboat.NodeHost, error) {
 	}
 	host, err := newHost(hc)
 	if err != nil && (strings.Contains(err.Error(), "hostname changed") || strings.Contains(err.Error(), "hard setting changed")) {
-		// The address was the same, which is what matters, and our log does not depend on
-		// who steps a shard; dragonboat writes the file anew.
+		// Only the Raft address matters, and it is unchanged; our log does not depend on which
+		// worker steps a shard. dragonboat recreates the file.
 		if err := fs.Remove(fs.PathJoin(n.cfg.Dir, flagFile)); err != nil {
 			return nil, fmt.Errorf("replication: %w", err)
 		}
@@ -47,15 +47,17 @@ func (n *Node) openHost(fs *raftFS) (*dragonboat.NodeHost, error) {
 	return host, nil
 }
 
-// flagFile is where dragonboat keeps whose directory it is, and idFile a name that it draws for itself.
+// flagFile is where dragonboat records the directory's owner, and idFile holds its randomly
+// generated id.
 const (
 	flagFile = "dragonboat.ds"
 	idFile   = "NODEHOST.ID"
 )
 
-// errHostDamaged is for what NewNodeHost swallows: it recovers from panics, as over a file
-// that it does not understand, and returns nothing and no error when they are no errors.
-var errHostDamaged = errors.New("dragonboat cannot use its files, such as " + flagFile + ": they are damaged")
+// errHostCorrupt stands in for an error that NewNodeHost swallows. NewNodeHost recovers from
+// panics, for example on an unreadable file, and returns nil, nil if the panic value is not an
+// error.
+var errHostDamaged = errors.New("dragonboat's files, such as " + flagFile + ", are corrupt")
 
 // newHost opens a NodeHost.
 func newHost(c config.NodeHostConfig) (host *dragonboat.NodeHost, err error) {
@@ -70,7 +72,7 @@ func newHost(c config.NodeHostConfig) (host *dragonboat.NodeHost, err error) {
 	return host, err
 }
 
-// caught returns an error that dragonboat panics with as an error.
+// catchPanic calls f and converts a dragonboat panic into an error.
 func caught(f func() error) (err error) {
 	defer func() {
 		switch r := recover().(type) {
@@ -84,7 +86,7 @@ func caught(f func() error) (err error) {
 	return f()
 }
 
-// hostError gives dragonboat's errors this package's names.
+// hostError translates dragonboat's errors into this package's.
 func hostError(err error, shard base.ShardID) error {
 	switch {
 	case errors.Is(err, dragonboat.ErrSystemBusy):
@@ -105,7 +107,7 @@ func hostError(err error, shard base.ShardID) error {
 	return err
 }
 
-// listener gets dragonboat's events.
+// listener receives dragonboat's events.
 type listener struct{ n *Node }
 
 var _ raftio.IRaftEventListener = listener{}

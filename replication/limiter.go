@@ -7,27 +7,27 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// limiter spreads bytes over time: bytesPerSecond of them, after at most burst
-// at once. It may be used by several goroutines at once, which take turns.
+// limiter limits throughput to bytesPerSecond, with a burst allowance. It is safe for concurrent
+// use; callers are served in order.
 type limiter struct {
 	clock base.Clock
 	burst time.Duration
 
 	mu             sync.Mutex
 	bytesPerSecond int64         // 0: no limit
-	next           time.Time     // when what was let through so far is paid for
-	changed        chan struct{} // closed, and replaced, when the limit changes
+	next           time.Time     // when the bytes admitted so far are paid off
+	changed        chan struct{} // closed and replaced when the limit changes
 }
 
-// limiterBurst is what makes up for timers that fire late. More of it would be a
-// burst at the receiver's disk, which others wait for.
+// limiterBurst compensates for timers that fire late. A larger burst would delay other writes to
+// the receiver's disk.
 const limiterBurst = 20 * time.Millisecond
 
 func newLimiter(clock base.Clock, bytesPerSecond int64) *limiter {
 	return &limiter{clock: clock, bytesPerSecond: bytesPerSecond, burst: limiterBurst, changed: make(chan struct{})}
 }
 
-// set changes the limit; 0 is none. What waits does so by the new one, from now on.
+// set changes the limit, also for current waiters. Zero means no limit.
 func (l *limiter) set(bytesPerSecond int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -39,14 +39,14 @@ func (l *limiter) set(bytesPerSecond int64) {
 	l.changed = make(chan struct{})
 }
 
-// limit returns what set was given last.
+// limit returns the current limit.
 func (l *limiter) limit() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.bytesPerSecond
 }
 
-// wait waits until n bytes may go. It returns false when stop was closed first.
+// wait blocks until n bytes are admitted. It returns false if stop is closed first.
 func (l *limiter) wait(n int, stop <-chan struct{}) bool {
 	for {
 		d, changed := l.reserve(n)
@@ -66,8 +66,8 @@ func (l *limiter) wait(n int, stop <-chan struct{}) bool {
 	}
 }
 
-// reserve takes the turn of n bytes, and returns how long that is away and what tells that the
-// limit has changed and the turn is void.
+// reserve reserves n bytes. It returns the delay until they are admitted, and a channel that is
+// closed if a limit change voids the reservation.
 func (l *limiter) reserve(n int) (time.Duration, <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

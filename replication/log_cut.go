@@ -12,27 +12,29 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// dragonboat shortens a Raft log by itself, whoever may need it. A replica that is sent a Raft snapshot needs
-// what was appended since, which under load soon is more than the log keeps: it would be sent another snapshot,
-// and so on for ever. So the logs of data shards are shortened from here, and not while one is built.
+// dragonboat's automatic log compaction ignores replicas that still need the log. A replica that
+// receives a Raft snapshot also needs the entries appended since, and under load these soon exceed
+// the retained tail, so it would be sent one snapshot after another forever. This package therefore
+// compacts the logs of data shards itself, and not while a replica is being rebuilt.
 
 const (
-	// catchUpMin is how long the log stays at least once a Raft snapshot was sent, and catchUpTimes how many times
-	// as long as that took: the replica gets all that came meanwhile from the log.
+	// After a snapshot was sent, the log is retained for catchUpTimes the duration of the transfer,
+	// and at least for catchUpMin, so that the replica can catch up from the log.
 	catchUpMin   = 10 * time.Second
 	catchUpTimes = 2
-	// keptMax is how many times Config.LogTailEntries the log may have for that.
+	// catchUpTailFactor limits a log retained for catch-up to this multiple of
+	// Config.LogTailEntries.
 	keptMax = 64
-	// compactedTail is how many entries CompactLog keeps.
+	// compactedTail is the number of entries that CompactLog keeps.
 	compactedTail = 64
 )
 
-// logCut has a Raft log shortened each time that so many entries were applied.
+// logCompactor triggers compaction of a Raft log at a fixed interval of applied entries.
 type logCut struct {
 	every base.RaftIndex
-	next  base.RaftIndex // belongs to the goroutine that applies
+	next  base.RaftIndex // used only by the apply goroutine
 	cut   func()
-	// going says that cut runs, in a goroutine of wg.
+	// running is true while compact runs in a goroutine of wg.
 	going atomic.Bool
 	wg    interface{ Go(func()) }
 }
@@ -48,7 +50,7 @@ func (c *logCut) applied(index base.RaftIndex) {
 	})
 }
 
-// newLogCut returns what shortens the log of a shard that is about to start.
+// newLogCompactor returns the log compactor for a shard that is about to start.
 func (n *Node) newLogCut(id base.ShardID, applied base.RaftIndex) *logCut {
 	every := base.RaftIndex(n.cfg.SnapshotEntries)
 	return &logCut{every: every, next: applied + every, wg: &n.wg, cut: func() {
@@ -56,20 +58,22 @@ func (n *Node) newLogCut(id base.ShardID, applied base.RaftIndex) *logCut {
 		if err == nil {
 			err = s.shorten(context.Background(), n.cfg.LogTailEntries)
 		}
-		if err != nil { // the next entries bring another try
-			n.cfg.Logger.Debug("a Raft log was not shortened", "shard", id, "err", err)
+		if err != nil { // retried at the next interval
+			n.cfg.Logger.Debug("Raft log compaction failed", "shard", id, "err", err)
 		}
 	}}
 }
 
-// CompactLog records a Raft snapshot of what is applied and removes the Raft log
-// below it but for a few entries, so that space kept for it is freed. Replicas
-// that are further behind get a Raft snapshot of the whole shard. It removes nothing
-// when a Raft snapshot is being recorded, nothing was applied since the last, or a replica that is
-// built needs the log.
+// CompactLog records a Raft snapshot at the applied index and removes all but a few of the log
+// entries below it, to free their space. Replicas that lag further receive a Raft snapshot of the
+// whole shard.
+//
+// CompactLog removes nothing if a snapshot is being recorded, if nothing was applied since the last
+// snapshot, or if a replica that is being rebuilt needs the log.
 func (s *Shard) CompactLog(ctx context.Context) error { return s.shorten(ctx, compactedTail) }
 
-// CompactLogTo is CompactLog that keeps fewer entries if that is needed to remove the entry at index.
+// CompactLogTo is like CompactLog, but keeps fewer entries if necessary to remove the entry at
+// index.
 func (s *DataShard) CompactLogTo(ctx context.Context, index base.RaftIndex) error {
 	applied, err := s.Applied()
 	if err != nil {
@@ -81,7 +85,7 @@ func (s *DataShard) CompactLogTo(ctx context.Context, index base.RaftIndex) erro
 	return s.shorten(ctx, int(min(compactedTail, applied-min(applied, index))))
 }
 
-// shorten is CompactLog that keeps a number of entries.
+// compactLog is like CompactLog but keeps the given number of entries.
 func (s *Shard) shorten(ctx context.Context, keep int) error {
 	o := dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: uint64(keep)}
 	needed, err := s.logNeeded()
@@ -89,7 +93,7 @@ func (s *Shard) shorten(ctx context.Context, keep int) error {
 		return err
 	}
 	if needed {
-		o.CompactionOverhead, o.CompactionIndex = 0, math.MaxUint64-1 // which is not reached, so that all stays
+		o.CompactionOverhead, o.CompactionIndex = 0, math.MaxUint64-1 // never reached, so nothing is removed
 	}
 	err = s.request(ctx, func(timeout time.Duration) (*dragonboat.RequestState, error) {
 		return s.node.host.RequestSnapshot(uint64(s.id), o, timeout)
@@ -100,7 +104,8 @@ func (s *Shard) shorten(ctx context.Context, keep int) error {
 	return err
 }
 
-// logNeeded tells whether a replica is built by what is sent from here, and the log is not too long for that.
+// logNeeded reports whether a replica is catching up after a snapshot from this node, and the log
+// is still short enough to retain for it.
 func (s *Shard) logNeeded() (bool, error) {
 	if !s.node.cfg.Transport.transfers.feeds(s.id) {
 		return false, nil

@@ -10,25 +10,24 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// The Raft log keeps, of each entry, a version (1), its fields as
-// appendEntryHead has them without the index, which is in the key, and the
-// command; of an append's, the command's header only: the batch is stored where
-// it will be read.
+// For each entry the Raft log stores a head: a version (1), the fields that appendEntryHead encodes
+// except the index, which is in the key, and the command. For an append the head has only the
+// command's header; the batch is stored with its partition.
 const (
 	logHeadVersion = 1
 	logHeadMax     = 1 + 6*binary.MaxVarintLen64
 )
 
-// headOf returns how many bytes of an entry's command stay in the log; the others are a batch
-// of a partition.
+// headOf returns how many bytes of an entry's command are stored in the log. The remainder is a
+// batch of the returned partition.
 func headOf(kind shardKind, e *pb.Entry) (n int, partition base.PartitionID, err error) {
-	// dragonboat puts a byte before what was proposed, which says how it is encoded: 0 is
-	// as it was. Entries of other types are dragonboat's own.
+	// dragonboat prefixes a proposal with an encoding byte; 0 means verbatim. Entries of other
+	// types are dragonboat's own.
 	if kind != partitionShard || e.Type != pb.EncodedEntry || len(e.Cmd) == 0 {
 		return len(e.Cmd), 0, nil
 	}
 	if e.Cmd[0] != 0 {
-		return 0, 0, fmt.Errorf("%w: entry %d has the encoding %#x", ErrUnknownCommand, e.Index, e.Cmd[0])
+		return 0, 0, fmt.Errorf("%w: entry %d has encoding %#x", ErrUnknownCommand, e.Index, e.Cmd[0])
 	}
 	partition, batch := splitAppend(e.Cmd[1:])
 	return len(e.Cmd) - len(batch), partition, nil
@@ -42,7 +41,7 @@ func appendLogHead(b []byte, e *pb.Entry, n int) []byte {
 	return append(b, e.Cmd[:n]...)
 }
 
-// decodeLogHead makes an entry of what the log kept; all its memory is its own.
+// decodeLogHead reconstructs an entry from the log. The result does not alias le.
 func decodeLogHead(le store.LogEntry) (pb.Entry, error) {
 	d := decoder{buf: le.Head}
 	e := pb.Entry{Index: uint64(le.Index)}
@@ -65,12 +64,12 @@ func decodeLogHead(le store.LogEntry) (pb.Entry, error) {
 	return e, nil
 }
 
-// unreadableCommand is what stands for a command whose batch is damaged on this disk, of an entry that is applied
-// here. dragonboat passes over it when it starts, and messages end before it: see readable. Another node
-// would fail when it is to keep an entry of this encoding.
+// unreadableCommand replaces the command of an already applied entry whose batch is corrupt on the
+// local disk. dragonboat skips the entry at startup, and outgoing messages stop before it; see
+// readable. Another node would fail if it had to store an entry with this encoding.
 var unreadableCommand = []byte{0xff}
 
-// readable returns the entries before the first whose command is unreadable.
+// readable returns the entries before the first unreadable command.
 func readable(entries []pb.Entry) []pb.Entry {
 	for i := range entries {
 		if e := &entries[i]; e.Type == pb.EncodedEntry && len(e.Cmd) == 1 && e.Cmd[0] == unreadableCommand[0] {
@@ -80,7 +79,7 @@ func readable(entries []pb.Entry) []pb.Entry {
 	return entries
 }
 
-// raftStateVersion begins a stored Raft state:
+// raftStateVersion is the first byte of a stored Raft state:
 //
 //	| version u8 | term uvarint | vote uvarint | commit uvarint |
 const raftStateVersion = 1
@@ -96,7 +95,7 @@ func encodeRaftState(s pb.State) []byte {
 func decodeRaftState(b []byte) (pb.State, error) {
 	d := decoder{buf: b}
 	if v := d.uint8(); d.err == nil && v != raftStateVersion {
-		return pb.State{}, fmt.Errorf("a Raft state of version %d: it was written by a later version", v)
+		return pb.State{}, fmt.Errorf("Raft state has format version %d, written by a newer version", v)
 	}
 	s := pb.State{Term: d.uvarint(), Vote: d.uvarint(), Commit: d.uvarint()}
 	return s, d.finish()

@@ -16,41 +16,38 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// logDB is the Raft log of all shards of a node as dragonboat wants it, kept in
-// the store. Every method may be called concurrently, and SaveRaftState is: by
-// the step workers, each for shards of its own.
+// logDB implements dragonboat's ILogDB on the store, for all shards of a node. It is safe for
+// concurrent use; the step workers call SaveRaftState concurrently for disjoint shards.
 //
-// dragonboat has no way to live on without its log: it panics on most errors. So
-// an error fails the node, and where nobody would catch the panic the call waits
-// until the node is closed. It returns at that time as if nothing had happened;
-// nothing leaves a failed node any more.
+// dragonboat cannot continue without its log and panics on most errors. An error therefore fails
+// the node. Where the panic could not be recovered, the call blocks until the node is closed and
+// then reports success, which is safe because a failed node sends nothing.
 type logDB struct {
 	store *store.Store
 	fault *fault
-	dir   string // what dragonboat's files are under, with a separator at the end
+	dir   string // dragonboat's directory, with a trailing separator
 
 	mu     sync.Mutex
-	states map[raftio.NodeInfo]pb.State // as saved last
-	ends   map[raftio.NodeInfo]logEnd   // of the logs
-	kinds  map[base.ShardID]shardKind   // of all shards that were started
+	states map[raftio.NodeInfo]pb.State // last saved state
+	ends   map[raftio.NodeInfo]logEnd   // last entry of each log
+	kinds  map[base.ShardID]shardKind   // of every started shard
 }
 
-// shardKind is whose commands a shard's Raft log carries. Their bytes do not tell: a
-// MetaMachine numbers its commands as it likes, and what is one of them would be an append
-// in a shard of partitions.
+// shardKind identifies the command set of a shard's Raft log. The bytes alone are ambiguous: a
+// MetaMachine numbers its commands freely, so one of them could parse as an append.
 type shardKind uint8
 
 const (
-	// partitionShard has the commands of this package. The batch of an append is kept where
-	// its partition is read, and not in the log.
+	// partitionShard carries this package's commands. The batch of an append is stored with its
+	// partition, not in the log.
 	partitionShard shardKind = 1
-	// machineShard has the commands of a MetaMachine, which are kept in the log as they are.
+	// machineShard carries the commands of a MetaMachine, which are stored in the log verbatim.
 	machineShard shardKind = 2
 )
 
 var _ raftio.ILogDB = (*logDB)(nil)
 
-// logDBFactory gives dragonboat its logDB.
+// logDBFactory supplies the logDB to dragonboat.
 type logDBFactory struct{ l *logDB }
 
 var _ config.LogDBFactory = logDBFactory{}
@@ -67,13 +64,13 @@ func newLogDB(s *store.Store, f *fault, dir string) *logDB {
 	return &logDB{store: s, fault: f, dir: dir, states: make(map[raftio.NodeInfo]pb.State), ends: make(map[raftio.NodeInfo]logEnd), kinds: make(map[base.ShardID]shardKind)}
 }
 
-// begin says what a shard is, before a replica of it is started: so it is known to all that
-// dragonboat asks of the shard's log.
+// begin registers a shard's kind. It must be called before the replica starts, so that the kind is
+// known whenever dragonboat accesses the log.
 func (l *logDB) begin(shard base.ShardID, kind shardKind) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if was, ok := l.kinds[shard]; ok && was != kind {
-		return errors.New("its id is that of a shard of another kind")
+		return errors.New("shard id is in use by a shard of another kind")
 	}
 	l.kinds[shard] = kind
 	return nil
@@ -85,16 +82,16 @@ func (l *logDB) kind(shard uint64) (shardKind, error) {
 	if kind, ok := l.kinds[base.ShardID(shard)]; ok {
 		return kind, nil
 	}
-	return 0, fmt.Errorf("shard %d was not started, so what its log carries is not known", shard)
+	return 0, fmt.Errorf("shard %d was not started, so its kind is unknown", shard)
 }
 
-// Name is checked by dragonboat against what made its directory.
+// Name returns the name that dragonboat checks against the one recorded in its directory.
 func (l *logDB) Name() string { return logDBName }
 
-// Close leaves the store open, which is not the Node's.
+// Close leaves the store open, because the Node does not own it.
 func (l *logDB) Close() error { return nil }
 
-// BinaryFormat is that of dragonboat's own files.
+// BinaryFormat returns the format version of dragonboat's own files.
 func (l *logDB) BinaryFormat() uint32 { return raftio.PlainLogDBBinVersion }
 
 func (l *logDB) ListNodeInfo() ([]raftio.NodeInfo, error) {
@@ -114,7 +111,7 @@ func (l *logDB) SaveBootstrapInfo(shard, replica uint64, b pb.Bootstrap) error {
 	if err == nil {
 		err = l.store.SetBootstrap(base.ShardID(shard), base.ReplicaID(replica), v)
 	}
-	return l.refuse("write the bootstrap record", shard, err)
+	return l.refuse("write bootstrap record", shard, err)
 }
 
 func (l *logDB) GetBootstrapInfo(shard, replica uint64) (pb.Bootstrap, error) {
@@ -126,11 +123,11 @@ func (l *logDB) GetBootstrapInfo(shard, replica uint64) (pb.Bootstrap, error) {
 	if err == nil {
 		err = b.Unmarshal(v)
 	}
-	return b, l.refuse("read the bootstrap record", shard, err)
+	return b, l.refuse("read bootstrap record", shard, err)
 }
 
-// refuse fails the node and returns the error: it is for what runs within a call of
-// the Node's user, where a panic of dragonboat is caught.
+// failAndReturn fails the node on an error and returns the error. It is for code that runs within a
+// call to a Node method, where dragonboat's panic is recovered.
 func (l *logDB) refuse(what string, shard uint64, err error) error {
 	if err != nil {
 		err = fmt.Errorf("shard %d: %s: %w", shard, what, err)
@@ -139,8 +136,8 @@ func (l *logDB) refuse(what string, shard uint64, err error) error {
 	return err
 }
 
-// settle turns an error into a failure of the node, which the caller does not
-// outlive.
+// failAndWait fails the node on an error and blocks until the node is closing. It always returns
+// nil.
 func (l *logDB) settle(what string, shard uint64, err error) error {
 	if err == nil {
 		return nil
@@ -150,14 +147,14 @@ func (l *logDB) settle(what string, shard uint64, err error) error {
 	return nil
 }
 
-// saveScratch is the memory of one SaveRaftState.
+// saveScratch holds the buffers of one SaveRaftState call.
 type saveScratch struct {
 	updates []store.LogUpdate
 	entries []store.LogEntry
 	heads   []byte
 }
 
-var errOverflow = errors.New("too many entries at once")
+var errOverflow = errors.New("too many entries in one write")
 
 func (l *logDB) SaveRaftState(updates []pb.Update, _ uint64) error {
 	if l.fault.err() != nil {
@@ -172,15 +169,15 @@ func (l *logDB) SaveRaftState(updates []pb.Update, _ uint64) error {
 	if len(updates) > 0 {
 		shard = updates[0].ShardID
 	}
-	return l.settle("write the Raft log", shard, err)
+	return l.settle("write Raft log", shard, err)
 }
 
-// collect translates what changes. The payloads alias the entries.
+// collect converts dragonboat's updates into store updates. The payloads alias the entries.
 func (l *logDB) collect(updates []pb.Update) (*saveScratch, error) {
 	var entries, bytes int
 	for i := range updates {
 		for j := range updates[i].EntriesToSave {
-			// Enough for an append; what is longer makes the memory grow.
+			// Enough for an append; longer commands grow the buffer.
 			bytes += logHeadMax + min(len(updates[i].EntriesToSave[j].Cmd), 1+appendHeaderBytes)
 		}
 		entries += len(updates[i].EntriesToSave)
@@ -235,9 +232,9 @@ func (l *logDB) collect(updates []pb.Update) (*saveScratch, error) {
 	return s, nil
 }
 
-// remember tells whether a replica's state differs from that saved last, and
-// whether its term or vote do, which must be durable before anybody hears of
-// them. A commit index is found again.
+// recordState records a replica's state and reports whether it changed since the last save, and
+// whether its term or vote did. Term and vote must be durable before they are sent to a peer; the
+// commit index can be recovered.
 func (l *logDB) remember(u *pb.Update) (changed, voted bool) {
 	id := raftio.GetNodeInfo(u.ShardID, u.ReplicaID)
 	l.mu.Lock()
@@ -247,18 +244,18 @@ func (l *logDB) remember(u *pb.Update) (changed, voted bool) {
 	return old != u.State, old.Term != u.State.Term || old.Vote != u.State.Vote
 }
 
-// logEnd is the last entry of a Raft log. dragonboat asks for its term with each message of an election, and with each
-// line that it could log.
+// logEnd is the last entry of a Raft log. It is cached because dragonboat asks for its term for
+// every election message and every potential log line.
 type logEnd struct{ index, term uint64 }
 
-// endsAt takes note of the last entry that is saved.
+// endsAt caches the last saved entry.
 func (l *logDB) endsAt(shard, replica uint64, e *pb.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ends[raftio.GetNodeInfo(shard, replica)] = logEnd{e.Index, e.Term}
 }
 
-// endTerm returns the term of an entry if it is known to be the last.
+// endTerm returns the term of the entry at index if that is the cached last entry.
 func (l *logDB) endTerm(shard, replica, index uint64) (term uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -266,7 +263,7 @@ func (l *logDB) endTerm(shard, replica, index uint64) (term uint64, ok bool) {
 	return end.term, ok && end.index == index
 }
 
-// foundEnd takes note of the last entry of a log to which nothing was saved since the start.
+// foundEnd caches e if it is the last entry of a log that has not been written since startup.
 func (l *logDB) foundEnd(shard, replica uint64, e *pb.Entry) {
 	_, last, err := l.store.LogBounds(base.ShardID(shard), base.ReplicaID(replica))
 	if err != nil || uint64(last) != e.Index {
@@ -275,7 +272,7 @@ func (l *logDB) foundEnd(shard, replica uint64, e *pb.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	id := raftio.GetNodeInfo(shard, replica)
-	if _, ok := l.ends[id]; !ok { // what was saved meanwhile is newer
+	if _, ok := l.ends[id]; !ok { // an entry saved concurrently is newer
 		l.ends[id] = logEnd{e.Index, e.Term}
 	}
 }
@@ -296,16 +293,16 @@ func (s *saveScratch) add(kind shardKind, e *pb.Entry) error {
 	return nil
 }
 
-// IterateEntries appends the entries [low, high), until their size is over
-// maxSize: the one that goes over is the last.
+// IterateEntries appends the entries in [low, high), up to and including the first entry that takes
+// the total size above maxSize.
 func (l *logDB) IterateEntries(entries []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
-	termOnly := maxSize == 0 && high == low+1 // so dragonboat asks for a term
+	termOnly := maxSize == 0 && high == low+1 // how dragonboat asks for a term
 	if termOnly {
 		if term, ok := l.endTerm(shard, replica, low); ok {
 			return append(entries, pb.Entry{Index: low, Term: term}), size, nil
 		}
 	}
-	// The store's own bound leaves out the entry that goes over it.
+	// The store's size limit is not used, because it would omit the entry that exceeds the limit.
 	err := l.store.LogEntries(base.ShardID(shard), base.ReplicaID(replica), base.RaftIndex(low), base.RaftIndex(high), math.MaxUint64,
 		func(le store.LogEntry) (bool, error) {
 			e, err := decodeLogHead(le)
@@ -323,11 +320,11 @@ func (l *logDB) IterateEntries(entries []pb.Entry, size, shard, replica, low, hi
 		l.foundEnd(shard, replica, &entries[0])
 	}
 	if errors.Is(err, store.ErrLogRange) {
-		return entries, size, nil // compacted meanwhile; dragonboat asks for a snapshot
+		return entries, size, nil // compacted concurrently; dragonboat falls back to a snapshot
 	}
 	if err != nil {
-		if err = l.settle("read the Raft log", shard, err); err == nil {
-			// The node is being closed: what is made up here goes nowhere.
+		if err = l.settle("read Raft log", shard, err); err == nil {
+			// The node is closing, so the placeholders are never used.
 			return inventEntries(low, high, l.term(shard, replica)), size, nil
 		}
 	}
@@ -340,8 +337,9 @@ func (l *logDB) term(shard, replica uint64) uint64 {
 	return l.states[raftio.GetNodeInfo(shard, replica)].Term
 }
 
-// inventEntries returns empty entries [low, high), which dragonboat bounds by what it has
-// memory for: it takes some of them, within its limit of bytes, for a log with a gap.
+// placeholderEntries returns empty entries for all of [low, high). dragonboat limits the range to
+// what fits in memory, and would mistake a partial result below its size limit for a gap in the
+// log.
 func inventEntries(low, high, term uint64) []pb.Entry {
 	entries := make([]pb.Entry, 0, high-low)
 	for i := low; i < high; i++ {
@@ -350,7 +348,7 @@ func inventEntries(low, high, term uint64) []pb.Entry {
 	return entries
 }
 
-// ReadRaftState returns what there is behind the Raft snapshot at an index.
+// ReadRaftState returns the Raft state and the range of entries after the given snapshot index.
 func (l *logDB) ReadRaftState(shard, replica, snapshot uint64) (raftio.RaftState, error) {
 	v, ok, err := l.store.LogState(base.ShardID(shard), base.ReplicaID(replica))
 	if err == nil && !ok {
@@ -365,13 +363,13 @@ func (l *logDB) ReadRaftState(shard, replica, snapshot uint64) (raftio.RaftState
 		first, last, err = l.store.LogBounds(base.ShardID(shard), base.ReplicaID(replica))
 		if err == nil && uint64(last) > snapshot {
 			if uint64(first) > snapshot+1 {
-				err = fmt.Errorf("the Raft log begins at %d, behind the Raft snapshot at %d", first, snapshot)
+				err = fmt.Errorf("Raft log starts at %d, leaving a gap after the snapshot at %d", first, snapshot)
 			}
 			out.FirstIndex, out.EntryCount = snapshot+1, uint64(last)-snapshot
 		}
 	}
 	if err != nil {
-		return raftio.RaftState{}, l.refuse("read the Raft state", shard, err)
+		return raftio.RaftState{}, l.refuse("read Raft state", shard, err)
 	}
 	l.mu.Lock()
 	l.states[raftio.GetNodeInfo(shard, replica)] = out.State
@@ -385,20 +383,20 @@ func (l *logDB) RemoveEntriesTo(shard, replica, index uint64) error {
 	case err != nil:
 	case kind == partitionShard:
 		err = l.store.RemoveLogTo(base.ShardID(shard), base.ReplicaID(replica), base.RaftIndex(index))
-	default: // what the machine has applied only dragonboat knows
+	default: // only dragonboat knows the machine's applied index
 		err = l.store.DropLogTo(base.ShardID(shard), base.ReplicaID(replica), base.RaftIndex(index))
 	}
-	return l.settle("remove from the Raft log", shard, err)
+	return l.settle("truncate Raft log", shard, err)
 }
 
-// CompactEntriesTo has nothing to do: the store frees space by itself.
+// CompactEntriesTo does nothing; the store reclaims space by itself.
 func (l *logDB) CompactEntriesTo(uint64, uint64, uint64) (<-chan struct{}, error) {
 	done := make(chan struct{})
 	close(done)
 	return done, nil
 }
 
-// SaveSnapshots records Raft snapshots that were made here.
+// SaveSnapshots records locally created Raft snapshots.
 func (l *logDB) SaveSnapshots(updates []pb.Update) error {
 	var out []store.LogUpdate
 	var shard uint64
@@ -420,11 +418,11 @@ func (l *logDB) SaveSnapshots(updates []pb.Update) error {
 	if len(out) == 0 {
 		return nil
 	}
-	if l.fault.err() != nil { // its files may not be on disk
+	if l.fault.err() != nil { // the snapshot's files may not be durable
 		return statemachine.ErrSnapshotStopped
 	}
-	if l.refuse("record a Raft snapshot", shard, l.store.SaveLog(out)) != nil {
-		return statemachine.ErrSnapshotStopped // which dragonboat takes
+	if l.refuse("record Raft snapshot", shard, l.store.SaveLog(out)) != nil {
+		return statemachine.ErrSnapshotStopped // dragonboat does not panic on this error
 	}
 	return nil
 }
@@ -435,7 +433,7 @@ func (l *logDB) GetSnapshot(shard, replica uint64) (pb.Snapshot, error) {
 	if err == nil && ok {
 		out, err = l.decodeSnapshot(v)
 	}
-	return out, l.refuse("read the record of the Raft snapshot", shard, err)
+	return out, l.refuse("read Raft snapshot record", shard, err)
 }
 
 func (l *logDB) RemoveNodeData(shard, replica uint64) error {
@@ -443,17 +441,17 @@ func (l *logDB) RemoveNodeData(shard, replica uint64) error {
 	l.mu.Lock()
 	delete(l.states, raftio.GetNodeInfo(shard, replica))
 	l.mu.Unlock()
-	return l.refuse("remove a replica", shard, err)
+	return l.refuse("remove replica", shard, err)
 }
 
-// ImportSnapshot is for a tool that repairs a shard without its majority; it is
-// not used.
+// ImportSnapshot is unsupported. Only dragonboat's quorum-loss repair tool calls it, and leat does
+// not use that tool.
 func (l *logDB) ImportSnapshot(pb.Snapshot, uint64) error {
-	return errors.New("replication: Raft snapshots are not imported")
+	return errors.New("replication: importing Raft snapshots is not supported")
 }
 
-// relativePath marks the path of a file below the node's directory, so that the
-// directory can be moved.
+// relativePath marks a path as relative to the node's directory, so that the directory can be
+// moved.
 const relativePath = "./"
 
 func (l *logDB) encodeSnapshot(s pb.Snapshot) ([]byte, error) {

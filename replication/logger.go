@@ -14,22 +14,22 @@ import (
 	"github.com/leatlog/leat/internal/statelog"
 )
 
-// dragonboat's loggers belong to the process: its factory can be set once. Each
-// message goes to the loggers of all Nodes that are open. It is the only state
-// of this package that Nodes share.
+// dragonboat's loggers are process-wide, and their factory can be set only once. Each message
+// therefore goes to the loggers of all open Nodes. This is the only state in this package that
+// Nodes share.
 var raftLoggers loggers
 
 type loggers struct {
 	install sync.Once
 	mu      sync.Mutex
-	open    atomic.Pointer[[]*statelog.Log] // copied on write
+	open    atomic.Pointer[[]*statelog.Log] // copy-on-write
 }
 
-// add routes dragonboat's messages to a Node's logger until remove.
+// add routes dragonboat's messages to a Node's logger until remove is called.
 func (l *loggers) add(to *slog.Logger) {
 	l.install.Do(func() {
-		// A process that uses dragonboat itself may have set the factory, which
-		// cannot be asked; the messages then go where it says.
+		// A program that uses dragonboat itself may already have set the factory, and there is no
+		// way to check. In that case the messages go to the program's loggers.
 		defer func() { _ = recover() }()
 		logger.SetLoggerFactory(func(pkg string) logger.ILogger { return &raftLogger{all: l, pkg: pkg} })
 	})
@@ -57,10 +57,9 @@ func (l *loggers) change(f func([]*statelog.Log) []*statelog.Log) {
 	l.open.Store(&open)
 }
 
-// raftLogger is one of dragonboat's loggers. It reports as warnings what
-// dragonboat calls errors, each kind once for as long as it repeats, and everything
-// else as details: also what its transport says, since ours tells of peers that are
-// down, and knows their numbers.
+// raftLogger implements a dragonboat logger. It logs dragonboat's errors as warnings, suppressing
+// repeats, and everything else at debug level. Errors of dragonboat's transport are also debug
+// messages, because Transport already logs unreachable peers, with their node ids.
 type raftLogger struct {
 	all *loggers
 	pkg string
@@ -68,10 +67,10 @@ type raftLogger struct {
 
 var _ logger.ILogger = (*raftLogger)(nil)
 
-// transportPkg is what dragonboat calls its transport.
+// transportPkg is the logger name of dragonboat's transport.
 const transportPkg = "transport"
 
-// SetLevel does nothing: the loggers that the messages go to have levels.
+// SetLevel does nothing; the destination loggers filter by level.
 func (*raftLogger) SetLevel(logger.LogLevel) {}
 
 func (r *raftLogger) log(level slog.Level, format string, args []any) {
@@ -90,7 +89,7 @@ func (r *raftLogger) Debugf(format string, args ...any)   { r.log(slog.LevelDebu
 func (r *raftLogger) Infof(format string, args ...any)    { r.log(slog.LevelDebug, format, args) }
 func (r *raftLogger) Warningf(format string, args ...any) { r.log(slog.LevelDebug, format, args) }
 
-// Errorf reports a warning.
+// Errorf logs a warning.
 func (r *raftLogger) Errorf(format string, args ...any) {
 	open := r.all.open.Load()
 	if r.pkg == transportPkg || open == nil {
@@ -98,12 +97,13 @@ func (r *raftLogger) Errorf(format string, args ...any) {
 		return
 	}
 	for _, t := range *open {
-		t.Repeated(slog.LevelWarn, format, fmt.Errorf(format, args...), "Raft has trouble", "raft", r.pkg)
+		t.Repeated(slog.LevelWarn, format, fmt.Errorf(format, args...), "Raft reported an error", "raft", r.pkg)
 	}
 }
 
-// Panicf panics, as dragonboat expects: it goes on with broken state otherwise.
+// Panicf panics, as dragonboat requires; otherwise dragonboat would continue with inconsistent
+// state.
 func (r *raftLogger) Panicf(format string, args ...any) {
 	r.log(slog.LevelError, format, args)
-	panic(fmt.Errorf(format, args...)) // NewNodeHost loses what is no error
+	panic(fmt.Errorf(format, args...)) // NewNodeHost discards panic values that are not errors
 }

@@ -10,19 +10,19 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Membership is who is in a shard.
+// Membership lists the replicas of a shard.
 type Membership struct {
-	// Version is what a change of the members is based on: it fails with
-	// ErrRejected when there was another since.
+	// Version identifies this membership. A change based on it fails with ErrRejected if the
+	// membership has changed since.
 	Version uint64
-	// Voters and NonVoting are Raft addresses.
+	// Voters and NonVoting map replica ids to Raft addresses.
 	Voters    map[base.ReplicaID]string
 	NonVoting map[base.ReplicaID]string
-	// Removed are ids that cannot be used again.
+	// Removed holds the ids of removed replicas, which cannot be reused.
 	Removed map[base.ReplicaID]bool
 }
 
-// Membership returns the members, linearizably.
+// Membership returns the shard's membership, using a linearizable read.
 func (s *Shard) Membership(ctx context.Context) (Membership, error) {
 	if err := s.node.enter(); err != nil {
 		return Membership{}, err
@@ -52,31 +52,33 @@ func (s *Shard) Membership(ctx context.Context) (Membership, error) {
 	return out, nil
 }
 
-// AddReplica adds a voting replica, which is then to be started with Join. It
-// counts for majorities at once: AddNonVoting, and Promote when it has caught
-// up, keeps the shard available meanwhile. version is Membership's.
+// AddReplica adds a voter, which must then be started with Join. version is the current
+// Membership.Version.
+//
+// The voter counts toward the quorum immediately. To keep the shard available while the replica
+// catches up, use AddNonVoting and then Promote.
 func (s *Shard) AddReplica(ctx context.Context, id base.ReplicaID, addr string, version uint64) error {
 	return s.change(ctx, "add", id, addr, func(timeout time.Duration) (*dragonboat.RequestState, error) {
 		return s.node.host.RequestAddReplica(uint64(s.id), uint64(id), addr, version, timeout)
 	})
 }
 
-// AddNonVoting adds a replica that gets everything and does not vote, which is
-// then to be started with Join and NonVoting. version is Membership's.
+// AddNonVoting adds a learner, which receives the log but does not vote. It must then be started
+// with Join and NonVoting. version is the current Membership.Version.
 func (s *Shard) AddNonVoting(ctx context.Context, id base.ReplicaID, addr string, version uint64) error {
 	return s.change(ctx, "add", id, addr, func(timeout time.Duration) (*dragonboat.RequestState, error) {
 		return s.node.host.RequestAddNonVoting(uint64(s.id), uint64(id), addr, version, timeout)
 	})
 }
 
-// Promote gives a non-voting replica its vote. Its address stays. version is
-// Membership's.
+// Promote makes a learner a voter. The address must not change. version is the current
+// Membership.Version.
 func (s *Shard) Promote(ctx context.Context, id base.ReplicaID, addr string, version uint64) error {
 	return s.AddReplica(ctx, id, addr, version)
 }
 
-// RemoveReplica removes a replica, whose id is never used again. version is
-// Membership's.
+// RemoveReplica removes a replica; its id can never be reused. version is the current
+// Membership.Version.
 func (s *Shard) RemoveReplica(ctx context.Context, id base.ReplicaID, version uint64) error {
 	return s.change(ctx, "remove", id, s.node.Addr(), func(timeout time.Duration) (*dragonboat.RequestState, error) {
 		return s.node.host.RequestDeleteReplica(uint64(s.id), uint64(id), version, timeout)
@@ -85,7 +87,7 @@ func (s *Shard) RemoveReplica(ctx context.Context, id base.ReplicaID, version ui
 
 func (s *Shard) change(ctx context.Context, what string, id base.ReplicaID, addr string, begin func(time.Duration) (*dragonboat.RequestState, error)) error {
 	if id == 0 || !isAddress(addr) {
-		return fmt.Errorf("shard %d: replica %d at %q: not an id and host:port", s.id, id, addr)
+		return fmt.Errorf("shard %d: replica %d at %q: want a nonzero id and host:port", s.id, id, addr)
 	}
 	if err := s.request(ctx, begin); err != nil {
 		return fmt.Errorf("%s replica %d: %w", what, id, err)

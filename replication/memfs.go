@@ -6,14 +6,15 @@ import (
 	"github.com/lni/vfs"
 )
 
-// NewMemFS returns an empty file system in memory, for tests. A Node that is
-// opened anew on it finds what was there.
+// NewMemFS returns an empty in-memory file system for tests. Its files persist when a Node is
+// closed and reopened.
 func NewMemFS() *FS { return &FS{&memFS{MemFS: vfs.NewStrictMem()}} }
 
-// Crash takes the power from a file system in memory: what was not synced before
-// is lost once Restart is called. A Node that is open on it may go on until then.
-// with, if not nil, is called at that moment, to crash the disk that the store is
-// on: what one of the two has, and the other relies on, must not differ.
+// Crash simulates a power loss on an in-memory file system: data that has not been synced yet is
+// lost at the next Restart. An open Node may keep running until then.
+//
+// If with is not nil, it is called at the instant of the crash to crash the store's disk too, so
+// that the two stay consistent.
 func (f *FS) Crash(with func()) {
 	m, ok := f.fs.(*memFS)
 	if !ok {
@@ -27,8 +28,8 @@ func (f *FS) Crash(with func()) {
 	}
 }
 
-// Restart brings a file system in memory back, as the last Crash left it. No Node
-// may be open on it.
+// Restart resets an in-memory file system to its synced state at the last Crash. No Node may be
+// open on it.
 func (f *FS) Restart() {
 	m, ok := f.fs.(*memFS)
 	if !ok {
@@ -40,10 +41,10 @@ func (f *FS) Restart() {
 	m.SetIgnoreSyncs(false)
 }
 
-// memFS lets no sync happen in the middle of a crash.
+// memFS prevents syncs from running during a crash.
 type memFS struct {
 	*vfs.MemFS
-	syncs sync.RWMutex // held for reading by each sync
+	syncs sync.RWMutex // read-locked by each sync
 }
 
 var _ vfs.FS = (*memFS)(nil)

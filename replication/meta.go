@@ -13,26 +13,26 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// MetaMachine is a deterministic state machine in memory, made durable by Raft
-// snapshots and the Raft log. Apply, Snapshot and Restore are called by one
-// goroutine at a time; what else there is to be read of it at the same time is
-// the machine's own business.
+// MetaMachine is a deterministic in-memory state machine, persisted through Raft snapshots and the
+// Raft log.
+//
+// Apply, Snapshot and Restore are never called concurrently. The implementation must synchronize
+// any other access to its state.
 type MetaMachine interface {
-	// Apply applies a command, which it does not keep, and returns its result.
-	// Indexes grow, with holes.
+	// Apply applies a command and returns its result. It must not retain command. Indexes increase
+	// but may have gaps.
 	Apply(index base.RaftIndex, command []byte) (result []byte)
-	// Snapshot writes the state.
+	// Snapshot writes the state to w.
 	Snapshot(w io.Writer) error
-	// Restore replaces the state by one that Snapshot has written.
+	// Restore replaces the state with one written by Snapshot.
 	Restore(r io.Reader) error
 }
 
-// MetaShard is a Shard of a MetaMachine.
+// MetaShard is a Shard that replicates a MetaMachine.
 type MetaShard struct{ *Shard }
 
-// StartMeta starts a replica of a shard whose state is a MetaMachine. At a
-// restart the machine must be a new one: it gets its state from the last Raft
-// snapshot and the log behind it.
+// StartMeta starts a replica of a shard whose state is m. On a restart m must be a new, empty
+// machine; it is restored from the latest Raft snapshot and the log after it.
 func (n *Node) StartMeta(c ShardConfig, m MetaMachine) (*MetaShard, error) {
 	host := &metaHost{machine: m, fault: n.fault}
 	s, err := n.start(c, machineShard, func(members map[uint64]dragonboat.Target, rc config.Config) error {
@@ -44,12 +44,14 @@ func (n *Node) StartMeta(c ShardConfig, m MetaMachine) (*MetaShard, error) {
 	return &MetaShard{s}, nil
 }
 
-// Propose proposes a command, which is not kept, and returns what the machine's
-// Apply returned for it. ErrTimeout and ErrShardStopped leave open whether it is
-// applied. Only the leader proposes: a *NotLeaderError says who that is.
+// Propose proposes a command, waits until it is applied, and returns the result of the machine's
+// Apply. It does not retain command.
+//
+// On a replica other than the leader, Propose returns a *NotLeaderError that names the leader.
+// After ErrTimeout or ErrShardStopped the outcome is unknown.
 func (s *MetaShard) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	if len(command) == 0 {
-		return nil, errors.New("replication: an empty command")
+		return nil, errors.New("replication: empty command")
 	}
 	p, err := s.propose(command)
 	if err != nil {
@@ -61,7 +63,7 @@ func (s *MetaShard) Propose(ctx context.Context, command []byte) ([]byte, error)
 	return p.result.Data, nil
 }
 
-// metaHost is a MetaMachine as dragonboat wants it.
+// metaHost adapts a MetaMachine to dragonboat's interface.
 type metaHost struct {
 	machine MetaMachine
 	fault   *fault
@@ -78,10 +80,10 @@ func (h *metaHost) Update(e statemachine.Entry) (statemachine.Result, error) {
 	return statemachine.Result{Value: e.Index, Data: data}, nil
 }
 
-// Lookup has nothing to say: the machine is read directly.
+// Lookup is unused; reads go directly to the machine.
 func (h *metaHost) Lookup(any) (any, error) { return nil, nil }
 
-// SaveSnapshot fails the node if it fails, for dragonboat panics.
+// SaveSnapshot fails the node on an error, because dragonboat would panic.
 func (h *metaHost) SaveSnapshot(w io.Writer, _ statemachine.ISnapshotFileCollection, stop <-chan struct{}) error {
 	select {
 	case <-stop:
@@ -89,7 +91,7 @@ func (h *metaHost) SaveSnapshot(w io.Writer, _ statemachine.ISnapshotFileCollect
 	default:
 	}
 	if err := h.machine.Snapshot(w); err != nil {
-		h.fault.fail(fmt.Errorf("write a Raft snapshot of the metadata: %w", err))
+		h.fault.fail(fmt.Errorf("write Raft snapshot of metadata: %w", err))
 		return statemachine.ErrSnapshotStopped
 	}
 	return nil
@@ -97,7 +99,7 @@ func (h *metaHost) SaveSnapshot(w io.Writer, _ statemachine.ISnapshotFileCollect
 
 func (h *metaHost) RecoverFromSnapshot(r io.Reader, _ []statemachine.SnapshotFile, _ <-chan struct{}) error {
 	if err := h.machine.Restore(r); err != nil {
-		h.fault.fail(fmt.Errorf("restore the metadata from a Raft snapshot: %w", err))
+		h.fault.fail(fmt.Errorf("restore metadata from Raft snapshot: %w", err))
 		h.fault.wait()
 		return statemachine.ErrSnapshotStopped
 	}

@@ -6,21 +6,21 @@ import (
 	"time"
 )
 
-// Network is how a Transport listens and dials; tests bring one that can be cut
-// and slowed. Implementations may be called from several goroutines at once.
+// Network provides a Transport's listener and outgoing connections. Tests use it to inject
+// partitions and latency. Implementations must be safe for concurrent use.
 type Network interface {
-	// Listen listens on an address as net.Listen does.
+	// Listen listens on addr, like net.Listen.
 	Listen(addr string) (net.Listener, error)
-	// Dial connects to an address, until ctx ends.
+	// Dial connects to addr. It gives up when ctx ends.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// TCP is the Network of the operating system.
+// TCP is the operating system's Network.
 type TCP struct{}
 
 var _ Network = TCP{}
 
-// keepAlive finds peers that went away without a word.
+// keepAlive detects peers that disappear without closing the connection.
 const keepAlive = 10 * time.Second
 
 // Listen listens on a TCP address.
@@ -35,8 +35,8 @@ func (TCP) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-// isLoopback tells whether an address, host:port, is one of this machine alone.
-// A name other than localhost is not: what it resolves to may change.
+// isLoopback reports whether addr (host:port) is a loopback address. Hostnames other than localhost
+// never are, because their resolution may change.
 func isLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -49,8 +49,7 @@ func isLoopback(addr string) bool {
 	return ip != nil && ip.IsLoopback()
 }
 
-// isAddress tells whether an address has the form host:port and a length that
-// fits a handshake.
+// isAddress reports whether addr has the form host:port and fits in a handshake.
 func isAddress(addr string) bool {
 	if len(addr) > maxAddressBytes {
 		return false

@@ -19,44 +19,42 @@ import (
 	"github.com/leatlog/leat/internal/openfiles"
 )
 
-// Node runs the replicas of a node of a cluster. Its methods may be called
-// concurrently.
+// Node runs the replicas of one cluster node. It is safe for concurrent use.
 type Node struct {
 	cfg   Config
 	fault *fault
 	logs  *logDB
 	host  *dragonboat.NodeHost
-	// outgoing are the shards that are sent to others.
+	// outgoing holds the shard snapshots that are waiting to be sent.
 	outgoing *outgoing
 	files    *openfiles.Waiter
 
-	// excluded are the nodes that were removed from the cluster, sorted; see Exclude.
+	// excluded lists the nodes removed from the cluster, sorted; see Exclude.
 	excluded atomic.Pointer[[]base.NodeID]
 
-	done chan struct{} // closed by Close, for watchFault
+	done chan struct{} // closed by Close; stops watchFault
 	wg   sync.WaitGroup
 
 	counters counters
-	commands sync.Pool      // *[]byte, to encode commands in
-	calls    sync.WaitGroup // those that use host
+	commands sync.Pool      // *[]byte buffers for encoding commands
+	calls    sync.WaitGroup // calls that are using host
 	mu       sync.Mutex
-	// shards is what runs here, or has been stopped and not started again.
+	// shards holds the started shards, including those that have stopped by themselves.
 	shards map[base.ShardID]*Shard
-	// replicas is what dragonboat may run here: those of shards, and those that are just
-	// being started.
+	// replicas holds the replicas that dragonboat may be running: those in shards and those that
+	// are starting.
 	replicas map[base.ShardID]base.ReplicaID
-	// told is what OnLeaderChange was told last of the shards that run here. dragonboat
-	// tells of a leader a moment before it answers so when it is asked.
+	// notifiedLeaders holds the last OnLeaderChange event of each running shard. dragonboat
+	// announces a leader slightly before GetLeaderID returns it.
 	told    map[base.ShardID]raftio.LeaderInfo
 	closing bool
-	closed  chan struct{} // closed when Close is through
+	closed  chan struct{} // closed when Close has finished
 }
 
 func osFS() *FS { return &FS{vfs.Default} }
 
-// Open starts a Node. Its shards are started one by one with StartData and
-// StartMeta, also after a restart. The directory must be of the same node: one
-// with another Raft address is an error.
+// Open opens a Node. It starts no shards, not even after a restart; start each with StartData or
+// StartMeta. Open fails if the directory was created with a different Raft address.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -104,21 +102,21 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	return n, nil
 }
 
-// ErrLogLost is in the failure of a node that runs a replica whose log, or the end
-// of it, is gone, as after its disk was replaced or restored from a copy.
-var ErrLogLost = errors.New("the end of the replica's log is lost; remove the replica and add another under a new id")
+// ErrLogLost is the cause of a node's failure if all or the end of a replica's log is missing, for
+// example after the disk was replaced or restored from a copy.
+var ErrLogLost = errors.New("end of the replica's log is lost; remove the replica and add another with a new id")
 
-// checkMessage fails the node when a leader says that a replica here has had what
-// it does not have. dragonboat would panic; and such a replica must not vote, for
-// it has forgotten what it voted for and what it took.
+// checkMessage fails the node if a leader's heartbeat shows that a local replica acknowledged
+// entries that it no longer has. dragonboat would panic, and the replica must not vote, because it
+// has forgotten its votes and acknowledgements.
 func (n *Node) checkMessage(m *pb.Message) error {
 	if m.Type != pb.Heartbeat || m.Commit == 0 {
 		return nil
 	}
-	// A heartbeat commits what the replica has confirmed, at most.
+	// A heartbeat's commit index never exceeds what the replica has acknowledged.
 	_, last, err := n.cfg.Store.LogBounds(base.ShardID(m.ShardID), base.ReplicaID(m.To))
 	if err != nil || uint64(last) >= m.Commit {
-		return nil // what cannot be read is noticed by whoever needs it
+		return nil // a read error surfaces where the log is needed
 	}
 	if _, index, ok, err := n.cfg.Store.LogSnapshot(base.ShardID(m.ShardID), base.ReplicaID(m.To)); err != nil || ok && uint64(index) >= m.Commit {
 		return nil
@@ -127,25 +125,23 @@ func (n *Node) checkMessage(m *pb.Message) error {
 	running := n.replicas[base.ShardID(m.ShardID)] == base.ReplicaID(m.To)
 	n.mu.Unlock()
 	if !running {
-		return nil // nobody takes it
+		return nil // no replica will receive the message
 	}
-	n.fault.fail(fmt.Errorf("shard %d, replica %d: %w: it has entries up to %d, and had confirmed %d", m.ShardID, m.To, ErrLogLost, last, m.Commit))
+	n.fault.fail(fmt.Errorf("shard %d, replica %d: %w: log ends at %d, but %d was acknowledged", m.ShardID, m.To, ErrLogLost, last, m.Commit))
 	return n.fault.err()
 }
 
 // Addr returns the Raft address.
 func (n *Node) Addr() string { return n.cfg.Transport.Addr() }
 
-// Err returns why the node has failed, nil if it has not. It matches
-// store.ErrFailed.
+// Err returns the cause of the node's failure, or nil. The error matches store.ErrFailed.
 func (n *Node) Err() error { return n.fault.err() }
 
-// Fail ends all that the node does, as a disk that fails does, and for good: what it is asked for gets an
-// error that has the cause.
+// Fail stops the node permanently, as a disk failure would. Later calls return an error that wraps
+// cause.
 func (n *Node) Fail(cause error) { n.fault.fail(cause) }
 
-// Transfers returns the Raft snapshots that are on their way; see
-// Transport.Transfers.
+// Transfers returns the node's Raft snapshot transfers; see Transport.Transfers.
 func (n *Node) Transfers() []Transfer { return n.cfg.Transport.Transfers() }
 
 func (n *Node) watchFault() {
@@ -156,14 +152,14 @@ func (n *Node) watchFault() {
 		return
 	}
 	err := n.fault.err()
-	n.cfg.Logger.Error("the node has failed and replicates nothing any more", "err", err)
+	n.cfg.Logger.Error("node failed; replication stopped", "err", err)
 	if n.cfg.OnFail != nil {
 		n.cfg.OnFail(err)
 	}
 }
 
-// Close stops all shards and waits for their goroutines; what waits for a result
-// gets ErrClosed. It is idempotent, and returns once the Node is closed.
+// Close stops all shards and waits for their goroutines. Calls that are waiting for a result return
+// ErrClosed. Close is idempotent, and every call blocks until the Node is closed.
 func (n *Node) Close() error {
 	n.mu.Lock()
 	first := !n.closing
@@ -182,7 +178,7 @@ func (n *Node) Close() error {
 	}
 	n.mu.Unlock()
 	for _, s := range stop {
-		// What the caller may have done already.
+		// The caller may have stopped the replica already.
 		if err := n.host.StopReplica(uint64(s.id), uint64(s.replica)); err != nil && !errors.Is(err, dragonboat.ErrShardNotFound) {
 			n.cfg.Logger.Warn("stopping a replica failed", "shard", s.id, "replica", s.replica, "err", err)
 		}
@@ -197,8 +193,8 @@ func (n *Node) Close() error {
 	return nil
 }
 
-// enter is called before the NodeHost is used, and leave after: it does not
-// forgive being used once it is closed.
+// enter and leave must bracket every use of the NodeHost, which must not be used after it is
+// closed.
 func (n *Node) enter() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -214,10 +210,10 @@ func (n *Node) enter() error {
 
 func (n *Node) leave() { n.calls.Done() }
 
-// pauseMax is how long pause waits, unless a tick is shorter.
+// pauseMax is the duration of pause, unless a tick is shorter.
 const pauseMax = 25 * time.Millisecond
 
-// pause waits between two tries of what has no event to wait for.
+// pause sleeps between two attempts of a polling loop.
 func (n *Node) pause(ctx context.Context) error {
 	t := time.NewTimer(min(n.cfg.Tick, pauseMax))
 	defer t.Stop()
@@ -233,7 +229,7 @@ func (n *Node) pause(ctx context.Context) error {
 	}
 }
 
-// bound returns a context with a deadline, as dragonboat needs one.
+// withTimeout limits ctx to ProposeTimeout, because dragonboat requires a deadline.
 func (n *Node) bound(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, n.cfg.ProposeTimeout)
 }

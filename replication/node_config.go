@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Defaults of a Config.
+// Defaults for Config.
 const (
 	DefaultTick              = 100 * time.Millisecond
 	DefaultElectionTicks     = 5
@@ -22,64 +22,63 @@ const (
 	DefaultProposeTimeout    = 10 * time.Second
 )
 
-// Config is what Open needs. Zero values mean the defaults.
+// Config configures a Node. Zero values select the defaults.
 type Config struct {
-	// Transport is the node's, listening and with its cluster id known. It
-	// stays open when the Node closes, for the caller to close.
+	// Transport is the node's transport. It must be listening and have its cluster id. The Node
+	// does not close it.
 	Transport *Transport
-	// Store is where Raft logs and partitions are kept. It stays open when the
-	// Node closes, and must be until then.
+	// Store holds the Raft logs and partitions. It must stay open until the Node is closed. The
+	// Node does not close it.
 	Store *store.Store
-	// Dir is a directory for dragonboat's own files, of this Node alone.
+	// Dir is the directory for dragonboat's own files. It must not be shared with another Node.
 	Dir string
-	// FS is where Dir is; nil: the operating system's.
+	// FS is the file system of Dir. Nil means the operating system's.
 	FS *FS
-	// Tick is the unit of Raft's time, between 1 ms and 1 s, default 100 ms. It
-	// should not be below the round trip between nodes. Each tick of each shard costs processor
-	// time, also where nothing happens.
+	// Tick is Raft's unit of time, from 1 ms to 1 s. The default is 100 ms. It should be at least
+	// the round-trip time between nodes. Every tick costs CPU time for each shard, even an idle
+	// one.
 	Tick time.Duration
-	// ElectionTicks is how long a replica hears nothing of its leader before it
-	// wants an election, up to twice that by chance; default 5, at least 5 and
-	// more than twice HeartbeatTicks. Kafka's replica.lag.time.max.ms comes
-	// nearest.
+	// ElectionTicks is the election timeout: how long a replica waits without hearing from its
+	// leader before it campaigns, randomized up to twice this value. It must be at least 5, the
+	// default, and more than twice HeartbeatTicks. Kafka's closest equivalent is
+	// replica.lag.time.max.ms.
 	ElectionTicks int
-	// HeartbeatTicks is how often a leader is heard at least, default 1.
+	// HeartbeatTicks is the leader's heartbeat interval. The default is 1.
 	HeartbeatTicks int
-	// StepWorkers is how many goroutines write to the Raft logs and wait for their fsync, each
-	// for its share of the shards. One needs the fewest fsyncs and messages; more are for
-	// machines on which one is short of time. Default one for each eight processors, at most 4.
+	// StepWorkers is the number of goroutines that write and fsync the Raft logs, each for a subset
+	// of the shards. One worker needs the fewest fsyncs and messages; use more if one is CPU-bound.
+	// The default is one per eight processors, at most 4.
 	StepWorkers int
-	// SnapshotEntries is after how many applied entries a shard records a Raft
-	// snapshot, default 4096. For a data shard that is a few hundred bytes: its
-	// state is on disk already. What lies behind is looked through at a start.
+	// SnapshotEntries is the number of applied entries between a shard's Raft snapshots. The
+	// default is 4096. A data shard's snapshot takes only a few hundred bytes, because its state is
+	// already on disk. Entries after the latest snapshot are scanned at startup.
 	SnapshotEntries int
-	// LogTailEntries is how many entries stay in a shard's Raft log below its
-	// latest Raft snapshot, for replicas that were away, default 16384. Batches
-	// that retention or compaction removes keep their space until the log has
-	// moved on; CompactLog is for that.
+	// LogTailEntries is the number of entries that a shard's Raft log retains below its latest
+	// snapshot, for lagging replicas. The default is 16384. Batches removed by retention or
+	// compaction occupy disk space until their entries leave the log; CompactLog removes the
+	// entries sooner.
 	LogTailEntries int
-	// MaxUnappliedBytes bounds the memory of a shard's proposals that are not
-	// applied yet, default 64 MiB; over it, Propose returns ErrBusy.
+	// MaxUnappliedBytes limits the memory of a shard's unapplied proposals; beyond it, proposals
+	// return ErrBusy. The default is 64 MiB.
 	MaxUnappliedBytes int
-	// ProposeTimeout is when a proposal without an answer is given up with
-	// ErrTimeout, default 10 s.
+	// ProposeTimeout is how long a proposal waits for its result before it fails with ErrTimeout.
+	// The default is 10 s.
 	ProposeTimeout time.Duration
-	// Transacts tells whether all nodes of the cluster know transactions, and no node that does not
-	// can join it any more. It is asked before a batch of one is proposed: a node that does not know
-	// it would stop where it finds it in the Raft log. Nil: they do not.
+	// Transacts reports whether every node of the cluster supports transactions and no node without
+	// that support can join. It is called before a transactional batch is proposed, because an
+	// older node would stop at that entry in the Raft log. Nil means false.
 	Transacts func() bool
-	// OnLeaderChange is told of the leaders of the shards that run here, 0 when
-	// there is none, one call after the other. It must return soon.
+	// OnLeaderChange is called when the leader of a local shard changes; leader is 0 if there is
+	// none. Calls are sequential and must return quickly.
 	OnLeaderChange func(shard base.ShardID, leader base.ReplicaID, term uint64)
-	// OnPartitions is told that a shard that runs here got or lost partitions, after
-	// they can be read. It must return soon.
+	// OnPartitions is called when a local shard has gained or lost partitions, after the change is
+	// visible to readers. It must return quickly.
 	OnPartitions func(shard base.ShardID)
-	// OnFail is told once that the node has failed: its disk cannot be written
-	// or holds what cannot be understood. From then on nothing is replicated
-	// and every call returns the error, which matches store.ErrFailed. It must
-	// not call Close.
+	// OnFail is called once if the node fails because its disk is unwritable or holds unreadable
+	// data. Replication then stops, and every call returns the error, which matches
+	// store.ErrFailed. OnFail must not call Close.
 	OnFail func(error)
-	// Logger receives diagnostics. Nil: none.
+	// Logger receives diagnostics. Nil discards them.
 	Logger *slog.Logger
 }
 
@@ -126,13 +125,13 @@ func (c *Config) validate() error {
 	case c.Dir == "":
 		return errors.New("replication: Dir is not set")
 	case c.Transport.Addr() == "":
-		return errors.New("replication: the Transport does not listen and has no RaftAddr")
+		return errors.New("replication: Transport is not listening and has no RaftAddr")
 	case c.Transport.ClusterID() == "":
-		return errors.New("replication: the Transport's cluster id is not known yet: call SetClusterID first")
+		return errors.New("replication: Transport has no cluster id yet: call SetClusterID first")
 	case c.Tick < time.Millisecond || c.Tick > time.Second || c.Tick%time.Millisecond != 0:
-		return fmt.Errorf("replication: Tick %v is not whole milliseconds in [1ms, 1s]", c.Tick)
+		return fmt.Errorf("replication: Tick %v must be a whole number of milliseconds in [1ms, 1s]", c.Tick)
 	case c.HeartbeatTicks < 1 || c.ElectionTicks < 5 || c.ElectionTicks <= 2*c.HeartbeatTicks:
-		return fmt.Errorf("replication: ElectionTicks %d must be at least 5 and over twice HeartbeatTicks %d", c.ElectionTicks, c.HeartbeatTicks)
+		return fmt.Errorf("replication: ElectionTicks %d must be at least 5 and more than twice HeartbeatTicks %d", c.ElectionTicks, c.HeartbeatTicks)
 	case c.SnapshotEntries < 16 || c.LogTailEntries < 1:
 		return fmt.Errorf("replication: SnapshotEntries %d must be at least 16, LogTailEntries %d at least 1", c.SnapshotEntries, c.LogTailEntries)
 	case c.MaxUnappliedBytes < c.Transport.cfg.MaxFrameBytes:

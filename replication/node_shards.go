@@ -13,39 +13,39 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// ShardConfig is what a replica of a shard is started with.
+// ShardConfig configures a replica of a shard.
 type ShardConfig struct {
 	Shard   base.ShardID
 	Replica base.ReplicaID
-	// Members is the Raft addresses of the replicas that the shard begins with,
-	// the same for each of them; empty with Join, and at a restart it may be.
+	// Members maps the shard's initial replicas to their Raft addresses, and must be the same on
+	// each of them. It must be empty with Join, and may be empty on a restart.
 	Members map[base.ReplicaID]string
-	// Join says that the replica was added to a shard that exists, with
-	// AddReplica or AddNonVoting; again at a restart.
+	// Join is set for a replica that was added to an existing shard with AddReplica or
+	// AddNonVoting. Set it on restarts too.
 	Join bool
-	// NonVoting says that it was added with AddNonVoting. Whether it was promoted
-	// since is found in the directory.
+	// NonVoting is set for a replica that was added with AddNonVoting. A later promotion is
+	// detected from the stored state.
 	NonVoting bool
 }
 
 func (c *ShardConfig) validate() error {
 	switch {
 	case c.Shard == 0 || c.Replica == 0:
-		return fmt.Errorf("replication: shard %d, replica %d: ids begin at 1", c.Shard, c.Replica)
+		return fmt.Errorf("replication: shard %d, replica %d: ids start at 1", c.Shard, c.Replica)
 	case c.Join && len(c.Members) > 0:
-		return fmt.Errorf("replication: shard %d: a replica that joins learns of the members from the shard", c.Shard)
+		return fmt.Errorf("replication: shard %d: Members must be empty when Join is set", c.Shard)
 	case !c.Join && c.NonVoting && len(c.Members) > 0:
-		return fmt.Errorf("replication: shard %d: replica %d cannot be among the first members and not vote", c.Shard, c.Replica)
+		return fmt.Errorf("replication: shard %d: replica %d cannot be both an initial member and non-voting", c.Shard, c.Replica)
 	}
 	for id, addr := range c.Members {
 		if id == 0 || !isAddress(addr) {
-			return fmt.Errorf("replication: shard %d: member %d at %q: not an id and host:port", c.Shard, id, addr)
+			return fmt.Errorf("replication: shard %d: member %d at %q: want a nonzero id and host:port", c.Shard, id, addr)
 		}
 	}
 	return nil
 }
 
-// start starts a replica with one of NodeHost's methods.
+// start starts a replica by calling do, which wraps one of NodeHost's start methods.
 func (n *Node) start(c ShardConfig, kind shardKind, do func(members map[uint64]dragonboat.Target, rc config.Config) error) (*Shard, error) {
 	if err := n.enter(); err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (n *Node) start(c ShardConfig, kind shardKind, do func(members map[uint64]d
 	defer n.leave()
 	if _, known, err := n.cfg.Store.Bootstrap(c.Shard, c.Replica); err != nil {
 		return nil, fmt.Errorf("replication: start shard %d, replica %d: %w", c.Shard, c.Replica, err)
-	} else if known { // it says who they were, of whom some may be gone
+	} else if known { // the bootstrap record has the initial members, some of which may be gone
 		c.Members = nil
 	}
 	if err := c.validate(); err != nil {
@@ -72,7 +72,7 @@ func (n *Node) start(c ShardConfig, kind shardKind, do func(members map[uint64]d
 	}
 	n.mu.Lock()
 	before, ran := n.replicas[c.Shard]
-	n.replicas[c.Shard] = c.Replica // it takes messages before dragonboat returns
+	n.replicas[c.Shard] = c.Replica // the replica receives messages before dragonboat returns
 	if !ran {
 		delete(n.told, c.Shard)
 	}
@@ -98,7 +98,7 @@ func (n *Node) start(c ShardConfig, kind shardKind, do func(members map[uint64]d
 	if err != nil {
 		n.mu.Lock()
 		if delete(n.replicas, c.Shard); ran {
-			n.replicas[c.Shard] = before // as when it runs already
+			n.replicas[c.Shard] = before // for example, the shard is already running
 		}
 		n.mu.Unlock()
 		return nil, fmt.Errorf("replication: start shard %d, replica %d: %w", c.Shard, c.Replica, hostError(err, c.Shard))
@@ -113,9 +113,9 @@ func (n *Node) start(c ShardConfig, kind shardKind, do func(members map[uint64]d
 	return s, nil
 }
 
-// nonVoting tells whether a replica begins without a vote: dragonboat takes the members
-// from the last Raft snapshot, and whom that has as a voter must begin as one; the log
-// behind it promotes the others.
+// nonVoting reports whether a replica must start as a learner. dragonboat takes the membership from
+// the latest Raft snapshot, so a voter in that snapshot must start as a voter. Later promotions are
+// replayed from the log.
 func (n *Node) nonVoting(c *ShardConfig) (bool, error) {
 	if !c.NonVoting {
 		return false, nil
@@ -130,13 +130,13 @@ func (n *Node) nonVoting(c *ShardConfig) (bool, error) {
 	}
 	var s pb.Snapshot
 	if err := s.Unmarshal(v); err != nil {
-		return false, fmt.Errorf("%w: the record of the Raft snapshot: %w", store.ErrCorrupt, err)
+		return false, fmt.Errorf("%w: Raft snapshot record: %w", store.ErrCorrupt, err)
 	}
 	_, votes := s.Membership.Addresses[uint64(c.Replica)]
 	return !votes, nil
 }
 
-// Shard returns a shard that was started here.
+// Shard returns a shard that was started on this node.
 func (n *Node) Shard(id base.ShardID) (*Shard, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -149,9 +149,8 @@ func (n *Node) Shard(id base.ShardID) (*Shard, error) {
 	return nil, fmt.Errorf("shard %d: %w", id, ErrShardStopped)
 }
 
-// StopShard stops a shard's replica on this node; its data stay, and it may be
-// started again. It does not wait for calls that are under way, which get
-// ErrShardStopped.
+// StopShard stops the local replica of a shard. Its data is kept, and it can be started again.
+// StopShard does not wait for in-flight calls, which return ErrShardStopped.
 func (n *Node) StopShard(id base.ShardID) error {
 	if err := n.enter(); err != nil {
 		return err
@@ -162,7 +161,7 @@ func (n *Node) StopShard(id base.ShardID) error {
 		return err
 	}
 	err = hostError(n.host.StopReplica(uint64(id), uint64(s.replica)), id)
-	if err != nil && !errors.Is(err, ErrShardStopped) { // it stops by itself when it has been removed
+	if err != nil && !errors.Is(err, ErrShardStopped) { // a removed replica stops by itself
 		return fmt.Errorf("replication: stop shard %d: %w", id, err)
 	}
 	n.mu.Lock()
@@ -173,10 +172,11 @@ func (n *Node) StopShard(id base.ShardID) error {
 	return nil
 }
 
-// RemoveReplicaData removes what is here of the Raft log of a replica that was
-// removed from its shard and stopped; it can never be started again. The
-// partitions' data stay until the store removes the shard. It waits for the
-// replica to be unloaded.
+// RemoveReplicaData deletes the local Raft log of a replica that was removed from its shard and
+// stopped. The replica can never be started again. The partitions remain until the shard is removed
+// from the store.
+//
+// RemoveReplicaData blocks until the replica is unloaded.
 func (n *Node) RemoveReplicaData(ctx context.Context, shard base.ShardID, replica base.ReplicaID) error {
 	if err := n.enter(); err != nil {
 		return err

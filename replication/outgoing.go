@@ -10,20 +10,20 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// claimTimeout is for how long a View waits for the connection that sends it: one
-// that cannot be made is given up much earlier.
+// claimTimeout is how long a View waits for the connection that will send it. Connection attempts
+// time out much sooner.
 const claimTimeout = time.Minute
 
-// outgoing are the Views of shards for which dragonboat has been given a ticket, and
-// which wait for the connection that it makes for that.
+// outgoing holds the shard Views whose snapshot references were given to dragonboat, until
+// dragonboat opens the connections to send them.
 type outgoing struct {
 	clock base.Clock
 
 	mu      sync.Mutex
 	numbers uint64
-	waiting map[uint64]*waitingView // by number
+	waiting map[uint64]*waitingView // by reference number
 	closed  bool
-	wg      sync.WaitGroup // a goroutine for each that waits
+	wg      sync.WaitGroup // one goroutine per waiting View
 }
 
 type waitingView struct {
@@ -35,8 +35,8 @@ func newOutgoing(clock base.Clock) *outgoing {
 	return &outgoing{clock: clock, waiting: make(map[uint64]*waitingView)}
 }
 
-// add takes a View and returns its ticket. Who claims it closes it, or add does after
-// claimTimeout.
+// add takes ownership of v and returns its snapshot reference. The caller of claim must close the
+// View; an unclaimed View is closed after claimTimeout.
 func (o *outgoing) add(v *store.View) (ticket, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -54,14 +54,14 @@ func (o *outgoing) add(v *store.View) (ticket, error) {
 		case <-w.claimed:
 		case <-timer.C():
 			if v := o.claim(t); v != nil {
-				_ = v.Close() // it has read nothing
+				_ = v.Close() // nothing was read from the view
 			}
 		}
 	})
 	return t, nil
 }
 
-// claim hands the View of a ticket over, once; nil if it is not there.
+// claim removes and returns the View for a snapshot reference, or nil if there is none.
 func (o *outgoing) claim(t ticket) *store.View {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -74,21 +74,21 @@ func (o *outgoing) claim(t ticket) *store.View {
 	return w.view
 }
 
-// close lets go of what waits.
+// close closes all waiting Views.
 func (o *outgoing) close() {
 	o.mu.Lock()
 	o.closed = true
 	for n, w := range o.waiting {
 		delete(o.waiting, n)
 		close(w.claimed)
-		_ = w.view.Close() // it has read nothing
+		_ = w.view.Close() // nothing was read from the view
 	}
 	o.mu.Unlock()
 	o.wg.Wait()
 }
 
-// findTicket returns the ticket in the first piece of a Raft snapshot, which has
-// dragonboat's own header before it.
+// findSnapshotRef finds the snapshot reference in the first chunk of a Raft snapshot, after
+// dragonboat's own header.
 func findTicket(data []byte) (ticket, bool) {
 	at := bytes.Index(data, []byte(ticketMagic))
 	if at < 0 {

@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/openfiles"
 )
 
-// patientFS lies below raftFS, which fails the node with the first error, and opens files
-// again for which there is no room at the moment.
+// retryFS retries operations that fail because too many files are open. It sits below raftFS, which
+// fails the node on the first error.
 type patientFS struct {
 	vfs.FS
 	files *openfiles.Waiter

@@ -9,20 +9,20 @@ import (
 	"github.com/lni/dragonboat/v4/statemachine"
 )
 
-// pending is a request under way.
+// pending is an in-flight request.
 type pending struct {
 	shard *Shard
-	bytes int64 // of a proposal's command, counted by shard.backlog until settled
+	bytes int64 // size of a proposal, counted in shard.backlog until settled
 
 	mu      sync.Mutex
-	waiting bool                     // somebody reads state's channel, which has one result
-	state   *dragonboat.RequestState // nil once it is settled
+	waiting bool                     // a goroutine is receiving from state's channel, which delivers one result
+	state   *dragonboat.RequestState // nil once settled
 	result  statemachine.Result
 	err     error
 }
 
-// wait waits for the outcome, which is kept. When ctx ends before, it may be
-// called again; it may not be called twice at a time.
+// wait blocks until the request has an outcome, and caches it. If ctx ends first, wait may be
+// called again. It must not be called concurrently.
 func (p *pending) wait(ctx context.Context) error {
 	p.mu.Lock()
 	if p.state == nil {
@@ -46,7 +46,7 @@ func (p *pending) wait(ctx context.Context) error {
 		defer p.mu.Unlock()
 		p.waiting = false
 		select {
-		case r := <-results: // who comes late still gets what is there
+		case r := <-results: // prefer an available result to the timeout
 			p.settleLocked(r)
 			return p.err
 		default:
@@ -71,7 +71,8 @@ func (p *pending) settleLocked(r dragonboat.RequestResult) {
 	p.shard.backlog.settled(p.bytes)
 }
 
-// poll settles what nobody waits for, if it can be, and tells whether it is.
+// poll settles the request if its result is available and no goroutine is waiting for it. It
+// reports whether the request is settled.
 func (p *pending) poll() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -90,10 +91,10 @@ func (p *pending) poll() bool {
 	}
 }
 
-// outcome returns a result as an error.
+// outcome converts a result into an error.
 func (s *Shard) outcome(r dragonboat.RequestResult) error {
 	if err := s.node.fault.err(); err != nil {
-		return err // what a failed node answers has no meaning
+		return err // results from a failed node are meaningless
 	}
 	switch {
 	case r.Completed():
@@ -120,22 +121,22 @@ func (n *Node) isClosing() bool {
 	}
 }
 
-// backlog bounds the memory of a shard's proposals. dragonboat notices late that
-// too much is waiting, and counts entries in the queue before that, not bytes.
+// backlog limits the memory of a shard's proposals. dragonboat's own limit takes effect late, and
+// its incoming queue counts entries, not bytes.
 type backlog struct {
 	limit int64
 
 	mu    sync.Mutex
 	bytes int64
-	queue []*pending // in order; those that are settled go once they are first
+	queue []*pending // in proposal order; settled entries are removed from the front
 }
 
-// reserve counts a command, unless there is too much already.
+// reserve accounts for a command. It returns false if that would exceed the limit.
 func (b *backlog) reserve(bytes int64) bool {
 	if b.tryReserve(bytes) {
 		return true
 	}
-	// Those whose proposer went away are settled here.
+	// Settle proposals that their callers abandoned.
 	b.mu.Lock()
 	queue := append([]*pending(nil), b.queue...)
 	b.mu.Unlock()
@@ -163,7 +164,7 @@ func (b *backlog) settled(bytes int64) {
 	}
 }
 
-// add keeps a proposal that was reserved until it is settled.
+// add tracks a reserved proposal until it is settled.
 func (b *backlog) add(p *pending) {
 	b.mu.Lock()
 	b.queue = append(b.queue, p)
@@ -187,5 +188,5 @@ func (b *backlog) add(p *pending) {
 	}
 }
 
-// maxUnpolled is how many proposals are kept before the settled ones go.
+// maxUnpolled is the queue length above which settled proposals are removed.
 const maxUnpolled = 16

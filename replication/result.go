@@ -14,9 +14,9 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// A command's result goes from the state machine to whoever proposed it on the
-// same node; it is never stored. Its value is an offset. Its data are empty when
-// all is well, or begin with what happened instead.
+// A command's result passes from the state machine to the proposer on the same node, and is never
+// stored. Its Value is an offset. Its Data is empty on success, and otherwise starts with one of
+// these codes.
 const (
 	resultDuplicate        = 1
 	resultSequence         = 2
@@ -31,16 +31,16 @@ const (
 	resultTooLarge         = 11
 )
 
-// errFenced is the result of an append of an epoch that was fenced.
-var errFenced = errors.New("a later leader has fenced the epoch of the append")
+// errFenced is the result of an append with a fenced leader epoch.
+var errFenced = errors.New("leader epoch fenced by a newer leader")
 
-// The rules that a store.SequenceError may name.
+// Codes for the Rule of a store.SequenceError.
 const (
 	ruleOutOfOrder   = 1
 	ruleInvalidEpoch = 2
 )
 
-// transactionRules are those that a store.TransactionError may name.
+// transactionRules lists the possible Rules of a store.TransactionError.
 var transactionRules = [...]error{store.ErrInvalidTransactionState, store.ErrTransactionEnded, store.ErrCoordinatorFenced}
 
 func encodeTransactionError(e *store.TransactionError) []byte {
@@ -69,14 +69,14 @@ func decodeTransactionError(d *decoder) error {
 		return err
 	}
 	if rule >= len(transactionRules) {
-		return fmt.Errorf("replication: a transaction refused by rule %d", rule)
+		return fmt.Errorf("replication: transaction rejected by unknown rule %d", rule)
 	}
 	e.Rule = transactionRules[rule]
 	return e
 }
 
-// encodeResult returns the result of a command; ok is false for an error that is
-// no result but a failure.
+// encodeResult encodes the result of a command. ok is false if err is a failure rather than a
+// rejection of the command.
 func encodeResult(at base.Offset, duplicate bool, err error) (r statemachine.Result, ok bool) {
 	r.Value = uint64(at)
 	var sequence *store.SequenceError
@@ -127,7 +127,7 @@ func encodeResult(at base.Offset, duplicate bool, err error) (r statemachine.Res
 	return r, true
 }
 
-// decodeResult is the inverse.
+// decodeResult is the inverse of encodeResult.
 func decodeResult(r statemachine.Result) (at base.Offset, duplicate bool, err error) {
 	at = base.Offset(r.Value)
 	if len(r.Data) == 0 {
@@ -183,6 +183,6 @@ func decodeResult(r statemachine.Result) (at base.Offset, duplicate bool, err er
 	case resultInvalidRecord:
 		return 0, false, fmt.Errorf("%w: %s", recordbatch.ErrInvalidRecord, d.buf)
 	default:
-		return 0, false, fmt.Errorf("replication: a result of kind %d", code)
+		return 0, false, fmt.Errorf("replication: unknown result code %d", code)
 	}
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Shard is what a DataShard and a MetaShard have in common: a replica of a shard
-// that runs on this node. Its methods may be called concurrently.
+// Shard is the local replica of a shard, and has the methods common to DataShard and MetaShard. It
+// is safe for concurrent use.
 type Shard struct {
 	node    *Node
 	id      base.ShardID
 	replica base.ReplicaID
-	session *client.Session // without state: a proposal is not remembered
+	session *client.Session // no-op session: proposals are not deduplicated
 	user    dragonboat.INodeUser
 	backlog backlog
-	// passing is how many calls of Transfer are about to make another replica the
-	// leader: nothing is proposed meanwhile.
+	// transferring counts the leadership transfers in progress. Proposals are rejected while it is
+	// nonzero.
 	passing atomic.Int32
 }
 
@@ -45,12 +45,12 @@ func newShard(n *Node, c ShardConfig) (*Shard, error) {
 // ID returns the shard's id.
 func (s *Shard) ID() base.ShardID { return s.id }
 
-// Replica returns the id of the replica that runs here.
+// Replica returns the id of the local replica.
 func (s *Shard) Replica() base.ReplicaID { return s.replica }
 
-// Leader returns the leader as known here and its term; ok is false if there is
-// none. It is what Config.OnLeaderChange was told, or later, and may be out of date all
-// the same: only ReadIndex or a proposal tells.
+// Leader returns the leader known to this node and its term; ok is false if there is none. The
+// result is at least as recent as the last call to Config.OnLeaderChange, but may still be stale.
+// Only ReadIndex or a proposal confirms leadership.
 func (s *Shard) Leader() (leader base.ReplicaID, term uint64, ok bool) {
 	if s.node.enter() != nil {
 		return 0, 0, false
@@ -76,14 +76,14 @@ func (s *Shard) leader() (base.ReplicaID, uint64, bool) {
 	return base.ReplicaID(id), term, id != 0
 }
 
-// IsLeader tells whether this replica is the leader as known here.
+// IsLeader reports whether this replica believes that it is the leader.
 func (s *Shard) IsLeader() bool {
 	leader, _, ok := s.Leader()
 	return ok && leader == s.replica
 }
 
-// propose proposes a command, which is not kept. Commands of one goroutine are
-// applied in the order of the calls, those that are.
+// propose proposes a command and does not retain cmd. Commands from one goroutine are applied in
+// call order, if at all.
 func (s *Shard) propose(cmd []byte) (*pending, error) {
 	if limit := s.node.cfg.Transport.cfg.MaxFrameBytes - 1024; len(cmd) > limit {
 		return nil, &TooLargeError{What: "command", Size: len(cmd), Limit: limit}
@@ -96,7 +96,7 @@ func (s *Shard) propose(cmd []byte) (*pending, error) {
 		return nil, &NotLeaderError{Shard: s.id, Leader: leader}
 	}
 	if s.passing.Load() > 0 {
-		err := fmt.Errorf("shard %d: the lead is passed on: %w", s.id, ErrDropped)
+		err := fmt.Errorf("shard %d: leadership transfer in progress: %w", s.id, ErrDropped)
 		s.node.counters.proposed(err)
 		return nil, err
 	}
@@ -118,17 +118,17 @@ func (s *Shard) propose(cmd []byte) (*pending, error) {
 	return p, nil
 }
 
-// entryOverheadBytes is about what an entry takes beside its command.
+// entryOverheadBytes is the approximate size of an entry excluding its command.
 const entryOverheadBytes = 256
 
-// ReadIndex returns once this replica has applied all that was committed when it
-// was called: what is then read here is linearizable. It tries again, while there
-// is no leader, until ctx ends, at most for ProposeTimeout.
+// ReadIndex blocks until this replica has applied everything that was committed before the call, so
+// that a subsequent local read is linearizable. While there is no leader it retries, until ctx ends
+// or ProposeTimeout elapses.
 func (s *Shard) ReadIndex(ctx context.Context) error {
 	ctx, cancel := s.node.bound(ctx)
 	defer cancel()
-	// A request that was lost on the way to the leader gets no answer, and is made again. Each
-	// waits for longer than the last one did: on a busy machine an answer takes its time.
+	// A request lost on the way to the leader gets no response and is retried. The timeout doubles
+	// each time, because responses are slow on a loaded machine.
 	attempt := 2 * time.Duration(s.node.cfg.ElectionTicks) * s.node.cfg.Tick
 	for {
 		err := s.request(ctx, func(timeout time.Duration) (*dragonboat.RequestState, error) {
@@ -146,7 +146,7 @@ func (s *Shard) ReadIndex(ctx context.Context) error {
 	}
 }
 
-// request runs one of dragonboat's requests to its end.
+// request starts a dragonboat request and waits for its outcome.
 func (s *Shard) request(ctx context.Context, begin func(timeout time.Duration) (*dragonboat.RequestState, error)) error {
 	if err := s.node.enter(); err != nil {
 		return err
@@ -163,14 +163,14 @@ func (s *Shard) request(ctx context.Context, begin func(timeout time.Duration) (
 	return (&pending{shard: s, state: rs}).wait(ctx)
 }
 
-// Transfer makes a voting replica the leader. It returns once this replica knows
-// of it. Proposals are refused for a moment, none is lost. A replica that does not take the
-// lead within transferMax is given up.
+// Transfer transfers leadership to a voter, and blocks until this replica sees the new leader.
+// Proposals are briefly rejected, but none is lost. The leader gives up if the target has not taken
+// over within 2 seconds.
 //
-// ready, if it is not nil, is asked once nothing is proposed any more whether the
-// replica has applied all that this one has; as long as it has not, it would not take
-// the lead, and nobody could for an election timeout. If it is not ready soon, the
-// lead stays here and the error is ErrNotReady.
+// If ready is not nil, Transfer polls it, after proposals have stopped, to learn whether the target
+// has applied everything that this replica has. A lagging target would ignore the transfer, which
+// would block the shard for an election timeout. If the target is not ready soon, Transfer keeps
+// leadership and returns ErrNotReady.
 func (s *Shard) Transfer(ctx context.Context, to base.ReplicaID, ready func(context.Context) (bool, error)) error {
 	ctx, cancel := s.node.bound(ctx)
 	defer cancel()
@@ -196,7 +196,7 @@ func (s *Shard) Transfer(ctx context.Context, to base.ReplicaID, ready func(cont
 			return nil
 		}
 		var err error
-		if ok { // asked again, for the request may be lost
+		if ok { // repeated, because the request may be lost
 			err = s.node.host.RequestLeaderTransfer(uint64(s.id), uint64(to))
 		}
 		s.node.leave()
@@ -211,23 +211,21 @@ func (s *Shard) Transfer(ctx context.Context, to base.ReplicaID, ready func(cont
 	}
 }
 
-// transferMax is for how long proposals wait for another replica to take the lead. dragonboat
-// gives an attempt up after an election timeout, and is asked for the next.
+// transferMax is how long proposals are blocked while the target takes over. dragonboat abandons an
+// attempt after an election timeout, and Transfer then requests another.
 const transferMax = 2 * time.Second
 
-// transferSettle is how long a follower is given to apply what it has just heard is
-// committed.
+// transferSettle is the time that a follower gets to apply newly committed entries.
 const transferSettle = 5 * time.Millisecond
 
-// settleProposals lets the followers apply what has been proposed, as far as that is
-// quick. dragonboat forgets the call to lead that reaches a follower with something
-// committed and not applied, and asks again only after an election timeout, in which
-// nothing can be proposed.
+// settleProposals briefly waits for followers to apply the pending proposals. A follower with
+// committed but unapplied entries ignores dragonboat's TimeoutNow message, which is repeated only
+// after an election timeout, during which nothing can be proposed.
 func (s *Shard) settleProposals(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*s.node.cfg.Tick)
 	defer cancel()
-	// The first round comes back behind what was proposed before, the second tells
-	// the followers that it is committed. A failure costs time only.
+	// The first round completes after the earlier proposals, and the second sends their commit
+	// index to the followers. A failure only costs time.
 	for range 2 {
 		if s.ReadIndex(ctx) != nil {
 			return
@@ -241,7 +239,7 @@ func (s *Shard) settleProposals(ctx context.Context) {
 	}
 }
 
-// transferReady is how long proposals wait for a follower to be ready to lead.
+// transferReady is how long proposals are blocked while the target catches up.
 const transferReady = 100 * time.Millisecond
 
 func (s *Shard) awaitReady(ctx context.Context, to base.ReplicaID, ready func(context.Context) (bool, error)) error {

@@ -12,14 +12,14 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// snapshotReceiver takes the Raft snapshot of one connection.
+// snapshotReceiver receives the Raft snapshot of one connection.
 type snapshotReceiver struct {
 	*conn
 	transfer *Transfer
 	raft     *raftTransport
 
-	staging bool // shard is in raft.staging, for this connection
-	staged  bool // by this connection: shard at index, and dragonboat has no ticket for it yet
+	staging bool // this connection holds shard in raft.staging
+	staged  bool // this connection staged shard at index, and dragonboat does not have the reference yet
 	shard   base.ShardID
 	index   base.RaftIndex
 }
@@ -57,7 +57,7 @@ func (r *snapshotReceiver) begin(t Transfer) {
 	}
 }
 
-// stage takes a shard's partitions into the store.
+// stage receives a shard's partitions and stages them in the store.
 func (r *snapshotReceiver) stage(head []byte) error {
 	d := decoder{buf: head}
 	t := Transfer{Shard: base.ShardID(d.uint64()), Replica: base.ReplicaID(d.uint64()), Index: base.RaftIndex(d.uint64()), Total: int64(d.uint64())}
@@ -65,7 +65,7 @@ func (r *snapshotReceiver) stage(head []byte) error {
 		return err
 	}
 	if r.transfer != nil || r.raft.store == nil || t.Total < 0 {
-		return fmt.Errorf("%w: a shard where there is no place for it", ErrBadFrame)
+		return fmt.Errorf("%w: unexpected shard frame", ErrBadFrame)
 	}
 	if r.t.sealed.Load() {
 		return ErrClosed
@@ -76,7 +76,7 @@ func (r *snapshotReceiver) stage(head []byte) error {
 	r.begin(t)
 	if err := r.checkRoom(); err != nil {
 		if r.t.transfers.refuse(r.transfer, err.Error()) {
-			r.t.logger.Warn("a replica cannot be received", "shard", t.Shard, "replica", t.Replica, "err", err)
+			r.t.logger.Warn("incoming replica snapshot rejected", "shard", t.Shard, "replica", t.Replica, "err", err)
 		}
 		return err
 	}
@@ -94,14 +94,15 @@ func (r *snapshotReceiver) stage(head []byte) error {
 	if err != nil {
 		return err
 	}
-	r.staged, r.index = fresh, index // what another ticket is for stays
+	r.staged, r.index = fresh, index // keep data that was staged for another snapshot reference
 	if len(pieces.rest) > 0 {
-		return fmt.Errorf("%w: %d bytes behind a shard", ErrBadFrame, len(pieces.rest))
+		return fmt.Errorf("%w: %d trailing bytes after shard data", ErrBadFrame, len(pieces.rest))
 	}
 	return nil
 }
 
-// Room is how many bytes of replicas the disk has room for beside those that come, -1 if that is not known.
+// Room returns the disk space in bytes that is available for new replicas, after subtracting
+// incoming transfers, or -1 if it is unknown.
 func (n *Node) Room() int64 {
 	total, free, err := n.cfg.Store.DiskUsage()
 	if err != nil {
@@ -110,11 +111,11 @@ func (n *Node) Room() int64 {
 	return max(0, int64(free)-int64(min(roomReserve, total/10))-n.cfg.Transport.transfers.expected(nil))
 }
 
-// checkRoom returns an error if the disk has no room for the shard that is about to come.
+// checkSpace returns an error if the incoming shard does not fit on the disk.
 func (r *snapshotReceiver) checkRoom() error {
 	total, free, err := r.raft.store.DiskUsage()
 	if err != nil {
-		return nil // it is not known, as in memory
+		return nil // unknown, for example in memory
 	}
 	reserve := int64(min(roomReserve, total/10))
 	expected := r.t.transfers.expected(r.transfer)
@@ -127,11 +128,11 @@ func (r *snapshotReceiver) checkRoom() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: the replica takes %d bytes, others that come %d, %d have to stay free, and %d are free",
+	return fmt.Errorf("%w: replica needs %d bytes, other incoming replicas need %d, %d are reserved, and %d are free",
 		errNoRoom, r.transfer.Total, expected, reserve, free)
 }
 
-// chunk hands a chunk to dragonboat.
+// chunk passes a chunk to dragonboat.
 func (r *snapshotReceiver) chunk(body []byte) error {
 	chunk, err := decodeChunk(body)
 	if err != nil {
@@ -151,11 +152,11 @@ func (r *snapshotReceiver) chunk(body []byte) error {
 	case excluded:
 		return fmt.Errorf("shard %d: %w", chunk.ShardID, errExcluded)
 	case !taken:
-		return fmt.Errorf("shard %d: a piece of a Raft snapshot at index %d was not taken", chunk.ShardID, chunk.Index)
+		return fmt.Errorf("shard %d: chunk of Raft snapshot at index %d was rejected", chunk.ShardID, chunk.Index)
 	}
 	r.t.transfers.add(r.transfer, len(chunk.Data))
 	if isLastChunk(&chunk) {
-		r.staged = false // it is dragonboat's to have it installed
+		r.staged = false // dragonboat is now responsible for installing it
 		r.endStaging()
 		r.t.transfers.end(r.transfer, TransferDone)
 	}
@@ -169,24 +170,24 @@ func (r *snapshotReceiver) endStaging() {
 	}
 }
 
-// end settles what the connection has left.
+// end cleans up after the connection closes.
 func (r *snapshotReceiver) end() {
 	if r.transfer != nil {
 		r.t.transfers.end(r.transfer, TransferFailed)
 	}
 	if r.staged {
 		if err := r.raft.store.DropStaged(r.shard, r.index); err != nil {
-			r.t.logger.Warn("removing what was staged of a shard failed", "shard", r.shard, "err", err)
+			r.t.logger.Warn("removing staged shard data failed", "shard", r.shard, "err", err)
 		}
 	}
 	r.endStaging()
 }
 
-// pieceReader reads the pieces of a shard.
+// pieceReader reads a shard's data from piece frames.
 type pieceReader struct {
 	r    *snapshotReceiver
-	room []byte // pieceBytes, for the piece that is read
-	rest []byte // of it
+	room []byte // pieceBytes long; holds the current piece
+	rest []byte // unread part of the current piece
 }
 
 func (p *pieceReader) Read(b []byte) (int, error) {
@@ -208,7 +209,7 @@ func (p *pieceReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// noEOF makes the end of a connection one that came too early.
+// noEOF converts io.EOF into io.ErrUnexpectedEOF.
 func noEOF(err error) error {
 	if err == io.EOF {
 		return io.ErrUnexpectedEOF
@@ -216,9 +217,9 @@ func noEOF(err error) error {
 	return err
 }
 
-// decodeChunk decodes the body of a chunk frame: the length of the chunk without
-// its data, a uvarint; the chunk in dragonboat's own encoding; the data, which
-// alias body.
+// decodeChunk decodes the body of a chunk frame: the uvarint length of the chunk header, the header
+// (the chunk without its data, in dragonboat's encoding), and the data. The returned data aliases
+// body.
 func decodeChunk(body []byte) (chunk pb.Chunk, err error) {
 	d := decoder{buf: body}
 	head := d.bytes()
@@ -226,26 +227,26 @@ func decodeChunk(body []byte) (chunk pb.Chunk, err error) {
 		return pb.Chunk{}, d.err
 	}
 	if len(head) > maxChunkHeadBytes {
-		return pb.Chunk{}, fmt.Errorf("%w: a chunk's header of %d bytes", ErrBadFrame, len(head))
+		return pb.Chunk{}, fmt.Errorf("%w: chunk header of %d bytes is too large", ErrBadFrame, len(head))
 	}
-	// The generated decoder adds lengths without looking for an overflow, which
-	// then is an index out of range.
+	// The generated decoder adds lengths without checking for overflow, and then panics with an
+	// index out of range.
 	defer func() {
 		if r := recover(); r != nil {
-			chunk, err = pb.Chunk{}, fmt.Errorf("%w: a chunk's header: %v", ErrBadFrame, r)
+			chunk, err = pb.Chunk{}, fmt.Errorf("%w: chunk header: %v", ErrBadFrame, r)
 		}
 	}()
 	if err := chunk.Unmarshal(head); err != nil {
-		return pb.Chunk{}, fmt.Errorf("%w: a chunk's header: %w", ErrBadFrame, err)
+		return pb.Chunk{}, fmt.Errorf("%w: chunk header: %w", ErrBadFrame, err)
 	}
-	// The name goes into a path of this machine.
+	// The name becomes part of a local path.
 	names := []string{chunk.Filepath}
 	if chunk.HasFileInfo {
 		names = append(names, chunk.FileInfo.Filepath)
 	}
 	for _, name := range names {
 		if b := path.Base(name); b == "." || b == ".." || b == "/" || len(b) > 255 {
-			return pb.Chunk{}, fmt.Errorf("%w: a chunk of a file named %q", ErrBadFrame, name)
+			return pb.Chunk{}, fmt.Errorf("%w: chunk has invalid file name %q", ErrBadFrame, name)
 		}
 	}
 	chunk.Data = d.buf

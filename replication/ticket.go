@@ -7,15 +7,14 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// A Raft snapshot of a data shard, as dragonboat carries it, is a ticket. What it
-// stands for, the shard's partitions, goes over the same connection before it and
-// is staged in the receiver's store: it is written once there, and while it arrives.
-// dragonboat would keep all of it in a file, fsync that, and have it imported from
-// there.
+// snapshotRef is a snapshot reference, which is all that dragonboat carries as a data shard's Raft
+// snapshot. The shard's partitions precede it on the same connection and are staged in the
+// receiver's store as they arrive, so they are written only once. dragonboat would write them to a
+// file, fsync the file, and then have it imported.
 //
 //	| "leat shard ticket" | version u8 | shard u64 | applied index u64 | number u64 |
 //
-// The number is the sending process's own, for the View that is sent.
+// number identifies the View within the sending process.
 type ticket struct {
 	shard   base.ShardID
 	applied base.RaftIndex
@@ -36,14 +35,14 @@ func (t *ticket) append(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(b, t.number)
 }
 
-// decodeTicket decodes the ticket that b begins with.
+// decodeSnapshotRef decodes the snapshot reference at the start of b.
 func decodeTicket(b []byte) (t ticket, err error) {
 	if len(b) < ticketBytes || string(b[:len(ticketMagic)]) != ticketMagic {
-		return t, fmt.Errorf("%w: a shard's Raft snapshot is no ticket", ErrBadFrame)
+		return t, fmt.Errorf("%w: data shard's Raft snapshot is not a snapshot reference", ErrBadFrame)
 	}
 	d := decoder{buf: b[len(ticketMagic):ticketBytes]}
 	if v := d.uint8(); v != ticketVersion {
-		return t, fmt.Errorf("%w: a shard's ticket of version %d, this version reads %d", ErrBadFrame, v, ticketVersion)
+		return t, fmt.Errorf("%w: snapshot reference has version %d, want %d", ErrBadFrame, v, ticketVersion)
 	}
 	t.shard = base.ShardID(d.uint64())
 	t.applied = base.RaftIndex(d.uint64())

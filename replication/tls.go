@@ -7,21 +7,18 @@ import (
 	"net"
 )
 
-// TLSSource gives the TLS configuration for a new connection, accepted or
-// dialled, so that certificates can be replaced while a Transport runs;
-// connections that stand keep what they began with. It may be called from
-// several goroutines at once. The configuration is not changed by the Transport
-// and must not be changed by the source once returned.
+// TLSSource returns the TLS configuration for each new connection, accepted or dialed, so that
+// certificates can be rotated while a Transport runs. Established connections are unaffected. A
+// TLSSource may be called concurrently. Neither the Transport nor the source may modify a returned
+// configuration.
 //
-// It must have a certificate (Certificates, or both GetCertificate and
-// GetClientCertificate), and RootCAs, which is what both sides of a connection
-// verify the other by. The Transport adds the rest: both sides show a certificate
-// (mutual TLS), version 1.3, and the ServerName, the dialled host, when there is
-// none. ClientAuth, ClientCAs and GetConfigForClient are for other listeners that
-// use the configuration too.
+// The configuration must have a certificate (Certificates, or both GetCertificate and
+// GetClientCertificate) and RootCAs, against which each side verifies the other. The Transport
+// enforces mTLS and TLS 1.3, and sets an empty ServerName to the dialed host. It ignores
+// ClientAuth, ClientCAs and GetConfigForClient, so other listeners can share the configuration.
 type TLSSource func() (*tls.Config, error)
 
-// StaticTLS returns a source of one configuration.
+// StaticTLS returns a TLSSource that always returns c.
 func StaticTLS(c *tls.Config) TLSSource {
 	return func() (*tls.Config, error) { return c, nil }
 }
@@ -37,7 +34,7 @@ func serverTLS(source TLSSource) (*tls.Config, error) {
 	return c, nil
 }
 
-// clientTLS returns the dialling side's configuration.
+// clientTLS returns the dialing side's configuration.
 func clientTLS(source TLSSource, addr string) (*tls.Config, error) {
 	c, err := peerTLS(source)
 	if err != nil {
@@ -65,7 +62,7 @@ func peerTLS(source TLSSource) (*tls.Config, error) {
 		return nil, errors.New("TLS configuration: InsecureSkipVerify is set: peers must be verified")
 	}
 	if len(c.Certificates) == 0 && (c.GetCertificate == nil || c.GetClientCertificate == nil) {
-		return nil, errors.New("TLS configuration: no certificate: both sides show one")
+		return nil, errors.New("TLS configuration: no certificate: mTLS requires one on both sides")
 	}
 	c = c.Clone()
 	c.MinVersion = tls.VersionTLS13

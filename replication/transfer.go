@@ -8,43 +8,43 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Transfer is a Raft snapshot on its way between two nodes: the whole of a
-// shard's replica.
+// Transfer describes the transfer of a Raft snapshot, which is a complete copy of a shard, between
+// two nodes.
 type Transfer struct {
 	Shard base.ShardID
-	// Replica is the one that is built.
+	// Replica is the receiving replica.
 	Replica base.ReplicaID
-	// Index is the Raft index that the snapshot is of.
+	// Index is the snapshot's Raft index.
 	Index base.RaftIndex
-	// Incoming tells whether this node is the receiver.
+	// Incoming reports whether this node is the receiver.
 	Incoming bool
 	// Peer is the other node's Raft address.
 	Peer string
-	// Bytes is how many have gone over the connection, of about Total, which is 0
-	// where it is not known.
+	// Bytes is the number of bytes transferred so far. Total is the estimated size, or 0 if
+	// unknown.
 	Bytes   int64
 	Total   int64
 	Started time.Time
 	Updated time.Time
 	State   TransferState
-	// Refused is why the receiver did not take it, with TransferRefused.
+	// Refused is the receiver's reason if State is TransferRefused.
 	Refused string
 
-	again bool // the one before was refused too
+	again bool // the previous attempt was also refused
 }
 
-// TransferState is how far a Transfer is.
+// TransferState is the state of a Transfer.
 type TransferState uint8
 
 // The states of a Transfer.
 const (
 	TransferRunning TransferState = iota
 	TransferDone
-	// TransferFailed: it is begun anew, as another Transfer, while the replica
-	// needs it.
+	// TransferFailed means that the transfer was aborted. It is retried as a new Transfer for as
+	// long as the replica needs it.
 	TransferFailed
-	// TransferRefused is for one that the receiver, this node, has no room for. It is begun
-	// anew too, and this one forgotten then.
+	// TransferRefused means that this node, the receiver, lacks the disk space. The retry replaces
+	// this Transfer.
 	TransferRefused
 )
 
@@ -60,16 +60,16 @@ func (s TransferState) String() string {
 	return "failed"
 }
 
-// maxTransfers is how many transfers that ended are remembered.
+// maxTransfers is the number of finished transfers that are kept.
 const maxTransfers = 64
 
-// transfers keeps what goes on and the last that ended.
+// transfers tracks running and recently finished transfers.
 type transfers struct {
 	clock base.Clock
 
 	mu   sync.Mutex
-	list []*Transfer // in order of their beginning; the running ones and at most maxTransfers more
-	// sent and received are the bytes of all there ever were.
+	list []*Transfer // in start order; all running transfers and at most maxTransfers others
+	// sent and received are the cumulative bytes of all transfers.
 	sent, received int64
 }
 
@@ -112,7 +112,7 @@ func (s *transfers) add(t *Transfer, bytes int) {
 	t.Updated = s.clock.Now()
 }
 
-// end settles a transfer, unless it is already.
+// end sets the final state of a transfer that is still running.
 func (s *transfers) end(t *Transfer, state TransferState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,7 +122,8 @@ func (s *transfers) end(t *Transfer, state TransferState) {
 	}
 }
 
-// refuse ends a transfer that there is no room for, and reports whether that is news.
+// refuse ends a transfer that does not fit on the disk, and reports whether this is the first
+// refusal in a row.
 func (s *transfers) refuse(t *Transfer, why string) (news bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,8 +131,8 @@ func (s *transfers) refuse(t *Transfer, why string) (news bool) {
 	return !t.again
 }
 
-// expected returns how many bytes are to come of the transfers to this node that began before
-// another: each counts on the room that those have left, so that two do not refuse each other.
+// expected returns the outstanding bytes of the incoming transfers that started before the given
+// one. Counting only earlier transfers keeps two transfers from refusing each other.
 func (s *transfers) expected(before *Transfer) (bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -146,7 +147,8 @@ func (s *transfers) expected(before *Transfer) (bytes int64) {
 	return bytes
 }
 
-// feeds tells whether a replica of a shard is sent a Raft snapshot, or was lately and may still catch up.
+// catchingUp reports whether this node is sending a Raft snapshot of the shard, or sent one so
+// recently that the receiver may still be catching up.
 func (s *transfers) feeds(shard base.ShardID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

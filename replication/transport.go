@@ -15,15 +15,13 @@ import (
 	"github.com/leatlog/leat/internal/statelog"
 )
 
-// timeouts are a Transport's; tests have shorter ones.
+// timeouts holds a Transport's timeouts, which tests shorten.
 type timeouts struct {
-	// dial bounds connecting and both handshakes, on either side.
+	// dial limits connecting plus the TLS and protocol handshakes, on both sides.
 	dial time.Duration
-	// idle closes an accepted connection over which nothing came; the dialling
-	// side gives its own up earlier.
+	// idle is the idle timeout of an accepted connection. The dialer closes its end sooner.
 	idle time.Duration
-	// frame bounds how long a frame may take, with a second more for each MiB
-	// of it.
+	// frame is the timeout for one frame, extended by one second per MiB.
 	frame time.Duration
 }
 
@@ -31,41 +29,40 @@ func (t *timeouts) of(bytes int64) time.Duration {
 	return t.frame + time.Duration(bytes>>20)*time.Second
 }
 
-// acceptPause is the wait after a failed accept, as when the process has
-// no file descriptors left.
+// acceptPause is the backoff after a failed accept, for example when the process is out of file
+// descriptors.
 const acceptPause = 50 * time.Millisecond
 
-// Transport carries a node's Raft messages, Raft snapshots and calls to and from
-// its peers, all over one port. It works before there is a Node, for calls.
-// Its methods may be called concurrently.
+// Transport carries Raft messages, Raft snapshots and calls between a node and its peers over a
+// single port. Calls work even before a Node is opened. It is safe for concurrent use.
 type Transport struct {
 	cfg       TransportConfig
 	timeouts  timeouts
 	logger    *slog.Logger
-	troubles  *statelog.Log // by address: a peer that cannot be reached
+	troubles  *statelog.Log // unreachable peers, by address
 	clusterID atomic.Pointer[string]
-	addr      atomic.Pointer[string] // RaftAddr, once it is known
+	addr      atomic.Pointer[string] // RaftAddr, once known
 	sealed    atomic.Bool
 	raft      atomic.Pointer[raftTransport] // nil while there is no Node
-	limiter   *limiter                      // of the Raft snapshots that go out
-	incoming  *limiter                      // and of those that come in
+	limiter   *limiter                      // for outgoing Raft snapshots
+	incoming  *limiter                      // for incoming Raft snapshots
 	transfers transfers
-	calls     chan struct{} // holds a token for each call under way
+	calls     chan struct{} // semaphore for in-flight calls
 
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // the accept loop and a goroutine for each connection
+	wg     sync.WaitGroup // the accept loop and one goroutine per connection
 
 	mu          sync.Mutex
 	listener    net.Listener
-	conns       map[*conn]struct{} // all, accepted and dialled
+	conns       map[*conn]struct{} // both accepted and dialed
 	accepted    int
-	handshaking int                      // of the accepted
-	left        map[callPeer][]*callDial // connections whose calls have ended
+	handshaking int                      // accepted connections still in their handshake
+	left        map[callPeer][]*callDial // dials and connections left by finished calls
 	closed      bool
 }
 
-// NewTransport returns a Transport that does not listen yet.
+// NewTransport returns a Transport that is not listening yet.
 func NewTransport(c TransportConfig) (*Transport, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -89,10 +86,10 @@ func NewTransport(c TransportConfig) (*Transport, error) {
 	return t, nil
 }
 
-// Listen starts to accept connections. It is called once; an address in use is
-// an error that names it.
+// Listen starts accepting connections. It may be called only once. If the address is in use, the
+// error names it.
 func (t *Transport) Listen() error {
-	if t.cfg.TLS != nil { // a configuration that can never work is told here
+	if t.cfg.TLS != nil { // report an unusable configuration early
 		if _, err := serverTLS(t.cfg.TLS); err != nil {
 			return fmt.Errorf("replication: %w", err)
 		}
@@ -119,17 +116,17 @@ func (t *Transport) Listen() error {
 	return nil
 }
 
-// Addr returns the address under which the peers reach this node; empty before
-// Listen if none was configured.
+// Addr returns the address at which peers reach this node. If none was configured, it is empty
+// until Listen is called.
 func (t *Transport) Addr() string { return *t.addr.Load() }
 
-// NodeID returns the node id that was configured.
+// NodeID returns the configured node id.
 func (t *Transport) NodeID() base.NodeID { return t.cfg.NodeID }
 
-// ClusterID returns the cluster id, empty while it is not known.
+// ClusterID returns the cluster id, or "" if it is not known yet.
 func (t *Transport) ClusterID() string { return *t.clusterID.Load() }
 
-// SetClusterID tells the cluster id once it is known. It cannot be changed.
+// SetClusterID sets the cluster id. Once set, the id cannot be changed.
 func (t *Transport) SetClusterID(id string) error {
 	if id == "" || len(id) > maxClusterIDBytes {
 		return &TooLargeError{What: "ClusterID", Size: len(id), Limit: maxClusterIDBytes}
@@ -144,20 +141,20 @@ func (t *Transport) SetClusterID(id string) error {
 	return nil
 }
 
-// Transfers returns the Raft snapshots that are on their way to and from this
-// node, and the last 64 that ended, oldest first.
+// Transfers returns this node's running Raft snapshot transfers, in both directions, and the last
+// 64 finished ones, oldest first.
 func (t *Transport) Transfers() []Transfer { return t.transfers.snapshot() }
 
-// TransferredBytes returns how many bytes of Raft snapshots were sent and received since
-// the Transport was made, also by transfers that failed.
+// TransferredBytes returns the Raft snapshot bytes sent and received since the Transport was
+// created, including failed transfers.
 func (t *Transport) TransferredBytes() (sent, received int64) { return t.transfers.bytes() }
 
 func (t *Transport) self() Peer {
 	return Peer{Node: t.cfg.NodeID, ClusterID: t.ClusterID(), Addr: t.Addr()}
 }
 
-// Close closes the listener and all connections and waits for what they run,
-// also for CallHandlers, whose context ends. It is idempotent.
+// Close closes the listener and all connections, cancels the contexts of running CallHandlers, and
+// waits for all goroutines and handlers to return. It is idempotent.
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	first := !t.closed
@@ -176,8 +173,8 @@ func (t *Transport) Close() error {
 	return err
 }
 
-// seal cuts the node off: nothing more leaves or enters. It is for a node that
-// can keep nothing any more, and must not seem to.
+// seal stops all Raft traffic to and from the node; calls continue. It is for a node that can no
+// longer persist anything and must not appear to.
 func (t *Transport) seal() {
 	t.sealed.Store(true)
 	t.closeConns(func(c *conn) bool { return c.purpose != purposeCalls })
@@ -203,7 +200,7 @@ func (t *Transport) accept(l net.Listener) {
 				return
 			}
 			if !failing {
-				t.logger.Warn("no connection of a peer can be accepted; it is tried again", "addr", t.Addr(), "err", err)
+				t.logger.Warn("accepting peer connections failed; retrying", "addr", t.Addr(), "err", err)
 			}
 			failing = true
 			timer := t.cfg.Clock.NewTimer(acceptPause)
@@ -216,7 +213,7 @@ func (t *Transport) accept(l net.Listener) {
 			continue
 		}
 		if failing {
-			t.logger.Info("connections of peers are accepted again", "addr", t.Addr())
+			t.logger.Info("accepting peer connections resumed", "addr", t.Addr())
 			failing = false
 		}
 		c := &conn{t: t, raw: raw, accepted: true}
@@ -227,25 +224,26 @@ func (t *Transport) accept(l net.Listener) {
 		go func() {
 			defer t.untrack(c)
 			if err := c.serve(); err != nil && !isEnd(err) {
-				host, _, _ := net.SplitHostPort(raw.RemoteAddr().String()) // "" where there are no ports
-				t.troubles.Repeated(slog.LevelInfo, from{host, c.peer.Node}, err, "a peer's connection ended", "peer", c.peer.Node, "remote", host)
+				host, _, _ := net.SplitHostPort(raw.RemoteAddr().String()) // "" if the network has no ports
+				t.troubles.Repeated(slog.LevelInfo, from{host, c.peer.Node}, err, "peer connection closed", "peer", c.peer.Node, "remote", host)
 			}
 		}()
 	}
 }
 
-// from is where a connection comes from that ended with an error.
+// from identifies the origin of a connection that closed with an error.
 type from struct {
 	host string
 	node base.NodeID
 }
 
-// isEnd tells the errors that end every connection some day, or have been told.
+// isExpectedClose reports whether err is a normal end of a connection or has already been logged.
 func isEnd(err error) bool {
 	return errors.Is(err, errNoRoom) || errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, ErrClosed)
 }
 
-// track adds a connection and a goroutine, unless there are too many.
+// track registers a connection and its goroutine. It returns false if the Transport is closed or
+// has too many connections.
 func (t *Transport) track(c *conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

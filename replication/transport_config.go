@@ -8,62 +8,59 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Defaults and bounds of a TransportConfig.
+// Defaults and limits for TransportConfig.
 const (
 	DefaultMaxFrameBytes  = 16 << 20
-	MinMaxFrameBytes      = 4 << 20 // a piece of a Raft snapshot has 2 MiB
+	MinMaxFrameBytes      = 4 << 20 // a Raft snapshot chunk is 2 MiB
 	MaxMaxFrameBytes      = 1 << 30
 	DefaultMaxConnections = 1024
 )
 
-// TransportConfig is what NewTransport needs. Zero values mean the defaults.
+// TransportConfig configures a Transport. Zero values select the defaults.
 type TransportConfig struct {
-	// NodeID is this node's, at least 1.
+	// NodeID is this node's id, at least 1.
 	NodeID base.NodeID
-	// ClusterID is the id of the cluster, up to 96 bytes; empty when it is not
-	// known yet: then only calls are possible until SetClusterID.
+	// ClusterID is the cluster's id, up to 96 bytes. If it is empty, only calls work until
+	// SetClusterID is called.
 	ClusterID string
-	// RaftAddr is host:port under which the peers reach this node. Empty: the
-	// address that the listener got.
+	// RaftAddr is the host:port at which peers reach this node. The default is the listener's
+	// address.
 	RaftAddr string
-	// ListenAddr is where to listen. Empty: RaftAddr.
+	// ListenAddr is the address to listen on. The default is RaftAddr.
 	ListenAddr string
-	// Network listens and dials. Nil: TCP.
+	// Network listens and dials. The default is TCP.
 	Network Network
-	// TLS gives certificates and authorities. Nil: plain text, which is
-	// refused for addresses other than loopback without Insecure.
+	// TLS provides the certificates and CAs for mTLS. Nil means plaintext, which requires Insecure
+	// for non-loopback addresses.
 	TLS TLSSource
-	// Insecure allows plain text everywhere: whoever reaches the port may then
-	// read and change everything.
+	// Insecure allows plaintext on any address. Anyone who can reach the port can then read and
+	// modify all data.
 	Insecure bool
-	// MaxFrameBytes bounds what a peer may send at once, and with it the
-	// largest command that can be proposed, which must leave 1 KiB of it.
-	// Default 16 MiB, between 4 MiB and 1 GiB; the same on all nodes.
+	// MaxFrameBytes limits the size of a frame from a peer. The largest command that can be
+	// proposed is 1 KiB smaller. It must be from 4 MiB to 1 GiB and the same on all nodes. The
+	// default is 16 MiB.
 	MaxFrameBytes int
-	// MaxConnections bounds the accepted connections, default 1024. A quarter
-	// of it may be in their handshake; a node opens up to 6 to each other and
-	// one for each call.
+	// MaxConnections limits accepted connections, of which a quarter may be in the handshake. A
+	// node opens up to 6 connections to each peer, plus one per call. The default is 1024.
 	MaxConnections int
-	// SnapshotBytesPerSecond bounds what all Raft snapshots that this node sends
-	// take of the network together. 0: no bound. Kafka's
-	// leader.replication.throttled.rate.
+	// SnapshotBytesPerSecond limits the combined bandwidth of all Raft snapshots that this node
+	// sends, like Kafka's leader.replication.throttled.rate. Zero means no limit.
 	SnapshotBytesPerSecond int64
-	// Call answers the peers' calls. Nil: they get an error.
+	// Call serves calls from peers. If it is nil, calls return an error.
 	Call CallHandler
-	// OnLost is told the node when a connection for Raft messages with it has ended, by
-	// which side ever: it may be gone, or have had nothing to say. It must not block. Nil:
-	// nobody is told.
+	// OnLost, if not nil, is called when either side closes a Raft message connection with a node.
+	// The node may be down or merely idle. OnLost must not block.
 	OnLost func(base.NodeID)
-	// OnOther is told the id of another cluster whose node has greeted this one, or refused it. It must not
-	// block. Nil: nobody is told.
+	// OnOther, if not nil, is called with the id of another cluster when a node of that cluster
+	// connects to this node or refuses its connection. It must not block.
 	OnOther func(clusterID string)
-	// OnEarly is told of a node of this cluster that has reached for this one before it takes part in replication.
-	// It must not block. Nil: nobody is told.
+	// OnEarly, if not nil, is called when a node of this cluster connects before this node has
+	// started replication. It must not block.
 	OnEarly func(Peer)
-	// NodeAt returns the node that has a Raft address, 0 if it is not known, to name it where
-	// it cannot be reached. Nil: only nodes that were reached have names.
+	// NodeAt returns the id of the node at a Raft address, or 0 if unknown. It is used to name
+	// unreachable nodes in logs. If it is nil, only nodes that were reached are named.
 	NodeAt func(addr string) base.NodeID
-	// Clock and Logger; nil: the system's and none.
+	// Clock defaults to the system clock. A nil Logger discards diagnostics.
 	Clock  base.Clock
 	Logger *slog.Logger
 }
@@ -96,13 +93,13 @@ func (c TransportConfig) withDefaults() TransportConfig {
 func (c *TransportConfig) validate() error {
 	switch {
 	case c.NodeID == 0:
-		return errors.New("replication: NodeID is not set; ids begin at 1")
+		return errors.New("replication: NodeID is not set; ids start at 1")
 	case len(c.ClusterID) > maxClusterIDBytes:
 		return &TooLargeError{What: "ClusterID", Size: len(c.ClusterID), Limit: maxClusterIDBytes}
 	case c.ListenAddr == "":
 		return errors.New("replication: neither RaftAddr nor ListenAddr is set")
 	case !isAddress(c.ListenAddr):
-		return fmt.Errorf("replication: the listener's address %q is not host:port", c.ListenAddr)
+		return fmt.Errorf("replication: listen address %q is not host:port", c.ListenAddr)
 	case c.RaftAddr != "" && !isAddress(c.RaftAddr):
 		return fmt.Errorf("replication: RaftAddr %q is not host:port", c.RaftAddr)
 	case c.MaxFrameBytes < MinMaxFrameBytes || c.MaxFrameBytes > MaxMaxFrameBytes:

@@ -17,16 +17,15 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// transportFactory gives dragonboat its side of a Transport.
+// transportFactory creates the dragonboat side of a Transport.
 type transportFactory struct {
 	t *Transport
-	// check, if not nil, refuses messages with an error, which ends the
-	// connection.
+	// check, if not nil, validates incoming messages. An error closes the connection.
 	check func(m *pb.Message) error
-	// excludes, if not nil, tells whether what a node says to a shard is for nobody here.
+	// excludes, if not nil, reports whether messages from a node to a shard must be dropped.
 	excludes func(from base.NodeID, shard uint64) bool
-	// store takes the shards that peers send, outgoing has those to send. Both are
-	// nil where there are none.
+	// store receives incoming shards, and outgoing holds the shards to send. Both are nil if there
+	// are no data shards.
 	store    *store.Store
 	outgoing *outgoing
 	// hasPartitions, if not nil, reports whether a shard is a data shard of store.
@@ -41,16 +40,16 @@ func (f transportFactory) Create(c config.NodeHostConfig, messages raftio.Messag
 
 func (f transportFactory) Validate(addr string) bool { return isAddress(addr) }
 
-// raftTransport is a Transport as dragonboat sees it, from Start to Close.
+// raftTransport adapts a Transport to dragonboat's interface, from Start until Close.
 type raftTransport struct {
 	transportFactory
 	deployment uint64
-	// staging has the shards of which a connection may yet remove what it has staged: no other
-	// one stages them, and takes that for its own.
+	// staging holds the shards whose staged data a connection may still remove. No other connection
+	// may stage such a shard, because it would come to rely on that data.
 	staging sync.Map
 	stalls  stalls
 
-	mu       sync.RWMutex // held for reading while a handler runs
+	mu       sync.RWMutex // read-locked while a handler runs
 	messages raftio.MessageHandler
 	chunks   raftio.ChunkHandler
 	closed   bool
@@ -60,7 +59,7 @@ var _ raftio.ITransport = (*raftTransport)(nil)
 
 func (r *raftTransport) Name() string { return "leat" }
 
-// Start lets the peers' messages in.
+// Start starts delivering messages from peers.
 func (r *raftTransport) Start() error {
 	if !r.t.raft.CompareAndSwap(nil, r) {
 		return fmt.Errorf("replication: the transport of node %d is in use by another Node", r.t.cfg.NodeID)
@@ -68,7 +67,7 @@ func (r *raftTransport) Start() error {
 	return nil
 }
 
-// Close waits for the handlers; none is called after it.
+// Close waits for running handlers. No handler is called afterwards.
 func (r *raftTransport) Close() error {
 	r.t.raft.CompareAndSwap(r, nil)
 	r.mu.Lock()
@@ -78,7 +77,7 @@ func (r *raftTransport) Close() error {
 	return nil
 }
 
-// settle waits for the handlers that run.
+// waitForHandlers waits for running handlers to return.
 func (r *raftTransport) settle() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -111,7 +110,7 @@ func (r *raftTransport) GetSnapshotConnection(ctx context.Context, addr string) 
 	return &snapshotConn{sender: s, outgoing: r.outgoing}, nil
 }
 
-// sender is a dialled connection over which the peer sends nothing.
+// sender is a dialed connection on which the peer sends nothing.
 type sender struct {
 	*conn
 	ended  chan struct{} // closed by watch
@@ -121,32 +120,32 @@ type sender struct {
 func (r *raftTransport) connect(ctx context.Context, addr string, p purpose) (*sender, error) {
 	c, err := r.t.dial(ctx, addr, p)
 	if err != nil {
-		if ctx.Err() == nil && !errors.Is(err, ErrClosed) { // else this node is closing
-			r.t.troubles.Begin(slog.LevelWarn, addr, "", err, "a node cannot be reached", "peer", r.t.cfg.NodeAt(addr), "addr", addr)
+		if ctx.Err() == nil && !errors.Is(err, ErrClosed) { // otherwise this node is closing
+			r.t.troubles.Begin(slog.LevelWarn, addr, "", err, "node unreachable", "peer", r.t.cfg.NodeAt(addr), "addr", addr)
 		}
 		return nil, err
 	}
 	r.t.troubles.End(addr)
 	s := &sender{conn: c, ended: make(chan struct{})}
-	// A write may take long: the end of ctx ends it.
+	// Interrupt a blocked write when ctx ends.
 	s.forget = context.AfterFunc(ctx, func() { c.raw.Close() })
 	go s.watch()
 	return s, nil
 }
 
-// watch notices that the peer closed the connection, which a write would only
-// notice some messages later. It ends the connection.
+// watch closes the connection as soon as the peer does. Writes would detect the close only several
+// messages later.
 func (s *sender) watch() {
 	defer s.t.untrack(s.conn)
 	defer close(s.ended)
 	defer s.forget()
 	_, err := s.r.ReadByte()
 	if err == nil {
-		s.t.logger.Warn("a peer sent what it should not", "peer", s.peer.Node, "addr", s.peer.Addr)
+		s.t.logger.Warn("peer sent unexpected data", "peer", s.peer.Node, "addr", s.peer.Addr)
 	}
 }
 
-// broken tells that the connection has ended.
+// broken returns an error if the connection has closed.
 func (s *sender) broken() error {
 	select {
 	case <-s.ended:
@@ -156,16 +155,16 @@ func (s *sender) broken() error {
 	}
 }
 
-// Close waits until the connection is gone.
+// Close closes the connection and waits for watch to finish.
 func (s *sender) Close() {
 	s.raw.Close()
 	<-s.ended
 }
 
-// messageConn is for one goroutine.
+// messageConn sends Raft messages. It is not safe for concurrent use.
 type messageConn struct {
 	*sender
-	ctx    context.Context // ends when dragonboat closes its transport
+	ctx    context.Context // canceled when dragonboat closes its transport
 	raft   *raftTransport
 	addr   string
 	frames messageFrames
@@ -173,9 +172,9 @@ type messageConn struct {
 
 var _ raftio.IConnection = (*messageConn)(nil)
 
-// SendMessageBatch connects again when the peer has closed the connection, as
-// when it was restarted: dragonboat would lose this message, which may be a vote,
-// and send no other for a second.
+// SendMessageBatch reconnects if the peer closed the connection, for example on a restart.
+// Otherwise dragonboat would lose this message, which may be a vote, and send no others for a
+// second.
 func (m *messageConn) SendMessageBatch(batch pb.MessageBatch) error {
 	if m.t.sealed.Load() {
 		return ErrClosed

@@ -13,29 +13,29 @@ import (
 	"github.com/leatlog/leat/internal/goroutine"
 )
 
-// Over a connection for Raft snapshots goes one of them, in chunks as dragonboat has
-// them. If it is a ticket, the shard's partitions go before it:
+// A snapshot connection carries one Raft snapshot, in dragonboat's chunks. If the snapshot is a
+// snapshot reference, the shard's partitions precede it:
 //
-//	frameShard:  | shard u64 | replica u64 | index u64 | bytes, about, u64 |
-//	framePiece:  a piece of what store.ExportShard writes
+//	frameShard:  | shard u64 | replica u64 | index u64 | estimated bytes u64 |
+//	framePiece:  a piece of the output of store.ExportShard
 //	frameChunk:  the length of the chunk without its data, a uvarint; the chunk in
 //	             dragonboat's own encoding; the data
 const (
-	// maxChunkHeadBytes bounds a chunk without its data: the shard's members and the
-	// name of a file.
+	// maxChunkHeadBytes limits a chunk without its data, which holds the shard's membership and a
+	// file name.
 	maxChunkHeadBytes = 64 << 10
-	// pieceBytes bounds a piece. They are small so that they go, and arrive at the
-	// receiver's disk, evenly.
+	// pieceBytes limits a piece. Small pieces keep the load on the network and the receiver's disk
+	// even.
 	pieceBytes = 128 << 10
 )
 
-// ThrottleMin is the least that SetSnapshotLimits bounds Raft snapshots to. What comes more slowly
-// would be taken for the end of a connection.
+// ThrottleMin is the lowest rate that SetSnapshotLimits applies, in bytes per second. A slower
+// transfer would be mistaken for a dead connection.
 const ThrottleMin = 128 << 10
 
-// SetSnapshotLimits bounds the Raft snapshots that this node sends and receives from now on, each all
-// together, in bytes a second; 0 or less is no bound. It cannot raise what the node may send above
-// TransportConfig.SnapshotBytesPerSecond, and goes for what is under way too.
+// SetSnapshotLimits limits the total rates of this node's outgoing and incoming Raft snapshots, in
+// bytes per second. Zero or less means no limit. The limits also apply to running transfers. The
+// outgoing rate never exceeds TransportConfig.SnapshotBytesPerSecond.
 func (t *Transport) SetSnapshotLimits(out, in int64) {
 	limit := func(n, most int64) int64 {
 		if n <= 0 {
@@ -50,10 +50,10 @@ func (t *Transport) SetSnapshotLimits(out, in int64) {
 	t.incoming.set(limit(in, 0))
 }
 
-// SnapshotLimits returns what bounds Raft snapshots now, 0 for nothing.
+// SnapshotLimits returns the current Raft snapshot rate limits. Zero means no limit.
 func (t *Transport) SnapshotLimits() (out, in int64) { return t.limiter.limit(), t.incoming.limit() }
 
-// snapshotConn sends one Raft snapshot. It is for one goroutine.
+// snapshotConn sends one Raft snapshot. It is not safe for concurrent use.
 type snapshotConn struct {
 	*sender
 	outgoing *outgoing
@@ -62,7 +62,7 @@ type snapshotConn struct {
 
 var _ raftio.ISnapshotConnection = (*snapshotConn)(nil)
 
-// SendChunk waits for its share of the bandwidth.
+// SendChunk sends a chunk, subject to the rate limit.
 func (s *snapshotConn) SendChunk(c pb.Chunk) error {
 	if s.t.sealed.Load() {
 		return ErrClosed
@@ -85,7 +85,7 @@ func (s *snapshotConn) SendChunk(c pb.Chunk) error {
 		return err
 	}
 	if len(head) > maxChunkHeadBytes {
-		return &TooLargeError{What: "chunk's header", Size: len(head), Limit: maxChunkHeadBytes}
+		return &TooLargeError{What: "chunk header", Size: len(head), Limit: maxChunkHeadBytes}
 	}
 	if err := s.send(frameChunk, binary.AppendUvarint(nil, uint64(len(head))), head, data); err != nil {
 		return err
@@ -97,7 +97,7 @@ func (s *snapshotConn) SendChunk(c pb.Chunk) error {
 	return nil
 }
 
-// wait waits until n bytes may go.
+// wait blocks until the rate limit admits n bytes.
 func (s *snapshotConn) wait(n int) error {
 	if !s.t.limiter.wait(n, s.ended) {
 		return s.broken()
@@ -117,21 +117,21 @@ func (s *snapshotConn) begin(c *pb.Chunk, total int64) {
 	}
 }
 
-// sending is a shard that a node is to get.
+// sending identifies the transfer of a shard to a node.
 type sending struct {
 	shard base.ShardID
 	to    base.NodeID
 }
 
-// sendShard sends the partitions that a ticket stands for.
+// sendShard sends the partitions that a snapshot reference refers to.
 func (s *snapshotConn) sendShard(c *pb.Chunk, t ticket) (err error) {
 	v := s.outgoing.claim(t)
 	if v == nil {
-		return fmt.Errorf("shard %d: what was to be sent at index %d has been given up", t.shard, t.applied)
+		return fmt.Errorf("shard %d: outgoing snapshot at index %d has expired", t.shard, t.applied)
 	}
 	defer func() {
 		if cerr := v.Close(); cerr != nil && err == nil {
-			s.t.logger.Warn("closing the view of a Raft snapshot failed", "shard", t.shard, "err", cerr)
+			s.t.logger.Warn("closing Raft snapshot view failed", "shard", t.shard, "err", cerr)
 		}
 	}()
 	total, err := v.SizeBytes()
@@ -149,8 +149,8 @@ func (s *snapshotConn) sendShard(c *pb.Chunk, t ticket) (err error) {
 	err = goroutine.InBackground(func() error { return v.ExportShard(pieceWriter{s}, nil, s.ended) })
 	if err != nil {
 		if s.broken() == nil && !s.t.sealed.Load() {
-			// The receiver asks again, and may ask another.
-			s.t.troubles.Begin(slog.LevelError, sending{t.shard, s.peer.Node}, "", err, "a shard cannot be sent to another node", "peer", s.peer.Node, "shard", t.shard)
+			// The receiver requests the snapshot again, possibly from another node.
+			s.t.troubles.Begin(slog.LevelError, sending{t.shard, s.peer.Node}, "", err, "sending shard snapshot failed", "peer", s.peer.Node, "shard", t.shard)
 		}
 		return err
 	}
@@ -158,7 +158,7 @@ func (s *snapshotConn) sendShard(c *pb.Chunk, t ticket) (err error) {
 	return nil
 }
 
-// pieceWriter sends what is written to it in pieces.
+// pieceWriter sends its input as piece frames.
 type pieceWriter struct{ s *snapshotConn }
 
 func (w pieceWriter) Write(b []byte) (n int, err error) {
@@ -190,9 +190,9 @@ func isLastChunk(c *pb.Chunk) bool {
 	return c.ChunkCount == pb.LastChunkCount || c.ChunkCount == c.ChunkId+1
 }
 
-// roomReserve is what stays free when a shard is received, or a tenth of a disk that is small: a
-// full disk would stop the node with all its other replicas.
+// snapshotDiskReserve is the disk space that must remain free after receiving a shard, capped at a
+// tenth of the disk. A full disk would stop the node and all its other replicas.
 const roomReserve = 256 << 20
 
-// errNoRoom is of a shard that does not fit the disk.
-var errNoRoom = errors.New("not enough room on the disk")
+// errNoSpace means that an incoming shard does not fit on the disk.
+var errNoRoom = errors.New("not enough disk space")

@@ -8,32 +8,31 @@ import (
 )
 
 const (
-	// maxMessageEntries bounds the entries of one messages frame: an entry
-	// takes ten times the memory of its smallest encoding.
+	// maxMessageEntries limits the entries in one messages frame, because a decoded entry takes ten
+	// times the memory of its smallest encoding.
 	maxMessageEntries = 1 << 16
-	// maxFrameMessages bounds the messages of one frame.
+	// maxFrameMessages limits the messages in one frame.
 	maxFrameMessages = 1 << 14
 
-	minMessageBytes = 12 // of 11 numbers and the count of entries
-	minEntryBytes   = 8  // of 7 numbers and the length of the command
+	minMessageBytes = 12 // 11 integers and the entry count
+	minEntryBytes   = 8  // 7 integers and the command length
 
 	flagReject = 1
 )
 
-// A messages frame's body:
+// The body of a messages frame:
 //
 //	| number of messages uvarint | messages ... |
 //
-// A message, all numbers uvarints:
+// A message, with all integers as uvarints:
 //
 //	| type | to | from | shard | term | log term | log index | commit | flags |
 //	| hint | hint high | number of entries | entries ... |
 //
-// An entry as appendEntryHead has it, and the length of the command and the
-// command. The sender's address and the version of Raft's own types go into the
-// handshake.
+// An entry is the output of appendEntryHead, the command length and the command. The sender's
+// address and the version of dragonboat's types are sent in the handshake instead.
 
-// appendMessageHead appends a message up to its entries, with their number.
+// appendMessageHead appends a message's fields up to and including the entry count.
 func appendMessageHead(b []byte, m *pb.Message, entries int) []byte {
 	var flags uint64
 	if m.Reject {
@@ -48,7 +47,7 @@ func appendMessageHead(b []byte, m *pb.Message, entries int) []byte {
 	return b
 }
 
-// appendEntryHead appends all of an entry but its command, all uvarints:
+// appendEntryHead appends an entry's fields except the command, as uvarints:
 //
 //	| term | index | type | key | client id | series id | responded to |
 func appendEntryHead(b []byte, e *pb.Entry) []byte {
@@ -65,7 +64,7 @@ func (d *decoder) entryHead(e *pb.Entry) {
 	e.Index = d.uvarint()
 	t := d.uvarint()
 	if t > uint64(pb.MetadataEntry) {
-		d.fail("an unknown type of entry")
+		d.fail("unknown entry type")
 	}
 	e.Type = pb.EntryType(t)
 	e.Key = d.uvarint()
@@ -74,9 +73,9 @@ func (d *decoder) entryHead(e *pb.Entry) {
 	e.RespondedTo = d.uvarint()
 }
 
-// travels tells whether messages of a type go between nodes. The others are
-// made and taken within a node (Raft snapshots go as chunks); dragonboat panics
-// on some of them.
+// isWireMessage reports whether messages of type t are sent between nodes. The other types are
+// local to a node (Raft snapshots are sent as chunks), and dragonboat panics on receiving some of
+// them.
 func travels(t pb.MessageType) bool {
 	switch t {
 	case pb.NoOP, pb.Ping, pb.Pong, pb.Propose,
@@ -89,8 +88,7 @@ func travels(t pb.MessageType) bool {
 	return false
 }
 
-// decodeMessages decodes the body of a messages frame. The commands of the
-// entries alias it.
+// decodeMessages decodes the body of a messages frame. The entries' commands alias body.
 func decodeMessages(body []byte) ([]pb.Message, error) {
 	d := decoder{buf: body}
 	messages := make([]pb.Message, 0, d.count(minMessageBytes, maxFrameMessages))
@@ -99,7 +97,7 @@ func decodeMessages(body []byte) ([]pb.Message, error) {
 		var m pb.Message
 		t := d.uvarint()
 		if t > uint64(pb.LogQuery) || !travels(pb.MessageType(t)) {
-			d.fail(fmt.Sprintf("a message of type %d, which does not travel", t))
+			d.fail(fmt.Sprintf("message type %d is not valid between nodes", t))
 		}
 		m.Type = pb.MessageType(t)
 		m.To = d.uvarint()
@@ -113,7 +111,7 @@ func decodeMessages(body []byte) ([]pb.Message, error) {
 		m.Hint = d.uvarint()
 		m.HintHigh = d.uvarint()
 		if m.To == 0 {
-			d.fail("a message to nobody")
+			d.fail("message has no recipient")
 		}
 		if n := d.count(minEntryBytes, entriesLeft); n > 0 {
 			entriesLeft -= n
@@ -124,7 +122,7 @@ func decodeMessages(body []byte) ([]pb.Message, error) {
 					m.Entries[i].Cmd = cmd
 				}
 				if i > 0 && m.Type == pb.Replicate && m.Entries[i].Index != m.Entries[i-1].Index+1 {
-					d.fail("entries are not in order")
+					d.fail("entries out of order")
 				}
 			}
 		}
@@ -139,41 +137,39 @@ func decodeMessages(body []byte) ([]pb.Message, error) {
 	return messages, nil
 }
 
-// messageFrames cuts messages into the bodies of frames of at most limit bytes.
-// A body is a list of parts; commands of some size are parts themselves and not
-// copied. It is for one goroutine.
+// messageFrames splits messages into frame bodies of at most limit bytes. A body is a list of
+// parts; large commands become parts of their own to avoid copying. It is not safe for concurrent
+// use.
 type messageFrames struct {
 	limit int
 
-	head  []byte   // the memory of all parts that are not commands
-	cuts  []cut    // where commands go between pieces of head
-	parts [][]byte // of the frame last returned
-	size  int      // of the frame so far
-	count int      // messages in it
-	items int      // entries in it
+	head  []byte   // backs all parts other than commands
+	cuts  []cut    // positions in head at which commands are inserted
+	parts [][]byte // parts of the last emitted frame
+	size  int      // bytes in the current frame
+	count int      // messages in the current frame
+	items int      // entries in the current frame
 }
 
-// cut is a command that follows the first at bytes of head.
+// cut is a command to insert at offset at of head.
 type cut struct {
 	at  int
 	cmd []byte
 }
 
 const (
-	// inlineCommandBytes is up to where a command is copied rather than being
-	// a part of its own.
+	// inlineCommandBytes is the largest command that is copied instead of becoming a separate part.
 	inlineCommandBytes = 1024
-	// countBytes is kept at the front of a body for the number of messages,
-	// as a uvarint of fixed length.
+	// countBytes is reserved at the start of a body for the message count, a fixed-length uvarint.
 	countBytes = 3
-	// messageHeadMax and entryHeadMax bound the encodings.
+	// messageHeadMax and entryHeadMax are the maximum encoded sizes.
 	messageHeadMax = 12 * binary.MaxVarintLen64
 	entryHeadMax   = 8 * binary.MaxVarintLen64
 )
 
-// each cuts the messages and calls emit with the parts of each frame, which are
-// valid until it returns. A Replicate message may be cut between entries into
-// several, each of which follows the one before in the log.
+// each splits messages into frames and calls emit with the parts of each frame, which are valid
+// until emit returns. A Replicate message may be split between entries into several consecutive
+// messages.
 func (f *messageFrames) each(messages []pb.Message, emit func(parts [][]byte) error) error {
 	f.reset()
 	for i := range messages {
@@ -182,7 +178,7 @@ func (f *messageFrames) each(messages []pb.Message, emit func(parts [][]byte) er
 			m.Entries = readable(m.Entries)
 		}
 		if !travels(m.Type) || m.Snapshot.Index != 0 {
-			return fmt.Errorf("replication: a %s message does not travel as a message", m.Type)
+			return fmt.Errorf("replication: %s message cannot be sent in a messages frame", m.Type)
 		}
 		for first := true; first || len(m.Entries) > 0; first = false {
 			if f.count == maxFrameMessages || (f.count > 0 && f.size+messageHeadMax > f.limit) {
@@ -192,7 +188,7 @@ func (f *messageFrames) each(messages []pb.Message, emit func(parts [][]byte) er
 			}
 			n := f.fit(&m)
 			if n == 0 && len(m.Entries) > 0 || n < len(m.Entries) && m.Type != pb.Replicate {
-				if f.count > 0 { // try again with an empty frame
+				if f.count > 0 { // retry with an empty frame
 					if err := f.flush(emit); err != nil {
 						return err
 					}
@@ -235,7 +231,7 @@ func (f *messageFrames) fit(m *pb.Message) int {
 	return len(m.Entries)
 }
 
-// add puts a message with the first n of its entries into the frame.
+// add adds a message with its first n entries to the frame.
 func (f *messageFrames) add(m *pb.Message, n int) {
 	begin := len(f.head)
 	f.head = appendMessageHead(f.head, m, n)
