@@ -7,28 +7,28 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// AdoptedShard is what Tx.AdoptShard makes of partitions that were not replicated.
+// AdoptedShard describes the shard that Tx.AdoptShard creates from unreplicated partitions.
 type AdoptedShard struct {
 	Shard      base.ShardID
 	Replica    base.ReplicaID
 	Partitions []AdoptedPartition
-	// Records returns what the replica's Raft log begins with, behind a Raft snapshot that covers
-	// it up to an index, in a term.
+	// Records returns the initial records of the replica's Raft log, given the index and term of
+	// the Raft snapshot after which the log starts.
 	Records func(index base.RaftIndex, term uint64) (AdoptedRecords, error)
 }
 
-// AdoptedPartition is one of them. One that is a table keeps its rows.
+// AdoptedPartition is a partition of an AdoptedShard. A table keeps its rows.
 type AdoptedPartition struct {
 	ID    base.PartitionID
 	Table bool
-	// Epoch is the leader epoch that clients have seen; the shard's are higher.
+	// Epoch is the leader epoch that clients have seen. The shard's epochs will be higher.
 	Epoch base.LeaderEpoch
 }
 
-// AdoptedRecords are as SetBootstrap and LogUpdate have them.
+// AdoptedRecords holds encoded records, as passed to SetBootstrap and in LogUpdate.
 type AdoptedRecords struct{ Bootstrap, State, Snapshot []byte }
 
-// AdoptError says which partition cannot be a shard's.
+// AdoptError identifies a partition that cannot be adopted.
 type AdoptError struct {
 	Partition base.PartitionID
 	Err       error
@@ -37,16 +37,16 @@ type AdoptError struct {
 func (e *AdoptError) Error() string { return fmt.Sprintf("partition %d: %v", e.Partition, e.Err) }
 func (e *AdoptError) Unwrap() error { return e.Err }
 
-// AdoptShard makes partitions that are not replicated those of a new shard, of which this store has
-// the only replica. None of their batches is touched: the shard's Raft log begins behind an index that
-// is above all their offsets, so that what comes has keys above what is there.
+// AdoptShard converts unreplicated partitions into a new shard whose only replica is in this store.
+// No batch is moved: the shard's Raft log starts above all their offsets, so new batches get higher
+// keys than existing ones. Nothing else may be using the store yet.
 //
-// It is for a store that nothing else uses yet. An *AdoptError is of a partition that damage does not let
-// be opened, ErrCorrupt, that is of a shard, ErrReplicated, or a table whose rows are not all there, ErrNoRows.
+// An *AdoptError wraps ErrCorrupt if a partition cannot be opened, ErrReplicated if it already
+// belongs to a shard, or ErrNoRows if it is a table with incomplete rows.
 func (tx *Tx) AdoptShard(a AdoptedShard) error {
 	s := tx.s
 	if _, ok, err := s.get(shardKey(kindShard, a.Shard)); err != nil || ok {
-		return errors.Join(err, fmt.Errorf("shard %d is here already", a.Shard))
+		return errors.Join(err, fmt.Errorf("shard %d already exists", a.Shard))
 	}
 	now := s.opts.Clock.Now().UnixMilli()
 	index, epoch := base.RaftIndex(1), base.LeaderEpoch(0)
@@ -60,19 +60,19 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 			return &AdoptError{id, ErrReplicated}
 		}
 		if x.Table && !p.rowsAre(true) {
-			return &AdoptError{id, fmt.Errorf("%w, or not all of them: open the log without a cluster once more", ErrNoRows)}
+			return &AdoptError{id, fmt.Errorf("%w, or they are incomplete: open the log standalone once more", ErrNoRows)}
 		}
 		index = max(index, base.RaftIndex(p.app.next))
 		epoch = max(epoch, p.app.epoch, x.Epoch)
-		// The index entries do not say when their batches came. By the snapshot of the producers
-		// nobody has to ask them, and nobody is forgotten whose batch may be sent again.
+		// The existing index entries have no append times. The producer snapshot makes them
+		// unnecessary, so no producer that may still retry a batch is expired.
 		p.app.shard, p.app.appendedAt = a.Shard, now
 		err := errors.Join(
 			tx.b.Set(partitionKey(kindState, id), p.app.encode(), nil),
 			p.snapshotProducers(tx.b),
 			tx.b.Set(memberKey(a.Shard, id), []byte{memberVersion}, nil),
 		)
-		if !x.Table && p.rows.Load() != nil { // it was a table, and has not been opened since
+		if !x.Table && p.rows.Load() != nil { // a former table that has not been opened since
 			err = errors.Join(err, tx.b.DeleteRange(partitionKey(kindRows, id), partitionEnd(kindRows, id), nil))
 		}
 		if err != nil {
@@ -86,7 +86,7 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 	rec := shardRecord{applied: index}
 	tx.OnDurable(func() {
 		s.format.version.Store(formatTransactions)
-		// A partition that is open already, as after the restore of a backup, does not know its shard.
+		// A partition that is already open, for example after a restore, does not know its shard.
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, x := range a.Partitions {
@@ -95,7 +95,7 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 	})
 	return errors.Join(
 		tx.b.Set(shardKey(kindShard, a.Shard), rec.encode(), nil),
-		// Which of the partitions has had a transaction only all of its index would tell.
+		// Assume transactions: only a full index scan could rule them out.
 		tx.b.Set(shardSettingKey(a.Shard, transactionsSetting), nil, nil),
 		tx.b.Set(raftMetaKey(a.Shard, a.Replica, raftBootstrap), r.Bootstrap, nil),
 		tx.b.Set(raftMetaKey(a.Shard, a.Replica, raftState), r.State, nil),

@@ -11,31 +11,29 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// Apply collects what some entries of a shard's Raft log, that are committed,
-// change in the shard's partitions. Commit makes all of it readable at once and
-// moves the applied index along with it; Discard forgets it. One of the two must
-// be called, and ends the Apply; Close of the Store waits for it.
+// Apply accumulates the changes that committed Raft entries make to a shard's partitions. Commit
+// publishes the changes atomically with the new applied index, and Discard drops them. The caller
+// must end the Apply with one of the two; Store.Close waits for that.
 //
-// What comes of a command depends on the commands before it and on nothing else:
-// not on this node's clock, on what was compacted here, or on which commands share
-// an Apply. So every replica comes to the same.
+// The result of a command depends only on earlier commands, never on the local clock, local
+// compaction or how commands are grouped into Applies. All replicas therefore reach the same state.
 //
-// An Apply is used by one goroutine, and a shard has one at a time: a second
-// BeginApply waits.
+// An Apply is not safe for concurrent use. A shard has one Apply at a time; a second BeginApply
+// blocks.
 type Apply struct {
 	s       *Store
 	sh      *shard
 	b       *pebble.Batch
 	last    base.RaftIndex // position of the last batch
 	touched map[base.PartitionID]*touched
-	order   []*touched // as first touched
-	batches []applied  // appended, in order
-	err     error      // why it can only be discarded
+	order   []*touched // in order of first change
+	batches []applied  // in append order
+	err     error      // if set, the Apply can only be discarded
 	done    bool
 
 	transacts bool // see markTransactions
 
-	rows *pebble.Batch // see rowsBatch, or nil
+	rows *pebble.Batch // see rowsBatch; may be nil
 }
 
 // touched is a partition that an Apply changes.
@@ -45,25 +43,25 @@ type touched struct {
 	dropped bool
 	trimmed bool
 
-	rowsChanged bool // so that what is known of the rows has to be stored
+	rowsChanged bool // the rowsState must be stored
 
 	bytesRemoved   uint64
 	recordsRemoved uint64
-	garbage        uint64      // of the bytes removed: what the Raft log does not keep
+	garbage        uint64      // removed bytes that the Raft log no longer needs
 	garbageTo      base.Offset // see garbage.add
 }
 
-// applied is a batch on its way to the readers.
+// applied is an appended batch that is not yet published to readers.
 type applied struct {
 	t        *touched
 	tail     tailBatch
 	header   recordbatch.Header
 	position base.RaftIndex
-	unstable base.Offset // where the oldest open transaction begins then, or -1
+	unstable base.Offset // first offset of the oldest open transaction after this batch, or -1
 }
 
-// BeginApply begins to apply entries behind the applied index. The error is
-// ErrClosed, ErrFailed, ErrAppliedRegressed, or one of reading the shard's record.
+// BeginApply starts applying the entries after the applied index. It returns ErrClosed, ErrFailed,
+// ErrAppliedRegressed, ErrShardImporting, or an error from reading the shard's record.
 func (s *Store) BeginApply(id base.ShardID) (*Apply, error) {
 	if err := s.beginRead(); err != nil {
 		return nil, err
@@ -79,7 +77,7 @@ func (s *Store) BeginApply(id base.ShardID) (*Apply, error) {
 		s.endRead()
 		return nil, err
 	}
-	if !sh.importing() { // it may take long
+	if !sh.importing() { // an import may hold sh.mu for a long time
 		sh.mu.Lock()
 		if !sh.importing() {
 			return &Apply{s: s, sh: sh, b: s.direct.get(), last: base.RaftIndex(sh.applied.Load())}, nil
@@ -90,8 +88,8 @@ func (s *Store) BeginApply(id base.ShardID) (*Apply, error) {
 	return nil, ErrShardImporting
 }
 
-// partition returns a partition of the shard, or ErrUnknownPartition. Other errors
-// leave nothing but Discard.
+// partition returns a partition of the shard, or ErrUnknownPartition. After any other error the
+// Apply can only be discarded.
 func (a *Apply) partition(id base.PartitionID) (*touched, error) {
 	if a.err != nil {
 		return nil, a.err
@@ -131,10 +129,11 @@ func (a *Apply) regressed(to base.RaftIndex) error {
 	return fmt.Errorf("%w: shard %d, entry %d after %d", ErrAppliedRegressed, a.sh.id, to, max(a.last, base.RaftIndex(a.sh.applied.Load())))
 }
 
-// Commit writes what was collected, with the applied index, and makes it readable.
-// It is not fsynced: a crash may take it, and then takes all that was written
-// later as well. An index that is not above what is applied is
-// ErrAppliedRegressed; on any error nothing is readable, and the Apply has ended.
+// Commit writes the changes and the applied index, and publishes them to readers. It does not
+// fsync: a crash may lose the commit, along with all later writes.
+//
+// Commit returns ErrAppliedRegressed if applied is not above the current applied index. On any
+// error nothing is published and the Apply has ended.
 func (a *Apply) Commit(applied base.RaftIndex) (err error) {
 	if a.done {
 		return errApplyEnded
@@ -157,16 +156,16 @@ func (a *Apply) Commit(applied base.RaftIndex) (err error) {
 	return nil
 }
 
-var errApplyEnded = errors.New("the Apply has ended")
+var errApplyEnded = errors.New("apply already committed or discarded")
 
 func (a *Apply) write(index base.RaftIndex) error {
 	for _, t := range a.order {
-		// Readers must see the new start before the data goes; see Read.
+		// Readers must see the new log start offset before the data is deleted; see Read.
 		if t.trimmed {
 			t.p.logStart.Store(int64(t.p.app.logStart))
 		}
 		if t.dropped {
-			t.p.removing.Add(1) // what was aborted in it is not known any more
+			t.p.removing.Add(1) // its aborted transactions are about to be deleted
 		}
 	}
 	if err := a.writeRowStates(); err != nil {
@@ -220,8 +219,8 @@ func (t *touched) publishRemoval() {
 	p.store.garbage.add(p.id, int64(t.garbage), t.garbageTo, p.SizeBytes())
 }
 
-// Discard ends the Apply without a change. The error is one of reading the
-// partitions anew; the Store has failed then.
+// Discard ends the Apply without changing anything. An error means that reloading the partitions
+// failed, which fails the Store.
 func (a *Apply) Discard() error {
 	if a.done {
 		return nil
@@ -234,7 +233,7 @@ func (a *Apply) discard() (err error) {
 	a.s.mu.Lock()
 	for _, t := range a.order {
 		if !t.created {
-			a.s.partitions[t.p.id] = t.p // another may have been created in its place
+			a.s.partitions[t.p.id] = t.p // the Apply may have created a replacement
 		}
 	}
 	a.s.mu.Unlock()
@@ -248,7 +247,7 @@ func (a *Apply) discard() (err error) {
 		}
 	}
 	if err != nil {
-		return a.s.fail(fmt.Errorf("reading the partitions of shard %d anew: %w", a.sh.id, err))
+		return a.s.fail(fmt.Errorf("reloading partitions of shard %d: %w", a.sh.id, err))
 	}
 	return nil
 }
@@ -260,7 +259,7 @@ func (a *Apply) end() {
 	}
 	a.b = nil
 	if a.rows != nil {
-		_ = a.rows.Close() // it only lets go of memory
+		_ = a.rows.Close() // only releases memory
 		a.rows = nil
 	}
 	a.sh.mu.Unlock()

@@ -9,52 +9,48 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// AppendCommand is a batch of a committed entry.
+// AppendCommand is the batch of a committed Raft entry.
 type AppendCommand struct {
 	Partition base.PartitionID
-	// Position is the index of the entry.
+	// Position is the entry's Raft index.
 	Position base.RaftIndex
-	// Batch is the entry's payload as SaveLog got it, decoded in Header. It is
-	// kept for readers and must not be changed any more, by nobody.
+	// Batch is the entry's payload as passed to SaveLog, and Header is its decoded header. Batch is
+	// retained for readers and must never be modified.
 	Batch  []byte
 	Header recordbatch.Header
-	// Epoch is that of the leader which proposed it. A batch never gets a lower
-	// one than the batch before it.
+	// Epoch is the epoch of the proposing leader. The stored epoch is never lower than that of the
+	// previous batch.
 	Epoch base.LeaderEpoch
-	// NowMillis is what the leader took for the time, in ms since 1970. Producers
-	// expire by it.
+	// NowMillis is the leader's time in Unix milliseconds, used to expire producers.
 	NowMillis int64
-	// Transactional says that the batch may be of a transaction, or a marker: Ended and NewEpoch are
-	// then those of an Append. Without it no batch counts as such, whatever its header says: so it is
-	// with commands that were proposed before there were transactions.
+	// Transactional is set if the batch may be transactional or a marker; Ended and NewEpoch are
+	// then as in Append. If it is unset, the batch is treated as non-transactional regardless of
+	// its header, as commands proposed before transaction support require.
 	Transactional bool
 	Ended         base.Offset
 	NewEpoch      bool
-	// Update is for a batch of a transaction that was decided on rows. Without a batch, Position is that of
-	// an entry all the same, and Producer and ProducerEpoch say whose transaction it is.
+	// Update holds the read conditions of a transaction that read rows. If Batch is empty, Position
+	// is still the entry's index, and Producer and ProducerEpoch identify the transaction.
 	Update        *UpdateConditions
 	Producer      int64
 	ProducerEpoch int16
-	// Refuse, if not nil, is why the batch is refused whatever it is; Append returns
-	// it.
+	// Refuse, if not nil, rejects the batch unconditionally. Append returns it.
 	Refuse error
 }
 
-// keepProposedBytes is from where on the memory of a proposed batch is kept for readers.
-// A smaller one is copied: it may be a small part of a large message, all of which would
-// be kept.
+// keepProposedBytes is the smallest proposed batch whose memory is retained for readers. A smaller
+// batch is copied, because it could pin a much larger message.
 const keepProposedBytes = 4 << 10
 
-// CreatePartition adds an empty partition to the shard; one that the shard has
-// already stays as it is. ErrPartitionExists is its result if the id belongs to
-// another shard or to a partition that is not replicated; other errors leave
-// nothing but Discard.
+// CreatePartition adds an empty partition to the shard, unless the shard already has it. It returns
+// ErrPartitionExists if the id belongs to another shard or to an unreplicated partition. After any
+// other error the Apply can only be discarded.
 func (a *Apply) CreatePartition(id base.PartitionID) error {
 	_, err := a.partition(id)
 	if !errors.Is(err, ErrUnknownPartition) {
 		return err
 	}
-	if a.touched[id] == nil { // else it was dropped, and might have been in the Apply before
+	if a.touched[id] == nil { // otherwise this Apply dropped it, and the id is already the shard's
 		if err := a.s.vacate(id); errors.Is(err, ErrPartitionExists) {
 			return err
 		} else if err != nil {
@@ -78,16 +74,19 @@ func (a *Apply) CreatePartition(id base.PartitionID) error {
 	return nil
 }
 
-// memberVersion is the value that says that a partition belongs to a shard.
+// memberVersion is the value of the key that assigns a partition to a shard.
 const memberVersion = 1
 
-// Append adds a batch to a partition and returns the offset of its first record;
-// for a retry of a batch that is there already, the offset that it got then. A
-// refused batch changes nothing that is seen, and its data is removed with its entry: a
-// *SequenceError, a *TransactionError, ErrUnknownPartition, or recordbatch.ErrInvalidRecord for numbers
-// that cannot be; in a table also ErrRowChanged, ErrNoRows for conditions where there are no rows, and
-// recordbatch.ErrTooLarge. ErrAppliedRegressed, for a position that was applied before, and
-// other errors leave nothing but Discard.
+// Append appends a batch to a partition and returns its base offset. For a retry of a stored batch
+// it returns the original offset.
+//
+// A rejected batch has no visible effect, and its data is removed with its log entry. The
+// rejections are a *SequenceError, a *TransactionError, ErrUnknownPartition,
+// recordbatch.ErrInvalidRecord for invalid header fields, ErrNoRows for conditions on a partition
+// without rows, and in a table also ErrRowChanged and recordbatch.ErrTooLarge.
+//
+// After any other error, including ErrAppliedRegressed for an already applied position, the Apply
+// can only be discarded.
 func (a *Apply) Append(c AppendCommand) (at base.Offset, duplicate bool, err error) {
 	if a.err != nil {
 		return 0, false, a.err
@@ -165,7 +164,7 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 	if err != nil {
 		return 0, false, a.broken(err)
 	}
-	// What its capacity reaches beyond its end is not the batch's.
+	// Clip the capacity, because the memory after the batch belongs to other data.
 	tail := tailBatch{base: at, last: at + base.Offset(h.LastOffsetDelta), bytes: c.Batch[:len(c.Batch):len(c.Batch)], proposed: true, epoch: app.epoch}
 	if len(c.Batch) < keepProposedBytes {
 		tail = tail.stamped()
@@ -174,14 +173,14 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 	return at, false, nil
 }
 
-// inspect tells what a batch is, or why none like it can be appended.
+// inspect classifies the batch, or returns an error if it is invalid.
 func (c *AppendCommand) inspect() (kind txnKind, m recordbatch.Marker, idempotent bool, err error) {
 	if len(c.Batch) != c.Header.Size() {
-		return kind, m, false, fmt.Errorf("%w: %d bytes, the header says %d", recordbatch.ErrInvalidRecord, len(c.Batch), c.Header.Size())
+		return kind, m, false, fmt.Errorf("%w: batch has %d bytes, but its header says %d", recordbatch.ErrInvalidRecord, len(c.Batch), c.Header.Size())
 	}
 	if c.Transactional {
 		x := Append{Batch: c.Batch, Header: c.Header}
-		if kind, m, err = x.transactional(); err != nil { // whatever it is, it is the batch's, and no failure
+		if kind, m, err = x.transactional(); err != nil { // always the batch's fault, never a store failure
 			return kind, m, false, fmt.Errorf("%w: %w", recordbatch.ErrInvalidRecord, err)
 		}
 	}
@@ -189,7 +188,7 @@ func (c *AppendCommand) inspect() (kind txnKind, m recordbatch.Marker, idempoten
 	return kind, m, idempotent, err
 }
 
-// refuse returns why a command of a producer is refused.
+// reject returns err for a producer's command, after storing the time if the producer is unknown.
 func (a *Apply) refuse(p *Partition, producer, now int64, err error) error {
 	if a.err == nil && p.app.producers.entries[producer] == nil {
 		err = cmp.Or(a.keepTime(p, now), err)
@@ -197,9 +196,9 @@ func (a *Apply) refuse(p *Partition, producer, now int64, err error) error {
 	return err
 }
 
-// keepTime is for a command that was refused and whose producer is not known, maybe since it was just
-// forgotten: by the time that is stored here, a replica which reads the partition from its disk forgets it,
-// too. One that forgot it before stores the same.
+// storeAppendTime stores the time of a rejected command whose producer is unknown, possibly because
+// it just expired. A replica that reloads the partition from disk then expires the producer too. A
+// replica that expired the producer earlier stores the same time.
 func (a *Apply) keepTime(p *Partition, now int64) error {
 	p.app.appendedAt = now
 	if err := a.b.Set(partitionKey(kindState, p.id), p.app.encode(), nil); err != nil {
@@ -208,11 +207,12 @@ func (a *Apply) keepTime(p *Partition, now int64) error {
 	return nil
 }
 
-// transactionsSetting is the setting of a shard that has had a transaction. Its Raft snapshots are not
-// for versions that know none.
+// transactionsSetting marks a shard that has had a transaction. Versions without transaction
+// support cannot read its Raft snapshots.
 const transactionsSetting = "transactions"
 
-// markTransactions says in the directory, and of the shard, that it has transactions.
+// markTransactions records in the directory's format version and the shard's settings that
+// transactions are in use.
 func (a *Apply) markTransactions() error {
 	if a.transacts {
 		return nil
@@ -224,11 +224,12 @@ func (a *Apply) markTransactions() error {
 	return a.Set(transactionsSetting, nil)
 }
 
-// Trim moves the log start of a partition to an offset and returns where it is
-// then: it does not move back. The batches wholly below go; their data does once
-// the Raft log has no entry of theirs any more. Above the partition's end it is
-// refused with an *OffsetOutOfRangeError, and ErrUnknownPartition is a result, too.
-// Other errors leave nothing but Discard.
+// Trim advances a partition's log start offset and returns the result; the offset never moves back.
+// Batches entirely below it are removed, and their data is deleted once their entries have left the
+// Raft log.
+//
+// Trim rejects the command with ErrUnknownPartition, or with an *OffsetOutOfRangeError if to is
+// beyond the end of the partition. After any other error the Apply can only be discarded.
 func (a *Apply) Trim(id base.PartitionID, to base.Offset) (logStart base.Offset, err error) {
 	t, err := a.partition(id)
 	if err != nil {
@@ -253,8 +254,8 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 	var lastPosition base.RaftIndex
 	var bytes, records, late uint64
 	first := a.s.firstLogged(a.sh.id)
-	// What is below the log start went with an earlier trim, which may be a part of
-	// this Apply and not be seen by the scan.
+	// Skip batches below the log start offset. An earlier trim removed them, but the scan still
+	// sees them if that trim is part of this Apply.
 	take := func(at, last base.Offset, position base.RaftIndex, size, n int32) bool {
 		if last >= to {
 			cut = at
@@ -271,7 +272,7 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 		return true
 	}
 	whole := true
-	if !t.created { // else what is on disk is of one that was dropped
+	if !t.created { // otherwise the index on disk belongs to a dropped partition
 		err := p.scanIndex(0, to, func(at base.Offset, e *indexEntry) bool {
 			e.implied(at)
 			whole = take(at, e.lastOffset(at), e.position, e.size, e.records)
@@ -301,7 +302,7 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 	t.recordsRemoved += records
 	t.garbage += bytes - late
 	t.garbageTo = max(t.garbageTo, to, base.Offset(lastPosition)+1)
-	if to == app.next { // else those below are passed over until a compaction has removed them
+	if to == app.next { // otherwise reads skip the trimmed rows until compaction removes them
 		if err := a.removeRows(t, false); err != nil {
 			return err
 		}
@@ -309,15 +310,15 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 	return errors.Join(
 		a.b.DeleteRange(entryKey(kindIndex, p.id, 0), entryKey(kindIndex, p.id, cut), nil),
 		a.removeData(p.id, lastPosition, first, int64(late)),
-		// The idempotence state outlives the index entries it came from.
+		// The idempotence state outlives the index entries that it was built from.
 		p.snapshotProducers(a.b),
 		a.b.Set(partitionKey(kindState, p.id), app.encode(), nil),
 	)
 }
 
-// DropPartition removes a partition with all that it holds, by the entry at a position.
-// One that is created again is another, and empty. ErrUnknownPartition is a result; other
-// errors leave nothing but Discard.
+// DropPartition deletes a partition and its data, for the entry at position. A partition created
+// later with the same id is new and empty. DropPartition rejects the command with
+// ErrUnknownPartition; after any other error the Apply can only be discarded.
 func (a *Apply) DropPartition(id base.PartitionID, position base.RaftIndex) error {
 	t, err := a.partition(id)
 	if err != nil {
@@ -325,7 +326,7 @@ func (a *Apply) DropPartition(id base.PartitionID, position base.RaftIndex) erro
 	}
 	t.dropped = true
 	t.p.app.dropped = true
-	// Entries behind this one may have brought more data for it.
+	// Later entries may already have stored more data for the partition.
 	size, first := t.p.app.stored(), a.s.firstLogged(a.sh.id)
 	if position < first {
 		t.garbage = uint64(max(0, size))
@@ -337,11 +338,10 @@ func (a *Apply) DropPartition(id base.PartitionID, position base.RaftIndex) erro
 	return nil
 }
 
-// removeData removes the data of a partition up to a position, as far as the Raft
-// log, which begins at first, has no entry of it any more, and the rest, which is
-// of late bytes, when that is so.
+// removeData deletes a partition's data up to position upTo. The Raft log starts at first; deletion
+// of the data that it still refers to, late bytes in total, is deferred.
 func (a *Apply) removeData(id base.PartitionID, upTo, first base.RaftIndex, late int64) error {
-	if upTo == 0 { // there is nothing, or the first batch of an adopted partition
+	if upTo == 0 { // no data, or only the first batch of an adopted partition
 		return a.b.Delete(positionKey(id, 0), nil)
 	}
 	err := a.b.DeleteRange(positionKey(id, 0), positionKey(id, min(upTo+1, first)), nil)
@@ -351,7 +351,7 @@ func (a *Apply) removeData(id base.PartitionID, upTo, first base.RaftIndex, late
 	return err
 }
 
-// Set writes a setting of the shard, which moves with its partitions.
+// Set writes a shard setting. Settings are included in the shard's Raft snapshots.
 func (a *Apply) Set(name string, value []byte) error {
 	if a.err == nil {
 		a.err = a.b.Set(shardSettingKey(a.sh.id, name), value, nil)
@@ -359,7 +359,7 @@ func (a *Apply) Set(name string, value []byte) error {
 	return a.err
 }
 
-// Delete removes a setting of the shard.
+// Delete removes a shard setting.
 func (a *Apply) Delete(name string) error {
 	if a.err == nil {
 		a.err = a.b.Delete(shardSettingKey(a.sh.id, name), nil)

@@ -10,15 +10,15 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// What a deferred removal removes, once the Raft log has no entry at its position
-// or below any more.
+// Kinds of deferred removal. A deferred removal runs once the Raft log has no entries at or below
+// its position.
 const (
 	deferredOne byte = 1 // the partition's data at the position
-	deferredAll byte = 2 // the partition's data up to the position, inclusively
+	deferredAll byte = 2 // the partition's data up to and including the position
 )
 
-// deferredKey names a removal that waits. Its value is about how many bytes it is
-// of, as a varint.
+// deferredKey returns the key of a deferred removal. The value is the approximate size of the data,
+// as a varint.
 func deferredKey(id base.ShardID, position base.RaftIndex, p base.PartitionID, what byte) []byte {
 	k := make([]byte, deferredKeyLen)
 	k[0] = kindDeferred
@@ -29,7 +29,7 @@ func deferredKey(id base.ShardID, position base.RaftIndex, p base.PartitionID, w
 	return k
 }
 
-// deferredEnd is behind the removals that wait for an index.
+// deferredEnd returns the exclusive upper bound of the deferred removals at or below index.
 func deferredEnd(id base.ShardID, index base.RaftIndex) []byte {
 	if index+1 == 0 {
 		return shardEnd(kindDeferred, id)
@@ -37,14 +37,12 @@ func deferredEnd(id base.ShardID, index base.RaftIndex) []byte {
 	return binary.BigEndian.AppendUint64(shardKey(kindDeferred, id), uint64(index+1))
 }
 
-// removeDeferred adds the removals that waited for the log to be removed up to an
-// index. One that is deferred meanwhile, because it found the log as it was, waits
-// for the next removal.
+// removeDeferred adds to b the deferred removals at or below index. A removal that is deferred
+// concurrently, based on the old log bounds, waits for the next call.
 //
-// What it returns is to be called once that is written, and notes what there is to
-// reclaim.
+// The caller must call written after writing b, to record the reclaimable space.
 func (s *Store) removeDeferred(b *pebble.Batch, id base.ShardID, index base.RaftIndex) (written func(), err error) {
-	defer s.caught("reading what is to be removed", &err)
+	defer s.caught("reading deferred removals", &err)
 	type removed struct {
 		p     base.PartitionID
 		upTo  base.RaftIndex
@@ -59,22 +57,22 @@ func (s *Store) removeDeferred(b *pebble.Batch, id base.ShardID, index base.Raft
 	from, to := shardKey(kindDeferred, id), deferredEnd(id, index)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
-		return nil, s.readError("what is to be removed", err)
+		return nil, s.readError("deferred removals", err)
 	}
-	defer func() { err = errors.Join(err, s.readError("what is to be removed", it.Close())) }()
+	defer func() { err = errors.Join(err, s.readError("deferred removals", it.Close())) }()
 	for ok := it.First(); ok; ok = it.Next() {
 		k := it.Key()
 		if len(k) != deferredKeyLen {
-			return nil, &CorruptLogError{Shard: id, Cause: errors.New("key of a deferred removal cannot be decoded")}
+			return nil, &CorruptLogError{Shard: id, Cause: errors.New("malformed deferred removal key")}
 		}
 		v, err := it.ValueAndErr()
 		if err != nil {
-			return nil, s.readError("what is to be removed", err)
+			return nil, s.readError("deferred removals", err)
 		}
 		d := varintDecoder{b: v}
 		r := removed{bytes: int64(d.uvarint(math.MaxInt64))}
 		if d.bad {
-			return nil, &CorruptLogError{Shard: id, Cause: errors.New("deferred removal cannot be decoded")}
+			return nil, &CorruptLogError{Shard: id, Cause: errors.New("malformed deferred removal")}
 		}
 		position := base.RaftIndex(binary.BigEndian.Uint64(k[9:]))
 		p := base.PartitionID(binary.BigEndian.Uint64(k[17:]))
@@ -84,9 +82,9 @@ func (s *Store) removeDeferred(b *pebble.Batch, id base.ShardID, index base.Raft
 		case deferredAll:
 			err = b.DeleteRange(positionKey(p, 0), positionKey(p, position+1), nil)
 		default:
-			err = &CorruptLogError{Shard: id, Cause: errors.New("deferred removal of an unknown kind")}
+			err = &CorruptLogError{Shard: id, Cause: errors.New("unknown kind of deferred removal")}
 		}
-		// Only what is seen: one may be deferred between the look and the write.
+		// Delete keys individually, because a removal may be added between this scan and the write.
 		if err = errors.Join(err, b.Delete(k, nil)); err != nil {
 			return nil, err
 		}
@@ -96,7 +94,7 @@ func (s *Store) removeDeferred(b *pebble.Batch, id base.ShardID, index base.Raft
 	return written, nil
 }
 
-// sizeIfOpen is what a partition that is in memory stores.
+// sizeIfOpen returns the size of a partition, or 0 if it is not open.
 func (s *Store) sizeIfOpen(id base.PartitionID) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,20 +104,21 @@ func (s *Store) sizeIfOpen(id base.PartitionID) int64 {
 	return 0
 }
 
-// deferRemoval adds a removal that waits for the Raft log.
+// deferRemoval adds a deferred removal to b.
 func deferRemoval(b *pebble.Batch, id base.ShardID, position base.RaftIndex, p base.PartitionID, what byte, bytes int64) error {
 	return b.Set(deferredKey(id, position, p, what), binary.AppendUvarint(nil, uint64(max(0, bytes))), nil)
 }
 
-// DeferredBytes returns about how many bytes of a shard's partitions are to be removed
-// once its Raft log has moved on.
+// DeferredBytes returns the approximate bytes of a shard's partition data whose deletion waits for
+// Raft log compaction.
 func (s *Store) DeferredBytes(id base.ShardID) (int64, error) {
 	bytes, _, err := s.deferred(id)
 	return bytes, err
 }
 
-// HeldByLog returns about how many bytes can be reclaimed once a shard's Raft log is compacted up to the
-// returned index, inclusively: deferred removals, and garbage that shares a file with the log's batches.
+// HeldByLog returns the approximate bytes that can be reclaimed once a shard's Raft log is
+// compacted up to and including the returned index: deferred removals, and garbage that shares a
+// file with the log's batches.
 func (s *Store) HeldByLog(id base.ShardID) (bytes int64, index base.RaftIndex, err error) {
 	bytes, index, err = s.deferred(id)
 	s.garbage.mu.Lock()
@@ -136,7 +135,7 @@ func (s *Store) deferred(id base.ShardID) (total int64, last base.RaftIndex, err
 		return 0, 0, err
 	}
 	defer s.endRead()
-	defer s.caught("reading what is to be removed", &err)
+	defer s.caught("reading deferred removals", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: shardKey(kindDeferred, id), UpperBound: shardEnd(kindDeferred, id)})
 	if err != nil {
 		return 0, 0, err

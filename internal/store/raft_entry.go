@@ -15,23 +15,23 @@ const (
 	raftEntryHasPayload = 1 << 0
 )
 
-var errRaftEntry = errors.New("an entry of the Raft log cannot be decoded")
+var errRaftEntry = errors.New("malformed Raft log entry")
 
-// castagnoli is an immutable table.
+// castagnoli is the CRC-32C table. It is never modified.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// raftEntry is what the Raft log keeps of one entry; its key holds the index.
+// raftEntry is the stored form of a Raft log entry. The index is in the key.
 type raftEntry struct {
 	hasPayload  bool
 	partition   base.PartitionID
 	payloadSize int
-	payloadCRC  uint32 // CRC-32C of all of the payload
+	payloadCRC  uint32 // CRC-32C of the whole payload
 	head        []byte
 }
 
 func uvarintLen(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
 
-// size is that of the encoding.
+// size returns the encoded size.
 func (e *raftEntry) size() int {
 	n := 2 + len(e.head)
 	if e.hasPayload {
@@ -51,7 +51,7 @@ func (e *raftEntry) appendTo(b []byte) []byte {
 	return append(b, e.head...)
 }
 
-// decode makes head a part of b.
+// decode decodes b. e.head aliases b.
 func (e *raftEntry) decode(b []byte) error {
 	*e = raftEntry{}
 	if len(b) < 2 || b[0] != raftEntryVersion || b[1]&^raftEntryHasPayload != 0 {
@@ -75,32 +75,32 @@ func (e *raftEntry) decode(b []byte) error {
 
 const raftSnapshotVersion = 1
 
-// encodeRaftSnapshot is the record of a Raft snapshot: what the caller knows of it
-// and the index that it covers, inclusively.
+// encodeRaftSnapshot encodes a Raft snapshot record: the last index that the snapshot covers, and
+// the caller's opaque metadata.
 func encodeRaftSnapshot(index base.RaftIndex, meta []byte) []byte {
 	b := append(make([]byte, 0, 1+binary.MaxVarintLen64+len(meta)), raftSnapshotVersion)
 	b = binary.AppendUvarint(b, uint64(index))
 	return append(b, meta...)
 }
 
-// decodeRaftSnapshot makes meta a part of b.
+// decodeRaftSnapshot decodes a Raft snapshot record. meta aliases b.
 func decodeRaftSnapshot(b []byte) (index base.RaftIndex, meta []byte, err error) {
 	if len(b) == 0 || b[0] != raftSnapshotVersion {
-		return 0, nil, errors.New("the record of a Raft snapshot cannot be decoded")
+		return 0, nil, errors.New("malformed Raft snapshot record")
 	}
 	d := varintDecoder{b: b[1:]}
 	index = base.RaftIndex(d.uvarint(math.MaxUint64))
 	if d.bad {
-		return 0, nil, errors.New("the record of a Raft snapshot cannot be decoded")
+		return 0, nil, errors.New("malformed Raft snapshot record")
 	}
 	return index, d.b, nil
 }
 
 const raftStartVersion = 1
 
-// encodeRaftStart is where a Raft log begins: the index of its first entry, or of
-// the one that will be, and what was applied, at least, when the entries before
-// it were removed.
+// encodeRaftStart encodes the start of a Raft log: the index of its first entry (the next entry if
+// it is empty), and a lower bound of the applied index at the time that earlier entries were
+// removed.
 func encodeRaftStart(first, applied base.RaftIndex) []byte {
 	b := binary.AppendUvarint([]byte{raftStartVersion}, uint64(first))
 	return binary.AppendUvarint(b, uint64(applied))
@@ -114,5 +114,5 @@ func decodeRaftStart(b []byte) (first, applied base.RaftIndex, err error) {
 			return first, applied, nil
 		}
 	}
-	return 0, 0, errors.New("start of a Raft log cannot be decoded")
+	return 0, 0, errors.New("malformed Raft log start record")
 }

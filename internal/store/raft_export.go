@@ -11,11 +11,12 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// ExportShard writes the partitions of a View to w, for StageShard of another
-// store: what readers see and what the next commands depend on, but nothing of the
-// Raft log. Every batch's checksum is checked. progress, if not nil, is called with
-// the bytes written so far; closing stop ends it with ErrStopped. A slow w delays
-// nobody.
+// ExportShard streams the View's partitions to w, for StageShard on another store. The stream has
+// everything that readers see and that later commands depend on, but not the Raft log. Every
+// batch's checksum is verified.
+//
+// progress, if not nil, is called with the bytes written so far. Closing stop aborts the export
+// with ErrStopped. A slow w does not block other operations.
 func (v *View) ExportShard(w io.Writer, progress func(bytes int64), stop <-chan struct{}) (err error) {
 	if err := v.begin(); err != nil {
 		return err
@@ -66,7 +67,7 @@ func (v *View) ExportShard(w io.Writer, progress func(bytes int64), stop <-chan 
 	return f.frame(frameEnd, buf)
 }
 
-// exportPartition writes one partition; buf is for use and comes back.
+// exportPartition writes one partition. buf is a scratch buffer, returned for reuse.
 func (v *View) exportPartition(f *frameWriter, buf []byte, id base.PartitionID) (_ []byte, batches uint64, err error) {
 	p, err := v.partition(id)
 	if err != nil {
@@ -158,8 +159,8 @@ func (v *View) exportRows(f *frameWriter, buf []byte, p *Partition) ([]byte, err
 	return buf, err
 }
 
-// eachRow calls fn for all that is stored of a partition's rows, with the key behind the partition. The bytes
-// are valid until fn returns.
+// eachRow calls fn for every key of kindRows in a partition, without the partition prefix. The
+// slices are valid until fn returns.
 func (v *View) eachRow(p *Partition, fn func(key, value []byte) error) (err error) {
 	if p.rows.Load() == nil {
 		return nil
@@ -181,7 +182,7 @@ func (v *View) eachRow(p *Partition, fn func(key, value []byte) error) (err erro
 	return nil
 }
 
-// eachAborted calls fn for the aborted transactions of a partition. The bytes are valid until fn
+// eachAborted calls fn for each aborted transaction of a partition. record is valid until fn
 // returns.
 func (v *View) eachAborted(p *Partition, fn func(marker base.Offset, record []byte) error) (err error) {
 	if p.abortedTo.Load() == 0 {

@@ -6,19 +6,19 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// ForcedReplica is what Tx.ForceReplica writes of a replica's Raft log.
+// ForcedReplica holds the Raft records that Tx.ForceReplica writes for a forced reconfiguration.
 type ForcedReplica struct {
 	LogReplica
-	// Bootstrap, State and Snapshot replace what there is, unless they are nil.
+	// Bootstrap, State and Snapshot, if not nil, replace the stored records.
 	Bootstrap, State, Snapshot []byte
 	SnapshotIndex              base.RaftIndex
-	// Entries are written in place of those that the log has. They have no payloads.
+	// Entries overwrite the log entries with the same indexes. They have no payloads.
 	Entries []LogEntry
-	// Votes makes LogVotes true.
+	// Votes makes LogVotes return true.
 	Votes bool
 }
 
-// ForceReplica changes what the past of a replica's Raft log says. It is for a replica that does not run.
+// ForceReplica rewrites the history in a replica's Raft log. The replica must be stopped.
 func (tx *Tx) ForceReplica(f ForcedReplica) error {
 	var errs []error
 	set := func(what byte, v []byte) {
@@ -43,15 +43,15 @@ func (tx *Tx) ForceReplica(f ForcedReplica) error {
 	return errors.Join(errs...)
 }
 
-// LogVotes tells whether a replica has a vote from the first entry of its log on, though it joined: it was
-// made the only member of its group.
+// LogVotes reports whether a replica that originally joined its shard is a voter from its first log
+// entry, because a forced reconfiguration made it the only member.
 func (s *Store) LogVotes(shard base.ShardID, replica base.ReplicaID) (bool, error) {
 	_, ok, err := s.raftMeta(shard, replica, raftVotes)
 	return ok, err
 }
 
-// LogHeads calls fn for all entries of a replica's Raft log, in order, without their payloads. What fn
-// gets is valid until it returns.
+// LogHeads calls fn for every entry of a replica's Raft log, in order and without payloads. The
+// entry is valid until fn returns.
 func (s *Store) LogHeads(shard base.ShardID, replica base.ReplicaID, fn func(e LogEntry) error) error {
 	if err := s.beginRead(); err != nil {
 		return err

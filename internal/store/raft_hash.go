@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// ShardHash is View.Hash of a shard as of now, and the applied index that it is of.
+// ShardHash returns View.Hash of a shard's current state, and the applied index of that state.
 func (s *Store) ShardHash(id base.ShardID, compacted func(base.PartitionID) bool) (sum [sha256.Size]byte, applied base.RaftIndex, err error) {
 	v, err := s.View(id)
 	if err != nil {
@@ -25,14 +25,13 @@ func (s *Store) ShardHash(id base.ShardID, compacted func(base.PartitionID) bool
 	return sum, v.Applied(), err
 }
 
-// Hash is a SHA-256 of what the partitions of a View hold: replicas at one applied
-// index have the same. Every byte of every batch is part of it, where it begins
-// and ends, its epoch, the idempotence state and the shard's settings.
+// Hash returns a SHA-256 of the View's partitions, which is equal on all replicas at the same
+// applied index. It covers every batch's bytes, offsets and epoch, the idempotence state, and the
+// shard's settings.
 //
-// Each replica compacts by itself and at its own time. Of the partitions for which
-// compacted returns true, only what that does not change is hashed: the last
-// record of each key, tombstones and records without key left out. That takes
-// memory for every key. A nil compacted stands for no partition.
+// Replicas compact independently. If compacted returns true for a partition, Hash covers only what
+// compaction preserves: the last record of each key, excluding tombstones and records without a
+// key. This needs memory for every key. A nil compacted means that no partition is compacted.
 func (v *View) Hash(compacted func(base.PartitionID) bool) (sum [sha256.Size]byte, err error) {
 	if err := v.begin(); err != nil {
 		return sum, err
@@ -58,14 +57,14 @@ func (v *View) Hash(compacted func(base.PartitionID) bool) (sum [sha256.Size]byt
 	return [sha256.Size]byte(h.Sum(nil)), err
 }
 
-// contentHash adds values of which each says where it ends.
+// contentHash hashes self-delimiting values.
 type contentHash struct{ hash.Hash }
 
 func (h contentHash) numbers(n ...uint64) {
 	var b [8]byte
 	for _, x := range n {
 		binary.BigEndian.PutUint64(b[:], x)
-		_, _ = h.Write(b[:]) // a hash returns no error
+		_, _ = h.Write(b[:]) // a hash.Hash never returns an error
 	}
 }
 
@@ -83,7 +82,7 @@ func (v *View) hashPartition(h contentHash, id base.PartitionID, compacted bool)
 	h.numbers(uint64(id), uint64(st.logStart), uint64(st.next), uint64(st.epoch),
 		uint64(st.appendedAt), st.recordsTotal)
 	producers := &p.app.producers
-	// When those that expired were forgotten is each replica's own affair.
+	// Replicas drop expired producers at different times.
 	producers.expire(st.appendedAt - replicatedProducerExpiration.Milliseconds())
 	h.bytes(producers.encode(st.next))
 	if err := v.hashRows(h, p); err != nil {
@@ -92,7 +91,7 @@ func (v *View) hashPartition(h contentHash, id base.PartitionID, compacted bool)
 	if compacted {
 		return v.hashLatest(h, p)
 	}
-	// A partition without any has the hash that earlier versions found.
+	// A partition without aborted transactions hashes the same as in earlier versions.
 	err = v.eachAborted(p, func(marker base.Offset, record []byte) error {
 		h.numbers(uint64(marker))
 		h.bytes(record)
@@ -108,8 +107,9 @@ func (v *View) hashPartition(h contentHash, id base.PartitionID, compacted bool)
 	})
 }
 
-// hashRows hashes the rows of a partition, and what its open transactions hold of them. When those that are
-// deleted, or lie below the log start, go from the disk is each replica's own affair.
+// hashRows hashes a partition's rows and the row locks of its open transactions. It skips rows that
+// are deleted or below the log start offset, because replicas remove them from disk at different
+// times.
 func (v *View) hashRows(h contentHash, p *Partition) error {
 	return v.eachRow(p, func(key, value []byte) error {
 		switch {
@@ -131,7 +131,7 @@ func (v *View) hashRows(h contentHash, p *Partition) error {
 	})
 }
 
-// batchStampedBytes is up to where a batch has what readers stamp: base offset,
+// batchStampedBytes is the length of the batch prefix that is filled in on read: base offset,
 // length and leader epoch.
 const batchStampedBytes = 16
 
@@ -149,7 +149,8 @@ func (v *View) eachBatch(p *Partition, fn func(j *batchJoin, b []byte) error) er
 	return cmp.Or(err, j.err, j.close())
 }
 
-// abortedRecords tells which batches of a partition are of aborted transactions.
+// abortedRecords returns a function that reports whether a batch of p belongs to an aborted
+// transaction.
 func (v *View) abortedRecords(p *Partition) (func(h *recordbatch.Header) bool, error) {
 	var f Fetch
 	err := v.eachAborted(p, func(marker base.Offset, record []byte) error {
@@ -163,8 +164,8 @@ func (v *View) abortedRecords(p *Partition) (func(h *recordbatch.Header) bool, e
 	return f.IsAborted, err
 }
 
-// hashLatest hashes the last record of each key. Compaction removes aborted ones, and they replace
-// none.
+// hashLatest hashes the last record of each key. It skips aborted records, which compaction removes
+// and which supersede nothing.
 func (v *View) hashLatest(h contentHash, p *Partition) error {
 	type latest struct {
 		at  base.Offset

@@ -12,27 +12,25 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// importer is one run of InstallShard.
+// importer holds the state of one InstallShard call.
 type importer struct {
 	s       *Store
 	sh      *shard
 	applied base.RaftIndex
 	staged  stagedRecord
-	dir     string // where its tables are
+	dir     string // directory of the staged sstables
 }
 
-// InstallShard replaces all that a shard's partitions are here with what StageShard
-// staged at an index, which they have then. Entries of the Raft log up to that index
-// go; those behind it stay, with their payloads. It takes little time, as the tables
-// become the database's as they are. It is durable when it returns.
+// InstallShard replaces a shard's partitions with the snapshot that StageShard staged at index
+// applied, which becomes the applied index. Raft log entries up to that index are removed; later
+// entries and their payloads are kept. InstallShard is fast, because Pebble ingests the staged
+// sstables unchanged, and durable when it returns. If the shard is already at that index, nothing
+// needs to be staged.
 //
-// At the index that the shard is at already nothing needs to be staged.
-//
-// ErrNotStaged, an index below what is applied here (ErrAppliedRegressed) and a
-// partition's id that is in use (ErrPartitionExists) change nothing. After any later
-// error, as after a crash, the shard's partitions are those of no index: AppliedIndex
-// is 0 and reads get ErrShardImporting until an InstallShard comes to its end, for
-// which what was staged is still there.
+// ErrNotStaged, ErrAppliedRegressed (the index is below the applied index) and ErrPartitionExists
+// (a partition id is in use) leave the shard unchanged. After any later error or a crash the import
+// is incomplete: AppliedIndex is 0, and reads return ErrShardImporting until an InstallShard
+// succeeds. The staged data is kept for that retry.
 func (s *Store) InstallShard(id base.ShardID, applied base.RaftIndex) error {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -52,12 +50,12 @@ func (s *Store) InstallShard(id base.ShardID, applied base.RaftIndex) error {
 	defer sh.mu.Unlock()
 	have := base.RaftIndex(sh.applied.Load())
 	if applied < have {
-		return fmt.Errorf("%w: shard %d has applied %d, the snapshot is of %d", ErrAppliedRegressed, id, have, applied)
+		return fmt.Errorf("%w: shard %d has applied index %d, but the snapshot is at %d", ErrAppliedRegressed, id, have, applied)
 	}
 	i := &importer{s: s, sh: sh, applied: applied}
 	i.staged, i.dir, err = s.staged(id, applied)
 	if errors.Is(err, ErrNotStaged) && applied == have && have > 0 {
-		return nil // it was installed already
+		return nil // already installed
 	}
 	if err != nil {
 		return err
@@ -70,14 +68,14 @@ func (s *Store) InstallShard(id base.ShardID, applied base.RaftIndex) error {
 	if err := i.run(); err != nil {
 		return fmt.Errorf("installing shard %d: %w", id, err)
 	}
-	// What is left over the next Open removes.
+	// The next Open removes any leftovers.
 	if err := s.dropStaged(id, func(at base.RaftIndex) bool { return at <= applied }); err != nil {
-		s.opts.Logger.Warn("removing what was staged of a shard failed", "shard", id, "err", err)
+		s.opts.Logger.Warn("removing staged shard data failed", "shard", id, "err", err)
 	}
 	return nil
 }
 
-// run replaces the partitions. It needs sh.mu.
+// run replaces the partitions. It requires sh.mu.
 func (i *importer) run() error {
 	for _, id := range i.staged.partitions {
 		if err := i.claim(id); err != nil {
@@ -103,13 +101,12 @@ func (i *importer) run() error {
 	return i.publish()
 }
 
-// ingest adds tables to the database, all at once and durably, and takes them from
-// where they were.
+// ingest atomically and durably moves sstables into the database.
 func (s *Store) ingest(paths []string) error {
-	return s.writing("adding tables to the database", func() error { return s.db.Ingest(context.Background(), paths) })
+	return s.writing("ingesting sstables", func() error { return s.db.Ingest(context.Background(), paths) })
 }
 
-// open returns the shard's partitions that are in memory.
+// open returns the shard's open partitions.
 func (i *importer) open() (out []*Partition) {
 	i.s.mu.Lock()
 	defer i.s.mu.Unlock()
@@ -121,8 +118,8 @@ func (i *importer) open() (out []*Partition) {
 	return out
 }
 
-// clear removes what was there, and notes that what comes is not whole. It is durable
-// before what comes, which does not go through the write-ahead log.
+// clear deletes the old partitions and marks the import as incomplete. It syncs, because the
+// ingestion that follows bypasses the write-ahead log.
 func (i *importer) clear() error {
 	id := i.sh.id
 	members, err := i.s.members(i.s.db, id)
@@ -143,8 +140,8 @@ func (i *importer) clear() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 	}
-	// An import that did not come to its end may have been of a higher index. The
-	// log has no entries up to that since then.
+	// An earlier, incomplete import may have had a higher index, and has removed the log entries up
+	// to that index.
 	upTo := i.applied
 	var rec shardRecord
 	if v, ok, err := i.s.get(shardKey(kindShard, id)); err != nil {
@@ -159,7 +156,7 @@ func (i *importer) clear() error {
 		err = errors.Join(err, b.Set(shardKey(kindShard, id), rec.encode(), nil))
 		for _, p := range members {
 			err = errors.Join(err, i.s.removeKeys(b, p, false))
-			// What lies above belongs to entries that the log still has.
+			// Data above upTo belongs to entries that are still in the log.
 			err = errors.Join(err, b.DeleteRange(positionKey(p, 0), positionKey(p, upTo+1), nil))
 		}
 		for _, kind := range []byte{kindMember, kindShardSetting} {
@@ -186,8 +183,7 @@ func (i *importer) clear() error {
 	return err
 }
 
-// forgetTo removes the entries up to an index from the log, for there is a
-// snapshot of it, with their payloads, which are of no use any more.
+// forgetTo removes the entries up to index, which a snapshot supersedes, and their payloads.
 func (l *raftLog) forgetTo(s *Store, b *pebble.Batch, index base.RaftIndex) error {
 	if index < l.next.first {
 		return nil
@@ -205,7 +201,7 @@ func (l *raftLog) forgetTo(s *Store, b *pebble.Batch, index base.RaftIndex) erro
 	)
 }
 
-// claim makes sure that an id is this shard's.
+// claim ensures that a partition id is free or belongs to this shard.
 func (i *importer) claim(id base.PartitionID) error {
 	p, _, err := i.s.lookup(id)
 	if err != nil {
@@ -217,9 +213,9 @@ func (i *importer) claim(id base.PartitionID) error {
 	return i.s.vacate(id)
 }
 
-// reserve has the partitions in memory that come. Who asks for one before it is there, as
-// Reclaim does when the Raft log has a payload for it, would take it for one that is not
-// replicated, and so would everybody from then on.
+// reserve registers the incoming partitions in memory. Otherwise a caller that opened one early, as
+// Reclaim does if the Raft log has a payload for it, would cache it as unreplicated for all later
+// callers.
 func (i *importer) reserve() {
 	i.s.mu.Lock()
 	defer i.s.mu.Unlock()
@@ -230,7 +226,7 @@ func (i *importer) reserve() {
 	}
 }
 
-// publish lets readers see what is there now.
+// publish makes the imported partitions visible to readers.
 func (i *importer) publish() (err error) {
 	for _, p := range i.open() {
 		if _, ok := slices.BinarySearch(i.staged.partitions, p.id); ok {
@@ -241,7 +237,7 @@ func (i *importer) publish() (err error) {
 		(&touched{p: p, dropped: true, garbage: uint64(p.SizeBytes())}).publishRemoval()
 	}
 	if err != nil {
-		return i.s.fail(fmt.Errorf("reading the partitions of shard %d anew: %w", i.sh.id, err))
+		return i.s.fail(fmt.Errorf("reloading partitions of shard %d: %w", i.sh.id, err))
 	}
 	i.sh.applied.Store(uint64(i.applied))
 	i.sh.imports.Add(1)

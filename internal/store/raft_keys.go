@@ -6,8 +6,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// The kinds of the keys of replicated partitions and of their Raft logs; doc.go
-// has the picture.
+// Key kinds for replicated partitions and their Raft logs. doc.go shows the layout.
 const (
 	kindRaftMeta     byte = 0x04
 	kindRaftEntry    byte = 0x05
@@ -17,7 +16,7 @@ const (
 	kindDeferred     byte = 0x0b
 )
 
-// What a key of kindRaftMeta is about.
+// Suffixes of kindRaftMeta keys.
 const (
 	raftBootstrap byte = 1
 	raftState     byte = 2
@@ -28,10 +27,10 @@ const (
 
 const (
 	replicaKeyLen   = 1 + 8 + 8         // kind, shard, replica
-	raftEntryKeyLen = replicaKeyLen + 8 // and index
+	raftEntryKeyLen = replicaKeyLen + 8 // plus index
 	shardKeyLen     = 1 + 8             // kind, shard
 	memberKeyLen    = 1 + 8 + 8         // kind, shard, partition
-	deferredKeyLen  = 1 + 8 + 8 + 8 + 1 // kind, shard, position, partition, what
+	deferredKeyLen  = 1 + 8 + 8 + 8 + 1 // kind, shard, position, partition, removal kind
 )
 
 func replicaKey(kind byte, shard base.ShardID, replica base.ReplicaID) []byte {
@@ -65,7 +64,7 @@ func raftEntryIndex(k []byte) base.RaftIndex {
 	return base.RaftIndex(binary.BigEndian.Uint64(k[raftEntryKeyLen-8:]))
 }
 
-// raftEntryEnd is behind all entries of a replica.
+// raftEntryEnd returns the exclusive upper bound of a replica's entries.
 func raftEntryEnd(shard base.ShardID, replica base.ReplicaID) []byte {
 	return append(replicaKey(kindRaftEntry, shard, replica), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff)
 }
@@ -77,7 +76,7 @@ func shardKey(kind byte, shard base.ShardID) []byte {
 	return k
 }
 
-// shardEnd is behind all keys of a kind that begin with the shard.
+// shardEnd returns the exclusive upper bound of a shard's keys of the given kind.
 func shardEnd(kind byte, shard base.ShardID) []byte {
 	if shard+1 == 0 {
 		return []byte{kind + 1}
@@ -93,8 +92,8 @@ func shardSettingKey(shard base.ShardID, name string) []byte {
 	return append(shardKey(kindShardSetting, shard), name...)
 }
 
-// positionKey is the data key of a batch of a replicated partition: its position
-// is the Raft index of the entry that brought it.
+// positionKey returns the data key of a batch in a replicated partition. position is the Raft index
+// of the entry that carried the batch.
 func positionKey(p base.PartitionID, position base.RaftIndex) []byte {
 	return entryKey(kindData, p, base.Offset(position))
 }

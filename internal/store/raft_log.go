@@ -18,59 +18,56 @@ import (
 // LogEntry is one entry of a shard's Raft log.
 type LogEntry struct {
 	Index base.RaftIndex
-	// Head is what the log keeps of the entry; it means nothing to the store.
+	// Head is the part of the entry that is stored in the log. It is opaque to the store.
 	Head []byte
-	// Payload, if not empty, is a sealed record batch for Partition as it was
-	// proposed. It is stored where it will be read from, under the partition's
-	// keys and the entry's index, and not in the log. So an id must only ever be
-	// used in the log of one shard: another one's entry of the same index would
-	// replace the payload.
+	// Payload, if not empty, is a sealed record batch for Partition, as proposed. It is stored not
+	// in the log but under the partition id and the entry's index, where readers find it. A
+	// partition id must therefore appear in only one shard's log: another shard's entry with the
+	// same index would overwrite the payload.
 	Payload   []byte
 	Partition base.PartitionID
-	// Unreadable says that the payload is damaged, of an entry that is applied here. It is not there then.
+	// Unreadable is set if the entry was already applied and its payload is corrupt. Payload is
+	// then empty.
 	Unreadable bool
 }
 
-// LogUpdate is what changes in the Raft log of one replica.
+// LogUpdate is a change to one replica's Raft log.
 type LogUpdate struct {
 	Shard   base.ShardID
 	Replica base.ReplicaID
-	// State is the Raft state (term, vote, commit index) from now on; nil leaves
-	// it as it is.
+	// State is the new Raft state (term, vote, commit index). Nil leaves the state unchanged.
 	State []byte
-	// Snapshot describes a Raft snapshot that covers the log up to SnapshotIndex,
-	// inclusively; nil leaves what was said before, and so does one that covers
-	// less.
+	// Snapshot describes a Raft snapshot that covers the log up to and including SnapshotIndex. It
+	// is ignored if it is nil or covers less than the stored snapshot.
 	Snapshot      []byte
 	SnapshotIndex base.RaftIndex
-	// SnapshotInstalled says that the snapshot came from another replica, because
-	// the log here does not lead to it: all entries go, with payloads that were
-	// not applied, and the log goes on behind SnapshotIndex.
+	// SnapshotInstalled is set if the snapshot came from another replica, because the local log
+	// does not reach it. All entries and unapplied payloads are removed, and the log continues
+	// after SnapshotIndex.
 	SnapshotInstalled bool
-	// Entries follow each other without a hole. The first follows the last of the
-	// log, or is one of the log's, in which case it replaces that and all behind.
+	// Entries must be contiguous. The first entry either follows the log's last entry, or replaces
+	// an existing entry and all entries after it.
 	Entries []LogEntry
-	// Sync asks that SaveLog returns only once all is durable.
+	// Sync makes SaveLog wait until the write is durable.
 	Sync bool
 }
 
-// raftLog is what is in memory of one replica's Raft log.
+// raftLog is the in-memory state of one replica's Raft log.
 //
 // Invariants: 1 <= first <= last+1; the entries [first, last] are stored.
 type raftLog struct {
 	shard   base.ShardID
 	replica base.ReplicaID
 
-	written atomic.Pointer[raftBounds] // as of the last change that is written
+	written atomic.Pointer[raftBounds] // as of the last completed write
 
-	mu      base.WaitMutex // held by what changes the log, until it is written
-	next    raftBounds     // the change that is being written included
-	removed bool           // by RemoveReplica
+	mu      base.WaitMutex // held while a change is built and written
+	next    raftBounds     // includes the change in progress
+	removed bool           // set by RemoveReplica
 }
 
-// raftBounds is what a Raft log holds: the entries [first, last], the index that
-// its Raft snapshot covers, and what was applied, at least, when the entries
-// before first were removed.
+// raftBounds describes a Raft log: its entries [first, last], its snapshot index, and a lower bound
+// of the applied index at the time that the entries before first were removed.
 type raftBounds struct{ first, last, snapshot, applied base.RaftIndex }
 
 func (l *raftLog) publishLocked() {
@@ -87,7 +84,7 @@ func compareLogs(a, b *raftLog) int {
 	return cmp.Or(cmp.Compare(a.shard, b.shard), cmp.Compare(a.replica, b.replica))
 }
 
-// raftSide is the part of a Store that knows of Raft logs and shards.
+// raftRegistry holds a Store's open Raft logs, shards and Views.
 type raftSide struct {
 	mu     sync.Mutex
 	logs   map[raftLogID]*raftLog
@@ -95,7 +92,7 @@ type raftSide struct {
 	views  map[*View]struct{}
 }
 
-// close lets go of what belongs to the database, when nothing uses it any more.
+// close releases the Pebble snapshots of open Views, which must no longer be in use.
 func (r *raftSide) close() (err error) {
 	for v := range r.views {
 		err = errors.Join(err, v.snapshot.Close())
@@ -104,7 +101,7 @@ func (r *raftSide) close() (err error) {
 	return err
 }
 
-// raftLog returns a replica's log; it is read from disk once.
+// raftLog returns a replica's log, loading it on first use.
 func (s *Store) raftLog(sh base.ShardID, r base.ReplicaID) (*raftLog, error) {
 	s.raft.mu.Lock()
 	defer s.raft.mu.Unlock()
@@ -147,17 +144,16 @@ func (s *Store) loadRaftLog(l *raftLog) (err error) {
 	l.next.last = l.next.first - 1
 	it, err := s.db.NewIter(l.entries(l.next.first, math.MaxUint64))
 	if err != nil {
-		return s.readError("a Raft log", err)
+		return s.readError("Raft log", err)
 	}
-	defer func() { err = errors.Join(err, s.readError("a Raft log", it.Close())) }()
+	defer func() { err = errors.Join(err, s.readError("Raft log", it.Close())) }()
 	if it.Last() {
 		l.next.last = raftEntryIndex(it.Key())
 	}
-	return s.readError("a Raft log", it.Error())
+	return s.readError("Raft log", it.Error())
 }
 
-// entries bounds an iterator to those with index in [lo, hi]; hi of MaxUint64 is
-// no bound.
+// entries returns iterator bounds for the entries [lo, hi]. A hi of MaxUint64 means no upper bound.
 func (l *raftLog) entries(lo, hi base.RaftIndex) *pebble.IterOptions {
 	o := &pebble.IterOptions{LowerBound: raftEntryKey(l.shard, l.replica, lo), UpperBound: raftEntryEnd(l.shard, l.replica)}
 	if hi < math.MaxUint64 {
@@ -170,15 +166,15 @@ func (l *raftLog) corrupt(at base.RaftIndex, cause error) error {
 	return &CorruptLogError{Shard: l.shard, Replica: l.replica, Index: at, Cause: cause}
 }
 
-// SaveLog writes what changes in the Raft logs of some replicas, all or nothing,
-// and returns when that is written, and durable if an update asks for Sync. The
-// updates' bytes are not retained.
+// SaveLog atomically writes updates to the Raft logs of one or more replicas. It returns after the
+// write, and after an fsync if any update has Sync set. It does not retain the updates' bytes.
 //
-// It may be called concurrently; calls that wait for an fsync share it. Calls that
-// concern the same replica are made one after the other. The error is ErrClosed,
-// ErrFailed, a *LogRangeError for entries that do not fit the log, or
-// ErrLogApplied for entries that would replace what was applied; but for ErrFailed,
-// nothing was changed then.
+// SaveLog returns ErrClosed, ErrFailed, a *LogRangeError for entries that are not contiguous with
+// the log, or ErrLogApplied for entries that would replace applied entries. Nothing has changed
+// after any error except ErrFailed.
+//
+// SaveLog is safe for concurrent use, and concurrent calls share an fsync. Calls for the same
+// replica are serialized.
 func (s *Store) SaveLog(updates []LogUpdate) error {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -205,7 +201,7 @@ func (s *Store) SaveLog(updates []LogUpdate) error {
 	if err != nil {
 		return err
 	}
-	// Locked in one order, each once, whatever the order of the updates.
+	// Lock each log once, in a fixed order.
 	locked := append(make([]*raftLog, 0, len(few)), logs...)
 	slices.SortFunc(locked, compareLogs)
 	locked = slices.Compact(locked)
@@ -238,8 +234,7 @@ func (s *Store) SaveLog(updates []LogUpdate) error {
 	return err
 }
 
-// save adds an update to a Pebble batch. It reads nothing from disk unless
-// entries are replaced.
+// save adds an update to a Pebble batch. It reads from disk only if entries are replaced.
 func (l *raftLog) save(s *Store, b *pebble.Batch, u *LogUpdate, apart bool) error {
 	if l.removed {
 		return fmt.Errorf("%w: shard %d replica %d", ErrReplicaRemoved, l.shard, l.replica)
@@ -272,7 +267,7 @@ func (l *raftLog) save(s *Store, b *pebble.Batch, u *LogUpdate, apart bool) erro
 	switch {
 	case first == l.next.last+1:
 	case first == l.next.snapshot+1 && first > l.next.last:
-		// What is in between is covered by the Raft snapshot.
+		// The Raft snapshot covers the gap.
 		if err := l.reset(s, b, first); err != nil {
 			return err
 		}
@@ -307,7 +302,7 @@ func (l *raftLog) saveEntry(s *Store, b *pebble.Batch, e *LogEntry, apart bool) 
 	return op.Finish()
 }
 
-// truncate removes the entries from an index on, with their payloads.
+// truncate removes the entries from index from onward, and their payloads.
 func (l *raftLog) truncate(s *Store, b *pebble.Batch, from base.RaftIndex) error {
 	if from > l.next.last {
 		return nil
@@ -320,8 +315,7 @@ func (l *raftLog) truncate(s *Store, b *pebble.Batch, from base.RaftIndex) error
 	return b.DeleteRange(raftEntryKey(l.shard, l.replica, from), end, nil)
 }
 
-// reset empties the log, which goes on at the given index. Payloads that were
-// applied stay.
+// reset empties the log so that it continues at first. Applied payloads are kept.
 func (l *raftLog) reset(s *Store, b *pebble.Batch, first base.RaftIndex) error {
 	if l.next.first <= l.next.last {
 		if err := l.dropPayloads(s, b, l.next.first, l.next.last, false); err != nil {
@@ -335,8 +329,8 @@ func (l *raftLog) reset(s *Store, b *pebble.Batch, first base.RaftIndex) error {
 	)
 }
 
-// dropPayloads removes those of the entries [lo, hi] that were not applied. With
-// strict, one that was applied is an error.
+// dropPayloads deletes the payloads of the unapplied entries in [lo, hi]. If strict is set, an
+// applied entry in the range is an error.
 func (l *raftLog) dropPayloads(s *Store, b *pebble.Batch, lo, hi base.RaftIndex, strict bool) error {
 	sh, err := s.shard(l.shard)
 	if err != nil {
@@ -354,8 +348,8 @@ func (l *raftLog) dropPayloads(s *Store, b *pebble.Batch, lo, hi base.RaftIndex,
 	})
 }
 
-// scan calls fn for what the log keeps of the entries [lo, hi] until it returns
-// false. The entry is valid until fn returns.
+// scan calls fn for each stored entry in [lo, hi] until fn returns false. The entry is valid until
+// fn returns.
 func (l *raftLog) scan(s *Store, lo, hi base.RaftIndex, fn func(at base.RaftIndex, e *raftEntry) (bool, error)) (err error) {
 	if lo > hi {
 		return nil
@@ -363,15 +357,15 @@ func (l *raftLog) scan(s *Store, lo, hi base.RaftIndex, fn func(at base.RaftInde
 	defer s.caught("reading a Raft log", &err)
 	it, err := s.db.NewIter(l.entries(lo, hi))
 	if err != nil {
-		return s.readError("a Raft log", err)
+		return s.readError("Raft log", err)
 	}
-	defer func() { err = errors.Join(err, s.readError("a Raft log", it.Close())) }()
+	defer func() { err = errors.Join(err, s.readError("Raft log", it.Close())) }()
 	var e raftEntry
 	for ok := it.First(); ok; ok = it.Next() {
 		at := raftEntryIndex(it.Key())
 		v, err := it.ValueAndErr()
 		if err != nil {
-			return s.readError("a Raft log", err)
+			return s.readError("Raft log", err)
 		}
 		if err := e.decode(v); err != nil {
 			return l.corrupt(at, err)

@@ -13,15 +13,16 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// LogEntries calls fn for the entries [lo, hi) of a replica's Raft log, in order,
-// until fn returns false, until the next entry would bring the sum of heads and
-// payloads above maxBytes, or until the end of the log; one entry is always
-// given, if there is one. Every payload is checked. What fn gets is valid until it
-// returns and must not be written to.
+// LogEntries calls fn for the entries [lo, hi) of a replica's Raft log, in order. It stops when fn
+// returns false, at the end of the log, or before an entry that would take the total size of heads
+// and payloads above maxBytes; the first entry is always delivered. Every payload is verified. The
+// entry is valid until fn returns and must not be modified.
 //
-// An lo below the first entry, because it was removed, is a *LogRangeError; one
-// behind the last gives nothing. Damage is a *CorruptLogError, but that of a payload which
-// was applied: the entry is Unreadable then. It may be called concurrently with all else.
+// If lo has been compacted away, LogEntries returns a *LogRangeError; if lo is past the end, it
+// does nothing. Corruption returns a *CorruptLogError, except that an applied entry with a corrupt
+// payload is delivered as Unreadable.
+//
+// LogEntries is safe for concurrent use with all other methods.
 func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi base.RaftIndex, maxBytes uint64, fn func(e LogEntry) (more bool, err error)) (err error) {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -44,14 +45,14 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 	defer s.values.files.release(files)
 	it, err := s.db.NewIter(l.entries(lo, last))
 	if err != nil {
-		return s.readError("a Raft log", err)
+		return s.readError("Raft log", err)
 	}
-	defer func() { err = errors.Join(err, s.readError("a Raft log", it.Close())) }()
-	// A clone sees what the other sees, whatever is removed in between.
+	defer func() { err = errors.Join(err, s.readError("Raft log", it.Close())) }()
+	// data is a clone of it, so both see the same state despite concurrent removals.
 	var data *dataIter
 	defer func() {
 		if data != nil {
-			err = errors.Join(err, s.readError("a payload", data.Close()))
+			err = errors.Join(err, s.readError("Raft entry payload", data.Close()))
 		}
 	}()
 	var e raftEntry
@@ -60,7 +61,7 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 	for ok := it.First(); ok; ok = it.Next() {
 		v, err := it.ValueAndErr()
 		if err != nil {
-			return s.readError("a Raft log", err)
+			return s.readError("Raft log", err)
 		}
 		if raftEntryIndex(it.Key()) != next {
 			return l.missing(next)
@@ -78,7 +79,7 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 					LowerBound: []byte{kindData}, UpperBound: []byte{kindData + 1},
 				}})
 				if err != nil {
-					return s.readError("a payload", err)
+					return s.readError("Raft entry payload", err)
 				}
 				data = &dataIter{Iterator: clone, values: s.values}
 			}
@@ -86,7 +87,7 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 			out.Payload, err = l.payload(s, data, next, &e)
 			if errors.Is(err, ErrCorrupt) && s.hasApplied(shard, next) {
 				s.payloadDamaged(shard, e.partition, err)
-				_ = data.Close() // it says the same again
+				_ = data.Close() // would return the same error
 				data, out.Unreadable, err = nil, true, nil
 			}
 			if err != nil {
@@ -99,7 +100,7 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 		next++
 	}
 	if err := it.Error(); err != nil {
-		return s.readError("a Raft log", err)
+		return s.readError("Raft log", err)
 	}
 	if next <= last {
 		return l.missing(next)
@@ -107,49 +108,49 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 	return nil
 }
 
-// hasApplied reports whether the partitions have an entry.
+// hasApplied reports whether the shard has applied the entry at index.
 func (s *Store) hasApplied(id base.ShardID, index base.RaftIndex) bool {
 	sh, err := s.shard(id)
 	return err == nil && index <= base.RaftIndex(sh.applied.Load())
 }
 
-// missing is the error for an entry that is not there: it was removed, maybe
-// between the look at the bounds and that at the entries, or it is lost.
+// missing returns the error for an absent entry. The entry was either removed, possibly after the
+// bounds were checked, or lost.
 func (l *raftLog) missing(at base.RaftIndex) error {
-	l.mu.Lock() // a removal is seen in the database before it is in the bounds
+	l.mu.Lock() // a removal is visible in the database before the bounds are updated
 	b := *l.written.Load()
 	l.mu.Unlock()
 	if at < b.first || at > b.last {
 		return &LogRangeError{Shard: l.shard, Replica: l.replica, Index: at, First: b.first, Last: b.last}
 	}
-	return l.corrupt(at, errors.New("the entry is missing"))
+	return l.corrupt(at, errors.New("entry is missing"))
 }
 
-// payload finds the payload of an entry and checks it.
+// payload reads and verifies an entry's payload.
 func (l *raftLog) payload(s *Store, data *dataIter, at base.RaftIndex, e *raftEntry) ([]byte, error) {
 	key := positionKey(e.partition, at)
 	if !data.SeekGE(key) || !bytes.Equal(data.Key(), key) {
 		if err := data.Error(); err != nil {
-			return nil, s.readError("a payload", err)
+			return nil, s.readError("Raft entry payload", err)
 		}
-		return nil, l.corrupt(at, fmt.Errorf("its payload for partition %d is missing", e.partition))
+		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d is missing", e.partition))
 	}
 	v, err := data.batch()
 	switch {
 	case err != nil && (pebble.IsCorruptionError(err) || errors.Is(err, ErrCorrupt)):
 		return nil, l.corrupt(at, err)
 	case err != nil:
-		return nil, s.readError("a payload", err)
+		return nil, s.readError("Raft entry payload", err)
 	case len(v) != e.payloadSize:
-		return nil, l.corrupt(at, fmt.Errorf("its payload for partition %d has %d bytes, not %d", e.partition, len(v), e.payloadSize))
+		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d has %d bytes, not %d", e.partition, len(v), e.payloadSize))
 	case crc32.Checksum(v, castagnoli) != e.payloadCRC:
-		return nil, l.corrupt(at, fmt.Errorf("its payload for partition %d does not match its checksum", e.partition))
+		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d does not match its checksum", e.partition))
 	}
 	return v, nil
 }
 
-// LogBounds returns the indexes of the first and the last entry of a replica's
-// Raft log; last is first-1 if it is empty. The first entry ever is 1.
+// LogBounds returns the first and last index of a replica's Raft log. If the log is empty, last is
+// first-1. Indexes start at 1.
 func (s *Store) LogBounds(shard base.ShardID, replica base.ReplicaID) (first, last base.RaftIndex, err error) {
 	if err := s.beginRead(); err != nil {
 		return 0, 0, err
@@ -163,14 +164,14 @@ func (s *Store) LogBounds(shard base.ShardID, replica base.ReplicaID) (first, la
 	return b.first, b.last, nil
 }
 
-// LogState returns the Raft state that SaveLog got last; ok is false if it never
-// did. The bytes are the caller's.
+// LogState returns the Raft state last passed to SaveLog; ok is false if there is none. The caller
+// owns the result.
 func (s *Store) LogState(shard base.ShardID, replica base.ReplicaID) (state []byte, ok bool, err error) {
 	return s.raftMeta(shard, replica, raftState)
 }
 
-// LogSnapshot returns the Raft snapshot that SaveLog got last and the index that
-// it covers; ok is false if it never did. The bytes are the caller's.
+// LogSnapshot returns the Raft snapshot last passed to SaveLog and its index; ok is false if there
+// is none. The caller owns the result.
 func (s *Store) LogSnapshot(shard base.ShardID, replica base.ReplicaID) (snapshot []byte, index base.RaftIndex, ok bool, err error) {
 	v, ok, err := s.raftMeta(shard, replica, raftSnapshot)
 	if err != nil || !ok {
@@ -182,14 +183,13 @@ func (s *Store) LogSnapshot(shard base.ShardID, replica base.ReplicaID) (snapsho
 	return snapshot, index, true, nil
 }
 
-// Bootstrap returns what SetBootstrap wrote; ok is false if there is nothing. The
-// bytes are the caller's.
+// Bootstrap returns the record written by SetBootstrap; ok is false if there is none. The caller
+// owns the result.
 func (s *Store) Bootstrap(shard base.ShardID, replica base.ReplicaID) (value []byte, ok bool, err error) {
 	return s.raftMeta(shard, replica, raftBootstrap)
 }
 
-// SetBootstrap writes what a replica was started with; it is durable when it
-// returns.
+// SetBootstrap durably writes a replica's bootstrap record, its initial configuration.
 func (s *Store) SetBootstrap(shard base.ShardID, replica base.ReplicaID, value []byte) error {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -211,14 +211,14 @@ func (s *Store) raftMeta(shard base.ShardID, replica base.ReplicaID, what byte) 
 	return s.get(raftMetaKey(shard, replica, what))
 }
 
-// LogReplica names a replica that has something in the store.
+// LogReplica identifies a replica that has data in the store.
 type LogReplica struct {
 	Shard   base.ShardID
 	Replica base.ReplicaID
 }
 
-// Replicas returns the replicas of which there is anything, a bootstrap record, a
-// state or a log, by shard and replica.
+// Replicas returns the replicas that have a bootstrap record, Raft state or log in the store,
+// sorted by shard and replica.
 func (s *Store) Replicas() ([]LogReplica, error) {
 	if err := s.beginRead(); err != nil {
 		return nil, err
@@ -232,8 +232,8 @@ func (s *Store) replicasOf(id base.ShardID) ([]LogReplica, error) {
 	return s.replicasIn(shardKey(kindRaftMeta, id), shardEnd(kindRaftMeta, id), shardKey(kindRaftEntry, id), shardEnd(kindRaftEntry, id))
 }
 
-// replicasIn returns the replicas that have a key in a range of kindRaftMeta, or
-// in one of kindRaftEntry.
+// replicasIn returns the replicas that have a key in the given range of kindRaftMeta or of
+// kindRaftEntry.
 func (s *Store) replicasIn(metaFrom, metaTo, entryFrom, entryTo []byte) (out []LogReplica, err error) {
 	defer s.caught("reading Raft logs", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaFrom, UpperBound: metaTo})

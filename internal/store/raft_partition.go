@@ -8,10 +8,11 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Replicated returns a replicated partition, ErrUnknownPartition if no shard here
-// has one of that id, ErrShardImporting while a Raft snapshot replaces all of them. Its
-// batches are read, and it is compacted, as any other's; what else changes it are the
-// shard's commands. Its high watermark is what was applied here.
+// Replicated returns a replicated partition. It returns ErrUnknownPartition if no local shard has
+// the id, and ErrShardImporting while a Raft snapshot is being installed.
+//
+// A replicated partition is read and compacted like any other; all other changes come from the
+// shard's commands. Its high watermark is the end of the locally applied batches.
 func (s *Store) Replicated(id base.PartitionID) (*Partition, error) {
 	p, hidden, err := s.lookup(id)
 	switch {
@@ -25,12 +26,11 @@ func (s *Store) Replicated(id base.PartitionID) (*Partition, error) {
 	return p, nil
 }
 
-// Importing tells whether a Raft snapshot replaces the partition now, or it is being
-// removed: reads get ErrShardImporting. Its watchers are told when that is over.
+// Importing reports whether the partition is being replaced by a Raft snapshot or removed. Reads
+// return ErrShardImporting meanwhile, and watchers are notified afterwards.
 func (p *Partition) Importing() bool { return p.sh != nil && p.sh.importing() }
 
-// lookup returns the partition of an id, nil if there is none and nobody asked for
-// it.
+// lookup returns the partition with the given id, or nil if it is neither open nor on disk.
 func (s *Store) lookup(id base.PartitionID) (p *Partition, hidden bool, err error) {
 	if err := s.beginRead(); err != nil {
 		return nil, false, err
@@ -53,9 +53,9 @@ func (s *Store) lookup(id base.PartitionID) (p *Partition, hidden bool, err erro
 	return p, false, nil
 }
 
-// stored tells whether there is a partition of an id on disk.
+// stored reports whether a partition exists on disk.
 func (s *Store) stored(id base.PartitionID) (ok bool, err error) {
-	// A replicated one has a state from its creation on, others may have batches only.
+	// A replicated partition has a state record from its creation; others may have only batches.
 	if _, ok, err := s.get(partitionKey(kindState, id)); err != nil || ok {
 		return ok, err
 	}
@@ -69,9 +69,8 @@ func (s *Store) stored(id base.PartitionID) (ok bool, err error) {
 	return ok, s.readError("the index", it.Close())
 }
 
-// vacate makes an id free for a replicated partition. Whoever asked for it before
-// holds a partition that stays empty and takes nothing. ErrPartitionExists says
-// that the id is in use.
+// vacate frees an id for a replicated partition. An existing handle for the id stays empty and
+// rejects appends. vacate returns ErrPartitionExists if the id is in use.
 func (s *Store) vacate(id base.PartitionID) error {
 	old, err := s.Partition(id)
 	if err != nil {
@@ -94,8 +93,7 @@ func (s *Store) vacate(id base.PartitionID) error {
 	return nil
 }
 
-// Shard returns the shard that a replicated partition belongs to, 0 for one that
-// is not replicated.
+// Shard returns the partition's shard, or 0 if the partition is not replicated.
 func (p *Partition) Shard() base.ShardID {
 	if p.sh == nil {
 		return 0
@@ -103,14 +101,14 @@ func (p *Partition) Shard() base.ShardID {
 	return p.sh.id
 }
 
-// reload makes the state in memory what is on disk. It needs sh.mu.
+// reload reloads the in-memory state from disk. It requires sh.mu.
 func (p *Partition) reload() (err error) {
 	defer p.caught(&err)
 	p.app.reset()
 	return p.load()
 }
 
-// removeKeys removes all that there is of a partition, with the batches or without.
+// removeKeys deletes a partition's keys, including its batches if data is set.
 func (s *Store) removeKeys(b *pebble.Batch, id base.PartitionID, data bool) (err error) {
 	for _, kind := range s.kinds() {
 		if data || kind != kindData {

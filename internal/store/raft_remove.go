@@ -11,21 +11,20 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// RemoveLogTo removes the entries up to index, inclusively, from a replica's Raft
-// log, and what the log kept from being removed of the partitions: trimmed
-// batches, and batches that were refused. An index behind the last entry empties
-// the log. It is durable when it returns, and so is what was applied before.
+// RemoveLogTo removes the entries up to and including index from a replica's Raft log, and the
+// partition data that was retained only for them: trimmed and rejected batches. An index past the
+// last entry empties the log. When RemoveLogTo returns, the removal and all earlier applies are
+// durable.
 //
-// A data entry that was not applied yet is not removed, nor is any other then:
+// If the range has an unapplied entry with a payload, RemoveLogTo removes nothing and returns
 // ErrNotApplied.
 func (s *Store) RemoveLogTo(id base.ShardID, replica base.ReplicaID, index base.RaftIndex) error {
 	return s.removeLogTo(id, replica, index, true)
 }
 
-// DropLogTo removes the entries up to index as RemoveLogTo does, from the Raft log of a
-// shard that has no partitions: what was applied of it is for the caller to know. An entry
-// that has a payload all the same, which earlier releases took a part of some for, goes with
-// it.
+// DropLogTo is like RemoveLogTo for a shard without partitions, whose applied index only the caller
+// knows. Earlier releases mistook part of some such entries for a payload; these payloads are
+// deleted too.
 func (s *Store) DropLogTo(id base.ShardID, replica base.ReplicaID, index base.RaftIndex) error {
 	return s.removeLogTo(id, replica, index, false)
 }
@@ -49,8 +48,8 @@ func (s *Store) removeLogTo(id base.ShardID, replica base.ReplicaID, index base.
 	if index < l.next.first || l.removed {
 		return s.usableDisk()
 	}
-	// The WAL's order makes what a crash takes a suffix: with the applied index it
-	// would take this removal. So the order of the two writes is what matters.
+	// A crash loses a suffix of the WAL, so losing the applied index also loses this removal. Only
+	// the order of the two writes matters.
 	applied := base.RaftIndex(sh.applied.Load())
 	next := l.next
 	next.first, next.applied = index+1, min(applied, index)
@@ -82,9 +81,8 @@ func (s *Store) removeLogTo(id base.ShardID, replica base.ReplicaID, index base.
 	return err
 }
 
-// RemoveReplica removes all that there is of a replica's Raft log, with the
-// payloads that were not applied. The partitions stay; RemoveShard removes those.
-// It is durable when it returns.
+// RemoveReplica durably deletes a replica's Raft log and its unapplied payloads. The partitions
+// remain until RemoveShard.
 func (s *Store) RemoveReplica(id base.ShardID, replica base.ReplicaID) error {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -104,7 +102,7 @@ func (s *Store) RemoveReplica(id base.ShardID, replica base.ReplicaID) error {
 		removed, err = s.removeDeferred(b, id, math.MaxUint64)
 		dropped := l.dropPayloads(s, b, l.next.first, l.next.last, false)
 		if errors.Is(dropped, ErrCorrupt) {
-			dropped = nil // they go with their partitions
+			dropped = nil // the payloads are deleted with their partitions
 		}
 		return errors.Join(err, dropped,
 			b.DeleteRange(replicaKey(kindRaftMeta, id, replica), append(replicaKey(kindRaftMeta, id, replica), 0xff), nil),
@@ -122,23 +120,23 @@ func (s *Store) RemoveReplica(id base.ShardID, replica base.ReplicaID) error {
 	return nil
 }
 
-// RemoveShard removes the partitions of a shard, its settings and its applied
-// index. Its replicas must have been removed before: ErrReplicaExists. Reads of the
-// partitions get ErrPartitionDropped. It is durable when it returns, and may be
-// called again.
+// RemoveShard durably deletes a shard's partitions, settings and applied index. Later reads of the
+// partitions return ErrPartitionDropped. It returns ErrReplicaExists unless the shard's replicas
+// have been removed first. It is idempotent.
 func (s *Store) RemoveShard(id base.ShardID) error {
 	members, err := s.removeShard(id)
 	if err != nil {
 		return err
 	}
-	// What is left over takes space, and makes compactions pause.
+	// Leftovers use disk space and make Pebble's compactions back off.
 	if err := s.replicaRemoved(id, members); err != nil {
-		s.opts.Logger.Warn("removing what is damaged of a shard failed", "shard", id, "err", err)
+		s.opts.Logger.Warn("removing corrupt shard data failed", "shard", id, "err", err)
 	}
 	return nil
 }
 
-// removeShard is RemoveShard for what can be read. It returns the partitions that the shard had.
+// removeShard is RemoveShard without the removal of corrupt data. It returns the shard's former
+// partitions.
 func (s *Store) removeShard(id base.ShardID) (members []base.PartitionID, err error) {
 	if err := s.beginRead(); err != nil {
 		return nil, err
@@ -160,7 +158,7 @@ func (s *Store) removeShard(id base.ShardID) (members []base.PartitionID, err er
 	if members, err = s.members(s.db, id); err != nil {
 		return nil, err
 	}
-	// Who reads meanwhile must not take what is gone for what compaction has emptied.
+	// A concurrent reader must not mistake the deleted data for a gap left by compaction.
 	begun := !sh.importing()
 	if begun {
 		sh.imports.Add(1)
@@ -182,14 +180,14 @@ func (s *Store) removeShard(id base.ShardID) (members []base.PartitionID, err er
 	})
 	if err != nil {
 		if begun {
-			sh.imports.Add(1) // it is all there, or the store has failed
+			sh.imports.Add(1) // nothing was deleted, or the store has failed
 		}
 		return nil, err
 	}
 	removed()
-	// What is left over the next Open removes.
+	// The next Open removes any leftovers.
 	if err := s.dropStaged(id, func(base.RaftIndex) bool { return true }); err != nil {
-		s.opts.Logger.Warn("removing what was staged of a shard failed", "shard", id, "err", err)
+		s.opts.Logger.Warn("removing staged shard data failed", "shard", id, "err", err)
 	}
 	for _, m := range members {
 		s.mu.Lock()
@@ -199,7 +197,7 @@ func (s *Store) removeShard(id base.ShardID) (members []base.PartitionID, err er
 			p.app.dropped = true
 			(&touched{p: p, dropped: true, garbage: uint64(p.SizeBytes())}).publishRemoval()
 		} else {
-			s.garbage.add(m, reclaimDueBytes, math.MaxInt64, 0) // how much is not known
+			s.garbage.add(m, reclaimDueBytes, math.MaxInt64, 0) // the size is unknown
 		}
 	}
 	sh.applied.Store(0)
@@ -208,14 +206,14 @@ func (s *Store) removeShard(id base.ShardID) (members []base.PartitionID, err er
 	}
 	if sh.regressed != nil {
 		s.raft.mu.Lock()
-		delete(s.raft.shards, id) // nobody got to use it
+		delete(s.raft.shards, id) // no caller was able to use it
 		s.raft.mu.Unlock()
 	}
 	return members, nil
 }
 
-// sweepShards removes the shards that have no replica here: an earlier life removed that, and
-// did not come to remove the partitions.
+// sweepShards removes the shards that have no local replica, which remain if an earlier run stopped
+// between removing the replica and removing the partitions.
 func (s *Store) sweepShards() error {
 	ids, err := s.shardIDs()
 	if err != nil {
@@ -233,7 +231,7 @@ func (s *Store) sweepShards() error {
 	return nil
 }
 
-// shardIDs returns the shards that have applied something here.
+// shardIDs returns the shards that have applied at least one entry.
 func (s *Store) shardIDs() (out []base.ShardID, err error) {
 	defer s.caught("reading the shards", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindShard}, UpperBound: []byte{kindShard + 1}})
@@ -247,14 +245,14 @@ func (s *Store) shardIDs() (out []base.ShardID, err error) {
 	return out, nil
 }
 
-// firstLogged returns the index from which on the Raft log of a shard still has
-// entries, whose payloads must stay as they were proposed.
+// firstLogged returns the first index that is still in a Raft log of the shard. Payloads from that
+// index on must remain as proposed.
 func (s *Store) firstLogged(id base.ShardID) base.RaftIndex {
 	s.raft.mu.Lock()
 	defer s.raft.mu.Unlock()
 	first := base.RaftIndex(math.MaxUint64)
 	for k, l := range s.raft.logs {
-		// A log that never had an entry may be of a replica that is gone, and was asked for since.
+		// A log that never had an entry may belong to a removed replica that was queried later.
 		if b := l.written.Load(); k.shard == id && b.last > 0 {
 			first = min(first, b.first)
 		}

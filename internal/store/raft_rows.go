@@ -12,16 +12,19 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// A partition that is created as a table has rows from its first batch on. An Apply reads and writes them
-// in a batch of its own that can be read, with what is on disk below it; nobody else changes them but
-// compaction, between two Applies. So no replica needs to remember which were written last, and what a
-// command comes to is the same on all, whatever was compacted there:
+// A replicated partition that is created as a table has rows from its first batch. An Apply reads
+// and writes them through a separate indexed Pebble batch, layered over the database. The only
+// other writer is compaction, which runs between Applies. Replicas therefore need not track recent
+// row writes, and a command has the same result on every replica regardless of local compaction:
 //
-//   - A deleted row, and one below the log start, is none, whether it is on disk or not.
-//   - What open transactions hold is theirs until their marker, and no compaction touches it.
+//   - A row that is deleted or below the log start offset counts as absent, even if it is still on
+//     disk.
+//   - An open transaction keeps its pending rows and locks until its marker, and compaction never
+//     touches them.
 
-// RowBytes is how much an Apply has collected of rows. A marker can bring some 256 MiB at once, and the
-// database takes 4 GiB: who applies many entries commits in between.
+// RowBytes returns the size of the row changes that the Apply has accumulated. One marker can add
+// about 256 MiB and a Pebble batch is limited to 4 GiB, so a caller that applies many entries must
+// commit in between.
 func (a *Apply) RowBytes() int {
 	if a.rows == nil {
 		return 0
@@ -29,7 +32,7 @@ func (a *Apply) RowBytes() int {
 	return a.rows.Len()
 }
 
-// CreateTable is CreatePartition for a partition that keeps rows.
+// CreateTable is like CreatePartition for a partition that keeps rows.
 func (a *Apply) CreateTable(id base.PartitionID) error {
 	if _, err := a.partition(id); !errors.Is(err, ErrUnknownPartition) {
 		return err
@@ -48,7 +51,7 @@ func (a *Apply) CreateTable(id base.PartitionID) error {
 	return nil
 }
 
-// rowsBatch is where rows are read and written.
+// rowsBatch returns the indexed batch through which rows are read and written.
 func (a *Apply) rowsBatch() *pebble.Batch {
 	if a.rows == nil {
 		a.rows = a.s.db.NewIndexedBatch()
@@ -56,7 +59,7 @@ func (a *Apply) rowsBatch() *pebble.Batch {
 	return a.rows
 }
 
-// writeRowStates adds all that was changed of rows to what is committed.
+// writeRowStates adds the row changes and changed row states to the Apply's main batch.
 func (a *Apply) writeRowStates() error {
 	for _, t := range a.order {
 		if r := t.p.rows.Load(); t.rowsChanged && !t.dropped {
@@ -71,7 +74,7 @@ func (a *Apply) writeRowStates() error {
 	return a.b.Apply(a.rows, nil)
 }
 
-// removeRows removes the rows of a partition, and if it goes, what is known of them.
+// removeRows deletes a partition's committed rows or, if all is set, all its keys of kindRows.
 func (a *Apply) removeRows(t *touched, all bool) error {
 	r := t.p.rows.Load()
 	if r == nil {
@@ -84,7 +87,7 @@ func (a *Apply) removeRows(t *touched, all bool) error {
 	return a.rowsBatch().DeleteRange(appendRowKey(nil, t.p.id, nil), append(partitionKey(kindRows, t.p.id), rowCommitted+1), nil)
 }
 
-// rowLocks returns what the open transactions of a partition hold.
+// rowLocks returns the row locks of a partition's open transactions, loading them on first use.
 func (a *Apply) rowLocks(p *Partition) (l *rowLocks, err error) {
 	r := p.rows.Load()
 	if r.locks != nil {
@@ -112,7 +115,8 @@ func (a *Apply) rowLocks(p *Partition) (l *rowLocks, err error) {
 	return l, nil
 }
 
-// load takes what is stored under a key of kindRows, of which the partition was cut off.
+// load adds a stored pending row or read set. key is a key of kindRows without the partition
+// prefix.
 func (l *rowLocks) load(key, value []byte) error {
 	if len(key) < 1+8 {
 		return errRow
@@ -136,11 +140,11 @@ func (l *rowLocks) load(key, value []byte) error {
 	return nil
 }
 
-// admitRows tells whether a batch, or a command without one, may come as far as rows go, and returns the
-// records of those that become rows. What is refused changes nothing.
+// admitRows checks a batch, or a command without a batch, against the partition's rows and locks,
+// and returns the records that will become rows. A rejection changes nothing.
 func (a *Apply) admitRows(p *Partition, c *AppendCommand, kind txnKind) (rows *batchRows, err error) {
 	if c.Update != nil && (kind == txnNone || kind.isMarker()) {
-		return nil, fmt.Errorf("%w: conditions of an update with a batch that is not of its transaction", recordbatch.ErrInvalidRecord)
+		return nil, fmt.Errorf("%w: update conditions on a non-transactional batch or a marker", recordbatch.ErrInvalidRecord)
 	}
 	r := p.rows.Load()
 	if r == nil {
@@ -154,7 +158,7 @@ func (a *Apply) admitRows(p *Partition, c *AppendCommand, kind txnKind) (rows *b
 			return nil, fmt.Errorf("%w: %w", recordbatch.ErrInvalidRecord, rows.err)
 		}
 		if rows.bytes > rowsBytesMax {
-			return nil, fmt.Errorf("%w: the batch would make more than %d bytes of rows in a table: send less at once", recordbatch.ErrTooLarge, rowsBytesMax)
+			return nil, fmt.Errorf("%w: batch would write more than %d bytes of rows to a table: send smaller batches", recordbatch.ErrTooLarge, rowsBytesMax)
 		}
 	}
 	if kind == txnNone {
@@ -170,13 +174,13 @@ func (a *Apply) admitRows(p *Partition, c *AppendCommand, kind txnKind) (rows *b
 	return rows, a.checkUpdate(p, c, rows)
 }
 
-// admit compares a command with what its own producer holds.
+// admit checks a command against the locks of its own producer.
 func (l *rowLocks) admit(p *Partition, c *AppendCommand, kind txnKind, rows *batchRows) error {
 	h := l.holders[c.Header.ProducerID]
 	if h == nil {
 		return nil
 	}
-	// Reads alone leave no trace among the producers, but are of an epoch as a batch is.
+	// A read-only transaction leaves no producer state, but is fenced by epoch like a batch.
 	switch epoch := c.Header.ProducerEpoch; {
 	case h.epoch < 0:
 	case epoch < h.epoch, kind.isMarker() && c.NewEpoch && epoch == h.epoch:
@@ -188,13 +192,13 @@ func (l *rowLocks) admit(p *Partition, c *AppendCommand, kind txnKind, rows *bat
 			First: x.first, Ended: x.ended, Expected: c.Ended, CoordinatorEpoch: x.coordinatorEpoch, Rule: ErrInvalidTransactionState}
 	}
 	if rows != nil && h.bytes+rows.bytes > rowsBytesMax {
-		return fmt.Errorf("%w: a transaction may make %d bytes of rows in a partition: end it earlier", recordbatch.ErrTooLarge, rowsBytesMax)
+		return fmt.Errorf("%w: a transaction may write at most %d bytes of rows to a partition: end it earlier", recordbatch.ErrTooLarge, rowsBytesMax)
 	}
 	return nil
 }
 
-// checkUpdate returns ErrRowChanged if an update would have to be decided anew, or would change what another
-// one was decided on.
+// checkUpdate returns ErrRowChanged if an update's reads are stale, or if the update conflicts with
+// the reads or writes of another open transaction.
 func (a *Apply) checkUpdate(p *Partition, c *AppendCommand, rows *batchRows) error {
 	r, u, producer, start := p.rows.Load(), c.Update, c.Header.ProducerID, p.app.logStart
 	if u.Ranges && (r.changed > u.Newest+1 || r.locks.othersWrite(producer)) {
@@ -227,7 +231,8 @@ func (a *Apply) checkUpdate(p *Partition, c *AppendCommand, rows *batchRows) err
 	return nil
 }
 
-// writeRows writes what becomes of a batch at an offset: rows, or what its transaction holds until its marker.
+// writeRows writes the rows of the batch at offset at. A transaction's rows stay pending until its
+// marker.
 func (a *Apply) writeRows(t *touched, c *AppendCommand, kind txnKind, at base.Offset, rows *batchRows) error {
 	p := t.p
 	r, h := p.rows.Load(), &c.Header
@@ -266,7 +271,7 @@ func (a *Apply) writeRows(t *touched, c *AppendCommand, kind txnKind, at base.Of
 	return a.holdReads(p, c)
 }
 
-// holdReads keeps what an update was decided on as it is until its marker.
+// lockReads locks the rows that an update read, until its marker.
 func (a *Apply) holdReads(p *Partition, c *AppendCommand) error {
 	u := c.Update
 	if u == nil || len(u.Rows) == 0 && !u.Ranges {
@@ -284,8 +289,8 @@ func (a *Apply) holdReads(p *Partition, c *AppendCommand) error {
 	return a.rowsBatch().Set(appendRowReadsKey(nil, p.id, c.Header.ProducerID), h.encode(), nil)
 }
 
-// settleRows ends what a producer's transaction holds: its rows become rows, unless there are newer ones,
-// or go.
+// resolveTxnRows ends a producer's transaction and releases its locks. On commit its pending rows
+// replace any older rows; on abort they are discarded.
 func (a *Apply) settleRows(t *touched, producer int64, at base.Offset, commit bool) (err error) {
 	p, r, b := t.p, t.p.rows.Load(), a.rowsBatch()
 	h := r.locks.holders[producer]
@@ -303,7 +308,7 @@ func (a *Apply) settleRows(t *touched, producer int64, at base.Offset, commit bo
 	}
 	defer a.s.caught("reading rows of a transaction", &err)
 	from := appendOpenRowKey(nil, p.id, producer, nil)
-	// It does not see what is written meanwhile.
+	// The iterator does not see writes made after its creation.
 	it, err := b.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: appendOpenRowKey(nil, p.id, producer+1, nil)})
 	if err != nil {
 		return a.s.readError("rows of a transaction", err)
@@ -339,8 +344,8 @@ func (a *Apply) settleRows(t *touched, producer int64, at base.Offset, commit bo
 	return nil
 }
 
-// holdRows takes a command without a batch: an update was decided on rows of a partition that it does not
-// write to.
+// lockRows applies a command without a batch, for an update that read rows of the partition but
+// does not write to it.
 func (a *Apply) holdRows(c *AppendCommand) error {
 	if c.Refuse != nil {
 		return c.Refuse
@@ -354,7 +359,7 @@ func (a *Apply) holdRows(c *AppendCommand) error {
 		return ErrNoRows
 	}
 	if c.Producer < 0 || c.ProducerEpoch < 0 {
-		return fmt.Errorf("%w: rows that were read by producer %d with epoch %d", recordbatch.ErrInvalidRecord, c.Producer, c.ProducerEpoch)
+		return fmt.Errorf("%w: row reads with invalid producer %d, epoch %d", recordbatch.ErrInvalidRecord, c.Producer, c.ProducerEpoch)
 	}
 	c.Header = recordbatch.Header{ProducerID: c.Producer, ProducerEpoch: c.ProducerEpoch, BaseSequence: recordbatch.NoSequence}
 	now := max(p.app.appendedAt, c.NowMillis)
@@ -368,5 +373,5 @@ func (a *Apply) holdRows(c *AppendCommand) error {
 			return a.broken(err)
 		}
 	}
-	return a.refuse(p, c.Producer, now, err) // or accept, which leaves no other trace of the time
+	return a.refuse(p, c.Producer, now, err) // also on success, which records the time nowhere else
 }

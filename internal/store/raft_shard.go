@@ -15,33 +15,31 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// shard is what is in memory of a shard's partitions on this node, beside the
-// partitions themselves. A node holds one replica of a shard at a time.
+// shard is the in-memory state of a shard, apart from its partitions. A node has at most one
+// replica of a shard at a time.
 type shard struct {
 	id base.ShardID
-	// applied is the index of the last entry that the partitions have, as far as
-	// readers see.
+	// applied is the index of the last entry whose effects are visible to readers.
 	applied atomic.Uint64
-	// regressed is the ErrAppliedRegressed that was found when the shard was opened:
-	// its partitions are not served.
+	// regressed is the ErrAppliedRegressed detected when the shard was opened. If it is set, the
+	// partitions are not served.
 	regressed error
 
-	// mu is held by what changes the partitions of the shard: an Apply from begin
-	// to end, a piece of a compaction, an import. Lock order: Partition.compaction,
-	// Partition.maintenance, shard.mu, raftLog.mu, valueLog.commits, Store.mu,
-	// raftSide.mu, Partition.mu.
+	// mu is held while the shard's partitions change: for a whole Apply, one compaction chunk, or
+	// an import. Lock order: Partition.compaction, Partition.maintenance, shard.mu, raftLog.mu,
+	// valueLog.commits, Store.mu, raftRegistry.mu, Partition.mu.
 	mu sync.Mutex
-	// imports counts the imports that began or ended: while it is odd, and after a
-	// crash in the middle of one, the partitions are those of no index.
+	// imports is incremented when an import starts and when it ends. While it is odd, including
+	// after a crash during an import, the partitions are inconsistent.
 	imports atomic.Uint64
-	// staging is held by StageShard, and tried only.
+	// staging is held by StageShard, and only acquired with TryLock.
 	staging base.WaitMutex
 }
 
-// importing tells whether the partitions are those of no index.
+// importing reports whether an import is incomplete, so that the partitions are inconsistent.
 func (sh *shard) importing() bool { return sh.imports.Load()%2 == 1 }
 
-// imports counts those of the partition's shard that began or ended.
+// imports returns the import counter of the partition's shard.
 func (p *Partition) imports() uint64 {
 	if p.sh == nil {
 		return 0
@@ -49,13 +47,13 @@ func (p *Partition) imports() uint64 {
 	return p.sh.imports.Load()
 }
 
-// awaitApplied returns once what an Apply has written can be read.
+// awaitApplied waits until a running Apply has published its writes.
 func (sh *shard) awaitApplied() {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 }
 
-// shard returns what is known of a shard; it is read from disk once.
+// shard returns a shard's state, loading it on first use.
 func (s *Store) shard(id base.ShardID) (*shard, error) {
 	s.raft.mu.Lock()
 	defer s.raft.mu.Unlock()
@@ -78,7 +76,7 @@ func (s *Store) shard(id base.ShardID) (*shard, error) {
 			sh.imports.Store(1)
 		}
 	}
-	// The logs say which payloads must stay.
+	// Load the logs, which determine the payloads that must be retained.
 	replicas, err := s.replicasOf(id)
 	if err != nil {
 		return nil, err
@@ -89,7 +87,7 @@ func (s *Store) shard(id base.ShardID) (*shard, error) {
 			return nil, err
 		}
 		if floor := l.written.Load().applied; !sh.importing() && base.RaftIndex(sh.applied.Load()) < floor {
-			sh.regressed = fmt.Errorf("%w: shard %d has applied %d, replica %d had applied %d when its log was shortened",
+			sh.regressed = fmt.Errorf("%w: shard %d has applied index %d, but replica %d had applied %d when its log was compacted",
 				ErrAppliedRegressed, id, sh.applied.Load(), r.Replica, floor)
 		}
 	}
@@ -100,9 +98,9 @@ func (s *Store) shard(id base.ShardID) (*shard, error) {
 	return sh, nil
 }
 
-// AppliedIndex is the index of the last entry of a shard's Raft log that its
-// partitions here have; 0 if there is none, or if an import did not come to its
-// end. What a crash took of it, Raft replays.
+// AppliedIndex returns the index of the last Raft entry applied to a shard's partitions, or 0 if
+// there is none or an import is incomplete. Raft replays entries whose application was lost in a
+// crash.
 func (s *Store) AppliedIndex(id base.ShardID) (base.RaftIndex, error) {
 	if err := s.beginRead(); err != nil {
 		return 0, err
@@ -115,8 +113,7 @@ func (s *Store) AppliedIndex(id base.ShardID) (base.RaftIndex, error) {
 	return base.RaftIndex(sh.applied.Load()), sh.regressed
 }
 
-// ShardPartitions returns the ids of the partitions that a shard has here, in
-// order.
+// ShardPartitions returns the ids of a shard's local partitions in ascending order.
 func (s *Store) ShardPartitions(id base.ShardID) (out []base.PartitionID, err error) {
 	if err := s.beginRead(); err != nil {
 		return nil, err
@@ -134,15 +131,14 @@ func (s *Store) members(r pebble.Reader, id base.ShardID) (out []base.PartitionI
 	defer func() { err = errors.Join(err, s.readError("the partitions of a shard", it.Close())) }()
 	for ok := it.First(); ok; ok = it.Next() {
 		if len(it.Key()) != memberKeyLen {
-			return nil, &CorruptLogError{Shard: id, Cause: errors.New("key of a partition of the shard cannot be decoded")}
+			return nil, &CorruptLogError{Shard: id, Cause: errors.New("malformed shard partition key")}
 		}
 		out = append(out, base.PartitionID(binary.BigEndian.Uint64(it.Key()[shardKeyLen:])))
 	}
 	return out, nil
 }
 
-// ShardSetting returns what Apply.Set wrote under a name. The bytes are the
-// caller's.
+// ShardSetting returns the value that Apply.Set stored under name. The caller owns the result.
 func (s *Store) ShardSetting(id base.ShardID, name string) (value []byte, ok bool, err error) {
 	if err := s.beginRead(); err != nil {
 		return nil, false, err
@@ -156,11 +152,10 @@ const (
 	shardImporting = 1 << 0
 )
 
-// shardRecord is what is stored of a shard.
+// shardRecord is the stored state of a shard.
 type shardRecord struct {
 	applied base.RaftIndex
-	// importing says that an import began and did not end: the partitions are
-	// those of no index.
+	// importing marks an incomplete import, during which the partitions are inconsistent.
 	importing bool
 }
 
@@ -180,7 +175,7 @@ func (r *shardRecord) decode(b []byte) error {
 			return nil
 		}
 	}
-	return errors.New("record of a shard cannot be decoded")
+	return errors.New("malformed shard record")
 }
 
 func sortReplicas(r []LogReplica) {

@@ -13,41 +13,38 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// stager is one run of StageShard: it checks a stream and writes what it holds to
-// tables beside the database.
+// stager holds the state of one StageShard call. It validates a snapshot stream and writes the
+// contents to sstables outside the database.
 type stager struct {
 	s   *Store
 	f   *frameReader
-	dir string // where the tables are, until all are there
+	dir string // temporary directory of the sstables
 	rec stagedRecord
 
-	fresh bool // there was nothing at the index
+	fresh bool // nothing was staged at this index before
 
 	tables   [len(stagedKinds)]tableSequence
 	batches  uint64
-	at       base.PartitionID // the partition that batches belong to
-	next     base.Offset      // where its next batch may begin
-	position base.RaftIndex   // of its last batch
-	marker   base.Offset      // of its last aborted transaction, or -1
-	end      base.Offset      // where it ends as far as its state says
-	row      []byte           // the last key of its rows
-	rows     bool             // it has some
+	at       base.PartitionID // current partition
+	next     base.Offset      // lowest valid base offset of its next batch
+	position base.RaftIndex   // position of its last batch
+	marker   base.Offset      // marker of its last aborted transaction, or -1
+	end      base.Offset      // its end offset according to its state record
+	row      []byte           // its last row key
+	rows     bool             // it has rows
 	settings int
-	setting  string // the last
+	setting  string // name of the last setting
 }
 
-// StageShard reads what ExportShard wrote elsewhere and writes it to tables beside
-// the database, for InstallShard, which is told the index that it returns. It is
-// durable then, and the shard's partitions are as they were. The tables are written
-// to the disk as they come, not when they are full, so that an fsync of others does
-// not wait for them.
+// StageShard reads a stream written by ExportShard and durably writes it to sstables outside the
+// database, without changing the shard's partitions. It returns the index to pass to InstallShard;
+// fresh is false if that index was already staged. The sstables are written to disk incrementally,
+// so that they do not delay other fsyncs. progress and stop are as for ExportShard.
 //
-// A stream for another shard, damage and what does not follow the rules of a
-// partition are ErrCorrupt, an end too early io.ErrUnexpectedEOF, one that is older
-// than what is applied here ErrAppliedRegressed. ErrShardStaging says that another
-// call stages the shard; fresh is false if it had been staged at this index before. progress
-// and stop are as for ExportShard. No error leaves anything behind, nor is any the
-// store's failure.
+// StageShard returns ErrCorrupt if the stream is corrupt, is for another shard or violates a
+// partition's invariants, io.ErrUnexpectedEOF if it is truncated, ErrAppliedRegressed if it is
+// older than the applied index, and ErrShardStaging if another call is staging the shard. An error
+// leaves nothing behind and never fails the store.
 func (s *Store) StageShard(id base.ShardID, r io.Reader, progress func(bytes int64), stop <-chan struct{}) (applied base.RaftIndex, fresh bool, err error) {
 	if err := s.beginRead(); err != nil {
 		return 0, false, err
@@ -76,7 +73,7 @@ func (g *stager) run(sh *shard) (err error) {
 		return err
 	}
 	if have := base.RaftIndex(sh.applied.Load()); g.rec.applied < have {
-		return fmt.Errorf("%w: shard %d has applied %d, the snapshot is of %d", ErrAppliedRegressed, sh.id, have, g.rec.applied)
+		return fmt.Errorf("%w: shard %d has applied index %d, but the snapshot is at %d", ErrAppliedRegressed, sh.id, have, g.rec.applied)
 	}
 	g.rec.transacts = g.f.transacts()
 	final := g.s.stagedDir(sh.id, g.rec.applied)
@@ -92,7 +89,7 @@ func (g *stager) run(sh *shard) (err error) {
 			for i := range g.tables {
 				g.tables[i].abort()
 			}
-			// What cannot be removed now the next Open removes.
+			// The next Open removes any leftovers.
 			_ = g.s.fs.RemoveAll(g.dir)
 		}
 	}()
@@ -111,7 +108,7 @@ func (g *stager) run(sh *shard) (err error) {
 		}
 		g.rec.tables[i] = g.tables[i].tables
 	}
-	sh.mu.Lock() // nobody installs it meanwhile
+	sh.mu.Lock() // excludes a concurrent InstallShard
 	defer sh.mu.Unlock()
 	if _, err := g.s.fs.Stat(final); err == nil {
 		return g.s.fs.RemoveAll(g.dir)
@@ -120,12 +117,12 @@ func (g *stager) run(sh *shard) (err error) {
 	return g.s.seal(g.dir, final, &g.rec)
 }
 
-// table returns the tables of a kind of keys.
+// table returns the sstable writer for a key kind.
 func (g *stager) table(kind byte) *tableSequence {
 	return &g.tables[slices.Index(stagedKinds[:], kind)]
 }
 
-// head reads what the stream is of.
+// head reads the stream's shard and applied index.
 func (g *stager) head(want base.ShardID) error {
 	if err := g.f.begin(); err != nil {
 		return err
@@ -138,10 +135,10 @@ func (g *stager) head(want base.ShardID) error {
 	g.rec.shard = base.ShardID(d.uvarint(math.MaxUint64))
 	g.rec.applied = base.RaftIndex(d.uvarint(math.MaxUint64 - 1))
 	if kind != frameHead || d.bad || len(d.b) != 0 {
-		return g.f.corrupt("the first frame is of kind %d, or not to be decoded", kind)
+		return g.f.corrupt("first frame (kind %d) is not a valid head frame", kind)
 	}
 	if g.rec.shard != want {
-		return g.f.corrupt("it is of shard %d", g.rec.shard)
+		return g.f.corrupt("stream belongs to shard %d", g.rec.shard)
 	}
 	return nil
 }
@@ -156,14 +153,14 @@ func (g *stager) frame() (end bool, err error) {
 	case framePartition:
 		var p streamPartition
 		if !p.decode(body) {
-			return false, g.f.corrupt("partition cannot be decoded")
+			return false, g.f.corrupt("malformed partition frame")
 		}
 		return false, g.partition(&p)
 	case frameBatches:
 		for len(d.b) > 0 {
 			var x streamBatch
 			if !x.next(&d) {
-				return false, g.f.corrupt("batch of partition %d cannot be decoded", g.at)
+				return false, g.f.corrupt("malformed batch of partition %d", g.at)
 			}
 			if err := g.batch(&x); err != nil {
 				return false, err
@@ -174,7 +171,7 @@ func (g *stager) frame() (end bool, err error) {
 		for len(d.b) > 0 {
 			var x streamAborted
 			if !x.next(&d) {
-				return false, g.f.corrupt("aborted transaction of partition %d cannot be decoded", g.at)
+				return false, g.f.corrupt("malformed aborted transaction of partition %d", g.at)
 			}
 			if err := g.aborted(&x); err != nil {
 				return false, err
@@ -185,7 +182,7 @@ func (g *stager) frame() (end bool, err error) {
 		for len(d.b) > 0 {
 			var x streamRow
 			if !x.next(&d) {
-				return false, g.f.corrupt("row of partition %d cannot be decoded", g.at)
+				return false, g.f.corrupt("malformed row of partition %d", g.at)
 			}
 			if err := g.rowOf(&x); err != nil {
 				return false, err
@@ -195,7 +192,7 @@ func (g *stager) frame() (end bool, err error) {
 	case frameSetting:
 		name, value := string(d.string()), d.string()
 		if d.bad || len(d.b) != 0 {
-			return false, g.f.corrupt("setting cannot be decoded")
+			return false, g.f.corrupt("malformed setting")
 		}
 		if g.settings > 0 && name <= g.setting {
 			return false, g.f.corrupt("setting %q follows %q", name, g.setting)
@@ -205,26 +202,26 @@ func (g *stager) frame() (end bool, err error) {
 	case frameEnd:
 		partitions, batches := d.uvarint(math.MaxUint64), d.uvarint(math.MaxUint64)
 		if d.bad || len(d.b) != 0 || partitions != uint64(len(g.rec.partitions)) || batches != g.batches {
-			return false, g.f.corrupt("it ends after %d partitions and %d batches, and says %d and %d",
+			return false, g.f.corrupt("stream has %d partitions and %d batches, but its end frame says %d and %d",
 				len(g.rec.partitions), g.batches, partitions, batches)
 		}
 		return true, nil
 	default:
-		return false, g.f.corrupt("frame of kind %d in the middle", kind)
+		return false, g.f.corrupt("unexpected frame of kind %d", kind)
 	}
 }
 
 func (g *stager) partition(p *streamPartition) error {
 	var st partitionState
 	if err := st.decode(p.state); err != nil || st.shard != g.rec.shard {
-		return g.f.corrupt("state of partition %d is of shard %d, or cannot be decoded", p.id, st.shard)
+		return g.f.corrupt("state of partition %d is malformed or belongs to another shard (%d)", p.id, st.shard)
 	}
 	if len(g.rec.partitions) > 0 && p.id <= g.at {
 		return g.f.corrupt("partition %d follows %d", p.id, g.at)
 	}
 	if len(p.producers) > 0 {
 		if _, err := new(producerTable).decode(p.producers); err != nil {
-			return g.f.corrupt("producers of partition %d cannot be decoded", p.id)
+			return g.f.corrupt("malformed producer snapshot of partition %d", p.id)
 		}
 	}
 	g.at, g.next, g.position, g.marker = p.id, 0, 0, -1
@@ -243,14 +240,14 @@ func (g *stager) partition(p *streamPartition) error {
 func (g *stager) aborted(x *streamAborted) error {
 	var e abortedEntry
 	if err := e.decode(x.record); err != nil || e.first > x.marker || x.marker <= g.marker || x.marker >= g.next {
-		return g.f.corrupt("aborted transaction of partition %d, from %d to %d, follows that to %d; its batches end at %d: %v",
+		return g.f.corrupt("invalid aborted transaction of partition %d from %d to %d (previous marker %d, batches end at %d): %v",
 			g.at, e.first, x.marker, g.marker, g.next, err)
 	}
 	g.marker = x.marker
 	return g.table(kindAborted).set(entryKey(kindAborted, g.at, x.marker), x.record)
 }
 
-// rowOf takes a key and value of the partition's rows.
+// rowOf validates and stages one key of kindRows.
 func (g *stager) rowOf(x *streamRow) error {
 	if len(g.rec.partitions) == 0 || g.rows == (len(x.key) == 0) || g.rows && bytes.Compare(x.key, g.row) <= 0 {
 		return g.f.corrupt("row %x of partition %d follows %x", x.key, g.at, g.row)
@@ -262,8 +259,8 @@ func (g *stager) rowOf(x *streamRow) error {
 	return g.table(kindRows).set(append(partitionKey(kindRows, g.at), x.key...), x.value)
 }
 
-// checkStoredRow tells whether what comes under a key of kindRows, without the partition, can be of one that
-// ends at an offset.
+// checkStoredRow validates a key of kindRows, without the partition prefix, and its value, for a
+// partition that ends at offset end.
 func checkStoredRow(key, value []byte, end base.Offset) error {
 	if len(key) == 0 {
 		var s rowsState
@@ -289,14 +286,14 @@ func (g *stager) batch(x *streamBatch) error {
 		return g.f.corrupt("batch at offset %d of partition %d: %s", x.at, g.at, fmt.Sprintf(format, args...))
 	}
 	if len(g.rec.partitions) == 0 {
-		return bad("there was no partition before")
+		return bad("no preceding partition frame")
 	}
 	var e indexEntry
 	if err := e.decode(x.entry); err != nil {
 		return bad("%v", err)
 	}
 	if e.txn != txnNone && !g.f.transacts() {
-		return bad("it is of a transaction, and the stream has none")
+		return bad("transactional batch in a stream without transactions")
 	}
 	e.implied(x.at)
 	h, err := recordbatch.Verify(x.data)
@@ -305,11 +302,11 @@ func (g *stager) batch(x *streamBatch) error {
 	}
 	switch {
 	case e.lastOffsetDelta != h.LastOffsetDelta || e.records != h.NumRecords || int(e.size) != len(x.data):
-		return bad("its index entry is of another")
+		return bad("index entry does not match the batch")
 	case x.at < g.next || x.at > math.MaxInt64-base.Offset(e.lastOffsetDelta)-1:
-		return bad("the one before ends at %d", g.next)
+		return bad("previous batch ends at %d", g.next)
 	case e.position <= g.position && e.position > 0 || e.position > g.rec.applied:
-		return bad("its position is %d, after %d, applied is %d", e.position, g.position, g.rec.applied)
+		return bad("position %d is out of order (previous %d, applied index %d)", e.position, g.position, g.rec.applied)
 	}
 	g.next, g.position = e.lastOffset(x.at)+1, e.position
 	g.batches++

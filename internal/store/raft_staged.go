@@ -13,30 +13,30 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// What StageShard leaves is a directory, stagedRoot/shard-index: tables, named by
-// the kind of their keys and a number, and a file that says which there are. The
-// directory has its name once all of it is durable.
+// StageShard creates the directory stagedRoot/shard-index. It holds sstables, named by key kind and
+// sequence number, and a manifest that lists them. The directory gets its final name once all of it
+// is durable.
 //
 //	staged:  version 1 byte   2 if the shard has had a transaction or a table, else 1
 //	         uvarint shard, uvarint applied index
-//	         uvarint tables, of each of stagedKinds; in version 1 without the last two
-//	         uvarint partitions, uvarint id of each, ascending
-//	         CRC-32C of what is before it, 4 bytes, big-endian
+//	         uvarint sstable count for each of stagedKinds; version 1 omits the last two
+//	         uvarint partition count, uvarint id of each, ascending
+//	         CRC-32C of the preceding bytes, 4 bytes, big-endian
 const (
 	stagedRoot                = "staged"
 	stagedFile                = "staged"
 	stagedVersion             = 1
 	stagedVersionTransactions = 2
 	unfinishedSuffix          = ".unfinished"
-	// maxStagedBytes bounds the file, which holds a few bytes for each partition.
+	// maxStagedBytes limits the manifest, which has a few bytes per partition.
 	maxStagedBytes = 64 << 20
 )
 
-// stagedKinds are the keys that are staged, each kind in tables of its own.
-// The shard's own record is among them, so that all of it is there at once.
+// stagedKinds lists the staged key kinds, each of which gets its own sstables. The shard record is
+// included so that it is ingested atomically with the data.
 var stagedKinds = [...]byte{kindShard, kindState, kindProducers, kindMember, kindShardSetting, kindData, kindIndex, kindAborted, kindRows}
 
-// stagedRecord says what is in a directory.
+// stagedRecord is the manifest of a staged directory.
 type stagedRecord struct {
 	shard      base.ShardID
 	applied    base.RaftIndex
@@ -45,7 +45,7 @@ type stagedRecord struct {
 	transacts  bool // the shard has had a transaction or a table
 }
 
-// tablesBefore is how many of stagedKinds a shard without transactions can have.
+// stagedKindsV1 is the number of stagedKinds that a shard without transactions can have.
 const tablesBefore = len(stagedKinds) - 2
 
 func (r *stagedRecord) encode() []byte {
@@ -67,11 +67,11 @@ func (r *stagedRecord) encode() []byte {
 
 func (r *stagedRecord) decode(b []byte) error {
 	if len(b) < 5 {
-		return fmt.Errorf("%w: %d bytes", ErrCorrupt, len(b))
+		return fmt.Errorf("%w: truncated manifest of %d bytes", ErrCorrupt, len(b))
 	}
 	body, sum := b[:len(b)-4], binary.BigEndian.Uint32(b[len(b)-4:])
 	if crc32.Checksum(body, castagnoli) != sum {
-		return fmt.Errorf("%w: it does not match its checksum", ErrCorrupt)
+		return fmt.Errorf("%w: manifest checksum mismatch", ErrCorrupt)
 	}
 	tables := r.tables[:]
 	switch body[0] {
@@ -80,7 +80,7 @@ func (r *stagedRecord) decode(b []byte) error {
 	case stagedVersionTransactions:
 		r.transacts = true
 	default:
-		return fmt.Errorf("%w: its version is %d, this version reads up to %d", ErrNewerFormat, body[0], stagedVersionTransactions)
+		return fmt.Errorf("%w: manifest has version %d, but this build supports up to %d", ErrNewerFormat, body[0], stagedVersionTransactions)
 	}
 	d := varintDecoder{b: body[1:]}
 	r.shard = base.ShardID(d.uvarint(math.MaxUint64))
@@ -89,7 +89,7 @@ func (r *stagedRecord) decode(b []byte) error {
 		tables[i] = int(d.uvarint(math.MaxInt32))
 	}
 	n := d.uvarint(math.MaxUint64)
-	if n > uint64(len(d.b)) { // each takes a byte at least
+	if n > uint64(len(d.b)) { // each id takes at least one byte
 		return fmt.Errorf("%w: %d partitions in %d bytes", ErrCorrupt, n, len(d.b))
 	}
 	r.partitions = make([]base.PartitionID, n)
@@ -97,12 +97,12 @@ func (r *stagedRecord) decode(b []byte) error {
 		r.partitions[i] = base.PartitionID(d.uvarint(math.MaxUint64))
 	}
 	if d.bad || len(d.b) != 0 {
-		return fmt.Errorf("%w: it cannot be decoded", ErrCorrupt)
+		return fmt.Errorf("%w: malformed manifest", ErrCorrupt)
 	}
 	return nil
 }
 
-// paths are the tables of a directory.
+// paths returns the paths of the sstables in dir.
 func (r *stagedRecord) paths(s *Store, dir string) (out []string) {
 	for i, kind := range stagedKinds {
 		for n := range r.tables[i] {
@@ -116,7 +116,7 @@ func (s *Store) stagedDir(id base.ShardID, applied base.RaftIndex) string {
 	return s.fs.PathJoin(s.opts.Dir, stagedRoot, fmt.Sprintf("%d-%d", id, applied))
 }
 
-// seal gives a directory whose tables are durable its name.
+// seal writes the manifest and renames dir, whose sstables must be durable, to final.
 func (s *Store) seal(dir, final string, r *stagedRecord) error {
 	f, err := s.fs.Create(s.fs.PathJoin(dir, stagedFile), stageCategory)
 	if err != nil {
@@ -138,7 +138,7 @@ func (s *Store) seal(dir, final string, r *stagedRecord) error {
 	return SyncDir(s.fs, s.fs.PathDir(final))
 }
 
-// staged reads what was staged of a shard at an index; ErrNotStaged if nothing was.
+// staged reads the manifest of a shard staged at an index, or returns ErrNotStaged.
 func (s *Store) staged(id base.ShardID, applied base.RaftIndex) (r stagedRecord, dir string, err error) {
 	dir = s.stagedDir(id, applied)
 	name := s.fs.PathJoin(dir, stagedFile)
@@ -154,7 +154,7 @@ func (s *Store) staged(id base.ShardID, applied base.RaftIndex) (r stagedRecord,
 		err = r.decode(b)
 	}
 	if err == nil && (r.shard != id || r.applied != applied) {
-		err = fmt.Errorf("%w: it is of shard %d at index %d", ErrCorrupt, r.shard, r.applied)
+		err = fmt.Errorf("%w: manifest is for shard %d at index %d", ErrCorrupt, r.shard, r.applied)
 	}
 	if err != nil {
 		return r, dir, fmt.Errorf("%s: %w", name, err)
@@ -162,8 +162,8 @@ func (s *Store) staged(id base.ShardID, applied base.RaftIndex) (r stagedRecord,
 	return r, dir, nil
 }
 
-// eachStaged calls fn for every directory that StageShard made, with what its name
-// says: finished is false for one that was not completed or is not its.
+// eachStaged calls fn for every directory in stagedRoot, with the shard and index parsed from its
+// name. finished is false if the directory is incomplete or its name is not recognized.
 func (s *Store) eachStaged(fn func(dir string, id base.ShardID, applied base.RaftIndex, finished bool) error) error {
 	root := s.fs.PathJoin(s.opts.Dir, stagedRoot)
 	names, err := s.fs.List(root)
@@ -184,8 +184,8 @@ func (s *Store) eachStaged(fn func(dir string, id base.ShardID, applied base.Raf
 	return nil
 }
 
-// DropStaged removes what was staged of a shard at an index and will not be
-// installed. What is not there is no error.
+// DropStaged deletes a staged snapshot that will not be installed. A missing snapshot is not an
+// error.
 func (s *Store) DropStaged(id base.ShardID, applied base.RaftIndex) error {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -194,7 +194,7 @@ func (s *Store) DropStaged(id base.ShardID, applied base.RaftIndex) error {
 	return s.dropStaged(id, func(at base.RaftIndex) bool { return at == applied })
 }
 
-// dropStaged removes what was staged of a shard at the indexes that which tells.
+// dropStaged deletes a shard's staged snapshots whose index satisfies which.
 func (s *Store) dropStaged(id base.ShardID, which func(base.RaftIndex) bool) error {
 	return s.eachStaged(func(dir string, of base.ShardID, applied base.RaftIndex, finished bool) error {
 		if of != id || !finished || !which(applied) {
@@ -204,8 +204,8 @@ func (s *Store) dropStaged(id base.ShardID, which func(base.RaftIndex) bool) err
 	})
 }
 
-// sweepStaged removes what an earlier life has left and nobody will install: Raft
-// asks for what its last snapshot is of, until the shard has it.
+// sweepStaged deletes staged snapshots from earlier runs that will never be installed. Raft only
+// asks for the data of its latest snapshot, and only until the shard has it.
 func (s *Store) sweepStaged() error {
 	return s.eachStaged(func(dir string, id base.ShardID, applied base.RaftIndex, finished bool) error {
 		if finished {
@@ -231,8 +231,8 @@ func (s *Store) wantsStaged(id base.ShardID, applied base.RaftIndex) (bool, erro
 		return false, err
 	}
 	for _, r := range replicas {
-		// A snapshot's index may be above what the partitions are at: entries that
-		// are not theirs lie in between.
+		// The Raft snapshot's index may exceed the staged applied index, because of entries that
+		// are not for the partitions.
 		if _, index, ok, err := s.LogSnapshot(r.Shard, r.Replica); err != nil || ok && index >= applied {
 			return err == nil, err
 		}

@@ -12,30 +12,29 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// A shard's partitions travel as a stream of frames:
+// A shard's snapshot is sent as a stream of frames:
 //
 //	"leatshrd"  8 bytes
 //	version     1 byte   2 if the shard has had a transaction or a table, else 1
 //	frame ...
 //
-//	frame:   kind 1 byte | bytes of the body, 4 bytes | CRC-32C of kind, length and body, 4 bytes | body
+//	frame:   kind 1 byte | body length, 4 bytes | CRC-32C of kind, length and body, 4 bytes | body
 //
 //	kind  body
 //	1     head: uvarint shard, uvarint applied index. The first frame.
 //	2     partition: uvarint id, string state record, string producer snapshot, which
 //	      may be empty
-//	3     batches of that partition in the order of their offsets, each: uvarint base
-//	      offset, string index entry, string data
-//	4     setting of the shard: string name, string value
-//	5     end: uvarint partitions, uvarint batches. The last frame.
-//	6     aborted transactions of that partition, behind its batches and in the order of
-//	      their markers, each: uvarint offset of the marker, string record. Not in version 1
-//	7     rows of that partition, behind all else of it and in the order of their keys, first what is
-//	      known of them all, each: string key without kind and partition, string value. Not in version 1
+//	3     batches of that partition in offset order, each: uvarint base offset,
+//	      string index entry, string data
+//	4     shard setting: string name, string value
+//	5     end: uvarint partition count, uvarint batch count. The last frame.
+//	6     aborted transactions of that partition, after its batches and in marker order,
+//	      each: uvarint offset of the marker, string record. Not in version 1
+//	7     rows of that partition, after its other frames and in key order, starting with
+//	      the rowsState, each: string key without kind and partition, string value. Not in version 1
 //
-// Integers are big-endian, a string is a uvarint length and that many bytes. The
-// partitions are in the order of their ids; records, snapshots and index entries
-// are as they are stored.
+// Integers are big-endian, and a string is a uvarint length followed by the bytes. Partitions are
+// in id order. Records, producer snapshots and index entries are in their stored form.
 const (
 	streamMagic               = "leatshrd"
 	streamVersion             = 1
@@ -50,10 +49,9 @@ const (
 	frameRows      byte = 7
 
 	frameHeaderLen = 1 + 4 + 4
-	// frameTarget is where a frame takes no more batches.
+	// frameTarget is the size at which a frame is flushed.
 	frameTarget = 256 << 10
-	// maxFrameBytes bounds what a frame may say of its length; memory is taken as
-	// its bytes arrive only.
+	// maxFrameBytes limits a frame's declared length. Memory is allocated only as the body arrives.
 	maxFrameBytes = math.MaxInt32
 )
 
@@ -86,7 +84,7 @@ func (f *frameWriter) begin(version byte) error {
 // frame writes a frame whose body is b[frameHeaderLen:].
 func (f *frameWriter) frame(kind byte, b []byte) error {
 	if len(b)-frameHeaderLen > maxFrameBytes {
-		return fmt.Errorf("%d bytes do not fit a frame", len(b))
+		return fmt.Errorf("%d bytes do not fit in a frame", len(b))
 	}
 	b[0] = kind
 	binary.BigEndian.PutUint32(b[1:], uint32(len(b)-frameHeaderLen))
@@ -98,7 +96,7 @@ func frameSum(head, body []byte) uint32 {
 	return crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, body)
 }
 
-// newFrame returns room for a frame's header, for the body to be appended to.
+// newFrame resets b to an empty frame header, to which the caller appends the body.
 func newFrame(b []byte) []byte { return append(b[:0], make([]byte, frameHeaderLen)...) }
 
 func appendString(b, s []byte) []byte {
@@ -112,7 +110,7 @@ type frameReader struct {
 	stop     <-chan struct{}
 	read     int64
 	body     bytes.Buffer
-	last     byte // the highest kind of a frame in the stream's version
+	last     byte // highest frame kind in the stream's version
 }
 
 func (f *frameReader) full(b []byte) error {
@@ -124,7 +122,7 @@ func (f *frameReader) full(b []byte) error {
 	n, err := io.ReadFull(f.r, b)
 	f.read += int64(n)
 	if errors.Is(err, io.EOF) {
-		err = io.ErrUnexpectedEOF // there is an end frame
+		err = io.ErrUnexpectedEOF // a complete stream ends with an end frame
 	}
 	return err
 }
@@ -135,7 +133,7 @@ func (f *frameReader) begin() error {
 		return err
 	}
 	if string(b[:len(streamMagic)]) != streamMagic {
-		return fmt.Errorf("%w: the stream does not begin with a shard's partitions", ErrCorrupt)
+		return fmt.Errorf("%w: stream is not a shard snapshot", ErrCorrupt)
 	}
 	switch v := b[len(streamMagic)]; v {
 	case streamVersion:
@@ -143,12 +141,12 @@ func (f *frameReader) begin() error {
 	case streamVersionTransactions:
 		f.last = frameRows
 	default:
-		return fmt.Errorf("%w: the stream's version is %d, this version reads up to %d", ErrNewerFormat, v, streamVersionTransactions)
+		return fmt.Errorf("%w: stream has version %d, but this build supports up to %d", ErrNewerFormat, v, streamVersionTransactions)
 	}
 	return nil
 }
 
-// transacts tells whether the stream may have transactions.
+// transacts reports whether the stream's version supports transactions.
 func (f *frameReader) transacts() bool { return f.last >= frameRows }
 
 // frame reads a frame. The body is valid until the next call.
@@ -159,10 +157,10 @@ func (f *frameReader) frame() (kind byte, body []byte, err error) {
 	}
 	n := int64(binary.BigEndian.Uint32(h[1:]))
 	if n > maxFrameBytes || h[0] < frameHead || h[0] > f.last {
-		return 0, nil, f.corrupt("frame of kind %d with %d bytes", h[0], n)
+		return 0, nil, f.corrupt("invalid frame of kind %d with %d bytes", h[0], n)
 	}
 	f.body.Reset()
-	// The buffer grows with what arrives, not with what the header says.
+	// The buffer grows as data arrives, regardless of the declared length.
 	got, err := f.body.ReadFrom(io.LimitReader(f.r, n))
 	f.read += got
 	if err == nil && got < n {
@@ -184,7 +182,7 @@ func (f *frameReader) corrupt(format string, args ...any) error {
 	return fmt.Errorf("%w: at byte %d of the stream: %s", ErrCorrupt, f.read, fmt.Sprintf(format, args...))
 }
 
-// string reads a length and that many bytes, which are a part of d's.
+// string reads a length-prefixed byte slice, which aliases the input.
 func (d *varintDecoder) string() []byte {
 	n := d.uvarint(math.MaxInt32)
 	if d.bad || n > uint64(len(d.b)) {
@@ -196,7 +194,7 @@ func (d *varintDecoder) string() []byte {
 	return s
 }
 
-// streamPartition is a frame that begins a partition.
+// streamPartition is the frame that starts a partition.
 type streamPartition struct {
 	id               base.PartitionID
 	state, producers []byte
@@ -214,7 +212,7 @@ func (p *streamPartition) decode(body []byte) bool {
 	return !d.bad && len(d.b) == 0
 }
 
-// streamAborted is one aborted transaction of a frame.
+// streamAborted is one aborted transaction in a frame.
 type streamAborted struct {
 	marker base.Offset
 	record []byte
@@ -239,7 +237,7 @@ func (s *streamRow) next(d *varintDecoder) bool {
 	return !d.bad
 }
 
-// streamBatch is one batch of a frame.
+// streamBatch is one batch in a frame.
 type streamBatch struct {
 	at          base.Offset
 	entry, data []byte

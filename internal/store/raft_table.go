@@ -9,29 +9,29 @@ import (
 )
 
 const (
-	// stagedTableBytes is where a table takes no more keys.
+	// stagedTableBytes is the size at which a staged sstable is finished.
 	stagedTableBytes = 64 << 20
-	// stagedLevel is the level of the database that tables are made for: the lowest.
+	// stagedLevel is the LSM level whose options staged sstables use: the bottom level.
 	stagedLevel = 6
-	// stageCategory is what the file system counts tables under that are staged.
+	// stageCategory is the disk write category of staged sstables.
 	stageCategory vfs.DiskWriteCategory = "raft-stage"
 )
 
-// tableSequence writes the keys of one kind, in their order, to tables that Pebble
-// can ingest. Values stay in the tables.
+// tableSequence writes sorted keys of one kind to sstables that Pebble can ingest. Values are
+// stored inline.
 type tableSequence struct {
 	s      *Store
 	dir    string
 	kind   byte
-	tables int // that were begun
+	tables int // sstables started so far
 
-	w     *sstable.Writer // nil between two tables
-	bytes int             // in it
+	w     *sstable.Writer // nil between sstables
+	bytes int             // written to w
 }
 
 func tableName(kind byte, n int) string { return fmt.Sprintf("%02x-%06d.sst", kind, n) }
 
-// set adds a key, which is above the last.
+// set adds a key, which must be greater than the previous key.
 func (t *tableSequence) set(key, value []byte) error {
 	if t.w == nil {
 		if err := t.begin(); err != nil {
@@ -60,7 +60,7 @@ func (t *tableSequence) begin() error {
 	return nil
 }
 
-// finish makes the open table, if there is one, durable.
+// finish closes and syncs the open sstable, if any.
 func (t *tableSequence) finish() error {
 	if t.w == nil {
 		return nil
@@ -70,7 +70,7 @@ func (t *tableSequence) finish() error {
 	return w.Close()
 }
 
-// abort lets go of an open table, which is of no use then.
+// abort closes the open sstable, which must not be used afterwards.
 func (t *tableSequence) abort() {
 	if t.w != nil {
 		_ = t.finish()

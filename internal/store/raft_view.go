@@ -8,10 +8,11 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// View is what a shard's partitions were at one applied index, while they go on.
-// It keeps what is removed meanwhile on disk, so that it should be closed soon. Its
-// methods may be called concurrently; after Close of it or of the Store they
-// return ErrClosed.
+// View is a point-in-time view of a shard's partitions at one applied index. It keeps deleted data
+// on disk, so close it promptly.
+//
+// A View is safe for concurrent use. Its methods return ErrClosed once the View or the Store is
+// closed.
 type View struct {
 	s        *Store
 	sh       *shard
@@ -20,8 +21,8 @@ type View struct {
 	snapshot *pebble.Snapshot
 }
 
-// View returns a View of a shard as of now. It waits for an Apply that is under
-// way. The error is ErrClosed, ErrFailed, ErrShardImporting or ErrAppliedRegressed.
+// View returns a View of a shard's current state, after waiting for a running Apply. It returns
+// ErrClosed, ErrFailed, ErrShardImporting or ErrAppliedRegressed.
 func (s *Store) View(id base.ShardID) (*View, error) {
 	if err := s.beginRead(); err != nil {
 		return nil, err
@@ -35,7 +36,7 @@ func (s *Store) View(id base.ShardID) (*View, error) {
 		return nil, err
 	}
 	if sh.importing() {
-		return nil, ErrShardImporting // it may take long
+		return nil, ErrShardImporting // an import may hold sh.mu for a long time
 	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -54,17 +55,17 @@ func (s *Store) View(id base.ShardID) (*View, error) {
 	return v, nil
 }
 
-// Applied is the index that the partitions are at.
+// Applied returns the View's applied index.
 func (v *View) Applied() base.RaftIndex { return v.applied }
 
-// Shard is the shard that the View is of.
+// Shard returns the View's shard.
 func (v *View) Shard() base.ShardID { return v.sh.id }
 
-// Close ends the View. It must not be called while another of its methods is
-// under way; the second call does nothing.
+// Close releases the View. It is idempotent, but must not be called concurrently with the View's
+// other methods.
 func (v *View) Close() (err error) {
 	if v.s.beginRead() != nil {
-		return nil // the store closed it
+		return nil // Store.Close has released the View
 	}
 	defer v.s.endRead()
 	defer v.s.caught("closing a view", &err)
@@ -95,7 +96,7 @@ func (v *View) begin() error {
 	return nil
 }
 
-// partition returns a partition as it was, for v alone.
+// partition loads a private copy of a partition as of the View.
 func (v *View) partition(id base.PartitionID) (*Partition, error) {
 	p := &Partition{id: id, store: v.s, sh: v.sh}
 	if err := p.loadFrom(v.snapshot); err != nil {
@@ -104,20 +105,19 @@ func (v *View) partition(id base.PartitionID) (*Partition, error) {
 	return p, nil
 }
 
-// settings calls fn for each setting of the shard, in the order of names. The
-// bytes are valid until fn returns.
+// settings calls fn for each shard setting in name order. The slices are valid until fn returns.
 func (v *View) settings(fn func(name, value []byte) error) (err error) {
 	it, err := v.snapshot.NewIter(&pebble.IterOptions{
 		LowerBound: shardKey(kindShardSetting, v.sh.id), UpperBound: shardEnd(kindShardSetting, v.sh.id),
 	})
 	if err != nil {
-		return v.s.readError("settings of a shard", err)
+		return v.s.readError("shard settings", err)
 	}
-	defer func() { err = errors.Join(err, v.s.readError("settings of a shard", it.Close())) }()
+	defer func() { err = errors.Join(err, v.s.readError("shard settings", it.Close())) }()
 	for ok := it.First(); ok; ok = it.Next() {
 		value, err := it.ValueAndErr()
 		if err != nil {
-			return v.s.readError("settings of a shard", err)
+			return v.s.readError("shard settings", err)
 		}
 		if err := fn(it.Key()[shardKeyLen:], value); err != nil {
 			return err
@@ -126,8 +126,8 @@ func (v *View) settings(fn func(name, value []byte) error) (err error) {
 	return nil
 }
 
-// SizeBytes is how much the batches of the partitions take, and the rows of tables, about what
-// ExportShard writes.
+// SizeBytes returns the size of the View's batches and rows, which approximates the output of
+// ExportShard.
 func (v *View) SizeBytes() (sum int64, err error) {
 	if err := v.begin(); err != nil {
 		return 0, err

@@ -9,57 +9,63 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// A partition can keep the newest value of each key as a row, for those who look up a key. Rows are
-// written in the commit of their batch, whoever appends it. What is of a transaction counts once
-// that is committed: its rows wait under the producer's id, and the marker's commit moves them.
+// A partition can materialize the latest value of each key as a row, for lookups by key. Rows are
+// written in the same commit as their batch, regardless of the producer. A transaction's rows stay
+// pending under its producer id, and take effect in the commit that writes its commit marker.
 //
-// The rows are what a reader of committed records would have noted, up to here:
+// The rows equal the state that a read_committed consumer of the partition would have built:
 //
-//   - A newer offset wins. A transaction that ends late may bring a key's older record: so a row that
-//     was deleted stays, marked, until compaction removes the record that deleted it.
-//   - A row below the log start is not there, though it may be on disk until the next compaction.
+//   - The highest offset wins. A transaction that commits late may carry an older record for a key,
+//     so a deleted row is kept, marked as deleted, until compaction removes its tombstone.
+//   - A row below the log start offset is absent, though it may stay on disk until the next
+//     compaction.
 //
-// The commit leader writes rows and decides by them, see rowLog. A partition without rows pays for a
-// look at a pointer.
+// The commit leader writes rows and validates reads against them; see rowLog. For a partition
+// without rows, the only cost is a pointer check.
 
 var (
-	// ErrRowChanged is the error of the first batch of an Append.With, or of one alone, when
-	// something that it was decided on has changed: read again.
-	ErrRowChanged = errors.New("a row that was read has changed meanwhile")
-	// ErrNoRows is returned for the rows of a partition that keeps none, or did not yet when the
-	// RowView was made.
-	ErrNoRows = errors.New("the partition keeps no rows")
-	// ErrRowsLost is returned once damage was met among the rows. KeepRows builds them anew. It comes with
-	// ErrCorrupt.
-	ErrRowsLost = fmt.Errorf("%w: the rows of the partition are damaged and have to be built anew: open the log again", ErrCorrupt)
+	// ErrRowChanged is the error of a batch, or of the first batch of an Append.With group, whose
+	// reads are stale. The caller should read again.
+	ErrRowChanged = errors.New("row changed since it was read")
+	// ErrNoRows is returned when reading rows of a partition that keeps none, or kept none when the
+	// RowView was created.
+	ErrNoRows = errors.New("partition has no table rows")
+	// ErrRowsLost is returned after corruption was found in a partition's rows. It wraps
+	// ErrCorrupt. KeepRows rebuilds the rows.
+	ErrRowsLost = fmt.Errorf("%w: partition's table rows must be rebuilt: reopen the log", ErrCorrupt)
 )
 
-// partitionRows is what a partition that keeps rows knows of them. It belongs to the commit leader, and in a
-// replicated partition to who holds sh.mu, but for from.
+// partitionRows is the in-memory row state of a partition that keeps rows. Except for from, it is
+// owned by the commit leader or, in a replicated partition, guarded by sh.mu.
 //
-// Invariants: built <= end; from is 0 while built < end, and rowsLost once lost.
+// Invariants: built <= end; from is 0 while built < end, and rowsLost once lost is set.
 type partitionRows struct {
 	rowsState
-	// from is the least clock of a RowView that sees all rows, or 0 or rowsLost: none does.
+	// from is the lowest RowView clock at which the rows are complete. If it is 0 or rowsLost, no
+	// RowView can read them.
 	from atomic.Uint64
-	// opened is the clock of the last commit that wrote rows of an open transaction.
+	// opened is the clock of the last commit that wrote pending rows.
 	opened uint64
-	// fresh says that there was never a row, asked that somebody has looked for one. whole is rowCache.all of
-	// when that had all rows, or 0.
+	// fresh is true until the first row is written, and asked is set by the first lookup.
+	// cacheGeneration is the rowCache.generation in which the cache held all the partition's rows,
+	// or 0.
 	fresh bool
 	asked atomic.Bool
 	whole atomic.Uint64
-	// locks are what open transactions hold in a replicated partition, or nil before they were read.
+	// locks holds the row locks of a replicated partition's open transactions, or nil until they
+	// are loaded.
 	locks *rowLocks
 }
 
 const rowsLost = math.MaxUint64
 
-// KeepRows says whether the partition keeps rows. Turning it on builds those of what is stored, which
-// reads all of it while appends go on. When it returns, each RowView from then on has them. What was
-// begun and not done is gone on with by the next call. With the value that it has already it does
-// nothing. A replicated partition has them from its creation on, or never: ErrReplicated. Damage among the records is not its error, so
-// that the partition can be used on: who reads rows gets ErrRowsLost.
+// KeepRows enables or disables rows for the partition, and does nothing if the setting is
+// unchanged. Enabling builds the rows by reading all stored batches, while appends continue.
+// RowViews created after it returns include the rows. The next call resumes an interrupted build.
+//
+// A replicated partition keeps rows from its creation or never, so a change returns ErrReplicated.
+// Corrupt records are not an error, so that the partition stays usable; row reads return
+// ErrRowsLost instead.
 func (p *Partition) KeepRows(on bool) error {
 	if p.rowsAre(on) {
 		return nil
@@ -89,7 +95,7 @@ func (p *Partition) KeepRows(on bool) error {
 	}
 }
 
-// rowsAre tells whether there is nothing for KeepRows to do.
+// rowsAre reports whether KeepRows(on) has nothing to do.
 func (p *Partition) rowsAre(on bool) bool {
 	r := p.rows.Load()
 	return !on && r == nil || on && p.rowsSince(0) == nil
@@ -107,7 +113,8 @@ func (p *Partition) dropRows() error {
 	})
 }
 
-// changeRows runs build alone, as a part of a commit, or between two Applies in a replicated partition.
+// changeRows runs build exclusively: as part of a commit or, in a replicated partition, between two
+// Applies.
 func (p *Partition) changeRows(build func(b *pebble.Batch) error) error {
 	if p.sh == nil {
 		return p.store.commit(&task{wake: make(chan signal, 1), build: build})

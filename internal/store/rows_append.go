@@ -11,17 +11,17 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// batchRows is a batch for a partition with rows, validated by the caller of Append so that the commit
-// leader is quick.
+// batchRows is a parsed batch for a partition with rows. The caller of Append validates it, to keep
+// that work off the commit leader.
 type batchRows struct {
-	// records is at the first record. It is valid until the Decompressor that read it is used again.
+	// records is positioned at the first record. It is valid until its Decompressor is reused.
 	records recordbatch.Iterator
-	bytes   int // of keys, headers and values
-	count   int // of records
+	bytes   int // total size of keys, headers and values
+	count   int // number of records
 	err     error
 }
 
-// storedBytes is what the rows add to a commit at most.
+// storedBytes returns the most that the rows add to a commit.
 func (r *batchRows) storedBytes() int { return r.bytes + r.count*(openRowKeyLen+rowHeadBytes) }
 
 // readRows validates and measures the records of a batch, once. A nil d decompresses into a new buffer.
@@ -54,8 +54,9 @@ func (a *Append) readRows(d *recordbatch.Decompressor) *batchRows {
 	return r
 }
 
-// prepareRows reads the batches that will be rows. A small request can hold many batches that each
-// decompress to a lot, so the decompressed records are not kept: see rowRecords.
+// prepareRows validates the batches that will become rows. A small request can hold many batches
+// that each decompress to a large size, so the decompressed records are not retained; see
+// rowRecords.
 func (s *Store) prepareRows(appends []*Append) {
 	for _, a := range appends {
 		switch {
@@ -77,7 +78,7 @@ func (a *Append) rowRecords() (it recordbatch.Iterator, err error) {
 	return it, err
 }
 
-// rowsErr returns what is wrong with a batch whose records become rows.
+// rowsErr returns the validation error of a batch whose records become rows.
 func (a *Append) rowsErr() error {
 	if a.Partition.rows.Load() == nil || a.Header.IsControl() {
 		return nil
@@ -85,7 +86,8 @@ func (a *Append) rowsErr() error {
 	return a.readRows(&a.Partition.store.rows.leaderDecompressor).err
 }
 
-// rowBytes is what a batch adds to a commit beside itself. It is for the commit leader.
+// rowBytes returns the bytes of rows that a batch adds to a commit. Only the commit leader calls
+// it.
 func (a *Append) rowBytes() int {
 	if a.rows != nil {
 		return a.rows.storedBytes()
@@ -96,8 +98,8 @@ func (a *Append) rowBytes() int {
 	return 0
 }
 
-// writeRows adds the rows of a batch to the commit, or what a marker makes of those that wait for it.
-// It comes before the producer's transaction is changed.
+// writeRows adds a batch's rows to the commit or, for a marker, resolves the pending rows. It must
+// be called before the producer's transaction state is updated.
 func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind txnKind) error {
 	r := p.rows.Load()
 	if r == nil || r.lost {
@@ -132,7 +134,7 @@ func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind txnKind) error {
 		row.offset = a.BaseOffset + x.Offset - it.Header().BaseOffset
 		row.set(x)
 		if a.Header.TimestampType() == recordbatch.LogAppendTime {
-			row.timestamp = a.Header.MaxTimestamp // it may have changed since the batch was read
+			row.timestamp = a.Header.MaxTimestamp // may have changed since the batch was parsed
 		}
 		if kind == txnNone {
 			l.key = appendRowKey(l.key[:0], p.id, x.Key)
@@ -148,7 +150,7 @@ func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind txnKind) error {
 	return nil
 }
 
-// set takes what a record says, but for its offset.
+// set copies a record's fields except its offset.
 func (r *storedRow) set(x *recordbatch.Record) {
 	r.timestamp, r.deleted, r.value, r.numHeaders, r.headers = x.Timestamp, x.Value == nil, x.Value, x.NumHeaders, x.RawHeaders
 	if r.deleted {
@@ -156,8 +158,8 @@ func (r *storedRow) set(x *recordbatch.Record) {
 	}
 }
 
-// settleRows ends what a producer's transaction has in the partition: its rows become rows, unless
-// there are newer ones, or go.
+// resolveTxnRows resolves the pending rows of a producer's transaction. On commit they replace any
+// older rows; on abort they are discarded.
 func (p *Partition) settleRows(r *partitionRows, b *pebble.Batch, a *Append, commit bool) (err error) {
 	first := p.app.producers.txns.of(a.Header.ProducerID).first
 	if first < 0 {
@@ -170,7 +172,7 @@ func (p *Partition) settleRows(r *partitionRows, b *pebble.Batch, a *Append, com
 			return rowError(err)
 		}
 		if row.offset < first {
-			return nil // of the transaction before, which ended in this commit
+			return nil // belongs to the previous transaction, which ended in this commit
 		}
 		if err := p.removeRow(b, key); err != nil || !commit || row.offset < p.app.logStart {
 			return err
@@ -200,7 +202,7 @@ func (p *Partition) settleRows(r *partitionRows, b *pebble.Batch, a *Append, com
 	if r.opened != p.store.rows.present() {
 		return nil
 	}
-	// Some are in the commit that the marker is in.
+	// Some pending rows are in the same commit as the marker.
 	for {
 		kind, key, value, ok, err := own.Next()
 		if err != nil || !ok {
@@ -214,17 +216,17 @@ func (p *Partition) settleRows(r *partitionRows, b *pebble.Batch, a *Append, com
 	}
 }
 
-// loseRows notes that the rows cannot be right any more, and have to be built anew.
+// markRowsLost records that the rows are invalid and must be rebuilt.
 func (p *Partition) loseRows(r *partitionRows, b *pebble.Batch) error {
 	r.rowsState = rowsState{lost: true}
 	r.from.Store(rowsLost)
 	return b.Set(partitionKey(kindRows, p.id), r.encode(), nil)
 }
 
-// readRowsError is for what who reads rows has met. Damage is noted, so that they are made anew when the log
-// is opened the next time.
+// readRowsError handles an error from a row read. It records corruption, so that the rows are
+// rebuilt when the log is next opened.
 func (p *Partition) readRowsError(err error) error {
-	if !errors.Is(err, ErrCorrupt) || p.sh != nil { // a replica is built anew as a whole
+	if !errors.Is(err, ErrCorrupt) || p.sh != nil { // a replica is rebuilt as a whole
 		return err
 	}
 	return errors.Join(err, p.commitLostRows())
@@ -239,22 +241,23 @@ func (p *Partition) commitLostRows() error {
 	}})
 }
 
-// RowRead is a row that a commit was decided on. The offset is that of the row, -1 if there was none.
+// RowRead is a row read that a commit depends on. Offset is the row's offset, or -1 if the row did
+// not exist.
 type RowRead struct {
 	Partition *Partition
 	Key       []byte
 	Offset    base.Offset
 }
 
-// RangeRead says that a commit was decided on a partition's rows as a whole, or of a range. Newest is
-// what RowView.Newest returned.
+// RangeRead is a read of a range or all of a partition's rows that a commit depends on. Newest is
+// the result of RowView.Newest.
 type RangeRead struct {
 	Partition *Partition
 	Newest    base.Offset
 }
 
-// admitRows reports whether what a group of batches was decided on is as it was, and their rows are not
-// too many. If not, it refuses them. Only the commit leader calls it.
+// admitRows reports whether the reads of a group of batches are still valid and its rows are within
+// the size limit. If not, it rejects the whole group. Only the commit leader calls it.
 func (s *Store) admitRows(group []*Append) bool {
 	err := s.roomForRows(group)
 	if err == nil {
@@ -280,16 +283,16 @@ func (s *Store) roomForRows(group []*Append) error {
 			continue
 		}
 		if bytes += a.rows.storedBytes(); bytes > s.rows.bytesMax {
-			return fmt.Errorf("%w: the batches that were sent at once would make more than %d bytes of rows in tables: send fewer", recordbatch.ErrTooLarge, s.rows.bytesMax)
+			return fmt.Errorf("%w: batches sent together would write more than %d bytes of table rows: send fewer", recordbatch.ErrTooLarge, s.rows.bytesMax)
 		}
 		if a.Header.IsTransactional() && s.rows.open[a.Header.ProducerID]+a.rows.storedBytes() > s.rows.bytesMax {
-			return fmt.Errorf("%w: a transaction may make %d bytes of rows in tables: end it earlier", recordbatch.ErrTooLarge, s.rows.bytesMax)
+			return fmt.Errorf("%w: a transaction may write at most %d bytes of table rows: end it earlier", recordbatch.ErrTooLarge, s.rows.bytesMax)
 		}
 	}
 	return nil
 }
 
-// checkReads returns ErrRowChanged, or why it cannot be known whether a row has changed.
+// checkReads returns ErrRowChanged if a read is stale, or the error that prevented the check.
 func (s *Store) checkReads(a *Append) error {
 	for i := range a.Reads {
 		c := &a.Reads[i]
@@ -316,7 +319,8 @@ func (s *Store) checkReads(a *Append) error {
 	return nil
 }
 
-// hasRows is for the commit leader.
+// hasRows returns an error unless the commit leader can validate reads against the partition's
+// rows.
 func (p *Partition) hasRows() error {
 	if p.sh != nil {
 		return ErrReplicated
@@ -327,7 +331,8 @@ func (p *Partition) hasRows() error {
 	return p.rowsSince(0)
 }
 
-// rowsSince returns what keeps a RowView of a clock from the partition's rows. 0 stands for now.
+// rowsSince returns an error if a RowView at clock cannot read the partition's rows. A clock of 0
+// means now.
 func (p *Partition) rowsSince(clock uint64) error {
 	r := p.rows.Load()
 	if r == nil {

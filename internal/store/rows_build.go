@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// beginRows has the partition write rows from now on. What is stored before is for buildRows.
+// beginRows makes the partition write rows for new batches. buildRows covers the existing ones.
 func (p *Partition) beginRows() error {
 	s := p.store
 	if err := s.beginRead(); err != nil {
@@ -21,10 +21,11 @@ func (p *Partition) beginRows() error {
 	}
 	r := p.rows.Load()
 	if r != nil && r.from.Load() != rowsLost {
-		return nil // it was begun before
+		return nil // already started
 	}
 	if r != nil {
-		// What cannot be read cannot be overwritten either. Nobody writes there until the next commit.
+		// Corrupt data cannot be overwritten, so excise it. Nothing writes to the range until the
+		// next commit.
 		if err := s.excise(partitionKey(kindRows, p.id), partitionEnd(kindRows, p.id)); err != nil {
 			return err
 		}
@@ -46,7 +47,7 @@ func (p *Partition) beginRows() error {
 	}})
 }
 
-// ready lets the rows be read, from the present commit on, if all are there.
+// ready makes the rows readable from the current commit on, if the build is complete.
 func (r *partitionRows) ready(l *rowLog) {
 	if r.built == r.end {
 		l.begin()
@@ -54,30 +55,30 @@ func (r *partitionRows) ready(l *rowLog) {
 	}
 }
 
-// builtRow is one that buildRows has found.
+// builtRow is a row produced by buildRows.
 type builtRow struct {
-	key   []byte // of the database
+	key   []byte // Pebble key
 	value storedRow
-	read  rowAt // what was there
+	read  rowAt // the existing row
 }
 
-// rowBuilder makes the rows of some batches that were stored before the partition kept any.
+// rowBuilder builds rows from a run of batches that were stored before rows were enabled.
 type rowBuilder struct {
 	p        *Partition
-	at, next base.Offset       // where the batches are
-	open     []openTransaction // when it began
-	amid     []openTransaction // those of which there are records
+	at, next base.Offset       // offset range of the batches
+	open     []openTransaction // transactions open at the start
+	amid     []openTransaction // those of open that have records in the range
 	aborted  txnCleaner
 	unpack   *recordbatch.Decompressor
 	rows     map[string]*builtRow
-	bytes    int    // of rows
-	asOf     uint64 // the clock before what is there was read
+	bytes    int    // size of rows
+	asOf     uint64 // clock before the existing rows were read
 }
 
-// buildRows makes the rows of some more of what is stored. Records of an open transaction become what
-// they would have been, had the partition kept rows.
+// buildRows builds the rows of the next run of stored batches. Records of an open transaction
+// become pending rows, as if rows had always been enabled.
 func (p *Partition) buildRows() (done bool, err error) {
-	// No compaction and no trim comes between what is read and the rows.
+	// Exclude compaction and trims between reading the batches and writing the rows.
 	p.maintenance.Lock()
 	defer p.maintenance.Unlock()
 	c := rowBuilder{p: p, unpack: recordbatch.NewDecompressor(0), rows: make(map[string]*builtRow)}
@@ -90,7 +91,7 @@ func (p *Partition) buildRows() (done bool, err error) {
 	return c.commit()
 }
 
-// find reads batches.
+// find reads the next run of batches.
 func (c *rowBuilder) find() error {
 	p := c.p
 	err := p.store.commit(&task{wake: make(chan signal, 1), build: func(*pebble.Batch) error {
@@ -102,7 +103,7 @@ func (c *rowBuilder) find() error {
 	if err != nil {
 		return err
 	}
-	// Of the transactions that ended before then, it can be read which were aborted.
+	// For transactions that had already ended, the stored aborted transactions give the outcome.
 	c.aborted.begin()
 	read := 0
 	return p.scanBatches(c.at, c.next, func(b storedBatch) (bool, error) {
@@ -118,8 +119,8 @@ func (c *rowBuilder) find() error {
 	})
 }
 
-// commit writes the rows that are newer than what is there. If a transaction has ended meanwhile of
-// which there are records, it writes nothing, for they are to be looked at anew.
+// commit writes the rows that are newer than the existing ones. If a transaction in openSeen has
+// ended meanwhile, it writes nothing, so that the run is read again.
 func (c *rowBuilder) commit() (done bool, err error) {
 	p, s := c.p, c.p.store
 	err = s.commit(&task{wake: make(chan signal, 1), build: func(b *pebble.Batch) error {
@@ -153,7 +154,7 @@ func (c *rowBuilder) commit() (done bool, err error) {
 	return done && err == nil, err
 }
 
-// add takes the records of a batch.
+// add collects the records of a batch.
 func (c *rowBuilder) add(b *storedBatch) error {
 	p, h := c.p, &b.header
 	if h.IsControl() {
@@ -201,7 +202,7 @@ func (c *rowBuilder) add(b *storedBatch) error {
 	return nil
 }
 
-// look reads what is there of the rows.
+// readExisting reads the existing row for each collected key.
 func (c *rowBuilder) look() (err error) {
 	s := c.p.store
 	if err := s.beginRead(); err != nil {
@@ -218,14 +219,14 @@ func (c *rowBuilder) look() (err error) {
 	return nil
 }
 
-// loadRows reads what the partition knows of its rows.
+// loadRows loads the partition's rowsState.
 func (p *Partition) loadRows(db pebble.Reader) error {
 	if p.store.format.version.Load() < formatTransactions {
 		return nil
 	}
 	v, ok, err := p.store.getFrom(db, partitionKey(kindRows, p.id))
 	if err != nil || !ok {
-		p.rows.Store(nil) // a replicated one may have been replaced
+		p.rows.Store(nil) // a Raft snapshot may have replaced the partition
 		return err
 	}
 	r := new(partitionRows)

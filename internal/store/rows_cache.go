@@ -8,25 +8,24 @@ import (
 	"sync/atomic"
 )
 
-// rowCache has rows in memory that were looked up lately: the database takes ten times as long to find
-// one among the tables of the log, also where those are in memory.
+// rowCache caches recently read rows. A Pebble lookup among the log's sstables takes ten times as
+// long, even if they are in memory.
 //
-// A row is there with a clock, see rowLog: it is what a look at the database finds from then on. So who
-// looks as of an earlier clock does not get it. The commit leader replaces it before the commit is applied
-// that changes the row, and who has read a row adds it only if none was changed since that might be it.
+// Each cached row has a clock (see rowLog) from which on it matches the database; a read at an
+// earlier clock misses. The commit leader updates a row before the commit that changes it is
+// applied. A reader adds a row only if no row with a similar hash has changed since the read.
+// Replicated partitions are not cached, because only the commit leader advances the clock.
 //
-// Rows of replicated partitions are not in it: those clocks are of the commit leader.
+// If a partition had no rows at its first lookup, the cache holds all its rows for as long as they
+// fit, so a lookup of a new key needs no database read.
 //
-// It has all rows of a partition that had none when somebody looked into it first, for as long as there is room:
-// then nobody asks the database for a key that is new.
-//
-// It takes its memory from the cache of blocks, piece by piece, and keeps it. What is old and was not
-// asked for again makes room.
+// The cache takes memory from Pebble's block cache in chunks, and never returns it. Old rows that
+// were not read again are evicted.
 type rowCache struct {
 	seed    maphash.Seed
-	room    atomic.Int64 // for more chunks, in bytes
+	room    atomic.Int64 // bytes available for more chunks
 	reserve func(bytes int)
-	lost    atomic.Uint64 // how often a row went that there is in the database, for room or another reason
+	lost    atomic.Uint64 // incremented whenever rows that exist in the database are dropped, for any reason
 	chunks  rowChunks
 	shards  [rowShards]rowShard
 }
@@ -35,24 +34,25 @@ const (
 	rowShards     = 32
 	rowChunkBytes = 1 << rowChunkBits
 	rowChunkBits  = 15
-	rowCachedMax  = 2 << 10 // of key and value: longer ones are read from the database
+	rowCachedMax  = 2 << 10 // key plus value; larger rows are read from the database
 )
 
-// rowShard has a part of the rows, by the hash of their keys.
+// rowShard holds a subset of the cached rows, selected by key hash.
 type rowShard struct {
 	mu     sync.Mutex
 	index  rowIndex
-	chunks [][]byte // filled one after the other, and from the first again
-	next   int      // the one that is filled
-	// changed has clocks by some bits of the hash: no row with these was changed since.
+	chunks [][]byte // filled in order, as a ring
+	next   int      // the chunk being filled
+	// changed holds the clock of the last change to any row, by the top bits of the hash.
 	changed [256]uint64
 }
 
-// rowIndex says where rows begin, as chunk<<rowChunkBits | position. It is a table with open addresses: a map
-// would have to be looked for in more places of the memory, which takes longer than all else.
+// rowIndex maps hashes to row locations, encoded as chunk<<rowChunkBits | position. It uses open
+// addressing, because a Go map would cause more cache misses, which dominate the lookup time.
 //
-// Invariants: a slot is 0, or the upper half of a hash and one above where the row begins; from the slot that
-// the upper half names on, none is empty until there; a quarter is empty.
+// Invariants: a slot is 0, or holds the upper half of the hash and the location plus one; no slot
+// between an entry's home slot and its actual slot is empty; at least a quarter of the slots are
+// empty.
 type rowIndex struct {
 	slots []uint64
 	used  int
@@ -65,7 +65,7 @@ func rowSlot(hash uint64, at uint32) uint64 { return hash>>32<<32 | uint64(at+1)
 func (x *rowIndex) home(slot uint64) int { return int(slot>>32) & (len(x.slots) - 1) }
 func (x *rowIndex) after(i int) int      { return (i + 1) & (len(x.slots) - 1) }
 
-// find returns the slot of a row of a hash for which is returns true, or -1.
+// find returns the slot with the given hash whose location satisfies is, or -1.
 func (x *rowIndex) find(hash uint64, is func(at uint32) bool) int {
 	if x.used == 0 {
 		return -1
@@ -97,11 +97,11 @@ func (x *rowIndex) add(slot uint64) {
 	x.used++
 }
 
-// remove empties a slot, and moves those behind it that would not be found any more.
+// remove empties a slot and shifts back the later entries that would become unreachable.
 func (x *rowIndex) remove(i int) {
 	x.used--
 	for next := x.after(i); x.slots[next] != 0; next = x.after(next) {
-		// Whether its home is not in (i, next].
+		// Move the entry unless its home slot is in (i, next].
 		if (next-x.home(x.slots[next]))&(len(x.slots)-1) >= (next-i)&(len(x.slots)-1) {
 			x.slots[i] = x.slots[next]
 			i = next
@@ -110,7 +110,8 @@ func (x *rowIndex) remove(i int) {
 	x.slots[i] = 0
 }
 
-// A cachedRow is its head, the key and the value, with the room that the first value had.
+// A cachedRow is a header, the key and the value. The value's capacity is the length of the first
+// value stored.
 type cachedRow []byte
 
 const cachedRowHead = 2 + 2 + 2 + 2 + 8 + 8
@@ -125,7 +126,7 @@ func (r cachedRow) len() int      { return cachedRowHead + r.keyLen() + r.room()
 func (r cachedRow) key() []byte   { return r[cachedRowHead:][:r.keyLen()] }
 func (r cachedRow) value() []byte { return r[cachedRowHead+r.keyLen():][:r.valueLen()] }
 
-// set replaces the value, which fits into the room.
+// set replaces the value, which must fit in valueCap.
 func (r cachedRow) set(value []byte, since uint64) {
 	binary.LittleEndian.PutUint16(r[2:], uint16(len(value)))
 	binary.LittleEndian.PutUint64(r[16:], since)
@@ -142,7 +143,7 @@ func appendCachedRow(b []byte, hash uint64, key, value []byte, since uint64) []b
 	return append(append(b, key...), value...)
 }
 
-// init lets the cache have so many bytes, which it tells reserve.
+// init sets the cache's size limit. reserve is called for each allocation.
 func (c *rowCache) init(bytesMax int64, reserve func(bytes int)) {
 	c.seed, c.reserve = maphash.MakeSeed(), reserve
 	c.room.Store(bytesMax)
@@ -153,7 +154,7 @@ func (c *rowCache) shard(key []byte) (*rowShard, uint64) {
 	return &c.shards[h%rowShards], h
 }
 
-// find returns the row with a key and its slot, or nil.
+// find returns the row with the given key and its slot, or nil.
 func (s *rowShard) find(hash uint64, key []byte) (r cachedRow, slot int) {
 	slot = s.index.find(hash, func(at uint32) bool {
 		r = s.row(at)
@@ -171,15 +172,17 @@ func (s *rowShard) row(at uint32) cachedRow {
 
 func (s *rowShard) changedSince(hash uint64) *uint64 { return &s.changed[hash>>56] }
 
-// all is for partitionRows.whole, before the first row of a partition is written.
+// generation returns the value to store in partitionRows.cacheGeneration before a partition's first
+// row is written.
 func (c *rowCache) all() uint64 { return c.lost.Load() + 1 }
 
-// has reports whether it has all rows of a partition. The shard that is looked into must be locked, as it is when
-// a row of it is lost.
+// isComplete reports whether the cache holds all rows of the partition with the given
+// cacheGeneration. The caller must hold the lock of the shard that it reads, which eviction also
+// holds.
 func (c *rowCache) has(whole uint64) bool { return whole == c.all() }
 
-// get appends the row that the database has as of a clock, if it is here; nothing if it has none. whole is
-// partitionRows.whole.
+// get appends the row as of clock asOf to into, and reports whether the cache has the answer. It
+// appends nothing if the row does not exist. whole is partitionRows.cacheGeneration.
 func (c *rowCache) get(into, key []byte, asOf, whole uint64) ([]byte, bool) {
 	s, hash := c.shard(key)
 	s.mu.Lock()
@@ -197,7 +200,8 @@ func (c *rowCache) get(into, key []byte, asOf, whole uint64) ([]byte, bool) {
 	return append(into, r.value()...), true
 }
 
-// add takes a row that was read as of a clock or later. No value says that there is none.
+// add caches a row that was read at clock asOf or later. An empty value means that the row does not
+// exist.
 func (c *rowCache) add(key, value []byte, asOf uint64) {
 	if len(key)+len(value) > rowCachedMax {
 		return
@@ -210,8 +214,8 @@ func (c *rowCache) add(key, value []byte, asOf uint64) {
 	}
 }
 
-// change is called before a commit is applied that changes a row. No value removes it. A row that nobody has
-// asked for lately only comes into the cache if that has the whole partition.
+// change must be called before a commit that changes a row is applied. An empty value deletes the
+// row. An uncached row is added only if the cache holds the whole partition.
 func (c *rowCache) change(key, value []byte, clock, whole uint64) {
 	s, hash := c.shard(key)
 	s.mu.Lock()
@@ -231,7 +235,7 @@ func (c *rowCache) change(key, value []byte, clock, whole uint64) {
 	c.put(s, hash, key, value, clock)
 }
 
-// put makes a value that of a row.
+// put stores a row's value.
 func (c *rowCache) put(s *rowShard, hash uint64, key, value []byte, since uint64) {
 	r, slot := s.find(hash, key)
 	if r != nil && len(value) <= r.room() {
@@ -250,12 +254,12 @@ func (c *rowCache) put(s *rowShard, hash uint64, key, value []byte, since uint64
 	*b = appendCachedRow(*b, hash, key, value, since)
 }
 
-// makeRoom sees to it that so many bytes fit into the next chunk.
+// ensureSpace makes n bytes available in the current chunk, and reports whether it succeeded.
 func (c *rowCache) makeRoom(s *rowShard, n int) bool {
 	if len(s.chunks) > 0 && len(s.chunks[s.next])+n <= rowChunkBytes {
 		return true
 	}
-	// What the index of a chunk's rows takes is a part of it.
+	// Include the index's share for the chunk's rows.
 	const chunkTakes = rowChunkBytes + rowChunkBytes/4
 	if c.room.Add(-chunkTakes) >= 0 {
 		c.reserve(chunkTakes)
@@ -273,7 +277,8 @@ func (c *rowCache) makeRoom(s *rowShard, n int) bool {
 	return true
 }
 
-// clean makes room in a chunk. Rows that were asked for since the last time may stay, in half of it.
+// clean evicts rows from a chunk. Rows that were read since the last clean are kept, up to half of
+// the chunk.
 func (s *rowShard) clean(chunk int) {
 	b := s.chunks[chunk]
 	kept := b[:0]
@@ -284,7 +289,7 @@ func (s *rowShard) clean(chunk int) {
 		from += len(r)
 		slot := s.index.find(r.hash(), func(there uint32) bool { return there == at })
 		if slot < 0 {
-			continue // it was replaced
+			continue // the row was replaced
 		}
 		if !r.used() || len(kept)+len(r) > rowChunkBytes/2 {
 			s.index.remove(slot)
@@ -297,7 +302,7 @@ func (s *rowShard) clean(chunk int) {
 	s.chunks[chunk] = kept
 }
 
-// forget drops all rows before a commit is applied that changes any of them.
+// forget empties the cache. It must be called before applying a commit that may change any row.
 func (c *rowCache) forget(clock uint64) {
 	c.lost.Add(1)
 	for i := range c.shards {

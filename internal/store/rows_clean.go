@@ -10,29 +10,29 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// staleRow is one that may have to go: what is under its key, and is not newer than an offset.
+// staleRow is a candidate for removal: the row under key, unless its offset is above upTo.
 type staleRow struct {
-	key  []byte // of the database
+	key  []byte // Pebble key
 	upTo base.Offset
 	read rowAt
 }
 
-// rowCleaner removes rows whose time is over.
+// rowCleaner removes obsolete rows.
 type rowCleaner struct {
 	p     *Partition
-	asOf  uint64 // the clock before the first of them was read
+	asOf  uint64 // clock before the first row was read
 	stale []staleRow
-	bytes int // of the keys that tombstone has noted
+	bytes int // size of the keys collected by tombstone
 }
 
-// begin forgets what was found before.
+// begin resets the cleaner.
 func (c *rowCleaner) begin(p *Partition) {
 	*c = rowCleaner{p: p, asOf: p.store.rows.clock.Load(), stale: c.stale[:0]}
 }
 
-// tombstone notes that a compaction removes the record that deleted a row: no older record of the key
-// is left, nor can one come, so that the row need not be remembered any more. An older one may be there
-// that was made by buildRows: it goes, too.
+// tombstone records that compaction is removing a tombstone. No older record of the key remains or
+// can still commit, so the deleted row is no longer needed. An older row that buildRows created for
+// the key is removed too.
 func (c *rowCleaner) tombstone(r *recordbatch.Record) {
 	c.p.tombstonesTo.Store(max(c.p.tombstonesTo.Load(), int64(r.Offset)+1))
 	if c.p.rows.Load() != nil {
@@ -45,7 +45,7 @@ func (c *rowCleaner) tombstone(r *recordbatch.Record) {
 // a tombstone disappears from reads.
 func (p *Partition) TombstonesFrom() base.Offset { return base.Offset(p.tombstonesTo.Load()) }
 
-// look reads what is there of the rows that were noted.
+// readExisting reads the existing row for each candidate.
 func (c *rowCleaner) look() (err error) {
 	s := c.p.store
 	if len(c.stale) == 0 {
@@ -64,7 +64,7 @@ func (c *rowCleaner) look() (err error) {
 	return nil
 }
 
-// remove removes them, unless they were written anew. It is for the commit leader.
+// remove deletes the candidates that have not been rewritten. Only the commit leader calls it.
 func (c *rowCleaner) remove(b *pebble.Batch) error {
 	if r := c.p.rows.Load(); r == nil || r.lost {
 		return nil
@@ -89,15 +89,15 @@ func (c *rowCleaner) remove(b *pebble.Batch) error {
 	return nil
 }
 
-// now returns what is there of a row that was noted.
+// now returns the current state of a candidate.
 func (c *rowCleaner) now(x *staleRow) (rowAt, error) {
 	if c.p.sh != nil {
-		return c.p.store.readRowAt(c.p.store.db, x.key) // no Apply is under way
+		return c.p.store.readRowAt(c.p.store.db, x.key) // no Apply is running
 	}
 	return c.p.store.rowNow(c.p.id, x.key, c.asOf, x.read)
 }
 
-// sweepRows removes the rows below the log start, if that has moved.
+// sweepRows removes the rows below the log start offset, if that offset has advanced.
 func (p *Partition) sweepRows(ctx context.Context, pace *pacer) error {
 	start := p.LogStart()
 	var swept base.Offset
@@ -124,7 +124,7 @@ func (p *Partition) sweepRows(ctx context.Context, pace *pacer) error {
 		err = p.changeRows(func(b *pebble.Batch) error {
 			r := p.rows.Load()
 			if p.app.dropped || r != rows || r.lost {
-				next = nil // they were removed, or a Raft snapshot replaced them
+				next = nil // the rows were dropped, or replaced by a Raft snapshot
 				return nil
 			}
 			if err := c.remove(b); err != nil || next != nil {
@@ -143,7 +143,8 @@ func (p *Partition) sweepRows(ctx context.Context, pace *pacer) error {
 	return nil
 }
 
-// old finds rows below the log start, from a key on. It returns where to go on, or nil.
+// findExpired collects the rows below start, beginning at key from. It returns the key at which to
+// resume, or nil.
 func (c *rowCleaner) old(from []byte, start base.Offset) (next []byte, read int, err error) {
 	s := c.p.store
 	if err := s.beginRead(); err != nil {
@@ -176,8 +177,8 @@ func (c *rowCleaner) old(from []byte, start base.Offset) (next []byte, read int,
 	return nil, read, nil
 }
 
-// trimRows removes all rows with the last record. Else those below the log start are passed over until
-// a compaction has removed them.
+// trimRows deletes all rows if the trim empties the partition. Otherwise reads skip the rows below
+// the log start offset until compaction removes them.
 func (p *Partition) trimRows(b *pebble.Batch, to base.Offset) error {
 	r := p.rows.Load()
 	if r == nil || r.lost || to < p.app.next {

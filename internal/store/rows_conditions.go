@@ -9,39 +9,40 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// UpdateConditions is what of one replicated partition's rows an update was decided on. Its batch, or a
-// command without one, is refused with ErrRowChanged if something of it has changed since, or if another
-// open transaction has written it, or if the batch writes what another update has read and not ended yet.
-// Until the marker of its transaction nobody else's update gets past what it has read and written.
-// Without any condition it does only that.
+// UpdateConditions is an update's read set in one replicated partition. The update's batch, or its
+// command without a batch, is rejected with ErrRowChanged if a row that it read has changed, if
+// another open transaction has written a row that it reads or writes, or if it writes a row that
+// another open update has read. An accepted update locks the rows that it read and wrote against
+// other updates until its marker. With no conditions, only the locking applies.
 //
-// Nobody waits for what another one holds, and batches without UpdateConditions are never refused: they write
-// blindly, as if behind the updates that are open.
+// Conflicts are rejected, never waited for. Batches without UpdateConditions are blind writes: they
+// are never rejected, and act as if ordered after the open updates.
 type UpdateConditions struct {
 	Rows []RowCondition
-	// Ranges says that the partition was read as a whole, or a range of it, when RowView.Newest was Newest.
+	// Ranges is set if the update read a range or all of the partition. Newest is then the result
+	// of RowView.Newest at the time.
 	Ranges bool
 	Newest base.Offset
 }
 
-// RowCondition is a row that was read. The offset is that of the row, -1 if there was none.
+// RowCondition is a row that was read. Offset is the row's offset, or -1 if the row did not exist.
 type RowCondition struct {
 	Key    []byte
 	Offset base.Offset
 }
 
-// Conditions are sent and stored as
+// Conditions have this encoding on the wire and on disk:
 //
 //	version  1 byte    1
 //	flags    1 byte    bit 0: Ranges, and Newest follows
 //	uvarint  Newest + 1                                  (flag bit 0)
-//	uvarint  number of rows, and of each: bytes of the key, the key, uvarint offset + 1
+//	uvarint  number of rows, and for each: key length, key, uvarint offset + 1
 const (
 	conditionsVersion = 1
 	conditionsRanges  = 1 << 0
 )
 
-// AppendTo appends the encoding.
+// AppendTo appends the encoded conditions to b.
 func (c *UpdateConditions) AppendTo(b []byte) []byte {
 	if c.Ranges {
 		b = binary.AppendUvarint(append(b, conditionsVersion, conditionsRanges), uint64(c.Newest+1))
@@ -55,7 +56,7 @@ func (c *UpdateConditions) AppendTo(b []byte) []byte {
 	return b
 }
 
-// DecodeUpdateConditions is the inverse of AppendTo. The keys are parts of b. The error is
+// DecodeUpdateConditions is the inverse of AppendTo. The keys alias b. An error matches
 // recordbatch.ErrInvalidRecord.
 func DecodeUpdateConditions(b []byte) (*UpdateConditions, error) {
 	if len(b) < 3 || b[0] != conditionsVersion || b[1]&^conditionsRanges != 0 {
@@ -67,7 +68,7 @@ func DecodeUpdateConditions(b []byte) (*UpdateConditions, error) {
 		c.Newest = base.Offset(d.uvarint(math.MaxInt64)) - 1
 	}
 	n := d.uvarint(math.MaxInt32)
-	if d.bad || n > uint64(len(d.b)) { // each takes a byte at least
+	if d.bad || n > uint64(len(d.b)) { // each row takes at least one byte
 		return nil, errConditions
 	}
 	if n > 0 {
@@ -83,4 +84,4 @@ func DecodeUpdateConditions(b []byte) (*UpdateConditions, error) {
 	return c, nil
 }
 
-var errConditions = fmt.Errorf("%w: the conditions of an update cannot be decoded", recordbatch.ErrInvalidRecord)
+var errConditions = fmt.Errorf("%w: malformed update conditions", recordbatch.ErrInvalidRecord)

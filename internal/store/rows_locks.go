@@ -8,31 +8,31 @@ import (
 	"slices"
 )
 
-// rowLocks are what the open transactions hold of a replicated partition's rows: what they would write, whoever
-// began them, and of updates what they were decided on. It is made of what is stored under rowOpen and
-// rowReads, and says the same on every replica.
+// rowLocks tracks the row locks of a replicated partition: the pending writes of all open
+// transactions, and the read sets of updates. It is derived from the rowOpen and rowReads keys, so
+// it is the same on every replica.
 //
-// Invariants: writers and readers count the holders that have a key in rows or reads; written and ranges are
-// the sums over all.
+// Invariants: writers and readers count the holders that have a key in rows and reads,
+// respectively; written and ranges are totals over all holders.
 type rowLocks struct {
 	holders map[int64]*rowHolder
 	writers map[keyHash]int
 	readers map[keyHash]int
-	written int // rows that would be written
-	ranges  int // holders that have read the partition as a whole
+	written int // pending rows
+	ranges  int // holders that have locked the whole partition
 }
 
-// rowHolder is what a producer's open transaction holds.
+// rowHolder holds the locks of one producer's open transaction.
 type rowHolder struct {
 	rowReadsRecord
-	rows  map[keyHash]int // what is stored of each, in bytes
-	bytes int             // of all in rows and reads
+	rows  map[keyHash]int // stored size of each pending row
+	bytes int             // total size of rows and reads
 }
 
-// rowReadsRecord is what of rows an update was decided on, as stored. Its conditions were true, and nobody else
-// makes them false before it ends: which rows is all that matters.
+// rowReadsRecord is the stored read set of an update. It needs only the keys, because the
+// conditions were validated and the locks keep them valid until the transaction ends.
 type rowReadsRecord struct {
-	epoch  int16 // of the producer, or -1 if nothing was read
+	epoch  int16 // producer epoch, or -1 if nothing was read
 	ranges bool
 	reads  map[keyHash]struct{}
 }
@@ -42,9 +42,9 @@ const (
 	rowReadsRanges  = 1 << 0
 )
 
-var errRowReads = errors.New("what an update has read cannot be decoded")
+var errRowReads = errors.New("malformed update read set")
 
-// encode gives equal records equal bytes.
+// encode returns a deterministic encoding.
 func (r *rowReadsRecord) encode() []byte {
 	flags := byte(0)
 	if r.ranges {
@@ -85,7 +85,7 @@ func newRowLocks() *rowLocks {
 	return &rowLocks{holders: make(map[int64]*rowHolder), writers: make(map[keyHash]int), readers: make(map[keyHash]int)}
 }
 
-// holder returns that of a producer, which is made if need be.
+// holder returns a producer's rowHolder, creating it if necessary.
 func (l *rowLocks) holder(producer int64) *rowHolder {
 	h := l.holders[producer]
 	if h == nil {
@@ -95,7 +95,7 @@ func (l *rowLocks) holder(producer int64) *rowHolder {
 	return h
 }
 
-// write notes a row that a transaction would write, and how many bytes are stored of it.
+// write records a pending row and its stored size.
 func (l *rowLocks) write(h *rowHolder, key keyHash, size int) {
 	was, ok := h.rows[key]
 	if !ok {
@@ -106,7 +106,7 @@ func (l *rowLocks) write(h *rowHolder, key keyHash, size int) {
 	h.bytes += size - was
 }
 
-// read notes a row that an update was decided on.
+// read records a row that an update read.
 func (l *rowLocks) read(h *rowHolder, key keyHash) {
 	if _, ok := h.reads[key]; !ok {
 		h.reads[key] = struct{}{}
@@ -115,7 +115,7 @@ func (l *rowLocks) read(h *rowHolder, key keyHash) {
 	}
 }
 
-// readAll notes that an update was decided on all rows.
+// readAll records that an update depends on all rows.
 func (l *rowLocks) readAll(h *rowHolder) {
 	if !h.ranges {
 		h.ranges = true
@@ -123,7 +123,7 @@ func (l *rowLocks) readAll(h *rowHolder) {
 	}
 }
 
-// release forgets what a producer's transaction holds.
+// release releases the locks of a producer's transaction.
 func (l *rowLocks) release(producer int64) {
 	h := l.holders[producer]
 	if h == nil {
@@ -148,7 +148,7 @@ func less(counts map[keyHash]int, k keyHash) {
 	}
 }
 
-// writtenByOthers tells whether another transaction than a producer's would write a row.
+// writtenByOthers reports whether another producer's transaction has a pending write to the row.
 func (l *rowLocks) writtenByOthers(producer int64, key keyHash) bool {
 	n := l.writers[key]
 	if h := l.holders[producer]; n > 0 && h != nil {
@@ -159,7 +159,7 @@ func (l *rowLocks) writtenByOthers(producer int64, key keyHash) bool {
 	return n > 0
 }
 
-// readByOthers tells whether another update than a producer's was decided on a row.
+// readByOthers reports whether another producer's update has read the row.
 func (l *rowLocks) readByOthers(producer int64, key keyHash) bool {
 	n := l.readers[key] + l.ranges
 	if h := l.holders[producer]; n > 0 && h != nil {
@@ -173,7 +173,7 @@ func (l *rowLocks) readByOthers(producer int64, key keyHash) bool {
 	return n > 0
 }
 
-// othersWrite tells whether another transaction than a producer's would write any row.
+// othersWrite reports whether another producer's transaction has any pending write.
 func (l *rowLocks) othersWrite(producer int64) bool {
 	n := l.written
 	if h := l.holders[producer]; h != nil {

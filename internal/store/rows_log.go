@@ -13,22 +13,23 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// rowClocks is for how many groups of rows it is known when one of them was written last.
+// rowClocks is the number of hash buckets for which rowLog tracks the last write.
 const rowClocks = 1 << 16
 
-// rowsBytesMax is how many bytes of rows the batches of one Append may bring, and those of one
-// transaction: a commit has them in memory, and the database takes no more than 4 GiB at once. In a replicated
-// partition all replicas have to refuse the same, so that it cannot change there without a new command.
+// rowsBytesMax limits the bytes of rows from one Append call, and from one transaction. A commit
+// holds them in memory, and a Pebble batch is limited to 4 GiB. All replicas must reject the same
+// batches, so changing the limit for replicated partitions requires a new command.
 const rowsBytesMax = 256 << 20
 
-// rowAt is what the commit leader compares of a row. The offset is -1 if there is none.
+// rowAt is the version of a row that the commit leader compares. offset is -1 if the row does not
+// exist.
 type rowAt struct {
 	offset  base.Offset
 	deleted bool
 }
 
-// differs tells whether a row is another than one that was read at an offset, -1 if there was none. A trim
-// takes rows away and is no reason to decide anew.
+// differs reports whether the row has changed since it was read at offset was (-1 if it did not
+// exist). Removal by a trim is not a conflict.
 func (r rowAt) differs(was, logStart base.Offset) bool {
 	now := r.offset
 	if r.deleted || now < logStart {
@@ -37,37 +38,38 @@ func (r rowAt) differs(was, logStart base.Offset) bool {
 	return now != was && (now >= 0 || was >= logStart)
 }
 
-// noRow stands for a row that is not there.
+// noRow represents a row that does not exist.
 var noRow = rowAt{offset: -1}
 
-// rowLog knows when rows were written, so that the commit leader need not read the disk to learn whether a row
-// has changed since somebody read it; and what the present commit has written, which the disk does not show
-// yet. It belongs to the leader, but for clock and decompressors.
+// rowLog tracks when rows were written, so that the commit leader can validate reads without
+// reading the disk. It also tracks the writes of the current commit, which the database does not
+// show yet. The commit leader owns all fields except clock and decompressors.
 type rowLog struct {
-	clock   atomic.Uint64     // the last commit with rows that was applied; the first one is 2
-	writing bool              // the present commit has rows
-	now     map[rowName]rowAt // which ones
-	// written has clocks by a part of the hash: no row with that was written behind it.
+	clock   atomic.Uint64     // number of the last applied commit with rows; the first is 2
+	writing bool              // the current commit has rows
+	now     map[rowName]rowAt // rows written by the current commit
+	// written holds the clock of the last write to each hash bucket.
 	written []uint64
-	clocks  int // rowClocks, but for tests
+	clocks  int // rowClocks, except in tests
 
 	seed  [2]maphash.Seed
 	cache rowCache
-	key   []byte // of the row that is being written
-	value []byte // of one that is compared
+	key   []byte // scratch key of the row being written
+	value []byte // scratch value of the row being compared
 
-	// decompressors has one for each processor, for the callers of Append; it is never closed.
+	// decompressors is a pool with one entry per processor, for the callers of Append. It is never
+	// closed.
 	decompressors      chan *recordbatch.Decompressor
 	leaderDecompressor recordbatch.Decompressor
 
-	piece    int           // pieceWriteBytes, but for tests: of rows that buildRows makes at once
-	bytesMax int           // rowsBytesMax, but for tests
-	bytes    int           // of rows that the present commit has
-	open     map[int64]int // bytes of a producer's open transaction, as far as it was written since Open
+	piece    int           // bytes of rows per buildRows call; chunkWriteBytes, except in tests
+	bytesMax int           // rowsBytesMax, except in tests
+	bytes    int           // bytes of rows in the current commit
+	open     map[int64]int // bytes of pending rows by producer, counting only writes since Open
 }
 
-// rowName stands for the key of a row while a commit is made. If two had the same, one would be taken for the
-// other: so it has 128 bits, and seeds that nobody knows.
+// rowName identifies a row's key within a commit. A collision would confuse two rows, so the hash
+// has 128 bits and random seeds.
 type rowName struct {
 	partition base.PartitionID
 	hash      [2]uint64
@@ -87,7 +89,7 @@ func (l *rowLog) init() {
 	}
 }
 
-// begin is called before the present commit writes its first row, or any other.
+// begin prepares for a row write in the current commit. It may be called repeatedly.
 func (l *rowLog) begin() {
 	if l.writing {
 		return
@@ -99,17 +101,17 @@ func (l *rowLog) begin() {
 	}
 }
 
-// allWritten notes that any row may have been written by a commit.
+// allWritten records that the commit at clock may have written any row.
 func (l *rowLog) allWritten(clock uint64) {
 	for i := range l.written {
 		l.written[i] = clock
 	}
 }
 
-// lastWritten is when a row was written last, or another one.
+// lastWritten returns the clock of the last write to the row's hash bucket.
 func (l *rowLog) lastWritten(n *rowName) *uint64 { return &l.written[n.hash[0]%uint64(len(l.written))] }
 
-// present returns what clock will be once the present commit is applied.
+// nextClock returns the value that clock will have once the current commit is applied.
 func (l *rowLog) present() uint64 { return l.clock.Load() + 1 }
 
 // applied is called when a commit has been applied.
@@ -130,7 +132,7 @@ func (l *rowLog) forget(id base.PartitionID) {
 	maps.DeleteFunc(l.now, func(n rowName, _ rowAt) bool { return n.partition == id })
 }
 
-// wrote notes what the present commit makes of a row.
+// wrote records a row write of the current commit.
 func (l *rowLog) wrote(p base.PartitionID, key []byte, at rowAt) {
 	l.begin()
 	name := l.name(p, key)
@@ -138,8 +140,9 @@ func (l *rowLog) wrote(p base.PartitionID, key []byte, at rowAt) {
 	*l.lastWritten(&name) = l.present()
 }
 
-// rowNow returns what is under a key of kindRows, this commit included. read is what somebody found
-// there who had a look at the clock before; asOf 0 says that nobody did.
+// rowNow returns the version under a key of kindRows, including the current commit's writes. read
+// is the version that the caller found after loading clock asOf; an asOf of 0 means that there was
+// no such read.
 func (s *Store) rowNow(p base.PartitionID, key []byte, asOf uint64, read rowAt) (rowAt, error) {
 	l := &s.rows
 	if len(l.written) > 0 {
@@ -168,7 +171,7 @@ func decodeRowAt(v []byte) (rowAt, error) {
 	return rowAt{row.offset, row.deleted}, rowError(err)
 }
 
-// readRowAt returns what a reader has under a key of kindRows.
+// readRowAt reads the version under a key of kindRows from r.
 func (s *Store) readRowAt(r pebble.Reader, key []byte) (at rowAt, err error) {
 	v, closer, err := r.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
@@ -181,7 +184,7 @@ func (s *Store) readRowAt(r pebble.Reader, key []byte) (at rowAt, err error) {
 	return at, errors.Join(err, closer.Close())
 }
 
-// putRow writes a row and remembers it.
+// putRow writes a row and updates the rowLog and the cache.
 func (p *Partition) putRow(b *pebble.Batch, key []byte, r *storedRow) error {
 	p.store.rows.wrote(p.id, key, rowAt{r.offset, r.deleted})
 	v, err := setRow(b, key, r)
@@ -189,14 +192,14 @@ func (p *Partition) putRow(b *pebble.Batch, key []byte, r *storedRow) error {
 	return err
 }
 
-// removeRow removes a row and remembers that.
+// removeRow deletes a row and updates the rowLog and the cache.
 func (p *Partition) removeRow(b *pebble.Batch, key []byte) error {
 	p.store.rows.wrote(p.id, key, noRow)
 	p.cacheRow(key, nil)
 	return b.Delete(key, nil)
 }
 
-// cacheRow is called with what the present commit makes of a row.
+// cacheRow passes a row write of the current commit to the cache.
 func (p *Partition) cacheRow(key, value []byte) {
 	if !isRow(key) {
 		return

@@ -2,16 +2,16 @@ package store
 
 import "sync"
 
-// rowChunks makes the chunks of a rowCache, out of pieces that grow: among millions of rows the processor takes
-// longer to find out where a page of 4 KiB is than for all else. Large pages need large pieces.
+// rowChunks allocates a rowCache's chunks from slabs of growing size. With millions of rows, TLB
+// misses on 4 KiB pages dominate the lookup time, and huge pages require large slabs.
 type rowChunks struct {
 	mu    sync.Mutex
-	piece []byte // what is left of the last one
-	size  int    // of the next
+	piece []byte // unused part of the current slab
+	size  int    // size of the current slab
 }
 
 const (
-	rowPieceMin = rowShards * rowChunkBytes // each shard has a chunk soon
+	rowPieceMin = rowShards * rowChunkBytes // every shard soon needs a chunk
 	rowPieceMax = 16 << 20
 )
 

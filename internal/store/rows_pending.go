@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// RowLockedError rejects an update of a standalone store that overlaps with the uncommitted writes of
-// an open transaction. It is ErrRowChanged, but a retry fails again until the transaction ends.
+// RowLockedError rejects an update on a standalone store that overlaps with the uncommitted writes
+// of an open transaction. It matches ErrRowChanged, but retries fail until the transaction ends.
 type RowLockedError struct {
 	partition *Partition
 	txn       openTransaction

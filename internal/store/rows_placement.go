@@ -9,8 +9,9 @@ import (
 )
 
 // SetPlacement makes Store.Append reject values whose keys belong in another partition, while the
-// partition keeps rows. Producers check that first; this catches batches that were in flight when the
-// topic became a table. Replicated partitions ignore it: every build must apply a command alike.
+// partition keeps rows. Producers check placement first; this check catches batches that were in
+// flight when the topic became a table. Replicated partitions ignore it, because every build must
+// apply a command identically.
 func (p *Partition) SetPlacement(at recordbatch.Placement) { p.placement.Store(&at) }
 
 // MisplacedKey returns the key of a row that belongs in another partition, or nil if there is none.

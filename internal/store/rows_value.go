@@ -12,13 +12,14 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// kindRows are the rows. The partition alone is the key of the rowsState; else one of these follows.
+// kindRows is the key kind of rows. The partition prefix alone is the key of the rowsState; in all
+// other keys one of the following bytes comes next.
 const kindRows byte = 0x0f
 
 const (
-	rowCommitted byte = 1 // then the record's key: its row
-	rowOpen      byte = 2 // then a producer id and the record's key: what its open transaction would make the row
-	rowReads     byte = 3 // then a producer id: what its open transaction was decided on, in a replicated partition
+	rowCommitted byte = 1 // followed by the record key: a committed row
+	rowOpen      byte = 2 // followed by a producer id and the record key: a pending row of an open transaction
+	rowReads     byte = 3 // followed by a producer id: the read set of an open transaction in a replicated partition
 )
 
 func appendRowKey(b []byte, p base.PartitionID, key []byte) []byte {
@@ -38,8 +39,8 @@ func appendRowReadsKey(b []byte, p base.PartitionID, producer int64) []byte {
 }
 
 const (
-	rowKeyLen     = partitionKeyLen + 1 // without the record's key
-	openRowKeyLen = rowKeyLen + 8       // the same
+	rowKeyLen     = partitionKeyLen + 1 // excluding the record key
+	openRowKeyLen = rowKeyLen + 8       // excluding the record key
 )
 
 const (
@@ -51,12 +52,13 @@ const (
 	rowHeadBytes = 2 + 8 + 8 + 8
 )
 
-var errRow = errors.New("row cannot be decoded")
+var errRow = errors.New("malformed row")
 
-// storedRow is a row as it is stored; doc.go has the picture. Its slices are those of whoever made it.
+// storedRow is the stored form of a row; doc.go shows the layout. It does not own its slices.
 type storedRow struct {
 	offset base.Offset
-	// shown is where the batch begins that made it count: its own, or the marker of its transaction.
+	// visibleAt is the base offset of the batch that made the row visible: its own batch, or its
+	// transaction's marker.
 	shown      base.Offset
 	timestamp  int64
 	deleted    bool
@@ -74,7 +76,7 @@ func (r *storedRow) size() int {
 	return n
 }
 
-// appendTo adds size() bytes.
+// appendTo appends size() bytes to b.
 func (r *storedRow) appendTo(b []byte) []byte {
 	flags := byte(0)
 	if r.deleted {
@@ -95,7 +97,7 @@ func (r *storedRow) appendTo(b []byte) []byte {
 	return append(b, r.value...)
 }
 
-// decode makes r the row that b is, to which its slices point then.
+// decode decodes b into r, whose slices then alias b.
 func (r *storedRow) decode(b []byte) error {
 	if len(b) < rowHeadBytes || b[0] != rowVersion || b[1]&^(rowDeleted|rowHasHeaders) != 0 {
 		return errRow
@@ -124,7 +126,8 @@ func (r *storedRow) decode(b []byte) error {
 	return nil
 }
 
-// setRow writes a row under a key of kindRows. It returns what is stored there, which is the batch's.
+// setRow writes a row under a key of kindRows. It returns the encoded value, which aliases the
+// batch.
 func setRow(b *pebble.Batch, key []byte, r *storedRow) ([]byte, error) {
 	op := b.SetDeferred(len(key), r.size())
 	copy(op.Key, key)
@@ -132,18 +135,18 @@ func setRow(b *pebble.Batch, key []byte, r *storedRow) ([]byte, error) {
 	return op.Value, op.Finish()
 }
 
-// isRow tells a key of a row from that of a record that may become one.
+// isRow reports whether a key of kindRows is that of a committed row.
 func isRow(key []byte) bool { return key[partitionKeyLen] == rowCommitted }
 
-// Row is the newest value of a key. What it points to is its owner's.
+// Row is the latest value of a key. The holder of a Row owns its slices.
 type Row struct {
 	Key, Value []byte // Value is never nil
 	Headers    []recordbatch.RecordHeader
 	Offset     base.Offset
-	Timestamp  int64 // ms since 1970
+	Timestamp  int64 // Unix milliseconds
 }
 
-// row returns a row that is not deleted. Its bytes are those of key and r.
+// row converts a row that is not deleted. The result aliases key and r.
 func (r *storedRow) row(key []byte) (Row, error) {
 	out := Row{Key: key, Value: r.value, Offset: r.offset, Timestamp: r.timestamp}
 	if r.numHeaders == 0 {
@@ -157,17 +160,17 @@ func (r *storedRow) row(key []byte) (Row, error) {
 	return out, nil
 }
 
-// rowsState is what is stored of a partition's rows as a whole.
+// rowsState is the stored per-partition state of the rows.
 type rowsState struct {
-	// built is the offset up to which the rows of what was stored before are there, end where that
-	// ends: from there on whoever appends writes them.
+	// Rows must be built for the batches below end, which predate KeepRows, and have been built up
+	// to offset built. From end on, appends write the rows.
 	built, end base.Offset
-	// swept is a log start: no row that is older is on disk.
+	// swept is a log start offset below which no row remains on disk.
 	swept base.Offset
-	// lost says that damage was met, so that nothing here counts.
+	// lost is set once corruption was found, which invalidates all rows.
 	lost bool
-	// changed is one above where the batch, or the marker, begins that changed rows last, or 0. In a
-	// replicated partition it is always stored with the rows.
+	// changed is one more than the base offset of the last batch or marker that changed rows, or 0.
+	// In a replicated partition it is always stored together with the rows.
 	changed base.Offset
 }
 
@@ -178,7 +181,7 @@ const (
 	rowsChangedFlag = 1 << 1
 )
 
-var errRowsState = errors.New("state of the rows cannot be decoded")
+var errRowsState = errors.New("malformed row state")
 
 func (s *rowsState) encode() []byte {
 	flags := byte(0)
@@ -216,7 +219,7 @@ func (s *rowsState) decode(b []byte) error {
 	return nil
 }
 
-// rowError tells of a row that cannot be decoded.
+// rowError wraps a row decoding error in ErrCorrupt.
 func rowError(err error) error {
 	if err == nil {
 		return nil

@@ -13,35 +13,37 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// rowViewMax is for how long a RowView can be read. The database keeps what is overwritten and removed
-// meanwhile.
+// rowViewMax is the lifetime of a RowView, during which the database must retain overwritten and
+// deleted data.
 const rowViewMax = 5 * time.Minute
 
-// ErrRowViewOld is returned by a RowView that was not closed for rowViewMax.
-var ErrRowViewOld = fmt.Errorf("the rows are read as they were more than %v ago, which are not kept: begin anew, and do less between two reads", rowViewMax)
+// ErrRowViewOld is returned by a RowView that is older than rowViewMax.
+var ErrRowViewOld = fmt.Errorf("table snapshot expired after %v: start again, and do less work between reads", rowViewMax)
 
-// RowView is all rows of all partitions at one moment, never with half of a commit. It may be ahead of
-// what is durable, see Durable. It must be closed soon. Its methods may be called concurrently; after
-// Close of it or of the Store they return ErrClosed.
+// RowView is a point-in-time view of the rows of all partitions, and never shows a partial commit.
+// It may include writes that are not durable yet; see Durable. Close it promptly.
+//
+// A RowView is safe for concurrent use. Its methods return ErrClosed once the RowView or the Store
+// is closed.
 type RowView struct {
 	s     *Store
 	clock uint64
 	until time.Time
 
 	mu       sync.Mutex
-	snapshot *pebble.Snapshot           // nil once it is closed
-	old      bool                       // closed by its age
-	ahead    map[*Partition]base.Offset // what of that was seen that was not durable, up to where
-	has      map[*Partition]struct{}    // replicated ones whose rows are in the snapshot
+	snapshot *pebble.Snapshot           // nil once closed
+	old      bool                       // closed because it expired
+	ahead    map[*Partition]base.Offset // highest offset read that was not yet durable
+	has      map[*Partition]struct{}    // replicated partitions known to have rows in the snapshot
 }
 
-// rowViews are those that are open.
+// rowViews tracks the open RowViews.
 type rowViews struct {
 	mu   sync.Mutex
 	open map[*RowView]struct{}
 }
 
-// RowView returns a RowView as of now.
+// RowView returns a view of the current rows.
 func (s *Store) RowView() *RowView {
 	v := &RowView{s: s}
 	if s.beginRead() != nil {
@@ -49,7 +51,7 @@ func (s *Store) RowView() *RowView {
 	}
 	defer s.endRead()
 	v.until = s.opts.Clock.Now().Add(rowViewMax)
-	// The clock first: the view has all that it tells of, and maybe more.
+	// Load the clock first, so that the snapshot includes at least every commit up to it.
 	v.clock = s.rows.clock.Load()
 	v.snapshot = s.db.NewSnapshot()
 	s.rowViews.mu.Lock()
@@ -61,10 +63,10 @@ func (s *Store) RowView() *RowView {
 	return v
 }
 
-// Close ends the RowView. The second call does nothing.
+// Close releases the RowView. It is idempotent.
 func (v *RowView) Close() (err error) {
 	if v.s.beginRead() != nil {
-		return nil // the store closed it
+		return nil // Store.Close has released the view
 	}
 	defer v.s.endRead()
 	v.mu.Lock()
@@ -76,7 +78,7 @@ func (v *RowView) closeLocked() (err error) {
 	if v.snapshot == nil {
 		return nil
 	}
-	defer v.s.caught("closing a view of rows", &err)
+	defer v.s.caught("closing a row view", &err)
 	v.s.rowViews.mu.Lock()
 	delete(v.s.rowViews.open, v)
 	v.s.rowViews.mu.Unlock()
@@ -85,7 +87,7 @@ func (v *RowView) closeLocked() (err error) {
 	return snapshot.Close()
 }
 
-// closeOld closes the views that nobody closed in time, or all.
+// closeOld closes the expired views, or every view if all is set.
 func (r *rowViews) closeOld(now time.Time, all bool) (err error) {
 	r.mu.Lock()
 	var old []*RowView
@@ -104,7 +106,7 @@ func (r *rowViews) closeOld(now time.Time, all bool) (err error) {
 	return err
 }
 
-// read calls fn with the partition's rows there.
+// read calls fn if the view is open and has the partition's rows.
 func (v *RowView) read(p *Partition, fn func() error) (err error) {
 	if err := v.s.beginRead(); err != nil {
 		return err
@@ -138,8 +140,8 @@ func (v *RowView) read(p *Partition, fn func() error) (err error) {
 	return fn()
 }
 
-// look tells whether the rows of a replicated partition are in the snapshot: it may be of before there were
-// any, or of amid an import.
+// checkReplicatedRows returns an error unless the snapshot has a replicated partition's rows. The
+// snapshot may predate the table, or have been taken during an import.
 func (v *RowView) look(p *Partition) error {
 	if _, ok := v.has[p]; ok {
 		return nil
@@ -164,8 +166,8 @@ func (v *RowView) look(p *Partition) error {
 	return nil
 }
 
-// Row returns the row of a key. ok is false if there is none, or if the key's newest record has no
-// value.
+// Row returns the row of a key. ok is false if there is none, or if the key's latest record is a
+// tombstone.
 func (v *RowView) Row(p *Partition, key []byte) (r Row, ok bool, err error) {
 	err = v.read(p, func() error {
 		b, found, err := v.find(p, key)
@@ -184,7 +186,7 @@ func (v *RowView) Row(p *Partition, key []byte) (r Row, ok bool, err error) {
 	return r, ok && err == nil, err
 }
 
-// find returns what is stored of a row.
+// find returns the encoded row of a key.
 func (v *RowView) find(p *Partition, key []byte) (b []byte, ok bool, err error) {
 	var room [rowKeyLen + 64]byte
 	own := appendRowKey(room[:0], p.id, key)
@@ -200,7 +202,8 @@ func (v *RowView) find(p *Partition, key []byte) (b []byte, ok bool, err error) 
 	return b, ok, err
 }
 
-// cached notes that somebody looks for a row, and returns what rowCache.get needs.
+// cached records that the partition has had a lookup, and returns its cache generation for
+// rowCache.get.
 func (p *Partition) cached() (whole uint64) {
 	r := p.rows.Load()
 	if r == nil {
@@ -212,7 +215,7 @@ func (p *Partition) cached() (whole uint64) {
 	return r.whole.Load()
 }
 
-// see tells whether a row that was read is there, and notes whether that may change in a crash.
+// observe reports whether a stored row is live, and records the read if the row is not durable yet.
 func (v *RowView) see(p *Partition, r *storedRow) bool {
 	if r.shown >= p.HighWatermark() {
 		if v.ahead == nil {
@@ -223,8 +226,8 @@ func (v *RowView) see(p *Partition, r *storedRow) bool {
 	return !r.deleted && r.offset >= p.LogStart()
 }
 
-// Durable returns once all that was read is durable and can be read in the partitions, too. The error
-// is ErrFailed if it never will be.
+// Durable blocks until every row that was read is durable and its record is readable in its
+// partition. It returns ErrFailed if that will never happen.
 func (v *RowView) Durable() error {
 	v.mu.Lock()
 	ahead := len(v.ahead) > 0
@@ -248,7 +251,7 @@ func (v *RowView) Durable() error {
 	return nil
 }
 
-// awaitApplied returns once all that was applied is durable and published, or the store has failed.
+// awaitApplied blocks until all applied commits are durable and published, or the store has failed.
 func (c *committer) awaitApplied() {
 	c.mu.Lock()
 	done := c.lastDone
@@ -258,11 +261,12 @@ func (c *committer) awaitApplied() {
 	}
 }
 
-// rowRoom is for the value of a short row behind its key.
+// rowValueSizeHint is the capacity reserved after a key, so that a short value needs no second
+// allocation.
 const rowRoom = 200
 
-// Row returns the row of a key as it is now, once that is durable, as a RowView would for less: it looks at
-// nothing else. ok is false if there is none.
+// Row returns the current row of a key, waiting until it is durable. It is cheaper than a RowView
+// for a single lookup. ok is false if there is no row.
 func (p *Partition) Row(key []byte) (r Row, ok bool, err error) {
 	s := p.store
 	if err := s.beginRead(); err != nil {
@@ -302,7 +306,7 @@ func (p *Partition) Row(key []byte) (r Row, ok bool, err error) {
 	return r, err == nil, rowError(err)
 }
 
-// newestRow returns what is stored under the key of a row now. It may use what is behind the key.
+// newestRow returns the encoded row currently stored under key. It may use key's spare capacity.
 func (p *Partition) newestRow(key []byte) (v []byte, ok bool, err error) {
 	s := p.store
 	clock := s.rows.clock.Load()
@@ -311,7 +315,7 @@ func (p *Partition) newestRow(key []byte) (v []byte, ok bool, err error) {
 	}
 	imports := p.imports()
 	found, closer, err := s.db.Get(key)
-	if imports%2 == 1 || p.imports() != imports { // what is there now may be of neither
+	if imports%2 == 1 || p.imports() != imports { // an import overlapped the read, so the result may be inconsistent
 		if err == nil {
 			err = closer.Close()
 		}
@@ -330,16 +334,16 @@ func (p *Partition) newestRow(key []byte) (v []byte, ok bool, err error) {
 	return v, err == nil, nil
 }
 
-// Rows reads so many rows at a time, or so many bytes, or passes over so many that are deleted: so who
-// is slow keeps nothing open but the RowView.
+// Rows reads in pages, limited by rows, bytes and skipped deleted rows, so that a slow caller holds
+// nothing open except the RowView.
 const (
 	rowsPage        = 256
 	rowsPageBytes   = 256 << 10
 	rowsPageDeleted = 1 << 14
 )
 
-// Rows returns the rows of a partition with from <= key < to, in the order of keys. A nil to is no
-// bound. It ends with the first error.
+// Rows iterates over a partition's rows with keys in [from, to), in key order. A nil to means no
+// upper bound. Iteration stops at the first error.
 func (v *RowView) Rows(p *Partition, from, to []byte) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		next := appendRowKey(nil, p.id, from)
@@ -366,7 +370,7 @@ func (v *RowView) Rows(p *Partition, from, to []byte) iter.Seq2[Row, error] {
 	}
 }
 
-// page reads the next rows of [from, end), and returns where to go on, or nil.
+// page reads the next page of rows in [from, end). It returns the key at which to resume, or nil.
 func (v *RowView) page(p *Partition, page []Row, from, end []byte) (_ []Row, next []byte, err error) {
 	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: end})
 	if err != nil {
@@ -390,7 +394,7 @@ func (v *RowView) page(p *Partition, page []Row, from, end []byte) (_ []Row, nex
 			deleted++
 			continue
 		}
-		// One piece of memory for each.
+		// One allocation per row.
 		own := append(append(make([]byte, 0, len(it.Key())-rowKeyLen+len(b)), it.Key()[rowKeyLen:]...), b...)
 		key := own[: len(own)-len(b) : len(own)-len(b)]
 		if err := at.decode(own[len(key):]); err != nil {
@@ -405,7 +409,8 @@ func (v *RowView) page(p *Partition, page []Row, from, end []byte) (_ []Row, nex
 	return page, nil, nil
 }
 
-// Newest returns where the partition ended, for a RangeRead: -1 if it had no record.
+// Newest returns the partition's last offset in the view, for a RangeRead, or -1 if it had no
+// records.
 func (v *RowView) Newest(p *Partition) (at base.Offset, err error) {
 	err = v.read(p, func() error {
 		at, err = v.newest(p)
@@ -439,5 +444,5 @@ func (v *RowView) newest(p *Partition) (at base.Offset, err error) {
 	return at, it.Error()
 }
 
-// AsOf is for Append.AsOf.
+// AsOf returns the view's clock, for Append.AsOf.
 func (v *RowView) AsOf() uint64 { return v.clock }
