@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// who returns who the client is: access.Anonymous until it has logged in.
+// currentIdentity returns the client's identity, or access.Anonymous before it has authenticated.
 func (c *conn) who() access.Identity {
 	if id := c.identity.Load(); id != nil {
 		return *id
@@ -20,7 +20,7 @@ func (c *conn) who() access.Identity {
 	return access.Anonymous
 }
 
-// rules returns those that decide, unless the policy has a function for it.
+// rules returns the ACLs in effect. Policy.Allow, if set, is used instead of them.
 func (s *Server) rules() *access.Rules {
 	if p := s.opts.Access; p != nil && p.Rules != nil {
 		return p.Rules
@@ -28,16 +28,15 @@ func (s *Server) rules() *access.Rules {
 	return s.backend.Book().Rules()
 }
 
-// mayAll reports whether somebody may do everything, whatever rules say: a node of the cluster, or a
-// super user.
+// isSuperuser reports whether an identity bypasses the ACLs: a cluster node or a superuser.
 func (s *Server) mayAll(who access.Identity) bool {
 	p := s.opts.Access
 	return who.Node || slices.Contains(p.SuperUsers, who.User) || p.Admin != "" && who.User == p.Admin
 }
 
-// decide calls refused for each of n actions that the client may not do, with the rule that forbids
-// it, if one does. Nobody else is told: it is for lists that are filtered, and a part of the rest.
-// Without Options.Access everybody may do everything.
+// decide authorizes n actions and calls refused for each denied action, with the matching deny ACL,
+// if any. It does not log or report denials, so it also serves to filter lists. Without
+// Options.Access every action is allowed.
 func (c *conn) decide(ctx context.Context, n int, action func(i int) access.Action, refused func(i int, by *access.Rule)) {
 	p := c.server.opts.Access
 	if p == nil {
@@ -59,7 +58,8 @@ func (c *conn) decide(ctx context.Context, n int, action func(i int) access.Acti
 	}
 }
 
-// askProgram is decide by Policy.Allow. An answer that is not one for each action refuses all.
+// decideByCallback implements decide with Policy.Allow. It denies all actions unless the callback
+// returns one result per action.
 func (c *conn) askProgram(ctx context.Context, who access.Identity, n int, action func(i int) access.Action, refused func(i int, by *access.Rule)) {
 	if n == 0 {
 		return
@@ -67,12 +67,12 @@ func (c *conn) askProgram(ctx context.Context, who access.Identity, n int, actio
 	list := make([]access.Action, n)
 	for i := range list {
 		list[i] = action(i)
-		list[i].Name = strings.Clone(list[i].Name) // the program may keep it, and it may be of the request's frame
+		list[i].Name = strings.Clone(list[i].Name) // the callback may retain the name, which may alias the request frame
 	}
 	var allowed []bool
 	c.callProgram("Allow", func() { allowed = c.server.opts.Access.Allow(ctx, who, c.client.Host, list) })
 	if len(allowed) != n {
-		c.server.opts.Logger.Error("kafka: the program's Allow did not answer for each action: all are refused", "actions", n, "answers", len(allowed))
+		c.server.opts.Logger.Error("kafka: Allow callback returned the wrong number of results; denying all actions", "actions", n, "answers", len(allowed))
 		allowed = make([]bool, n)
 	}
 	for i, ok := range allowed {
@@ -82,34 +82,36 @@ func (c *conn) askProgram(ctx context.Context, who access.Identity, n int, actio
 	}
 }
 
-// callProgram calls a function of the program's, and keeps its panic from ending the connection.
+// runCallback calls an application callback and recovers from its panic, so that the connection
+// survives.
 func (c *conn) callProgram(what string, fn func()) {
 	defer func() {
 		if r := recover(); r != nil {
-			c.server.opts.Logger.Error("kafka: the program's "+what+" panicked", "panic", r, "stack", string(debug.Stack()))
+			c.server.opts.Logger.Error("kafka: "+what+" callback panicked", "panic", r, "stack", string(debug.Stack()))
 		}
 	}()
 	fn()
 }
 
-// may reports whether the client may do something.
+// isAllowed reports whether the client is authorized for an action. A denial is reported.
 func (c *conn) may(ctx context.Context, a access.Action) bool { return c.authorize(ctx, a) == nil }
 
-// authorize returns an error with Kafka's code for a client that may not do something.
+// authorize returns an error with Kafka's error code if the client is not authorized for an action.
 func (c *conn) authorize(ctx context.Context, a access.Action) (err error) {
 	c.decide(ctx, 1, func(int) access.Action { return a }, func(_ int, by *access.Rule) { err = c.denied(a, by) })
 	return err
 }
 
-// sees is may where a refusal is not worth a word: there is another right that would do, or the
-// client did not ask for the thing by its name.
+// isAllowedQuietly is like isAllowed but does not report a denial. Use it when another permission
+// would also suffice, or when the client did not name the resource.
 func (c *conn) sees(ctx context.Context, a access.Action) bool {
 	ok := true
 	c.decide(ctx, 1, func(int) access.Action { return a }, func(int, *access.Rule) { ok = false })
 	return ok
 }
 
-// visible removes from a list what the client may not see, and tells nobody.
+// visible returns the elements of list that the client is authorized for. It does not report
+// denials.
 func visible[T any](ctx context.Context, c *conn, list []T, action func(one *T) access.Action) []T {
 	hidden := make(map[int]struct{})
 	c.decide(ctx, len(list), func(i int) access.Action { return action(&list[i]) }, func(i int, _ *access.Rule) { hidden[i] = struct{}{} })
@@ -125,11 +127,11 @@ func visible[T any](ctx context.Context, c *conn, list []T, action func(one *T) 
 	return kept
 }
 
-// denials are errors for those things that a request names and its client may not use, by their
-// place in the request; nil if it may use all.
+// denials holds the authorization error of each resource in a request, by index. It is nil if all
+// are allowed.
 type denials []error
 
-// of returns the error for the thing at i, nil if there is none.
+// of returns the error for the resource at index i, or nil.
 func (d denials) of(i int) error {
 	if d == nil {
 		return nil
@@ -137,7 +139,7 @@ func (d denials) of(i int) error {
 	return d[i]
 }
 
-// authorizeEach asks at once for n actions.
+// authorizeEach authorizes n actions in one call.
 func (c *conn) authorizeEach(ctx context.Context, n int, action func(i int) access.Action) denials {
 	var errs denials
 	c.decide(ctx, n, action, func(i int, by *access.Rule) {
@@ -149,8 +151,8 @@ func (c *conn) authorizeEach(ctx context.Context, n int, action func(i int) acce
 	return errs
 }
 
-// authorizeTopics asks for an operation on the topics that a request names. One without a name, as
-// by an id that there is not, is no matter of rights: there is none.
+// authorizeTopics authorizes an operation on the topics of a request. It skips topics without a
+// name, such as an unknown topic ID, which do not exist.
 func (c *conn) authorizeTopics(ctx context.Context, op kmsg.ACLOperation, n int, name func(i int) string) denials {
 	if c.server.opts.Access == nil {
 		return nil
@@ -171,7 +173,7 @@ func (c *conn) authorizeTopics(ctx context.Context, op kmsg.ACLOperation, n int,
 	return errs
 }
 
-// mayCreate returns an error for a client that may not make a topic.
+// authorizeCreate returns an error if the client is not authorized to create the topic.
 func (c *conn) mayCreate(ctx context.Context, topic string) error {
 	if c.sees(ctx, access.OnCluster(kmsg.ACLOperationCreate)) {
 		return nil
@@ -179,15 +181,15 @@ func (c *conn) mayCreate(ctx context.Context, topic string) error {
 	return c.authorize(ctx, access.OnTopic(kmsg.ACLOperationCreate, topic))
 }
 
-// mayProduce returns an error for a client that may produce to no topic at all, and needs no
-// producer id (KIP-679).
+// authorizeProduce returns an error if the client cannot write to any topic and therefore needs no
+// producer ID (KIP-679).
 func (c *conn) mayProduce(ctx context.Context) error {
 	p, idempotent := c.server.opts.Access, access.OnCluster(kmsg.ACLOperationIdempotentWrite)
 	if p == nil || c.sees(ctx, idempotent) {
 		return nil
 	}
 	const write = kmsg.ACLOperationWrite
-	if p.Allow != nil { // it cannot be asked about topics that there may be
+	if p.Allow != nil { // the callback can only be asked about existing topics
 		topics := c.server.backend.Topics()
 		if len(visible(ctx, c, topics, func(t *Topic) access.Action { return access.OnTopic(write, (*t).Name()) })) > 0 {
 			return nil
@@ -198,8 +200,8 @@ func (c *conn) mayProduce(ctx context.Context) error {
 	return c.authorize(ctx, idempotent)
 }
 
-// authorizeNodes returns an error for a client that may not change the nodes of the cluster: by
-// its rights, or where there are none, by its certificate.
+// authorizeNodes returns an error if the client is not authorized to change the cluster's
+// membership. It checks the ACLs or, without Options.Access, the client certificate.
 func (c *conn) authorizeNodes(ctx context.Context, members Membership) error {
 	if c.server.opts.Access == nil {
 		return members.Authorize(c.tlsState())
@@ -207,7 +209,7 @@ func (c *conn) authorizeNodes(ctx context.Context, members Membership) error {
 	return c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter))
 }
 
-// topicName returns the name of a topic by its id, "" if there is none.
+// topicName returns the name of the topic with the given ID, or "" if it does not exist.
 func (c *conn) topicName(id [16]byte) string {
 	if t := c.server.backend.TopicByID(id); t != nil {
 		return t.Name()
@@ -215,8 +217,8 @@ func (c *conn) topicName(id [16]byte) string {
 	return ""
 }
 
-// operations tells which of the given operations on a resource a client may do, as the bits of
-// Kafka's AclOperation (KIP-430), if it wants to know.
+// operations returns the subset of all that the client is authorized for on a resource, as a bit
+// set of Kafka's AclOperation (KIP-430). It returns noOperations unless wanted is set.
 func (c *conn) operations(ctx context.Context, wanted bool, all int32, kind kmsg.ACLResourceType, name string) int32 {
 	if !wanted {
 		return noOperations
@@ -234,7 +236,8 @@ func (c *conn) operations(ctx context.Context, wanted bool, all int32, kind kmsg
 	return all
 }
 
-// clusterRights is operations of the cluster, none for who may not describe it.
+// authorizedClusterOperations calls operations for the cluster resource. A client without Describe
+// on the cluster gets an empty set.
 func (c *conn) clusterRights(ctx context.Context, wanted bool) int32 {
 	if wanted && !c.sees(ctx, access.OnCluster(kmsg.ACLOperationDescribe)) {
 		return 0
@@ -242,19 +245,19 @@ func (c *conn) clusterRights(ctx context.Context, wanted bool) int32 {
 	return c.operations(ctx, wanted, clusterOperations, kmsg.ACLResourceTypeCluster, access.ClusterName)
 }
 
-// grounds are what decisions about a client rest on: as long as these are the same, so are they.
+// authzState holds the inputs of authorization decisions for a client. Cached decisions are valid
+// while it is unchanged.
 type grounds struct {
 	identity *access.Identity
 	rules    *access.Rules
-	until    time.Time // with Policy.Allow, which does not say when it would answer otherwise
+	until    time.Time // expiry with Policy.Allow, which does not signal changes
 }
 
-// allowKept is for how long a client that fetches on and on is served by one answer of
-// Policy.Allow.
+// allowCacheTTL is how long a result of Policy.Allow is reused for a client that keeps fetching.
 const allowKept = 5 * time.Second
 
-// ground returns what decisions rest on now, the same pointer as before if it is no other. Only
-// the connection's reader may call it.
+// currentAuthz returns the current authzState. The pointer stays the same until the state changes.
+// Only the connection's reader may call it.
 func (c *conn) ground() *grounds {
 	now := grounds{identity: c.identity.Load()}
 	if c.server.opts.Access.Allow == nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// alterClientQuotas changes the quotas of users, clients and addresses (KIP-546).
+// alterClientQuotas changes the quotas of users, client IDs and IP addresses (KIP-546).
 func alterClientQuotas(ctx context.Context, c *conn, req *kmsg.AlterClientQuotasRequest) kmsg.Response {
 	resp := kmsg.NewPtrAlterClientQuotasResponse()
 	denied := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlterConfigs))
@@ -26,9 +26,9 @@ func alterClientQuotas(ctx context.Context, c *conn, req *kmsg.AlterClientQuotas
 			err = denied
 		case err != nil:
 		case times[e] == 0:
-			continue // it was answered
+			continue // duplicate, already in the response
 		case times[e] > 1:
-			err, times[e] = refuse(InvalidRequest, "the request names %s more than once", e), 0
+			err, times[e] = refuse(InvalidRequest, "duplicate entity %s in request", e), 0
 		default:
 			err = c.alterQuotas(ctx, e, r.Ops, req.ValidateOnly)
 		}
@@ -68,7 +68,7 @@ func (c *conn) alterQuotas(ctx context.Context, e access.QuotaEntity, ops []kmsg
 			return refuse(InvalidRequest, "%v", err)
 		}
 		if _, again := changes[k]; again {
-			return refuse(InvalidRequest, "%s is named twice for %s", k, e)
+			return refuse(InvalidRequest, "duplicate quota key %s for %s", k, e)
 		}
 		changes[k] = limit
 	}

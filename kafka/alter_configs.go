@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// alterConfigs replaces the whole config of topics, groups and nodes: what a request does not name
-// inherits again. Tools that are not old use IncrementalAlterConfigs.
+// alterConfigs replaces the whole config of topics, groups and nodes. Properties that the request
+// omits revert to their inherited values. Current tools use IncrementalAlterConfigs instead.
 func alterConfigs(ctx context.Context, c *conn, req *kmsg.AlterConfigsRequest) kmsg.Response {
 	resp := kmsg.NewPtrAlterConfigsResponse()
 	names := make([]configResource, len(req.Resources))
@@ -27,7 +27,7 @@ func (c *conn) replaceConfigs(ctx context.Context, r *kmsg.AlterConfigsRequestRe
 	a := ConfigAlteration{Replace: true, ValidateOnly: validateOnly}
 	for _, p := range r.Configs {
 		if p.Value == nil {
-			return refuse(InvalidRequest, "property %q is to be set to nothing", p.Name)
+			return refuse(InvalidRequest, "property %q has a null value", p.Name)
 		}
 		a.Changes = append(a.Changes, ConfigChange{Name: p.Name, Op: ConfigSet, Value: *p.Value})
 	}

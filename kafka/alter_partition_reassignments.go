@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// alterPartitionReassignments begins or cancels moves of replicas (KIP-455).
+// alterPartitionReassignments starts or cancels partition reassignments (KIP-455).
 func alterPartitionReassignments(ctx context.Context, c *conn, req *kmsg.AlterPartitionAssignmentsRequest) kmsg.Response {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
@@ -23,7 +23,7 @@ func alterPartitionReassignments(ctx context.Context, c *conn, req *kmsg.AlterPa
 		}
 	}
 	var list []Reassignment
-	var answers []*kmsg.AlterPartitionAssignmentsResponseTopicPartition // to those in list
+	var answers []*kmsg.AlterPartitionAssignmentsResponseTopicPartition // parallel to list
 	resp.Topics = make([]kmsg.AlterPartitionAssignmentsResponseTopic, len(req.Topics))
 	for i := range req.Topics {
 		t, out := &req.Topics[i], &resp.Topics[i]
@@ -37,7 +37,7 @@ func alterPartitionReassignments(ctx context.Context, c *conn, req *kmsg.AlterPa
 			var err error
 			switch {
 			case times[p] > 1:
-				err = refuse(InvalidRequest, "the request names topic %q partition %d %d times", p.Topic, p.Partition, times[p])
+				err = refuse(InvalidRequest, "topic %q partition %d appears %d times in the request", p.Topic, p.Partition, times[p])
 			case replicas != nil:
 				err = checkReplicas(replicas)
 			}

@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// answer is what is sent, in its turn.
+// response is a response that is queued to be written in request order.
 type answer struct {
-	pending atomic.Bool // build must not be called yet; who changes it calls flush
+	pending atomic.Bool // build must not be called yet; call flush after clearing it
 	build   func() net.Buffers
-	held    int64  // of conn.answers, released when it is written
-	done    func() // nil, or called then: what build returned is not used any more
+	held    int64  // bytes of conn.responses, released after the write
+	done    func() // optional; called once the result of build is no longer in use
 
-	api    *apiMeter // nil: it is not counted
+	api    *apiMeter // nil if the response is not metered
 	begun  time.Time // when the request was read
-	failed bool      // set by build at the latest
+	failed bool      // set before build returns
 }
 
-// send puts an answer in line, and writes what is ready of the line. It waits while too
-// many are not written.
+// send queues a response and writes the queued responses that are ready. It blocks while the queue
+// is full.
 func (c *conn) send(r *request, a *answer) error {
 	a.api, a.begun = &c.server.meter.apis[r.api.Key], r.begun
 	if err := c.pipeline.push(c.ctx, a); err != nil {
@@ -32,7 +32,7 @@ func (c *conn) send(r *request, a *answer) error {
 	return nil
 }
 
-// flush writes the answers at the front of the line that are ready, unless somebody does.
+// flush writes the ready responses at the head of the queue, unless another goroutine is writing.
 func (c *conn) flush() {
 	for a := c.pipeline.next(); a != nil; a = c.pipeline.next() {
 		c.write(a)
@@ -40,14 +40,14 @@ func (c *conn) flush() {
 	}
 }
 
-// write writes one answer; after an error the connection ends and the rest is dropped.
+// write writes one response. On error it closes the connection, and later responses are dropped.
 func (c *conn) write(a *answer) {
 	defer c.release(a)
 	if c.ctx.Err() != nil {
 		return
 	}
 	if bufs := a.build(); bufs == nil {
-		c.close(ClosedUnsaid) // nothing can be said, and the client has to learn that it failed
+		c.close(ClosedUnsaid) // there is no response, so only a disconnect can signal the failure
 	} else if err := c.writeBuffers(bufs); err != nil {
 		why := ClosedNetwork
 		if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -58,7 +58,7 @@ func (c *conn) write(a *answer) {
 	a.api.observe(time.Since(a.begun), a.failed)
 }
 
-// release gives back what an answer held, which is written or will not be.
+// release frees the resources of a response that was written or dropped.
 func (c *conn) release(a *answer) {
 	if a.done != nil {
 		a.done()
@@ -66,8 +66,7 @@ func (c *conn) release(a *answer) {
 	c.answers.release(a.held)
 }
 
-// writeBuffers writes in pieces, each of which the client has to read in time, and all of
-// them together too.
+// writeBuffers writes bufs in chunks, with a deadline for each chunk and for the whole write.
 func (c *conn) writeBuffers(bufs net.Buffers) error {
 	total := int64(0)
 	for _, b := range bufs {
@@ -82,7 +81,7 @@ func (c *conn) writeBuffers(bufs net.Buffers) error {
 		}
 		piece := bufs[:n:n]
 		bufs = bufs[n:]
-		if size > pieceBytes { // one large one
+		if size > pieceBytes { // a single oversized buffer
 			rest := piece[0][pieceBytes:]
 			piece = net.Buffers{piece[0][:pieceBytes]}
 			bufs = append(net.Buffers{rest}, bufs...)

@@ -9,21 +9,21 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// api is a row of the table of what is served.
+// api is an entry in the table of supported APIs.
 type api struct {
 	*wire.API
-	// handle answers a request. Produce and Fetch have nil: conn calls them.
+	// handle serves a request. It is nil for Produce and Fetch, which conn dispatches directly.
 	handle func(ctx context.Context, c *conn, req kmsg.Request) kmsg.Response
 	// clustered is true for an API that a standalone Log does not serve.
 	clustered bool
-	// transactional is true for one that takes a backend with transactions.
+	// transactional is true for an API that requires a backend with transactions.
 	transactional bool
 }
 
 func newAPI(key kmsg.Key, handle func(context.Context, *conn, kmsg.Request) kmsg.Response) api {
 	a := api{API: wire.Find(int16(key)), handle: handle}
 	if a.API == nil {
-		panic(key.Name() + " has no line in internal/wire/api.go, with its versions and layouts")
+		panic(key.Name() + " is missing from internal/wire/api.go; add its versions and layouts")
 	}
 	return a
 }
@@ -40,16 +40,16 @@ func transactionalAPI(key kmsg.Key, handle func(context.Context, *conn, kmsg.Req
 	return a
 }
 
-// typed makes a handler of one for the API's own request type.
+// typed adapts a handler for a concrete request type to the generic handler signature.
 func typed[Req kmsg.Request](handle func(ctx context.Context, c *conn, req Req) kmsg.Response) func(context.Context, *conn, kmsg.Request) kmsg.Response {
 	return func(ctx context.Context, c *conn, req kmsg.Request) kmsg.Response { return handle(ctx, c, req.(Req)) }
 }
 
-// apis is every API that is served, ascending by key: wire.APIs with what answers them.
-// It never changes.
+// apis lists the supported APIs in ascending key order: wire.APIs with their handlers. It is
+// immutable.
 var apis []api
 
-func init() { apis = makeAPIs() } // not where it is declared: apiVersions reads it
+func init() { apis = makeAPIs() } // avoids an initialization cycle through apiVersions
 
 func makeAPIs() []api {
 	return []api{
@@ -108,7 +108,7 @@ func makeAPIs() []api {
 	}
 }
 
-// findAPI returns the row of an API, or nil.
+// findAPI returns the entry for an API key, or nil.
 func findAPI(key int16) *api {
 	i, ok := slices.BinarySearchFunc(apis, key, func(a api, key int16) int { return int(a.Key) - int(key) })
 	if !ok {
@@ -117,7 +117,7 @@ func findAPI(key int16) *api {
 	return &apis[i]
 }
 
-// served reports whether a server has what an API is about.
+// served reports whether the server's backend and options support the API.
 func (a *api) served(s *Server) bool {
 	if a.Key == kmsg.SASLAuthenticate {
 		return s.door != nil

@@ -6,20 +6,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// features are what clients and tools conclude versions from (KIP-584), each at the one level that
-// is served: the protocol of Kafka 4.1, groups by KIP-848 and transactions by KIP-890. Those that leat
-// does not have are left out, which stands for level 0.
+// features lists the feature flags from which clients and tools infer versions (KIP-584). Each has
+// a single supported level: the Kafka 4.1 protocol, KIP-848 groups and KIP-890 transactions.
+// Unsupported features are omitted, which means level 0.
 var features = []struct {
 	name          string
 	level         int16
-	transactional bool // left out by a backend without transactions
+	transactional bool // omitted if the backend has no transactions
 }{
 	{"metadata.version", 27, false}, // 4.1-IV1
 	{"group.version", 1, false},
 	{"transaction.version", 2, true},
 }
 
-// apiVersions tells which APIs there are.
+// apiVersions lists the supported APIs and features.
 func apiVersions(_ context.Context, c *conn, _ *kmsg.ApiVersionsRequest) kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	for i := range apis {
@@ -27,7 +27,7 @@ func apiVersions(_ context.Context, c *conn, _ *kmsg.ApiVersionsRequest) kmsg.Re
 			resp.ApiKeys = append(resp.ApiKeys, apiVersion(&apis[i]))
 		}
 	}
-	resp.FinalizedFeaturesEpoch = 0 // they never change while a node runs
+	resp.FinalizedFeaturesEpoch = 0 // features never change while a node runs
 	for _, f := range features {
 		if f.transactional && c.server.backend.Transactions() == nil {
 			continue
@@ -47,8 +47,9 @@ func apiVersion(a *api) kmsg.ApiVersionsResponseApiKey {
 	return k
 }
 
-// unsupportedVersions answers an ApiVersions of a version that is not known: by
-// KIP-511 in version 0, with the entry from which the client takes a version that is.
+// unsupportedVersions returns the response to an ApiVersions request of an unknown version. Per
+// KIP-511 it is sent as version 0 and lists the ApiVersions range, from which the client picks a
+// version.
 func unsupportedVersions() kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.ErrorCode = int16(UnsupportedVersion)

@@ -6,18 +6,19 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// The end of a connection can arrive after the request that its client abandoned, as when TCP
-// retransmits the two separately. A request that may be late waits for the end for an eighth of the
-// time by which it can be late, within these bounds.
+// A disconnect can arrive after the request that the client abandoned, for example when TCP
+// retransmits the two separately. A possibly late request waits for the disconnect for an eighth of
+// its maximum possible delay, within these bounds.
 const (
 	confirmShare   = 8
 	confirmWaitMin = 5 * time.Millisecond
 	confirmWaitMax = 250 * time.Millisecond
 )
 
-// confirmRoundsStrict is how many waits in a row confirm the connection as of their start. A request
-// that other requests of its client overtake during every wait is not from a client that sends one at
-// a time. Later waits count as of their end, so that the request does not starve.
+// confirmRoundsStrict is the number of consecutive waits that confirm the connection as of their
+// start. If a client's other requests overtake a request during every wait, the client does not
+// send one request at a time. Later waits therefore count as of their end, so that the request does
+// not starve.
 const confirmRoundsStrict = 2
 
 // Arrivals yields the arrival of the request that is being served. If a coordinator finds that the
@@ -26,13 +27,13 @@ const confirmRoundsStrict = 2
 //
 // Only the goroutine that was given the request may call Arrivals, and only before it responds.
 func (c Client) Arrivals(yield func(base.Arrival) bool) {
-	// A node keeps a connection open after it has abandoned a request, and retries when the connection
-	// is closed. Its requests are ordered by the age of their connections.
+	// A node keeps a connection open after abandoning a request, and retries when the connection is
+	// closed. Requests from nodes are therefore ordered by connection age.
 	if c.conn == nil || c.conn.isNode() {
 		yield(base.Arrival{Connected: c.Connected, Confirmed: c.Connected, Drained: c.Connected, Received: c.Connected})
 		return
 	}
-	drained := c.conn.drained // a wait of this request says nothing about when it was sent
+	drained := c.conn.drained // the waits below say nothing about when this request was sent
 	for round := 0; yield(base.Arrival{Connected: c.Connected, Confirmed: c.conn.confirmed, Drained: drained, Received: time.Now()}); round++ {
 		if !c.conn.confirm() {
 			return
@@ -43,8 +44,9 @@ func (c Client) Arrivals(yield func(base.Arrival) bool) {
 	}
 }
 
-// confirm reports whether the client keeps the connection open, and if so advances c.confirmed to the
-// start of the wait: the process may be stopped during the wait and miss the end of the connection.
+// confirm waits briefly and reports whether the client keeps the connection open. If so, it
+// advances c.confirmed only to the start of the wait, because the process may be paused during the
+// wait and miss the disconnect.
 func (c *conn) confirm() bool {
 	start := time.Now()
 	wait := min(max(start.Sub(c.confirmed)/confirmShare, confirmWaitMin), confirmWaitMax)

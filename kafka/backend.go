@@ -12,225 +12,226 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Backend is what the listener serves: a Log, standalone or a node of a cluster.
+// Backend is the storage and metadata behind a [Server]: a standalone Log or a cluster node.
 //
-// # How a cluster is seen
+// # Cluster view
 //
-// A node knows the whole cluster's metadata, as of some moment that is not long ago:
-// [Backend.Cluster], [Backend.Topics] and [Topic.Placements] answer from memory, on
-// every node alike. What a node stores it knows better: [Topic.Locate] tells, as of now,
-// who leads a partition and what this node has of it. The listener itself turns these into
-// Kafka's answers:
+// Every node has a recent copy of the cluster metadata, from which [Backend.Cluster],
+// [Backend.Topics] and [Topic.Placements] are served in memory. [Topic.Locate] is more current: it
+// returns a partition's present leader and the local replica. The server derives Kafka's behavior
+// from these methods:
 //
-//   - Produce, ListOffsets, OffsetForLeaderEpoch, DeleteRecords and DescribeProducers are
-//     served where Location.Leader is this node, else answered NOT_LEADER_OR_FOLLOWER,
-//     with the leader and where it is in the versions that tell it (KIP-951).
-//   - A leader epoch of the client's that is not the Location's gets FENCED_LEADER_EPOCH or
+//   - Produce, ListOffsets, OffsetForLeaderEpoch, DeleteRecords and DescribeProducers are served if
+//     Location.Leader is this node. Otherwise they fail with NOT_LEADER_OR_FOLLOWER, along with the
+//     leader and its endpoint in versions that support them (KIP-951).
+//   - A client leader epoch that differs from the Location's fails with FENCED_LEADER_EPOCH or
 //     UNKNOWN_LEADER_EPOCH (KIP-320).
-//   - Fetch is served by every node that has a Location.Replica, up to its high
-//     watermark: what a follower applied (KIP-392). A leader names a follower in sync
-//     that is in the client's rack, if it is not itself.
-//   - What changes the metadata (topics, configs, reassignments, elections) is taken by
-//     every node: a method that cannot do it here passes it on and waits. NOT_CONTROLLER is
-//     never answered.
-//   - The group APIs go to [Backend.ServeGroup] on every node, which answers
-//     NOT_COORDINATOR for a group that is coordinated elsewhere.
+//   - Any node with a Location.Replica serves Fetch up to its high watermark, which on a follower
+//     is what it has applied (KIP-392). A leader outside the client's rack redirects the client to
+//     an in-sync follower in that rack.
+//   - Every node accepts metadata changes (topics, configs, reassignments, elections). A method
+//     that cannot apply the change locally forwards it and waits. NOT_CONTROLLER is never returned.
+//   - On every node, the group APIs go to [Backend.ServeGroup], which returns NOT_COORDINATOR for a
+//     group that another node coordinates.
 //
 // # Errors
 //
-// The listener tells an error by [CodeOf] first, which knows the errors of this package
-// ([ErrNotLeader] and the others, and *[Error] for any code with a text), then by what
-// the store and its batches return, then by [Backend.Code].
+// The server maps an error to a code in three steps: [CodeOf], which knows this package's errors
+// ([ErrNotLeader] and the other sentinels, and *[Error] for an arbitrary code and message); then
+// the store and record batch errors; then [Backend.Code].
 //
 // # Concurrency
 //
-// All methods may be called concurrently. Those with a context may block until it ends;
-// those without do not block but for a lock. Calls that change something return once that
-// is durable, and visible on this node. Slices that are returned may be shared: nobody
-// writes to them.
+// All methods must be safe for concurrent use. Methods that take a context may block until it is
+// done; the others block only on locks. A mutation returns once it is durable and visible on this
+// node. Returned slices may be shared and must not be modified.
 type Backend interface {
-	// Code tells an error of the backend in Kafka's terms.
+	// Code returns the Kafka error code for a backend error.
 	Code(err error) Code
-	// Text is what a client is told of an error of the backend.
+	// Text returns the message that clients receive for a backend error.
 	Text(err error) string
-	// Clock is the Log's clock.
+	// Clock returns the Log's clock.
 	Clock() base.Clock
 
-	// Book has the users, rules and quotas that are stored.
+	// Book returns the cache of stored users, ACLs and quotas.
 	Book() *access.Book
 
-	// NodeID is this node's id, which does not change.
+	// NodeID returns this node's ID, which never changes.
 	NodeID() int32
-	// Cluster describes the nodes of the cluster; a standalone Log is one.
+	// Cluster describes the cluster's nodes. A standalone Log is a single node.
 	Cluster() Cluster
-	// NodeConfig returns what this node is set to where it is configured, by Kafka's names
-	// of a broker's properties. The listener adds its own limits, and Configs. The slice is
-	// the caller's.
+	// NodeConfig returns this node's static configuration under Kafka's broker property names. The
+	// server adds its own limits and the result of Configs. The caller owns the slice.
 	NodeConfig() []ConfigEntry
-	// Membership returns what manages the nodes of the cluster, nil on a standalone
-	// Log. Which of the two it is does not change.
+	// Membership returns the cluster's membership manager. It always returns nil for a standalone
+	// Log, and never otherwise.
 	Membership() Membership
-	// LogDir describes where this node keeps its partitions.
+	// LogDir describes this node's data directory.
 	LogDir(ctx context.Context) (LogDir, error)
 
-	// Topic and TopicByID return nil if there is no such topic; Topics returns all
-	// in the order of their names.
+	// Topic and TopicByID return nil if the topic does not exist. Topics returns all topics, sorted
+	// by name.
 	Topic(name string) Topic
 	TopicByID(id [16]byte) Topic
 	Topics() []Topic
-	// UseTopic is Topic, and makes the topic if create is set and the Log is set to do so
-	// (auto.create.topics.enable). The error tells a name that no topic can have from one
-	// that none has.
+	// UseTopic is like Topic, but creates a missing topic if create is set and the Log allows it
+	// (auto.create.topics.enable). The error distinguishes an invalid name from an unknown topic.
 	UseTopic(ctx context.Context, name string, create bool) (Topic, error)
-	// MakesTopics tells whether the Log is set to do so.
+	// MakesTopics reports whether the Log creates topics automatically.
 	MakesTopics() bool
-	// CheckNewTopic returns why there can be no new topic of a name: there is one, or one that
-	// is the same but for '.' and '_', or no topic can have it.
+	// CheckNewTopic returns an error if a topic cannot be created under name: the topic exists, the
+	// name collides with another that differs only in '.' and '_', or the name is invalid.
 	CheckNewTopic(name string) error
-	// CreateTopic makes a topic that CheckNewTopic has nothing against, or with validateOnly
-	// tells what it would be like.
+	// CreateTopic creates a topic whose name passed CheckNewTopic. With validateOnly it only
+	// returns what would be created.
 	CreateTopic(ctx context.Context, t NewTopic, validateOnly bool) (CreatedTopic, error)
-	// DeleteTopic removes a topic, that one and not another of its name.
+	// DeleteTopic deletes t. It never deletes another topic with the same name.
 	DeleteTopic(ctx context.Context, t Topic) error
-	// AddPartitions makes a topic have total partitions. assignment is nil, or has the
-	// replicas of each new one.
+	// AddPartitions increases a topic's partition count to total. assignment is nil or lists the
+	// replicas of each new partition.
 	AddPartitions(ctx context.Context, name string, total int32, assignment [][]int32, validateOnly bool) error
-	// Configs returns all properties of a group, or what was set for a node while it ran. An
-	// empty name of a node stands for all nodes. The slice is the caller's.
+	// Configs returns all properties of a group, or the dynamic properties of a node. An empty node
+	// name selects the cluster-wide defaults. The caller owns the slice.
 	Configs(kind kmsg.ConfigResourceType, name string) ([]ConfigEntry, error)
-	// AlterConfigs changes properties of a topic, a group, a node or with an empty name all
-	// nodes: all of the changes or none.
+	// AlterConfigs atomically changes properties of a topic, a group or a node. An empty node name
+	// selects the cluster-wide defaults.
 	AlterConfigs(ctx context.Context, kind kmsg.ConfigResourceType, name string, a ConfigAlteration) error
-	// Configured returns the names of the groups, or of the nodes, that have configs of their
-	// own, in their order.
+	// Configured returns the sorted names of the groups or nodes that have config overrides.
 	Configured(kind kmsg.ConfigResourceType) []string
-	// DeleteRecords moves the log start of a partition that this node leads and
-	// returns where it is; -1 stands for the high watermark.
+	// DeleteRecords advances the log start offset of a partition that this node leads, and returns
+	// the new log start offset. A before of -1 means the high watermark.
 	DeleteRecords(ctx context.Context, t Topic, partition int32, before base.Offset) (base.Offset, error)
 
-	// Append stores batches in partitions that this node leads. It returns when every
-	// one of them is readable, and durable as its topic wants it, or has failed: an
-	// error of the call is one of all batches whose Err is nil.
+	// Append stores batches in partitions that this node leads. It returns once every batch has
+	// either failed or is readable and as durable as its topic requires. The returned error applies
+	// to all batches whose Err is nil.
 	//
-	// hooks.Enqueued is called exactly once, in any case, when the order of the batches
-	// against those of later calls is settled: a connection reads on then, so that
-	// requests in flight keep their order. hooks.Applied may be called before the
-	// batches are durable, for acks=0 and acks=1; a cluster does not, where acks=1 is
-	// acks=all. timeout is the client's (timeout.ms) and bounds the wait for other nodes
-	// by context.DeadlineExceeded; the batches may be stored all the same.
+	// hooks.Enqueued is always called exactly once, when the batches are ordered relative to those
+	// of later calls. The connection then reads its next request, so in-flight requests keep their
+	// order. For acks=0 and acks=1, hooks.Applied may be called before the batches are durable. A
+	// cluster does not do so, because it treats acks=1 as acks=all.
+	//
+	// timeout is the client's timeout.ms and bounds the wait for other nodes. When it expires the
+	// error is context.DeadlineExceeded, but the batches may still be stored.
 	Append(ctx context.Context, appends []*Append, timeout time.Duration, hooks store.AppendHooks) error
-	// ReadBarrier returns when each of the replicas, which this node leads, shows all
-	// that was acknowledged before the call, so that what it tells is linearizable. It
-	// returns nil, or for each an error or nil; *NotLeaderError if this node leads no
-	// longer. Standalone there is nothing to wait for.
+	// ReadBarrier blocks until each of the replicas, which this node leads, reflects all writes
+	// acknowledged before the call, so that subsequent reads are linearizable. A standalone Log
+	// does not wait.
+	//
+	// It returns nil, or one possibly nil error per replica: a *NotLeaderError if this node has
+	// lost leadership.
 	ReadBarrier(ctx context.Context, replicas []Replica) []error
-	// SettleLeaders waits, a moment at most, while a node that was lost just now still
-	// counts as the leader of partitions: a client that asks who leads then would be sent
-	// to it.
+	// SettleLeaders waits briefly while a node that has just failed is still listed as a partition
+	// leader, so that a Metadata response does not direct clients to that node.
 	SettleLeaders(ctx context.Context)
-	// NewProducerID returns an id that no producer ever has again.
+	// NewProducerID allocates a producer ID that is never reused.
 	NewProducerID(ctx context.Context) (int64, error)
 
-	// Coordinator returns the node that coordinates a group, or
-	// ErrCoordinatorNotAvailable while there is none.
+	// Coordinator returns the node that coordinates a group, or ErrCoordinatorNotAvailable while
+	// the group has no coordinator.
 	Coordinator(ctx context.Context, group string) (node int32, err error)
-	// ServeGroup answers a request to the group coordinator: one of the group APIs that
-	// this package advertises. For each group that it names and this node does not
-	// coordinate the answer has the code of ErrNotCoordinator, while its state is
-	// loaded that of ErrCoordinatorLoading. ListGroups has this node's groups only. It returns
-	// nil for a late request, which its client has abandoned (see Client.Arrivals): the connection
-	// is closed without a response.
+	// ServeGroup serves a request of one of the group APIs that this package advertises. The
+	// response has the code of ErrNotCoordinator for each group that this node does not coordinate,
+	// and the code of ErrCoordinatorLoading while a group's state is loading. ListGroups lists only
+	// this node's groups.
+	//
+	// It returns nil for a late request that its client has abandoned (see Client.Arrivals). The
+	// server then closes the connection without a response.
 	ServeGroup(ctx context.Context, c Client, req kmsg.Request) kmsg.Response
 
-	// Transactions returns what coordinates transactions, nil if the backend has none. Which of the
-	// two it is does not change.
+	// Transactions returns the transaction coordinator. It always returns nil if the backend has no
+	// transactions, and never otherwise.
 	Transactions() Transactions
 
-	// ElectLeaders moves leaders, and returns when this node knows the new ones, or after
-	// timeout. partitions is nil for all: the result then has only those for which there was
-	// something to do. The errors are *Errors: with ElectionNotNeeded for a leader that is the
-	// right one already, PreferredLeaderNotAvailable, RequestTimedOut, or InvalidRequest for an
-	// unclean election.
+	// ElectLeaders transfers partition leadership and blocks until this node knows the new leaders
+	// or timeout expires. A nil partitions selects all partitions; the result then lists only those
+	// that needed an election.
+	//
+	// The errors are of type *Error, with the code ElectionNotNeeded if the right replica already
+	// leads, PreferredLeaderNotAvailable, RequestTimedOut, or InvalidRequest for an unclean
+	// election.
 	ElectLeaders(ctx context.Context, kind ElectionType, partitions []TopicPartition, timeout time.Duration) ([]PartitionResult, error)
-	// AlterReassignments begins to move replicas to other nodes, or cancels that. It
-	// returns an error or nil for each. What moves together (the partitions of one shard)
-	// has to be asked for together, with the same replicas: a part of it is refused with
-	// InvalidReplicaAssignment and a text that names the rest. The replicas that a
-	// partition has already are no change, and no error.
+	// AlterReassignments starts or cancels partition reassignments and returns one possibly nil
+	// error per entry. The partitions of a shard move together and must be requested together, with
+	// the same replicas. A partial request is rejected with InvalidReplicaAssignment and a message
+	// that names the missing partitions. Requesting a partition's current replicas is a no-op.
 	AlterReassignments(ctx context.Context, list []Reassignment, o ReassignOptions) (each []error, err error)
-	// Reassignments returns what AlterReassignments began and has not ended yet, of
-	// these partitions or, if the list is nil, of all.
+	// Reassignments returns the in-progress reassignments that AlterReassignments started for the
+	// given partitions, or for all partitions if the list is nil.
 	Reassignments(ctx context.Context, partitions []TopicPartition) ([]OngoingReassignment, error)
 }
 
-// Topic is a topic of the backend. It stays the handle of this very topic: once it is
-// deleted, Locate says so.
+// Topic is a handle to one incarnation of a topic in the backend. After the topic is deleted,
+// Locate returns an error.
 type Topic interface {
 	Name() string
 	UniqueID() [16]byte
 	IsInternal() bool
 	NumPartitions() int
-	// Placements tells for each partition, by its number, which nodes have it.
+	// Placements returns the replica placement of each partition, indexed by partition number.
 	Placements() []Placement
-	// Locate tells who leads a partition and what this node has of it. The error is one
-	// for UNKNOWN_TOPIC_OR_PARTITION, or for a replica of this node that cannot be used.
+	// Locate returns a partition's leader and local replica. The error maps to
+	// UNKNOWN_TOPIC_OR_PARTITION, or reports that the local replica is unusable.
 	Locate(partition int32) (Location, error)
-	// Resting tells of a partition without opening it, which takes memory for as long as the node
-	// runs. ok is false for one that is open or cannot be told of: ask Locate then.
+	// Resting returns the state of an unopened partition without opening it, which would use memory
+	// until the node stops. If the partition is open or its state is unavailable, ok is false and
+	// the caller must use Locate.
 	Resting(partition int32) (r Resting, ok bool)
-	// Rules returns what produced batches have to obey now.
+	// Rules returns the current constraints on produced batches.
 	Rules() Rules
-	// Configs returns the config, by name. The slice is the caller's.
+	// Configs returns the topic's config, sorted by name. The caller owns the slice.
 	Configs() []ConfigEntry
-	// Sizes returns what this node stores of the topic, by partition, in ascending
-	// order. It may read from disk.
+	// Sizes returns the sizes of the topic's local replicas in ascending partition order. It may
+	// read from disk.
 	Sizes(ctx context.Context) ([]ReplicaSize, error)
 }
 
-// Replica is what a node has of a partition. There is one per partition and node, so
-// that replicas can be compared and be keys of a map.
+// Replica is a node's local replica of a partition. There is one Replica per partition and node, so
+// values can be compared and used as map keys.
 type Replica interface {
-	// Read finds the batches from the one that holds offset from on, up to the high
-	// watermark and to about maxBytes; at least one batch if there is one. Errors are
-	// those of the store's Partition.Read.
+	// Read reads batches into f, starting with the batch that contains offset from, up to the high
+	// watermark and about maxBytes. It reads at least one batch if any exists. It returns the
+	// errors of the store's Partition.Read.
 	Read(f *store.Fetch, from base.Offset, maxBytes int) error
-	// HighWatermark is the offset after the last record that this replica may show: on
-	// a follower, what it applied. LogStart is the first one.
+	// HighWatermark returns the offset after the last readable record, which on a follower is the
+	// last applied record. LogStart returns the log start offset.
 	HighWatermark() base.Offset
 	LogStart() base.Offset
-	// LastStable is the last stable offset: transactions that began below it have ended.
+	// LastStable returns the last stable offset: all transactions that started below it have ended.
 	LastStable() base.Offset
-	// MaxTimestamp is the highest timestamp of a record in milliseconds, or -1.
+	// MaxTimestamp returns the highest record timestamp in milliseconds, or -1.
 	MaxTimestamp() int64
-	// RecordForTime returns the first record whose timestamp is ms or later; found is
-	// false without one. It unpacks with d, which it does not keep.
+	// RecordForTime returns the first record whose timestamp is ms or later, and whether such a
+	// record exists. It decompresses with d and does not retain d.
 	RecordForTime(d *recordbatch.Decompressor, ms int64) (at base.Offset, timestamp int64, found bool, err error)
-	// EpochEnd returns the largest leader epoch that is not above the given one and has
-	// records, and the offset after its last. Without such it returns the given one and
-	// where the log goes on; for a negative epoch -1 and -1 (KIP-101).
+	// EpochEnd returns the largest leader epoch up to epoch that has records, and that epoch's end
+	// offset (KIP-101). If there is no such epoch, it returns the given epoch and the offset at
+	// which the log continues. For a negative epoch it returns -1 and -1.
 	EpochEnd(epoch base.LeaderEpoch) (base.LeaderEpoch, base.Offset, error)
-	// EpochAt returns the leader epoch in which the record of an offset was appended, or the
-	// one before it; -1 without any.
+	// EpochAt returns the leader epoch in which the record at offset, or else the preceding record,
+	// was appended. It returns -1 if neither exists.
 	EpochAt(offset base.Offset) (base.LeaderEpoch, error)
-	// Producers returns the idempotent producers that are remembered, by ascending id.
+	// Producers returns the state of the known idempotent producers in ascending ID order.
 	Producers(ctx context.Context) ([]ProducerState, error)
-	// Transaction returns where the open transaction of a producer began here, or -1, and where its
-	// last one ended, or -1. Ask before a coordinator is asked for the producer: Append.Ended.
+	// Transaction returns the first offset of a producer's open transaction in this partition, and
+	// the offset at which its last transaction ended. Each is -1 if absent. Call it before
+	// verifying the producer with a coordinator; see Append.Ended.
 	Transaction(producerID int64) (first, ended base.Offset)
-	// Watch makes the replica send on c, without blocking, whenever the high watermark
-	// or the log start moved, the leader or its epoch changed, or the replica went away.
-	// c has room for one. Unwatch ends one Watch of c.
+	// Watch registers c, which must have capacity 1, for a non-blocking send whenever the high
+	// watermark, log start offset, leader or leader epoch changes or the replica is removed.
+	// Unwatch undoes one Watch call for c.
 	Watch(c chan<- struct{})
 	Unwatch(c chan<- struct{})
 }
 
-// Client is who sent a request.
+// Client identifies the sender of a request.
 type Client struct {
-	ID   string // what it calls itself
-	Host string // its address, without the port
-	// Connected is when its connection was accepted.
+	ID   string // client.id
+	Host string // remote address, without the port
+	// Connected is when the client's connection was accepted.
 	Connected time.Time
-	// Sight is which topics it may know of, where it subscribes by a pattern.
+	// Sight filters the topics that a pattern subscription can match to those that the client may
+	// describe.
 	Sight *access.Sight
 
 	conn *conn // nil unless a listener serves the client

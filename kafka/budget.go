@@ -5,24 +5,24 @@ import (
 	"sync"
 )
 
-// budget is an amount of bytes that is shared. Who does not fit waits in line.
+// budget is a FIFO semaphore over a number of bytes.
 type budget struct {
 	mu    sync.Mutex
 	free  int64
 	total int64
-	line  []*waiter // oldest first; at most one for each connection's goroutine
+	line  []*waiter // oldest first; at most one per connection goroutine
 }
 
 type waiter struct {
 	n     int64
-	ready chan struct{} // closed under mu when n was taken
+	ready chan struct{} // closed under mu when n bytes are granted
 }
 
-// share is the part of a budget that one address may use: no more than addr has, so
-// that the others find something.
+// share is one client address's view of a global budget. The addr budget caps its use, so that one
+// address cannot starve the others.
 type share struct{ addr, all *budget }
 
-// try is budget.try.
+// try is like budget.try for both budgets.
 func (s share) try(n int64) bool {
 	n = min(n, s.addr.total)
 	if !s.addr.try(n) {
@@ -35,8 +35,8 @@ func (s share) try(n int64) bool {
 	return true
 }
 
-// acquire is budget.acquire; who waits for the own address does not stand in the line
-// of all.
+// acquire is like budget.acquire for both budgets. A caller that waits for its address's budget
+// does not occupy the global queue.
 func (s share) acquire(ctx context.Context, n int64) (int64, error) {
 	n, err := s.addr.acquire(ctx, n)
 	if err != nil {
@@ -54,7 +54,7 @@ func (s share) release(n int64) {
 	s.addr.release(n)
 }
 
-// used returns how much is taken.
+// used returns the number of acquired bytes.
 func (b *budget) used() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -63,7 +63,7 @@ func (b *budget) used() int64 {
 
 func newBudget(total int64) *budget { return &budget{free: total, total: total} }
 
-// try takes n bytes if they are there and nobody waits for some.
+// try acquires n bytes without blocking. It fails if they are not free or there are waiters.
 func (b *budget) try(n int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -74,8 +74,8 @@ func (b *budget) try(n int64) bool {
 	return true
 }
 
-// acquire takes n bytes, waiting for them; more than there are in all are as many
-// as there are in all. It returns what has to be released, or ctx's error.
+// acquire blocks until it has acquired n bytes, capped at the budget's total. It returns the amount
+// to release, or ctx's error.
 func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 	n = min(n, b.total)
 	b.mu.Lock()
@@ -95,7 +95,7 @@ func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	select {
-	case <-w.ready: // both happened
+	case <-w.ready: // the grant raced with the cancellation
 		b.free += n
 	default:
 		for i := range b.line {
@@ -119,7 +119,7 @@ func (b *budget) release(n int64) {
 	b.mu.Unlock()
 }
 
-// serveLocked lets those in front of the line go that fit.
+// grantLocked wakes waiters from the head of the queue while their requests fit.
 func (b *budget) serveLocked() {
 	n := 0
 	for n < len(b.line) && b.line[n].n <= b.free {

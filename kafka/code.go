@@ -1,9 +1,9 @@
 package kafka
 
-// Code is an error code of Kafka's protocol. Only those that are used here have a name.
+// Code is a Kafka protocol error code. Only the codes that leat uses have constants.
 type Code int16
 
-// The codes, by Kafka's names.
+// Error codes, named as in Kafka.
 const (
 	UnknownServerError           Code = -1
 	None                         Code = 0

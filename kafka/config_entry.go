@@ -8,31 +8,31 @@ import (
 	"github.com/leatlog/leat/internal/properties"
 )
 
-// ConfigEntry is a property of something that has a config.
+// ConfigEntry is a config property of a topic, group or node.
 type ConfigEntry struct {
 	Name string
-	// Values are what the property was set to, at each place that can say it: the first is in
-	// force, and the others would be without those before them. There is one at least.
+	// Values lists the property's value at each config source, in order of precedence (Kafka's
+	// synonyms). The first is in effect. There is at least one.
 	Values []ConfigValue
-	// ReadOnly says that it cannot be altered by a client.
+	// ReadOnly is true if clients cannot alter the property.
 	ReadOnly bool
 }
 
-// ConfigValue is what a property was set to at one place.
+// ConfigValue is a property's value at one config source.
 type ConfigValue struct {
-	// Name is the property's there: a node has the default of a topic's retention.ms as
-	// log.retention.ms.
+	// Name is the property's name at that source. For example, the node-level default of a topic's
+	// retention.ms is log.retention.ms.
 	Name   string
 	Value  string
 	Source kmsg.ConfigSource
 }
 
-// NewConfigEntry returns a property with one value.
+// NewConfigEntry returns an entry with a single value.
 func NewConfigEntry(name, value string, source kmsg.ConfigSource) ConfigEntry {
 	return ConfigEntry{Name: name, Values: []ConfigValue{{name, value, source}}}
 }
 
-// describe is the entry as DescribeConfigs answers it. known may be nil.
+// describe converts the entry for a DescribeConfigs response. known may be nil.
 func (e *ConfigEntry) describe(known *properties.Property, req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	p := kmsg.NewDescribeConfigsResponseResourceConfig()
 	now := &e.Values[0]

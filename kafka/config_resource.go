@@ -8,15 +8,14 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// configResource names what has a config.
+// configResource identifies a resource that has a config.
 type configResource struct {
 	kind kmsg.ConfigResourceType
 	name string
 }
 
-// alterResources calls alter with the index of each of the resources that a request
-// names, and answer with what comes of it. One that the request names several times is
-// refused, once: which of its changes comes first is not said.
+// alterResources calls alter with the index of each resource in a request, and answer with the
+// result. A duplicated resource is rejected, once, because the order of its changes is undefined.
 func (c *conn) alterResources(resources []configResource, alter func(i int) error, answer func(r configResource, code int16, text *string)) {
 	times := make(map[configResource]int, len(resources))
 	for _, r := range resources {
@@ -26,9 +25,9 @@ func (c *conn) alterResources(resources []configResource, alter func(i int) erro
 		var err error
 		switch n := times[r]; {
 		case n == 0:
-			continue // it was answered
+			continue // duplicate, already in the response
 		case n > 1:
-			err = refuse(InvalidRequest, "the request names resource %q more than once", r.name)
+			err = refuse(InvalidRequest, "duplicate resource %q in request", r.name)
 			times[r] = 0
 		default:
 			err = alter(i)
@@ -38,8 +37,8 @@ func (c *conn) alterResources(resources []configResource, alter func(i int) erro
 	}
 }
 
-// action is an operation on the configs of a resource, as rights know it: those of nodes are the
-// cluster's.
+// action returns the ACL action for an operation on the resource's config. Node configs are
+// authorized against the cluster.
 func (r configResource) action(op kmsg.ACLOperation) access.Action {
 	switch r.kind {
 	case kmsg.ConfigResourceTypeTopic:
@@ -50,7 +49,7 @@ func (r configResource) action(op kmsg.ACLOperation) access.Action {
 	return access.OnCluster(op)
 }
 
-// alterConfig makes the changes of one resource; both APIs that alter configs end here.
+// alterConfig applies the changes to one resource, for AlterConfigs and IncrementalAlterConfigs.
 func (c *conn) alterConfig(ctx context.Context, kind kmsg.ConfigResourceType, name string, a ConfigAlteration) error {
 	if err := c.authorize(ctx, configResource{kind, name}.action(kmsg.ACLOperationAlterConfigs)); err != nil {
 		return err
@@ -64,15 +63,15 @@ func (c *conn) alterConfig(ctx context.Context, kind kmsg.ConfigResourceType, na
 	case kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeGroupConfig:
 		return c.server.backend.AlterConfigs(ctx, kind, name, a)
 	}
-	return refuse(InvalidRequest, "only the configs of topics, groups and nodes can be altered, not of resources of type %d", kind)
+	return refuse(InvalidRequest, "unsupported resource type %d: only topic, group and node configs can be altered", kind)
 }
 
-// checkNames refuses two changes of one property: which comes first is not said.
+// checkNames rejects two changes to the same property, because their order is undefined.
 func (a *ConfigAlteration) checkNames() error {
 	seen := make(map[string]struct{}, len(a.Changes))
 	for i := range a.Changes {
 		if !first(seen, a.Changes[i].Name) {
-			return refuse(InvalidRequest, "property %q is named twice", a.Changes[i].Name)
+			return refuse(InvalidRequest, "duplicate property %q", a.Changes[i].Name)
 		}
 	}
 	return nil

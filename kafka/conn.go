@@ -15,38 +15,38 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// conn is one connection. Its reader handles requests one after the other, each when those
-// before it are answered, but for appends, of which several may be under way; answers are
-// sent in order, by who has the first that is ready.
+// conn is a client connection. Its reader goroutine handles one request at a time, after all
+// earlier responses have been written; only appends are pipelined. Responses are written in order
+// by whichever goroutine finds the head of the queue ready.
 type conn struct {
 	server *Server
-	raw    net.Conn // what close closes
+	raw    net.Conn // closed by close
 	net    net.Conn // raw, or TLS over it
 	in     *reader
 	client Client
 	// confirmed and drained are as in base.Arrival, for the next request.
 	confirmed, drained time.Time
-	// identity is nil until the client has logged in.
+	// identity is nil until the client has authenticated.
 	identity atomic.Pointer[access.Identity]
-	serving  *api     // whose request the reader handles
-	grounds  *grounds // see ground
-	// account is by which stored keys it did; nil for none.
+	serving  *api     // API of the request that the reader is handling
+	grounds  *grounds // see currentAuthz
+	// account is the stored credential that the client authenticated with, or nil.
 	account atomic.Pointer[account]
 	login   login
 
-	requests, answers share // of the server's memory
-	frameBytesMax     int64 // of a frame that came whole
+	requests, answers share // shares of the server's memory budgets
+	frameBytesMax     int64 // size of the largest complete frame so far
 
 	ctx    context.Context
 	cancel context.CancelFunc
 	once   sync.Once
 
 	sessions        []*fetchSession // guarded by Server.sessions.mu
-	fetchedFromDisk int             // bytes that the last Fetch read from there
+	fetchedFromDisk int             // bytes that the last Fetch read from disk
 
 	use      quotaUse
 	pipeline *pipeline
-	wg       sync.WaitGroup // appends, and what writes their answers
+	wg       sync.WaitGroup // appends and the goroutines that write their responses
 }
 
 func newConn(s *Server, nc net.Conn, host string) *conn {
@@ -57,12 +57,12 @@ func newConn(s *Server, nc net.Conn, host string) *conn {
 	return c
 }
 
-// close makes the connection end; it does not wait. The first reason counts.
+// close closes the connection without waiting. Only the first reason is recorded.
 func (c *conn) close(why Reason) {
 	c.once.Do(func() {
 		c.server.meter.closed[why].Add(1)
 		c.cancel()
-		_ = c.raw.Close() // its reader and writer learn of it
+		_ = c.raw.Close() // unblocks the reader and writer
 	})
 }
 
@@ -84,22 +84,22 @@ func (c *conn) run() {
 			c.close(c.reason(err))
 		}
 	}
-	// A client that sent its last request, and said so, still gets its answers.
+	// A client that half-closed the connection still receives its responses.
 	c.wg.Wait()
 	c.close(ClosedByClient)
 	c.server.sessions.drop(c)
 }
 
-// errPanic is a handler's, errNoMemory a budget's, errIdle a client's that has sent
-// nothing for long, and errLate that of a request which the backend does not answer.
+// Errors that close a connection: a handler panic, an exhausted memory budget, an idle client, and
+// a late request that the backend dropped.
 var (
-	errPanic    = errors.New("kafka: a request panicked")
-	errNoMemory = errors.New("no memory within Limits.RequestTimeout (Limits.MemoryBytes, Limits.MemoryBytesPerAddr)")
-	errIdle     = errors.New("no request came in time (Limits.IdleTimeout)")
-	errLate     = errors.New("the request may be older than one that was answered")
+	errPanic    = errors.New("kafka: request handler panicked")
+	errNoMemory = errors.New("timed out waiting for memory (Limits.RequestTimeout, Limits.MemoryBytes, Limits.MemoryBytesPerAddr)")
+	errIdle     = errors.New("connection idle for too long (Limits.IdleTimeout)")
+	errLate     = errors.New("late request: a newer request may already have been served")
 )
 
-// reason tells why reading ended.
+// reason classifies the error that ended the read loop.
 func (c *conn) reason(err error) Reason {
 	var timeout net.Error
 	switch {
@@ -137,7 +137,7 @@ func (c *conn) handshake() error {
 	return nil
 }
 
-// tlsState is nil for plain TCP.
+// tlsState returns the TLS state, or nil for plain TCP.
 func (c *conn) tlsState() *tls.ConnectionState {
 	t, ok := c.net.(*tls.Conn)
 	if !ok {
@@ -147,15 +147,15 @@ func (c *conn) tlsState() *tls.ConnectionState {
 	return &state
 }
 
-// read handles requests until the connection ends or does what it must not.
+// read handles requests until the connection closes or violates the protocol.
 func (c *conn) read() (err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			c.server.opts.Logger.Error("kafka: a request panicked", "client", c.client.Host, "panic", r, "stack", string(debug.Stack()))
+			c.server.opts.Logger.Error("kafka: request handler panicked", "client", c.client.Host, "panic", r, "stack", string(debug.Stack()))
 			err = fmt.Errorf("%w: %v", errPanic, r)
 		}
 	}()
-	wait := c.server.limits.RequestTimeout // the first request is due sooner
+	wait := c.server.limits.RequestTimeout // the first request has a shorter timeout
 	for {
 		f, err := c.readFrame(wait)
 		if err != nil {
@@ -163,7 +163,7 @@ func (c *conn) read() (err error) {
 			return err
 		}
 		if err := c.handle(f); err != nil {
-			if c.login.ended != nil && !c.login.bare { // it was told why
+			if c.login.ended != nil && !c.login.bare { // the client received an error response
 				err = errors.Join(err, c.awaitHangUp())
 			}
 			return err
@@ -175,7 +175,7 @@ func (c *conn) read() (err error) {
 	}
 }
 
-// acquire waits for memory, for as long as a client may take for its part.
+// acquire waits up to Limits.RequestTimeout for n bytes of memory.
 func (c *conn) acquire(b share, n int64) (int64, error) {
 	n = min(n, b.addr.total)
 	if b.try(n) {

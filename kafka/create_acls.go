@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// createACLs stores rules. To make one that there is changes nothing.
+// createACLs stores ACLs. Creating an existing ACL is a no-op.
 func createACLs(ctx context.Context, c *conn, req *kmsg.CreateACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrCreateACLsResponse()
 	errs := make([]error, len(req.Creations))
@@ -17,7 +17,7 @@ func createACLs(ctx context.Context, c *conn, req *kmsg.CreateACLsRequest) kmsg.
 		refused = c.fixedRules(&req.UnknownTags)
 	}
 	var rules []access.Rule
-	var of []int // the places of rules in the request
+	var of []int // request index of each element of rules
 	for i := range req.Creations {
 		r, err := ruleOf(&req.Creations[i])
 		if refused != nil {
@@ -28,7 +28,7 @@ func createACLs(ctx context.Context, c *conn, req *kmsg.CreateACLsRequest) kmsg.
 		}
 	}
 	if len(rules) > 0 {
-		var doubt error // about the first stored rule that is probably a mistake
+		var doubt error // why the first suspicious stored ACL is probably a mistake
 		for j, err := range c.server.backend.Book().AddRules(ctx, rules) {
 			errs[of[j]] = ruleError(err)
 			if err == nil && doubt == nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// createPartitions gives topics more partitions.
+// createPartitions adds partitions to topics.
 func createPartitions(ctx context.Context, c *conn, req *kmsg.CreatePartitionsRequest) kmsg.Response {
 	resp := kmsg.NewPtrCreatePartitionsResponse()
 	denied := c.authorizeTopics(ctx, kmsg.ACLOperationAlter, len(req.Topics), func(i int) string { return req.Topics[i].Topic })
@@ -28,7 +28,8 @@ func createPartitions(ctx context.Context, c *conn, req *kmsg.CreatePartitionsRe
 	return resp
 }
 
-// newPartitions returns the replicas of the new partitions, nil if none are asked for.
+// newPartitions validates the request and returns the replicas of the new partitions, or nil
+// without a manual assignment.
 func (c *conn) newPartitions(t *kmsg.CreatePartitionsRequestTopic) (assignment [][]int32, err error) {
 	topic := c.server.backend.Topic(t.Topic)
 	if topic == nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// createTopics makes topics.
+// createTopics creates topics.
 func createTopics(ctx context.Context, c *conn, req *kmsg.CreateTopicsRequest) kmsg.Response {
 	resp := kmsg.NewPtrCreateTopicsResponse()
 	times := make(map[string]int, len(req.Topics))
@@ -22,7 +22,7 @@ func createTopics(ctx context.Context, c *conn, req *kmsg.CreateTopicsRequest) k
 	for i := range req.Topics {
 		want := &req.Topics[i]
 		if times[want.Topic] == 0 {
-			continue // answered, with what it was told the first time
+			continue // duplicate, already in the response
 		}
 		o := kmsg.NewCreateTopicsResponseTopic()
 		o.Topic, o.NumPartitions, o.ReplicationFactor = want.Topic, -1, -1
@@ -51,7 +51,7 @@ func createTopics(ctx context.Context, c *conn, req *kmsg.CreateTopicsRequest) k
 }
 
 func (c *conn) createTopic(ctx context.Context, want *kmsg.CreateTopicsRequestTopic, validateOnly bool) (made CreatedTopic, err error) {
-	if err := c.server.backend.CheckNewTopic(want.Topic); err != nil { // before all else, as scripts rely on it
+	if err := c.server.backend.CheckNewTopic(want.Topic); err != nil { // checked first, because scripts rely on this error
 		return made, err
 	}
 	t := NewTopic{Name: want.Topic, Partitions: want.NumPartitions, ReplicationFactor: want.ReplicationFactor}
@@ -82,12 +82,12 @@ func (c *conn) createTopic(ctx context.Context, want *kmsg.CreateTopicsRequestTo
 	return c.makeTopic(ctx, t, validateOnly)
 }
 
-// refuseBroker is the error for a replica on a node that there is not.
+// unknownBrokerError returns the error for a replica assigned to an unknown node.
 func refuseBroker(id int32) error {
 	return refuse(InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but no such broker is registered.", id)
 }
 
-// checkReplicas is what a list of replicas has to be in any case.
+// checkReplicas validates a replica list without consulting the cluster.
 func checkReplicas(replicas []int32) error {
 	if len(replicas) == 0 {
 		return refuse(InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// deleteACLs removes the stored rules that filters pick, and tells them.
+// deleteACLs deletes the stored ACLs that match the filters and returns them.
 func deleteACLs(ctx context.Context, c *conn, req *kmsg.DeleteACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteACLsResponse()
 	resp.Results = make([]kmsg.DeleteACLsResponseResult, len(req.Filters))
@@ -17,7 +17,7 @@ func deleteACLs(ctx context.Context, c *conn, req *kmsg.DeleteACLsRequest) kmsg.
 		refused = c.fixedRules(&req.UnknownTags)
 	}
 	var filters []access.Filter
-	var of []int // the places of filters in the request
+	var of []int // request index of each element of filters
 	for i := range req.Filters {
 		r := &req.Filters[i]
 		f := access.Filter{Type: r.ResourceType, Pattern: r.ResourcePatternType, Name: r.ResourceName,

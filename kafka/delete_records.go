@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// deleteRecords moves log starts.
+// deleteRecords advances log start offsets.
 func deleteRecords(ctx context.Context, c *conn, req *kmsg.DeleteRecordsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteRecordsResponse()
 	denied := c.authorizeTopics(ctx, kmsg.ACLOperationDelete, len(req.Topics), func(i int) string { return req.Topics[i].Topic })

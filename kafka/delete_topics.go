@@ -8,10 +8,10 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// deleteTopics removes topics, by name or id.
+// deleteTopics deletes topics by name or ID.
 func deleteTopics(ctx context.Context, c *conn, req *kmsg.DeleteTopicsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteTopicsResponse()
-	for i := range req.TopicNames { // of the versions that have no ids
+	for i := range req.TopicNames { // versions without topic IDs
 		t := kmsg.NewDeleteTopicsRequestTopic()
 		t.Topic = &req.TopicNames[i]
 		req.Topics = append(req.Topics, t)
@@ -28,7 +28,7 @@ func deleteTopics(ctx context.Context, c *conn, req *kmsg.DeleteTopicsRequest) k
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		if err := denied.of(i); err != nil {
-			o := kmsg.NewDeleteTopicsResponseTopic() // it does not tell whether there is such a topic
+			o := kmsg.NewDeleteTopicsResponseTopic() // does not reveal whether the topic exists
 			o.Topic, o.TopicID = t.Topic, t.TopicID
 			o.ErrorCode, o.ErrorMessage = c.describe(err)
 			resp.Topics = append(resp.Topics, o)
@@ -39,7 +39,7 @@ func deleteTopics(ctx context.Context, c *conn, req *kmsg.DeleteTopicsRequest) k
 	return resp
 }
 
-// What Kafka's clients are told of a topic that there is not: their own words for the code.
+// Kafka's standard messages for the unknown-topic error codes.
 const (
 	noSuchTopic   = "This server does not host this topic-partition."
 	noSuchTopicID = "This server does not host this topic ID."

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// notAuthorized has Kafka's code and words for each type of resources.
+// notAuthorized maps each resource type to Kafka's authorization error code and message.
 var notAuthorized = map[kmsg.ACLResourceType]Error{
 	kmsg.ACLResourceTypeTopic:           {TopicAuthorizationFailed, "Topic authorization failed."},
 	kmsg.ACLResourceTypeGroup:           {GroupAuthorizationFailed, "Group authorization failed."},
@@ -19,18 +19,18 @@ var notAuthorized = map[kmsg.ACLResourceType]Error{
 	kmsg.ACLResourceTypeTransactionalId: {TransactionalIDAuthorization, "Transactional Id authorization failed."},
 }
 
-// denied tells those who want to know that a client may not do something, and returns what the
-// client is told.
+// denied reports an authorization failure to the metrics, the logger and Policy.Denied, and returns
+// the error for the client.
 func (c *conn) denied(a access.Action, by *access.Rule) error {
 	s, who := c.server, c.who()
-	a.Name = strings.Clone(a.Name) // it may be of the request's frame
+	a.Name = strings.Clone(a.Name) // may alias the request frame
 	s.meter.denied.Add(1)
-	d := access.Denial{Who: who, Host: c.client.Host, Action: a, Rule: by, Reason: "no rule allows it"}
+	d := access.Denial{Who: who, Host: c.client.Host, Action: a, Rule: by, Reason: "no ACL allows it"}
 	switch {
 	case by != nil:
 		d.Reason = by.String()
 	case s.opts.Access.Allow != nil:
-		d.Reason = "the program refuses it"
+		d.Reason = "denied by the Allow callback"
 	}
 	api := ""
 	if c.serving != nil {
@@ -38,7 +38,7 @@ func (c *conn) denied(a access.Action, by *access.Rule) error {
 	}
 	text := clip(a.String())
 	if tell, others := s.denials.add(s.backend.Clock().Now(), clip(who.User)+"@"+c.client.Host+" "+api+" "+text); tell {
-		s.opts.Logger.Info("kafka: a client lacks a right", "principal", access.Principal(clip(who.User)), "host", c.client.Host,
+		s.opts.Logger.Info("kafka: authorization denied", "principal", access.Principal(clip(who.User)), "host", c.client.Host,
 			"needs", text, "api", api, "rule", clip(d.Reason), "others_since_last_line", others)
 	}
 	if s.opts.Access.Denied != nil {
@@ -48,7 +48,7 @@ func (c *conn) denied(a access.Action, by *access.Rule) error {
 	return &Error{e.Code, fmt.Sprintf("%s %s needs %s", e.Text, access.Principal(who.User), text)}
 }
 
-// clip shortens what a client sent for a line that people read.
+// clip truncates client-supplied text for logging.
 func clip(s string) string {
 	const most = 300
 	if len(s) <= most {
@@ -58,21 +58,21 @@ func clip(s string) string {
 }
 
 const (
-	// denialPause is for how long a denial is not logged again.
+	// denialLogInterval is the window in which a repeated denial is logged only once.
 	denialPause = time.Minute
-	// denialsMax is how many different ones are logged in that time.
+	// denialsMax is the number of distinct denials logged per window.
 	denialsMax = 100
 )
 
-// denialLog bounds what is logged of denials: clients try again and again.
+// denialLog rate-limits the logging of denials, which clients retry constantly.
 type denialLog struct {
 	mu     sync.Mutex
 	begun  time.Time
 	said   map[string]struct{} // since begun
-	unsaid int                 // since the last line
+	unsaid int                 // since the last log message
 }
 
-// add reports whether to log a denial, with how many others that nothing was said of.
+// add reports whether to log a denial and, if so, how many were suppressed before it.
 func (l *denialLog) add(now time.Time, denial string) (tell bool, others int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

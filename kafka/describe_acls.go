@@ -8,7 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// describeACLs lists the rules that decide. Without Options.Access it lists the stored ones to leat's tools.
+// describeACLs lists the ACLs in effect. Without Options.Access it lists the stored ACLs, but only
+// to leat's tools.
 func describeACLs(ctx context.Context, c *conn, req *kmsg.DescribeACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeACLsResponse()
 	f := access.Filter{Type: req.ResourceType, Pattern: req.ResourcePatternType, Name: req.ResourceName,
@@ -26,7 +27,7 @@ func describeACLs(ctx context.Context, c *conn, req *kmsg.DescribeACLsRequest) k
 		return resp
 	}
 	list := rules.Select(&f)
-	for i := range list { // those about one resource follow each other
+	for i := range list { // the list is grouped by resource
 		r := &list[i]
 		if i == 0 || list[i-1].Resource != r.Resource {
 			o := kmsg.NewDescribeACLsResponseResource()
@@ -41,10 +42,10 @@ func describeACLs(ctx context.Context, c *conn, req *kmsg.DescribeACLsRequest) k
 	return resp
 }
 
-// noRules returns SECURITY_DISABLED if there are no rules to describe to a request.
+// checkACLsReadable returns SECURITY_DISABLED if there are no ACLs to describe to a request.
 func (c *conn) noRules(tags *kmsg.Tags) error {
 	if p := c.server.opts.Access; p != nil && p.Allow != nil {
-		return refuse(SecurityDisabled, "there are no ACLs here: a function of the program that serves this listener decides who may do what")
+		return refuse(SecurityDisabled, "ACLs are not in use: this listener is authorized by an application callback")
 	}
 	return c.securityDisabled(tags)
 }

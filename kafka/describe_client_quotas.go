@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// describeClientQuotas tells the quotas of the entities that fit a filter (KIP-546).
+// describeClientQuotas returns the quotas of the entities that match a filter (KIP-546).
 func describeClientQuotas(ctx context.Context, c *conn, req *kmsg.DescribeClientQuotasRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeClientQuotasResponse()
 	var filter quotaFilter
@@ -19,7 +19,7 @@ func describeClientQuotas(ctx context.Context, c *conn, req *kmsg.DescribeClient
 	if resp.ErrorCode, resp.ErrorMessage = c.describe(err); err != nil {
 		return resp
 	}
-	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{} // null is only with an error
+	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{} // null only on error
 	for e, limits := range c.server.backend.Book().Quotas().All {
 		if !filter.fits(e) {
 			continue
@@ -42,30 +42,30 @@ func describeClientQuotas(ctx context.Context, c *conn, req *kmsg.DescribeClient
 	return resp
 }
 
-// quotaFilter is what an entity has to have.
+// quotaFilter selects quota entities.
 type quotaFilter struct {
-	parts  access.QuotaEntity // these names
-	some   map[string]bool    // any name or the default, by type
-	strict bool               // and nothing else
+	parts  access.QuotaEntity // components that must match exactly
+	some   map[string]bool    // entity types that match any name or the default
+	strict bool               // exclude entities with other components
 }
 
 func newQuotaFilter(req *kmsg.DescribeClientQuotasRequest) (f quotaFilter, err error) {
 	f.strict, f.some = req.Strict, make(map[string]bool)
-	var seen access.QuotaEntity // it also finds types that are unknown or named twice, and bad combinations
+	var seen access.QuotaEntity // detects unknown types, duplicate types and invalid combinations
 	for i := range req.Components {
 		part := &req.Components[i]
 		name := part.Match
 		switch {
 		case part.MatchType == kmsg.QuotasMatchTypeExact && name == nil:
-			return f, refuse(InvalidRequest, "the filter wants one %s and does not name it", part.EntityType)
+			return f, refuse(InvalidRequest, "exact-match filter on %s has no name", part.EntityType)
 		case part.MatchType != kmsg.QuotasMatchTypeExact && name != nil:
-			return f, refuse(InvalidRequest, "the filter names the %s %q, which an exact match takes only", part.EntityType, *name)
+			return f, refuse(InvalidRequest, "filter on %s has the name %q, but only an exact match takes a name", part.EntityType, *name)
 		case part.MatchType == kmsg.QuotasMatchTypeAny:
 			f.some[part.EntityType] = true
 		case part.MatchType == kmsg.QuotasMatchTypeExact, part.MatchType == kmsg.QuotasMatchTypeDefault:
 			err = f.parts.Add(part.EntityType, name)
 		default:
-			return f, refuse(InvalidRequest, "there is no match of type %d", part.MatchType)
+			return f, refuse(InvalidRequest, "unknown match type %d", part.MatchType)
 		}
 		if err == nil {
 			err = seen.Add(part.EntityType, name)

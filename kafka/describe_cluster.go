@@ -6,13 +6,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// What DescribeCluster may be asked for (KIP-919).
+// Endpoint types of DescribeCluster (KIP-919).
 const (
 	endpointBrokers     = 1
 	endpointControllers = 2
 )
 
-// describeCluster tells of the nodes.
+// describeCluster lists the cluster's nodes.
 func describeCluster(ctx context.Context, c *conn, req *kmsg.DescribeClusterRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	cluster := c.server.backend.Cluster()
@@ -24,7 +24,7 @@ func describeCluster(ctx context.Context, c *conn, req *kmsg.DescribeClusterRequ
 		if req.EndpointType == endpointControllers {
 			code = MismatchedEndpointType
 		}
-		resp.ErrorCode, resp.ErrorMessage = c.describe(refuse(code, "clients reach brokers here, no controllers"))
+		resp.ErrorCode, resp.ErrorMessage = c.describe(refuse(code, "only broker endpoints are supported, not controller endpoints"))
 		return resp
 	}
 	add := func(nodes []Node, fenced bool) {

@@ -13,12 +13,14 @@ import (
 	"github.com/leatlog/leat/internal/properties"
 )
 
-// partitionShardsProperty is a property of topics that only a cluster has, and only who names it
-// gets: Placement.Shard of each partition by its number, separated by commas. Who moves
-// partitions asks which of them, of all topics, move together.
+// partitionShardsProperty is a topic property that exists only in a cluster and is returned only if
+// requested by name. Its value is the comma-separated Placement.Shard of each partition, in
+// partition order. Reassignment tools use it to find the partitions, across topics, that move
+// together.
 const partitionShardsProperty = "leat.partition.shards"
 
-// partitionShards returns the value of that property, false if partitions have no shards.
+// partitionShards returns the value of partitionShardsProperty, or false if the partitions have no
+// shards.
 func partitionShards(t Topic) (string, bool) {
 	var list []byte
 	for i, p := range t.Placements() {
@@ -33,7 +35,7 @@ func partitionShards(t Topic) (string, bool) {
 	return string(list), true
 }
 
-// describeConfigs tells the configs of topics, nodes and groups.
+// describeConfigs returns the configs of topics, nodes and groups.
 func describeConfigs(ctx context.Context, c *conn, req *kmsg.DescribeConfigsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeConfigsResponse()
 	seen := make(map[configResource]struct{}, len(req.Resources))
@@ -61,7 +63,7 @@ func describeConfigs(ctx context.Context, c *conn, req *kmsg.DescribeConfigsRequ
 				continue
 			}
 			if len(e.Values[0].Value) > math.MaxInt16 && !req.IsFlexible() {
-				continue // no string of this version is that long
+				continue // too long for a string in this version
 			}
 			o.Configs = append(o.Configs, e.describe(known(e.Name), req))
 		}
@@ -70,13 +72,14 @@ func describeConfigs(ctx context.Context, c *conn, req *kmsg.DescribeConfigsRequ
 	return resp
 }
 
-// resourceConfigs returns the properties of a resource, in any order, and what knows about them.
+// resourceConfigs returns a resource's properties, unordered, and a function that looks up their
+// definitions.
 func (c *conn) resourceConfigs(kind kmsg.ConfigResourceType, name string, wanted []string) (all []ConfigEntry, known func(string) *properties.Property, err error) {
 	switch kind {
 	case kmsg.ConfigResourceTypeTopic:
 		t := c.server.backend.Topic(name)
 		if t == nil {
-			return nil, nil, refuse(UnknownTopicOrPartition, "there is no topic %q", name)
+			return nil, nil, refuse(UnknownTopicOrPartition, "topic %q does not exist", name)
 		}
 		all = t.Configs()
 		if slices.Contains(wanted, partitionShardsProperty) {
@@ -94,5 +97,5 @@ func (c *conn) resourceConfigs(kind kmsg.ConfigResourceType, name string, wanted
 		all, err = c.server.backend.Configs(kind, name)
 		return all, properties.Group, err
 	}
-	return nil, nil, refuse(InvalidRequest, "only topics, groups and nodes have a config here, not resources of type %d", kind)
+	return nil, nil, refuse(InvalidRequest, "unsupported resource type %d: only topics, groups and nodes have configs", kind)
 }

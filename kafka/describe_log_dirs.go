@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// describeLogDirs tells what this node stores (KIP-113, KIP-827).
+// describeLogDirs returns this node's disk usage and replica sizes (KIP-113, KIP-827).
 func describeLogDirs(ctx context.Context, c *conn, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	b := c.server.backend
@@ -35,7 +35,7 @@ func describeLogDirs(ctx context.Context, c *conn, req *kmsg.DescribeLogDirsRequ
 		t := &req.Topics[i]
 		if wanted[t.Topic] == nil {
 			wanted[t.Topic] = make(map[int32]struct{}, len(t.Partitions))
-			if topic := b.Topic(t.Topic); topic != nil { // Kafka leaves out what is not there
+			if topic := b.Topic(t.Topic); topic != nil { // Kafka omits unknown topics
 				topics = append(topics, topic)
 			}
 		}
@@ -45,7 +45,7 @@ func describeLogDirs(ctx context.Context, c *conn, req *kmsg.DescribeLogDirsRequ
 	}
 	for _, t := range topics {
 		sizes, err := t.Sizes(ctx)
-		if err != nil && c.code(err) != UnknownTopicOrPartition { // it was just deleted
+		if err != nil && c.code(err) != UnknownTopicOrPartition { // ignore a concurrently deleted topic
 			o.ErrorCode = int16(c.code(err))
 		}
 		out := kmsg.NewDescribeLogDirsResponseDirTopic()

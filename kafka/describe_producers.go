@@ -6,8 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// describeProducers tells which idempotent producers the leaders of partitions
-// remember (KIP-664).
+// describeProducers returns the idempotent producers known to the leaders of partitions (KIP-664).
 func describeProducers(ctx context.Context, c *conn, req *kmsg.DescribeProducersRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeProducersResponse()
 	seen := make(map[TopicPartition]struct{})
@@ -44,7 +43,7 @@ func describeProducers(ctx context.Context, c *conn, req *kmsg.DescribeProducers
 
 func (c *conn) producers(ctx context.Context, t Topic, partition int32) ([]ProducerState, error) {
 	if t == nil {
-		return nil, refuse(UnknownTopicOrPartition, "there is no such topic")
+		return nil, refuse(UnknownTopicOrPartition, "topic does not exist")
 	}
 	at, err := c.leading(t, partition, noEpoch)
 	if err != nil {

@@ -10,12 +10,12 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// describedPartitionsMax bounds the partitions of an answer, whatever the client allows
+// describedPartitionsMax caps the partitions in a response, regardless of the client's limit
 // (max.request.partition.size.limit).
 const describedPartitionsMax = 2_000
 
-// describeTopicPartitions describes topics a piece at a time (KIP-966). The request's
-// cursor says where the answer begins, the answer's where the next one does.
+// describeTopicPartitions describes topics with pagination (KIP-966). The request's cursor marks
+// the start of this page, and the response's cursor the start of the next.
 func describeTopicPartitions(ctx context.Context, c *conn, req *kmsg.DescribeTopicPartitionsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeTopicPartitionsResponse()
 	b := c.server.backend
@@ -51,7 +51,7 @@ func describeTopicPartitions(ctx context.Context, c *conn, req *kmsg.DescribeTop
 		}
 		t := b.Topic(name)
 		if t == nil && all {
-			continue // it was just deleted
+			continue // deleted concurrently
 		}
 		if room == 0 {
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name, Partition: int32(begin)}
@@ -65,7 +65,7 @@ func describeTopicPartitions(ctx context.Context, c *conn, req *kmsg.DescribeTop
 			room--
 		case t == nil:
 			o.ErrorCode = int16(UnknownTopicOrPartition)
-			room-- // so that names without end have an answer with one
+			room-- // keeps the response bounded for any number of names
 		case begin < 0:
 			o.ErrorCode = int16(InvalidRequest)
 			room--
@@ -91,7 +91,7 @@ func describedPartition(n int32, at *Placement) kmsg.DescribeTopicPartitionsResp
 	p := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 	p.Partition, p.LeaderID, p.LeaderEpoch = n, at.Leader, int32(at.Epoch)
 	p.Replicas, p.ISR, p.OfflineReplicas = at.Replicas, at.InSync, at.Offline
-	// There are none, which is not the same as null: Kafka's Java client fails on that.
+	// Empty rather than null, on which Kafka's Java client fails.
 	p.EligibleLeaderReplicas, p.LastKnownELR = []int32{}, []int32{}
 	if at.Leader == NoNode {
 		p.ErrorCode = int16(LeaderNotAvailable)

@@ -15,32 +15,33 @@ import (
 	"github.com/leatlog/leat/internal/auth/sasl"
 )
 
-// failedLoginDelay is how long the answer to a failed login is held back
+// failedAuthDelay delays the response to a failed authentication
 // (connection.failed.authentication.delay.ms).
 const failedLoginDelay = 100 * time.Millisecond
 
-// hangUpTime is door.hangUp but in tests.
+// hangUpTime is the value of authenticator.hangUp outside tests.
 const hangUpTime = 200 * time.Millisecond
 
-// door decides who is let in by a listener with Options.Access.
+// authenticator verifies client credentials for a listener with Options.Access.
 type door struct {
 	server *Server
 	policy *access.Policy
 	names  *access.Names
-	now    func() time.Time // does not show that the clock was set
-	// private is true where nobody can listen: with TLS, or on a loopback address.
+	now    func() time.Time // monotonic: unaffected by clock adjustments
+	// private is true if the connections cannot be eavesdropped on: with TLS, or on a loopback
+	// address.
 	private bool
 
-	hashing chan struct{} // has one for each password that is checked at a time
+	hashing chan struct{} // semaphore for concurrent password checks
 	guesses *guesses
-	seed    string // for the salts of users that do not exist, where the Log has no secret
+	seed    string // derives the salts of unknown users if the Log has no secret
 
-	hangUp time.Duration // for which a client that was not let in may stay
+	hangUp time.Duration // how long a rejected client may stay connected
 
 	refused denialLog
 
 	mu        sync.Mutex
-	secret    string // of which nodesKeys are
+	secret    string // the secret that cachedNodeKeys was derived from
 	nodesKeys access.Keys
 }
 
@@ -53,12 +54,12 @@ func newDoor(s *Server) (*door, error) {
 		hashing: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), guesses: newGuesses(), seed: rand.Text(), hangUp: hangUpTime}, nil
 }
 
-// listen is told where the listener is, before there are connections.
+// listen records the listener's address. It is called before any connection is accepted.
 func (d *door) listen(at net.Addr) { d.private = d.private || isLoopback(at) }
 
-// mechanisms returns what clients can log in by.
+// mechanisms returns the SASL mechanisms offered to clients.
 func (d *door) mechanisms() (names []string) {
-	cleartext := d.private || d.policy.Mechanisms != nil // or enabled by name
+	cleartext := d.private || d.policy.Mechanisms != nil // or explicitly enabled
 	if cleartext {
 		names = append(names, sasl.Plain)
 	}
@@ -71,20 +72,20 @@ func (d *door) mechanisms() (names []string) {
 	return slices.DeleteFunc(names, func(m string) bool { return !d.policy.Enables(m) })
 }
 
-// takes reports whether somebody can log in by a mechanism. The nodes of the cluster do by one that
-// may not be for clients.
+// accepts reports whether the connection may use a mechanism. Cluster nodes use SCRAM-SHA-256 even
+// if it is disabled for clients.
 func (d *door) takes(c *conn, mechanism string) bool {
 	// The client id proves nothing: challenge accepts only nodes for a disabled mechanism.
 	forNodes := d.policy.Enables(mechanism) || strings.HasPrefix(c.client.ID, access.NodeClient)
 	return mechanism == sasl.ScramSHA256 && forNodes || slices.Contains(d.mechanisms(), mechanism)
 }
 
-// storesUsers reports whether those that log in with a password are stored in the Log.
+// storesUsers reports whether password credentials are stored in the Log.
 func (d *door) storesUsers() bool {
 	return d.policy.Login == nil && d.policy.Keys == nil && d.policy.Users == nil
 }
 
-// keys returns a user's, ok is false if there are none.
+// keys returns a user's SCRAM keys for a mechanism, and whether they exist.
 func (d *door) keys(c *conn, user, mechanism string) (k access.Keys, ok bool, err error) {
 	switch {
 	case d.policy.Keys != nil:
@@ -104,8 +105,8 @@ func (d *door) keys(c *conn, user, mechanism string) (k access.Keys, ok bool, er
 	return k, ok, nil
 }
 
-// lastKeys returns those of a user's last password: each mechanism has keys of its own, which may be
-// changed alone. Without any, ok is false and the mechanism one that they might be for.
+// lastKeys returns the keys of a user's most recently set password; each mechanism's keys can be
+// changed separately. If the user has no keys, ok is false and mechanism is a plausible default.
 func (d *door) lastKeys(c *conn, user string) (mechanism string, k access.Keys, ok bool, err error) {
 	mechanism = sasl.ScramSHA256
 	if k, ok := d.policy.PlainUsers[user]; ok || d.policy.PlainUsers != nil && user != d.policy.Admin {
@@ -120,13 +121,14 @@ func (d *door) lastKeys(c *conn, user string) (mechanism string, k access.Keys, 
 			mechanism, k, ok = m, other, true
 		}
 		if ok && d.policy.Keys != nil {
-			break // the program's are of one password
+			break // the callback's keys all derive from one password
 		}
 	}
 	return mechanism, k, ok, nil
 }
 
-// keysOfNodes returns those that the nodes of the cluster log in by, ok is false without a secret.
+// nodeKeys returns the keys that cluster nodes authenticate with. ok is false if there is no
+// cluster secret.
 func (d *door) keysOfNodes() (k access.Keys, ok bool, err error) {
 	secret := d.server.backend.Book().Secret()
 	if secret == "" {
@@ -143,7 +145,7 @@ func (d *door) keysOfNodes() (k access.Keys, ok bool, err error) {
 	return d.nodesKeys, true, nil
 }
 
-// noKeys returns what stands for the keys of a user that there is not.
+// decoyKeys returns fake keys for an unknown user.
 func (d *door) noKeys(user, mechanism string) access.Keys {
 	seed := d.server.backend.Book().Secret()
 	if seed == "" {
@@ -152,13 +154,13 @@ func (d *door) noKeys(user, mechanism string) access.Keys {
 	return sasl.NoKeys(mechanism, user, seed)
 }
 
-// errNobody is why a login fails, to the log; the client is told the same of both.
-var errNobody = errors.New("there is no such user")
+// errUnknownUser is only logged. The client receives the same error as for a wrong password.
+var errNobody = errors.New("unknown user")
 
-// errProgram is what a function of the program's stands for that did not return.
-var errProgram = errors.New("the program's function panicked")
+// errCallbackPanicked is the result of an application callback that did not return.
+var errProgram = errors.New("callback panicked")
 
-// ask has the program tell who somebody is.
+// callLogin authenticates a client with Policy.Login.
 func (d *door) ask(c *conn, l access.Login) (who access.Identity, err error) {
 	err = errProgram
 	c.callProgram("Login", func() { who, err = d.policy.Login(c.ctx, l) })
@@ -168,7 +170,8 @@ func (d *door) ask(c *conn, l access.Login) (who access.Identity, err error) {
 	return who, err
 }
 
-// checkPassword tells who shows a password. account is set if his keys are stored.
+// checkPassword verifies a password and returns the identity. The account is set if the password
+// was checked against keys.
 func (d *door) checkPassword(c *conn, l access.Login) (who access.Identity, a *account, err error) {
 	if d.policy.Login != nil {
 		who, err = d.ask(c, l)
@@ -192,12 +195,12 @@ func (d *door) checkPassword(c *conn, l access.Login) (who access.Identity, a *a
 	case !ok:
 		return who, nil, errNobody
 	case !right:
-		return who, nil, errors.New("the password is wrong")
+		return who, nil, errors.New("wrong password")
 	}
 	return access.Identity{User: l.User}, &account{user: l.User, mechanism: mechanism, keys: k, password: l.Password}, nil
 }
 
-// checkToken tells whose a token is.
+// checkToken verifies a bearer token and returns its identity.
 func (d *door) checkToken(c *conn, l access.Login) (who access.Identity, err error) {
 	if d.policy.Login != nil {
 		return d.ask(c, l)
@@ -209,7 +212,7 @@ func (d *door) checkToken(c *conn, l access.Login) (who access.Identity, err err
 	return who, err
 }
 
-// checkCertificate tells whom a certificate is of, which was verified.
+// checkCertificate returns the identity of an already verified client certificate.
 func (d *door) checkCertificate(c *conn, l access.Login) (who access.Identity, err error) {
 	if d.policy.Login != nil {
 		return d.ask(c, l)
@@ -224,11 +227,11 @@ func (d *door) checkCertificate(c *conn, l access.Login) (who access.Identity, e
 	return who, err
 }
 
-// tell takes note of somebody who was not let in.
+// reportFailure reports a failed authentication to the logger and Policy.Denied.
 func (d *door) tell(c *conn, user, mechanism string, err error) {
 	s := d.server
 	if say, others := d.refused.add(s.backend.Clock().Now(), user+"@"+c.client.Host); say {
-		s.opts.Logger.Warn("kafka: a client was not let in", "host", c.client.Host, "client_id", clip(c.client.ID),
+		s.opts.Logger.Warn("kafka: authentication failed", "host", c.client.Host, "client_id", clip(c.client.ID),
 			"user", clip(user), "mechanism", mechanism, "err", err, "others_since_last_line", others)
 	}
 	if s.opts.Access.Denied != nil {
@@ -242,14 +245,15 @@ func (d *door) tell(c *conn, user, mechanism string, err error) {
 type account struct {
 	user, mechanism string
 	keys            access.Keys
-	password        string // only with PLAIN, to check it against new keys
+	password        string // PLAIN only; rechecked against new keys
 }
 
 // passwordCheck identifies the check of a password against keys.
 type passwordCheck struct{ password, storedKey string }
 
-// isCurrent reports whether the credential of a connection may still be valid: it is not if the user's
-// keys were deleted or are known to be of another password. checked caches password checks; it may be nil.
+// isCurrent reports whether a connection's credential may still be valid. It is invalid if the
+// user's keys were deleted or are known to derive from another password. checked caches password
+// checks and may be nil.
 func (d *door) isCurrent(c *conn, checked map[passwordCheck]bool) bool {
 	a := c.account.Load()
 	if a == nil {
@@ -278,11 +282,12 @@ func (d *door) isCurrent(c *conn, checked map[passwordCheck]bool) bool {
 	return matches
 }
 
-// watch closes the connections of users who were deleted or have another password, until the server ends.
+// watch closes the connections of users that were deleted or whose password changed. It runs until
+// the server stops.
 func (d *door) watch() {
 	s := d.server
 	for {
-		changed := s.backend.Book().Changed() // before looking: no change is missed
+		changed := s.backend.Book().Changed() // subscribe before checking, to miss no change
 		s.mu.Lock()
 		conns := make([]*conn, 0, len(s.conns))
 		for c := range s.conns {
@@ -297,7 +302,7 @@ func (d *door) watch() {
 			}
 		}
 		for user, n := range closed {
-			s.opts.Logger.Info("kafka: connections are closed, for their user was deleted or has another password", "user", user, "connections", n)
+			s.opts.Logger.Info("kafka: closed connections after user deletion or password change", "user", user, "connections", n)
 		}
 		select {
 		case <-changed:

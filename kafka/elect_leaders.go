@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// electLeaders moves leaders (KIP-183, KIP-460).
+// electLeaders triggers leader elections (KIP-183, KIP-460).
 func electLeaders(ctx context.Context, c *conn, req *kmsg.ElectLeadersRequest) kmsg.Response {
 	resp := kmsg.NewPtrElectLeadersResponse()
 	var wanted partitionList
@@ -24,14 +24,14 @@ func electLeaders(ctx context.Context, c *conn, req *kmsg.ElectLeadersRequest) k
 	switch {
 	case err != nil:
 	case kind != PreferredElection && kind != UncleanElection:
-		err = refuse(InvalidRequest, "there is no type %d of elections", kind)
+		err = refuse(InvalidRequest, "unknown election type %d", kind)
 	default:
 		results, err = c.server.backend.ElectLeaders(ctx, kind, wanted.list, requestTimeout(req.TimeoutMillis))
 	}
 	if err != nil {
 		resp.ErrorCode = int16(c.code(err))
 		results = results[:0]
-		for _, p := range wanted.list { // version 0 has no other place for it
+		for _, p := range wanted.list { // version 0 has no top-level error code
 			results = append(results, PartitionResult{p, err})
 		}
 	}

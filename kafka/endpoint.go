@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// advertised returns where the client is to connect to.
+// advertised returns this node's advertised address for the client.
 func (c *conn) advertised() (host string, port int32) {
 	if c.server.host != "" {
 		return c.server.host, c.server.port
@@ -17,7 +17,7 @@ func (c *conn) advertised() (host string, port int32) {
 	return "localhost", 0
 }
 
-// endpoint returns where the client reaches a node.
+// endpoint returns the address at which the client reaches a node.
 func (c *conn) endpoint(n *Node) (host string, port int32) {
 	if n.Host == "" {
 		return c.advertised()
@@ -25,8 +25,7 @@ func (c *conn) endpoint(n *Node) (host string, port int32) {
 	return n.Host, n.Port
 }
 
-// endpoints returns the nodes of these ids that are known, with where the
-// client reaches them.
+// endpoints returns the known nodes among ids, with the addresses at which the client reaches them.
 func (c *conn) endpoints(ids map[int32]struct{}) (nodes []Node) {
 	if len(ids) == 0 {
 		return nil

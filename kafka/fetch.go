@@ -13,44 +13,42 @@ import (
 )
 
 const (
-	// fetchWaitMax is the longest that a Fetch waits, whatever the client says.
+	// fetchWaitMax caps the client's maximum wait for a Fetch.
 	fetchWaitMax = 5 * time.Minute
-	// fetchVersionFollower is the first version in which followers serve (KIP-392).
+	// fetchVersionFollower is the first version that supports fetching from followers (KIP-392).
 	fetchVersionFollower = 11
-	// fetchVersionEndpoints is the first version that tells where leaders are (KIP-951).
+	// fetchVersionEndpoints is the first version that returns leader endpoints (KIP-951).
 	fetchVersionEndpoints = 16
-	// isolationCommitted is the isolation level of a client that reads no record of a
-	// transaction before it is committed (isolation.level=read_committed).
+	// isolationCommitted is isolation.level=read_committed.
 	isolationCommitted = 1
 )
 
-// fetched is what a Fetch finds in one partition.
+// fetched is the state and result of one partition in a Fetch.
 type fetched struct {
 	key      topicKey
-	topic    Topic // nil if code says why
+	topic    Topic // nil if code is set for the topic
 	right    right
 	number   int32
 	from     base.Offset
 	maxBytes int
-	epoch    int32 // the leader epoch that the client knows, or noEpoch
+	epoch    int32 // the client's leader epoch, or noEpoch
 
-	// missing says that the request came when there was no such topic or partition. The client
-	// learns it with the answer, which comes no earlier for it: it was told before, as a rule,
-	// and asks in vain until it has new metadata.
-	// So it is with a topic that the client may not read.
+	// missing is true if the topic or partition did not exist when the request arrived, or the
+	// client is not authorized to read it. Such an error does not complete the Fetch early: the
+	// client has usually seen it already and keeps retrying until it refreshes its metadata.
 	missing bool
 
-	replica   Replica // what is read from; nil if nothing is to be read
-	follows   bool    // the replica is not the leader's
-	ahead     bool    // from is beyond what the replica has, and the leader may have it
-	confirmed bool    // this node leads, and shows all that was acknowledged
+	replica   Replica // replica to read from, or nil
+	follows   bool    // the replica is a follower
+	ahead     bool    // from is past the replica's end, but the leader may have it
+	confirmed bool    // this node leads and has passed a read barrier
 	watched   Replica
 	code      Code
-	moved     Location // where the leader is, with NotLeaderOrFollower and the like
-	preferred int32    // the node that the client is sent to, or NoNode
+	moved     Location // current leader, for NotLeaderOrFollower and similar codes
+	preferred int32    // preferred read replica, or NoNode
 	fetch     store.Fetch
-	failed    error // of reading
-	silent    bool  // there is nothing to tell that the client's session does not know
+	failed    error // read error
+	silent    bool  // unchanged in the fetch session, so omitted from the response
 }
 
 // fetcher serves one Fetch.
@@ -58,15 +56,15 @@ type fetcher struct {
 	conn    *conn
 	version int16
 	parts   []fetched
-	limit   int    // of bytes, but for a first batch that is larger
-	lent    []loan // where batches are that were read from disk, for each who reads at a time
-	// near are the nodes in the client's rack, if it is not that of this node (KIP-392).
+	limit   int    // in bytes; only the first batch may exceed it
+	lent    []loan // buffers for batches read from disk, one lease per concurrent reader
+	// near holds the nodes in the client's rack, unless this node is in that rack (KIP-392).
 	near map[int32]struct{}
-	// grounds are what the rights of all parts rest on; nil without Options.Access.
+	// authz is the state that all parts were authorized against; nil without Options.Access.
 	grounds *grounds
 }
 
-// fetch reads batches and waits until there are enough of them.
+// fetch serves a Fetch request, waiting until enough data is available.
 func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 	session, incremental, code := c.server.sessions.begin(c, req)
 	if code != None {
@@ -101,7 +99,7 @@ func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 	f.authorize()
 	wait := min(max(time.Duration(req.MaxWaitMillis)*time.Millisecond, 0), fetchWaitMax)
 	if !slices.ContainsFunc(f.parts, func(one fetched) bool { return !one.missing }) {
-		wait = 0 // nothing can come; clients end their session so, and close once it is answered
+		wait = 0 // no data can arrive; clients close their session this way and await the response before disconnecting
 	}
 	held, err := f.await(min(int(req.MinBytes), f.limit), wait)
 	if err != nil {
@@ -117,16 +115,16 @@ func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 	return c.send(r, &answer{build: func() net.Buffers { return encodeFetch(c, r, None, id, f.parts) }, held: held, done: f.release, failed: bad})
 }
 
-// await reads until there are minBytes, something is to be told at once, or the
-// time is up. It returns what it holds of the server's memory for answers.
+// await reads until there are minBytes, a result must be returned immediately, or wait has elapsed.
+// It returns the bytes that it holds of the response budget.
 func (f *fetcher) await(minBytes int, wait time.Duration) (held int64, err error) {
 	c := f.conn
 	var timer base.Timer
 	var wake chan struct{}
 	defer func() { f.unwatch(wake) }()
-	need := int64(f.limit) / 3 * 4 // what is lent is larger than what is in it, by a third at most
+	need := int64(f.limit) / 3 * 4 // a pooled buffer is up to a third larger than its content
 	for {
-		// What is read from disk takes memory: first ask for it.
+		// Disk reads allocate, so reserve the memory first.
 		if held, err = c.acquire(c.answers, need); err != nil {
 			return 0, err
 		}
@@ -135,11 +133,11 @@ func (f *fetcher) await(minBytes int, wait time.Duration) (held int64, err error
 			c.answers.release(held)
 			continue
 		}
-		// It takes more than was asked for where the first batch is larger, which comes whole:
-		// what is larger than all that there is, comes when it is alone.
+		// An oversized first batch is returned whole and needs more than was reserved. A batch
+		// larger than the entire budget is served once it has the budget to itself.
 		takes := int64(max(total, f.bytesLent()))
 		if more := min(takes-need, c.answers.addr.total-held); more > 0 {
-			if !c.answers.try(more) { // who waits must have nothing, else all could wait for each other
+			if !c.answers.try(more) { // waiting while holding memory could deadlock
 				f.forget()
 				c.answers.release(held)
 				need = takes
@@ -156,14 +154,14 @@ func (f *fetcher) await(minBytes int, wait time.Duration) (held int64, err error
 			f.refuseAhead()
 			return held, nil
 		}
-		f.forget() // it is read again when there is more, or the time is up
+		f.forget() // reread when data arrives or the wait ends
 		c.answers.release(held)
 		if timer == nil {
 			timer = c.server.backend.Clock().NewTimer(wait)
 			defer timer.Stop()
 			wake = make(chan struct{}, 1)
 			f.watch(wake)
-			continue // look once more, now that nothing is missed
+			continue // check again now that the watches are registered
 		}
 		select {
 		case <-wake:
@@ -179,7 +177,7 @@ func (f *fetcher) await(minBytes int, wait time.Duration) (held int64, err error
 	}
 }
 
-// watch has the replicas of now tell of changes.
+// watch subscribes wake to changes of the current replicas.
 func (f *fetcher) watch(wake chan struct{}) {
 	for i := range f.parts {
 		one := &f.parts[i]
@@ -204,10 +202,9 @@ func (f *fetcher) unwatch(wake chan struct{}) {
 	}
 }
 
-// confirm makes sure, where this node leads and is asked for what it does not have, that it
-// shows all that was acknowledged: one that has just been elected may not have applied what
-// the leader before it handed out. It reports whether there was something to confirm, after
-// which the partitions are to be looked at again.
+// confirm runs a read barrier for partitions that this node leads and whose fetch offset is past
+// their end: a newly elected leader may not have applied records that its predecessor already
+// served. It reports whether it ran a barrier, in which case the caller must reread the partitions.
 func (f *fetcher) confirm() bool {
 	var replicas []Replica
 	var of []*fetched
@@ -224,18 +221,18 @@ func (f *fetcher) confirm() bool {
 	errs := f.conn.server.backend.ReadBarrier(ctx, replicas)
 	for i, one := range of {
 		one.confirmed = true
-		if errs != nil && errs[i] != nil { // it leads no longer, or may not
+		if errs != nil && errs[i] != nil { // leadership is lost or uncertain
 			one.replica, one.code, one.moved = nil, NotLeaderOrFollower, Location{Leader: NoNode}
 		}
 	}
 	return true
 }
 
-// confirmMax bounds how long a Fetch waits for a majority to confirm its leader.
+// confirmMax bounds how long a Fetch waits for a quorum to confirm leadership.
 const confirmMax = 5 * time.Second
 
-// refuseAhead ends the wait of a follower for what it does not have yet: the client
-// then asks the leader, which knows whether there is such an offset.
+// rejectAhead returns OFFSET_OUT_OF_RANGE for offsets that a follower does not have yet. The client
+// then asks the leader, which knows whether the offset exists.
 func (f *fetcher) refuseAhead() {
 	for i := range f.parts {
 		if f.parts[i].ahead {

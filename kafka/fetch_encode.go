@@ -5,11 +5,11 @@ import (
 	"net"
 )
 
-// copiedBytes is up to where a batch is copied beside what is around it, which
-// costs less than to hand it to the network on its own.
+// copiedBytes is the largest batch that is copied into the response buffer, which is cheaper than
+// writing it as a separate buffer.
 const copiedBytes = 1 << 10
 
-// encodeFetch writes the answer without copying the batches, but for small ones.
+// encodeFetch encodes a Fetch response. Only small batches are copied.
 func encodeFetch(c *conn, r *request, code Code, session int32, parts []fetched) net.Buffers {
 	e := fetchEncoder{flexible: r.api.Flexible(r.version)}
 	e.buf = r.appendHeader(nil)
@@ -52,13 +52,13 @@ func encodeFetch(c *conn, r *request, code Code, session int32, parts []fetched)
 	return e.finish()
 }
 
-// fetchEncoder collects an answer as pieces: what it wrote itself, and batches.
+// fetchEncoder builds a response as a list of buffers: encoded fields interleaved with batches.
 type fetchEncoder struct {
 	flexible bool
 	out      net.Buffers
-	buf      []byte             // the piece that is written
-	size     int                // of the pieces in out
-	leaders  map[int32]struct{} // that were named to clients that ask where they are
+	buf      []byte             // the buffer being appended to
+	size     int                // total bytes in out
+	leaders  map[int32]struct{} // leaders whose endpoints the response must include
 }
 
 func (e *fetchEncoder) int16(v int16) { e.buf = binary.BigEndian.AppendUint16(e.buf, uint16(v)) }
@@ -71,7 +71,7 @@ func (e *fetchEncoder) tags() {
 	}
 }
 
-// arrayLen writes the length of an array or of bytes.
+// arrayLen writes the length of an array or byte string.
 func (e *fetchEncoder) arrayLen(n int) {
 	if e.flexible {
 		e.buf = binary.AppendUvarint(e.buf, uint64(n+1))
@@ -127,7 +127,7 @@ func (e *fetchEncoder) partition(version int16, f *fetched) {
 	e.currentLeader(version, &f.moved)
 }
 
-// aboutLeader reports whether the answer tells who leads instead.
+// aboutLeader reports whether a response with this code includes the current leader.
 func (code Code) aboutLeader() bool {
 	return code == NotLeaderOrFollower || code == FencedLeaderEpoch
 }
@@ -150,7 +150,7 @@ func (e *fetchEncoder) currentLeader(version int16, at *Location) {
 	}
 }
 
-// endpoints ends the answer, with the tagged field that tells where leaders are.
+// endpoints ends the response with the tagged field for leader endpoints.
 func (e *fetchEncoder) endpoints(nodes []Node) {
 	if len(nodes) == 0 {
 		e.tags()
@@ -175,7 +175,7 @@ func (e *fetchEncoder) endpoints(nodes []Node) {
 	e.buf = append(e.buf, in.buf...)
 }
 
-// cut ends the piece that is written.
+// cut moves the current buffer to out.
 func (e *fetchEncoder) cut() {
 	if len(e.buf) > 0 {
 		e.out = append(e.out, e.buf)
@@ -186,6 +186,6 @@ func (e *fetchEncoder) cut() {
 
 func (e *fetchEncoder) finish() net.Buffers {
 	e.cut()
-	binary.BigEndian.PutUint32(e.out[0], uint32(e.size-4)) // the first piece begins with it
+	binary.BigEndian.PutUint32(e.out[0], uint32(e.size-4)) // the first buffer starts with the length prefix
 	return e.out
 }

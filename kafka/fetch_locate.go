@@ -6,9 +6,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// wantedParts returns the partitions that a request names, in its order. One that it names
-// several times counts once, as the request has it last: a small request would else have it
-// read and watched as often as it likes.
+// wantedParts returns the partitions of a request in order. For a duplicated partition the last
+// entry wins; otherwise a small request could trigger any number of reads and watches.
 func wantedParts(req *kmsg.FetchRequest) []fetched {
 	type place struct {
 		topic     topicKey
@@ -40,7 +39,7 @@ func wantedParts(req *kmsg.FetchRequest) []fetched {
 	return parts
 }
 
-// nearNodes returns the nodes in a rack, nil if this one is in it or none is.
+// nearNodes returns the nodes in a rack, or nil if the rack is empty or contains this node.
 func (c *conn) nearNodes(rack string) (near map[int32]struct{}) {
 	if rack == "" {
 		return nil
@@ -62,7 +61,7 @@ func (c *conn) nearNodes(rack string) (near map[int32]struct{}) {
 	return near
 }
 
-// resolve finds the partitions.
+// resolve looks up the topics and locates the partitions.
 func (f *fetcher) resolve() {
 	b := f.conn.server.backend
 	var topic Topic
@@ -89,8 +88,8 @@ func (f *fetcher) resolve() {
 	}
 }
 
-// locate finds what to read a partition from. It is done anew each time that something
-// happened: leaders move.
+// locate selects the replica to read a partition from. It runs after every wakeup, because
+// leadership can move.
 func (f *fetcher) locate(one *fetched) {
 	if one.topic == nil {
 		return
@@ -119,14 +118,15 @@ func (f *fetcher) locate(one *fetched) {
 	}
 }
 
-// within reports whether the leader's replica has the offset that is asked for. If not, the
-// leader says so itself: told by a follower, clients ask the leader, and would be sent back.
+// within reports whether the fetch offset is in the range of the leader's replica. If not, the
+// leader must return the error itself: after an error from a follower, clients ask the leader and
+// would be redirected again.
 func (one *fetched) within(r Replica) bool {
 	return one.from >= r.LogStart() && one.from <= r.HighWatermark()
 }
 
-// prefer picks one of the nodes in sync that is in the client's rack, spread by
-// partition; NoNode if there is none.
+// prefer picks an in-sync replica in the client's rack, spreading the load by partition. It returns
+// NoNode if there is none.
 func (f *fetcher) prefer(partition int32, inSync func() []int32) int32 {
 	if f.near == nil || inSync == nil {
 		return NoNode

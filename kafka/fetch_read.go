@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 )
 
-// readAll reads what there is, at most limit bytes but for a first batch. It reports
-// whether the client should know at once: an error that is news, or another node to ask.
+// readAll reads the available batches, up to limit bytes except for the first batch. urgent reports
+// whether to respond immediately, because of a new error or a redirect.
 func (f *fetcher) readAll() (total int, urgent bool) {
-	f.release() // of the look before
+	f.release() // buffers of the previous pass
 	sure := f.readTogether()
 	for i := range f.parts {
 		one := &f.parts[i]
@@ -32,7 +32,7 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 			one.code = f.conn.code(one.failed)
 			urgent = true
 		}
-		if total > 0 && one.fetch.Bytes > room { // only the first may be larger
+		if total > 0 && one.fetch.Bytes > room { // only the first batch may exceed the limit
 			one.fetch.Batches, one.fetch.Bytes, one.fetch.Aborted = one.fetch.Batches[:0], 0, one.fetch.Aborted[:0]
 			if before >= 0 {
 				f.lent[0].cut(before)
@@ -43,20 +43,21 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 	return total, urgent
 }
 
-// look notes where the log begins and ends, for a part that is not read.
+// loadBounds records the replica's log start offset, high watermark and last stable offset without
+// reading batches.
 func (one *fetched) look() {
 	f := &one.fetch
 	f.HighWatermark, f.LogStart = one.replica.HighWatermark(), one.replica.LogStart()
 	f.LastStable = min(one.replica.LastStable(), f.HighWatermark)
 }
 
-// clear forgets what was read.
+// clear discards the result of the last read.
 func (one *fetched) clear() {
 	one.fetch.Batches, one.fetch.Bytes, one.fetch.Aborted = one.fetch.Batches[:0], 0, one.fetch.Aborted[:0]
 	one.ahead, one.failed = false, nil
 }
 
-// read reads from the partition's replica, about room bytes at most.
+// read reads up to about room bytes from the partition's replica.
 func (one *fetched) read(lent *loan, room int) {
 	one.clear()
 	one.fetch.Alloc = lent.alloc
@@ -69,15 +70,16 @@ func (one *fetched) read(lent *loan, room int) {
 }
 
 const (
-	// readersMax is how many partitions of a Fetch are read at a time. A client often
-	// waits for the answer with nothing else to do.
+	// readersMax is the maximum number of partitions that a Fetch reads in parallel. A client is
+	// often idle until the response arrives.
 	readersMax = 4
-	// catchingUpBytes is how much the Fetch before has to have read from disk for that.
+	// catchingUpBytes is how much the previous Fetch must have read from disk to enable parallel
+	// reads.
 	catchingUpBytes = 256 << 10
 )
 
-// readers returns how many partitions the next Fetch reads at a time: several for a
-// client that is catching up, since reading from disk takes the time of copies and checksums.
+// readers returns how many partitions the next Fetch reads in parallel. A client that is catching
+// up gets several, because disk reads spend their time on copies and checksums.
 func (c *conn) readers() int {
 	if c.fetchedFromDisk < catchingUpBytes {
 		return 1
@@ -85,9 +87,8 @@ func (c *conn) readers() int {
 	return min(runtime.GOMAXPROCS(0), readersMax)
 }
 
-// readTogether reads the first partitions of the request beside each other, as many as
-// fit the limit whatever each has, or fewer where their first batches are larger than the
-// client wants. It returns how many.
+// readParallel concurrently reads the leading partitions whose byte limits together fit f.limit. It
+// reads fewer if their first batches exceed those limits. It returns the number of partitions read.
 func (f *fetcher) readTogether() (n int) {
 	if len(f.lent) == 1 {
 		return 0
@@ -122,7 +123,7 @@ func (f *fetcher) readTogether() (n int) {
 	return min(n, int(next.Load()))
 }
 
-// forget lets go of all that was read, of what is in the store's memory too.
+// discard drops all batches that were read, including references to the store's memory.
 func (f *fetcher) forget() {
 	for i := range f.parts {
 		f.parts[i].clear()
@@ -131,14 +132,14 @@ func (f *fetcher) forget() {
 	f.release()
 }
 
-// release gives back what batches were read into.
+// release returns the read buffers to the pool.
 func (f *fetcher) release() {
 	for i := range f.lent {
 		f.lent[i].release()
 	}
 }
 
-// bytesLent returns how much was read from disk, about.
+// leasedBytes returns the size of the read buffers, which approximates the bytes read from disk.
 func (f *fetcher) bytesLent() (n int) {
 	for i := range f.lent {
 		n += f.lent[i].bytes

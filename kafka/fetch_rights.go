@@ -6,15 +6,15 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// right is whether a client may read a topic. A fetch session remembers it for as long as what it
-// rests on stays the same.
+// readAuthz is the decision whether a client may read a topic. A fetch session caches it while the
+// authzState is unchanged.
 type right struct {
-	grounds *grounds // nil: nobody has asked yet
+	grounds *grounds // nil if not yet decided
 	refused bool
 }
 
-// authorize asks for the right to read the topics where it is not known, or may have changed. A Fetch
-// that waits asks again before it hands out what came meanwhile.
+// authorize checks Read permission on the topics whose decision is missing or stale. A waiting
+// Fetch calls it again before returning newly arrived records.
 func (f *fetcher) authorize() {
 	c := f.conn
 	if c.server.opts.Access == nil {
@@ -25,7 +25,7 @@ func (f *fetcher) authorize() {
 		return
 	}
 	f.grounds = now
-	var asked []int // the first part of each topic
+	var asked []int // index of the first part of each topic
 	for i := range f.parts {
 		one := &f.parts[i]
 		if one.right.grounds != now && one.name() != "" && (i == 0 || f.parts[i-1].key != one.key) {
@@ -41,7 +41,7 @@ func (f *fetcher) authorize() {
 	for i := range f.parts {
 		one := &f.parts[i]
 		if one.name() == "" {
-			continue // there is no topic of that id
+			continue // unknown topic ID
 		}
 		if i > 0 && f.parts[i-1].key == one.key {
 			one.right = f.parts[i-1].right
@@ -53,8 +53,8 @@ func (f *fetcher) authorize() {
 	}
 }
 
-// name returns the name of the topic, in the request's memory if there is no such topic; "" for an
-// id that is unknown.
+// name returns the topic's name, or "" for an unknown ID. The name of an unknown topic aliases the
+// request frame.
 func (one *fetched) name() string {
 	if one.topic != nil {
 		return one.topic.Name()

@@ -13,42 +13,41 @@ import (
 )
 
 const (
-	// fetchVersionSession is the first version with fetch sessions (KIP-227), and
-	// fetchVersionIDs the first that names topics by id (KIP-516).
+	// fetchVersionSession is the first version with fetch sessions (KIP-227), and fetchVersionIDs
+	// the first with topic IDs (KIP-516).
 	fetchVersionSession = 7
 	fetchVersionIDs     = 13
-	// sessionEpochNone in a request wants no session, sessionEpochFirst a new one.
+	// sessionEpochNone requests no session, and sessionEpochFirst a new session.
 	sessionEpochNone  = -1
 	sessionEpochFirst = 0
-	// sessionIdleMin is for how long a session must not have been used before it makes
-	// room for another (min.incremental.fetch.session.eviction.ms).
+	// sessionIdleMin is how long a session must be idle before it can be evicted
+	// (min.incremental.fetch.session.eviction.ms).
 	sessionIdleMin = 2 * time.Minute
-	// sessionsPerConn bounds those of one connection; a client needs one. The oldest
-	// makes room.
+	// sessionsPerConn bounds the sessions of a connection; a client needs only one. The least
+	// recently used session is evicted.
 	sessionsPerConn = 8
 )
 
-// fetchSession remembers the partitions that a client fetches, so that it names only
-// what changed, and is told only of what is new (KIP-227). It ends with the connection
-// that used it last.
+// fetchSession holds the partitions that a client fetches, so that requests and responses carry
+// only changes (KIP-227). It ends with the connection that last used it.
 type fetchSession struct {
 	id  int32
-	ids bool // topics are named by their ids
+	ids bool // topics are identified by ID
 
 	// Guarded by sessions.mu:
 	owner *conn
-	used  time.Time // when the last request came or was answered
-	busy  int       // requests that are under way
+	used  time.Time // when the last request started or finished
+	busy  int       // requests in flight
 	gone  bool
 
 	mu     sync.Mutex // lock order: sessions.mu, then mu
-	epoch  int32      // that of the next request
+	epoch  int32      // epoch expected in the next request
 	topics map[topicKey]*sessionTopic
-	size   int         // of the list
-	list   sessionPart // the ring's anchor; what was told of longest ago comes first
+	size   int         // length of list
+	list   sessionPart // sentinel of the ring; the partition that least recently returned data is first
 }
 
-// topicKey names a topic by its id or by its name.
+// topicKey identifies a topic by ID or by name.
 type topicKey struct {
 	id   [16]byte
 	name string
@@ -56,19 +55,19 @@ type topicKey struct {
 
 // sessionTopic is a topic of a session.
 type sessionTopic struct {
-	key   topicKey // with a name of its own memory
+	key   topicKey // the name does not alias a request frame
 	right right
 	parts map[int32]*sessionPart
 }
 
-// sessionPart is a partition of a session, and of a ring of them.
+// sessionPart is a partition of a session and an element of its ring.
 type sessionPart struct {
 	topic    *sessionTopic
 	number   int32
 	from     base.Offset
 	maxBytes int32
 	epoch    int32
-	// high and start are what the client was told last, or -1.
+	// high and start are the high watermark and log start offset last sent to the client, or -1.
 	high, start base.Offset
 
 	prev, next *sessionPart
@@ -82,7 +81,7 @@ func (s *fetchSession) linkLast(p *sessionPart) {
 	p.prev.next, s.list.prev = p, p
 }
 
-// sessions are those of a server (max.incremental.fetch.session.cache.slots).
+// sessions is a server's fetch session cache (max.incremental.fetch.session.cache.slots).
 type sessions struct {
 	clock                base.Clock
 	maxCount, maxEntries int
@@ -90,7 +89,7 @@ type sessions struct {
 	mu      sync.Mutex
 	byID    map[int32]*fetchSession
 	entries int // partitions of all sessions
-	// full is until when no session is old enough to make room.
+	// full is the earliest time at which a session can be evicted.
 	full time.Time
 }
 
@@ -98,9 +97,8 @@ func newSessions(clock base.Clock, l *Limits) *sessions {
 	return &sessions{clock: clock, maxCount: l.FetchSessions, maxEntries: l.FetchSessionPartitions, byID: make(map[int32]*fetchSession)}
 }
 
-// begin finds or makes the session of a request and brings it up to date. Without an
-// error and without a session the request stands for itself, in full. Whoever gets a
-// session calls end.
+// begin finds or creates the request's session and applies the request to it. No session and no
+// error means a full, sessionless fetch. A caller that receives a session must call end.
 func (ss *sessions) begin(c *conn, req *kmsg.FetchRequest) (s *fetchSession, incremental bool, code Code) {
 	if req.Version < fetchVersionSession {
 		return nil, false, None
@@ -133,10 +131,10 @@ func (ss *sessions) begin(c *conn, req *kmsg.FetchRequest) (s *fetchSession, inc
 	fits := s.update(req, ss.maxEntries-ss.entries+before)
 	ss.entries += s.size - before
 	switch {
-	case !fits: // the client then names all of its partitions, for an answer without a session
+	case !fits: // the client falls back to a full, sessionless fetch
 		ss.removeLocked(s)
 		return nil, false, FetchSessionIDNotFound
-	case s.size == 0: // it ends so, by Kafka's rule
+	case s.size == 0: // as in Kafka, an empty session ends
 		ss.removeLocked(s)
 		return nil, false, None
 	}
@@ -147,7 +145,7 @@ func (ss *sessions) begin(c *conn, req *kmsg.FetchRequest) (s *fetchSession, inc
 	return s, true, None
 }
 
-// makeLocked returns a new session, or nil if there is no room for it or no need.
+// createLocked returns a new session, or nil if the cache is full or the request has no partitions.
 func (ss *sessions) makeLocked(c *conn, req *kmsg.FetchRequest) *fetchSession {
 	n := 0
 	for i := range req.Topics {
@@ -183,15 +181,15 @@ func (ss *sessions) makeLocked(c *conn, req *kmsg.FetchRequest) *fetchSession {
 	return s
 }
 
-// randomID returns a positive number that others do not guess.
+// randomID returns an unpredictable non-negative number.
 func randomID() int32 {
 	var b [4]byte
-	_, _ = rand.Read(b[:]) // never fails, by its documentation
+	_, _ = rand.Read(b[:]) // documented never to fail
 	return int32(binary.BigEndian.Uint32(b[:]) >> 1)
 }
 
-// evictLocked removes the session that was not used for longest, if that is long
-// enough. It reports whether it did.
+// evictLocked evicts the least recently used session if it has been idle long enough, and reports
+// whether it did.
 func (ss *sessions) evictLocked(now time.Time) bool {
 	if now.Before(ss.full) {
 		return false
@@ -203,7 +201,7 @@ func (ss *sessions) evictLocked(now time.Time) bool {
 		}
 	}
 	switch {
-	case oldest == nil: // one that is in use now will have been used later
+	case oldest == nil: // all sessions are busy, so none has started to idle
 		ss.full = now.Add(sessionIdleMin)
 		return false
 	case now.Sub(oldest.used) < sessionIdleMin:
@@ -214,7 +212,7 @@ func (ss *sessions) evictLocked(now time.Time) bool {
 	return true
 }
 
-// useLocked begins a request of c.
+// useLocked marks the session as busy with a request of c.
 func (ss *sessions) useLocked(c *conn, s *fetchSession) {
 	s.used = ss.clock.Now()
 	s.busy++
@@ -225,8 +223,7 @@ func (ss *sessions) useLocked(c *conn, s *fetchSession) {
 	}
 }
 
-// disownLocked takes the session from its connection. conn.sessions is guarded by
-// sessions.mu.
+// disownLocked detaches the session from its connection. conn.sessions is guarded by sessions.mu.
 func (s *fetchSession) disownLocked() {
 	if s.owner == nil {
 		return
@@ -240,7 +237,7 @@ func (s *fetchSession) disownLocked() {
 	s.owner = nil
 }
 
-// end ends a request that begin gave a session.
+// end finishes a request for which begin returned a session.
 func (ss *sessions) end(s *fetchSession) {
 	ss.mu.Lock()
 	s.busy--
@@ -258,7 +255,7 @@ func (ss *sessions) removeLocked(s *fetchSession) {
 	ss.entries -= s.size
 }
 
-// drop ends the sessions of a connection that has ended.
+// drop removes the sessions of a closed connection.
 func (ss *sessions) drop(c *conn) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
@@ -267,14 +264,14 @@ func (ss *sessions) drop(c *conn) {
 	}
 }
 
-// count returns how many sessions and partitions in them there are.
+// count returns the number of sessions and their total number of partitions.
 func (ss *sessions) count() (sessions, partitions int) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	return len(ss.byID), ss.entries
 }
 
-// forget takes out what the client no longer fetches.
+// forget removes the partitions that the client no longer fetches.
 func (s *fetchSession) forget(req *kmsg.FetchRequest) {
 	for i := range req.ForgottenTopics {
 		t := &req.ForgottenTopics[i]
@@ -299,8 +296,8 @@ func (s *fetchSession) forget(req *kmsg.FetchRequest) {
 	}
 }
 
-// update takes over what the client says of partitions, new ones at the end. It stops
-// and returns false when there would be more than room of them.
+// update applies the request's partitions to the session, appending new partitions at the end. It
+// stops and returns false if the session would exceed room partitions.
 func (s *fetchSession) update(req *kmsg.FetchRequest, room int) bool {
 	for i := range req.Topics {
 		t := &req.Topics[i]
@@ -310,7 +307,7 @@ func (s *fetchSession) update(req *kmsg.FetchRequest, room int) bool {
 		}
 		topic := s.topics[key]
 		if topic == nil {
-			key.name = strings.Clone(key.name) // the request's is of its frame
+			key.name = strings.Clone(key.name) // the name aliases the request frame
 			topic = &sessionTopic{key: key, parts: make(map[int32]*sessionPart, len(t.Partitions))}
 		}
 		for j := range t.Partitions {
@@ -332,7 +329,7 @@ func (s *fetchSession) update(req *kmsg.FetchRequest, room int) bool {
 	return true
 }
 
-// wanted returns the partitions in the order in which they are to be read.
+// wanted returns the session's partitions in read order.
 func (s *fetchSession) wanted() []fetched {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -343,8 +340,8 @@ func (s *fetchSession) wanted() []fetched {
 	return parts
 }
 
-// tell marks those parts silent that an incremental answer has nothing new of, and
-// remembers what the client is told of the others.
+// recordResponse marks the unchanged parts of an incremental response as silent, and records the
+// offsets sent to the client.
 func (s *fetchSession) tell(parts []fetched, incremental bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -355,16 +352,16 @@ func (s *fetchSession) tell(parts []fetched, incremental bool) {
 			p, topic.right = topic.parts[f.number], f.right
 		}
 		if p == nil {
-			continue // another request has forgotten it meanwhile
+			continue // removed by a concurrent request
 		}
 		failed := f.code != None
 		f.silent = incremental && !failed && f.preferred == NoNode && f.fetch.Bytes == 0 &&
 			p.high == f.fetch.HighWatermark && p.start == f.fetch.LogStart
 		p.high, p.start = f.fetch.HighWatermark, f.fetch.LogStart
 		if failed {
-			p.high, p.start = -1, -1 // what comes after the error is news
+			p.high, p.start = -1, -1 // the next result counts as a change
 		}
-		if f.fetch.Bytes > 0 { // others come first next time
+		if f.fetch.Bytes > 0 { // for fairness, read other partitions first next time
 			p.unlink()
 			s.linkLast(p)
 		}

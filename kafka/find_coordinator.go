@@ -8,13 +8,13 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// The types of a coordinator; 2 is that of a share group's.
+// Coordinator types. Type 2 is for share groups.
 const (
 	coordinatorGroup       = 0
 	coordinatorTransaction = 1
 )
 
-// findCoordinator names the nodes that coordinate groups and transactional ids.
+// findCoordinator returns the coordinators of groups and transactional IDs.
 func findCoordinator(ctx context.Context, c *conn, req *kmsg.FindCoordinatorRequest) kmsg.Response {
 	resp := kmsg.NewPtrFindCoordinatorResponse()
 	if req.Version < 4 {
@@ -49,8 +49,8 @@ func findCoordinator(ctx context.Context, c *conn, req *kmsg.FindCoordinatorRequ
 	return resp
 }
 
-// coordinator returns the node that coordinates what key names, and where the client
-// reaches it; with an error no node. denied is why the client may not know.
+// coordinator returns the coordinator for key, with the address at which the client reaches it, or
+// NoNode on error. denied is the authorization error for key, if any.
 func (c *conn) coordinator(ctx context.Context, kind int8, key string, denied error) (Node, error) {
 	none := Node{ID: NoNode, Port: -1}
 	if denied != nil {
@@ -62,7 +62,7 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string, denied er
 	case kind == coordinatorGroup:
 		id, err = c.server.backend.Coordinator(ctx, key)
 	case kind != coordinatorTransaction:
-		err = refuse(InvalidRequest, "only groups and transactions have a coordinator here: share groups are not served")
+		err = refuse(InvalidRequest, "unsupported coordinator type: only groups and transactions are supported, not share groups")
 	case transactions == nil:
 		err = errNoTransactions
 	default:
@@ -73,7 +73,7 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string, denied er
 	}
 	cluster := c.server.backend.Cluster()
 	n := cluster.node(id)
-	if n == nil { // it has just gone, and another will take over
+	if n == nil { // the node just went down, and another will take over
 		return none, ErrCoordinatorNotAvailable
 	}
 	found := *n

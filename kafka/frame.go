@@ -10,21 +10,21 @@ import (
 )
 
 const (
-	// frameBytesFirst is how much memory a frame gets before any of it is there; it
-	// grows frameGrowth times whenever it is full. A connection that has sent a larger
-	// one gets as much at once from then on.
+	// frameBytesFirst is the initial size of a frame's buffer, which grows by a factor of
+	// frameGrowth whenever it is full. After a connection has sent a larger frame, its buffers
+	// start at that size.
 	frameBytesFirst = 64 << 10
 	frameGrowth     = 16
 )
 
-// frame is a request as it came.
+// frame is an undecoded request.
 type frame struct {
 	bytes []byte
-	piece *piece // what bytes lie in, if that was borrowed; who does not know that nobody has them leaves it
-	held  int64  // of the server's memory for requests
+	piece *piece // backs bytes if pooled; return it only when bytes is known to be unreferenced
+	held  int64  // bytes of the request budget
 }
 
-// grow gives a frame room for capacity bytes.
+// grow increases the frame's capacity.
 func (f *frame) grow(from *lender, capacity int64) {
 	var to frame
 	if capacity < lentBytesMin {
@@ -40,8 +40,7 @@ func (f *frame) grow(from *lender, capacity int64) {
 	f.bytes, f.piece = to.bytes, to.piece
 }
 
-// readFrame reads the next request. It returns what it holds of the server's memory
-// for requests, also with an error.
+// readFrame reads the next request. The caller must release f.held, even on error.
 func (c *conn) readFrame(wait time.Duration) (f frame, err error) {
 	if err := c.net.SetReadDeadline(time.Now().Add(wait)); err != nil {
 		return f, err
@@ -61,7 +60,7 @@ func (c *conn) readFrame(wait time.Duration) (f frame, err error) {
 	}
 	n := int64(int32(binary.BigEndian.Uint32(size[:])))
 	if smallest, largest := c.frameSizes(); n < smallest || n > largest {
-		return f, fmt.Errorf("%w: a frame of %d bytes, they are from %d to %d (Limits.RequestBytes, and less before a client has logged in)", errMalformed, n, smallest, largest)
+		return f, fmt.Errorf("%w: frame size %d is outside the range %d to %d (Limits.RequestBytes; lower before authentication)", errMalformed, n, smallest, largest)
 	}
 	end := c.transferEnd(n, framePieceTime)
 	for size := min(n, max(frameBytesFirst, c.frameBytesMax)); int64(len(f.bytes)) < n; size = min(n, frameGrowth*size) {
@@ -83,12 +82,12 @@ func (c *conn) readFrame(wait time.Duration) (f frame, err error) {
 		}
 	}
 	c.frameBytesMax = max(c.frameBytesMax, n)
-	c.in.release() // the request may take long
+	c.in.release() // the request may take a long time
 	c.server.meter.bytesIn.Add(4 + n)
 	return f, nil
 }
 
-// cutShort makes the end within a frame an error that is none between frames.
+// cutShort converts an EOF inside a frame to io.ErrUnexpectedEOF.
 func cutShort(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF

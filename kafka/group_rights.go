@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// serveGroup asks the group coordinator for what the client may know or do, and adds to its answer
-// what the client may not.
+// serveGroup passes the authorized parts of a request to the group coordinator, and adds errors for
+// the denied parts to the response.
 func serveGroup(ctx context.Context, c *conn, req kmsg.Request) kmsg.Response {
 	switch req := req.(type) {
 	case *kmsg.DescribeGroupsRequest:
@@ -45,8 +45,9 @@ func serveGroup(ctx context.Context, c *conn, req kmsg.Request) kmsg.Response {
 	return c.server.backend.ServeGroup(ctx, client, req)
 }
 
-// sight returns which topics the client may know of. Policy.Allow may block, and cannot be asked
-// where members of a group are given their partitions: it finds out when they are fetched.
+// topicFilter returns the filter for the topics that the client may describe, or nil for all
+// topics. Policy.Allow may block and cannot be called during partition assignment, so it is
+// enforced at fetch time instead.
 func (c *conn) sight() *access.Sight {
 	p, who := c.server.opts.Access, c.who()
 	if p.Allow != nil || c.server.mayAll(who) {
@@ -55,8 +56,8 @@ func (c *conn) sight() *access.Sight {
 	return &access.Sight{Rules: c.server.rules(), User: who.User, Host: c.client.Host, AllowWithoutRule: p.AllowWithoutRule}
 }
 
-// refuseMember answers what members of groups ask, for a client that may not be one; else it
-// returns nil.
+// authorizeMember authorizes a group membership request. It returns an error response if the client
+// is denied, and nil otherwise.
 func (c *conn) refuseMember(ctx context.Context, req kmsg.Request) kmsg.Response {
 	mayRead := func(group string) (code int16, text *string) {
 		return c.describe(c.authorize(ctx, access.OnGroup(kmsg.ACLOperationRead, group)))
@@ -67,7 +68,7 @@ func (c *conn) refuseMember(ctx context.Context, req kmsg.Request) kmsg.Response
 			resp := kmsg.NewPtrJoinGroupResponse()
 			resp.ErrorCode, resp.Generation, resp.MemberID = code, -1, req.MemberID
 			if req.Version < 7 {
-				resp.Protocol = new(string) // it cannot be null there
+				resp.Protocol = new(string) // not nullable in these versions
 			}
 			return resp
 		}
@@ -103,12 +104,12 @@ func (c *conn) refuseMember(ctx context.Context, req kmsg.Request) kmsg.Response
 	return nil
 }
 
-// split returns what of a list the client may use, and what it may not.
+// split partitions a list into allowed and denied elements.
 func split[T any](list []T, d denials) (use, not []T) {
 	if d == nil {
 		return list, nil
 	}
-	use = make([]T, 0, len(list)) // nil is all topics where a request names some
+	use = make([]T, 0, len(list)) // not nil, which would mean all topics
 	for i := range list {
 		if d[i] == nil {
 			use = append(use, list[i])
@@ -119,8 +120,8 @@ func split[T any](list []T, d denials) (use, not []T) {
 	return use, not
 }
 
-// authorizeGroups asks for an operation on groups, and returns those that the client may use. It
-// calls refused once for each of the others.
+// authorizeGroups authorizes an operation on groups and returns the allowed groups. It calls
+// refused once for each denied group.
 func (c *conn) authorizeGroups(ctx context.Context, op kmsg.ACLOperation, groups []string, refused func(group string, code int16, text *string)) []string {
 	denied := c.authorizeEach(ctx, len(groups), func(i int) access.Action { return access.OnGroup(op, groups[i]) })
 	use, not := split(groups, denied)
@@ -172,7 +173,7 @@ func (c *conn) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGro
 	return resp
 }
 
-// hidesTopics reports whether members of a group have topics that the client may not know of.
+// hidesTopics reports whether a group's members use topics that the client may not describe.
 func (c *conn) hidesTopics(ctx context.Context, g *kmsg.ConsumerGroupDescribeResponseGroup) bool {
 	if c.server.opts.Access == nil {
 		return false
@@ -189,7 +190,7 @@ func (c *conn) hidesTopics(ctx context.Context, g *kmsg.ConsumerGroupDescribeRes
 			}
 		}
 	}
-	delete(names, "") // of topics that are gone
+	delete(names, "") // deleted topics
 	list := make([]string, 0, len(names))
 	for name := range names {
 		list = append(list, name)
@@ -219,7 +220,7 @@ func (c *conn) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRequest) 
 		refused = append(refused, o)
 	})
 	resp, _ := c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.DeleteGroupsResponse)
-	if resp == nil { // the client is to ask anew, over another connection
+	if resp == nil { // late request; the client retries on a new connection
 		return nil
 	}
 	resp.Groups = append(resp.Groups, refused...)
@@ -256,7 +257,7 @@ func (c *conn) commitOffsets(ctx context.Context, req *kmsg.OffsetCommitRequest)
 	}
 	req.Topics = use
 	resp, _ := c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.OffsetCommitResponse)
-	if resp == nil { // as of deleteGroups
+	if resp == nil { // late request, as in deleteGroups
 		return nil
 	}
 	resp.Topics = append(resp.Topics, refused.Topics...)
@@ -292,15 +293,15 @@ func (c *conn) commitInTransaction(ctx context.Context, req *kmsg.TxnOffsetCommi
 	}
 	req.Topics = use
 	resp, _ := c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.TxnOffsetCommitResponse)
-	if resp == nil { // as of deleteGroups
+	if resp == nil { // late request, as in deleteGroups
 		return nil
 	}
 	resp.Topics = append(resp.Topics, refused.Topics...)
 	return resp
 }
 
-// offsetsVersionIDs is the first version of OffsetCommit and OffsetFetch that names topics by id,
-// and offsetsVersionGroups the first of OffsetFetch that names several groups.
+// offsetsVersionIDs is the first version of OffsetCommit and OffsetFetch with topic IDs, and
+// offsetsVersionGroups the first version of OffsetFetch with multiple groups.
 const (
 	offsetsVersionIDs    = 10
 	offsetsVersionGroups = 8
@@ -313,12 +314,12 @@ func (c *conn) fetchOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest) k
 	denied := c.authorizeEach(ctx, len(req.Groups), func(i int) access.Action { return access.OnGroup(kmsg.ACLOperationDescribe, req.Groups[i].Group) })
 	use, notGroups := split(req.Groups, denied)
 	notTopics := make(map[string][]kmsg.OffsetFetchRequestGroupTopic) // by group
-	all := make(map[string]bool)                                      // the groups of which all offsets are asked for
+	all := make(map[string]bool)                                      // groups whose offsets are requested for all topics
 	seen := make(map[string]struct{})
 	for i := range use {
 		g := &use[i]
 		if !first(seen, g.Group) {
-			continue // it is answered once
+			continue // duplicate
 		}
 		if g.Topics == nil {
 			all[g.Group] = true
@@ -363,7 +364,7 @@ func (c *conn) fetchOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest) k
 	return resp
 }
 
-// fetchOffsetsOfOne is fetchOffsets for the versions that name one group.
+// fetchOffsetsOfOne implements fetchOffsets for the single-group versions.
 func (c *conn) fetchOffsetsOfOne(ctx context.Context, req *kmsg.OffsetFetchRequest) kmsg.Response {
 	refuse := func(resp *kmsg.OffsetFetchResponse, topics []kmsg.OffsetFetchRequestTopic, code Code) {
 		for _, t := range topics {
@@ -379,7 +380,7 @@ func (c *conn) fetchOffsetsOfOne(ctx context.Context, req *kmsg.OffsetFetchReque
 	}
 	if !c.may(ctx, access.OnGroup(kmsg.ACLOperationDescribe, req.Group)) {
 		resp := kmsg.NewPtrOffsetFetchResponse()
-		if resp.ErrorCode = int16(GroupAuthorizationFailed); req.Version < 2 { // the partitions tell it
+		if resp.ErrorCode = int16(GroupAuthorizationFailed); req.Version < 2 { // only per-partition error codes exist
 			refuse(resp, req.Topics, GroupAuthorizationFailed)
 		}
 		return resp
@@ -406,7 +407,7 @@ func (c *conn) deleteOffsets(ctx context.Context, req *kmsg.OffsetDeleteRequest)
 	var not []kmsg.OffsetDeleteRequestTopic
 	req.Topics, not = split(req.Topics, c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(req.Topics), func(i int) string { return req.Topics[i].Topic }))
 	resp, _ := c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.OffsetDeleteResponse)
-	if resp == nil { // as of deleteGroups
+	if resp == nil { // late request, as in deleteGroups
 		return nil
 	}
 	for _, t := range not {

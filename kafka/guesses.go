@@ -8,39 +8,40 @@ import (
 	"time"
 )
 
-// guesses slows down who tries passwords. It counts the failed logins of each address, and of each
-// user from an address, and forgets them with time. Where there are too many, logins take turns
-// before anything is checked, good ones too: so nobody learns from a quick answer, or by having many
-// connections. A user that is guessed from one address still gets in from the others.
+// authThrottle slows down password guessing. It keeps decaying counts of failed authentications per
+// address, and per user and address. Above a threshold, all attempts are delayed before their
+// credentials are checked, including valid attempts, so that an attacker gains nothing from
+// response times or parallel connections. A user under attack from one address can still
+// authenticate from other addresses.
 //
-// The tables have a fixed size. Two that share a line slow each other, and no more than that. An address shares
-// none with a user, whose rule would cut its count down.
+// The hash tables have a fixed size; keys that collide merely slow each other down. Addresses and
+// users have separate tables, because the user rule would cap an address's count.
 type guesses struct {
 	seed maphash.Seed
 	mu   sync.Mutex
-	// addrs and users have half of the lines each.
+	// addrs and users each have half of the buckets.
 	addrs, users [guessLines / 2]guessLine
 }
 
 const (
 	guessLines = 8192
-	// guessWaitMax is the longest that a login waits for its turn. Those for which that is not
-	// enough are disconnected with access.ErrUnverified.
+	// authDelayMax is the maximum delay of an authentication attempt. A client that would wait
+	// longer is disconnected with access.ErrUnverified.
 	guessWaitMax = 10 * time.Second
 )
 
-// guessLine is what is remembered of those that have it.
+// throttleBucket is the state shared by the keys that hash to it.
 type guessLine struct {
-	failures float64   // at a time, and fewer since then
-	at, next time.Time // next is when the next turn is
-	wrong    [4]uint64 // keyed hashes of the last wrong secrets, the newest first
+	failures float64   // as of at; decays over time
+	at, next time.Time // next is the most recently reserved slot
+	wrong    [4]uint64 // keyed hashes of the last wrong secrets, newest first
 }
 
-// guessRule says when turns begin.
+// throttleRule defines when and how much to throttle.
 type guessRule struct {
-	free   float64       // so many failures are nothing
-	forget float64       // and so many are forgotten in a second
-	apart  time.Duration // between two turns
+	free   float64       // failures tolerated without delay
+	forget float64       // failures forgotten per second
+	apart  time.Duration // between two throttled attempts
 }
 
 var (
@@ -50,8 +51,8 @@ var (
 
 func newGuesses() *guesses { return &guesses{seed: maphash.MakeSeed()} }
 
-// lines returns those of an address and of a user from there. All addresses that one machine can
-// choose from are one.
+// buckets returns the buckets for an address and for a user at that address. An IPv6 /64, which a
+// single machine may own, counts as one address.
 func (g *guesses) lines(host, user string) (ofAddr, ofUser *guessLine) {
 	if a, err := netip.ParseAddr(host); err == nil && a.Is6() && !a.Is4In6() {
 		if p, err := a.Prefix(64); err == nil {
@@ -62,7 +63,7 @@ func (g *guesses) lines(host, user string) (ofAddr, ofUser *guessLine) {
 		var h maphash.Hash
 		h.SetSeed(g.seed)
 		for _, p := range parts {
-			_, _ = h.WriteString(p) // it never fails
+			_, _ = h.WriteString(p) // never fails
 			_ = h.WriteByte(0)
 		}
 		return &table[h.Sum64()%uint64(len(table))]
@@ -70,7 +71,8 @@ func (g *guesses) lines(host, user string) (ofAddr, ofUser *guessLine) {
 	return at(g.addrs[:], host), at(g.users[:], host, user)
 }
 
-// turn returns how long a login has to wait before it is checked. It is refused if that is too long.
+// reserve reserves a slot for an attempt and returns how long to wait for it. ok is false if the
+// wait would exceed authDelayMax.
 func (g *guesses) turn(now time.Time, host, user string) (wait time.Duration, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -99,19 +101,20 @@ func (g *guesses) failed(now time.Time, host, user, secret string) {
 	}
 }
 
-// fail counts one. Turns end a minute after the last at the latest.
+// fail counts a failure. The count is capped so that throttling ends at most a minute after the
+// last failure.
 func (l *guessLine) fail(now time.Time, r guessRule) {
 	l.fade(now, r)
 	l.failures = min(l.failures+1, r.free+60*r.forget)
 }
 
-// fade forgets what is due.
+// decay reduces the failure count for the elapsed time.
 func (l *guessLine) fade(now time.Time, r guessRule) {
 	l.failures = max(0, l.failures-now.Sub(l.at).Seconds()*r.forget)
 	l.at = now
 }
 
-// wait returns how long it is to the next turn, 0 while there are none.
+// wait returns the time until the next slot, or 0 if the bucket is not throttled.
 func (l *guessLine) wait(now time.Time, r guessRule) time.Duration {
 	l.fade(now, r)
 	if l.failures <= r.free {

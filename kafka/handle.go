@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// handle answers one request. It releases what is held for it, perhaps later. An error
-// ends the connection.
+// handle serves one request and releases its memory, possibly asynchronously. An error closes the
+// connection.
 func (c *conn) handle(f frame) (err error) {
 	release := true
 	defer func() {
@@ -31,20 +31,20 @@ func (c *conn) handle(f frame) (err error) {
 		c.client.ID = string(r.clientID)
 	}
 	if r.api == nil || !r.api.served(c.server) {
-		return fmt.Errorf("%w: API key %d is not served", errMalformed, r.key)
+		return fmt.Errorf("%w: unsupported API key %d", errMalformed, r.key)
 	}
 	r.begun, c.serving = begun, r.api
-	if r.api.Key != kmsg.Produce { // else what is read behind an append that takes long would pile up
+	if r.api.Key != kmsg.Produce { // otherwise requests would pile up behind a slow append
 		if err := c.pipeline.awaitAnswers(c.ctx); err != nil {
 			return err
 		}
 	}
 	if !r.supported {
 		if r.api.Key == kmsg.ApiVersions {
-			r.version = 0 // in which every client can read what is there
+			r.version = 0 // every client can parse version 0
 			return c.send(&r, &answer{failed: true, build: func() net.Buffers { return net.Buffers{r.encode(unsupportedVersions())} }})
 		}
-		return fmt.Errorf("%w: %s has versions %d to %d here, not %d", errMalformed, r.api.Key.Name(), r.api.Min, r.api.Max, r.version)
+		return fmt.Errorf("%w: %s supports versions %d to %d, got %d", errMalformed, r.api.Key.Name(), r.api.Min, r.api.Max, r.version)
 	}
 	if refusal, err := c.admit(&r); err != nil {
 		if refusal != nil {
@@ -81,20 +81,21 @@ func (c *conn) handle(f frame) (err error) {
 	return c.login.ended
 }
 
-// remade are the APIs whose answers may be large, and can be made again: they change nothing.
+// repeatableAPIs are the read-only APIs with potentially large responses, which are safe to
+// rebuild.
 var remade = []kmsg.Key{kmsg.Metadata, kmsg.OffsetFetch, kmsg.DescribeGroups, kmsg.ListGroups, kmsg.DescribeACLs, kmsg.DescribeConfigs,
 	kmsg.DescribeLogDirs, kmsg.DescribeProducers, kmsg.DescribeClientQuotas, kmsg.ConsumerGroupDescribe, kmsg.DescribeTopicPartitions, kmsg.DescribeUserSCRAMCredentials}
 
-// respond handles a request and returns the answer, with what it takes of the server's memory.
-// How much that is shows when it is there. Where it has to wait for memory it is made again
-// then, so that those who wait take nothing, however many they are.
+// respond handles a request and returns the response, with memory reserved for it. The size is
+// known only after encoding. If the response of a repeatable API must wait for memory, it is
+// dropped and rebuilt afterwards, so that any number of waiters hold no memory.
 func (c *conn) respond(r *request, req kmsg.Request) (*answer, error) {
 	held := int64(0)
 	for {
 		resp := r.api.handle(c.ctx, c, req)
 		if c.ctx.Err() != nil {
 			c.answers.release(held)
-			return nil, c.ctx.Err() // the answer would tell of that, and not of the request
+			return nil, c.ctx.Err() // the response would only reflect the cancellation
 		}
 		if resp == nil {
 			c.answers.release(held)
@@ -121,7 +122,7 @@ func (c *conn) respond(r *request, req kmsg.Request) (*answer, error) {
 		if held, err = c.acquire(c.answers, a.held); err != nil {
 			return nil, err
 		}
-		if req, err = r.decode(); err != nil { // the handler may have changed it
+		if req, err = r.decode(); err != nil { // the handler may have modified req
 			c.answers.release(held)
 			return nil, err
 		}

@@ -6,10 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// initProducerID gives out the id of an idempotent producer, or has the coordinator of transactions
-// give out that of a transactional one. An idempotent one that has an id
-// gets a new one rather than its next epoch, which serves it as well: it begins at
-// sequence 0 in both cases.
+// initProducerID allocates an ID for an idempotent producer, or forwards the request of a
+// transactional producer to the transaction coordinator. An idempotent producer that already has an
+// ID gets a new ID instead of an epoch bump. The two are equivalent, as both restart at sequence 0.
 func initProducerID(ctx context.Context, c *conn, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	resp := kmsg.NewPtrInitProducerIDResponse()
 	resp.ProducerID, resp.ProducerEpoch = -1, -1

@@ -6,11 +6,11 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// noEpoch is the leader epoch of a client that knows none, or does not tell.
+// noEpoch means that the client sent no leader epoch.
 const noEpoch int32 = -1
 
-// leading returns where a partition is that this node leads; else the error is
-// a *NotLeaderError, or one about the epoch that the client knows (KIP-320).
+// leading returns the location of a partition that this node leads. It returns a *NotLeaderError if
+// another node leads, and an epoch error if the client's leader epoch is not current (KIP-320).
 func (c *conn) leading(t Topic, partition, epoch int32) (Location, error) {
 	at, err := t.Locate(partition)
 	if err != nil {
@@ -27,7 +27,7 @@ func (c *conn) leading(t Topic, partition, epoch int32) (Location, error) {
 
 func notLeader(at *Location) error { return &NotLeaderError{Leader: at.Leader, Epoch: int32(at.Epoch)} }
 
-// checkEpoch compares the epoch that a client knows with that of now.
+// checkEpoch compares a client's leader epoch with the current epoch.
 func checkEpoch(now base.LeaderEpoch, epoch int32) error {
 	switch {
 	case epoch < 0 || epoch == int32(now):
@@ -38,11 +38,11 @@ func checkEpoch(now base.LeaderEpoch, epoch int32) error {
 	return ErrUnknownLeaderEpoch
 }
 
-// leads are partitions of a request that want to be answered by their leader.
+// leads collects the partitions of a request that only their leader can serve.
 type leads struct{ all []lead }
 
 type lead struct {
-	topic, partition int // where in the request
+	topic, partition int // indexes in the request
 	at               Location
 	err              error
 }
@@ -51,7 +51,7 @@ func (l *leads) add(topic, partition int, at Location, err error) {
 	l.all = append(l.all, lead{topic, partition, at, err})
 }
 
-// wait is Backend.ReadBarrier for those without an error.
+// wait calls Backend.ReadBarrier for the partitions without an error.
 func (l *leads) wait(ctx context.Context, b Backend) {
 	replicas := make([]Replica, 0, len(l.all))
 	for _, one := range l.all {

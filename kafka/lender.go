@@ -6,32 +6,31 @@ import (
 )
 
 const (
-	// lentBytesMin and lentBytesMax bound the pieces of memory that are used again. The
-	// largest is more than a Produce has whose client keeps to the default sizes of
-	// batches, one for each of six partitions.
+	// pooledBytesMin and pooledBytesMax bound the size of pooled buffers. The maximum fits a
+	// Produce request with a batch of the default maximum size for each of six partitions.
 	lentBytesMin = 16 << 10
 	lentBytesMax = lentBytesMin << lentDoublings
-	// lentDoublings is how often the smallest size doubles up to the largest.
+	// poolDoublings is the number of doublings from the smallest size to the largest.
 	lentDoublings = 9
-	// lentSteps is how many sizes there are from one power of two to the next, so that
-	// no more than a quarter of a piece lies idle.
+	// poolSteps is the number of size classes per doubling, so that at most a quarter of a buffer
+	// is wasted.
 	lentSteps = 4
 )
 
-// lender has memory for what is needed for a while: batches on their way from the disk
-// to a client, frames until what they bring is stored. It has no more than was lent at a time, and the
-// garbage collector takes what nobody borrows. It may be used concurrently.
+// bufferPool provides temporary buffers for batches read from disk and for request frames. It never
+// holds more than its peak usage, and the garbage collector reclaims idle buffers. It is safe for
+// concurrent use.
 type lender struct {
-	pools [lentSteps*lentDoublings + 1]sync.Pool // of *piece, by class
+	pools [lentSteps*lentDoublings + 1]sync.Pool // of *pooledBuffer, by size class
 }
 
-// piece is lent memory.
+// pooledBuffer is a buffer from a bufferPool.
 type piece struct {
-	b     []byte // all of it
-	class int    // -1: too large to be used again
+	b     []byte // at full length
+	class int    // -1 if too large to pool
 }
 
-// lentClass returns the class of the pieces for n bytes, and their size.
+// sizeClass returns the size class for n bytes and its buffer size.
 func lentClass(n int) (class, size int) {
 	if n <= lentBytesMin {
 		return 0, lentBytesMin
@@ -46,7 +45,7 @@ func lentClass(n int) (class, size int) {
 	return doublings*lentSteps + steps, base + steps*step
 }
 
-// get lends at least n bytes with any content. Who does not put them back loses nothing.
+// get returns a buffer of at least n bytes, not zeroed. Returning it with put is optional.
 func (l *lender) get(n int) *piece {
 	class, size := lentClass(n)
 	if class >= 0 {
@@ -57,22 +56,23 @@ func (l *lender) get(n int) *piece {
 	return &piece{b: make([]byte, size), class: class}
 }
 
-// put takes a piece back. Nobody may use it any more.
+// put returns a buffer to the pool. The buffer must no longer be in use.
 func (l *lender) put(p *piece) {
 	if p.class >= 0 {
 		l.pools[p.class].Put(p)
 	}
 }
 
-// loan is what was borrowed for one purpose. It is used by one goroutine at a time.
+// lease is a set of pooled buffers that are released together. It is not safe for concurrent use.
 type loan struct {
 	from   *lender
 	pieces []*piece
-	rest   []byte // of the last piece for small ones, what is not used
-	bytes  int    // of all pieces
+	rest   []byte // unused tail of the last buffer shared by small allocations
+	bytes  int    // total size of buffers
 }
 
-// alloc returns n bytes with any content, until release. Small ones share a piece.
+// alloc returns n bytes, not zeroed, that are valid until release. Small allocations share a
+// buffer.
 func (l *loan) alloc(n int) []byte {
 	if n <= len(l.rest) {
 		b := l.rest[:n:n]
@@ -88,10 +88,10 @@ func (l *loan) alloc(n int) []byte {
 	return p.b[:n:n]
 }
 
-// release gives all back.
+// release returns all buffers to the pool.
 func (l *loan) release() { l.cut(0) }
 
-// cut gives all back but the first n pieces.
+// cut returns all but the first n buffers to the pool.
 func (l *loan) cut(n int) {
 	for i, p := range l.pieces[n:] {
 		l.bytes -= len(p.b)
@@ -99,7 +99,7 @@ func (l *loan) cut(n int) {
 		l.pieces[n+i] = nil
 	}
 	if n < len(l.pieces) {
-		l.rest = nil // it may be of one of them
+		l.rest = nil // may alias a returned buffer
 	}
 	l.pieces = l.pieces[:n]
 }

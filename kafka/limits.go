@@ -5,46 +5,45 @@ import (
 	"time"
 )
 
-// Limits bound what the clients of a listener can make it use. Zero values are the
-// defaults; nothing can be unlimited.
+// Limits bounds the resources that a listener's clients can use. Zero values select the defaults;
+// no limit can be disabled.
 type Limits struct {
-	// Connections bounds those that are open at a time (max.connections), and
-	// ConnectionsPerAddr those from one address (max.connections.per.ip). More are
-	// closed as they come, and so is what would leave too few of the files that the process
-	// may have open (ulimit -n) for storage. Defaults 10,000 and 5,000.
+	// Connections limits open connections (max.connections), and ConnectionsPerAddr limits them per
+	// client address (max.connections.per.ip). Excess connections are closed on accept, as are
+	// connections that would leave too few file descriptors (ulimit -n) for storage. The defaults
+	// are 10,000 and 5,000.
 	Connections        int
 	ConnectionsPerAddr int
-	// RequestBytes bounds a request (socket.request.max.bytes). Default 100 MiB.
+	// RequestBytes limits the size of a request (socket.request.max.bytes). The default is 100 MiB.
 	RequestBytes int
-	// FetchBytes bounds the records of a Fetch, whatever the client allows
-	// (fetch.max.bytes), but for a first batch that is larger. Default 16 MiB.
+	// FetchBytes limits the record bytes in a Fetch response, regardless of the client's limit
+	// (fetch.max.bytes). Only the first batch may exceed it. The default is 16 MiB.
 	FetchBytes int
-	// InFlight bounds the requests of a connection that are not answered yet; all but
-	// the last are Produces. Default 16.
+	// InFlight limits the in-flight requests per connection, of which all but the last are Produce
+	// requests. The default is 16.
 	InFlight int
-	// MemoryBytes bounds the requests of all connections together
-	// (queued.max.request.bytes), and as much again the answers. It is at least
-	// RequestBytes and FetchBytes. Default 256 MiB.
+	// MemoryBytes limits the memory for the requests of all connections (queued.max.request.bytes),
+	// and separately for their responses. It must be at least RequestBytes and FetchBytes. The
+	// default is 256 MiB.
 	MemoryBytes int64
-	// MemoryBytesPerAddr is how much of it the connections from one address may use
-	// together. At least RequestBytes and FetchBytes, at most MemoryBytes. Default half of
-	// MemoryBytes, or as much as a request needs. One connection uses what a request and
-	// an answer take, and 12 MiB of Produces beside them.
+	// MemoryBytesPerAddr limits the share of MemoryBytes for the connections from one address. It
+	// must be at least RequestBytes and FetchBytes, and at most MemoryBytes. The default is half of
+	// MemoryBytes, raised to that minimum if necessary. A connection uses memory for one request,
+	// one response and 12 MiB of Produce requests.
 	MemoryBytesPerAddr int64
-	// FetchSessions bounds the fetch sessions of all clients
-	// (max.incremental.fetch.session.cache.slots), and FetchSessionPartitions the
-	// partitions in all of them. A client that finds no room names all of its
-	// partitions each time. Defaults 1,000 and 200,000.
+	// FetchSessions limits the fetch sessions of all clients
+	// (max.incremental.fetch.session.cache.slots), and FetchSessionPartitions their total number of
+	// partitions. A client that gets no session sends full fetch requests. The defaults are 1,000
+	// and 200,000.
 	FetchSessions          int
 	FetchSessionPartitions int
-	// IdleTimeout is after how long without a request a connection is closed
-	// (connections.max.idle.ms). Default 10 minutes.
+	// IdleTimeout is how long a connection may go without a request before it is closed
+	// (connections.max.idle.ms). The default is 10 minutes.
 	IdleTimeout time.Duration
-	// RequestTimeout is how long a client may take for its first request and for
-	// the TLS handshake, for each further piece of a request that it has begun,
-	// and for reading each piece of an answer. A piece is 256 KiB. In all, a request may
-	// take one RequestTimeout and a second for each piece, and reading an answer one and
-	// four seconds for each: 64 KiB/s are enough. Default 30 s.
+	// RequestTimeout is how long a client may take to complete the TLS handshake, to send its first
+	// request, and to send or read each 256 KiB chunk of a request or response. A whole request may
+	// take RequestTimeout plus 1 s per chunk, and a whole response RequestTimeout plus 4 s per
+	// chunk, so reading at 64 KiB/s suffices. The default is 30 s.
 	RequestTimeout time.Duration
 }
 
@@ -76,13 +75,13 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// LimitError names a field of Limits that breaks its rule.
+// LimitError reports an invalid field of [Limits] and the rule that it violates.
 type LimitError struct{ Field, Rule string }
 
-// Error tells the field and the rule.
+// Error returns a message with the field and the rule.
 func (e *LimitError) Error() string { return fmt.Sprintf("kafka: Limits.%s %s", e.Field, e.Rule) }
 
-// validate is for limits with their defaults.
+// validate checks limits to which the defaults have been applied.
 func (l Limits) validate() error {
 	switch {
 	case l.Connections < 1:

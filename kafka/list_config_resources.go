@@ -10,13 +10,13 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// configKinds are the resources that ListConfigResources tells where none are named. There
-// are no configs of loggers and of clients' metrics.
+// configKinds are the resource types that ListConfigResources lists by default. leat has no logger
+// or client metrics configs.
 var configKinds = []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker,
 	kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig}
 
-// listConfigResources tells what has a config (KIP-1142): all topics and nodes, and the groups
-// that have one of their own. Version 0 asks for clients' metrics only.
+// listConfigResources lists the resources that have a config (KIP-1142): all topics and nodes, and
+// the groups with overrides. Version 0 requests only client metrics resources.
 func listConfigResources(ctx context.Context, c *conn, req *kmsg.ListConfigResourcesRequest) kmsg.Response {
 	resp := kmsg.NewPtrListConfigResourcesResponse()
 	if err := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationDescribeConfigs)); err != nil {
@@ -32,7 +32,7 @@ func listConfigResources(ctx context.Context, c *conn, req *kmsg.ListConfigResou
 		for _, t := range req.ResourceTypes {
 			kind := kmsg.ConfigResourceType(t)
 			if !slices.Contains(configKinds, kind) {
-				resp.ErrorCode = int16(UnsupportedVersion) // as in Kafka, for a type of the future
+				resp.ErrorCode = int16(UnsupportedVersion) // as in Kafka, for an unknown type
 				return resp
 			}
 			if !slices.Contains(kinds, kind) {

@@ -8,20 +8,20 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// The timestamps of a ListOffsets that are none.
+// Special ListOffsets timestamps.
 const (
 	offsetLatest        = -1
 	offsetEarliest      = -2
 	offsetMaxTimestamp  = -3 // KIP-734
-	offsetEarliestLocal = -4 // KIP-405: there are no tiers, so it is the earliest
-	offsetLatestTiered  = -5 // KIP-1005: there is none
+	offsetEarliestLocal = -4 // KIP-405; same as earliest without tiered storage
+	offsetLatestTiered  = -5 // KIP-1005; never exists
 )
 
-// listOffsetsSince has the first version in which each of the later ones means something.
+// listOffsetsSince maps the newer special timestamps to the first version that supports them.
 var listOffsetsSince = map[int64]int16{offsetMaxTimestamp: 7, offsetEarliestLocal: 8, offsetLatestTiered: 9}
 
-// listOffsets finds offsets by time. A partition that is named more than once is refused, as
-// in Kafka: a small request would else have a batch unpacked as often as it likes.
+// listOffsets looks up offsets by timestamp. As in Kafka, a duplicated partition is rejected;
+// otherwise a small request could trigger any number of decompressions.
 func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	resp := kmsg.NewPtrListOffsetsResponse()
 	named := 0
@@ -52,9 +52,9 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 			case denied.of(i) != nil:
 				err = denied.of(i)
 			case n > 1:
-				err = refuse(InvalidRequest, "the request names topic %q partition %d %d times", t.Topic, p.Partition, n)
+				err = refuse(InvalidRequest, "topic %q partition %d appears %d times in the request", t.Topic, p.Partition, n)
 			case topic == nil:
-				err = refuse(UnknownTopicOrPartition, "there is no such topic")
+				err = refuse(UnknownTopicOrPartition, "topic does not exist")
 			case tellResting(topic, p, req.IsolationLevel, &out.Partitions[j]):
 				continue
 			default:
@@ -70,7 +70,7 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 		err := one.err
 		timestamp := req.Topics[one.topic].Partitions[one.partition].Timestamp
 		if since := listOffsetsSince[timestamp]; err == nil && req.Version < since {
-			err = refuse(UnsupportedVersion, "the timestamp %d means something from version %d on", timestamp, since)
+			err = refuse(UnsupportedVersion, "timestamp %d requires version %d or later", timestamp, since)
 		}
 		if err == nil {
 			err = c.listOffset(ctx, one.at.Replica, timestamp, one.at.Epoch, o)
@@ -83,8 +83,9 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 	return resp
 }
 
-// tellResting tells where a partition begins or ends that nobody has opened, and reports whether it did:
-// monitoring asks for all partitions that there are, and who looks for a time for those without records too.
+// listUnopened serves the earliest or latest offset of an unopened partition, or a timestamp lookup
+// in an empty one, and reports whether it did. This avoids opening partitions for monitoring tools
+// and timestamp searches, which query them all.
 func tellResting(t Topic, p *kmsg.ListOffsetsRequestTopicPartition, isolation int8, o *kmsg.ListOffsetsResponseTopicPartition) bool {
 	if p.Timestamp < 0 && p.Timestamp != offsetEarliest && (p.Timestamp != offsetLatest || isolation == isolationCommitted) {
 		return false
@@ -94,7 +95,7 @@ func tellResting(t Topic, p *kmsg.ListOffsetsRequestTopicPartition, isolation in
 		return false
 	}
 	if p.Timestamp >= 0 {
-		return r.LogStart == r.HighWatermark // there is no record of any time
+		return r.LogStart == r.HighWatermark // an empty partition matches no timestamp
 	}
 	o.Offset, o.LeaderEpoch = int64(r.HighWatermark), int32(r.Epoch)
 	if p.Timestamp == offsetEarliest && r.LogStart < r.HighWatermark {
@@ -103,8 +104,8 @@ func tellResting(t Topic, p *kmsg.ListOffsetsRequestTopicPartition, isolation in
 	return true
 }
 
-// listOffset fills in an offset, and the leader epoch of its record; where the log ends that is
-// epoch, the one of now.
+// listOffset fills in the offset for a timestamp and the leader epoch of its record. At the end of
+// the log it uses epoch, the current leader epoch.
 func (c *conn) listOffset(ctx context.Context, r Replica, timestamp int64, epoch base.LeaderEpoch, o *kmsg.ListOffsetsResponseTopicPartition) error {
 	switch timestamp {
 	case offsetLatest:
@@ -118,15 +119,14 @@ func (c *conn) listOffset(ctx context.Context, r Replica, timestamp int64, epoch
 		}
 	default:
 		if timestamp < 0 {
-			return refuse(UnsupportedVersion, "the timestamp %d stands for nothing", timestamp)
+			return refuse(UnsupportedVersion, "unknown special timestamp %d", timestamp)
 		}
 		return c.offsetForTime(ctx, r, timestamp, o)
 	}
 	return nil
 }
 
-// onlyStable makes an offset what a consumer of committed records is told: nothing from the last
-// stable offset on, which is where its log ends.
+// onlyStable adjusts a result for read_committed, where the log ends at the last stable offset.
 func onlyStable(r Replica, timestamp int64, o *kmsg.ListOffsetsResponseTopicPartition) {
 	stable := int64(r.LastStable())
 	switch {
@@ -137,7 +137,8 @@ func onlyStable(r Replica, timestamp int64, o *kmsg.ListOffsetsResponseTopicPart
 	}
 }
 
-// tell fills in an offset with its record's leader epoch, or with now where there is none.
+// setOffset fills in an offset and its record's leader epoch, or now if there is no record at the
+// offset.
 func tell(r Replica, at base.Offset, now base.LeaderEpoch, o *kmsg.ListOffsetsResponseTopicPartition) error {
 	epoch := now
 	if at < r.HighWatermark() {
@@ -150,7 +151,8 @@ func tell(r Replica, at base.Offset, now base.LeaderEpoch, o *kmsg.ListOffsetsRe
 	return nil
 }
 
-// offsetForTime unpacks the batch that it finds, and waits for its turn to do so.
+// offsetForTime looks up the first offset at or after ms. It waits for a decompressor to search the
+// batch.
 func (c *conn) offsetForTime(ctx context.Context, r Replica, ms int64, o *kmsg.ListOffsetsResponseTopicPartition) error {
 	d, err := c.server.borrowUnpacker(ctx)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// listPartitionReassignments tells which moves of replicas are under way (KIP-455).
+// listPartitionReassignments lists the reassignments in progress (KIP-455).
 func listPartitionReassignments(ctx context.Context, c *conn, req *kmsg.ListPartitionReassignmentsRequest) kmsg.Response {
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
 	if err := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationDescribe)); err != nil {

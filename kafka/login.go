@@ -17,56 +17,56 @@ import (
 	"github.com/leatlog/leat/internal/auth/sasl"
 )
 
-// loginBytesMax bounds what comes before somebody is logged in
-// (sasl.server.max.receive.size).
+// preAuthBytesMax limits the request size before authentication (sasl.server.max.receive.size).
 const loginBytesMax = 512 << 10
 
-// stage is how far a connection's client has come.
+// authStage is a connection's stage of authentication.
 type stage uint8
 
 const (
-	arriving stage = iota // it may choose a mechanism, and nothing else
-	proving               // it has chosen one, and shows what that takes
-	entered               // it may ask for what it has a right to
+	arriving stage = iota // the client may only choose a mechanism
+	proving               // the SASL exchange is in progress
+	entered               // the client may send any request, subject to authorization
 )
 
-// login is how the client of a connection says who it is. Only the connection's reader uses it.
+// authState is a connection's authentication state machine. Only the connection's reader uses it.
 //
-//	arriving ──SaslHandshake──▶ proving ──SaslAuthenticate…──▶ entered
-//	    └────a certificate, or Policy.Anonymous────────────────▶   │
-//	                               ▲──SaslHandshake, in a session──┘
+//	initial ──SaslHandshake──▶ authenticating ──SaslAuthenticate…──▶ authenticated
+//	   └────certificate or Policy.Anonymous────────────────────────▶     │
+//	                                 ▲──SaslHandshake (re-authenticate)──┘
 //
-// What fails ends the connection, and so does what does not come in its turn.
+// A failure or an out-of-sequence request closes the connection.
 type login struct {
 	stage    stage
-	versions bool      // ApiVersions was answered
-	due      time.Time // by when the client has to have entered
-	ended    error     // the connection ends with the answer that is made
+	versions bool      // ApiVersions was already served
+	due      time.Time // deadline for completing authentication
+	ended    error     // if set, close the connection after the current response
 
 	mechanism string
-	bare      bool         // messages come in frames of their own, after SaslHandshake 0
-	scram     *sasl.Server // between its two messages
-	user      string       // who SCRAM is for
-	keys      *account     // and by which keys; nil if he has none
+	bare      bool         // SASL messages are raw frames, after SaslHandshake v0
+	scram     *sasl.Server // state between the two SCRAM messages
+	user      string       // SCRAM user name
+	keys      *account     // the SCRAM user's stored keys, or nil
 	isNode    bool
 	guess     string // the guessable secret that the current message presents, if any
-	token     error  // why that of OAUTHBEARER was refused, which the client acknowledges
+	token     error  // why the OAUTHBEARER token was rejected; the client must acknowledge the error
 
-	// former is who logs in again, and by is how he did before (KIP-368).
+	// former and formerMechanism are the previous identity and mechanism during re-authentication
+	// (KIP-368).
 	former *access.Identity
 	by     string
-	again  time.Time // when he began to do so last
-	until  time.Time // when the session ends; zero: never
+	again  time.Time // start of the last re-authentication
+	until  time.Time // session expiry; zero means never
 }
 
-// Errors that end a connection.
+// Authentication errors that close a connection.
 var (
-	errNotLoggedIn  = errors.New("it did not log in, which this listener demands")
-	errLoginFailed  = errors.New("the login failed")
-	errSessionEnded = errors.New("the session has ended, and the client did not log in again")
+	errNotLoggedIn  = errors.New("client did not authenticate, but this listener requires authentication")
+	errLoginFailed  = errors.New("authentication failed")
+	errSessionEnded = errors.New("session expired without re-authentication")
 )
 
-// frameSizes bounds the next frame.
+// frameSizes returns the size limits for the next frame.
 func (c *conn) frameSizes() (smallest, largest int64) {
 	smallest, largest = 8, int64(c.server.limits.RequestBytes)
 	if c.server.door != nil && c.login.stage != entered {
@@ -78,7 +78,7 @@ func (c *conn) frameSizes() (smallest, largest int64) {
 	return smallest, largest
 }
 
-// patience returns how long the next request may take to come.
+// readTimeout returns how long to wait for the next request.
 func (c *conn) patience() time.Duration {
 	if c.server.door != nil && c.login.stage != entered {
 		return max(time.Until(c.login.due), 0)
@@ -86,8 +86,8 @@ func (c *conn) patience() time.Duration {
 	return c.server.limits.IdleTimeout
 }
 
-// admit reports whether a request comes in its turn, by the time it came. If not, the error ends the
-// connection, after refusal if that is not nil.
+// admit checks that a request is allowed in the current authentication stage and session. On error,
+// the caller sends refusal, if it is not nil, and closes the connection.
 func (c *conn) admit(r *request) (refusal kmsg.Response, err error) {
 	l := &c.login
 	if c.server.door == nil {
@@ -108,7 +108,7 @@ func (c *conn) admit(r *request) (refusal kmsg.Response, err error) {
 		if !setError(resp, IllegalSASLState) {
 			resp = nil
 		}
-		return resp, fmt.Errorf("%w: %s came within the login", errNotLoggedIn, key.Name())
+		return resp, fmt.Errorf("%w: unexpected %s request during the SASL exchange", errNotLoggedIn, key.Name())
 	}
 	if key == kmsg.SASLHandshake || key == kmsg.ApiVersions && !l.versions {
 		l.versions = true
@@ -117,7 +117,8 @@ func (c *conn) admit(r *request) (refusal kmsg.Response, err error) {
 	return nil, c.enterWithoutSASL()
 }
 
-// enterWithoutSASL lets in who has a certificate that was verified, or does not have to log in.
+// authenticateWithoutSASL authenticates a client by its verified certificate, or as anonymous if
+// the policy allows it.
 func (c *conn) enterWithoutSASL() error {
 	d := c.server.door
 	var who access.Identity
@@ -137,7 +138,7 @@ func (c *conn) enterWithoutSASL() error {
 	return nil
 }
 
-// certificate returns the client's, nil if it has none or nobody has verified it.
+// certificate returns the verified client certificate, or nil.
 func (c *conn) certificate() *x509.Certificate {
 	if state := c.tlsState(); state != nil && len(state.VerifiedChains) > 0 {
 		return state.VerifiedChains[0][0]
@@ -145,11 +146,11 @@ func (c *conn) certificate() *x509.Certificate {
 	return nil
 }
 
-// enter makes the client somebody. account is by which stored keys, nil for none.
+// setIdentity completes authentication as who. a is the stored credential that was used, or nil.
 func (c *conn) enter(who access.Identity, a *account) error {
 	d, l := c.server.door, &c.login
 	if who.User == "" {
-		return errors.New("who it is was not said")
+		return errors.New("identity has no user name")
 	}
 	if l.former != nil && (l.former.User != who.User || l.former.Node != who.Node) {
 		return sasl.Refusal(fmt.Sprintf("Cannot change principals during re-authentication from User.%s: User.%s", l.former.User, who.User))
@@ -158,7 +159,7 @@ func (c *conn) enter(who access.Identity, a *account) error {
 	if !who.Expires.IsZero() {
 		left := who.Expires.Sub(d.server.backend.Clock().Now())
 		if left <= 0 {
-			return errors.New("what it showed has expired")
+			return errors.New("credentials expired")
 		}
 		l.until = d.now().Add(left)
 	}
@@ -171,7 +172,7 @@ func (c *conn) enter(who access.Identity, a *account) error {
 		a = nil
 	}
 	c.account.Store(a)
-	if !d.isCurrent(c, nil) { // watch may have looked before the line above
+	if !d.isCurrent(c, nil) { // watch may have run before the Store above
 		return fmt.Errorf("%w: the user's keys changed during authentication", access.ErrUnverified)
 	}
 	c.identity.Store(&who)
@@ -179,11 +180,12 @@ func (c *conn) enter(who access.Identity, a *account) error {
 	return nil
 }
 
-// choose answers SaslHandshake.
+// selectMechanism handles SaslHandshake and returns its error code.
 func (c *conn) choose(mechanism string, version int16) Code {
 	d, l := c.server.door, &c.login
 	if l.stage == entered {
-		// As Kafka: a client begins again only where there are sessions, and once a second at most.
+		// As in Kafka, a client can re-authenticate only if its session expires, and at most once
+		// per second.
 		now := d.now()
 		if l.until.IsZero() || l.mechanism == "" || !l.again.IsZero() && now.Sub(l.again) < time.Second {
 			return IllegalSASLState
@@ -191,7 +193,7 @@ func (c *conn) choose(mechanism string, version int16) Code {
 		l.again = now
 	}
 	if !d.takes(c, mechanism) {
-		return UnsupportedSASLMechanism // some clients try another one now
+		return UnsupportedSASLMechanism // some clients now try another mechanism
 	}
 	if l.stage == entered {
 		l.former, l.by = c.identity.Load(), l.mechanism
@@ -202,8 +204,9 @@ func (c *conn) choose(mechanism string, version int16) Code {
 	return None
 }
 
-// prove takes a message of the mechanism and returns the answer to it. After the last one the client
-// has entered. An error is for the client, and ends the connection; it was held back.
+// authenticate processes one SASL message and returns the reply. After the last message the client
+// is authenticated. An error is meant for the client, is returned after failedAuthDelay, and closes
+// the connection.
 func (c *conn) prove(message []byte) (answer []byte, err error) {
 	d, l := c.server.door, &c.login
 	told := l.token != nil
@@ -230,7 +233,7 @@ func (c *conn) prove(message []byte) (answer []byte, err error) {
 	}
 	var refusal sasl.Refusal
 	switch {
-	case unverified: // clients take any error response for wrong credentials, and do not retry
+	case unverified: // clients treat any error response as wrong credentials and do not retry
 		c.close(ClosedLogin)
 		return nil, err
 	case errors.As(err, &refusal):
@@ -243,10 +246,11 @@ func (c *conn) prove(message []byte) (answer []byte, err error) {
 	return nil, sasl.Refusal("Authentication failed during authentication due to invalid credentials with SASL mechanism " + l.mechanism)
 }
 
-// invalidToken is what a client is told of a token that is not good (RFC 7628).
+// invalidToken is the error sent for a rejected token (RFC 7628).
 const invalidToken = `{"status":"invalid_token"}`
 
-// next is prove without what failures have in common. user is who logs in, as far as that is known.
+// saslStep runs one step of the mechanism; authenticate adds the common failure handling. user is
+// the authenticating user, if known.
 func (c *conn) next(message []byte) (user string, answer []byte, err error) {
 	d, l := c.server.door, &c.login
 	if l.former != nil && l.mechanism != l.by {
@@ -271,7 +275,7 @@ func (c *conn) next(message []byte) (user string, answer []byte, err error) {
 		}
 		return shown.User, nil, err
 	case sasl.OAuthBearer:
-		if l.token != nil { // whatever it says to that
+		if l.token != nil { // the content of the client's acknowledgement is ignored
 			return "", nil, l.token
 		}
 		if shown.User, shown.Token, err = sasl.ParseBearer(message); err != nil {
@@ -307,7 +311,7 @@ func (c *conn) next(message []byte) (user string, answer []byte, err error) {
 	return l.user, answer, c.enter(access.Identity{User: l.user, Node: l.isNode}, l.keys)
 }
 
-// challenge answers the first message of SCRAM.
+// challenge returns the reply to the first SCRAM message.
 func (c *conn) challenge(message []byte) ([]byte, error) {
 	d, l := c.server.door, &c.login
 	l.user, l.keys = "", nil
@@ -324,7 +328,7 @@ func (c *conn) challenge(message []byte) ([]byte, error) {
 	var k access.Keys
 	ok := false
 	switch {
-	case token: // there are no delegation tokens
+	case token: // delegation tokens are not supported
 	case user == access.NodesUser && l.mechanism == sasl.ScramSHA256:
 		k, ok, err = d.keysOfNodes()
 		l.isNode = ok
@@ -345,17 +349,17 @@ func (c *conn) challenge(message []byte) ([]byte, error) {
 	return scram.Challenge(k), nil
 }
 
-// awaitTurn waits where passwords are guessed.
+// awaitAuthThrottle waits out the delay that the authentication throttle imposes.
 func (c *conn) awaitTurn(user string) error {
 	d := c.server.door
 	wait, ok := d.guesses.turn(d.now(), c.client.Host, user)
 	if !ok {
-		return fmt.Errorf("%w: too many failed authentications of the user or from the address", access.ErrUnverified)
+		return fmt.Errorf("%w: too many failed authentication attempts for this user or address", access.ErrUnverified)
 	}
 	return c.pause(wait)
 }
 
-// pause waits for d, or until the connection ends.
+// pause waits for d, or until the connection closes.
 func (c *conn) pause(d time.Duration) error {
 	if d <= 0 {
 		return c.ctx.Err()
@@ -370,8 +374,8 @@ func (c *conn) pause(d time.Duration) error {
 	}
 }
 
-// awaitHangUp lets the client be the first to hang up: some do not look at an answer behind which the
-// connection ends, and connect again and again.
+// awaitHangUp waits for the client to disconnect first. Some clients ignore a response that is
+// followed by a disconnect, and reconnect in a loop.
 func (c *conn) awaitHangUp() error {
 	if err := c.net.SetReadDeadline(time.Now().Add(c.server.door.hangUp)); err != nil {
 		return err
@@ -382,8 +386,8 @@ func (c *conn) awaitHangUp() error {
 	return nil
 }
 
-// handleBare answers a message that is a frame of its own: with another one, or if the login fails
-// with the end of the connection.
+// handleBare handles a SASL message sent as a raw frame. It replies with a raw frame, or closes the
+// connection if authentication fails.
 func (c *conn) handleBare(message []byte) error {
 	r := &request{api: findAPI(int16(kmsg.SASLAuthenticate)), begun: time.Now()}
 	reply, err := c.prove(message)
@@ -394,7 +398,8 @@ func (c *conn) handleBare(message []byte) error {
 	return c.send(r, &answer{build: func() net.Buffers { return net.Buffers{frame} }})
 }
 
-// sessionLeft returns how long until the client has to log in again, 0 for ever.
+// sessionLeft returns the time until the client must re-authenticate, or 0 if the session does not
+// expire.
 func (c *conn) sessionLeft() time.Duration {
 	if c.login.stage != entered || c.login.until.IsZero() {
 		return 0

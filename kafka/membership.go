@@ -5,41 +5,41 @@ import (
 	"crypto/tls"
 )
 
-// Membership manages the nodes of a cluster: it empties them, and removes them. A node
-// that it does not know, or that was removed, gets an *[Error] with
-// BrokerIDNotRegistered. Its methods may be called concurrently, on any node, of any
-// node, whether that is up or down.
+// Membership drains and removes the nodes of a cluster.
+//
+// For an unknown or removed node, its methods return an *[Error] with BrokerIDNotRegistered.
+//
+// The methods are safe for concurrent use. They can be called on any node and for any node, whether
+// that node is up or down.
 type Membership interface {
-	// Authorize returns why a client may not change any of this, nil if it may. It is
-	// told the state of the client's connection, nil without TLS.
+	// Authorize returns an error if a client is not allowed to change the membership. client is the
+	// TLS state of its connection, or nil without TLS.
 	Authorize(client *tls.ConnectionState) error
-	// Member tells what the cluster knows of a node. It does not block. ok is false for
-	// one that is not of the cluster.
+	// Member returns the cluster's metadata about a node, and whether the node is a member. It does
+	// not block.
 	Member(node int32) (m Member, ok bool)
-	// SetDraining says that a node is to lose its replicas to others, or that it may
-	// keep what it has. It returns when the nodes know that; Member tells how far the
-	// moves are.
+	// SetDraining starts or cancels draining a node, which moves its replicas to other nodes. It
+	// returns once the nodes know of the change; use Member to follow the progress.
 	SetDraining(ctx context.Context, node int32, draining bool) error
-	// Remove takes a node out for good, and does nothing for one that was. One that has
-	// replicas is an *Error with InvalidRequest.
+	// Remove permanently removes a node. It is a no-op for a node that was already removed, and
+	// returns an *Error with InvalidRequest if the node still has replicas.
 	Remove(ctx context.Context, node int32) error
-	// ReplicationFactor is how many replicas partitions have by default. It does not block.
+	// ReplicationFactor returns the default replication factor. It does not block.
 	ReplicationFactor() int
-	// SetReplicationFactor changes that, of the partitions that there are too. It returns
-	// when their replicas are on the way.
+	// SetReplicationFactor changes the default replication factor, and that of existing partitions.
+	// It returns once the reassignments have started.
 	SetReplicationFactor(ctx context.Context, factor int) error
 }
 
-// Member is what a cluster knows of a node.
+// Member is the cluster's metadata about a node.
 type Member struct {
-	// Draining is true for a node that is to lose its replicas.
+	// Draining is true if the node's replicas are being moved to other nodes.
 	Draining bool
-	// Shards is how many shards of partitions have a replica on the node, those on
-	// their way included. Without any it can be removed.
+	// Shards is the number of partition shards with a replica on the node, including replicas in
+	// transit. The node can be removed when it is 0.
 	Shards int
-	// Obstacle says what keeps a node that drains from handing over some of them, in a
-	// line for people, empty when nothing does.
+	// Obstacle is a human-readable line that explains what blocks the node's drain, or empty.
 	Obstacle string
-	// RaftAddr is where the other nodes reach it.
+	// RaftAddr is the address at which other nodes reach the node.
 	RaftAddr string
 }

@@ -8,19 +8,20 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// noOperations says that authorized operations are not told.
+// noOperations means that the authorized operations are omitted.
 const noOperations int32 = -1 << 31
 
-// What everybody may do, as the bits of Kafka's AclOperation (KIP-430). A Kafka without an
-// authorizer says the same; clients that look before they act rely on it.
+// All operations of each resource type, as bit sets of Kafka's AclOperation (KIP-430). Kafka
+// without an authorizer returns the same values, and clients that check permissions up front rely
+// on them.
 const (
 	clusterOperations int32 = 8096 // Create, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite, Alter, Describe
 	topicOperations   int32 = 3576 // Read, Write, Create, Describe, Delete, Alter, DescribeConfigs, AlterConfigs
 	groupOperations   int32 = 3400 // Read, Describe, Delete, DescribeConfigs, AlterConfigs
 )
 
-// metadata describes topics, all or those asked for, and makes those that do not
-// exist where the Log and the client want that.
+// metadata describes the requested topics, or all topics. It creates missing topics if both the Log
+// and the client allow it.
 func metadata(ctx context.Context, c *conn, req *kmsg.MetadataRequest) kmsg.Response {
 	b := c.server.backend
 	b.SettleLeaders(ctx)
@@ -79,7 +80,8 @@ func metadata(ctx context.Context, c *conn, req *kmsg.MetadataRequest) kmsg.Resp
 	return resp
 }
 
-// findForMetadata describes one topic. denied is why the client may not know whether there is one.
+// findForMetadata describes one topic. denied is the authorization error for the topic, if any; it
+// hides whether the topic exists.
 func (c *conn) findForMetadata(ctx context.Context, want *kmsg.MetadataRequestTopic, create bool, denied error) kmsg.MetadataResponseTopic {
 	b := c.server.backend
 	missing := kmsg.NewMetadataResponseTopic()
@@ -126,14 +128,14 @@ func describeTopic(t Topic) kmsg.MetadataResponseTopic {
 		p.Partition, p.Leader, p.LeaderEpoch = int32(i), at.Leader, int32(at.Epoch)
 		p.Replicas, p.ISR, p.OfflineReplicas = at.Replicas, at.InSync, at.Offline
 		if at.Leader == NoNode {
-			p.ErrorCode = int16(LeaderNotAvailable) // clients ask again soon
+			p.ErrorCode = int16(LeaderNotAvailable) // clients retry soon
 		}
 		m.Partitions[i] = p
 	}
 	return m
 }
 
-// rackOf is a node's rack as the protocol has it: null without one.
+// rackOf returns a node's rack as a nullable string.
 func rackOf(n *Node) *string {
 	if n.Rack == "" {
 		return nil

@@ -10,44 +10,45 @@ import (
 	"github.com/leatlog/leat/internal/properties"
 )
 
-// The properties of a node that the cluster keeps, so that every node answers for each.
-// Kafka has none of them: there a broker is emptied by reassigning its partitions.
+// Node properties that are stored in the cluster metadata, so that any node can serve them for any
+// other. They are specific to leat; in Kafka a broker is drained by reassigning its partitions.
 const (
-	// drainingProperty can be set: true empties the node.
+	// drainingProperty is writable; true drains the node.
 	drainingProperty = "leat.node.draining"
 	// shardsProperty is Member.Shards.
 	shardsProperty = "leat.node.shards"
 	// obstacleProperty is Member.Obstacle.
 	obstacleProperty = "leat.node.draining.obstacle"
-	// raftAddressProperty is Member.RaftAddr: who joins the cluster asks for it.
+	// raftAddressProperty is Member.RaftAddr. A joining node reads it.
 	raftAddressProperty = "leat.node.raft.address"
 )
 
-// factorProperty is how many replicas partitions have by default. It is altered under the
-// name of no node, and changes the partitions that there are.
+// factorProperty is the default replication factor. It is altered as a cluster-wide default (empty
+// node name), and also applies to existing partitions.
 const factorProperty = "default.replication.factor"
 
-// holdProperty is Transactions.Hold, of the node that is asked. It is not kept: who names it is told of it without a
-// value, and knows by that that it can be set.
+// holdProperty calls Transactions.Hold on the node that receives the request. It is not stored. If
+// requested by name it is described with an empty value, which signals that it is supported.
 const holdProperty = "leat.node.hold.commits"
 
-// clusterProperties are those that the cluster keeps, beside what Backend.Configs has.
+// clusterProperties are the node properties from the cluster metadata, in addition to those of
+// Backend.Configs.
 var clusterProperties = []string{drainingProperty, shardsProperty, obstacleProperty, raftAddressProperty}
 
-// member returns the node that a resource of a broker's config names.
+// member resolves the name of a broker config resource to a node.
 func (c *conn) member(members Membership, name string) (node int32, m Member, err error) {
 	n, err := strconv.ParseInt(name, 10, 32)
 	if err != nil || strconv.FormatInt(n, 10) != name {
-		return 0, Member{}, refuse(InvalidRequest, "%q is not the number of a node", name)
+		return 0, Member{}, refuse(InvalidRequest, "invalid node ID %q", name)
 	}
 	m, ok := members.Member(int32(n))
 	if !ok {
-		return 0, Member{}, refuse(BrokerIDNotRegistered, "the cluster has no node %d", n)
+		return 0, Member{}, refuse(BrokerIDNotRegistered, "node %d is not in the cluster", n)
 	}
 	return int32(n), m, nil
 }
 
-// limitConfigs are the limits of the listener by Kafka's names.
+// configs returns the listener's limits under Kafka's property names.
 func (l *Limits) configs() []ConfigValue {
 	return []ConfigValue{
 		{Name: "connections.max.idle.ms", Value: strconv.FormatInt(l.IdleTimeout.Milliseconds(), 10)},
@@ -58,8 +59,8 @@ func (l *Limits) configs() []ConfigValue {
 	}
 }
 
-// StaticConfig is a property that a node is set to where it is configured. def is what it is
-// if nothing is said there.
+// StaticConfig returns a read-only entry for a property of a node's static configuration. def is
+// the property's default.
 func StaticConfig(name, value, def string) ConfigEntry {
 	e := ConfigEntry{Name: name, ReadOnly: true}
 	if value != def {
@@ -69,8 +70,8 @@ func StaticConfig(name, value, def string) ConfigEntry {
 	return e
 }
 
-// ownConfigs is what this node is set to, and what consoles ask of a broker's config before
-// they show anything.
+// ownConfigs returns this node's static configuration, and the broker properties that Kafka
+// consoles require before they show anything.
 func (c *conn) ownConfigs() []ConfigEntry {
 	own := []ConfigValue{
 		{Name: "inter.broker.protocol.version", Value: "4.0"},
@@ -90,16 +91,16 @@ func (c *conn) ownConfigs() []ConfigEntry {
 	return append(all, c.server.backend.NodeConfig()...)
 }
 
-// nodeConfigs tells the properties of a node that a request names, all if wanted is
-// empty. Of another node this one only has what the cluster keeps, so all of it must have
-// been named: who asks for everything should learn that this is not the node to ask.
+// nodeConfigs returns the properties of a node; an empty wanted requests all of them. For another
+// node only the properties in the cluster metadata are known, so the request must name only those.
+// A request for everything fails, so that the client asks that node instead.
 func (c *conn) nodeConfigs(name string, wanted []string) ([]ConfigEntry, error) {
 	members := c.server.backend.Membership()
 	set, err := c.server.backend.Configs(kmsg.ConfigResourceTypeBroker, name)
 	if err != nil {
 		return nil, err
 	}
-	if name == "" { // what all nodes have together
+	if name == "" { // cluster-wide defaults
 		if members != nil {
 			set = append(set, NewConfigEntry(factorProperty, strconv.Itoa(members.ReplicationFactor()), kmsg.ConfigSourceDynamicDefaultBrokerConfig))
 		}
@@ -110,7 +111,7 @@ func (c *conn) nodeConfigs(name string, wanted []string) ([]ConfigEntry, error) 
 		return !slices.Contains(clusterProperties, p) && properties.Node(p) == nil
 	})
 	if !self && !known {
-		return nil, refuse(InvalidRequest, "this is node %d: it does not know the config of node %q, ask that", c.server.self, name)
+		return nil, refuse(InvalidRequest, "node %d cannot describe the config of node %q: send the request to that node", c.server.self, name)
 	}
 	if self {
 		set = append(set, c.ownConfigs()...)
@@ -120,7 +121,7 @@ func (c *conn) nodeConfigs(name string, wanted []string) ([]ConfigEntry, error) 
 	}
 	if members != nil {
 		_, m, err := c.member(members, name)
-		if err != nil && !self { // this one may have been removed, and runs on
+		if err != nil && !self { // this node may still be running after its removal
 			return nil, err
 		}
 		set = append(set, m.configs()...)
@@ -144,12 +145,12 @@ func (m *Member) configs() []ConfigEntry {
 	return all
 }
 
-// alterNodes makes a change of what the cluster keeps for all nodes together and does more
-// than keep.
+// alterNodes applies a change of factorProperty, the cluster-wide property that has an effect
+// beyond being stored.
 func alterNodes(ctx context.Context, members Membership, p ConfigChange, validateOnly bool) error {
 	factor, err := strconv.ParseInt(p.Value, 10, 16)
 	if p.Op != ConfigSet || err != nil || factor < 1 {
-		return refuse(InvalidConfig, "%s can only be set, to a number from 1 on, and not to %q", factorProperty, p.Value)
+		return refuse(InvalidConfig, "%s can only be set to a positive integer, got %q", factorProperty, p.Value)
 	}
 	if validateOnly {
 		return nil
@@ -157,11 +158,11 @@ func alterNodes(ctx context.Context, members Membership, p ConfigChange, validat
 	return members.SetReplicationFactor(ctx, int(factor))
 }
 
-// drainNode makes a change of drainingProperty.
+// drainNode applies a change of drainingProperty.
 func drainNode(ctx context.Context, members Membership, node int32, p ConfigChange, validateOnly bool) error {
 	switch {
 	case p.Op != ConfigSet && p.Op != ConfigDelete:
-		return refuse(InvalidConfig, "%s is not a list, which could be appended to or subtracted from", drainingProperty)
+		return refuse(InvalidConfig, "%s is not a list: APPEND and SUBTRACT are not supported", drainingProperty)
 	case p.Op == ConfigSet && p.Value != "true" && p.Value != "false":
 		return refuse(InvalidConfig, "%s must be true or false, not %q", drainingProperty, p.Value)
 	case validateOnly:
@@ -170,31 +171,31 @@ func drainNode(ctx context.Context, members Membership, node int32, p ConfigChan
 	return members.SetDraining(ctx, node, p.Op == ConfigSet && p.Value == "true")
 }
 
-// holdCommits makes a change of holdProperty.
+// holdCommits applies a change of holdProperty.
 func (c *conn) holdCommits(ctx context.Context, name string, a ConfigAlteration) error {
 	transactions := c.server.backend.Transactions()
 	switch p := a.Changes[0]; {
 	case len(a.Changes) > 1 || a.Replace:
-		return refuse(InvalidRequest, "%s is not kept: alter it alone, by IncrementalAlterConfigs", holdProperty)
+		return refuse(InvalidRequest, "%s is not stored: alter it on its own, with IncrementalAlterConfigs", holdProperty)
 	case name != strconv.Itoa(int(c.server.self)):
-		return refuse(InvalidRequest, "this is node %d: %s of node %q is altered there", c.server.self, holdProperty, name)
+		return refuse(InvalidRequest, "node %d cannot alter %s of node %q: send the request to that node", c.server.self, holdProperty, name)
 	case p.Op != ConfigSet || p.Value != "true" && p.Value != "false":
-		return refuse(InvalidConfig, "%s can only be set, to true or false, and not to %q", holdProperty, p.Value)
+		return refuse(InvalidConfig, "%s can only be set to true or false, got %q", holdProperty, p.Value)
 	case a.ValidateOnly || transactions == nil:
 		return nil
 	}
 	return transactions.Hold(ctx, a.Changes[0].Value == "true")
 }
 
-// alterNode changes the config of a node, or with an empty name that of all nodes together.
+// alterNode changes a node's config, or the cluster-wide defaults if name is empty.
 func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) error {
 	const kind = kmsg.ConfigResourceTypeBroker
 	set, err := c.server.backend.Configs(kind, name)
 	if err != nil {
 		return err
 	}
-	// What a node does not have is gone already, as in Kafka: its tool that moves replicas
-	// ends by deleting the limits that it may have set.
+	// As in Kafka, deleting an unset property is a no-op: the reassignment tool finishes by
+	// deleting any throttles that it may have set.
 	a.Changes = slices.DeleteFunc(a.Changes, func(p ConfigChange) bool {
 		return p.Op == ConfigDelete && !slices.Contains(clusterProperties, p.Name) && p.Name != factorProperty &&
 			(properties.Node(p.Name) != nil || properties.OfNode(p.Name) == nil) &&
@@ -209,12 +210,13 @@ func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) e
 			return err
 		}
 	case name != strconv.Itoa(int(c.server.self)):
-		return refuse(InvalidRequest, "this Log is standalone: there is one node, %d, and no %q", c.server.self, name)
+		return refuse(InvalidRequest, "this Log is standalone: its only node is %d, not %q", c.server.self, name)
 	}
 	if len(a.Changes) == 0 && !a.Replace {
 		return nil
 	}
-	// Who may alter configs may not move replicas by it: that is Alter, as for reassignments.
+	// AlterConfigs permission is not enough to move replicas. Like a reassignment, that requires
+	// Alter.
 	moves := slices.ContainsFunc(a.Changes, func(p ConfigChange) bool { return p.Name == factorProperty || p.Name == drainingProperty })
 	if members != nil && (moves || c.server.opts.Access == nil) {
 		if err := c.authorizeNodes(ctx, members); err != nil {
@@ -230,9 +232,9 @@ func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) e
 		}
 		switch {
 		case members == nil:
-			return refuse(InvalidRequest, "%s cannot be altered: this Log is standalone, there is no node that could take the partitions of another", p.Name)
+			return refuse(InvalidRequest, "%s cannot be altered: this Log is standalone and has no other node to move partitions to", p.Name)
 		case len(a.Changes) > 1:
-			return refuse(InvalidRequest, "%s moves replicas: alter it alone", p.Name)
+			return refuse(InvalidRequest, "%s moves replicas and must be altered on its own", p.Name)
 		case name == "":
 			return alterNodes(ctx, members, p, a.ValidateOnly)
 		}

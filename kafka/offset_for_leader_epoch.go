@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// offsetForLeaderEpoch tells where an epoch ends (KIP-320).
+// offsetForLeaderEpoch returns the end offsets of leader epochs (KIP-320).
 func offsetForLeaderEpoch(ctx context.Context, c *conn, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	denied := c.authorizeTopics(ctx, kmsg.ACLOperationDescribe, len(req.Topics), func(i int) string { return req.Topics[i].Topic })
@@ -24,7 +24,7 @@ func offsetForLeaderEpoch(ctx context.Context, c *conn, req *kmsg.OffsetForLeade
 			o.Partition, o.EndOffset, o.LeaderEpoch = p.Partition, -1, -1
 			out.Partitions = append(out.Partitions, o)
 			var at Location
-			err := error(&Error{Code: UnknownTopicOrPartition, Text: "there is no such topic"})
+			err := error(&Error{Code: UnknownTopicOrPartition, Text: "topic does not exist"})
 			if denied.of(i) != nil {
 				err = denied.of(i)
 			} else if topic != nil {
@@ -38,7 +38,7 @@ func offsetForLeaderEpoch(ctx context.Context, c *conn, req *kmsg.OffsetForLeade
 	for _, one := range lead.all {
 		o := &resp.Topics[one.topic].Partitions[one.partition]
 		err := one.err
-		// An epoch that has not begun has no end: who asks for it had another log.
+		// A future epoch has no end offset; the client must have seen a different log.
 		asked := base.LeaderEpoch(req.Topics[one.topic].Partitions[one.partition].LeaderEpoch)
 		if err == nil && asked <= one.at.Epoch {
 			epoch, end, failed := one.at.Replica.EpochEnd(asked)

@@ -5,29 +5,29 @@ import (
 	"sync"
 )
 
-// appendingBytesMax is how much a connection may have under way and be read on. It
-// is enough for one commit to be built while the one before is fsynced; what a client
-// sends beyond that would take memory and wait.
+// appendingBytesMax is the size of a connection's in-flight appends above which reading pauses. It
+// is enough to build one commit while the previous commit is fsynced; further requests would only
+// wait and use memory.
 const appendingBytesMax = 12 << 20
 
-// pipeline is what is under way of a connection's requests: appends, and the answers that
-// are not written, in the order of their requests. One is written at a time, by whoever finds
-// the first one ready. There is no goroutine that waits for answers: most connections are idle.
+// pipeline tracks a connection's in-flight appends and its unwritten responses, in request order.
+// Responses are written one at a time by whichever goroutine finds the head ready. There is no
+// dedicated writer goroutine, because most connections are idle.
 type pipeline struct {
-	slots chan struct{} // one for each answer that is not written
-	less  chan struct{} // of capacity 1: answers or appending has become less
+	slots chan struct{} // one per unwritten response
+	less  chan struct{} // capacity 1; signaled when responses or appending shrinks
 
 	mu        sync.Mutex
 	answers   []*answer
-	writing   bool  // somebody writes the one before the first
-	appending int64 // memory of the requests whose appends are under way, or not answered
+	writing   bool  // a dequeued response is being written
+	appending int64 // memory of Produce requests whose append or response is outstanding
 }
 
 func newPipeline(inFlight int) *pipeline {
 	return &pipeline{slots: make(chan struct{}, inFlight), less: make(chan struct{}, 1)}
 }
 
-// push puts an answer in line. It waits while too many are not written.
+// push queues a response. It blocks while the queue is full.
 func (l *pipeline) push(ctx context.Context, a *answer) error {
 	select {
 	case l.slots <- struct{}{}:
@@ -40,8 +40,9 @@ func (l *pipeline) push(ctx context.Context, a *answer) error {
 	return nil
 }
 
-// next returns the first answer if it is ready and nobody writes one, else nil. Who gets one
-// calls written, and then next again: nothing that became ready meanwhile stays.
+// next dequeues the first response if it is ready and no write is in progress, and returns nil
+// otherwise. A caller that receives a response must call written and then next again, so that no
+// ready response is left behind.
 func (l *pipeline) next() *answer {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -51,7 +52,7 @@ func (l *pipeline) next() *answer {
 	a := l.answers[0]
 	l.answers[0] = nil
 	if l.answers = l.answers[1:]; len(l.answers) == 0 {
-		l.answers = nil // an idle connection keeps no memory for it
+		l.answers = nil // an idle connection retains no backing array
 	}
 	l.writing = true
 	return a
@@ -65,7 +66,7 @@ func (l *pipeline) written() {
 	l.tellLess()
 }
 
-// appendBegins and appendEnds count the memory of requests whose appends are under way.
+// appendBegins and appendEnds account for the memory of in-flight appends.
 func (l *pipeline) appendBegins(n int64) {
 	l.mu.Lock()
 	l.appending += n
@@ -79,26 +80,26 @@ func (l *pipeline) appendEnds(n int64) {
 	l.tellLess()
 }
 
-// tellLess wakes the reader if it awaits something.
+// signalProgress wakes the reader if it is waiting.
 func (l *pipeline) tellLess() {
 	select {
 	case l.less <- struct{}{}:
-	default: // the one that is there tells it, too
+	default: // a signal is already pending
 	}
 }
 
-// awaitAnswers waits until all requests so far are answered. Only the connection's reader may
-// call it, as awaitAppends.
+// awaitResponses blocks until all queued responses are written. Only the connection's reader may
+// call it or awaitAppends.
 func (l *pipeline) awaitAnswers(ctx context.Context) error {
 	return l.await(ctx, func() bool { return len(l.answers) == 0 && !l.writing })
 }
 
-// awaitAppends waits while too much is under way for more to be read.
+// awaitAppends blocks while the in-flight appends exceed appendingBytesMax.
 func (l *pipeline) awaitAppends(ctx context.Context) error {
 	return l.await(ctx, func() bool { return l.appending <= appendingBytesMax })
 }
 
-// await waits until ok, which is called with mu.
+// await blocks until ok, which is called with mu held, returns true.
 func (l *pipeline) await(ctx context.Context, ok func() bool) error {
 	for {
 		l.mu.Lock()

@@ -2,34 +2,34 @@ package kafka
 
 import "github.com/leatlog/leat/internal/base"
 
-// NoNode stands for a leader, controller or coordinator that there is not.
+// NoNode is the node ID of an absent leader, controller or coordinator.
 const NoNode int32 = -1
 
-// Cluster is what a node knows of the nodes.
+// Cluster is a node's view of the cluster's nodes.
 type Cluster struct {
-	// ID is the cluster's id, which never changes.
+	// ID is the cluster ID, which never changes.
 	ID string
-	// Controller is the node that leads the metadata, or NoNode.
+	// Controller is the leader of the metadata shard, or NoNode.
 	Controller int32
-	// Nodes are those that serve, in the order of their ids.
+	// Nodes lists the live nodes in ID order.
 	Nodes []Node
-	// Down are the others, which are taken for dead (Kafka's fenced brokers).
+	// Down lists the fenced nodes.
 	Down []Node
 }
 
-// Node is a node of the cluster as clients reach it (a broker).
+// Node is a cluster node as clients see it: a Kafka broker.
 type Node struct {
 	ID int32
-	// Host and Port are where it listens for clients. An empty Host is that of the
-	// listener that the client came to: a node may leave its own open.
+	// Host and Port are the node's client address. A node may leave its own Host empty, which
+	// selects the address of the listener that the client connected to.
 	Host string
 	Port int32
-	// Rack is where it stands (broker.rack), or empty. Clients that tell a rack are
-	// sent to followers in theirs.
+	// Rack is the node's rack (broker.rack), or empty. Clients that set a rack are redirected to
+	// followers in that rack.
 	Rack string
 }
 
-// node returns the node of an id, or nil.
+// node returns the live node with the given ID, or nil.
 func (c *Cluster) node(id int32) *Node {
 	for i := range c.Nodes {
 		if c.Nodes[i].ID == id {
@@ -39,33 +39,33 @@ func (c *Cluster) node(id int32) *Node {
 	return nil
 }
 
-// Placement tells which nodes have a partition. The first of Replicas is the preferred
+// Placement describes the nodes that host a partition. The first of Replicas is the preferred
 // leader.
 type Placement struct {
 	Leader   int32 // or NoNode
 	Epoch    base.LeaderEpoch
 	Replicas []int32
-	InSync   []int32 // those of Replicas that follow the leader closely (ISR)
-	Offline  []int32 // those of Replicas whose node is down
-	// Shard is what the partition shares with others, also of other topics, that have the
-	// same Replicas always and move with it; 0 if it moves alone.
+	InSync   []int32 // in-sync replicas (ISR)
+	Offline  []int32 // replicas whose node is down
+	// Shard identifies the set of partitions, possibly of several topics, that always have the same
+	// Replicas and move together. It is 0 if the partition moves on its own.
 	Shard uint64
 }
 
-// Location is a partition as this node sees it now.
+// Location is this node's current view of a partition.
 type Location struct {
-	// Leader leads in Epoch, or is NoNode while there is none.
+	// Leader is the leader in Epoch, or NoNode if there is no leader.
 	Leader int32
 	Epoch  base.LeaderEpoch
-	// Replica is what this node has of the partition; nil if nothing, or nothing that
-	// can be shown yet.
+	// Replica is the local replica, or nil if there is none or it is not yet readable.
 	Replica Replica
-	// InSync returns the nodes from which a Fetch may be served as well, for a leader to
-	// send clients of another rack to; nil if there are no others.
+	// InSync returns the other nodes that can serve a Fetch, to which the leader can redirect
+	// clients in another rack. It is nil if there are no others.
 	InSync func() []int32
 }
 
-// Resting is a partition that this node leads and has not opened, so that nothing in it changes.
+// Resting is the state of an unopened partition that this node leads. The state does not change
+// while the partition is unopened.
 type Resting struct {
 	Epoch                   base.LeaderEpoch // as Location.Epoch
 	LogStart, HighWatermark base.Offset
@@ -73,76 +73,75 @@ type Resting struct {
 	Bytes                   int64
 }
 
-// TopicPartition names a partition.
+// TopicPartition identifies a partition.
 type TopicPartition struct {
 	Topic     string
 	Partition int32
 }
 
-// PartitionResult is what became of one partition of a request.
+// PartitionResult is the outcome for one partition of a request.
 type PartitionResult struct {
 	TopicPartition
 	Err error
 }
 
-// LogDir describes where a node keeps its partitions.
+// LogDir describes a node's data directory.
 type LogDir struct {
 	Path string
-	// TotalBytes and UsableBytes are of the volume, -1 where that is not known (KIP-827).
+	// TotalBytes and UsableBytes are the volume's size and free space, or -1 if unknown (KIP-827).
 	TotalBytes, UsableBytes int64
-	// Err is set once the disk failed.
+	// Err is set after a disk failure.
 	Err error
 }
 
-// ReplicaSize is what a node stores of a partition.
+// ReplicaSize is the size of a local replica.
 type ReplicaSize struct {
 	Partition int32
 	Bytes     int64
-	// Lag is how many records this replica is behind, 0 for the leader's.
+	// Lag is the number of records by which the replica trails the leader. It is 0 on the leader.
 	Lag int64
 }
 
-// ProducerState is what is remembered of an idempotent producer in a partition.
+// ProducerState is the state of an idempotent producer in a partition.
 type ProducerState struct {
 	ID            int64
 	Epoch         int16
-	LastSequence  int32 // -1: it sent none in its epoch
-	LastTimestamp int64 // when its last batch came, in milliseconds
-	// CoordinatorEpoch is that of its last transaction marker, and TransactionStart the first
-	// offset of its open transaction; -1 for none.
+	LastSequence  int32 // -1 if the producer has sent no batch in this epoch
+	LastTimestamp int64 // arrival time of the last batch, in milliseconds
+	// CoordinatorEpoch is the epoch of the producer's last transaction marker, and TransactionStart
+	// the first offset of its open transaction. Each is -1 if absent.
 	CoordinatorEpoch int32
 	TransactionStart base.Offset
 }
 
-// ElectionType says which leader is wanted.
+// ElectionType is the type of a leader election.
 type ElectionType int8
 
 const (
 	// PreferredElection makes the first replica the leader.
 	PreferredElection ElectionType = 0
-	// UncleanElection makes any replica the leader of a partition that has none, also
-	// one that misses records. Where a majority decides there is no such.
+	// UncleanElection makes any replica the leader of a leaderless partition, even if it lacks
+	// records. Quorum-based replication does not support it.
 	UncleanElection ElectionType = 1
 )
 
-// Reassignment asks for other replicas of a partition.
+// Reassignment is a request to change a partition's replicas.
 type Reassignment struct {
 	TopicPartition
-	// Replicas are the wanted ones, nil to cancel what is under way.
+	// Replicas is the target replica list, or nil to cancel a reassignment in progress.
 	Replicas []int32
 }
 
-// ReassignOptions are those of a whole request.
+// ReassignOptions applies to all reassignments of a request.
 type ReassignOptions struct {
-	// FixedReplicationFactor refuses a list of replicas that is longer or shorter than
-	// that of now (KIP-860).
+	// FixedReplicationFactor rejects a reassignment that changes the number of replicas (KIP-860).
 	FixedReplicationFactor bool
 }
 
-// OngoingReassignment is a change of replicas that has not ended.
+// OngoingReassignment is a reassignment in progress.
 type OngoingReassignment struct {
 	TopicPartition
-	// Replicas are those of now, the ones to come included; Adding and Removing are
-	// the difference.
+	// Replicas lists the current replicas, including those being added. Adding and Removing are the
+	// pending changes.
 	Replicas, Adding, Removing []int32
 }

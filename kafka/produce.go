@@ -16,36 +16,35 @@ import (
 )
 
 const (
-	// produceVersionMin is the first version whose batches are of format 2. The
-	// older ones are advertised, for what clients conclude from it, and refused.
+	// produceVersionMin is the first version with v2 record batches. Older versions are rejected,
+	// but still advertised because clients infer features from them.
 	produceVersionMin = 3
 	// produceVersionZstd is the first version in which zstd is allowed (KIP-110).
 	produceVersionZstd = 7
-	// produceVersionLeader is the first version that tells the leader and where it is
-	// to who asked another node (KIP-951).
+	// produceVersionLeader is the first version in which a non-leader returns the current leader
+	// and its endpoint (KIP-951).
 	produceVersionLeader = 10
-	// produceVersionIDs is the first version that names topics by their ids (KIP-516).
+	// produceVersionIDs is the first version with topic IDs (KIP-516).
 	produceVersionIDs = 13
-	// frameKeptShare: a batch is stored as it lies in its frame if those of the
-	// frame that are stored make up at least three quarters of it. Else they are
-	// copied, so that little that is stored does not keep much alive.
+	// Batches are stored in their frame's buffer if they fill at least this fraction of it.
+	// Otherwise they are copied, so that small batches do not pin a large buffer.
 	frameKeptNum, frameKeptDen = 3, 4
-	// refusedRecordsMax is how many records the answer to a Produce names that were refused. A
-	// few bytes of a request would else become a hundred of the answer.
+	// recordErrorsMax caps the record errors in a Produce response. Otherwise a few request bytes
+	// could expand to a hundred response bytes.
 	refusedRecordsMax = 10_000
 )
 
-// produced is what becomes of one partition of a Produce.
+// produced is the state and result of one partition in a Produce request.
 type produced struct {
 	of        TopicPartition
 	partition *kmsg.ProduceResponseTopicPartition
-	append    *Append // nil if it was refused before
+	append    *Append // nil if the batch was rejected before the append
 	flush     bool    // Rules.Flush
-	grown     int64   // taken from Server.recompressed
+	grown     int64   // bytes acquired from Server.recompressed
 }
 
-// produce stores batches. It returns as soon as their order against later requests
-// is settled; the answer follows when they are durable. What f holds is released then.
+// produce appends the batches of a Produce request. It returns once they are ordered relative to
+// later requests. When they are durable, the response is sent and f's memory is released.
 func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 	resp, all := c.prepareProduce(req)
 	release := func() {
@@ -63,7 +62,7 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 	c.admitTransactions(c.ctx, req, all)
 	appends, memory := c.appendsOf(req, all, f)
 	c.endProduce(r, req.Acks, &f)
-	a := &answer{done: memory.Release} // the answer has strings of the frame
+	a := &answer{done: memory.Release} // the response has strings that alias the frame
 	var failed error
 	a.build = func() net.Buffers {
 		ok := c.finishProduce(req.Version, all, failed)
@@ -71,7 +70,7 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 		c.addEndpoints(resp)
 		if req.Acks == 0 {
 			if !ok {
-				return nil // all that an acks=0 client can learn is that it is closed
+				return nil // with acks=0, only a disconnect can signal the failure
 			}
 			return net.Buffers{}
 		}
@@ -81,9 +80,9 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 		if err := c.send(r, a); err != nil {
 			return err
 		}
-		return c.pipeline.awaitAnswers(c.ctx) // until then the frame counts
+		return c.pipeline.awaitAnswers(c.ctx) // the frame counts against the budget until then
 	}
-	var users atomic.Int32 // of the frame, which counts as long: the append and the answer
+	var users atomic.Int32 // references to the frame, which hold its budget: the append and the response
 	users.Store(2)
 	end := func() {
 		if users.Add(-1) == 0 {
@@ -109,7 +108,7 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 	enqueued := make(chan struct{})
 	hooks := store.AppendHooks{Enqueued: func() { close(enqueued) }}
 	if req.Acks == 0 || req.Acks == 1 && !slices.ContainsFunc(all, func(p produced) bool { return p.flush }) {
-		hooks.Applied = func() { // it must not wait for the client
+		hooks.Applied = func() { // must not block on the client
 			finish(nil)
 			c.wg.Go(c.flush)
 		}
@@ -130,8 +129,8 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 	return c.pipeline.awaitAppends(c.ctx)
 }
 
-// appendsOf returns what is to be stored of a request, and the memory of its frame, in which
-// the batches stay if they are most of it.
+// appendsOf returns a request's appends and its frame's memory. The batches stay in the frame if
+// they fill most of it.
 func (c *conn) appendsOf(req *kmsg.ProduceRequest, all []produced, f frame) ([]*Append, *store.Memory) {
 	appends, bytes := make([]*Append, 0, len(all)), 0
 	for _, one := range all {
@@ -152,9 +151,8 @@ func (c *conn) appendsOf(req *kmsg.ProduceRequest, all []produced, f frame) ([]*
 	return appends, memory
 }
 
-// growStack gives a new goroutine the stack that it is going to need, at once. It grows step by
-// step otherwise, and each time is copied with all the frames that it has by then, which took a
-// tenth of the processor time of small appends.
+// growStack grows a new goroutine's stack to the size it will need in one step. Incremental growth
+// copies a deeper stack each time, which costs a tenth of the CPU time of small appends.
 //
 //go:noinline
 func growStack() {
@@ -162,8 +160,8 @@ func growStack() {
 	runtime.KeepAlive(&room)
 }
 
-// frameMemory returns the memory of a frame, which is used again once the frame is not
-// needed any more; nil if it is not.
+// frameMemory returns a reference-counted handle that returns the frame's buffer to the pool, or
+// nil if the buffer is not pooled.
 func (c *conn) frameMemory(f frame) *store.Memory {
 	if f.piece == nil {
 		return nil
@@ -171,7 +169,7 @@ func (c *conn) frameMemory(f frame) *store.Memory {
 	return store.NewMemory(func() { c.server.memory.put(f.piece) })
 }
 
-// addEndpoints tells where the leaders are that the partitions name (KIP-951).
+// addEndpoints adds the endpoints of the leaders named in the response (KIP-951).
 func (c *conn) addEndpoints(resp *kmsg.ProduceResponse) {
 	var leaders map[int32]struct{}
 	for i := range resp.Topics {
@@ -191,7 +189,7 @@ func (c *conn) addEndpoints(resp *kmsg.ProduceResponse) {
 	}
 }
 
-// finishProduce fills in what became of the batches. It reports whether all is well.
+// finishProduce fills in the result of each batch and reports whether all succeeded.
 func (c *conn) finishProduce(version int16, all []produced, failed error) bool {
 	ok := true
 	for _, one := range all {

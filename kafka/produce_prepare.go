@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// prepareProduce checks the batches of a request. What is wrong is in the answer then.
+// prepareProduce validates the batches of a request and records failures in the response.
 func (c *conn) prepareProduce(req *kmsg.ProduceRequest) (*kmsg.ProduceResponse, []produced) {
 	resp := kmsg.NewPtrProduceResponse()
 	var all []produced
@@ -56,8 +56,7 @@ func (c *conn) prepareProduce(req *kmsg.ProduceRequest) (*kmsg.ProduceResponse, 
 	return resp, all
 }
 
-// produceTopic finds the topic of a part of a request, or the code that all of its
-// partitions get.
+// produceTopic resolves a topic of a request, or returns the error code for all of its partitions.
 func (c *conn) produceTopic(req *kmsg.ProduceRequest, t *kmsg.ProduceRequestTopic) (Topic, Code) {
 	switch {
 	case req.Version < produceVersionMin:
@@ -86,12 +85,12 @@ type rowReader interface {
 	Row(key []byte) (r store.Row, ok bool, err error)
 }
 
-// errOneBatch is what Kafka's InvalidRecordException says of the partitions of a
-// Produce.
-var errOneBatch = &recordbatch.InvalidRecordError{Record: recordbatch.NoRecord, Rule: "a Produce has exactly one batch for each partition"}
+// errOneBatch corresponds to Kafka's InvalidRecordException for a partition without exactly one
+// batch.
+var errOneBatch = &recordbatch.InvalidRecordError{Record: recordbatch.NoRecord, Rule: "a Produce request must have exactly one batch per partition"}
 
-// prepare checks the batch of a partition and makes it what is to be stored. The error names up to
-// room records that were refused.
+// prepare validates a partition's batch and converts it to its stored form. The error lists up to
+// room rejected records.
 func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg.ProduceRequestTopicPartition, room int) error {
 	at, err := c.leading(t, p.Partition, noEpoch)
 	if err != nil {
@@ -112,7 +111,7 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	case err != nil:
 		return err
 	case h.IsTransactional() && req.TransactionID == nil:
-		return refuse(TransactionalIDAuthorization, "a transactional batch needs the transactional id in the request")
+		return refuse(TransactionalIDAuthorization, "a transactional batch requires a transactional ID in the request")
 	case h.Codec() == recordbatch.Zstd && req.Version < produceVersionZstd:
 		return &recordbatch.CodecError{Codec: h.Codec()}
 	}
@@ -149,7 +148,7 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 		batch = bytes.Clone(batch) // its buffer was sized for the decompressed records
 		grown := min(int64(max(0, len(batch)-received)), c.server.recompressed.total)
 		if !c.server.recompressed.try(grown) {
-			return refuse(RequestTimedOut, "no memory for the batch with the topic's compression.type: send it again")
+			return refuse(RequestTimedOut, "not enough memory to recompress the batch to the topic's compression.type; retry")
 		}
 		one.grown = grown
 	}
@@ -164,7 +163,7 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	return nil
 }
 
-// recompress encodes a batch anew, as the topic's compression.type wants it.
+// recompress re-encodes a batch with the codec of the topic's compression.type.
 func recompress(batch []byte, h *recordbatch.Header, d *recordbatch.Decompressor, codec recordbatch.Codec) ([]byte, error) {
 	var it recordbatch.Iterator
 	if err := it.Reset(batch, d); err != nil {
@@ -190,7 +189,7 @@ func recompress(batch []byte, h *recordbatch.Header, d *recordbatch.Decompressor
 		ProducerID: h.ProducerID, ProducerEpoch: h.ProducerEpoch, BaseSequence: h.BaseSequence})
 }
 
-// refuse fills in what is wrong with a partition's batch.
+// rejectBatch records a batch's error in the partition's response.
 func (c *conn) refuse(version int16, p *kmsg.ProduceResponseTopicPartition, err error) {
 	p.ErrorCode = int16(c.batchCode(err))
 	text := err.Error()

@@ -10,21 +10,21 @@ import (
 	"time"
 )
 
-// readBufferBytes is what is read at a time of a small request; larger ones are read
-// into their frame.
+// readBufferBytes is the size of the read buffer. Larger requests are read directly into their
+// frame.
 const readBufferBytes = 4 << 10
 
-// reader reads the requests of a connection. It has a buffer only while a request
-// comes in: most connections wait for most of the time, and there may be many.
+// reader reads a connection's requests. It holds a buffer only while a request is arriving, because
+// there may be many connections and most are idle.
 type reader struct {
 	net  net.Conn
-	raw  syscall.RawConn // nil: there is no way to wait without a buffer
+	raw  syscall.RawConn // nil if waiting requires a buffer
 	pool *sync.Pool      // of *[readBufferBytes]byte
 	buf  *[readBufferBytes]byte
-	r, w int // the bytes in buf that are not read: [r, w)
+	r, w int // buf[r:w] is unread
 }
 
-// newReader returns a reader of c. With TLS the bytes are not those of the socket.
+// newReader returns a reader for c. A TLS connection cannot be read through its raw socket.
 func newReader(c net.Conn, pool *sync.Pool) *reader {
 	r := &reader{net: c, pool: pool}
 	if s, ok := c.(syscall.Conn); ok && canWait {
@@ -38,7 +38,7 @@ func newReader(c net.Conn, pool *sync.Pool) *reader {
 // buffered reports whether the buffer has unread bytes.
 func (r *reader) buffered() bool { return r.r < r.w }
 
-// wait returns when there is something to read.
+// wait blocks until there is data to read.
 func (r *reader) wait() (err error) {
 	if r.buffered() {
 		return nil
@@ -85,7 +85,7 @@ func (r *reader) fill() error {
 	return err
 }
 
-// full reads all of p, what is small through the buffer.
+// full fills p. Small reads go through the buffer.
 func (r *reader) full(p []byte) error {
 	for {
 		n := 0
@@ -107,8 +107,8 @@ func (r *reader) full(p []byte) error {
 	}
 }
 
-// staysOpen reads ahead until the deadline and reports whether the connection has not ended by then.
-// It reports false if pipelined requests fill the buffer, because they may hide the end.
+// staysOpen reads ahead until the deadline and reports whether the connection is still open. It
+// returns false if pipelined requests fill the buffer, because they may hide the EOF.
 func (r *reader) staysOpen(deadline time.Time) bool {
 	if r.net.SetReadDeadline(deadline) != nil {
 		return false
@@ -128,7 +128,7 @@ func (r *reader) staysOpen(deadline time.Time) bool {
 	return false
 }
 
-// release gives the buffer back if it is empty.
+// release returns the buffer to the pool if it is empty.
 func (r *reader) release() {
 	if r.buf != nil && r.r == r.w {
 		r.pool.Put(r.buf)
@@ -136,7 +136,7 @@ func (r *reader) release() {
 	}
 }
 
-// close gives the buffer back, whatever is in it.
+// close returns the buffer to the pool, discarding unread bytes.
 func (r *reader) close() {
 	r.r = r.w
 	r.release()

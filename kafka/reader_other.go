@@ -2,7 +2,7 @@
 
 package kafka
 
-// canWait says that connections keep a buffer while they wait.
+// canWait is false: on this platform, idle connections hold a buffer.
 const canWait = false
 
 func readNow(uintptr, []byte) (n int, again bool, err error) { return 0, false, nil }

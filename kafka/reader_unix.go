@@ -7,11 +7,10 @@ import (
 	"syscall"
 )
 
-// canWait says that readNow works.
+// canWait reports whether readNow is supported.
 const canWait = true
 
-// readNow reads what is there from a socket that does not block; again if there is
-// nothing yet.
+// readNow reads from a non-blocking socket. again is true if no data is available yet.
 func readNow(fd uintptr, p []byte) (n int, again bool, err error) {
 	for {
 		n, err = syscall.Read(int(fd), p)

@@ -10,31 +10,31 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// request is a frame with its header read.
+// request is a frame with its header parsed.
 type request struct {
 	key, version  int16
 	correlationID int32
-	clientID      []byte // of the frame
-	api           *api   // nil if it is not served
-	supported     bool   // the version is
+	clientID      []byte // aliases the frame
+	api           *api   // nil if the API is unknown
+	supported     bool   // the version is supported
 	body          []byte
-	cost          int64     // what it may take beside its bytes when it is decoded and answered
-	begun         time.Time // when it was read
-	throttle      int32     // milliseconds that the client has to wait before the next
+	cost          int64     // memory for decoding and the response, in addition to the frame
+	begun         time.Time // when the request was read
+	throttle      int32     // throttle time for the response, in milliseconds
 }
 
-// requestRules bound what a request may take beside its bytes. For a name or a number in a
-// list as much is reckoned as for a struct, since the answer has one for each.
+// requestRules bounds a request's memory in addition to its frame. A string or number in a list
+// costs as much as a struct, because the response has a struct for each.
 var requestRules = wire.Rules{Limit: 64 << 20, ListBytes: 256, Trailing: true}
 
-// errMalformed is what every error about the bytes of a request is.
+// errMalformed is wrapped by every error about a malformed request.
 var errMalformed = wire.ErrMalformed
 
-// parseRequest reads the header of a frame and checks the body, so that it can be
-// decoded. A version or API that is not served is no error.
+// parseRequest parses a frame's header and checks that its body is safe to decode. An unsupported
+// API or version is not an error.
 func parseRequest(frame []byte) (request, error) {
 	if len(frame) < 8 {
-		return request{}, fmt.Errorf("%w: %d bytes are no header", errMalformed, len(frame))
+		return request{}, fmt.Errorf("%w: %d bytes is too short for a request header", errMalformed, len(frame))
 	}
 	r := request{
 		key:           int16(binary.BigEndian.Uint16(frame)),
@@ -50,7 +50,7 @@ func parseRequest(frame []byte) (request, error) {
 		return r, nil
 	}
 	var err error
-	if r.clientID, r.body, err = wire.SkipString(frame[8:]); err != nil { // it is never compact
+	if r.clientID, r.body, err = wire.SkipString(frame[8:]); err != nil { // the client ID is never a compact string
 		return r, err
 	}
 	if r.api.Flexible(r.version) {
@@ -62,13 +62,13 @@ func parseRequest(frame []byte) (request, error) {
 	return r, err
 }
 
-// decode returns kmsg's request.
+// decode decodes the request body.
 func (r *request) decode() (kmsg.Request, error) {
 	req := r.api.Key.Request()
 	req.SetVersion(r.version)
 	read := req.ReadFrom
 	if u, ok := req.(interface{ UnsafeReadFrom([]byte) error }); ok && r.api.handle == nil {
-		read = u.UnsafeReadFrom // the strings are not kept
+		read = u.UnsafeReadFrom // the strings are not retained
 	}
 	if err := read(r.body); err != nil {
 		return nil, fmt.Errorf("%w: %s version %d: %w", errMalformed, r.api.Key.Name(), r.version, err)
@@ -76,15 +76,15 @@ func (r *request) decode() (kmsg.Request, error) {
 	return req, nil
 }
 
-// first reports whether k is not in seen yet, and adds it. What a request names many
-// times is answered once: else a small request could ask for an answer without bound.
+// first adds k to seen and reports whether it was new. Handlers use it to respond to duplicate
+// entries once; otherwise a small request could produce an unbounded response.
 func first[K comparable](seen map[K]struct{}, k K) bool {
 	_, again := seen[k]
 	seen[k] = struct{}{}
 	return !again
 }
 
-// appendHeader appends the header of the answer, and before it room for its length.
+// appendHeader appends a placeholder for the length prefix, and the response header.
 func (r *request) appendHeader(dst []byte) []byte {
 	dst = append(dst, 0, 0, 0, 0)
 	dst = binary.BigEndian.AppendUint32(dst, uint32(r.correlationID))
@@ -94,7 +94,7 @@ func (r *request) appendHeader(dst []byte) []byte {
 	return dst
 }
 
-// encode returns the answer as a frame.
+// encode encodes a response as a frame.
 func (r *request) encode(resp kmsg.Response) []byte {
 	resp.SetVersion(r.version)
 	if r.throttle > 0 {
@@ -107,8 +107,7 @@ func (r *request) encode(resp kmsg.Response) []byte {
 	return frame
 }
 
-// requestTimeout is how long a request may wait for others, by what the client says
-// and no longer than half an hour.
+// requestTimeout converts a client's timeout to a duration of at most 30 minutes.
 func requestTimeout(millis int32) time.Duration {
 	return min(max(time.Duration(millis)*time.Millisecond, 0), 30*time.Minute)
 }

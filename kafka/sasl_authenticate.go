@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// saslAuthenticate takes one message of a login, see login.
+// saslAuthenticate processes one SASL message; see authState.
 func saslAuthenticate(_ context.Context, c *conn, req *kmsg.SASLAuthenticateRequest) kmsg.Response {
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	var err error = &Error{IllegalSASLState, "SaslAuthenticate request received after successful authentication"}

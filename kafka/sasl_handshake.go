@@ -6,9 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// saslHandshake lets a client choose how it logs in. Without Options.Access it answers as Kafka does
-// where a listener has no SASL: clients that are set to it then say so and give up, and do not connect
-// again and again.
+// saslHandshake selects a SASL mechanism. Without Options.Access it responds like a Kafka listener
+// without SASL, so that clients configured for SASL report the error and stop instead of
+// reconnecting in a loop.
 func saslHandshake(_ context.Context, c *conn, req *kmsg.SASLHandshakeRequest) kmsg.Response {
 	resp := kmsg.NewPtrSASLHandshakeResponse()
 	if c.server.door == nil {

@@ -19,64 +19,67 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// ErrInsecure is returned for a listener that others than this machine can reach,
-// without TLS and without Options.Insecure.
-var ErrInsecure = errors.New("kafka: the listener is not on a loopback address: set TLS (leat.WithKafkaTLS), or allow it without (leat.WithKafkaInsecure)")
+// ErrInsecure is returned for a listener on a non-loopback address that has neither TLS nor
+// Options.Insecure.
+var ErrInsecure = errors.New("kafka: the listener is not on a loopback address: enable TLS (leat.WithKafkaTLS) or allow plaintext " +
+	"(leat.WithKafkaInsecure)")
 
-// Options say how a listener is served. Zero values are the defaults.
+// Options configures a [Server]. Zero values select the defaults.
 type Options struct {
-	// TLS makes every connection use it; nil is plain TCP.
+	// TLS enables TLS on every connection. If nil, connections use plain TCP.
 	TLS *tls.Config
-	// Insecure allows plain TCP on an address other than loopback. Whoever can
-	// connect can read, write and delete everything.
+	// Insecure allows plain TCP on a non-loopback address. Unless Access is set, any client that
+	// can connect can read, write and delete everything.
 	Insecure bool
-	// Access says who may connect, and who may do what; nil lets everybody do everything.
+	// Access configures authentication and authorization. If nil, every client has full access.
 	Access *access.Policy
-	// NoAuthentication withdraws a node's demand that the cluster's clients authenticate. The Log
-	// reads it, the server does not.
+	// NoAuthentication withdraws this node's requirement that the cluster's clients authenticate.
+	// It is read by the Log, not by the server.
 	NoAuthentication bool
-	// Advertised is the host:port that clients are told to connect to
-	// (advertised.listeners). Empty: the listener's own address, or if that is not
-	// one address, the one that the client reached.
+	// Advertised is the host:port that clients are told to connect to (advertised.listeners). The
+	// default is the listener's address or, for a wildcard address, the address that the client
+	// connected to.
 	Advertised string
-	// Limits bound what clients can use.
+	// Limits bounds the resources that clients can use.
 	Limits Limits
-	// Logger receives diagnostics; nil means none.
+	// Logger receives diagnostics. If nil, they are discarded.
 	Logger *slog.Logger
-	// Meter counts; nil means one of this listener's own.
+	// Meter collects metrics. If nil, the server creates its own.
 	Meter *Meter
 }
 
 // Server serves the connections of one listener.
 type Server struct {
 	backend Backend
-	self    int32 // the node's id
+	self    int32 // this node's ID
 	opts    Options
 	limits  Limits
-	host    string // advertised; empty: ask the connection
+	host    string // advertised host; if empty, the connection's local address is used
 	port    int32
 
-	now      func() time.Time // for measuring
+	now      func() time.Time // monotonic, for measuring durations
 	door     *door            // nil without Options.Access
 	meter    *Meter
-	requests *budget // what frames and their decoded form take
+	requests *budget // memory for frames and their decoded form
 	sessions *sessions
-	answers  *budget // what answers take that are not read yet
-	// unpack has a Decompressor for each batch that is unpacked at a time, to be
-	// validated or searched. Each keeps its buffer, of
-	// recordbatch.DefaultMaxDecompressedBytes at most.
+	answers  *budget // memory for responses that clients have not read yet
+	// decompressors holds the Decompressors for validating and searching batches, and so bounds
+	// concurrent decompression. Each retains a buffer of up to
+	// recordbatch.DefaultMaxDecompressedBytes.
 	unpack chan *recordbatch.Decompressor
-	// recompressed bounds how much larger compression.type makes the batches that wait to be stored.
+	// recompressed bounds the bytes by which compression.type enlarges batches that wait to be
+	// stored.
 	recompressed *budget
 
-	buffers sync.Pool       // of readers
-	memory  lender          // for what is read from disk to be sent, and for frames
-	labels  context.Context // for profiles
-	ctx     context.Context // of all connections
+	buffers sync.Pool       // read buffers of connections
+	memory  lender          // buffers for frames and for batches read from disk
+	labels  context.Context // pprof labels
+	ctx     context.Context // parent of all connection contexts
 	cancel  context.CancelCauseFunc
 	wg      sync.WaitGroup // connections
 
-	// leave is how many files connections leave to the rest of the process.
+	// reservedFiles is the number of file descriptors that connections leave to the rest of the
+	// process.
 	leave int
 
 	mu      sync.Mutex
@@ -89,26 +92,28 @@ type Server struct {
 	denials denialLog
 }
 
-// refusals is what there is to say about connections that found no room.
+// rejectionLog rate-limits the logging of rejected connections.
 type refusals struct {
-	told  time.Time // when it was said last
-	since int       // how many there were after that
+	told  time.Time
+	since int // rejections since lastLogged
 }
 
-// refusalPause is the least time between two lines of the log about refused connections.
+// rejectionLogInterval is the minimum time between log messages about rejected connections.
 const refusalPause = time.Minute
 
-// addrState is what the connections from one address share.
+// addrState is the state shared by the connections from one address.
 type addrState struct {
 	conns             int // guarded by Server.mu
 	requests, answers *budget
 }
 
-// errServerClosed is why the requests of a server that is closed end.
-var errServerClosed = errors.New("kafka: the listener is closed")
+// errServerClosed is the cancellation cause for the requests of a closed server.
+var errServerClosed = errors.New("kafka: listener closed")
 
-// NewServer returns a server that has not begun. The error is a *LimitError or
-// about the address to advertise.
+// NewServer returns a server for b. Call [Server.Serve] to start it.
+//
+// It returns a *[LimitError] for invalid limits, and another error for an invalid advertised
+// address or certificate name mapping.
 func NewServer(b Backend, o Options) (*Server, error) {
 	if o.Meter == nil {
 		o.Meter = new(Meter)
@@ -124,10 +129,10 @@ func NewServer(b Backend, o Options) (*Server, error) {
 	if o.Advertised != "" {
 		var err error
 		if s.host, s.port, err = splitAddr(o.Advertised); err != nil {
-			return nil, fmt.Errorf("kafka: the address to advertise: %w", err)
+			return nil, fmt.Errorf("kafka: invalid advertised address: %w", err)
 		}
 		if s.host == "" || s.port == 0 {
-			return nil, fmt.Errorf("kafka: the address to advertise must have a host and a port, %q has not", o.Advertised)
+			return nil, fmt.Errorf("kafka: advertised address %q must have a host and a port", o.Advertised)
 		}
 	}
 	s.now = base.Steady(b.Clock())
@@ -151,9 +156,9 @@ func NewServer(b Backend, o Options) (*Server, error) {
 	return s, nil
 }
 
-// fitOpenFiles bounds the connections by what the process may have open, of which they
-// leave a part to storage. One address gets half of them at most, as by default: the others
-// are for other clients, and for the nodes of a cluster.
+// fitOpenFiles lowers the connection limits to fit the process's open file limit, less a reserve
+// for storage. As with the defaults, one address gets at most half of the connections, which leaves
+// the rest for other clients and cluster nodes.
 func (s *Server) fitOpenFiles() {
 	limit := openfiles.Limit()
 	s.leave = openfiles.Reserved()
@@ -161,16 +166,16 @@ func (s *Server) fitOpenFiles() {
 	if s.limits.Connections <= most {
 		return
 	}
-	s.opts.Logger.Warn("kafka: fewer connections than Limits.Connections, for the process may have few files open (ulimit -n)",
+	s.opts.Logger.Warn("kafka: connection limit lowered below Limits.Connections to fit the open file limit (ulimit -n)",
 		"connections", most, "limits_connections", s.limits.Connections, "open_files", limit, "left_to_storage", s.leave)
 	s.limits.Connections = most
 	s.limits.ConnectionsPerAddr = min(s.limits.ConnectionsPerAddr, max(most/2, 1))
 }
 
-// borrowUnpacker waits for one of the Decompressors, of which there are as many as
-// processors: each may unpack to a lot. It is to be given to returnUnpacker.
+// acquireDecompressor waits for a Decompressor. There is only one per processor, because each can
+// use a lot of memory. The caller must return it with releaseDecompressor.
 func (s *Server) borrowUnpacker(ctx context.Context) (*recordbatch.Decompressor, error) {
-	if err := ctx.Err(); err != nil { // else it would be chance which of both is seen
+	if err := ctx.Err(); err != nil { // the select would pick randomly if both cases were ready
 		return nil, err
 	}
 	select {
@@ -192,9 +197,10 @@ func splitAddr(addr string) (host string, port int32, err error) {
 	return h, int32(n), err
 }
 
-// Serve accepts connections until ctx ends or Close is called, and returns nil when
-// all of them have ended; or the error of the listener, which it closes in any case.
-// It may be called once.
+// Serve accepts and serves connections on ln, and always closes ln. It may be called only once.
+//
+// Serve blocks until ctx is done or [Server.Close] is called, and returns nil once all connections
+// have ended. If the listener fails, Serve returns its error.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	switch err := s.begin(ln); {
 	case errors.Is(err, errServerClosed):
@@ -213,10 +219,10 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	return err
 }
 
-// Close ends what Serve does; Serve returns when all has ended.
+// Close stops the server without waiting. [Server.Serve] returns once all connections have ended.
 func (s *Server) Close() { s.stop() }
 
-// begin checks the listener and remembers it.
+// begin validates and registers the listener.
 func (s *Server) begin(ln net.Listener) error {
 	if s.opts.TLS == nil && !s.opts.Insecure && !isLoopback(ln.Addr()) {
 		return fmt.Errorf("%w (%s)", ErrInsecure, ln.Addr())
@@ -227,7 +233,7 @@ func (s *Server) begin(ln net.Listener) error {
 		return errServerClosed
 	}
 	if s.ln != nil {
-		return errors.New("kafka: Serve was called before")
+		return errors.New("kafka: Serve was already called")
 	}
 	s.ln = ln
 	if s.door != nil {
@@ -253,7 +259,7 @@ func isLoopback(a net.Addr) bool {
 	return false
 }
 
-// stop makes everything end and does not wait for it.
+// stop closes the listener and all connections without waiting.
 func (s *Server) stop() {
 	s.mu.Lock()
 	s.closing = true
@@ -265,7 +271,7 @@ func (s *Server) stop() {
 	s.mu.Unlock()
 	s.cancel(errServerClosed)
 	if ln != nil {
-		_ = ln.Close() // a second time it fails, and accept tells of the first
+		_ = ln.Close() // fails if already closed, which accept reports
 	}
 	for _, c := range conns {
 		c.close(ClosedListener)
@@ -275,13 +281,13 @@ func (s *Server) stop() {
 // accept runs until the listener is closed.
 func (s *Server) accept(ln net.Listener) error {
 	pause := time.Duration(0)
-	var failing time.Time // since when; zero: it is not
+	var failing time.Time // when Accept started failing, or zero
 	for {
 		nc, err := ln.Accept()
 		switch {
 		case err == nil:
 			if pause = 0; !failing.IsZero() {
-				s.opts.Logger.Info("kafka: connections are accepted again", "after", time.Since(failing).Round(time.Millisecond))
+				s.opts.Logger.Info("kafka: accepting connections again", "after", time.Since(failing).Round(time.Millisecond))
 				failing = time.Time{}
 			}
 			s.start(nc)
@@ -291,10 +297,10 @@ func (s *Server) accept(ln net.Listener) error {
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("kafka: accepting connections: %w", err)
 		}
-		// Too few descriptors, say: those who have connections go on.
+		// For example, out of file descriptors. Existing connections continue.
 		if failing.IsZero() {
 			failing = time.Now()
-			s.opts.Logger.Warn("kafka: no connection can be accepted; it is tried again", "err", err)
+			s.opts.Logger.Warn("kafka: accept failed; retrying", "err", err)
 		}
 		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
 		t := time.NewTimer(pause)
@@ -307,7 +313,7 @@ func (s *Server) accept(ln net.Listener) error {
 	}
 }
 
-// start runs a connection, unless there are too many.
+// start serves a new connection, or rejects it if a limit is exceeded.
 func (s *Server) start(nc net.Conn) {
 	host := nc.RemoteAddr().String()
 	if h, _, err := net.SplitHostPort(host); err == nil {
@@ -323,9 +329,9 @@ func (s *Server) start(nc net.Conn) {
 	case s.closing:
 		full, why = "closing", ClosedListener
 	case !room:
-		full = "open files of the process (ulimit -n)"
+		full = "open file limit (ulimit -n)"
 	case !inTime:
-		full = "the quota connection_creation_rate"
+		full = "connection_creation_rate quota"
 	case len(s.conns) >= s.limits.Connections:
 		full = "Limits.Connections"
 	case a != nil && a.conns >= s.limits.ConnectionsPerAddr:
@@ -347,14 +353,14 @@ func (s *Server) start(nc net.Conn) {
 	s.mu.Unlock()
 	if full != "" {
 		if tell {
-			s.opts.Logger.Warn("kafka: connections are refused", "client", host, "limit", full, "others_since_last_line", others)
+			s.opts.Logger.Warn("kafka: connection rejected", "client", host, "limit", full, "others_since_last_line", others)
 		}
 		c.close(why)
 		return
 	}
 	go func() {
 		defer s.wg.Done()
-		pprof.SetGoroutineLabels(s.labels) // its writer and its appends inherit them
+		pprof.SetGoroutineLabels(s.labels) // inherited by the connection's writer and append goroutines
 		c.run()
 		s.mu.Lock()
 		delete(s.conns, c)
@@ -365,8 +371,8 @@ func (s *Server) start(nc net.Conn) {
 	}()
 }
 
-// add counts a refused connection, and tells whether to say so, with how many others that
-// nothing was said of.
+// add counts a rejected connection. It reports whether to log it and, if so, how many were
+// suppressed before it.
 func (r *refusals) add(now time.Time) (tell bool, others int) {
 	if !r.told.IsZero() && now.Sub(r.told) < refusalPause {
 		r.since++

@@ -15,28 +15,29 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// quotaUse is what the request that is handled uses of its client's quotas. Who is over one is
-// answered at once, with how long he has to wait, and his connection is not read from for so long
-// (KIP-219). Only the connection's reader has to do with it.
+// quotaUse is the quota usage of the current request. A client over its quota gets an immediate
+// response with a throttle time, and its connection is not read for that long (KIP-219). Only the
+// connection's reader uses it.
 type quotaUse struct {
-	quotas  *access.Quotas // nil: nothing bounds the client
+	quotas  *access.Quotas // nil if no quotas apply to the client
 	key     kmsg.Key
 	version int16
-	begun   time.Time // since when the request takes time that is not counted yet
+	begun   time.Time // start of the request time that is not yet charged
 	wait    time.Duration
 }
 
 const (
-	// requestWaitMax is how long a client waits for the time that its requests took.
+	// requestWaitMax caps the throttle time for the request time quota.
 	requestWaitMax = time.Second
-	// maxWait is no bound of its own.
+	// maxWait means no cap.
 	maxWait = time.Duration(math.MaxInt64)
 )
 
-// untimed are the APIs whose requests wait for other clients, or come before it is known who asks.
+// untimed are the APIs exempt from the request time quota: they wait for other clients or precede
+// authentication.
 var untimed = []kmsg.Key{kmsg.JoinGroup, kmsg.SyncGroup, kmsg.SASLHandshake, kmsg.SASLAuthenticate}
 
-// beginUse begins a request. Without quotas that is one look.
+// beginUse starts quota accounting for a request. Without quotas it costs one lookup.
 func (c *conn) beginUse(r *request) {
 	c.use.quotas = nil
 	book := c.server.backend.Book()
@@ -48,8 +49,8 @@ func (c *conn) beginUse(r *request) {
 	}
 }
 
-// isNode reports whether the client is a node of the cluster, which is never held off. Where nobody
-// logs in nodes are known by what they call themselves, as other clients are.
+// isNode reports whether the client is a cluster node, which is never throttled. Without
+// authentication, nodes are identified by their client ID, like other clients.
 func (c *conn) isNode() bool {
 	if c.server.opts.Access != nil {
 		return c.who().Node
@@ -61,7 +62,7 @@ func (c *conn) quota(k access.QuotaKey) (access.Quota, bool) {
 	return c.use.quotas.Of(k, c.who().User, c.client.ID)
 }
 
-// charge counts what the request uses.
+// charge charges amount to a quota and updates the throttle time.
 func (c *conn) charge(k access.QuotaKey, amount float64, waitMax time.Duration) {
 	if q, ok := c.quota(k); ok {
 		wait := c.server.backend.Book().Usage().Add(c.server.now(), q, amount)
@@ -69,14 +70,14 @@ func (c *conn) charge(k access.QuotaKey, amount float64, waitMax time.Duration) 
 	}
 }
 
-// resumeUse leaves out what a request waited until now.
+// resumeUse excludes the time that the request has waited from the request time quota.
 func (c *conn) resumeUse() {
 	if c.use.quotas != nil {
 		c.use.begun = time.Now()
 	}
 }
 
-// endUse counts the time that the request took, and has its answer tell how long to wait.
+// endUse charges the request's time and sets the response's throttle time.
 func (c *conn) endUse(r *request) {
 	if c.use.quotas == nil {
 		return
@@ -89,8 +90,8 @@ func (c *conn) endUse(r *request) {
 	r.throttle = int32((c.use.wait + time.Millisecond - 1) / time.Millisecond)
 }
 
-// endProduce is endUse for a Produce, whose bytes count. Its time does not where nobody awaits an
-// answer that tells of it.
+// endProduce is like endUse, but also charges the Produce request's bytes. With acks=0 the time is
+// not charged, because there is no response to report throttling.
 func (c *conn) endProduce(r *request, acks int16, f *frame) {
 	if c.use.quotas == nil {
 		return
@@ -101,8 +102,8 @@ func (c *conn) endProduce(r *request, acks int16, f *frame) {
 	}
 }
 
-// fetchable returns how many bytes of records an answer may have, limit at most. Without any the
-// client has had too much, and waits.
+// fetchable returns how many record bytes the fetch quota allows, up to limit. It returns 0 and
+// throttles the client if the quota is exhausted.
 func (c *conn) fetchable(r *request, limit int) int {
 	q, ok := c.quota(access.ConsumerBytes)
 	if !ok {
@@ -117,7 +118,7 @@ func (c *conn) fetchable(r *request, limit int) int {
 	return int(min(float64(limit), max(left, 1)))
 }
 
-// endFetch is endUse for a Fetch, whose records count.
+// endFetch is like endUse, but also charges the fetched record bytes.
 func (c *conn) endFetch(r *request, parts []fetched) {
 	if c.use.quotas == nil {
 		return
@@ -130,8 +131,8 @@ func (c *conn) endFetch(r *request, parts []fetched) {
 	c.endUse(r)
 }
 
-// mayConnect counts a new connection from an address, and reports whether its quota allows it. It is
-// closed else, as one beyond Limits.Connections is.
+// mayConnect charges a new connection to its address's quota and reports whether the quota allows
+// it. If not, the caller closes the connection, as for Limits.Connections.
 func (s *Server) mayConnect(host string) bool {
 	book := s.backend.Book()
 	if book == nil || book.Quotas() == nil {
@@ -139,7 +140,7 @@ func (s *Server) mayConnect(host string) bool {
 	}
 	addr, err := netip.ParseAddr(host)
 	if err != nil {
-		return true // a socket of this machine
+		return true // a local socket
 	}
 	q, ok := book.Quotas().OfAddress(addr)
 	if !ok {
@@ -153,14 +154,14 @@ func (s *Server) mayConnect(host string) bool {
 	return true
 }
 
-// strictMutations are the first versions whose clients understand that a change was refused for a
-// quota (KIP-599). For others it is made, and they wait.
+// strictMutations maps each API to the first version whose clients understand a rejection by the
+// mutation quota (KIP-599). For older versions the mutation is applied and the client is throttled.
 var strictMutations = map[kmsg.Key]int16{kmsg.CreateTopics: 6, kmsg.DeleteTopics: 5, kmsg.CreatePartitions: 3}
 
-// errMutations has Kafka's text.
+// errMutations uses Kafka's message.
 var errMutations = &Error{Code: ThrottlingQuotaExceeded, Text: "The throttling quota has been exceeded."}
 
-// mutate counts partitions that are to be made or deleted, or returns an error.
+// mutate charges created or deleted partitions to the mutation quota, or returns errMutations.
 func (c *conn) mutate(partitions int) error {
 	q, ok := c.quota(access.Mutations)
 	if !ok {
@@ -175,11 +176,12 @@ func (c *conn) mutate(partitions int) error {
 		c.use.wait = max(c.use.wait, wait)
 		return errMutations
 	}
-	usage.Add(now, q, float64(partitions)) // the next one waits if that is too much
+	usage.Add(now, q, float64(partitions)) // any excess throttles the next request
 	return nil
 }
 
-// makeTopic is Backend.CreateTopic for a client with quotas: only what would succeed counts.
+// createTopicWithQuota calls Backend.CreateTopic subject to the mutation quota. Only a request that
+// passes validation is charged.
 func (c *conn) makeTopic(ctx context.Context, t NewTopic, validateOnly bool) (CreatedTopic, error) {
 	if _, bounded := c.quota(access.Mutations); bounded && !validateOnly {
 		would, err := c.server.backend.CreateTopic(ctx, t, true)
@@ -193,7 +195,7 @@ func (c *conn) makeTopic(ctx context.Context, t NewTopic, validateOnly bool) (Cr
 	return c.server.backend.CreateTopic(ctx, t, validateOnly)
 }
 
-// addPartitions is Backend.AddPartitions for a client with quotas.
+// addPartitions calls Backend.AddPartitions subject to the mutation quota.
 func (c *conn) addPartitions(ctx context.Context, name string, total int32, assignment [][]int32, validateOnly bool) error {
 	if _, bounded := c.quota(access.Mutations); bounded && !validateOnly {
 		err := c.server.backend.AddPartitions(ctx, name, total, assignment, true)
@@ -207,7 +209,7 @@ func (c *conn) addPartitions(ctx context.Context, name string, total int32, assi
 	return c.server.backend.AddPartitions(ctx, name, total, assignment, validateOnly)
 }
 
-// removeTopic is Backend.DeleteTopic for a client with quotas.
+// removeTopic calls Backend.DeleteTopic subject to the mutation quota.
 func (c *conn) removeTopic(ctx context.Context, t Topic) error {
 	if err := c.mutate(t.NumPartitions()); err != nil {
 		return err
@@ -215,8 +217,8 @@ func (c *conn) removeTopic(ctx context.Context, t Topic) error {
 	return c.server.backend.DeleteTopic(ctx, t)
 }
 
-// rest holds the client off for as long as its request says. Meanwhile no more is read than fits
-// the buffer, to notice when the connection ends.
+// waitThrottle pauses the connection for the last request's throttle time. Meanwhile it reads at
+// most one buffer, to detect a disconnect.
 func (c *conn) rest() error {
 	wait := c.use.wait
 	if c.use.wait = 0; wait <= 0 {
@@ -233,7 +235,7 @@ func (c *conn) rest() error {
 	go func() { came <- c.in.wait() }()
 	select {
 	case <-timer.C():
-		deadline := c.net.SetReadDeadline(time.Unix(1, 0)) // it wakes who waits
+		deadline := c.net.SetReadDeadline(time.Unix(1, 0)) // unblocks the goroutine above
 		if err := <-came; err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			return err
 		}

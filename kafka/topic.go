@@ -5,93 +5,95 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// NewTopic is a topic to be made.
+// NewTopic describes a topic to create.
 type NewTopic struct {
 	Name string
-	// Partitions and ReplicationFactor are -1 for the default. With an Assignment both
-	// follow from it.
+	// Partitions and ReplicationFactor are -1 for the default. If Assignment is set, both are
+	// derived from it.
 	Partitions        int32
 	ReplicationFactor int16
-	// Assignment is nil, or has the replicas of each partition by its number.
+	// Assignment is nil or lists the replicas of each partition, indexed by partition number.
 	Assignment [][]int32
 	Configs    []Config
 }
 
-// CreatedTopic is a topic that was made, or that would be.
+// CreatedTopic describes a topic that was created, or would be without validateOnly.
 type CreatedTopic struct {
-	ID                [16]byte // zero if it was not made
+	ID                [16]byte // zero if the topic was not created
 	Partitions        int
 	ReplicationFactor int
-	// Configs are as Topic.Configs.
+	// Configs is as returned by Topic.Configs.
 	Configs []ConfigEntry
 }
 
-// Rules are what a topic's config says about produced batches.
+// Rules holds the constraints that a topic's config places on produced batches.
 type Rules struct {
-	// Limits of a table have Placement.Partitions; the listener adds what depends on the partition.
+	// Limits validates batches. For a table it includes Placement.Partitions; the server adds the
+	// per-partition fields.
 	Limits recordbatch.Limits
-	// Codec is how batches are stored, if Recompress is set.
+	// If Recompress is set, batches are stored with Codec.
 	Recompress bool
 	Codec      recordbatch.Codec
-	// Flush says that acks=1 too is answered when the batch is durable (flush.messages=1).
+	// Flush is true if acks=1 requests are also acknowledged only once durable (flush.messages=1).
 	Flush bool
-	// AppendTime is the time that all records get, in milliseconds since 1970,
-	// with Limits.LogAppendTime.
+	// AppendTime is the timestamp for all records, in Unix milliseconds, if Limits.LogAppendTime is
+	// set.
 	AppendTime int64
-	// AheadMax is how far ahead of the clock a time may lie that a partition does not go back
-	// behind, in milliseconds (message.timestamp.after.max.ms).
+	// AheadMax keeps LogAppendTime timestamps monotonic: a batch takes the previous batch's
+	// timestamp if that is at most AheadMax milliseconds ahead of the clock
+	// (message.timestamp.after.max.ms).
 	AheadMax int64
 }
 
-// Config is a property of a topic; a nil value stands for its default.
+// Config is a topic property. A nil Value selects the default.
 type Config struct {
 	Name  string
 	Value *string
 }
 
-// ConfigOp is what happens to a property.
+// ConfigOp is an operation on a config property.
 type ConfigOp int8
 
 // The operations of KIP-339.
 const (
-	// ConfigSet gives the property a value.
+	// ConfigSet sets the property's value.
 	ConfigSet ConfigOp = iota
-	// ConfigDelete makes it inherit again.
+	// ConfigDelete reverts the property to its inherited value.
 	ConfigDelete
-	// ConfigAppend adds the elements of the value to a property that is a list, and
-	// ConfigSubtract removes them. An element that is there, or not, already is none.
+	// ConfigAppend adds the value's elements to a list property, and ConfigSubtract removes them.
+	// Elements that are already present or absent, respectively, are ignored.
 	ConfigAppend
 	ConfigSubtract
 )
 
-// ConfigChange is one change of a property.
+// ConfigChange is a change to one property.
 type ConfigChange struct {
 	Name  string
 	Op    ConfigOp
-	Value string // but for ConfigDelete
+	Value string // unused for ConfigDelete
 }
 
-// ConfigAlteration changes a config.
+// ConfigAlteration is a set of changes to a resource's config.
 type ConfigAlteration struct {
-	// Replace makes all properties inherit before the changes are made (AlterConfigs).
+	// Replace reverts all properties to their inherited values before the changes are applied
+	// (AlterConfigs).
 	Replace bool
-	// Changes name each property once.
+	// Changes has at most one change per property.
 	Changes []ConfigChange
-	// ValidateOnly checks the result and keeps nothing of it.
+	// ValidateOnly validates the result without storing it.
 	ValidateOnly bool
 }
 
-// Append is a batch on its way into a partition.
+// Append is a batch to append to a partition.
 type Append struct {
-	// Replica is the Location's.
+	// Replica is the partition's Location.Replica.
 	Replica Replica
-	// AcksAll says that the client asks for acks=all, for which alone
-	// min.insync.replicas counts.
+	// AcksAll is true for acks=all, the only setting to which min.insync.replicas applies.
 	AcksAll bool
-	// Append has the batch, decoded in its Header, the leader epoch of the Location, and
-	// what became of it; the batch is the backend's. Its Partition is nil: it is for a
-	// backend that hands it to a store.
+	// Append holds the batch, its decoded Header, the Location's leader epoch and the result. The
+	// backend owns the batch. Partition is nil; a backend sets it when it passes the batch to a
+	// store.
 	//
-	// Err may be a *NotLeaderError, where the leader changed since.
+	// Err may be a *NotLeaderError if leadership has changed in the meantime.
 	store.Append
 }

@@ -12,32 +12,33 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// Transactions coordinates the transactions of Kafka's clients (KIP-98, KIP-890). Its methods may be
-// called concurrently.
+// Transactions coordinates the transactions of Kafka clients (KIP-98, KIP-890). Its methods are
+// safe for concurrent use.
 type Transactions interface {
-	// CoordinatorOf returns the node that coordinates a transactional id, or
-	// ErrCoordinatorNotAvailable while there is none.
+	// CoordinatorOf returns the node that coordinates a transactional ID, or
+	// ErrCoordinatorNotAvailable while the ID has no coordinator.
 	CoordinatorOf(ctx context.Context, id string) (node int32, err error)
-	// Serve answers InitProducerID with a transactional id, AddPartitionsToTxn, AddOffsetsToTxn,
-	// EndTxn, WriteTxnMarkers, DescribeTransactions and ListTransactions. The client has the rights
-	// that it takes. It returns nil as Backend.ServeGroup does.
+	// Serve serves InitProducerID with a transactional ID, AddPartitionsToTxn, AddOffsetsToTxn,
+	// EndTxn, WriteTxnMarkers, DescribeTransactions and ListTransactions. The request is already
+	// authorized. Like Backend.ServeGroup, it returns nil for a late request.
 	Serve(ctx context.Context, c Client, req kmsg.Request) kmsg.Response
-	// Admit is asked before the first batch of a producer's transaction is appended to a partition
-	// of this node. It makes the partition part of the transaction if add is set, else it returns an
-	// error for one that is none.
+	// Admit is called before the first batch of a transaction is appended to a local partition. If
+	// add is set, it adds the partitions to the transaction. Otherwise it returns an error if a
+	// partition is not part of the transaction.
 	Admit(ctx context.Context, p TransactionalProducer, add bool, partitions []TopicPartition) error
-	// Hold has this node commit no transaction and no update for a second, or with on false go on. Backups ask for it.
+	// Hold suspends this node's commits of transactions and updates for one second, or resumes them
+	// if on is false. Backups use it.
 	Hold(ctx context.Context, on bool) error
 }
 
-// TransactionalProducer is who writes in a transaction.
+// TransactionalProducer identifies a producer that writes in a transaction.
 type TransactionalProducer struct {
 	TransactionalID string
 	ProducerID      int64
 	Epoch           int16
 }
 
-// serveTransaction asks the coordinator of transactions for what the client may know or do.
+// serveTransaction authorizes a request and passes it to the transaction coordinator.
 func serveTransaction(ctx context.Context, c *conn, req kmsg.Request) kmsg.Response {
 	var err error
 	switch req := req.(type) {
@@ -82,7 +83,7 @@ func (c *conn) askTransactions(ctx context.Context, req kmsg.Request) kmsg.Respo
 	return c.server.backend.Transactions().Serve(ctx, c.client, req)
 }
 
-// refusedMarkers has one code for all markers of a request.
+// rejectedMarkers returns a response with the same error code for all markers of a request.
 func refusedMarkers(req *kmsg.WriteTxnMarkersRequest, code Code) kmsg.Response {
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	for i := range req.Markers {
@@ -103,7 +104,8 @@ func refusedMarkers(req *kmsg.WriteTxnMarkersRequest, code Code) kmsg.Response {
 	return resp
 }
 
-// addPartitionsToTxn adds all partitions or none: where one cannot be, the others were not attempted.
+// addPartitionsToTxn adds all partitions or none. If one fails, the others get
+// OPERATION_NOT_ATTEMPTED.
 func (c *conn) addPartitionsToTxn(ctx context.Context, req *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 	failed := false
@@ -130,7 +132,7 @@ func (c *conn) addPartitionsToTxn(ctx context.Context, req *kmsg.AddPartitionsTo
 		return resp
 	}
 	if byNode {
-		return c.askTransactions(ctx, req) // it has looked at the rest
+		return c.askTransactions(ctx, req) // the sending node has checked the topics
 	}
 	denied := c.authorizeTopics(ctx, kmsg.ACLOperationWrite, len(req.Topics), func(i int) string { return req.Topics[i].Topic })
 	for i := range req.Topics {
@@ -179,10 +181,11 @@ func (c *conn) describeTransactions(ctx context.Context, req *kmsg.DescribeTrans
 	return resp
 }
 
-// errNoTransactions has the code that every client takes as final.
-var errNoTransactions = refuse(TransactionalIDAuthorization, "transactions are not served here: leave out transactional.id")
+// errNoTransactions uses a code that every client treats as fatal.
+var errNoTransactions = refuse(TransactionalIDAuthorization, "transactions are not supported by this server: unset transactional.id")
 
-// mayTransact returns why a client may not write in the transactions of an id; nil is none.
+// authorizeTransaction returns an error if the client cannot write with a transactional ID. A nil
+// id is always allowed.
 func (c *conn) mayTransact(ctx context.Context, id *string) error {
 	switch {
 	case id == nil:
@@ -193,15 +196,15 @@ func (c *conn) mayTransact(ctx context.Context, id *string) error {
 	return c.authorize(ctx, access.OnTransactionalID(kmsg.ACLOperationWrite, *id))
 }
 
-// produceVersionAdds is the first version that makes partitions part of the transaction by itself
+// produceVersionAdds is the first version that implicitly adds partitions to the transaction
 // (KIP-890).
 const produceVersionAdds = 12
 
 // produceVersionAbortable is the first version whose clients know TRANSACTION_ABORTABLE.
 const produceVersionAbortable = 11
 
-// admissionCode is how a producer is told why a batch is not in its transaction. What passes has a code
-// that makes every client send the batch again, as with Kafka.
+// admissionCode translates a transaction verification error for a Produce response. As in Kafka,
+// transient errors map to a code on which every client retries the batch.
 func admissionCode(version int16, code Code) Code {
 	switch {
 	case code == ProducerFenced:
@@ -215,8 +218,8 @@ func admissionCode(version int16, code Code) Code {
 	return code
 }
 
-// admitTransactions makes sure that the transactional batches of a Produce belong to a transaction
-// which somebody will end. What does not is refused.
+// admitTransactions verifies that each transactional batch of a Produce request belongs to a
+// transaction that a coordinator will end, and rejects the other batches.
 func (c *conn) admitTransactions(ctx context.Context, req *kmsg.ProduceRequest, all []produced) {
 	if req.TransactionID == nil {
 		return
@@ -229,16 +232,16 @@ func (c *conn) admitTransactions(ctx context.Context, req *kmsg.ProduceRequest, 
 		id    int64
 		epoch int16
 	}
-	var first map[writer][]*produced // what opens the transaction in its partition
+	var first map[writer][]*produced // batches that open the transaction in their partition
 	for i := range all {
 		a := all[i].append
 		if a == nil || !a.Header.IsTransactional() {
 			continue
 		}
-		a.NewEpoch = req.Version >= produceVersionAdds // of each transaction
+		a.NewEpoch = req.Version >= produceVersionAdds // each transaction has its own epoch
 		var open base.Offset
 		open, a.Ended = a.Replica.Transaction(a.Header.ProducerID)
-		if next := a.NewEpoch && a.Header.BaseSequence == 0; open >= 0 && !next { // else it may be the last one's
+		if next := a.NewEpoch && a.Header.BaseSequence == 0; open >= 0 && !next { // with next, the open transaction may be the previous one
 			continue
 		}
 		if first == nil {
@@ -270,8 +273,8 @@ func (c *conn) admitTransactions(ctx context.Context, req *kmsg.ProduceRequest, 
 	}
 }
 
-// admitUpdate is admitTransactions for an update of another node, whose transaction has the partition
-// already. Each has an epoch of its own: a batch that is late is refused for that.
+// admitUpdate implements admitTransactions for an update from another node, whose transaction
+// already includes the partition. Each update has its own epoch, which fences late batches.
 func (c *conn) admitUpdate(ctx context.Context, req *kmsg.ProduceRequest, conditions []byte, all []produced) {
 	err := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationClusterAction))
 	var update *store.UpdateConditions

@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// unregisterBroker removes a node that has no replicas (KIP-500, KIP-631). It is served
-// in a cluster only.
+// unregisterBroker removes a node that has no replicas (KIP-500, KIP-631). It is served only in a
+// cluster.
 func unregisterBroker(ctx context.Context, c *conn, req *kmsg.UnregisterBrokerRequest) kmsg.Response {
 	resp := kmsg.NewPtrUnregisterBrokerResponse()
 	members := c.server.backend.Membership()

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// scramMechanisms are Kafka's numbers of them, from 1 on.
+// scramMechanisms lists the mechanisms in the order of Kafka's mechanism numbers, which start at 1.
 var scramMechanisms = []string{sasl.ScramSHA256, sasl.ScramSHA512}
 
 func scramMechanism(number int8) (string, error) {
@@ -22,8 +22,8 @@ func scramMechanism(number int8) (string, error) {
 	return scramMechanisms[number-1], nil
 }
 
-// storesCredentials reports whether the users of this listener are stored, so that they can be altered.
-// It returns an error if the listener cannot list its users.
+// storesCredentials reports whether this listener's users are stored in the Log and can therefore
+// be altered. It returns an error if the listener cannot list its users.
 func (c *conn) storesCredentials() (bool, error) {
 	switch d := c.server.door; {
 	case d == nil || d.storesUsers():
@@ -31,7 +31,7 @@ func (c *conn) storesCredentials() (bool, error) {
 	case d.policy.Users != nil && d.policy.Keys == nil && d.policy.Login == nil:
 		return false, nil
 	}
-	return false, refuse(PolicyViolation, "the program that serves this listener decides itself who its users are")
+	return false, refuse(PolicyViolation, "the users of this listener are managed by an application callback")
 }
 
 // credentials returns the keys of the named users, or of all users if there are no names.
@@ -50,7 +50,8 @@ func (c *conn) credentials(stored bool, names []string) map[string]access.UserKe
 	return users
 }
 
-// describeUserSCRAMCredentials tells by what users can log in, and nothing of their keys (KIP-554).
+// describeUserSCRAMCredentials lists users' SCRAM mechanisms without revealing their keys
+// (KIP-554).
 func describeUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.DescribeUserSCRAMCredentialsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	stored, err := c.storesCredentials()
@@ -93,13 +94,14 @@ func describeUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.Descri
 	return resp
 }
 
-// alterUserSCRAMCredentials stores keys for users, and deletes them (KIP-554). The client sends a
-// salted password, by which anybody could log in: only keys that are made of it are kept.
+// alterUserSCRAMCredentials stores and deletes users' SCRAM keys (KIP-554). The client sends a
+// salted password, which would suffice to authenticate, so only the keys derived from it are
+// stored.
 func alterUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
 	resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
 	stored, all := c.storesCredentials()
 	if all == nil && !stored {
-		all = refuse(PolicyViolation, "the users of this listener are set where it is configured")
+		all = refuse(PolicyViolation, "the users of this listener are fixed in its configuration")
 	}
 	if denied := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter)); denied != nil {
 		all = denied
@@ -114,7 +116,7 @@ func alterUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.AlterUser
 	alter := func(name string, fn func() error) {
 		n := times[name]
 		if n == 0 {
-			return // it was answered
+			return // duplicate, already in the response
 		}
 		r, err := kmsg.NewAlterUserSCRAMCredentialsResponseResult(), all
 		switch {
@@ -166,7 +168,7 @@ func (c *conn) storeCredential(ctx context.Context, u *kmsg.AlterUserSCRAMCreden
 	case u.Iterations > sasl.IterationsMax:
 		return refuse(UnacceptableCredential, "Too many iterations")
 	case len(u.Salt) == 0 || len(u.SaltedPassword) == 0 || len(u.Salt)+len(u.SaltedPassword) > credentialBytesMax:
-		return refuse(UnacceptableCredential, "the salt and the salted password must have 1 to %d bytes together", credentialBytesMax)
+		return refuse(UnacceptableCredential, "salt and salted password must be non-empty and at most %d bytes in total", credentialBytesMax)
 	}
 	if err := access.ValidateUser(u.Name); err != nil {
 		return refuse(UnacceptableCredential, "%s", err)
@@ -180,5 +182,5 @@ func (c *conn) storeCredential(ctx context.Context, u *kmsg.AlterUserSCRAMCreden
 	})
 }
 
-// credentialBytesMax is more than any client sends.
+// credentialBytesMax exceeds the size of any real client's salt and salted password.
 const credentialBytesMax = 1024
