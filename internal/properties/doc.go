@@ -1,9 +1,9 @@
-// Package properties knows the configs that Apache Kafka has for topics, nodes and groups: their
-// types, what a value may be, which property of a node a topic or group takes its default from,
-// and a line of documentation. It is what DescribeConfigs tells, and what makes a text that was
-// set the text that is shown, so that tools which compare the two find no difference.
+// Package properties defines Apache Kafka's topic, node and group configs: their types, valid
+// values and documentation, and the node property that provides each topic or group default. It
+// supplies the metadata for DescribeConfigs, and normalizes values so that tools which compare the
+// configured and the described value see no difference.
 //
-// A property that is [Property.Idle] means nothing to leat. It is kept and shown all the same:
-// who manages topics by a file finds there what the file says. Some values of such properties
-// would be relied on; Check refuses them and says why.
+// A [Property.Idle] property has no effect in leat. It is still stored and described, so that
+// declarative topic management finds the values that it set. Check rejects, with a reason, those
+// values of such properties whose effect users would rely on.
 package properties

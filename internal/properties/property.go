@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// Type is how a value is to be read (KIP-569). The numbers are the protocol's.
+// Type is the data type of a config value (KIP-569). The numbers are those of the protocol.
 type Type int8
 
-// The types that the properties here have.
+// The types that this package's properties use.
 const (
 	Boolean Type = 1
 	String  Type = 2
@@ -21,35 +21,35 @@ const (
 	List    Type = 7
 )
 
-// A Property is one of Kafka's, or of leat's own beside them.
+// A Property defines a config property of Kafka or leat.
 type Property struct {
 	Name string
 	Type Type
-	// Node is the property of a node that a topic's or group's one has its default from, ""
-	// where nodes have none.
+	// Node is the node property that provides the default of a topic or group property, or "" if
+	// there is none.
 	Node string
-	// Doc says in a line or two what the property does.
+	// Doc is a short description of the property.
 	Doc string
 
-	// Text says that leat keeps the property as a text, without a setting of its own for it.
-	// Default is then what it is where it is not set.
+	// Text is true if leat stores the property as a string, without a typed setting. Default is
+	// then its value when unset.
 	Text    bool
 	Default string
-	// Idle says of such a text that nothing goes by it.
+	// Idle is true for a Text property that has no effect.
 	Idle bool
-	// Old says that Kafka itself has no such property any more. It is shown where it is set.
+	// Old is true if Kafka has removed the property. It is described only where it is set.
 	Old bool
 
-	lo, hi  int64    // of a number; both 0 for any
-	only    []string // the values that are allowed, nil for any
-	because string   // why no others are
+	lo, hi  int64    // range of a number; both 0 if unbounded
+	only    []string // allowed values; nil allows any
+	because string   // why other values are rejected
 	check   func(value string) (rule string)
 }
 
-// idleDoc ends the documentation of an Idle property.
-const idleDoc = " It is kept and shown, and has no effect here."
+// ignoredDoc is appended to the documentation of an Idle property.
+const idleDoc = " leat stores and reports this property, but it has no effect."
 
-// Documentation is Doc with what has to be said of an Idle property.
+// Documentation returns Doc, with a note appended for an Idle property.
 func (p *Property) Documentation() string {
 	if p.Idle {
 		return p.Doc + idleDoc
@@ -57,8 +57,8 @@ func (p *Property) Documentation() string {
 	return p.Doc
 }
 
-// Normal returns a value as Kafka shows it once it was set: numbers in their shortest form,
-// lists without spaces. What is no value of the type comes back without the space around it.
+// Normal normalizes a value as Kafka does: numbers in their shortest form, and lists without
+// spaces. A value that is invalid for the type is only trimmed.
 func (p *Property) Normal(value string) string {
 	value = strings.TrimSpace(value)
 	switch p.Type {
@@ -80,8 +80,9 @@ func (p *Property) Normal(value string) string {
 	return value
 }
 
-// Check returns what a value must be, to follow the property's name in an error, or "" for one
-// that is fine. Properties that are not Idle are checked by who uses them.
+// Check returns "" for a valid value, and otherwise the violated rule, worded to follow the
+// property's name in an error. Properties that are not Idle are validated by the code that uses
+// them.
 func (p *Property) Check(value string) (rule string) {
 	value = p.Normal(value)
 	n, err := strconv.ParseInt(value, 10, 64)
@@ -95,9 +96,9 @@ func (p *Property) Check(value string) (rule string) {
 	case p.Type == Boolean && value != "true" && value != "false":
 		return "must be true or false"
 	case (p.Type == Int || p.Type == Long) && err != nil:
-		return "must be a whole number"
+		return "must be an integer"
 	case p.Type == Int && (n < math.MinInt32 || n > math.MaxInt32):
-		return "must be a whole number of 32 bits"
+		return "must be a 32-bit integer"
 	case p.lo < p.hi && n < p.lo:
 		return fmt.Sprintf("must be at least %d", p.lo)
 	case p.lo < p.hi && n > p.hi:
@@ -113,7 +114,7 @@ func (p *Property) Check(value string) (rule string) {
 	return ""
 }
 
-// Split returns the elements of a list, without the space around them and empty ones.
+// Split returns the trimmed, non-empty elements of a comma-separated list.
 func Split(list string) (elements []string) {
 	for e := range strings.SplitSeq(list, ",") {
 		if e = strings.TrimSpace(e); e != "" {
@@ -123,8 +124,8 @@ func Split(list string) (elements []string) {
 	return elements
 }
 
-// javaDouble writes a number as Java does, which Kafka's answers are compared with: a digit
-// behind the point at least, and an exponent below a thousandth and from ten million on.
+// javaDouble formats a number as Java does, so that it compares equal to Kafka's output: with at
+// least one fractional digit, and with an exponent below 1e-3 and from 1e7 up.
 func javaDouble(f float64) string {
 	if abs := math.Abs(f); abs != 0 && (abs < 1e-3 || abs >= 1e7) {
 		digits, exponent, _ := strings.Cut(strconv.FormatFloat(f, 'E', -1, 64), "E")
@@ -144,7 +145,7 @@ func javaDouble(f float64) string {
 	return s
 }
 
-// table finds properties by name.
+// table indexes properties by name.
 type table map[string]*Property
 
 func index(list []Property) table {
@@ -172,7 +173,7 @@ func (p Property) by(check func(value string) (rule string)) Property {
 	return p
 }
 
-// unset says what one is that nobody has set.
+// withDefault sets the property's value when unset.
 func (p Property) unset(value string) Property {
 	p.Default = value
 	return p
@@ -183,17 +184,17 @@ func (p Property) old() Property {
 	return p
 }
 
-// used is a property that leat goes by.
+// used defines a property that takes effect in leat.
 func used(name string, t Type, node, doc string) Property {
 	return Property{Name: name, Type: t, Node: node, Doc: doc}
 }
 
-// kept is one whose value leat keeps as a text.
+// stored defines a property whose value leat stores as a string.
 func kept(name string, t Type, value, node, doc string) Property {
 	return Property{Name: name, Type: t, Node: node, Doc: doc, Text: true, Default: value}
 }
 
-// idle is one that it has no use for.
+// ignored defines a stored property that has no effect.
 func idle(name string, t Type, value, node, doc string) Property {
 	p := kept(name, t, value, node, doc)
 	p.Idle = true

@@ -2,14 +2,14 @@ package wire
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// admitTag is a tagged field of AddPartitionsToTxn that only nodes of leat use, and others skip; Kafka
-// numbers its own from 0. With it the leader of the partitions asks, before he takes the first batch of
-// a transaction, and not the client. Its value is one byte: 1 to make them part of the transaction, 0
-// to find out whether they are. Kafka's brokers have versions of their own for that, which clients
-// would choose by mistake.
+// admitTag is a leat-specific tagged field of AddPartitionsToTxn, which other implementations skip;
+// Kafka numbers its own tags from 0. It marks a request that a partition leader, rather than the
+// client, sends before accepting a transaction's first batch. Its value is one byte: 1 adds the
+// partitions to the transaction, and 0 only verifies them. Kafka brokers use dedicated request
+// versions for this, which clients would select by mistake.
 const admitTag = 1 << 20
 
-// Admit makes an AddPartitionsToTxn one of a partition's leader.
+// Admit marks an AddPartitionsToTxn request as sent by a partition leader.
 func Admit(req *kmsg.AddPartitionsToTxnRequest, add bool) {
 	b := []byte{0}
 	if add {
@@ -18,7 +18,8 @@ func Admit(req *kmsg.AddPartitionsToTxnRequest, add bool) {
 	req.UnknownTags.Set(admitTag, b)
 }
 
-// Admits tells whether an AddPartitionsToTxn is one of a partition's leader, and whether it is to add.
+// Admits reports whether a partition leader sent the request, and whether it adds rather than
+// verifies the partitions.
 func Admits(req *kmsg.AddPartitionsToTxnRequest) (asked, add bool) {
 	req.UnknownTags.Each(func(tag uint32, b []byte) {
 		if tag == admitTag {

@@ -6,25 +6,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// API is one of Kafka's APIs, in the versions that a node serves and may be asked in.
+// API describes a Kafka API and the versions that a node supports.
 type API struct {
 	Key      kmsg.Key
 	Min, Max int16 // versions
-	// Request and Response are the layouts of what is asked and answered.
+	// Request and Response are the message layouts.
 	Request, Response *Layout
 }
 
 // Flexible reports whether a version has compact types and tagged fields (KIP-482).
 func (a *API) Flexible(version int16) bool { return a.Request.Flexible(version) }
 
-// AnswerTags reports whether the header of an answer has tagged fields: that of a
-// flexible version but for ApiVersions, whose answer is read by clients that do not know
-// what the node can.
+// ResponseHeaderHasTags reports whether the response header has tagged fields. It does in flexible
+// versions, except for ApiVersions, whose response clients parse before they know the node's
+// versions.
 func (a *API) AnswerTags(version int16) bool {
 	return a.Flexible(version) && a.Key != kmsg.ApiVersions
 }
 
-// Find returns one of APIs, or nil.
+// Find returns the entry of APIs for a key, or nil.
 func Find(key int16) *API {
 	i, ok := slices.BinarySearchFunc(APIs, key, func(a API, key int16) int { return int(a.Key) - int(key) })
 	if !ok {
@@ -37,10 +37,12 @@ func row(key kmsg.Key, lo, hi, flexible int16, request, response string) API {
 	return API{Key: key, Min: lo, Max: hi, Request: MustParse(request, flexible), Response: MustParse(response, flexible)}
 }
 
-// APIs is every API that leat's listener serves, ascending by key, and so what one node
-// can ask another. The lowest versions matter: clients take features from them.
-// librdkafka sends no compression below Produce 0, has no groups without FindCoordinator
-// 0 and no idempotence without InitProducerId 0. It never changes.
+// APIs lists, in ascending key order, the APIs that leat's listener serves to clients and other
+// nodes. It must not be modified.
+//
+// The minimum versions matter, because clients infer features from them. librdkafka disables
+// compression without Produce v0, groups without FindCoordinator v0, and idempotence without
+// InitProducerId v0.
 var APIs = []API{
 	row(kmsg.Produce, 0, 13, 9,
 		"str:3+ i16 i32 [str:-12 uuid:13+ [i32 bytes]]",
@@ -84,7 +86,7 @@ var APIs = []API{
 	row(kmsg.DeleteRecords, 0, 2, 2, "[str [i32 i64]] i32", "i32 [str [i32 i64 i16]]"),
 	row(kmsg.InitProducerID, 0, 5, 2, "str i32 i64:3+ i16:3+", "i32 i16 i64 i16"),
 	row(kmsg.OffsetForLeaderEpoch, 2, 4, 4, "i32:3+ [str [i32 i32:2+ i32]]", "i32:2+ [str [i16 i32 i32:1+ i64]]"),
-	row(kmsg.AddPartitionsToTxn, 0, 3, 3, "str i64 i16 [str *i32]", "i32 [str [i32 i16]]"), // from 4 on it is between brokers
+	row(kmsg.AddPartitionsToTxn, 0, 3, 3, "str i64 i16 [str *i32]", "i32 [str [i32 i16]]"), // v4 and later are broker-to-broker
 	row(kmsg.AddOffsetsToTxn, 0, 4, 3, "str i64 i16 str", "i32 i16"),
 	row(kmsg.EndTxn, 0, 5, 3, "str i64 i16 bool", "i32 i16 i64:5+ i16:5+"),
 	row(kmsg.WriteTxnMarkers, 1, 2, 1, "[i64 i16 bool [str *i32] i32 i8:2+]", "[i64 [str [i32 i16]]]"),

@@ -7,57 +7,55 @@ import (
 	"math"
 )
 
-// ErrMalformed is what every error about the bytes of a message is.
+// ErrMalformed is wrapped by every error about a malformed message.
 var ErrMalformed = errors.New("malformed message")
 
-// What a part of a message takes at most when it is decoded, beside the bytes of its
-// strings.
+// Upper bounds on the decoded size of message elements, excluding string contents.
 const (
-	// StructBytes is for an element of an array of structs.
+	// StructBytes is the cost of an element of an array of structs.
 	StructBytes = 288
-	// ListBytes is for an element of an array of a plain type.
+	// ListBytes is the cost of an element of an array of primitives.
 	ListBytes = 16
-	// TagBytes is for a tagged field that is kept as bytes, with its map.
+	// TagBytes is the cost of an unknown tagged field, including its map.
 	TagBytes = 512
 )
 
-// Rules say what a message may be.
+// Rules holds the limits for checking a message.
 type Rules struct {
-	// Limit is what may be reckoned for the message when it is decoded, in bytes.
+	// Limit is the maximum estimated size of the decoded message, in bytes.
 	Limit int64
-	// ListBytes is what is reckoned for an element of an array of a plain type, where it
-	// is more than the package's ListBytes: an answer may have a struct for each.
+	// ListBytes raises the cost of an element of an array of primitives above the package's
+	// ListBytes, because a response may have a struct for each element.
 	ListBytes int64
-	// Trailing lets bytes follow the message, or what is known of a tagged field. They are
-	// not looked at, as in Kafka: librdkafka 2.16 asks for the metadata of all topics with
-	// three bytes too many.
+	// Trailing allows and ignores extra bytes after the message or after the known content of a
+	// tagged field, as Kafka does. librdkafka 2.16 sends three extra bytes in a Metadata request
+	// for all topics.
 	Trailing bool
 }
 
-// Check reports whether b can be decoded as a message of the given version: all that
-// its counts and lengths promise is there, and what is decoded keeps to the rules. It
-// returns what is reckoned for it beside the bytes of its strings, by the package's
-// constants. An error is ErrMalformed.
+// Check verifies that b is safe to decode as a message of the given version: its counts and lengths
+// fit within b, and the decoded message satisfies rules. It returns the estimated decoded size,
+// excluding string contents. Errors wrap ErrMalformed.
 func (l *Layout) Check(version int16, b []byte, rules Rules) (cost int64, err error) {
 	rules.ListBytes = max(rules.ListBytes, ListBytes)
 	w := walker{in: b, version: version, flexible: l.Flexible(version), rules: rules}
 	w.body(&l.body)
 	if w.err == nil && len(w.in) > 0 && !rules.Trailing {
-		w.fail("%d bytes too many", len(w.in))
+		w.fail("%d trailing bytes", len(w.in))
 	}
 	return w.cost, w.err
 }
 
-// SkipTags returns what is behind the tagged fields at the beginning of b, such as
-// those of a header. They are not kept, so nothing is reckoned for them.
+// SkipTags skips the tagged fields at the start of b, such as those of a header, and returns the
+// rest. They are not retained and have no cost.
 func SkipTags(b []byte) (rest []byte, err error) {
 	w := walker{in: b, flexible: true, rules: Rules{Limit: math.MaxInt64}}
 	w.tags(nil)
 	return w.in, w.err
 }
 
-// SkipString returns the string at the beginning of b, which is not of a flexible
-// version, and what is behind it; a null string is empty. It lies in b.
+// SkipString returns the non-compact string at the start of b, and the rest of b. A null string is
+// empty. s aliases b.
 func SkipString(b []byte) (s, rest []byte, err error) {
 	w := walker{in: b}
 	if n := w.length(false); n != -1 {
@@ -66,8 +64,7 @@ func SkipString(b []byte) (s, rest []byte, err error) {
 	return s, w.in, w.err
 }
 
-// walker goes over the bytes of a message. The first thing that does not fit sets
-// err, and nothing is left to go over.
+// walker scans a message. The first violation sets err and discards the remaining input.
 type walker struct {
 	in       []byte
 	version  int16
@@ -84,10 +81,10 @@ func (w *walker) fail(format string, args ...any) {
 	w.in = nil
 }
 
-// take returns the next n bytes, nil if they are not there.
+// take consumes n bytes. It fails and returns nil if fewer remain.
 func (w *walker) take(n int) []byte {
 	if n < 0 || n > len(w.in) {
-		w.fail("%d bytes are needed, %d are left", n, len(w.in))
+		w.fail("need %d bytes, have %d", n, len(w.in))
 		return nil
 	}
 	b := w.in[:n]
@@ -95,10 +92,10 @@ func (w *walker) take(n int) []byte {
 	return b
 }
 
-// charge adds what n parts take.
+// charge adds the cost of n elements.
 func (w *walker) charge(n int, each int64) {
 	if w.cost += int64(n) * each; w.cost > w.rules.Limit {
-		w.fail("decoded it takes more than %d bytes", w.rules.Limit)
+		w.fail("decoded size exceeds %d bytes", w.rules.Limit)
 	}
 }
 
@@ -106,14 +103,14 @@ func (w *walker) charge(n int, each int64) {
 func (w *walker) uvarint() uint32 {
 	v, n := binary.Uvarint(w.in[:min(len(w.in), 5)])
 	if n <= 0 || v > math.MaxUint32 {
-		w.fail("a varint is cut short or over 32 bits")
+		w.fail("varint is truncated or exceeds 32 bits")
 		return 0
 	}
 	w.in = w.in[n:]
 	return uint32(v)
 }
 
-// length reads the length of a string, bytes or array; -1 is null.
+// length reads the length of a string, byte string or array; -1 means null.
 func (w *walker) length(wide bool) int {
 	switch {
 	case w.flexible:
@@ -130,14 +127,14 @@ func (w *walker) length(wide bool) int {
 	return 0
 }
 
-// skip passes over the bytes of a string or bytes.
+// skip skips the content of a string or byte string.
 func (w *walker) skip(n int) {
 	if n != -1 {
 		w.take(n)
 	}
 }
 
-// body passes over a struct, with the tagged fields at its end.
+// body skips a struct and its tagged fields.
 func (w *walker) body(b *body) {
 	w.fields(b.fields)
 	if w.flexible && w.err == nil {
@@ -173,8 +170,8 @@ func (w *walker) field(f *field) {
 		}
 	case kindArray, kindList:
 		n := w.length(true)
-		if n < -1 || n > len(w.in) { // an element has a byte at least
-			w.fail("an array of %d elements in %d bytes", n, len(w.in))
+		if n < -1 || n > len(w.in) { // each element takes at least one byte
+			w.fail("array of %d elements does not fit in %d bytes", n, len(w.in))
 			return
 		}
 		if n <= 0 {
@@ -202,11 +199,11 @@ func (w *walker) field(f *field) {
 	}
 }
 
-// tags passes over tagged fields; those in known are looked into.
+// tags skips tagged fields, and checks the content of those in known.
 func (w *walker) tags(known []taggedField) {
 	n := w.uvarint()
 	if int64(n) > int64(len(w.in)/2) {
-		w.fail("%d tagged fields in %d bytes", n, len(w.in))
+		w.fail("%d tagged fields do not fit in %d bytes", n, len(w.in))
 		return
 	}
 	if n > 0 {
@@ -226,7 +223,7 @@ func (w *walker) tags(known []taggedField) {
 	}
 }
 
-// inside passes over what a known tagged field has.
+// inside checks the content of a known tagged field.
 func (w *walker) inside(t *taggedField, b []byte) {
 	inner := walker{in: b, version: w.version, flexible: true, cost: w.cost, rules: w.rules}
 	if t.plain {
@@ -235,7 +232,7 @@ func (w *walker) inside(t *taggedField, b []byte) {
 		inner.body(&t.inside)
 	}
 	if inner.err == nil && len(inner.in) > 0 && !w.rules.Trailing {
-		inner.fail("%d bytes too many in the tagged field %d", len(inner.in), t.tag)
+		inner.fail("%d trailing bytes in tagged field %d", len(inner.in), t.tag)
 	}
 	if w.cost = inner.cost; inner.err != nil {
 		w.err, w.in = inner.err, nil

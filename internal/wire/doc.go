@@ -1,29 +1,27 @@
-// Package wire checks the bytes of a message of Kafka's protocol before package
-// kmsg decodes them.
+// Package wire validates Kafka protocol messages before package kmsg decodes them.
 //
-// A decoder that trusts its input allocates what an array's count says and loops
-// as often as a count of tagged fields says: a few bytes make it take gigabytes or
-// spin. A [Layout] is the shape of one API's messages in all versions. Its Check
-// walks the bytes and refuses what promises more than is there, and more than the
-// caller has memory for. It allocates nothing but its error. [APIs] has the layouts
-// of what a node of leat serves: its listener checks requests by them, and who asks it
-// the answers.
+// A decoder that trusts its input allocates as much as an array count says and loops as often as a
+// tagged field count says, so a few bytes can make it allocate gigabytes or spin. A [Layout]
+// describes one API's requests or responses in all versions. Its Check method walks the bytes and
+// rejects a message whose counts exceed its size or the caller's memory limit. It allocates only on
+// error. [APIs] holds the layouts of all APIs that a leat node serves; the listener checks requests
+// against them, and leat's clients check responses.
 //
 // # Notation
 //
-// A Layout is parsed from a line of text, field by field in the order of the wire:
+// A Layout is parsed from a line of text that lists the fields in wire order:
 //
-//	i8 i16 i32 i64 bool uuid   fixed sizes
-//	str bytes                  with a length, nullable or not
-//	*T                         an array of a plain type
+//	i8 i16 i32 i64 bool uuid   fixed-size types
+//	str bytes                  length-prefixed, nullable or not
+//	*T                         an array of a primitive type
 //	[ fields ]                 an array of structs
 //	{ fields }                 a struct
-//	?{ fields }                a struct that may be null
-//	< N fields >               at a struct's end: the tagged field N, a struct
-//	( N field )                at a struct's end: the tagged field N, not a struct
-//	:3+ :1-4 :-2               behind a field: the versions that have it
+//	?{ fields }                a nullable struct
+//	< N fields >               at the end of a struct: tagged field N, a struct
+//	( N field )                at the end of a struct: tagged field N, not a struct
+//	:3+ :1-4 :-2               after a field: the versions that have it
 //
-// Tagged fields that are not named are skipped by their length.
+// Tagged fields that are not listed are skipped by their length.
 //
-// Layouts are immutable; all methods may be called concurrently.
+// Layouts are immutable and safe for concurrent use.
 package wire

@@ -15,15 +15,15 @@ type kind uint8
 
 const (
 	kindFixed  kind = iota // size bytes
-	kindString             // a short length, then bytes
-	kindBytes              // a long length, then bytes
+	kindString             // 16-bit length, then bytes
+	kindBytes              // 32-bit length, then bytes
 	kindArray              // of structs
-	kindList               // of a plain type: fields has that one
+	kindList               // of primitives; fields holds the element type
 	kindStruct
-	kindNullable // a struct behind a byte that tells whether it is there
+	kindNullable // a presence byte, then a struct
 )
 
-// field is a part of a message, in the versions [lo, hi].
+// field is a message field that exists in versions [lo, hi].
 type field struct {
 	kind   kind
 	size   int
@@ -33,20 +33,20 @@ type field struct {
 
 func (f *field) in(version int16) bool { return version >= f.lo && version <= f.hi }
 
-// body is the inside of a struct.
+// body is the content of a struct.
 type body struct {
 	fields []field
-	tagged []taggedField // few: they are searched one after the other
+	tagged []taggedField // few enough for a linear search
 }
 
-// taggedField is a tagged field that has an inside of its own.
+// taggedField is a tagged field whose content is checked.
 type taggedField struct {
 	tag    uint32
-	plain  bool // not a struct: no tagged fields at its end
+	plain  bool // not a struct, so without trailing tagged fields
 	inside body
 }
 
-// Layout is the shape of an API's requests or responses.
+// Layout describes the structure of an API's requests or responses.
 type Layout struct {
 	body     body
 	flexible int16
@@ -55,8 +55,8 @@ type Layout struct {
 // Flexible reports whether a version has compact types and tagged fields (KIP-482).
 func (l *Layout) Flexible(version int16) bool { return version >= l.flexible }
 
-// Parse reads the package's notation; flexible is the first flexible version. An
-// error says what is not understood.
+// Parse parses the notation described in the package documentation. flexible is the first flexible
+// version.
 func Parse(notation string, flexible int16) (*Layout, error) {
 	spaced := notation
 	for _, s := range []string{"[", "]", "{", "}", "<", ">", "(", ")"} {
@@ -70,7 +70,7 @@ func Parse(notation string, flexible int16) (*Layout, error) {
 	return &Layout{body: b, flexible: flexible}, nil
 }
 
-// MustParse is Parse for a table in the source; it panics on an error.
+// MustParse is like Parse but panics on error. It is meant for static tables.
 func MustParse(notation string, flexible int16) *Layout {
 	l, err := Parse(notation, flexible)
 	if err != nil {
@@ -79,7 +79,7 @@ func MustParse(notation string, flexible int16) *Layout {
 	return l
 }
 
-// parser goes over the tokens of a notation. The first error ends it.
+// parser parses the tokens of a layout. It stops at the first error.
 type parser struct {
 	tokens []string
 	err    error
@@ -92,7 +92,7 @@ func (p *parser) fail(format string, args ...any) {
 	p.tokens = nil
 }
 
-// next returns the next token, "" behind the last.
+// next returns the next token, or "" at the end.
 func (p *parser) next() string {
 	if len(p.tokens) == 0 {
 		return ""
@@ -102,7 +102,7 @@ func (p *parser) next() string {
 	return t
 }
 
-// body reads up to the token that closes it.
+// body parses fields up to the closing token.
 func (p *parser) body(closing string) (b body) {
 	for p.err == nil {
 		f := field{hi: math.MaxInt16}
@@ -129,7 +129,7 @@ func (p *parser) body(closing string) (b body) {
 		case "<", "(":
 			tag, err := strconv.ParseUint(p.next(), 10, 32)
 			if err != nil {
-				p.fail("the number of a tagged field: %w", err)
+				p.fail("invalid tag number: %w", err)
 			}
 			tf := taggedField{tag: uint32(tag), plain: t == "("}
 			tf.inside = p.body(map[bool]string{true: ")", false: ">"}[tf.plain])
@@ -141,14 +141,14 @@ func (p *parser) body(closing string) (b body) {
 	return b
 }
 
-// versions reads what stands behind a closing bracket.
+// versions parses the optional version range after a closing bracket.
 func (p *parser) versions(f *field) {
 	if len(p.tokens) > 0 && strings.HasPrefix(p.tokens[0], ":") {
 		p.limit(f, p.next()[1:])
 	}
 }
 
-// plain reads a field that is one token.
+// plain parses a single-token field.
 func (p *parser) plain(token string) field {
 	f := field{hi: math.MaxInt16}
 	name, versions, limited := strings.Cut(token, ":")
@@ -180,7 +180,7 @@ func (p *parser) plain(token string) field {
 	return f
 }
 
-// limit reads the versions of a field.
+// limit parses a field's version range.
 func (p *parser) limit(f *field, s string) {
 	number := func(s string) int16 {
 		n, err := strconv.ParseInt(s, 10, 16)

@@ -6,7 +6,7 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // A client sets it to work with the stored ACLs of a broker that does not enforce them.
 const storedACLsTag = 1 << 20
 
-// AskStoredACLs marks an ACL request, given by its tagged fields, as one for the stored ACLs.
+// AskStoredACLs marks an ACL request, given by its tagged fields, as addressing the stored ACLs.
 func AskStoredACLs(tags *kmsg.Tags) { tags.Set(storedACLsTag, nil) }
 
 // AsksStoredACLs reports whether AskStoredACLs has marked a request.

@@ -1,6 +1,6 @@
 package wire
 
-// String is a string that may be null, which is the empty one.
+// String returns the value of a nullable string, or "" for null.
 func String(s *string) string {
 	if s == nil {
 		return ""
@@ -8,7 +8,7 @@ func String(s *string) string {
 	return *s
 }
 
-// Nullable is the other way: the empty string is null.
+// Nullable is the inverse of String: it returns nil for "".
 func Nullable(s string) *string {
 	if s == "" {
 		return nil

@@ -2,15 +2,16 @@ package wire
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// updateTag is a tagged field of Produce that only nodes of leat use, and others skip. The batch is of an
-// update of the node, which has made the partition part of its transaction. The value is what of the
-// partition's rows the update was decided on (store.UpdateConditions), or nothing.
+// updateTag is a leat-specific tagged field of Produce, which other implementations skip. It marks
+// the batch as part of an update by the sending node, which has already added the partition to its
+// transaction. The value is empty or holds the update's conditions on the partition's rows
+// (store.UpdateConditions).
 const updateTag = 1 << 20
 
-// Update makes a Produce one of a node's update.
+// Update marks a Produce request as part of a node's update.
 func Update(req *kmsg.ProduceRequest, conditions []byte) { req.UnknownTags.Set(updateTag, conditions) }
 
-// Updates tells whether a Produce is one of a node's update, with its conditions.
+// Updates returns the conditions of a Produce request, and whether it is part of a node's update.
 func Updates(req *kmsg.ProduceRequest) (conditions []byte, is bool) {
 	req.UnknownTags.Each(func(tag uint32, b []byte) {
 		if tag == updateTag {

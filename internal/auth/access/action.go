@@ -2,22 +2,22 @@ package access
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// Action is something to be done to a resource. Operations and types are Kafka's.
+// Action is an operation on a resource, using Kafka's ACL operations and resource types.
 type Action struct {
 	Operation kmsg.ACLOperation
 	Type      kmsg.ACLResourceType
 	Name      string // ClusterName for the cluster
 }
 
-// String returns "read on topic:orders".
+// String formats the action, as in "read on topic:orders".
 func (a Action) String() string {
 	return OperationText(a.Operation) + " on " + Resource{a.Type, kmsg.ACLResourcePatternTypeLiteral, a.Name}.String()
 }
 
-// ClusterName is what the cluster is called as a resource.
+// ClusterName is the resource name of the cluster.
 const ClusterName = "kafka-cluster"
 
-// OnTopic, OnGroup and OnCluster are the actions that are asked about most.
+// OnTopic, OnGroup, OnTransactionalID and OnCluster construct the common actions.
 func OnTopic(op kmsg.ACLOperation, name string) Action {
 	return Action{op, kmsg.ACLResourceTypeTopic, name}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// Store keeps what administrators set while a Log runs.
+// Store persists the configs that administrators set at run time.
 type Store interface {
 	Configured(r raftmeta.Resource) map[string]string
 	ConfigSet() raftmeta.ConfigSet
@@ -17,18 +17,18 @@ type Store interface {
 	ConfigsChanged() <-chan struct{}
 }
 
-// Book is the users, rules and quotas of a Log. The first read after a change parses the changed
-// resources and no others, so a client that made a change sees it from then on.
+// Book is a cache of a Log's stored users, ACLs and quotas. The first read after a change parses
+// only the changed resources, so a client always sees its own changes.
 type Book struct {
 	store Store
 	page  atomic.Pointer[page]
-	mu    sync.Mutex // who reads
+	mu    sync.Mutex // serializes refresh
 	usage Usage
 }
 
-// page is what was stored at one moment. It never changes.
+// snapshot is an immutable, parsed view of the store.
 type page struct {
-	outdated <-chan struct{}    // closed when it is
+	outdated <-chan struct{}    // closed when the store changes
 	configs  raftmeta.ConfigSet // the source of the other fields
 	users    trie[string, UserKeys]
 	secret   string
@@ -36,7 +36,7 @@ type page struct {
 	quotas   *Quotas
 }
 
-// NewBook returns the book of a Log.
+// NewBook returns a cache over s.
 func NewBook(s Store) *Book { return &Book{store: s} }
 
 func (b *Book) open() *page {
@@ -46,7 +46,7 @@ func (b *Book) open() *page {
 	return b.refresh()
 }
 
-// refresh applies the store's changes to a copy of the current page.
+// refresh applies the store's changes to a copy of the current snapshot.
 func (b *Book) refresh() *page {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -80,7 +80,7 @@ func (p *page) isOutdated() bool {
 	}
 }
 
-// Changed returns a channel that is closed when something in the book may have changed.
+// Changed returns a channel that is closed when the cached data may have changed.
 func (b *Book) Changed() <-chan struct{} { return b.open().outdated }
 
 // User returns the stored keys of a user, or nil. The caller must not change the map.
@@ -89,11 +89,11 @@ func (b *Book) User(name string) UserKeys { return b.open().users.get(name) }
 // Users returns the stored keys of all users in a new map.
 func (b *Book) Users() map[string]UserKeys { return maps.Collect(b.open().users.all) }
 
-// Rules returns the stored rules.
+// Rules returns the stored ACLs.
 func (b *Book) Rules() *Rules { return b.open().rules }
 
 // Quotas returns the stored quotas.
 func (b *Book) Quotas() *Quotas { return b.open().quotas }
 
-// Usage returns what was used of the quotas.
+// Usage returns the quota usage tracker.
 func (b *Book) Usage() *Usage { return &b.usage }

@@ -1,3 +1,3 @@
-// Package access decides who may do what: who a client is, which rules there are for it, and how
-// much it may use. It reads what is stored from the configs of a Log, and knows no connection.
+// Package access implements client identities, ACL authorization and quotas. It reads the stored
+// users, ACLs and quotas from a Log's configs, and is independent of connections.
 package access

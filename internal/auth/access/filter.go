@@ -6,21 +6,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Filter picks rules as Kafka's tools do (AclBindingFilter). What is nil, or of the type ANY, lets
-// all through.
+// Filter selects ACLs like Kafka's AclBindingFilter. A nil or ANY field matches everything.
 type Filter struct {
 	Type kmsg.ACLResourceType
-	// Pattern says how Name is meant: LITERAL and PREFIXED pick the rules that are written so,
-	// ANY both, and MATCH all that apply to a resource of that name.
+	// Pattern selects how Name is matched. LITERAL and PREFIXED match ACLs of that pattern type,
+	// ANY matches both, and MATCH matches all ACLs that apply to a resource of that name.
 	Pattern    kmsg.ACLResourcePatternType
 	Name       *string
-	Principal  *string // with its "User:"
+	Principal  *string // including the "User:" prefix
 	Host       *string
 	Operation  kmsg.ACLOperation
 	Permission kmsg.ACLPermissionType
 }
 
-// Matches reports whether the filter picks a rule.
+// Matches reports whether the filter matches an ACL.
 func (f *Filter) Matches(r *Rule) bool {
 	permission := kmsg.ACLPermissionTypeAllow
 	if r.Deny {
@@ -58,7 +57,7 @@ func sameHost(a, b string) bool {
 	return addr.IsValid() && addr == hostAddr(b)
 }
 
-// Select returns the rules that a filter picks, sorted.
+// Select returns the ACLs that match a filter, sorted.
 func (r *Rules) Select(f *Filter) (list []Rule) {
 	r.segments(f, func(s *segment) {
 		for i := range s.rules {
@@ -70,8 +69,8 @@ func (r *Rules) Select(f *Filter) (list []Rule) {
 	return sortRules(list)
 }
 
-// segments calls visit for each segment whose resource a filter matches. A filter that names a resource
-// is looked up; any other is compared with all resources.
+// segments calls visit for each segment whose resource matches the filter. A filter with a resource
+// name uses the index; any other filter scans all resources.
 func (r *Rules) segments(f *Filter, visit func(*segment)) {
 	if r == nil {
 		return

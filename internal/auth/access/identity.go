@@ -9,24 +9,25 @@ import (
 // disconnected and can retry; it is not told that its credentials are wrong.
 var ErrUnverified = errors.New("credentials were not checked")
 
-// Identity is who a client is.
+// Identity identifies a client.
 type Identity struct {
-	// User is a name without the "User:" of Kafka's principals.
+	// User is the principal's name, without Kafka's "User:" prefix.
 	User string
-	// Node is a node of this cluster, which may do everything.
+	// Node is true for a node of this cluster, which bypasses the ACLs.
 	Node bool
-	// Expires is when the client has to log in again, as with a token; zero is never.
+	// Expires is when the client must re-authenticate, for example at token expiry. Zero means
+	// never.
 	Expires time.Time
 }
 
-// Anonymous is who has not said who he is.
+// Anonymous is the identity of an unauthenticated client.
 var Anonymous = Identity{User: "ANONYMOUS"}
 
-// Everybody is the user of rules that are for all.
+// AnyUser is the wildcard user of ACLs that apply to all users.
 const Everybody = "*"
 
-// NodeClient begins what nodes of a cluster call themselves (client.id) where they ask each other.
+// NodeClient is the client.id prefix of requests between cluster nodes.
 const NodeClient = "leat-node-"
 
-// Principal is how Kafka writes a user.
+// Principal returns the Kafka principal for a user.
 func Principal(user string) string { return "User:" + user }

@@ -15,33 +15,33 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// Keys are what a server stores of a password for a SCRAM mechanism (RFC 5802): enough to verify
-// who knows it, too little to log in with.
+// Keys is the server-side credential for a SCRAM mechanism (RFC 5802). It suffices to verify a
+// password, but not to authenticate.
 type Keys struct {
 	Salt       []byte
 	Iterations int
 	Stored     []byte
 	Server     []byte
-	// Change is greater for keys that were stored after the user's others, whose password may be an
-	// earlier one.
+	// Change orders a user's keys by when they were stored. Older keys may derive from an earlier
+	// password.
 	Change int
-	// Generation is the same for successive keys that may be of one password. Sessions end when it
-	// changes. It is empty for keys that were not stored by With.
+	// Generation is equal for successive keys that may derive from the same password. Sessions end
+	// when it changes. It is empty for keys that were not stored by With.
 	Generation string
 }
 
-// Equal reports whether two are the same, whenever they were stored.
+// Equal reports whether two credentials are equal, ignoring Change and Generation.
 func (k Keys) Equal(other Keys) bool {
 	return k.Iterations == other.Iterations && bytes.Equal(k.Salt, other.Salt) && bytes.Equal(k.Stored, other.Stored) && bytes.Equal(k.Server, other.Server)
 }
 
-// String keeps keys out of logs and errors.
-func (k Keys) String() string { return fmt.Sprintf("keys of %d iterations", k.Iterations) }
+// String redacts the keys, to keep them out of logs and errors.
+func (k Keys) String() string { return fmt.Sprintf("SCRAM keys (%d iterations)", k.Iterations) }
 
-// GoString is String.
+// GoString redacts the keys like String.
 func (k Keys) GoString() string { return k.String() }
 
-// UserKeys are a user's, by the name of the mechanism.
+// UserKeys holds a user's keys by mechanism name.
 type UserKeys map[string]Keys
 
 // With returns the user's keys with those of a mechanism replaced. Keys with different salts or
@@ -61,7 +61,7 @@ func (u UserKeys) With(mechanism string, k Keys) UserKeys {
 	return next
 }
 
-// text is how keys are stored: as Kafka keeps them in its own metadata.
+// text returns the stored form of the keys, which follows Kafka's metadata format.
 func (k Keys) text() string {
 	b64 := base64.StdEncoding.EncodeToString
 	text := fmt.Sprintf("salt=%s,stored_key=%s,server_key=%s,iterations=%d", b64(k.Salt), b64(k.Stored), b64(k.Server), k.Iterations)
@@ -74,7 +74,7 @@ func (k Keys) text() string {
 	return text
 }
 
-// parseKeys reads what text wrote. Its errors do not have the text in them.
+// parseKeys is the inverse of text. Its errors never include key material.
 func parseKeys(text string) (k Keys, err error) {
 	for part := range strings.SplitSeq(text, ",") {
 		name, value, _ := strings.Cut(part, "=")
@@ -93,16 +93,17 @@ func parseKeys(text string) (k Keys, err error) {
 			k.Generation = value
 		}
 		if err != nil {
-			return Keys{}, fmt.Errorf("the %s of stored keys cannot be read", name)
+			return Keys{}, fmt.Errorf("malformed %s in stored SCRAM keys", name)
 		}
 	}
 	if len(k.Salt) == 0 || len(k.Stored) == 0 || len(k.Server) == 0 || k.Iterations <= 0 {
-		return Keys{}, fmt.Errorf("stored keys lack a part")
+		return Keys{}, fmt.Errorf("stored SCRAM keys are incomplete")
 	}
 	return k, nil
 }
 
-// readKeys leaves out keys that cannot be parsed: the user cannot authenticate with them.
+// readKeys parses a user's keys. It omits malformed keys, which the user then cannot authenticate
+// with.
 func readKeys(configs map[string]string) UserKeys {
 	keys := make(UserKeys, len(configs))
 	for mechanism, text := range configs {
@@ -113,8 +114,8 @@ func readKeys(configs map[string]string) UserKeys {
 	return keys
 }
 
-// AlterUser replaces the keys of a user by what fn makes of them, and returns when that is durable.
-// A user without keys is none. fn may be called again.
+// AlterUser replaces a user's keys with the result of fn and returns once the change is durable. A
+// user without keys is deleted. fn may be called more than once.
 func (b *Book) AlterUser(ctx context.Context, name string, fn func(now UserKeys) (UserKeys, error)) error {
 	stored := false
 	err := b.store.AlterConfigured(ctx, raftmeta.Resource{Kind: raftmeta.ResourceUser, Name: name}, func(now map[string]string) (map[string]string, error) {
@@ -132,36 +133,36 @@ func (b *Book) AlterUser(ctx context.Context, name string, fn func(now UserKeys)
 	if err != nil || !stored {
 		return err
 	}
-	return b.MakeSecret(ctx) // from the first user on somebody may look for others
+	return b.MakeSecret(ctx) // once users exist, decoy salts must prevent user enumeration
 }
 
-// NodesUser is the name under which the nodes of a cluster log in to each other. No user can have
-// it.
+// NodesUser is the reserved user name with which cluster nodes authenticate to each other.
 const NodesUser = "__leat_nodes"
 
-// nodes is where the secret is stored, and secretConfig its name there.
+// nodes is the resource that stores the cluster secret, and secretConfig is the secret's config
+// name.
 var nodes = raftmeta.Resource{Kind: raftmeta.ResourceNodes}
 
 const secretConfig = "secret"
 
-// secretBytes is how many random bytes a secret has.
+// secretBytes is the number of random bytes in the secret.
 const secretBytes = 32
 
-// Secret returns what the nodes of a cluster know and nobody else, "" if there is none yet. It is
-// the password of NodesUser, and what the salts of users that do not exist are made of: these are
-// the same on each node, and after a restart.
+// Secret returns the secret shared by the cluster's nodes, or "" if there is none yet. It is the
+// password of NodesUser. It also derives the salts of unknown users, so that they are the same on
+// every node and across restarts.
 func Secret(s Store) string { return s.Configured(nodes)[secretConfig] }
 
-// Secret is that of the book's Log.
+// Secret returns the cached cluster secret.
 func (b *Book) Secret() string { return b.open().secret }
 
-// MakeSecret makes the secret, unless there is one, and returns when it is durable.
+// MakeSecret creates the cluster secret if it does not exist, and returns once it is durable.
 func (b *Book) MakeSecret(ctx context.Context) error {
 	if b.Secret() != "" {
 		return nil
 	}
 	var random [secretBytes]byte
-	_, _ = rand.Read(random[:]) // it never fails
+	_, _ = rand.Read(random[:]) // never fails
 	return b.store.AlterConfigured(ctx, nodes, func(now map[string]string) (map[string]string, error) {
 		if now[secretConfig] != "" {
 			return now, nil
@@ -170,21 +171,21 @@ func (b *Book) MakeSecret(ctx context.Context) error {
 	})
 }
 
-// userBytesMax is how long a user's name can be.
+// userBytesMax is the maximum length of a user name.
 const userBytesMax = 255
 
-// ValidateUser returns why nobody can be stored or logged in under a name, nil if he can. The text
-// is for who chose it.
+// ValidateUser returns an error if name cannot be stored or authenticated as a user. The message is
+// suitable for the person who chose the name.
 func ValidateUser(name string) error {
 	switch {
 	case name == "":
-		return errors.New("a user's name must not be empty")
+		return errors.New("user name must not be empty")
 	case len(name) > userBytesMax:
-		return fmt.Errorf("a user's name has %d bytes, at most %d can be", len(name), userBytesMax)
+		return fmt.Errorf("user name is %d bytes long, the maximum is %d", len(name), userBytesMax)
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
-		return fmt.Errorf("user %q: a name must be UTF-8 without control characters", name)
+		return fmt.Errorf("user %q: name must be UTF-8 without control characters", name)
 	case name == Everybody || name == Anonymous.User || name == NodesUser:
-		return fmt.Errorf("user %q: the name has a meaning of its own", name)
+		return fmt.Errorf("user %q: name is reserved", name)
 	}
 	return nil
 }

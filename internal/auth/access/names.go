@@ -7,20 +7,21 @@ import (
 	"strings"
 )
 
-// Names makes users of the subjects of certificates.
+// Names maps certificate subjects to user names.
 type Names struct{ rules []nameRule }
 
-// nameRule is one of ssl.principal.mapping.rules. Without a pattern it takes the subject as it is.
+// nameRule is one rule of ssl.principal.mapping.rules. Without a pattern it returns the subject
+// unchanged.
 type nameRule struct {
 	pattern     *regexp.Regexp
 	replacement string // for Regexp.ExpandString
-	letters     byte   // 'L' or 'U' change the case
+	letters     byte   // 'L' for lower case, 'U' for upper case
 }
 
-// ParseNames reads ssl.principal.mapping.rules: "RULE:pattern/replacement/", which may be followed by L
-// or U for lower or upper case, and "DEFAULT", with commas in between. The first rule whose pattern
-// matches the whole subject makes the user. Patterns are RE2's: Java's look-arounds and
-// back-references are refused. Without rules the subject is the user.
+// ParseNames parses ssl.principal.mapping.rules, a comma-separated list of "DEFAULT" and
+// "RULE:pattern/replacement/", optionally followed by L or U for lower or upper case. The first
+// rule whose pattern matches the whole subject yields the user name. Patterns use RE2 syntax, so
+// Java's lookarounds and backreferences are rejected. Without rules, the subject is the user name.
 func ParseNames(text string) (*Names, error) {
 	n := new(Names)
 	rest := strings.TrimSpace(text)
@@ -33,14 +34,15 @@ func ParseNames(text string) (*Names, error) {
 			pattern, after, ended := cutSlash(after)
 			replacement, after, endedToo := cutSlash(after)
 			if !ok || !ended || !endedToo {
-				return nil, fmt.Errorf("ssl.principal.mapping.rules: %q is neither DEFAULT nor RULE:pattern/replacement/ with L, U or nothing behind it", rest)
+				return nil, fmt.Errorf("ssl.principal.mapping.rules: invalid rule %q: expected DEFAULT or RULE:pattern/replacement/, "+
+					"optionally followed by L or U", rest)
 			}
 			if after != "" && (after[0] == 'L' || after[0] == 'U') {
 				rule.letters, after = after[0], after[1:]
 			}
 			var err error
 			if rule.pattern, err = regexp.Compile(`^(?:` + pattern + `)$`); err != nil {
-				return nil, fmt.Errorf("ssl.principal.mapping.rules: the pattern %q: %w", pattern, err)
+				return nil, fmt.Errorf("ssl.principal.mapping.rules: invalid pattern %q: %w", pattern, err)
 			}
 			if rule.replacement, err = translate(replacement, rule.pattern.NumSubexp()); err != nil {
 				return nil, err
@@ -51,13 +53,13 @@ func ParseNames(text string) (*Names, error) {
 		rest = strings.TrimSpace(rest)
 		after, more := strings.CutPrefix(rest, ",")
 		if rest = strings.TrimSpace(after); !more && rest != "" {
-			return nil, fmt.Errorf("ssl.principal.mapping.rules: a comma is missing before %q", rest)
+			return nil, fmt.Errorf("ssl.principal.mapping.rules: missing comma before %q", rest)
 		}
 	}
 	return n, nil
 }
 
-// cutSlash cuts around the first slash without a backslash before it.
+// cutSlash cuts s around the first unescaped slash.
 func cutSlash(s string) (before, after string, found bool) {
 	for i := 0; i < len(s); i++ {
 		switch s[i] {
@@ -70,7 +72,8 @@ func cutSlash(s string) (before, after string, found bool) {
 	return s, "", false
 }
 
-// translate writes a replacement of Java's, with $1 and backslashes, as one of package regexp.
+// translate converts a Java replacement string, with $1 and backslash escapes, to package regexp's
+// syntax.
 func translate(replacement string, groups int) (string, error) {
 	var out strings.Builder
 	for i := 0; i < len(replacement); i++ {
@@ -81,13 +84,13 @@ func translate(replacement string, groups int) (string, error) {
 		case c == '$' && i+1 < len(replacement) && replacement[i+1] >= '0' && replacement[i+1] <= '9':
 			i++
 			number := int(replacement[i] - '0')
-			// A further digit belongs to it as long as there is such a group.
+			// Further digits are part of the number as long as that group exists.
 			for i+1 < len(replacement) && replacement[i+1] >= '0' && replacement[i+1] <= '9' && 10*number+int(replacement[i+1]-'0') <= groups {
 				i++
 				number = 10*number + int(replacement[i]-'0')
 			}
 			if number > groups {
-				return "", fmt.Errorf("ssl.principal.mapping.rules: the replacement %q names group %d, the pattern has %d", replacement, number, groups)
+				return "", fmt.Errorf("ssl.principal.mapping.rules: replacement %q refers to group %d, but the pattern has %d", replacement, number, groups)
 			}
 			out.WriteString("${" + strconv.Itoa(number) + "}")
 		case c == '$':
@@ -99,7 +102,7 @@ func translate(replacement string, groups int) (string, error) {
 	return out.String(), nil
 }
 
-// User returns the user that a subject stands for. The error is that no rule is for it.
+// User maps a subject to a user name. It fails if no rule matches or the name is empty.
 func (n *Names) User(subject string) (string, error) {
 	if len(n.rules) == 0 {
 		return subject, nil
@@ -120,9 +123,9 @@ func (n *Names) User(subject string) (string, error) {
 			user = strings.ToUpper(user)
 		}
 		if user == "" {
-			return "", fmt.Errorf("a rule of ssl.principal.mapping.rules makes an empty name of %q", subject)
+			return "", fmt.Errorf("ssl.principal.mapping.rules maps subject %q to an empty name", subject)
 		}
 		return user, nil
 	}
-	return "", fmt.Errorf("no rule of ssl.principal.mapping.rules is for the certificate of %q", subject)
+	return "", fmt.Errorf("no rule of ssl.principal.mapping.rules matches certificate subject %q", subject)
 }

@@ -7,10 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// operationTwoPhaseCommit is that of KIP-939. No request needs it here.
+// operationTwoPhaseCommit is the operation added by KIP-939. No supported request requires it.
 const operationTwoPhaseCommit kmsg.ACLOperation = 15
 
-// operationTexts are the operations that rules can name.
+// operationTexts names the operations that ACLs can refer to.
 var operationTexts = map[kmsg.ACLOperation]string{
 	kmsg.ACLOperationAll:             "all",
 	kmsg.ACLOperationRead:            "read",
@@ -28,7 +28,7 @@ var operationTexts = map[kmsg.ACLOperation]string{
 	operationTwoPhaseCommit:          "two-phase-commit",
 }
 
-// OperationText returns what ParseOperation reads.
+// OperationText formats an operation for ParseOperation.
 func OperationText(op kmsg.ACLOperation) string {
 	if text := operationTexts[op]; text != "" {
 		return text
@@ -36,7 +36,7 @@ func OperationText(op kmsg.ACLOperation) string {
 	return fmt.Sprintf("operation-%d", op)
 }
 
-// ParseOperation reads an operation as people write it, and as Kafka's tools do: describe-configs,
+// ParseOperation parses an operation in leat's spelling or that of Kafka's tools: describe-configs,
 // DescribeConfigs or DESCRIBE_CONFIGS.
 func ParseOperation(text string) (kmsg.ACLOperation, error) {
 	bare := strings.NewReplacer("-", "", "_", "", ".", "")
@@ -47,8 +47,8 @@ func ParseOperation(text string) (kmsg.ACLOperation, error) {
 		}
 		all = append(all, operationTexts[op])
 	}
-	return 0, fmt.Errorf("%.60q is no operation; there are %s", text, strings.Join(all, ", "))
+	return 0, fmt.Errorf("unknown operation %.60q; valid operations are %s", text, strings.Join(all, ", "))
 }
 
-// IsOperation reports whether a rule can name an operation.
+// IsOperation reports whether an ACL can refer to op.
 func IsOperation(op kmsg.ACLOperation) bool { return operationTexts[op] != "" }

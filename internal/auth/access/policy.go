@@ -7,25 +7,27 @@ import (
 	"time"
 )
 
-// Policy is what a listener goes by. What is nil is stored in the Log.
+// Policy configures a listener's authentication and authorization. Where users or ACLs are nil,
+// those stored in the Log apply.
 type Policy struct {
-	// Err is why this is none: a listener with it is not served.
+	// Err is a configuration error. If it is set, the listener is not served.
 	Err error
 
-	// SuperUsers may do everything.
+	// SuperUsers bypass the ACLs.
 	SuperUsers []string
-	// Admin is one of them who is stored with AdminKeys before the listener is served, unless
-	// there is a user of that name.
+	// Admin is a superuser that is created with AdminKeys before the listener is served, unless the
+	// user already exists.
 	Admin     string
 	AdminKeys UserKeys
-	// Anonymous lets in who does not log in, as Anonymous. Else he is disconnected.
+	// Anonymous admits unauthenticated clients as the Anonymous identity. Otherwise they are
+	// disconnected.
 	Anonymous bool
-	// AllowWithoutRule lets everybody use what no rule names
+	// AllowWithoutRule allows all access to resources that have no ACL
 	// (allow.everyone.if.no.acl.found).
 	AllowWithoutRule bool
 
-	// Mechanisms are the only SASL mechanisms that clients may use; nil is all that are safe on the
-	// listener (sasl.enabled.mechanisms).
+	// Mechanisms lists the only SASL mechanisms that clients may use (sasl.enabled.mechanisms). If
+	// nil, all mechanisms that are safe on the listener are enabled.
 	Mechanisms []string
 	// RequireSASL keeps a verified certificate from authenticating a client.
 	RequireSASL bool
@@ -33,35 +35,35 @@ type Policy struct {
 	// besides Admin.
 	PlainUsers map[string]Keys
 
-	// Users has the keys of each user by name.
+	// Users holds each user's keys by user name.
 	Users map[string]UserKeys
-	// CertificateNames makes users of the subjects of certificates, see ParseNames. Empty: the
-	// subject is the user.
+	// CertificateNames maps certificate subjects to user names; see ParseNames. If empty, the
+	// subject is the user name.
 	CertificateNames string
-	// Tokens verifies those of OAUTHBEARER. Without it, and without Login, there is no
-	// OAUTHBEARER.
+	// Tokens verifies OAUTHBEARER tokens. OAUTHBEARER is disabled if both Tokens and Login are nil.
 	Tokens Tokens
-	// Login decides on a password, token or certificate in place of Users, Tokens and
-	// CertificateNames. Its error is not told to the client.
+	// Login authenticates a password, token or certificate in place of Users, Tokens and
+	// CertificateNames. Its error is not sent to the client.
 	Login func(ctx context.Context, l Login) (Identity, error)
-	// Keys returns those of a user for a SCRAM mechanism, in place of Users; without an error
-	// and without Stored there is no such user. Without it, and with Login, there is no SCRAM but
-	// for the nodes of the cluster.
+	// Keys returns a user's keys for a SCRAM mechanism, in place of Users. A nil error with an
+	// empty Stored means that the user does not exist. If Login is set and Keys is nil, only
+	// cluster nodes can use SCRAM.
 	Keys func(ctx context.Context, user, mechanism string) (Keys, error)
-	// Session is after how long a client has to log in again; 0 is never
-	// (connections.max.reauth.ms).
+	// Session is the time after which a client must re-authenticate (connections.max.reauth.ms).
+	// Zero means never.
 	Session time.Duration
 
-	// Rules are the only ones.
+	// Rules, if not nil, is a fixed set of ACLs that replaces the stored ACLs.
 	Rules *Rules
-	// Allow decides on each action in place of rules, with an answer for each. It is called by the
-	// client's connection, which waits for it. A client that fetches on and on is served for up to
-	// 5 s by one answer. A producer asks for a producer id, mostly before its first topic is there:
-	// who may write something should be allowed IdempotentWrite on the cluster too.
+	// Allow authorizes actions in place of ACLs and returns one result per action. It blocks the
+	// client's connection. For a client that keeps fetching, a result is cached for up to 5 s.
+	//
+	// A producer usually requests its producer ID before its first topic exists, so a client that
+	// may write to any topic should also be allowed IdempotentWrite on the cluster.
 	Allow func(ctx context.Context, who Identity, host string, actions []Action) []bool
 
-	// Denied hears of each action that was refused, and of each login. What is left out of a list
-	// since the client may not see it was not refused.
+	// Denied is called for each denied action and each failed authentication. It is not called for
+	// resources that are merely filtered from a list.
 	Denied func(d Denial)
 }
 
@@ -70,15 +72,15 @@ func (p *Policy) Enables(mechanism string) bool {
 	return p.Mechanisms == nil || slices.Contains(p.Mechanisms, mechanism)
 }
 
-// Tokens tells whose a token is. The error is why it is not good.
+// Tokens verifies bearer tokens. Verify returns the token's identity, or why the token is invalid.
 type Tokens interface {
 	Verify(ctx context.Context, token string) (Identity, error)
 }
 
-// Login is what a client shows to be let in: a password, a token, or a certificate that was
-// verified.
+// Login holds the credentials that a client presents: a password, a token or a verified
+// certificate.
 type Login struct {
-	Mechanism   string // SASL's name, empty for a certificate
+	Mechanism   string // SASL mechanism; empty for a certificate
 	User        string // empty for a certificate, and for a token unless the client names one
 	Password    string
 	Token       string
@@ -86,11 +88,11 @@ type Login struct {
 	Host        string
 }
 
-// Denial is something that a client was not allowed.
+// Denial describes a denied action or a failed authentication.
 type Denial struct {
 	Who    Identity
 	Host   string
-	Action Action // its zero value for a login
-	Rule   *Rule  // that forbids it, nil if none allows it
-	Reason string // why, in words: the rule, that none allows it, or why a login failed
+	Action Action // zero for a failed authentication
+	Rule   *Rule  // the deny ACL, or nil if no ACL allows the action
+	Reason string // human-readable: the deny ACL, the lack of an allow ACL, or the authentication error
 }

@@ -15,26 +15,26 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// QuotaKey is what a quota bounds.
+// QuotaKey is the type of a quota.
 type QuotaKey uint8
 
-// The keys, each for a second.
+// Quota types. All are rates per second.
 const (
-	ProducerBytes QuotaKey = iota // of requests to Produce
-	ConsumerBytes                 // of fetched batches
-	RequestTime                   // of handling requests; 100 is one second
-	Mutations                     // partitions that are made or deleted
-	Connections                   // from an address
+	ProducerBytes QuotaKey = iota // bytes of Produce requests
+	ConsumerBytes                 // bytes of fetched batches
+	RequestTime                   // request handling time; 100 is one second
+	Mutations                     // partitions created or deleted
+	Connections                   // new connections from an address
 	quotaKeys
 )
 
 var quotaKeyNames = [quotaKeys]string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate"}
 
-// String returns Kafka's name of the key.
+// String returns Kafka's name for the key.
 func (k QuotaKey) String() string { return quotaKeyNames[k] }
 
-// QuotaName is a part of a QuotaEntity: one name, or the default of all that have no quota of
-// their own. The zero value leaves the part out.
+// QuotaName is a component of a QuotaEntity: either a name, or the default for all names without
+// their own quota. The zero value means that the component is absent.
 type QuotaName struct {
 	Name    string
 	Default bool
@@ -42,18 +42,17 @@ type QuotaName struct {
 
 func (n QuotaName) isSet() bool { return n != QuotaName{} }
 
-// QuotaEntity is whom a quota is for: a user, a client by the id that it gives itself, both
-// together, or an address.
+// QuotaEntity is the subject of a quota: a user, a client ID, both, or an IP address.
 type QuotaEntity struct{ User, Client, IP QuotaName }
 
-// The types of the parts, by Kafka's names.
+// Entity types, named as in Kafka.
 const (
 	QuotaUser   = "user"
 	QuotaClient = "client-id"
 	QuotaIP     = "ip"
 )
 
-// Part returns the part of a type, nil if there is no such type.
+// Part returns the component of an entity type, or nil if the type is unknown.
 func (e *QuotaEntity) Part(kind string) *QuotaName {
 	switch kind {
 	case QuotaUser:
@@ -66,7 +65,7 @@ func (e *QuotaEntity) Part(kind string) *QuotaName {
 	return nil
 }
 
-// Parts yields the types that an entity has, with their names.
+// Parts yields the type and name of each component that is set.
 func (e QuotaEntity) Parts(yield func(kind string, n QuotaName) bool) {
 	for _, kind := range []string{QuotaUser, QuotaClient, QuotaIP} {
 		if n := *e.Part(kind); n.isSet() && !yield(kind, n) {
@@ -75,7 +74,8 @@ func (e QuotaEntity) Parts(yield func(kind string, n QuotaName) bool) {
 	}
 }
 
-// String tells the entity as it is stored: "user=alice&client-id", where the client is the default.
+// String returns the entity's stored form, such as "user=alice&client-id" for alice with the
+// default client ID.
 func (e QuotaEntity) String() string {
 	var parts []string
 	for kind, n := range e.Parts {
@@ -87,7 +87,7 @@ func (e QuotaEntity) String() string {
 	return strings.Join(parts, "&")
 }
 
-// parseQuotaEntity is the reverse of String.
+// parseQuotaEntity is the inverse of String.
 func parseQuotaEntity(s string) (e QuotaEntity, ok bool) {
 	for part := range strings.SplitSeq(s, "&") {
 		kind, name, named := strings.Cut(part, "=")
@@ -104,24 +104,24 @@ func parseQuotaEntity(s string) (e QuotaEntity, ok bool) {
 	return e, true
 }
 
-// quotaNameBytesMax bounds a name: it is part of what is stored for each quota.
+// quotaNameBytesMax bounds a name, which is stored with each quota.
 const quotaNameBytesMax = 1_000
 
-// Add adds a part, or returns why it cannot; nil is the default of its type.
+// Add validates and adds a component. A nil name selects the default for the type.
 func (e *QuotaEntity) Add(kind string, name *string) error {
 	to := e.Part(kind)
 	switch {
 	case to == nil:
-		return fmt.Errorf("quotas are for a %s, a %s or an %s, not for %q", QuotaUser, QuotaClient, QuotaIP, kind)
+		return fmt.Errorf("entity type must be %s, %s or %s, got %q", QuotaUser, QuotaClient, QuotaIP, kind)
 	case to.isSet():
-		return fmt.Errorf("%s is named twice", kind)
+		return fmt.Errorf("duplicate entity type %s", kind)
 	case name == nil:
 		to.Default = true
 		return nil
 	case *name == "":
-		return fmt.Errorf("the name of the %s is empty", kind)
+		return fmt.Errorf("%s name is empty", kind)
 	case len(*name) > quotaNameBytesMax:
-		return fmt.Errorf("the name of the %s has %d bytes, at most %d are allowed", kind, len(*name), quotaNameBytesMax)
+		return fmt.Errorf("%s name is %d bytes long, the maximum is %d", kind, len(*name), quotaNameBytesMax)
 	}
 	to.Name = *name
 	if kind == QuotaIP {
@@ -129,45 +129,45 @@ func (e *QuotaEntity) Add(kind string, name *string) error {
 		if err != nil {
 			return fmt.Errorf("%q is not an IP address", *name)
 		}
-		to.Name = addr.Unmap().String() // there are several ways to write one
+		to.Name = addr.Unmap().String() // canonical form
 	}
 	return nil
 }
 
-// Validate returns why there can be no quotas for these parts together.
+// Validate returns an error if the combination of components is invalid.
 func (e QuotaEntity) Validate() error {
 	switch {
 	case e == QuotaEntity{}:
-		return fmt.Errorf("a quota is for a %s, a %s, both of them, or an %s; this one names none", QuotaUser, QuotaClient, QuotaIP)
+		return fmt.Errorf("quota entity is empty: specify a %s, a %s, both, or an %s", QuotaUser, QuotaClient, QuotaIP)
 	case e.IP.isSet() && (e.User.isSet() || e.Client.isSet()):
-		return fmt.Errorf("a quota for an %s cannot name a %s or a %s too", QuotaIP, QuotaUser, QuotaClient)
+		return fmt.Errorf("an %s quota cannot be combined with a %s or %s", QuotaIP, QuotaUser, QuotaClient)
 	}
 	return nil
 }
 
-// ParseQuota returns the key of a quota for an entity, or why it cannot have that limit. A limit of
-// nil is for a quota that is to be removed.
+// ParseQuota parses a quota key and checks that the entity can have that key and limit. A nil limit
+// means that the quota is being removed.
 func (e QuotaEntity) ParseQuota(name string, limit *float64) (QuotaKey, error) {
 	i := slices.Index(quotaKeyNames[:], name)
 	k := QuotaKey(max(i, 0))
 	switch {
 	case i < 0:
-		return 0, fmt.Errorf("there is no quota %q; there are %s", name, strings.Join(quotaKeyNames[:], ", "))
+		return 0, fmt.Errorf("unknown quota %q; valid quotas are %s", name, strings.Join(quotaKeyNames[:], ", "))
 	case (k == Connections) != e.IP.isSet():
-		return 0, fmt.Errorf("%s cannot be set for %q: an %s has %s, users and clients have the others", k, e, QuotaIP, Connections)
+		return 0, fmt.Errorf("%s cannot be set for %q: an %s takes only %s, and users and client IDs take only the other quotas", k, e, QuotaIP, Connections)
 	case limit == nil:
 	case !(*limit > 0) || math.IsInf(*limit, 0):
-		return 0, fmt.Errorf("%s is %g, but has to be more than 0", k, *limit)
+		return 0, fmt.Errorf("%s must be greater than 0, got %g", k, *limit)
 	case (k == ProducerBytes || k == ConsumerBytes || k == Connections) && *limit != math.Trunc(*limit):
-		return 0, fmt.Errorf("%s is %g, but has to be a whole number", k, *limit)
+		return 0, fmt.Errorf("%s must be an integer, got %g", k, *limit)
 	}
 	return k, nil
 }
 
-// Limits are the quotas of an entity.
+// Limits holds an entity's quotas.
 type Limits map[QuotaKey]float64
 
-// Sorted yields them in the order of the keys.
+// Sorted yields the quotas in key order.
 func (l Limits) Sorted(yield func(QuotaKey, float64) bool) {
 	for k := range quotaKeys {
 		if limit, ok := l[k]; ok && !yield(k, limit) {
@@ -176,13 +176,13 @@ func (l Limits) Sorted(yield func(QuotaKey, float64) bool) {
 	}
 }
 
-// Quotas bound what users and clients may use. They are immutable; nil is none.
+// Quotas is an immutable set of quotas. A nil *Quotas is empty.
 type Quotas struct {
 	all    trie[QuotaEntity, Limits]
-	levels [len(quotaLevels)]int // how many entities of each have quotas
+	levels [len(quotaLevels)]int // number of entities with quotas at each level
 }
 
-// quotaPart says what a level of quotas has for a client's name.
+// quotaPart is how a precedence level matches a user or client ID.
 type quotaPart uint8
 
 const (
@@ -191,7 +191,8 @@ const (
 	byDefault
 )
 
-// of returns the part for a name; ok is false for a client that has none.
+// of returns the entity component for a name. ok is false if the level needs a name and name is
+// empty.
 func (p quotaPart) of(name string) (n QuotaName, ok bool) {
 	switch p {
 	case named:
@@ -202,8 +203,8 @@ func (p quotaPart) of(name string) (n QuotaName, ok bool) {
 	return n, true
 }
 
-// quotaLevels are the entities that a client belongs to. By Kafka's precedence the first that has
-// a quota counts, for each key.
+// quotaLevels lists the entities that a client belongs to, in Kafka's order of precedence. For each
+// key, the first entity with a quota applies.
 var quotaLevels = [...]struct{ user, client quotaPart }{
 	{named, named},
 	{named, byDefault},
@@ -230,7 +231,7 @@ func (n QuotaName) part() quotaPart {
 func (q *Quotas) withStored(name string, configs map[string]string) *Quotas {
 	e, ok := parseQuotaEntity(name)
 	if !ok {
-		return q // a later version may know what that is
+		return q // possibly written by a later version
 	}
 	next, limits := new(Quotas), readLimits(configs)
 	if q != nil {
@@ -259,7 +260,7 @@ func readLimits(configs map[string]string) Limits {
 	return l
 }
 
-// All yields whom there are quotas for, in the order of their names, and of each the limits.
+// All yields each entity and its limits, sorted by the entity's string form.
 func (q *Quotas) All(yield func(QuotaEntity, Limits) bool) {
 	if q == nil {
 		return
@@ -272,16 +273,17 @@ func (q *Quotas) All(yield func(QuotaEntity, Limits) bool) {
 	}
 }
 
-// Quota is what bounds a client, in one respect.
+// Quota is the quota of one type that applies to a client.
 type Quota struct {
 	Key   QuotaKey
-	Limit float64 // a second
-	// Who shares it, beside those for whom it is set: a default gives each user or client its own.
+	Limit float64 // per second
+	// These fields identify the clients that share the quota. A default applies to each user or
+	// client ID separately.
 	level        int
 	user, client string
 }
 
-// Of returns the quota of a client; ok is false without one.
+// Of returns the quota that applies to a client, and whether there is one.
 func (q *Quotas) Of(k QuotaKey, user, client string) (found Quota, ok bool) {
 	if q == nil {
 		return found, false
@@ -309,7 +311,7 @@ func (q *Quotas) Of(k QuotaKey, user, client string) (found Quota, ok bool) {
 	return found, false
 }
 
-// OfAddress returns the quota of an address; ok is false without one.
+// OfAddress returns the connection quota that applies to an address, and whether there is one.
 func (q *Quotas) OfAddress(addr netip.Addr) (found Quota, ok bool) {
 	if q == nil {
 		return found, false
@@ -322,8 +324,8 @@ func (q *Quotas) OfAddress(addr netip.Addr) (found Quota, ok bool) {
 	return Quota{Key: Connections, Limit: limit, level: len(quotaLevels), client: name}, ok
 }
 
-// AlterQuotas changes the quotas of an entity, all of them or none; a limit of nil removes one.
-// Both were checked by the entity.
+// AlterQuotas atomically changes an entity's quotas; a nil limit removes a quota. The caller must
+// have validated the entity and the changes.
 func (b *Book) AlterQuotas(ctx context.Context, e QuotaEntity, changes map[QuotaKey]*float64) error {
 	r := raftmeta.Resource{Kind: raftmeta.ResourceQuota, Name: e.String()}
 	return b.store.AlterConfigured(ctx, r, func(now map[string]string) (map[string]string, error) {

@@ -8,26 +8,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Resource is what a rule is about: a topic, say, or all topics whose names begin alike.
+// Resource is the resource pattern of an ACL, such as one topic or all topics with a prefix.
 //
-// People write it as a type and a name, which ends with a star for a prefix:
+// Its text form is a type and a name. A trailing asterisk marks a prefix:
 //
 //	topic:orders    topic:orders-*    topic:*    group:billing    cluster
 //
-// A star or a backslash of the name itself has a backslash before it.
+// A literal asterisk or backslash in the name is escaped with a backslash.
 type Resource struct {
 	Type    kmsg.ACLResourceType
 	Pattern kmsg.ACLResourcePatternType // literal or prefixed
-	Name    string                      // AnyName with a literal pattern is every resource of the type
+	Name    string                      // AnyName with a literal pattern matches every resource of the type
 }
 
-// AnyName is the name that stands for every resource of a type.
+// AnyName is the wildcard name, which matches every resource of a type.
 const AnyName = "*"
 
-// cluster is the one resource of its type.
+// cluster is the only resource of its type.
 var cluster = Resource{kmsg.ACLResourceTypeCluster, kmsg.ACLResourcePatternTypeLiteral, ClusterName}
 
-// typeTexts are the types of resources that rules can be about.
+// typeTexts names the resource types that ACLs can refer to.
 var typeTexts = [...]string{
 	kmsg.ACLResourceTypeTopic:           "topic",
 	kmsg.ACLResourceTypeGroup:           "group",
@@ -37,7 +37,7 @@ var typeTexts = [...]string{
 	kmsg.ACLResourceTypeUser:            "user",
 }
 
-// TypeText returns how people write a type of resources, "" for one that no rule can be about.
+// TypeText returns the text form of a resource type, or "" if ACLs cannot refer to the type.
 func TypeText(t kmsg.ACLResourceType) string {
 	if t < 0 || int(t) >= len(typeTexts) {
 		return ""
@@ -45,7 +45,7 @@ func TypeText(t kmsg.ACLResourceType) string {
 	return typeTexts[t]
 }
 
-// String returns what ParseResource reads.
+// String formats the resource for ParseResource.
 func (r Resource) String() string {
 	if r == cluster {
 		return TypeText(r.Type)
@@ -66,12 +66,12 @@ func (r Resource) String() string {
 
 var nameEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`)
 
-// all reports whether it is every resource of its type.
+// all reports whether r is the wildcard for its type.
 func (r Resource) all() bool {
 	return r.Pattern == kmsg.ACLResourcePatternTypeLiteral && r.Name == AnyName
 }
 
-// ParseResource reads a resource as people write it.
+// ParseResource parses the text form of a resource.
 func ParseResource(text string) (Resource, error) {
 	kind, name, named := strings.Cut(text, ":")
 	r := Resource{Pattern: kmsg.ACLResourcePatternTypeLiteral}
@@ -82,7 +82,8 @@ func ParseResource(text string) (Resource, error) {
 	}
 	switch {
 	case r.Type == 0:
-		return r, fmt.Errorf("%.60q names no resource: write topic:orders, topic:orders-* for all topics that begin so, topic:* for all, group:billing, or cluster", text)
+		return r, fmt.Errorf("invalid resource %.60q: use topic:orders, topic:orders-* for a prefix, topic:* for all topics, "+
+			"group:billing, or cluster", text)
 	case r.Type == cluster.Type && !named:
 		return cluster, nil
 	case name == AnyName:
@@ -96,9 +97,9 @@ func ParseResource(text string) (Resource, error) {
 			i++
 			b.WriteByte(name[i])
 		case c == '\\':
-			return r, fmt.Errorf(`%.60q ends with a \: write \\ for one that is part of the name`, text)
+			return r, fmt.Errorf(`%.60q ends with a \: use \\ for a literal backslash`, text)
 		case c == '*' && i+1 < len(name):
-			return r, fmt.Errorf(`%.60q has a * before its end: it stands for the rest of a name, write \* for one that is part of it`, text)
+			return r, fmt.Errorf(`%.60q has a * before its end: only a trailing * is a wildcard; use \* for a literal asterisk`, text)
 		case c == '*':
 			r.Pattern = kmsg.ACLResourcePatternTypePrefixed
 		default:
@@ -107,25 +108,25 @@ func ParseResource(text string) (Resource, error) {
 	}
 	r.Name = b.String()
 	if r.all() {
-		return r, fmt.Errorf("%.60q would be the one %s that is called *, and there can be no rule for it alone", text, kind)
+		return r, fmt.Errorf("%.60q is not supported: an ACL cannot apply only to the %s named *", text, kind)
 	}
 	return r, r.validate()
 }
 
-// validate returns why there can be no rule about a resource.
+// validate returns an error if an ACL cannot refer to the resource.
 func (r Resource) validate() error {
 	kind := TypeText(r.Type)
 	switch {
 	case kind == "":
-		return fmt.Errorf("there are no rules about resources of type %d", r.Type)
+		return fmt.Errorf("unsupported ACL resource type %d", r.Type)
 	case r.Pattern != kmsg.ACLResourcePatternTypeLiteral && r.Pattern != kmsg.ACLResourcePatternTypePrefixed:
-		return fmt.Errorf("a rule names a %s or how its name begins; there is no pattern type %d for that", kind, r.Pattern)
+		return fmt.Errorf("ACL on a %s has invalid pattern type %d: must be literal or prefixed", kind, r.Pattern)
 	case r.Name == "":
-		return fmt.Errorf("a rule about a %s has to name it: %s:%s is every one", kind, kind, AnyName)
+		return fmt.Errorf("ACL on a %s has no resource name: use %s:%s for all", kind, kind, AnyName)
 	case len(r.Name) > resourceNameMax || !utf8.ValidString(r.Name):
-		return fmt.Errorf("a rule names a %s with %d bytes: it must be valid UTF-8 of at most %d", kind, len(r.Name), resourceNameMax)
+		return fmt.Errorf("ACL has an invalid %s name of %d bytes: must be valid UTF-8 of at most %d bytes", kind, len(r.Name), resourceNameMax)
 	case r.Type == cluster.Type && r.Name != ClusterName:
-		return fmt.Errorf("the cluster is called %s and nothing else, not %.60q", ClusterName, r.Name)
+		return fmt.Errorf("cluster resource name must be %s, got %.60q", ClusterName, r.Name)
 	}
 	return nil
 }

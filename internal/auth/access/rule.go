@@ -9,19 +9,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Rule lets users do something, or keeps them from it: Kafka's ACL.
+// Rule is a Kafka ACL: it allows or denies an operation on a resource.
 type Rule struct {
 	Resource
-	User      string // or Everybody
+	User      string // or AnyUser
 	Host      string // an address, or AnyHost
 	Operation kmsg.ACLOperation
 	Deny      bool
-	// NotUser marks a rule whose principal names no user, such as "Group:ops". User is then the whole
-	// principal. As in Kafka, such a rule applies to no client.
+	// NotUser marks an ACL whose principal is not a user, such as "Group:ops". User then holds the
+	// whole principal. As in Kafka, such an ACL matches no client.
 	NotUser bool
 }
 
-// SetPrincipal sets User and NotUser from a principal as Kafka writes it.
+// SetPrincipal sets User and NotUser from a Kafka principal.
 func (r *Rule) SetPrincipal(principal string) {
 	user, ok := strings.CutPrefix(principal, Principal(""))
 	if r.User, r.NotUser = user, !ok || user == ""; r.NotUser {
@@ -29,7 +29,7 @@ func (r *Rule) SetPrincipal(principal string) {
 	}
 }
 
-// Principal returns the principal of the rule as Kafka writes it.
+// Principal returns the ACL's Kafka principal.
 func (r *Rule) Principal() string {
 	if r.NotUser {
 		return r.User
@@ -37,52 +37,52 @@ func (r *Rule) Principal() string {
 	return Principal(r.User)
 }
 
-// AnyHost is the host of rules that are for all.
+// AnyHost is the wildcard host.
 const AnyHost = "*"
 
-// Bounds of what can be stored of a rule, in bytes.
+// Size limits of a stored ACL, in bytes.
 const (
-	resourceNameMax = 32767 // as of a group's name
-	textMax         = 32767 // of a principal or host, as of a string in Kafka's protocol
-	userMax         = 900   // of a user's name that Validate accepts
+	resourceNameMax = 32767 // same as for a group name
+	textMax         = 32767 // principal or host; same as for a Kafka protocol string
+	userMax         = 900   // user name that Validate accepts
 )
 
-// ValidateStorable returns an error for a rule that Kafka does not store either.
+// ValidateStorable returns an error for an ACL that Kafka would not store either.
 func (r *Rule) ValidateStorable() error {
 	if err := r.Resource.validate(); err != nil {
 		return err
 	}
 	switch {
 	case !IsOperation(r.Operation):
-		return fmt.Errorf("a rule on %s has to name one of the operations, or all of them; %d is none", r.Resource, r.Operation)
+		return fmt.Errorf("ACL on %s has invalid operation %d: must be a specific operation or all", r.Resource, r.Operation)
 	case r.NotUser && !strings.Contains(r.User, ":"):
-		return fmt.Errorf("a rule on %s is for principal %.60q, which has no type: write User:bob, or User:* for everybody", r.Resource, r.User)
+		return fmt.Errorf("ACL on %s has principal %.60q without a type: use User:bob, or User:* for all users", r.Resource, r.User)
 	case r.User == "":
-		return fmt.Errorf("a rule on %s names no user: %q stands for everybody", r.Resource, Everybody)
+		return fmt.Errorf("ACL on %s has no user: use %q for all users", r.Resource, Everybody)
 	case len(r.User) > textMax || len(r.Host) > textMax:
-		return fmt.Errorf("a rule on %s has a principal or host of more than %d bytes", r.Resource, textMax)
+		return fmt.Errorf("ACL on %s has a principal or host longer than %d bytes", r.Resource, textMax)
 	}
 	return nil
 }
 
-// Validate is ValidateStorable for a rule that a person wrote for leat. It also rejects probable
-// mistakes: principals and hosts that no client has.
+// Validate is a stricter ValidateStorable for ACLs written for leat. It also rejects probable
+// mistakes: principals and hosts that match no client.
 func (r *Rule) Validate() error {
 	if err := r.ValidateStorable(); err != nil {
 		return err
 	}
 	switch {
 	case r.NotUser:
-		return fmt.Errorf("a rule on %s is for principal %.60q, which no client has: write User:bob, or User:* for everybody", r.Resource, r.User)
+		return fmt.Errorf("ACL on %s has principal %.60q, which matches no client: use User:bob, or User:* for all users", r.Resource, r.User)
 	case len(r.User) > userMax || !utf8.ValidString(r.User):
-		return fmt.Errorf("a rule on %s is for a user whose name has %d bytes: it must be valid UTF-8 of at most %d", r.Resource, len(r.User), userMax)
+		return fmt.Errorf("ACL on %s has an invalid user name of %d bytes: must be valid UTF-8 of at most %d bytes", r.Resource, len(r.User), userMax)
 	case r.Host != AnyHost && !hostAddr(r.Host).IsValid():
-		return fmt.Errorf("a rule on %s is for host %.60q, which no client has: write an IP address, or %q", r.Resource, r.Host, AnyHost)
+		return fmt.Errorf("ACL on %s has host %.60q, which matches no client: use an IP address or %q", r.Resource, r.Host, AnyHost)
 	}
 	return nil
 }
 
-// String returns a rule in words: "allow User:bob read on topic:orders".
+// String formats the ACL, as in "allow User:bob read on topic:orders".
 func (r Rule) String() string {
 	var b strings.Builder
 	b.WriteString("allow ")
@@ -97,8 +97,8 @@ func (r Rule) String() string {
 	return b.String()
 }
 
-// hostAddr returns the address that a host is, without what differs for one machine. It is
-// invalid for what is none, and for one with a zone, which means something on one machine alone.
+// hostAddr parses a host as an IP address and unmaps IPv4-mapped addresses. The result is invalid
+// if host is not an address or has a zone, which is only meaningful on one machine.
 func hostAddr(host string) netip.Addr {
 	a, err := netip.ParseAddr(host)
 	if err != nil || a.Zone() != "" {
@@ -107,7 +107,7 @@ func hostAddr(host string) netip.Addr {
 	return a.Unmap()
 }
 
-// implies reports whether who is allowed an operation is allowed another by it.
+// implies reports whether permission for allowed also grants op.
 func implies(allowed, op kmsg.ACLOperation) bool {
 	switch allowed {
 	case op, kmsg.ACLOperationAll:

@@ -8,47 +8,47 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Rules are an immutable set, indexed for quick decisions. Sets share the segments that they have in
-// common. A nil one is empty.
+// Rules is an immutable set of ACLs, indexed for fast authorization. Sets share unchanged segments.
+// A nil *Rules is empty.
 type Rules struct {
 	types [len(typeTexts)]rulesOfType
 }
 
-// rulesOfType are those about one type of resources.
+// rulesOfType holds the ACLs of one resource type.
 type rulesOfType struct {
-	every    []segment               // about each of them
+	every    []segment               // wildcard ACLs
 	literal  trie[string, []segment] // by name
-	prefixed trie[string, []segment] // by how names begin
-	lengths  []prefixLength          // that these prefixes have, ascending
+	prefixed trie[string, []segment] // by prefix
+	lengths  []prefixLength          // distinct prefix lengths, ascending
 }
 
 // prefixLength counts the prefixes of one length.
 type prefixLength struct{ bytes, prefixes int }
 
-// segment is the rules about a resource that are stored together. It has at least one.
+// segment is a non-empty set of ACLs on one resource that are stored together.
 type segment struct {
 	number int     // see storedSegment
-	rules  []Rule  // sorted, each once
-	from   []hosts // of the rule at the same index
+	rules  []Rule  // sorted, without duplicates
+	from   []hosts // parallel to rules
 }
 
-// hosts is where a rule is for.
+// hosts is the parsed host of an ACL.
 type hosts struct {
 	any  bool
 	addr netip.Addr
 }
 
-// Decision is what rules say of an action.
+// Decision is the result of authorizing an action.
 type Decision struct {
 	Allowed bool
-	// Rule is the one that decided, nil if none allows the action and none forbids it. Nobody
-	// changes it.
+	// Rule is the deciding ACL, or nil if no ACL allows or denies the action. It must not be
+	// modified.
 	Rule *Rule
-	// Unnamed says that no rule, whoever it is for, is about the resource.
+	// Unnamed is true if the resource has no ACL for any principal.
 	Unnamed bool
 }
 
-// NewRules returns a set of rules that pass ValidateStorable.
+// NewRules returns a set of ACLs, which must pass ValidateStorable.
 func NewRules(list []Rule) *Rules {
 	byResource := make(map[Resource][]Rule)
 	for _, rule := range list {
@@ -79,7 +79,8 @@ func (r *Rule) compare(other *Rule) int {
 		cmp.Compare(r.Host, other.Host), cmp.Compare(first(r.NotUser), first(other.NotUser)))
 }
 
-// with returns the set in which one segment of a resource has the given rules. It retains the slice.
+// with returns a copy of the set with one segment of a resource replaced by rules. It retains the
+// slice.
 func (r *Rules) with(about Resource, number int, rules []Rule) *Rules {
 	if TypeText(about.Type) == "" {
 		return r
@@ -136,14 +137,14 @@ func (t *rulesOfType) prefixesOf(name string, visit func([]segment)) {
 	}
 }
 
-// All returns the rules, sorted, in a new slice.
+// All returns the ACLs, sorted, in a new slice.
 func (r *Rules) All() []Rule {
 	return r.Select(&Filter{Type: kmsg.ACLResourceTypeAny, Pattern: kmsg.ACLResourcePatternTypeAny,
 		Operation: kmsg.ACLOperationAny, Permission: kmsg.ACLPermissionTypeAny})
 }
 
-// Decide tells whether a user may do something, by the rules of Kafka's StandardAuthorizer: no if
-// any rule forbids it, else yes if any allows it, else no.
+// Decide authorizes an action like Kafka's StandardAuthorizer: the action is allowed if an ACL
+// allows it and no ACL denies it.
 func (r *Rules) Decide(user, host string, a Action) Decision {
 	if r == nil || TypeText(a.Type) == "" {
 		return Decision{Unnamed: true}
@@ -159,18 +160,18 @@ func (r *Rules) Decide(user, host string, a Action) Decision {
 	return Decision{Allowed: q.allow != nil, Rule: q.allow, Unnamed: !q.named}
 }
 
-// question is a decision that is being made.
+// evaluation is an authorization in progress.
 type question struct {
 	user, host string
 	op         kmsg.ACLOperation
 
-	addr        netip.Addr // of host, once a rule wants to know
+	addr        netip.Addr // host, parsed on first use
 	read        bool
-	named       bool  // there is a rule about the resource
-	deny, allow *Rule // the first that says so
+	named       bool  // the resource has at least one ACL
+	deny, allow *Rule // the first matching ACL of each kind
 }
 
-// ask looks at the rules about a resource.
+// evaluate applies the ACLs of a resource.
 func (q *question) ask(segments []segment) {
 	for i := 0; i < len(segments) && q.deny == nil; i++ {
 		q.named = true
@@ -199,20 +200,20 @@ func (q *question) askThoseFor(user string, s *segment) {
 	}
 }
 
-// isFrom reports whether a rule is for the host.
+// matchesHost reports whether an ACL's host matches the client's.
 func (q *question) isFrom(h *hosts) bool {
 	if h.any {
 		return true
 	}
 	if !q.read {
-		a, _ := netip.ParseAddr(q.host) // what is none, as of a socket in a directory, is no rule's
+		a, _ := netip.ParseAddr(q.host) // a non-IP host, such as a Unix socket, matches no address
 		q.addr, q.read = a.WithZone("").Unmap(), true
 	}
 	return q.addr.IsValid() && q.addr == h.addr
 }
 
-// DecideAny tells whether a user may do something to any resource of a type, whichever that is
-// (KIP-679): whether a rule allows it that no other takes back as a whole.
+// DecideAny decides whether a user may perform an operation on at least one resource of a type
+// (KIP-679): whether some allow ACL is not entirely overridden by a deny ACL.
 func (r *Rules) DecideAny(user, host string, op kmsg.ACLOperation, kind kmsg.ACLResourceType) Decision {
 	if r == nil || TypeText(kind) == "" {
 		return Decision{Unnamed: true}

@@ -2,8 +2,8 @@ package access
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// Sight is which topics a client may know of, by rules of one moment. Two that are equal see the
-// same. A nil one sees all.
+// Sight is a topic filter: it selects the topics that a client may describe under a snapshot of the
+// ACLs. Equal values select the same topics. A nil *Sight selects all topics.
 type Sight struct {
 	Rules            *Rules
 	User, Host       string
@@ -19,7 +19,7 @@ func (s *Sight) Sees(topic string) bool {
 	return d.Allowed || d.Unnamed && s.AllowWithoutRule
 }
 
-// Equal reports whether two see the same.
+// Equal reports whether two filters are equal.
 func (s *Sight) Equal(other *Sight) bool {
 	return s == other || s != nil && other != nil && *s == *other
 }

@@ -15,23 +15,23 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// Rules are stored by what they are about, in segments: each is a raftmeta.ResourceRules with a config
-// for each rule. Types, patterns and operations are Kafka's numbers.
+// ACLs are stored by resource, in segments. Each segment is a raftmeta.ResourceRules with one
+// config per ACL. Resource types, pattern types and operations use Kafka's numbers.
 //
 //	2/3/orders: allow/8/*/bob = ""          a literal topic; describe, from any host
 //	            deny/2/10.0.0.1/bob = ""    all operations, from one host
 //	x7/2/3/orders: allow/3/10.0.0.0%2F8/Group%3Aops = ""
 //
-// Every build reads the main segment. A rule that earlier builds would misread, or for which the main
-// segment has no capacity, goes to the extension segment that its hash selects, with its host and its
-// whole principal escaped. Builds before raftmeta.MetadataV4 ignore extension segments.
+// Every build reads the main segment. An ACL that earlier builds would misread, or that does not
+// fit in the main segment, goes to the extension segment that its hash selects, with its host and
+// its whole principal escaped. Builds before raftmeta.MetadataV4 ignore extension segments.
 
 const (
 	mainSegment       = 0
 	extensionSegments = 32 // numbered from 1
 	extensionPrefix   = "x"
 
-	// segmentRulesMax and segmentBytesMax are what a resource can have of configs in a cluster.
+	// segmentRulesMax and segmentBytesMax are a cluster's limits for the configs of one resource.
 	segmentRulesMax = 1000
 	segmentBytesMax = 1 << 20
 )
@@ -58,14 +58,14 @@ func (s storedSegment) resource() raftmeta.Resource {
 	return raftmeta.Resource{Kind: raftmeta.ResourceRules, Name: name}
 }
 
-// parseSegment reads the name of a raftmeta.ResourceRules. ok is false for one of a later
-// version of leat, of a type that is not known here.
+// parseSegment parses the name of a raftmeta.ResourceRules. ok is false for a name from a later
+// version of leat, such as one with an unknown resource type.
 func parseSegment(name string) (s storedSegment, ok bool) {
 	rest, extension := strings.CutPrefix(name, extensionPrefix)
 	number := func(bits int) int {
 		var text string
 		text, rest, _ = strings.Cut(rest, "/")
-		n, _ := strconv.ParseInt(text, 10, bits) // the comparison below finds what is not a number
+		n, _ := strconv.ParseInt(text, 10, bits) // the round-trip comparison below detects parse errors
 		return int(n)
 	}
 	if extension {
@@ -88,7 +88,7 @@ func (r *Rule) extension() storedSegment {
 
 const storedAllow, storedDeny = "allow", "deny"
 
-// config is the name of the config that a rule is, in a main or an extension segment.
+// config returns the config name that encodes the ACL in a main or an extension segment.
 func (r *Rule) config(extension bool) string {
 	permission, host, who := storedAllow, r.Host, r.User
 	if r.Deny {
@@ -100,8 +100,8 @@ func (r *Rule) config(extension bool) string {
 	return fmt.Sprintf("%s/%d/%s/%s", permission, r.Operation, host, who)
 }
 
-// rule reads the name of a config. A rule of a later version that cannot be read allows
-// nothing, or if it forbids something forbids everything: ok is false for the first.
+// rule decodes a config name and fails closed on an unreadable ACL from a later version: an allow
+// ACL is ignored (ok is false), and any other ACL denies everything on the resource.
 func (s storedSegment) rule(config string) (r Rule, ok bool) {
 	permission, rest, _ := strings.Cut(config, "/")
 	operation, rest, _ := strings.Cut(rest, "/")
@@ -154,8 +154,8 @@ func (b *segmentBatch) add(s storedSegment, i int) {
 	b.indexes[s] = append(b.indexes[s], i)
 }
 
-// AddRules stores rules and returns when that is durable, with an error or nil for each. To add
-// one that there is changes nothing. The rules of one segment are stored atomically.
+// AddRules stores ACLs and returns once they are durable, with one possibly nil error per ACL.
+// Adding an existing ACL is a no-op. The ACLs of one segment are stored atomically.
 func (b *Book) AddRules(ctx context.Context, rules []Rule) []error {
 	errs := make([]error, len(rules))
 	var main, extensions segmentBatch
@@ -215,28 +215,28 @@ func (b *Book) addToSegment(ctx context.Context, s storedSegment, rules []Rule, 
 	return nil
 }
 
-// TooManyRulesError rejects a rule whose segments are full, which takes about 30,000 rules about one
+// TooManyRulesError rejects an ACL whose segments are full, which takes about 30,000 ACLs on one
 // resource.
 type TooManyRulesError struct{ Resource Resource }
 
-// Error says what to do instead.
+// Error returns a message that suggests how to reduce the number of ACLs.
 func (e *TooManyRulesError) Error() string {
-	return fmt.Sprintf("%s has too many rules: write some of them for a prefix of the name, for all operations, or for %s",
+	return fmt.Sprintf("%s has too many ACLs: consolidate them with a name prefix, the operation all, or %s",
 		e.Resource, Principal(Everybody))
 }
 
-// Deleted is what became of a filter of DeleteRules.
+// Deleted is the result of one filter of DeleteRules.
 type Deleted struct {
-	Rules []Rule // that it picked, and that are gone
-	Err   error  // of one of the resources: others may be gone
+	Rules []Rule // the matching ACLs that were deleted
+	Err   error  // failure for one resource; ACLs of other resources may have been deleted
 }
 
-// DeleteRules removes the rules that any of the filters picks, and returns when that is durable,
-// with what each of them picked.
+// DeleteRules deletes the ACLs that match any of the filters. It returns once the deletion is
+// durable, with one result per filter.
 func (b *Book) DeleteRules(ctx context.Context, filters []Filter) []Deleted {
 	deleted := make([]Deleted, len(filters))
 	stored := b.refresh().rules
-	var batch segmentBatch // the filters that pick rules of each segment
+	var batch segmentBatch // the filters that match ACLs of each segment
 	for i := range filters {
 		stored.segments(&filters[i], func(s *segment) {
 			if slices.ContainsFunc(s.rules, func(r Rule) bool { return filters[i].Matches(&r) }) {

@@ -8,28 +8,28 @@ import (
 	"unicode/utf8"
 )
 
-// attributeNames are those that RFC 2253 has a name for; others are written as numbers.
+// attributeNames maps OIDs to their RFC 2253 names. Other attributes are written as OIDs.
 var attributeNames = map[string]string{
 	"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.9": "STREET", "2.5.4.10": "O", "2.5.4.11": "OU",
 	"0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID",
 }
 
-// attribute is a part of a subject. Its value may have any type.
+// attribute is a component of a subject. Its value may have any type.
 type attribute struct {
 	Type  asn1.ObjectIdentifier
 	Value asn1.RawValue
 }
 
-// attributeSET is a set by its name, for package asn1.
+// attributeSET has the name suffix that makes package asn1 decode it as a SET.
 type attributeSET []attribute
 
-// SubjectName returns the subject of a certificate (RawSubject) as Kafka's brokers do, which is as
-// Java writes it by RFC 2253: the last part first, such as "CN=alice,O=example". Rules name users so;
-// pkix.Name writes it another way.
+// SubjectName formats a certificate's RawSubject as Kafka brokers do, in Java's RFC 2253 form with
+// the last component first, such as "CN=alice,O=example". ACLs refer to users in this form, which
+// differs from that of pkix.Name.
 func SubjectName(raw []byte) (string, error) {
 	var parts []attributeSET
 	if rest, err := asn1.Unmarshal(raw, &parts); err != nil || len(rest) > 0 {
-		return "", errors.New("the subject of the certificate is malformed")
+		return "", errors.New("malformed certificate subject")
 	}
 	var name strings.Builder
 	for i := len(parts) - 1; i >= 0; i-- {
@@ -59,8 +59,9 @@ func (a *attribute) write(to *strings.Builder) {
 	to.WriteString(known + "=" + escapeValue(string(a.Value.Bytes)))
 }
 
-// isText is for the types that Java reads as text, and as UTF-8 all of them. Bytes that are none are
-// told as they are: Java's replacement characters would make one name of several.
+// isText reports whether Java reads the value's type as text, which it always decodes as UTF-8. The
+// caller hex-encodes invalid UTF-8, because Java's replacement characters would map distinct
+// subjects to the same name.
 func (a *attribute) isText() bool {
 	if a.Value.Class != asn1.ClassUniversal {
 		return false

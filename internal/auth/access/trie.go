@@ -12,7 +12,7 @@ type trie[K comparable, V any] struct {
 	root *trieNode[K, V]
 }
 
-// trieNode is an inner node if it has children, and else a leaf.
+// trieNode is an inner node if it has children, and otherwise a leaf.
 type trieNode[K comparable, V any] struct {
 	children *[1 << trieBits]*trieNode[K, V]
 	entries  []trieEntry[K, V]
@@ -25,8 +25,8 @@ type trieEntry[K comparable, V any] struct {
 }
 
 const (
-	trieBits    = 4 // of the hash, for each level
-	trieLeafMax = 8 // entries, unless their hashes are equal
+	trieBits    = 4 // hash bits per level
+	trieLeafMax = 8 // entries per leaf, unless their hashes are equal
 )
 
 func trieIndex(hash uint64, shift int) uint64 { return hash >> shift & (1<<trieBits - 1) }
@@ -50,7 +50,7 @@ func (t *trie[K, V]) get(key K) (value V) {
 	return value
 }
 
-// with returns the trie in which key has value, or, unless present, in which key is absent.
+// with returns a copy of the trie with key set to value, or with key removed if present is false.
 func (t trie[K, V]) with(key K, value V, present bool) trie[K, V] {
 	if t.root == nil {
 		t.seed = maphash.MakeSeed()

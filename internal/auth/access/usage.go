@@ -8,51 +8,51 @@ import (
 )
 
 const (
-	// usageSamples is over how many seconds a rate is measured, the current one included
-	// (quota.window.num), and how many seconds' worth of mutations may come at once.
+	// usageSamples is the number of one-second samples in the rate window, including the current
+	// one (quota.window.num). It is also the mutation burst size, in seconds of quota.
 	usageSamples = 11
-	// usageWhole is how many of them are over.
+	// usageWhole is the number of completed samples in the window.
 	usageWhole = usageSamples - 1
-	// budgetsMax bounds the clients whose usage is remembered: they choose their ids. Those that
-	// find no room share a budget.
+	// budgetsMax bounds the number of tracked clients, because clients choose their own IDs.
+	// Clients beyond the limit share one budget.
 	budgetsMax = 100_000
-	// waitMax bounds how long a client is held off.
+	// waitMax caps the throttle time.
 	waitMax = time.Hour
 )
 
-// Usage is how much of their quotas the clients of a Log have used lately. The zero value is
-// ready, and may be used by several goroutines at a time.
+// Usage tracks the recent quota usage of a Log's clients. The zero value is ready to use. It is
+// safe for concurrent use.
 type Usage struct {
 	mu      sync.Mutex
-	begun   time.Time // what the times of budgets count from
+	begun   time.Time // origin of the times in budgets
 	seed    maphash.Seed
 	swept   time.Duration
 	budgets map[budgetKey]*budget
 }
 
-// budgetKey is who shares a quota. Names may be long, and are hashed.
+// budgetKey identifies the clients that share a quota. Names are hashed because they may be long.
 type budgetKey struct {
 	key          QuotaKey
 	level        int
 	user, client uint64
 }
 
-// budget is what was used of one quota.
+// budget is the usage of one quota.
 type budget struct {
-	idle    time.Duration         // from when on it is as a new one
-	second  int64                 // the newest of samples
-	samples [usageSamples]float64 // what was used in a second, at its remainder
-	spent   float64               // of Mutations: what is not refilled yet
-	at      time.Duration         // when spent was that
+	idle    time.Duration         // when the budget has fully recovered
+	second  int64                 // second of the newest sample
+	samples [usageSamples]float64 // usage per second, indexed by second modulo usageSamples
+	spent   float64               // Mutations only: tokens not yet refilled
+	at      time.Duration         // when spent was last updated
 }
 
-// Add counts what a client used, and returns how long it has to wait before it uses more.
+// Add records usage and returns how long the client must be throttled.
 func (u *Usage) Add(now time.Time, q Quota, amount float64) (wait time.Duration) {
 	_, wait = u.add(now, q, amount)
 	return wait
 }
 
-// Left returns how much a client may use now, or if that is nothing how long it has to wait.
+// Left returns the client's remaining quota or, if it is exhausted, the throttle time.
 func (u *Usage) Left(now time.Time, q Quota) (left float64, wait time.Duration) {
 	return u.add(now, q, 0)
 }
@@ -76,7 +76,7 @@ func (u *Usage) add(now time.Time, q Quota, amount float64) (left float64, wait 
 	return 0, time.Duration(min(-left/q.Limit, waitMax.Seconds()) * float64(time.Second))
 }
 
-// budgetLocked returns the budget of a quota, a new one if need be.
+// budgetLocked returns the budget of a quota, creating it if necessary.
 func (u *Usage) budgetLocked(at time.Duration, q Quota) *budget {
 	k := budgetKey{q.Key, q.level, maphash.String(u.seed, q.user), maphash.String(u.seed, q.client)}
 	b := u.budgets[k]
@@ -102,8 +102,9 @@ func (u *Usage) budgetLocked(at time.Duration, q Quota) *budget {
 	return b
 }
 
-// count is for a rate: what was used in the window, by its length. It returns how much more the
-// limit allows. What is missing is what a longer window would allow: so long is to be waited.
+// count adds amount to a sliding-window rate and returns how much more the limit allows. The result
+// is negative if the limit is exceeded; the client then waits until a longer window would cover the
+// excess.
 func (b *budget) count(at time.Duration, limit, amount float64) (left float64) {
 	second := int64(at / time.Second)
 	for s := max(b.second+1, second-usageWhole); s <= second; s++ {
@@ -119,7 +120,8 @@ func (b *budget) count(at time.Duration, limit, amount float64) (left float64) {
 	return limit*(usageWhole+(at%time.Second).Seconds()) - used
 }
 
-// drain is for a bucket that the limit fills again.
+// drain takes amount from a token bucket that refills at limit per second, and returns the
+// remaining tokens.
 func (b *budget) drain(at time.Duration, limit, amount float64) (left float64) {
 	b.spent = max(b.spent-max(at-b.at, 0).Seconds()*limit, 0) + amount
 	b.at = max(b.at, at)

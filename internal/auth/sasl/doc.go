@@ -1,13 +1,13 @@
-// Package sasl has the mechanisms by which Kafka's clients log in: what goes back and forth, and the
-// keys that are stored of a password. It knows no connection.
+// Package sasl implements the SASL mechanisms with which Kafka clients authenticate: their
+// messages, and the keys derived from a password. It is independent of connections.
 //
-// PLAIN and OAUTHBEARER are one message, which [ParsePlain] and [ParseBearer] read; [Tokens] verifies
-// the token. SCRAM (RFC 5802, RFC 7677) is two messages each way: [Server] has one side of it, and
-// [Client], by which the nodes of a cluster log in to each other, the other. Parsers take any bytes,
-// and their errors show nothing of a password or token.
+// PLAIN and OAUTHBEARER consist of one message, parsed by [ParsePlain] and [ParseBearer]; [Tokens]
+// verifies the token. SCRAM (RFC 5802, RFC 7677) takes two round trips. [Server] implements its
+// server side, and [Client] the client side, which cluster nodes use to authenticate to each other.
+// The parsers accept untrusted input, and their errors never include a password or token.
 package sasl
 
-// The mechanisms, by the names that clients choose them by.
+// SASL mechanism names.
 const (
 	Plain       = "PLAIN"
 	ScramSHA256 = "SCRAM-SHA-256"

@@ -18,7 +18,7 @@ const skippedKeysMax = 10
 // coordinateBytes is the size of a point's coordinates, by curve.
 var coordinateBytes = map[string]int{"P-256": 32, "P-384": 48, "P-521": 66}
 
-// errEncryptionKey marks a key that providers publish beside their signing keys.
+// errEncryptionKey marks an encryption key, which providers publish alongside their signing keys.
 var errEncryptionKey = errors.New("the key is for encryption")
 
 // publicKey is the part of a JSON Web Key that verifies signatures. Certificates and thumbprints
@@ -42,7 +42,7 @@ func parseKeySet(text []byte) (keys []jose.JSONWebKey, skipped []string, err err
 		Keys []json.RawMessage `json:"keys"`
 	}
 	if err := json.Unmarshal(text, &set); err != nil {
-		return nil, nil, fmt.Errorf("it is no JSON Web Key Set: %w", err)
+		return nil, nil, fmt.Errorf("not a JSON Web Key Set: %w", err)
 	}
 	for i, raw := range set.Keys {
 		var p publicKey
@@ -58,7 +58,7 @@ func parseKeySet(text []byte) (keys []jose.JSONWebKey, skipped []string, err err
 		}
 	}
 	if len(keys) == 0 || len(keys) > keysMax {
-		problem := fmt.Sprintf("it has %d public keys for signatures, it must have 1 to %d", len(keys), keysMax)
+		problem := fmt.Sprintf("JWKS has %d public signing keys, must have 1 to %d", len(keys), keysMax)
 		return nil, nil, errors.New(strings.Join(append([]string{problem}, skipped...), "; "))
 	}
 	return keys, skipped, nil

@@ -22,31 +22,32 @@ import (
 )
 
 const (
-	// keySetBytesMax bounds a set of keys, and keysMax how many are tried for one token.
+	// keySetBytesMax bounds the size of a JWKS, and keysMax the number of keys tried for one token.
 	keySetBytesMax = 1 << 20
 	keysMax        = 100
-	// keySetPause is the least time between two attempts to read a set, however many tokens name
-	// keys that it does not have.
+	// refreshIntervalMin is the minimum time between attempts to load the JWKS, no matter how many
+	// tokens refer to unknown keys.
 	keySetPause = 10 * time.Second
-	// keySetTimeout is how long reading it may take.
+	// keySetTimeout bounds the time to load the JWKS.
 	keySetTimeout = 10 * time.Second
-	// After these a set is read again, so that keys which were taken out of it are forgotten.
+	// Default ages at which the JWKS is reloaded, so that removed keys stop being accepted.
 	fileAge = time.Minute
 	urlAge  = time.Hour
 )
 
-// KeyOptions say how a set of keys is read.
+// KeyOptions configures how a JWKS is loaded.
 type KeyOptions struct {
-	// Refresh is the age at which a set is read again. Default 1 hour for a URL, 1 minute for a file.
+	// Refresh is the age at which the JWKS is reloaded. The default is 1 hour for a URL and 1
+	// minute for a file.
 	Refresh time.Duration
-	// TLS is for a URL; nil trusts the machine's authorities.
+	// TLS is used for a URL. If nil, the system's root CAs are trusted.
 	TLS *tls.Config
-	// Logger receives warnings about unusable keys and failed refreshes; nil is none.
+	// Logger receives warnings about unusable keys and failed refreshes. It may be nil.
 	Logger *slog.Logger
 }
 
-// keySource has a JSON Web Key Set (RFC 7517), which is read again when a token names a key that is
-// not in it.
+// keySource caches a JSON Web Key Set (JWKS, RFC 7517) and reloads it when a token refers to an
+// unknown key.
 type keySource struct {
 	from   string
 	age    time.Duration
@@ -55,10 +56,10 @@ type keySource struct {
 	now    func() time.Time
 
 	mu      sync.Mutex
-	reading chan struct{} // closed when the set was read; nil while nobody reads it
+	reading chan struct{} // closed when the load in progress ends; nil if there is none
 	keys    []jose.JSONWebKey
 	skipped []string  // the unusable keys, with causes
-	read    time.Time // zero: never
+	read    time.Time // start of the last successful load, or zero
 	tried   time.Time
 	failure error // of the last attempt
 }
@@ -74,29 +75,29 @@ func newKeySource(from string, o KeyOptions) (*keySource, error) {
 	scheme, _, isURL := strings.Cut(from, "://")
 	switch {
 	case from == "":
-		return nil, errors.New("tokens cannot be verified without keys: a file or an https URL with a JSON Web Key Set")
+		return nil, errors.New("token verification requires a JSON Web Key Set: specify a file or an https URL")
 	case !isURL:
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.refresh(context.Background())
 		return s, s.failure
 	case !strings.EqualFold(scheme, "https"):
-		return nil, fmt.Errorf("the keys of tokens cannot come from %q: only a file or an https URL is safe", from)
+		return nil, fmt.Errorf("insecure JWKS location %q: use a file or an https URL", from)
 	}
 	s.age = cmp.Or(o.Refresh, urlAge)
-	// No connection is kept: there is one in an hour.
+	// Keep-alives are pointless with one request per hour.
 	s.client = &http.Client{
 		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: o.TLS, DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10},
 		Timeout:   keySetTimeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error {
-			return errors.New("it leads elsewhere: name the address that it leads to")
+			return errors.New("redirects are not followed: configure the target URL")
 		},
 	}
 	return s, nil
 }
 
-// find returns the keys by which a token can be signed: those with its key's id, or all if it names
-// none. While somebody reads the set, who finds his keys in the former one does not wait.
+// find returns the keys that may have signed a token: those with its key ID, or all keys if it has
+// no key ID. A caller that finds a cached key does not wait for a reload in progress.
 func (s *keySource) find(ctx context.Context, id, algorithm string) ([]jose.JSONWebKey, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,7 +109,7 @@ func (s *keySource) find(ctx context.Context, id, algorithm string) ([]jose.JSON
 		keys = s.matching(id, algorithm)
 	}
 	now, pause := s.now(), keySetPause
-	if len(keys) > 0 { // nobody shall wait for long, again and again, who need not
+	if len(keys) > 0 { // a cached key matches, so avoid blocking repeatedly on a failing reload
 		pause = min(fileAge, s.age)
 	}
 	if s.reading == nil && now.Sub(s.tried) >= pause && (len(keys) == 0 || now.Sub(s.read) >= s.age) {
@@ -118,10 +119,10 @@ func (s *keySource) find(ctx context.Context, id, algorithm string) ([]jose.JSON
 	switch {
 	case len(keys) > 0:
 		return keys, nil
-	case s.failure != nil: // the key may be in the set that could not be read
+	case s.failure != nil: // the key may be in the JWKS that failed to load
 		return nil, fmt.Errorf("%w: %w", access.ErrUnverified, s.failure)
 	}
-	return nil, fmt.Errorf("the token is signed by key %q for %s, which is not in %s", id, algorithm, s.from)
+	return nil, fmt.Errorf("token signing key %q for %s not found in %s", id, algorithm, s.from)
 }
 
 func (s *keySource) matching(id, algorithm string) (keys []jose.JSONWebKey) {
@@ -133,7 +134,7 @@ func (s *keySource) matching(id, algorithm string) (keys []jose.JSONWebKey) {
 	return keys
 }
 
-// await waits with the lock released until the set was read.
+// await releases the lock and waits for the load in progress.
 func (s *keySource) await(ctx context.Context) error {
 	reading := s.reading
 	s.mu.Unlock()
@@ -146,7 +147,7 @@ func (s *keySource) await(ctx context.Context) error {
 	}
 }
 
-// refresh reads the set, with the lock released meanwhile. After an error the former one stays.
+// refresh reloads the JWKS, releasing the lock during the load. On error the cached keys are kept.
 func (s *keySource) refresh(ctx context.Context) {
 	begun := s.now()
 	s.reading = make(chan struct{})
@@ -162,15 +163,15 @@ func (s *keySource) refresh(ctx context.Context) {
 		keys, skipped, err = parseKeySet(text)
 	}
 	if err != nil {
-		err = fmt.Errorf("the keys of tokens cannot be read from %s: %w", s.from, err)
+		err = fmt.Errorf("cannot load JWKS from %s: %w", s.from, err)
 		if s.failure == nil && s.keys != nil {
-			s.logger.Warn("kafka: the former keys of tokens are used on", "err", err)
+			s.logger.Warn("kafka: JWKS refresh failed; using cached keys", "err", err)
 		}
 		s.failure = err
 		return
 	}
 	if s.failure != nil && s.keys != nil {
-		s.logger.Info("kafka: the keys of tokens can be read again", "from", s.from)
+		s.logger.Info("kafka: JWKS refresh recovered", "from", s.from)
 	}
 	if len(skipped) > 0 && !slices.Equal(skipped, s.skipped) {
 		s.logger.Warn("kafka: JWKS has unusable keys; tokens signed with them are rejected", "from", s.from, "keys", strings.Join(skipped, "; "))
@@ -196,7 +197,7 @@ func (s *keySource) load(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 	var text []byte
-	if err = fmt.Errorf("it answers %s", resp.Status); resp.StatusCode == http.StatusOK {
+	if err = fmt.Errorf("unexpected HTTP status %s", resp.Status); resp.StatusCode == http.StatusOK {
 		text, err = readBounded(resp.Body)
 	}
 	return text, errors.Join(err, resp.Body.Close())
@@ -205,7 +206,7 @@ func (s *keySource) load(ctx context.Context) ([]byte, error) {
 func readBounded(r io.Reader) ([]byte, error) {
 	text, err := io.ReadAll(io.LimitReader(r, keySetBytesMax+1))
 	if err == nil && len(text) > keySetBytesMax {
-		err = fmt.Errorf("it has more than %d bytes", keySetBytesMax)
+		err = fmt.Errorf("JWKS is larger than %d bytes", keySetBytesMax)
 	}
 	return text, err
 }

@@ -13,16 +13,16 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// Kafka takes no other numbers of iterations.
+// The range of SCRAM iteration counts that Kafka accepts.
 const (
 	IterationsMin = 4096
 	IterationsMax = 16384
 )
 
-// saltBytes is how long salts are that are made here.
+// saltBytes is the length of generated salts.
 const saltBytes = 24
 
-// hashOf returns the hash of a SCRAM mechanism, nil for any other.
+// hashOf returns the hash function of a SCRAM mechanism, or nil for other mechanisms.
 func hashOf(mechanism string) func() hash.Hash {
 	switch mechanism {
 	case ScramSHA256:
@@ -35,20 +35,20 @@ func hashOf(mechanism string) func() hash.Hash {
 
 func mac(h func() hash.Hash, key []byte, text string) []byte {
 	m := hmac.New(h, key)
-	_, _ = m.Write([]byte(text)) // it never fails
+	_, _ = m.Write([]byte(text)) // never fails
 	return m.Sum(nil)
 }
 
 func digest(h func() hash.Hash, b []byte) []byte {
 	d := h()
-	_, _ = d.Write(b) // it never fails
+	_, _ = d.Write(b) // never fails
 	return d.Sum(nil)
 }
 
-// NewKeys returns the keys of a password for a SCRAM mechanism, with a salt of their own.
+// NewKeys derives the keys for a SCRAM mechanism from a password, with a random salt.
 func NewKeys(mechanism, password string) (access.Keys, error) {
 	salt := make([]byte, saltBytes)
-	_, _ = rand.Read(salt) // it never fails
+	_, _ = rand.Read(salt) // never fails
 	return deriveKeys(mechanism, password, salt, IterationsMin)
 }
 
@@ -64,15 +64,17 @@ func deriveKeys(mechanism, password string, salt []byte, iterations int) (access
 	return keysOfSalted(h, salted, salt, iterations), nil
 }
 
-func errMechanism(mechanism string) error { return fmt.Errorf("%q is no SCRAM mechanism", mechanism) }
+func errMechanism(mechanism string) error {
+	return fmt.Errorf("%q is not a SCRAM mechanism", mechanism)
+}
 
-// saltPassword is what takes long.
+// saltPassword runs PBKDF2, the expensive step.
 func saltPassword(h func() hash.Hash, password string, salt []byte, iterations int) ([]byte, error) {
 	return pbkdf2.Key(h, password, salt, iterations, h().Size())
 }
 
-// KeysOfSalted returns the keys of a password that was salted already, as administrators' tools send
-// it. It takes the slices.
+// KeysOfSalted derives keys from a salted password, as sent by admin tools. It takes ownership of
+// the slices.
 func KeysOfSalted(mechanism string, salted, salt []byte, iterations int) (access.Keys, error) {
 	h := hashOf(mechanism)
 	if h == nil {
@@ -86,15 +88,15 @@ func keysOfSalted(h func() hash.Hash, salted, salt []byte, iterations int) acces
 		Stored: digest(h, mac(h, salted, "Client Key")), Server: mac(h, salted, "Server Key")}
 }
 
-// Matches reports whether keys of a SCRAM mechanism are those of a password. It computes for some
-// milliseconds.
+// Matches reports whether the keys of a SCRAM mechanism derive from password. It takes a few
+// milliseconds of CPU time.
 func Matches(mechanism, password string, k access.Keys) bool {
 	other, err := deriveKeys(mechanism, password, k.Salt, k.Iterations)
 	return err == nil && subtle.ConstantTimeCompare(other.Stored, k.Stored) == 1
 }
 
-// NoKeys returns keys that no password has, for a user that there is not: so that he cannot be told
-// from one that there is. Their salt is the same each time for a secret and a name.
+// DecoyKeys returns keys that match no password, to make an unknown user indistinguishable from an
+// existing user. The salt is deterministic for a secret and user name.
 func NoKeys(mechanism, user, secret string) access.Keys {
 	h := hashOf(mechanism)
 	if h == nil {
@@ -102,6 +104,6 @@ func NoKeys(mechanism, user, secret string) access.Keys {
 	}
 	salt := mac(h, []byte(secret), "salt "+mechanism+" "+user)[:saltBytes]
 	never := make([]byte, h().Size())
-	_, _ = rand.Read(never) // it never fails
+	_, _ = rand.Read(never) // never fails
 	return access.Keys{Salt: salt, Iterations: IterationsMin, Stored: never, Server: never}
 }

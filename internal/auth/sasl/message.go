@@ -8,17 +8,17 @@ import (
 	"unicode/utf8"
 )
 
-// Refusal is an error that the client is told, in Kafka's words. What other errors say is for the
-// log.
+// Refusal is an error whose message, in Kafka's wording, is sent to the client. The messages of
+// other errors are only logged.
 type Refusal string
 
-// Error returns the text.
+// Error returns the message.
 func (r Refusal) Error() string { return string(r) }
 
-// OtherAuthorization refuses who wants to log in as somebody and be another.
+// ErrAuthzIDMismatch rejects a client whose authorization ID differs from its user name.
 const OtherAuthorization Refusal = "Authentication failed: Client requested an authorization id that is different from username"
 
-// ParsePlain reads the message of PLAIN (RFC 4616).
+// ParsePlain parses a PLAIN message (RFC 4616).
 func ParsePlain(message []byte) (user, password string, err error) {
 	parts := bytes.Split(message, []byte{0})
 	if len(parts) != 3 {
@@ -38,8 +38,8 @@ func ParsePlain(message []byte) (user, password string, err error) {
 	return user, password, nil
 }
 
-// ParseBearer reads the message of OAUTHBEARER (RFC 7628). user is who the client wants to be, ""
-// for whom the token is of.
+// ParseBearer parses an OAUTHBEARER message (RFC 7628). user is the requested authorization ID, or
+// "" for the token's own user.
 func ParseBearer(message []byte) (user, token string, err error) {
 	header, rest, _ := strings.Cut(string(message), "\x01")
 	user, err = parseHeader(header)
@@ -48,12 +48,12 @@ func ParseBearer(message []byte) (user, token string, err error) {
 	}
 	fields, ended := strings.CutSuffix(rest, "\x01\x01")
 	if !ended {
-		return "", "", errors.New("the OAUTHBEARER message does not end as it has to")
+		return "", "", errors.New("OAUTHBEARER message is not terminated correctly")
 	}
 	for field := range strings.SplitSeq(fields, "\x01") {
 		name, value, _ := strings.Cut(field, "=")
 		if name != "auth" {
-			continue // extensions, which Kafka ignores too unless it is set to use them
+			continue // an extension; Kafka also ignores these by default
 		}
 		scheme, value, _ := strings.Cut(value, " ")
 		if !strings.EqualFold(scheme, "bearer") || token != "" {
@@ -62,34 +62,34 @@ func ParseBearer(message []byte) (user, token string, err error) {
 		token = strings.TrimSpace(value)
 	}
 	if token == "" {
-		return "", "", errors.New("the OAUTHBEARER message has no token")
+		return "", "", errors.New("OAUTHBEARER message has no token")
 	}
 	return user, token, nil
 }
 
-// parseHeader reads what messages of SCRAM and OAUTHBEARER begin with (GS2, RFC 5801): "n,," or
-// "n,a=USER,". Other first letters ask for what TLS has to bring along.
+// parseHeader parses the GS2 header (RFC 5801) of a SCRAM or OAUTHBEARER message: "n,," or
+// "n,a=USER,". Other flags concern TLS channel binding, which is not supported.
 func parseHeader(header string) (user string, err error) {
 	rest, ok := strings.CutPrefix(header, "n,")
 	if !ok {
-		return "", errors.New("the message begins with a header that asks for channel binding, or with none")
+		return "", errors.New("GS2 header is missing or requests channel binding")
 	}
 	rest, ok = strings.CutSuffix(rest, ",")
 	if !ok || strings.Contains(rest, ",") {
-		return "", errors.New("the header of the message is malformed")
+		return "", errors.New("malformed GS2 header")
 	}
 	if rest == "" {
 		return "", nil
 	}
 	name, ok := strings.CutPrefix(rest, "a=")
 	if !ok {
-		return "", errors.New("the header of the message is malformed")
+		return "", errors.New("malformed GS2 header")
 	}
 	return parseName(name)
 }
 
-// parseName reads a name as SCRAM writes it: ASCII without NUL, with "=2C" for a comma and "=3D" for
-// an equals sign.
+// parseName decodes a SCRAM user name: ASCII without NUL, with "=2C" for a comma and "=3D" for an
+// equals sign.
 func parseName(s string) (string, error) {
 	var name strings.Builder
 	for i := 0; i < len(s); i++ {
@@ -101,13 +101,13 @@ func parseName(s string) (string, error) {
 			name.WriteByte('=')
 			i += 2
 		case c == '=' || c == ',' || c == 0 || c >= 0x80:
-			return "", errors.New("a name has characters that SCRAM does not take")
+			return "", errors.New("user name has characters that SCRAM does not allow")
 		default:
 			name.WriteByte(c)
 		}
 	}
 	if name.Len() == 0 {
-		return "", errors.New("a name is empty")
+		return "", errors.New("user name is empty")
 	}
 	return name.String(), nil
 }

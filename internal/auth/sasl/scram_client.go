@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// Client is the client's side of one login by SCRAM. It also makes sure that the server knows the
+// Client is the client side of one SCRAM exchange. It also verifies that the server knows the
 // user's keys.
 type Client struct {
 	hash           func() hash.Hash
@@ -21,10 +21,10 @@ type Client struct {
 	nonce          string
 	step           int
 	firstBare      string
-	signature      []byte // that the server has to show
+	signature      []byte // expected server signature
 }
 
-// NewClient returns one that has not begun. The mechanism is one of SCRAM.
+// NewClient returns a client for a SCRAM mechanism.
 func NewClient(mechanism, user, password string) (*Client, error) {
 	h := hashOf(mechanism)
 	if h == nil {
@@ -33,14 +33,14 @@ func NewClient(mechanism, user, password string) (*Client, error) {
 	return &Client{hash: h, user: user, password: password, nonce: rand.Text()}, nil
 }
 
-// NewNodeClient returns one by which a node of a cluster logs in to another, with the mechanism
-// ScramSHA256. The secret is that of the Book.
+// NewNodeClient returns a ScramSHA256 client with which a node authenticates to another node.
+// secret is the cluster secret; see access.Secret.
 func NewNodeClient(secret string) (*Client, error) {
 	return NewClient(ScramSHA256, access.NodesUser, secret)
 }
 
-// Next returns what to send for what the server answered: nil at first. done is true when nothing is
-// to be sent any more, and the client is logged in.
+// Next takes the server's last message, or nil at the start, and returns the next message to send.
+// done is true once the client is authenticated and has nothing more to send.
 func (c *Client) Next(answer []byte) (message []byte, done bool, err error) {
 	c.step++
 	switch c.step {
@@ -53,26 +53,26 @@ func (c *Client) Next(answer []byte) (message []byte, done bool, err error) {
 	case 3:
 		shown, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(string(answer), "v="))
 		if err != nil || subtle.ConstantTimeCompare(shown, c.signature) != 1 {
-			return nil, false, errors.New("the server does not know the keys of the user that it let in")
+			return nil, false, errors.New("invalid SCRAM server signature: the server does not know the user's keys")
 		}
 		return nil, true, nil
 	}
-	return nil, false, errors.New("the login by SCRAM has ended")
+	return nil, false, errors.New("SCRAM exchange is already complete")
 }
 
-// prove answers the challenge.
+// prove returns the client's proof for the server's challenge.
 func (c *Client) prove(challenge string) ([]byte, error) {
 	parts := strings.Split(challenge, ",")
 	if len(parts) < 3 || !strings.HasPrefix(parts[0], "r="+c.nonce) || !strings.HasPrefix(parts[1], "s=") || !strings.HasPrefix(parts[2], "i=") {
-		return nil, errors.New("the server's challenge is not of SCRAM, or not for this client")
+		return nil, errors.New("SCRAM challenge is malformed or has the wrong nonce")
 	}
 	salt, err := base64.StdEncoding.DecodeString(parts[1][2:])
 	if err != nil {
-		return nil, errors.New("the salt in the server's challenge is malformed")
+		return nil, errors.New("SCRAM challenge has a malformed salt")
 	}
 	iterations, err := strconv.Atoi(parts[2][2:])
 	if err != nil || iterations < IterationsMin || iterations > IterationsMax {
-		return nil, fmt.Errorf("the server's challenge does not ask for %d to %d iterations", IterationsMin, IterationsMax)
+		return nil, fmt.Errorf("SCRAM challenge must specify %d to %d iterations", IterationsMin, IterationsMax)
 	}
 	salted, err := saltPassword(c.hash, c.password, salt, iterations)
 	if err != nil {

@@ -17,10 +17,11 @@ import (
 // defaultSkew is Kafka's default for sasl.oauthbearer.clock.skew.seconds.
 const defaultSkew = 30 * time.Second
 
-// signatures are what tokens can be signed by: with keys whose public half is enough to verify.
+// signatures lists the accepted signature algorithms, all of which are asymmetric.
 var signatures = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
 
-// TokenOptions say which tokens are good: JSON Web Tokens with a signature, and of now.
+// TokenOptions configures token verification. A token must be a signed JSON Web Token that is
+// currently valid.
 type TokenOptions struct {
 	// Keys is the path or the file or https URL of a JSON Web Key Set.
 	Keys string
@@ -31,12 +32,12 @@ type TokenOptions struct {
 	Audience string
 	// ClockSkew is the tolerance for a token's times. Default 30 s; negative means none.
 	ClockSkew time.Duration
-	// UserClaim is where a token has the user's name. Default "sub".
+	// UserClaim is the claim that holds the user name. The default is "sub".
 	UserClaim string
 	KeyOptions
 }
 
-// Tokens verifies the tokens of OAUTHBEARER. Its methods may be called concurrently.
+// Tokens verifies OAUTHBEARER tokens. It is safe for concurrent use.
 type Tokens struct {
 	o    TokenOptions
 	keys *keySource
@@ -45,14 +46,15 @@ type Tokens struct {
 
 var _ access.Tokens = (*Tokens)(nil)
 
-// NewTokens returns one. A file with keys is read at once, a URL when the first token comes.
+// NewTokens returns a verifier. It loads a JWKS file immediately, and a JWKS URL on the first
+// token.
 func NewTokens(o TokenOptions) (*Tokens, error) {
 	if o.UserClaim == "" {
 		o.UserClaim = "sub"
 	}
 	o.ClockSkew = max(cmp.Or(o.ClockSkew, defaultSkew), 0)
 	if o.Refresh < 0 {
-		return nil, fmt.Errorf("the refresh interval of the keys is negative: %v", o.Refresh)
+		return nil, fmt.Errorf("JWKS refresh interval is negative: %v", o.Refresh)
 	}
 	keys, err := newKeySource(o.Keys, o.KeyOptions)
 	if err != nil {
@@ -61,12 +63,12 @@ func NewTokens(o TokenOptions) (*Tokens, error) {
 	return &Tokens{o: o, keys: keys, now: time.Now}, nil
 }
 
-// Verify tells whose a token is, and until when it is good. Errors do not have the token in them. It
-// may wait for the keys to be read, some seconds at most.
+// Verify verifies a token and returns its user and expiry. It may block for a few seconds while the
+// JWKS loads. Errors never include the token.
 func (t *Tokens) Verify(ctx context.Context, token string) (access.Identity, error) {
 	parsed, err := jwt.ParseSigned(token, signatures)
 	if err != nil || len(parsed.Headers) != 1 {
-		return access.Identity{}, errors.New("the token is no JSON Web Token with a signature of a known kind")
+		return access.Identity{}, errors.New("token is not a JSON Web Token with a supported signature algorithm")
 	}
 	header := parsed.Headers[0]
 	keys, err := t.keys.find(ctx, header.KeyID, header.Algorithm)
@@ -80,7 +82,7 @@ func (t *Tokens) Verify(ctx context.Context, token string) (access.Identity, err
 		err = parsed.Claims(keys[i].Key, &claims, &all)
 	}
 	if err != nil {
-		return access.Identity{}, fmt.Errorf("the token's signature is not by key %q, or the token cannot be read", header.KeyID)
+		return access.Identity{}, fmt.Errorf("token is malformed or not signed by key %q", header.KeyID)
 	}
 	expected := jwt.Expected{Issuer: t.o.Issuer, Time: t.now()}
 	if t.o.Audience != "" {
@@ -94,20 +96,20 @@ func (t *Tokens) Verify(ctx context.Context, token string) (access.Identity, err
 	user, _ := all[t.o.UserClaim].(string)
 	switch {
 	case claims.Expiry == nil:
-		err = errors.New("it has no exp")
+		err = errors.New("missing claim exp")
 	case claims.IssuedAt == nil:
-		err = errors.New("it has no iat")
+		err = errors.New("missing claim iat")
 	case t.o.Audience == "" && len(claims.Audience) > 0:
-		err = fmt.Errorf("it is for audience %.100q, and no audience is configured (sasl.oauthbearer.expected.audience)", claims.Audience[0])
+		err = fmt.Errorf("token has audience %.100q, but no audience is configured (sasl.oauthbearer.expected.audience)", claims.Audience[0])
 	case user == "":
-		err = fmt.Errorf("it has no %s", t.o.UserClaim)
+		err = fmt.Errorf("missing claim %s", t.o.UserClaim)
 	default:
 		if err = access.ValidateUser(user); err == nil {
 			err = claims.ValidateWithLeeway(expected, t.o.ClockSkew)
 		}
 	}
 	if err != nil {
-		return access.Identity{User: user}, fmt.Errorf("the token is not good: %w", err)
+		return access.Identity{User: user}, fmt.Errorf("invalid token: %w", err)
 	}
 	return access.Identity{User: user, Expires: claims.Expiry.Time()}, nil
 }

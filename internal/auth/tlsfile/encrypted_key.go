@@ -49,7 +49,7 @@ var pbes2Ciphers = map[string]struct {
 	"1.2.840.113549.3.7":      {24, des.NewTripleDESCipher},
 }
 
-// derivation is the parameters of PBKDF2. Those of PKCS #12 are its first two.
+// derivation holds the parameters of PBKDF2. PKCS #12 uses only the first two.
 type derivation struct {
 	Salt       []byte
 	Iterations int
@@ -57,9 +57,10 @@ type derivation struct {
 	Hash       pkix.AlgorithmIdentifier `asn1:"optional"`
 }
 
-var errWrongPassword = errors.New("the password of the encrypted private key is wrong")
+var errWrongPassword = errors.New("wrong password for the encrypted private key")
 
-// decryptKey returns PEM text with its encrypted PKCS #8 key decrypted, or as it is if it has none.
+// decryptKey decrypts the encrypted PKCS #8 key in PEM text. It returns text unchanged if there is
+// no such key.
 func decryptKey(text []byte, password string) ([]byte, error) {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "ENCRYPTED PRIVATE KEY" {
@@ -93,7 +94,7 @@ func decryptPKCS8(der []byte, password string) ([]byte, error) {
 	}
 	plain := make([]byte, len(info.Data))
 	cipher.NewCBCDecrypter(block, iv).CryptBlocks(plain, info.Data)
-	plain = plain[:max(len(plain)-int(plain[len(plain)-1]), 0)] // without padding
+	plain = plain[:max(len(plain)-int(plain[len(plain)-1]), 0)] // strip the padding
 	if _, err := x509.ParsePKCS8PrivateKey(plain); err != nil {
 		return nil, errWrongPassword
 	}
@@ -165,7 +166,7 @@ func (d *derivation) pkcs12(password string, purpose byte, size int) (out []byte
 			sum = sha1.Sum(sum[:])
 		}
 		out = append(out, sum[:]...)
-		for at := 0; at < len(input); at += v { // each block grows by the repeated sum, plus 1
+		for at := 0; at < len(input); at += v { // add the repeated sum, plus 1, to each block
 			carry := 1
 			for i := v - 1; i >= 0; i-- {
 				carry += int(input[at+i]) + int(sum[i%len(sum)])

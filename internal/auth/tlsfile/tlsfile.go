@@ -1,5 +1,4 @@
-// Package tlsfile makes TLS configurations of PEM files, which may be replaced while the
-// process runs.
+// Package tlsfile builds TLS configurations from PEM files and reloads them when the files change.
 package tlsfile
 
 import (
@@ -12,13 +11,12 @@ import (
 	"time"
 )
 
-// Source returns a function that reads the PEM files of a certificate, its key and the
-// authorities of RootCAs, and reads them again after one of them has changed. Without caFile
-// there are no RootCAs. A file that cannot be read or does not fit the others fails no
-// connection as long as an earlier state was good: that one is used on.
+// Source returns a function that loads a certificate, its key and the RootCAs from PEM files, and
+// reloads them after any file changes. RootCAs is nil if caFile is empty. If a reload fails because
+// a file is unreadable or inconsistent with the others, the last good configuration stays in use.
 //
-// With clientCAFiles a listener wants a certificate of its clients, by the authorities of
-// these files or those of caFile. What is returned must not be changed.
+// With clientCAFiles, a listener requires client certificates (mTLS) issued by a CA in those files
+// or in caFile. The returned configuration must not be modified.
 func Source(certFile, keyFile, caFile string, clientCAFiles ...string) func() (*tls.Config, error) {
 	o := Options{Cert: PEM{File: certFile}, Key: PEM{File: keyFile}, CA: PEM{File: caFile}}
 	for _, name := range clientCAFiles {
@@ -27,9 +25,9 @@ func Source(certFile, keyFile, caFile string, clientCAFiles ...string) func() (*
 	return o.Source()
 }
 
-// PEM is a file, or text that stands in for one.
+// PEM is a PEM file or inline PEM text.
 type PEM struct {
-	// File is the path; with Text, the name that errors use.
+	// File is the path or, if Text is set, the name used in errors.
 	File string
 	Text string
 }
@@ -41,20 +39,20 @@ func (p PEM) read() ([]byte, error) {
 	return os.ReadFile(p.File)
 }
 
-// Options are the arguments of Source, and what else a Kafka broker can be configured with.
+// Options holds the arguments of Source and the other TLS settings of a Kafka broker.
 type Options struct {
 	Cert, Key, CA PEM
 	ClientCAs     []PEM
-	// KeyPassword decrypts Key, if that is encrypted PKCS #8.
+	// KeyPassword decrypts Key if it is encrypted PKCS #8.
 	KeyPassword string
 	// OptionalClientCert also admits clients without a certificate.
 	OptionalClientCert bool
-	// MinVersion, MaxVersion and CipherSuites are those of tls.Config.
+	// MinVersion, MaxVersion and CipherSuites are as in tls.Config.
 	MinVersion, MaxVersion uint16
 	CipherSuites           []uint16
 }
 
-// Source is the function Source with all options.
+// Source is like the function Source, with all options.
 func (o Options) Source() func() (*tls.Config, error) { return (&files{Options: o}).config }
 
 // Listener returns the configuration of a listener that calls source for each connection.
@@ -76,7 +74,7 @@ type files struct {
 	last   *tls.Config
 }
 
-// stamp tells a file from its next version.
+// stamp identifies a version of a file.
 type stamp struct {
 	modified time.Time
 	size     int64
@@ -124,7 +122,7 @@ func (f *files) look() (stamps []stamp, err error) {
 func (f *files) read() (*tls.Config, error) {
 	cert, err := f.keyPair()
 	if err != nil {
-		return nil, fmt.Errorf("the certificate %s with the key %s: %w", f.Cert.File, f.Key.File, err)
+		return nil, fmt.Errorf("load certificate %s with key %s: %w", f.Cert.File, f.Key.File, err)
 	}
 	c := &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: f.MinVersion, MaxVersion: f.MaxVersion, CipherSuites: f.CipherSuites}
 	authorities := x509.NewCertPool()
@@ -170,7 +168,7 @@ func addAuthorities(to *x509.CertPool, p PEM) error {
 		return err
 	}
 	if !to.AppendCertsFromPEM(pem) {
-		return fmt.Errorf("%s has no PEM certificate that can be read", p.File)
+		return fmt.Errorf("%s contains no valid PEM certificate", p.File)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-// Package wiretest makes messages of Kafka's protocol for tests.
+// Package wiretest generates Kafka protocol messages for tests.
 package wiretest
 
 import (
@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Fill sets every field of the message that msg points to, null and unknown tagged
-// fields included. Arrays have up to three elements.
+// Fill randomizes every field of the message that msg points to, including nulls and unknown tagged
+// fields. Arrays have up to three elements.
 func Fill(r *rand.Rand, msg any) { fill(r, reflect.ValueOf(msg).Elem()) }
 
 func fill(r *rand.Rand, v reflect.Value) {
@@ -50,6 +50,6 @@ func fill(r *rand.Rand, v reflect.Value) {
 	case reflect.Uint8:
 		v.SetUint(uint64(r.Uint32() & 0xff))
 	default:
-		panic("a message has a " + v.Kind().String())
+		panic("unsupported field kind " + v.Kind().String())
 	}
 }

@@ -1,4 +1,4 @@
-// Package accesstest keeps users, rules and quotas in memory, for tests of what reads them.
+// Package accesstest provides an in-memory store of users, ACLs and quotas for tests.
 package accesstest
 
 import (
@@ -9,28 +9,28 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// Store is an access.Store without a Log. The zero value is empty and ready.
+// Store is an in-memory access.Store. The zero value is empty and ready to use.
 type Store struct {
 	mu      sync.Mutex
 	all     raftmeta.ConfigSet
 	changed chan struct{} // closed and replaced by each change
 }
 
-// Configured returns what was set for a resource.
+// Configured returns the configs of a resource.
 func (s *Store) Configured(r raftmeta.Resource) map[string]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.all.Get(r)
 }
 
-// ConfigSet returns what was set for all resources.
+// ConfigSet returns the configs of all resources.
 func (s *Store) ConfigSet() raftmeta.ConfigSet {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.all
 }
 
-// AlterConfigured replaces what was set by what fn makes of it.
+// AlterConfigured replaces a resource's configs with the result of fn.
 func (s *Store) AlterConfigured(_ context.Context, r raftmeta.Resource, fn func(now map[string]string) (map[string]string, error)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
