@@ -32,7 +32,7 @@ func (h host) Defaults() engine.Defaults {
 // it would delete records that the source keeps.
 func (h host) RestoredSettings(topic string, s engine.Settings, source engine.Defaults) engine.Settings {
 	if isInternalTopic(topic) {
-		return s // they set their own cleanup policy
+		return s // internal topics set their own cleanup policy
 	}
 	logger := h.l.cfg.Logger.With("topic", topic)
 	c := h.l.configOf(topic, s)
@@ -83,7 +83,7 @@ func overrides(name, source string, here kafka.ConfigValue) bool {
 	return false
 }
 
-// retentionLimit parses a number of milliseconds or bytes, where a negative one is no limit.
+// retentionLimit parses a number of milliseconds or bytes. A negative value means no limit.
 func retentionLimit(value string) int64 {
 	n, err := strconv.ParseInt(value, 10, 64)
 	if err != nil || n < 0 {
@@ -105,5 +105,5 @@ func (l *Log) offsetsRetention() time.Duration {
 	return time.Duration(min(retentionLimit(restored), math.MaxInt64/int64(time.Minute))) * time.Minute
 }
 
-// wholeMinutes rounds a positive duration up.
+// wholeMinutes rounds a positive duration up to whole minutes.
 func wholeMinutes(d time.Duration) int64 { return int64((d-1)/time.Minute) + 1 }

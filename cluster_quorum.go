@@ -11,16 +11,16 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// ErrNoQuorum is returned by Log.Ready on a node that cannot reach a majority of the metadata
+// ErrNoQuorum is returned by [Log.Ready] on a node that cannot reach a majority of the metadata
 // voters, because they are down or the node is isolated.
 var ErrNoQuorum = engine.ErrNoQuorum
 
-// Ready returns nil if the Log can serve requests: it is open, its storage has not failed, and,
-// in a cluster, a metadata quorum confirms its leader. It suits a readiness probe. It does not
-// check that every partition has a leader; see ClusterInfo.
+// Ready returns nil if the Log can serve requests: it is open, its storage has not failed, and, in
+// a cluster, a metadata quorum confirms its leader. It is suitable for a readiness probe. It does
+// not check that every partition has a leader; see [Log.ClusterInfo].
 //
-// In a cluster Ready takes a Raft round trip, and waits up to three seconds for an election. The
-// error is ErrNoQuorum, ErrStorageFailed, ErrNodeRemoved, ErrClosed or ctx's.
+// In a cluster, Ready takes a Raft round trip and waits up to 3 s for an election. It returns
+// [ErrNoQuorum], [ErrStorageFailed], [ErrNodeRemoved], [ErrClosed] or the context's error.
 func (l *Log) Ready(ctx context.Context) error {
 	if err := l.begin(ctx); err != nil {
 		return err
@@ -32,7 +32,7 @@ func (l *Log) Ready(ctx context.Context) error {
 	return l.mapError(l.engine.CheckQuorum(ctx))
 }
 
-// quorumAlerts describes the quorums that are missing, of the metadata or of partitions.
+// quorumAlerts returns alerts for lost metadata and partition quorums.
 func quorumAlerts(v *engine.View) (all []string) {
 	if v.NoQuorum { // the image is stale, so no advice may be based on it
 		return []string{fmt.Sprintf("node %d has no quorum: a majority of the metadata voters is down or unreachable; start them or repair the network", v.Self)}
@@ -43,7 +43,7 @@ func quorumAlerts(v *engine.View) (all []string) {
 			down = append(down, b.ID)
 		}
 	}
-	counts := make(map[string]int) // of partitions, by advice
+	counts := make(map[string]int) // partitions per advice
 	for s := range v.Image.Shards() {
 		left, offline := v.Image.Remaining(s, down)
 		if offline && s.Kind != raftmeta.ShardMetadata && s.Partitions > 0 {
@@ -51,17 +51,17 @@ func quorumAlerts(v *engine.View) (all []string) {
 		}
 	}
 	for _, advice := range slices.Sorted(maps.Keys(counts)) {
-		all = append(all, fmt.Sprintf("%d partitions stand still without nodes %s", counts[advice], advice))
+		all = append(all, fmt.Sprintf("%d partitions are offline without nodes %s", counts[advice], advice))
 	}
 	return all
 }
 
-// offlineAdvice names the nodes that a shard without a majority lacks, and what to do. left are
-// its available replicas.
+// offlineAdvice names the nodes that a shard needs for a quorum, and what to do. left are its
+// available replicas.
 //
 // Recovery continues from the last replica and discards the acknowledged records that only others
-// have. A node that is down may be restarting with its data intact, so recovery is advised only
-// if every missing replica is known to be lost.
+// have. A node that is down may be restarting with its data intact, so recovery is advised only if
+// every missing replica is known to be lost.
 func offlineAdvice(replicas, left []raftmeta.Replica, down []base.NodeID) string {
 	var missing, mayReturn []base.NodeID
 	for _, r := range replicas {

@@ -11,101 +11,99 @@ import (
 	"github.com/leatlog/leat/internal/testhooks"
 )
 
-// Clock is where a Log takes the time from. Tests bring their own, see package
-// leattest.
+// Clock is the time source of a Log. Tests can substitute their own; see package leattest.
 //
 //	type Clock interface {
 //		// Now returns the current time.
 //		Now() time.Time
-//		// NewTimer returns a timer that fires once, d from now; at once if d is
-//		// not positive.
+//		// NewTimer returns a timer that fires once, after d, or immediately
+//		// if d is not positive.
 //		NewTimer(d time.Duration) Timer
 //	}
 type Clock = base.Clock
 
-// Timer is a timer of a Clock.
+// Timer is a timer created by a [Clock].
 //
 //	type Timer interface {
 //		// C delivers the time at which the timer fired.
 //		C() <-chan time.Time
-//		// Stop keeps the timer from firing; it reports whether it did.
+//		// Stop prevents the timer from firing and reports whether it did so.
 //		Stop() bool
-//		// Reset makes the timer fire d from now; it reports whether it was
+//		// Reset makes the timer fire after d and reports whether it was
 //		// running.
 //		Reset(d time.Duration) bool
 //	}
 //
-// After Stop or Reset returned, C delivers nothing of the time before, as with
-// time.Timer.
+// As with [time.Timer], C delivers no stale value after Stop or Reset returns.
 type Timer = base.Timer
 
-// Config says where a Log lives and what it may use. Zero values are defaults.
+// Config configures a [Log]. Zero values select the defaults.
 type Config struct {
-	// Dir is the directory of the Log; it is made if it is missing. Required
-	// unless InMemory is set. One Log at a time may have it open, in any process.
+	// Dir is the data directory, which is created if missing. It is required unless InMemory is
+	// set. Only one Log at a time, across all processes, can have it open.
 	Dir string
-	// InMemory keeps the Log in memory only; it is gone with Close. For tests.
+	// InMemory keeps all data in memory and discards it on Close. It is intended for tests.
 	InMemory bool
 
-	// TopicDefaults is what topics inherit in the fields that they leave zero.
+	// TopicDefaults supplies the values of fields that a topic's config leaves zero.
 	TopicDefaults TopicConfig
-	// AutoCreateTopics makes a topic on the first produce to it
-	// (auto.create.topics.enable, which Kafka has on; here it is off by default).
+	// AutoCreateTopics creates a topic on the first produce to it (auto.create.topics.enable).
+	// Unlike in Kafka, it is off by default.
 	AutoCreateTopics bool
 	// DisableTopicDeletion rejects DeleteTopics requests on every Kafka listener of this Log, and so
 	// in its console (delete.topic.enable=false). Log.DeleteTopic still works.
 	DisableTopicDeletion bool
 
-	// Logger receives diagnostics; nil means none.
+	// Logger receives diagnostics. If nil, they are discarded.
 	Logger *slog.Logger
-	// Clock is the time; nil means the system's.
+	// Clock is the time source. If nil, the system clock is used.
 	Clock Clock
-	// Hooks are called when something happens that a program may want to know.
+	// Hooks notify the program of events in the Log.
 	Hooks Hooks
 
-	// CacheBytes bounds the cache of blocks read from disk. Rows of tables that are looked up take up to
-	// half of it. Default 32 MiB.
+	// CacheBytes is the size of the block cache. Table row lookups use up to half of it. Default 32
+	// MiB.
 	CacheBytes int64
-	// TailCacheBytes bounds the newest batches, kept in memory for consumers that
-	// follow the tail. Default 32 MiB.
+	// TailCacheBytes is the size of the cache of recent batches, which serves consumers that are
+	// caught up. Default 32 MiB.
 	TailCacheBytes int64
-	// MemTableBytes is the size of a memtable; up to four exist under load.
-	// Default 16 MiB, at least 1 MiB. A larger one raises throughput a little; its flushes
-	// take longer, and fsyncs are slower during them. It is limited to 1/128 of the volume.
+	// MemTableBytes is the size of a memtable; up to four exist under load. A larger size raises
+	// throughput slightly, but flushes take longer and slow down concurrent fsyncs. Default 16 MiB,
+	// minimum 1 MiB, capped at 1/128 of the volume.
 	MemTableBytes int64
 
-	// RetentionCheckInterval is the time between two looks at what retention
-	// removes (log.retention.check.interval.ms). Default 5 minutes; negative
-	// means only on demand, by Topic.ApplyRetention.
+	// RetentionCheckInterval is the time between retention checks
+	// (log.retention.check.interval.ms). Default 5 minutes. If negative, retention runs only
+	// through [Topic.ApplyRetention].
 	RetentionCheckInterval time.Duration
-	// CompactionInterval is the time between two looks at what can be compacted
-	// (log.cleaner.backoff.ms). Default 15 s; negative means only on demand, by
-	// Topic.Compact.
+	// CompactionInterval is the time between checks for partitions to compact
+	// (log.cleaner.backoff.ms). Default 15 s. If negative, compaction runs only through
+	// [Topic.Compact].
 	CompactionInterval time.Duration
-	// CompactionBytesPerSecond bounds what compaction reads and writes
-	// (log.cleaner.io.max.bytes.per.second). Default 64 MiB; negative means no
-	// bound.
+	// CompactionBytesPerSecond limits the read and write rate of compaction
+	// (log.cleaner.io.max.bytes.per.second). Default 64 MiB; negative means no limit.
 	CompactionBytesPerSecond int64
-	// ScrubBytesPerSecond bounds how fast the Log reads all that it has stored, once a week, to find damage
-	// before a reader does: Hooks.DataDamaged tells of it, and a cluster replaces the replica. It goes on where it
-	// was when the Log is opened again. Default 4 MiB; negative means never.
+	// ScrubBytesPerSecond limits the read rate of the scrub, which verifies all stored data once a
+	// week to detect corruption before a reader hits it. Corruption is reported to
+	// Hooks.DataDamaged, and a cluster rebuilds the replica. The scrub resumes where it left off
+	// when the Log is reopened. Default 4 MiB; negative disables scrubbing.
 	ScrubBytesPerSecond int64
-	// ProducerIDExpiration is for how long a silent producer's sequence is
-	// remembered (producer.id.expiration.ms). Default 24 hours.
+	// ProducerIDExpiration is how long the sequence numbers of an idle producer are kept
+	// (producer.id.expiration.ms). Default 24 hours.
 	ProducerIDExpiration time.Duration
 	// MaxTransactionTimeout is the longest transaction timeout that a Kafka producer may request
-	// (transaction.max.timeout.ms): 1 ms to 2,147,483,647 ms, in a cluster at least the 10 s that
-	// updates use. Default 1 hour.
+	// (transaction.max.timeout.ms): 1 ms to 2,147,483,647 ms. In a cluster it must be at least 10
+	// s, the timeout that Update uses. Default 1 hour.
 	MaxTransactionTimeout time.Duration
 
-	// Groups are the settings of the group coordinator.
+	// Groups configures the group coordinator.
 	Groups GroupsConfig
 
-	// Cluster makes the Log a node of a cluster; nil means that it is on its own.
+	// Cluster makes the Log a cluster node. If nil, the Log is standalone.
 	Cluster *ClusterConfig
 
-	// Machine is for package leattest, which puts disks and networks of its own in
-	// place of the machine's. Programs leave it zero.
+	// Machine lets package leattest substitute the disk and the network. Applications leave it
+	// zero.
 	Machine testhooks.Machine
 
 	fs store.FS // nil: chosen by InMemory
@@ -118,7 +116,7 @@ const (
 	defaultCompactionRate     = 64 << 20
 	defaultScrubRate          = 4 << 20
 
-	// clusterTransactionTimeoutMin is the transaction timeout of a cluster's updates.
+	// clusterTransactionTimeoutMin is the transaction timeout of Update in a cluster.
 	clusterTransactionTimeoutMin = 10 * time.Second
 )
 
@@ -154,7 +152,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// validate returns a *ConfigError for the first field that breaks its rule.
+// validate returns a *ConfigError for the first invalid field.
 func (c Config) validate() error {
 	bad := func(field, value, rule string) error {
 		return &ConfigError{Property: field, Value: value, Rule: rule}
@@ -178,7 +176,7 @@ func (c Config) validate() error {
 	case c.MaxTransactionTimeout != 0 && (c.MaxTransactionTimeout < time.Millisecond || c.MaxTransactionTimeout > math.MaxInt32*time.Millisecond):
 		return bad("MaxTransactionTimeout", c.MaxTransactionTimeout.String(), "must be from 1ms to 2147483647ms")
 	case c.MaxTransactionTimeout != 0 && c.MaxTransactionTimeout < clusterTransactionTimeoutMin && c.Cluster != nil:
-		return bad("MaxTransactionTimeout", c.MaxTransactionTimeout.String(), "must be at least 10s in a cluster, whose updates are transactions")
+		return bad("MaxTransactionTimeout", c.MaxTransactionTimeout.String(), "must be at least 10s in a cluster, the transaction timeout of Update and Process")
 	}
 	if err := c.Groups.validate(); err != nil {
 		return err
@@ -188,10 +186,10 @@ func (c Config) validate() error {
 			return err
 		}
 	} else if n := c.TopicDefaults.ReplicationFactor; n > 1 {
-		return bad("TopicDefaults.ReplicationFactor", strconv.Itoa(n), "must be 1 on a Log without a cluster")
+		return bad("TopicDefaults.ReplicationFactor", strconv.Itoa(n), "must be 1 on a standalone Log")
 	}
 	if c.TopicDefaults.Table {
-		return bad("TopicDefaults.Table", "true", "must be said of each topic that is a table")
+		return bad("TopicDefaults.Table", "true", "must be set per topic")
 	}
 	return c.TopicDefaults.validate()
 }

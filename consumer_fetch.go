@@ -10,43 +10,43 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// piece is what was read of one partition and is being handed out. A consumer
-// has one, so that what it holds does not grow with its partitions.
+// fetchBuffer holds the batches fetched from one partition while they are being delivered. A
+// consumer has only one, so its memory does not grow with the number of partitions.
 type piece struct {
-	p       *assignedPartition // nil when there is none
+	p       *assignedPartition // nil if the buffer is empty
 	fetch   store.Fetch
-	from    Offset // where it was read from
-	batch   int    // index of the first batch that is not open yet
-	open    bool   // it is in the middle of a batch
+	from    Offset // offset of the fetch
+	batch   int    // index of the next batch to open
+	open    bool   // the iterator is inside a batch
 	it      recordbatch.Iterator
-	next    Offset // the position that the decoded records lead to
-	failure error  // what is behind the batches, or nil
+	next    Offset // position after the records decoded so far
+	failure error  // error to return after the decoded records, or nil
 }
 
 // decompressedBytesMax ends a Poll, or the read-ahead of Records, once it has decompressed this much. The
 // records keep their batches in memory, which limits on stored bytes do not bound.
 const decompressedBytesMax = 64 << 20
 
-// run is a sequence of decoded records of one partition. Handing it out takes the
-// position from at to next.
+// run is a sequence of decoded records of one partition. Delivering it moves the position from at
+// to next.
 type run struct {
 	p        *assignedPartition
 	at, next Offset
-	records  []Record // set where the run is kept
+	records  []Record // set only if the run is retained
 }
 
-// reset drops what the piece has.
+// reset empties the buffer.
 func (pc *piece) reset() {
 	clear(pc.fetch.Batches)
 	*pc = piece{fetch: store.Fetch{Batches: pc.fetch.Batches[:0]}}
 }
 
-// exhausted reports whether nothing is left to hand out, not even an error.
+// exhausted reports whether the buffer has no records and no error left.
 func (pc *piece) exhausted() bool {
 	return !pc.open && pc.batch == len(pc.fetch.Batches) && pc.failure == nil
 }
 
-// goTo makes the piece go on at a position; it reports whether it has it.
+// goTo repositions the buffer and reports whether it covers the position.
 func (pc *piece) goTo(p *assignedPartition, at Offset) bool {
 	switch {
 	case pc.p != p || at < pc.from || at > pc.next && pc.exhausted():
@@ -60,10 +60,9 @@ func (pc *piece) goTo(p *assignedPartition, at Offset) bool {
 	return true
 }
 
-// takeLocked appends records of one partition, in runs of one, until dst has limit:
-// of the partition whose turn it is, or the first behind it that has some. It
-// appends none when there is none. The position is the caller's to move. An error
-// comes only if dst is empty, and not again before its time.
+// takeLocked appends one run to dst, up to limit records in total, from the next partition in
+// round-robin order that has records. The caller must advance the position. An error is returned
+// only if dst is empty, and is repeated only after its backoff.
 func (c *Consumer) takeLocked(dst []Record, limit int) ([]Record, run, error) {
 	if len(dst) == 0 {
 		c.decompressed = 0
@@ -86,7 +85,7 @@ func (c *Consumer) takeLocked(dst []Record, limit int) ([]Record, run, error) {
 		out, r, err := c.takeOfLocked(p, dst, limit)
 		if err != nil {
 			if len(dst) > 0 {
-				return dst, run{}, nil // this partition is the next to be asked
+				return dst, run{}, nil // the next call starts with this partition
 			}
 			c.nextTurnLocked()
 			if c.tellLocked(p, err) {
@@ -110,7 +109,7 @@ func (c *Consumer) takeLocked(dst []Record, limit int) ([]Record, run, error) {
 	return dst, run{}, nil
 }
 
-// takeOfLocked is takeLocked for one partition.
+// takeFromLocked is takeLocked for one partition.
 func (c *Consumer) takeOfLocked(p *assignedPartition, dst []Record, limit int) ([]Record, run, error) {
 	n := len(dst)
 	for !p.paused {
@@ -137,7 +136,7 @@ func (c *Consumer) takeOfLocked(p *assignedPartition, dst []Record, limit int) (
 		if len(dst) > n {
 			return dst, run{p: p, at: at, next: c.piece.next}, nil
 		}
-		// Only what is not for the program: markers, or what was skipped.
+		// The buffer held only control batches or skipped records.
 		p.position.CompareAndSwap(int64(at), int64(c.piece.next))
 		if c.piece.exhausted() {
 			c.piece.reset()
@@ -149,15 +148,15 @@ func (c *Consumer) takeOfLocked(p *assignedPartition, dst []Record, limit int) (
 	return dst, run{}, nil
 }
 
-// waitsForTransaction reports whether nothing from an offset on can be read before a transaction
-// has ended, which wakes the consumer.
+// waitsForTransaction reports whether an open transaction blocks reading at the offset. The end of
+// the transaction wakes the consumer.
 func (c *Consumer) waitsForTransaction(p *assignedPartition, at Offset) bool {
 	first, open := p.r.Unstable()
 	return open && !c.cfg.uncommitted && at >= first && at <= p.r.HighWatermark()
 }
 
-// readLocked reads the next piece of a partition. moved says that the position
-// is elsewhere now and nothing was read.
+// readLocked fetches from a partition into the buffer. moved reports that nothing was fetched and
+// the position changed instead.
 func (c *Consumer) readLocked(p *assignedPartition, at Offset) (moved bool, err error) {
 	pc := &c.piece
 	pc.reset()
@@ -166,16 +165,16 @@ func (c *Consumer) readLocked(p *assignedPartition, at Offset) (moved bool, err 
 	c.read += pc.fetch.Bytes
 	if len(pc.fetch.Batches) > 0 {
 		c.log.metrics.fetched(pc.fetch.Bytes)
-		// An error is for when what is before it has been handed out.
+		// Deliver these batches first; the next read hits any error again.
 		pc.p, pc.from, pc.next = p, at, at
 		return false, nil
 	}
 	if err != nil {
 		return c.failedLocked(p, at, err)
 	}
-	// Without batches the high watermark of the read is where reading goes on: compaction
-	// left nothing up to there. A reader that only has nothing yet returns the offset itself,
-	// never what it knows of the end from elsewhere, or records would be skipped.
+	// With no batches, compaction has removed everything below the fetch's high watermark, so
+	// continue there. A reader that merely has no data yet must report the requested offset as the
+	// high watermark, never an end offset learned elsewhere, or records would be skipped.
 	next := pc.fetch.HighWatermark
 	if pc.fetch.Committed {
 		next = max(at, min(next, pc.fetch.LastStable))
@@ -184,7 +183,7 @@ func (c *Consumer) readLocked(p *assignedPartition, at Offset) (moved bool, err 
 	return true, nil
 }
 
-// failedLocked applies the reset policy, or tells what went wrong.
+// failedLocked applies the reset policy to a read error, or translates the error.
 func (c *Consumer) failedLocked(p *assignedPartition, at Offset, err error) (moved bool, _ error) {
 	var oor *store.OffsetOutOfRangeError
 	var bad *store.CorruptBatchError
@@ -219,8 +218,8 @@ func (c *Consumer) corrupt(p *assignedPartition, at, next Offset, err error) err
 	return &CorruptRecordsError{Topic: p.tp.Topic, Partition: p.tp.Partition, Offset: at, Next: next, Err: err}
 }
 
-// decode appends records until dst has limit or the piece ends. An error comes only
-// alone; records that are before it come first.
+// decode appends records until dst has limit records or the buffer is exhausted. It returns an
+// error only after all records before the error have been returned.
 func (pc *piece) decode(c *Consumer, dst []Record, limit int) ([]Record, error) {
 	n := len(dst)
 	for len(dst) < limit && pc.failure == nil {
@@ -242,8 +241,8 @@ func (pc *piece) decode(c *Consumer, dst []Record, limit int) ([]Record, error) 
 	return dst, nil
 }
 
-// ahead returns how many records the piece has yet, n of them in the open batch, by what the
-// batches say, and at most limit: the room that they take, and no more.
+// ahead returns the number of records left according to the batch headers, capped at limit; n of
+// them are in the open batch. It is used to size the result exactly.
 func (pc *piece) ahead(n, limit int) int {
 	for _, b := range pc.fetch.Batches[pc.batch:] {
 		if n >= limit {
@@ -256,7 +255,7 @@ func (pc *piece) ahead(n, limit int) int {
 	return min(n, limit)
 }
 
-// openBatch starts on a batch, or skips it.
+// openBatch starts iterating over a batch, or skips it.
 func (pc *piece) openBatch(c *Consumer, batch []byte) {
 	h, err := recordbatch.ParseHeader(batch)
 	if err != nil {
@@ -275,7 +274,7 @@ func (pc *piece) openBatch(c *Consumer, batch []byte) {
 		return
 	}
 	if h.Codec() != recordbatch.None {
-		c.unpacker.Detach() // the records belong to the program
+		c.unpacker.Detach() // the caller will own the records
 		c.decompressed += pc.it.Bytes()
 	}
 	pc.open = true
@@ -283,13 +282,13 @@ func (pc *piece) openBatch(c *Consumer, batch []byte) {
 
 // decodeBatch appends records of the open batch.
 func (pc *piece) decodeBatch(c *Consumer, dst []Record, limit int) []Record {
-	// On the stack, where the garbage collector does not have to be told of each slice.
+	// Copy the iterator to the stack to avoid GC write barriers.
 	it := pc.it
 	h := it.Header()
 	topic, number, epoch, next := pc.p.tp.Topic, pc.p.tp.Partition, h.LeaderEpoch, pc.next
-	ms, at := int64(-1), time.Time{} // many records of a batch have the same
-	// The last record's Next belongs to its run, so that an exhausted piece is
-	// known as one and the next partition's turn comes.
+	ms, at := int64(-1), time.Time{} // cached: records of a batch often share a timestamp
+	// Call Next once more after the last record, so that the buffer is seen as exhausted and the
+	// next partition gets its turn.
 	for len(dst) < limit || next > h.LastOffset() {
 		if !it.Next() {
 			pc.open = false
@@ -297,7 +296,7 @@ func (pc *piece) decodeBatch(c *Consumer, dst []Record, limit int) []Record {
 				pc.failure = c.corrupt(pc.p, next, h.NextOffset(), err)
 				break
 			}
-			next = max(next, h.NextOffset()) // a Seek may have gone beyond
+			next = max(next, h.NextOffset()) // a Seek may have moved past the batch
 			break
 		}
 		in := it.Record()
@@ -331,7 +330,7 @@ func (pc *piece) decodeBatch(c *Consumer, dst []Record, limit int) []Record {
 	return dst
 }
 
-// timestamp returns the time of ms; -1 is none.
+// timestamp converts ms to a time. -1 becomes the zero time.
 func timestamp(ms int64) time.Time {
 	if ms == -1 {
 		return time.Time{}
@@ -339,7 +338,7 @@ func timestamp(ms int64) time.Time {
 	return time.UnixMilli(ms)
 }
 
-// headersRoom is for how many headers memory is allocated at once.
+// headersChunk is the number of headers allocated at once.
 const headersRoom = 64
 
 func (c *Consumer) decodeHeaders(r *recordbatch.Record) ([]Header, error) {
@@ -355,8 +354,8 @@ func (c *Consumer) decodeHeaders(r *recordbatch.Record) ([]Header, error) {
 	return hs[n:len(hs):len(hs)], nil
 }
 
-// restsLocked reports whether a partition is not to be tried yet, and sees to it that it is
-// when its time has come.
+// inBackoffLocked reports whether a failed partition is still in backoff, and schedules a wakeup
+// for its retry.
 func (c *Consumer) restsLocked(r *statelog.Pace) bool {
 	left := r.Rests()
 	if left > 0 && (c.rest == 0 || left < c.rest) {
@@ -365,8 +364,8 @@ func (c *Consumer) restsLocked(r *statelog.Pace) bool {
 	return left > 0
 }
 
-// tellLocked takes note of an error of a partition, and reports whether to tell it. That a
-// topic was deleted is one error, however many partitions it had.
+// noteErrorLocked records a partition's error and reports whether Poll should return it. A topic's
+// deletion is reported once, not once per partition.
 func (c *Consumer) tellLocked(p *assignedPartition, err error) bool {
 	if p.trouble == nil {
 		p.trouble = &statelog.Pace{}

@@ -8,48 +8,51 @@ import (
 	"time"
 )
 
-// A Start tells at which offset of a partition a consumer begins. Earliest and
-// Latest are Starts, AtOffset and AtTime make some, and a program may bring its
-// own, for instance one that reads offsets which it stored itself. It is called
-// once for each partition, on the goroutine that assigns it. A panic of it is the
-// error of the call that assigns.
+// A Start returns the offset at which a consumer starts reading a partition. Use [Earliest],
+// [Latest], [AtOffset] or [AtTime], or write your own, for example to resume from externally stored
+// offsets.
+//
+// It is called once per partition, on the goroutine that assigns the partition. A panic is returned
+// as the error of the assigning call.
 type Start func(p *Partition) (Offset, error)
 
-// in calls the Start, which may be a function of the program's, for a partition.
+// in calls the Start, which may be user code, and converts a panic into an error.
 func (s Start) in(p *Partition) (at Offset, err error) {
 	defer p.topic.log.callouts.Enter(p)()
 	defer func() {
 		if v := recover(); v != nil {
-			err = p.mapError(fmt.Errorf("the Start panicked: %v", v))
+			err = p.mapError(fmt.Errorf("Start function panicked: %v", v))
 		}
 	}()
 	return s(p)
 }
 
-// Earliest begins at the first record that there is. In a cluster the leader is asked as
-// by Latest, where this node has no replica.
+// Earliest starts at the log start offset. A cluster node without a replica of the partition
+// queries the leader, as [Latest] does.
 func Earliest(p *Partition) (Offset, error) {
 	low, _, err := p.bounds(p.asked())
 	return low, err
 }
 
-// Latest begins behind the last record that there is when the partition is
-// assigned, or at the first of an open transaction, unless the consumer has WithUncommitted. In a cluster its leader is asked, until the ctx of the call ends that the
-// Start is for; for 5 s where that has none, as NewConsumer, AddPartitions and SeekToEnd.
-// Where no leader answers in time the error is a *LeaderError.
+// Latest starts after the last record present when the partition is assigned. If a transaction is
+// open, it starts at the last stable offset unless the consumer uses [WithUncommitted].
+//
+// In a cluster it queries the partition's leader until the assigning call's context is done, or for
+// 5 s in calls without a context, such as NewConsumer, AddPartitions and SeekToEnd. If no leader
+// responds in time, it returns a [*LeaderError].
 func Latest(p *Partition) (Offset, error) {
 	return p.end(p.asked(), p.committed)
 }
 
-// AtOffset begins at an offset, 0 or more. If the partition does not have it,
-// the consumer's reset policy decides.
+// AtOffset starts at offset o, which must not be negative. If o is out of range, the consumer's
+// reset policy applies.
 func AtOffset(o Offset) Start {
 	return func(*Partition) (Offset, error) { return o, nil }
 }
 
-// AtTime begins at the first record whose timestamp is t or later; where there
-// is none, behind the last record. In a cluster the leader is asked as by Latest, where
-// this node has no replica; twice if there is no such record.
+// AtTime starts at the first record with a timestamp at or after t, or at the end of the partition
+// if there is none. A cluster node without a replica queries the leader as [Latest] does, twice if
+// there is no such record.
 func AtTime(t time.Time) Start {
 	return func(p *Partition) (Offset, error) {
 		o, _, err := p.offsetForTime(p.asked(), t)
@@ -57,20 +60,19 @@ func AtTime(t time.Time) Start {
 	}
 }
 
-// ResetPolicy says what a consumer does at an offset that its partition does not
-// have, because retention or DeleteRecords removed it or because it is in the
-// future. Kafka's auto.offset.reset.
+// ResetPolicy determines what a consumer does when its position is out of range, because retention
+// or DeleteRecords removed the offset or because it has not been written yet. Kafka's
+// auto.offset.reset.
 type ResetPolicy uint8
 
 // The reset policies.
 const (
-	// ResetNone makes Poll return an *OffsetOutOfRangeError and leaves the
-	// position; Seek moves it. The default of a Consumer.
+	// ResetNone makes Poll return an [*OffsetOutOfRangeError] until Seek moves the position. It is
+	// the default for a Consumer.
 	ResetNone ResetPolicy = iota
-	// ResetEarliest goes on at the first record that there is. The default of a
-	// ConsumerGroup.
+	// ResetEarliest continues at the log start offset. It is the default for a ConsumerGroup.
 	ResetEarliest
-	// ResetLatest goes on behind the last record that there is.
+	// ResetLatest continues after the last record.
 	ResetLatest
 )
 
@@ -80,7 +82,7 @@ var resetPolicyNames = []string{"none", "earliest", "latest"}
 // String returns Kafka's spelling.
 func (r ResetPolicy) String() string { return enumString(resetPolicyNames, r) }
 
-// ConsumerOption sets something of a Consumer.
+// ConsumerOption configures a [Consumer].
 type ConsumerOption func(*consumerConfig)
 
 type consumerConfig struct {
@@ -93,14 +95,14 @@ type consumerConfig struct {
 	maxPollRecords int
 	maxPollBytes   int
 	fetchBytes     int
-	// beforeWait is called by a Poll that has found nothing, before it waits. Its error ends the Poll.
+	// beforeWait is called before a Poll blocks. If it returns an error, the Poll fails with it.
 	beforeWait func(ctx context.Context) error
 }
 
-// topicAssignment is what one Assign said.
+// topicAssignment holds the arguments of one Assign.
 type topicAssignment struct {
 	topic      string
-	partitions []int32 // none for all
+	partitions []int32 // empty means all
 }
 
 const (
@@ -120,52 +122,50 @@ func defaultConsumerConfig() consumerConfig {
 	}
 }
 
-// Assign makes the consumer read partitions of a topic; without any, the whole topic:
-// partitions that it gets later are read too, from their first record on, wherever the
-// consumer began, and so is a topic that is made anew after this one was deleted, which
-// Poll tells with an ErrTopicDeleted. Several Assign add up.
+// Assign assigns partitions of a topic to the consumer. It may be given more than once.
+//
+// With no partitions, it assigns the whole topic. Partitions added later are then read from their
+// first record, regardless of [StartAt]. If the topic is deleted and recreated, Poll reports
+// [ErrTopicDeleted] and reads the new topic from its start.
 func Assign(topic string, partitions ...int32) ConsumerOption {
 	a := topicAssignment{topic: topic, partitions: slices.Clone(partitions)}
 	return func(c *consumerConfig) { c.assign = append(c.assign, a) }
 }
 
-// StartAt says where the consumer begins in each partition. Default Earliest.
-// Kafka's consumers begin where auto.offset.reset says, by default at the end.
+// StartAt sets where the consumer starts in each partition. The default is [Earliest], unlike in
+// Kafka, whose consumers follow auto.offset.reset and start at the end by default.
 func StartAt(s Start) ConsumerOption {
 	return func(c *consumerConfig) { c.start, c.startGiven = s, true }
 }
 
-// WithResetPolicy says what happens at an offset that a partition does not have
-// (auto.offset.reset). Default ResetNone, and ResetEarliest for a member of a group.
+// WithResetPolicy sets the policy for out-of-range offsets (auto.offset.reset). The default is
+// ResetNone for a Consumer and ResetEarliest for a ConsumerGroup.
 func WithResetPolicy(r ResetPolicy) ConsumerOption { return func(c *consumerConfig) { c.reset = r } }
 
-// WithMaxPollRecords bounds what a Poll returns that is not told a number
-// (max.poll.records). Default 500; 1 to 1048576.
+// WithMaxPollRecords sets the maximum number of records returned by a Poll that has no limit of its
+// own (max.poll.records). Default 500; 1 to 1048576.
 func WithMaxPollRecords(n int) ConsumerOption {
 	return func(c *consumerConfig) { c.maxPollRecords = n }
 }
 
-// WithRecordReuse makes each Poll overwrite the slice that the one before returned, which
-// spares its memory: for a loop that keeps neither the slice nor a part of it, and hands none
-// to a goroutine, across its next Poll. Keys, values, headers and copies of a Record stay
-// valid.
+// WithRecordReuse saves allocations by making each Poll overwrite the slice that the previous Poll
+// returned. No goroutine may use that slice, or any part of it, once the next Poll starts. Keys,
+// values, headers and copies of a Record remain valid.
 func WithRecordReuse() ConsumerOption { return func(c *consumerConfig) { c.reuse = true } }
 
-// WithUncommitted makes the consumer read what the producers of transactions have not committed, or
-// have aborted, as well (isolation.level=read_uncommitted, Kafka's default). Without it the records of
-// a transaction come once it is committed, those of an aborted one never, and a partition is read up
-// to where its oldest open transaction begins.
+// WithUncommitted makes the consumer also read the records of open and aborted transactions
+// (isolation.level=read_uncommitted, Kafka's default). By default, a consumer reads only up to the
+// last stable offset and skips aborted records.
 func WithUncommitted() ConsumerOption { return func(c *consumerConfig) { c.uncommitted = true } }
 
-// WithMaxPollBytes makes a Poll read no further partition once it has read n
-// bytes, counted as they are stored (fetch.max.bytes). Default 50 MiB; 1 to 1 GiB.
-// A Poll also opens no further batch once it has decompressed 64 MiB.
+// WithMaxPollBytes makes a Poll stop fetching once it has read n bytes, measured as stored
+// (fetch.max.bytes). Default 50 MiB; 1 byte to 1 GiB. A Poll also stops opening batches once it has
+// decompressed 64 MiB.
 func WithMaxPollBytes(n int) ConsumerOption { return func(c *consumerConfig) { c.maxPollBytes = n } }
 
-// WithFetchBytes is about how much is read of a partition at a time before it is
-// the next one's turn (max.partition.fetch.bytes); a batch that is larger is read
-// whole. A consumer holds one such piece, unpacked batch by batch. Default
-// 1 MiB; 1 to 1 GiB.
+// WithFetchBytes sets approximately how much is read from one partition before moving to the next
+// (max.partition.fetch.bytes). A larger batch is still read in full. A consumer buffers one such
+// fetch and decompresses it one batch at a time. Default 1 MiB; 1 byte to 1 GiB.
 func WithFetchBytes(n int) ConsumerOption { return func(c *consumerConfig) { c.fetchBytes = n } }
 
 func (c *consumerConfig) validate() error {

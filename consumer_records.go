@@ -10,24 +10,22 @@ import (
 // recordsAhead is how many records Records decodes at a time.
 const recordsAhead = 256
 
-// Records returns the records one by one, waiting for each; the partitions take
-// turns as in Poll. The position moves as a record is handed out: after the loop
-// is left, Poll or another Records goes on with the record behind the last one,
-// and what Seek, Pause and RemovePartitions do in the loop's body shows at the
-// next record. A record may be kept beyond the loop.
+// Records returns an iterator over the consumer's records, which blocks until the next record is
+// available. Partitions are read round-robin, as in Poll. The position advances with each yielded
+// record, so a later Poll or Records continues after the last one. Seek, Pause and RemovePartitions
+// in the loop body take effect at the next record. Records remain valid after the loop.
 //
-// An error comes with an empty Record. Behind ErrClosed, ErrConcurrentPoll and
-// the error of ctx the sequence ends. The others are those of Poll about one
-// partition: a loop that goes on gets the records of the others, and the error
-// again until a Seek or RemovePartitions settles it.
+// An error is yielded with an empty Record. [ErrClosed], [ErrConcurrentPoll] and the context's
+// error end the iteration. Other errors concern one partition, as in Poll: if the loop continues,
+// it gets the other partitions' records, and the error recurs until Seek or RemovePartitions
+// resolves it.
 func (c *Consumer) Records(ctx context.Context) iter.Seq2[Record, error] {
 	return c.records(ctx, func() bool { return false })
 }
 
-// RecordsToEnd is Records, but ends, without an error, when the positions of all
-// partitions that are not paused are where the high watermarks were when the loop
-// began, or behind: to build a state from all that there is. Some records that
-// came meanwhile may be among them.
+// RecordsToEnd is like Records, but ends once every unpaused partition has reached the end offset
+// it had when iteration started. Use it to build state from the existing records. It may also yield
+// some newer records.
 func (c *Consumer) RecordsToEnd(ctx context.Context) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		ends, err := c.ends(ctx)
@@ -46,7 +44,7 @@ func (c *Consumer) RecordsToEnd(ctx context.Context) iter.Seq2[Record, error] {
 	}
 }
 
-// ends returns where the partitions end now.
+// ends returns the current end offset of each assigned partition.
 func (c *Consumer) ends(ctx context.Context) (map[*assignedPartition]Offset, error) {
 	if err := c.log.begin(ctx); err != nil {
 		return nil, c.ended(err)
@@ -62,7 +60,7 @@ func (c *Consumer) ends(ctx context.Context) (map[*assignedPartition]Offset, err
 	for _, p := range ps {
 		end, err := p.part.end(ctx, !c.cfg.uncommitted)
 		if isGone(err) {
-			end = math.MaxInt64 // it is not reached: the records tell of that
+			end = math.MaxInt64 // never reached; the iteration yields the error
 		} else if err != nil {
 			return nil, err
 		}
@@ -71,11 +69,10 @@ func (c *Consumer) ends(ctx context.Context) (map[*assignedPartition]Offset, err
 	return ends, nil
 }
 
-// errAtEnd ends the sequence of records.
-var errAtEnd = errors.New("leat: at the end")
+// errAtEnd ends the iteration of RecordsToEnd.
+var errAtEnd = errors.New("leat: end of records")
 
-// records is Records that ends when atEnd, which is called with c.mu held, says
-// so.
+// records is like Records but ends when atEnd, called with c.mu held, returns true.
 func (c *Consumer) records(ctx context.Context, atEnd func() bool) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		if ctx == nil {
@@ -83,7 +80,7 @@ func (c *Consumer) records(ctx context.Context, atEnd func() bool) iter.Seq2[Rec
 			return
 		}
 		buffer := c.takeSpare()
-		var rest run // what was decoded and is not handed out
+		var rest run // decoded but not yet delivered
 		defer func() { c.keep(rest, buffer) }()
 		for {
 			changes, err := c.nextRun(ctx, buffer, &rest, atEnd)
@@ -101,8 +98,8 @@ func (c *Consumer) records(ctx context.Context, atEnd func() bool) iter.Seq2[Rec
 	}
 }
 
-// nextRun decodes records into buffer and shows them in rest; it returns errAtEnd
-// when atEnd says so. changes is what c.changes was.
+// nextRun decodes the next run into buffer and stores it in rest. It returns the value of c.changes
+// at that time, or errAtEnd if atEnd returns true.
 func (c *Consumer) nextRun(ctx context.Context, buffer []Record, rest *run, atEnd func() bool) (changes uint64, err error) {
 	err = c.await(ctx, func() (bool, error) {
 		changes = c.changes.Load()
@@ -112,7 +109,7 @@ func (c *Consumer) nextRun(ctx context.Context, buffer []Record, rest *run, atEn
 		}
 		out, r, err := c.takeLocked(buffer[:0], cap(buffer))
 		*rest = run{p: r.p, at: r.at, next: r.next, records: out}
-		if err == nil && len(out) == 0 && atEnd() { // nothing was left but holes
+		if err == nil && len(out) == 0 && atEnd() { // only offset gaps were left
 			err = errAtEnd
 		}
 		return len(out) > 0, err
@@ -120,8 +117,8 @@ func (c *Consumer) nextRun(ctx context.Context, buffer []Record, rest *run, atEn
 	return changes, err
 }
 
-// yieldRun hands out the records of a run as long as nobody changed anything
-// about them; rest is what is left. It reports whether the loop goes on.
+// yieldRun yields the records of rest until the position or c.changes invalidates them, leaving the
+// remainder in rest. It reports whether iteration continues.
 func (c *Consumer) yieldRun(ctx context.Context, rest *run, changes uint64, yield func(Record, error) bool) bool {
 	done := ctx.Done()
 	p, at, records := rest.p, rest.at, rest.records
@@ -151,7 +148,7 @@ func (c *Consumer) yieldRun(ctx context.Context, rest *run, changes uint64, yiel
 	return true
 }
 
-// takeSpare returns room for recordsAhead records.
+// takeSpare returns a buffer for recordsAhead records.
 func (c *Consumer) takeSpare() []Record {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -162,9 +159,8 @@ func (c *Consumer) takeSpare() []Record {
 	return make([]Record, 0, recordsAhead)
 }
 
-// keep takes back the room of a Records that ends, with the records in it that
-// it did not hand out: who reads one record in each of many loops does not pay
-// for decoding the others again.
+// keep reclaims the buffer of an ended Records loop, along with its undelivered records, so that a
+// caller who reads one record per loop does not decode the rest again each time.
 func (c *Consumer) keep(rest run, buffer []Record) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -179,7 +175,7 @@ func (c *Consumer) keep(rest run, buffer []Record) {
 	c.left, c.leftBuffer = rest, buffer
 }
 
-// takeLeftLocked takes from what a Records left, as takeLocked does.
+// takeLeftLocked is takeLocked for the records left over from a Records loop.
 func (c *Consumer) takeLeftLocked(dst []Record, limit int) ([]Record, run) {
 	l := &c.left
 	if l.p == nil {

@@ -15,47 +15,47 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// inProcessHost begins the client host of this library's own members; behind it
-// is which opening of the Log they belong to.
+// inProcessHost is the prefix of the client host of in-process members. The rest identifies the
+// Open call that they belong to.
 const inProcessHost = "in-process/"
 
-// groups is a Log's group coordinator. It is made when a group is asked for
-// first: a Log without groups has neither its goroutines nor its topic.
+// groups holds a Log's group coordinator, which is created on first use. A Log without groups has
+// no coordinator goroutines and no offsets topic.
 type groups struct {
 	log *Log
-	// opening names this opening of the Log.
+	// opening identifies this Open of the Log.
 	opening string
 
-	made atomic.Pointer[coordinator.Coordinator] // set with mu
+	made atomic.Pointer[coordinator.Coordinator] // written with mu held
 
 	mu sync.Mutex
-	// swept has the groups whose members of earlier openings are gone.
+	// swept is the set of groups whose members from earlier Opens have been removed.
 	swept map[string]struct{}
 
-	// working has the members of this Log that are in their groups and send heartbeats.
-	working sync.Map // of memberKey
+	// working is the set of this Log's members that have joined and are sending heartbeats.
+	working sync.Map // keyed by memberKey
 
 	commits, commitErrors, assigned, revoked, lost atomic.Int64 // for Metrics
 }
 
 func newGroups(l *Log) *groups {
 	var id [12]byte
-	_, _ = rand.Read(id[:]) // never fails, by its documentation
+	_, _ = rand.Read(id[:]) // documented never to fail
 	return &groups{log: l, opening: inProcessHost + base64.RawURLEncoding.EncodeToString(id[:]),
 		swept: make(map[string]struct{})}
 }
 
-// memberKey names a member.
+// memberKey identifies a member.
 type memberKey struct{ group, member string }
 
-// alive is for the coordinator: it reports whether a member is at work in this Log.
+// alive reports to the coordinator whether a member is active in this Log.
 func (g *groups) alive(group, member string) bool {
 	_, ok := g.working.Load(memberKey{group, member})
 	return ok
 }
 
-// service returns the coordinators to use, nil if there are no groups yet and create
-// is false.
+// service returns the group API, which routes to the right coordinator. It returns nil if there are
+// no groups yet and create is false.
 func (g *groups) service(ctx context.Context, create bool) (engine.Groups, error) {
 	c, err := g.get(ctx, create)
 	if c == nil || err != nil {
@@ -64,8 +64,7 @@ func (g *groups) service(ctx context.Context, create bool) (engine.Groups, error
 	return g.log.engine.Groups(c), nil
 }
 
-// get returns this node's coordinator, nil if there are no groups yet and create is
-// false.
+// get returns this node's coordinator, or nil if there are no groups yet and create is false.
 func (g *groups) get(ctx context.Context, create bool) (*coordinator.Coordinator, error) {
 	if c := g.made.Load(); c != nil {
 		return c, nil
@@ -87,7 +86,7 @@ func (g *groups) get(ctx context.Context, create bool) (*coordinator.Coordinator
 	return c, nil
 }
 
-// options are those of the coordinator whose topic of offsets is t.
+// options returns the coordinator's options for the offsets topic t.
 func (c GroupsConfig) options(l *Log, t *Topic) coordinator.Options {
 	logs := func(ctx context.Context, number int32) (coordinator.Log, error) {
 		return l.engine.GroupLog(ctx, number)
@@ -98,7 +97,7 @@ func (c GroupsConfig) options(l *Log, t *Topic) coordinator.Options {
 		Alive:             l.groups.alive,
 		Logger:            l.cfg.Logger,
 		Topics:            groupTopics{&l.catalog},
-		Partitions:        int32(t.NumPartitions()), // as it was made: a group never moves
+		Partitions:        int32(t.NumPartitions()), // fixed at creation, so a group never moves
 		SessionTimeout:    c.SessionTimeout,
 		HeartbeatInterval: c.HeartbeatInterval,
 		GroupSettings: func(group string) coordinator.GroupSettings {
@@ -116,7 +115,7 @@ func (c GroupsConfig) options(l *Log, t *Topic) coordinator.Options {
 	}
 }
 
-// close ends the coordinator, after the last call.
+// close closes the coordinator. No calls may be in flight.
 func (g *groups) close() error {
 	if c := g.made.Load(); c != nil {
 		return c.Close()
@@ -124,14 +123,12 @@ func (g *groups) close() error {
 	return nil
 }
 
-// sweep makes the members of a group leave that belonged to an earlier opening of
-// this Log, which has ended, perhaps by a crash: their partitions do not wait for
-// their sessions to run out. It holds as long as a Log has its directory to
-// itself: a group's members are then of this process, or clients with a host of
-// their own.
+// sweep removes a group's in-process members from earlier Opens, which may have ended in a crash,
+// so that their partitions need not wait for a session timeout. This is safe only on a standalone
+// Log, where every live member is either in this process or a client with a real host.
 func (g *groups) sweep(ctx context.Context, c engine.Groups, group string) error {
 	if !g.log.engine.AloneWithGroups() {
-		return nil // they may be of other nodes
+		return nil // the members may belong to other nodes
 	}
 	g.mu.Lock()
 	_, done := g.swept[group]
@@ -162,7 +159,7 @@ func (g *groups) sweep(ctx context.Context, c engine.Groups, group string) error
 	return nil
 }
 
-// mapGroupError tells an error of the coordinator in the package's terms.
+// mapGroupError translates a coordinator error into this package's errors.
 func (l *Log) mapGroupError(err error) error {
 	switch {
 	case errors.Is(err, coordinator.ErrClosed):
@@ -176,10 +173,10 @@ func (l *Log) mapGroupError(err error) error {
 	return l.mapError(err)
 }
 
-// offsetsTopic is the internal topic that groups live in.
+// offsetsTopic is the internal topic that stores group state.
 const offsetsTopic = engine.OffsetsTopic
 
-// internalTopic returns a topic that a coordinator lives in, nil if there is none and create is
+// internalTopic returns a coordinator's state topic, or nil if it does not exist and create is
 // false.
 func (l *Log) internalTopic(ctx context.Context, name string, partitions int, create bool) (*Topic, error) {
 	if t := l.catalog.topic(name); t != nil || !create {
@@ -187,22 +184,22 @@ func (l *Log) internalTopic(ctx context.Context, name string, partitions int, cr
 	}
 	t, err := l.createTopic(ctx, name, internalTopicConfig(partitions), false)
 	if errors.Is(err, ErrTopicExists) {
-		t, err = l.Topic(ctx, name) // somebody else was first
+		t, err = l.Topic(ctx, name) // created concurrently
 	}
 	return t, err
 }
 
-// internalTopicConfig leaves nothing to the Log's topic defaults that would
-// change how coordinators keep their state.
+// internalTopicConfig returns the config of a coordinator's state topic. It overrides every topic
+// default that could affect how the state is kept.
 func internalTopicConfig(partitions int) TopicConfig {
 	c := defaultTopicConfig()
 	c.Partitions = partitions
 	c.CleanupPolicy = Compact
-	c.SegmentAge, c.SegmentBytes = 0, 0 // what an internal topic has
+	c.SegmentAge, c.SegmentBytes = 0, 0 // inherited; see Topic.set
 	return c
 }
 
-// groupTopics is the catalog as the coordinator sees it.
+// groupTopics adapts the catalog to coordinator.Topics.
 type groupTopics struct{ catalog *catalog }
 
 var _ coordinator.Topics = groupTopics{}
@@ -227,22 +224,21 @@ func (g groupTopics) Names() []string {
 
 func (g groupTopics) Changed() <-chan struct{} { return g.catalog.changed.Next() }
 
-// transactionsTopic is the internal topic that transactions live in.
+// transactionsTopic is the internal topic that stores transaction state.
 const transactionsTopic = engine.TransactionsTopic
 
-// transactionsPartitions is how many partitions __transaction_state gets
+// transactionsPartitions is the partition count of __transaction_state
 // (transaction.state.log.num.partitions).
 const transactionsPartitions = 50
 
-// transactions is a Log's coordinator of transactions. It is made when a transactional id is asked
-// for first, as that of groups.
+// transactions holds a Log's transaction coordinator, which is created on first use.
 type transactions struct {
 	log  *Log
-	made atomic.Pointer[txn.Coordinator] // set with mu
+	made atomic.Pointer[txn.Coordinator] // written with mu held
 	mu   sync.Mutex
 }
 
-// get returns this node's coordinator, nil if there are no transactions yet and create is false.
+// get returns this node's coordinator, or nil if there are no transactions yet and create is false.
 func (t *transactions) get(ctx context.Context, create bool) (*txn.Coordinator, error) {
 	if c := t.made.Load(); c != nil {
 		return c, nil
@@ -262,7 +258,7 @@ func (t *transactions) get(ctx context.Context, create bool) (*txn.Coordinator, 
 		MaxTimeout:    t.log.cfg.MaxTransactionTimeout,
 		Clock:         t.log.cfg.Clock,
 		Logger:        t.log.cfg.Logger,
-		Partitions:    int32(topic.NumPartitions()), // as it was made: an id never moves
+		Partitions:    int32(topic.NumPartitions()), // fixed at creation, so a transactional ID never moves
 	})
 	if err != nil {
 		return nil, err
@@ -271,21 +267,20 @@ func (t *transactions) get(ctx context.Context, create bool) (*txn.Coordinator, 
 	return c, nil
 }
 
-// resume goes on with what an earlier opening left: transactions that are open time out, which takes
-// a coordinator that knows them.
+// resume loads the transaction state after Open, so that transactions left open can time out.
 func (t *transactions) resume(ctx context.Context) {
 	c, err := t.get(ctx, false)
 	for n := 0; c != nil && err == nil && n < t.log.catalog.topic(transactionsTopic).NumPartitions(); n++ {
 		if err = c.Load(ctx, int32(n)); errors.Is(err, txn.ErrNotCoordinator) {
-			err = nil // another node does that
+			err = nil // another node loads this partition
 		}
 	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, txn.ErrClosed) {
-		t.log.cfg.Logger.Error("transactions that were open when the Log was closed cannot be read: they end when their producer comes back", "err", err)
+		t.log.cfg.Logger.Error("loading transaction state failed; transactions left open will end only when their producers return", "err", err)
 	}
 }
 
-// close ends the coordinator, after the last call.
+// close closes the coordinator. No calls may be in flight.
 func (t *transactions) close() error {
 	if c := t.made.Load(); c != nil {
 		return c.Close()
@@ -293,7 +288,7 @@ func (t *transactions) close() error {
 	return nil
 }
 
-// groupPartition returns which partition of __consumer_offsets has the offsets of a group.
+// groupPartition returns the partition of __consumer_offsets that stores a group's offsets.
 func (l *Log) groupPartition(ctx context.Context, group string) (int32, error) {
 	if err := validateGroupID(group); err != nil {
 		return 0, err

@@ -10,18 +10,19 @@ import (
 // ErrDiskFull is matched by a *DiskFullError.
 var ErrDiskFull = store.ErrDiskFull
 
-// DiskFullError rejects records because a volume is nearly full. It matches ErrDiskFull and
-// syscall.ENOSPC. Unless the error also matches ErrDeliveryTimeout or ErrClosed, the records are not stored.
+// DiskFullError rejects records because a volume is nearly full. It matches [ErrDiskFull] and
+// syscall.ENOSPC. Unless the error also matches ErrDeliveryTimeout or ErrClosed, the records are
+// not stored.
 //
-// The Log stays open. Consumers, offset commits, the end of transactions, DeleteTopic, DeleteRecords and
-// retention keep working, and records are accepted again once NeededBytes are free. In a cluster, a
-// partition rejects records while any of its replicas is on a full volume.
+// The Log stays open. Consumers, offset commits, transaction commits and aborts, DeleteTopic,
+// DeleteRecords and retention keep working, and records are accepted again once NeededBytes are
+// free. In a cluster, a partition rejects records while any of its replicas is on a full volume.
 type DiskFullError struct {
 	// Node is the node whose volume is full; 0 for a standalone Log.
 	Node uint64
 	// Dir is the directory of that node or Log.
 	Dir string
-	// FreeBytes is the free space of the volume, without the space that the Log has reserved.
+	// FreeBytes is the free space of the volume, excluding the Log's reserve.
 	FreeBytes int64
 	// NeededBytes is the free space at which the records are accepted.
 	NeededBytes int64
@@ -40,7 +41,8 @@ const (
 	// reclaimRounds is how many rounds follow a deletion. Space comes back in steps: a Raft log is
 	// compacted in the background, and a blob file must age before it is rewritten.
 	reclaimRounds = 16
-	// reclaimPauseHeld precedes the further rounds that wait for a Raft log, which a lagging replica needs.
+	// reclaimPauseHeld precedes the extra rounds that run while a lagging replica still needs a
+	// Raft log.
 	reclaimPauseHeld = 2 * time.Second
 	// reclaimPauseFactor lengthens the pause after a slow round, as a multiple of its duration.
 	reclaimPauseFactor = 2

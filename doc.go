@@ -1,6 +1,6 @@
-// Package leat puts Kafka's model inside a Go program: open a directory and
-// have topics, partitions, offsets, producers, consumers and consumer groups,
-// durable, with no broker to run and no port open unless asked for.
+// Package leat is an embedded, Kafka-compatible streaming log for Go. It stores durable topics in a
+// directory and provides producers, consumers, consumer groups, transactions and tables. There is
+// no broker to run, and no port is open unless the program opens one.
 //
 //	log, err := leat.Open(ctx, leat.Config{Dir: "data"})
 //	topic, err := log.CreateTopic(ctx, "orders", leat.TopicConfig{Partitions: 6})
@@ -13,60 +13,58 @@
 //		g.Mark(r) // processed
 //	}
 //
-// # Nouns
+// # Concepts
 //
-// A Log is one directory and everything in it. A Topic is a named stream of
-// records, split into partitions; within a Partition records have an Offset,
-// counted from 0, and a fixed order. A Producer appends records, a Consumer
-// reads the topics or partitions that it names, a ConsumerGroup shares the partitions of
-// its topics among its members and remembers in the Log how far it got.
+// A [Log] is an open data directory. A [Topic] is a named stream of records, split into partitions.
+// Within a [Partition], records are ordered and numbered by [Offset], starting at 0. A [Producer]
+// appends records, and a [Consumer] reads the topics or partitions assigned to it. A
+// [ConsumerGroup] divides the partitions of its topics among its members and commits their offsets
+// to the Log.
 //
-// ServeKafka lets Kafka's clients and tools, in any language, reach a Log through
-// a listener. With [Config.Cluster] several Logs are the nodes of a cluster: partitions are
-// replicated by Raft, any node serves any call, and one may fail without an
-// acknowledged record being lost.
+// [Log.ServeKafka] serves the Kafka protocol on a listener, for Kafka clients and tools in any
+// language. With [Config.Cluster], several Logs form a cluster: partitions are replicated with
+// Raft, any node serves any call, and a node can fail without losing an acknowledged record.
 //
-// # What an acknowledgement means
+// # Durability
 //
-// With AcksAll, the default, a record is acknowledged once it is in the log and
-// the log is fsynced: after a crash of the process or a loss of power it is at
-// its offset. With AcksLeader it is acknowledged when it has its offset and is
-// handed to the log, before the fsync: a crash may lose the last milliseconds.
-// With AcksNone nothing is waited for. Whatever the acknowledgement, no consumer
-// sees a record before it is durable, a crash never loses a record from the
-// middle, and an offset is never used twice.
+// With [AcksAll], the default, a record is acknowledged after it is written and fsynced, so it
+// survives a process crash or a power loss. With [AcksLeader], it is acknowledged once it has an
+// offset and has been handed to storage, before the fsync, so a crash may lose the last few
+// milliseconds of records. With [AcksNone], the producer does not wait. In every mode, consumers
+// see only durable records, a crash never leaves a gap in a partition, and an offset is never
+// reused.
 //
-// Producers are idempotent: a retried batch is stored once. The order in which
-// one producer sends to a partition is the order of the offsets.
+// Producers are idempotent: a retried batch is stored once. Records that one producer sends to a
+// partition get their offsets in the order sent.
 //
-// In a cluster AcksAll and AcksLeader both mean that a majority of the partition's
-// replicas has the record fsynced.
+// In a cluster, AcksAll and AcksLeader both mean that a quorum of the partition's replicas has
+// fsynced the record.
 //
-// # All or nothing
+// # Transactions and tables
 //
-// [Log.Update] stores records of several topics together, or none of them. [Log.Process] calls a
-// function for each record of a group's topics, and stores what the function produced together with the
-// record's offset: each record counts once, whatever crashes. What the function does outside of the Log
-// is no part of that. Both can read and change the rows of a [Table] in the same commit, and both work on
-// the nodes of a cluster too.
+// [Log.Update] runs a transaction, which writes records to several topics atomically. [Log.Process]
+// provides exactly-once processing: it calls a function for each record of a group's topics and
+// commits the function's output atomically with the record's offset. Side effects outside the Log
+// are not part of the transaction.
 //
-// # Bytes
+// A [Table] is a compacted topic materialized as a key-value store. Update and Process can both
+// read and write table rows in the same transaction, and both work in a cluster.
 //
-// Produce copies what it is given; key, value and headers may be reused when it
-// returns. The bytes of a record that Poll returns stay valid for as long as
-// they are referenced and must not be written to: they may be shared with other
-// readers. The slice of records is yours too, unless WithRecordReuse lets the next
-// Poll overwrite it. A kept record keeps the whole batch in memory that it came in;
-// copy what is kept for long.
+// # Memory ownership
 //
-// # Failure
+// Produce copies its input, so the caller may reuse the key, value and headers once it returns. The
+// bytes of a record returned by Poll remain valid as long as they are referenced, but may be shared
+// with other readers and must not be modified. The caller owns the returned slice of records,
+// unless [WithRecordReuse] lets the next Poll overwrite it. A retained record pins its whole batch
+// in memory, so copy records that you keep for long.
 //
-// Nothing in the package panics on bad input, ends the process, or logs to a
-// global; a nil *Log, or a zero one that Open did not make, is no input, as elsewhere in Go.
-// When the disk fails, writes are refused with an error that is ErrStorageFailed, and what
-// is durable can still be read.
+// # Errors
 //
-// A panic of a function that the Log calls, a produce callback, a hook or a partitioner,
-// is caught and told. What would wait for the function that it is called in returns
-// ErrInCallback there.
+// The package does not panic on bad input, exit the process, or write to a global logger. As usual
+// in Go, this does not extend to a nil *Log or a Log that was not returned by [Open]. After a disk
+// failure, writes fail with [ErrStorageFailed] and durable records remain readable.
+//
+// A panic in a produce callback, hook or partitioner is recovered and reported; see
+// [Hooks.CallbackPanicked]. A call that would deadlock by waiting for the callback it is made from
+// returns [ErrInCallback].
 package leat

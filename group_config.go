@@ -16,33 +16,31 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// GroupsConfig are the settings of the group coordinator. Zero values are
-// Kafka's defaults.
+// GroupsConfig configures the group coordinator. Zero values select Kafka's defaults.
 type GroupsConfig struct {
-	// OffsetsPartitions is the number of partitions of __consumer_offsets. It is
-	// fixed when the first group is made (offsets.topic.num.partitions). Default
-	// 50, at most 1,000.
+	// OffsetsPartitions is the number of partitions of __consumer_offsets
+	// (offsets.topic.num.partitions). It is fixed when the first group is created. Default 50, at
+	// most 1,000.
 	OffsetsPartitions int
-	// SessionTimeout is after how long without a heartbeat a member is taken for
-	// dead (group.consumer.session.timeout.ms). Default 45 s.
+	// SessionTimeout is how long a member may go without a heartbeat before it is removed from its
+	// group (group.consumer.session.timeout.ms). Default 45 s.
 	SessionTimeout time.Duration
-	// HeartbeatInterval is the time between two heartbeats of a member
-	// (group.consumer.heartbeat.interval.ms). Default 5 s. A rebalance does not
-	// wait for it.
+	// HeartbeatInterval is the time between a member's heartbeats
+	// (group.consumer.heartbeat.interval.ms). It does not delay rebalances. Default 5 s.
 	HeartbeatInterval time.Duration
-	// MaxMembers bounds the members of a group (group.consumer.max.size). Default
+	// MaxMembers is the maximum number of members in a group (group.consumer.max.size). Default
 	// 1,000.
 	MaxMembers int
-	// InitialRebalanceDelay is how long an empty group of the classic protocol waits for
-	// more members after the first joined (group.initial.rebalance.delay.ms). Default 3 s;
-	// negative means not at all.
+	// InitialRebalanceDelay is how long an empty classic-protocol group waits for more members
+	// after the first one joins (group.initial.rebalance.delay.ms). Default 3 s; negative means no
+	// delay.
 	InitialRebalanceDelay time.Duration
-	// MinSessionTimeout and MaxSessionTimeout bound the session timeout that a member of
-	// the classic protocol may ask for (group.min.session.timeout.ms,
-	// group.max.session.timeout.ms). Defaults 6 s and 30 minutes.
+	// MinSessionTimeout and MaxSessionTimeout limit the session timeout that a classic-protocol
+	// member may request (group.min.session.timeout.ms, group.max.session.timeout.ms). Defaults 6 s
+	// and 30 minutes.
 	MinSessionTimeout, MaxSessionTimeout time.Duration
-	// OffsetsRetention is for how long an empty group's offsets are kept
-	// (offsets.retention.minutes). Default 7 days.
+	// OffsetsRetention is how long an empty group's offsets are kept (offsets.retention.minutes).
+	// Default 7 days.
 	OffsetsRetention time.Duration
 }
 
@@ -52,17 +50,17 @@ const (
 
 	defaultSessionTimeout    = 45 * time.Second
 	defaultHeartbeatInterval = 5 * time.Second
-	// sessionTimeoutMin and sessionTimeoutMax bound what a member of this Log may ask for.
+	// sessionTimeoutMin and sessionTimeoutMax limit the session timeout of an in-process member.
 	sessionTimeoutMin = time.Second
 	sessionTimeoutMax = 30 * time.Minute
-	// groupHeartbeatMin is the least time between heartbeats that a group may be given.
+	// groupHeartbeatMin is the shortest heartbeat interval that a group config may set.
 	groupHeartbeatMin = 100 * time.Millisecond
 
 	defaultClassicSessionTimeoutMin = 6 * time.Second
 	defaultClassicSessionTimeoutMax = 30 * time.Minute
 )
 
-// withDefaults fills in what the Log itself goes by; the rest is the coordinator's.
+// withDefaults fills in the fields that the Log itself uses. The coordinator defaults the rest.
 func (c GroupsConfig) withDefaults() GroupsConfig {
 	c.OffsetsPartitions = cmp.Or(c.OffsetsPartitions, defaultOffsetsPartitions)
 	c.SessionTimeout = cmp.Or(c.SessionTimeout, defaultSessionTimeout)
@@ -72,7 +70,7 @@ func (c GroupsConfig) withDefaults() GroupsConfig {
 	return c
 }
 
-// validate returns a *ConfigError for the first field that breaks its rule.
+// validate returns a *ConfigError for the first invalid field.
 func (c GroupsConfig) validate() error {
 	bad := func(field, value, rule string) error {
 		return &ConfigError{Property: "Groups." + field, Value: value, Rule: rule}
@@ -103,33 +101,32 @@ func (c GroupsConfig) validate() error {
 	return nil
 }
 
-// findGroupProperty returns what Kafka's groups know of a property.
+// findGroupProperty looks up a Kafka group property.
 func findGroupProperty(name, value string) (*properties.Property, error) {
 	if p := properties.Group(name); p != nil {
 		return p, nil
 	}
-	return nil, &ConfigError{Property: name, Value: value, Rule: "this is not a property of a group"}
+	return nil, &ConfigError{Property: name, Value: value, Rule: "unknown group property"}
 }
 
-// groupSettings are what a group has of its own for its coordinator, 0 for what it has not.
+// groupSettings parses a group's own session timeout and heartbeat interval; 0 means not set.
 func groupSettings(set map[string]string) (session, heartbeat time.Duration) {
 	if len(set) == 0 {
 		return 0, 0
 	}
 	millis := func(name string) time.Duration {
-		n, _ := strconv.ParseInt(set[name], 10, 64) // what is stored was checked
+		n, _ := strconv.ParseInt(set[name], 10, 64) // validated before it was stored
 		return time.Duration(n) * time.Millisecond
 	}
 	return millis(properties.SessionTimeout), millis(properties.HeartbeatInterval)
 }
 
-// groupSettings are those that were set for a group with Kafka's tools, 0 for what was not.
+// groupSettings returns the values set for a group through the Kafka admin API; 0 means not set.
 func (l *Log) groupSettings(group string) (session, heartbeat time.Duration) {
 	return groupSettings(l.engine.Configured(raftmeta.Resource{Kind: raftmeta.ResourceGroup, Name: group}))
 }
 
-// checkGroupConfigs returns a *ConfigError for settings of a group that its coordinator cannot
-// go by.
+// checkGroupConfigs returns a *ConfigError if a group's settings are invalid.
 func checkGroupConfigs(c *GroupsConfig, set map[string]string) error {
 	session, heartbeat := groupSettings(set)
 	_, ownSession := set[properties.SessionTimeout]
@@ -150,10 +147,10 @@ func checkGroupConfigs(c *GroupsConfig, set map[string]string) error {
 	return nil
 }
 
-// groupConfigEntries tells the config of a group of which set was set.
+// groupConfigEntries describes the config of a group whose explicit settings are set.
 func groupConfigEntries(c *GroupsConfig, set map[string]string) []kafka.ConfigEntry {
 	unset := GroupsConfig{}.withDefaults()
-	node := map[string][2]time.Duration{ // what the Log is set to, and what it is by default
+	node := map[string][2]time.Duration{ // the Log's value and the default
 		properties.SessionTimeout:    {c.SessionTimeout, unset.SessionTimeout},
 		properties.HeartbeatInterval: {c.HeartbeatInterval, unset.HeartbeatInterval},
 	}
@@ -175,13 +172,15 @@ func groupConfigEntries(c *GroupsConfig, set map[string]string) []kafka.ConfigEn
 	return all
 }
 
-// GroupOption sets something of a ConsumerGroup. A ConsumerOption is one too:
-// StartAt says where a partition begins of which the group has committed no
-// offset; that place is committed with the next marks, and a partition that came after the
-// member is read from its first record on, so that Latest leaves out only what was there
-// before. WithResetPolicy, WithRecordReuse, WithUncommitted, WithMaxPollRecords,
-// WithMaxPollBytes and WithFetchBytes are what they are for a Consumer. Assign is refused: the group
-// assigns.
+// GroupOption configures a [ConsumerGroup].
+//
+// A [ConsumerOption] is also a GroupOption. WithResetPolicy, WithRecordReuse, WithUncommitted,
+// WithMaxPollRecords, WithMaxPollBytes and WithFetchBytes work as they do for a Consumer. Assign is
+// rejected, because the group assigns partitions.
+//
+// [StartAt] applies to partitions without a committed offset, and the start offset is committed
+// with the next marks. A partition created after the member joined is read from its first record,
+// so [Latest] skips only records that predate the member.
 type GroupOption interface{ applyToGroup(*groupConfig) }
 
 func (o ConsumerOption) applyToGroup(c *groupConfig) {
@@ -194,27 +193,24 @@ type groupOption func(*groupConfig)
 
 func (o groupOption) applyToGroup(c *groupConfig) { o(c) }
 
-// Assignor names how a group's partitions are shared out among its members
-// (KIP-848's group.consumer.assignors). A group uses what most of its members
-// ask for.
+// Assignor is a strategy for assigning a group's partitions to its members
+// (group.consumer.assignors, KIP-848). A group uses the assignor that most of its members request.
 type Assignor string
 
 const (
-	// Uniform gives every member the same number of partitions, within one, over
-	// all topics, and moves as few as possible when members come and go: what
-	// KIP-848 has in the place of the round-robin and sticky assignors of the older
-	// protocol. A member goes on reading what it keeps during a rebalance, as
-	// cooperative-sticky has it, whatever the assignor. The default.
+	// Uniform gives each member the same number of partitions across all topics, within one, and
+	// moves as few as possible in a rebalance. In KIP-848 it replaces the classic round-robin and
+	// sticky assignors. It is the default. With any assignor, members keep reading the partitions
+	// they retain during a rebalance, as with cooperative-sticky.
 	Uniform Assignor = "uniform"
-	// Range gives every member a run of consecutive partitions of each topic, so
-	// that partitions of equal number of topics with equal counts, and with them
-	// equal keys, meet at one member.
+	// Range gives each member a contiguous range of each topic's partitions. For topics with equal
+	// partition counts, the same partition numbers, and so the same keys, go to the same member.
 	Range Assignor = "range"
-	// RoundRobin deals the partitions of all topics to the members in turn. The
-	// numbers are as even as Uniform's if all members have the same topics, but many
-	// partitions move when a member comes or goes.
+	// RoundRobin assigns the partitions of all topics to the members in turn. It is as balanced as
+	// Uniform if all members subscribe to the same topics, but moves many partitions when a member
+	// joins or leaves.
 	RoundRobin Assignor = "roundrobin"
-	// Sticky is Uniform under the name that the older protocol has for it.
+	// Sticky is the classic protocol's name for Uniform.
 	Sticky = Uniform
 )
 
@@ -231,14 +227,14 @@ type groupConfig struct {
 	onAssigned       partitionsCallback
 	onRevoked        partitionsCallback
 	onLost           partitionsCallback
-	closeWithLog     func() error // in place of Close, for a member that its owner closes; or nil
+	closeWithLog     func() error // if not nil, replaces Close when the Log closes
 	assignor         Assignor
 	instanceID       string
 	clientID         string
-	sessionTimeout   time.Duration // 0: the Log's
-	rebalanceTimeout time.Duration // 0: by maxPollInterval
+	sessionTimeout   time.Duration // 0: the Log's default
+	rebalanceTimeout time.Duration // 0: derived from maxPollInterval
 	maxPollInterval  time.Duration
-	autoCommit       time.Duration // not positive: none
+	autoCommit       time.Duration // disabled if not positive
 }
 
 const (
@@ -256,43 +252,40 @@ func defaultGroupConfig() groupConfig {
 	return c
 }
 
-// OnAssigned sets a function that is called with the partitions that the member
-// gets, before their first record is handed out; Seek may be called in it.
+// OnAssigned sets a callback for newly assigned partitions. It runs before their first record is
+// delivered, and may call Seek.
 //
-// The three callbacks run inside of Poll, Records or Close, on the goroutine that
-// calls them, one at a time. They may call the member's methods but those three: in
-// them Poll and Records return ErrConcurrentPoll, Close and Log.Close ErrInCallback.
-// ctx is the one of the call. A panic in one is an error of that call.
+// The OnAssigned, OnRevoked and OnLost callbacks run one at a time inside Poll, Records or Close,
+// on the caller's goroutine and with the caller's context. They may call the member's other
+// methods, but Poll and Records return [ErrConcurrentPoll], and Close and Log.Close return
+// [ErrInCallback]. A panic in a callback is returned as an error of the enclosing call.
 func OnAssigned(fn func(ctx context.Context, tps []TopicPartition)) GroupOption {
 	return groupOption(func(c *groupConfig) { c.onAssigned = fn })
 }
 
-// OnRevoked sets a function that is called with the partitions that the member
-// has to give up, while it still has them: no other member reads them before it
-// has returned and what is marked by then is committed. None of their records is
-// handed out after it began. See OnAssigned for how it is called.
+// OnRevoked sets a callback for partitions that are being revoked. The member still owns them: no
+// other member reads them until the callback has returned and the marks are committed. None of
+// their records is delivered after the callback starts. See [OnAssigned] for the rules on
+// callbacks.
 func OnRevoked(fn func(ctx context.Context, tps []TopicPartition)) GroupOption {
 	return groupOption(func(c *groupConfig) { c.onRevoked = fn })
 }
 
-// OnLost sets a function that is called with the partitions that the member has
-// lost without being asked, just before Poll says why with a *MemberLostError. It
-// is too late to commit: others may read them already. See OnAssigned for how it
-// is called.
+// OnLost sets a callback for partitions that the member has lost without a revocation. It runs just
+// before Poll returns a [*MemberLostError]. It is too late to commit, as other members may already
+// be reading them. See [OnAssigned] for the rules on callbacks.
 func OnLost(fn func(ctx context.Context, tps []TopicPartition)) GroupOption {
 	return groupOption(func(c *groupConfig) { c.onLost = fn })
 }
 
-// WithAssignor asks for a way to share out partitions (group.remote.assignor).
-// Default Uniform.
+// WithAssignor requests an assignor (group.remote.assignor). Default Uniform.
 func WithAssignor(a Assignor) GroupOption {
 	return groupOption(func(c *groupConfig) { c.assignor = a })
 }
 
-// WithInstanceID makes the member a static one (group.instance.id, KIP-345): when
-// it closes, its partitions wait for it until its session timeout has passed, and
-// a member that joins under the same id meanwhile gets them without a rebalance.
-// One member at a time can have an id.
+// WithInstanceID enables static membership (group.instance.id, KIP-345). When the member closes,
+// its partitions stay reserved until its session timeout expires, and a member that joins with the
+// same ID in that time gets them without a rebalance. Only one member at a time can use an ID.
 func WithInstanceID(id string) GroupOption {
 	return groupOption(func(c *groupConfig) { c.instanceID = id })
 }
@@ -302,35 +295,34 @@ func WithClientID(id string) GroupOption {
 	return groupOption(func(c *groupConfig) { c.clientID = id })
 }
 
-// WithSessionTimeout says after how long without a heartbeat the member is taken
-// for dead (session.timeout.ms). Heartbeats do not depend on Poll, so this is
-// about members whose process hangs, and about how long a static member's place
-// is kept. Default GroupsConfig.SessionTimeout; 1 s to 30 min.
+// WithSessionTimeout sets how long the member may go without a heartbeat before it is removed from
+// the group (session.timeout.ms). Heartbeats do not depend on Poll, so the timeout detects hung
+// processes and limits how long a static member's partitions stay reserved. Default
+// GroupsConfig.SessionTimeout; 1 s to 30 min.
 func WithSessionTimeout(d time.Duration) GroupOption {
 	return groupOption(func(c *groupConfig) { c.sessionTimeout = d })
 }
 
-// WithMaxPollInterval says for how long the program may keep from calling Poll, or
-// from going on in the loop over Records, before the member leaves the group, its
-// partitions go to others, and Poll returns a *MemberLostError
-// (max.poll.interval.ms). It is noticed up to an eighth later. A static member's
-// partitions go once its session timeout has passed too. Default 5 minutes; 1 ms
-// to 24 days.
+// WithMaxPollInterval sets the maximum time between Poll calls, or between iterations of Records
+// (max.poll.interval.ms). If it is exceeded, the member leaves the group, its partitions are
+// reassigned, and Poll returns a [*MemberLostError]. Detection may take up to an eighth of the
+// interval longer. A static member's partitions are reassigned only after its session timeout has
+// also expired. Default 5 minutes; 1 ms to 24 days.
 func WithMaxPollInterval(d time.Duration) GroupOption {
 	return groupOption(func(c *groupConfig) { c.maxPollInterval = d })
 }
 
-// WithRebalanceTimeout says how long the member may take to give up partitions,
-// from when it is told until its OnRevoked has returned and its marks are
-// committed, before it is removed from the group (rebalance.timeout.ms). Default a
-// quarter more than WithMaxPollInterval; 1 ms to 24 days.
+// WithRebalanceTimeout sets how long the member may take to revoke partitions before it is removed
+// from the group (rebalance.timeout.ms). The time runs from the coordinator's request until
+// OnRevoked has returned and the marks are committed. Default 1.25 times the max poll interval; 1
+// ms to 24 days.
 func WithRebalanceTimeout(d time.Duration) GroupOption {
 	return groupOption(func(c *groupConfig) { c.rebalanceTimeout = d })
 }
 
-// WithAutoCommit commits what is marked in the background, every so often
-// (enable.auto.commit, auto.commit.interval.ms). Default 5 s; 0 or less means
-// that Commit, a revocation and Close do, and nothing else.
+// WithAutoCommit sets the interval at which marks are committed in the background
+// (enable.auto.commit, auto.commit.interval.ms). Default 5 s. With 0 or less, marks are committed
+// only by Commit, revocation and Close.
 func WithAutoCommit(every time.Duration) GroupOption {
 	return groupOption(func(c *groupConfig) { c.autoCommit = every })
 }
@@ -344,7 +336,7 @@ func (c *groupConfig) validate() error {
 	timeout := func(d time.Duration) bool { return d >= time.Millisecond && d <= groupTimeoutMax }
 	switch {
 	case len(c.consumer.assign) > 0:
-		return bad("Assign", c.consumer.assign[0].topic, "must not be given: the group assigns partitions")
+		return bad("Assign", c.consumer.assign[0].topic, "must not be used: the group assigns partitions")
 	case c.assignor != "" && !c.assignor.known():
 		return bad("group.remote.assignor", string(c.assignor), "must be "+assignor.ServerNames)
 	case len(c.instanceID) > groupIDBytesMax:
@@ -364,8 +356,8 @@ func (c *groupConfig) validate() error {
 func (c *groupConfig) withDefaults() groupConfig {
 	out := *c
 	if out.rebalanceTimeout == 0 {
-		// A member that does not poll notices itself, and can say so, before the
-		// group takes it for one that is slow to give up partitions.
+		// Let a member that stops polling detect and report that itself, before the coordinator
+		// removes it for revoking too slowly.
 		out.rebalanceTimeout = min(out.maxPollInterval/4*5, groupTimeoutMax)
 	}
 	out.rebalanceTimeout = out.rebalanceTimeout.Truncate(time.Millisecond)

@@ -13,29 +13,28 @@ import (
 )
 
 const (
-	// pollChecks is how many times per max.poll.interval.ms it is looked whether
-	// the program polls.
+	// pollChecks is the number of checks for polling activity per max.poll.interval.ms.
 	pollChecks = 8
-	// retryMin is the time before the first retry of a heartbeat that failed; it
-	// doubles up to the heartbeat interval.
+	// retryMin is the initial backoff after a failed heartbeat. It doubles up to the heartbeat
+	// interval.
 	retryMin = 50 * time.Millisecond
 )
 
-// run is the member's goroutine: it sends the heartbeats, commits in the
-// background, and sees to it that the program polls.
+// run is the member's goroutine. It sends heartbeats, auto-commits and enforces the max poll
+// interval.
 func (g *ConsumerGroup) run() {
 	defer close(g.ended)
 	g.log.labels.Set(goroutine.Member)
 	clock := g.log.cfg.Clock
 	interval := g.heartbeatInterval()
-	retry := time.Duration(0) // of the last failure
-	hastened := false         // the retry comes sooner, for there was news
+	retry := time.Duration(0) // current backoff; 0 after a success
+	hastened := false         // a group change has brought the retry forward
 	beat := clock.NewTimer(interval)
 	defer beat.Stop()
 	check := max(g.cfg.maxPollInterval/pollChecks, time.Millisecond)
 	polls := clock.NewTimer(check)
 	defer polls.Stop()
-	steps, idle := g.steps.Load(), 0 // looks in a row that saw no poll
+	steps, idle := g.steps.Load(), 0 // consecutive checks without a poll
 	var commits <-chan time.Time
 	var commit Timer
 	if g.cfg.autoCommit > 0 {
@@ -49,7 +48,8 @@ func (g *ConsumerGroup) run() {
 			return
 		case <-g.news:
 			if retry > 0 {
-				// That it failed may be the news: some time lies between two attempts.
+				// The notification may result from the failure itself, so still wait between
+				// attempts.
 				if !hastened {
 					beat.Reset(retryMin)
 					hastened = true
@@ -63,8 +63,8 @@ func (g *ConsumerGroup) run() {
 			commit.Reset(g.cfg.autoCommit)
 			continue
 		case <-polls.C():
-			// They are counted, for time in which this process was stopped, or which a test's
-			// clock went on by at once, is none in which the program could have polled.
+			// Count checks instead of measuring time: the program cannot poll while the process is
+			// suspended or while a test clock jumps.
 			if s := g.steps.Load(); s != steps || g.polls() {
 				steps, idle = s, 0
 			} else if idle++; idle >= pollChecks {
@@ -86,31 +86,32 @@ func (g *ConsumerGroup) run() {
 	}
 }
 
-// groupCallTimeout bounds what a member says to its group by itself: on a node that is
-// cut off from the group's coordinator there is no answer, and Close waits for its turn to
-// speak (request.timeout.ms).
+// groupCallTimeout limits the requests that a member sends on its own initiative
+// (request.timeout.ms). A node that is cut off from the coordinator gets no response, and Close
+// waits for requestLock.
 const groupCallTimeout = 5 * time.Second
 
-// heartbeatSoon sends a heartbeat of the goroutine. An answer that is longer in coming
-// than the session lasts is of no use: the partitions in it may be another's by now.
+// backgroundHeartbeat sends a heartbeat with a timeout. A response that takes longer than the
+// session timeout is useless, because its partitions may have been reassigned.
 func (g *ConsumerGroup) heartbeatSoon() error {
 	limit := min(groupCallTimeout, g.session())
 	ctx, cancel := context.WithTimeout(g.ctx, limit)
 	defer cancel()
 	err := g.heartbeat(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%w: the group's coordinator has not answered for %v", coordinator.ErrNotAvailable, limit)
+		return fmt.Errorf("%w: no response from the group coordinator within %v", coordinator.ErrNotAvailable, limit)
 	}
 	return err
 }
 
-// session is for how long the coordinator keeps a member that it does not hear of.
+// session returns the member's effective session timeout.
 func (g *ConsumerGroup) session() time.Duration {
 	own, _ := g.log.groupSettings(g.group)
 	return cmp.Or(g.cfg.sessionTimeout, own, g.log.cfg.Groups.SessionTimeout)
 }
 
-// heartbeatInterval is the time between two heartbeats, well within the session.
+// heartbeatInterval returns the effective heartbeat interval, which is well below the session
+// timeout.
 func (g *ConsumerGroup) heartbeatInterval() time.Duration {
 	session, d := g.log.groupSettings(g.group)
 	d = cmp.Or(d, g.log.cfg.Groups.HeartbeatInterval)
@@ -120,11 +121,11 @@ func (g *ConsumerGroup) heartbeatInterval() time.Duration {
 	return d
 }
 
-// polls reports whether the program is in a call of ours.
+// polls reports whether a poll is in progress.
 func (g *ConsumerGroup) polls() bool { return g.inside.Load() || g.consumer.polling.Load() }
 
-// report makes the next Poll return an error of the goroutine, unless one has returned it
-// just now.
+// report makes the next Poll return a background error, unless the same error was returned
+// recently.
 func (g *ConsumerGroup) report(err error) {
 	err = g.log.mapGroupError(err)
 	g.mu.Lock()
@@ -134,18 +135,18 @@ func (g *ConsumerGroup) report(err error) {
 	}
 	g.mu.Unlock()
 	if tell {
-		g.log.cfg.Logger.Warn("group member has trouble", "group", g.group, "member", g.id, "err", err)
+		g.log.cfg.Logger.Warn("group member request failed", "group", g.group, "member", g.id, "err", err)
 		g.rouse()
 	}
 }
 
-// rouse makes a Poll that waits, or the next one, settle.
+// triggerReconcile makes a blocked Poll, or the next one, run reconcile.
 func (g *ConsumerGroup) rouse() {
 	g.pending.Store(true)
 	g.consumer.interrupt()
 }
 
-// beatSoon wakes the goroutine.
+// triggerHeartbeat makes the goroutine send a heartbeat.
 func (g *ConsumerGroup) beatSoon() {
 	select {
 	case g.kick <- struct{}{}:
@@ -153,7 +154,7 @@ func (g *ConsumerGroup) beatSoon() {
 	}
 }
 
-// speak takes g.talk; hush gives it back.
+// lockRequests acquires g.requestLock; unlockRequests releases it.
 func (g *ConsumerGroup) speak(ctx context.Context) error {
 	select {
 	case g.talk <- struct{}{}:
@@ -165,8 +166,8 @@ func (g *ConsumerGroup) speak(ctx context.Context) error {
 
 func (g *ConsumerGroup) hush() { <-g.talk }
 
-// heartbeat sends one if the member is in the group or on its way there. The
-// errors are those after which it is worth while to try again.
+// heartbeat sends a heartbeat if the member is joining or has joined. It returns only errors that
+// are worth retrying.
 func (g *ConsumerGroup) heartbeat(ctx context.Context) error {
 	if err := g.speak(ctx); err != nil {
 		return err
@@ -186,8 +187,8 @@ func (g *ConsumerGroup) heartbeatTalking(ctx context.Context) error {
 		req.Assignor = string(g.cfg.assignor)
 	case g.state == memberJoined:
 		req.Epoch = g.epoch
-		// Always: an answer may be lost, here or on its way to another node, and the
-		// coordinator sees by it what the member was not told, or never heard of.
+		// Always send the owned partitions. Responses can be lost, locally or between nodes, and
+		// the coordinator uses the list to detect assignments that the member missed.
 		req.Owned = g.ownedLocked()
 	default:
 		g.mu.Unlock()
@@ -207,7 +208,7 @@ func (g *ConsumerGroup) heartbeatTalking(ctx context.Context) error {
 		g.lose(err)
 		return nil
 	case err != nil:
-		g.full = true // it may have been handled
+		g.full = true // the coordinator may have processed the request
 		g.mu.Unlock()
 		return err
 	}
@@ -225,14 +226,14 @@ func (g *ConsumerGroup) heartbeatTalking(ctx context.Context) error {
 	return nil
 }
 
-// isLoss reports whether an error says that the member is no longer one.
+// isLoss reports whether err means that the member is no longer in the group.
 func isLoss(err error) bool {
 	return errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrFencedMemberEpoch) ||
 		errors.Is(err, coordinator.ErrFencedInstance)
 }
 
-// aimLocked takes note of what the member is to read, and reports whether that is
-// not what it reads.
+// setTargetLocked records a new target assignment and reports whether it differs from the owned
+// partitions.
 func (g *ConsumerGroup) aimLocked(given []coordinator.TopicPartitions) bool {
 	before := g.target
 	g.given = given
@@ -240,7 +241,7 @@ func (g *ConsumerGroup) aimLocked(given []coordinator.TopicPartitions) bool {
 	g.grants++
 	for _, t := range given {
 		if t.Topic == "" {
-			g.full = true // see knows: this node has no name for it
+			g.full = true // this node does not know the topic yet; see knows
 			continue
 		}
 		for _, p := range t.Partitions {
@@ -255,8 +256,8 @@ func (g *ConsumerGroup) aimLocked(given []coordinator.TopicPartitions) bool {
 	}
 	for tp, had := range before {
 		if o := g.owned[tp]; !g.targetsLocked(tp, had.topicID) && (o == nil || o.topicID != had.topicID) {
-			// It was given, is taken back, and no Poll has begun to read it: nothing is
-			// to be done but to say so.
+			// The partition was revoked before any Poll started reading it, so a heartbeat can
+			// acknowledge the revocation immediately.
 			g.beatSoon()
 			break
 		}
@@ -272,9 +273,9 @@ func (g *ConsumerGroup) aimLocked(given []coordinator.TopicPartitions) bool {
 	return false
 }
 
-// knows reports whether this node has heard of a partition. A coordinator on another node
-// may give out what is new before that; and as it gives it once, it has to be asked again,
-// with a heartbeat that tells everything. What was deleted it will take back.
+// knows reports whether this node's metadata has the partition. A coordinator on another node may
+// assign a new partition before it does. The assignment is sent only once, so the member must
+// request it again with a full heartbeat. The coordinator revokes deleted partitions itself.
 func (g *ConsumerGroup) knows(tp TopicPartition, id coordinator.TopicID) bool {
 	p, err := g.log.partition(tp)
 	return err == nil && coordinator.TopicID(p.topic.id) == id
@@ -285,8 +286,8 @@ func (g *ConsumerGroup) targetsLocked(tp TopicPartition, id coordinator.TopicID)
 	return ok && to.topicID == id
 }
 
-// ownedLocked is what the member has: what it was given, read already or not, and
-// what it reads still.
+// ownedLocked returns the partitions to report as owned: the latest assignment, whether or not it
+// is being read yet, and the partitions not yet revoked.
 func (g *ConsumerGroup) ownedLocked() []coordinator.TopicPartitions {
 	list := make([]coordinator.TopicPartitions, 0, len(g.given))
 	list = append(list, g.given...)
@@ -298,8 +299,8 @@ func (g *ConsumerGroup) ownedLocked() []coordinator.TopicPartitions {
 	return list
 }
 
-// lose takes note that the member is out of its group: none of its partitions is
-// handed out any more, and the next Poll says why. g.talk is held.
+// lose records that the member is no longer in its group. Delivery stops, and the next Poll returns
+// the cause. The caller holds g.requestLock.
 func (g *ConsumerGroup) lose(why error) {
 	g.mu.Lock()
 	if g.state != memberJoined {
@@ -320,8 +321,8 @@ func (g *ConsumerGroup) lose(why error) {
 	g.rouse()
 }
 
-// giveUp leaves the group because the program does not poll. What is marked is
-// processed, so it is committed.
+// leaveOnPollTimeout commits the marks and leaves the group, because the max poll interval has
+// expired.
 func (g *ConsumerGroup) giveUp() {
 	if err := g.speak(g.ctx); err != nil {
 		return // closing
@@ -338,16 +339,15 @@ func (g *ConsumerGroup) giveUp() {
 	ctx, cancel := context.WithTimeout(g.ctx, groupCallTimeout)
 	defer cancel()
 	if err := g.commitTalking(ctx, marked); err != nil {
-		g.log.cfg.Logger.Warn("marks not committed", "group", g.group, "member", g.id, "err", err)
+		g.log.cfg.Logger.Warn("committing marked offsets failed", "group", g.group, "member", g.id, "err", err)
 	}
 	if err := g.leaveTalking(ctx); err != nil {
-		// It goes with its session, for it sends no more heartbeats.
-		g.log.cfg.Logger.Warn("group member could not leave", "group", g.group, "member", g.id, "err", err)
+		// The member sends no more heartbeats, so its session will expire.
+		g.log.cfg.Logger.Warn("leaving group failed", "group", g.group, "member", g.id, "err", err)
 	}
 }
 
-// leaveTalking tells the group that the member is gone, for a while if it is a
-// static one.
+// sendLeave leaves the group, temporarily for a static member.
 func (g *ConsumerGroup) leaveTalking(ctx context.Context) error {
 	g.log.groups.working.Delete(memberKey{g.group, g.id})
 	req := coordinator.HeartbeatRequest{Group: g.group, Member: g.id, Epoch: coordinator.LeaveEpoch, InstanceID: g.cfg.instanceID}

@@ -11,9 +11,9 @@ import (
 	"github.com/leatlog/leat/internal/statelog"
 )
 
-// settle does what is to be done between two records: it tells what went wrong,
-// gives up partitions and takes others. It runs with g.turn, so that it and the
-// callbacks are alone.
+// reconcile does the work pending between records: it reports errors, revokes partitions and takes
+// over new ones. The caller holds g.pollLock, so reconcile and the callbacks never run
+// concurrently.
 func (g *ConsumerGroup) settle(ctx context.Context) error {
 	g.mu.Lock()
 	if g.state == memberOut {
@@ -38,7 +38,7 @@ func (g *ConsumerGroup) settle(ctx context.Context) error {
 	return nil
 }
 
-// rest waits for the next attempt of what failed and was told.
+// awaitRetry waits out the backoff of an error that has already been reported.
 func (g *ConsumerGroup) rest(ctx context.Context) error {
 	for {
 		left := g.stuck.Rests()
@@ -57,8 +57,8 @@ func (g *ConsumerGroup) rest(ctx context.Context) error {
 	}
 }
 
-// settleOnce does one round of settle. again says that the same error may come at once when it
-// is called again.
+// reconcileOnce runs one round of reconcile. again reports that an immediate retry may fail with
+// the same error.
 func (g *ConsumerGroup) settleOnce(ctx context.Context) (again bool, _ error) {
 	g.mu.Lock()
 	switch {
@@ -87,7 +87,7 @@ func (g *ConsumerGroup) settleOnce(ctx context.Context) (again bool, _ error) {
 	return true, g.take(ctx)
 }
 
-// call calls a callback of the program's.
+// call runs a rebalance callback and converts a panic into an error.
 func (g *ConsumerGroup) call(ctx context.Context, name string, fn partitionsCallback, tps []TopicPartition) (err error) {
 	if fn == nil || len(tps) == 0 {
 		return nil
@@ -102,25 +102,24 @@ func (g *ConsumerGroup) call(ctx context.Context, name string, fn partitionsCall
 	return nil
 }
 
-// panicError is the panic of a callback, which was called once and is told once.
+// panicError is a recovered panic of a callback. It is reported once.
 type panicError struct {
 	callback string
 	value    any
-	stack    []byte // of a function that does a program's work; nil for others, which are short
+	stack    []byte // set for Update and Process functions; nil for other callbacks, which are short
 }
 
 // Error implements error.
 func (e *panicError) Error() string {
-	text := fmt.Sprintf("leat: the function given to %s panicked: %v", e.callback, e.value)
+	text := fmt.Sprintf("leat: %s function panicked: %v", e.callback, e.value)
 	if e.stack != nil {
 		text += "\n\n" + string(bytes.TrimSpace(e.stack))
 	}
 	return text
 }
 
-// revoke gives partitions up: it tells the program, commits what is marked, stops
-// reading, and tells the group. When it fails it goes on where it was at the next
-// call.
+// revoke calls OnRevoked, commits the marks, stops reading the partitions and acknowledges the
+// revocation. After a failure, the next call resumes where it stopped.
 func (g *ConsumerGroup) revoke(ctx context.Context, tps []TopicPartition) error {
 	if len(tps) == 0 {
 		return nil
@@ -136,7 +135,7 @@ func (g *ConsumerGroup) revoke(ctx context.Context, tps []TopicPartition) error 
 	g.mu.Unlock()
 	panicked := g.call(ctx, "OnRevoked", g.cfg.onRevoked, told)
 
-	// The callbacks get the context of the program's call, which does not end with them.
+	// Callbacks get the caller's context, which outlives them; only the requests are bounded.
 	bounded, done := g.whileOpen(ctx)
 	err := g.speak(bounded)
 	if err == nil {
@@ -158,8 +157,7 @@ func (g *ConsumerGroup) revoke(ctx context.Context, tps []TopicPartition) error 
 	return panicked
 }
 
-// take begins to read the partitions that the member was given and does not read
-// yet.
+// take starts reading the newly assigned partitions.
 func (g *ConsumerGroup) take(ctx context.Context) error {
 	g.mu.Lock()
 	missing := make(map[TopicPartition]*ownedPartition)
@@ -177,7 +175,7 @@ func (g *ConsumerGroup) take(ctx context.Context) error {
 	bounded, done := g.whileOpen(ctx)
 	committed, unstable, err := g.committedForMember(bounded, tps)
 	if isLoss(err) || errors.Is(err, coordinator.ErrStaleMemberEpoch) {
-		// The member was thrown out, or not told of its epoch: it asks, and looks again.
+		// The member was removed or missed an epoch bump. Send a heartbeat and retry.
 		err := g.heartbeat(bounded)
 		g.pending.Store(true)
 		return g.log.mapGroupError(done(err))
@@ -196,19 +194,19 @@ func (g *ConsumerGroup) take(ctx context.Context) error {
 		if !ok {
 			start = g.cfg.consumer.start
 			if was := g.found[tp.Topic]; coordinator.TopicID(was.id) != o.topicID || int(tp.Partition) >= was.partitions {
-				start = Earliest // it has only what came after the member
+				start = Earliest // all its records are newer than the member
 			}
 		}
 		if err = g.takeOne(bounded, o, at.Offset, start); err != nil {
 			if isGone(err) && !g.knows(tp, o.topicID) {
-				err = nil // the group will notice
+				err = nil // the coordinator will revoke it
 				continue
 			}
 			break
 		}
-		// While it was looked up the group may have thought otherwise. If it has thought
-		// otherwise twice, another member has read on from there and committed, and the next
-		// turn looks up again.
+		// The partition may have been revoked during the lookup. If it was also reassigned, another
+		// member may have committed a later offset in between, so the next round fetches the offset
+		// again.
 		g.mu.Lock()
 		keep := g.state == memberJoined && !g.closing && g.target[tp] == grants[tp]
 		if keep {
@@ -225,8 +223,8 @@ func (g *ConsumerGroup) take(ctx context.Context) error {
 	return errors.Join(err, g.call(ctx, "OnAssigned", g.cfg.onAssigned, taken))
 }
 
-// takeOne makes the consumer read a partition from an offset, or where start says
-// if it is not nil.
+// takeOne starts reading a partition at the given offset or, if start is not nil, at the offset
+// that start returns.
 func (g *ConsumerGroup) takeOne(ctx context.Context, o *ownedPartition, at Offset, start Start) error {
 	part, err := g.log.partition(o.tp)
 	if err != nil {
@@ -242,7 +240,8 @@ func (g *ConsumerGroup) takeOne(ctx context.Context, o *ownedPartition, at Offse
 		}
 		o.next, o.committed = 0, 0
 		if g.cfg.consumer.startGiven {
-			// Another time it may be another place, and what lies between would be left out.
+			// Commit the start offset: a later call of start could return a higher one and skip the
+			// records in between.
 			o.next, o.committed, o.epoch = at, -1, -1
 		}
 	}
@@ -250,14 +249,12 @@ func (g *ConsumerGroup) takeOne(ctx context.Context, o *ownedPartition, at Offse
 	return err
 }
 
-// dropDeleted stops reading topics that were deleted. The group takes their
-// partitions away.
+// dropDeleted stops reading deleted topics. The coordinator revokes their partitions.
 func (g *ConsumerGroup) dropDeleted() {
 	g.consumer.unassign(g.consumer.partitionsWhere(func(p *assignedPartition) bool { return p.part.topic.deleted.Load() })...)
 }
 
-// depart is the end of a member: it gives up everything and leaves. g.turn is
-// held.
+// depart revokes all partitions and leaves the group. The caller holds g.pollLock.
 func (g *ConsumerGroup) depart(ctx context.Context) error {
 	g.mu.Lock()
 	told := sortedPartitions(g.owned, func(o *ownedPartition) bool { return !o.revoking })
@@ -267,7 +264,7 @@ func (g *ConsumerGroup) depart(ctx context.Context) error {
 	g.mu.Unlock()
 	err := g.call(ctx, "OnRevoked", g.cfg.onRevoked, told)
 
-	g.talk <- struct{}{} // whoever has it gives it back within groupCallTimeout, see whileOpen
+	g.talk <- struct{}{} // released by its holder within groupCallTimeout; see whileOpen
 	defer g.hush()
 	bounded, cancel := context.WithTimeout(ctx, groupCallTimeout)
 	defer cancel()
@@ -287,8 +284,8 @@ func (g *ConsumerGroup) depart(ctx context.Context) error {
 		}
 	case memberJoining, memberJoined:
 		if left := g.leaveTalking(bounded); left != nil && (errors.Is(left, ErrGroupNotAvailable) || bounded.Err() != nil) {
-			// The group misses it when its session is over.
-			g.log.cfg.Logger.Warn("a member could not tell its group that it leaves", "group", g.group, "member", g.id, "err", left)
+			// The coordinator removes the member when its session expires.
+			g.log.cfg.Logger.Warn("leaving group failed", "group", g.group, "member", g.id, "err", left)
 		} else {
 			err = errors.Join(err, left)
 		}
@@ -296,7 +293,7 @@ func (g *ConsumerGroup) depart(ctx context.Context) error {
 	return err
 }
 
-// sortedPartitions returns the names of the partitions that pred holds for.
+// sortedPartitions returns the partitions that match pred, sorted.
 func sortedPartitions(owned map[TopicPartition]*ownedPartition, pred func(*ownedPartition) bool) []TopicPartition {
 	tps := make([]TopicPartition, 0, len(owned))
 	for tp, o := range owned {

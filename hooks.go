@@ -9,50 +9,55 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// Hooks tell a program what happens in its Log. Each may be nil. They are called
-// where it happens, on a goroutine of the Log or on one of the program that is in a
-// call: CreateTopic, DeleteTopic, DeleteRecords, ApplyRetention, Compact and Checkpoint may run
-// their hook before they return. A lock that a hook takes must not be held in such a
-// call. Hooks must return soon, and may call the Log's reading methods. What waits for
-// the Log, such as Close and Producer.Flush, returns ErrInCallback in them. A panic of
-// a hook is caught, see CallbackPanicked.
+// Hooks are callbacks for events in a Log. Any of them may be nil.
+//
+// A hook runs on one of the Log's goroutines or on the goroutine of the call that triggered it:
+// CreateTopic, DeleteTopic, DeleteRecords, ApplyRetention, Compact and Checkpoint may run their
+// hook before returning. Do not make these calls while holding a lock that a hook acquires.
+//
+// Hooks must return quickly. They may call the Log's read methods, but calls that wait for the Log,
+// such as Close and Producer.Flush, return [ErrInCallback]. A panic in a hook is recovered; see
+// CallbackPanicked.
 type Hooks struct {
-	// StorageFailed is called once, when the disk failed and writes are refused
-	// from now on. err is ErrStorageFailed and wraps the cause.
+	// StorageFailed is called once, after a disk failure; all later writes are rejected. err
+	// matches [ErrStorageFailed] and wraps the cause.
 	StorageFailed func(err error)
-	// DataDamaged is called once for each damaged file, when that is noticed: while the Log is
-	// opened, in the background, or by who reads. See Damage.
+	// DataDamaged is called once for each corrupt file, when the corruption is detected: during
+	// Open, in the background, or by a read. See [Damage].
 	DataDamaged func(d Damage)
-	// TopicCreated and TopicDeleted are called when that is durable.
+	// TopicCreated and TopicDeleted are called once the change is durable.
 	TopicCreated func(topic string)
 	TopicDeleted func(topic string)
-	// RecordsRemoved is called when retention or DeleteRecords moved a log start.
+	// RecordsRemoved is called when retention or DeleteRecords advances a log start offset.
 	RecordsRemoved func(tp TopicPartition, from, to Offset)
-	// Compacted is called when the compaction of a partition changed something.
+	// Compacted is called when compaction has changed a partition.
 	Compacted func(tp TopicPartition, recordsRemoved, bytesRemoved int64)
-	// ReplicaDamaged is called on a node of a cluster when one of its replicas cannot be read as it was
-	// written: it is replaced from the others, by itself. ReplicaReplaced is called when that is done.
+	// ReplicaDamaged is called on a cluster node when one of its replicas is corrupt. The replica
+	// is rebuilt automatically from the other replicas, and ReplicaReplaced is called when the
+	// rebuild is complete.
 	ReplicaDamaged  func(r DamagedReplica)
 	ReplicaReplaced func(r DamagedReplica)
-	// NodeDead is called on the nodes of a cluster when one of them has been dead for
-	// ClusterConfig.ReplaceAfter and its replicas are being rebuilt on others; NodeReplaced when it has none left.
+	// NodeDead is called on the nodes of a cluster when a node has been down for
+	// ClusterConfig.ReplaceAfter and its replicas are being rebuilt on other nodes. NodeReplaced is
+	// called when that node has no replicas left.
 	NodeDead     func(node uint64)
 	NodeReplaced func(node uint64)
-	// CheckpointProgress is called during Checkpoint on a node of a cluster: when it begins, and after each MiB
-	// or so. totalBytes is about what the replicas of this node had then; what an earlier copy has counts as done.
+	// CheckpointProgress is called on a cluster node when a Checkpoint starts, and about once per
+	// MiB after that. totalBytes is the approximate size of this node's replicas at the start. Data
+	// already in an earlier backup counts as done.
 	CheckpointProgress func(dir string, doneBytes, totalBytes int64)
-	// CallbackPanicked is called when a produce callback or another hook panicked; the
-	// panic goes no further. Without this hook it is logged at level Error.
+	// CallbackPanicked is called after a panic in a produce callback or another hook has been
+	// recovered. If it is nil, the panic is logged at level Error.
 	CallbackPanicked func(recovered any, stack []byte)
 }
 
-// hook calls one of Config.Hooks and keeps its panic from ending the process.
+// hook calls one of Config.Hooks and recovers from its panic.
 func (l *Log) hook(call func()) {
 	defer l.callouts.Enter(nil)()
-	l.guard("a hook", call)
+	l.guard("hook", call)
 }
 
-// guard calls a function of the program's and keeps its panic from ending the process.
+// guard calls a user-supplied function and recovers from its panic.
 func (l *Log) guard(what string, fn func()) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -62,7 +67,7 @@ func (l *Log) guard(what string, fn func()) {
 	fn()
 }
 
-// callbackPanicked reports a panic, and also one of the hook that is there to be told.
+// callbackPanicked reports a panic. If the CallbackPanicked hook itself panics, that is logged.
 func (l *Log) callbackPanicked(what string, recovered any, stack []byte) {
 	h := l.cfg.Hooks.CallbackPanicked
 	if h == nil {
@@ -71,30 +76,30 @@ func (l *Log) callbackPanicked(what string, recovered any, stack []byte) {
 	}
 	defer func() {
 		if r := recover(); r != nil {
-			l.cfg.Logger.Error("the hook CallbackPanicked panicked", "panic", r, "told", recovered, "stack", string(debug.Stack()))
+			l.cfg.Logger.Error("CallbackPanicked hook panicked", "panic", r, "told", recovered, "stack", string(debug.Stack()))
 		}
 	}()
 	h(recovered, stack)
 }
 
-// Damage tells of bytes in the directory that are not what was written: a disk or a memory
-// that flipped a bit, a file that was cut or removed. Reads that need them get an error that is
-// ErrCorrupt. All else can be read and written, and a topic that is damaged can be deleted.
+// Damage describes corruption in the data directory, such as a bit flip on disk or in memory, or a
+// truncated or missing file. Reads that need the corrupt data fail with [ErrCorrupt]. All other
+// data remains readable and writable, and an affected topic can be deleted.
 type Damage struct {
-	// File is the damaged file, "" if Err names it.
+	// File is the corrupt file, or "" if Err names it.
 	File string
-	// Partitions are those that may have lost something. With none it is about what the
-	// Log keeps for itself.
+	// Partitions lists the partitions that may have lost data. If it is empty, the corruption is in
+	// the Log's internal data.
 	Partitions []TopicPartition
-	// Err says what was found.
+	// Err describes the corruption.
 	Err error
 }
 
-// DamagedReplica is a replica of a node that is replaced since some of it cannot be read.
+// DamagedReplica identifies a corrupt replica that is being rebuilt.
 type DamagedReplica struct {
 	Node  uint64
 	Shard uint64 // see ShardInfo
-	// Partitions are all that the shard has, in no order.
+	// Partitions lists all partitions of the shard, in no particular order.
 	Partitions []TopicPartition
 }
 
@@ -125,15 +130,16 @@ func (l *Log) repaired(r engine.Repair) {
 	l.hook(func() { call(d) })
 }
 
-// damageTeller tells of damage, each once.
+// damageReporter tracks which corruptions have been reported, so that each is reported once.
 type damageTeller struct {
 	ready atomic.Bool // the Log is open
 
-	mu   sync.Mutex // held to tell
+	mu   sync.Mutex // held while reporting
 	told int
 }
 
-// damageFound is called by the store, which may hold locks here that a call of the Log needs.
+// damageFound reports corruption on a new goroutine, because the store calls it while it may hold
+// locks that the Log's methods need.
 func (l *Log) damageFound() {
 	if l.damages.ready.Load() {
 		l.failedHook.Go(func() {
@@ -143,7 +149,7 @@ func (l *Log) damageFound() {
 	}
 }
 
-// beginToTell tells of the damage that opening the Log has met, and of what comes later.
+// startDamageReports enables corruption reports and reports any corruption found during Open.
 func (l *Log) beginToTell() {
 	l.damages.ready.Store(true)
 	if len(l.store.Damages()) > 0 {
@@ -164,8 +170,8 @@ func (l *Log) tellDamage() {
 				}
 			}
 		}
-		// As text: of Pebble's errors a logger would print the stack too.
-		l.cfg.Logger.Error("data is damaged; the rest can be read and written", "file", d.File, "partitions", d.Partitions, "err", fmt.Sprint(d.Err))
+		// Log the error as text: for Pebble's errors, a logger would also print the stack.
+		l.cfg.Logger.Error("data corruption detected; other data remains readable and writable", "file", d.File, "partitions", d.Partitions, "err", fmt.Sprint(d.Err))
 		if h := l.cfg.Hooks.DataDamaged; h != nil {
 			l.hook(func() { h(d) })
 		}

@@ -17,97 +17,103 @@ import (
 	"github.com/leatlog/leat/kafka"
 )
 
-// KafkaAccess says who may use a listener, and for what. With an Admin alone it lets in stored
-// users, for what stored rules let them do: `leat user`, `leat acl` and Kafka's tools set both.
-// Calls within the process are not checked, and neither are the nodes of a cluster.
+// KafkaAccess configures authentication and authorization for a Kafka listener. With only Admin
+// set, clients authenticate as stored users and are authorized by stored ACLs; manage both with
+// `leat user`, `leat acl` or Kafka's tools. In-process calls and requests between cluster nodes are
+// not checked.
 //
-// Users are names without Kafka's "User:". Clients log in by SASL PLAIN, SCRAM-SHA-256,
-// SCRAM-SHA-512 or OAUTHBEARER, or by a certificate that the listener's TLS verifies. PLAIN and
-// OAUTHBEARER show a secret, and are not offered without TLS but on a loopback address.
+// User names omit Kafka's "User:" prefix. Clients authenticate with SASL PLAIN, SCRAM-SHA-256,
+// SCRAM-SHA-512 or OAUTHBEARER, or with a client certificate that the listener verifies (mTLS).
+// PLAIN and OAUTHBEARER transmit a secret, so without TLS they are offered only on loopback
+// addresses.
 type KafkaAccess struct {
-	// SuperUsers may do everything (super.users).
+	// SuperUsers are authorized for all operations (super.users).
 	SuperUsers []string
-	// Admin is a super user. He is stored with this password, unless a user of his name is there
-	// already: so that somebody can log in to make the others.
+	// Admin is the initial superuser, who can create the other users. It is stored with this
+	// password unless a user with that name already exists.
 	Admin KafkaUser
 
-	// Users are the only ones that can log in with a password; nil means the stored ones.
+	// Users, if not nil, replaces the stored users for password authentication.
 	Users []KafkaUser
 	// PlainUsers, if not nil, are the only users besides Admin that PLAIN accepts, as with Kafka's
 	// PlainLoginModule. SCRAM is not affected.
 	PlainUsers []KafkaUser
-	// Rules are the only ones; nil means the stored ones.
+	// Rules, if not nil, replaces the stored ACLs.
 	Rules []KafkaRule
 
-	// Mechanisms are the only SASL mechanisms that clients may use (sasl.enabled.mechanisms). PLAIN
-	// and OAUTHBEARER are offered without TLS too if they are named here. Default: all.
+	// Mechanisms restricts the SASL mechanisms that clients may use (sasl.enabled.mechanisms).
+	// Listing PLAIN or OAUTHBEARER enables it even without TLS. Default: all.
 	Mechanisms []string
 	// RequireSASL makes clients use SASL even if they present a verified certificate, as on Kafka's
 	// SASL_SSL listeners.
 	RequireSASL bool
-	// Anonymous lets in clients that do not log in, as user ANONYMOUS. Without it they are
+	// Anonymous accepts unauthenticated clients as user ANONYMOUS. By default they are
 	// disconnected.
 	Anonymous bool
-	// AllowWithoutRule lets everybody use what no rule is about
+	// AllowWithoutRule gives all users access to resources that have no ACL
 	// (allow.everyone.if.no.acl.found).
 	AllowWithoutRule bool
-	// Session is after how long clients have to log in again, which they do by themselves; 0 is
-	// never (connections.max.reauth.ms).
+	// Session is the time after which clients must reauthenticate, which they do automatically; 0
+	// means never (connections.max.reauth.ms).
 	Session time.Duration
-	// CertificateNames makes users of the subjects of certificates, by Kafka's rules, such as
-	// "RULE:^CN=([^,]+).*$/$1/L,DEFAULT". Empty: the user is the subject, such as
-	// "CN=alice,O=example" (ssl.principal.mapping.rules).
+	// CertificateNames maps certificate subjects to user names with Kafka's rule syntax, such as
+	// "RULE:^CN=([^,]+).*$/$1/L,DEFAULT" (ssl.principal.mapping.rules). If it is empty, the user
+	// name is the subject, such as "CN=alice,O=example".
 	CertificateNames string
-	// Tokens says which tokens of OAUTHBEARER are good; nil: none.
+	// Tokens configures the validation of OAUTHBEARER tokens. If nil, no token is accepted.
 	Tokens *KafkaTokens
 
-	// Login decides who a client is in place of Users, Tokens and CertificateNames. An error
-	// refuses it; it is logged, and not told to the client.
+	// Login is a custom authenticator that replaces Users, Tokens and CertificateNames. An error
+	// rejects the client; it is logged but not sent to the client.
 	Login func(ctx context.Context, l KafkaLogin) (KafkaIdentity, error)
-	// ScramKeys returns the keys of a user in place of Users, for SCRAM, which never shows a
-	// password. Without it, and with Login, there is no SCRAM. NewScramKeys makes keys. For an
-	// unknown user it returns zero keys and no error; an error disconnects the client, which retries.
+	// ScramKeys looks up a user's SCRAM credentials, replacing Users. SCRAM never transmits a
+	// password, so setting Login without ScramKeys disables SCRAM. Use [NewScramKeys] to derive the
+	// keys. For an unknown user, return zero keys and no error; an error disconnects the client,
+	// which retries.
 	ScramKeys func(ctx context.Context, user, mechanism string) (ScramKeys, error)
-	// Allow answers for each action whether a client may do it, in place of Rules. It is called
-	// for most requests, and by many goroutines. A panic, or too few answers, refuse.
+	// Allow is a custom authorizer that replaces Rules. It returns one result per action. It is
+	// called concurrently, for most requests. If it panics or returns too few results, the actions
+	// are denied.
 	Allow func(ctx context.Context, who KafkaIdentity, actions []KafkaAction) []bool
 
-	// Denied hears of each action and login that was refused. It is called by the client's
-	// goroutine, which waits for it.
+	// Denied is called for each denied action and failed authentication. It runs synchronously on
+	// the client's goroutine.
 	Denied func(d KafkaDenial)
 }
 
-// KafkaUser is a user and a password.
+// KafkaUser is a user name and password.
 type KafkaUser struct{ Name, Password string }
 
-// KafkaRule lets a user do something, or keeps him from it: one of Kafka's ACLs. Who has no rule
-// may do nothing; a rule that denies wins over all that allow.
+// KafkaRule is an ACL that allows or denies an operation. Operations without a matching rule are
+// denied, and a deny rule overrides all allow rules.
 type KafkaRule struct {
-	// User is a name, or "*" for everybody.
+	// User is a user name, or "*" for all users.
 	User string
-	// Host is the IP address that he has to come from; empty is any.
+	// Host is the client's IP address, or empty for any.
 	Host string
 	// Operation is read, write, create, delete, alter, describe, describe-configs, alter-configs,
-	// cluster-action, idempotent-write or all. Who may read, write, delete or alter may describe.
+	// cluster-action, idempotent-write or all. Allowing read, write, delete or alter implies
+	// describe.
 	Operation string
-	// Resource is "topic:orders", "topic:orders-*" for all that begin so, "topic:*" for all, the
-	// same with "group:", or "cluster".
+	// Resource is "topic:orders", "topic:orders-*" for a prefix, "topic:*" for all topics, the same
+	// forms with "group:", or "cluster".
 	Resource string
-	// Deny makes it a rule that forbids.
+	// Deny makes the rule deny the operation instead of allowing it.
 	Deny bool
 }
 
-// KafkaTokens says which tokens are good: those with a signature of one of the keys, of now, for
-// Audience and by Issuer.
+// KafkaTokens configures OAUTHBEARER. A token is accepted if it is signed by one of the keys, is
+// currently valid, and matches Audience and Issuer.
 type KafkaTokens struct {
-	// Keys is the path or the file or https URL of a JSON Web Key Set, which is read again when a
-	// token names a key that it did not have (sasl.oauthbearer.jwks.endpoint.url). Required.
+	// Keys is the path, file URL or https URL of a JSON Web Key Set
+	// (sasl.oauthbearer.jwks.endpoint.url). It is reloaded when a token names an unknown key.
+	// Required.
 	Keys string
 	// Issuer is the issuer that a token must name; empty accepts any. Audience is a comma-separated
 	// list, of which a token must name one; if it is empty, only tokens without an audience are
 	// accepted (sasl.oauthbearer.expected.issuer, sasl.oauthbearer.expected.audience).
 	Issuer, Audience string
-	// UserClaim is where a token has the user's name. Default "sub".
+	// UserClaim is the claim that holds the user name. Default "sub".
 	UserClaim string
 	// ClockSkew is the tolerance for a token's times (sasl.oauthbearer.clock.skew.seconds). Default
 	// 30 s; negative means none.
@@ -117,7 +123,7 @@ type KafkaTokens struct {
 	KeysRefresh time.Duration
 }
 
-// KafkaLogin is what a client shows: a password, a token, or a verified certificate.
+// KafkaLogin holds a client's credentials: a password, a token or a verified certificate.
 type KafkaLogin struct {
 	// Mechanism is PLAIN or OAUTHBEARER, empty for a certificate.
 	Mechanism      string
@@ -128,31 +134,32 @@ type KafkaLogin struct {
 	Host string
 }
 
-// KafkaIdentity is who a client is.
+// KafkaIdentity is the principal of an authenticated client.
 type KafkaIdentity struct {
 	User string
 	// Host is the client's IP address. Login need not set it.
 	Host string
-	// Expires is when the client has to log in again; zero is never.
+	// Expires is when the client must reauthenticate; zero means never.
 	Expires time.Time
 }
 
-// KafkaAction is something that a client wants to do.
+// KafkaAction is an operation on a resource that requires authorization.
 type KafkaAction struct {
-	// Operation is one of those that a KafkaRule can have, but all.
+	// Operation is any KafkaRule operation except all.
 	Operation string
-	// Type is topic, group, cluster or transactional-id, and Name which one.
+	// Type is topic, group, cluster or transactional-id. Name is the resource's name.
 	Type, Name string
 }
 
-// ScramKeys are what is stored of a password for SCRAM: enough to verify who knows it.
+// ScramKeys are SCRAM credentials: the values derived from a password that a server stores to
+// verify it.
 type ScramKeys struct {
 	Salt                 []byte
 	Iterations           int
 	StoredKey, ServerKey []byte
 }
 
-// NewScramKeys returns the keys of a password for SCRAM-SHA-256 or SCRAM-SHA-512.
+// NewScramKeys derives SCRAM-SHA-256 or SCRAM-SHA-512 credentials from a password.
 func NewScramKeys(mechanism, password string) (ScramKeys, error) {
 	k, err := sasl.NewKeys(mechanism, password)
 	if err != nil {
@@ -161,26 +168,26 @@ func NewScramKeys(mechanism, password string) (ScramKeys, error) {
 	return ScramKeys{k.Salt, k.Iterations, k.Stored, k.Server}, nil
 }
 
-// KafkaDenial is something that a client was not allowed.
+// KafkaDenial describes a denied action or a failed authentication.
 type KafkaDenial struct {
 	Who KafkaIdentity
-	// Action is zero for a login.
+	// Action is zero for a failed authentication.
 	Action KafkaAction
-	// Reason is the rule that forbids it, that there is none which allows it, or why a login
-	// failed.
+	// Reason names the deny rule, states that no rule allows the action, or explains why
+	// authentication failed.
 	Reason string
 }
 
-// WithKafkaAccess makes clients log in, and lets them do what they may. The listener is not
-// served if nobody could log in who may make users and rules.
+// WithKafkaAccess enables authentication and authorization. The listener fails to start if no user
+// who can manage users and ACLs would be able to authenticate.
 //
 // In ClusterConfig.Kafka it secures the whole cluster: nodes without the option inherit these
-// settings, also while they run. Users, PlainUsers, Rules, Tokens, Login, ScramKeys, Allow and
+// settings, even while running. Users, PlainUsers, Rules, Tokens, Login, ScramKeys, Allow and
 // mandatory client certificates cannot be inherited; a node without the option then fails to open
-// with ErrAuthenticationRequired, and a running one rejects all clients. WithKafkaNoAuthentication
-// undoes it.
+// with [ErrAuthenticationRequired], and a running one rejects all clients.
+// [WithKafkaNoAuthentication] turns authentication off again.
 func WithKafkaAccess(a KafkaAccess) KafkaOption {
-	policy := sync.OnceValues(a.policy) // it computes keys, and options may be applied more than once
+	policy := sync.OnceValues(a.policy) // it derives keys, and options may be applied more than once
 	return func(o *kafka.Options) {
 		p, err := policy()
 		if err == nil {
@@ -193,7 +200,7 @@ func WithKafkaAccess(a KafkaAccess) KafkaOption {
 	}
 }
 
-// withTokens adds what verifies tokens, which tells the logger of keys that it cannot read.
+// withTokens adds the token verifier, which logs failures to load its keys.
 func (a *KafkaAccess) withTokens(p access.Policy, logger *slog.Logger) (*access.Policy, error) {
 	t := a.Tokens
 	if t == nil {
@@ -208,7 +215,7 @@ func (a *KafkaAccess) withTokens(p access.Policy, logger *slog.Logger) (*access.
 	return &p, nil
 }
 
-// policy is a KafkaAccess as the listener goes by it.
+// policy converts a to the listener's access.Policy.
 func (a *KafkaAccess) policy() (*access.Policy, error) {
 	p := &access.Policy{SuperUsers: slices.Clone(a.SuperUsers), Anonymous: a.Anonymous, AllowWithoutRule: a.AllowWithoutRule,
 		Session: a.Session, CertificateNames: a.CertificateNames, RequireSASL: a.RequireSASL}
@@ -233,7 +240,7 @@ func (a *KafkaAccess) policy() (*access.Policy, error) {
 	}
 	for _, u := range a.PlainUsers {
 		if _, twice := p.PlainUsers[u.Name]; twice {
-			return bad("PlainUsers: %q is there twice", u.Name)
+			return bad("PlainUsers: duplicate user %q", u.Name)
 		}
 		keys, err := u.keys()
 		if err != nil {
@@ -251,7 +258,7 @@ func (a *KafkaAccess) policy() (*access.Policy, error) {
 	}
 	for _, name := range p.SuperUsers {
 		if name == "" || name == access.Everybody || strings.HasPrefix(name, access.Principal("")) {
-			return bad("SuperUsers: %q must be the name of a user, without %q", name, access.Principal(""))
+			return bad("SuperUsers: %q must be a user name without the prefix %q", name, access.Principal(""))
 		}
 	}
 	if a.Users != nil {
@@ -259,7 +266,7 @@ func (a *KafkaAccess) policy() (*access.Policy, error) {
 	}
 	for _, u := range a.Users {
 		if _, twice := p.Users[u.Name]; twice {
-			return bad("Users: %q is there twice", u.Name)
+			return bad("Users: duplicate user %q", u.Name)
 		}
 		keys, err := u.keys()
 		if err != nil {
@@ -281,7 +288,7 @@ func (a *KafkaAccess) policy() (*access.Policy, error) {
 	return p, nil
 }
 
-// keys are a user's for every mechanism.
+// keys derives the user's credentials for every SCRAM mechanism.
 func (u KafkaUser) keys() (access.UserKeys, error) {
 	if err := access.ValidateUser(u.Name); err != nil {
 		return nil, err
@@ -314,7 +321,7 @@ func (r *KafkaRule) parse() (out access.Rule, err error) {
 	return out, out.Validate()
 }
 
-// functions hands over the program's own.
+// functions installs the user-supplied callbacks in p.
 func (a *KafkaAccess) functions(p *access.Policy) {
 	if a.Login != nil {
 		p.Login = func(ctx context.Context, l access.Login) (access.Identity, error) {
@@ -352,10 +359,10 @@ func kafkaAction(a access.Action) KafkaAction {
 	return KafkaAction{Operation: access.OperationText(a.Operation), Type: access.TypeText(a.Type), Name: a.Name}
 }
 
-// errNoAdmin is why a listener that nobody could administer is not served.
-var errNoAdmin = fmt.Errorf("leat: WithKafkaAccess: %w: set KafkaAccess.Admin to one with a password", access.ErrNoAdmin)
+// errNoAdmin is returned for a listener that no user could administer.
+var errNoAdmin = fmt.Errorf("leat: WithKafkaAccess: %w: set KafkaAccess.Admin to a user name and password", access.ErrNoAdmin)
 
-// admitAdmin stores the first administrator, and makes sure that there is one.
+// ensureAdmin stores the initial admin user and checks that an administrator can authenticate.
 func (l *Log) admitAdmin(ctx context.Context, o *kafka.Options) error {
 	p := o.Access
 	if p == nil {
@@ -365,7 +372,7 @@ func (l *Log) admitAdmin(ctx context.Context, o *kafka.Options) error {
 		return p.Err
 	}
 	if err := l.book.MakeSecret(ctx); err != nil {
-		return fmt.Errorf("leat: the secret of the nodes: %w", l.mapError(err))
+		return fmt.Errorf("leat: creating the inter-node secret: %w", l.mapError(err))
 	}
 	if p.Admin != "" && p.Users == nil {
 		err := l.book.AlterUser(ctx, p.Admin, func(now access.UserKeys) (access.UserKeys, error) {
@@ -381,7 +388,7 @@ func (l *Log) admitAdmin(ctx context.Context, o *kafka.Options) error {
 	certificates := o.TLS != nil && o.TLS.ClientAuth != tls.NoClientCert
 	fixed := p.Users != nil && (p.Rules != nil || p.Allow != nil)
 	if fixed || p.Login != nil || p.Keys != nil || p.Tokens != nil || certificates && !p.RequireSASL && (len(p.SuperUsers) > 0 || p.AllowWithoutRule) {
-		return nil // or the program knows
+		return nil // the users are fixed or managed outside the Log
 	}
 	users := p.Users
 	if users == nil {
@@ -398,8 +405,8 @@ func (l *Log) admitAdmin(ctx context.Context, o *kafka.Options) error {
 	return errNoAdmin
 }
 
-// warnOfUnenforcedAccess logs, once, that a listener ignores stored users or ACLs, as it does for
-// a restored backup of a secured cluster.
+// warnOfUnenforcedAccess logs, once, that a listener ignores stored users or ACLs, as can happen
+// after restoring a backup of a secured cluster.
 func (l *Log) warnOfUnenforcedAccess(addr net.Addr) {
 	if len(l.book.Users()) == 0 && len(l.book.Rules().All()) == 0 {
 		return

@@ -21,21 +21,22 @@ import (
 // cluster requires.
 var ErrAuthenticationRequired = errors.New("leat: the cluster requires clients to authenticate")
 
-// WithKafkaNoAuthentication turns authentication off in a cluster. Leaving out WithKafkaAccess does
-// not: the cluster's metadata remembers every node that was opened with it, or with mandatory client
-// certificates, and the other nodes enforce the same. This option, in ClusterConfig.Kafka, withdraws
-// the requirement of this node and of removed nodes. All nodes stop authenticating when the last
-// requirement is withdrawn, with one exception: if the cluster requires only client certificates,
-// this node follows its own TLS configuration at once. The option has no effect on ServeKafka,
-// and excludes WithKafkaAccess.
+// WithKafkaNoAuthentication turns authentication off in a cluster. Omitting [WithKafkaAccess] is
+// not enough: the cluster metadata records every node that was opened with it or with mandatory
+// client certificates, and the other nodes enforce the same requirement.
+//
+// In ClusterConfig.Kafka, this option withdraws the requirement of this node and of removed nodes.
+// All nodes stop authenticating when the last requirement is withdrawn, with one exception: if the
+// cluster requires only client certificates, this node follows its own TLS configuration
+// immediately. The option has no effect on ServeKafka and cannot be combined with WithKafkaAccess.
 func WithKafkaNoAuthentication() KafkaOption {
 	return func(o *kafka.Options) { o.NoAuthentication = true }
 }
 
 // InheritsAuthentication reports whether the cluster requires authentication that this node's own
-// configuration does not. A program that exposes the Log in another way, such as by ServeKafka,
-// DialNode or a console, can use it to fail closed. The channel is closed when the result may have
-// changed. Without a cluster the results are false and nil.
+// configuration does not. A program that exposes the Log in another way, such as through
+// ServeKafka, DialNode or a console, can use it to fail closed. The channel is closed when the
+// result may have changed. On a standalone Log the results are false and nil.
 func (l *Log) InheritsAuthentication() (inherits bool, changed <-chan struct{}) {
 	if l.inheritsAuthentication == nil {
 		return false, nil
@@ -54,7 +55,7 @@ type sharedPolicy struct {
 	RequireSASL      bool          `json:"require_sasl,omitempty"`
 }
 
-// declaredAuthentication returns what a listener's options demand of clients.
+// declaredAuthentication returns the authentication that a listener's options require.
 func declaredAuthentication(o *kafka.Options) (cluster.Authentication, error) {
 	p := o.Access
 	certificates := o.TLS != nil && o.TLS.ClientAuth == tls.RequireAndVerifyClientCert
@@ -80,7 +81,7 @@ func inheritedPolicy(required cluster.Authentication) (*access.Policy, error) {
 	}
 	var s sharedPolicy
 	in := json.NewDecoder(strings.NewReader(required.Policy))
-	in.DisallowUnknownFields() // a restriction of a later build
+	in.DisallowUnknownFields() // an unknown field is a restriction from a newer version
 	if required.Mode != cluster.AuthAccess || in.Decode(&s) != nil {
 		return &access.Policy{Users: map[string]access.UserKeys{}, Rules: access.NewRules(nil), RequireSASL: true},
 			fmt.Errorf("%w, and this node cannot inherit the settings of node %d: give it the same WithKafkaAccess", ErrAuthenticationRequired, required.Node)
@@ -98,9 +99,9 @@ func checkInheritance(own, required cluster.Authentication) error {
 	return err
 }
 
-// admitNodesAdmin prepares the client listener of a cluster's node: it stores the first
-// administrator, records the node's settings, and fails if they are weaker than the cluster's and
-// cannot be inherited.
+// initNodeAccess prepares the client listener of a cluster node. It stores the initial admin user,
+// records the node's settings, and fails if they are weaker than the cluster's and those cannot be
+// inherited.
 func (l *Log) admitNodesAdmin(ctx context.Context, n *cluster.Node) error {
 	opts, err := l.cfg.Cluster.withDefaults().listenerOptions()
 	if err != nil {
@@ -124,7 +125,7 @@ func (l *Log) admitNodesAdmin(ctx context.Context, n *cluster.Node) error {
 	}
 	if own.Mode != cluster.AuthAccess {
 		l.inheritsAuthentication = func() (bool, <-chan struct{}) {
-			changed := n.ConfigsChanged() // before looking: no change is missed
+			changed := n.ConfigsChanged() // subscribe before reading, so that no change is missed
 			required := n.RequiredAuthentication().Mode
 			return required != cluster.AuthNone && required != own.Mode, changed
 		}
@@ -186,16 +187,16 @@ func (l *Log) serveNodeClients(ctx context.Context, n *cluster.Node, ln net.List
 	return err
 }
 
-// awaitOtherPolicy returns when the cluster requires something else of this node, or ctx ends.
+// awaitOtherPolicy blocks until the cluster's requirement for this node changes or ctx is done.
 func awaitOtherPolicy(ctx context.Context, n *cluster.Node, own, served cluster.Authentication) {
 	effective := func(a cluster.Authentication) [2]string {
 		if a.Mode == cluster.AuthNone {
-			a.Mode = own.Mode // the node's own certificates change nothing for it
+			a.Mode = own.Mode // the node's own certificate requirement is not a change
 		}
 		return [2]string{string(a.Mode), a.Policy}
 	}
 	for {
-		changed := n.ConfigsChanged() // before looking: no change is missed
+		changed := n.ConfigsChanged() // subscribe before reading, so that no change is missed
 		if effective(n.RequiredAuthentication()) != effective(served) {
 			return
 		}

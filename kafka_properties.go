@@ -12,15 +12,15 @@ import (
 	"github.com/leatlog/leat/kafka"
 )
 
-// configTexts are properties of a topic as Kafka's clients wrote them: those that no field
-// holds, and of those that a field holds the ones that it would show otherwise, such as
-// "delete,compact". Who manages topics by a file compares the two. It is a JSON object, so that
-// configs can be compared; empty for none.
+// configTexts holds topic properties verbatim as Kafka clients set them, because declarative config
+// tools compare what they wrote with what they read back. It covers properties without a field, and
+// values that their field would format differently, such as "delete,compact". It is a JSON object,
+// or empty, so that TopicConfig stays comparable.
 type configTexts string
 
 func (t configTexts) all() (texts map[string]string) {
 	if t != "" {
-		_ = json.Unmarshal([]byte(t), &texts) // it is what textsOf made
+		_ = json.Unmarshal([]byte(t), &texts) // always the output of textsOf
 	}
 	return texts
 }
@@ -29,11 +29,11 @@ func textsOf(texts map[string]string) configTexts {
 	if len(texts) == 0 {
 		return ""
 	}
-	b, _ := json.Marshal(texts) // strings do not fail
+	b, _ := json.Marshal(texts) // strings always encode
 	return configTexts(b)
 }
 
-// with returns the texts with one set, or without it if text is nil.
+// with returns t with the property set to text, or removed if text is nil.
 func (t configTexts) with(name string, text *string) configTexts {
 	all := t.all()
 	if _, ok := all[name]; !ok && text == nil {
@@ -50,8 +50,8 @@ func (t configTexts) with(name string, text *string) configTexts {
 	return textsOf(all)
 }
 
-// setKafkaProperty is SetProperty for Kafka's clients, which cannot be changed: it takes every
-// property that a topic of Kafka's has, unless somebody would rely on what leat cannot do.
+// setKafkaProperty is SetProperty for Kafka clients, which cannot be adapted to leat. It accepts
+// every Kafka topic property, except values that would promise behavior that leat lacks.
 func setKafkaProperty(c *TopicConfig, name, value string) error {
 	known := properties.Topic(name)
 	if known != nil && known.Text {
@@ -77,8 +77,8 @@ func setKafkaProperty(c *TopicConfig, name, value string) error {
 	return nil
 }
 
-// resetKafkaProperty is ResetProperty for Kafka's clients: what the topic does not have is
-// gone already, as in Kafka. Its tool that moves replicas ends with such a request.
+// resetKafkaProperty is ResetProperty for Kafka clients. As in Kafka, resetting a property that is
+// not set succeeds; kafka-reassign-partitions ends with such a request.
 func resetKafkaProperty(c *TopicConfig, name string) error {
 	c.texts = c.texts.with(name, nil)
 	if !isTopicProperty(name) {
@@ -95,8 +95,7 @@ func (c *TopicConfig) resetAll() {
 	}
 }
 
-// written returns the properties that c sets, by name, as they were written. The map is the
-// caller's.
+// written returns the properties that c sets, in their original spelling. The caller owns the map.
 func (c *TopicConfig) written() map[string]string {
 	set, texts := c.given(), c.texts.all()
 	for name, value := range set {
@@ -119,8 +118,8 @@ func (c *TopicConfig) written() map[string]string {
 	return set
 }
 
-// topicConfigEntries tells a topic's config with where each value comes from: the topic, the
-// Log's TopicDefaults, which Kafka's nodes have under names of their own, or what leat has.
+// topicConfigEntries describes a topic's config and the source of each value: the topic, the Log's
+// TopicDefaults (under Kafka's broker property names), or the built-in default.
 func topicConfigEntries(l *Log, own *TopicConfig) []kafka.ConfigEntry {
 	builtin := defaultTopicConfig()
 	set, node, rest := own.written(), l.cfg.TopicDefaults.written(), builtin.written()
@@ -155,7 +154,7 @@ func topicConfigEntries(l *Log, own *TopicConfig) []kafka.ConfigEntry {
 	return all
 }
 
-// changeTopic makes one change of a topic's config.
+// changeTopic applies one change to a topic's config.
 func changeTopic(l *Log, c *TopicConfig, p kafka.ConfigChange) error {
 	switch p.Op {
 	case kafka.ConfigDelete:
@@ -180,10 +179,10 @@ func changeTopic(l *Log, c *TopicConfig, p kafka.ConfigChange) error {
 	return setKafkaProperty(c, p.Name, value)
 }
 
-// changeList appends to a list, or subtracts from it.
+// changeList appends to or subtracts from a list property.
 func changeList(known *properties.Property, now string, p kafka.ConfigChange) (string, error) {
 	if known.Type != properties.List {
-		return "", &ConfigError{Property: p.Name, Value: p.Value, Rule: "is not a list, which could be appended to or subtracted from"}
+		return "", &ConfigError{Property: p.Name, Value: p.Value, Rule: "is not a list and does not support append or subtract"}
 	}
 	list := properties.Split(now)
 	for _, element := range properties.Split(p.Value) {
@@ -198,8 +197,8 @@ func changeList(known *properties.Property, now string, p kafka.ConfigChange) (s
 	return strings.Join(list, ","), nil
 }
 
-// changeTexts makes the changes of a config that is kept as texts. find returns what is known
-// of a property, or an error for one that cannot be set.
+// changeTexts applies changes to a config stored as strings. find looks up a property, and returns
+// an error if it cannot be set.
 func changeTexts(now map[string]string, a kafka.ConfigAlteration, find func(name, value string) (*properties.Property, error)) (map[string]string, error) {
 	next := make(map[string]string)
 	if !a.Replace {

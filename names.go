@@ -9,26 +9,23 @@ import (
 )
 
 const (
-	// topicNameBytesMax is Kafka's limit: with a partition number behind it,
-	// such a name was still a file name.
+	// topicNameBytesMax is Kafka's limit, which leaves space for a partition number in a file name.
 	topicNameBytesMax = 249
 
-	// groupIDBytesMax is what Kafka's protocol can carry in a string.
+	// groupIDBytesMax is the maximum length of a string in the Kafka protocol.
 	groupIDBytesMax = math.MaxInt16
 )
 
-// internalTopics are the library's own, and those that Kafka keeps for itself: its tools
-// and clients take a topic of such a name for what it is there. Other names that begin
-// with "__" are anybody's, as in Kafka.
+// internalTopics are the topics that leat or Kafka reserves; Kafka tools and clients treat these
+// names specially. As in Kafka, other names that start with "__" are allowed.
 var internalTopics = []string{offsetsTopic, transactionsTopic, "__share_group_state", "__cluster_metadata"}
 
-// validateTopicName checks name against Kafka's rules for topic names, and
-// returns a *InvalidNameError for one that breaks them. Internal topics pass.
+// validateTopicName returns an *InvalidNameError if name violates Kafka's rules for topic names. It
+// accepts internal topics.
 //
-// Kafka refuses a topic whose name differs from another's only by '.' and '_', since its
-// metrics write the one for the other. Its clients get that refusal here too, see
-// kafkaBackend.CheckNewTopic. Nothing in leat takes the one for the other, so the library
-// lets a program have both.
+// Kafka also rejects a name that differs from an existing one only in '.' and '_', because their
+// metric names collide. leat has no such collision, so it applies that rule only to Kafka clients;
+// see kafkaBackend.CheckNewTopic.
 func validateTopicName(name string) error {
 	rule := ""
 	switch {
@@ -39,14 +36,14 @@ func validateTopicName(name string) error {
 	case name == "." || name == "..":
 		rule = `must not be "." or ".."`
 	case strings.IndexFunc(name, notInTopicName) >= 0:
-		rule = "must hold only the ASCII letters and digits, '.', '_' and '-'"
+		rule = "must contain only ASCII letters, digits, '.', '_' and '-'"
 	default:
 		return nil
 	}
 	return &InvalidNameError{Kind: "topic", Name: name, Rule: rule}
 }
 
-// kafkaNameRule is what Kafka says of a topic name that validateTopicName refuses.
+// kafkaNameRule returns Kafka's error message for a name that validateTopicName rejects.
 func kafkaNameRule(name string) string {
 	switch {
 	case name == "":
@@ -59,14 +56,13 @@ func kafkaNameRule(name string) string {
 	return fmt.Sprintf("'%s' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'", name)
 }
 
-// validateNewTopicName is validateTopicName for a topic that a user creates, which
-// must not be an internal one.
+// validateNewTopicName is like validateTopicName but also rejects internal topics.
 func validateNewTopicName(name string) error {
 	if err := validateTopicName(name); err != nil {
 		return err
 	}
 	if isInternalTopic(name) {
-		return &InvalidNameError{Kind: "topic", Name: name, Rule: "is kept for an internal topic"}
+		return &InvalidNameError{Kind: "topic", Name: name, Rule: "is reserved for an internal topic"}
 	}
 	return nil
 }
@@ -74,8 +70,8 @@ func validateNewTopicName(name string) error {
 // isInternalTopic reports whether name is one of internalTopics.
 func isInternalTopic(name string) bool { return slices.Contains(internalTopics, name) }
 
-// refuseInternal returns a *InvalidNameError for an internal topic; rule says what it
-// does not allow.
+// rejectInternal returns an *InvalidNameError if name is an internal topic. rule describes the
+// restriction.
 func refuseInternal(name, rule string) error {
 	if !isInternalTopic(name) {
 		return nil
@@ -91,8 +87,8 @@ func notInTopicName(r rune) bool {
 	return r != '.' && r != '_' && r != '-'
 }
 
-// validateGroupID checks the name of a consumer group. Kafka leaves it nearly
-// free; it must fit a string of the protocol.
+// validateGroupID checks a consumer group ID. Kafka accepts almost any ID that fits in a protocol
+// string.
 func validateGroupID(id string) error {
 	rule := ""
 	switch {
@@ -103,7 +99,7 @@ func validateGroupID(id string) error {
 	case !utf8.ValidString(id):
 		rule = "must be valid UTF-8"
 	case strings.IndexByte(id, 0) >= 0:
-		rule = "must not hold a NUL"
+		rule = "must not contain a NUL byte"
 	default:
 		return nil
 	}

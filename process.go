@@ -15,27 +15,31 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Process joins a group and calls fn for each record of its topics, one after the other. What fn did
-// with tx and the record's offset are one commit, as with Update: each record has its outcome once,
-// whatever crashes or joins the group. Many records share a commit; fn runs for the next ones
-// meanwhile, so what it does is durable a moment after it returned. If fn reads tables, that may wait until
-// its call for the next record has returned.
+// Process consumes topics as a member of group and processes each record exactly once, across
+// crashes and rebalances. It calls fn sequentially for each record, and commits the writes to tx
+// atomically with the record's offset, as [Log.Update] does.
 //
-// Functions that read rows of tables see those that were put for the records before. If others have changed a
-// row meanwhile, the function runs again, as in Update; until then it may have seen some of what they changed
-// together, and not all.
+// Commits are batched and pipelined: fn runs for later records while earlier ones commit, so its
+// writes become durable shortly after it returns. If fn reads tables, the commit may wait until the
+// call for the next record has returned.
 //
-// Process returns when ctx ends, with its error; when the Log closes, with ErrClosed; or at the first error
-// of fn, as a *ProcessError that names the record. A call of fn that fails or is interrupted has no effect, and
-// its record is delivered again when the group resumes. Earlier records are committed before Process returns,
-// unless a conflict would have to run them again or the member has lost its partitions. Once ctx has ended or the Log is closing, a commit
-// is abandoned after 5 s, as on a node without a quorum; the error then includes the reason.
+// fn sees the rows written for earlier records. If another writer changes a row that fn read, fn
+// runs again, as in Update. An attempt that is rerun may have seen only part of the other writer's
+// transaction.
 //
-// Process also returns the errors of ConsumerGroup.Poll. It continues after a *MemberLostError, and
-// uncommitted records are delivered again, unless fn took longer than WithMaxPollInterval.
+// Process blocks until ctx is done, the Log closes, or fn fails. It then returns the context's
+// error, [ErrClosed], or a [*ProcessError] that identifies the record. A call of fn that fails or
+// is interrupted has no effect, and its record is redelivered when the group resumes. Earlier
+// records are committed before Process returns, unless a conflict would require rerunning them or
+// the member has lost its partitions. Once ctx is done or the Log is closing, a commit is abandoned
+// after 5 s, for example on a node without a quorum; the error then includes the reason.
 //
-// The options are those of JoinGroup, but WithAutoCommit does nothing. Topics that do not exist are
-// waited for. In a callback or a hook Process returns ErrInCallback.
+// Process also returns the errors of [ConsumerGroup.Poll]. After a [*MemberLostError] it continues
+// and uncommitted records are redelivered, unless fn exceeded [WithMaxPollInterval]. From a
+// callback or hook, Process returns [ErrInCallback].
+//
+// The options are those of [Log.JoinGroup], except that [WithAutoCommit] has no effect. Process
+// waits for topics that do not exist yet.
 func (l *Log) Process(ctx context.Context, group string, topics []string, fn func(tx *Tx, r Record) error, opts ...GroupOption) error {
 	if err := l.callouts.Refuse(nil); err != nil {
 		return err
@@ -45,7 +49,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	}
 	defer l.end()
 	if fn == nil {
-		return errNoFunction // now, and not when the first record comes
+		return errNoFunction // fail now, not at the first record
 	}
 	if err := l.engine.Commits(ctx); err != nil {
 		return err
@@ -69,38 +73,39 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	return p.run(ctx)
 }
 
-// processing is a running Process.
+// processing is the state of a Process call.
 type processing struct {
 	log    *Log
 	fn     func(tx *Tx, r Record) error
 	member *ConsumerGroup
-	steps  *produce.Steps[*ownedPartition, mark] // of records that have read no rows
+	steps  *produce.Steps[*ownedPartition, mark] // commits records that read no rows
 
 	// Only the goroutine of Process flushes and closes the member, between two records. Log.Close calls stop.
-	stopping context.Context // ends with the caller's context, or by stop
+	stopping context.Context // canceled with the caller's context or by stop
 	stop     context.CancelCauseFunc
 	ended    chan struct{} // closed when Process returns
 
-	// Records whose function reads rows are done in rounds. While one is stored the next one runs, and
-	// sees what that has put.
+	// Records that read rows are processed in rounds. While one round commits, the next runs and
+	// sees its writes.
 	*round
-	storing *round // or nil
-	// rounds are used in turn. There are three, since what is stored depends on the one before.
+	storing *round // the round being committed, or nil
+	// rounds is a ring. It has three entries because the committing round depends on its
+	// predecessor.
 	rounds [3]round
 	turn   int
 
-	again  bool  // what was read before has changed
-	ranges bool  // fn reads ranges, which shows no round that is being stored: one waits for the other
-	err    error // of a flush inside a poll
+	again  bool  // this attempt follows a conflict
+	ranges bool  // fn reads ranges, which cannot see a committing round, so rounds do not overlap
+	err    error // from a flush inside a poll
 }
 
-// round is what is stored by one commit. It has seen all tables at one moment, but for what the round before
-// has put.
+// round is a group of records that commit together. It reads one snapshot of all tables, overlaid
+// with the previous round's writes.
 type round struct {
-	do    *produce.Update // of the record that fn is called for, and of those before it that are held
+	do    *produce.Update // covers the current record and the held ones
 	held  []heldRecord
-	since time.Time     // when the first one came
-	done  chan struct{} // closed when it is stored, or err says why not
+	since time.Time     // when the first record was added
+	done  chan struct{} // closed when the commit has finished and err is set
 	err   error
 }
 
@@ -110,13 +115,14 @@ type heldRecord struct {
 	mark
 }
 
-// When a round is stored: with so many bytes, or after this time, if none is being stored.
+// A round is committed when it reaches roundBytes, or after roundTime if no other round is
+// committing.
 const (
 	roundBytes = 512 << 10
 	roundTime  = 5 * time.Millisecond
 )
 
-// run calls fn until something ends it.
+// run is the processing loop.
 func (p *processing) run(ctx context.Context) (err error) {
 	defer func() { err = p.end(ctx, err) }()
 	defer p.log.callouts.Enter(p)()
@@ -124,13 +130,13 @@ func (p *processing) run(ctx context.Context) (err error) {
 		if err == errFlushFailed {
 			return p.err
 		}
-		if errors.Is(err, ErrMaxPollInterval) { // or the record would come again, and so on forever
-			return fmt.Errorf("the function given to Process took too long: %w", err)
+		if errors.Is(err, ErrMaxPollInterval) { // continuing would redeliver the record forever
+			return fmt.Errorf("Process function took too long: %w", err)
 		}
 		if errors.Is(err, ErrMemberLost) {
 			p.steps.Forget()
 			if p.storing != nil {
-				<-p.storing.done // if it is not stored, its records come again
+				<-p.storing.done // if the commit fails, its records are redelivered
 				p.storing = nil
 			}
 			if err := p.drop(nil); err != nil {
@@ -148,14 +154,14 @@ func (p *processing) run(ctx context.Context) (err error) {
 	return ctx.Err()
 }
 
-// configure is the last option of the member.
+// configure is applied as the member's last option.
 func (p *processing) configure(c *groupConfig) {
 	told := c.onRevoked
 	c.autoCommit = 0
 	c.consumer.beforeWait = p.beforeWait
 	c.closeWithLog = p.closeWithLog
 	c.onRevoked = func(ctx context.Context, tps []TopicPartition) {
-		_ = p.steps.Settle() // the next step tells the error, or end
+		_ = p.steps.Settle() // the next step, or end, returns the error
 		p.err = cmp.Or(p.err, p.flush(ctx))
 		if told != nil {
 			told(ctx, tps)
@@ -163,8 +169,9 @@ func (p *processing) configure(c *groupConfig) {
 	}
 }
 
-// errFlushFailed ends a poll of Process; processing.err has the cause. The member must not see the cause: it
-// would take ErrTopicDeleted for that of a topic that it reads, and continue past the uncommitted records.
+// errFlushFailed ends a poll of Process; processing.err has the cause. The member must not see the
+// cause: it would attribute an ErrTopicDeleted to a topic that it reads, and continue past the
+// uncommitted records.
 var errFlushFailed = errors.New("leat: flush failed")
 
 // beforeWait commits the held records when there are no others to process.
@@ -189,7 +196,8 @@ func (p *processing) closeWithLog() error {
 	return nil // Process returns its own errors
 }
 
-// step calls fn for a record, and has what it did stored soon: by steps, or if it has read rows with its round.
+// step calls fn for a record and queues the result for commit: in the current round if fn read
+// rows, otherwise in p.steps.
 func (p *processing) step(ctx context.Context, r Record) error {
 	o, m, err := p.member.markOf(&r)
 	if err == nil {
@@ -202,7 +210,8 @@ func (p *processing) step(ctx context.Context, r Record) error {
 	failed, err := p.call(ctx, r)
 	others := len(p.held) > 0 || p.storing != nil
 	if others && (failed || err != nil || !p.do.Fits()) {
-		// It may be for what is held: that takes room, and may have to be done again with other rows.
+		// The held records may be the cause: they count toward the size limit, and may need a rerun
+		// with different rows.
 		p.ranges = p.ranges || p.do.WantsRange()
 		p.do.Undo(before)
 		if err := p.flush(ctx); err != nil {
@@ -225,7 +234,7 @@ func (p *processing) step(ctx context.Context, r Record) error {
 	return p.drop(p.unlessLost(public(p.steps.Add(p.do, o, m))))
 }
 
-// call calls fn, and reports whether its Tx has returned an error to it.
+// call runs fn for r. failed reports whether a Tx method returned an error.
 func (p *processing) call(ctx context.Context, r Record) (failed bool, err error) {
 	tx := &Tx{log: p.log, ctx: ctx, do: p.do, member: p.member}
 	before, returned := p.do.Len(), false
@@ -238,7 +247,7 @@ func (p *processing) call(ctx context.Context, r Record) (failed bool, err error
 	returned = true
 	switch commitErr := p.steps.Err(); {
 	case err == nil:
-	case commitErr != nil && errors.Is(err, commitErr): // which tx.Get has returned
+	case commitErr != nil && errors.Is(err, commitErr): // returned by tx.Get
 		err = commitErr
 	case tx.interrupted != nil && errors.Is(err, tx.interrupted):
 		err = tx.interrupted
@@ -251,7 +260,7 @@ func (p *processing) call(ctx context.Context, r Record) (failed bool, err error
 // update returns the update that the running function adds to.
 func (p *processing) update() *produce.Update { return p.do }
 
-// hold adds a record to the round, and has that stored if it is time.
+// hold adds a record to the current round, and starts the round's commit if it is due.
 func (p *processing) hold(ctx context.Context, h heldRecord) error {
 	now := p.log.cfg.Clock.Now()
 	if p.held = append(p.held, h); len(p.held) == 1 {
@@ -266,7 +275,7 @@ func (p *processing) hold(ctx context.Context, h heldRecord) error {
 	return nil
 }
 
-// stored reports whether a round is over. r may be nil.
+// stored reports whether the round's commit has finished. r may be nil.
 func (r *round) stored() bool {
 	if r == nil {
 		return true
@@ -279,7 +288,7 @@ func (r *round) stored() bool {
 	}
 }
 
-// launch has the round stored once the one before is, and begins the next one.
+// startCommit waits for the previous round, starts committing the current one, and begins the next.
 func (p *processing) launch(ctx context.Context) error {
 	if err := p.land(ctx); err != nil || len(p.held) == 0 {
 		return err
@@ -302,8 +311,8 @@ func (p *processing) launch(ctx context.Context) error {
 	return nil
 }
 
-// land returns when the round that is being stored is. If rows have changed that it has read, fn is called
-// again for its records, and for those that are held.
+// awaitCommit waits for the committing round. On a conflict, it reruns fn for that round's records
+// and for the held ones.
 func (p *processing) land(ctx context.Context) error {
 	r := p.storing
 	if r == nil {
@@ -324,7 +333,7 @@ func (p *processing) land(ctx context.Context) error {
 	return p.redo(ctx, held)
 }
 
-// flush stores all that is held.
+// flush commits all held records.
 func (p *processing) flush(ctx context.Context) error {
 	if err := p.launch(ctx); err != nil {
 		return err
@@ -335,8 +344,8 @@ func (p *processing) flush(ctx context.Context) error {
 	return p.drop(nil)
 }
 
-// redo calls fn again for records, and stores what it does: by one commit, or if rows have changed again by one
-// for each half.
+// redo reruns fn for the records and commits them together. On another conflict, it retries each
+// half separately.
 func (p *processing) redo(ctx context.Context, held []heldRecord) error {
 	switch len(held) {
 	case 0:
@@ -369,7 +378,7 @@ func (p *processing) redo(ctx context.Context, held []heldRecord) error {
 	return p.storeAgain(ctx)
 }
 
-// storeAgain stores what redo has done.
+// storeAgain commits the records that redo has rerun.
 func (p *processing) storeAgain(ctx context.Context) error {
 	if len(p.held) == 0 {
 		return p.drop(nil)
@@ -386,8 +395,8 @@ func (p *processing) storeAgain(ctx context.Context) error {
 	return p.redo(ctx, held[half:])
 }
 
-// single calls fn for a record until what it has read has not changed when it is stored. It leaves out a
-// record whose partition the member has given up: somebody else gets it.
+// single runs fn for one record until it commits without a conflict. It skips a record whose
+// partition the member no longer owns; the new owner will process it.
 func (p *processing) single(ctx context.Context, h heldRecord) error {
 	defer func() { p.again = false }()
 	var nesting nestedConflicts
@@ -420,7 +429,7 @@ func (p *processing) single(ctx context.Context, h heldRecord) error {
 	}
 }
 
-// store stores a round, or nothing of it.
+// store commits a round atomically.
 func (p *processing) store(r *round) error {
 	marks := make(map[*ownedPartition]mark)
 	for i := range r.held {
@@ -434,23 +443,24 @@ func (p *processing) store(r *round) error {
 	return cmp.Or(err, p.log.mapError(r.do.EndReads(err != nil)))
 }
 
-// drop forgets what is held, and what fn has done since. It returns err, if there is one, when what that may
-// come from is durable.
+// drop discards the held records and any later writes. If err is not nil, drop returns it only once
+// the rows that may have caused it are durable.
 func (p *processing) drop(err error) error {
 	err = cmp.Or(err, p.log.mapError(p.do.EndReads(err != nil)))
 	p.reset()
 	return err
 }
 
-// reset makes the round an empty one.
+// reset empties the current round.
 func (p *processing) reset() {
 	p.do.Reset()
 	clear(p.held)
 	p.held = p.held[:0]
 }
 
-// unlessLost returns an error that ends Process: none if the member has lost its partitions, which it is
-// about to be told. What it hands out until then is left out, and comes again.
+// unlessLost returns the error that should end Process. It returns nil if the member has lost its
+// partitions, which a poll will report shortly. Records polled until then are skipped and
+// redelivered.
 func (p *processing) unlessLost(err error) error {
 	if err == nil {
 		return nil
@@ -463,8 +473,8 @@ func (p *processing) unlessLost(err error) error {
 	return err
 }
 
-// unlessStepsLost is unlessLost for an error of call. Only the failed commit of earlier steps is passed over,
-// never an error of fn.
+// unlessStepsLost is unlessLost for an error from call. It suppresses only the failed commit of
+// earlier steps, never an error of fn.
 func (p *processing) unlessStepsLost(err error) error {
 	if _, own := errors.AsType[*ProcessError](err); own {
 		return err
@@ -472,16 +482,17 @@ func (p *processing) unlessStepsLost(err error) error {
 	return p.unlessLost(err)
 }
 
-// commit is for steps.
+// commit is the commit function of p.steps.
 func (p *processing) commit(batches []*engine.Append, seen engine.Seen, marks map[*ownedPartition]mark) error {
 	p.log.labels.Set(goroutine.Append)
 	return p.commitWithGrace(batches, seen, marks)
 }
 
-// errCommitAbandoned is why a commit ends that a stopped Process no longer waits for.
+// errCommitAbandoned is returned when a stopped Process gives up waiting for a commit.
 var errCommitAbandoned = fmt.Errorf("leat: commit abandoned %v after Process was stopped", groupCallTimeout)
 
-// commitWithGrace commits processed records, also after Process was stopped, but then for groupCallTimeout at most.
+// commitWithGrace commits processed records. Once Process is stopped, it waits for at most
+// groupCallTimeout.
 func (p *processing) commitWithGrace(batches []*engine.Append, seen engine.Seen, marks map[*ownedPartition]mark) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -495,7 +506,7 @@ func (p *processing) commitWithGrace(batches []*engine.Append, seen engine.Seen,
 	return err
 }
 
-// end leaves the group, when all steps are stored, and completes the error.
+// end commits the remaining records, leaves the group, and joins any errors with err.
 func (p *processing) end(ctx context.Context, err error) error {
 	flushed := cmp.Or(p.err, p.flush(ctx))
 	stored := p.steps.Close()

@@ -8,23 +8,23 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// Acks says what a producer waits for before it calls a record acknowledged.
+// Acks determines when a producer considers a record acknowledged.
 type Acks int8
 
 const (
-	// AcksAll waits until the record is durable: fsynced, in a cluster by a
-	// majority (acks=all). The default.
+	// AcksAll waits until the record is fsynced, in a cluster by a quorum (acks=all). It is the
+	// default.
 	AcksAll Acks = iota
-	// AcksLeader waits until the record has its offset and is handed to the log,
-	// before the fsync (acks=1). A crash of the process or the machine may lose
-	// it. In a cluster it is the same as AcksAll.
+	// AcksLeader waits until the record has an offset and has been handed to storage, but not for
+	// the fsync (acks=1). A process or machine crash may lose the record. In a cluster it is the
+	// same as AcksAll.
 	AcksLeader
-	// AcksNone does not wait: a record is acknowledged when it is in the
-	// producer's buffer, and its offset is not told (acks=0).
+	// AcksNone acknowledges a record as soon as it is buffered, without reporting its offset
+	// (acks=0).
 	AcksNone
 )
 
-// ProducerOption sets something of a Producer.
+// ProducerOption configures a [Producer].
 type ProducerOption func(*producerConfig)
 
 type producerConfig struct {
@@ -58,56 +58,52 @@ func defaultProducerConfig() producerConfig {
 	}
 }
 
-// WithAcks sets what is waited for (acks). Default AcksAll.
+// WithAcks sets the acknowledgement level (acks). Default AcksAll.
 func WithAcks(a Acks) ProducerOption { return func(c *producerConfig) { c.acks = a } }
 
-// WithCompression compresses batches (compression.type). Default Uncompressed. A
-// topic whose own Compression is not ProducerCompression decides for itself.
+// WithCompression sets the codec for batches (compression.type). Default Uncompressed. A topic's
+// Compression takes precedence unless it is ProducerCompression.
 func WithCompression(codec Compression) ProducerOption {
 	return func(c *producerConfig) { c.compression = codec }
 }
 
-// WithCompressionLevel sets the codec's own level: gzip and lz4 1 to 9, zstd 1 to
-// 22 (compression.zstd.level and its like). Default 0, which is the codec's.
+// WithCompressionLevel sets the compression level: 1 to 9 for gzip and lz4, 1 to 22 for zstd
+// (compression.zstd.level and similar). The default, 0, uses the codec's default level.
 func WithCompressionLevel(level int) ProducerOption {
 	return func(c *producerConfig) { c.level = level }
 }
 
-// WithLinger lets asynchronous records wait for up to d for others to share
-// their batch (linger.ms). Default 0: a record goes at once when nothing is in
-// flight, and while something is, what comes is collected. ProduceSync and Flush
-// do not linger. At most an hour.
+// WithLinger lets asynchronously produced records wait up to d, at most one hour, for their batch
+// to fill (linger.ms). With the default of 0, a record is sent immediately if no write is in
+// flight, and is batched otherwise. ProduceSync and Flush do not linger.
 func WithLinger(d time.Duration) ProducerOption { return func(c *producerConfig) { c.linger = d } }
 
-// WithBatchBytes bounds a batch before compression (batch.size). Default 1 MiB;
-// 1 byte, which makes each record a batch, to 256 MiB. A topic's MaxMessageBytes bounds
-// it too.
+// WithBatchBytes sets the maximum uncompressed batch size (batch.size), from 1 byte, which gives
+// each record its own batch, to 256 MiB. Default 1 MiB. The topic's MaxMessageBytes also applies.
 func WithBatchBytes(n int) ProducerOption { return func(c *producerConfig) { c.batchBytes = n } }
 
-// WithBufferBytes bounds how many bytes of records the producer holds that are not stored yet
-// (buffer.memory), and separately how many of stored records whose callbacks have not run.
-// Default 32 MiB, at least 64 KiB. A record must fit. What waits for a partition that is
-// unavailable takes its room until it is stored or given up.
+// WithBufferBytes limits the total size of records that are not yet stored (buffer.memory) and,
+// separately, of stored records whose callbacks have not run. Default 32 MiB, minimum 64 KiB. Each
+// record must fit in the buffer. Records for an unavailable partition occupy the buffer until they
+// are stored or fail.
 func WithBufferBytes(n int64) ProducerOption { return func(c *producerConfig) { c.bufferBytes = n } }
 
-// WithNonBlocking makes records fail with ErrBufferFull when the buffer has no
-// room. The default is to wait for room until ctx ends (max.block.ms).
+// WithNonBlocking makes records fail with [ErrBufferFull] when the buffer is full. By default,
+// producing blocks until there is space or ctx is done (max.block.ms).
 func WithNonBlocking() ProducerOption { return func(c *producerConfig) { c.nonBlocking = true } }
 
-// WithPartitioner sets who chooses the partition. Default, and for nil,
-// KeyPartitioner.
+// WithPartitioner sets the partitioner. The default, also selected by nil, is [KeyPartitioner].
 func WithPartitioner(p Partitioner) ProducerOption {
 	return func(c *producerConfig) { c.partitioner = p }
 }
 
-// WithoutIdempotence leaves producer id and sequence out of the batches
-// (enable.idempotence=false); a retry may then store a batch twice.
+// WithoutIdempotence omits the producer ID and sequence numbers from batches
+// (enable.idempotence=false), so a retry may store a batch twice.
 func WithoutIdempotence() ProducerOption { return func(c *producerConfig) { c.idempotent = false } }
 
-// WithDeliveryTimeout bounds how long a batch that cannot be stored is retried
-// (delivery.timeout.ms): from when it is full, or else from its first failure, so that
-// a record behind others that fail may take twice as long. Default 2 minutes. A
-// standalone Log has nothing to retry.
+// WithDeliveryTimeout limits how long a batch is retried (delivery.timeout.ms). The timeout starts
+// when the batch is full or, failing that, when it first fails, so a record queued behind failing
+// batches may take twice as long. Default 2 minutes. A standalone Log never retries.
 func WithDeliveryTimeout(d time.Duration) ProducerOption {
 	return func(c *producerConfig) { c.deliveryTimeout = d }
 }
@@ -122,20 +118,20 @@ func (c *producerConfig) validate() error {
 	case c.compression < Uncompressed || c.compression > Zstd:
 		return bad("compression.type", int64(c.compression), "must be Uncompressed, Gzip, Snappy, LZ4 or Zstd")
 	case c.level < 0 || c.level > 22 || (c.level > 9 && c.compression != Zstd):
-		return bad("compression level", int64(c.level), "must be from 0 to 9, with Zstd to 22")
+		return bad("compression level", int64(c.level), "must be from 0 to 9, or up to 22 with Zstd")
 	case c.linger < 0 || c.linger > time.Hour:
-		return &ConfigError{Property: "linger.ms", Value: c.linger.String(), Rule: "must be from 0 to an hour"}
+		return &ConfigError{Property: "linger.ms", Value: c.linger.String(), Rule: "must be from 0 to 1 hour"}
 	case c.batchBytes < 1 || c.batchBytes > batchBytesMax:
 		return bad("batch.size", int64(c.batchBytes), "must be from 1 to 268435456 bytes")
 	case c.bufferBytes < bufferBytesMin:
 		return bad("buffer.memory", c.bufferBytes, "must be at least 65536 bytes")
 	case c.deliveryTimeout <= 0:
-		return &ConfigError{Property: "delivery.timeout.ms", Value: c.deliveryTimeout.String(), Rule: "must be above 0"}
+		return &ConfigError{Property: "delivery.timeout.ms", Value: c.deliveryTimeout.String(), Rule: "must be positive"}
 	}
 	return nil
 }
 
-// on is the config of a producer of l.
+// on returns the internal config for a producer on l.
 func (c *producerConfig) on(l *Log, id int64) produce.Config {
 	out := produce.Config{
 		Host: host{l}, Appender: l.engine, Clock: l.cfg.Clock, Labels: &l.labels, Callouts: &l.callouts, Metrics: &l.metrics.produce,
@@ -148,15 +144,14 @@ func (c *producerConfig) on(l *Log, id int64) produce.Config {
 	return out
 }
 
-// A Partitioner chooses the partition of a record among n > 0: a number in
-// [0, n), or -1 for any, which the producer then chooses so that batches fill
-// (KIP-794). It must not keep or change the record. It is called by one
-// goroutine at a time for each producer.
+// A Partitioner chooses a record's partition, given n > 0 partitions. It returns a number in [0,
+// n), or -1 to let the producer choose one so that batches fill up (sticky partitioning, KIP-794).
+// It must not retain or modify the record. A producer never calls its Partitioner concurrently.
 type Partitioner func(r *Record, n int32) int32
 
-// KeyPartitioner puts a record with a key where Kafka's own clients put it:
-// the positive murmur2 hash of the key modulo the number of partitions. A record
-// without a key goes to any partition. It is the default.
+// KeyPartitioner partitions keyed records as Kafka's Java client does: by the positive murmur2 hash
+// of the key, modulo the partition count. A record without a key goes to any partition. It is the
+// default.
 func KeyPartitioner(r *Record, n int32) int32 { return recordbatch.KeyPartition(r.Key, n) }
 
 // ManualPartitioner uses Record.Partition.

@@ -10,19 +10,18 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// Offset is the position of a record in its partition, counted from 0.
+// Offset is the position of a record in its partition, starting at 0.
 //
 //	type Offset int64
 type Offset = base.Offset
 
-// LeaderEpoch counts the leaders that a partition has had; it is 0 without a
-// cluster.
+// LeaderEpoch increases with each leader change of a partition. It is 0 on a standalone Log.
 //
 //	type LeaderEpoch int32
 type LeaderEpoch = base.LeaderEpoch
 
-// Header is one of a record's headers (KIP-82). Keys may repeat; a nil Value is
-// stored as null and differs from an empty one.
+// Header is a record header (KIP-82). Keys may repeat. A nil Value is stored as null and is
+// distinct from an empty Value.
 //
 //	type Header struct {
 //		Key   string
@@ -30,30 +29,29 @@ type LeaderEpoch = base.LeaderEpoch
 //	}
 type Header = recordbatch.RecordHeader
 
-// Record is what a producer sends and a consumer receives.
+// Record is a message written by a producer or read by a consumer.
 type Record struct {
 	// Topic is required when producing.
 	Topic string
-	// Partition is where the record is. When producing it is used with
-	// ManualPartitioner only.
+	// Partition is the record's partition. When producing, only [ManualPartitioner] uses it.
 	Partition int32
 	// Offset is set when consuming.
 	Offset Offset
 	// LeaderEpoch is set when consuming.
 	LeaderEpoch LeaderEpoch
-	// Timestamp is when the record was made, in milliseconds; when producing, the
-	// zero time means now. With LogAppendTime it is when it was stored.
+	// Timestamp is the record's creation time, with millisecond precision. When producing, the zero
+	// time means now. With [LogAppendTime], it is the time of the append.
 	Timestamp time.Time
-	// Key decides the partition and what compaction keeps; nil means none.
+	// Key determines the partition and identifies the record for compaction. It may be nil.
 	Key []byte
 	// Value is the payload; nil is a tombstone, which deletes Key from a
 	// compacted topic.
 	Value []byte
-	// Headers go along with the record.
+	// Headers are optional key-value pairs stored with the record.
 	Headers []Header
 }
 
-// TopicPartition names a partition.
+// TopicPartition identifies a partition.
 type TopicPartition struct {
 	Topic     string
 	Partition int32
@@ -62,7 +60,7 @@ type TopicPartition struct {
 // String returns "topic/partition".
 func (tp TopicPartition) String() string { return fmt.Sprintf("%s/%d", tp.Topic, tp.Partition) }
 
-// sorted orders by topic and number, in place.
+// sorted sorts tps in place by topic and partition, and returns it.
 func sorted(tps []TopicPartition) []TopicPartition {
 	slices.SortFunc(tps, func(a, b TopicPartition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
@@ -70,12 +68,11 @@ func sorted(tps []TopicPartition) []TopicPartition {
 	return tps
 }
 
-// RecordMetadata is where a record was stored.
+// RecordMetadata describes where a record was stored.
 type RecordMetadata struct {
 	Topic     string
 	Partition int32
-	// Offset is -1 where it is not known: with AcksNone, or for a record that
-	// failed.
+	// Offset is -1 with [AcksNone] and for a record that failed.
 	Offset    Offset
 	Timestamp time.Time
 }

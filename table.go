@@ -13,17 +13,18 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Table is a topic with TopicConfig.Table as rows: of each key the newest record, unless that has no value,
-// which deletes the row. A row changes with the next record of its key, whoever produces it: Tx.Put, a
-// Producer, or a client of Kafka's. All methods may be called concurrently.
+// Table is a key-value view of a topic that has TopicConfig.Table set. The latest record of each
+// key is a row, and a tombstone deletes the row. Any record updates the table, whether it comes
+// from [Tx.Put], a [Producer] or a Kafka client. A Table is safe for concurrent use.
 //
-// A row is in the partition that KeyPartitioner, Kafka's default murmur2 partitioner, chooses for its key. A record
-// for another partition is rejected with an *InvalidRecordError. Misplaced rows that an earlier version stored
-// are found by Range and Watch only, and Tx.Delete deletes them.
+// A row lives in the partition that [KeyPartitioner], Kafka's default murmur2 partitioner, chooses
+// for its key. A record for another partition is rejected with an [*InvalidRecordError]. Misplaced
+// rows stored by an earlier version are visible only to Range and Watch, and [Tx.Delete] deletes
+// them.
 type Table struct{ topic *Topic }
 
-// Table returns a topic as a table. It returns ErrUnknownTopic, or a *ConfigError for a topic without
-// TopicConfig.Table.
+// Table returns the table of a topic. It returns [ErrUnknownTopic], or a [*ConfigError] if the
+// topic does not have TopicConfig.Table set.
 func (l *Log) Table(ctx context.Context, topic string) (*Table, error) {
 	t, err := l.Topic(ctx, topic)
 	if err != nil {
@@ -43,7 +44,7 @@ func (l *Log) Table(ctx context.Context, topic string) (*Table, error) {
 // Topic returns the table's topic.
 func (t *Table) Topic() *Topic { return t.topic }
 
-// partitions returns those of the topic, if it is a table.
+// partitions returns the topic's partitions, or an error if the topic is not a table.
 func (t *Table) partitions() ([]*Partition, error) {
 	if t.topic.deleted.Load() {
 		return nil, topicError(t.topic.name, ErrTopicDeleted)
@@ -56,7 +57,8 @@ func (t *Table) partitions() ([]*Partition, error) {
 	return s.partitions, nil
 }
 
-// open returns the partitions with all their rows: what Rows returns later has those.
+// open opens the local partitions, so that a later engine.Rows view includes all their rows, and
+// returns all partitions.
 func (t *Table) open() ([]engine.Partition, error) {
 	parts, err := t.partitions()
 	if err != nil {
@@ -72,10 +74,10 @@ func (t *Table) open() ([]engine.Partition, error) {
 	return at, nil
 }
 
-// partition returns the one that has the row of a key.
+// partition returns the partition that holds the row for key.
 func (t *Table) partition(key []byte) (*Partition, error) {
 	if key == nil {
-		return nil, &InvalidRecordError{Topic: t.topic.name, Rule: "a row needs a key, which may be empty but not nil"}
+		return nil, &InvalidRecordError{Topic: t.topic.name, Rule: "row key must not be nil (it may be empty)"}
 	}
 	parts, err := t.partitions()
 	if err != nil {
@@ -84,13 +86,13 @@ func (t *Table) partition(key []byte) (*Partition, error) {
 	return parts[recordbatch.KeyPartition(key, int32(len(parts)))], nil
 }
 
-// record makes a row what a consumer would get. The bytes are the caller's.
+// record converts a row to a Record. The caller owns the bytes.
 func (t *Table) record(r *produce.Row) Record {
 	t.notePlacement(r.Partition, r.Key)
 	return Record{Topic: t.topic.name, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Time(), Key: r.Key, Value: r.Value, Headers: r.Headers}
 }
 
-// mapError tells an error of the store in the terms of the topic.
+// mapError translates a store error into this package's errors, adding the topic name.
 func (t *Table) mapError(err error) error {
 	if errors.Is(err, store.ErrPartitionDropped) {
 		err = ErrTopicDeleted
@@ -98,10 +100,12 @@ func (t *Table) mapError(err error) error {
 	return t.topic.mapError(err)
 }
 
-// Get returns the row of a key, or false if there is none. What it returns is durable, and is the caller's.
+// Get returns the row for key, or false if there is none. The row is durable, and the caller owns
+// its bytes.
 //
-// Get sees every write that was acknowledged before the call. In a cluster it confirms that with the partition's
-// leader, and returns a *LeaderError if none responds before ctx ends, or within 5 s if ctx cannot end.
+// Get sees every write that was acknowledged before the call. In a cluster it confirms this with
+// the partition's leader, and returns a [*LeaderError] if no leader responds before ctx is done, or
+// within 5 s if ctx can never be canceled.
 func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err error) {
 	l := t.topic.log
 	if err := l.begin(ctx); err != nil {
@@ -122,13 +126,14 @@ func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err err
 	return t.record(&produce.Row{Partition: p.number, Row: row}), true, nil
 }
 
-// Range returns the rows with keys from one up to before another, in the order of the keys, as they all were
-// at one moment: when the loop began. A nil bound is none. The records are durable, and are the caller's. An
-// error comes with an empty Record, and ends it.
+// Range iterates over the rows with keys in [from, to), in key order, from a snapshot taken when
+// iteration starts. A nil bound is unbounded. The records are durable, and the caller owns their
+// bytes. Iteration must finish within 5 minutes. An error is yielded with an empty Record and ends
+// the iteration.
 //
-// Between two rows there may be 5 minutes since the loop began, not more. On a node of a cluster each partition
-// is as it was at a moment of its own, and what the node has no replica of comes in pages, each of its own moment.
-// Like Get, Range sees every write that was acknowledged before the loop began, or returns a *LeaderError.
+// Like Get, Range sees every write that was acknowledged before iteration started, or yields a
+// [*LeaderError]. In a cluster, each partition has its own snapshot, and a partition without a
+// local replica is fetched in pages, each from a separate snapshot.
 func (t *Table) Range(ctx context.Context, from, to []byte) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		s, err := t.look(ctx, from, to)
@@ -140,12 +145,12 @@ func (t *Table) Range(ctx context.Context, from, to []byte) iter.Seq2[Record, er
 	}
 }
 
-// tableLook is a loop over rows as they were at one moment.
+// tableScan iterates over a snapshot of a table's rows.
 type tableLook struct {
 	t    *Table
 	view engine.Rows
 	rows *produce.Rows
-	ends []Offset // the last one of each partition, or -1
+	ends []Offset // last offset of each partition in the snapshot, or -1
 }
 
 func (t *Table) look(ctx context.Context, from, to []byte) (*tableLook, error) {
@@ -172,7 +177,7 @@ func (t *Table) look(ctx context.Context, from, to []byte) (*tableLook, error) {
 	return s, nil
 }
 
-// each hands out the rows, and reports whether the loop goes on behind them.
+// each yields the rows and reports whether iteration should continue after them.
 func (s *tableLook) each(ctx context.Context, yield func(Record, error) bool) bool {
 	end := sync.OnceValue(func() error {
 		s.rows.Close()
@@ -209,9 +214,9 @@ func (s *tableLook) next(ctx context.Context) (produce.Row, bool, error) {
 	return r, ok, s.t.mapError(err)
 }
 
-// Get returns the value of a row, or false if there is none, as it was when the update first read a row, with
-// what the update has done itself. The value is the caller's. If the row has changed when the update is
-// stored, the function runs again.
+// Get returns the value for key, or false if there is no such row. It reads from a snapshot taken
+// at the transaction's first read, and sees the transaction's own writes. The caller owns the
+// value. If the row has changed by commit time, the transaction function runs again.
 func (tx *Tx) Get(t *Table, key []byte) (value []byte, ok bool, err error) {
 	if err := tx.enter(); err != nil {
 		return nil, false, err
@@ -228,23 +233,25 @@ func (tx *Tx) Get(t *Table, key []byte) (value []byte, ok bool, err error) {
 	return value, ok, tx.fail(p.mapError(err))
 }
 
-// has returns an error if a table is not of the Log that is updated.
+// checkTable returns an error unless t belongs to the transaction's Log.
 func (tx *Tx) has(t *Table) error {
 	if t == nil || t.topic == nil {
-		return &ConfigError{Property: "t", Value: "nil", Rule: "must be what Log.Table has returned"}
+		return &ConfigError{Property: "t", Value: "nil", Rule: "must be a table returned by Log.Table"}
 	}
 	if t.topic.log != tx.log {
-		return &ConfigError{Property: "t", Value: t.topic.name, Rule: "must be a table of the Log that is updated"}
+		return &ConfigError{Property: "t", Value: t.topic.name, Rule: "must belong to the same Log as the transaction"}
 	}
 	return nil
 }
 
-// Range returns the rows with keys from one up to before another, in the order of the keys, as Get sees them
-// when the loop begins. A nil bound is none. The records are the caller's; the Offset of what the update has
-// put itself is -1. An error comes with an empty Record, and ends it.
+// Range iterates over the rows with keys in [from, to), in key order, as Get sees them when
+// iteration starts. A nil bound is unbounded. The caller owns the records. Rows written by the
+// transaction itself have Offset -1. An error is yielded with an empty Record and ends the
+// iteration.
 //
-// The function runs again if any row in the table's partitions has changed when the update is stored: a table
-// that much is written to is better read by Get, or by Table.Range outside of the update.
+// A change to any row in the table's partitions before the commit is a conflict, and the
+// transaction function runs again. For a frequently written table, prefer Get, or [Table.Range]
+// outside the transaction.
 func (tx *Tx) Range(t *Table, from, to []byte) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		var rows *produce.Rows
@@ -266,7 +273,7 @@ func (tx *Tx) Range(t *Table, from, to []byte) iter.Seq2[Record, error] {
 	}
 }
 
-// next returns the next one of rows, which it makes first.
+// next returns the next row, creating the iterator *rows on the first call.
 func (tx *Tx) next(t *Table, rows **produce.Rows, from, to []byte) (r produce.Row, ok bool, err error) {
 	if err := tx.enter(); err != nil {
 		return r, false, err
@@ -292,7 +299,8 @@ func (tx *Tx) next(t *Table, rows **produce.Rows, from, to []byte) (r produce.Ro
 	return r, ok, tx.fail(t.mapError(err))
 }
 
-// Put sets the value of a row; nil is an empty one. It is Produce to the table's topic, with its errors.
+// Put sets the value for key. A nil value is stored as an empty value. Put produces a record to the
+// table's topic and returns the same errors as [Tx.Produce].
 func (tx *Tx) Put(t *Table, key, value []byte) error {
 	if value == nil {
 		value = []byte{}
@@ -306,9 +314,11 @@ func (tx *Tx) Put(t *Table, key, value []byte) error {
 	return tx.Produce(Record{Topic: t.topic.name, Key: key, Value: value})
 }
 
-// Delete deletes a row, if there is one. It is Produce of a record without a value, with its errors. It also
-// deletes copies of the row that an earlier version stored in other partitions, so it reads those partitions
-// until they are known to have none.
+// Delete deletes the row for key, if any. It produces a tombstone and returns the same errors as
+// [Tx.Produce].
+//
+// Delete also removes copies of the row that an earlier version stored in other partitions, so it
+// reads those partitions until they are known to have no misplaced rows.
 func (tx *Tx) Delete(t *Table, key []byte) error {
 	if err := tx.enter(); err != nil {
 		return err

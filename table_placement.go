@@ -55,7 +55,7 @@ func (t *Table) misplacedCopies(ctx context.Context, home *Partition, key []byte
 
 // scanPlacement scans the next page of rows. A nil scan starts at the first row.
 func (p *Partition) scanPlacement(ctx context.Context, scan *placementScan, partitions int) (_ *placementScan, err error) {
-	if _, err := p.at.Local(); err != nil && !errors.Is(err, engine.ErrNoReplica) { // opens it, for the view
+	if _, err := p.at.Local(); err != nil && !errors.Is(err, engine.ErrNoReplica) { // opens the partition for the view
 		return nil, err
 	}
 	view, err := p.topic.log.engine.Rows(ctx, true)

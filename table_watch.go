@@ -17,16 +17,20 @@ import (
 // Partition.DeleteRecords removed the tombstone before the loop reached it. Discard the state built from the Watch and start a new one.
 var ErrWatchBehind = errors.New("leat: watch fell behind compaction or DeleteRecords and may have missed a delete; discard its state and watch again")
 
-// Watch returns what Range does, and then each change of a row with such a key, waiting for the next: a
-// record without a value deletes its row. Changes come in the order in which they were stored, within a
-// partition. Those that Compact removes before the loop gets to them are left out, never the newest one of a
-// key. A change that came while the rows were read may come again behind them. All records are the caller's.
+// Watch yields the rows in [from, to) as Range does, and then each change to a key in that range,
+// blocking until the next change. A record with a nil value is a delete. The caller owns all
+// records.
 //
-// If the loop lags by more than TopicConfig.DeleteRetention and compaction removes a tombstone that it has not
-// reached, or if DeleteRecords removes such changes, Watch returns ErrWatchBehind. A node without a replica cannot tell which records were removed, and
-// returns ErrWatchBehind whenever compaction has overtaken the loop.
+// Changes arrive in offset order within each partition. Changes that compaction removes before the
+// loop reaches them are skipped, but the latest change of a key never is. A change made during the
+// initial scan may be yielded again after it.
 //
-// An error comes with an empty Record, and ends it, as that of ctx does.
+// Watch yields [ErrWatchBehind] if the loop lags by more than TopicConfig.DeleteRetention and
+// compaction removes a tombstone that it has not reached, or if DeleteRecords removes unread
+// changes. A node without a replica cannot tell which records were removed, and yields
+// ErrWatchBehind whenever compaction has overtaken the loop.
+//
+// An error, including the context's, is yielded with an empty Record and ends the iteration.
 func (t *Table) Watch(ctx context.Context, from, to []byte) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		from, to := bytes.Clone(from), bytes.Clone(to)
@@ -36,7 +40,8 @@ func (t *Table) Watch(ctx context.Context, from, to []byte) iter.Seq2[Record, er
 			return
 		}
 		defer changes.Close()
-		// The changes start first. The rows then include at least everything before that start.
+		// Position the consumer before taking the snapshot, so that the snapshot covers everything
+		// before that position.
 		if err := t.assignAtEnd(ctx, changes); err != nil {
 			yield(Record{}, err)
 			return
@@ -57,7 +62,7 @@ func (t *Table) Watch(ctx context.Context, from, to []byte) iter.Seq2[Record, er
 				continue
 			}
 			if err == nil && int(r.Partition) < len(rows.ends) && r.Offset <= rows.ends[r.Partition] {
-				// The row may have been newer already.
+				// The snapshot may already have yielded a newer version of the row.
 				var now Offset
 				if now, err = t.newest(ctx, &r); err == nil && now > r.Offset {
 					continue
@@ -93,7 +98,7 @@ func (t *Table) assignAtEnd(ctx context.Context, c *Consumer) error {
 	return nil
 }
 
-// newest returns the offset of the newest record of the row that a record changes, or -1.
+// newest returns the offset of the current row for r's key, or -1.
 func (t *Table) newest(ctx context.Context, r *Record) (Offset, error) {
 	l := t.topic.log
 	if err := l.begin(ctx); err != nil {

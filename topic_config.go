@@ -10,15 +10,14 @@ import (
 )
 
 const (
-	// Forever is the duration without an end, in the fields of TopicConfig that
-	// say they take it.
+	// Forever is an unlimited duration, for the [TopicConfig] fields that accept it.
 	Forever time.Duration = -1
 
-	// AtOnce is the explicit zero of those fields of TopicConfig that say they
-	// take it, whose 0 means "as inherited".
+	// AtOnce is an explicit zero duration, for the [TopicConfig] fields that accept it. A plain 0
+	// means "inherit".
 	AtOnce time.Duration = -2
 
-	// Unlimited is the size without a limit.
+	// Unlimited is an unlimited size.
 	Unlimited int64 = -1
 )
 
@@ -31,123 +30,111 @@ const (
 
 const messageTimestampAfterMaxDefault = time.Hour
 
-// TopicConfig is how a topic is kept. The zero value of a field takes what the
-// Log's Config.TopicDefaults says, and where that is zero too, the default named at
-// the field. Durations have a resolution of a millisecond and must be whole
-// ones; sizes are in bytes.
+// TopicConfig configures a topic. A zero field inherits from Config.TopicDefaults or, if that is
+// also zero, takes the default documented on the field. Durations must be whole milliseconds; sizes
+// are in bytes.
 //
-// Each field but Partitions and ReplicationFactor is a property, Kafka's but for one,
-// named at the field;
-// SetProperty and Properties translate. As JSON, which is how a Log stores it,
-// durations are nanoseconds and the names of fields never change.
+// Every field except Partitions and ReplicationFactor corresponds to the topic property named on
+// the field; [TopicConfig.SetProperty] and [TopicConfig.Properties] convert between the two. A Log
+// stores the config as JSON, with durations in nanoseconds and field names that never change.
 type TopicConfig struct {
 	// Partitions is the number of partitions, 1 to 100,000. Default 1.
 	Partitions int `json:"partitions,omitempty"`
 
-	// ReplicationFactor is how many nodes of a cluster store each partition: 1 to 64,
-	// and not more than there are nodes when the topic is created. Default that of the
-	// cluster, and 1 on a Log without one, which takes no other. It is given with the
-	// creation; Log.SetReplicationFactor and SetDefaultReplicationFactor change it, and
-	// Topic.Config has what it is now.
+	// ReplicationFactor is the number of nodes that store each partition: 1 to 64, and at most the
+	// number of nodes when the topic is created. It defaults to the cluster's replication factor;
+	// on a standalone Log it is always 1. After creation, change it with [Log.SetReplicationFactor]
+	// or [Log.SetDefaultReplicationFactor]. [Topic.Config] returns the current value.
 	ReplicationFactor int `json:"replication_factor,omitempty"`
 
-	// CleanupPolicy says what is done with old records. Default Delete.
-	// Kafka's cleanup.policy.
+	// CleanupPolicy determines how old records are removed. Default Delete. Kafka's cleanup.policy.
 	CleanupPolicy CleanupPolicy `json:"cleanup_policy,omitempty"`
 
-	// Retention is how long a record is kept at least, by its timestamp, with
-	// CleanupPolicy Delete or CompactDelete: at least 1 ms, or Forever. Default
-	// 7 days. Kafka's retention.ms, where -1 is Forever.
+	// Retention is the minimum time a record is kept, measured from its timestamp, under
+	// CleanupPolicy Delete or CompactDelete: at least 1 ms, or Forever. Default 7 days. Kafka's
+	// retention.ms, where -1 is Forever.
 	Retention time.Duration `json:"retention_ns,omitempty"`
 
-	// RetentionBytes is how large each partition may grow before its oldest
-	// records go, with CleanupPolicy Delete or CompactDelete: at least 1, or
-	// Unlimited, the default. Kafka's retention.bytes.
+	// RetentionBytes is the size above which a partition's oldest records are deleted, under
+	// CleanupPolicy Delete or CompactDelete: at least 1, or Unlimited, the default. Kafka's
+	// retention.bytes.
 	RetentionBytes int64 `json:"retention_bytes,omitempty"`
 
-	// MaxMessageBytes bounds a record batch as it is stored, compressed and
-	// with its header: 1 to 256 MiB. Default 1,048,588. Kafka's
-	// max.message.bytes.
+	// MaxMessageBytes is the maximum size of a stored record batch, after compression and including
+	// its header: 1 byte to 256 MiB. Default 1,048,588. Kafka's max.message.bytes.
 	MaxMessageBytes int `json:"max_message_bytes,omitempty"`
 
-	// MinCompactionLag is how long a record is safe from compaction: at least
-	// 1 ms, or AtOnce, the default. Kafka's min.compaction.lag.ms.
+	// MinCompactionLag is the minimum time a record stays uncompacted: at least 1 ms, or AtOnce,
+	// the default. Kafka's min.compaction.lag.ms.
 	MinCompactionLag time.Duration `json:"min_compaction_lag_ns,omitempty"`
 
-	// MaxCompactionLag is how long a record may wait for compaction even when
-	// MinCleanableDirtyRatio is not reached: at least 1 ms and not less than
-	// MinCompactionLag, or Forever, the default. Kafka's max.compaction.lag.ms,
-	// where 9223372036854775807 is Forever.
+	// MaxCompactionLag is the time after which a record is compacted even if MinCleanableDirtyRatio
+	// has not been reached: at least 1 ms and at least MinCompactionLag, or Forever, the default.
+	// Kafka's max.compaction.lag.ms, where 9223372036854775807 is Forever.
 	MaxCompactionLag time.Duration `json:"max_compaction_lag_ns,omitempty"`
 
-	// SegmentAge and SegmentBytes say which newest part of each partition the background
-	// compaction leaves alone, so that who follows the topic sees every value: what was
-	// written within SegmentAge, and at most SegmentBytes of it. Topic.Compact takes that
-	// too. SegmentAge is at least 1 ms, or Forever, and counts no longer than
-	// MaxCompactionLag. Default 10 minutes. Kafka's segment.ms, where
-	// 9223372036854775807 is Forever.
+	// SegmentAge and SegmentBytes define the equivalent of Kafka's active segment: the records
+	// written within SegmentAge, up to SegmentBytes. Background compaction skips these records so
+	// that caught-up consumers see every value; [Topic.Compact] includes them.
+	//
+	// SegmentAge is at least 1 ms, or Forever, and is capped at MaxCompactionLag. Default 10
+	// minutes. Kafka's segment.ms, where 9223372036854775807 is Forever.
 	SegmentAge time.Duration `json:"segment_age_ns,omitempty"`
 
-	// SegmentBytes is the other bound of what SegmentAge describes, and so of the space
-	// that it costs in each partition: 1 to 2,147,483,647. Default 16 MiB. Kafka's
-	// segment.bytes.
+	// SegmentBytes limits the size of each partition's active segment (see SegmentAge): 1 to
+	// 2,147,483,647. Default 16 MiB. Kafka's segment.bytes.
 	SegmentBytes int64 `json:"segment_bytes,omitempty"`
 
-	// DeleteRetention is how long compaction keeps a tombstone, a record
-	// without a value: at least 1 ms, or AtOnce. A consumer that reads from the
-	// start must be done with it in this time to learn of each deletion.
-	// Default 24 hours. Kafka's delete.retention.ms.
+	// DeleteRetention is how long compaction keeps a tombstone, a record with a nil value: at least
+	// 1 ms, or AtOnce. To see every deletion, a consumer that reads from the start must catch up
+	// within this time. Default 24 hours. Kafka's delete.retention.ms.
 	DeleteRetention time.Duration `json:"delete_retention_ns,omitempty"`
 
-	// MinCleanableDirtyRatio is the share of a partition that must have been
-	// written since the last compaction before the next one begins: above 0 to
-	// 1, or -1 to compact whatever the share. Default 0.5. Kafka's
-	// min.cleanable.dirty.ratio, where 0 is the -1 of this field.
+	// MinCleanableDirtyRatio is the fraction of a partition that must have been written since the
+	// last compaction before it is compacted again: in (0, 1], or -1 for no minimum. Default 0.5.
+	// Kafka's min.cleanable.dirty.ratio, where 0 corresponds to -1.
 	MinCleanableDirtyRatio float64 `json:"min_cleanable_dirty_ratio,omitempty"`
 
-	// Compression is how batches are stored. Default ProducerCompression.
-	// Kafka's compression.type.
+	// Compression is the codec of stored batches. Default ProducerCompression. Kafka's
+	// compression.type.
 	Compression Compression `json:"compression,omitempty"`
 
-	// TimestampType says whose clock the records carry. Default CreateTime.
-	// Kafka's message.timestamp.type.
+	// TimestampType selects the source of record timestamps. Default CreateTime. Kafka's
+	// message.timestamp.type.
 	TimestampType TimestampType `json:"timestamp_type,omitempty"`
 
-	// MessageTimestampBeforeMax is how far a producer's timestamp may lie
-	// behind the clock of the Log: at least 1 ms, or Forever, the default. It
-	// has no effect with LogAppendTime. Kafka's
+	// MessageTimestampBeforeMax is how far a producer's timestamp may be behind the Log's clock: at
+	// least 1 ms, or Forever, the default. It has no effect with LogAppendTime. Kafka's
 	// message.timestamp.before.max.ms, where 9223372036854775807 is Forever.
 	MessageTimestampBeforeMax time.Duration `json:"message_timestamp_before_max_ns,omitempty"`
 
-	// MessageTimestampAfterMax is how far a producer's timestamp may lie ahead
-	// of the clock of the Log: at least 1 ms, or Forever. It has no effect with
-	// LogAppendTime. Default 1 hour. Kafka's message.timestamp.after.max.ms,
-	// where 9223372036854775807 is Forever.
+	// MessageTimestampAfterMax is how far a producer's timestamp may be ahead of the Log's clock:
+	// at least 1 ms, or Forever. It has no effect with LogAppendTime. Default 1 hour. Kafka's
+	// message.timestamp.after.max.ms, where 9223372036854775807 is Forever.
 	MessageTimestampAfterMax time.Duration `json:"message_timestamp_after_max_ns,omitempty"`
 
-	// MinInSyncReplicas is how many replicas must be there for a write with
-	// acks=all: 1 to 32,767. Default 1. It is kept and shown, and has no effect
-	// on a Log without a cluster. Kafka's min.insync.replicas.
+	// MinInSyncReplicas is the number of live replicas that a write with acks=all requires: 1 to
+	// 32,767. Default 1. A standalone Log stores and reports it but does not enforce it. Kafka's
+	// min.insync.replicas.
 	MinInSyncReplicas int `json:"min_insync_replicas,omitempty"`
 
-	// DedicatedShards is how many Raft groups of a cluster replicate the partitions of
-	// this topic alone: 1 to 1,024; -1, the default, is none, so that they share groups
-	// with other topics. It counts when the topic is created, is kept and shown, and
-	// has no effect on a Log without a cluster. The property is leat.dedicated.shards.
+	// DedicatedShards is the number of Raft groups that replicate only this topic's partitions: 1
+	// to 1,024, or -1, the default, to share Raft groups with other topics. It takes effect when
+	// the topic is created. A standalone Log stores and reports it but otherwise ignores it. The
+	// property is leat.dedicated.shards.
 	DedicatedShards int `json:"dedicated_shards,omitempty"`
 
-	// Table makes the topic a table: the newest record of each key is a row, which Log.Table and an Update
-	// read by its key. It takes CleanupPolicy Compact, doubles what the newest records take on disk, and keeps
-	// the number of partitions as it is. It is not inherited, and in a cluster it counts when the topic is
-	// created and cannot be altered. The property is leat.table.
+	// Table materializes the topic as a [Table]: the latest record of each key is a row that
+	// [Log.Table] and transactions can look up by key. A table requires CleanupPolicy Compact,
+	// stores the latest records twice on disk, and has a fixed partition count. The setting is not
+	// inherited, and in a cluster it cannot be altered after creation. The property is leat.table.
 	Table bool `json:"table,omitempty"`
 
-	// texts are what Kafka's clients set beside the fields.
+	// texts holds the property values that Kafka clients set and the fields cannot represent.
 	texts configTexts
 }
 
-// defaultTopicConfig is what a topic has of which nothing was said. No field
-// but Table is zero.
+// defaultTopicConfig returns the built-in defaults.
 func defaultTopicConfig() TopicConfig {
 	return TopicConfig{
 		Partitions:                1,
@@ -184,14 +171,13 @@ func (c TopicConfig) inherit(parent TopicConfig) TopicConfig {
 	return c
 }
 
-// withDefaults returns c with each zero field set to its default, so that no
-// field of the result but Table is zero. A Log's own defaults come in before:
-// c.inherit(defaults).withDefaults().
+// withDefaults returns c with each zero field set to its built-in default. Apply the Log's defaults
+// first: c.inherit(defaults).withDefaults().
 func (c TopicConfig) withDefaults() TopicConfig { return c.inherit(defaultTopicConfig()) }
 
-// timestampAhead is how far ahead of the clock a timestamp may lie to be meant. What lies
-// further ahead was taken by another config, or by a clock that was wrong. A topic that takes
-// any timestamp has such too: its limit is the default one here.
+// timestampAhead returns how far ahead of the clock a timestamp is still plausible. Later
+// timestamps were accepted under another config or a wrong clock. For a topic that accepts any
+// timestamp, the default limit applies.
 func (c *TopicConfig) timestampAhead() time.Duration {
 	if c.MessageTimestampAfterMax == Forever {
 		return messageTimestampAfterMaxDefault
@@ -199,9 +185,9 @@ func (c *TopicConfig) timestampAhead() time.Duration {
 	return c.MessageTimestampAfterMax
 }
 
-// validate returns a *ConfigError for the first field that breaks its rule.
-// Zero fields pass. Rules between fields hold for what is set: validate the
-// result of withDefaults to have them all checked.
+// validate returns a *ConfigError for the first invalid field. Zero fields are valid, and
+// cross-field rules apply only to fields that are set; validate the result of withDefaults to check
+// them all.
 func (c TopicConfig) validate() error {
 	if c.Partitions < 0 || c.Partitions > partitionsMax {
 		return &ConfigError{Property: "partitions", Value: strconv.Itoa(c.Partitions), Rule: "must be from 1 to 100000"}
@@ -224,7 +210,7 @@ func (c TopicConfig) validate() error {
 		}
 	}
 	if c.Table && c.CleanupPolicy != Compact && c.CleanupPolicy != 0 {
-		return &ConfigError{Property: tableProperty, Value: "true", Rule: "needs cleanup.policy compact, and here that is " + c.CleanupPolicy.String()}
+		return &ConfigError{Property: tableProperty, Value: "true", Rule: "requires cleanup.policy compact, not " + c.CleanupPolicy.String()}
 	}
 	return nil
 }
@@ -256,11 +242,10 @@ func enumUnmarshal[E ~uint8](property string, names []string, v *E, text []byte)
 	return nil
 }
 
-// enumRule names every value but the zero value.
+// enumRule returns a rule that lists every value except the zero value.
 func enumRule(names []string) string { return "must be one of " + strings.Join(names[1:], ", ") }
 
-// CleanupPolicy says what is done with a topic's old records. Kafka's
-// cleanup.policy.
+// CleanupPolicy determines how a topic's old records are removed. Kafka's cleanup.policy.
 type CleanupPolicy uint8
 
 // The cleanup policies. The zero value inherits.
@@ -277,18 +262,17 @@ const (
 // cleanupPolicyNames is indexed by CleanupPolicy.
 var cleanupPolicyNames = []string{enumDefault, "delete", "compact", "compact,delete"}
 
-// Deletes reports whether old records are removed whatever their key.
+// Deletes reports whether the policy deletes old records regardless of their key.
 func (p CleanupPolicy) Deletes() bool { return p == Delete || p == CompactDelete }
 
-// Compacts reports whether records are removed that a later one of the same
-// key replaced.
+// Compacts reports whether the policy removes records superseded by a later record with the same
+// key.
 func (p CleanupPolicy) Compacts() bool { return p == Compact || p == CompactDelete }
 
 // String returns Kafka's spelling, and "default" for the zero value.
 func (p CleanupPolicy) String() string { return enumString(cleanupPolicyNames, p) }
 
-// MarshalText returns String, or a *ConfigError for a value that is none of
-// the policies.
+// MarshalText encodes the policy as String does. It returns a [*ConfigError] for an unknown value.
 func (p CleanupPolicy) MarshalText() ([]byte, error) {
 	return enumMarshal("cleanup.policy", cleanupPolicyNames, p)
 }
@@ -298,14 +282,13 @@ func (p *CleanupPolicy) UnmarshalText(text []byte) error {
 	return enumUnmarshal("cleanup.policy", cleanupPolicyNames, p, text)
 }
 
-// Compression is how the records of a batch are compressed. Kafka's
-// compression.type.
+// Compression is the compression codec of a record batch. Kafka's compression.type.
 type Compression uint8
 
-// The compressions. The zero value inherits.
+// The compression codecs. The zero value inherits.
 const (
-	// ProducerCompression stores batches as the producer compressed them. It
-	// is for topics, and their default; a producer cannot use it.
+	// ProducerCompression stores batches as the producer compressed them. It is the default for
+	// topics and is not valid for producers.
 	ProducerCompression Compression = iota + 1
 	// Uncompressed stores and sends records as they are.
 	Uncompressed
@@ -325,8 +308,7 @@ var compressionNames = []string{enumDefault, "producer", "uncompressed", "gzip",
 // String returns Kafka's spelling, and "default" for the zero value.
 func (c Compression) String() string { return enumString(compressionNames, c) }
 
-// MarshalText returns String, or a *ConfigError for a value that is none of
-// the compressions.
+// MarshalText encodes the codec as String does. It returns a [*ConfigError] for an unknown value.
 func (c Compression) MarshalText() ([]byte, error) {
 	return enumMarshal("compression.type", compressionNames, c)
 }
@@ -336,7 +318,7 @@ func (c *Compression) UnmarshalText(text []byte) error {
 	return enumUnmarshal("compression.type", compressionNames, c, text)
 }
 
-// codec translates a compression that is stored.
+// codec returns the record batch codec for c.
 func (c Compression) codec() recordbatch.Codec {
 	switch c {
 	case Gzip:
@@ -352,15 +334,14 @@ func (c Compression) codec() recordbatch.Codec {
 	}
 }
 
-// TimestampType says whose clock a topic's records carry. Kafka's
-// message.timestamp.type.
+// TimestampType selects the source of a topic's record timestamps. Kafka's message.timestamp.type.
 type TimestampType uint8
 
 // The timestamp types. The zero value inherits.
 const (
-	// CreateTime keeps the timestamp that the producer gave. The default.
+	// CreateTime keeps the producer's timestamp. The default.
 	CreateTime TimestampType = iota + 1
-	// LogAppendTime replaces it by the time of the append.
+	// LogAppendTime replaces the producer's timestamp with the time of the append.
 	LogAppendTime
 )
 
@@ -370,8 +351,7 @@ var timestampTypeNames = []string{enumDefault, "CreateTime", "LogAppendTime"}
 // String returns Kafka's spelling, and "default" for the zero value.
 func (t TimestampType) String() string { return enumString(timestampTypeNames, t) }
 
-// MarshalText returns String, or a *ConfigError for a value that is none of
-// the types.
+// MarshalText encodes the type as String does. It returns a [*ConfigError] for an unknown value.
 func (t TimestampType) MarshalText() ([]byte, error) {
 	return enumMarshal("message.timestamp.type", timestampTypeNames, t)
 }

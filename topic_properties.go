@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/properties"
 )
 
-// Properties returns every property of the topic under Kafka's name, those
-// that c does not set with their default. The map is the caller's.
+// Properties returns every topic property under its Kafka name, with defaults for those that c does
+// not set. The caller owns the map.
 func (c TopicConfig) Properties() map[string]string {
 	c = c.withDefaults()
 	m := make(map[string]string, len(topicProperties))
@@ -22,15 +22,14 @@ func (c TopicConfig) Properties() map[string]string {
 	return m
 }
 
-// SetProperty sets the field that Kafka calls name to value, written as Kafka
-// writes it; space around the value is ignored. It returns a *ConfigError, and
-// leaves c as it was, for a value that breaks the field's rule, for a name that
-// Kafka does not know, and for one that Kafka knows and leat has no use for;
-// the last is also ErrUnusedProperty, so that configs brought from Kafka can be
-// applied without it. Rules between fields are checked where the config is used.
+// SetProperty sets the field for the Kafka property name. value is in Kafka's format; surrounding
+// whitespace is ignored. Values that Kafka accepts but the field cannot represent are rounded: 0
+// becomes 1 byte or 1 ms, and durations above 292 years become Forever.
 //
-// Kafka takes sizes and durations that no field holds; they become the nearest that
-// does: 0 becomes 1 byte or 1 ms, and what is above 292 years Forever.
+// It returns a [*ConfigError] and leaves c unchanged for an invalid value, an unknown property, or
+// a Kafka property that does not apply to leat. The last also matches [ErrUnusedProperty], so that
+// callers importing a Kafka config can skip it. Cross-field rules are checked when the config is
+// used.
 func (c *TopicConfig) SetProperty(name, value string) error {
 	p, err := findTopicProperty(name, value)
 	if err != nil {
@@ -42,8 +41,8 @@ func (c *TopicConfig) SetProperty(name, value string) error {
 	return nil
 }
 
-// ResetProperty makes the field that Kafka calls name inherit again. It returns
-// what SetProperty returns for a name that is not a field's.
+// ResetProperty zeroes the field for the Kafka property name, so that it inherits again. For a name
+// without a field it returns the same errors as SetProperty.
 func (c *TopicConfig) ResetProperty(name string) error {
 	p, err := findTopicProperty(name, "")
 	if err != nil {
@@ -53,7 +52,7 @@ func (c *TopicConfig) ResetProperty(name string) error {
 	return nil
 }
 
-// given returns the properties that c sets, by name. The map is the caller's.
+// given returns the properties that c sets explicitly. The caller owns the map.
 func (c TopicConfig) given() map[string]string {
 	m := make(map[string]string)
 	for i := range topicProperties {
@@ -66,7 +65,7 @@ func (c TopicConfig) given() map[string]string {
 	return m
 }
 
-// isTopicProperty reports whether name is one of TopicConfig's.
+// isTopicProperty reports whether name corresponds to a TopicConfig field.
 func isTopicProperty(name string) bool {
 	return slices.ContainsFunc(topicProperties, func(p topicProperty) bool { return p.name == name })
 }
@@ -77,34 +76,31 @@ func findTopicProperty(name, value string) (*topicProperty, error) {
 			return &topicProperties[i], nil
 		}
 	}
-	// Properties of segment files, page cache and tiers have nothing to act on here. They are
-	// refused rather than ignored, so that no program relies on one.
+	// Properties for segment files, the page cache and tiered storage have no effect in leat.
+	// Reject them instead of ignoring them, so that no program relies on them.
 	if p := properties.Topic(name); p != nil && p.Text {
-		return nil, &ConfigError{Property: name, Value: value, Rule: "leat has no use for this property of Kafka's", unused: true}
+		return nil, &ConfigError{Property: name, Value: value, Rule: "this Kafka property does not apply to leat", unused: true}
 	}
-	return nil, &ConfigError{Property: name, Value: value, Rule: "this is not a property of a topic"}
+	return nil, &ConfigError{Property: name, Value: value, Rule: "unknown topic property"}
 }
 
-// topicProperty ties one of Kafka's properties to its field in TopicConfig.
+// topicProperty maps a Kafka property to its TopicConfig field.
 type topicProperty struct {
 	name string
-	rule string // what a value must be
+	rule string // describes the valid values
 
 	// set parses the value and stores it, or returns false and changes nothing.
 	set func(c *TopicConfig, value string) bool
-	// show writes the field as Kafka does; a value that valid refuses, or a
-	// zero, in any readable way.
+	// show formats the field as Kafka does. Invalid and zero values get any readable form.
 	show func(c *TopicConfig) string
-	// valid reports whether the field is zero or may be what it is.
+	// valid reports whether the field is zero or has an allowed value.
 	valid func(c *TopicConfig) bool
-	// inherit takes the parent's field when c's is zero; without a parent it
-	// makes the field zero.
+	// inherit copies the parent's field if c's is zero. With a nil parent it zeroes the field.
 	inherit func(c, parent *TopicConfig)
 }
 
-// topicProperties is every property of TopicConfig, in the order of its fields.
-// A new one needs its field, its default, a line here, and one in internal/properties/topic.go,
-// which has Kafka's description of it.
+// topicProperties lists the properties of TopicConfig in field order. A new property needs a field,
+// a default, an entry here, and an entry with Kafka's description in internal/properties/topic.go.
 var topicProperties = []topicProperty{
 	enumProperty("cleanup.policy", cleanupPolicyNames, func(c *TopicConfig) *CleanupPolicy { return &c.CleanupPolicy }).
 		withAlias("delete,compact", "compact,delete"),
@@ -124,7 +120,7 @@ var topicProperties = []topicProperty{
 	millisProperty("message.timestamp.after.max.ms", 0, millisForeverMax, func(c *TopicConfig) *time.Duration { return &c.MessageTimestampAfterMax }),
 	numberProperty("min.insync.replicas", 1, minInSyncReplicasMax, false, func(c *TopicConfig) *int { return &c.MinInSyncReplicas }),
 	numberProperty("leat.dedicated.shards", 1, shardsPerFactorMax, true, func(c *TopicConfig) *int { return &c.DedicatedShards }).
-		withRule("must be a whole number from 1 to 1024, or -1 for none"),
+		withRule("must be an integer from 1 to 1024, or -1 for none"),
 	{
 		name: tableProperty,
 		rule: "must be true or false",
@@ -148,21 +144,19 @@ var topicProperties = []topicProperty{
 
 const tableProperty = "leat.table"
 
-// millisMax is the longest finite time.Duration in whole milliseconds, some 292
-// years.
+// millisMax is the longest finite time.Duration in whole milliseconds, about 292 years.
 const millisMax = int64(math.MaxInt64 / time.Millisecond)
 
-// millisKind says what a duration may be besides 1 ms to millisMax.
+// millisKind selects the special value that a duration accepts in addition to 1 ms to millisMax.
 type millisKind uint8
 
 const (
 	millisAtOnce       millisKind = iota // AtOnce, written 0
 	millisForeverMinus                   // Forever, written -1
-	millisForeverMax                     // Forever, written as the greatest int64
+	millisForeverMax                     // Forever, written as math.MaxInt64
 )
 
-// special returns the duration that k allows besides the finite ones, and how
-// Kafka writes it.
+// special returns k's special duration and its Kafka representation.
 func (k millisKind) special() (time.Duration, int64) {
 	switch k {
 	case millisForeverMinus:
@@ -174,12 +168,12 @@ func (k millisKind) special() (time.Duration, int64) {
 	}
 }
 
-// millisProperty is a duration that Kafka takes from lo milliseconds on.
+// millisProperty returns a duration property for which Kafka accepts lo milliseconds or more.
 func millisProperty(name string, lo int64, kind millisKind, field func(*TopicConfig) *time.Duration) topicProperty {
 	special, written := kind.special()
-	rule := "must be a whole number of milliseconds from 0 on"
-	if special == Forever { // a field of 0 inherits, so that nobody is sent there
-		rule = fmt.Sprintf("must be a whole number of milliseconds from 1 on, or %d for no limit", written)
+	rule := "must be a whole number of milliseconds, at least 0"
+	if special == Forever { // do not suggest 0, which in a field means "inherit"
+		rule = fmt.Sprintf("must be a whole number of milliseconds, at least 1, or %d for no limit", written)
 	}
 	return topicProperty{
 		name: name,
@@ -214,14 +208,14 @@ func millisProperty(name string, lo int64, kind millisKind, field func(*TopicCon
 	}
 }
 
-// withRule returns p with another text of its rule.
+// withRule returns p with its rule text replaced.
 func (p topicProperty) withRule(rule string) topicProperty {
 	p.rule = rule
 	return p
 }
 
-// withAnyNumber makes set take every whole number, as Kafka does for sizes: 0 is the least
-// that the field holds, and a negative one is Unlimited.
+// withAnyNumber makes set accept any integer, as Kafka does for sizes: 0 becomes 1, and negative
+// values become Unlimited.
 func (p topicProperty) withAnyNumber() topicProperty {
 	set := p.set
 	p.set = func(c *TopicConfig, v string) bool {
@@ -234,13 +228,13 @@ func (p topicProperty) withAnyNumber() topicProperty {
 		}
 		return set(c, v)
 	}
-	return p.withRule("must be a whole number, -1 for no limit")
+	return p.withRule("must be an integer, or -1 for no limit")
 }
 
-// numberProperty is an integer in [lo, hi], lo above 0, or Unlimited where that
-// is allowed.
+// numberProperty returns an integer property in [lo, hi], where lo > 0. If unlimited is set, it
+// also accepts Unlimited.
 func numberProperty[N int | int64](name string, lo, hi int64, unlimited bool, field func(*TopicConfig) *N) topicProperty {
-	rule := fmt.Sprintf("must be a whole number from %d to %d", lo, hi)
+	rule := fmt.Sprintf("must be an integer from %d to %d", lo, hi)
 	if unlimited {
 		rule += fmt.Sprintf(", or %d for no limit", Unlimited)
 	}
@@ -262,14 +256,14 @@ func numberProperty[N int | int64](name string, lo, hi int64, unlimited bool, fi
 	}
 }
 
-// ratioProperty is a number from 0 to 1, whose 0 is -1 in the field.
+// ratioProperty returns a property in [0, 1]. The field stores 0 as -1.
 func ratioProperty(name string, field func(*TopicConfig) *float64) topicProperty {
 	return topicProperty{
 		name: name,
 		rule: "must be a number from 0 to 1",
 		set: func(c *TopicConfig, value string) bool {
 			f, err := strconv.ParseFloat(value, 64)
-			if err != nil || !(f >= 0 && f <= 1) { // not a number is neither
+			if err != nil || !(f >= 0 && f <= 1) { // also rejects NaN
 				return false
 			}
 			if f == 0 {
@@ -296,7 +290,7 @@ func enumProperty[E ~uint8](name string, names []string, field func(*TopicConfig
 		rule: enumRule(names),
 		set: func(c *TopicConfig, value string) bool {
 			i := slices.Index(names, value)
-			if i <= 0 { // the zero value's name is not a value
+			if i <= 0 { // "default" is not a valid value
 				return false
 			}
 			*field(c) = E(i)
@@ -308,8 +302,7 @@ func enumProperty[E ~uint8](name string, names []string, field func(*TopicConfig
 	}
 }
 
-// withAlias makes set take alias, and lists with spaces after their commas, for
-// value.
+// withAlias makes set accept alias in place of value, and ignore spaces in lists.
 func (p topicProperty) withAlias(alias, value string) topicProperty {
 	set := p.set
 	p.set = func(c *TopicConfig, v string) bool {

@@ -14,34 +14,37 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Update runs fn and stores all that it did with tx, or nothing: records in any number of topics and
-// partitions, rows of tables, and how far a member of a group has got. Readers see all of it at once, or
-// nothing, also Kafka's clients that know nothing of transactions. It returns when all is durable.
+// Update runs fn in a read-write transaction and commits it atomically. A transaction can include
+// records for any number of topics and partitions, table rows, and the offsets of one group member.
+// On a standalone Log, all readers see the whole transaction at once, including Kafka clients
+// without transaction support. Update blocks until the commit is durable.
 //
-// What fn reads of tables is as it was at one moment. If some of it has changed when the update is stored,
-// nothing is, and fn runs again, until ctx ends: so the outcome is as if updates had run one after the other,
-// and fn must do nothing that cannot be done twice.
+// Transactions are serializable and use optimistic concurrency control. fn reads tables from a
+// snapshot. If a row that it read has changed by commit time, nothing is stored and fn runs again,
+// until ctx is done. fn must therefore be safe to run more than once.
 //
-// An error of fn undoes what it did, and is returned; a panic in it becomes an error. An update takes
-// at most 4 MiB, in one batch for each partition, which max.message.bytes bounds: else it is a
-// *TxTooLargeError. If a topic is deleted before its records are stored it is ErrTopicDeleted, and if
-// the member has lost its partitions a *MemberLostError. After an error that is ErrOutcomeUnknown, as
-// that of a failed disk or of a ctx that ended too late, all of it may be stored, or nothing. After
-// any other error nothing is.
+// If fn returns an error, the transaction is rolled back and Update returns that error. A panic in
+// fn is converted into an error. If a method of tx fails because ctx is done or the Log is closing,
+// nothing is stored, regardless of what fn returns.
 //
-// If a method of tx fails because ctx has ended or the Log is closing, nothing is stored, whatever fn returns.
+// A transaction is limited to 4 MiB, and to one batch of max.message.bytes per partition; beyond
+// that, Update returns a [*TxTooLargeError]. It returns [ErrTopicDeleted] if a topic is deleted
+// before the commit, and a [*MemberLostError] if the member has lost its partitions. After
+// [ErrOutcomeUnknown], caused for example by a disk failure or by ctx ending during the commit, the
+// transaction may or may not have committed. After any other error it has not.
 //
-// fn may call the Log, but what it does without tx is no part of the update, and Log.Close returns
-// ErrInCallback in it. A write without tx to a row that fn has read is a conflict, and fn runs again. If an
-// Update nested in fn causes that 10 times in a row, the error is ErrNestedUpdate.
+// fn may call the Log's methods, but calls that bypass tx are not part of the transaction, and
+// [Log.Close] returns [ErrInCallback]. Such a write to a row that fn has read is a conflict, so fn
+// runs again. If a nested Update causes a conflict 10 times in a row, Update returns
+// [ErrNestedUpdate].
 //
-// On a node of a cluster an update is a transaction over the nodes that lead its partitions. Kafka consumers
-// need isolation.level=read_committed there, or they also read the records of aborted attempts. Readers see each
-// partition's part of it at once, but the parts one after the other; and fn may read rows that are not the newest, or of
-// different moments. That is found out before Update returns, also if fn has only read or returns an error: fn runs
-// again then. Update goes on while leaders change, and
-// tries for 2 minutes at most if partitions have none or too few replicas. It returns ErrNoTransactions as long
-// as there is a node that knows no transactions.
+// In a cluster, the transaction is distributed across the leaders of its partitions. Kafka
+// consumers need isolation.level=read_committed, or they also read the records of aborted attempts.
+// The commit becomes visible atomically within each partition, but one partition after another. fn
+// may read stale or mutually inconsistent rows; Update detects this before returning and runs fn
+// again, even if fn only read or returned an error. Update survives leader changes, and retries for
+// up to 2 minutes while a partition has no leader or too few replicas. It returns
+// [ErrNoTransactions] while any node lacks transaction support.
 func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	if err := l.begin(ctx); err != nil {
 		return err
@@ -69,7 +72,8 @@ func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	}
 }
 
-// tryUpdate is Update, but may return store.ErrRowChanged. again says that it has.
+// tryUpdate makes one attempt of Update and returns store.ErrRowChanged on a conflict. again is set
+// if the previous attempt conflicted.
 func (l *Log) tryUpdate(ctx context.Context, fn func(tx *Tx) error, again bool, nesting *nestedConflicts) (err error) {
 	tx := &Tx{log: l, ctx: ctx, do: l.updates.New()}
 	tx.do.View = func() (engine.Rows, error) { return l.engine.Rows(ctx, again) }
@@ -112,7 +116,7 @@ type nestedConflicts struct {
 	table    string
 }
 
-// note records an attempt, after its function has returned.
+// note records an attempt after its function has returned.
 func (n *nestedConflicts) note(do *produce.Update) {
 	if n.table = do.ConflictWithNested(); n.table == "" {
 		n.attempts = 0
@@ -129,8 +133,9 @@ func (n *nestedConflicts) err() error {
 	return fmt.Errorf("%w: table %q, %d attempts; write the row with the outer Tx", ErrNestedUpdate, n.table, n.attempts)
 }
 
-// unlessChanged returns what a function has returned that stores nothing, or store.ErrRowChanged if that may come
-// of rows which were not as it has read them. Only a node has such. failed says that its Tx has returned an error.
+// unlessChanged validates the reads of a function that stores nothing. It returns
+// store.ErrRowChanged if they were stale, which happens only in a cluster, and otherwise err, the
+// function's result. failed reports whether a Tx method returned an error.
 func (l *Log) unlessChanged(ctx context.Context, do *produce.Update, failed bool, err error) error {
 	if failed || !do.HasRead() || ctx.Err() != nil {
 		return err
@@ -147,24 +152,26 @@ func (l *Log) unlessChanged(ctx context.Context, do *produce.Update, failed bool
 	switch {
 	case errors.Is(unseen, store.ErrRowChanged):
 		return unseen
-	case unseen == nil, errors.Is(unseen, ErrOutcomeUnknown): // of storing nothing, after all was compared
+	case unseen == nil, errors.Is(unseen, ErrOutcomeUnknown): // the reads were validated; only the empty commit is in doubt
 		return err
 	}
 	return errors.Join(err, unseen)
 }
 
-// errNoFunction is for a program that gives Update or Process nil.
+// errNoFunction is returned when Update or Process is called with a nil function.
 var errNoFunction = &ConfigError{Property: "fn", Value: "nil", Rule: "must be a function"}
 
-// Tx is what the function given to Update or Process does. It ends with that function: later its methods
-// return ErrTxDone. One goroutine at a time may use it, others get ErrConcurrentTx.
+// Tx is a read-write transaction, passed to the function of [Log.Update] or [Log.Process]. After
+// that function returns, its methods return [ErrTxDone].
+//
+// A Tx is not safe for concurrent use; concurrent calls return [ErrConcurrentTx].
 type Tx struct {
 	log *Log
-	ctx context.Context // of the call: topics may have to be made
+	ctx context.Context // the call's context, for auto-creating topics
 	do  *produce.Update
 
-	use    sync.Mutex // held by a method
-	open   bool       // the function runs
+	use    sync.Mutex // held during a method call
+	open   bool       // the function is running
 	failed bool       // a method has returned an error
 	// interrupted is the error of a method that failed because the context ended or the Log is closing.
 	interrupted error
@@ -173,14 +180,14 @@ type Tx struct {
 	marks  map[*ownedPartition]mark
 }
 
-// mark is how far a member has got with a partition.
+// mark is a member's processed position in a partition.
 type mark struct {
 	next  Offset
 	epoch LeaderEpoch // of the record before next
 }
 
-// runUpdate runs the function of an Update, which Log.Close would wait for. It returns the owners of the
-// functions that the Update was called in.
+// runUpdate runs the function of an Update as a callout, since Log.Close waits for it. It returns
+// the owners of the enclosing callouts.
 func (tx *Tx) runUpdate(fn func(tx *Tx) error) (enclosing []any, err error) {
 	enclosing, leave := tx.log.callouts.EnterNested(tx)
 	defer leave()
@@ -190,7 +197,7 @@ func (tx *Tx) runUpdate(fn func(tx *Tx) error) (enclosing []any, err error) {
 // update returns the update that the running function adds to.
 func (tx *Tx) update() *produce.Update { return tx.do }
 
-// run calls a function that was given to the method of that name.
+// run calls fn and converts a panic into an error. name is the method that fn was passed to.
 func (tx *Tx) run(name string, fn func() error) (err error) {
 	tx.open = true
 	defer func() {
@@ -199,13 +206,13 @@ func (tx *Tx) run(name string, fn func() error) (err error) {
 		}
 		tx.use.Lock() // another goroutine may be in a method
 		tx.open = false
-		err = cmp.Or(err, tx.interrupted) // the function may have ignored it, and done only a part
+		err = cmp.Or(err, tx.interrupted) // the function may have ignored the error and done only part of its work
 		tx.use.Unlock()
 	}()
 	return fn()
 }
 
-// fail notes that a method returns an error.
+// fail records the error of a Tx method and returns it.
 func (tx *Tx) fail(err error) error {
 	if err == nil {
 		return nil
@@ -217,7 +224,7 @@ func (tx *Tx) fail(err error) error {
 	return err
 }
 
-// enter begins a method; tx.use.Unlock must follow if it returns nil.
+// enter starts a method call. If it returns nil, the caller must unlock tx.use.
 func (tx *Tx) enter() error {
 	if !tx.use.TryLock() {
 		return ErrConcurrentTx
@@ -229,12 +236,14 @@ func (tx *Tx) enter() error {
 	return nil
 }
 
-// Produce adds records, in this order, or after an error none of them. What they point to may be used
-// again when it returns. Partitions, timestamps and topics that are made for the first record are
-// those of a Producer without options, and so are the errors; besides, there is *TxTooLargeError, and
-// the error of the call's ctx once that has ended. Nothing can be read before the update is stored.
+// Produce adds records to the transaction, in order. On error it adds none of them. The caller may
+// reuse the records' memory once Produce returns. The records are not visible until the transaction
+// commits.
 //
-// Return its error from the function: if that returns nil, the rest of the update is stored.
+// Partitioning, timestamps, topic auto-creation and errors are those of a [Producer] with default
+// options. Produce may also return a [*TxTooLargeError] or the error of the transaction's context.
+// Return the error from the transaction function: if that function returns nil, the rest of the
+// transaction commits.
 func (tx *Tx) Produce(rs ...Record) error {
 	if err := tx.enter(); err != nil {
 		return err
@@ -250,16 +259,17 @@ func (tx *Tx) Produce(rs ...Record) error {
 	return nil
 }
 
-// Mark says that the update is what came of records that g has handed out: their offsets, each with all
-// before it in its partition, are committed with it. So each record has its outcome once, whatever
-// crashes. Mark them here instead of with ConsumerGroup.Mark, and end the Update before the next Poll.
+// Mark adds the offsets of records polled from g to the transaction, so that each record is
+// processed exactly once, even across crashes. Marking a record also marks all earlier records of
+// its partition. Use it instead of [ConsumerGroup.Mark], and finish the Update before the next
+// Poll.
 //
-// If an Update fails, repeat it before the next one: a mark on a later record of the partition would pass
-// over what was not stored.
+// If an Update fails, retry it before moving on: marking a later record of the partition would skip
+// the uncommitted records.
 //
-// For a partition that the member does not read any more it returns ErrNotAssigned or a
-// *MemberLostError. The records of one call are marked, or after an error none of them. An update has
-// the offsets of one member, and in Process those are the records that it is called for.
+// Mark returns [ErrNotAssigned] or a [*MemberLostError] for a partition that the member no longer
+// owns. On error it marks none of the records. A transaction holds the offsets of only one member;
+// Process marks its records itself.
 func (tx *Tx) Mark(g *ConsumerGroup, rs ...Record) error {
 	if err := tx.enter(); err != nil {
 		return err
@@ -267,11 +277,11 @@ func (tx *Tx) Mark(g *ConsumerGroup, rs ...Record) error {
 	defer tx.use.Unlock()
 	switch {
 	case g == nil:
-		return &ConfigError{Property: "g", Value: "nil", Rule: "must be the member that has handed the records out"}
+		return &ConfigError{Property: "g", Value: "nil", Rule: "must be the member that returned the records"}
 	case g.log != tx.log:
-		return &ConfigError{Property: "g", Value: g.group, Rule: "must be a member of the Log that is updated"}
+		return &ConfigError{Property: "g", Value: g.group, Rule: "must belong to the same Log as the transaction"}
 	case tx.member != nil && tx.member != g:
-		return &ConfigError{Property: "g", Value: g.group, Rule: "must be the one member that this update has offsets of, which is another one, of group " +
+		return &ConfigError{Property: "g", Value: g.group, Rule: "must be the transaction's only member, but it already has offsets of another member, in group " +
 			strconv.Quote(tx.member.group) + "; Process marks its records itself"}
 	}
 	if err := g.lostError(); err != nil {
