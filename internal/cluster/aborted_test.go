@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
-// What another node tells of aborted transactions, by where they begin, says of each batch whether it is
-// of one.
+// The first offsets of aborted transactions in a peer's Fetch response suffice to classify every
+// batch.
 func TestAbortedInFetched(t *testing.T) {
 	t.Parallel()
 	var f peer.Fetched
@@ -30,13 +30,13 @@ func TestAbortedInFetched(t *testing.T) {
 	end := func(producer int64, commit bool) {
 		add(recordbatch.BuildMarker(recordbatch.Marker{Commit: commit}, producer, 0, 1))
 	}
-	data(1)       // 10, of a transaction that began at 5 and is aborted
+	data(1)       // 10, in an aborted transaction that began at 5
 	data(2)       // 11, committed
 	end(1, false) // 12
 	data(1)       // 13, committed
 	end(2, true)  // 14
 	end(1, true)  // 15
-	data(2)       // 16, aborted behind what was fetched
+	data(2)       // 16, aborted after the fetched range
 	f.Aborted = []peer.Aborted{{ProducerID: 2, First: 16}, {ProducerID: 1, First: 5}}
 
 	fetch := store.Fetch{Aborted: abortedIn(&f)}

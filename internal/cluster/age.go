@@ -20,62 +20,65 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// A directory has an age: a number that grows at each start and each minute, is stored, and only then told
-// to other nodes. Before Raft starts, a node asks the others for the age that they know. If it is higher, the
-// directory is an old copy: it has forgotten what it voted for and took, and with it the cluster could lose
-// acknowledged records. So the node joins anew, as one with an empty directory does.
+// Stale data directory detection. Each directory has an age: a counter that is incremented at every
+// start and every minute, persisted, and only then announced to other nodes. Before starting Raft,
+// a node asks its peers for the age they last saw. If that is higher than its own, the directory is
+// stale: it has lost votes and entries, and using it could lose acknowledged records. The node then
+// rejoins as if its directory were empty.
 
 const (
-	// agesSetting has the ages of this directory and of others, as JSON.
+	// agesSetting stores the ages of this directory and the peers' directories, as JSON.
 	agesSetting = "cluster-ages"
-	// ageInterval is the time between two steps of an age.
+	// ageInterval is the time between age increments.
 	ageInterval = time.Minute
-	// ageTold is how many other nodes are told of a step, in turn where there are more.
+	// ageFanout is how many peers each increment is announced to, round-robin if there are more.
 	ageTold = raftmeta.MetadataVotersMax - 1
-	// ageTimeout bounds how long they are waited for.
+	// ageTimeout bounds the wait for those peers.
 	ageTimeout = 2 * time.Second
-	// ageOfNext is how much older than the last directory of a node the next one is at least. Not everybody may
-	// have heard of the last steps of that.
+	// newDirectoryAgeGap is the minimum by which a node's new directory exceeds the age of its
+	// previous one, whose last increments may not have reached every peer.
 	ageOfNext = 1 << 20
 )
 
-// age is how old the directory of a node is.
+// age identifies a node's directory and its age.
 type age struct {
 	Directory []byte `json:"directory,omitempty"`
 	Age       uint64 `json:"age,omitempty"`
 }
 
-// outdates tells whether a directory is an old copy, if this is known of its node. One without an age is new, or
-// was used by a version that knew no ages.
+// outdates reports whether own is stale, given that a peer knows age a for the node. A directory
+// without an age is new, or was used by a version that predates ages.
 func (a age) outdates(own age) bool {
 	return a.Age > own.Age && (own.Age > 0 || bytes.Equal(a.Directory, own.Directory))
 }
 
-// ageRequest tells the age of the sender's directory.
+// ageRequest announces the age of the sender's directory.
 type ageRequest struct {
 	Node base.NodeID `json:"node"`
 	age
-	// Opened asks to store it at once: the steps of each minute are stored with the receiver's own.
+	// Opened asks the receiver to persist the age immediately. Periodic increments are persisted
+	// with the receiver's own.
 	Opened bool `json:"opened,omitempty"`
 }
 
-// ageBook is what is known of the ages of directories.
+// ageTable holds the known directory ages.
 type ageBook struct {
-	saving sync.Mutex // before mu, which nobody has while the disk works
+	saving sync.Mutex // acquired before mu, which is never held during I/O
 	mu     sync.Mutex
-	by     map[base.NodeID]age // of the last directory of each node, this one's among them
-	// heard is the highest age that others have known of this node.
+	by     map[base.NodeID]age // latest directory of each node, including this one
+	// heard is the highest age that peers have reported for this node.
 	heard uint64
-	turn  int // of the others who is told next
-	// met are nodes that have reached for this one before it took part, with their addresses: those that it
-	// knows may all have been replaced. It is nil once the node takes part.
+	turn  int // round-robin position for announcements
+	// contacts holds the addresses of nodes that contacted this node before it started Raft,
+	// because all peers that it knows may have been replaced. It is nil once Raft has started.
 	met     map[base.NodeID]string
-	changed engine.Broadcast // fires when met has
-	// old has the directories of other nodes, as the metadata has them, in whose places these have old copies.
+	changed engine.Broadcast // fires when contacts changes
+	// staleDirs maps each peer with a stale directory to the directory id that the metadata has for
+	// it.
 	old map[base.NodeID]raftmeta.Directory
 }
 
-// metMax is how many nodes are remembered that have reached for a node that starts.
+// contactsMax bounds ageTable.contacts.
 const metMax = 16
 
 func (c *Node) loadAges() error {
@@ -87,11 +90,12 @@ func (c *Node) loadAges() error {
 	if err := json.Unmarshal(v, &c.ages.by); err != nil {
 		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, agesSetting, err)
 	}
-	c.ages.hear(c.ages.knownAge(c.self)) // which may be of the directory before, if this one took its place
+	c.ages.hear(c.ages.knownAge(c.self)) // may be the age of the directory that this one replaced
 	return nil
 }
 
-// save stores the book with another age of a node. The book has that once it is durable.
+// save persists the table with a new age for node. The in-memory table changes only once that is
+// durable.
 func (b *ageBook) save(s *store.Store, node base.NodeID, a age) error {
 	b.saving.Lock()
 	defer b.saving.Unlock()
@@ -109,7 +113,7 @@ func (b *ageBook) save(s *store.Store, node base.NodeID, a age) error {
 	return err
 }
 
-// learn returns what is known of a node's directory, with what was just heard.
+// learn merges a into the table and returns the resulting age of node's directory.
 func (b *ageBook) learn(node base.NodeID, a age) age {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -119,7 +123,7 @@ func (b *ageBook) learn(node base.NodeID, a age) age {
 	return b.by[node]
 }
 
-// ownAge returns the age of this directory, 0 before its first step.
+// ownAge returns the age of this directory, 0 before the first increment.
 func (c *Node) ownAge() age {
 	c.mu.Lock()
 	own := age{Directory: c.identity.Directory}
@@ -132,21 +136,21 @@ func (c *Node) ownAge() age {
 	return own
 }
 
-// knownAge returns what is known of the last directory of a node.
+// knownAge returns the known age of node's latest directory.
 func (b *ageBook) knownAge(node base.NodeID) age {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.by[node]
 }
 
-// hear takes note of what another node knows of this one.
+// observeOwn records the age that a peer reported for this node.
 func (b *ageBook) hear(a age) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.heard = max(b.heard, a.Age)
 }
 
-// serveAge learns the age of another node's directory, and returns the one that is known then.
+// serveAge records the age of a peer's directory and returns the highest age known for that peer.
 func (c *Node) serveAge(_ context.Context, req ageRequest) (age, error) {
 	if req.Node == c.self || c.ages.knownAge(req.Node).Age >= req.Age {
 		return c.ages.knownAge(req.Node), nil
@@ -159,8 +163,8 @@ func (c *Node) serveAge(_ context.Context, req ageRequest) (age, error) {
 	return c.ages.learn(req.Node, req.age), nil
 }
 
-// grow makes the directory older, and tells others once that is durable. Who does not hear it now hears of a later
-// step.
+// advanceAge increments the directory's age and announces it once it is durable. A peer that misses
+// the announcement receives a later one.
 func (c *Node) grow(ctx context.Context, opened bool) error {
 	for {
 		own := c.ownAge()
@@ -174,7 +178,7 @@ func (c *Node) grow(ctx context.Context, opened bool) error {
 			return err
 		}
 		c.tellAge(ctx, ageRequest{Node: c.self, age: own, Opened: opened})
-		if c.ages.highest() <= own.Age { // else it was that of the directory before, of which nobody had told
+		if c.ages.highest() <= own.Age { // otherwise a peer has just revealed the previous directory's age
 			return nil
 		}
 	}
@@ -191,7 +195,7 @@ func (c *Node) tellAge(ctx context.Context, req ageRequest) {
 		wg.Go(func() {
 			known, err := callJSON[age](ctx, c.transport, m.RaftAddr, callAge, req)
 			if err != nil {
-				c.logger.Debug("a node was not told the age of this one's directory", "peer", m.Node, "err", err)
+				c.logger.Debug("announcing directory age failed", "peer", m.Node, "err", err)
 				return
 			}
 			c.ages.hear(known)
@@ -200,15 +204,15 @@ func (c *Node) tellAge(ctx context.Context, req ageRequest) {
 	wg.Wait()
 }
 
-// highest returns the highest age that others have known of this node.
+// highest returns the highest age that peers have reported for this node.
 func (b *ageBook) highest() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.heard
 }
 
-// noteOld takes note of nodes that have old copies of their directories, and returns all that are known of: who was
-// refused for the others has not got any better by going away.
+// noteStale records nodes with stale directories and returns all such nodes known. A node whose
+// rebuild was rejected because of the others still counts after it stops.
 func (b *ageBook) noteOld(img *raftmeta.Image, nodes []base.NodeID) (all []base.NodeID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -221,21 +225,21 @@ func (b *ageBook) noteOld(img *raftmeta.Image, nodes []base.NodeID) (all []base.
 		}
 	}
 	for n, directory := range b.old {
-		if known := img.Broker(n); known != nil && known.Directory == directory { // else it was rebuilt
+		if known := img.Broker(n); known != nil && known.Directory == directory { // otherwise the node has been rebuilt
 			all = append(all, n)
 		}
 	}
 	return all
 }
 
-// forgetOld is of a node that starts with another directory, maybe.
+// forgetStale is called for a node that may be starting with a different directory.
 func (b *ageBook) forgetOld(node base.NodeID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.old, node)
 }
 
-// growSteadily is grow at intervals until the node closes.
+// advanceAgeLoop calls advanceAge periodically until the node closes.
 func (c *Node) growSteadily() {
 	timer := c.clock.NewTimer(ageInterval)
 	defer timer.Stop()
@@ -248,13 +252,13 @@ func (c *Node) growSteadily() {
 			return
 		}
 		if err := c.grow(c.ctx, false); err != nil && c.ctx.Err() == nil {
-			c.logger.Debug("the directory's age was not stored", "err", err) // the disk has failed
+			c.logger.Debug("storing directory age failed", "err", err) // the disk has failed
 		}
 		timer.Reset(ageInterval)
 	}
 }
 
-// meet takes note of a node of this cluster that has reached for this one.
+// noteContact records a node of this cluster that has contacted this node.
 func (c *Node) meet(node base.NodeID, addr string) {
 	b := &c.ages
 	b.mu.Lock()
@@ -266,22 +270,22 @@ func (c *Node) meet(node base.NodeID, addr string) {
 	b.changed.Fire()
 }
 
-// metNodes returns whom meet has noted.
+// contactAddrs returns the nodes recorded by noteContact.
 func (b *ageBook) metNodes() map[base.NodeID]string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return maps.Clone(b.met)
 }
 
-// takePart ends meet.
+// stopContacts disables noteContact.
 func (b *ageBook) takePart() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.met = nil
 }
 
-// othersNeeded is how many others make, with one node, a majority of the metadata's voters in a cluster of so many
-// nodes.
+// othersNeeded returns how many peers a node needs to form a metadata quorum in a cluster of the
+// given size.
 func othersNeeded(nodes int) int {
 	voters := min(nodes, raftmeta.MetadataVotersMax)
 	if voters == 4 {
@@ -290,7 +294,7 @@ func othersNeeded(nodes int) int {
 	return voters / 2
 }
 
-// nodesKnown is how many nodes the cluster had when this one has last heard, 0 if it never has.
+// nodesKnown returns the last known size of the cluster, or 0 if unknown.
 func (c *Node) nodesKnown() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -300,9 +304,9 @@ func (c *Node) nodesKnown() int {
 	return len(c.known) + 1
 }
 
-// checkCurrent returns an error if the node cannot go on with its directory, and replaces one that is an old copy.
-// It asks until as many others have answered as make a majority with this node, which it needs anyway. All may ask
-// each other at once, since the answers need no Raft.
+// checkNotStale replaces the directory if it is stale, and returns an error if the node cannot use
+// it. It retries until enough peers have responded to form a quorum with this node, which the node
+// needs anyway. The responses do not involve Raft, so all nodes can check at the same time.
 func (c *Node) checkCurrent(ctx context.Context) error {
 	pause := engine.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
 	for {
@@ -317,19 +321,19 @@ func (c *Node) checkCurrent(ctx context.Context) error {
 			return nil
 		}
 		if pause.First() {
-			c.logger.Info("waiting for other nodes, to know whether the directory is an old copy", "answered", there.answered, "needed", there.needed, "missing", slices.Sorted(slices.Values(there.missing)))
+			c.logger.Info("waiting for peers to confirm that the data directory is not stale", "answered", there.answered, "needed", there.needed, "missing", slices.Sorted(slices.Values(there.missing)))
 		}
 		if err := pause.Wait(ctx, met); err != nil {
-			return fmt.Errorf("leat: node %d has to hear from %d others that its directory is no old copy, and %d answered: %w", c.self, there.needed, there.answered, err)
+			return fmt.Errorf("leat: node %d needs %d peers to confirm that its data directory is not stale, and %d responded: %w", c.self, there.needed, there.answered, err)
 		}
 	}
 }
 
-// rebuild lets this node, whose directory is an old copy, join as one with an empty directory. Nothing is
-// changed here before the cluster agrees, which it does not if a shard would lose its majority by that. What
-// is in the directory is then removed, as replicas are that have left the node.
+// rebuild rejoins this node, whose directory is stale, as if the directory were empty. Nothing
+// changes locally until the cluster accepts the request, which it rejects if a shard would lose its
+// quorum. The old data is then removed like that of any replica that has left the node.
 func (c *Node) rebuild(ctx context.Context, there present) error {
-	c.logger.Warn("the directory is an old copy: the node gets all replicas anew from the others")
+	c.logger.Warn("stale data directory; rebuilding all replicas from other nodes")
 	c.outdated.Store(true)
 	defer c.outdated.Store(false)
 	c.mu.Lock()
@@ -342,12 +346,13 @@ func (c *Node) rebuild(ctx context.Context, there present) error {
 		var refused *joinRefusedError
 		switch {
 		case errors.As(err, &refused):
-			return &engine.DirectoryError{Dir: c.dir, Rule: fmt.Sprintf("it is an old copy, and node %d cannot get all replicas anew: %s. Nothing was changed. Start the node with the newest directory that it had, or see docs/cluster.md under \"Old copies\"", c.self, strings.TrimPrefix(refused.text, "raftmeta: "))}
+			return &engine.DirectoryError{Dir: c.dir, Rule: fmt.Sprintf("data directory is stale, and node %d cannot rebuild its replicas: %s. Nothing was changed. Start "+
+				"the node with its most recent directory, or see docs/cluster.md under \"Old copies\"", c.self, strings.TrimPrefix(refused.text, "raftmeta: "))}
 		case done || err != nil:
 			return err
 		}
 		if err := pause.Wait(ctx, nil); err != nil {
-			return fmt.Errorf("leat: node %d, whose directory is an old copy, has not joined anew: %s: %w", c.self, cmp.Or(waiting, "no other node is known"), err)
+			return fmt.Errorf("leat: node %d has a stale data directory and could not rejoin: %s: %w", c.self, cmp.Or(waiting, "no known peers"), err)
 		}
 		if there, err = c.askOthers(ctx); err != nil {
 			return err
@@ -355,9 +360,9 @@ func (c *Node) rebuild(ctx context.Context, there present) error {
 	}
 }
 
-// newDirectory draws what names an empty directory.
+// newDirectory returns a random id for an empty directory.
 func newDirectory() []byte {
 	d := make([]byte, len(raftmeta.Directory{}))
-	_, _ = rand.Read(d) // never fails, by its documentation
+	_, _ = rand.Read(d) // documented never to fail
 	return d
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// A node that starts on an old copy of its directory gets all replicas anew, whichever of its directories that was.
-// A power failure makes no old copies.
+// A node that starts on a stale directory rebuilds all replicas, whichever of its directories was
+// copied. A power failure does not make a directory stale.
 func TestOldCopies(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -43,18 +43,18 @@ func TestOldCopies(t *testing.T) {
 			return all
 		}
 		for id, d := range c.disks {
-			d.Crash(id * 33) // percent of what was not fsynced
+			d.Crash(id * 33) // percent of the unsynced data
 		}
 		c.stop(1, 2, 3)
 		before := directories()
-		require.NoError(t, c.start(1, 2, 3)) // none waits for another for ever
+		require.NoError(t, c.start(1, 2, 3)) // the nodes must not deadlock on each other
 		require.Len(t, readAll(t, c.logs[2], "late", 100), 100)
 		c.stop(1, 2, 3)
 		require.Equal(t, before, directories())
 	})
 }
 
-// forgetCluster makes the disk of a node that is down what it was before the node came into its cluster.
+// forgetCluster resets a stopped node's identity to its state before the node joined the cluster.
 func (i *island) forgetCluster(id int) {
 	i.t.Helper()
 	var identity map[string]any
@@ -71,7 +71,8 @@ func (i *island) forgetCluster(id int) {
 	require.NoError(i.t, s.Close())
 }
 
-// Records that two of three nodes have are not lost when one of these forgets them while the other is down.
+// Records on two of three nodes survive when one of the two reverts to a stale directory while the
+// other is down.
 func TestOldCopyWhileTheLeaderIsDown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -85,7 +86,7 @@ func TestOldCopyWhileTheLeaderIsDown(t *testing.T) {
 		c.stop(1, 3)
 
 		c.disks[3].Restore(old)
-		found := &heard{message: "the directory is an old copy: the node gets all replicas anew from the others", said: make(chan struct{})}
+		found := &heard{message: "stale data directory; rebuilding all replicas from other nodes", said: make(chan struct{})}
 		c.tune = func(cfg *leat.Config) { cfg.Logger = slog.New(found) }
 		opened := make(chan error, 1)
 		go func() { opened <- c.start(2, 3) }()
@@ -103,7 +104,7 @@ func TestOldCopyWhileTheLeaderIsDown(t *testing.T) {
 	})
 }
 
-// setting reads from the directory of a node that is down.
+// setting reads a store setting from a stopped node's directory.
 func (i *island) setting(id int, name string) string {
 	i.t.Helper()
 	s, err := store.Open(store.Options{Dir: islandDir, FS: i.disks[id].FS()})
@@ -114,7 +115,8 @@ func (i *island) setting(id int, name string) string {
 	return string(v)
 }
 
-// Where the others are no majority without the old copy, it is refused and stays as it was.
+// If the other nodes have no quorum without the stale directory, the rebuild is rejected and the
+// directory is unchanged.
 func TestOldCopyIsRefused(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -141,7 +143,7 @@ func TestOldCopyIsRefused(t *testing.T) {
 	})
 }
 
-// Nodes that were put back from copies of several moments do not wait for each other: all but the newest are refused.
+// Nodes restored from copies of different ages do not deadlock: all but the newest are rejected.
 func TestAllPutBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -160,21 +162,21 @@ func TestAllPutBack(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		opened := make(chan error, 1)
-		waits := &heard{message: "waiting for other nodes, to know whether the directory is an old copy", said: make(chan struct{})}
+		waits := &heard{message: "waiting for peers to confirm that the data directory is not stale", said: make(chan struct{})}
 		cfg := c.config(1)
 		cfg.Logger = slog.New(waits)
 		go func() {
 			_, err := leat.Open(ctx, cfg)
 			opened <- err
 		}()
-		<-waits.said // else the other two may ask each other alone, who know too little
+		<-waits.said // otherwise the other two might ask only each other, and miss that they are stale
 		err := c.start(2, 3)
 		require.ErrorContains(t, err, "with the directory of node 2")
 		require.ErrorContains(t, err, "with the directory of node 3")
 		cancel()
 		require.ErrorIs(t, <-opened, context.Canceled)
 
-		_, err = c.recover(1, []uint64{2, 3}, true) // which is what is left to do
+		_, err = c.recover(1, []uint64{2, 3}, true) // the only remaining option
 		require.NoError(t, err)
 		require.NoError(t, c.start(1))
 		require.Len(t, readAll(t, c.logs[1], "t", 100), 100)

@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// minutes is a clock whose only timer fires when it is told to.
+// manualClock is a clock whose only timer is fired by the test.
 type minutes struct {
 	base.SystemClock
 	fire, set chan time.Time
@@ -24,7 +24,7 @@ func (m minutes) C() <-chan time.Time                 { return m.fire }
 func (m minutes) Stop() bool                          { return true }
 func (m minutes) Reset(d time.Duration) bool          { m.set <- time.Time{}.Add(d); return true }
 
-// Each minute a directory gets older, and others hear of it.
+// A directory's age is incremented and announced every minute.
 func TestAgeGrowsEachMinute(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -39,7 +39,7 @@ func TestAgeGrowsEachMinute(t *testing.T) {
 		before := n.ownAge().Age
 		for i := range uint64(3) {
 			require.Equal(t, ageInterval, (<-clock.set).Sub(time.Time{}))
-			if i > 0 { // the first step may have come before the other node was in the cluster
+			if i > 0 { // the first increment may predate the other node's join
 				require.Equal(t, before+i, two.ages.knownAge(1).Age)
 			}
 			clock.fire <- time.Time{}
@@ -50,7 +50,7 @@ func TestAgeGrowsEachMinute(t *testing.T) {
 	})
 }
 
-// Every step of an age is told to others, which store it with their next.
+// Every increment is announced to the peers, which persist it with their own next increment.
 func TestAges(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -64,7 +64,8 @@ func TestAges(t *testing.T) {
 		require.NoError(t, again.loadAges())
 		require.Equal(t, own, again.ages.knownAge(1))
 
-		// A new directory begins above the one before, of which some may not have heard the last.
+		// A new directory starts above the previous one's age, whose last increments some peers may
+		// have missed.
 		one.mu.Lock()
 		one.identity.Directory = newDirectory()
 		one.mu.Unlock()
@@ -77,7 +78,8 @@ func TestAges(t *testing.T) {
 	})
 }
 
-// A node that was down while all that it knows were replaced takes part again: the others reach for it.
+// A node rejoins although all peers that it knows were replaced while it was down, because the new
+// peers contact it.
 func TestNodeIsFoundByTheOthers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// An append stores a batch on a node whose disk hangs, and one on another: that one is
-// acknowledged, and the first when its disk goes on.
+// One Append sends a batch to a node with a stalled disk and another to a healthy node. The second
+// is acknowledged at once, and the first when the disk resumes.
 func TestAppendLeavesWhoDoesNotAnswer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

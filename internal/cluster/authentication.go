@@ -16,7 +16,8 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// AuthMode is what a node's own configuration demands of its clients. The values are stored.
+// AuthMode is the client authentication that a node's own configuration requires. The values are
+// stored.
 type AuthMode string
 
 // The modes, from the weakest to the strongest.
@@ -33,21 +34,22 @@ func (m AuthMode) strength() int {
 	case AuthCertificate:
 		return 1
 	}
-	return 2 // also for a mode of a later build
+	return 2 // includes modes of later builds
 }
 
 // Authentication is a node's declaration in the metadata. The strongest declaration applies to the
-// whole cluster. It outlives its node, and a restart with a weaker configuration, until it is
-// withdrawn.
+// whole cluster. Until it is withdrawn, a declaration survives the node's removal and a restart
+// with a weaker configuration.
 //
-// Each is the configs of one resource of kind ResourceNodes, which every build with MetadataV2
+// Each is stored as the configs of one ResourceNodes resource, which every build with MetadataV2
 // stores and older builds do not read.
 type Authentication struct {
 	Node base.NodeID
 	Mode AuthMode
-	// Policy is what other nodes need to enforce AuthAccess alike; empty if they cannot.
+	// Policy is what other nodes need to enforce the same AuthAccess; empty if they cannot.
 	Policy string
-	// epoch is the node's broker epoch when it declared this; 0 if another node did so for it.
+	// epoch is the node's broker epoch at the declaration; 0 if another node declared on its
+	// behalf.
 	epoch raftmeta.RaftIndex
 }
 
@@ -61,7 +63,7 @@ func (a Authentication) configs() map[string]string {
 	return map[string]string{"mode": string(a.Mode), "policy": a.Policy, "epoch": strconv.FormatUint(uint64(a.epoch), 10)}
 }
 
-// declaration returns a node's; without one, Mode is empty.
+// declaration returns a node's declaration. Mode is empty if there is none.
 func declaration(img *raftmeta.Image, node base.NodeID) Authentication {
 	set := img.Configured(authenticationResource(node))
 	if set == nil {
@@ -71,7 +73,7 @@ func declaration(img *raftmeta.Image, node base.NodeID) Authentication {
 	return Authentication{Node: node, Mode: AuthMode(set.Configs["mode"]), Policy: set.Configs["policy"], epoch: raftmeta.RaftIndex(epoch)}
 }
 
-// RequiredAuthentication returns the strongest declaration, and of several the most recent.
+// RequiredAuthentication returns the strongest declaration; the most recent wins a tie.
 func (c *Node) RequiredAuthentication() Authentication {
 	img := c.machine.Image()
 	best := Authentication{Mode: AuthNone}
@@ -87,8 +89,8 @@ func (c *Node) RequiredAuthentication() Authentication {
 	return best
 }
 
-// DeclareAuthentication records what this node's configuration demands, and keeps the metadata
-// complete until the node closes. With withdraw it replaces a stronger declaration of this node
+// DeclareAuthentication records what this node's configuration requires, and keeps the declarations
+// complete until the node closes. With withdraw, it replaces a stronger declaration of this node
 // and drops those of removed nodes. When it returns nil, RequiredAuthentication accounts for every
 // live node. It is called once, before ServeClients.
 func (c *Node) DeclareAuthentication(ctx context.Context, own Authentication, withdraw bool) error {
@@ -109,16 +111,18 @@ func (c *Node) DeclareAuthentication(ctx context.Context, own Authentication, wi
 	return nil
 }
 
-// declarer writes the declaration of its node, and those of older builds, which write none.
+// declarer writes its node's declaration, and declarations for nodes of older builds, which write
+// none.
 type declarer struct {
 	c        *Node
 	own      Authentication
 	withdraw bool
-	// open has the broker epochs at which undeclared nodes were found not to authenticate.
+	// open holds the broker epochs at which undeclared nodes were found to require no
+	// authentication.
 	open map[base.NodeID]raftmeta.RaftIndex
 }
 
-// run retries step until it succeeds; with follow, again after each change of the metadata.
+// run retries step until it succeeds. With follow, it repeats after each metadata change.
 func (d *declarer) run(ctx context.Context, follow bool) error {
 	w := d.c.machine.Watch(nil)
 	defer w.Close()
@@ -147,12 +151,12 @@ func (d *declarer) run(ctx context.Context, follow bool) error {
 
 func (d *declarer) step(ctx context.Context) error {
 	c, img := d.c, d.c.machine.Image()
-	// No build authenticates by SASL without the secret; an open cluster with stored users has it too.
+	// Every build needs the secret for SASL. An open cluster with stored users also has it.
 	secret := access.Secret(c) != ""
 	stored := declaration(img, c.self)
 	d.own.epoch = raftmeta.RaftIndex(c.epoch.Load())
 	due := stored.epoch < d.own.epoch && (d.withdraw || d.own.Mode.strength() >= stored.Mode.strength())
-	// AuthNone only tells other nodes that they need not probe this one, which may be waiting for them.
+	// AuthNone only saves other nodes from probing this node, which may be waiting for them.
 	due = due && (secret || d.own.Mode != AuthNone || stored.Mode != "")
 	if _, tooOld := raftmeta.PlanVersion(img, raftmeta.MetadataV2); due && tooOld == nil {
 		if err := c.AlterConfigured(ctx, authenticationResource(c.self), func(map[string]string) (map[string]string, error) { return d.own.configs(), nil }); err != nil {
@@ -175,14 +179,14 @@ func (d *declarer) step(ctx context.Context) error {
 	return nil
 }
 
-// probe asks an undeclared node whether it demands SASL, and declares that for it if so.
+// probe checks whether an undeclared node requires SASL, and if so declares that on its behalf.
 func (d *declarer) probe(ctx context.Context, b *raftmeta.Broker) error {
 	ctx, cancel := context.WithTimeout(ctx, remoteTimeout)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	defer cancel()
 	declared := func() bool { return declaration(d.c.machine.Image(), b.ID).epoch >= b.Epoch }
-	watcher.Go(func() { // a node that is starting declares itself before it responds
+	watcher.Go(func() { // a starting node declares itself before it responds
 		for changed := d.c.ConfigsChanged(); !declared(); changed = d.c.ConfigsChanged() {
 			select {
 			case <-changed:

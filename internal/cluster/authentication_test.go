@@ -54,7 +54,8 @@ func serveAsOlderBuild(t *testing.T, n *Node, sasl *atomic.Bool) (stop func()) {
 	return stop
 }
 
-// Released builds store the secret both when they authenticate and when users are only prepared.
+// Released builds store the secret both when they require authentication and when they only have
+// stored users.
 func TestAuthenticationOfOlderBuild(t *testing.T) {
 	t.Parallel()
 	for name, secured := range map[string]bool{"secured": true, "open with stored users": false} {
@@ -67,7 +68,7 @@ func TestAuthenticationOfOlderBuild(t *testing.T) {
 
 				short, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 				defer cancel()
-				require.Error(t, upgraded.DeclareAuthentication(short, Authentication{Mode: AuthNone}, false), "a live node that does not respond is not an open one")
+				require.Error(t, upgraded.DeclareAuthentication(short, Authentication{Mode: AuthNone}, false), "a live node that does not respond must not count as open")
 
 				var sasl atomic.Bool
 				sasl.Store(secured)

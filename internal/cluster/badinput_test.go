@@ -22,7 +22,7 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// usable opens and closes a directory as a standalone Log or a node of its own cluster.
+// usable opens and closes a directory as a standalone Log or a single-node cluster.
 func usable(t *testing.T, cfg leat.Config) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
@@ -32,8 +32,8 @@ func usable(t *testing.T, cfg leat.Config) {
 	require.NoError(t, l.Close())
 }
 
-// TestRefusesIntruders starts nodes that do not belong, while the cluster works. All are on a
-// network in memory, so that one that is let in by mistake reaches nobody else.
+// Misconfigured nodes are rejected while the cluster keeps working. The network is in memory, so a
+// node admitted by mistake reaches nothing else.
 func TestRefusesIntruders(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -49,7 +49,7 @@ func TestRefusesIntruders(t *testing.T) {
 			change(&cfg)
 			return cfg
 		}
-		own := func(id uint64) leat.Config { // a cluster of one
+		own := func(id uint64) leat.Config { // a single-node cluster
 			return s.node(func(cfg *leat.ClusterConfig) {
 				cfg.NodeID, cfg.Join, cfg.Insecure, cfg.Seeds = id, false, true, map[uint64]string{id: cfg.RaftAddr}
 			})
@@ -59,7 +59,7 @@ func TestRefusesIntruders(t *testing.T) {
 				name  string
 				cfg   func(t *testing.T) leat.Config
 				is    error
-				has   []string // what the error must tell
+				has   []string // substrings of the error
 				after func(t *testing.T, cfg leat.Config)
 			}{
 				{name: "another cluster id", has: []string{"Cluster.ClusterID", "other"}, cfg: func(*testing.T) leat.Config {
@@ -87,7 +87,7 @@ func TestRefusesIntruders(t *testing.T) {
 					usable(t, first)
 					return intruder(func(cfg *leat.Config) { cfg.Dir = first.Dir })
 				}},
-				{name: "a directory without a cluster", is: leat.ErrForeignDirectory, has: []string{"without a cluster", "Join"}, cfg: func(t *testing.T) leat.Config {
+				{name: "a directory without a cluster", is: leat.ErrForeignDirectory, has: []string{"standalone Log", "Join"}, cfg: func(t *testing.T) leat.Config {
 					return intruder(func(cfg *leat.Config) {
 						l, err := leat.Open(t.Context(), leat.Config{Dir: cfg.Dir, Machine: cfg.Machine})
 						require.NoError(t, err)
@@ -117,7 +117,7 @@ func TestRefusesIntruders(t *testing.T) {
 				}, after: func(t *testing.T, _ leat.Config) {
 					info, err := c.Node(1).ClusterInfo(t.Context())
 					require.NoError(t, err)
-					require.Len(t, info.Nodes, 3, "it came in all the same")
+					require.Len(t, info.Nodes, 3, "the node joined despite the error")
 				}},
 				{name: "an advertised client address of another", has: []string{"node 9", clients[1], "node 2"}, cfg: func(*testing.T) leat.Config {
 					return intruder(func(cfg *leat.Config) {
@@ -166,8 +166,8 @@ func TestRefusesIntruders(t *testing.T) {
 	})
 }
 
-// founders are the configs of nodes 1 to n that form a cluster, each on a machine of its own
-// on a network in memory. Those that have none are only among the seeds.
+// founders returns the configs of nodes 1 to n of a new cluster, each on its own host in an
+// in-memory network. Further seeds are listed but get no config.
 func founders(network *faultnet.Network, n, seeds int) []leat.Config {
 	all := make(map[uint64]string)
 	for id := 1; id <= seeds; id++ {
@@ -183,7 +183,7 @@ func founders(network *faultnet.Network, n, seeds int) []leat.Config {
 	return cfgs
 }
 
-// TestSeedsThatDiffer forms a cluster of nodes that are told different seeds.
+// Nodes with different seed lists try to bootstrap a cluster.
 func TestSeedsThatDiffer(t *testing.T) {
 	t.Parallel()
 	cfgs := founders(faultnet.New(1), 3, 3)
@@ -213,13 +213,13 @@ func TestSeedsThatDiffer(t *testing.T) {
 	}
 }
 
-// TestOpenCancelled ends the waiting for other seeds, by ctx, in all of them that wait at once
-// and one after the other. What is left behind TestMain finds.
+// Canceling ctx ends the wait for other seeds, for nodes that wait concurrently and in sequence.
+// TestMain detects leaks.
 func TestOpenCancelled(t *testing.T) {
 	t.Parallel()
 	network := faultnet.New(1)
 	cfgs := founders(network, 2, 3)
-	third, err := network.Node("node3").Listen("node3:7001") // which answers nobody
+	third, err := network.Node("node3").Listen("node3:7001") // never responds
 	require.NoError(t, err)
 	defer third.Close()
 	for range 2 {
@@ -235,7 +235,7 @@ func TestOpenCancelled(t *testing.T) {
 				errs <- err
 			}()
 		}
-		for asked := make(map[string]bool); len(asked) < len(cfgs); { // by both
+		for asked := make(map[string]bool); len(asked) < len(cfgs); { // until both nodes have connected
 			conn, err := third.Accept()
 			require.NoError(t, err)
 			host, _, err := net.SplitHostPort(conn.RemoteAddr().String())
@@ -248,7 +248,7 @@ func TestOpenCancelled(t *testing.T) {
 			select {
 			case err := <-errs:
 				require.ErrorIs(t, err, context.Canceled)
-				require.ErrorContains(t, err, "has not entered its cluster: node ")
+				require.ErrorContains(t, err, "could not join its cluster: node ")
 			case <-time.After(10 * time.Second):
 				require.Fail(t, "Open hangs")
 			}
@@ -256,7 +256,7 @@ func TestOpenCancelled(t *testing.T) {
 	}
 }
 
-// TestGarbage sends what is no request to both ports of a node that works.
+// Both ports of a running node survive malformed input.
 func TestGarbage(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -286,8 +286,8 @@ func TestGarbage(t *testing.T) {
 						require.NoError(t, err)
 						defer conn.Close()
 						require.NoError(t, conn.SetDeadline(time.Now().Add(10*time.Second)))
-						_, _ = conn.Write([]byte(junk))                         // it may have been closed half way
-						_ = conn.(interface{ CloseWrite() error }).CloseWrite() // so may this
+						_, _ = conn.Write([]byte(junk))                         // the node may close the connection midway
+						_ = conn.(interface{ CloseWrite() error }).CloseWrite() // this may fail too
 						buf := make([]byte, 64<<10)
 						for err == nil {
 							_, err = conn.Read(buf)
@@ -305,7 +305,7 @@ func TestGarbage(t *testing.T) {
 						require.NoError(t, err)
 						defer conns[i].Close()
 					}
-					for n := range 5 { // a byte at a time, while others are served
+					for n := range 5 { // one byte at a time, while other clients are served
 						for i := range conns {
 							_, _ = conns[i].Write([]byte{"\x00\x00\x00\x20\x00"[n]})
 						}

@@ -13,15 +13,17 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// This file decides what a node does whose directory belongs to no cluster. It has no clock, disk or network.
+// This file decides what a node does when its directory belongs to no cluster. It uses no clock,
+// disk or network.
 //
-// A founder starts as a voter of the metadata under a fixed replica id. If an earlier directory of the node has
-// used that id, the empty one has forgotten its votes and entries, and could elect a leader that lacks committed
-// ones. So a node starts as a founder only with proof that the id is unused. Otherwise it joins, which takes a
-// quorum of the metadata and gives it a new id without a vote. A peer that does not know the node proves nothing:
-// it may be starting, or have missed the whole life of the cluster.
+// A founder (an initial member) starts as a metadata voter with a fixed replica id. If an earlier
+// directory of the node used that id, the empty directory has lost its votes and entries, and could
+// elect a leader that lacks committed entries. So a node starts as a founder only with proof that
+// the id is unused. Otherwise it joins, which needs the metadata quorum and gives it a new id as a
+// learner. A peer that does not know the node proves nothing: the peer may be starting, or may have
+// been down for the cluster's whole lifetime.
 
-// bootstrapper is what the decision knows of the node itself.
+// bootstrapper holds the local inputs to the decision.
 type bootstrapper struct {
 	self        member
 	dir         string
@@ -30,14 +32,16 @@ type bootstrapper struct {
 	proposal    string // the id for a new cluster
 	incarnation []byte
 	lineage     lineage
-	// join rules out starting as a founder: the config says so, or the node has asked to join before.
+	// join rules out starting as a founder: Join is configured, or the node has already asked to
+	// join.
 	join bool
-	// holds says that the directory has the topics of a standalone Log; rival is another node whose directory has.
+	// hasTopics is set if the directory has the topics of a standalone Log. otherHolder is another
+	// node with such topics.
 	holds bool
 	rival base.NodeID
 }
 
-// greeting is a peer's response to a helloRequest.
+// helloResult is a peer's response to a helloRequest.
 type greeting struct {
 	member
 	reply helloReply
@@ -51,7 +55,7 @@ type bootstrapAction int
 const (
 	bootstrapWait  bootstrapAction = iota
 	bootstrapFound                 // start as a founder
-	bootstrapAdopt                 // start a cluster of one node with the topics in the directory
+	bootstrapAdopt                 // start a single-node cluster with the directory's topics
 	bootstrapJoin                  // ask the members to add the node
 )
 
@@ -71,7 +75,7 @@ func waitFor(format string, args ...any) bootstrapPlan {
 	return bootstrapPlan{action: bootstrapWait, waitFor: fmt.Sprintf(format, args...)}
 }
 
-// decide returns the next step, from the responses of all other seeds. An error is permanent.
+// decide returns the next step, given the responses of all other seeds. An error is permanent.
 func (b *bootstrapper) decide(peers []greeting) (bootstrapPlan, error) {
 	var formed, fresh, silent []greeting
 	var misconfigured error
@@ -83,22 +87,22 @@ func (b *bootstrapper) decide(peers []greeting) (bootstrapPlan, error) {
 			silent = append(silent, g)
 		case g.reply.Node != g.Node:
 			misconfigured = cmp.Or[error](misconfigured, &engine.ConfigError{Property: fmt.Sprintf("Cluster.Seeds[%d]", g.Node), Value: g.RaftAddr,
-				Rule: fmt.Sprintf("must be the address of that node; it is node %d's", g.reply.Node)})
+				Rule: fmt.Sprintf("must be the address of that node, but node %d responded", g.reply.Node)})
 		case g.reply.ClusterID == "":
 			fresh = append(fresh, g)
 		default:
 			formed = append(formed, g)
 		}
 	}
-	if len(formed) == 0 && misconfigured != nil { // a cluster outlives the seeds that its nodes were given
+	if len(formed) == 0 && misconfigured != nil { // an existing cluster may outlive its configured seeds
 		return bootstrapPlan{}, misconfigured
 	}
 	if len(silent) > 0 && len(silent) == len(peers) && !slices.ContainsFunc(silent, func(g greeting) bool { return !isStranger(g.err) }) {
-		var errs []error // one of two would not know which of them is wrong
+		var errs []error // every seed failed; one mismatch among several would not show which side is wrong
 		for _, g := range silent {
 			errs = append(errs, fmt.Errorf("%v: %w", &g, g.err))
 		}
-		return bootstrapPlan{}, fmt.Errorf("leat: node %d understands none of its seeds; see Config.Cluster.TLS and Seeds: %w", b.self.Node, errors.Join(errs...))
+		return bootstrapPlan{}, fmt.Errorf("leat: node %d: handshake failed with every seed; check Config.Cluster.TLS and Seeds: %w", b.self.Node, errors.Join(errs...))
 	}
 	if b.holds {
 		if err := b.checkFounding(formed, fresh); err != nil {
@@ -116,15 +120,15 @@ func (b *bootstrapper) decide(peers []greeting) (bootstrapPlan, error) {
 	return b.formCluster(fresh)
 }
 
-// formCluster decides when every other seed has responded that it belongs to no cluster. Each seed sees the same
-// proposals, and takes that of the lowest node id.
+// formCluster handles the case that every other seed belongs to no cluster. All seeds see the same
+// proposed cluster ids and choose the one from the lowest node id.
 func (b *bootstrapper) formCluster(fresh []greeting) (bootstrapPlan, error) {
 	plan := bootstrapPlan{action: bootstrapFound, clusterID: b.proposal, founders: []member{b.self},
 		incarnations: map[base.NodeID][]byte{b.self.Node: b.incarnation}}
 	lowest := b.self.Node
 	for _, g := range fresh {
 		if b.clusterID != "" && g.reply.Proposal != b.clusterID {
-			return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.ClusterID", Value: b.clusterID, Rule: fmt.Sprintf("node %d is configured with another one, or none", g.Node)}
+			return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.ClusterID", Value: b.clusterID, Rule: fmt.Sprintf("node %d is configured with a different cluster id, or none", g.Node)}
 		}
 		if !maps.Equal(g.reply.Seeds, b.seeds) {
 			return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.Seeds", Value: fmt.Sprint(b.seeds), Rule: fmt.Sprintf("must be the same on all nodes that form a cluster; node %d has %v", g.Node, g.reply.Seeds)}
@@ -147,7 +151,7 @@ func (b *bootstrapper) formCluster(fresh []greeting) (bootstrapPlan, error) {
 	return plan, nil
 }
 
-// enterCluster decides when at least one seed belongs to a cluster.
+// enterCluster handles the case that at least one seed belongs to a cluster.
 func (b *bootstrapper) enterCluster(formed, fresh []greeting) (bootstrapPlan, error) {
 	members := b.chooseCluster(formed)
 	switch {
@@ -162,14 +166,14 @@ func (b *bootstrapper) enterCluster(formed, fresh []greeting) (bootstrapPlan, er
 	}
 	first := &members[0].reply
 	if own := b.lineage; own.Generation > first.Generation || own.Generation == first.Generation && own != first.lineage {
-		return waitFor("a node of the cluster that has gone on without its majority: start the one that \"leat cluster recover\" has named"), nil
+		return waitFor("a node of the recovered cluster: start the node that \"leat cluster recover\" named"), nil
 	}
 	join := bootstrapPlan{action: bootstrapJoin, clusterID: first.ClusterID, lineage: first.lineage}
 	var attested, used bool
 	for _, g := range members {
 		join.members = append(join.members, g.member)
 		attested = attested || bytes.Equal(g.reply.Incarnations[b.self.Node], b.incarnation)
-		// Released versions do not send Used; they remember the other nodes and the ages of their directories.
+		// Released versions do not send Used, but they remember their peers and directory ages.
 		used = used || g.reply.Used || g.reply.Known || g.reply.Nodes > 0 || g.reply.Last.Age > 0
 	}
 	if b.join || !slices.Contains(first.Founders, b.self) {
@@ -177,12 +181,13 @@ func (b *bootstrapper) enterCluster(formed, fresh []greeting) (bootstrapPlan, er
 	}
 	found := bootstrapPlan{action: bootstrapFound, clusterID: first.ClusterID, founders: first.Founders, incarnations: first.Incarnations}
 	switch {
-	case attested: // this very process was there when the cluster was formed, and has not started its replica since
+	case attested: // this process took part in the bootstrap and has not started its replica since
 		return found, nil
 	case used:
 		return join, nil
 	}
-	// The node was restarted or replaced since. Only all other founders together know that no leader was elected.
+	// The node was restarted or replaced since the bootstrap. It takes all other founders to prove
+	// that no leader was elected.
 	for _, f := range first.Founders {
 		is := func(g greeting) bool { return g.member == f }
 		if f != b.self && !slices.ContainsFunc(members, is) && !slices.ContainsFunc(fresh, is) {
@@ -192,8 +197,9 @@ func (b *bootstrapper) enterCluster(formed, fresh []greeting) (bootstrapPlan, er
 	return found, nil
 }
 
-// chooseCluster returns the seeds of the configured cluster, or else of the one that a majority of formed belongs
-// to, or none. It leaves out those that a recovery has left behind, which still consider themselves the cluster.
+// chooseCluster returns the seeds that belong to the configured cluster, or else to the cluster of
+// a majority of formed, or nil. It omits nodes left behind by a quorum-loss recovery, which still
+// consider themselves the cluster.
 func (b *bootstrapper) chooseCluster(formed []greeting) []greeting {
 	for _, candidate := range formed {
 		id := candidate.reply.ClusterID
@@ -206,9 +212,10 @@ func (b *bootstrapper) chooseCluster(formed []greeting) []greeting {
 	return nil
 }
 
-// checkSeeds returns an error if a node that was started without Join seems to be meant for another cluster. members
-// has the Raft addresses of this one. A node with the id and the address of a member replaces its directory. Any
-// other must have seeds that agree with the members: all that they share, or a majority of the seeds.
+// checkSeeds returns an error if a node started without Join appears to be meant for another
+// cluster. members holds this cluster's Raft addresses. A node with a member's id and address is
+// replacing that member's directory. For any other node, either all seeds with a member's id or a
+// majority of its seeds must match the members' addresses.
 func checkSeeds(members map[base.NodeID]string, node member, seeds map[uint64]string) error {
 	if members[node.Node] == node.RaftAddr {
 		return nil
@@ -226,5 +233,6 @@ func checkSeeds(members map[base.NodeID]string, node member, seeds map[uint64]st
 	if len(conflicts) == 0 || 2*agree > len(seeds) {
 		return nil
 	}
-	return fmt.Errorf("its seeds are those of another cluster: here %s. Correct the seeds, or set Join (--join) if the node is meant for this cluster", strings.Join(conflicts, ", "))
+	return fmt.Errorf("the node's seeds belong to another cluster: in this cluster %s. Correct the seeds, or set Join "+
+		"(--join) if the node is meant for this cluster", strings.Join(conflicts, ", "))
 }

@@ -35,13 +35,13 @@ const (
 	dirForeign directoryKind = "foreign"
 )
 
-// peerState is a peer as a node with an empty directory finds it.
+// peerState is a peer as seen by a node with an empty directory.
 type peerState struct {
 	dir   directoryKind
 	phase string // "down", "starting" or "ready"
 }
 
-// greeting returns the peer's response. The cluster is called "ours", and was formed by other processes.
+// hello returns the peer's response. The cluster's id is "ours", and other processes formed it.
 func (p peerState) greeting(m member, founders []member, seeds map[uint64]string) greeting {
 	g := greeting{member: m, reply: helloReply{Node: m.Node, ClusterID: "ours", Founders: founders, Used: p.dir != dirUnused}}
 	switch {
@@ -58,8 +58,8 @@ func (p peerState) greeting(m member, founders []member, seeds map[uint64]string
 	return g
 }
 
-// TestBootstrapWithEmptyDirectory enumerates what a node with an empty directory can find. The decision keeps no
-// state between attempts, so the sets of started peers cover every start order.
+// This test enumerates the peer states that a node with an empty directory can find. The decision
+// keeps no state between attempts, so the sets of started peers cover every start order.
 func TestBootstrapWithEmptyDirectory(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -124,12 +124,12 @@ func checkEmptyDirectoryPlan(plan bootstrapPlan, peers []peerState, join bool) e
 type simulatedSeed struct {
 	bootstrapper
 	up      bool
-	plan    *bootstrapPlan // what the directory has, or nil
+	plan    *bootstrapPlan // the persisted plan, or nil
 	used    bool           // its log has an entry from a leader
 	elected bool           // a directory of this seed has taken part in an election as a founder
 }
 
-// TestBootstrapUnderRestarts forms clusters while seeds start, stop and lose a disk at seeded points.
+// Clusters are formed while seeds start, stop and lose a disk at pseudorandom points.
 func TestBootstrapUnderRestarts(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(2000) {
@@ -237,7 +237,7 @@ func TestBootstrapKeepsToConfiguredCluster(t *testing.T) {
 	require.Equal(t, founders[2:], plan.members)
 }
 
-// TestCheckSeeds gives a node every mix of this cluster's addresses and another cluster's as its seeds.
+// A node gets every mix of this cluster's and another cluster's addresses as its seeds.
 func TestCheckSeeds(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{2, 3, 5} {

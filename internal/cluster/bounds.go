@@ -11,15 +11,15 @@ import (
 	"github.com/leatlog/leat/kafka"
 )
 
-// partitionBounds is a partition with its log start and high watermark, as its leader knows them.
+// partitionBounds is a partition with its leader's log start offset and high watermark.
 type partitionBounds struct {
 	*Partition
 	low, end base.Offset
-	gone     bool // the topic is
+	gone     bool // the topic was deleted
 }
 
-// allBounds asks the leaders of partitions for their bounds, each node once for all that it leads. What passes is
-// tried again until ctx ends.
+// allBounds fetches the bounds of partitions from their leaders, batched by node. It retries
+// transient errors until ctx ends.
 func (c *Node) allBounds(ctx context.Context, all []*partitionBounds) error {
 	ctx, cancel := c.asking(ctx)
 	defer cancel()
@@ -37,13 +37,13 @@ func (c *Node) allBounds(ctx context.Context, all []*partitionBounds) error {
 			return engine.TopicError(left[0].topic.name, err)
 		}
 		if ended := pause.Wait(ctx, changed); ended != nil {
-			return c.orClosed(&engine.LeaderError{Topic: left[0].topic.name, Partition: left[0].number, Rule: "has no leader that answered in time", Err: errors.Join(ended, err)})
+			return c.orClosed(&engine.LeaderError{Topic: left[0].topic.name, Partition: left[0].number, Rule: "has no leader that responded in time", Err: errors.Join(ended, err)})
 		}
 		all = left
 	}
 }
 
-// boundsOnce returns those that are not known yet, and why the first is not.
+// boundsOnce makes one attempt. It returns the partitions that failed, and the first error.
 func (c *Node) boundsOnce(ctx context.Context, all []*partitionBounds) (left []*partitionBounds, err error) {
 	by := make(map[leadership][]*partitionBounds)
 	nodes := make(map[base.NodeID][]leadership)
@@ -105,7 +105,7 @@ func (c *Node) boundsOnce(ctx context.Context, all []*partitionBounds) (left []*
 	return left, err
 }
 
-// boundsHere is for the partitions of a shard that this node leads.
+// localBounds reads the bounds of partitions in a shard that this node leads.
 func (c *Node) boundsHere(ctx context.Context, shard base.ShardID, all []*partitionBounds) error {
 	if err := c.barrier(ctx, shard); err != nil {
 		return err
@@ -120,10 +120,10 @@ func (c *Node) boundsHere(ctx context.Context, shard base.ShardID, all []*partit
 	return nil
 }
 
-// boundsThere asks another node. There is an error for each partition.
+// remoteBounds fetches bounds from another node. It returns one error per partition.
 func (c *Node) boundsThere(ctx context.Context, node base.NodeID, all []*partitionBounds) ([]error, error) {
 	errs, parts := make([]error, len(all)), make([]peer.ListOffsetsPartition, len(all))
-	for _, what := range []int64{peer.OffsetEarliest, peer.OffsetLatest} { // an end is never below the start
+	for _, what := range []int64{peer.OffsetEarliest, peer.OffsetLatest} { // this order keeps end >= start
 		for i, p := range all {
 			parts[i] = peer.ListOffsetsPartition{TopicPartition: c.peerName(p.Partition), Timestamp: what, LeaderEpoch: -1}
 		}

@@ -15,52 +15,51 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// The calls of nodes to each other at their Raft addresses: what is needed to form a
-// cluster, by the one that leads the metadata, and for what Kafka's protocol has no
-// request for. Requests and answers are JSON, but for callPropose, which carries a command
-// and its result.
+// The RPCs that nodes make on their Raft addresses: bootstrap, requests to the controller, and
+// operations that Kafka's protocol lacks. Requests and responses are JSON, except that callPropose
+// carries an encoded command and its result.
 const (
-	callHello     uint8 = 1  // helloRequest: who are you, and what do you know of me
-	callJoin      uint8 = 2  // joinRequest: make me known
-	callPropose   uint8 = 3  // a command of raftmeta, to the leader of the metadata
-	callHeartbeat uint8 = 4  // heartbeatRequest, to the leader of the metadata
-	callProgress  uint8 = 5  // progressRequest: how far are you
-	callAwait     uint8 = 6  // awaitRequest: know the metadata up to there
-	callRetain    uint8 = 7  // retainRequest, to the leader of partitions
-	callElect     uint8 = 8  // electRequest, to the leader of a shard
-	callCompact   uint8 = 9  // compactRequest, to a node with replicas of partitions
-	callRows      uint8 = 10 // rowsRequest, to the leader of a partition
-	callLock      uint8 = 11 // lockRequest, to the leader of a partition
-	callRoom      uint8 = 20 // roomRequest: how much more can you store
-	callAge       uint8 = 21 // ageRequest: so old is my directory
-	callRebuild   uint8 = 22 // as callJoin, of a node that gives up its directory: earlier versions would not ask whether it may
-	callHold      uint8 = 23 // holdRequest: commit no transaction for a moment
-	callDisk      uint8 = 30 // diskReport: my disk is full, or has space again
+	callHello     uint8 = 1  // helloRequest: a peer's identity, and its view of the sender
+	callJoin      uint8 = 2  // joinRequest: add the sender to the cluster
+	callPropose   uint8 = 3  // a raftmeta command, to the controller
+	callHeartbeat uint8 = 4  // heartbeatRequest, to the controller
+	callProgress  uint8 = 5  // progressRequest: a replica's applied index
+	callAwait     uint8 = 6  // awaitRequest: wait for a metadata index
+	callRetain    uint8 = 7  // retainRequest, to a partition leader
+	callElect     uint8 = 8  // electRequest, to a shard leader
+	callCompact   uint8 = 9  // compactRequest, to a node with replicas
+	callRows      uint8 = 10 // rowsRequest, to a partition leader
+	callLock      uint8 = 11 // lockRequest, to a partition leader
+	callRoom      uint8 = 20 // spaceRequest: a node's free space
+	callAge       uint8 = 21 // ageRequest: the sender's directory age
+	callRebuild   uint8 = 22 // callJoin for a stale directory; earlier versions would skip the safety check
+	callHold      uint8 = 23 // holdRequest: briefly pause transaction commits
+	callDisk      uint8 = 30 // diskReport: the sender's disk is full, or no longer full
 )
 
 // The codes of a CallError.
 const (
-	// callNotLeader is of a node that does not lead the metadata; the text is the address
-	// of the one that does, if it is known.
+	// callNotLeader means that the node is not the controller. The message is the controller's
+	// address, if known.
 	callNotLeader uint16 = 1
-	// callAgain is of a leader that could not do what it was asked for now, as when it has
-	// lost its majority and does not know yet, its disk has failed, or it is closing. It may
-	// have been done all the same. callJoin never answers it.
+	// callRetry means that the leader cannot serve the request now, for example because it has lost
+	// its quorum without noticing yet, its disk has failed, or it is closing. The request may still
+	// have taken effect. callJoin never returns it.
 	callAgain uint16 = 2
-	// callRefused is of callJoin and callRebuild alone, for what another attempt does not change. Nodes know
-	// it by this number, which must not mean anything else there.
+	// callRejected is a permanent rejection of callJoin or callRebuild. Nodes recognize it by this
+	// number, which must have no other meaning for those two calls.
 	callRefused uint16 = 2
-	// callChanged is of callLock: store.ErrRowChanged.
+	// callChanged is store.ErrRowChanged, from callLock.
 	callChanged uint16 = 3
-	// callRemoved is of callHeartbeat, for a node that was removed.
+	// callRemoved is the response to callHeartbeat from a removed node.
 	callRemoved uint16 = 4
 )
 
 // callTimeout bounds one attempt of a call.
 const callTimeout = 5 * time.Second
 
-// serveCall answers the calls of other nodes. What a node needs before it knows its cluster is
-// for everybody, the rest for nodes of this cluster alone.
+// serveCall dispatches RPCs from other nodes. The calls that a node needs before it knows its
+// cluster are open to any peer; the rest are for members only.
 func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8, body []byte) ([]byte, error) {
 	if own := c.transport.ClusterID(); own != "" && own == from.ClusterID {
 		c.meet(from.Node, from.Addr)
@@ -73,7 +72,7 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 	}
 	switch own := c.transport.ClusterID(); {
 	case own == "" && kind == callRebuild:
-		return nil, errors.New(c.starting().Error()) // whose code means callRefused there
+		return nil, errors.New(c.starting().Error()) // drop the code, which means callRejected for this call
 	case own == "":
 		return nil, c.starting()
 	case from.ClusterID != own:
@@ -81,7 +80,7 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 	}
 	c.heard(from.Node)
 	switch kind {
-	case callRetain, callElect, callCompact, callRows, callLock, callRoom, callHold: // need what Open sets last
+	case callRetain, callElect, callCompact, callRows, callLock, callRoom, callHold: // these need state that Open sets last
 		if !c.serving.Load() {
 			return nil, c.starting()
 		}
@@ -120,16 +119,16 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 		}
 		return res.Encode(), nil
 	}
-	return nil, fmt.Errorf("a call of kind %d is not known to this version", kind)
+	return nil, fmt.Errorf("call kind %d is not supported by this version", kind)
 }
 
-// starting is what a node answers that cannot serve a call yet.
+// starting returns the error for a call that the node cannot serve yet.
 func (c *Node) starting() error {
 	return &replication.CallError{Code: callAgain, Message: fmt.Sprintf("node %d is starting", c.self)}
 }
 
-// heard lets the metadata come to a node that follows it without a vote, as one that joins,
-// if it has missed some: see replication.Shard.Heard.
+// heard resumes metadata replication to a learner, such as a joining node, that has missed entries.
+// See replication.Shard.Heard.
 func (c *Node) heard(node base.NodeID) {
 	meta, s := c.metaShard(), c.machine.Image().Shard(raftmeta.MetadataShard)
 	if meta == nil || s == nil {
@@ -152,12 +151,12 @@ func answerJSON[Q, A any](ctx context.Context, body []byte, serve func(context.C
 	return json.Marshal(a)
 }
 
-// callJSON calls the node at an address.
+// callJSON makes an RPC to the node at addr.
 func callJSON[A any](ctx context.Context, t *replication.Transport, addr string, kind uint8, req any) (A, error) {
 	return exchangeJSON[A](ctx, t.Call, addr, kind, req)
 }
 
-// askJSON is callJSON by Transport.Ask, for what may be served twice.
+// askJSON is callJSON over Transport.Ask, for requests that may safely be served twice.
 func askJSON[A any](ctx context.Context, t *replication.Transport, addr string, kind uint8, req any) (A, error) {
 	return exchangeJSON[A](ctx, t.Ask, addr, kind, req)
 }
@@ -176,8 +175,8 @@ func exchangeJSON[A any](ctx context.Context, call func(ctx context.Context, add
 	return a, json.Unmarshal(reply, &a)
 }
 
-// tellLeader makes an error of this node one that tells the caller who leads the metadata,
-// if it is not this node, or whether to try again.
+// toCallError converts a local error to a CallError that redirects the caller to the controller or
+// asks it to retry. Other errors are returned unchanged.
 func (c *Node) tellLeader(err error) error {
 	if errors.Is(err, replication.ErrNotLeader) {
 		addr := ""
@@ -186,14 +185,14 @@ func (c *Node) tellLeader(err error) error {
 		}
 		return &replication.CallError{Code: callNotLeader, Message: addr}
 	}
-	// A leader whose disk has failed is replaced.
+	// A leader whose disk has failed will be replaced.
 	if replication.Retriable(err) || errors.Is(err, replication.ErrClosed) || errors.Is(err, store.ErrFailed) {
 		return &replication.CallError{Code: callAgain, Message: err.Error()}
 	}
 	return err
 }
 
-// raftAddr returns where a node is reached by its peers, "" if that is not known.
+// raftAddr returns a node's Raft address, or "" if unknown.
 func (c *Node) raftAddr(node base.NodeID) string {
 	if b := c.machine.Image().Broker(node); b != nil && !b.Removed {
 		return b.RaftAddr
@@ -206,8 +205,8 @@ func (c *Node) raftAddr(node base.NodeID) string {
 	return c.cfg.Seeds[uint64(node)]
 }
 
-// askLeader calls ask with the addresses of nodes that may lead the metadata, until one
-// does or ctx ends. An address of "" is this node.
+// askLeader calls ask with the addresses of candidate controllers until one is the controller or
+// ctx ends. The address "" means this node.
 func (c *Node) askLeader(ctx context.Context, ask func(addr string) error) error {
 	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
 	var last error
@@ -234,7 +233,7 @@ func (c *Node) askLeader(ctx context.Context, ask func(addr string) error) error
 				hint = remote.Message
 			}
 		case remote != nil && remote.Code != callAgain:
-			return err // the leader's own answer
+			return err // the controller's own response
 		case isRefusedForGood(err), !passes(err):
 			return err
 		}
@@ -242,7 +241,7 @@ func (c *Node) askLeader(ctx context.Context, ask func(addr string) error) error
 			continue
 		}
 		if err := pause.Wait(ctx, changed); err != nil {
-			return errors.Join(err, fmt.Errorf("the leader of the metadata was not reached: %w", last))
+			return errors.Join(err, fmt.Errorf("controller unreachable: %w", last))
 		}
 		if c.ctx.Err() != nil {
 			return engine.ErrClosed
@@ -250,20 +249,20 @@ func (c *Node) askLeader(ctx context.Context, ask func(addr string) error) error
 	}
 }
 
-// isRefusedForGood tells refusals that another attempt does not change. A node whose disk
-// has failed, or that only starts, is no reason to give up on the others.
+// isPermanentRejection reports whether err is a rejection that a retry cannot fix. A peer that is
+// starting or has a failed disk is no reason to give up on the other peers.
 func isRefusedForGood(err error) bool {
 	var refused *replication.RefusedError
 	return errors.As(err, &refused) && refused.Reason != replication.RefusedNotReady && refused.Reason != replication.RefusedFailed
 }
 
-// passes tells errors of a node or the network that may be gone with the next attempt.
+// isTransient reports whether err is a node or network error that a retry may fix.
 func passes(err error) bool {
 	return !errors.Is(err, engine.ErrClosed) && !errors.Is(err, replication.ErrClosed) && !errors.Is(err, store.ErrFailed) && !errors.Is(err, replication.ErrTooLarge)
 }
 
-// nextSeed returns the address of another node that this one knows without the
-// metadata, a different one each time; "" if there is none.
+// nextSeed returns, round-robin, the address of a peer that is known without the metadata, or "" if
+// there is none.
 func (c *Node) nextSeed() string {
 	others := c.otherSeeds()
 	if len(others) == 0 {

@@ -17,15 +17,15 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// A leader that has lost its majority answers that it does not know what became of what
-// it was asked for. A node that opened just then took it for the last word, and gave up.
+// A controller that has lost its quorum responds that the outcome is unknown. A starting node must
+// retry instead of treating that as final.
 func TestAskingALeaderThatHasLostItsMajority(t *testing.T) {
 	t.Parallel()
 	other := &Node{self: 2, machine: raftmeta.NewMachine()}
 	c := &Node{self: 1, machine: raftmeta.NewMachine(), clock: base.SystemClock{}, ctx: t.Context(),
 		cfg: Config{Seeds: map[uint64]string{1: "one", 2: "two", 3: "three"}}}
 	c.leaders.learn(leadership{Shard: raftmeta.MetadataShard, Node: 2, Term: 7})
-	remote := func(err error) error { // as it arrives from another node
+	remote := func(err error) error { // as received from another node
 		var e *replication.CallError
 		require.ErrorAs(t, other.tellLeader(err), &e)
 		return &replication.RemoteError{Addr: "two", Code: e.Code, Message: e.Message}
@@ -41,13 +41,13 @@ func TestAskingALeaderThatHasLostItsMajority(t *testing.T) {
 		require.Equal(t, 3, calls)
 	}
 	final := &replication.RemoteError{Addr: "two", Message: "no"}
-	require.ErrorIs(t, c.askLeader(t.Context(), func(string) error { return final }), final, "it is the leader's answer")
+	require.ErrorIs(t, c.askLeader(t.Context(), func(string) error { return final }), final, "the controller's own error is final")
 	plain := errors.New("no")
 	require.Equal(t, plain, other.tellLeader(plain))
 }
 
-// A node that is starting leads already what it led before, and does not know yet that it
-// belongs to a cluster: retention would remove records of its replica alone.
+// A starting node may already lead its shards before the Log knows that it is in a cluster.
+// Retention would then delete records from the local replica only.
 func TestStartingNodeTakesNoWork(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -74,8 +74,8 @@ func TestStartingNodeTakesNoWork(t *testing.T) {
 	})
 }
 
-// Without TLS, or with another cluster under the same authority, anybody can call a node. One
-// that says that it belongs to no cluster could fence the others.
+// Without TLS, or with a CA shared by another cluster, any peer can call a node. A peer that claims
+// no cluster could otherwise fence the members.
 func TestServesStrangersOnlyWhatTheyNeedToEnter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// Checkpoint implements engine.Engine: it copies what the cluster has, from the replicas of this node as far
-// as it has them.
+// Checkpoint implements engine.Engine. It copies the whole cluster's data, from local replicas
+// where possible.
 func (c *Node) Checkpoint(ctx context.Context, dir string, progress func(done, total int64)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -39,7 +39,7 @@ func (c *Node) Checkpoint(ctx context.Context, dir string, progress func(done, t
 	return err
 }
 
-// holdRequest asks a node to commit no transaction for a moment, or to go on.
+// holdRequest asks a node to briefly pause transaction commits, or to resume them.
 type holdRequest struct {
 	On bool `json:"on"`
 }
@@ -58,7 +58,7 @@ func (c *Node) HoldCommits(ctx context.Context, on bool) error {
 // LastUpdate implements engine.Committer.
 func (c *Node) LastUpdate() (mark string, ok bool) { return "", false }
 
-// checkpoint is a node as a backup sees it.
+// checkpoint adapts a Node to backup.Source.
 type checkpoint struct{ c *Node }
 
 var _ backup.Source = checkpoint{}
@@ -72,7 +72,7 @@ func (s checkpoint) Contents(ctx context.Context) (*backup.Contents, error) {
 	}
 	img := s.c.machine.Image()
 	all := &backup.Contents{Cluster: img.ClusterID(), Topics: topics, Defaults: s.c.host.Defaults()}
-	// Nodes have their own, and the secret by which they know each other is not the copy's.
+	// Node configs and the inter-node secret do not belong in the copy.
 	for _, kind := range []raftmeta.ResourceKind{raftmeta.ResourceGroup, raftmeta.ResourceUser, raftmeta.ResourceRules, raftmeta.ResourceQuota} {
 		for r := range img.AllConfigured(kind) {
 			all.Configured = append(all.Configured, backup.Configured{Kind: r.Kind, Name: r.Name, Configs: r.Configs})
@@ -81,7 +81,7 @@ func (s checkpoint) Contents(ctx context.Context) (*backup.Contents, error) {
 	return all, nil
 }
 
-// topics returns those that there are now.
+// topics returns the current topics.
 func (s checkpoint) topics(ctx context.Context) (all []*backup.Topic, err error) {
 	if err := s.c.catchUp(ctx); err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func (s checkpoint) partition(t *backup.Topic, number int32) (*Partition, error)
 	return nil, backup.ErrGone
 }
 
-// ask asks for the ends of topics.
+// ask fetches the bounds of the topics' partitions.
 func (s checkpoint) ask(ctx context.Context, topics []*backup.Topic) error {
 	var all []*partitionBounds
 	var of []*backup.Bounds
@@ -143,7 +143,7 @@ func (s checkpoint) Fetch(ctx context.Context, t *backup.Topic, number int32, fr
 	if r := p.here(); r != nil && from < r.HighWatermark() {
 		if batches, err := readFrom(r, from, maxBytes, in); err == nil && len(batches) > 0 {
 			return batches, nil
-		} // else the leader has it, or tells
+		} // otherwise the leader returns the batches or the error
 	}
 	var batches [][]byte
 	err = s.c.askLeaderOf(ctx, p, func() (err error) {
@@ -169,10 +169,11 @@ func (s checkpoint) Fetch(ctx context.Context, t *backup.Topic, number int32, fr
 	return batches, err
 }
 
-// checkpointReadBytes is about how much is read of a replica at a time, for which a processor is not the clients'.
+// checkpointReadBytes is the approximate size of one replica read, during which a CPU is
+// unavailable to clients.
 const checkpointReadBytes = 512 << 10
 
-// readFrom reads from an offset on, or from the log start if that is higher by now.
+// readFrom reads from an offset, or from the log start offset if that has moved past it.
 func readFrom(r *store.Partition, from base.Offset, maxBytes int, in *backup.Memory) ([][]byte, error) {
 	for {
 		f := store.Fetch{Alloc: in.Alloc}

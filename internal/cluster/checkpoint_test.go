@@ -20,7 +20,7 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// filesOf returns the sizes of the files that have records, by name.
+// filesOf returns the sizes of the files that contain records, by name.
 func filesOf(t testing.TB, fs store.FS, dir string) map[string]int64 {
 	t.Helper()
 	all := make(map[string]int64)
@@ -38,8 +38,8 @@ func filesOf(t testing.TB, fs store.FS, dir string) map[string]int64 {
 	return all
 }
 
-// TestCheckpointOfACluster: a Log becomes a cluster, which is copied under load, and the copy is a Log, which
-// becomes a cluster. All have the same.
+// A standalone Log becomes a cluster, which is checkpointed under load. The checkpoint is opened
+// standalone and becomes a cluster again. The contents stay equal throughout.
 func TestCheckpointOfACluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -60,7 +60,7 @@ func TestCheckpointOfACluster(t *testing.T) {
 			require.NoError(t, l.Close())
 		}))
 		l := c.Node(1)
-		for _, topic := range []string{"far", "load", "passing"} { // some of the partitions are on the other node only
+		for _, topic := range []string{"far", "load", "passing"} { // some partitions exist only on the other node
 			_, err := l.CreateTopic(ctx, topic, leat.TopicConfig{Partitions: 6, ReplicationFactor: 1})
 			require.NoError(t, err)
 		}
@@ -70,7 +70,7 @@ func TestCheckpointOfACluster(t *testing.T) {
 			_, err := p.ProduceSync(ctx, leat.Record{Topic: "far", Key: fmt.Append(nil, i), Value: make([]byte, 20<<10)})
 			require.NoError(t, err)
 		}
-		quiet := func(l *leat.Log) had { // without what changes
+		quiet := func(l *leat.Log) had { // without the topics that change
 			h := hadBy(ctx, t, l)
 			delete(h.records, "load")
 			delete(h.records, "passing")

@@ -16,12 +16,12 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// A topic whose shard is there already is ready as soon as its partition is.
+// A topic in an existing shard is ready as soon as its partition is created.
 func TestTopicIsReadyAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 3)
-		createTopic(t, c.nodes[0], engine.NewTopic{Name: "first", Number: 12}) // all shards
+		createTopic(t, c.nodes[0], engine.NewTopic{Name: "first", Number: 12}) // creates all shards
 		for i, node := range c.nodes {
 			began := time.Now()
 			topic := createTopic(t, node, engine.NewTopic{Name: fmt.Sprint("t", i), Number: 3})
@@ -31,8 +31,8 @@ func TestTopicIsReadyAtOnce(t *testing.T) {
 	})
 }
 
-// A node that starts knows the leaders when it takes requests, and is not given the lead
-// of shards before it hears those who have it.
+// A starting node knows the leaders before it accepts requests, and is not made leader before it
+// has heard from the current leaders.
 func TestNodeThatStartsKnowsTheLeaders(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -56,8 +56,8 @@ func TestNodeThatStartsKnowsTheLeaders(t *testing.T) {
 	})
 }
 
-// What exists has a leader at every node, as clients are told: from the moment at which a
-// topic can be seen, while its shards elect their first, and while the lead moves.
+// Every node advertises a leader for every visible partition: from the topic's creation, during the
+// first election, and during leadership transfers.
 func TestClientsAreAlwaysToldALeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -65,7 +65,7 @@ func TestClientsAreAlwaysToldALeader(t *testing.T) {
 		stop := make(chan struct{})
 		var looks sync.WaitGroup
 		for n, node := range c.nodes {
-			looks.Go(func() { // as a client that asks for the metadata of all topics
+			looks.Go(func() { // like a client that requests metadata for all topics
 				for {
 					select {
 					case <-stop:
@@ -85,8 +85,8 @@ func TestClientsAreAlwaysToldALeader(t *testing.T) {
 			})
 		}
 		defer looks.Wait()
-		defer close(stop)                                                               // before the nodes close, which then have none
-		first := createTopic(t, c.nodes[0], engine.NewTopic{Name: "first", Number: 12}) // makes all shards
+		defer close(stop)                                                               // before the nodes close and lose their leaders
+		first := createTopic(t, c.nodes[0], engine.NewTopic{Name: "first", Number: 12}) // creates all shards
 		for _, node := range c.nodes {
 			id, err := node.CoordinatorOf(t.Context(), "g")
 			require.NoError(t, err)
@@ -94,7 +94,7 @@ func TestClientsAreAlwaysToldALeader(t *testing.T) {
 		}
 		require.NoError(t, c.nodes[1].AddPartitions(t.Context(), first.id, func(int) (int, error) { return 24, nil }))
 
-		for moves := 0; moves == 0; { // a transfer can lose against the return to the preferred leader
+		for moves := 0; moves == 0; { // a transfer can lose the race against the return to the preferred leader
 			for _, node := range c.nodes {
 				for _, sh := range node.shards.all() {
 					for _, r := range node.machine.Image().Shard(sh.id).Replicas {
@@ -137,8 +137,8 @@ func (c *testCluster) leaderOf(topic *Topic) *Node {
 	return leader
 }
 
-// A client that asks for leaders while a node that was lost just now still counts as one
-// is answered when another leads, or after a while.
+// While a node that has just died is still the known leader, a client's leader lookup waits for a
+// new leader or a timeout.
 func TestClientsAreNotSentToALostNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -147,8 +147,8 @@ func TestClientsAreNotSentToALostNode(t *testing.T) {
 		lead := c.leaderOf(topic)
 		asked := c.nodes[lead.self%3]
 
-		asked.suspects.note(lead.self) // but it can be reached
-		asked.suspects.note(99)        // and this is none of ours
+		asked.suspects.note(lead.self) // but it is reachable
+		asked.suspects.note(99)        // not a member
 		require.Eventually(t, func() bool { return len(asked.suspects.lost) == 0 }, 5*time.Second, time.Millisecond)
 		require.Nil(t, asked.suspects.now(time.Now()))
 		asked.SettleLeaders(t.Context())
@@ -156,7 +156,7 @@ func TestClientsAreNotSentToALostNode(t *testing.T) {
 		asked.suspects.add(lead.self, time.Now().Add(time.Hour))
 		began := time.Now()
 		asked.SettleLeaders(t.Context())
-		require.GreaterOrEqual(t, time.Since(began), settleMax, "nobody else leads")
+		require.GreaterOrEqual(t, time.Since(began), settleMax, "no other leader is elected")
 
 		settled := make(chan struct{})
 		go func() {
@@ -173,7 +173,8 @@ func TestClientsAreNotSentToALostNode(t *testing.T) {
 	})
 }
 
-// The lead of a shard is handed to a replica that hears the leader, of a node that serves.
+// Leadership is transferred only to a replica that follows the leader, on a node that serves
+// clients.
 func TestHandsOverToWhoServes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -204,7 +205,7 @@ func TestHandsOverToWhoServes(t *testing.T) {
 	})
 }
 
-// ServeUntil serves clients as a node does until it closes, which is when ctx ends.
+// ServeUntil runs a node's client listener until ctx ends, which stands for closing the node.
 func ServeUntil(ctx context.Context, host engine.Host, ln net.Listener) error {
 	l := &listener{cancel: func() {}, done: make(chan struct{})}
 	l.serve(ctx, host, ln)

@@ -15,8 +15,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// TestClosesAtOnce closes all nodes of a cluster at the same time, with members of a group
-// that have read and marked records: what they marked is committed.
+// All nodes close concurrently while group members have marked records. The marks are committed.
 func TestClosesAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -61,7 +60,7 @@ func TestClosesAtOnce(t *testing.T) {
 			require.NoError(t, err, "node %d", i+1)
 		}
 		for id := 1; id <= c.Len(); id++ {
-			c.Stop(id) // it is closed
+			c.Stop(id) // already closed
 		}
 		c.Start(1, 2, 3)
 		offsets, err := c.Node(2).GroupOffsets(t.Context(), "g")
@@ -73,7 +72,7 @@ func TestClosesAtOnce(t *testing.T) {
 	})
 }
 
-// logHost is a Log that serves clients, as a node knows it.
+// logHost is an engine.Host that serves clients from a Log.
 type logHost struct {
 	engine.Host
 	log *leat.Log
@@ -83,7 +82,7 @@ func (h logHost) ServeKafka(ctx context.Context, ln net.Listener) error {
 	return h.log.ServeKafka(ctx, ln)
 }
 
-// A node that is closed before its listener has begun to serve closes without an error.
+// Closing a node before its listener starts serving returns no error.
 func TestClosesBeforeItServes(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

@@ -21,12 +21,13 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// An Update on a node is a transaction like those of Kafka's clients, with a producer of the node's. Its
-// partitions are added, then their leaders store the batches side by side, and the coordinator of groups the
-// offsets. If all have, it is committed, else aborted: what passes, as that a partition has no leader, begins
-// anew with another transaction. Only who does not hear what became of the commit does not know.
+// In a cluster, an Update is an ordinary Kafka transaction with a producer owned by the node. Its
+// partitions are added, then their leaders store the batches concurrently while the group
+// coordinator stores the offsets. If all succeed the transaction is committed, otherwise aborted. A
+// transient failure, such as a partition without a leader, is retried in a new transaction. The
+// outcome is unknown only if the response to the commit is lost.
 
-// updatePatience is for how long an Update is tried while nodes it needs cannot be reached
+// updateRetryTimeout is how long an Update is retried while nodes that it needs are unreachable
 // (delivery.timeout.ms).
 const updatePatience = 2 * time.Minute
 
@@ -58,7 +59,7 @@ func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine
 		if err == nil || errors.Is(err, engine.ErrOutcomeUnknown) || !mayPass(err) {
 			return results, err
 		}
-		if failed := c.store.Failure(); failed != nil { // this node leads nothing any more, and reaches nobody
+		if failed := c.store.Failure(); failed != nil { // a failed node leads nothing and can reach no peer
 			return nil, failed
 		}
 		if pause.Wait(trying, changed) == nil {
@@ -71,7 +72,7 @@ func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine
 	}
 }
 
-// tryCommit is Commit by one transaction.
+// tryCommit is one attempt of Commit, in one transaction.
 func (c *Node) tryCommit(ctx context.Context, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
 	u, err := c.updaters.take(ctx, c)
 	if err != nil {
@@ -94,8 +95,8 @@ func (c *Node) tryCommit(ctx context.Context, batches []*engine.Append, only map
 	err = c.end(ctx, u, p, true)
 	c.updaters.put(u)
 	switch {
-	case isOver(err): // its time ran out before
-		return nil, fmt.Errorf("the update took longer than %v: %w", updateTimeout, err)
+	case isOver(err): // the transaction timed out before the commit
+		return nil, fmt.Errorf("transaction timed out after %v: %w", updateTimeout, err)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, err)
 	}
@@ -103,8 +104,8 @@ func (c *Node) tryCommit(ctx context.Context, batches []*engine.Append, only map
 	return results, nil
 }
 
-// conditionsOf gives each batch what of its partition the update was decided on, and returns that of the
-// partitions that were only read.
+// conditionsOf attaches to each batch the update's read set in that partition, and returns the read
+// sets of the partitions that were only read.
 func conditionsOf(batches []*engine.Append, seen engine.Seen) (only map[*Partition]*store.UpdateConditions) {
 	only = make(map[*Partition]*store.UpdateConditions)
 	of := func(in engine.Partition) *store.UpdateConditions {
@@ -127,28 +128,28 @@ func conditionsOf(batches []*engine.Append, seen engine.Seen) (only map[*Partiti
 	for _, a := range batches {
 		to := a.To.(*Partition)
 		if a.Update = only[to]; a.Update == nil && to.topic.state.Load().rules.Table {
-			a.Update = new(store.UpdateConditions) // it locks what it writes
+			a.Update = new(store.UpdateConditions) // so that the written rows are locked
 		}
 		delete(only, to)
 	}
 	return only
 }
 
-// mayPass tells failures of an update that may pass with another transaction.
+// isTransientUpdateError reports whether a failed update may succeed in a new transaction.
 func mayPass(err error) bool {
 	return isOver(err) || isFenced(err) || engine.IsRetriable(err) || isInterruption(err) ||
 		errors.Is(err, txn.ErrNotAvailable) || errors.Is(err, txn.ErrNotCoordinator) ||
 		errors.Is(err, coordinator.ErrNotAvailable) || errors.Is(err, coordinator.ErrNotCoordinator)
 }
 
-// isFenced reports whether a partition has refused a producer whose transaction is no more.
+// isFenced reports whether a partition rejected the producer because its transaction has ended.
 func isFenced(err error) bool {
 	return errors.Is(err, store.ErrInvalidProducerEpoch) || errors.Is(err, store.ErrInvalidTransactionState) ||
 		errors.Is(err, kerr.InvalidTxnState) || errors.Is(err, kerr.TransactionAbortable) || errors.Is(err, kerr.InvalidProducerEpoch) ||
 		errors.Is(err, coordinator.ErrProducerEpoch) || errors.Is(err, coordinator.ErrTransactionEnded)
 }
 
-// partitionsOf returns what the transaction of an Update writes to.
+// partitionsOf returns the partitions in an Update's transaction.
 func (c *Node) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) ([]txn.TopicPartition, error) {
 	var list []txn.TopicPartition
 	to := slices.Collect(maps.Keys(only))
@@ -171,7 +172,8 @@ func (c *Node) partitionsOf(ctx context.Context, batches []*engine.Append, only 
 	return list, nil
 }
 
-// storeAll has all of an Update stored in its transaction, and returns the first thing that is in the way.
+// storeAll writes an Update's batches, locks and offsets within its transaction. It returns the
+// first permanent error, or else a transient one.
 func (c *Node) storeAll(ctx context.Context, u *updater, p txn.Producer, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
 	defer cancel()
@@ -179,7 +181,7 @@ func (c *Node) storeAll(ctx context.Context, u *updater, p txn.Producer, batches
 	var all sync.WaitGroup
 	work := func(i int, do func() error) {
 		if errs[i] = do(); errs[i] != nil && !mayPass(errs[i]) {
-			cancel() // it stays so, whatever the others do
+			cancel() // permanent, so the other results do not matter
 		}
 	}
 	for i, a := range batches {
@@ -203,16 +205,16 @@ func (c *Node) storeAll(ctx context.Context, u *updater, p txn.Producer, batches
 	}
 	all.Wait()
 	for _, e := range errs {
-		if e != nil && (err == nil || mayPass(err)) { // what does not pass comes first
+		if e != nil && (err == nil || mayPass(err)) { // permanent errors take precedence
 			err = e
 		}
 	}
 	return results, err
 }
 
-// storeBatch has a batch of a transaction stored by the leader of its partition, whoever that comes to be.
+// storeBatch sends a transactional batch to its partition leader, retrying across leader changes.
 func (c *Node) storeBatch(ctx context.Context, id string, p txn.Producer, a *engine.Append) error {
-	recordbatch.SetProducer(a.Batch, p.ID, p.Epoch, 0) // each transaction has an epoch of its own
+	recordbatch.SetProducer(a.Batch, p.ID, p.Epoch, 0) // each transaction has its own epoch
 	recordbatch.SetTransactional(a.Batch)
 	recordbatch.Reseal(a.Batch)
 	var err error
@@ -237,10 +239,10 @@ func (c *Node) storeBatch(ctx context.Context, id string, p txn.Producer, a *eng
 		case a.Err == nil:
 			return nil
 		case errors.Is(a.Err, kerr.TransactionAbortable):
-			return fmt.Errorf("%w: %v", store.ErrRowChanged, a.Err) // not as what may pass by itself
+			return fmt.Errorf("%w: %v", store.ErrRowChanged, a.Err) // %v, so that the error is not retriable
 		case errors.Is(a.Err, store.ErrPartitionDropped):
 			return engine.TopicError(to.topic.name, engine.ErrTopicDeleted)
-		case errors.Is(a.Err, store.ErrTransactionEnded): // this node had not applied all when it looked
+		case errors.Is(a.Err, store.ErrTransactionEnded): // the local replica was behind when Ended was read
 			if err := c.barrier(ctx, s.at.Shard); err == nil {
 				continue
 			}
@@ -248,12 +250,12 @@ func (c *Node) storeBatch(ctx context.Context, id string, p txn.Producer, a *eng
 			return a.Err
 		}
 		if ended := pause.Wait(ctx, changed); ended != nil {
-			return &engine.LeaderError{Topic: to.topic.name, Partition: to.number, Rule: "was not stored in time", Err: cmp.Or(a.Err, ended)}
+			return &engine.LeaderError{Topic: to.topic.name, Partition: to.number, Rule: "did not store the batch in time", Err: cmp.Or(a.Err, ended)}
 		}
 	}
 }
 
-// awaitUpdate returns when this node's replicas show what an update has stored, or after a moment.
+// awaitUpdate waits up to settleTimeout until a committed update is visible in the local replicas.
 func (c *Node) awaitUpdate(ctx context.Context, producer int64, batches []*engine.Append) {
 	ctx, cancel := context.WithTimeout(ctx, settlePatience)
 	defer cancel()
@@ -280,8 +282,8 @@ func (c *Node) awaitUpdate(ctx context.Context, producer int64, batches []*engin
 	}
 }
 
-// commitInUpdate commits offsets of a group within a transaction: none, if one of them cannot be. One of a
-// topic that is gone is left out, and its result says so.
+// commitInUpdate commits group offsets within a transaction, all or none. An offset of a deleted
+// topic is skipped, which its result reports.
 func (g groups) commitInUpdate(ctx context.Context, id string, p txn.Producer, all *coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
 	for part := range coordinator.CommitParts(all.Group, all.Offsets) {
 		req := *all
@@ -294,7 +296,7 @@ func (g groups) commitInUpdate(ctx context.Context, id string, p txn.Producer, a
 			done, err = g.commitPendingAt(ctx, node, peer.Transaction{TransactionalID: id, ProducerID: p.ID, Epoch: p.Epoch}, req)
 			return err
 		})
-		if errors.Is(err, coordinator.ErrIllegalGeneration) { // as producers know it
+		if errors.Is(err, coordinator.ErrIllegalGeneration) { // how transactional producers see a stale member epoch
 			err = &coordinator.MemberError{Group: req.Group, Epoch: req.Epoch, Current: -1, Err: coordinator.ErrStaleMemberEpoch}
 		}
 		if err != nil {
@@ -324,8 +326,8 @@ func (g groups) commitPendingHere(ctx context.Context, coord *coordinator.Coordi
 	return coord.CommitOffsets(ctx, req)
 }
 
-// commitPendingAt is commitAt within a transaction. Topics have no ids there, so one that was deleted is left
-// out here.
+// commitPendingAt is commitAt within a transaction. TxnOffsetCommit carries no topic ids, so
+// deleted topics are filtered out here.
 func (g groups) commitPendingAt(ctx context.Context, node base.NodeID, t peer.Transaction, req coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
 	k := peer.CommitRequest{Group: req.Group, Epoch: req.Epoch, MemberID: req.Member, InstanceID: req.InstanceID}
 	if req.Member == "" {
@@ -337,7 +339,7 @@ func (g groups) commitPendingAt(ctx context.Context, node base.NodeID, t peer.Tr
 		results[i] = coordinator.PartitionResult{Topic: o.Topic, ID: o.ID, Partition: o.Partition}
 		now := g.c.topic(o.Topic)
 		if now == nil || o.ID != (coordinator.TopicID{}) && o.ID != coordinator.TopicID(now.id) {
-			results[i].Err = &coordinator.OffsetError{Group: req.Group, Topic: o.Topic, Partition: o.Partition, Detail: "it was deleted", Err: coordinator.ErrUnknownTopicOrPartition}
+			results[i].Err = &coordinator.OffsetError{Group: req.Group, Topic: o.Topic, Partition: o.Partition, Detail: "topic was deleted", Err: coordinator.ErrUnknownTopicOrPartition}
 			continue
 		}
 		if results[i].Err = o.CheckOffset(req.Group); results[i].Err != nil {
@@ -360,7 +362,7 @@ func (g groups) commitPendingAt(ctx context.Context, node base.NodeID, t peer.Tr
 		}
 		err := groupErrorOf(req.Group, errs[j])
 		if !errors.Is(err, coordinator.ErrUnknownTopicOrPartition) {
-			return nil, err // or nothing may be stored
+			return nil, err // any other error fails the whole commit
 		}
 		results[i].Err = &coordinator.OffsetError{Group: req.Group, Topic: req.Offsets[i].Topic, Partition: req.Offsets[i].Partition, Err: err}
 	}

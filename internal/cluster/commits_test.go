@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// Updates wait for the last node of a build that knows no transactions.
+// Updates are unavailable until the last node without transaction support is upgraded.
 func TestUpdatesNeedAllNodesToKnowThem(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -16,32 +16,32 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// compactRequest asks a node to compact its replicas of partitions. That may take longer
-// than a call: who asks does so again, with the same id, while the answer is Running.
+// compactRequest asks a node to compact its replicas of some partitions. Compaction may outlast one
+// call, so the caller repeats the request with the same id while the response is Running.
 type compactRequest struct {
 	ID         string         `json:"id"`
 	Topic      engine.TopicID `json:"topic"`
 	Partitions []int32        `json:"partitions"`
-	Index      base.RaftIndex `json:"index"` // of the metadata that the request goes by
+	Index      base.RaftIndex `json:"index"` // metadata index that the request is based on
 }
 
 type compactReply struct {
 	Running bool             `json:"running,omitempty"`
 	Result  engine.Compacted `json:"result"`
-	// Failure is the error that ended it, "" if there was none.
+	// Failure is the error that ended the compaction, or "".
 	Failure string `json:"failure,omitempty"`
 }
 
 const (
-	// compactAnswerMax is after how long a node answers that it is still compacting.
+	// compactPollTimeout is how long a node waits before it responds with Running.
 	compactAnswerMax = callTimeout / 2
-	// compactLease is for how long a node goes on compacting that is not asked again.
+	// compactLease is how long a node keeps compacting without being polled.
 	compactLease = 3 * callTimeout
-	// compactSilenceMax is for how long a node that is not taken for dead may not answer.
+	// compactSilenceMax is how long an unfenced node may fail to respond.
 	compactSilenceMax = time.Minute
 )
 
-// Compact is Topic.Compact: the nodes compact their replicas side by side.
+// Compact implements Topic.Compact. The nodes compact their replicas concurrently.
 func (c *Node) Compact(ctx context.Context, topic engine.TopicID) (res engine.Compacted, err error) {
 	t := c.topicByID(topic)
 	if t == nil {
@@ -73,7 +73,7 @@ func (c *Node) Compact(ctx context.Context, topic engine.TopicID) (res engine.Co
 				results[i], errs[i] = c.compactAt(ctx, node, t, at[node], img.Index())
 			}
 			if errs[i] != nil {
-				errs[i] = fmt.Errorf("leat: topic %q was not compacted on node %d: %w", t.name, node, errs[i])
+				errs[i] = fmt.Errorf("leat: topic %q: compaction failed on node %d: %w", t.name, node, errs[i])
 			}
 		})
 	}
@@ -91,14 +91,14 @@ func (c *Node) Compact(ctx context.Context, topic engine.TopicID) (res engine.Co
 	return res, err
 }
 
-// compactAt has another node compact its replicas of partitions.
+// compactAt asks another node to compact its replicas of partitions.
 func (c *Node) compactAt(ctx context.Context, node base.NodeID, t *Topic, partitions []*Partition, index base.RaftIndex) (engine.Compacted, error) {
 	req := compactRequest{ID: rand.Text(), Topic: t.id, Partitions: numbers(partitions), Index: index}
 	clock := c.clock
 	pause := engine.NewBackoff(clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
 	for heard := clock.Now(); ; {
 		if b := c.machine.Image().Broker(node); b == nil || !b.Live() {
-			return engine.Compacted{}, fmt.Errorf("partitions %v: the node is down; it compacts them by itself when it is back", req.Partitions)
+			return engine.Compacted{}, fmt.Errorf("partitions %v: node is down; it will compact them automatically when it returns", req.Partitions)
 		}
 		reply, err := callJSON[compactReply](ctx, c.transport, c.raftAddr(node), callCompact, req)
 		var remote *replication.RemoteError
@@ -120,20 +120,20 @@ func (c *Node) compactAt(ctx context.Context, node base.NodeID, t *Topic, partit
 	}
 }
 
-// remoteCompactions are those that other nodes have asked this one for, by id.
+// remoteCompactions holds the compactions requested by other nodes, by id.
 type remoteCompactions struct {
 	mu sync.Mutex
 	by map[string]*remoteCompaction
 }
 
 type remoteCompaction struct {
-	lease *time.Timer   // ends and forgets it
+	lease *time.Timer   // cancels and forgets the compaction
 	done  chan struct{} // closed when res and err are set
 	res   engine.Compacted
 	err   error
 }
 
-// forget is called when the answer is given, or nobody asks for it any more.
+// forget removes a compaction once its result is delivered or its lease expires.
 func (r *remoteCompactions) forget(id string, job *remoteCompaction) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -143,7 +143,7 @@ func (r *remoteCompactions) forget(id string, job *remoteCompaction) {
 	}
 }
 
-// serveCompact compacts what this node has of some partitions, or goes on with it.
+// serveCompact starts or polls the compaction of local replicas.
 func (c *Node) serveCompact(ctx context.Context, req compactRequest) (compactReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, compactAnswerMax)
 	defer cancel()
@@ -167,14 +167,14 @@ func (c *Node) serveCompact(ctx context.Context, req compactRequest) (compactRep
 	return reply, nil
 }
 
-// compactFor returns the compaction of a request, which it starts if there is none.
+// compactFor returns the compaction for req, starting it if necessary.
 func (c *Node) compactFor(ctx context.Context, req compactRequest) (*remoteCompaction, error) {
 	if _, err := c.serveAwait(ctx, awaitRequest{Index: req.Index}); err != nil {
 		return nil, err
 	}
 	t := c.topicByID(req.Topic)
 	if t == nil {
-		return nil, engine.ErrTopicDeleted // the node that asks is about to know
+		return nil, engine.ErrTopicDeleted // the caller will soon see the deletion
 	}
 	r := &c.compactions
 	r.mu.Lock()
@@ -186,7 +186,7 @@ func (c *Node) compactFor(ctx context.Context, req compactRequest) (*remoteCompa
 	if err := c.host.Begin(ctx); err != nil {
 		return nil, err
 	}
-	work, cancel := context.WithCancel(context.Background()) // compactNow ends with the Log
+	work, cancel := context.WithCancel(context.Background()) // Host.Compact ends when the Log closes
 	job := &remoteCompaction{done: make(chan struct{})}
 	job.lease = time.AfterFunc(compactLease, func() { cancel(); r.forget(req.ID, job) })
 	if r.by == nil {

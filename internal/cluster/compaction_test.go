@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// All replicas of a topic are compacted, whichever node is asked: here the one that has none.
+// All replicas of a topic are compacted, even through a node without a replica.
 func TestCompactsAllReplicas(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -25,7 +25,7 @@ func TestCompactsAllReplicas(t *testing.T) {
 		require.NoError(t, err)
 		p, err := c.Node(1).NewProducer()
 		require.NoError(t, err)
-		for range 200 { // each a batch and an entry of the Raft log, which keeps the last 64
+		for range 200 { // one batch and Raft entry each; the Raft log keeps the last 64
 			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Key: []byte("k"), Value: []byte("v")})
 			require.NoError(t, err)
 		}
@@ -34,7 +34,7 @@ func TestCompactsAllReplicas(t *testing.T) {
 		_, err = c.partition(without, "t", 0).Local()
 		require.ErrorIs(t, err, engine.ErrNoReplica)
 		for _, id := range has {
-			require.Eventually(t, func() bool { // all is applied, and the Raft log is cut behind it
+			require.Eventually(t, func() bool { // everything is applied and the Raft log is compacted
 				c.at(id).ReleaseSpace(t.Context(), 0)
 				replica, err := c.partition(id, "t", 0).Local()
 				if err != nil {

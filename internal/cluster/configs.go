@@ -20,8 +20,8 @@ func (c *Node) Configured(r raftmeta.Resource) map[string]string { return c.Conf
 // AllConfigured implements engine.Configs.
 func (c *Node) AllConfigured(kind raftmeta.ResourceKind) []string { return c.ConfigSet().Names(kind) }
 
-// AlterConfigured implements engine.Configs. The first config raises the metadata's version, so
-// that nodes which would forget or ignore it stay out.
+// AlterConfigured implements engine.Configs. The first config raises the metadata version, to
+// exclude nodes that would drop or ignore it.
 func (c *Node) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn func(now map[string]string) (map[string]string, error)) error {
 	for {
 		raised := true
@@ -48,7 +48,7 @@ func (c *Node) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn func
 			return err
 		}
 		if raised {
-			c.configsChanged.Fire() // follow may come to it later
+			c.configsChanged.Fire() // follow may fire it only later
 			return nil
 		}
 	}
@@ -57,14 +57,14 @@ func (c *Node) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn func
 // ConfigsChanged implements engine.Configs.
 func (c *Node) ConfigsChanged() <-chan struct{} { return c.configsChanged.Next() }
 
-// throttle bounds the transfers of this node to what Kafka's tool that moves replicas has set for
-// it, or for all nodes.
+// throttle limits this node's snapshot transfers to the rates that Kafka's reassignment tool set
+// for this node, or else for all nodes.
 func (c *Node) throttle(img *raftmeta.Image) {
 	rate := func(name string) int64 {
 		for _, r := range []raftmeta.Resource{raftmeta.NodeResource(c.self), {Kind: raftmeta.ResourceNode}} {
 			if set := img.Configured(r); set != nil && set.Configs[name] != "" {
-				n, _ := strconv.ParseInt(set.Configs[name], 10, 64) // what is stored was checked
-				return max(n, 1)                                    // 0 is no bound to the transport
+				n, _ := strconv.ParseInt(set.Configs[name], 10, 64) // stored values were validated
+				return max(n, 1)                                    // the transport treats 0 as unlimited
 			}
 		}
 		return 0

@@ -11,16 +11,16 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// livenessState is what the node that leads the metadata knows of signs of life.
+// livenessState is the controller's record of node heartbeats.
 type livenessState struct {
-	term    uint64 // in which it leads
+	term    uint64 // the controller's Raft term
 	tracker *raftmeta.Liveness
-	// askRoom is when the others may be asked again whether they have room for what a dead node had. It belongs
-	// to control.
+	// nextSpaceCheck is the earliest time to check again whether the live nodes have space for a
+	// dead node's replicas. It is owned by control.
 	askRoom time.Time
 }
 
-// alive takes note of a sign of life, ready unless the node is about to close.
+// recordHeartbeat records a node's heartbeat. ready is false if the node is about to close.
 func (c *Node) alive(node base.NodeID, epoch base.RaftIndex, ready bool) {
 	b := c.machine.Image().Broker(node)
 	if b == nil || b.Epoch != epoch {
@@ -33,13 +33,12 @@ func (c *Node) alive(node base.NodeID, epoch base.RaftIndex, ready bool) {
 	}
 }
 
-// controlInterval is the time between two looks at what the leader of the metadata has
-// to do, when nothing tells it to look.
+// controlInterval is how often the controller runs in the absence of metadata changes.
 const controlInterval = 500 * time.Millisecond
 
-// control does, while this node leads the metadata, what one node does for all: fence
-// the dead, replace what is lost, also with nodes that stay dead, empty nodes that drain, keep replicas even, and bring
-// the metadata's own group in order.
+// control is the controller loop. While this node leads the metadata shard, it fences silent nodes,
+// replaces lost replicas and those of nodes that stay dead, drains nodes, balances replicas, and
+// reconfigures the metadata shard.
 func (c *Node) control() {
 	w := c.machine.Watch(nil)
 	defer w.Close()
@@ -55,7 +54,7 @@ func (c *Node) control() {
 			return
 		}
 		if err := c.controlOnce(c.ctx); err != nil && c.ctx.Err() == nil {
-			c.logger.Debug("a duty of the metadata's leader failed", "err", err)
+			c.logger.Debug("controller reconciliation failed", "err", err)
 		}
 	}
 }
@@ -96,8 +95,8 @@ func (c *Node) controlOnce(ctx context.Context) error {
 		return nil
 	}
 	due, err := raftmeta.PlanUpkeep(img, movesMax, gone)
-	c.cannot("replicas cannot be moved", err)
-	c.cannot("partitions have fewer replicas than they could", checkDefaultFactor(img))
+	c.cannot("cannot move replicas", err)
+	c.cannot("default replication factor is low for the cluster size", checkDefaultFactor(img))
 	cmds = append(cmds, due...)
 	var errs []error
 	for _, cmd := range cmds {
@@ -109,7 +108,7 @@ func (c *Node) controlOnce(ctx context.Context) error {
 			errs = append(errs, err)
 		}
 		if f, ok := cmd.(*raftmeta.FenceBroker); ok && err == nil {
-			c.logger.Warn("a node is taken for dead", "peer", f.Node)
+			c.logger.Warn("node fenced", "peer", f.Node)
 		}
 	}
 	errs = append(errs, c.replaceDead(ctx, img, state, dead, now))
@@ -119,8 +118,8 @@ func (c *Node) controlOnce(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// checkDefaultFactor returns an error for a cluster that has grown and not its replication
-// factor: people would think that a node can be lost now.
+// checkDefaultFactor returns an error if the cluster has grown but its replication factor has not:
+// operators would wrongly assume that it tolerates losing a node.
 func checkDefaultFactor(img *raftmeta.Image) error {
 	nodes := 0
 	for b := range img.Brokers() {
@@ -129,20 +128,20 @@ func checkDefaultFactor(img *raftmeta.Image) error {
 		}
 	}
 	if s := img.Settings(); s.DefaultReplicationFactor < usualFactor && nodes >= usualFactor && s.GrowTo == 0 {
-		return fmt.Errorf("default.replication.factor is %d, and there are nodes for %d; Log.SetDefaultReplicationFactor raises it", s.DefaultReplicationFactor, usualFactor)
+		return fmt.Errorf("default.replication.factor is %d, but there are enough nodes for %d; raise it with "+
+			"Log.SetDefaultReplicationFactor", s.DefaultReplicationFactor, usualFactor)
 	}
 	return nil
 }
 
-// restartSessions is for how many SessionTimeouts a node may be gone that is only being
-// restarted.
+// restartSessions is how many SessionTimeouts a restarting node may be absent.
 const restartSessions = 3
 
 // movesMax is how many shards are moved at a time.
 const movesMax = 4
 
-// cannot reports what cannot be done for now, once for each reason until it can again,
-// which a nil error says.
+// reportBlocked logs that an operation is blocked, once per distinct error. A nil error marks it as
+// resolved.
 func (c *Node) cannot(what string, err error) {
 	if err == nil {
 		c.troubles.End(what)
@@ -151,5 +150,5 @@ func (c *Node) cannot(what string, err error) {
 	c.troubles.Begin(slog.LevelWarn, what, err.Error(), err, what)
 }
 
-// usualFactor is Kafka's default.
+// recommendedFactor is the customary replication factor in Kafka.
 const usualFactor = 3

@@ -12,10 +12,10 @@ import (
 	"github.com/leatlog/leat/internal/statelog"
 )
 
-// What cannot be done is told once, and again if it could be done in between.
+// A blocked operation is logged once, and again only after it has succeeded in between.
 func TestTellsWhatItCannotDo(t *testing.T) {
 	t.Parallel()
-	var logged bytes.Buffer // which this goroutine alone writes to
+	var logged bytes.Buffer // written only by this goroutine
 	c := &Node{troubles: statelog.New(slog.New(slog.NewTextHandler(&logged, nil)), base.SystemClock{})}
 	full, dead := errors.New("full"), errors.New("dead")
 	for i, tt := range []struct {

@@ -16,35 +16,35 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// loadedBooks is in which leadership the partitions were loaded that this node's coordinators have,
-// of __consumer_offsets and __transaction_state.
+// loadedPartitions records the leadership under which this node's coordinators loaded each
+// partition of __consumer_offsets and __transaction_state.
 type loadedBooks struct {
 	mu sync.Mutex
 	by map[book]leadership
-	// failed has room for one: a partition of transactions is to be loaded anew.
+	// failed (capacity 1) signals that a __transaction_state partition must be reloaded.
 	failed chan struct{}
 }
 
-// book is a partition that a coordinator lives in.
+// coordinatorPartition names a partition that stores coordinator state.
 type book struct {
 	topic  string
 	number int32
 }
 
-// ledLog is a book that this node leads. What it appends counts only in the term in which it was
-// loaded.
+// ledLog is a coordinator partition that this node leads. Its appends succeed only in the term in
+// which it was loaded.
 type ledLog struct {
 	engine.OffsetsLog
 	c     *Node
 	part  *Partition
 	at    leadership
 	since time.Time
-	// elsewhere is the coordinator's error for what another node coordinates.
+	// elsewhere is the coordinator's ErrNotCoordinator.
 	elsewhere error
 }
 
-// GroupLog returns the log of a partition of __consumer_offsets for this node's
-// coordinator, which must lead it: with all that was acknowledged before.
+// GroupLog returns the log of a __consumer_offsets partition, which this node must lead, for the
+// local coordinator. The log includes all previously acknowledged writes.
 func (c *Node) GroupLog(ctx context.Context, number int32) (coordinator.Log, error) {
 	l, err := c.leadLog(ctx, book{engine.OffsetsTopic, number}, coordinator.ErrNotCoordinator)
 	if err != nil {
@@ -53,8 +53,8 @@ func (c *Node) GroupLog(ctx context.Context, number int32) (coordinator.Log, err
 	return &groupLog{*l}, nil
 }
 
-// leadLog returns a book with all that was acknowledged before. Another node's is an error that wraps
-// elsewhere.
+// leadLog returns the log of a coordinator partition, including all previously acknowledged writes.
+// If this node is not the leader, the error wraps elsewhere.
 func (c *Node) leadLog(ctx context.Context, b book, elsewhere error) (*ledLog, error) {
 	t := c.topic(b.topic)
 	if t == nil || t.partition(b.number) == nil {
@@ -73,20 +73,20 @@ func (c *Node) leadLog(ctx context.Context, b book, elsewhere error) (*ledLog, e
 	if sh == nil {
 		return nil, refuse(c.notLeader(at.Shard))
 	}
-	// What a coordinator before this one has still on its way must not come behind what
-	// is read now.
+	// Fence the previous coordinator, so that its in-flight appends cannot land after the log is
+	// replayed.
 	if err := sh.raft.Fence(ctx, at.epoch()); err != nil {
 		return nil, refuse(err)
 	}
-	// A topic that this node has not heard of yet would be taken for one that was deleted,
-	// and what groups have committed for it would be removed.
+	// With stale metadata, a new topic would look deleted, and its committed offsets would be
+	// removed.
 	if c.metaShard() == nil {
 		return nil, refuse(c.notLeader(at.Shard))
 	}
 	if err := c.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	// First the note, then the look: outdatedBooks finds what ends in between.
+	// Record the leadership before rechecking it, so that takeOutdated catches a change in between.
 	c.loaded.mu.Lock()
 	if c.loaded.by == nil {
 		c.loaded.by = make(map[book]leadership)
@@ -102,7 +102,7 @@ func (c *Node) leadLog(ctx context.Context, b book, elsewhere error) (*ledLog, e
 	return l, nil
 }
 
-// catchUp returns when this node knows all topics that were made before.
+// catchUp waits until this node knows all topics created before the call.
 func (c *Node) catchUp(ctx context.Context) error {
 	meta := c.metaShard()
 	if meta == nil {
@@ -137,11 +137,12 @@ func (o *ledLog) append(ctx context.Context, records []eventloop.KV) error {
 // Since implements coordinator.Log.
 func (o *ledLog) Since() time.Time { return o.since }
 
-// Confirm implements coordinator.Log: this node leads on in the term in which the partition
-// was loaded. One whose disk has failed, or that is cut off, hears of no other leader.
+// Confirm implements coordinator.Log. It verifies that this node still leads in the term in which
+// the partition was loaded. A node that is partitioned or has a failed disk never learns of its
+// successor.
 func (o *ledLog) Confirm(ctx context.Context) error {
 	refuse := func(err error) error {
-		return fmt.Errorf("%w: node %d may not lead partition %d of %s any more: %v", o.elsewhere, o.c.self, o.part.number, o.part.topic.name, err)
+		return fmt.Errorf("%w: node %d may no longer lead partition %d of %s: %v", o.elsewhere, o.c.self, o.part.number, o.part.topic.name, err)
 	}
 	sh := o.c.shards.get(o.at.Shard)
 	if sh == nil {
@@ -153,7 +154,7 @@ func (o *ledLog) Confirm(ctx context.Context) error {
 		}
 		return refuse(err)
 	}
-	// Another leader would have answered too.
+	// ReadIndex also succeeds through another leader.
 	if leader, term, ok := sh.raft.Leader(); !ok || leader != sh.replica || term != o.at.Term {
 		return refuse(o.c.notLeader(o.at.Shard))
 	}
@@ -170,15 +171,15 @@ func (o *groupLog) Append(ctx context.Context, records []coordinator.KV) error {
 	return o.append(ctx, records)
 }
 
-// AppendPending implements coordinator.Log. The batches keep their order, as the leader proposes them
-// one after the other.
+// AppendPending implements coordinator.Log. The batches stay in order because the leader proposes
+// them sequentially.
 func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.PendingBatch) error {
 	ctx, cancel := context.WithTimeout(ctx, appendTimeout)
 	defer cancel()
 	sent := make([]*replication.PendingAppend, len(batches))
 	for i, b := range batches {
 		if b.Beside != nil {
-			b.Err = engine.ErrNoTransactions // Log.Update is refused before
+			b.Err = engine.ErrNoTransactions // Log.Update is rejected earlier
 			continue
 		}
 		batch, _, err := o.Encode(ctx, &b.Producer, b.Records)
@@ -207,8 +208,8 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 	return failed
 }
 
-// keepGroups gives up the partitions of __consumer_offsets that this node does not lead
-// any more, or leads anew after others may have, until the node closes.
+// unloadGroupsLoop unloads __consumer_offsets partitions whose leadership this node has lost, or
+// lost and regained, until the node closes.
 func (c *Node) keepGroups() {
 	for {
 		changed := c.leaders.Next()
@@ -225,8 +226,8 @@ func (c *Node) keepGroups() {
 	}
 }
 
-// outdatedBooks returns, and forgets, the partitions of a topic that were loaded in a leadership
-// that has ended.
+// takeOutdated returns and forgets the partitions of topic that were loaded under a leadership that
+// has ended.
 func (c *Node) outdatedBooks(topic string) (numbers []int32) {
 	c.loaded.mu.Lock()
 	defer c.loaded.mu.Unlock()
@@ -239,8 +240,7 @@ func (c *Node) outdatedBooks(topic string) (numbers []int32) {
 	return numbers
 }
 
-// groupPartition returns the partition of __consumer_offsets that a group lives in,
-// which is made if there are no groups yet.
+// groupPartition returns a group's __consumer_offsets partition, creating the topic if necessary.
 func (c *Node) groupPartition(ctx context.Context, group string) (*Partition, error) {
 	coord, err := c.host.Coordinator(ctx, true)
 	if err != nil {
@@ -271,8 +271,8 @@ func (c *Node) CoordinatorOf(ctx context.Context, group string) (int32, error) {
 	return int32(at.Node), nil
 }
 
-// coordinating is coordinatorOf for this node's own calls, with the leadership that makes
-// the node the coordinator; the node is 0 while there is none.
+// coordinating is CoordinatorOf for local calls. It returns the leadership of the group's
+// partition, whose Node is 0 while there is no coordinator.
 func (c *Node) coordinating(ctx context.Context, group string) (leadership, error) {
 	p, err := c.groupPartition(ctx, group)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// groupPartition returns the only partition of __consumer_offsets, which it makes if need be.
+// groupPartition returns the only __consumer_offsets partition, creating it if necessary.
 func groupPartition(t *testing.T, c *Node) *Partition {
 	t.Helper()
 	p, err := c.groupPartition(t.Context(), "g")
@@ -22,9 +22,8 @@ func groupPartition(t *testing.T, c *Node) *Partition {
 	return p
 }
 
-// A node loses the lead of a partition of __consumer_offsets just when its coordinator
-// begins to load it: that must not be missed, or it would go on to coordinate groups that
-// have another coordinator.
+// A node loses the leadership of a __consumer_offsets partition just as its coordinator starts
+// loading it. If it missed that, it would coordinate groups that have another coordinator.
 func TestGroupsAreNotLoadedInALeadershipThatEnded(t *testing.T) {
 	t.Parallel()
 	// On the real clock: the test holds a sync.Mutex.
@@ -46,8 +45,8 @@ func TestGroupsAreNotLoadedInALeadershipThatEnded(t *testing.T) {
 	require.ErrorIs(t, <-done, coordinator.ErrNotCoordinator)
 }
 
-// A member's first heartbeat, and what others do then, may come before this node's
-// coordinator is watched.
+// A member's first heartbeat, and the changes that follow it, may precede the Watch on the local
+// coordinator.
 func TestNewsBeforeTheWatchAreTold(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -60,7 +59,7 @@ func TestNewsBeforeTheWatchAreTold(t *testing.T) {
 				Epoch: coordinator.JoinEpoch, Topics: []string{"t"}, RebalanceTimeout: time.Minute})
 			require.NoError(t, err)
 		}
-		join("first") // the partition of the group is loaded now, and leaders are settled
+		join("first") // loads the group's partition and lets the leaders settle
 
 		h := c.host.(*testHost)
 		h.mu.Lock() // blocks the watcher, which must get the coordinator first
@@ -71,20 +70,20 @@ func TestNewsBeforeTheWatchAreTold(t *testing.T) {
 		select {
 		case <-news:
 		case <-time.After(20 * time.Second):
-			t.Error("the member was not told")
+			t.Error("the member was not notified")
 		}
 	})
 }
 
-// The lead of a group's partition comes to a node that has not heard of a topic yet: the
-// group keeps what it has committed for it.
+// A node with stale metadata becomes a group's coordinator. The group keeps its offsets for a topic
+// that the node does not know yet.
 func TestCoordinatorThatLagsKeepsOffsets(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		nodes := openNodes(t, 3).nodes
 		p := groupPartition(t, nodes[0])
 		var at leadership
-		require.Eventually(t, func() bool { // else the lead moves by itself
+		require.Eventually(t, func() bool { // otherwise the leadership may move on its own
 			at = nodes[0].leaderOf(p)
 			s := nodes[0].machine.Image().Shard(p.shard)
 			return s != nil && at.Node == s.Preferred[0]
@@ -101,7 +100,7 @@ func TestCoordinatorThatLagsKeepsOffsets(t *testing.T) {
 		commit("x", 1)
 		require.Eventually(t, func() bool { return next.topic("x") != nil }, 20*time.Second, time.Millisecond)
 
-		next.adopting.Lock() // it is slow to follow the metadata
+		next.adopting.Lock() // delays applying the metadata
 		follow := sync.OnceFunc(next.adopting.Unlock)
 		defer follow()
 		commit("t", 5)
@@ -117,12 +116,12 @@ func TestCoordinatorThatLagsKeepsOffsets(t *testing.T) {
 		require.Eventually(t, func() bool { return next.leading(p.shard).Node == next.self }, 5*time.Second, time.Millisecond)
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, _ = fetch(short, next) // it may wait until the node knows more
+		_, _ = fetch(short, next) // may block until the node catches up
 		require.Nil(t, next.topic("t"))
 		follow()
 
 		require.Eventually(t, func() bool { return next.topic("t") != nil }, 5*time.Second, time.Millisecond)
-		require.Eventually(t, func() bool { // the lead may be on its way back
+		require.Eventually(t, func() bool { // the leadership may be moving back
 			at := next.leading(p.shard)
 			if at.Node == 0 {
 				return false

@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// roomRetry is after how long, at most, the others are asked again whether they have room.
+	// spaceCheckRetry is the longest wait before a failed free space check is repeated.
 	roomRetry = time.Minute
-	// steadyMax is for how long a node has to be back, at most, before it gets replicas again in place of those that
-	// others took over: one that comes and goes would have them copied each time.
+	// steadyMax caps how long a returning node must stay up before it gets replicas to replace
+	// those moved off it. Without that wait, a flapping node would cause a copy on every return.
 	steadyMax = 5 * time.Minute
 )
 
-// replaceDead has the replicas of a node rebuilt on others when nobody has heard of it for ReplaceAfter.
+// replaceDead rebuilds on other nodes the replicas of a node that has been silent for ReplaceAfter.
 func (c *Node) replaceDead(ctx context.Context, img *raftmeta.Image, l *livenessState, dead []base.NodeID, now time.Time) error {
 	cmd, moves, err := raftmeta.PlanReplaceDead(img, dead)
 	if cmd != nil && now.Before(l.askRoom) {
@@ -32,26 +32,26 @@ func (c *Node) replaceDead(ctx context.Context, img *raftmeta.Image, l *liveness
 			l.askRoom = now.Add(min(roomRetry, c.cfg.ReplaceAfter))
 		}
 	}
-	c.cannot("the replicas of a dead node are not rebuilt", err)
+	c.cannot("cannot rebuild the replicas of a dead node", err)
 	if cmd == nil || err != nil {
 		return nil
 	}
 	raise, err := raftmeta.PlanVersion(img, raftmeta.MetadataV3)
 	switch {
 	case err != nil:
-		c.cannot("the replicas of a dead node are not rebuilt", err)
+		c.cannot("cannot rebuild the replicas of a dead node", err)
 		return nil
 	case raise != nil:
-		return c.proposeOnce(ctx, raise) // the rest next time
+		return c.proposeOnce(ctx, raise) // cmd is proposed in the next round
 	}
 	if err := c.proposeOnce(ctx, cmd); err != nil {
 		return err
 	}
-	c.logger.Warn("the replicas of a dead node are rebuilt on others", "peer", cmd.Node, "shards", len(moves))
+	c.logger.Warn("rebuilding the replicas of a dead node on other nodes", "peer", cmd.Node, "shards", len(moves))
 	return nil
 }
 
-// proposeOnce proposes what is decided anew when it was too late.
+// proposeOnce proposes cmd and ignores a Stale result, because the next round plans again.
 func (c *Node) proposeOnce(ctx context.Context, cmd raftmeta.Command) error {
 	res, _, err := c.propose(ctx, cmd)
 	if err == nil {
@@ -63,13 +63,13 @@ func (c *Node) proposeOnce(ctx context.Context, cmd raftmeta.Command) error {
 	return err
 }
 
-// roomRequest asks a node how much it may yet store, and how large its replicas of shards are.
+// spaceRequest asks a node for its free space and the sizes of its replicas of Shards.
 type roomRequest struct {
 	Shards []base.ShardID `json:"shards"`
 }
 
 type roomReply struct {
-	Free  int64                  `json:"free"` // -1: not known
+	Free  int64                  `json:"free"` // -1 if unknown
 	Bytes map[base.ShardID]int64 `json:"bytes"`
 }
 
@@ -88,7 +88,7 @@ func (c *Node) serveRoom(_ context.Context, req roomRequest) (roomReply, error) 
 	return reply, nil
 }
 
-// shardBytes is how much the batches of a shard take here.
+// shardBytes returns the size of a shard's batches on this node.
 func (c *Node) shardBytes(id base.ShardID) (bytes int64, err error) {
 	partitions, err := c.store.ShardPartitions(id)
 	if err != nil {
@@ -97,7 +97,7 @@ func (c *Node) shardBytes(id base.ShardID) (bytes int64, err error) {
 	for _, id := range partitions {
 		p, err := c.store.Replicated(id)
 		if errors.Is(err, store.ErrUnknownPartition) {
-			continue // dropped meanwhile
+			continue // dropped concurrently
 		}
 		if err != nil {
 			return 0, err
@@ -107,7 +107,7 @@ func (c *Node) shardBytes(id base.ShardID) (bytes int64, err error) {
 	return bytes, nil
 }
 
-// checkRoom asks the nodes that live whether the replicas that moves bring them fit their disks.
+// checkSpace verifies that the live nodes have disk space for the replicas that moves would add.
 func (c *Node) checkRoom(ctx context.Context, img *raftmeta.Image, moves []*raftmeta.MoveShard) error {
 	var req roomRequest
 	for _, m := range moves {
@@ -129,7 +129,7 @@ func (c *Node) checkRoom(ctx context.Context, img *raftmeta.Image, moves []*raft
 				replies[i], err = callJSON[roomReply](ctx, c.transport, b.RaftAddr, callRoom, req)
 			}
 			if err != nil {
-				return fmt.Errorf("node %d does not say how much room its disk has: %w", b.ID, err)
+				return fmt.Errorf("node %d did not report its free space: %w", b.ID, err)
 			}
 			return nil
 		})
@@ -144,7 +144,7 @@ func (c *Node) checkRoom(ctx context.Context, img *raftmeta.Image, moves []*raft
 	return fits(img, moves, by)
 }
 
-// fits returns an error if a disk has no room for what moves bring to its node.
+// fits returns an error if a node lacks the space for the replicas that moves would add to it.
 func fits(img *raftmeta.Image, moves []*raftmeta.MoveShard, rooms map[base.NodeID]roomReply) error {
 	sizes := make(map[base.ShardID]int64)
 	for _, r := range rooms {
@@ -163,7 +163,7 @@ func fits(img *raftmeta.Image, moves []*raftmeta.MoveShard, rooms map[base.NodeI
 	}
 	for b := range img.Brokers() {
 		if r, known := rooms[b.ID]; known && r.Free >= 0 && come[b.ID] > r.Free {
-			return fmt.Errorf("node %d would get %d bytes and has room for %d: add a node, or a larger disk", b.ID, come[b.ID], r.Free)
+			return fmt.Errorf("node %d would receive %d bytes but has %d free: add a node or a larger disk", b.ID, come[b.ID], r.Free)
 		}
 	}
 	return nil

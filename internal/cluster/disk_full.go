@@ -24,15 +24,15 @@ import (
 // A shard accepts records as long as a majority of its voters has space for them. A full leader transfers
 // its leadership, and a full follower lags. Otherwise the leader rejects records before it proposes them.
 
-// diskReport is what a node with a full disk sends to the others at every heartbeat interval, and once
-// more when the disk has space again.
+// diskReport is sent to all peers at every heartbeat interval while a node's disk is full, and once
+// more when it has space again.
 type diskReport struct {
 	Node        base.NodeID `json:"node"`
 	Full        bool        `json:"full"`
 	Dir         string      `json:"dir,omitempty"`
 	FreeBytes   int64       `json:"free,omitempty"`
 	NeededBytes int64       `json:"needed,omitempty"`
-	// Stalled says that replicas on the node have stopped storing entries.
+	// Stalled is set if the node's replicas have stopped storing entries.
 	Stalled bool `json:"stalled,omitempty"`
 
 	expires time.Time
@@ -44,7 +44,7 @@ type fullDisks struct {
 	reports atomic.Pointer[map[base.NodeID]diskReport] // nil for none
 }
 
-// reportDisk tells the other nodes while this node's disk is full.
+// reportDisk sends disk reports to the peers while this node's disk is full.
 func (c *Node) reportDisk() {
 	timer := c.clock.NewTimer(c.cfg.HeartbeatInterval)
 	defer timer.Stop()
@@ -110,7 +110,8 @@ func (c *Node) serveDisk(_ context.Context, report diskReport) (struct{}, error)
 	return struct{}{}, nil
 }
 
-// fullDisk returns a *store.DiskFullError if the disk of this node is full, or another node has reported that.
+// fullDisk returns a *store.DiskFullError if node's disk is full, according to the local store or
+// the node's report.
 func (c *Node) fullDisk(node base.NodeID) error {
 	if node == c.self {
 		if full, _ := c.store.DiskFull(); full != nil {
@@ -161,8 +162,8 @@ func (c *Node) onThisNode(err error) error {
 	return err
 }
 
-// votersWithSpace returns the live voters of a shard whose disks are not full, in the order in which they
-// should lead. If full disks leave them without a majority, the error is that of one such disk.
+// votersWithSpace returns a shard's live voters whose disks are not full, in leader preference
+// order. If full disks leave the shard without a quorum, the error describes one of those disks.
 func (c *Node) votersWithSpace(img *raftmeta.Image, shard base.ShardID) (nodes []base.NodeID, err error) {
 	voters := img.LeaderPreference(shard)
 	for _, node := range voters {
@@ -190,13 +191,13 @@ func (c *Node) admitRecords(shard base.ShardID, bytes int) error {
 	case err != nil:
 		return cmp.Or(own, err)
 	case own != nil && len(nodes) > 0 && !slices.Contains(nodes, c.self):
-		return fmt.Errorf("%w: the leadership is moving: %v", replication.ErrDropped, own)
+		return fmt.Errorf("%w: leadership transfer in progress: %v", replication.ErrDropped, own)
 	}
 	return own
 }
 
-// leaveFullDisk transfers the leadership of a shard if this node's disk is full and a majority of the
-// voters has space. It reports whether that is so.
+// leaveFullDisk transfers the shard's leadership if this node's disk is full and a quorum of voters
+// has space. It reports whether a transfer is due.
 func (s *shard) leaveFullDisk(ctx context.Context, img *raftmeta.Image) (leaving bool, err error) {
 	c := s.cluster
 	if c.fullDisk(c.self) == nil {
@@ -216,15 +217,15 @@ func (s *shard) leaveFullDisk(ctx context.Context, img *raftmeta.Image) (leaving
 	return true, err
 }
 
-// diskChanged makes the leaders on this node reconsider who should lead.
+// diskChanged makes the local shard leaders reevaluate their leadership.
 func (c *Node) diskChanged() {
 	for _, sh := range c.shards.all() {
 		sh.kick()
 	}
 }
 
-// remoteDiskFull returns the *store.DiskFullError behind a leader's Produce response, or nil. Kafka's
-// protocol has one code for all errors of a disk, so the message tells them apart.
+// remoteDiskFull returns the *store.DiskFullError behind a leader's Produce response, or nil.
+// Kafka's protocol has one code for all disk errors, so the message is parsed.
 func remoteDiskFull(err error) error {
 	response, ok := errors.AsType[*peer.Error](err)
 	if !ok || response.Code != kerr.KafkaStorageError.Code {

@@ -1,3 +1,3 @@
-// Package cluster is the engine of a Log that is a node of a cluster: its replicas, who leads them,
-// and what it asks of other nodes.
+// Package cluster implements the engine of a Log that is a cluster node: replica management, leader
+// tracking, and requests to other nodes.
 package cluster

@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// awaitSettled returns when a node knows that no shard moves.
+// awaitSettled waits until a node sees no shard being reassigned.
 func awaitSettled(t *testing.T, n *Node) *raftmeta.Image {
 	t.Helper()
 	var settled *raftmeta.Image
@@ -29,8 +29,8 @@ func awaitSettled(t *testing.T, n *Node) *raftmeta.Image {
 	return settled
 }
 
-// TestOldReplicas shows a node what its Raft log tells of on a restart: the metadata of a time
-// before its replicas moved elsewhere. They had votes, and must not come back as empty ones.
+// A node is given what its Raft log replays on a restart: metadata from before its replicas moved
+// away. Those replicas had votes, and must not restart empty.
 func TestOldReplicas(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -56,10 +56,10 @@ func TestOldReplicas(t *testing.T) {
 			require.NoError(t, err)
 			return rs
 		}
-		require.Eventually(t, func() bool { return len(replicas()) == 1 }, 20*time.Second, 10*time.Millisecond, "the metadata's only: others have left")
+		require.Eventually(t, func() bool { return len(replicas()) == 1 }, 20*time.Second, 10*time.Millisecond, "only the metadata replica should remain")
 		require.Empty(t, node.shards.all())
 
-		// They come back under other ids, and what the former ones left is in nobody's way.
+		// The replicas return with new ids, unaffected by leftovers of the old ones.
 		require.NoError(t, c.nodes[1].SetDraining(ctx, 1, false))
 		drain(2)
 		for s := range awaitSettled(t, c.nodes[1]).Shards() {

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// settled waits until no shard moves.
+// settled waits until no shard is being reassigned.
 func settled(t testing.TB, l *leat.Log) leat.ClusterInfo {
 	t.Helper()
 	var info leat.ClusterInfo
@@ -29,7 +29,7 @@ func settled(t testing.TB, l *leat.Log) leat.ClusterInfo {
 	return info
 }
 
-// produceSome stores n records, which say how many came before.
+// produceSome produces n records, each containing its sequence number.
 func produceSome(t testing.TB, p *leat.Producer, topic string, sent *int, n int) {
 	t.Helper()
 	for range n {
@@ -83,7 +83,7 @@ func TestJoinDrainRemove(t *testing.T) {
 		})
 		one.Dir = again.dir
 		require.ErrorIs(t, openRefused(t, one), leat.ErrNodeRemoved)
-		// So is its number, with an empty directory.
+		// So is its id, with an empty directory.
 		delete(again.seeds, 1)
 		require.ErrorContains(t, openRefused(t, again.node(func(cfg *leat.ClusterConfig) { cfg.NodeID, cfg.Insecure = 1, true })), "node 1 was removed")
 	})
@@ -149,7 +149,7 @@ func TestRollingRestart(t *testing.T) {
 				}
 			}()
 			c.Restart(id)
-			target := sent.Load() + 50 // a while with all three
+			target := sent.Load() + 50 // run for a while with all three nodes
 			require.Eventually(t, func() bool { return sent.Load() >= target || t.Failed() }, time.Minute, 10*time.Millisecond)
 			close(stop)
 			t.Logf("node %d restarted: longest pause %v", id, <-done)
@@ -173,7 +173,7 @@ func TestClusterOfFour(t *testing.T) {
 		info := settled(t, c.Node(4))
 		require.Len(t, info.Shards[0].Replicas, 4)
 		for _, r := range info.Shards[0].Replicas {
-			require.Equal(t, "voter", r.State, "nobody who votes becomes an observer")
+			require.Equal(t, "voter", r.State, "a voter is never demoted to learner")
 		}
 		p, err := c.Node(4).NewProducer()
 		require.NoError(t, err)

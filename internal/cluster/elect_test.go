@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// elect asks a node for preferred leaders, of all topics if none are named, and returns the
-// code of partition 0 of each topic that the answer has.
+// elect requests a preferred leader election from a node, for all topics if none are given. It
+// returns the error code of partition 0 of each topic in the response.
 func elect(t *testing.T, client *kgo.Client, node int, kind int8, topics ...string) map[string]int16 {
 	t.Helper()
 	req := kmsg.NewPtrElectLeadersRequest()
@@ -40,7 +40,8 @@ func elect(t *testing.T, client *kgo.Client, node int, kind int8, topics ...stri
 	return codes
 }
 
-// placed returns who leads partition 0 of a topic and who should, as a node tells clients.
+// placed returns the leader and preferred leader of a topic's partition 0, as a node advertises
+// them.
 func (c *testCluster) placed(t *testing.T, node int, topic string) (leader, preferred int32) {
 	t.Helper()
 	known, err := c.Node(node).Topic(t.Context(), topic)
@@ -49,8 +50,8 @@ func (c *testCluster) placed(t *testing.T, node int, topic string) (leader, pref
 	return p.Leader, p.Replicas[0]
 }
 
-// usurp lets another replica than the preferred one lead partition 0 of a topic, and keeps
-// it from giving the lead back by itself.
+// moveOffPreferred makes a non-preferred replica lead a topic's partition 0, and stops it from
+// transferring the leadership back.
 func (c *testCluster) usurp(t *testing.T, topic string) {
 	t.Helper()
 	v, err := c.at(1).View()
@@ -69,8 +70,7 @@ func (c *testCluster) usurp(t *testing.T, topic string) {
 	}
 }
 
-// TestElectsPreferredLeaders asks each of three nodes: one that leads, one that follows, and
-// one that has no replica.
+// The election is requested from the leader, a follower, and a node without a replica.
 func TestElectsPreferredLeaders(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -84,7 +84,7 @@ func TestElectsPreferredLeaders(t *testing.T) {
 		}
 		needless := map[string]int16{"two": kerr.ElectionNotNeeded.Code, "three": kerr.ElectionNotNeeded.Code, "none": kerr.UnknownTopicOrPartition.Code}
 		for node := 1; node <= 3; node++ {
-			for _, name := range []string{"two", "three"} { // it may be behind
+			for _, name := range []string{"two", "three"} { // the node may lag
 				require.Eventually(t, func() bool {
 					leader, preferred := c.placed(t, node, name)
 					return leader == preferred
@@ -95,7 +95,7 @@ func TestElectsPreferredLeaders(t *testing.T) {
 			c.usurp(t, "three")
 			asked := []string{"two", "three"}
 			if node == 3 {
-				asked = nil // all
+				asked = nil // all topics
 			}
 			require.Equal(t, map[string]int16{"two": 0, "three": 0}, elect(t, client, node, 0, asked...))
 			for _, name := range []string{"two", "three"} {

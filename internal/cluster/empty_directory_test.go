@@ -35,7 +35,8 @@ func (w *logWatcher) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Node 1 misses a topic, and node 2 loses its disk. Both start before node 3, the only one with everything.
+// Node 1 misses a topic, and node 2 loses its disk. Both start before node 3, the only node with
+// all data.
 func TestEmptyDirectoryWaitsForQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -65,7 +66,8 @@ func TestEmptyDirectoryWaitsForQuorum(t *testing.T) {
 	})
 }
 
-// A founder is gone before it has registered, and returns with an empty directory: it gets a new replica id.
+// A founder dies before it has registered and returns with an empty directory. It gets a new
+// replica id.
 func TestUnregisteredFounderGetsNewReplica(t *testing.T) {
 	t.Parallel()
 	c := &island{t: t, net: faultnet.New(1), disks: make(map[int]*faultdisk.Disk), seeds: make(map[uint64]string), logs: make(map[int]*leat.Log)}
@@ -74,7 +76,7 @@ func TestUnregisteredFounderGetsNewReplica(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	first := c.config(3) // responds to the others, and never reaches them
+	first := c.config(3) // responds to its peers, but cannot dial them
 	first.Machine.Network = listenOnly{first.Machine.Network}
 	life, kill := context.WithCancel(ctx)
 	gone := make(chan error, 1)
@@ -103,7 +105,7 @@ type listenOnly struct{ replication.Network }
 
 func (listenOnly) Dial(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
 
-// A machine of another cluster has one wrong seed, and the id of a node that is down.
+// A node of another cluster has one wrong seed, and the id of a member that is down.
 func TestWrongSeedTakesNoNodeID(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -9,12 +9,12 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 )
 
-// What package cluster_test sees of a node beyond engine.Engine.
+// Internals of Node, exported for package cluster_test.
 
-// Leadership says who leads a shard in which term.
+// Leadership is a shard's leader and term.
 type Leadership = leadership
 
-// Partition returns a partition of a topic as the node has it, nil if it has not heard of it.
+// Partition returns the node's view of a partition, or nil if unknown.
 func (c *Node) Partition(topic string, number int32) *Partition {
 	if t := c.topic(topic); t != nil {
 		return t.partition(number)
@@ -22,25 +22,24 @@ func (c *Node) Partition(topic string, number int32) *Partition {
 	return nil
 }
 
-// Shard is the Raft group that the partition belongs to.
+// Shard returns the partition's Raft group.
 func (p *Partition) Shard() base.ShardID { return p.shard }
 
-// Leadership is who leads the partition, as far as the node knows.
+// Leadership returns the partition's known leader.
 func (p *Partition) Leadership() Leadership { return p.c.leaderOf(p) }
 
-// Learn has the node hear of a leader.
+// Learn adds a leadership to the node's leader table.
 func (c *Node) Learn(l Leadership) { c.leaders.learn(l) }
 
-// Knows is who leads a shard, as the node has heard.
+// KnownLeader returns a shard's entry in the node's leader table.
 func (c *Node) Knows(shard base.ShardID) Leadership { return c.leaders.get(shard) }
 
-// GroupPartition returns the partition of __consumer_offsets that a group lives in.
+// GroupPartition returns a group's __consumer_offsets partition.
 func (c *Node) GroupPartition(ctx context.Context, group string) (*Partition, error) {
 	return c.groupPartition(ctx, group)
 }
 
-// ListGroupsOnce asks once for the groups of a partition of __consumer_offsets, which ListGroups
-// does until it is told.
+// ListGroupsOnce is one attempt of ListGroups for one __consumer_offsets partition.
 func (c *Node) ListGroupsOnce(ctx context.Context, p *Partition) (all []coordinator.GroupListing, told bool, err error) {
 	coord, err := c.host.Coordinator(ctx, true)
 	if err != nil {
@@ -51,7 +50,7 @@ func (c *Node) ListGroupsOnce(ctx context.Context, p *Partition) (all []coordina
 	return l.all, len(l.left) == 0, nil
 }
 
-// Replace replaces the node's replica of a shard by a copy of it, as a Raft snapshot does.
+// Replace replaces the node's replica of a shard with a copy of itself, as a Raft snapshot does.
 func (c *Node) Replace(shard base.ShardID) error {
 	v, err := c.store.View(shard)
 	if err != nil {

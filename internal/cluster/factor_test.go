@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// awaitFactor waits until every shard has a number of voters, and nothing else.
+// awaitFactor waits until every shard has exactly factor replicas, all voters.
 func awaitFactor(t testing.TB, ctx context.Context, l *leat.Log, factor int) {
 	t.Helper()
 	var info leat.ClusterInfo
@@ -30,12 +30,12 @@ func awaitFactor(t testing.TB, ctx context.Context, l *leat.Log, factor int) {
 	}, time.Minute, 20*time.Millisecond, "%+v", &info)
 }
 
-// TestGrowsFromOne gives a cluster of one node two more, and its partitions replicas
-// there: then the first may die, and takes nothing with it.
+// A single-node cluster gets two more nodes and a higher replication factor. The first node can
+// then die without data loss.
 func TestGrowsFromOne(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		warning := &heard{message: "partitions have fewer replicas than they could", said: make(chan struct{})}
+		warning := &heard{message: "default replication factor is low for the cluster size", said: make(chan struct{})}
 		c := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) { cfg.Logger = slog.New(warning) }))
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
@@ -84,7 +84,7 @@ func TestGrowsFromOne(t *testing.T) {
 		case <-ctx.Done():
 			t.Fatal("no notification arrived")
 		}
-		require.NoError(t, c.Node(3).SetDefaultReplicationFactor(ctx, 3)) // while shards move there
+		require.NoError(t, c.Node(3).SetDefaultReplicationFactor(ctx, 3)) // while shards are moving to that node
 		_, err = c.Node(2).CreateTopic(ctx, "new", leat.TopicConfig{})
 		require.NoError(t, err)
 		awaitFactor(t, ctx, c.Node(2), 3)
@@ -109,7 +109,7 @@ func TestGrowsFromOne(t *testing.T) {
 	})
 }
 
-// heard is a logger's handler that waits for one message.
+// logWaiter is a slog.Handler that waits for one message.
 type heard struct {
 	message string
 	once    sync.Once
@@ -128,10 +128,10 @@ func (h *heard) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// listen makes it a node's.
+// listen installs h as a node's log handler.
 func (h *heard) listen(cfg *leat.Config) { cfg.Logger = slog.New(h) }
 
-// was reports whether the message has come.
+// wasLogged reports whether the message has been logged.
 func (h *heard) was() bool {
 	select {
 	case <-h.said:

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// TestFarRow: a row that another node has read is what it was, whatever bytes it has.
+// A row with arbitrary bytes survives the wire encoding.
 func TestFarRow(t *testing.T) {
 	row := store.Row{Key: []byte{0xff}, Value: []byte{}, Offset: 7, Timestamp: 9,
 		Headers: []recordbatch.RecordHeader{{Key: "\xfe", Value: []byte{0xff}}, {Key: "", Value: nil}, {Key: "h", Value: []byte{}}}}

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// onePartition makes a topic with one partition, and returns that and its shard, and a
-// function that tells whether the shard has the partition no more.
+// onePartition creates a topic with one partition. It returns the shard, the partition, and a
+// function that reports whether the shard has dropped the partition.
 func onePartition(t *testing.T, c *Node) (sh *shard, p *Partition, gone func() bool) {
 	t.Helper()
 	p = createTopic(t, c, engine.NewTopic{Name: "t", Number: 1}).partition(0)
@@ -24,8 +24,8 @@ func onePartition(t *testing.T, c *Node) (sh *shard, p *Partition, gone func() b
 	}
 }
 
-// A partition may be created by what a leader before this one had on its way, when its
-// topic is gone and the leader has looked already what is to be dropped.
+// A previous leader's in-flight proposal may create a partition after its topic was deleted and the
+// new leader has reconciled.
 func TestDropsAPartitionThatComesTooLate(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -40,8 +40,8 @@ func TestDropsAPartitionThatComesTooLate(t *testing.T) {
 	})
 }
 
-// A leader that has not heard yet that a topic was deleted does not make its partitions anew,
-// which the leader before it has dropped.
+// A leader that has not seen a topic's deletion does not recreate the partitions that the previous
+// leader dropped.
 func TestLeaderThatLagsMakesNoDeletedPartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -50,7 +50,7 @@ func TestLeaderThatLagsMakesNoDeletedPartition(t *testing.T) {
 		lagging := c.machine.Image()
 		require.NoError(t, c.DeleteTopic(t.Context(), p.topic.id))
 		require.Eventually(t, gone, 20*time.Second, time.Millisecond)
-		require.NoError(t, sh.raft.ReadIndex(t.Context())) // the index follows what is stored
+		require.NoError(t, sh.raft.ReadIndex(t.Context())) // the applied index trails the stored data
 		before, err := c.store.AppliedIndex(sh.id)
 		require.NoError(t, err)
 		require.NoError(t, sh.keepPartitions(t.Context(), lagging))

@@ -15,31 +15,33 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// A Log that was alone becomes the first node of a cluster with all that it has: the cluster begins with
-// this node alone, and the other seeds join. Until then its directory is what it was. One write makes it
-// the node's, with the metadata's first command, which is proposed until the metadata has it.
+// A standalone Log can become the first node of a cluster and keep its data: it bootstraps a
+// single-node cluster, and the other seeds join. The directory is unchanged until one atomic write
+// converts it and stores the first metadata command, which is then proposed until it is applied.
 
-// foundingSetting has that command as long as the metadata may lack it.
+// foundingSetting stores that command until the metadata is known to have it.
 const foundingSetting = "cluster-founding"
 
-// founding is what a cluster is to begin with.
+// founding is the initial state of a cluster bootstrapped from a standalone Log.
 type founding struct {
 	command *raftmeta.Found
 	held    *engine.Holdings
-	// shards has the partitions of each of the command's.
+	// shards holds the partitions of each of command.Shards.
 	shards [][]store.AdoptedPartition
 }
 
-// moveTopics is how to take topics along where a cluster cannot begin with them.
-const moveTopics = "open an empty directory instead, and copy the topics as docs/coming-from-kafka.md has it under \"To move a topic over\""
+// moveTopics is the advice for topics that cannot be converted.
+const moveTopics = "open an empty directory instead, and copy the topics as described in docs/coming-from-kafka.md " +
+	"under \"To move a topic over\""
 
-// newFounding makes of what a directory holds the beginning of a cluster, or tells why it cannot be one.
+// newFounding plans the conversion of a standalone directory, or returns the reason that it is
+// impossible.
 func (c *Node) newFounding(h *engine.Holdings) (*founding, error) {
 	refuse := func(format string, args ...any) error {
-		return &engine.DirectoryError{Dir: c.dir, Rule: "it has the topics of a Log without a cluster, " + fmt.Sprintf(format, args...)}
+		return &engine.DirectoryError{Dir: c.dir, Rule: "directory has the topics of a standalone Log, " + fmt.Sprintf(format, args...)}
 	}
 	if c.cfg.Join {
-		return nil, refuse("and Join is for an empty one: %s", moveTopics)
+		return nil, refuse("but Join requires an empty directory: %s", moveTopics)
 	}
 	f := &founding{held: h}
 	f.command = &raftmeta.Found{
@@ -50,15 +52,16 @@ func (c *Node) newFounding(h *engine.Holdings) (*founding, error) {
 		NextPartition:   h.NextPartition, NextProducerID: h.NextProducerID,
 	}
 	shared := cmp.Or(c.cfg.ShardsPerFactor, raftmeta.DefaultSettings().ShardsPerFactor)
-	var common []int // the places of those shards
+	var common []int // indexes of the shared shards
 	turn := 0
 	for _, t := range h.Topics {
 		if n, err := strconv.Atoi(t.Properties["max.message.bytes"]); err == nil && n > c.MaxBatchBytes() {
-			return nil, refuse("and max.message.bytes of topic %q is %d, but %d is the most in a cluster: open it without Config.Cluster once more, and lower that", t.Name, n, c.MaxBatchBytes())
+			return nil, refuse("and max.message.bytes of topic %q is %d, above the cluster limit of %d: open the directory without "+
+				"Config.Cluster and lower the value", t.Name, n, c.MaxBatchBytes())
 		}
 		topic := &raftmeta.Topic{Name: t.Name, ID: t.ID, Internal: t.Name == engine.OffsetsTopic || t.Name == engine.TransactionsTopic,
 			Configs: stored(t.Properties), CreatedMs: t.Created.UnixMilli()}
-		own, _ := strconv.Atoi(topic.Configs[raftmeta.ConfigDedicatedShards]) // what is stored was checked
+		own, _ := strconv.Atoi(topic.Configs[raftmeta.ConfigDedicatedShards]) // stored values were validated
 		first := len(f.shards)
 		for i, id := range t.PartitionIDs {
 			at := 0
@@ -89,12 +92,12 @@ func (c *Node) newFounding(h *engine.Holdings) (*founding, error) {
 		f.command.MetadataVersion = max(f.command.MetadataVersion, access.MetadataVersion(own.Resource))
 	}
 	body := raftmeta.EncodeCommand(f.command)
-	if most := c.MaxBatchBytes(); len(body) > most { // it goes to others in one frame
-		return nil, refuse("and what is to be known of them takes %d bytes, of %d at most: %s", len(body), most, moveTopics)
+	if most := c.MaxBatchBytes(); len(body) > most { // the command must fit in one frame
+		return nil, refuse("and their metadata takes %d bytes, above the limit of %d: %s", len(body), most, moveTopics)
 	}
-	// What the metadata would refuse it refuses here.
+	// Dry-run the command, to fail before the directory changes.
 	if err := raftmeta.NewMachineAt(c.cfg.Numbers).ApplyCommand(1, body).Err(); err != nil {
-		return nil, refuse("which cannot be a cluster's: %v", err)
+		return nil, refuse("which are invalid in a cluster: %v", err)
 	}
 	return f, nil
 }
@@ -104,11 +107,12 @@ func (f *founding) add(owner raftmeta.TopicID) {
 	f.shards = append(f.shards, nil)
 }
 
-// holds tells whether this node is to begin a cluster with what it has.
+// hasStandaloneTopics reports whether this node will bootstrap a cluster from its standalone
+// topics.
 func (c *Node) holds() bool { return c.founding != nil }
 
-// checkFounding returns an error if the cluster cannot begin with what this node has: if there is one, or
-// another node has topics too.
+// checkFounding returns an error if the cluster cannot be bootstrapped from this node's topics,
+// because it already exists or another node also has topics.
 func (b *bootstrapper) checkFounding(formed, fresh []greeting) error {
 	rival := b.rival
 	for _, g := range fresh {
@@ -118,14 +122,17 @@ func (b *bootstrapper) checkFounding(formed, fresh []greeting) error {
 	}
 	switch {
 	case len(formed) > 0:
-		return &engine.DirectoryError{Dir: b.dir, Rule: fmt.Sprintf("it has the topics of a Log without a cluster, and its seeds have formed cluster %q already, which cannot take them: %s", formed[0].reply.ClusterID, moveTopics)}
+		return &engine.DirectoryError{Dir: b.dir, Rule: fmt.Sprintf("directory has the topics of a standalone Log, but the seeds have already formed cluster %q, which "+
+			"cannot import them: %s", formed[0].reply.ClusterID, moveTopics)}
 	case rival != 0:
-		return &engine.DirectoryError{Dir: b.dir, Rule: fmt.Sprintf("it has the topics of a Log without a cluster, and so has that of node %d: a cluster begins with those of one node. Start all others with empty directories; to take their topics along, see docs/coming-from-kafka.md under \"To move a topic over\"", rival)}
+		return &engine.DirectoryError{Dir: b.dir, Rule: fmt.Sprintf("directory has the topics of a standalone Log, and so does the directory of node %d: a cluster can "+
+			"be bootstrapped from only one. Start all other nodes with empty directories; to migrate their "+
+			"topics, see docs/coming-from-kafka.md under \"To move a topic over\"", rival)}
 	}
 	return nil
 }
 
-// foundWith makes the directory that of the only node of a new cluster, in one write.
+// foundWith atomically converts the directory to that of a new single-node cluster.
 func (c *Node) foundWith(f *founding) error {
 	began := c.clock.Now()
 	partitions := 0
@@ -148,12 +155,12 @@ func (c *Node) foundWith(f *founding) error {
 	if err != nil {
 		return err
 	}
-	c.logger.Info("cluster formed with what this node had", "cluster", f.command.ClusterID,
+	c.logger.Info("cluster formed from standalone topics", "cluster", f.command.ClusterID,
 		"topics", len(f.held.Topics), "partitions", partitions, "took", c.clock.Now().Sub(began))
 	return nil
 }
 
-// explain names the partition that an error is about as people know it.
+// explain adds the topic name and partition number to a store.AdoptError.
 func (f *founding) explain(err error) error {
 	var e *store.AdoptError
 	if !errors.As(err, &e) {
@@ -162,14 +169,15 @@ func (f *founding) explain(err error) error {
 	for _, t := range f.held.Topics {
 		for i, id := range t.PartitionIDs {
 			if id == e.Partition {
-				return fmt.Errorf("leat: a cluster cannot begin with topic %q partition %d, and the directory stays as it was; without Config.Cluster it opens with the rest: %w", t.Name, i, e.Err)
+				return fmt.Errorf("leat: cannot convert topic %q partition %d for a cluster; the directory is unchanged, and the other "+
+					"partitions are usable without Config.Cluster: %w", t.Name, i, e.Err)
 			}
 		}
 	}
 	return err
 }
 
-// bootstrapWith gives the metadata what the cluster begins with, if it begins with something.
+// bootstrapWith proposes the stored founding command, if there is one.
 func (c *Node) bootstrapWith(ctx context.Context) (done bool, err error) {
 	body, ok, err := c.store.Get(foundingSetting)
 	if err != nil || !ok {

@@ -9,13 +9,13 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// TestOldNodesFormNoClusterWithoutTheTopics: a node of an earlier version does not know that one with topics
-// forms the cluster. An error keeps it waiting.
+// A node of an earlier version does not know that a node with standalone topics bootstraps the
+// cluster. An error keeps it waiting.
 func TestOldNodesFormNoClusterWithoutTheTopics(t *testing.T) {
 	t.Parallel()
 	c := &Node{self: 1, machine: raftmeta.NewMachine(), founding: &founding{command: &raftmeta.Found{MetadataVersion: raftmeta.MetadataV3}}}
 	_, err := c.serveHello(t.Context(), helloRequest{Node: 2})
-	require.ErrorContains(t, err, "node 2 is too old: upgrade that")
+	require.ErrorContains(t, err, "the version of node 2 does not support: upgrade that node")
 	r, err := c.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataVersionMax})
 	require.NoError(t, err)
 	require.True(t, r.Holds)

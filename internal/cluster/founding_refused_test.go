@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/test/addrtest"
 )
 
-// aloneWith returns a directory that a Log without a cluster has used, with a topic t of one record.
+// standaloneDir returns the directory of a standalone Log with one record in topic t.
 func aloneWith(t testing.TB, cfg leat.TopicConfig) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -30,7 +30,7 @@ func aloneWith(t testing.TB, cfg leat.TopicConfig) (dir string) {
 	return dir
 }
 
-// requireAlone fails if the directory is not what aloneWith has returned.
+// requireStandalone fails unless dir is still as standaloneDir returned it.
 func requireAlone(t testing.TB, dir string) {
 	t.Helper()
 	l, err := leat.Open(t.Context(), leat.Config{Dir: dir})
@@ -47,12 +47,12 @@ func nodeConfig(t testing.TB, id uint64, dir string, seeds map[uint64]string) le
 	return leat.Config{Dir: dir, Cluster: &leat.ClusterConfig{NodeID: id, RaftAddr: addr, ClientAddr: addrtest.Free(t), Seeds: seeds}}
 }
 
-// TestNoClusterOfThat: where a cluster cannot begin with what a directory has, the error says what to do,
-// and the directory stays as it was.
+// If a standalone directory cannot be converted, the error gives advice and the directory is
+// unchanged.
 func TestNoClusterOfThat(t *testing.T) {
 	t.Parallel()
 	for want, cfg := range map[string]leat.TopicConfig{
-		`max.message.bytes of topic "t" is 20000000, but 16773120 is the most in a cluster: open it without Config.Cluster once more, and lower that`: {MaxMessageBytes: 20_000_000},
+		`max.message.bytes of topic "t" is 20000000, above the cluster limit of 16773120: open the directory without Config.Cluster and lower the value`: {MaxMessageBytes: 20_000_000},
 	} {
 		dir := aloneWith(t, cfg)
 		_, err := leat.Open(t.Context(), nodeConfig(t, 1, dir, map[uint64]string{1: addrtest.Free(t)}))
@@ -66,17 +66,17 @@ func TestNoClusterOfThat(t *testing.T) {
 	cfg := nodeConfig(t, 2, dir, map[uint64]string{1: addrtest.Free(t)})
 	cfg.Cluster.Join = true
 	_, err := leat.Open(t.Context(), cfg)
-	require.ErrorContains(t, err, "Join is for an empty one: open an empty directory instead")
+	require.ErrorContains(t, err, "Join requires an empty directory: open an empty directory instead")
 	requireAlone(t, dir)
 
-	// Nobody else is there.
+	// The other seeds are down.
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	_, err = leat.Open(short, nodeConfig(t, 1, dir, map[uint64]string{1: addrtest.Free(t), 2: addrtest.Free(t)}))
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	requireAlone(t, dir)
 
-	// There is a cluster already.
+	// A cluster already exists.
 	seeds := map[uint64]string{1: addrtest.Free(t), 2: addrtest.Free(t)}
 	logs, errs := make([]*leat.Log, 2), make([]error, 2)
 	var opening sync.WaitGroup
@@ -88,11 +88,11 @@ func TestNoClusterOfThat(t *testing.T) {
 	defer func() { require.NoError(t, logs[1].Close()) }()
 	require.NoError(t, logs[0].Close())
 	_, err = leat.Open(t.Context(), nodeConfig(t, 1, dir, seeds))
-	require.ErrorContains(t, err, "its seeds have formed cluster")
+	require.ErrorContains(t, err, "the seeds have already formed cluster")
 	requireAlone(t, dir)
 }
 
-// TestTwoNodesWithTopics: both are told, and the third goes on waiting.
+// Both nodes with topics get an error, and the third keeps waiting.
 func TestTwoNodesWithTopics(t *testing.T) {
 	t.Parallel()
 	seeds := map[uint64]string{1: addrtest.Free(t), 2: addrtest.Free(t), 3: addrtest.Free(t)}
@@ -119,7 +119,7 @@ func TestTwoNodesWithTopics(t *testing.T) {
 	for i, other := range []string{"node 2", "node 1"} {
 		var refused *leat.DirectoryError
 		require.ErrorAs(t, errs[i], &refused)
-		require.ErrorContains(t, errs[i], "so has that of "+other+": a cluster begins with those of one node")
+		require.ErrorContains(t, errs[i], "so does the directory of "+other+": a cluster can be bootstrapped from only one")
 		requireAlone(t, dirs[i])
 	}
 	require.ErrorIs(t, errs[2], context.Canceled)

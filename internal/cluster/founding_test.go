@@ -25,7 +25,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// had is what a Log holds, as programs see it.
+// logContents is a Log's state as applications see it.
 type had struct {
 	topics  []leat.TopicInfo
 	records map[string][]seenRecord // by topic
@@ -76,7 +76,7 @@ func hadBy(ctx context.Context, t testing.TB, l *leat.Log) (h had) {
 	return h
 }
 
-// retried is a batch of an idempotent producer that did not hear the answer to it.
+// retried is a batch of an idempotent producer that lost the response.
 type retried struct {
 	batch []byte
 	at    int64
@@ -97,7 +97,7 @@ func (r *retried) send(t testing.TB, conn net.Conn) (int64, error) {
 	return got.BaseOffset, kerr.ErrorForCode(got.ErrorCode)
 }
 
-// fillAlone gives a Log without a cluster something of all that it can have.
+// fillStandalone gives a standalone Log every kind of state.
 func fillAlone(ctx context.Context, t testing.TB, l *leat.Log) (retry retried) {
 	t.Helper()
 	for name, cfg := range map[string]leat.TopicConfig{
@@ -165,8 +165,7 @@ func fillAlone(ctx context.Context, t testing.TB, l *leat.Log) (retry retried) {
 	return retry
 }
 
-// TestLogBecomesACluster: what a Log had without a cluster is the cluster's that its node begins, and gets
-// its replicas by itself.
+// A cluster bootstrapped from a standalone Log keeps all its state and replicates it automatically.
 func TestLogBecomesACluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -193,7 +192,7 @@ func TestLogBecomesACluster(t *testing.T) {
 			require.Equal(t, before, hadBy(ctx, t, c.Node(id)), "node %d", id)
 		}
 		at, err := int64(-1), error(kerr.NotLeaderForPartition)
-		for ; errors.Is(err, kerr.NotLeaderForPartition); time.Sleep(10 * time.Millisecond) { // the lead may be on its way to another node
+		for ; errors.Is(err, kerr.NotLeaderForPartition); time.Sleep(10 * time.Millisecond) { // the leadership may be moving to another node
 			conn, derr := c.Dial(ctx, "", c.ClientAddrs()[c.Leader("plain", 1)-1])
 			require.NoError(t, derr)
 			at, err = retry.send(t, conn)
@@ -218,7 +217,7 @@ func TestLogBecomesACluster(t *testing.T) {
 		awaitEqual(t, c)
 		now := hadBy(ctx, t, c.Node(1))
 		for topic, records := range now.records {
-			if topic != "compacted" { // there the new ones may have replaced old ones
+			if topic != "compacted" { // new records may have replaced old ones there
 				old := slices.DeleteFunc(records, func(r seenRecord) bool { return r.value == "new" })
 				require.Equal(t, len(before.records[topic]), len(old), topic)
 				for i, r := range old {
@@ -229,7 +228,7 @@ func TestLogBecomesACluster(t *testing.T) {
 	})
 }
 
-// awaitEqual waits until all replicas of each shard hold the same.
+// awaitEqual waits until all replicas of each shard are identical.
 func awaitEqual(t testing.TB, c *testCluster) {
 	t.Helper()
 	info, err := c.Node(1).ClusterInfo(t.Context())
@@ -251,8 +250,8 @@ func awaitEqual(t testing.TB, c *testCluster) {
 	}
 }
 
-// TestClientsStayWhileALogBecomesANode: Kafka's clients, one that produces with idempotence and a member of a
-// group, go on at the same address, and each record counts once.
+// An idempotent Kafka producer and a group member continue at the same address through the
+// conversion, and each record is delivered once.
 func TestClientsStayWhileALogBecomesANode(t *testing.T) {
 	t.Parallel()
 	ctx := kafkatest.Context(t)

@@ -24,8 +24,8 @@ func firstRecord(seq iter.Seq2[leat.Record, error]) (ok bool, err error) {
 	return false, nil
 }
 
-// Every read on a follower that lags, is cut off, has restarted or is being rebuilt either sees an
-// acknowledged write or fails.
+// Every read on a follower that lags, is partitioned, has restarted or is being rebuilt either sees
+// an acknowledged write or fails.
 func TestReadsOnStaleReplica(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -90,7 +90,7 @@ func TestReadsOnStaleReplica(t *testing.T) {
 			require.NoError(t, err)
 			return r
 		}
-		// readAll runs all reads at once, so that each meets the replica in the same state.
+		// readAll runs all reads concurrently, so that each finds the replica in the same state.
 		readAll := func(state string, node int, r leat.Record, unreachable bool) {
 			ctx := kafkatest.Context(t)
 			if unreachable {

@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// Marks of a topic that is gone are dropped, wherever the group's coordinator is, and the member
-// goes on.
+// Marked offsets of a deleted topic are dropped, wherever the coordinator is, and the member
+// continues.
 func TestMarksOfADeletedTopic(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -56,7 +56,7 @@ func TestMarksOfADeletedTopic(t *testing.T) {
 		}
 		for id, g := range members {
 			require.NoError(t, g.Commit(t.Context()))
-			// So a member asks that has not heard of the deletion yet.
+			// This is the request of a member that has not seen the deletion yet.
 			got, err := c.at(id).Groups(nil).FetchOffsets(t.Context(), coordinator.FetchRequest{Group: fmt.Sprint("g", id),
 				Partitions: []coordinator.TopicPartitions{{Topic: "gone", ID: coordinator.TopicID(gone.ID()), Partitions: []int32{0}}}})
 			require.NoError(t, err)
@@ -66,8 +66,8 @@ func TestMarksOfADeletedTopic(t *testing.T) {
 	})
 }
 
-// A node asks for the groups of a partition where it is not led, as it has not heard yet that
-// the lead was passed on: that answer is not taken for one of a partition without groups.
+// A node with a stale leader table lists a partition's groups on the former leader. The response
+// must not be taken to mean that the partition has no groups.
 func TestGroupsAreAskedForAgainWhereTheLeadWasPassedOn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -78,7 +78,7 @@ func TestGroupsAreAskedForAgainWhereTheLeadWasPassedOn(t *testing.T) {
 		p, err := c.at(1).GroupPartition(t.Context(), "g")
 		require.NoError(t, err)
 		var at cluster.Leadership
-		require.Eventually(t, func() bool { // else the lead moves by itself, or is heard of later
+		require.Eventually(t, func() bool { // otherwise the leadership moves on its own, or is learned later
 			at = p.Leadership()
 			v, err := c.at(1).View()
 			require.NoError(t, err)
@@ -106,8 +106,7 @@ func TestGroupsAreAskedForAgainWhereTheLeadWasPassedOn(t *testing.T) {
 	})
 }
 
-// TestGroupsWithDeadNodes lists the groups while a node is dead that nobody has
-// missed yet, and while there is no majority.
+// Groups are listed while a dead node is not yet fenced, and without a quorum.
 func TestGroupsWithDeadNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -12,32 +12,31 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// identity is what a directory says of the node that it belongs to, as JSON
-// under identitySetting. Fields are only ever added.
+// identity describes the node that owns a directory. It is stored as JSON under identitySetting.
+// Fields are only ever added.
 type identity struct {
 	Version   int         `json:"version"` // 1, or 2 once there is a Generation
 	NodeID    base.NodeID `json:"node_id"`
-	Directory []byte      `json:"directory"` // drawn anew at each start until there is a ClusterID
-	// ClusterID is empty until the node has formed or joined a cluster. What follows
-	// is set with it.
+	Directory []byte      `json:"directory"` // random id, regenerated at each start until ClusterID is set
+	// ClusterID is empty until the node has formed or joined a cluster. The following fields are
+	// set with it.
 	ClusterID string `json:"cluster_id,omitempty"`
-	// Replica is this node's replica of the metadata's Raft group. Founders are the
-	// nodes that started the group, with the replica ids 1, 2, ...; it is nil when this
-	// one has joined.
+	// Replica is this node's replica id in the metadata shard. Founders are the nodes that
+	// bootstrapped the shard, with replica ids 1, 2, ...; nil if this node joined later.
 	Replica  base.ReplicaID `json:"replica,omitempty"`
 	Founders []member       `json:"founders,omitempty"`
-	// Incarnations has the process of each seed that responded when the cluster was formed. That process, and no
-	// later one, may start the founder's replica without asking all other founders.
+	// Incarnations identifies the process of each seed that responded during bootstrap. Only that
+	// process may start the founder's replica without asking all other founders.
 	Incarnations map[base.NodeID][]byte `json:"incarnations,omitempty"`
-	// RaftAddr is where the node was when it entered; it cannot move.
+	// RaftAddr is the node's address when it became a member. It cannot change.
 	RaftAddr string `json:"raft_addr,omitempty"`
 	lineage
-	// Rejoins says that the node is to join its cluster anew, for a new replica of the metadata. ClusterID
-	// is empty until it has.
+	// Rejoins is set if the node must rejoin its cluster to get a new metadata replica. ClusterID
+	// is empty until then.
 	Rejoins bool `json:"rejoins,omitempty"`
 }
 
-// member is a node that forms a cluster.
+// member is a node id with its Raft address.
 type member struct {
 	Node     base.NodeID `json:"node"`
 	RaftAddr string      `json:"raft_addr"`
@@ -46,16 +45,16 @@ type member struct {
 const (
 	identitySetting = "cluster-identity"
 	identityVersion = 1
-	// identityVersionForced is of a node that earlier versions would take for one of the cluster that it was
-	// left over from.
+	// identityVersionForced marks a node that went through quorum-loss recovery. Earlier versions
+	// would mistake it for a member of the old cluster.
 	identityVersionForced = 2
-	// peersSetting has the other nodes that this one knew last, a list of member as
-	// JSON.
+	// peersSetting stores the last known peers, as a JSON list of member.
 	peersSetting = "cluster-peers"
 )
 
-// loadIdentity returns what the directory says, and marks a new one, unless it is used: that is a Log's
-// without a cluster until there is one. A directory that belongs to another node or cluster is refused.
+// loadIdentity returns the directory's identity, creating one for a new directory. A standalone
+// Log's directory stays unchanged until the cluster is formed. A directory of another node or
+// cluster is rejected.
 func loadIdentity(s *store.Store, dir string, cfg *Config) (id identity, err error) {
 	used := cfg.Held != nil
 	err = s.Update(func(tx *store.Tx) error {
@@ -73,16 +72,18 @@ func loadIdentity(s *store.Store, dir string, cfg *Config) (id identity, err err
 			case len(id.Directory) != len(raftmeta.Directory{}) || id.ClusterID != "" && id.Replica == 0:
 				return fmt.Errorf("%w: setting %q is incomplete", store.ErrCorrupt, identitySetting)
 			case id.NodeID != base.NodeID(cfg.NodeID):
-				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("it belongs to node %d, not to node %d", id.NodeID, cfg.NodeID)}
+				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to node %d, not to node %d", id.NodeID, cfg.NodeID)}
 			case cfg.ClusterID != "" && id.ClusterID != "" && id.ClusterID != cfg.ClusterID:
-				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("it belongs to cluster %q, not to %q", id.ClusterID, cfg.ClusterID)}
+				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to cluster %q, not to %q", id.ClusterID, cfg.ClusterID)}
 			case id.RaftAddr != "" && id.RaftAddr != cfg.RaftAddr:
-				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("its node %d has RaftAddr %s, which cannot become %s: remove the node, and add it under another number with an empty directory", id.NodeID, id.RaftAddr, cfg.RaftAddr)}
+				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("RaftAddr of node %d is %s and cannot change to %s: remove the node, and add it with a new id and an "+
+					"empty directory", id.NodeID, id.RaftAddr, cfg.RaftAddr)}
 			}
 			if id.ClusterID != "" || id.Rejoins {
 				return nil
 			}
-			// It may be a copy from before the node came into its cluster, which would take it for what it is now.
+			// This may be a copy from before the node joined, which the cluster would mistake for
+			// the current directory.
 			id.Directory = newDirectory()
 			return setIdentity(tx, &id)
 		}
@@ -95,8 +96,8 @@ func loadIdentity(s *store.Store, dir string, cfg *Config) (id identity, err err
 	return id, err
 }
 
-// founders are the nodes that formed the cluster, nil before that and where this node has
-// joined. Calls of others ask while the node enters.
+// founders returns the nodes that bootstrapped the cluster; nil before bootstrap or if this node
+// joined later. RPC handlers may call it during bootstrap.
 func (c *Node) founders() []member {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -117,8 +118,8 @@ func (c *Node) loadPeers() error {
 	return nil
 }
 
-// rememberPeers stores who the other nodes are: when this one starts again, those that its
-// config and its directory name may all have been replaced.
+// rememberPeers persists the current peers. By the next start, all configured seeds and founders
+// may have been replaced.
 func (c *Node) rememberPeers(img *raftmeta.Image) error {
 	var peers []member
 	for b := range img.Brokers() {
@@ -148,11 +149,11 @@ func setIdentity(tx *store.Tx, id *identity) error {
 	return tx.Set(identitySetting, v)
 }
 
-// Refuse returns a *engine.DirectoryError for the directory of a cluster's node.
+// Refuse returns a *engine.DirectoryError if the directory belongs to a cluster node.
 func Refuse(s *store.Store, dir string) error {
 	_, ok, err := s.Get(identitySetting)
 	if ok {
-		return &engine.DirectoryError{Dir: dir, Rule: "it belongs to a node of a cluster and cannot be opened without Config.Cluster"}
+		return &engine.DirectoryError{Dir: dir, Rule: "directory belongs to a cluster node and cannot be opened without Config.Cluster"}
 	}
 	return err
 }

@@ -6,8 +6,7 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// checkInSync refuses to append with acks=all where fewer replicas live than min.insync.replicas
-// asks for.
+// checkInSync rejects an acks=all append if fewer replicas are live than min.insync.replicas.
 func (c *Node) checkInSync(to *Partition) error {
 	want := to.topic.state.Load().rules.MinInSync
 	if want <= 1 {
@@ -24,8 +23,8 @@ func (c *Node) checkInSync(to *Partition) error {
 	return nil
 }
 
-// checkStoredInSync is checkInSync of a partition in the store of this node. One that
-// was deleted meanwhile passes: the append finds out.
+// checkStoredInSync is checkInSync for a partition in the local store. A deleted partition passes,
+// and the append reports the error.
 func (c *Node) checkStoredInSync(p *store.Partition) error {
 	ref, ok := c.machine.Image().PartitionIn(p.Shard(), p.ID())
 	if !ok {
@@ -42,9 +41,8 @@ func (c *Node) checkStoredInSync(p *store.Partition) error {
 	return c.checkInSync(to)
 }
 
-// liveReplicas counts the replicas of a shard that vote on what is acknowledged, and whose nodes
-// live and are not stalled. One that is being built has no vote yet, and may have nothing; one that is to go has
-// its vote until it goes.
+// liveReplicas counts a shard's voters on nodes that are live and not stalled. A replica being
+// built has no vote yet and may be empty; a replica being removed votes until it is gone.
 func liveReplicas(img *raftmeta.Image, s *raftmeta.Shard, stalled func(raftmeta.NodeID) bool) (live int) {
 	for _, r := range s.Replicas {
 		switch r.State {
@@ -57,12 +55,12 @@ func liveReplicas(img *raftmeta.Image, s *raftmeta.Shard, stalled func(raftmeta.
 	return live
 }
 
-// fullReplicas is how many replicas a shard should have: the smaller number while it is being
-// changed.
+// fullReplicas returns how many replicas a shard should have. During a change of the replication
+// factor, that is the smaller number.
 func fullReplicas(s *raftmeta.Shard) int { return min(s.Factor, len(s.Voters())) }
 
-// enoughInSync tells whether as many replicas live as min.insync.replicas asks for, which counts
-// for all of them where it is more.
+// enoughInSync reports whether live satisfies min.insync.replicas, which is capped at the shard's
+// replica count.
 func enoughInSync(s *raftmeta.Shard, live, minInSync int) bool {
 	return live >= min(minInSync, fullReplicas(s))
 }

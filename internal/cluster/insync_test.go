@@ -11,13 +11,13 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// metadata is a machine that a test applies commands to.
+// metadata is a state machine that a test applies commands to.
 type metadata struct {
 	*raftmeta.Machine
 	t testing.TB
 }
 
-// newMetadata has nodes 1 to n, which live, and returns the shard of its only topic.
+// newMetadata returns metadata with live nodes 1 to n, and the shard of its only topic.
 func newMetadata(t testing.TB, n, factor int) (metadata, base.ShardID) {
 	t.Helper()
 	m := metadata{raftmeta.NewMachine(), t}
@@ -48,16 +48,16 @@ func (m metadata) fence(node base.NodeID) {
 	m.apply(&raftmeta.FenceBroker{BrokerEpoch: raftmeta.BrokerEpoch{Node: node, Epoch: m.Image().Broker(node).Epoch}})
 }
 
-// A replica that is being built is not in sync, and those that it comes for are while they live.
+// A replica being built is not in sync. The replicas that it replaces are, while they are live.
 func TestInSyncReplicas(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name          string
 		factor        int
-		stay, come    int // replicas when the move has completed: of the old ones, new ones
-		dead          int // of the old ones, the last
+		stay, come    int // old and new replicas after the move
+		dead          int // how many of the last old replicas are dead
 		inSync, live  int
-		minInSyncMost int // the largest min.insync.replicas with which appends are taken
+		minInSyncMost int // the largest min.insync.replicas that admits appends
 	}{
 		{"at rest", 3, 3, 0, 0, 3, 3, 9},
 		{"a dead one", 3, 3, 0, 1, 2, 2, 2},

@@ -22,7 +22,7 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// island is nodes whose disks a test can change while they are down.
+// diskCluster is a cluster whose disks a test can modify while the nodes are stopped.
 type island struct {
 	t     *testing.T
 	net   *faultnet.Network
@@ -32,12 +32,12 @@ type island struct {
 
 	mu    sync.Mutex
 	logs  map[int]*leat.Log
-	nodes sync.Map // by number: the testhooks.Node that was opened last
+	nodes sync.Map // the last opened testhooks.Node, by id
 }
 
 const islandDir = "/leat"
 
-// newIsland opens the n nodes of a cluster, and returns when each knows of all.
+// newDiskCluster opens a cluster of n nodes, and waits until all know each other.
 func newIsland(t *testing.T, n int, tune func(*leat.Config)) *island {
 	t.Helper()
 	i := &island{t: t, net: faultnet.New(1), disks: make(map[int]*faultdisk.Disk), seeds: make(map[uint64]string), tune: tune, logs: make(map[int]*leat.Log)}
@@ -81,7 +81,7 @@ func (i *island) config(id int) leat.Config {
 	return cfg
 }
 
-// start opens nodes at the same time.
+// start opens nodes concurrently.
 func (i *island) start(ids ...int) error {
 	ctx, cancel := context.WithTimeout(i.t.Context(), 2*time.Minute)
 	defer cancel()
@@ -117,8 +117,8 @@ func (i *island) stop(ids ...int) {
 	all.Wait()
 }
 
-// fill is fillTopic by a node that returns when all replicas that run have the records: a majority has acknowledged
-// them, of which the node that a test leaves need not be one.
+// fill runs fillTopic on a node and waits until all running replicas have the records. The quorum
+// that acknowledged them need not include the node that a test lets survive.
 func (i *island) fill(by int, topic string, partitions, records int) {
 	i.t.Helper()
 	fillTopic(i.t, i.logs[by], topic, partitions, records)
@@ -134,7 +134,7 @@ func (i *island) equallyFar(s leat.ShardInfo) bool {
 		if n, _ := i.nodes.Load(int(r.Node)); i.logs[int(r.Node)] != nil {
 			_, applied, err := n.(testhooks.Node).ShardHash(base.ShardID(s.ID))
 			if err != nil {
-				return false // it is not started yet
+				return false // not started yet
 			}
 			indexes[applied] = true
 		}
@@ -142,7 +142,7 @@ func (i *island) equallyFar(s leat.ShardInfo) bool {
 	return len(indexes) <= 1
 }
 
-// recover runs cluster.Recover in the directory of a node that is down.
+// recover runs cluster.Recover on a stopped node's directory.
 func (i *island) recover(id int, lost []uint64, execute bool, others ...*cluster.Recovery) (*cluster.Recovery, error) {
 	m := i.config(id).Machine
 	cfg := cluster.RecoverConfig{Dir: islandDir, Lost: lost, Execute: execute, FS: m.FS, RaftFS: m.RaftFS, Network: m.Network}
@@ -152,7 +152,7 @@ func (i *island) recover(id int, lost []uint64, execute bool, others ...*cluster
 	return cluster.Recover(i.t.Context(), cfg)
 }
 
-// metadata returns the metadata's shard as a node knows it.
+// metadata returns a node's view of the metadata shard.
 func (i *island) metadata(by int) leat.ShardInfo {
 	i.t.Helper()
 	info, err := i.logs[by].ClusterInfo(i.t.Context())

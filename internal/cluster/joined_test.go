@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// A node that joined hears from Raft who leads the metadata before the metadata tells it on
-// which node that is.
+// A joining node learns the controller's replica id from Raft before the metadata maps it to a
+// node.
 func TestNodeThatJoinedKnowsTheController(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -34,8 +34,8 @@ func TestNodeThatJoinedKnowsTheController(t *testing.T) {
 	})
 }
 
-// A node that was removed while it was down learns so from who is there now: the nodes that
-// it was told of when it joined have been replaced since.
+// A node that was removed while down learns that from the current members, although the nodes that
+// it knew when it joined have been replaced.
 func TestRemovedNodeFindsTheOthers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -58,7 +58,7 @@ func TestRemovedNodeFindsTheOthers(t *testing.T) {
 				return true
 			})
 		}
-		awaitVoters(3) // one may be down then
+		awaitVoters(3) // so that one can be down
 		c.stop(two)
 		for _, node := range []uint64{2, 1} {
 			require.NoError(t, c.nodes[three].SetDraining(ctx, node, true))

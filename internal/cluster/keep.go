@@ -15,16 +15,17 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// Where nodes are lost for good and the metadata has its majority, the cluster runs, and some shards stand still.
-// Recover then changes no replica: it leaves a raftmeta.KeepReplicas for the node, which proposes that when it is
-// started. Only what the metadata has agreed to goes on with the replica that is here, and until then
-// the replica does not run. So a lost node that comes back is either there before that, and
-// nothing was changed, or is refused for ever.
+// Forced reconfiguration of data shards. When nodes are permanently lost but the metadata keeps its
+// quorum, the cluster runs while some shards are unavailable. Recover then changes no replica. It
+// stores a raftmeta.KeepReplicas command, which the node proposes at its next start. A local
+// replica is forced to be its shard's only member only after the metadata accepts the command, and
+// stays stopped until then. So a lost node either returns before that and nothing changes, or is
+// rejected forever.
 
-// keepingSetting has the command, without Voters.
+// keepingSetting stores the command, without Voters.
 const keepingSetting = "cluster-keeping"
 
-// loadKeeping reads what Recover has left.
+// loadKeeping reads the command that Recover stored.
 func (c *Node) loadKeeping() error {
 	body, ok, err := c.store.Get(keepingSetting)
 	if err != nil || !ok {
@@ -39,13 +40,15 @@ func (c *Node) loadKeeping() error {
 	return nil
 }
 
-// waits tells whether the replica of a shard here is not to run yet.
+// awaitsRecovery reports whether a shard's local replica must stay stopped for a forced
+// reconfiguration.
 func (c *Node) waits(shard base.ShardID) bool {
 	keep := c.keeping.Load()
 	return keep != nil && slices.ContainsFunc(keep.Kept, func(k raftmeta.KeptShard) bool { return k.Shard == shard })
 }
 
-// keepLast has shards go on with the replicas that are here, until that is done, refused, or the node closes.
+// forceLastReplicas reconfigures shards to their surviving local replicas. It retries until it
+// succeeds, the cluster rejects the command, or the node closes.
 func (c *Node) keepLast() {
 	keep := c.keeping.Load()
 	pause := engine.NewBackoff(c.clock, 100*time.Millisecond, followRetry)
@@ -56,10 +59,10 @@ func (c *Node) keepLast() {
 		}
 		var refused *raftmeta.Error
 		if errors.As(err, &refused) {
-			c.logger.Error("nothing goes on without the nodes that were named as lost, and nothing was changed", "lost", nodesOf(keep), "err", err)
+			c.logger.Error("forced reconfiguration rejected; nothing was changed", "lost", nodesOf(keep), "err", err)
 			err = c.store.Update(func(tx *store.Tx) error { return tx.Delete(keepingSetting) })
 		}
-		c.cannot("shards cannot go on with their last replicas yet", err)
+		c.cannot("forced reconfiguration of shards failed; retrying", err)
 		if err == nil {
 			c.keeping.Store(nil)
 			c.lookAgain()
@@ -79,7 +82,8 @@ func nodesOf(keep *raftmeta.KeepReplicas) []base.NodeID {
 	return nodes
 }
 
-// keepOnce returns a *raftmeta.Error if the cluster does not give up the nodes.
+// forceLastReplicasOnce makes one attempt. It returns a *raftmeta.Error if the cluster rejects the
+// removal of the lost nodes.
 func (c *Node) keepOnce(ctx context.Context, keep *raftmeta.KeepReplicas) error {
 	if err := c.awaitFenced(ctx, keep.Lost); err != nil {
 		return err
@@ -98,13 +102,13 @@ func (c *Node) keepOnce(ctx context.Context, keep *raftmeta.KeepReplicas) error 
 	if err != nil {
 		return err
 	}
-	c.exclude(img) // before anything of them runs
+	c.exclude(img) // before any of the replicas starts
 	var forced []store.ForcedReplica
 	left := make(map[base.ShardID]bool)
 	for _, k := range kept {
 		s := img.Shard(k.Shard)
 		if s == nil {
-			continue // deleted meanwhile
+			continue // deleted since
 		}
 		if !s.GoesOnWith(k.Replica) || slices.ContainsFunc(keep.Lost, func(b raftmeta.BrokerEpoch) bool { return !img.Broker(b.Node).Removed }) {
 			left[k.Shard] = true
@@ -128,13 +132,13 @@ func (c *Node) keepOnce(ctx context.Context, keep *raftmeta.KeepReplicas) error 
 		return err
 	}
 	if len(left) > 0 {
-		c.logger.Warn("shards have moved, or have their majority, since \"leat cluster recover\" looked at them", "shards", slices.Sorted(maps.Keys(left)))
+		c.logger.Warn("skipping shards that were reassigned or regained quorum since \"leat cluster recover\" ran", "shards", slices.Sorted(maps.Keys(left)))
 	}
-	c.logger.Warn("shards go on with their last replicas", "lost", nodesOf(keep), "shards", len(forced))
+	c.logger.Warn("shards recovered from their last replicas", "lost", nodesOf(keep), "shards", len(forced))
 	return nil
 }
 
-// awaitFenced waits until nodes are taken for dead, or for as long as that may take.
+// awaitFenced waits until the lost nodes are fenced, or for the longest time that fencing can take.
 func (c *Node) awaitFenced(ctx context.Context, lost []raftmeta.BrokerEpoch) error {
 	bound, cancel := context.WithTimeout(ctx, restartSessions*c.cfg.SessionTimeout)
 	defer cancel()
@@ -149,12 +153,12 @@ func (c *Node) awaitFenced(ctx context.Context, lost []raftmeta.BrokerEpoch) err
 			b := d.To.Broker(l.Node)
 			return b != nil && b.Epoch == l.Epoch && b.Live()
 		}) {
-			return nil // else the command is refused
+			return nil // after a timeout, the command will be rejected
 		}
 	}
 }
 
-// exclude has the shards here hear nothing more of nodes that were removed.
+// exclude makes the local shards ignore messages from removed nodes.
 func (c *Node) exclude(img *raftmeta.Image) {
 	var removed []base.NodeID
 	for b := range img.RemovedBrokers() {

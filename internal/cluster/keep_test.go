@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster"
 )
 
-// awaitLed waits until shards are led, and do not move.
+// awaitLed waits until shards have leaders and are not being reassigned.
 func (i *island) awaitLed(id int, shards ...base.ShardID) {
 	i.t.Helper()
 	var info leat.ClusterInfo
@@ -29,7 +29,7 @@ func (i *island) awaitLed(id int, shards ...base.ShardID) {
 	}, time.Minute, 20*time.Millisecond, "%+v", &info)
 }
 
-// awaitInSync waits until all replicas have all.
+// awaitInSync waits until all replicas have caught up.
 func (i *island) awaitInSync() {
 	i.t.Helper()
 	require.Eventually(i.t, func() bool {
@@ -41,12 +41,12 @@ func (i *island) awaitInSync() {
 	}, time.Minute, 20*time.Millisecond)
 }
 
-// crashAtSync takes the power from a node when it writes next, and returns when its Log is closed.
+// crashAtSync cuts a node's power at its next write, and waits until its Log is closed.
 func (i *island) crashAtSync(id int) {
 	i.t.Helper()
 	name, off := fmt.Sprintf("node%d", id), make(chan struct{})
 	i.disks[id].AtSync(1, func() {
-		i.net.Isolate(name) // first of all nobody hears of it any more
+		i.net.Isolate(name) // isolate the node first
 		i.net.Node(name).Crash()
 		i.disks[id].Crash(0)
 		close(off)
@@ -61,13 +61,14 @@ func (i *island) crashAtSync(id int) {
 	i.net.Rejoin(name)
 }
 
-// Two of five nodes are lost, and the cluster runs. What stands still goes on with its last replicas, one node after
-// the other. A lost node that is back before that was decided is none, and then it is refused for ever.
+// Two of five nodes are lost, and the metadata keeps its quorum. Shards without a quorum are
+// recovered from their last replicas, one node at a time. A lost node that returns before the
+// decision cancels the recovery; after it, the node is rejected forever.
 func TestKeepLastReplicas(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newIsland(t, 5, nil)
-		c.fill(1, "t", 4, 600) // three of its shards have two replicas on nodes 4 and 5
+		c.fill(1, "t", 4, 600) // three of the topic's shards have two replicas on nodes 4 and 5
 		c.awaitInSync()
 		lost := []uint64{4, 5}
 		c.stop(4, 5)
@@ -75,7 +76,7 @@ func TestKeepLastReplicas(t *testing.T) {
 		found, err := c.recover(1, lost, true)
 		require.NoError(t, err)
 		_, err = c.recover(1, lost, true)
-		require.ErrorContains(t, err, "goes on already: start it")
+		require.ErrorContains(t, err, "has already been recovered: start it")
 		require.NoError(t, c.start(4, 5))
 		require.NoError(t, c.start(1))
 		c.awaitLed(1, found.Goes...)

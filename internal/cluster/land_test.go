@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// landing is a fetch of two partitions from another node, of which no network is needed.
+// fetchFixture is a remote fetch of two partitions, without a network.
 type landing struct {
 	x    *remoteReads
 	f    *remoteFlight
@@ -37,7 +37,7 @@ func newLanding(at base.Offset) *landing {
 	return l
 }
 
-// take returns where a reader goes on, and how many batches it gets.
+// take returns how many batches a reader gets, and its next offset.
 func (l *landing) take(t *testing.T, r *reader, from base.Offset) (batches int, next base.Offset) {
 	t.Helper()
 	var f store.Fetch
@@ -45,8 +45,8 @@ func (l *landing) take(t *testing.T, r *reader, from base.Offset) (batches int, 
 	return len(f.Batches), f.HighWatermark
 }
 
-// What an answer has no room for is there all the same: a reader that takes it for
-// compacted skips it.
+// A partition may be empty in a response only because the response was full. A reader that treated
+// that as compaction would skip records.
 func TestAnEmptyAnswerBesideOthersSkipsNothing(t *testing.T) {
 	t.Parallel()
 	l := newLanding(7)
@@ -60,11 +60,11 @@ func TestAnEmptyAnswerBesideOthersSkipsNothing(t *testing.T) {
 	batches, next := l.take(t, l.b, 7)
 	require.Zero(t, batches)
 	require.Equal(t, base.Offset(7), next)
-	require.True(t, l.b.remote.queued, "it is fetched again")
-	require.True(t, l.b.remote.alone, "and on its own, where there is room")
+	require.True(t, l.b.remote.queued, "the partition is fetched again")
+	require.True(t, l.b.remote.alone, "the partition gets a fetch of its own")
 }
 
-// An answer may be older than what is known by another: it tells nothing of what is
+// A response may be older than the bounds known from another. It says nothing about the offsets in
 // between.
 func TestAnOldAnswerSkipsNothing(t *testing.T) {
 	t.Parallel()
@@ -79,8 +79,8 @@ func TestAnOldAnswerSkipsNothing(t *testing.T) {
 	require.False(t, l.a.remote.has)
 }
 
-// An answer that is empty although there was room says that compaction left nothing up
-// to its high watermark, and no further.
+// An empty response that had space means that compaction removed everything up to its high
+// watermark, and no further.
 func TestAnEmptyAnswerSkipsToItsHighWatermark(t *testing.T) {
 	t.Parallel()
 	l := newLanding(7)
@@ -93,8 +93,8 @@ func TestAnEmptyAnswerSkipsToItsHighWatermark(t *testing.T) {
 	require.True(t, l.b.remote.queued)
 }
 
-// What a reader does not want any more is not handed out: it would be taken for what it
-// wants.
+// A response for an offset that the reader no longer wants is dropped, or it would be mistaken for
+// the wanted data.
 func TestAnAnswerForAnotherOffsetIsDropped(t *testing.T) {
 	t.Parallel()
 	l := newLanding(7)
@@ -107,7 +107,7 @@ func TestAnAnswerForAnotherOffsetIsDropped(t *testing.T) {
 	require.Equal(t, base.Offset(3), next)
 }
 
-// A fetch that fails is tried again, and elsewhere; what it was sent again for is no
+// A failed fetch is retried on another node. A fetch that was canceled to be resent is not a
 // failure.
 func TestAFetchThatFailsIsTriedAgain(t *testing.T) {
 	t.Parallel()
@@ -115,8 +115,8 @@ func TestAFetchThatFailsIsTriedAgain(t *testing.T) {
 	l.x.c.leaders.learn(leadership{Shard: 16, Node: 2, Term: 3})
 	l.x.c.leaders.learn(leadership{Shard: 17, Node: 3, Term: 3})
 	require.Empty(t, l.x.land(l.f, nil, &peer.UnreachableError{Node: 2, Addr: "two", Err: errors.New("no route")}))
-	require.Zero(t, l.x.c.leaders.get(16).Node, "who does not answer is not taken for the leader")
-	require.Equal(t, leadership{Shard: 17, Node: 3, Term: 3}, l.x.c.leaders.get(17), "another one leads")
+	require.Zero(t, l.x.c.leaders.get(16).Node, "an unreachable node is no longer the known leader")
+	require.Equal(t, leadership{Shard: 17, Node: 3, Term: 3}, l.x.c.leaders.get(17), "this shard has another leader")
 	require.True(t, l.a.remote.queued)
 	require.True(t, l.a.remote.leaderOnly)
 	require.True(t, l.a.remote.notBefore.After(time.Now()))

@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// Who led the shards of a deleted topic is forgotten by all nodes, and not learned again from one
-// that is behind; what is newer than a node's metadata it keeps.
+// All nodes forget the leaders of a deleted topic's shards, and do not relearn them from a lagging
+// node. Leaders of shards newer than a node's metadata are kept.
 func TestForgetsLeadersOfDeletedShards(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -7,16 +7,17 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// lineage tells a cluster that went on without its majority, see Recover, from what it was before. Nodes of
-// another lineage refuse each other, and one that hears of a later generation has been left behind: it must
-// not go on as the old cluster.
+// lineage distinguishes a cluster after quorum-loss recovery (see Recover) from its former self.
+// Nodes of different lineages reject each other. A node that sees a later generation was left
+// behind, and must not continue as the old cluster.
 type lineage struct {
-	Generation int `json:"generation,omitempty"` // how often that has happened
-	// Branch tells two ways of going on from each other, as when each half has taken the other for lost.
+	Generation int `json:"generation,omitempty"` // number of recoveries
+	// Branch distinguishes independent recoveries, as when each half of a cluster declared the
+	// other lost.
 	Branch string `json:"branch,omitempty"`
 }
 
-// wireID is the id of a cluster as its nodes greet each other with.
+// wireID returns the cluster id that nodes exchange in the handshake.
 func (l lineage) wireID(clusterID string) string {
 	if l.Generation == 0 || clusterID == "" {
 		return clusterID
@@ -24,7 +25,7 @@ func (l lineage) wireID(clusterID string) string {
 	return fmt.Sprintf("%s+%d.%s", clusterID, l.Generation, l.Branch)
 }
 
-// outlivedBy tells whether what a node greets with is a later generation of a cluster.
+// supersededBy reports whether wireID is a later generation of the cluster.
 func (l lineage) outlivedBy(clusterID, wireID string) bool {
 	rest, ok := strings.CutPrefix(wireID, clusterID+"+")
 	if !ok || clusterID == "" {
@@ -35,30 +36,30 @@ func (l lineage) outlivedBy(clusterID, wireID string) bool {
 	return err == nil && n == 2 && other.Generation > l.Generation
 }
 
-// errLeftBehind is of a node that was given up with the majority that it belonged to.
-var errLeftBehind = fmt.Errorf("%w: the cluster has gone on without it, by \"leat cluster recover\"; start it with a new number and an empty directory", engine.ErrNodeRemoved)
+// errLeftBehind is the error of a node that a quorum-loss recovery declared lost.
+var errLeftBehind = fmt.Errorf("%w: \"leat cluster recover\" declared it lost; start it with a new node id and an empty directory", engine.ErrNodeRemoved)
 
-// metOther hears of the ids of other clusters. A node that was left behind stops: with others like it, it
-// would be the old cluster.
+// onOtherCluster is called with a peer's differing cluster id. It stops a node that was left
+// behind, because such nodes could together revive the old cluster.
 func (c *Node) metOther(wireID string) {
 	c.mu.Lock()
 	behind := c.identity.outlivedBy(c.identity.ClusterID, wireID)
 	c.mu.Unlock()
 	if behind && !c.leftBehind.Swap(true) {
-		c.logger.Error("the cluster has gone on without this node: close it", "cluster", wireID)
+		c.logger.Error("cluster was recovered without this node; shut it down", "cluster", wireID)
 		c.endPart()
 	}
 }
 
-// endPart ends the part that a node takes which was left behind. It may have none yet.
+// stopLeftBehind stops replication, if it has started, on a node that was left behind.
 func (c *Node) endPart() {
 	c.removed.Store(true)
-	if c.metaShard() != nil { // which is set after c.node
+	if c.metaShard() != nil { // set after c.node
 		c.node.Fail(errLeftBehind)
 	}
 }
 
-// checkLeftBehind returns an error if this node was left behind, as far as it has heard.
+// checkLeftBehind returns an error if this node is known to have been left behind.
 func (c *Node) checkLeftBehind() error {
 	if !c.leftBehind.Load() {
 		return nil

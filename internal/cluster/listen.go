@@ -11,15 +11,14 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// listener serves the node's client address, for Kafka's clients and for the
-// requests of other nodes.
+// listener serves the node's client address, for Kafka clients and for requests from other nodes.
 type listener struct {
 	cancel context.CancelFunc
-	done   chan struct{} // closed when it has ended
-	err    error         // of serving, set before done is closed
+	done   chan struct{} // closed when serve returns
+	err    error         // set by serve before done is closed
 }
 
-// listenForClients takes the client address. What comes there waits until it is served.
+// listenForClients binds the client address. Connections queue until ServeClients.
 func (c *Node) listenForClients() (err error) {
 	network := c.cfg.Network
 	if network == nil {
@@ -31,14 +30,14 @@ func (c *Node) listenForClients() (err error) {
 	return nil
 }
 
-// ServeClients takes requests at the client address, until the node closes.
+// ServeClients starts serving the client address, until the node closes.
 func (c *Node) ServeClients() error {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &listener{cancel: cancel, done: make(chan struct{})}
 	go l.serve(ctx, c.host, c.clients) // close waits for it
 	c.listener = l
 	c.serving.Store(true)
-	c.wg.Go(c.keepTransactions) // it needs the Log's coordinator, and that this node
+	c.wg.Go(c.keepTransactions) // needs the Log's coordinator, which needs this node
 	for _, sh := range c.shards.all() {
 		sh.kick()
 	}
@@ -48,7 +47,7 @@ func (c *Node) ServeClients() error {
 func (l *listener) serve(ctx context.Context, host engine.Host, ln net.Listener) {
 	defer close(l.done)
 	err := host.ServeKafka(ctx, ln)
-	// ctx ends by close alone, which may come before anything is served.
+	// Only close cancels ctx, possibly before serving starts.
 	if !errors.Is(err, engine.ErrClosed) && !errors.Is(err, context.Canceled) {
 		l.err = err
 	}

@@ -16,14 +16,14 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// stopAfter is a Config.Cluster whose producers have d to finish when their Log closes.
+// stopAfter returns an option that gives producers d to flush when their Log closes.
 func stopAfter(d time.Duration) leattest.Option {
 	return leattest.WithConfig(func(cfg *leat.Config) {
 		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, CloseTimeout: d}
 	})
 }
 
-// readAll consumes n records of a topic from the start, by one node.
+// readAll consumes the first n records of a topic on one node.
 func readAll(t testing.TB, l *leat.Log, topic string, n int) []leat.Record {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -43,7 +43,7 @@ func readAll(t testing.TB, l *leat.Log, topic string, n int) []leat.Record {
 	return all
 }
 
-// onAll calls do for the Logs of all nodes at once, and returns what it does.
+// onAll calls do concurrently for every node's Log, and returns the errors.
 func onAll(c *leattest.Cluster, do func(i int, l *leat.Log) error) []error {
 	errs := make([]error, c.Len())
 	var all sync.WaitGroup
@@ -54,7 +54,7 @@ func onAll(c *leattest.Cluster, do func(i int, l *leat.Log) error) []error {
 	return errs
 }
 
-// consume polls with a client of Kafka until it has n records.
+// consume polls a Kafka client until it has n records.
 func consume(t testing.TB, ctx context.Context, c *kgo.Client, n int) {
 	t.Helper()
 	for n > 0 {
@@ -64,7 +64,7 @@ func consume(t testing.TB, ctx context.Context, c *kgo.Client, n int) {
 	}
 }
 
-// strangers are nodes that the test opens itself, on the machine of node 1 of a cluster.
+// outsiders creates nodes that the test opens itself, on the host of a cluster's node 1.
 type strangers struct {
 	machine testhooks.Machine
 	dir     string            // of node 1
@@ -72,7 +72,7 @@ type strangers struct {
 	made    atomic.Int32
 }
 
-// beside is the option of a cluster that is to have strangers.
+// option returns the leattest option for a cluster that will have outsiders.
 func (s *strangers) beside() leattest.Option {
 	return leattest.WithNodeConfig(func(id int, cfg *leat.Config) {
 		if id == 1 {
@@ -81,7 +81,7 @@ func (s *strangers) beside() leattest.Option {
 	})
 }
 
-// meet tells the strangers where the nodes of the cluster are.
+// discover reads the addresses of the cluster's nodes.
 func (s *strangers) meet(t testing.TB, l *leat.Log) {
 	info, err := l.ClusterInfo(t.Context())
 	require.NoError(t, err)
@@ -91,7 +91,7 @@ func (s *strangers) meet(t testing.TB, l *leat.Log) {
 	}
 }
 
-// node is the config of a node 9 that wants to join, with a directory and ports of its own.
+// node returns the config of a joining node 9, with its own directory and ports.
 func (s *strangers) node(changes ...func(*leat.ClusterConfig)) leat.Config {
 	n := s.made.Add(1)
 	cfg := leat.Config{Dir: fmt.Sprintf("/stranger%d", n), Machine: s.machine, Cluster: &leat.ClusterConfig{NodeID: 9, Join: true, Seeds: s.seeds,
@@ -103,7 +103,7 @@ func (s *strangers) node(changes ...func(*leat.ClusterConfig)) leat.Config {
 	return cfg
 }
 
-// openRefused opens a node and returns its error, which must come by itself.
+// openRefused opens a node and returns its error, which must not be a timeout.
 func openRefused(t *testing.T, cfg leat.Config) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
@@ -111,19 +111,19 @@ func openRefused(t *testing.T, cfg leat.Config) error {
 	l, err := leat.Open(ctx, cfg)
 	if err == nil {
 		require.NoError(t, l.Close())
-		require.Fail(t, "the node was let in")
+		require.Fail(t, "the node was admitted")
 	}
-	require.NoError(t, ctx.Err(), "it had to be told to give up: %v", err)
+	require.NoError(t, ctx.Err(), "Open failed only by timeout: %v", err)
 	return err
 }
 
-// steadyProducer produces one record after the other until it is stopped.
+// steadyProducer produces records sequentially until it is stopped.
 type steadyProducer struct {
 	stop chan struct{}
 	done chan struct{}
 	sent int
 	err  error
-	// acked is sent while it runs.
+	// acked mirrors sent, for reads while the producer runs.
 	acked atomic.Int64
 }
 
@@ -148,14 +148,14 @@ func produceSteadily(t *testing.T, l *leat.Log, topic string) *steadyProducer {
 			select {
 			case <-s.stop:
 				return
-			case <-time.After(2 * time.Millisecond): // the machine is for others too
+			case <-time.After(2 * time.Millisecond): // leave CPU for other tests
 			}
 		}
 	}()
 	return s
 }
 
-// awaitMore returns when n more records were acknowledged, or the producing has ended.
+// awaitMore waits until n more records are acknowledged or the producer has stopped.
 func (s *steadyProducer) awaitMore(t *testing.T, n int64) {
 	to := s.acked.Load() + n
 	for s.acked.Load() < to {
@@ -164,7 +164,7 @@ func (s *steadyProducer) awaitMore(t *testing.T, n int64) {
 			return
 		case <-t.Context().Done():
 			return
-		case <-time.After(time.Millisecond): // until it has gone on
+		case <-time.After(time.Millisecond): // poll for progress
 		}
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// TestWithoutMajority produces while two of three nodes are down: sends fail in time, and
-// what was sent is stored once when the others are back. Close does not wait for a majority.
+// With two of three nodes down, sends time out promptly, and the records are stored once when the
+// nodes return. Close does not wait for a quorum.
 func TestWithoutMajority(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -73,8 +73,8 @@ func TestWithoutMajority(t *testing.T) {
 	})
 }
 
-// TestCloseWithoutMajority closes a node whose producers hold what nobody can acknowledge:
-// they are given CloseTimeout, not the minutes of their delivery timeout.
+// A node closes while its producers hold records that cannot be acknowledged. They get
+// CloseTimeout, not their delivery timeout of minutes.
 func TestCloseWithoutMajority(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -119,13 +119,13 @@ func TestCloseWithoutMajority(t *testing.T) {
 	})
 }
 
-// callContext tells when a call that was given it waits for more than its turn: it has then
-// asked for the end of its context a second time.
+// callContext signals when a call is past its initial wait and blocked on the operation itself,
+// which shows as a second call to Done.
 type callContext struct {
 	context.Context
 	mu      sync.Mutex
 	asked   int
-	waiting chan struct{} // closed then
+	waiting chan struct{} // closed at the second call to Done
 }
 
 func (c *callContext) Done() <-chan struct{} {
@@ -137,8 +137,8 @@ func (c *callContext) Done() <-chan struct{} {
 	return c.Context.Done()
 }
 
-// A Commit that waits for a coordinator that there is not, without a limit of its own, does
-// not keep its member from closing.
+// A Commit without a deadline that waits for an unavailable coordinator does not block closing its
+// member.
 func TestCloseDuringACommitWithoutMajority(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

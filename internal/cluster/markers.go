@@ -19,18 +19,20 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// Markers end a transaction. Its coordinator sends each to the leader of the partition, until that
-// has written it, or the partition is gone. A marker may be written already, by an attempt that got no
-// answer or by a coordinator before this one: then the leader refuses it for its epoch, which in the
-// second version of transactions no other transaction has. In the first a second one is written, which
-// ends nothing: the producer begins the next transaction when all markers are there. Only a request that
-// the network delivers after that would end the next one, as with Kafka: clients of the second version
-// are safe from it. Of requests that are under way at the same time one writes it.
+// Markers end a transaction. The coordinator resends each marker to the partition leader until it
+// is written or the partition is deleted.
+//
+// A marker may already have been written, by an attempt whose response was lost or by a previous
+// coordinator. With transaction version 2, each transaction has its own epoch, so the leader
+// rejects the duplicate. With version 1, a second marker is written but ends nothing, because the
+// producer starts its next transaction only after all markers are written. As in Kafka, only a
+// request delayed beyond that point could end the next transaction; version 2 clients are immune.
+// Of concurrent requests, only one writes the marker.
 
-// markerPatience is for how long endTransaction tries before it says why it takes so long.
+// markerTimeout is how long endTransaction retries before it returns the reason for the delay.
 const markerPatience = 10 * time.Second
 
-// endTransaction has the leaders of partitions write markers.
+// endTransaction sends markers to the partition leaders.
 func (c *Node) endTransaction(ctx context.Context, m txn.Markers) error {
 	ctx, cancel := context.WithTimeout(ctx, markerPatience)
 	defer cancel()
@@ -48,11 +50,11 @@ func (c *Node) endTransaction(ctx context.Context, m txn.Markers) error {
 	}
 }
 
-// sendMarkers asks each leader once. It returns the partitions that have no marker yet, and why one of
-// them has none.
+// sendMarkers makes one request per leader. It returns the partitions that still lack a marker, and
+// one of their errors.
 func (c *Node) sendMarkers(ctx context.Context, m txn.Markers) (left []txn.TopicPartition, err error) {
 	by := make(map[base.NodeID]*markerShare)
-	known := false // all topics that were made before
+	known := false // whether catchUp has run
 	for _, tp := range m.Partitions {
 		p := c.partitionOf(tp)
 		if p == nil && !known {
@@ -62,7 +64,7 @@ func (c *Node) sendMarkers(ctx context.Context, m txn.Markers) (left []txn.Topic
 			p, known = c.partitionOf(tp), true
 		}
 		if p == nil {
-			continue // it is gone, and its transactions with it
+			continue // deleted, along with its transactions
 		}
 		at := c.leaderOf(p)
 		if by[at.Node] == nil {
@@ -86,7 +88,7 @@ func (c *Node) sendMarkers(ctx context.Context, m txn.Markers) (left []txn.Topic
 	return left, err
 }
 
-// markerShare is what one node leads of a transaction's partitions.
+// markerShare is the subset of a transaction's partitions that one node leads.
 type markerShare struct {
 	partitions []txn.TopicPartition
 	led        []leadership
@@ -97,13 +99,14 @@ func (s *markerShare) add(tp txn.TopicPartition, at leadership) {
 	s.partitions, s.led = append(s.partitions, tp), append(s.led, at)
 }
 
-// askForMarkers returns what became of each marker of a node. It does not wait for one that was replaced.
+// askForMarkers sends a node's markers and returns one error per partition. It stops waiting if the
+// node is replaced as leader.
 func (c *Node) askForMarkers(ctx context.Context, node base.NodeID, m txn.Markers, s *markerShare) []error {
 	m.Partitions = s.partitions
 	switch node {
 	case 0:
 		tp := s.partitions[0]
-		return slices.Repeat([]error{&engine.LeaderError{Topic: tp.Topic, Partition: tp.Partition, Rule: "has no leader now"}}, len(s.partitions))
+		return slices.Repeat([]error{&engine.LeaderError{Topic: tp.Topic, Partition: tp.Partition, Rule: "has no leader"}}, len(s.partitions))
 	case c.self:
 		return c.WriteMarkers(ctx, []txn.Markers{m})[0]
 	}
@@ -119,7 +122,7 @@ func (c *Node) askForMarkers(ctx context.Context, node base.NodeID, m txn.Marker
 	return c.markers.send(ctx, c, node, m)
 }
 
-// partitionOf returns a partition by its topic's name, nil if there is none.
+// partitionOf looks up a partition by topic name. It returns nil if there is none.
 func (c *Node) partitionOf(tp txn.TopicPartition) *Partition {
 	t := c.topic(tp.Topic)
 	if t == nil {
@@ -128,7 +131,7 @@ func (c *Node) partitionOf(tp txn.TopicPartition) *Partition {
 	return t.partition(tp.Partition)
 }
 
-// isWritten reports whether a marker is there, by what its leader answered.
+// isWritten reports whether the leader's response means that the marker is in the log.
 func isWritten(err error) bool {
 	var here *kafka.Error
 	var there *peer.Error
@@ -141,25 +144,26 @@ func isWritten(err error) bool {
 	return err == nil
 }
 
-// markerQueue has markers on their way to other nodes. Those that come while a request to a node is
-// under way go into the next one. There are as many as there are coordinators' goroutines that wait.
+// markerQueue batches markers for other nodes. Markers queued while a request to a node is in
+// flight go into the next request. The queue is bounded by the number of waiting coordinator
+// goroutines.
 type markerQueue struct {
 	mu sync.Mutex
-	// by has those that wait, for each node to which requests are under way.
+	// by holds the queued markers of each node with a request in flight.
 	by map[base.NodeID][]*sentMarkers
 }
 
-// sentMarkers is what one transaction has for one node.
+// sentMarkers is one transaction's markers for one node.
 type sentMarkers struct {
 	peer.Markers
 	done chan struct{} // closed when errs is set
-	errs []error       // for each partition
+	errs []error       // one per partition
 }
 
-// markersMax is how many markers go into one request, but for those of one transaction.
+// markersMax bounds the markers in one request, unless a single transaction has more.
 const markersMax = 10_000
 
-// send returns what became of each marker.
+// send queues markers for a node and returns one error per partition.
 func (q *markerQueue) send(ctx context.Context, c *Node, node base.NodeID, m txn.Markers) []error {
 	s := &sentMarkers{done: make(chan struct{}), Markers: peer.Markers{ProducerID: m.Producer.ID, Epoch: m.Producer.Epoch, CoordinatorEpoch: m.CoordinatorEpoch, Commit: m.Commit}}
 	if m.TV2 {
@@ -187,8 +191,8 @@ func (q *markerQueue) send(ctx context.Context, c *Node, node base.NodeID, m txn
 	}
 }
 
-// drop takes back markers that nobody waits for any more, unless they are under way: sent later, they could
-// end another transaction.
+// drop dequeues abandoned markers that are not yet in flight. Sent later, they could end another
+// transaction.
 func (q *markerQueue) drop(node base.NodeID, s *sentMarkers) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -197,7 +201,7 @@ func (q *markerQueue) drop(node base.NodeID, s *sentMarkers) {
 	}
 }
 
-// fly sends what waits for a node until nothing does.
+// sendLoop sends a node's queued markers until the queue is empty.
 func (q *markerQueue) fly(c *Node, node base.NodeID) {
 	for {
 		q.mu.Lock()
@@ -233,18 +237,18 @@ func (q *markerQueue) fly(c *Node, node base.NodeID) {
 	}
 }
 
-// marker is one on its way into a partition that this node leads.
+// marker is a marker being written to a partition that this node leads.
 type marker struct {
 	of      *txn.Markers
 	in      txn.TopicPartition
-	err     *error // what became of it
+	err     *error // receives the result
 	part    *Partition
 	replica *store.Partition
 	pending *replication.PendingAppend
 }
 
-// WriteMarkers implements engine.Engine. Shards do not wait for each other. No marker is proposed twice: the
-// second one could end the producer's next transaction.
+// WriteMarkers implements engine.Engine. Shards proceed independently. No marker is proposed twice,
+// because a duplicate could end the producer's next transaction.
 func (c *Node) WriteMarkers(ctx context.Context, list []txn.Markers) [][]error {
 	ctx, cancel := context.WithTimeout(ctx, appendTimeout)
 	defer cancel()
@@ -300,7 +304,7 @@ func (c *Node) proposeMarker(at leadership, m *marker) error {
 	return c.kafkaError(at.Shard, err)
 }
 
-// awaitMarker returns when a marker is there, and this node's coordinator of groups knows.
+// awaitMarker waits until a marker is written and the local group coordinator is notified.
 func (c *Node) awaitMarker(ctx context.Context, m *marker) error {
 	r, err := m.pending.Wait(ctx)
 	groups := c.host.MadeCoordinator()
@@ -314,11 +318,11 @@ func (c *Node) awaitMarker(ctx context.Context, m *marker) error {
 		}
 		return nil
 	case errors.Is(err, store.ErrInvalidProducerEpoch), errors.Is(err, store.ErrTransactionEnded):
-		if groups != nil { // who wrote it may not have come to tell
+		if groups != nil { // the request that wrote the marker may not have notified the coordinator
 			c.tellEnd(groups, m)
 		}
 		if errors.Is(err, store.ErrTransactionEnded) {
-			return nil // another request with the same marker has written it
+			return nil // another request wrote the same marker
 		}
 		return engine.MarkerError(err)
 	case errors.Is(err, store.ErrCoordinatorFenced):
@@ -327,7 +331,7 @@ func (c *Node) awaitMarker(ctx context.Context, m *marker) error {
 	return c.kafkaError(m.part.shard, err)
 }
 
-// tellEnd tells the coordinator of groups of the last marker that the producer has in its partition.
+// notifyLastMarker notifies the group coordinator of the producer's last marker in the partition.
 func (c *Node) tellEnd(groups *coordinator.Coordinator, m *marker) {
 	_, ended := m.replica.Transaction(m.of.Producer.ID)
 	if ended < 0 {
@@ -343,5 +347,5 @@ func (c *Node) tellEnd(groups *coordinator.Coordinator, m *marker) {
 			}
 		}
 	}
-	groups.Unload(m.in.Partition) // it finds out when it reads the partition anew
+	groups.Unload(m.in.Partition) // the reload will replay the marker
 }

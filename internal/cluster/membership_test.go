@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// A node is drained and removed over Kafka's protocol, by any node and while it is down.
+// A node is drained and removed over Kafka's protocol, through any node and while it is down.
 func TestKafkaDrainRemove(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -107,7 +107,7 @@ func TestKafkaDrainRemove(t *testing.T) {
 			return shards == 0
 		}, 50*time.Second, 50*time.Millisecond)
 
-		for via := 1; via <= 3; via++ { // the first time it does something
+		for via := 1; via <= 3; via++ { // only the first request changes anything
 			text, err = remove(via, 4)
 			require.NoError(t, err, text)
 		}
@@ -116,7 +116,7 @@ func TestKafkaDrainRemove(t *testing.T) {
 		info, err := c.Node(2).ClusterInfo(ctx)
 		require.NoError(t, err)
 		require.Len(t, info.Nodes, 3)
-		for _, s := range info.Shards[1:] { // the metadata's replica goes last
+		for _, s := range info.Shards[1:] { // the metadata replica is removed last
 			for _, r := range s.Replicas {
 				require.NotEqualValues(t, 4, r.Node, "shard %d", s.ID)
 			}

@@ -15,21 +15,21 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// metadataTimeout bounds a change of the metadata whose context has no end.
+// metadataTimeout bounds a metadata change, even if its context has no deadline.
 const metadataTimeout = time.Minute
 
-// refusalWait bounds how long the image is waited for that shows why a change was refused.
+// rejectionWait bounds the wait for the image that explains a rejected change.
 const refusalWait = 2 * time.Second
 
-// changeMetadata makes a change that decide decides on an image, and returns its result
-// and an image that shows it. What has become stale meanwhile is decided anew, and so is what was refused for an
-// image that is not the newest, so decide may be called again. A nil command is no change. The error is decide's, the
-// *raftmeta.Error of a refusal, ctx's, or engine.ErrClosed.
+// changeMetadata proposes the command that decide plans on an image, and returns the result and an
+// image that includes it. decide is called again if the command turns out stale, or if decide
+// failed on an outdated image. A nil command means no change. The error is decide's, a
+// *raftmeta.Error for a rejection, ctx's, or engine.ErrClosed.
 func (c *Node) changeMetadata(ctx context.Context, decide func(img *raftmeta.Image) (raftmeta.Command, error)) (raftmeta.Result, *raftmeta.Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	defer context.AfterFunc(c.changing, cancel)()
-	defer context.AfterFunc(c.failing, cancel)() // what was changed would never be seen here
+	defer context.AfterFunc(c.failing, cancel)() // a failed node would never see the change
 	for newest := false; ; {
 		img := c.machine.Image()
 		cmd, err := decide(img)
@@ -52,8 +52,8 @@ func (c *Node) changeMetadata(ctx context.Context, decide func(img *raftmeta.Ima
 				return res, nil, c.orClosed(err)
 			}
 		} else {
-			// What it was refused for should be seen here; a node that is not of the
-			// cluster any more never will.
+			// Wait briefly for the image that caused the rejection. A removed node never receives
+			// it.
 			short, cancel := context.WithTimeout(ctx, refusalWait)
 			if now, err := c.machine.Wait(short, res.Index); err == nil {
 				img = now
@@ -70,21 +70,21 @@ func (c *Node) changeMetadata(ctx context.Context, decide func(img *raftmeta.Ima
 	}
 }
 
-// newestMax bounds how long the newest metadata is waited for. Without a leader there is none newer than what
-// this node has.
+// refreshTimeout bounds refreshMetadata. Without a controller, there is no newer metadata to wait
+// for.
 const newestMax = time.Second
 
-// knowNewest waits until this node has the metadata as it is now, if somebody leads it.
+// refreshMetadata waits until this node has the current metadata, if there is a controller.
 func (c *Node) knowNewest(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, newestMax)
 	defer cancel()
 	if err := c.metaShard().ReadIndex(ctx); err != nil {
-		c.logger.Debug("the metadata may be old", "err", err)
+		c.logger.Debug("metadata refresh failed; metadata may be stale", "err", err)
 	}
 }
 
-// orClosed returns engine.ErrClosed for an error of a call that ended because the Log closes, and
-// what matches store.ErrFailed if it was because the node has failed.
+// orClosed replaces err with engine.ErrClosed if the Log is closing, or with an error matching
+// store.ErrFailed if the node has failed.
 func (c *Node) orClosed(err error) error {
 	switch {
 	case c.changing.Err() != nil:
@@ -95,29 +95,29 @@ func (c *Node) orClosed(err error) error {
 	return err
 }
 
-// spreadMax bounds how long a change waits for nodes that are slow to know of it.
+// propagateTimeout bounds how long a metadata change waits for slow nodes to apply it.
 const spreadMax = time.Second
 
-// awaitRequest asks a node to answer when it knows the metadata up to an index.
+// awaitRequest asks a node to respond once it has applied the metadata up to Index.
 type awaitRequest struct {
 	Index base.RaftIndex `json:"index"`
-	// Topic, if it is set, is the id of a topic whose leaders the node is to know too,
-	// and whose partitions it is to have that it has a replica of.
+	// Topic, if set, makes the node also wait until it knows the topic's leaders and has created
+	// its replicas of the topic.
 	Topic *engine.TopicID `json:"topic,omitempty"`
-	// Leaders are those of the topic that the asking node knows.
+	// Leaders are the topic's leaders as known to the sender.
 	Leaders []leadership `json:"leaders,omitempty"`
 }
 
 type awaitReply struct{}
 
-// spread waits until the nodes that live know what an image has, as far as they answer:
-// who made a change sees it at whichever node he asks next.
+// propagate waits until the live nodes that respond have applied img, so that a client sees its own
+// change on whichever node it asks next.
 func (c *Node) spread(ctx context.Context, img *raftmeta.Image) {
 	c.spreadTo(ctx, img, awaitRequest{Index: img.Index()}, func(base.NodeID) time.Duration { return spreadMax })
 }
 
-// spreadTopic is spread for a topic that is new or has grown: the nodes are to know its
-// leaders too, and those are to take requests.
+// propagateTopic is propagate for a new topic or new partitions. It also waits until the nodes know
+// the leaders and the leaders accept requests.
 func (c *Node) spreadTopic(ctx context.Context, t *Topic) {
 	c.awaitReady(ctx, t)
 	img := c.machine.Image()
@@ -131,16 +131,16 @@ func (c *Node) spreadTopic(ctx context.Context, t *Topic) {
 	}
 	c.spreadTo(ctx, img, req, func(node base.NodeID) time.Duration {
 		if leads[node] {
-			return readyTimeout // nothing can be done with the topic before
+			return readyTimeout // the topic is unusable until its leaders are ready
 		}
 		return spreadMax
 	})
 }
 
-// spreadTo has the nodes that live answer an awaitRequest, each within its own bound.
+// propagateTo sends an awaitRequest to each live node, with a per-node timeout.
 func (c *Node) spreadTo(ctx context.Context, img *raftmeta.Image, req awaitRequest, bound func(base.NodeID) time.Duration) {
 	if c.epoch.Load() == 0 {
-		return // it is entering
+		return // this node is still joining
 	}
 	var wg sync.WaitGroup
 	for b := range img.Brokers() {
@@ -151,14 +151,14 @@ func (c *Node) spreadTo(ctx context.Context, img *raftmeta.Image, req awaitReque
 			ctx, cancel := context.WithTimeout(ctx, bound(b.ID))
 			defer cancel()
 			if _, err := callJSON[awaitReply](ctx, c.transport, b.RaftAddr, callAwait, req); err != nil {
-				c.logger.Debug("a node may not know of a change of the metadata yet", "peer", b.ID, "index", img.Index(), "err", err)
+				c.logger.Debug("peer did not confirm a metadata change", "peer", b.ID, "index", img.Index(), "err", err)
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// serveAwait waits until this node knows the metadata up to an index.
+// serveAwait waits until this node has applied the metadata up to req.Index.
 func (c *Node) serveAwait(ctx context.Context, req awaitRequest) (awaitReply, error) {
 	img, err := c.machine.Wait(ctx, req.Index)
 	if err == nil && c.epoch.Load() > 0 {
@@ -175,9 +175,9 @@ func (c *Node) serveAwait(ctx context.Context, req awaitRequest) (awaitReply, er
 	return awaitReply{}, err
 }
 
-// propose has a command applied by the leader of the metadata, and returns its result.
-// repeated says that it may have been applied before, by an attempt whose answer was lost.
-// After an error it may be applied all the same.
+// propose sends a command to the controller and returns its result. repeated reports that an
+// earlier attempt, whose response was lost, may already have applied it. The command may also be
+// applied despite an error.
 func (c *Node) propose(ctx context.Context, cmd raftmeta.Command) (res raftmeta.Result, repeated bool, err error) {
 	body := raftmeta.EncodeCommand(cmd)
 	err = c.askLeader(ctx, func(addr string) error {
@@ -193,13 +193,13 @@ func (c *Node) propose(ctx context.Context, cmd raftmeta.Command) (res raftmeta.
 	return res, repeated, err
 }
 
-// mayBeDone tells errors of a call that may have been carried out all the same.
+// mayBeDone reports whether a call may have taken effect despite err.
 func mayBeDone(err error) bool {
 	var remote *replication.RemoteError
 	return errors.Is(err, replication.ErrTimeout) || errors.As(err, &remote) && remote.Code == callAgain
 }
 
-// proposeAt is propose at an address, where the leader of the metadata may be.
+// proposeAt sends a command to the presumed controller at addr.
 func (c *Node) proposeAt(ctx context.Context, addr string, body []byte) (raftmeta.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -210,10 +210,10 @@ func (c *Node) proposeAt(ctx context.Context, addr string, body []byte) (raftmet
 	return raftmeta.DecodeResult(reply)
 }
 
-// tellSelf is tellLeader for a call to oneself.
+// toRemoteError is toCallError for a call to the local node.
 func (c *Node) tellSelf(err error) error {
 	if errors.Is(err, replication.ErrClosed) || errors.Is(err, store.ErrFailed) {
-		return err // another attempt does not change it
+		return err // not retriable
 	}
 	var e *replication.CallError
 	if errors.As(c.tellLeader(err), &e) {
@@ -222,7 +222,7 @@ func (c *Node) tellSelf(err error) error {
 	return err
 }
 
-// proposeHere is propose on the node that leads the metadata.
+// proposeHere proposes a command locally, on the controller.
 func (c *Node) proposeHere(ctx context.Context, body []byte) (raftmeta.Result, error) {
 	if c.metaShard() == nil {
 		return raftmeta.Result{}, &replication.NotLeaderError{Shard: raftmeta.MetadataShard}
@@ -234,7 +234,7 @@ func (c *Node) proposeHere(ctx context.Context, body []byte) (raftmeta.Result, e
 	return raftmeta.DecodeResult(answer)
 }
 
-// registration is what this node says of itself.
+// registration returns this node's RegisterBroker command.
 func (c *Node) registration(clusterID string) raftmeta.RegisterBroker {
 	r := raftmeta.RegisterBroker{
 		Node:        c.self,
@@ -251,10 +251,10 @@ func (c *Node) registration(clusterID string) raftmeta.RegisterBroker {
 	return r
 }
 
-// softwareVersion is what nodes tell each other, for people.
+// softwareVersion is reported in registrations, for information only.
 const softwareVersion = "leat/0"
 
-// bootstrap gives the metadata of a new cluster its first command.
+// bootstrap proposes the first metadata command of a new cluster.
 func (c *Node) bootstrap(ctx context.Context) error {
 	if err := c.forgetLost(ctx); err != nil {
 		return err
@@ -279,7 +279,7 @@ func (c *Node) bootstrap(ctx context.Context) error {
 	return err
 }
 
-// register makes this life of the node known. Its heartbeats let it take part.
+// register registers this incarnation of the node. The node stays fenced until its first heartbeat.
 func (c *Node) register(ctx context.Context) error {
 	var res raftmeta.Result
 	pause := engine.NewBackoff(c.clock, 100*time.Millisecond, time.Second)
@@ -292,7 +292,7 @@ func (c *Node) register(ctx context.Context) error {
 		if !errors.Is(err, raftmeta.NodeIDInUse) {
 			return fmt.Errorf("leat: node %d cannot register with its cluster: %w", c.self, err)
 		}
-		// It may be the life before this one, until its session has run out.
+		// The previous incarnation holds the id until its session expires.
 		if perr := pause.Wait(ctx, nil); perr != nil {
 			return fmt.Errorf("leat: node %d cannot register with its cluster: %w", c.self, errors.Join(err, perr))
 		}
@@ -302,27 +302,27 @@ func (c *Node) register(ctx context.Context) error {
 	return nil
 }
 
-// brokerEpoch is in whose name this life of the node asks for something.
+// brokerEpoch identifies this incarnation of the node in metadata commands.
 func (c *Node) brokerEpoch() raftmeta.BrokerEpoch {
 	return raftmeta.BrokerEpoch{Node: c.self, Epoch: base.RaftIndex(c.epoch.Load())}
 }
 
-// heartbeatRequest is a sign of life, with the shards that the node leads.
+// heartbeatRequest is a node's heartbeat, with the shards that it leads.
 type heartbeatRequest struct {
 	Node  base.NodeID    `json:"node"`
 	Epoch base.RaftIndex `json:"epoch"`
 	Led   []leadership   `json:"led,omitempty"`
-	// Stopping says that the node is about to close.
+	// Stopping is set if the node is about to close.
 	Stopping bool `json:"stopping,omitempty"`
 }
 
-// heartbeatReply tells all leaders that are known.
+// heartbeatReply lists all leaders known to the controller.
 type heartbeatReply struct {
 	Leaders []leadership `json:"leaders,omitempty"`
 }
 
-// heartbeats sends signs of life until the node closes or has failed: at every interval, and at
-// once when this node begins to lead a shard, so that those know it that have no replica.
+// heartbeats sends heartbeats until the node closes or fails: at every interval, and immediately
+// when this node becomes a shard leader, so that nodes without a replica learn of it.
 func (c *Node) heartbeats() {
 	timer := c.clock.NewTimer(0)
 	defer timer.Stop()
@@ -348,24 +348,24 @@ func (c *Node) heartbeats() {
 		if err != nil && c.ctx.Err() == nil {
 			c.logger.Debug("heartbeat failed", "err", err)
 			if remote, ok := errors.AsType[*replication.RemoteError](err); ok && remote.Code == callRemoved {
-				c.toldRemoved() // the metadata may never tell it here
+				c.toldRemoved() // the removal may never reach this node's metadata
 			}
 		}
 		timer.Reset(c.cfg.HeartbeatInterval)
 	}
 }
 
-// tellFailed tells the cluster that this node, which has failed, stops: it would be taken for
-// dead only when its session has run out, and new replicas would be given to it until then.
+// announceFailure notifies the controller that this failed node is stopping. Otherwise the node
+// would be assigned new replicas until its session expires.
 func (c *Node) tellFailed() {
 	for _, l := range c.leaders.led(c.self) {
-		c.leaders.lost(l) // the metadata too: who leads it now is to be told
+		c.leaders.lost(l) // including the metadata shard, so that the heartbeat goes to the new controller
 	}
 	c.stopping.Store(true)
 	ctx, cancel := context.WithTimeout(c.ctx, c.cfg.SessionTimeout)
 	defer cancel()
 	if err := c.heartbeat(ctx); err != nil && c.ctx.Err() == nil {
-		c.logger.Debug("the cluster was not told that the node has failed", "err", err)
+		c.logger.Debug("announcing node failure to the controller failed", "err", err)
 	}
 }
 
@@ -391,7 +391,7 @@ func (c *Node) heartbeat(ctx context.Context) error {
 	})
 }
 
-// serveHeartbeat takes a sign of life, on the leader of the metadata.
+// serveHeartbeat handles a heartbeat on the controller.
 func (c *Node) serveHeartbeat(ctx context.Context, req heartbeatRequest) (heartbeatReply, error) {
 	s := c.metaShard()
 	if s == nil || !s.IsLeader() {
@@ -402,7 +402,7 @@ func (c *Node) serveHeartbeat(ctx context.Context, req heartbeatRequest) (heartb
 		return heartbeatReply{}, &replication.CallError{Code: callRemoved, Message: fmt.Sprintf("node %d was removed", req.Node)}
 	}
 	if b == nil || b.Epoch != req.Epoch {
-		return heartbeatReply{}, fmt.Errorf("node %d has no registration of epoch %d", req.Node, req.Epoch)
+		return heartbeatReply{}, fmt.Errorf("node %d is not registered with epoch %d", req.Node, req.Epoch)
 	}
 	for _, l := range req.Led {
 		if l.Node == req.Node && c.shards.get(l.Shard) == nil {

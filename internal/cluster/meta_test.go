@@ -13,14 +13,14 @@ import (
 	"github.com/leatlog/leat/internal/faultnet"
 )
 
-// A node that has not heard yet of one that has joined counts it all the same when it is to make a topic.
+// A node that has not yet seen a new member still counts it when creating a topic.
 func TestRefusalsAreOfTheNewestMetadata(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		gaveUp := &heard{message: "the metadata may be old", said: make(chan struct{})}
+		gaveUp := &heard{message: "metadata refresh failed; metadata may be stale", said: make(chan struct{})}
 		c := newIsland(t, 3, gaveUp.listen)
 		leader := max(1, int(c.metadata(1).Leader)) // there is none during an election
-		late := 3                                   // those who join ask the first node
+		late := 3                                   // joining nodes contact the first node
 		if leader == late {
 			late = 2
 		}
@@ -34,17 +34,18 @@ func TestRefusalsAreOfTheNewestMetadata(t *testing.T) {
 			return err == nil && len(info.Nodes) == 4
 		}, time.Minute, time.Millisecond)
 		_, err := asked.CreateTopic(t.Context(), "t", leat.TopicConfig{ReplicationFactor: 4})
-		if err != nil && !gaveUp.was() { // a machine can be too busy to find out in time, or for the node to get ready
+		if err != nil && !gaveUp.was() { // on a busy machine, the refresh or the new node may be too slow
 			require.ErrorContains(t, err, "of 4 brokers")
 		}
 	})
 }
 
-// When a voter is removed another node has its vote, or the caller's log says that none has yet.
+// When RemoveNode returns for a voter, another node has replaced it, or the caller has logged a
+// warning.
 func TestRemoveNodeWaitsForTheVote(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		gaveUp := &heard{message: "a node is removed, and the metadata still moves: take no other node down until it has", said: make(chan struct{})}
+		gaveUp := &heard{message: "node removed, but the metadata quorum is still being reconfigured; stop no other node until that completes", said: make(chan struct{})}
 		c := newIsland(t, 3, gaveUp.listen)
 		require.NoError(t, c.start(4))
 		require.NoError(t, c.logs[4].DrainNode(t.Context(), 3))

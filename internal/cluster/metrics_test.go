@@ -68,7 +68,8 @@ func TestMetrics(t *testing.T) {
 			m = sum()
 			return m.FencedNodes == 1 && m.PartitionLeaders == 6 && m.UnderReplicatedPartitions == 6 && m.UnderMinInSyncPartitions == 6 && m.OfflinePartitions == 0
 		}, 20*time.Second, 10*time.Millisecond)
-		// What it counts is refused, to producers of the library and to Kafka's clients.
+		// Writes to partitions below min.insync.replicas are rejected, for embedded producers and
+		// Kafka clients.
 		short, err := c.Node(1).NewProducer(leat.WithDeliveryTimeout(time.Second))
 		require.NoError(t, err)
 		_, err = short.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("v")})
@@ -76,12 +77,12 @@ func TestMetrics(t *testing.T) {
 		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()[0]), kgo.Dialer(c.Dial), kgo.RecordRetries(1))
 		require.NoError(t, err)
 		defer client.Close()
-		for err = kerr.NotLeaderForPartition; errors.Is(err, kerr.NotLeaderForPartition); time.Sleep(10 * time.Millisecond) { // which may have changed just now
+		for err = kerr.NotLeaderForPartition; errors.Is(err, kerr.NotLeaderForPartition); time.Sleep(10 * time.Millisecond) { // the leader may have just changed
 			err = client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr()
 		}
 		require.ErrorIs(t, err, kerr.NotEnoughReplicas)
 
-		// min.insync.replicas is for acks=all alone.
+		// min.insync.replicas applies only to acks=all.
 		for _, l := range []*leat.Log{c.Node(1), c.Node(2)} { // one of them does not lead the partition
 			for _, acks := range []leat.Acks{leat.AcksLeader, leat.AcksNone} {
 				p, err := l.NewProducer(leat.WithAcks(acks), leat.WithPartitioner(leat.ManualPartitioner))
@@ -96,7 +97,7 @@ func TestMetrics(t *testing.T) {
 		defer lax.Close()
 		require.NoError(t, lax.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr())
 
-		c.Stop(2) // of two that live one is no majority
+		c.Stop(2) // one node is not a quorum
 		require.Eventually(t, func() bool { return sum().OfflinePartitions == 6 }, 20*time.Second, 10*time.Millisecond)
 	})
 }

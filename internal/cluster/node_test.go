@@ -102,7 +102,7 @@ func TestGroupOnEveryNode(t *testing.T) {
 		onAll(c, func(_ int, l *leat.Log) error {
 			g, err := l.JoinGroup(ctx, "g", []string{"t"})
 			if err != nil {
-				if ctx.Err() == nil { // else the others were done before
+				if ctx.Err() == nil { // otherwise the other members finished first
 					t.Error(err)
 				}
 				return nil

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// testCluster is Logs in one cluster, and the nodes that they stand on.
+// testCluster is a cluster of Logs, with access to their cluster.Nodes.
 type testCluster struct {
 	*leattest.Cluster
 	mu    sync.Mutex
@@ -33,14 +33,14 @@ func newCluster(t testing.TB, n int, options ...leattest.Option) *testCluster {
 	return c
 }
 
-// at returns the node with a number, as it was opened last.
+// at returns the last opened node with the given id.
 func (c *testCluster) at(id int) *cluster.Node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.nodes[id]
 }
 
-// partition returns a partition as a node has it.
+// partition returns a node's view of a partition.
 func (c *testCluster) partition(id int, topic string, number int32) *cluster.Partition {
 	return c.at(id).Partition(topic, number)
 }
@@ -48,7 +48,8 @@ func (c *testCluster) partition(id int, topic string, number int32) *cluster.Par
 // loadLink is the network of tests with a load loop. Without latency the loop would stop the virtual clock.
 var loadLink = leattest.Link{Latency: 5 * time.Millisecond}
 
-// runCase replaces t.Run for cases that share a cluster: a bubble of testing/synctest cannot have subtests.
+// runCase replaces t.Run for cases that share a cluster, because a testing/synctest bubble cannot
+// have subtests.
 func runCase(t *testing.T, name string, f func(t *testing.T)) {
 	t.Helper()
 	t.Log("case:", name)

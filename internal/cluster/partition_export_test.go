@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// EndDuties keeps this node from giving the lead of the partition's shard back.
+// StopReconciling stops this node from transferring the shard back to its preferred leader.
 func (p *Partition) EndDuties() {
 	if sh := p.c.shards.get(p.shard); sh != nil {
 		sh.cancel()
@@ -15,7 +15,7 @@ func (p *Partition) EndDuties() {
 	}
 }
 
-// PassLead lets another node lead the partition's shard, which this one leads.
+// TransferLeadership transfers the partition's shard from this node to another.
 func (p *Partition) PassLead(ctx context.Context, to base.NodeID) error {
 	r, ok := p.c.machine.Image().Shard(p.shard).On(to)
 	if !ok {
@@ -24,5 +24,5 @@ func (p *Partition) PassLead(ctx context.Context, to base.NodeID) error {
 	return p.c.shards.get(p.shard).raft.Transfer(ctx, r.ID, nil)
 }
 
-// DeferredBytes is how much was removed of the partition's shard, and is still on this node's disk.
+// DeferredBytes returns the size of the shard's deleted data that is still on this node's disk.
 func (p *Partition) DeferredBytes() (int64, error) { return p.c.store.DeferredBytes(p.shard) }

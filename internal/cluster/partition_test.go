@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// TestPartitionInfo asks every node who has a partition, before and after its leader has gone.
+// Every node reports a partition's leader and replicas, before and after the leader is lost.
 func TestPartitionInfo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

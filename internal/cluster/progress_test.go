@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// While a replica is built on a new node, ClusterInfo, the metrics and Kafka's protocol tell how
-// far it is, and the sender keeps its limit.
+// While a replica is built on a new node, ClusterInfo, the metrics and Kafka's protocol report
+// progress, and the sender respects its throttle.
 func TestMoveShowsProgress(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -62,7 +62,7 @@ func TestMoveShowsProgress(t *testing.T) {
 			require.NoError(t, json.Unmarshal([]byte(*o.Configs[0].Value), &list))
 			return list
 		}
-		// The large one: others may move for balance.
+		// Watch the large shard; others may move for balance.
 		var seen []int64
 		wire, remaining := false, false
 		require.Eventually(t, func() bool {

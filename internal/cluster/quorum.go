@@ -26,7 +26,7 @@ func (c *Node) CheckQuorum(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return c.orClosed(fmt.Errorf("%w: node %d cannot reach a majority of the metadata voters, or its own disk hangs", engine.ErrNoQuorum, c.self))
+	return c.orClosed(fmt.Errorf("%w: node %d cannot reach a majority of the metadata voters, or its own disk is stalled", engine.ErrNoQuorum, c.self))
 }
 
 // currentLeader is like leading, but returns no leader where the node's knowledge may be stale.

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// A Raft snapshot replaces the replica from which a Consumer reads: it waits for the end of
-// that, and reads on.
+// A Raft snapshot replaces the replica that a Consumer is reading. The Consumer waits, then
+// continues.
 func TestConsumerReadsOnWhenItsReplicaIsReplaced(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -60,7 +60,7 @@ func TestConsumerReadsOnWhenItsReplicaIsReplaced(t *testing.T) {
 	})
 }
 
-// A reader on any node follows its topic, with or without replicas of what comes.
+// A Consumer on any node picks up its topic's new partitions, with or without local replicas.
 func TestConsumersFollowTheirTopic(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -70,7 +70,7 @@ func TestConsumersFollowTheirTopic(t *testing.T) {
 		require.NoError(t, err)
 		var readers []*leat.Consumer
 		for id := 1; id <= c.Len(); id++ {
-			_, err := c.Node(id).Topic(ctx, "t") // waits until the node has heard of it
+			_, err := c.Node(id).Topic(ctx, "t") // waits until the node knows the topic
 			require.NoError(t, err)
 			r, err := c.Node(id).NewConsumer(leat.Assign("t"), leat.StartAt(leat.Latest))
 			require.NoError(t, err)

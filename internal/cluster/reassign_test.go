@@ -10,7 +10,8 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// A shard changes between the plan of its move and the move, as while another one is under way.
+// A shard changes between planning and proposing its move, as it does while another move is in
+// progress.
 func TestReassignsAShardThatHasChanged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := openNode(t)

@@ -16,55 +16,58 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// A cluster whose majority is lost for good goes on with what is left. Each Raft group gets one of the
-// replicas that are left as its only member, all those of a directory in one write, which also gives the
-// node's identity its next generation. Where the metadata goes on it then forgets the nodes that are lost.
+// Quorum-loss recovery. A cluster that has permanently lost its quorum continues with the surviving
+// replicas. Each Raft group is forced to have one survivor as its only member. All replicas in a
+// directory change in one atomic write, which also increments the generation in the node's
+// identity. The surviving metadata replica then forgets the lost nodes.
 //
-// Where the metadata has its majority, the cluster runs, and only the shards are looked at that stand still, see
-// keepLast.
+// If the metadata still has its quorum, the cluster is running, and only the shards without a
+// quorum are recovered; see forceLastReplicas.
 
-// recoverySetting has the raftmeta.Forget that the metadata may not have yet.
+// recoverySetting stores the raftmeta.Forget command until the metadata has applied it.
 const recoverySetting = "cluster-recovery"
 
-// RecoverConfig is what Recover needs.
+// RecoverConfig configures Recover.
 type RecoverConfig struct {
-	Dir     string   // of a node that does not run
-	Lost    []uint64 // the nodes that never come back
+	Dir     string   // of a stopped node
+	Lost    []uint64 // the permanently lost nodes
 	Others  []Remains
 	Execute bool
 
-	// The machine's if they are nil; no diagnostics without a Logger.
+	// FS, RaftFS, Network and Clock default to the operating system's. A nil Logger disables
+	// logging.
 	FS      store.FS
 	RaftFS  *replication.FS
-	Network replication.Network // on which lost nodes are looked for
+	Network replication.Network // used to probe the lost nodes
 	Clock   base.Clock
 	Logger  *slog.Logger
 }
 
-// Remains is what a node that is left has. Several such nodes have to know it of each other.
+// Remains describes the replicas of a surviving node. If several nodes survive, each needs the
+// others' Remains.
 type Remains struct {
 	Node      base.NodeID `json:"node"`
 	ClusterID string      `json:"cluster"`
 	lineage
 	Lost []base.NodeID `json:"lost"`
-	// Left are the other nodes that are not lost.
+	// Left lists the other surviving nodes.
 	Left []base.NodeID `json:"left"`
-	// Shards are those with a replica on the node, the metadata's first.
+	// Shards lists the node's replicas, the metadata shard first.
 	Shards []RemainingShard `json:"shards"`
 
 	NextShard     base.ShardID     `json:"next_shard"`
 	NextPartition base.PartitionID `json:"next_partition"`
 }
 
-// ParseRemains reads a Recovery that another node has written as JSON.
+// ParseRemains parses the JSON Recovery report of another node.
 func ParseRemains(report []byte) (r Remains, err error) {
 	if err = json.Unmarshal(report, &r); err == nil && r.Node == 0 {
-		err = errors.New("it names no node")
+		err = errors.New("report has no node id")
 	}
 	return r, err
 }
 
-// RemainingShard is a replica that is left.
+// RemainingShard is a surviving replica.
 type RemainingShard struct {
 	Shard   base.ShardID   `json:"shard"`
 	Replica base.ReplicaID `json:"replica"`
@@ -72,54 +75,57 @@ type RemainingShard struct {
 	Partitions []RemainingPartition `json:"partitions"`
 }
 
-// RemainingPartition is what a replica has of a partition.
+// RemainingPartition describes a partition in a surviving replica.
 type RemainingPartition struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Records   int64  `json:"records"`
-	// NewestMs is the highest timestamp, -1 where there is no record.
+	// NewestMs is the highest timestamp, or -1 if there are no records.
 	NewestMs int64 `json:"newest_ms"`
 }
 
-// Recovery is what Recover has found, and done.
+// Recovery reports what Recover found and did.
 type Recovery struct {
 	Remains
-	// Goes has the shards that go on with this node's replica. The other ones that it has are behind those
-	// of other nodes, and are built anew.
+	// Goes lists the shards that continue from this node's replica. Its other replicas are behind
+	// those of other survivors, and will be rebuilt.
 	Goes []base.ShardID `json:"goes_on"`
-	// Gone are the partitions of which no replica is left.
+	// Gone lists the partitions without a surviving replica.
 	Gone []RemainingPartition `json:"gone"`
-	// Anew are those that begin again without records: the only replica that is left of their shards is from
-	// before them.
+	// Anew lists the partitions that restart empty, because the surviving replica of their shard
+	// predates them.
 	Anew []RemainingPartition `json:"anew"`
-	// Runs says that the metadata has its majority. Then Shards are those alone that stand still and have their last
-	// replica on this node. Next are the nodes with the last replicas of others, and Several are partitions that stand
-	// still with more than one replica left: none of these goes on.
+	// Runs is set if the metadata has its quorum. Shards then lists only the shards without a
+	// quorum whose last replica is on this node. Next lists the nodes with the last replicas of
+	// other such shards, and Several the partitions without a quorum that have more than one
+	// surviving replica; neither is recovered.
 	Runs    bool                 `json:"runs,omitempty"`
 	Next    []base.NodeID        `json:"next,omitempty"`
 	Several []RemainingPartition `json:"several,omitempty"`
-	// First is the node that has to be started first, as the metadata goes on there. It is 0 while another
-	// node's Remains are missing.
+	// First is the node to start first, because the metadata continues from its replica. It is 0
+	// while another node's Remains are missing.
 	First base.NodeID `json:"first"`
-	// Copy is where the directory was copied to before it was changed.
+	// Copy is the path of the backup taken before the directory was changed.
 	Copy string `json:"copy,omitempty"`
 }
 
-// Recover tells what the directory of a node has that is left of a cluster without its majority, and with
-// Execute lets the cluster go on with that. It refuses while a lost node answers, and where nothing here stands
-// still without the lost nodes. The error is a *engine.DirectoryError, store.ErrLocked, or says what else is
-// wrong; the directory then is as it was.
+// Recover inspects the directory of a node that survived a quorum loss and, with Execute,
+// reconfigures the cluster to continue from it. It fails if a lost node responds, or if no local
+// replica lacks a quorum without the lost nodes.
+//
+// The error is a *engine.DirectoryError, store.ErrLocked or another descriptive error. The
+// directory is then unchanged.
 func Recover(ctx context.Context, cfg RecoverConfig) (_ *Recovery, err error) {
 	cfg.Clock = cmp.Or[base.Clock](cfg.Clock, base.SystemClock{})
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	cfg.Network = cmp.Or[replication.Network](cfg.Network, replication.TCP{})
 	switch ok, err := store.Exists(cfg.FS, cfg.Dir); {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, &engine.DirectoryError{Dir: cfg.Dir, Rule: "it does not exist, so there is no log in it: name the directory of the node that is left"}
+		return nil, &engine.DirectoryError{Dir: cfg.Dir, Rule: "directory does not exist: specify the data directory of the surviving node"}
 	case err != nil:
 		return nil, err
 	case !ok:
-		return nil, &engine.DirectoryError{Dir: cfg.Dir, Rule: "there is no log in it"}
+		return nil, &engine.DirectoryError{Dir: cfg.Dir, Rule: "directory contains no log"}
 	}
 	s, err := store.Open(store.Options{Dir: cfg.Dir, FS: cfg.FS, Clock: cfg.Clock, Logger: cfg.Logger})
 	if err != nil {
@@ -147,16 +153,16 @@ func Recover(ctx context.Context, cfg RecoverConfig) (_ *Recovery, err error) {
 	return &r.found, nil
 }
 
-// recovery is a Recover under way.
+// recovery is the state of one Recover call.
 type recovery struct {
 	cfg     RecoverConfig
 	store   *store.Store
 	id      identity
 	machine *raftmeta.Machine
 	lost    []base.NodeID
-	last    map[base.ShardID]bool // that go on where the metadata has its majority
+	last    map[base.ShardID]bool // shards to recover if the metadata has its quorum
 	found   Recovery
-	// kept has, for each shard, the node and the replica that are ahead of the others.
+	// kept holds the most up-to-date surviving replica of each shard.
 	kept map[base.ShardID]keptReplica
 }
 
@@ -169,7 +175,7 @@ func (r *recovery) refuse(format string, args ...any) error {
 	return &engine.DirectoryError{Dir: r.cfg.Dir, Rule: fmt.Sprintf(format, args...)}
 }
 
-// NodeList names nodes: "node 2", "nodes 2, 3 and 4".
+// NodeList formats node ids: "node 2", "nodes 2, 3 and 4".
 func NodeList(ids []base.NodeID) string {
 	if len(ids) == 0 {
 		return "no node"

@@ -15,9 +15,10 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// nameCopy returns where the directory is copied to. One that broke off may have left its copy.
+// nameCopy returns an unused path for the directory's backup. An interrupted recovery may have left
+// an earlier one.
 func (r *recovery) nameCopy() (string, error) {
-	dir, err := store.ResolvePath(r.store.FS(), r.cfg.Dir) // beside it, also if it is "data/" or "."
+	dir, err := store.ResolvePath(r.store.FS(), r.cfg.Dir) // so that the copy is a sibling, even of "data/" or "."
 	if err != nil {
 		return "", err
 	}
@@ -32,7 +33,7 @@ func (r *recovery) nameCopy() (string, error) {
 	}
 }
 
-// copy keeps the directory as it is beside it.
+// copy backs up the directory to a sibling directory.
 func (r *recovery) copy() (string, error) {
 	to, err := r.nameCopy()
 	if err == nil {
@@ -47,13 +48,14 @@ func (r *recovery) copy() (string, error) {
 	return to, nil
 }
 
-// keep leaves word for the node that it is to go on with its replicas, see keepLast.
+// keep stores the command that makes the node force its replicas at the next start; see
+// forceLastReplicas.
 func (r *recovery) keep() error {
 	img, cmd := r.machine.Image(), &raftmeta.KeepReplicas{}
 	for _, id := range r.lost {
 		b := img.Broker(id)
 		if b == nil {
-			return fmt.Errorf("node %d has never registered, as far as is known here: start this node once, and stop it again", id)
+			return fmt.Errorf("node %d is not registered in this node's metadata: start this node once, then stop it again", id)
 		}
 		cmd.Lost = append(cmd.Lost, raftmeta.BrokerEpoch{Node: id, Epoch: b.Epoch})
 	}
@@ -70,7 +72,7 @@ func (r *recovery) keep() error {
 	return err
 }
 
-// execute copies the directory, and changes it in one write.
+// execute backs up the directory and then changes it in one atomic write.
 func (r *recovery) execute() error {
 	if r.found.Runs {
 		return r.keep()
@@ -82,10 +84,10 @@ func (r *recovery) execute() error {
 	if r.found.First == r.found.Node {
 		cmd := r.forget()
 		forget = raftmeta.EncodeCommand(cmd)
-		// What the metadata would refuse is refused here.
+		// Dry-run the command, to fail before the directory changes.
 		img := r.machine.Image()
 		if err := r.machine.ApplyCommand(img.Index()+1, forget).Err(); err != nil {
-			return fmt.Errorf("the cluster cannot go on with this: %w", err)
+			return fmt.Errorf("cannot recover the cluster from these replicas: %w", err)
 		}
 	} else {
 		next.ClusterID, next.Replica, next.Founders, next.Rejoins = "", 0, nil, true
@@ -109,7 +111,7 @@ func (r *recovery) execute() error {
 				return err
 			}
 		}
-		if forget != nil { // and nobody is asked before it goes on
+		if forget != nil { // without known peers, the node starts without querying any
 			if err := errors.Join(tx.Set(recoverySetting, forget), tx.Delete(peersSetting)); err != nil {
 				return err
 			}
@@ -122,31 +124,31 @@ func (r *recovery) execute() error {
 	return err
 }
 
-// forget is what the metadata is to know.
+// forget returns the command that removes the lost nodes from the metadata.
 func (r *recovery) forget() *raftmeta.Forget {
 	img := r.machine.Image()
 	c := &raftmeta.Forget{Nodes: r.lost, NextShard: r.found.NextShard, NextPartition: r.found.NextPartition,
-		// What was given out last may be known to the lost nodes alone.
+		// The latest allocations may be known only to the lost nodes.
 		NextProducerID: img.NextProducerID() + producerIDsUnknown}
 	for _, id := range slices.Sorted(maps.Keys(r.kept)) {
 		k := r.kept[id]
 		s := img.Shard(id)
 		if s == nil {
-			continue // it was deleted, which its node has not heard
+			continue // deleted, which the surviving node has not seen
 		}
 		if x, ok := s.Replica(k.Replica); !ok || x.Node != k.node || !x.State.Runs() {
-			continue // it has left its node
+			continue // the replica has left that node
 		}
 		c.Kept = append(c.Kept, raftmeta.KeptReplica{Shard: id, Replica: k.Replica, NextReplica: k.NextReplica})
 	}
 	return c
 }
 
-// producerIDsUnknown is more than are given out in the time that a node can be behind and still be the best
-// that is left.
+// producerIDsUnknown exceeds the number of producer ids that can be allocated while the most
+// up-to-date survivor lags.
 const producerIDsUnknown = 1 << 32
 
-// branch is the same on all nodes that go on together.
+// branch returns an id that is equal on all nodes of one recovery.
 func (r *recovery) branch() string {
 	h := sha256.New()
 	fmt.Fprintln(h, r.found.ClusterID, r.lost)
@@ -157,7 +159,7 @@ func (r *recovery) branch() string {
 	return hex.EncodeToString(h.Sum(nil)[:4])
 }
 
-// forgetLost lets the metadata forget the nodes that are lost, if it has not yet.
+// forgetLost proposes the pending Forget command, if there is one.
 func (c *Node) forgetLost(ctx context.Context) error {
 	body, ok, err := c.store.Get(recoverySetting)
 	if err != nil || !ok {
@@ -175,12 +177,12 @@ func (c *Node) forgetLost(ctx context.Context) error {
 		return forget, nil
 	})
 	if err != nil {
-		return fmt.Errorf("leat: node %d goes on without %s: %w", c.self, NodeList(forget.Nodes), err)
+		return fmt.Errorf("leat: node %d: recovering without %s: %w", c.self, NodeList(forget.Nodes), err)
 	}
 	if err := c.store.Update(func(tx *store.Tx) error { return tx.Delete(recoverySetting) }); err != nil {
 		return err
 	}
 	c.recovering.Store(false)
-	c.logger.Warn("the cluster goes on without the majority that is lost", "lost", forget.Nodes)
+	c.logger.Warn("cluster recovered from quorum loss", "lost", forget.Nodes)
 	return nil
 }

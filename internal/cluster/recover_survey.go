@@ -18,14 +18,14 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// look reads whose directory it is, and the metadata as far as it is there.
+// loadState reads the directory's identity and its local copy of the metadata.
 func (r *recovery) look() error {
 	v, ok, err := r.store.Get(identitySetting)
 	switch {
 	case err != nil:
 		return err
 	case !ok:
-		return r.refuse("it is that of a Log without a cluster, which has no majority to lose: open it as it is")
+		return r.refuse("directory belongs to a standalone Log, which has no quorum to lose: open it as it is")
 	}
 	if err := json.Unmarshal(v, &r.id); err != nil {
 		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, identitySetting, err)
@@ -40,16 +40,16 @@ func (r *recovery) look() error {
 	case r.id.Version > identityVersionForced:
 		return fmt.Errorf("%w: setting %q has version %d, this version reads up to %d", store.ErrNewerFormat, identitySetting, r.id.Version, identityVersionForced)
 	case pending || r.id.Rejoins:
-		return r.refuse("its node %d goes on already: start it", r.id.NodeID)
+		return r.refuse("node %d has already been recovered: start it", r.id.NodeID)
 	case r.id.ClusterID == "":
-		return r.refuse("its node %d has never been in a cluster", r.id.NodeID)
+		return r.refuse("node %d has never been in a cluster", r.id.NodeID)
 	}
 	err = replication.ReadMeta(r.store, r.metaReplica(), r.cfg.RaftFS, r.raftDir(r.cfg.Dir), r.machine)
 	if err = errors.Join(err, r.machine.Err()); err != nil {
 		return fmt.Errorf("%s: %w", r.cfg.Dir, err)
 	}
 	if r.machine.Image().ClusterID() == "" {
-		return r.refuse("its node %d has not got the cluster's metadata yet: nothing can go on with it", r.id.NodeID)
+		return r.refuse("node %d has not received the cluster metadata yet and cannot be used for recovery", r.id.NodeID)
 	}
 	return nil
 }
@@ -60,15 +60,16 @@ func (r *recovery) metaReplica() store.LogReplica {
 
 func (r *recovery) raftDir(dir string) string { return filepath.Join(dir, raftDirectory) }
 
-// lostTimeout is how long a lost node may take to answer.
+// lostTimeout bounds the probe of the lost nodes.
 const lostTimeout = 2 * time.Second
 
-// checkLost refuses what is not lost, and where nothing stands still.
+// checkLost returns an error if a named node is not lost, or if no quorum is lost without the named
+// nodes.
 func (r *recovery) checkLost(ctx context.Context) error {
 	img := r.machine.Image()
 	meta := img.Shard(raftmeta.MetadataShard)
 	addrs := make(map[base.NodeID]string)
-	for _, m := range r.id.Founders { // who has never registered is known by this alone
+	for _, m := range r.id.Founders { // the only record of founders that never registered
 		if slices.Contains(meta.Preferred, m.Node) {
 			addrs[m.Node] = m.RaftAddr
 		}
@@ -81,9 +82,9 @@ func (r *recovery) checkLost(ctx context.Context) error {
 		id := base.NodeID(n)
 		switch b := img.Broker(id); {
 		case id == r.id.NodeID:
-			return r.refuse("it is that of node %d, which is to go on and cannot be lost", id)
-		case b != nil && b.Removed: // with what had its last replica elsewhere, it may be
-			removed = fmt.Errorf("node %d was removed from the cluster before: do not name it as lost", id)
+			return r.refuse("directory belongs to node %d, which is being recovered and cannot be listed as lost", id)
+		case b != nil && b.Removed: // possibly by a recovery of shards on another node
+			removed = fmt.Errorf("node %d was already removed from the cluster: do not list it as lost", id)
 			addrs[id] = b.RaftAddr
 		case addrs[id] == "":
 			return fmt.Errorf("the cluster has no node %d; it has %s", id, NodeList(slices.Sorted(maps.Keys(addrs))))
@@ -92,7 +93,7 @@ func (r *recovery) checkLost(ctx context.Context) error {
 	}
 	slices.Sort(r.lost)
 	if r.lost = slices.Compact(r.lost); len(r.lost) == 0 {
-		return fmt.Errorf("no node is named that is lost; the cluster has %s", NodeList(slices.Sorted(maps.Keys(addrs))))
+		return fmt.Errorf("no lost node specified; the cluster has %s", NodeList(slices.Sorted(maps.Keys(addrs))))
 	}
 	voters := meta.Voters()
 	left := slices.DeleteFunc(slices.Clone(voters), func(n base.NodeID) bool { return slices.Contains(r.lost, n) })
@@ -113,7 +114,7 @@ func (r *recovery) checkLost(ctx context.Context) error {
 	return r.checkSilent(ctx, addrs)
 }
 
-// findLast finds which shards stand still though the metadata, with what is left, does not.
+// findLast finds the shards that lack a quorum although the metadata has one.
 func (r *recovery) findLast(majority []base.NodeID) error {
 	img, f := r.machine.Image(), &r.found
 	f.Runs, f.First = true, r.id.NodeID
@@ -149,20 +150,20 @@ func (r *recovery) findLast(majority []base.NodeID) error {
 	return nil
 }
 
-// MajorityError says that a cluster does without the nodes that are lost, as far as the node goes that was asked.
+// MajorityError reports that the inspected node has nothing to recover without the lost nodes.
 type MajorityError struct {
 	Left, Lost []base.NodeID
-	Next       []base.NodeID // that have the last replicas of some partitions
+	Next       []base.NodeID // nodes with the last replicas of some partitions
 }
 
 func (e *MajorityError) Error() string {
 	if len(e.Next) > 0 {
-		return fmt.Sprintf("no partition has its last replica on this node without %s: some have it on %s", NodeList(e.Lost), NodeList(e.Next))
+		return fmt.Sprintf("without %s, no partition has its last replica on this node; some have it on %s", NodeList(e.Lost), NodeList(e.Next))
 	}
-	return fmt.Sprintf("%s are a majority without %s: start them, and nothing is lost", NodeList(e.Left), NodeList(e.Lost))
+	return fmt.Sprintf("%s form a quorum without %s: start them, and no data is lost", NodeList(e.Left), NodeList(e.Lost))
 }
 
-// checkSilent returns an error if a lost node takes connections of its peers.
+// checkSilent returns an error if a lost node accepts connections at its Raft address.
 func (r *recovery) checkSilent(ctx context.Context, addrs map[base.NodeID]string) error {
 	ctx, cancel := context.WithTimeout(ctx, lostTimeout)
 	defer cancel()
@@ -172,16 +173,16 @@ func (r *recovery) checkSilent(ctx context.Context, addrs map[base.NodeID]string
 		wg.Go(func() {
 			conn, err := r.cfg.Network.Dial(ctx, addrs[id])
 			if err != nil {
-				return // as it should be
+				return // unreachable, as expected
 			}
-			errs[i] = errors.Join(fmt.Errorf("node %d is not lost: it answers at %s. If it is to be given up, stop it first, for ever", id, addrs[id]), conn.Close())
+			errs[i] = errors.Join(fmt.Errorf("node %d is not lost: it responds at %s. To give it up, first stop it permanently", id, addrs[id]), conn.Close())
 		})
 	}
 	wg.Wait()
 	return errors.Join(errs...)
 }
 
-// survey finds what this node's replicas have.
+// survey inspects this node's replicas.
 func (r *recovery) survey() error {
 	img := r.machine.Image()
 	f := &r.found
@@ -196,7 +197,7 @@ func (r *recovery) survey() error {
 			continue
 		}
 		if _, err := r.store.AppliedIndex(s.ID); err != nil {
-			r.cfg.Logger.Warn("a replica is damaged and cannot go on", "shard", s.ID, "err", err)
+			r.cfg.Logger.Warn("replica is corrupt and cannot be recovered", "shard", s.ID, "err", err)
 			continue
 		}
 		stand, err := replication.Stand(r.store, store.LogReplica{Shard: s.ID, Replica: here.ID})
@@ -204,7 +205,7 @@ func (r *recovery) survey() error {
 			return err
 		}
 		if stand.Index == 0 && s.Joins(here.ID) {
-			continue // it was to come, and has nothing
+			continue // a new replica that is still empty
 		}
 		out := RemainingShard{Shard: s.ID, Replica: here.ID, Standing: stand}
 		if out.Partitions, err = r.partitions(img, s.ID); err != nil {
@@ -212,7 +213,7 @@ func (r *recovery) survey() error {
 		}
 		f.Shards = append(f.Shards, out)
 	}
-	// What is here may have ids that this metadata does not know of, since its end is lost.
+	// The store may hold ids unknown to this metadata, whose latest entries are lost.
 	replicas, err := r.store.Replicas()
 	if err != nil {
 		return err
@@ -250,7 +251,7 @@ func (r *recovery) partitions(img *raftmeta.Image, shard base.ShardID) (all []Re
 	return all, errors.Join(err, errors.Join(errs...))
 }
 
-// compare finds which of the replicas that are left is ahead in each shard.
+// compare selects the most up-to-date surviving replica of each shard.
 func (r *recovery) compare() error {
 	f := &r.found
 	if f.Runs {
@@ -265,11 +266,11 @@ func (r *recovery) compare() error {
 		case o.Node == f.Node:
 			continue
 		case o.ClusterID != f.ClusterID || o.lineage != f.lineage:
-			return fmt.Errorf("what node %d has is of another cluster", o.Node)
+			return fmt.Errorf("report of node %d is from another cluster", o.Node)
 		case !slices.Equal(o.Lost, f.Lost):
-			return fmt.Errorf("what node %d has was found without %s, and this without %s: all that are left must name the same nodes as lost", o.Node, NodeList(o.Lost), NodeList(f.Lost))
+			return fmt.Errorf("report of node %d lists %s as lost, but this run lists %s: all surviving nodes must list the same lost nodes", o.Node, NodeList(o.Lost), NodeList(f.Lost))
 		case slices.ContainsFunc(all, func(a Remains) bool { return a.Node == o.Node }):
-			return fmt.Errorf("what node %d has is named twice", o.Node)
+			return fmt.Errorf("report of node %d is given twice", o.Node)
 		}
 		all = append(all, o)
 	}
@@ -300,7 +301,7 @@ func (r *recovery) compare() error {
 	}
 	slices.Sort(f.Goes)
 	if len(missing) > 0 {
-		return nil // what they have is not gone
+		return nil // the missing nodes may have the other partitions
 	}
 	f.First = r.kept[raftmeta.MetadataShard].node
 	img := r.machine.Image()
@@ -319,9 +320,9 @@ func (r *recovery) compare() error {
 	return nil
 }
 
-// OthersError says of which other nodes that are left too it has to be known what they have.
+// OthersError lists the other surviving nodes whose reports are required.
 type OthersError struct{ Missing []base.NodeID }
 
 func (e *OthersError) Error() string {
-	return fmt.Sprintf("%s may have more than this node: what is there has to be known first", NodeList(e.Missing))
+	return fmt.Sprintf("%s may have more recent data than this node: a report from each is required first", NodeList(e.Missing))
 }

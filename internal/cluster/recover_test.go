@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster"
 )
 
-// fillTopic makes a topic and produces to all of its partitions.
+// fillTopic creates a topic and produces to all its partitions.
 func fillTopic(t testing.TB, l *leat.Log, topic string, partitions, records int) {
 	t.Helper()
 	_, err := l.CreateTopic(t.Context(), topic, leat.TopicConfig{Partitions: partitions})
@@ -31,8 +31,8 @@ func fillTopic(t testing.TB, l *leat.Log, topic string, partitions, records int)
 	require.NoError(t, p.Close())
 }
 
-// One node is left of three. It goes on alone with all that was acknowledged, others join it, and those that
-// were lost are refused at every step.
+// One of three nodes survives. It recovers with all acknowledged records, new nodes join it, and
+// the lost nodes are rejected at every step.
 func TestRecoverAlone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -57,7 +57,7 @@ func TestRecoverAlone(t *testing.T) {
 		require.NoError(t, err)
 		require.NotEmpty(t, found.Copy)
 		_, err = c.recover(1, []uint64{2, 3}, true)
-		require.ErrorContains(t, err, "goes on already: start it")
+		require.ErrorContains(t, err, "has already been recovered: start it")
 
 		require.NoError(t, c.start(1))
 		require.Len(t, readAll(t, c.logs[1], "t", 500), 500)
@@ -75,7 +75,8 @@ func TestRecoverAlone(t *testing.T) {
 	})
 }
 
-// Who is left may have joined late, with a log from the group's beginning on or from a Raft snapshot on.
+// The survivor may have joined late, with either the full Raft log or a log that starts at a
+// snapshot.
 func TestRecoverWhoJoined(t *testing.T) {
 	t.Parallel()
 	for name, entries := range map[string]int{"whole log": 0, "short log": 16} {
@@ -116,7 +117,7 @@ func countGone(r *cluster.Recovery, topic string) (n int) {
 	return n
 }
 
-// Two nodes are left of five. Each shard goes on with the replica that is ahead, on whichever it is.
+// Two of five nodes survive. Each shard continues from the more up-to-date replica, on either node.
 func TestRecoverSeveral(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -131,7 +132,7 @@ func TestRecoverSeveral(t *testing.T) {
 		require.NoError(t, err)
 		require.Zero(t, four.First)
 		_, err = c.recover(4, lost, true)
-		require.ErrorContains(t, err, "node 5 may have more than this node")
+		require.ErrorContains(t, err, "node 5 may have more recent data than this node")
 		five, err := c.recover(5, lost, true, four)
 		require.NoError(t, err)
 		require.EqualValues(t, 5, five.First)
@@ -140,7 +141,7 @@ func TestRecoverSeveral(t *testing.T) {
 		require.EqualValues(t, 5, four.First)
 		require.NotEmpty(t, five.Gone)
 		require.NoError(t, c.start(4, 5))
-		// All else is there, as the replica had it that was ahead.
+		// All other partitions match their more up-to-date replica.
 		left, want := []int32(nil), int64(0)
 		best := make(map[int32]int64)
 		for _, r := range []*cluster.Recovery{four, five} {
@@ -168,7 +169,8 @@ func TestRecoverSeveral(t *testing.T) {
 	})
 }
 
-// Whenever power fails, the directory is as it was or goes on, and has everything.
+// After a power failure at any point, the directory is either unchanged or recovered, and has all
+// data.
 func TestRecoverPowerLoss(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -189,7 +191,7 @@ func TestRecoverPowerLoss(t *testing.T) {
 				require.NoError(t, err)
 			}
 			if _, err := c.recover(1, []uint64{2}, true); err != nil {
-				require.ErrorContains(t, err, "goes on already")
+				require.ErrorContains(t, err, "has already been recovered")
 				done++
 			}
 			if part%4 == 3 {
@@ -202,7 +204,7 @@ func TestRecoverPowerLoss(t *testing.T) {
 	})
 }
 
-// What cannot go on is refused with what to do, and stays as it was.
+// An impossible recovery fails with advice and leaves the directory unchanged.
 func TestRecoverRefuses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -214,20 +216,20 @@ func TestRecoverRefuses(t *testing.T) {
 		}
 		refused(1, []uint64{2, 3}, "in use")
 		c.stop(1)
-		refused(1, []uint64{2, 3}, "node 2 is not lost: it answers at node2:7001")
-		refused(1, []uint64{2}, "nodes 1 and 3 are a majority without node 2")
+		refused(1, []uint64{2, 3}, "node 2 is not lost: it responds at node2:7001")
+		refused(1, []uint64{2}, "nodes 1 and 3 form a quorum without node 2")
 		c.stop(2, 3)
-		refused(1, []uint64{1, 2}, "node 1, which is to go on")
+		refused(1, []uint64{1, 2}, "node 1, which is being recovered")
 		refused(1, []uint64{2, 7}, "the cluster has no node 7; it has nodes 1, 2 and 3")
-		refused(1, nil, "no node is named that is lost")
-		refused(4, []uint64{1, 2}, "there is no log in it")
+		refused(1, nil, "no lost node specified")
+		refused(4, []uint64{1, 2}, "directory contains no log")
 
 		alone := c.config(5)
 		alone.Cluster = nil
 		l, err := leat.Open(t.Context(), alone)
 		require.NoError(t, err)
 		require.NoError(t, l.Close())
-		refused(5, []uint64{1, 2}, "a Log without a cluster")
+		refused(5, []uint64{1, 2}, "a standalone Log")
 		l, err = leat.Open(t.Context(), alone)
 		require.NoError(t, err)
 		require.NoError(t, l.Close())
@@ -235,7 +237,7 @@ func TestRecoverRefuses(t *testing.T) {
 	})
 }
 
-// Lost nodes that come back while nobody tells them otherwise are the old cluster until they meet the new one.
+// Lost nodes that return in isolation run as the old cluster until they meet the recovered one.
 func TestRecoverMeetsTheLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -251,7 +253,7 @@ func TestRecoverMeetsTheLost(t *testing.T) {
 				return errors.Is(err, leat.ErrNodeRemoved)
 			}, 20*time.Second, 10*time.Millisecond)
 		}
-		// One that joins hears of both, and belongs to the cluster that went on.
+		// A joining node sees both clusters, and joins the recovered one.
 		require.NoError(t, c.start(4))
 		info, err := c.logs[4].ClusterInfo(t.Context())
 		require.NoError(t, err)
@@ -259,7 +261,7 @@ func TestRecoverMeetsTheLost(t *testing.T) {
 	})
 }
 
-// A program does it by itself, for two nodes that are left of four.
+// An application recovers two survivors of four nodes through the library API.
 func TestRecoverByTheLibrary(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

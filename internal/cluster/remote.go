@@ -13,11 +13,11 @@ import (
 	"github.com/leatlog/leat/kafka"
 )
 
-// remoteTimeout bounds what is asked of another node without a context of the caller's.
+// remoteTimeout bounds a request to another node when the caller's context does not.
 const remoteTimeout = 5 * time.Second
 
-// asking bounds a question to other nodes: by remoteTimeout if ctx has no end, and by the
-// closing of the Log, which waits for calls.
+// requestContext derives a context for requests to other nodes. It ends when the Log begins to
+// close, since Close waits for calls, and after remoteTimeout if ctx can never end.
 func (c *Node) asking(ctx context.Context) (context.Context, context.CancelFunc) {
 	var cancel context.CancelFunc
 	if _, ends := ctx.Deadline(); ends || ctx.Done() != nil {
@@ -29,8 +29,8 @@ func (c *Node) asking(ctx context.Context) (context.Context, context.CancelFunc)
 	return ctx, func() { stop(); cancel() }
 }
 
-// askLeaderOf asks the leader of a partition: here if it is this node, which then is sure
-// to show all that was acknowledged, or there. What passes is tried again until ctx ends.
+// askLeaderOf runs a request on a partition's leader. It calls here, after a read barrier, if this
+// node leads, and there otherwise. It retries transient errors until ctx ends.
 func (c *Node) askLeaderOf(ctx context.Context, p *Partition, here func() error, there func(ctx context.Context, node base.NodeID) error) error {
 	ctx, cancel := c.asking(ctx)
 	defer cancel()
@@ -50,7 +50,7 @@ func (c *Node) askLeaderOf(ctx context.Context, p *Partition, here func() error,
 			return err
 		}
 		if ended := pause.Wait(ctx, changed); ended != nil {
-			return c.orClosed(&engine.LeaderError{Topic: p.topic.name, Partition: p.number, Rule: "has no leader that answered in time", Err: errors.Join(ended, err)})
+			return c.orClosed(&engine.LeaderError{Topic: p.topic.name, Partition: p.number, Rule: "has no leader that responded in time", Err: errors.Join(ended, err)})
 		}
 	}
 }
@@ -58,7 +58,7 @@ func (c *Node) askLeaderOf(ctx context.Context, p *Partition, here func() error,
 func (c *Node) askOnce(ctx context.Context, p *Partition, at leadership, here func() error, there func(ctx context.Context, node base.NodeID) error) error {
 	switch at.Node {
 	case 0:
-		return &engine.LeaderError{Topic: p.topic.name, Partition: p.number, Rule: "has no leader now"}
+		return &engine.LeaderError{Topic: p.topic.name, Partition: p.number, Rule: "has no leader"}
 	case c.self:
 		if err := c.barrier(ctx, at.Shard); err != nil {
 			return err
@@ -73,12 +73,12 @@ func (c *Node) askOnce(ctx context.Context, p *Partition, at leadership, here fu
 	return err
 }
 
-// isInterruption tells the end of an attempt whose leader was replaced.
+// isInterruption reports whether err is a context error, as when an attempt's leader was replaced.
 func isInterruption(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// bounds asks the leader of a partition for the log start and the high watermark.
+// bounds returns the leader's log start offset and high watermark.
 func (c *Node) bounds(ctx context.Context, p *Partition) (low, end base.Offset, err error) {
 	err = c.askLeaderOf(ctx, p, func() error {
 		r := c.stored(p)
@@ -96,8 +96,8 @@ func (c *Node) bounds(ctx context.Context, p *Partition) (low, end base.Offset, 
 	return low, end, err
 }
 
-// offsetForTime asks the leader of a partition for the first record of a time or later, as
-// Partition.OffsetForTime does.
+// offsetForTime asks the partition leader for the first record at or after a time, like
+// Partition.OffsetForTime.
 func (c *Node) offsetForTime(ctx context.Context, p *Partition, ms int64) (at base.Offset, t time.Time, err error) {
 	err = c.askLeaderOf(ctx, p, func() (err error) {
 		r := c.stored(p)
@@ -107,13 +107,13 @@ func (c *Node) offsetForTime(ctx context.Context, p *Partition, ms int64) (at ba
 		at, t, err = engine.OffsetForTime(r, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
 		return err
 	}, func(ctx context.Context, node base.NodeID) error {
-		// The end comes first, so that no record is between the two answers.
+		// Fetch the end first, so that no record falls between the two responses.
 		end, _, err := c.listOffset(ctx, node, p, peer.OffsetLatest)
 		if err != nil {
 			return err
 		}
-		found, timestamp, err := c.listOffset(ctx, node, p, max(0, ms)) // below are special times
-		if err == nil && ms < 0 {                                       // what comes before 1970 cannot be asked for: nothing is left out
+		found, timestamp, err := c.listOffset(ctx, node, p, max(0, ms)) // negative timestamps are special values
+		if err == nil && ms < 0 {                                       // times before 1970 cannot be requested, so skip no record
 			var start base.Offset
 			if start, _, err = c.listOffset(ctx, node, p, peer.OffsetEarliest); start < end && (found < 0 || start < found) {
 				found, timestamp = start, -1
@@ -127,8 +127,8 @@ func (c *Node) offsetForTime(ctx context.Context, p *Partition, ms int64) (at ba
 	return at, t, err
 }
 
-// listOffset asks a node for an offset (ListOffsets): by time in ms, or one of peer's
-// special times.
+// listOffset sends a ListOffsets request for a timestamp in ms, or for one of package peer's
+// special values.
 func (c *Node) listOffset(ctx context.Context, node base.NodeID, p *Partition, ms int64) (base.Offset, int64, error) {
 	got, err := c.peers.ListOffsets(ctx, node, []peer.ListOffsetsPartition{{TopicPartition: c.peerName(p), Timestamp: ms, LeaderEpoch: -1}})
 	if err == nil {
@@ -140,9 +140,8 @@ func (c *Node) listOffset(ctx context.Context, node base.NodeID, p *Partition, m
 	return got[0].Offset, got[0].Timestamp, nil
 }
 
-// nearest returns the node to read a partition from that this one has not: one with a
-// replica in this node's rack unless only the leader will do, else the leader, else any
-// that lives; 0 for none.
+// nearest returns the node to read a remote partition from: a replica in this node's rack unless
+// leaderOnly, else the leader, else any live replica, else 0.
 func (c *Node) nearest(p *Partition, leaderOnly bool) base.NodeID {
 	img := c.machine.Image()
 	s := img.Shard(p.shard)

@@ -11,8 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// A node answers that it is busy compacting, forgets what it was asked for, and closes
-// meanwhile.
+// During a long compaction, a node responds with Running, forgets the request, and closes.
 func TestCompactsForLong(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -67,7 +66,7 @@ func TestCompactsForLong(t *testing.T) {
 		_, last := job()
 		require.Nil(t, last)
 
-		// A caller that has gone, and a node that closes, end it.
+		// The compaction ends when the caller disappears or the node closes.
 		turn = nil
 		ctx, cancel := context.WithCancel(t.Context())
 		go compact(ctx)

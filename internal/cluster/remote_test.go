@@ -17,8 +17,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// nodesOf returns the nodes that have partition 0 of a topic, as the metadata lists them,
-// and one that has it not.
+// nodesOf returns the nodes with replicas of a partition, in metadata order, and one node without a
+// replica.
 func nodesOf(t *testing.T, c *leattest.Cluster, topic string, partition int32) (has []int, without int) {
 	t.Helper()
 	at, err := c.Node(1).Topic(t.Context(), topic)
@@ -42,8 +42,7 @@ func nodesOf(t *testing.T, c *leattest.Cluster, topic string, partition int32) (
 	return has, without
 }
 
-// TestRemotePollEndsWithItsContext polls on a node that has no replica and that no
-// other node answers.
+// Poll runs on a node that has no replica and gets no response from its peers.
 func TestRemotePollEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -66,7 +65,7 @@ func TestRemotePollEndsWithItsContext(t *testing.T) {
 		}
 		c.Isolate(reader)
 		tp := leat.TopicPartition{Topic: "t"}
-		require.NoError(t, consumer.Seek(tp, 2)) // what it has fetched is of no use
+		require.NoError(t, consumer.Seek(tp, 2)) // discards the prefetched data
 		quickly := func(what string, call func()) {
 			t.Helper()
 			began := time.Now()
@@ -96,14 +95,12 @@ func TestRemotePollEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// TestRemoteReaderAsksTheLeaderBeforeItResets reads from a replica that is behind
-// the leader, at an offset that it does not have yet.
+// A Consumer reads from a lagging follower, at an offset that the follower does not have yet.
 func TestRemoteReaderAsksTheLeaderBeforeItResets(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
-			// The first replica of a partition is the one to read from, and none is taken for
-			// dead meanwhile.
+			// Reads go to the partition's first replica, and no node is fenced during the test.
 			cfg.Cluster = &leat.ClusterConfig{Rack: "r", HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
 		}))
 		const partitions = 12
@@ -118,7 +115,8 @@ func TestRemoteReaderAsksTheLeaderBeforeItResets(t *testing.T) {
 		}
 		require.NotEqual(t, int32(-1), number)
 		has, reader := nodesOf(t, c, "t", number)
-		// Not at the leader: by now that may be the one that is cut off, which is preferred.
+		// Do not produce on the leader: by now that may be the preferred node, which gets
+		// partitioned.
 		p, err := c.Node(has[1]).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 		require.NoError(t, err)
 		send := func(from, to int) {
@@ -136,7 +134,7 @@ func TestRemoteReaderAsksTheLeaderBeforeItResets(t *testing.T) {
 			require.NoError(t, err)
 			n += len(rs)
 		}
-		for id := 1; id <= 4; id++ { // what is read from falls behind
+		for id := 1; id <= 4; id++ { // make the replica being read lag
 			if id != near && id != reader {
 				c.Cut(id, near)
 			}
@@ -153,7 +151,7 @@ func TestRemoteReaderAsksTheLeaderBeforeItResets(t *testing.T) {
 		defer cancel()
 		rs, err := consumer.Poll(ctx, 0)
 		require.NoError(t, err)
-		require.Equal(t, leat.Offset(10), rs[0].Offset, "it was reset")
+		require.Equal(t, leat.Offset(10), rs[0].Offset, "the offset was reset")
 		// An offset that the leader does not have is out of range.
 		require.NoError(t, consumer.Seek(tp, 1000))
 		rs, err = consumer.Poll(ctx, 0)
@@ -163,9 +161,8 @@ func TestRemoteReaderAsksTheLeaderBeforeItResets(t *testing.T) {
 	})
 }
 
-// TestRemoteOffsetForTimeDuringAppends asks on a node without a replica for times that
-// nothing has yet: a record that comes meanwhile must not be below the answer, which a
-// consumer begins at.
+// A node without a replica looks up timestamps later than any record. A record appended
+// concurrently must not be below the returned offset, where a consumer would start.
 func TestRemoteOffsetForTimeDuringAppends(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -199,11 +196,11 @@ func TestRemoteOffsetForTimeDuringAppends(t *testing.T) {
 		}
 		at, _, err := part.OffsetForTime(t.Context(), time.Time{})
 		require.NoError(t, err)
-		require.Zero(t, at, "all came later")
+		require.Zero(t, at, "all records are later")
 	})
 }
 
-// servedBy is told which nodes a client of Kafka's protocol gets batches from.
+// servedBy receives the ids of the nodes that a Kafka client gets batches from.
 type servedBy chan int
 
 var _ kgo.HookFetchBatchRead = servedBy(nil)
@@ -212,12 +209,12 @@ func (s servedBy) OnFetchBatchRead(b kgo.BrokerMetadata, _ string, _ int32, _ kg
 	s <- int(b.NodeID)
 }
 
-// A partition is read from the follower in the reader's rack, not from its leader: by a
-// Consumer on a node that has no replica, and by a client that tells its rack.
+// A partition is read from the follower in the reader's rack instead of the leader, both by a
+// Consumer on a node without a replica and by a Kafka client that sets its rack.
 func TestReadsFromTheFollowerInItsRack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		racks := []string{"a", "b", "c", "a"} // each has a replica
+		racks := []string{"a", "b", "c", "a"} // each rack has a replica
 		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
 			cfg.Cluster = &leat.ClusterConfig{Rack: racks[node-1], HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
 		}))
@@ -253,7 +250,7 @@ func TestReadsFromTheFollowerInItsRack(t *testing.T) {
 				n += len(rs)
 			}
 		}
-		read(near) // it has them all now
+		read(near) // the follower now has all records
 		fetched := func() (from []int) {
 			for id := 1; id <= c.Len(); id++ {
 				for _, a := range c.Node(id).Metrics().Kafka.APIs {
@@ -265,7 +262,7 @@ func TestReadsFromTheFollowerInItsRack(t *testing.T) {
 			return from
 		}
 		read(reader)
-		require.Eventually(t, func() bool { return len(fetched()) > 0 }, 10*time.Second, time.Millisecond) // counted once answered
+		require.Eventually(t, func() bool { return len(fetched()) > 0 }, 10*time.Second, time.Millisecond) // counted after the response
 		require.Equal(t, []int{near}, fetched())
 
 		served := make(servedBy, 100)
@@ -274,7 +271,7 @@ func TestReadsFromTheFollowerInItsRack(t *testing.T) {
 		require.NoError(t, err)
 		defer client.Close()
 		consume(t, ctx, client, records)
-		for range records { // each is a batch; the leader sends the client away once it has looked at the others
+		for range records { // one batch each; the leader redirects the client once it has probed its followers
 			<-served
 		}
 		require.Eventually(t, func() bool {
@@ -286,7 +283,7 @@ func TestReadsFromTheFollowerInItsRack(t *testing.T) {
 	})
 }
 
-// A client whose rack has a follower that is behind reads from the leader.
+// A client reads from the leader if the follower in its rack lags.
 func TestSendsNobodyToAFollowerThatIsBehind(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -325,7 +322,7 @@ func TestSendsNobodyToAFollowerThatIsBehind(t *testing.T) {
 			send()
 			consume(t, ctx, client, 1)
 			return <-served == other
-		}, 30*time.Second, 10*time.Millisecond, "the leader has looked at its followers")
+		}, 30*time.Second, 10*time.Millisecond, "the leader has probed its followers")
 		client, served = reader(behind)
 		consume(t, ctx, client, sent)
 		send()
@@ -336,8 +333,7 @@ func TestSendsNobodyToAFollowerThatIsBehind(t *testing.T) {
 	})
 }
 
-// TestRemoteReadersShareFetches follows many partitions of another node: none
-// waits for the others, and together they ask seldom.
+// Many remote partitions are consumed. None delays the others, and together they need few fetches.
 func TestRemoteReadersShareFetches(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -376,7 +372,7 @@ func TestRemoteReadersShareFetches(t *testing.T) {
 		defer stop()
 		_, err = consumer.Poll(idle, 0)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.Less(t, fetches()-before, int64(20), "each of %d partitions asks by itself", partitions)
+		require.Less(t, fetches()-before, int64(20), "each of %d partitions is fetched separately", partitions)
 		var worst time.Duration
 		for n := range int32(partitions) {
 			sent := time.Now()
@@ -392,8 +388,8 @@ func TestRemoteReadersShareFetches(t *testing.T) {
 	})
 }
 
-// TestAppendTimes: whoever produces, records get the time of the partition's leader, are told
-// it, and it does not go back. A time before 1970 leaves out no record on a node without a replica.
+// With LogAppendTime, records produced on any node get the leader's time, which is reported to the
+// producer and never decreases. A lookup before 1970 on a node without a replica skips no record.
 func TestAppendTimes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

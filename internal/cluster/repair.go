@@ -19,28 +19,28 @@ import (
 )
 
 const (
-	// repairsMax is how many replicas of a node are replaced within repairsWithin for damage. Beyond that it is
-	// the disk: what is written to it anew would be damaged next.
+	// repairsMax is how many corrupt replicas a node rebuilds within repairsWithin. More than that
+	// indicates a failing disk, which would also corrupt the rebuilt data.
 	repairsMax    = 3
 	repairsWithin = time.Hour
-	// repairRetry is after how long a damaged replica is told of again that could not be replaced yet.
+	// repairRetry is the retry interval for a corrupt replica that could not be rebuilt yet.
 	repairRetry = 15 * time.Second
 )
 
-// repairsSetting has when replicas of this node were replaced for damage, a list of milliseconds since 1970 as
-// JSON: a node that is started again and again does not begin to count anew.
+// repairsSetting stores the times of this node's recent rebuilds, as a JSON list of Unix
+// milliseconds, so that restarts do not reset the count.
 const repairsSetting = "cluster-repairs"
 
-// repairs is what a node does about damage to its replicas.
+// repairs is a node's state for rebuilding corrupt replicas.
 type repairs struct {
-	news chan struct{} // room for one: the store has met damage
-	// alarm is what people have to do something about, "" for nothing.
+	news chan struct{} // capacity 1; the store found corruption
+	// alarm describes a fault that needs an operator; nil if there is none.
 	alarm atomic.Pointer[string]
-	// replaced counts the replicas of this node that took the place of damaged ones.
+	// replaced counts the local replicas rebuilt after corruption.
 	replaced atomic.Int64
 
 	mu    sync.Mutex
-	found map[base.ShardID]base.ReplicaID // the damaged replicas that the program was told of
+	found map[base.ShardID]base.ReplicaID // corrupt replicas already reported to the Host
 }
 
 // DataDamaged implements engine.Engine.
@@ -51,7 +51,7 @@ func (c *Node) DataDamaged() {
 	}
 }
 
-// repair has replicas of this node replaced that are damaged, until the node closes.
+// repair requests rebuilds of corrupt local replicas until the node closes.
 func (c *Node) repair() {
 	retry := c.clock.NewTimer(0)
 	defer retry.Stop()
@@ -68,15 +68,14 @@ func (c *Node) repair() {
 		if c.ctx.Err() != nil {
 			return
 		}
-		c.cannot("a damaged replica cannot be replaced", err)
+		c.cannot("cannot rebuild a corrupt replica", err)
 		if again || err != nil {
 			retry.Reset(repairRetry)
 		}
 	}
 }
 
-// repairOnce tells the cluster of the damaged replicas that it does not know of yet; again says that some are
-// left.
+// repairOnce reports newly found corrupt replicas to the controller. again is set if some remain.
 func (c *Node) repairOnce(ctx context.Context) (again bool, err error) {
 	damaged, err := c.store.DamagedShards()
 	if err != nil {
@@ -86,16 +85,16 @@ func (c *Node) repairOnce(ctx context.Context) (again bool, err error) {
 	var late []base.ShardID
 	for _, id := range slices.Sorted(maps.Keys(damaged)) {
 		if id == raftmeta.MetadataShard {
-			errs = append(errs, fmt.Errorf("the Raft log of the metadata on this node is damaged: stop the node, empty its directory and start it: %w", damaged[id]))
+			errs = append(errs, fmt.Errorf("metadata Raft log on this node is corrupt: stop the node, empty its directory and restart it: %w", damaged[id]))
 			continue
 		}
 		s, sh := c.machine.Image().Shard(id), c.shards.get(id)
 		if s == nil || sh == nil {
-			again = again || s != nil // it is about to start, or to go
+			again = again || s != nil // the replica is about to start or be removed
 			continue
 		}
 		if r, ok := s.Replica(sh.replica); !ok || !r.State.Stays() {
-			continue // it is about to go
+			continue // about to be removed
 		}
 		c.foundDamage(c.machine.Image(), id, sh.replica)
 		left, err := c.repairsLeft()
@@ -112,7 +111,7 @@ func (c *Node) repairOnce(ctx context.Context) (again bool, err error) {
 	return again || len(late) > 0, errors.Join(errs...)
 }
 
-// loseReplica tells the cluster that a replica of this node is damaged.
+// loseReplica marks a local replica as corrupt in the metadata.
 func (c *Node) loseReplica(ctx context.Context, sh *shard, cause error) error {
 	for told := false; !told; {
 		_, _, err := c.changeMetadata(ctx, func(img *raftmeta.Image) (cmd raftmeta.Command, err error) {
@@ -125,11 +124,11 @@ func (c *Node) loseReplica(ctx context.Context, sh *shard, cause error) error {
 			return err
 		}
 	}
-	c.logger.Warn("a replica is damaged, and is replaced from the others", "shard", sh.id, "replica", sh.replica, "err", cause)
+	c.logger.Warn("replica is corrupt; rebuilding it from other replicas", "shard", sh.id, "replica", sh.replica, "err", cause)
 	return c.noteRepair()
 }
 
-// repairTimes returns when replicas were replaced that still count.
+// repairTimes returns the times of the rebuilds within repairsWithin.
 func (c *Node) repairTimes() (times []int64, err error) {
 	v, ok, err := c.store.Get(repairsSetting)
 	if err != nil || !ok {
@@ -159,7 +158,7 @@ func (c *Node) noteRepair() error {
 	return c.store.Update(func(tx *store.Tx) error { return tx.Set(repairsSetting, v) })
 }
 
-// warnOfDisk raises the alarm for replicas that are not replaced for now, or ends it.
+// updateDiskAlarm raises the alarm if rebuilds are being deferred, and clears it otherwise.
 func (c *Node) warnOfDisk(late []base.ShardID) {
 	const key = "the disk"
 	if len(late) == 0 {
@@ -167,17 +166,18 @@ func (c *Node) warnOfDisk(late []base.ShardID) {
 		c.troubles.End(key)
 		return
 	}
-	text := fmt.Sprintf("the disk of node %d is failing: %d of its replicas were replaced within an hour since they could not be read, and those of shards %v are damaged too and wait. Give the node another disk, and start it with an empty directory", c.self, repairsMax, late)
+	text := fmt.Sprintf("disk of node %d is failing: %d unreadable replicas were rebuilt within an hour, and the corrupt "+
+		"replicas of shards %v are still waiting. Replace the disk, and start the node with an empty directory", c.self, repairsMax, late)
 	c.repairs.alarm.Store(&text)
-	c.troubles.Begin(slog.LevelError, key, "", errors.New(text), "no more replicas are replaced for now")
+	c.troubles.Begin(slog.LevelError, key, "", errors.New(text), "replica rebuilds suspended")
 }
 
-// repairTeller tells the program of repairs, as images show them. It belongs to follow.
+// repairNotifier reports to the Host the repairs seen in metadata images. It is owned by follow.
 type repairTeller struct {
-	last *raftmeta.Image // nil before the first
+	last *raftmeta.Image // nil before the first image
 }
 
-// foundDamage tells the program of a damaged replica of this node, once.
+// foundDamage reports a corrupt local replica to the Host, once.
 func (c *Node) foundDamage(img *raftmeta.Image, shard base.ShardID, replica base.ReplicaID) {
 	c.repairs.mu.Lock()
 	known := c.repairs.found[shard] == replica
@@ -188,13 +188,13 @@ func (c *Node) foundDamage(img *raftmeta.Image, shard base.ShardID, replica base
 	}
 }
 
-// tell compares an image with the one before, and with what was found. What happened to other nodes before this
-// one was started is no news.
+// notify compares img with the previous image and with repairs.found. Events on other nodes from
+// before this node started are not reported.
 func (t *repairTeller) tell(c *Node, img *raftmeta.Image) {
 	for s := range img.ShardsOn(c.self) {
 		for _, r := range s.Replicas {
 			if r.Node == c.self && r.State == raftmeta.ReplicaDamaged {
-				c.foundDamage(img, s.ID, r.ID) // by an earlier life
+				c.foundDamage(img, s.ID, r.ID) // found by an earlier incarnation
 			}
 		}
 	}
@@ -233,7 +233,7 @@ func (t *repairTeller) tell(c *Node, img *raftmeta.Image) {
 	t.last = img
 }
 
-// namesOf names the partitions of a shard.
+// namesOf returns the names of a shard's partitions.
 func (c *Node) namesOf(img *raftmeta.Image, id base.ShardID) (all []engine.PartitionName) {
 	for _, ref := range img.PartitionsOf(id) {
 		if t := img.TopicByID(ref.Topic); t != nil {

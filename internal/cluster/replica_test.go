@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// A replica may be behind what the leader told before the node had it: what is said of a
-// partition never goes back.
+// A new local replica may lag behind bounds that the leader reported earlier. The reported bounds
+// never decrease.
 func TestInfoNeverGoesBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -28,8 +28,8 @@ func TestInfoNeverGoesBack(t *testing.T) {
 	})
 }
 
-// awaitLocking waits until a function waits for a mutex, of which only the stacks of the
-// goroutines tell.
+// awaitLocking waits until a function is blocked on a mutex, which only the goroutine stacks
+// reveal.
 func awaitLocking(t *testing.T, function string) {
 	t.Helper()
 	stacks := make([]byte, 4<<20)
@@ -43,7 +43,7 @@ func awaitLocking(t *testing.T, function string) {
 	}, 20*time.Second, time.Millisecond)
 }
 
-// awayPartition is one of a topic that the node knows, whose shard is not here.
+// awayPartition returns a partition of a known topic whose shard is not local.
 func awayPartition() (*Node, *Partition) {
 	topic := &Topic{name: "t"}
 	c := &Node{table: topicTable{byID: map[engine.TopicID]*Topic{{1}: topic}}}
@@ -52,8 +52,9 @@ func awayPartition() (*Node, *Partition) {
 	return c, p
 }
 
-// A Consumer begins to watch a partition just when it comes to this node: it looked before,
-// and goes on when the arrival has been noticed. It must stay where the partition is.
+// A Consumer starts watching a partition just as it arrives on this node: it looks up the replica
+// before the arrival and continues after the arrival was handled. It must end up watching the local
+// replica.
 func TestWatchersStayWithAPartitionThatComes(t *testing.T) {
 	t.Parallel()
 	c, p := awayPartition()
@@ -70,7 +71,7 @@ func TestWatchersStayWithAPartitionThatComes(t *testing.T) {
 	came := new(store.Partition)
 	p.stored.Store(came)
 	c.shards.put(&shard{id: 16})
-	came.Watch(wake) // what another settle does meanwhile
+	came.Watch(wake) // what a concurrent settle does
 	p.watched = came
 	p.mu.Unlock()
 	<-done
@@ -79,13 +80,13 @@ func TestWatchersStayWithAPartitionThatComes(t *testing.T) {
 	require.Same(t, came, p.watched)
 }
 
-// A Consumer waits for a partition that is to come to this node, but its shard moves away
-// before: it has to look again, and read elsewhere.
+// A Consumer waits for a partition assigned to this node, but the shard moves away first. The
+// Consumer must be woken, to read remotely.
 func TestWatchersLookAgainWhenAPartitionDoesNotCome(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, p := awayPartition()
-		c.store = openNode(t).store // which has nothing of it
+		c.store = openNode(t).store // does not contain the partition
 		c.shards.put(&shard{id: 16})
 		wake := make(chan struct{}, 1)
 		p.Watch(wake)
@@ -98,7 +99,7 @@ func TestWatchersLookAgainWhenAPartitionDoesNotCome(t *testing.T) {
 		select {
 		case <-wake:
 		default:
-			t.Error("nobody told the Consumer")
+			t.Error("the Consumer was not woken")
 		}
 	})
 }

@@ -21,13 +21,13 @@ type retainRequest struct {
 
 type retainReply struct {
 	Result engine.Retained `json:"result"`
-	// Elsewhere are those of the partitions that the node does not lead.
+	// Elsewhere lists the requested partitions that the node does not lead.
 	Elsewhere []int32 `json:"elsewhere,omitempty"`
-	// Failure is the first error, "" if there was none.
+	// Failure is the first error, or "".
 	Failure string `json:"failure,omitempty"`
 }
 
-// Retain is Topic.ApplyRetention: each partition's leader decides what goes.
+// Retain implements Topic.ApplyRetention. Each partition's leader decides what to delete.
 func (c *Node) Retain(ctx context.Context, topic engine.TopicID) (res engine.Retained, first error) {
 	t := c.topicByID(topic)
 	if t == nil {
@@ -66,10 +66,10 @@ func (c *Node) Retain(ctx context.Context, topic engine.TopicID) (res engine.Ret
 			return res, first
 		}
 	}
-	if res.Partitions > 0 { // the replicas here are to give their space back too
+	if res.Partitions > 0 { // reclaim the space in the local replicas too
 		for _, shard := range t.shards() {
 			if sh := c.shards.get(shard); sh != nil {
-				_ = sh.raft.ReadIndex(ctx) // what it does not know yet goes in the next round
+				_ = sh.raft.ReadIndex(ctx) // trims not yet applied are reclaimed in the next round
 			}
 		}
 		err := c.host.ReclaimNow(ctx)
@@ -80,8 +80,7 @@ func (c *Node) Retain(ctx context.Context, topic engine.TopicID) (res engine.Ret
 	return res, first
 }
 
-// retainAt has a node apply retention to partitions, and returns those that it turns out
-// not to lead.
+// retainAt asks a node to apply retention to partitions, and returns those that it does not lead.
 func (c *Node) retainAt(ctx context.Context, node base.NodeID, t *Topic, partitions []*Partition) (res engine.Retained, elsewhere []*Partition, err error) {
 	if node == c.self {
 		led := slices.DeleteFunc(slices.Clone(partitions), func(p *Partition) bool { return !c.Leads(p) })
@@ -100,7 +99,7 @@ func (c *Node) retainAt(ctx context.Context, node base.NodeID, t *Topic, partiti
 	case errors.As(err, &remote) && remote.Code != callAgain, isRefusedForGood(err):
 		res.Failed = len(partitions)
 		return res, nil, fmt.Errorf("leat: topic %q: node %d cannot apply retention: %w", t.name, node, err)
-	case err != nil: // it may not lead for long
+	case err != nil: // the node may soon lose its leadership
 		return res, partitions, nil
 	case reply.Failure != "":
 		err = fmt.Errorf("leat: node %d: %s", node, reply.Failure)
@@ -108,7 +107,7 @@ func (c *Node) retainAt(ctx context.Context, node base.NodeID, t *Topic, partiti
 	return reply.Result, slices.DeleteFunc(partitions, func(p *Partition) bool { return !slices.Contains(reply.Elsewhere, p.number) }), err
 }
 
-// serveRetain applies retention to those of some partitions that this node leads.
+// serveRetain applies retention to the requested partitions that this node leads.
 func (c *Node) serveRetain(ctx context.Context, req retainRequest) (retainReply, error) {
 	t := c.topicByID(req.Topic)
 	if t == nil {
@@ -129,10 +128,10 @@ func (c *Node) serveRetain(ctx context.Context, req retainRequest) (retainReply,
 	return reply, nil
 }
 
-// Keeps implements engine.Upkeep.
+// Keeps implements engine.Maintenance.
 func (c *Node) Keeps(p engine.Partition) bool { return c.stored(p.(*Partition)) != nil }
 
-// Leads implements engine.Upkeep: the leader decides for all replicas.
+// Leads implements engine.Maintenance. The leader decides for all replicas.
 func (c *Node) Leads(p engine.Partition) bool {
 	return c.Keeps(p) && c.leaderOf(p.(*Partition)).Node == c.self
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// TestAppliesRetentionEverywhere asks one node, which leads some of the partitions and has
-// nothing of the others.
+// Retention is requested from one node, which leads some partitions and has no replica of the
+// others.
 func TestAppliesRetentionEverywhere(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -24,7 +24,7 @@ func TestAppliesRetentionEverywhere(t *testing.T) {
 		require.NoError(t, err)
 		p, err := c.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 		require.NoError(t, err)
-		for i := range 2 * partitions { // two batches each: the newest stays
+		for i := range 2 * partitions { // two batches each; the newest is retained
 			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: int32(i % partitions), Value: []byte("v")})
 			require.NoError(t, err)
 		}
@@ -37,7 +37,7 @@ func TestAppliesRetentionEverywhere(t *testing.T) {
 			return info
 		}
 		for n := range int32(partitions) {
-			require.Eventually(t, func() bool { // the cluster may move it just now, to even out the load
+			require.Eventually(t, func() bool { // the cluster may be moving the partition for balance
 				info := info(topic, n)
 				require.EqualValues(t, 2, info.HighWatermark)
 				require.EqualValues(t, 2, info.Records)

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/test/appendtest"
 )
 
-// producing is as much of a Log as a producer needs, with one topic.
+// producerHost is the minimal host for a producer, with one topic.
 type producing struct {
 	node  *cluster.Node
 	topic produce.Topic
@@ -34,13 +34,13 @@ func (p *producing) NewProducerID(ctx context.Context) (int64, error) {
 	return p.node.ReserveProducerIDs(ctx)
 }
 
-// told is a callback.
+// doneFunc adapts a function to a produce callback.
 type told func(m produce.Metadata, err error)
 
 func (f told) Done(_ int32, m produce.Metadata, err error) { f(m, err) }
 
-// What comes behind a batch that has to be retried is out of sequence, which the leader says
-// over the wire; it is retried too, and all is stored once and in order.
+// A remote leader rejects the batches after a retried batch as out of sequence. They are retried
+// too, and everything is stored once and in order.
 func TestRetriesToARemoteLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -48,7 +48,7 @@ func TestRetriesToARemoteLeader(t *testing.T) {
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1})
 		require.NoError(t, err)
 		from := c.Leader("t", 0)%3 + 1
-		_, err = c.Node(from).Topic(t.Context(), "t") // waits until the node has heard of it
+		_, err = c.Node(from).Topic(t.Context(), "t") // waits until the node knows the topic
 		require.NoError(t, err)
 		h := &producing{node: c.at(from)}
 		h.topic.Name = "t"

@@ -16,17 +16,18 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// Rows are read in this node's replica once it has caught up, and otherwise from the leader. Only the first
-// attempt of an update reads a replica that may lag: the leader validates those reads at the commit.
+// Rows are read from the local replica once it has caught up, and otherwise from the leader. Only
+// the first attempt of an update reads a replica that may lag: the leader validates those reads at
+// the commit.
 
-// rows are those of the partitions that one update, or one loop, reads.
+// rows is the view of the tables for one update or one iteration.
 type rows struct {
 	c       *Node
 	ctx     context.Context
 	current bool
-	// views has one for each shard that was read, or nil if its leader is read instead.
+	// views holds a view for each shard that was read; nil if the leader is read instead.
 	views map[base.ShardID]*store.RowView
-	// newest is of the partitions that another node was asked for.
+	// newest caches Newest for partitions read from another node.
 	newest map[*Partition]base.Offset
 }
 
@@ -37,14 +38,14 @@ func (c *Node) Rows(ctx context.Context, current bool) (engine.Rows, error) {
 	return &rows{c: c, ctx: ctx, current: current, views: make(map[base.ShardID]*store.RowView), newest: make(map[*Partition]base.Offset)}, nil
 }
 
-// yieldMax bounds the pause before an update is tried again. It begins with a part of what one takes.
+// Bounds of the backoff before an update is retried. yieldMin is a fraction of an update's latency.
 const (
 	yieldMin = 4 * time.Millisecond
 	yieldMax = 250 * time.Millisecond
 )
 
-// Yield implements engine.Committer. Two updates that were in each other's way would be again, if they came
-// back at the same time.
+// Yield implements engine.Committer. The delay is random, because two conflicting updates would
+// conflict again if they retried together.
 func (c *Node) Yield(ctx context.Context, tries int) error {
 	most := min(yieldMin<<min(tries, 10), yieldMax)
 	timer := c.clock.NewTimer(rand.N(most))
@@ -59,8 +60,8 @@ func (c *Node) Yield(ctx context.Context, tries int) error {
 	}
 }
 
-// look returns this node's replica and its view, or nil if the leader must be read. The choice holds
-// for the whole shard until Close, so that no read is older than an earlier Newest.
+// viewFor returns the local replica and its view, or nil if the leader must be read. The choice
+// holds for the whole shard until Close, so that no read is older than an earlier Newest.
 func (r *rows) look(p *Partition) (*store.RowView, *store.Partition) {
 	v, chosen := r.views[p.shard]
 	if !chosen {
@@ -76,7 +77,7 @@ func (r *rows) look(p *Partition) (*store.RowView, *store.Partition) {
 	return v, stored
 }
 
-// elsewhere tells errors of a replica that is being replaced.
+// isReplicaUnavailable reports whether err comes from a replica that is being replaced.
 func elsewhere(err error) bool {
 	return errors.Is(err, store.ErrShardImporting) || errors.Is(err, store.ErrNoRows) || errors.Is(err, store.ErrPartitionDropped)
 }
@@ -113,15 +114,15 @@ func (r *rows) Newest(in engine.Partition) (base.Offset, error) {
 	return page.Newest, nil
 }
 
-// Rows implements engine.Rows. What another node has comes in pages, which may be of several moments; a
-// Newest that was asked for before says so when the update is stored.
+// Rows implements engine.Rows. Remote rows arrive in pages, which may be from different points in
+// time. If Newest was called first, the commit detects that.
 func (r *rows) Rows(in engine.Partition, from, to []byte) iter.Seq2[store.Row, error] {
 	p := in.(*Partition)
 	return func(yield func(store.Row, error) bool) {
 		if v, stored := r.look(p); v != nil {
 			for row, err := range v.Rows(stored, from, to) {
 				if err != nil && elsewhere(err) {
-					err = &engine.LeaderError{Topic: p.topic.name, Partition: p.number, Rule: "has come to this node anew: read again", Err: err}
+					err = &engine.LeaderError{Topic: p.topic.name, Partition: p.number, Rule: "was rebuilt on this node during the read: read again", Err: err}
 				}
 				if !yield(row, err) || err != nil {
 					return
@@ -148,10 +149,11 @@ func (r *rows) Rows(in engine.Partition, from, to []byte) iter.Seq2[store.Row, e
 	}
 }
 
-// AsOf implements engine.Rows: conditions are compared with the rows themselves.
+// AsOf implements engine.Rows. It returns 0, because conditions are checked against the rows
+// themselves.
 func (r *rows) AsOf() uint64 { return 0 }
 
-// Durable implements engine.Rows: a majority has what is applied.
+// Durable implements engine.Rows. Applied entries are already durable on a quorum.
 func (r *rows) Durable() error { return nil }
 
 // Close implements engine.Rows.
@@ -176,22 +178,22 @@ func (r *Partition) Row(ctx context.Context, key []byte) (store.Row, bool, error
 	return r.rowOfLeader(ctx, key)
 }
 
-// The bounds of a page of rows: it ends behind the row that reaches one.
+// The limits of a page of rows. A page ends with the row that reaches either.
 const (
 	rowsPage      = 1000
 	rowsPageBytes = 256 << 10
 )
 
-// rowsRequest asks the leader of a partition for its rows with the keys in [From, To).
+// rowsRequest asks a partition leader for the rows with keys in [From, To).
 type rowsRequest struct {
 	Topic     engine.TopicID `json:"topic"`
 	Partition int32          `json:"partition"`
 	From      []byte         `json:"from"`
-	To        []byte         `json:"to"` // null is no bound
+	To        []byte         `json:"to"` // null means unbounded
 	Most      int            `json:"most"`
 }
 
-// rowsReply has the first of them, and from which key on there may be more; null is the end.
+// rowsReply is one page of rows. Next is the key to continue from, or null at the end.
 type rowsReply struct {
 	Rows   []farRow    `json:"rows"`
 	Next   []byte      `json:"next"`
@@ -206,7 +208,7 @@ type farRow struct {
 	Timestamp int64       `json:"timestamp"`
 }
 
-// farHeader has bytes for its key, which need not be UTF-8.
+// wireHeader has a []byte key, because header keys need not be UTF-8.
 type farHeader struct {
 	Key   []byte `json:"key"`
 	Value []byte `json:"value"`
@@ -248,7 +250,7 @@ func (r *Partition) pageOfLeader(ctx context.Context, req rowsRequest) (page row
 	return page, err
 }
 
-// callError tells an error of a call to the partition's leader.
+// callError translates the error of an RPC to the partition leader.
 func (r *Partition) callError(err error) error {
 	var remote *replication.RemoteError
 	switch {
@@ -259,10 +261,10 @@ func (r *Partition) callError(err error) error {
 	case remote != nil && remote.Code != callAgain, isRefusedForGood(err):
 		return err
 	}
-	return &engine.LeaderError{Topic: r.topic.name, Partition: r.number, Rule: "has a leader that did not answer", Err: err}
+	return &engine.LeaderError{Topic: r.topic.name, Partition: r.number, Rule: "has a leader that did not respond", Err: err}
 }
 
-// page reads rows of this node's replica.
+// page reads one page of rows from the local replica.
 func (r *Partition) page(req rowsRequest) (page rowsReply, err error) {
 	stored := r.here()
 	if stored == nil {
@@ -291,12 +293,11 @@ func (r *Partition) page(req rowsRequest) (page rowsReply, err error) {
 	return page, nil
 }
 
-// ledHere returns a partition that this node is asked for as its leader, once it has applied all that was
-// acknowledged.
+// ledHere returns a partition that this node must lead, once all acknowledged writes are applied.
 func (c *Node) ledHere(ctx context.Context, topic engine.TopicID, number int32) (*Partition, error) {
 	t := c.topicByID(topic)
 	if t == nil || t.partition(number) == nil {
-		return nil, &replication.CallError{Code: callAgain, Message: "the topic is not known here yet, or not any more"}
+		return nil, &replication.CallError{Code: callAgain, Message: "topic is unknown to this node, or was deleted"}
 	}
 	p := t.partition(number)
 	if err := c.barrier(ctx, p.shard); err != nil {
@@ -317,7 +318,8 @@ func (c *Node) serveRows(ctx context.Context, req rowsRequest) (rowsReply, error
 	return page, err
 }
 
-// lockRequest has the leader of a partition compare and lock what an update has read there, and not written.
+// lockRequest asks a partition leader to validate and lock an update's reads in a partition that
+// the update does not write.
 type lockRequest struct {
 	Topic      engine.TopicID `json:"topic"`
 	Partition  int32          `json:"partition"`
@@ -326,7 +328,7 @@ type lockRequest struct {
 	Conditions []byte         `json:"conditions"`
 }
 
-// lock asks the partition's leader.
+// lock sends req to the partition leader.
 func (r *Partition) lock(ctx context.Context, req lockRequest) error {
 	req.Topic, req.Partition = r.topic.id, r.number
 	return r.c.askLeaderOf(ctx, r, func() error { return r.lockHere(ctx, req) }, func(ctx context.Context, node base.NodeID) error {
@@ -353,7 +355,7 @@ func (r *Partition) lockHere(ctx context.Context, req lockRequest) error {
 		_, err = p.Wait(ctx)
 	}
 	if errors.Is(err, store.ErrTransactionEnded) || replication.Retriable(err) || errors.Is(err, store.ErrUnknownPartition) {
-		return &engine.LeaderError{Topic: r.topic.name, Partition: r.number, Rule: "was not asked in time", Err: err}
+		return &engine.LeaderError{Topic: r.topic.name, Partition: r.number, Rule: "did not lock the rows in time", Err: err}
 	}
 	return err
 }

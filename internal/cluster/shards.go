@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// shardTable is the shards of which this node runs a replica.
+// shardTable holds the shards with a running local replica.
 type shardTable struct {
 	mu sync.RWMutex
 	by map[base.ShardID]*shard
@@ -47,33 +47,34 @@ func (s *shardTable) all() []*shard {
 	return all
 }
 
-// shard is a shard of which this node runs a replica.
+// shard is a running local replica of a data shard.
 type shard struct {
 	cluster *Node
 	id      base.ShardID
 	replica base.ReplicaID
 	raft    *replication.DataShard
 
-	wake   chan struct{}   // room for one: its duties may have changed
-	ctx    context.Context // of its duties
+	wake   chan struct{}   // capacity 1; triggers reconciliation
+	ctx    context.Context // of the reconciliation loop
 	cancel context.CancelFunc
-	done   chan struct{} // closed when they have ended
+	done   chan struct{} // closed when the loop has ended
 
-	// heir is the replica that should lead instead of this one, and could since then. It
-	// belongs to the goroutine of the duties.
+	// transferTarget is the replica that should lead instead of this one, and has been ready since
+	// targetReadySince. Both are owned by the reconciliation goroutine.
 	heir      base.ReplicaID
 	heirSince time.Time
-	// joining has the replicas that are built, and the index that each must reach before it
-	// gets its vote. It belongs to that goroutine too.
+	// joining maps each new replica to the index that it must reach before promotion. It is owned
+	// by the same goroutine.
 	joining map[base.ReplicaID]base.RaftIndex
 	lag     followerLag
 
-	// applied is the last term in which this node led with all applied that was there before.
+	// applied is the last term in which this node, as leader, had applied all earlier entries.
 	applied atomic.Uint64
 }
 
-// applyFormer returns when this node has applied what was committed of a shard before it led. It asks
-// once in each term: what comes in the term is applied here before anybody hears of it.
+// applyFormer waits until this node has applied all entries committed before its term. One
+// ReadIndex per term suffices, because the leader applies its own entries before acknowledging
+// them.
 func (c *Node) applyFormer(ctx context.Context, at leadership) error {
 	sh := c.shards.get(at.Shard)
 	if sh == nil {
@@ -89,7 +90,7 @@ func (c *Node) applyFormer(ctx context.Context, at leadership) error {
 	return nil
 }
 
-// kick makes the shard look at its duties.
+// kick triggers reconciliation.
 func (s *shard) kick() {
 	select {
 	case s.wake <- struct{}{}:
@@ -97,8 +98,8 @@ func (s *shard) kick() {
 	}
 }
 
-// ReleaseSpace shortens the Raft logs of the shards here for which removed batches of at
-// least some bytes wait: while an entry is in the log, its batch stays on disk.
+// ReleaseSpace compacts the Raft logs of local shards that pin at least bytesMin of deleted
+// batches. A batch stays on disk while its entry is in the log.
 func (c *Node) ReleaseSpace(ctx context.Context, bytesMin int64) {
 	for _, sh := range c.shards.all() {
 		n, index, err := c.store.HeldByLog(sh.id)
@@ -106,7 +107,7 @@ func (c *Node) ReleaseSpace(ctx context.Context, bytesMin int64) {
 			continue
 		}
 		if sh.raft.IsLeader() {
-			err = sh.raft.Barrier(ctx) // the log is cut where something was applied since
+			err = sh.raft.Barrier(ctx) // compacting the log needs a newly applied entry
 			if !sh.followersHave(ctx, index) {
 				index = 0
 			}
@@ -115,7 +116,7 @@ func (c *Node) ReleaseSpace(ctx context.Context, bytesMin int64) {
 			err = sh.raft.CompactLogTo(ctx, index)
 		}
 		if err != nil && ctx.Err() == nil {
-			c.logger.Debug("a Raft log was not shortened", "shard", sh.id, "err", err)
+			c.logger.Debug("Raft log compaction failed", "shard", sh.id, "err", err)
 		}
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// dedicatedShards returns the shards that are one topic's, once there are as many as is said, each
-// with as many replicas, and none of all moves.
+// dedicatedShards waits until there are want dedicated shards, each with the given number of
+// replicas, and no shard is moving. It returns those shards.
 func dedicatedShards(t *testing.T, l *leat.Log, want, replicas int) (shards []leat.ShardInfo) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -49,8 +49,7 @@ func dedicatedShards(t *testing.T, l *leat.Log, want, replicas int) (shards []le
 	return shards
 }
 
-// TestDedicatedShards gives a topic shards of its own, and changes how many
-// replicas they have while records are produced.
+// A topic gets dedicated shards, whose replication factor changes while records are produced.
 func TestDedicatedShards(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -59,7 +58,7 @@ func TestDedicatedShards(t *testing.T) {
 		defer cancel()
 		_, err := c.Node(1).CreateTopic(ctx, "own", leat.TopicConfig{Partitions: 4, ReplicationFactor: 2, DedicatedShards: 2})
 		require.NoError(t, err)
-		for _, name := range []string{"a", "b"} { // more partitions than there are shards to share
+		for _, name := range []string{"a", "b"} { // more partitions than shared shards
 			_, err := c.Node(1).CreateTopic(ctx, name, leat.TopicConfig{Partitions: 12})
 			require.NoError(t, err)
 		}
@@ -80,7 +79,7 @@ func TestDedicatedShards(t *testing.T) {
 				case <-stop:
 					produced <- nil
 					return
-				case <-time.After(time.Millisecond): // the machine is for others too
+				case <-time.After(time.Millisecond): // leave CPU for other tests
 				}
 				if _, err := p.ProduceSync(ctx, leat.Record{Topic: "own", Partition: int32(sent % 4), Value: fmt.Append(nil, sent)}); err != nil {
 					produced <- err
@@ -131,8 +130,8 @@ func TestDedicatedShards(t *testing.T) {
 	})
 }
 
-// TestKafkaReassignSome asks for moves of which one is not allowed: the others happen, and
-// the answer says so. Each node lists what it has, and nothing else.
+// One of several reassignments is invalid. The others proceed, as the response reports. Each node
+// lists exactly the partitions that it stores.
 func TestKafkaReassignSome(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -166,7 +165,7 @@ func TestKafkaReassignSome(t *testing.T) {
 		require.Eventually(t, func() bool { return slices.Equal(slices.Sorted(slices.Values(replicas("good"))), listed("good")) }, 20*time.Second, 10*time.Millisecond,
 			"the nodes that list a partition are those that have it")
 
-		to := replicas("good") // another is to lead: the cluster, which balances itself, leaves that
+		to := replicas("good") // change only the preferred leader, which automatic balancing leaves alone
 		slices.Reverse(to)
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.TimeoutMillis, req.AllowReplicationFactorChange = 20_000, false
@@ -197,8 +196,8 @@ func TestKafkaReassignSome(t *testing.T) {
 	})
 }
 
-// TestKafkaDedicatedShards does the same over Kafka's protocol: the shards by a topic's
-// config, the replicas by a reassignment.
+// Dedicated shards over Kafka's protocol: a topic config creates them, and a reassignment changes
+// their replicas.
 func TestKafkaDedicatedShards(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -239,7 +238,7 @@ func TestKafkaDedicatedShards(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, answers.Error())
 		dedicatedShards(t, c.Node(2), 1, 4)
-		require.Eventually(t, func() bool { // the node that is asked may be a moment behind
+		require.Eventually(t, func() bool { // the queried node may lag briefly
 			topics, err := adm.ListTopics(ctx, "own")
 			require.NoError(t, err)
 			for _, p := range topics["own"].Partitions {

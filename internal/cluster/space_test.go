@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// TestRetentionReleasesSpace removes most of a partition through a node that does not lead it:
-// every replica loses it, on disk too.
+// Most of a partition is deleted through a node that does not lead it. Every replica deletes the
+// records and frees the disk space.
 func TestRetentionReleasesSpace(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -44,8 +44,8 @@ func TestRetentionReleasesSpace(t *testing.T) {
 				require.NoError(t, err)
 				return info.LogStart > 0 && info.Bytes < 2<<20 && info.HighWatermark == 200
 			}, 10*time.Second, time.Millisecond)
-			// What the Raft log still has in its tail waits: at most what was removed, and what a
-			// slow machine made the producer propose twice.
+			// Batches still in the Raft log's tail are deferred: at most the deleted ones, plus any
+			// that the producer proposed twice on a slow machine.
 			c.at(id).ReleaseSpace(t.Context(), 1)
 			n, err := c.partition(id, "t", 0).DeferredBytes()
 			require.NoError(t, err)

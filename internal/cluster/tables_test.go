@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// createTable makes a table and returns it as each node has it.
+// createTable creates a table and returns each node's handle to it.
 func (c *testCluster) createTable(t testing.TB, name string, partitions int) map[int]*leat.Table {
 	t.Helper()
 	_, err := c.Node(1).CreateTopic(t.Context(), name, leat.TopicConfig{Partitions: partitions, CleanupPolicy: leat.Compact, Table: true})
@@ -30,7 +30,7 @@ func (c *testCluster) createTable(t testing.TB, name string, partitions int) map
 	return tables
 }
 
-// Nodes with and without replicas read the same rows, and each at once what it has written.
+// Nodes with and without replicas read the same rows, and each reads its own writes.
 func TestTableOverNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -89,8 +89,8 @@ func TestTableOverNodes(t *testing.T) {
 	})
 }
 
-// All nodes move money between accounts in several partitions while one that leads some dies. None comes or
-// goes, and there is a receipt for each transfer.
+// All nodes transfer money between accounts in several partitions while a leader dies. The total is
+// conserved, and each transfer has a receipt.
 func TestTransfersOverNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestTransfersOverNodes(t *testing.T) {
 			return nil
 		}))
 		var done atomic.Int64
-		var open sync.Map // receipts of transfers whose outcome is not known
+		var open sync.Map // receipts of transfers with an unknown outcome
 		transfer := func(l *leat.Log, table *leat.Table, id, n int) error {
 			receipt := fmt.Sprintf("%d-%d", id, n)
 			err := l.Update(ctx, func(tx *leat.Tx) error {
@@ -200,8 +200,8 @@ func TestTransfersOverNodes(t *testing.T) {
 	})
 }
 
-// Members on all nodes count records by key, in rows that several of them change: each record counts once. Who
-// watches the table on another node sees it.
+// Members on all nodes count records by key, in shared rows. Each record is counted once, and a
+// Watch on another node sees the counts.
 func TestCountsOverNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -214,7 +214,7 @@ func TestCountsOverNodes(t *testing.T) {
 		require.NoError(t, err)
 		for i := range records {
 			p.Produce(t.Context(), leat.Record{Topic: "in", Value: fmt.Append(nil, i%keys)}, nil)
-			if i%10 == 0 { // the next go to another partition
+			if i%10 == 0 { // switch to another partition
 				require.NoError(t, p.Flush(t.Context()))
 			}
 		}
@@ -257,8 +257,8 @@ func TestCountsOverNodes(t *testing.T) {
 	})
 }
 
-// A function that fails, or stores nothing, because of rows that were not as it has read them is run again: what
-// Update and Process return is true of what there is.
+// A function that fails or writes nothing after reading stale rows is run again, so the results of
+// Update and Process reflect current data.
 func TestOutcomeOfOldRows(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -267,7 +267,7 @@ func TestOutcomeOfOldRows(t *testing.T) {
 		put := func(value string) {
 			require.NoError(t, c.Node(1).Update(t.Context(), func(tx *leat.Tx) error { return tx.Put(tables[1], []byte("k"), []byte(value)) }))
 		}
-		// change is a function of an update on node 2, whose row changes when it has read it for the first time.
+		// change returns an update function for node 2, whose row changes after its first read.
 		change := func(to string, runs *int, result func(value string) error) func(tx *leat.Tx) error {
 			return func(tx *leat.Tx) error {
 				value, _, err := tx.Get(tables[2], []byte("k"))

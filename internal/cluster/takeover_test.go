@@ -19,8 +19,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// awaitPreferred returns when every shard is led by the node that should, as all nodes know
-// it; else the lead may move by itself.
+// awaitPreferred waits until all nodes see every shard led by its preferred leader. Before that,
+// leadership may move on its own.
 func awaitPreferred(t *testing.T, c *leattest.Cluster) (shards []leat.ShardInfo) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -39,12 +39,12 @@ func awaitPreferred(t *testing.T, c *leattest.Cluster) (shards []leat.ShardInfo)
 	return shards
 }
 
-// A node that was lost leads again what it should, once it is back.
+// A restarted node regains the leadership of the shards that prefer it.
 func TestLeadReturnsToTheNodeThatWasRestarted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
-		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 12}) // all shards
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 12}) // creates all shards
 		require.NoError(t, err)
 		before := awaitPreferred(t, c)
 		const lost = 2
@@ -74,8 +74,8 @@ func TestLeadReturnsToTheNodeThatWasRestarted(t *testing.T) {
 	})
 }
 
-// groupMember reads as a member of a group until ctx ends, and sends each value once it is
-// committed. The test fails if the member is thrown out.
+// groupMember consumes in a group until ctx ends, and sends each value once it is committed. The
+// test fails if the member is evicted.
 type groupMember func(ctx context.Context, t *testing.T, c *leattest.Cluster, node int, group string, got chan<- string)
 
 func ownMember(ctx context.Context, t *testing.T, c *leattest.Cluster, node int, group string, got chan<- string) {
@@ -107,7 +107,7 @@ func ownMember(ctx context.Context, t *testing.T, c *leattest.Cluster, node int,
 func classicMember(ctx context.Context, t *testing.T, c *leattest.Cluster, node int, group string, got chan<- string) {
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if c.Node(slices.Index(c.ClientAddrs(), addr)+1) == nil {
-			// As the machine of a process that was killed does.
+			// Like the host of a killed process.
 			return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
 		}
 		return c.Dial(ctx, network, addr)
@@ -116,7 +116,7 @@ func classicMember(ctx context.Context, t *testing.T, c *leattest.Cluster, node 
 		kgo.DisableAutoCommit(), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.HeartbeatInterval(100*time.Millisecond),
 		kgo.FetchMaxWait(250*time.Millisecond), kgo.RequestTimeoutOverhead(500*time.Millisecond), kgo.MetadataMinAge(50*time.Millisecond),
 		kgo.OnPartitionsLost(func(_ context.Context, _ *kgo.Client, tps map[string][]int32) {
-			if ctx.Err() == nil { // else it leaves
+			if ctx.Err() == nil { // otherwise the member is leaving
 				t.Errorf("the member beside node %d has lost %v", node, tps)
 			}
 		}))
@@ -141,8 +141,8 @@ func classicMember(ctx context.Context, t *testing.T, c *leattest.Cluster, node 
 	}
 }
 
-// The node that coordinates a group dies, and its members live on others: the next
-// coordinator knows them, and what they have committed, and nothing is shared out anew.
+// A group's coordinator dies while its members run on other nodes. The next coordinator knows the
+// members and their offsets, and there is no rebalance.
 func TestCoordinatorIsTakenOver(t *testing.T) {
 	t.Parallel()
 	for name, member := range map[string]groupMember{"own": ownMember, "classic": classicMember} {
@@ -164,10 +164,10 @@ func testTakeover(t *testing.T, member groupMember) {
 	defer cancel()
 	_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: partitions})
 	require.NoError(t, err)
-	// The first offset makes the group, and so its coordinator.
+	// The first offset commit creates the group, and with it the coordinator.
 	require.NoError(t, c.Node(1).SetGroupOffsets(ctx, group, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
 	awaitPreferred(t, c)
-	const coordinated = 'g' % 2 // as Kafka finds the group's partition
+	const coordinated = 'g' % 2 // Kafka's hash for the group's partition
 	lost := c.Leader("__consumer_offsets", coordinated)
 	alive := []int{lost%3 + 1, (lost+1)%3 + 1}
 
@@ -220,14 +220,14 @@ func testTakeover(t *testing.T, member groupMember) {
 	for n := range int32(partitions) {
 		want := leat.Offset(2)
 		if n == partitions-1 {
-			want = 1 // by the coordinator that is gone
+			want = 1 // committed by the dead coordinator
 		}
 		require.Equal(t, want, offsets[leat.TopicPartition{Topic: "t", Partition: n}].Offset, "partition %d", n)
 	}
 }
 
-// testDescribedElsewhere sees that a node that does not coordinate a group knows who reads
-// what.
+// testDescribedElsewhere checks that a node other than the coordinator reports the group's
+// assignments.
 func testDescribedElsewhere(t *testing.T, l *leat.Log, at leat.GroupDescription) {
 	t.Helper()
 	d, err := l.DescribeGroup(t.Context(), at.Group)
@@ -251,8 +251,7 @@ func testDescribedElsewhere(t *testing.T, l *leat.Log, at leat.GroupDescription)
 	}
 }
 
-// TestCommitsWhileCoordinatorMoves commits from another node without a pause while the node that
-// coordinates the group restarts.
+// Another node commits continuously while the group's coordinator restarts.
 func TestCommitsWhileCoordinatorMoves(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -263,7 +262,7 @@ func TestCommitsWhileCoordinatorMoves(t *testing.T) {
 		require.NoError(t, c.Node(1).SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{tp: {}}))
 		at, err := c.at(1).CoordinatorOf(t.Context(), "g")
 		require.NoError(t, err)
-		via := c.Node(int(at)%3 + 1) // another
+		via := c.Node(int(at)%3 + 1) // another node
 		stop, done := make(chan struct{}), make(chan error, 1)
 		go func() {
 			for n := leat.Offset(1); ; n++ {

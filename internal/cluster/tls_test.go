@@ -20,11 +20,10 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// named makes a certificate one for the nodes of a leattest.Cluster.
+// named makes a certificate valid for the nodes of a leattest.Cluster.
 func named(c *x509.Certificate) { c.DNSNames = []string{"node1", "node2", "node3"} }
 
-// TestClusterTLS runs a cluster whose nodes show each other certificates, and replaces
-// the certificates and then their authority while it works.
+// A cluster runs with mTLS while first the certificates and then the CA are rotated.
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -56,7 +55,7 @@ func TestTLS(t *testing.T) {
 			}
 		}
 		send()
-		for _, pool := range []*x509.CertPool{first.Pool, both} { // new certificates, then a second authority
+		for _, pool := range []*x509.CertPool{first.Pool, both} { // new certificates, then a second CA
 			for i := range now {
 				cfg := first.Config(t, named)
 				cfg.RootCAs = pool
@@ -64,7 +63,7 @@ func TestTLS(t *testing.T) {
 			}
 			send()
 		}
-		for i := range now { // each node presents a certificate of the other authority, and all reconnect
+		for i := range now { // each node presents a certificate of the other CA, and all reconnect
 			cfg := second.Config(t, named)
 			cfg.RootCAs = both
 			now[i].Store(cfg)
@@ -77,12 +76,12 @@ func TestTLS(t *testing.T) {
 	})
 }
 
-// TestClusterTLSRefuses opens nodes that cannot be trusted or trust nobody of a cluster
-// that uses TLS, while it works.
+// Nodes that are untrusted, or that trust no member, are rejected while the TLS cluster keeps
+// working.
 func TestTLSRefuses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ours, theirs := certtest.New(t), certtest.New(t) // theirs is for clients
+		ours, theirs := certtest.New(t), certtest.New(t) // theirs is the client CA
 		both := ours.Pool.Clone()
 		require.True(t, both.AppendCertsFromPEM(theirs.PEM))
 		var intruders strangers
@@ -140,12 +139,12 @@ func TestTLSRefuses(t *testing.T) {
 		steady.end(t)
 		info, err := c.Node(3).ClusterInfo(t.Context())
 		require.NoError(t, err)
-		require.Len(t, info.Nodes, 3, "one came in all the same")
+		require.Len(t, info.Nodes, 3, "a node joined despite its error")
 	})
 }
 
-// TestClusterTLSAuthorizes lets every client in that trusts the node, and those change
-// the cluster's nodes whose certificate is of its authorities.
+// Any client that trusts the node can connect, but only those with a certificate from the cluster's
+// CAs can change its membership.
 func TestTLSAuthorizes(t *testing.T) {
 	t.Parallel()
 	nodes, clients, strangers := certtest.New(t), certtest.New(t), certtest.New(t)
@@ -158,7 +157,7 @@ func TestTLSAuthorizes(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, l.Close()) }()
 
-	shows := func(cert tls.Certificate) *tls.Config { // whatever the node asks for
+	shows := func(cert tls.Certificate) *tls.Config { // regardless of the CAs that the node requests
 		return &tls.Config{RootCAs: nodes.Pool, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }}
 	}
 	signed := func(a *certtest.Authority, changes ...func(*x509.Certificate)) tls.Certificate {
@@ -167,7 +166,7 @@ func TestTLSAuthorizes(t *testing.T) {
 	}
 	for name, tt := range map[string]struct {
 		client  *tls.Config
-		refusal string // "" if it may
+		refusal string // "" if allowed
 	}{
 		"no certificate":       {&tls.Config{RootCAs: nodes.Pool}, "none"},
 		"a node's":             {shows(signed(nodes)), ""},

@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// TestTopicsFromAllNodes changes topics from every node at once.
+// All nodes change topics concurrently.
 func TestTopicsFromAllNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -53,7 +53,7 @@ func TestTopicsFromAllNodes(t *testing.T) {
 			require.EqualValues(t, 1<<20, cfg.RetentionBytes)
 			require.EqualValues(t, 4096, cfg.MaxMessageBytes)
 			require.NoError(t, l.AddPartitions(ctx, "t", 4))
-			// Each produces to each partition, with the old topic's records nowhere to be seen.
+			// Each node produces to each partition, and the old topic's records never appear.
 			for _, err := range onAll(c, func(i int, l *leat.Log) error {
 				p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 				if err != nil {
@@ -73,7 +73,7 @@ func TestTopicsFromAllNodes(t *testing.T) {
 					require.Equal(t, fmt.Sprint(round), string(r.Value[:1]), "node %d", id)
 				}
 			}
-			// One deletes it.
+			// Exactly one node deletes the topic.
 			deleted := 0
 			for _, err := range onAll(c, func(_ int, l *leat.Log) error { return l.DeleteTopic(ctx, "t") }) {
 				if err == nil {
@@ -85,7 +85,7 @@ func TestTopicsFromAllNodes(t *testing.T) {
 	})
 }
 
-// Who changes the metadata through one node finds the change at every other.
+// A metadata change made through one node is immediately visible on all others.
 func TestChangesAreSeenEverywhere(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

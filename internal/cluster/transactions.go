@@ -15,15 +15,15 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// allowTransactions raises the version of the metadata to one that has transactions, so that nodes
-// which would not understand a partition with them stay out.
+// allowTransactions raises the metadata version to one with transactions, to exclude nodes that
+// cannot read transactional partitions.
 func (c *Node) allowTransactions(ctx context.Context) error {
 	if c.machine.Image().Transacts() {
 		return nil
 	}
 	short, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	_ = c.AwaitFounders(short) // who is not there by then is named below
+	_ = c.AwaitFounders(short) // the error below names any missing node
 	_, err := c.changeTopics(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
 		raise, err := raftmeta.PlanVersion(img, raftmeta.MetadataV3)
 		if err != nil {
@@ -37,8 +37,8 @@ func (c *Node) allowTransactions(ctx context.Context) error {
 	return err
 }
 
-// TransactionLog returns the log of a partition of __transaction_state for this node's coordinator,
-// which must lead it.
+// TransactionLog returns the log of a __transaction_state partition, which this node must lead, for
+// the local coordinator.
 func (c *Node) TransactionLog(ctx context.Context, number int32) (txn.Log, error) {
 	l, err := c.leadLog(ctx, book{engine.TransactionsTopic, number}, txn.ErrNotCoordinator)
 	if err != nil {
@@ -52,7 +52,7 @@ type transactionLog struct{ ledLog }
 
 var _ txn.Log = (*transactionLog)(nil)
 
-// Append implements txn.Log. What is appended elsewhere may be durable before it.
+// Append implements txn.Log. Appends to other partitions may become durable first.
 func (o *transactionLog) Append(ctx context.Context, records []txn.KV, _ func()) error {
 	err := o.append(ctx, records)
 	if err != nil {
@@ -61,12 +61,12 @@ func (o *transactionLog) Append(ctx context.Context, records []txn.KV, _ func())
 	return err
 }
 
-// Finish implements txn.Log: it is not called, as Apart says.
+// Finish implements txn.Log. It is never called, because Apart returns true.
 func (o *transactionLog) Finish(context.Context, []txn.KV, []txn.Markers, func()) error {
-	return errors.New("markers are apart from the coordinator's records")
+	return errors.New("markers cannot be written atomically with coordinator records")
 }
 
-// Apart implements txn.Log: a partition has its own Raft log, or may come to have it.
+// Apart implements txn.Log. A partition is, or may later be, in a different Raft log.
 func (o *transactionLog) Apart([]txn.TopicPartition) bool { return true }
 
 // WriteMarkers implements txn.Log.
@@ -79,24 +79,24 @@ func (o *transactionLog) Replay(ctx context.Context, fn func(key, value []byte) 
 	return o.ReplayRecords(ctx, fn)
 }
 
-// Epoch implements txn.Log. The term of the partition's leader grows with each.
+// Epoch implements txn.Log. The Raft term increases with each new leader.
 func (o *transactionLog) Epoch() int32 { return int32(o.at.epoch()) }
 
-// loadAgain has a partition of transactions loaded anew, whose coordinator has failed. Nobody may ask
-// for it otherwise, and what it has begun to end would stay open.
+// loadAgain schedules a reload of a __transaction_state partition whose coordinator failed.
+// Otherwise no request might trigger one, and transactions being ended would stay open.
 func (c *Node) loadAgain(b book) {
 	c.loaded.mu.Lock()
 	delete(c.loaded.by, b)
 	c.loaded.mu.Unlock()
 	select {
 	case c.loaded.failed <- struct{}{}:
-	default: // it is told already
+	default: // already signaled
 	}
 }
 
-// keepTransactions has this node's coordinator of transactions load what the node leads, and give up
-// what it does not lead any more, until the node closes. It does not wait for a request: open
-// transactions time out, and those whose outcome is decided get their markers.
+// loadTransactionsLoop loads the __transaction_state partitions that this node leads and unloads
+// the rest, until the node closes. Loading is eager, so that open transactions time out and decided
+// ones get their markers.
 func (c *Node) keepTransactions() {
 	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
 	for {
@@ -117,18 +117,18 @@ func (c *Node) keepTransactions() {
 	}
 }
 
-// loadedAtOnce is how many partitions of transactions are loaded side by side.
+// loadedAtOnce bounds the concurrent loads of __transaction_state partitions.
 const loadedAtOnce = 8
 
-// loadTransactions reports whether all is loaded that this node leads.
+// loadTransactions loads the partitions that this node leads, and reports whether all are loaded.
 func (c *Node) loadTransactions() bool {
 	t := c.topic(engine.TransactionsTopic)
 	if t == nil {
-		return true // a partition that is new has nothing to load
+		return true // no topic, so nothing to load
 	}
 	ctx := c.host.Context()
 	if c.host.Begin(ctx) != nil {
-		return true // the Log closes
+		return true // the Log is closing
 	}
 	defer c.host.End()
 	coord, err := c.host.Transactions(ctx, false)
@@ -143,7 +143,7 @@ func (c *Node) loadTransactions() bool {
 	for _, n := range c.unloadedTransactions(t) {
 		room <- struct{}{}
 		loading.Go(func() {
-			_ = coord.Load(ctx, n) // what is missing is seen below
+			_ = coord.Load(ctx, n) // failures are detected below
 			<-room
 		})
 	}
@@ -151,7 +151,8 @@ func (c *Node) loadTransactions() bool {
 	return len(c.unloadedTransactions(t)) == 0
 }
 
-// unloadedTransactions returns the partitions that this node leads and has not loaded as their leader.
+// unloadedTransactions returns the partitions that this node leads but has not loaded in the
+// current term.
 func (c *Node) unloadedTransactions(t *Topic) (numbers []int32) {
 	c.loaded.mu.Lock()
 	defer c.loaded.mu.Unlock()
@@ -163,8 +164,8 @@ func (c *Node) unloadedTransactions(t *Topic) (numbers []int32) {
 	return numbers
 }
 
-// transactionPartition returns the partition of __transaction_state that an id lives in, nil if there
-// are no transactions yet.
+// transactionPartition returns the __transaction_state partition of a transactional id, or nil if
+// the topic does not exist yet.
 func (c *Node) transactionPartition(id string) *Partition {
 	t := c.topic(engine.TransactionsTopic)
 	if t == nil {
@@ -190,19 +191,20 @@ func (c *Node) TransactionCoordinatorOf(ctx context.Context, id string) (int32, 
 	return int32(at.Node), nil
 }
 
-// Admit implements engine.Engine. It asks once: a producer whose coordinator moves tries again.
+// Admit implements engine.Engine. It makes one attempt; the producer retries if the coordinator
+// moves.
 func (c *Node) Admit(ctx context.Context, req *txn.AddRequest, here func(context.Context, *txn.AddRequest) error) error {
 	return c.askCoordinator(ctx, req.TransactionalID, func(ctx context.Context) error { return here(ctx, req) },
 		func(ctx context.Context, node base.NodeID) error { return c.peers.Admit(ctx, node, admitRequest(req)) })
 }
 
-// transactionErrorOf makes a peer's error one of the coordinator.
+// transactionErrorOf converts a peer's error to the transaction coordinator's error.
 func transactionErrorOf(err error) error {
 	var e *peer.Error
 	switch {
 	case err == nil:
 		return nil
-	case !errors.As(err, &e): // it was not reached, or replaced
+	case !errors.As(err, &e): // the peer was unreachable, or replaced as leader
 		return fmt.Errorf("%w: %v", txn.ErrNotAvailable, err)
 	}
 	for _, known := range engine.TransactionCodes {

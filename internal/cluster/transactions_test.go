@@ -22,7 +22,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// client returns a client of Kafka for the whole cluster.
+// client returns a Kafka client for the whole cluster.
 func (c *testCluster) client(t testing.TB, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	client, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.MetadataMinAge(10 * time.Millisecond)}, opts...)...)
@@ -31,8 +31,8 @@ func (c *testCluster) client(t testing.TB, opts ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// version makes every second client one of the first version of transactions (KIP-98), which adds
-// partitions itself and keeps its epoch.
+// version makes every second client use transaction version 1 (KIP-98), which adds partitions
+// explicitly and keeps its epoch.
 func version(n int) kgo.Opt {
 	if n%2 == 1 {
 		return kgo.MaxVersions(kversion.V3_5_0())
@@ -40,8 +40,8 @@ func version(n int) kgo.Opt {
 	return kgo.MaxVersions(kversion.Stable())
 }
 
-// awaitCommitted counts the values that the Consumer of a node reads of a topic until it has enough:
-// the last markers follow the answer to the producer.
+// awaitCommitted counts the values that a node's Consumer reads from a topic until enough returns
+// true. It must wait, because the last markers are written after the response to the producer.
 func awaitCommitted(t testing.TB, log *leat.Log, topic string, enough func(values map[string]int, records int) bool) map[string]int {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -60,7 +60,7 @@ func awaitCommitted(t testing.TB, log *leat.Log, topic string, enough func(value
 	return values
 }
 
-// committedValues counts the values that the Consumer of a node reads of a topic up to its end.
+// committedValues counts the values that a node's Consumer reads up to the end of a topic.
 func committedValues(t testing.TB, log *leat.Log, topic string) map[string]int {
 	t.Helper()
 	c, err := log.NewConsumer(leat.Assign(topic))
@@ -74,9 +74,9 @@ func committedValues(t testing.TB, log *leat.Log, topic string) map[string]int {
 	return values
 }
 
-// Transactions over partitions that several nodes lead, whose coordinator is on one of them: what is
-// committed is read on every node, what is aborted is not, and what is open holds back what lies behind
-// it. The fourth node has no replica. A newer producer of the same transactional id fences the older.
+// Transactions span partitions with different leaders, one of which is the coordinator. Every node
+// reads committed records and skips aborted ones, and an open transaction holds back later records.
+// The fourth node has no replica. A newer producer with the same transactional id fences the older.
 func TestTransactionsOverNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -123,7 +123,7 @@ func TestTransactionsOverNodes(t *testing.T) {
 		check("a0", "b0", "a2", "b2")
 
 		next := writer()
-		require.NoError(t, next.BeginTransaction()) // aborts what the other has open
+		require.NoError(t, next.BeginTransaction()) // aborts the older producer's open transaction
 		store(next, "next")
 		require.NoError(t, next.EndTransaction(ctx, kgo.TryCommit))
 		check("a0", "b0", "a2", "b2", "behind", "next")
@@ -132,8 +132,8 @@ func TestTransactionsOverNodes(t *testing.T) {
 	})
 }
 
-// Producers write transactions over all partitions while the nodes that lead them and coordinate are
-// killed. Of each transaction all is there or nothing, as its producer was told.
+// Producers write transactions over all partitions while leaders and coordinators are killed. Each
+// transaction is atomic, and matches the outcome reported to its producer.
 func TestTransactionsOutliveNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -171,7 +171,7 @@ func TestTransactionsOutliveNodes(t *testing.T) {
 		}
 		close(stop)
 		w.Wait()
-		for i := range writers { // what one has left open ends before
+		for i := range writers { // first ends any transaction that the writer left open
 			w.write(ctx, c, i, -1, partitions)
 		}
 		for id := 1; id <= 3; id++ {
@@ -189,7 +189,7 @@ const (
 	aborted
 )
 
-// transactionWriters have written transactions, each a value to all partitions.
+// transactionWriters records transactions, each of which writes one value to all partitions.
 type transactionWriters struct {
 	sync.WaitGroup
 	mu       sync.Mutex
@@ -197,10 +197,11 @@ type transactionWriters struct {
 	commits  int
 }
 
-// transactionsOfProcess is how many transactions a process writes at most. The last is committed.
+// transactionsOfProcess is the most transactions that one producer instance writes. The last is
+// committed.
 const transactionsOfProcess = 12
 
-// write makes one process of a transactional id, which writes until something fails.
+// write runs one producer instance of a transactional id until an operation fails.
 func (w *transactionWriters) write(ctx context.Context, c *testCluster, writer, process, partitions int) {
 	id := "writer-" + strconv.Itoa(writer)
 	client, err := kgo.NewClient(version(writer), kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()),
@@ -240,7 +241,7 @@ func (w *transactionWriters) note(value string, is outcome) {
 	}
 }
 
-// await returns when n more transactions are committed.
+// await waits until n more transactions are committed.
 func (w *transactionWriters) await(ctx context.Context, t testing.TB, n int) {
 	t.Helper()
 	count := func() int {
@@ -253,7 +254,7 @@ func (w *transactionWriters) await(ctx context.Context, t testing.TB, n int) {
 	require.NoError(t, ctx.Err())
 }
 
-// check wants a node to show what the writers know.
+// check verifies that a node's records match the outcomes that the writers saw.
 func (w *transactionWriters) check(t testing.TB, log *leat.Log, writers, partitions int) {
 	t.Helper()
 	got := awaitCommitted(t, log, "t", func(values map[string]int, _ int) bool {
@@ -271,8 +272,8 @@ func (w *transactionWriters) check(t testing.TB, log *leat.Log, writers, partiti
 	}
 }
 
-// The outcome of a transaction is decided, but the partition that it wrote to cannot be reached when its
-// coordinator dies: the next one ends it there.
+// A transaction's outcome is decided, but its partition is unreachable when the coordinator dies.
+// The next coordinator writes the marker.
 func TestNextCoordinatorEndsTransactions(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -300,8 +301,8 @@ func TestNextCoordinatorEndsTransactions(t *testing.T) {
 	})
 }
 
-// A request for a marker that arrives twice writes one: a second one could end the next transaction of the
-// same epoch, which producers of the first version have.
+// A duplicate WriteTxnMarkers request writes one marker. A second could end the next transaction,
+// which has the same epoch under transaction version 1.
 func TestMarkerThatComesTwice(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -327,8 +328,8 @@ func TestMarkerThatComesTwice(t *testing.T) {
 	})
 }
 
-// Members of a group move each record of one topic to another, with its offset in the same
-// transaction: each comes once.
+// Group members copy each record from one topic to another and commit its offset in the same
+// transaction. Each record arrives exactly once.
 func TestTransactionsOfGroupOverNodes(t *testing.T) {
 	t.Parallel()
 	// On the real clock: franz-go's group members hold a sync.RWMutex while they wait.
@@ -371,8 +372,8 @@ func TestTransactionsOfGroupOverNodes(t *testing.T) {
 	}
 }
 
-// move works as a member of the group until ctx ends. It tells how many records each transaction has
-// moved that was committed.
+// move runs a group member until ctx ends. It reports the record count of each committed
+// transaction to moved.
 func (c *testCluster) move(ctx context.Context, worker int, moved func(n int)) error {
 	s, err := kgo.NewGroupTransactSession(version(worker), kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.TransactionalID(fmt.Sprint("worker-", worker)), kgo.DefaultProduceTopic("out"),
 		kgo.ConsumerGroup("movers"), kgo.ConsumeTopics("in"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
@@ -387,7 +388,7 @@ func (c *testCluster) move(ctx context.Context, worker int, moved func(n int)) e
 		if ctx.Err() != nil {
 			return nil
 		}
-		// A coordinator that has just begun may not know the member; the client joins again by itself.
+		// A new coordinator may not know the member; the client rejoins automatically.
 		if session := (*kgo.ErrGroupSession)(nil); errors.As(fetches.Err(), &session) {
 			continue
 		}

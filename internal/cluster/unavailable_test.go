@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// TestProducesBesideAnUnavailablePartition loses the only replica of one topic: a
-// producer goes on with another, and the first gets its records when the node is back.
+// One topic loses its only replica. A producer continues with another topic, and the first gets its
+// records when the node returns.
 func TestProducesBesideAnUnavailablePartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -18,34 +18,35 @@ import (
 )
 
 const (
-	// updatesAtOnce is how many Updates this node stores side by side. Others wait for their turn.
+	// updatesAtOnce bounds the concurrent Update commits on this node. Further ones wait.
 	updatesAtOnce = 64
-	// updateTimeout is after how long the coordinator aborts the transaction of an Update, as when its node
-	// has died. Until then readers of committed records wait behind it. It has to be enough for another
-	// leader to be found.
+	// updateTimeout is the transaction timeout of an Update, after which the coordinator aborts it,
+	// for example if its node died. read_committed consumers are blocked until then. It must be
+	// long enough for a leader election.
 	updateTimeout = 10 * time.Second
-	// settlePatience is for how long an Update waits, once it is committed, until it can be read here.
+	// settleTimeout is how long a committed Update waits to become readable on this node.
 	settlePatience = 5 * time.Second
 )
 
-// updaters are the transactional ids of this node. Their names are the same after a restart, so that there are
-// never more of them, and that what was left open ends with their next use.
+// updaters is this node's pool of transactional ids. The ids are stable across restarts, so their
+// number is bounded, and a transaction left open ends at the id's next use.
 type updaters struct {
-	room chan struct{} // of capacity updatesAtOnce; has a value for each updater in use
+	room chan struct{} // semaphore of capacity updatesAtOnce
 
 	mu   sync.Mutex
 	made map[string]struct{}
-	idle []*updater // the last used comes last
+	idle []*updater // most recently used last
 }
 
-// updater has a transactional id, for one Update at a time.
+// updater is a transactional id, used by one Update at a time.
 type updater struct {
 	id string
-	// producer is who has the id; nil if that has to be asked for.
+	// producer is the id's current producer; nil if it must be initialized.
 	producer *txn.Producer
 }
 
-// take returns an updater whose coordinator is this node, if it is one for any id. put must follow.
+// take returns an updater, one with a local coordinator if this node coordinates any id. The caller
+// must return it with put.
 func (u *updaters) take(ctx context.Context, c *Node) (*updater, error) {
 	select {
 	case u.room <- struct{}{}:
@@ -95,10 +96,11 @@ func (u *updaters) put(one *updater) {
 	<-u.room
 }
 
-// askCoordinator calls the coordinator of a transactional id once: here if that is this node's, or there.
+// askCoordinator calls the coordinator of a transactional id once: here if it is local, otherwise
+// there.
 func (c *Node) askCoordinator(ctx context.Context, id string, here func(context.Context) error, there func(context.Context, base.NodeID) error) error {
 	p := c.transactionPartition(id)
-	if p == nil { // or this node has not heard of it
+	if p == nil { // the local metadata may be stale
 		if err := c.catchUp(ctx); err != nil {
 			return fmt.Errorf("%w: %w", txn.ErrNotAvailable, err)
 		}
@@ -109,7 +111,7 @@ func (c *Node) askCoordinator(ctx context.Context, id string, here func(context.
 	at := c.leaderOf(p)
 	switch at.Node {
 	case 0:
-		return fmt.Errorf("%w: partition %d of %s has no leader now", txn.ErrNotAvailable, p.number, p.topic.name)
+		return fmt.Errorf("%w: partition %d of %s has no leader", txn.ErrNotAvailable, p.number, p.topic.name)
 	case c.self:
 		return here(ctx)
 	}
@@ -121,7 +123,7 @@ func (c *Node) askCoordinator(ctx context.Context, id string, here func(context.
 	return transactionErrorOf(err)
 }
 
-// coordinate calls the coordinator of an updater until one answers, or ctx ends.
+// coordinate calls an updater's coordinator, retrying until one responds or ctx ends.
 func (c *Node) coordinate(ctx context.Context, u *updater, here func(context.Context, *txn.Coordinator) error, there func(context.Context, base.NodeID) error) error {
 	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
 	for {
@@ -142,7 +144,7 @@ func (c *Node) coordinate(ctx context.Context, u *updater, here func(context.Con
 	}
 }
 
-// begin makes partitions the transaction of an updater, and returns who writes in it.
+// begin starts an updater's transaction on partitions and returns its producer.
 func (c *Node) begin(ctx context.Context, u *updater, partitions []txn.TopicPartition) (p txn.Producer, err error) {
 	for fresh := false; ; fresh = true {
 		if u.producer == nil {
@@ -171,12 +173,13 @@ func (c *Node) begin(ctx context.Context, u *updater, partitions []txn.TopicPart
 	}
 }
 
-// isOver reports whether a coordinator has refused a producer whose transaction is no more: it was aborted.
+// isAborted reports whether the coordinator rejected a producer because its transaction was
+// aborted.
 func isOver(err error) bool {
 	return errors.Is(err, txn.ErrProducerFenced) || errors.Is(err, txn.ErrIDMapping) || errors.Is(err, txn.ErrState)
 }
 
-// end ends the transaction of an updater, and waits for a moment until that can be seen.
+// end commits or aborts an updater's transaction, and waits briefly until the outcome is visible.
 func (c *Node) end(ctx context.Context, u *updater, p txn.Producer, commit bool) error {
 	var next txn.Producer
 	err := c.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) (err error) {
@@ -193,15 +196,16 @@ func (c *Node) end(ctx context.Context, u *updater, p txn.Producer, commit bool)
 	return err
 }
 
-// undo aborts the transaction of an updater and gives that back. It returns when others are no longer in its
-// way, or with ctx: then that goes on.
+// abortUpdate aborts an updater's transaction and returns the updater to the pool. It returns once
+// the transaction no longer blocks others, or when ctx ends; the abort then continues in the
+// background.
 func (c *Node) undo(ctx context.Context, u *updater, p txn.Producer) {
 	done := make(chan struct{})
 	c.wg.Go(func() {
 		defer close(done)
 		ctx, cancel := context.WithTimeout(c.ctx, updateTimeout)
 		defer cancel()
-		_ = c.end(ctx, u, p, false) // else its time runs out, or the next one who has the id aborts it
+		_ = c.end(ctx, u, p, false) // on failure, the timeout or the id's next user aborts it
 		c.updaters.put(u)
 	})
 	select {
@@ -218,11 +222,11 @@ func admitRequest(req *txn.AddRequest) peer.AdmitRequest {
 	return ask
 }
 
-// allowUpdates returns ErrNoTransactions if a node of the cluster does not know transactions.
+// allowUpdates returns ErrNoTransactions if any node does not support transactions.
 func (c *Node) allowUpdates(ctx context.Context) error {
 	err := c.allowTransactions(ctx)
 	if old := (*kafka.Error)(nil); errors.As(err, &old) && old.Code == kafka.UnsupportedVersion {
-		return fmt.Errorf("%w yet: updates need all nodes to know transactions, upgrade the others: %s", engine.ErrNoTransactions, old.Text)
+		return fmt.Errorf("%w yet: all nodes must support them; upgrade the other nodes: %s", engine.ErrNoTransactions, old.Text)
 	}
 	return err
 }
