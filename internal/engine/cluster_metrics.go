@@ -1,6 +1,6 @@
 package engine
 
-// ClusterMetrics has the fields of the Log's type of this name, which says what they are.
+// ClusterMetrics mirrors the root package's type of the same name, which documents the fields.
 type ClusterMetrics struct {
 	NodeID                                                        uint64
 	Controller, NoQuorum                                          bool

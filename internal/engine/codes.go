@@ -9,13 +9,13 @@ import (
 	"github.com/leatlog/leat/kafka"
 )
 
-// ErrorCode is Kafka's code of an error.
+// ErrorCode pairs an error with its Kafka error code.
 type ErrorCode struct {
 	Err  error
 	Code kafka.Code
 }
 
-// TransactionCodes are those of the coordinator of transactions.
+// TransactionCodes maps the transaction coordinator's errors to Kafka error codes.
 var TransactionCodes = []ErrorCode{
 	{txn.ErrNotCoordinator, kafka.NotCoordinator},
 	{txn.ErrNotAvailable, kafka.CoordinatorNotAvailable},
@@ -31,7 +31,7 @@ var TransactionCodes = []ErrorCode{
 	{txn.ErrInvalidRequest, kafka.InvalidRequest},
 }
 
-// MarkerError gives an error of a marker the code by which other nodes know it.
+// MarkerError attaches to a marker's error the Kafka error code that other nodes recognize.
 func MarkerError(err error) error {
 	switch {
 	case errors.Is(err, store.ErrInvalidProducerEpoch):
@@ -42,7 +42,7 @@ func MarkerError(err error) error {
 	return err
 }
 
-// GroupCodes are those of the group coordinator.
+// GroupCodes maps the group coordinator's errors to Kafka error codes.
 var GroupCodes = []ErrorCode{
 	{coordinator.ErrNotCoordinator, kafka.NotCoordinator},
 	{coordinator.ErrNotAvailable, kafka.CoordinatorNotAvailable},
