@@ -1,4 +1,3 @@
-// Package statelog logs what lasts, such as a node that cannot be reached: once when it
-// begins and once when it ends, with how long and how often, however many times a loop
-// meets it in between.
+// Package statelog logs ongoing faults, such as an unreachable node, once when they begin and once
+// when they end, with their duration and count, however often a retry loop hits them in between.
 package statelog

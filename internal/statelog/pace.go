@@ -8,25 +8,25 @@ import (
 )
 
 const (
-	// retellMin is after how long an error that stays is told again; that doubles up to
-	// retellMax.
+	// repeatMin is the initial interval between reports of a persistent error. It doubles up to
+	// repeatMax.
 	retellMin = time.Second
 	retellMax = 10 * time.Second
-	// retryInterval is the time between two attempts meanwhile.
+	// retryInterval is the time between attempts while the error persists.
 	retryInterval = 100 * time.Millisecond
 )
 
-// Pace is for an error that comes again with every attempt. It is told at once and then at a
-// pace that people can read, however often a program asks that logs errors and goes on. As it
-// is for people, and has to notice when it is over, it does not go by the Log's clock, which
-// may stand still.
+// Pace rate-limits an error that recurs on every attempt. The error is reported at once and then at
+// a readable rate, however fast an application logs it and retries. Pace uses the wall clock, not
+// the Log's clock, which may be frozen: the reports are for people, and recovery must still be
+// noticed.
 type Pace struct {
-	err         error // nil: none was told
+	err         error // last reported error, or nil
 	told, tried time.Time
-	pause       time.Duration // after told
+	pause       time.Duration // from the last report to the next
 }
 
-// Rests returns how long the next attempt should wait, 0 for not at all.
+// Delay returns how long the next attempt should wait, or 0.
 func (p *Pace) Rests() time.Duration {
 	if p.err == nil {
 		return 0
@@ -34,12 +34,11 @@ func (p *Pace) Rests() time.Duration {
 	return remaining(time.Now(), p.tried, retryInterval)
 }
 
-// Err returns the error that was told last.
+// Err returns the last reported error.
 func (p *Pace) Err() error { return p.err }
 
-// Failed takes note of an attempt that failed, and reports whether to tell the error. To people
-// errors of one type say the same, whatever changed in their text, but for those that are one
-// of apart.
+// Failed records a failed attempt and returns whether to report err. Errors of the same type count
+// as the same error whatever their text, unless they differ in matching one of apart.
 func (p *Pace) Failed(err error, apart ...error) bool {
 	now := time.Now()
 	p.tried = now
@@ -60,7 +59,7 @@ func same(a, b error, apart []error) bool {
 		!slices.ContainsFunc(apart, func(e error) bool { return errors.Is(a, e) != errors.Is(b, e) })
 }
 
-// remaining returns what is left at a time of d since another one.
+// remaining returns how much of the interval d, started at since, is left at now.
 func remaining(now, since time.Time, d time.Duration) time.Duration {
 	return max(0, d-now.Sub(since))
 }

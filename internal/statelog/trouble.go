@@ -9,10 +9,10 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// quiet is for how long what Repeated is told must not happen to be over.
+// quietPeriod is how long a fault passed to Repeated must be absent to count as resolved.
 const quiet = time.Minute
 
-// Log knows what is wrong now, and tells a logger. All methods may be called concurrently.
+// Log tracks ongoing faults and logs their transitions. It is safe for concurrent use.
 type Log struct {
 	logger *slog.Logger
 	clock  base.Clock
@@ -21,7 +21,7 @@ type Log struct {
 	now map[any]*state // by key
 }
 
-// state is something that is wrong.
+// state is an ongoing fault.
 type state struct {
 	msg         string
 	args        []any
@@ -30,17 +30,17 @@ type state struct {
 	times       int
 }
 
-// New returns a Log for which nothing is wrong yet.
+// New returns a Log without faults.
 func New(logger *slog.Logger, clock base.Clock) *Log {
 	return &Log{logger: logger, clock: clock, now: make(map[any]*state)}
 }
 
-// Logger returns the logger that is told.
+// Logger returns the underlying logger.
 func (l *Log) Logger() *slog.Logger { return l.logger }
 
-// Begin says that something is wrong, or still is. It is logged the first time, and when the
-// reason is another than before; err may differ each time. Keys are comparable, and as few as the
-// things that can be wrong.
+// Begin records that the fault identified by key has begun or persists. It logs the first
+// occurrence and each change of reason; err may differ on every call. Keys must be comparable and
+// bounded in number.
 func (l *Log) Begin(level slog.Level, key any, reason string, err error, msg string, args ...any) {
 	at := l.clock.Now()
 	l.mu.Lock()
@@ -58,7 +58,7 @@ func (l *Log) Begin(level slog.Level, key any, reason string, err error, msg str
 	}
 }
 
-// End says that it is not wrong, or not any more, which is logged.
+// End clears the fault identified by key, and logs its resolution if it was active.
 func (l *Log) End(key any) { l.end(key, l.clock.Now()) }
 
 func (l *Log) end(key any, at time.Time) {
@@ -67,13 +67,13 @@ func (l *Log) end(key any, at time.Time) {
 	delete(l.now, key)
 	l.mu.Unlock()
 	if s != nil {
-		l.logger.Info("no longer: "+s.msg, append(s.args[:len(s.args):len(s.args)],
+		l.logger.Info("resolved: "+s.msg, append(s.args[:len(s.args):len(s.args)],
 			"lasted", at.Sub(s.since).Round(time.Millisecond), "times", s.times)...)
 	}
 }
 
-// Repeated is Begin for what has no end that anybody would notice. It is over when it has not
-// happened for a minute, and that is logged when it happens again.
+// Repeated is Begin for a fault whose end cannot be observed. The fault counts as resolved after a
+// minute without an occurrence, which is logged when it next occurs.
 func (l *Log) Repeated(level slog.Level, key any, err error, msg string, args ...any) {
 	l.mu.Lock()
 	s := l.now[key]

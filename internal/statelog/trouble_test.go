@@ -39,7 +39,7 @@ func TestWhatLastsIsToldTwice(t *testing.T) {
 		}
 		require.Empty(t, told())
 		l.End(1)
-		require.Equal(t, `level=INFO msg="no longer: a node is gone" peer=3 lasted=1m40s times=101`, told())
+		require.Equal(t, `level=INFO msg="resolved: a node is gone" peer=3 lasted=1m40s times=101`, told())
 		l.End(1)
 		require.Empty(t, told())
 
@@ -54,6 +54,6 @@ func TestWhatLastsIsToldTwice(t *testing.T) {
 		require.Equal(t, "level=WARN msg=odd err=down", told())
 		time.Sleep(quiet)
 		l.Repeated(slog.LevelWarn, 2, down, "odd")
-		require.Equal(t, "level=INFO msg=\"no longer: odd\" lasted=1m0s times=3\nlevel=WARN msg=odd err=down", told())
+		require.Equal(t, "level=INFO msg=\"resolved: odd\" lasted=1m0s times=3\nlevel=WARN msg=odd err=down", told())
 	})
 }

@@ -1,6 +1,6 @@
-// Package testhooks is where tests put something else in place of the machine: a disk in
-// memory that can lose what was not synced, and a network that can be cut. Package
-// leattest is its user; programs have no use for it.
+// Package testhooks lets tests replace a Log's environment, with an in-memory disk that can lose
+// unsynced writes and a network that can be partitioned. It is for package leattest, not for
+// applications.
 package testhooks
 
 import (
@@ -13,33 +13,32 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// Machine is what a Log runs on. Zero values are the operating system's.
+// Machine is the environment of a Log. Zero values select the operating system's.
 type Machine struct {
-	// FS is where the Log's directory is.
+	// FS is the file system of the Log's directory.
 	FS store.FS
-	// ApartBytes is that of store.Options.
+	// ApartBytes is passed to store.Options.
 	ApartBytes int
-	// ScrubDelay is that of store.ScrubOptions.
+	// ScrubDelay is passed to store.ScrubOptions.
 	ScrubDelay time.Duration
-	// RaftFS is where a node of a cluster keeps the files that Raft has beside the
-	// store.
+	// RaftFS is the file system for a cluster node's Raft files outside the store.
 	RaftFS *replication.FS
-	// Network is how the nodes of a cluster reach each other, at both their addresses.
+	// Network connects the cluster's nodes, at both their Raft and client addresses.
 	Network replication.Network
-	// RaftLogEntries is after how many entries the Raft logs of a cluster's node are shortened,
-	// and how many stay: a log has twice as many at most. 0 is for what replication takes.
+	// RaftLogEntries is the number of entries between Raft log compactions, and the number
+	// retained, so a log has at most twice as many. 0 selects package replication's default.
 	RaftLogEntries int
-	// Numbers are the ids from which on a new cluster gives them out, the same on all nodes
-	// and whenever they start.
+	// Numbers are the first ids that a new cluster allocates. They must be the same on all nodes
+	// and at every start.
 	Numbers raftmeta.Numbers
-	// Opened is told of each node of a cluster that was opened.
+	// Opened is called for each cluster node that is opened.
 	Opened func(Node)
 }
 
-// Node is a node of a cluster, a *cluster.Node.
+// Node is the test interface of a *cluster.Node.
 type Node interface {
-	// ShardHash returns a hash of what the node's replica of a shard holds now, and the applied
-	// index that it is of: replicas with the same index have the same. It may be called until
-	// the node closes.
+	// ShardHash returns a hash of the node's replica of a shard, and the applied index at which it
+	// was computed. Replicas at the same index have the same hash. It may be called until the node
+	// closes.
 	ShardHash(base.ShardID) (sum [sha256.Size]byte, applied base.RaftIndex, err error)
 }
