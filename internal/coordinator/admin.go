@@ -12,17 +12,17 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// GroupListing is a line of ListGroups.
+// GroupListing is one entry in the result of ListGroups.
 type GroupListing struct {
 	Group    string
 	State    State
 	Protocol Protocol
-	// ProtocolType is what the members are: "consumer" of all of KIP-848's protocol,
-	// in a classic group what they said. Empty if there never were any.
+	// ProtocolType is "consumer" for a KIP-848 group and the members' protocol type for a classic
+	// group. It is empty if the group never had members.
 	ProtocolType string
 }
 
-// ListFilter says which groups ListGroups returns. Empty fields match all.
+// ListFilter selects the groups that ListGroups returns. Empty fields match all groups.
 type ListFilter struct {
 	States    []State
 	Protocols []Protocol
@@ -36,8 +36,9 @@ func (c *Coordinator) ListGroups(ctx context.Context, filter ListFilter) ([]Grou
 	return list, err
 }
 
-// ListCoordinated is ListGroups that also returns the partitions whose groups it has, ascending
-// and never nil: a partition that this node is taken to lead may have another leader by now.
+// ListCoordinated is like ListGroups but also returns the partitions that the list covers,
+// ascending and never nil. A partition that the caller believes this node leads may already have
+// another leader.
 func (c *Coordinator) ListCoordinated(ctx context.Context, filter ListFilter) (list []GroupListing, of []int32, err error) {
 	lists, errs := make([][]GroupListing, c.opts.Partitions), make([]error, c.opts.Partitions)
 	var asked errgroup.Group
@@ -48,7 +49,7 @@ func (c *Coordinator) ListCoordinated(ctx context.Context, filter ListFilter) (l
 			return nil
 		})
 	}
-	_ = asked.Wait() // each has its error in errs
+	_ = asked.Wait() // errors are in errs
 	list, of = []GroupListing{}, []int32{}
 	for p, failed := range errs {
 		switch {
@@ -62,8 +63,8 @@ func (c *Coordinator) ListCoordinated(ctx context.Context, filter ListFilter) (l
 	return list, of, err
 }
 
-// listedAtOnce is how many partitions ListCoordinated reads side by side. One that was not used
-// yet waits for its log.
+// listConcurrency is the number of partitions that ListCoordinated reads concurrently. A partition
+// that is not loaded yet blocks on its log.
 const listedAtOnce = 8
 
 func (t *tx) list(filter ListFilter) []GroupListing {
@@ -78,24 +79,24 @@ func (t *tx) list(filter ListFilter) []GroupListing {
 	return some
 }
 
-// GroupDescription is what DescribeGroup tells.
+// GroupDescription is the result of DescribeGroup.
 type GroupDescription struct {
 	Group    string
 	State    State
 	Protocol Protocol
 	// ProtocolType is as in GroupListing.
 	ProtocolType string
-	// Epoch is the group's, AssignmentEpoch the one that the target assignment is
-	// made for. Of a classic group Epoch is the generation, and AssignmentEpoch that
-	// of the last assignment.
+	// Epoch is the group epoch, and AssignmentEpoch the group epoch for which the target assignment
+	// was computed. In a classic group they are the current generation and the generation of the
+	// last assignment.
 	Epoch, AssignmentEpoch int32
-	// Assignor is the server-side assignor in use; of a classic group the selected
-	// protocol, empty unless it is stable.
+	// Assignor is the server-side assignor in use. In a classic group it is the selected protocol,
+	// or empty unless the group is stable.
 	Assignor string
-	// Partition is the one of __consumer_offsets that the group lives in.
+	// Partition is the group's partition of __consumer_offsets.
 	Partition int32
-	// EmptySince is when the last member left; zero while there are members, or if
-	// there never were any.
+	// EmptySince is when the last member left. It is zero if the group has members or never had
+	// any.
 	EmptySince time.Time
 	// Members are ordered by id.
 	Members []MemberDescription
@@ -105,32 +106,33 @@ type GroupDescription struct {
 type MemberDescription struct {
 	Member, InstanceID, Rack string
 	ClientID, ClientHost     string
-	// Classic is true for one of the classic protocol in a group of KIP-848's.
+	// Classic is true for a classic member of a KIP-848 group.
 	Classic bool
-	// Epoch is the member's; StaticLeaveEpoch if it is away. Of a classic member it is
-	// the generation.
+	// Epoch is the member epoch, or StaticLeaveEpoch if a static member has left temporarily. For a
+	// classic member it is the generation.
 	Epoch int32
-	// State of a classic member is MemberStable while the group is stable, else
-	// MemberUnreleased: it waits.
+	// State of a classic member is MemberStable while the group is stable, and MemberUnreleased
+	// otherwise.
 	State MemberState
-	// Topics are the subscribed ones, ascending; TopicRegex matches others, or is empty.
+	// Topics are the subscribed topics, ascending. TopicRegex, if not empty, subscribes to further
+	// topics.
 	Topics           []string
 	TopicRegex       string
 	RebalanceTimeout time.Duration
 	SessionTimeout   time.Duration
-	// Assigned is what it may read, Revoking what it still has to give up, Target
-	// where it is heading to. Of a classic group Target is Assigned, and both and
-	// Topics are known of consumers only, while the group is stable.
+	// Assigned are the partitions that the member may consume, Revoking those that it must still
+	// revoke, and Target its target assignment. In a classic group Target equals Assigned; both,
+	// and Topics, are set only for consumers and only while the group is stable.
 	Assigned, Revoking, Target []TopicPartitions
-	// Metadata is what a classic member said of itself for the selected protocol, and
-	// Assignment what the leader gave it: bytes that members understand. Nil unless
-	// the group is classic and stable.
+	// Metadata is a classic member's metadata for the selected protocol, and Assignment its
+	// assignment from the leader. Both are opaque bytes, and nil unless the group is classic and
+	// stable.
 	Metadata, Assignment []byte
 }
 
-// DescribeGroup tells everything about a group (Kafka's ConsumerGroupDescribe, and
-// DescribeGroups for a classic one: GroupDescription.Protocol says which it is). It
-// fails with a *GroupError of ErrGroupNotFound.
+// DescribeGroup describes a group. It serves Kafka's ConsumerGroupDescribe and, for classic groups,
+// DescribeGroups; see GroupDescription.Protocol. It fails with a *GroupError wrapping
+// ErrGroupNotFound.
 func (c *Coordinator) DescribeGroup(ctx context.Context, group string) (GroupDescription, error) {
 	if err := checkOffsetsGroupID(group); err != nil {
 		return GroupDescription{}, err
@@ -165,10 +167,9 @@ func (c *Coordinator) DescribeGroup(ctx context.Context, group string) (GroupDes
 	})
 }
 
-// DeleteGroup removes a group and its offsets (Kafka's DeleteGroups). It fails with
-// a *GroupError of ErrGroupNotFound, or of ErrNonEmptyGroup if the group has
-// members. A group with very many offsets goes in several appends; if one of them
-// fails, call again.
+// DeleteGroup deletes a group and its offsets (Kafka's DeleteGroups). It fails with a *GroupError
+// wrapping ErrGroupNotFound, or ErrNonEmptyGroup if the group has members. Deleting a group with
+// very many offsets takes several appends; if an append fails, call DeleteGroup again.
 func (c *Coordinator) DeleteGroup(ctx context.Context, group string, from Origin) error {
 	if err := checkOffsetsGroupID(group); err != nil {
 		return err
@@ -196,8 +197,8 @@ func (c *Coordinator) DeleteGroup(ctx context.Context, group string, from Origin
 	}
 }
 
-// deleteGroup emits the tombstones of an empty group, as many as fit. It reports
-// whether that was all.
+// deleteGroup emits as many of an empty group's tombstones as fit in the round. It reports whether
+// the group is fully deleted.
 func (t *tx) deleteGroup(g *group) bool {
 	for _, k := range g.sortedOffsets() {
 		if t.bytes > t.opts.MaxBatchBytes {
@@ -207,11 +208,11 @@ func (t *tx) deleteGroup(g *group) bool {
 	}
 	t.clearConsumer(g)
 	t.clearClassic(g)
-	t.drop(g) // of a group that had nothing but offsets there is no record
+	t.drop(g) // a group that only had offsets has no group record
 	return true
 }
 
-// clearConsumer removes what KIP-848's protocol left of a group without members.
+// clearConsumer deletes the KIP-848 state of a group without members.
 func (t *tx) clearConsumer(g *group) {
 	for _, id := range slices.Sorted(maps.Keys(g.target)) {
 		t.emit(&targetMemberRecord{g.id, id, nil})

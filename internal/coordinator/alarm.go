@@ -5,24 +5,23 @@ import (
 	"time"
 )
 
-// alarm is something that is due at a time: a classic member's session, a
-// rebalance. The zero value with ring set is one that is not set.
+// alarm is a deadline with a callback, such as a classic member's session timeout or a rebalance
+// timeout. The zero value with fire set is an unscheduled alarm.
 type alarm struct {
 	at  time.Time
-	seq uint64 // those of one time ring in the order in which they were set
-	pos int    // its place in the heap plus one; 0: not set
-	// ring decides what happens, in the partition's goroutine. The alarm is not
-	// set any more when it is called.
+	seq uint64 // alarms with the same deadline fire in scheduling order
+	pos int    // heap index plus one; 0 if unscheduled
+	// fire is called on the partition's goroutine, after the alarm has been unscheduled.
 	ring func(*tx)
 }
 
-// alarms are those of a partition, by time.
+// alarms holds a partition's alarms, ordered by deadline.
 type alarms struct {
 	heap alarmHeap
 	seq  uint64
 }
 
-// set sets the alarm, or sets it anew.
+// set schedules or reschedules the alarm.
 func (a *alarms) set(al *alarm, at time.Time) {
 	a.seq++
 	al.at, al.seq = at, a.seq
@@ -33,14 +32,14 @@ func (a *alarms) set(al *alarm, at time.Time) {
 	}
 }
 
-// stop unsets the alarm, if it is set.
+// stop unschedules the alarm if it is scheduled.
 func (a *alarms) stop(al *alarm) {
 	if al.pos != 0 {
 		heap.Remove(&a.heap, al.pos-1)
 	}
 }
 
-// next returns when the first alarm is due, and whether there is one.
+// next returns the earliest deadline, or false if no alarm is scheduled.
 func (a *alarms) next() (time.Time, bool) {
 	if len(a.heap) == 0 {
 		return time.Time{}, false
@@ -48,8 +47,8 @@ func (a *alarms) next() (time.Time, bool) {
 	return a.heap[0].at, true
 }
 
-// ringAlarms rings all that are due. One that is set meanwhile for a time that has
-// come rings too. What does not fit into one round waits for the next.
+// fireAlarms fires all due alarms, including those that a callback schedules for a time already
+// reached. Alarms that do not fit in this round wait for the next.
 func (t *tx) ringAlarms() {
 	for t.bytes <= t.opts.MaxBatchBytes {
 		at, any := t.alarms.next()
@@ -60,7 +59,7 @@ func (t *tx) ringAlarms() {
 	}
 }
 
-// alarmHeap is for container/heap.
+// alarmHeap implements heap.Interface.
 type alarmHeap []*alarm
 
 var _ heap.Interface = (*alarmHeap)(nil)
@@ -79,14 +78,14 @@ func (h alarmHeap) Swap(i, j int) {
 	h[i].pos, h[j].pos = i+1, j+1
 }
 
-// Push is heap's; use set.
+// Push implements heap.Interface. Use alarms.set instead.
 func (h *alarmHeap) Push(x any) {
 	al := x.(*alarm)
 	*h = append(*h, al)
 	al.pos = len(*h)
 }
 
-// Pop is heap's; use stop.
+// Pop implements heap.Interface. Use alarms.stop instead.
 func (h *alarmHeap) Pop() any {
 	last := len(*h) - 1
 	al := (*h)[last]

@@ -2,11 +2,11 @@ package coordinator
 
 import "context"
 
-// answer is what a request gets that waits for other members: a JoinGroup for the
-// rest of the group, a SyncGroup for the leader.
+// pendingResponse is the future response to a request that waits for other members: JoinGroup waits
+// for the rest of the group, SyncGroup for the leader.
 type answer[T any] struct {
-	// done is closed by the partition's goroutine once value and err are set and
-	// what they tell is durable. If the partition ends first it stays open.
+	// done is closed by the partition's goroutine once value and err are set and the state they
+	// report is durable. It stays open if the partition stops first.
 	done  chan struct{}
 	value T
 	err   error
@@ -14,8 +14,7 @@ type answer[T any] struct {
 
 func newAnswer[T any]() *answer[T] { return &answer[T]{done: make(chan struct{})} }
 
-// reply gives the answer that waits in slot, if any, at the end of the round, and
-// empties the slot.
+// reply clears slot and completes its pending response, if any, at the end of the round.
 func reply[T any](t *tx, slot **answer[T], value T, err error) {
 	a := *slot
 	if a == nil {
@@ -28,7 +27,7 @@ func reply[T any](t *tx, slot **answer[T], value T, err error) {
 	})
 }
 
-// replyNow is reply for a request that need not wait.
+// replyNow is like reply for a request that does not wait for other members.
 func replyNow[T any](t *tx, value T) *answer[T] {
 	a := newAnswer[T]()
 	slot := a
@@ -36,9 +35,9 @@ func replyNow[T any](t *tx, value T) *answer[T] {
 	return a
 }
 
-// await is submit for a request whose answer may come with a later round. It
-// returns when the answer is there, ctx ends, or the partition is given up or fails;
-// a request whose ctx ended is not taken back.
+// await is like submit for a request whose response may come in a later round. It returns when the
+// response is ready, ctx is done, or the partition is unloaded or fails. Canceling ctx does not
+// undo the request.
 func await[T any](ctx context.Context, c *Coordinator, number int32, decide func(*tx) (*answer[T], error)) (T, error) {
 	var zero T
 	var p *partition
@@ -57,7 +56,7 @@ func await[T any](ctx context.Context, c *Coordinator, number int32, decide func
 	case <-p.done:
 	}
 	select {
-	case <-a.done: // in the last round
+	case <-a.done: // completed in the final round
 		return a.value, a.err
 	default:
 		return zero, p.reason()

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestDeleteBigGroup takes several appends.
+// Deleting a large group takes several appends.
 func TestDeleteBigGroup(t *testing.T) {
 	w := newWorld(t, func(o *Options) { o.MaxBatchBytes = 4_000 })
 	defer w.close(t)
@@ -28,8 +28,7 @@ func TestDeleteBigGroup(t *testing.T) {
 	require.Empty(t, w.log.entries)
 }
 
-// TestDeleteTooManyOffsets: a request that is refused because it is too large has deleted
-// nothing.
+// A request that is rejected as too large deletes nothing.
 func TestDeleteTooManyOffsets(t *testing.T) {
 	w := newWorld(t, func(o *Options) { o.MaxBatchBytes = 1000 })
 	defer w.close(t)
@@ -48,7 +47,7 @@ func TestDeleteTooManyOffsets(t *testing.T) {
 	require.Len(t, got, 101)
 }
 
-// boundedLog refuses what is too large for it, as that of a cluster does.
+// boundedLog rejects oversized appends, as a cluster's log does.
 type boundedLog struct {
 	*memLog
 	maxBytes int
@@ -65,8 +64,8 @@ func (l boundedLog) Append(ctx context.Context, records []KV) error {
 	return l.memLog.Append(ctx, records)
 }
 
-// TestManyGroupsChangeAtOnce: a topic that all groups read grows, and then all members fall
-// silent. It takes several appends, none of which is too large.
+// A topic that all groups consume gains partitions, and then all sessions expire. The changes take
+// several appends, none of them oversized.
 func TestManyGroupsChangeAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w *world

@@ -21,8 +21,7 @@ func (l *slowLog) Append(ctx context.Context, records []KV) error {
 	return l.memLog.Append(ctx, records)
 }
 
-// BenchmarkCommit is members that commit one offset each, over a log whose appends
-// take 200 us.
+// BenchmarkCommit has each member commit one offset to a log whose appends take 200 us.
 func BenchmarkCommit(b *testing.B) {
 	for _, members := range []int{1, 64} {
 		b.Run(fmt.Sprintf("members=%d", members), func(b *testing.B) {
@@ -45,7 +44,7 @@ func BenchmarkCommit(b *testing.B) {
 	}
 }
 
-// BenchmarkHeartbeat is one that brings nothing new, in a group of that size.
+// BenchmarkHeartbeat measures a heartbeat that changes nothing, by group size.
 func BenchmarkHeartbeat(b *testing.B) {
 	for _, members := range []int{10, 1000} {
 		b.Run(fmt.Sprintf("members=%d", members), func(b *testing.B) {
@@ -59,7 +58,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 	}
 }
 
-// BenchmarkJoin is the last of so many members joining and leaving again.
+// BenchmarkJoin measures one member joining and leaving, by group size.
 func BenchmarkJoin(b *testing.B) {
 	for _, members := range []int{10, 1000} {
 		b.Run(fmt.Sprintf("members=%d/partitions=10000", members), func(b *testing.B) {
@@ -75,7 +74,7 @@ func BenchmarkJoin(b *testing.B) {
 	}
 }
 
-// joined returns a group of so many members that is at rest, and one of them.
+// joined returns a stable group of the given size and one of its members.
 func joined(b *testing.B, members int, partitions int32) (*world, *client) {
 	w := newWorld(b, nil)
 	w.topics.set("t", partitions)
@@ -97,7 +96,7 @@ func joined(b *testing.B, members int, partitions int32) (*world, *client) {
 	return w, clients[0]
 }
 
-// BenchmarkReplay is a take-over of a partition with so many commits.
+// BenchmarkReplay measures loading a partition that holds many commits.
 func BenchmarkReplay(b *testing.B) {
 	w := newWorld(b, nil)
 	defer w.close(b)

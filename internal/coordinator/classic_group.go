@@ -8,43 +8,42 @@ import (
 	"time"
 )
 
-// classicGroup is a group under the classic protocol. All of it but value lives in
-// memory only: a new coordinator starts from the last stable generation, and
-// members that were on their way to the next one join again.
+// classicGroup is the state of a group that uses the classic protocol. Only value is durable: a new
+// coordinator starts from the last stable generation, and members that were joining the next
+// generation rejoin.
 //
-//	          first member                 all joined, or time is up
+//	          first member                 all joined, or timeout
 //	Empty ───────────────▶ PreparingRebalance ─────────────▶ CompletingRebalance
 //	  ▲                      │    ▲        ▲                    │      │ leader syncs:
-//	  └───nobody is left─────┘    │        └────member changes──┘      ▼ value is written
+//	  └───no members left────┘    │        └────member changes──┘      ▼ value is written
 //	                              └──────────member changes────────── Stable
 type classicGroup struct {
-	// value is what is durable; nil: nothing yet. While the group is Stable or Empty
-	// it says the same as the fields below.
+	// value is the durable state, or nil if nothing has been written. While the group is Stable or
+	// Empty it matches the fields below.
 	value *classicValue
 
 	state State // Empty, PreparingRebalance, CompletingRebalance, Stable
-	// generation grows by one when the members of the next one are fixed.
+	// generation is incremented when the next generation's members are fixed.
 	generation   int32
 	protocolType string
-	protocol     string // the selected one of the generation
-	// leader is a member, but empty for a moment after it was removed.
+	protocol     string // the generation's selected protocol
+	// leader is a member id. It is briefly empty after the leader is removed.
 	leader  string
 	members map[string]*classicMember
 	static  map[string]string // instance id -> member id
-	// pending are ids that were given out and have not joined yet: at most
+	// pending holds the member ids that were issued but have not joined yet, at most
 	// Options.GroupMaxSize.
 	pending map[string]*pendingMember
 
-	// initial says that the rebalance is that of an empty group, which waits for
-	// InitialRebalanceDelay rather than for its members; grown that one came since it
-	// was looked at last, wait for how much longer it may be extended.
+	// initial is set during the rebalance of an empty group, which waits for InitialRebalanceDelay
+	// instead of for known members. grown is set if a member joined since the timer last fired.
+	// wait is how much longer the delay may be extended.
 	initial, grown bool
 	wait           time.Duration
-	// timer ends PreparingRebalance, and is when members that have not synced are
-	// removed after that.
+	// timer ends PreparingRebalance. After that it is the deadline for members to sync.
 	timer alarm
-	seq   uint64 // of the last member or id
-	bytes int    // of all members' protocols
+	seq   uint64 // sequence number of the newest member or pending id
+	bytes int    // total size of all members' protocols
 }
 
 // classicMember is one member of a classicGroup.
@@ -53,32 +52,32 @@ type classicMember struct {
 	clientID, clientHost string
 	sessionTimeout       time.Duration
 	rebalanceTimeout     time.Duration
-	protocols            []JoinProtocol // in the member's order of preference; never changed
-	assignment           []byte         // of the last stable generation; never changed
+	protocols            []JoinProtocol // in the member's order of preference; immutable
+	assignment           []byte         // from the last stable generation; immutable
 
-	seq   uint64 // the order in which members came
-	isNew bool   // it joined, and no generation has it yet
-	// former is the member epoch that it had when the group was of KIP-848's protocol,
-	// which it goes by until it joins again or the next generation begins; 0: none.
+	seq   uint64 // join order
+	isNew bool   // joined, but not yet part of a generation
+	// former is the member epoch from before the group was downgraded from KIP-848, or 0. It stays
+	// valid until the member rejoins or the next generation begins.
 	former int32
-	synced bool // it asked for its assignment in this generation
-	// joining and syncing are what its requests wait for, one of each at most.
+	synced bool // sent SyncGroup in this generation
+	// joining and syncing are the member's pending responses, at most one of each.
 	joining *answer[JoinResponse]
 	syncing *answer[SyncResponse]
 	session alarm
 }
 
-// pendingMember is an id that was given out with ErrMemberIDRequired.
+// pendingMember is a member id that was issued with ErrMemberIDRequired.
 type pendingMember struct {
 	seq     uint64
 	expires alarm
 }
 
-// newMemberJoinTimeout is after what a new member is given up whose JoinGroup waits
-// for the others: nobody hears of it meanwhile. It is Kafka's.
+// newMemberJoinTimeout is when a new member is removed if its JoinGroup is still waiting for other
+// members; it sends no heartbeats meanwhile. The value is Kafka's.
 const newMemberJoinTimeout = 5 * time.Minute
 
-// classicGroup returns the group's classic side, making it if there is none.
+// classicGroup returns the group's classic state, creating it if needed.
 func (g *group) classicGroup() *classicGroup {
 	if g.classic == nil {
 		g.classic = newClassicGroup()
@@ -95,7 +94,7 @@ func newClassicGroup() *classicGroup {
 	}
 }
 
-// dropClassic forgets the classic side of a group if nothing is left of it.
+// dropClassic discards a group's classic state if it is empty.
 func (s *state) dropClassic(g *group) {
 	if c := g.classic; c.value == nil && c.state == StateEmpty && len(c.pending) == 0 {
 		g.classic = nil
@@ -103,7 +102,7 @@ func (s *state) dropClassic(g *group) {
 	}
 }
 
-// loadClassic builds the group from what is durable.
+// loadClassic rebuilds a classic group from its durable value.
 func (s *state) loadClassic(g *group, now time.Time, timeout time.Duration) {
 	c, v := g.classic, g.classic.value
 	c.generation, c.protocolType, c.protocol, c.leader = v.generation, v.protocolType, v.protocol, v.leader
@@ -115,7 +114,7 @@ func (s *state) loadClassic(g *group, now time.Time, timeout time.Duration) {
 	}
 	for _, mv := range v.members {
 		if mv.id == "" {
-			continue // of another hand, as what follows: an empty id is nobody's
+			continue // leat writes neither empty nor duplicate ids, but another writer might
 		}
 		if old := c.members[mv.id]; old != nil {
 			s.alarms.stop(&old.session)
@@ -138,7 +137,7 @@ func (s *state) loadClassic(g *group, now time.Time, timeout time.Duration) {
 	case len(c.members) == 0:
 		c.protocol, c.leader = "", ""
 	case c.members[c.leader] == nil:
-		// It had just become one of this protocol, and its members were to join again.
+		// The group had just been downgraded, and its members had yet to rejoin.
 		c.state = StatePreparingRebalance
 		c.timer.ring = func(t *tx) { t.classicTimer(g) }
 		s.alarms.set(&c.timer, now.Add(c.rebalanceTimeout()))
@@ -147,7 +146,7 @@ func (s *state) loadClassic(g *group, now time.Time, timeout time.Duration) {
 	}
 }
 
-// ordered returns the members in the order in which they came.
+// ordered returns the members in join order.
 func (c *classicGroup) ordered() []*classicMember {
 	return slices.SortedFunc(maps.Values(c.members), func(a, b *classicMember) int {
 		if a.seq < b.seq {
@@ -157,7 +156,7 @@ func (c *classicGroup) ordered() []*classicMember {
 	})
 }
 
-// rebalanceTimeout is the longest of the members'.
+// rebalanceTimeout returns the longest rebalance timeout of any member.
 func (c *classicGroup) rebalanceTimeout() time.Duration {
 	var d time.Duration
 	for _, m := range c.members {
@@ -166,8 +165,8 @@ func (c *classicGroup) rebalanceTimeout() time.Duration {
 	return d
 }
 
-// common returns the protocols that every member but except supports, all of them
-// (nil) if there is none.
+// common returns the protocols supported by every member other than except. It returns nil, meaning
+// any protocol, if there is no such member.
 func (c *classicGroup) common(except *classicMember) map[string]bool {
 	var common map[string]bool
 	for _, m := range c.members {
@@ -175,7 +174,7 @@ func (c *classicGroup) common(except *classicMember) map[string]bool {
 			continue
 		}
 		if len(m.protocols) == len(common) && !slices.ContainsFunc(m.protocols, func(p JoinProtocol) bool { return !common[p.Name] }) {
-			continue // the usual case: all have the same ones
+			continue // common case: all members have the same protocols
 		}
 		next := make(map[string]bool, len(m.protocols))
 		for _, p := range m.protocols {
@@ -188,8 +187,8 @@ func (c *classicGroup) common(except *classicMember) map[string]bool {
 	return common
 }
 
-// supports reports whether somebody with these protocols can be in the group, in
-// the place of except if that is not nil.
+// supports reports whether a member with these protocols can join the group, replacing except if it
+// is not nil.
 func (c *classicGroup) supports(protocolType string, protocols []JoinProtocol, except *classicMember) bool {
 	common := c.common(except)
 	if common == nil {
@@ -199,12 +198,12 @@ func (c *classicGroup) supports(protocolType string, protocols []JoinProtocol, e
 		slices.ContainsFunc(protocols, func(p JoinProtocol) bool { return common[p.Name] })
 }
 
-// selected returns the protocol that most members like best of those that all
-// support; of several the one that the first member prefers.
+// selected returns the protocol that most members prefer among those that all support. The first
+// member's preference breaks ties.
 func (c *classicGroup) selected() string {
 	common := c.common(nil)
 	votes := make(map[string]int)
-	var names []string // in the order of preference, of the first member first
+	var names []string // in order of preference, starting with the first member
 	for _, m := range c.ordered() {
 		voted := false
 		for _, p := range m.protocols {
@@ -229,8 +228,8 @@ func (c *classicGroup) selected() string {
 	return best
 }
 
-// subscribed adds the topics that members subscribe to, and reports false if it
-// cannot tell which those are.
+// subscribed adds the members' subscribed topics to into. It reports false if a subscription cannot
+// be decoded.
 func (c *classicGroup) subscribed(into map[string]bool) bool {
 	for _, m := range c.members {
 		for _, p := range m.protocols {
@@ -246,7 +245,7 @@ func (c *classicGroup) subscribed(into map[string]bool) bool {
 	return true
 }
 
-// metadata returns what the member says for a protocol; nil if it does not have it.
+// metadata returns the member's metadata for a protocol, or nil if the member does not support it.
 func (m *classicMember) metadata(protocol string) []byte {
 	for _, p := range m.protocols {
 		if p.Name == protocol {
@@ -256,7 +255,7 @@ func (m *classicMember) metadata(protocol string) []byte {
 	return nil
 }
 
-// bytes is the size of the member's protocols.
+// bytes returns the size of the member's protocols.
 func (m *classicMember) bytes() int { return protocolBytes(m.protocols) }
 
 func protocolBytes(protocols []JoinProtocol) int {
@@ -273,7 +272,7 @@ func sameProtocols(a, b []JoinProtocol) bool {
 	})
 }
 
-// asValue is the group as a record has it.
+// asValue returns the group's state as a record value.
 func (c *classicGroup) asValue(nowMs int64) *classicValue {
 	v := &classicValue{protocolType: c.protocolType, generation: c.generation, protocol: c.protocol, leader: c.leader,
 		stateMs: nowMs}
@@ -286,7 +285,7 @@ func (c *classicGroup) asValue(nowMs int64) *classicValue {
 	return v
 }
 
-// nextGeneration follows the generation, never negative.
+// nextGeneration returns the next generation number, which is never negative.
 func (c *classicGroup) nextGeneration() int32 {
 	if c.generation < 0 || c.generation == math.MaxInt32 {
 		return 1
@@ -294,7 +293,7 @@ func (c *classicGroup) nextGeneration() int32 {
 	return c.generation + 1
 }
 
-// toClassic makes the group one of the classic protocol. It has no members.
+// toClassic converts a group without KIP-848 members to the classic protocol.
 func (t *tx) toClassic(g *group) *classicGroup {
 	c := g.classicGroup()
 	if g.meta != nil || g.assignmentEpoch != 0 || len(g.target) > 0 {
@@ -305,21 +304,20 @@ func (t *tx) toClassic(g *group) *classicGroup {
 	return c
 }
 
-// toConsumer makes the group, if there is one, one of KIP-848's protocol. It has no
-// classic members.
+// toConsumer converts a group without classic members to KIP-848, if the group exists.
 func (t *tx) toConsumer(id string) {
 	if g := t.groups[id]; g != nil {
 		t.clearClassic(g)
 	}
 }
 
-// clearClassic removes what the classic protocol left of a group without members.
+// clearClassic deletes the classic state of a group without members.
 func (t *tx) clearClassic(g *group) {
 	c := g.classic
 	if c == nil {
 		return
 	}
-	for id := range c.pending { // in no order: only alarms are stopped
+	for id := range c.pending { // order is irrelevant: this only stops alarms
 		t.dropPending(c, id)
 	}
 	if c.value != nil {
@@ -336,8 +334,8 @@ func (t *tx) dropPending(c *classicGroup, id string) {
 	}
 }
 
-// describeClassic completes a description. As in Kafka, what members say and have is
-// shown of a stable group only.
+// describeClassic fills in the description of a classic group. As in Kafka, members' metadata and
+// assignments are shown only while the group is stable.
 func (t *tx) describeClassic(g *group, d *GroupDescription) {
 	c := g.classic
 	d.Epoch, d.Assignor = c.generation, ""
@@ -360,8 +358,8 @@ func (t *tx) describeClassic(g *group, d *GroupDescription) {
 	d.ReadClassic(t.opts.Topics)
 }
 
-// ReadClassic sets Topics, Assigned and Target of the members of a classic group, if they
-// are consumers, by their Metadata and Assignment.
+// ReadClassic decodes the Metadata and Assignment of a classic group's members into Topics,
+// Assigned and Target, if the members are consumers.
 func (d *GroupDescription) ReadClassic(topics Topics) {
 	if d.ProtocolType != protocolTypeConsumer {
 		return
@@ -378,7 +376,7 @@ func (d *GroupDescription) ReadClassic(topics Topics) {
 	}
 }
 
-// protocolType is what the group's members are.
+// protocolType returns the protocol type of the group's members.
 func (g *group) protocolType() string {
 	switch g.protocol() {
 	case ProtocolConsumer:

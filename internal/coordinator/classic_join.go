@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// JoinProtocol is a protocol that a classic member supports: an assignor, of
-// consumers, and what the member says of itself for it.
+// JoinProtocol is a protocol that a classic member supports (for consumers, an assignor), with the
+// member's metadata for it.
 type JoinProtocol struct {
 	Name     string
 	Metadata []byte
@@ -20,70 +20,70 @@ type JoinProtocol struct {
 
 // JoinRequest is the classic protocol's JoinGroup.
 type JoinRequest struct {
-	// Group is the group's id: 1 to 32767 bytes.
+	// Group is the group id, 1 to 32767 bytes.
 	Group string
-	// Member is empty for one that is new, or restarted under its InstanceID.
+	// Member is empty for a new member, or for a static member that has restarted.
 	Member string
 	// InstanceID is group.instance.id; empty for a dynamic member.
 	InstanceID string
 	// ClientID and ClientHost are shown by DescribeGroup.
 	ClientID, ClientHost string
-	// SessionTimeout is after how much silence the member is removed, within
-	// ClassicOptions.MinSessionTimeout and MaxSessionTimeout.
+	// SessionTimeout is how long the member may go without a heartbeat before it is removed. It
+	// must be between ClassicOptions.MinSessionTimeout and MaxSessionTimeout.
 	SessionTimeout time.Duration
-	// RebalanceTimeout is how long the group waits for this member when it rebalances.
-	// Zero or negative: SessionTimeout, as in version 0 of JoinGroup.
+	// RebalanceTimeout is how long the group waits for this member during a rebalance. Zero or
+	// negative means SessionTimeout, as in JoinGroup v0.
 	RebalanceTimeout time.Duration
-	// ProtocolType is what the members are: "consumer", "connect". Not empty.
+	// ProtocolType is the kind of member, such as "consumer" or "connect". Required.
 	ProtocolType string
-	// Protocols are in the member's order of preference: 1 to 100, names of 1 to 32767
-	// bytes, ClassicOptions.MemberMaxBytes in all.
+	// Protocols lists 1 to 100 protocols in order of preference, with names of 1 to 32767 bytes and
+	// at most ClassicOptions.MemberMaxBytes in total.
 	Protocols []JoinProtocol
-	// RequireMemberID has a new dynamic member join twice, so that one that never
-	// hears the answer leaves no trace (KIP-394): version 4 and above.
+	// RequireMemberID makes a new dynamic member join twice, so that a member that never receives
+	// the response leaves no state behind (KIP-394, JoinGroup v4+).
 	RequireMemberID bool
-	// CanSkipAssignment says that the member understands JoinResponse.SkipAssignment
-	// (KIP-814): version 9 and above.
+	// CanSkipAssignment is set if the member supports JoinResponse.SkipAssignment (KIP-814,
+	// JoinGroup v9+).
 	CanSkipAssignment bool
 }
 
-// JoinResponse is what a member of the new generation is told.
+// JoinResponse describes the new generation to a member.
 type JoinResponse struct {
 	Member                 string
 	Generation             int32
 	ProtocolType, Protocol string
-	// Leader is the id of the member that makes the assignment. A static member that
-	// was the leader and came back without a rebalance, and cannot skip the
-	// assignment, finds its old id there: it is to behave as a follower.
+	// Leader is the id of the member that computes the assignment. A static leader that restarts
+	// without a rebalance and cannot skip the assignment gets its old id here, so that it acts as a
+	// follower.
 	Leader string
-	// SkipAssignment tells the leader that the assignment stands: it syncs with none.
+	// SkipAssignment tells the leader to keep the current assignment and sync without one.
 	SkipAssignment bool
-	// Members are all members, for the leader only.
+	// Members lists all members. It is set only for the leader.
 	Members []JoinedMember
 }
 
-// JoinedMember is what the leader is told of a member.
+// JoinedMember describes a member to the leader.
 type JoinedMember struct {
 	Member, InstanceID string
 	Metadata           []byte
 }
 
-// maxJoinProtocols bounds the protocols of one member.
+// maxJoinProtocols limits the number of protocols per member.
 const maxJoinProtocols = 100
 
-// maxClientIDInMember bounds what of a client id becomes part of a member id.
+// maxClientIDInMember limits the bytes of a client id that are used in a member id.
 const maxClientIDInMember = 255
 
-// JoinGroup lets a member into the next generation of its group. It returns when
-// that begins: when all members have joined, or the rebalance timeout has passed, or
-// for an empty group the initial delay. That can take minutes; if ctx ends first, the
-// member stays in the group until its session runs out. A second request of the same
-// member ends the first with ErrRebalanceInProgress.
+// JoinGroup adds a member to the next generation of its group. It blocks until that generation
+// begins: when all members have joined, the rebalance timeout expires or, for an empty group, the
+// initial delay has passed. This can take minutes. If ctx is done first, the member stays in the
+// group until its session expires. A second request from the same member fails the first with
+// ErrRebalanceInProgress.
 //
-// Refusals: *MemberError of ErrMemberIDRequired (join again with MemberError.Member),
-// ErrUnknownMember (join again without an id), ErrFencedInstance,
-// ErrRebalanceInProgress; *GroupError of ErrInconsistentProtocol, ErrGroupMaxSize,
-// ErrInvalidSessionTimeout, ErrInvalidGroupID; *RequestError.
+// JoinGroup fails with a *MemberError wrapping ErrMemberIDRequired (rejoin with
+// MemberError.Member), ErrUnknownMember (rejoin without an id), ErrFencedInstance or
+// ErrRebalanceInProgress; a *GroupError wrapping ErrInconsistentProtocol, ErrGroupMaxSize,
+// ErrInvalidSessionTimeout or ErrInvalidGroupID; or a *RequestError.
 func (c *Coordinator) JoinGroup(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	if err := c.checkJoin(&req); err != nil {
 		return JoinResponse{}, err
@@ -91,8 +91,8 @@ func (c *Coordinator) JoinGroup(ctx context.Context, req JoinRequest) (JoinRespo
 	return await(ctx, c, c.PartitionFor(req.Group), func(t *tx) (*answer[JoinResponse], error) { return t.join(&req) })
 }
 
-// checkJoin refuses what needs no state, and completes the request. It copies what
-// the request's slices hold.
+// checkJoin performs the stateless validation of a request and fills in defaults. It deep-copies
+// the request's slices.
 func (c *Coordinator) checkJoin(r *JoinRequest) error {
 	bad := func(field, rule string) error { return &RequestError{"JoinRequest." + field, rule} }
 	if err := checkClassicGroupID(r.Group); err != nil {
@@ -112,17 +112,17 @@ func (c *Coordinator) checkJoin(r *JoinRequest) error {
 		r.RebalanceTimeout = r.SessionTimeout
 	}
 	r.RebalanceTimeout = min(r.RebalanceTimeout, math.MaxInt32*time.Millisecond)
-	// As a record keeps them.
+	// Records store whole milliseconds.
 	r.SessionTimeout = r.SessionTimeout.Truncate(time.Millisecond)
 	r.RebalanceTimeout = max(r.RebalanceTimeout.Truncate(time.Millisecond), time.Millisecond)
 	if r.ProtocolType == "" || len(r.Protocols) == 0 {
-		return &GroupError{Group: r.Group, Err: ErrInconsistentProtocol, Detail: "the member names no protocol type, or no protocol"}
+		return &GroupError{Group: r.Group, Err: ErrInconsistentProtocol, Detail: "missing protocol type or protocols"}
 	}
 	if len(r.Protocols) > maxJoinProtocols {
 		return bad("Protocols", fmt.Sprintf("at most %d", maxJoinProtocols))
 	}
 	if n := protocolBytes(r.Protocols); n > c.opts.Classic.MemberMaxBytes {
-		return bad("Protocols", fmt.Sprintf("at most %d bytes in all, these are %d", c.opts.Classic.MemberMaxBytes, n))
+		return bad("Protocols", fmt.Sprintf("at most %d bytes in total, got %d", c.opts.Classic.MemberMaxBytes, n))
 	}
 	protocols := make([]JoinProtocol, 0, len(r.Protocols))
 	for _, p := range r.Protocols {
@@ -160,9 +160,8 @@ func (t *tx) join(req *JoinRequest) (*answer[JoinResponse], error) {
 	return t.addMember(g, req), nil
 }
 
-// admitClassic decides whether the request may be handled, and changes nothing. It
-// returns the group if there is one, and the member that joins or whose place is
-// taken, nil for a new one.
+// admitClassic checks whether the request is allowed, without changing state. It returns the group,
+// if it exists, and the member that is rejoining or being replaced (nil for a new member).
 func (t *tx) admitClassic(req *JoinRequest) (*group, *classicMember, error) {
 	full := func(g *group, detail string) (*group, *classicMember, error) {
 		e := &GroupError{Group: req.Group, State: StateDead, Detail: detail, Err: ErrGroupMaxSize}
@@ -206,23 +205,23 @@ func (t *tx) admitClassic(req *JoinRequest) (*group, *classicMember, error) {
 	}
 	if !c.supports(req.ProtocolType, req.Protocols, old) {
 		return nil, nil, &GroupError{Group: g.id, State: g.state(), Err: ErrInconsistentProtocol,
-			Detail: fmt.Sprintf("its protocol type is %q, and no protocol of the member is one of all others", clip([]byte(c.protocolType), 64))}
+			Detail: fmt.Sprintf("the group's protocol type is %q, and the member has no protocol that all other members support", clip([]byte(c.protocolType), 64))}
 	}
 	if n := c.room(old); n >= t.opts.GroupMaxSize {
-		return full(g, fmt.Sprintf("it has %d members (group.max.size)", n))
+		return full(g, fmt.Sprintf("the group has %d members (group.max.size)", n))
 	}
 	total := c.bytes + protocolBytes(req.Protocols)
 	if old != nil {
 		total -= old.bytes()
 	}
 	if limit := 4 * t.opts.Classic.GroupMaxBytes; total > limit {
-		return full(g, fmt.Sprintf("its members' metadata would be %d bytes, %d are allowed", total, limit))
+		return full(g, fmt.Sprintf("member metadata would total %d bytes, limit is %d", total, limit))
 	}
 	return g, old, nil
 }
 
-// room returns how many places are taken by others than m. In a rebalance a dynamic
-// member that has not joined again holds none: who comes first is in.
+// occupiedSlots returns how many members other than m count toward the size limit. During a
+// rebalance, dynamic members that have not rejoined do not count: slots go to the first to join.
 func (c *classicGroup) room(m *classicMember) int {
 	n := 0
 	for _, o := range c.members {
@@ -233,8 +232,7 @@ func (c *classicGroup) room(m *classicMember) int {
 	return n
 }
 
-// newClassicID makes a member id as Kafka does: what tells people who it is, and
-// then what makes it unique.
+// newClassicID generates a member id as Kafka does: a readable prefix and a unique suffix.
 func (t *tx) newClassicID(req *JoinRequest) string {
 	name := strings.ToValidUTF8(req.ClientID, "?")
 	if req.InstanceID != "" {
@@ -247,8 +245,8 @@ func (t *tx) newClassicID(req *JoinRequest) string {
 	return name + "-" + t.opts.NewMemberID()
 }
 
-// giveID gives a new member the id to join with, and keeps it for the time of its
-// session. If there are too many such ids the oldest is taken back.
+// issueMemberID issues the id that a new member must rejoin with, and reserves it for one session
+// timeout. If too many ids are pending, it drops the oldest.
 func (t *tx) giveID(g *group, req *JoinRequest) error {
 	c := g.classic
 	if len(c.pending) >= t.opts.GroupMaxSize {
@@ -269,7 +267,7 @@ func (t *tx) giveID(g *group, req *JoinRequest) error {
 	return t.refuseClassic(g, id, "", -1, ErrMemberIDRequired)
 }
 
-// addMember lets a new member in.
+// addMember adds a new member to the group.
 func (t *tx) addMember(g *group, req *JoinRequest) *answer[JoinResponse] {
 	c := t.toClassic(g)
 	id := req.Member
@@ -295,7 +293,7 @@ func (t *tx) addMember(g *group, req *JoinRequest) *answer[JoinResponse] {
 	return a
 }
 
-// say writes down what the member says of itself.
+// updateMember copies the protocols, client and timeouts from the request to m.
 func (c *classicGroup) say(m *classicMember, req *JoinRequest) {
 	c.bytes += protocolBytes(req.Protocols) - m.bytes()
 	m.protocols = req.Protocols
@@ -303,13 +301,13 @@ func (c *classicGroup) say(m *classicMember, req *JoinRequest) {
 	m.sessionTimeout, m.rebalanceTimeout = req.SessionTimeout, req.RebalanceTimeout
 }
 
-// rejoin handles a member that the group knows. It rebalances if the member has
-// changed, or if it is the leader, who asks for a new assignment by it.
+// rejoin handles JoinGroup from a known member. It starts a rebalance if the member's protocols
+// have changed or if the member is the leader, which rejoins to request a new assignment.
 func (t *tx) rejoin(g *group, m *classicMember, req *JoinRequest) (*answer[JoinResponse], error) {
 	c := g.classic
 	if !m.isNew && sameProtocols(m.protocols, req.Protocols) &&
 		(c.state == StateCompletingRebalance || c.state == StateStable && c.leader != m.id) {
-		// Our answer did not reach it, perhaps.
+		// The previous response may have been lost.
 		t.heard(m)
 		return replyNow(t, c.joined(m)), nil
 	}
@@ -318,13 +316,12 @@ func (t *tx) rejoin(g *group, m *classicMember, req *JoinRequest) (*answer[JoinR
 	c.say(m, req)
 	m.joining = newAnswer[JoinResponse]()
 	a := m.joining
-	t.changed(g, "a member joined again")
+	t.changed(g, "a member rejoined")
 	return a, nil
 }
 
-// replaceStatic lets the new process of a static member take the place of the old
-// one, which is fenced from now on. A stable group does not rebalance for it if the
-// member asks for what it asked for before (KIP-345).
+// replaceStatic replaces a static member with its new process and fences the old one. A stable
+// group does not rebalance if the subscription is unchanged (KIP-345).
 func (t *tx) replaceStatic(g *group, old *classicMember, req *JoinRequest) (*answer[JoinResponse], error) {
 	c := g.classic
 	fenced := t.refuseClassic(g, old.id, old.instanceID, -1, ErrFencedInstance)
@@ -360,11 +357,11 @@ func (t *tx) replaceStatic(g *group, old *classicMember, req *JoinRequest) (*ans
 	}
 	m.joining = newAnswer[JoinResponse]()
 	a := m.joining
-	t.changed(g, "a static member came back")
+	t.changed(g, "a static member restarted")
 	return a, nil
 }
 
-// joined is what a member of the generation is told.
+// joinResponse returns the JoinResponse for a member of the current generation.
 func (c *classicGroup) joined(m *classicMember) JoinResponse {
 	resp := JoinResponse{Member: m.id, Generation: c.generation, ProtocolType: c.protocolType, Protocol: c.protocol, Leader: c.leader}
 	if c.leader == m.id {

@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// validClassic checks what holds between the fields of a classic group.
+// validClassic checks the invariants of a classic group.
 func (g *group) validClassic(t require.TestingT, s *state) (sessions int) {
 	c := g.classic
 	if c == nil {
@@ -40,7 +40,7 @@ func (g *group) validClassic(t require.TestingT, s *state) (sessions int) {
 			sessions++
 			require.Same(t, &m.session, s.alarms.heap[m.session.pos-1])
 		} else {
-			require.True(t, m.joining != nil || m.syncing != nil, "%s is never given up", id)
+			require.True(t, m.joining != nil || m.syncing != nil, "%s can never expire", id)
 		}
 		if m.joining != nil {
 			require.Equal(t, StatePreparingRebalance, c.state, "%s waits for nothing", id)
@@ -49,7 +49,7 @@ func (g *group) validClassic(t require.TestingT, s *state) (sessions int) {
 			require.Equal(t, StateCompletingRebalance, c.state, "%s waits for nothing", id)
 		}
 		require.False(t, m.isNew && c.state != StatePreparingRebalance)
-		require.False(t, m.former != 0 && c.state != StatePreparingRebalance, "%s goes by an epoch of before the generation", id)
+		require.False(t, m.former != 0 && c.state != StatePreparingRebalance, "%s still uses a member epoch from before the generation", id)
 		if c.state != StatePreparingRebalance {
 			require.True(t, slices.ContainsFunc(m.protocols, func(p JoinProtocol) bool { return p.Name == c.protocol }))
 		}
@@ -71,7 +71,7 @@ func (g *group) validClassic(t require.TestingT, s *state) (sessions int) {
 		require.Contains(t, c.members, c.leader)
 		require.False(t, c.members[c.leader].synced && c.members[c.leader].syncing != nil)
 	case StateStable, StateEmpty:
-		// What everybody goes by is what is durable.
+		// The state in use matches the durable state.
 		if c.state == StateStable || c.value != nil {
 			require.Equal(t, c.value, c.asValue(c.value.stateMs))
 		}
@@ -81,38 +81,38 @@ func (g *group) validClassic(t require.TestingT, s *state) (sessions int) {
 	return sessions
 }
 
-// classicActor is a member as a client sees it.
+// classicActor is the client-side state of a member.
 type classicActor struct {
 	asking
 	id         string
 	generation int32
 	leader     bool
 	members    []JoinedMember
-	assignment string // of generation, once it has synced
+	assignment string // for generation, once synced
 	synced     bool
 	topics     []string
 }
 
-// classicModel drives a classic group and knows what must be true of it.
+// classicModel drives a classic group and checks its invariants.
 type classicModel struct {
 	crowd[*classicActor]
-	// assigned is what each generation gave each member, by its instance or id: one
-	// assignment per generation.
+	// assigned holds each member's assignment, by generation and then instance or member id. A
+	// generation has only one assignment.
 	assigned map[int32]map[string]string
-	highest  int32 // generation that anybody synced
+	highest  int32 // highest generation that any member synced
 }
 
-// TestClassicModel runs random histories of a classic group against what must hold:
-// one generation at a time and one assignment for it, nothing committed by a stale
-// member, the state is what a replay gives, every request is answered, and all comes
-// to rest when it is quiet.
+// TestClassicModel runs random histories of a classic group. It checks that there is one generation
+// at a time with one assignment, that stale members cannot commit, that the state matches a replay,
+// that every request gets a response, and that the group converges when idle.
 func TestClassicModel(t *testing.T) {
 	testenv.Sequential(t)
 	synctest.Test(t, func(t *testing.T) { rapid.Check(bubble{t}, runClassicModel) })
 }
 
-// bubble hides that it is a *testing.T, whose Deadline a bubble must not ask for. Rapid ends
-// after a day of the bubble's time then, some 500 checks: -count gives more, -rapid.checks does not.
+// bubble hides the *testing.T from rapid, because Deadline must not be called in a synctest bubble.
+// Rapid then stops after a day of bubble time, about 500 checks. Use -count for more; -rapid.checks
+// has no effect.
 type bubble struct{ *testing.T }
 
 func runClassicModel(t *rapid.T) {
@@ -150,7 +150,7 @@ func (m *classicModel) newcomer(t *rapid.T) {
 	m.join(t, a)
 }
 
-// restart is a static member that starts, perhaps in the place of another.
+// restart starts a static member, which may replace another.
 func (m *classicModel) restart(t *rapid.T) {
 	m.next++
 	instance := rapid.SampledFrom([]string{"i1", "i2"}).Draw(t, "instance")
@@ -168,7 +168,7 @@ func (m *classicModel) change(t *rapid.T) {
 	m.join(t, a)
 }
 
-// outcome handles a refusal as a client does; m.mu is held.
+// outcome handles an error as a client does. m.mu must be held.
 func (m *classicModel) outcome(t require.TestingT, a *classicActor, err error) {
 	var refused *MemberError
 	switch {
@@ -231,7 +231,7 @@ func (m *classicModel) sync(t *rapid.T, a *classicActor) {
 		if m.assigned[req.Generation] == nil {
 			m.assigned[req.Generation] = map[string]string{}
 		}
-		who := a.instance // a static member's successors have what it had
+		who := a.instance // a static member's successors inherit its assignment
 		if who == "" {
 			who = a.id
 		}
@@ -244,7 +244,7 @@ func (m *classicModel) sync(t *rapid.T, a *classicActor) {
 	})
 }
 
-// act is the next thing that a client does.
+// act performs a client's next step.
 func (m *classicModel) act(t *rapid.T, a *classicActor) {
 	switch {
 	case a.busy:
@@ -271,7 +271,7 @@ func (m *classicModel) leave(t *rapid.T) {
 	synctest.Wait()
 }
 
-// commit commits with a generation that may be old, and checks who may.
+// commit commits with a possibly stale generation and checks the fencing.
 func (m *classicModel) commit(t *rapid.T) {
 	a := m.pick(t)
 	m.next++
@@ -311,12 +311,12 @@ func (m *classicModel) commit(t *rapid.T) {
 	synctest.Wait()
 }
 
-// check holds after every action.
+// check verifies the invariants after every action.
 func (m *classicModel) check(t *rapid.T) {
 	m.checkState(t)
 
-	// Members that have an assignment and the coordinator's generation have what the
-	// log says: nobody else has it.
+	// A synced member of the current generation has the assignment in the log, and no other member
+	// has the same one.
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.inside(t, func(t require.TestingT, s *state) {

@@ -2,14 +2,14 @@ package coordinator
 
 import "log/slog"
 
-// prepareRebalance asks all members to join again, or begins an empty group's first
-// generation. Nothing happens if that is under way.
+// prepareRebalance asks all members to rejoin, or starts the first generation of an empty group. It
+// does nothing if the group is already in PreparingRebalance.
 func (t *tx) prepareRebalance(g *group, why string) {
 	c := g.classic
 	if c.state == StatePreparingRebalance {
 		return
 	}
-	t.opts.Logger.Debug("rebalance begins", "group", g.id, "generation", c.generation, "members", len(c.members), "why", why)
+	t.opts.Logger.Debug("rebalance started", "group", g.id, "generation", c.generation, "members", len(c.members), "why", why)
 	if c.state == StateCompletingRebalance {
 		for _, m := range c.ordered() {
 			if m.syncing != nil {
@@ -36,7 +36,7 @@ func (t *tx) prepareRebalance(g *group, why string) {
 	t.alarms.set(&c.timer, t.now.Add(delay))
 }
 
-// classicTimer is what the group's timer does.
+// classicTimer runs when the group's timer fires.
 func (t *tx) classicTimer(g *group) {
 	c := g.classic
 	switch {
@@ -51,8 +51,8 @@ func (t *tx) classicTimer(g *group) {
 	}
 }
 
-// tryCompleteJoin ends the wait for members once all are there, and all to whom an
-// id was given.
+// tryCompleteJoin completes the join phase if all members have joined and no issued member id is
+// pending.
 func (t *tx) tryCompleteJoin(g *group) {
 	c := g.classic
 	if c.state != StatePreparingRebalance || c.initial || len(c.pending) > 0 {
@@ -66,8 +66,8 @@ func (t *tx) tryCompleteJoin(g *group) {
 	t.completeJoin(g)
 }
 
-// completeJoin begins the next generation, with those who have joined. Static
-// members who have not keep their place until their session ends.
+// completeJoin starts the next generation with the members that have joined. Static members that
+// have not joined stay in the group until their sessions expire.
 func (t *tx) completeJoin(g *group) {
 	c := g.classic
 	c.initial = false
@@ -75,12 +75,12 @@ func (t *tx) completeJoin(g *group) {
 	for _, m := range c.ordered() {
 		if m.joining == nil && m.instanceID == "" {
 			t.opts.Logger.Warn("member removed", slog.String("group", g.id), slog.String("member", m.id),
-				slog.Any("generation", c.generation), slog.String("why", "it did not join again within the rebalance timeout"))
+				slog.Any("generation", c.generation), slog.String("why", "did not rejoin within the rebalance timeout"))
 			t.dropMember(g, m)
 		}
 	}
 	if len(c.members) > 0 && !c.elect() {
-		// Only static members who are away are left: their sessions will end.
+		// Only absent static members remain. Wait for their sessions to expire.
 		t.alarms.set(&c.timer, t.now.Add(c.rebalanceTimeout()))
 		return
 	}
@@ -99,8 +99,8 @@ func (t *tx) completeJoin(g *group) {
 	t.alarms.set(&c.timer, t.now.Add(c.rebalanceTimeout()))
 }
 
-// elect makes sure that the leader is one who has joined, the first by age if it
-// has to be another one. It reports false if nobody has.
+// elect keeps the leader if it has rejoined, and otherwise picks the oldest member that has. It
+// reports false if no member has joined.
 func (c *classicGroup) elect() bool {
 	if m := c.members[c.leader]; m != nil && m.joining != nil {
 		return true
@@ -114,15 +114,15 @@ func (c *classicGroup) elect() bool {
 	return false
 }
 
-// expireUnsynced removes the members who have not asked for their assignment within
-// the rebalance timeout: they may not even know the generation.
+// expireUnsynced removes members that have not sent SyncGroup within the rebalance timeout, since
+// they may not even know the generation.
 func (t *tx) expireUnsynced(g *group) {
 	removed := false
 	for _, m := range g.classic.ordered() {
 		if !m.synced {
 			t.opts.Logger.Warn("member removed", slog.String("group", g.id), slog.String("member", m.id),
 				slog.String("instance", m.instanceID), slog.Any("generation", g.classic.generation),
-				slog.String("why", "it did not sync within the rebalance timeout"))
+				slog.String("why", "did not sync within the rebalance timeout"))
 			t.dropMember(g, m)
 			removed = true
 		}
@@ -132,25 +132,25 @@ func (t *tx) expireUnsynced(g *group) {
 	}
 }
 
-// expireSession removes a member that was silent for too long.
+// expireSession removes a member whose session has expired.
 func (t *tx) expireSession(g *group, m *classicMember) {
 	if !m.isNew && (m.joining != nil || m.syncing != nil) {
-		return // it waits for others; it has to be heard of again once it is answered
+		return // waiting for other members; its session restarts with the response
 	}
 	t.opts.Logger.Warn("member removed", slog.String("group", g.id), slog.String("member", m.id),
-		slog.String("instance", m.instanceID), slog.Any("generation", g.classic.generation), slog.String("why", "its session ran out"))
+		slog.String("instance", m.instanceID), slog.Any("generation", g.classic.generation), slog.String("why", "session expired"))
 	t.dropMember(g, m)
-	t.changed(g, "a member's session ran out")
+	t.changed(g, "a member's session expired")
 }
 
-// expirePending takes an id back that nobody joined with.
+// expirePending drops an issued member id that was never used to join.
 func (t *tx) expirePending(g *group, id string) {
 	t.dropPending(g.classic, id)
 	t.tryCompleteJoin(g)
 	t.dropClassic(g)
 }
 
-// changed lets the group move on after members were dropped.
+// membershipChanged starts or advances a rebalance after members have joined or been removed.
 func (t *tx) changed(g *group, why string) {
 	if g.classic.state == StatePreparingRebalance {
 		t.tryCompleteJoin(g)
@@ -159,8 +159,8 @@ func (t *tx) changed(g *group, why string) {
 	}
 }
 
-// dropMember takes a member out of the group and answers what it waits for; changed
-// or prepareRebalance has to follow.
+// dropMember removes a member and fails its pending requests. The caller must then call
+// membershipChanged or prepareRebalance.
 func (t *tx) dropMember(g *group, m *classicMember) {
 	c := g.classic
 	gone := t.refuseClassic(g, m.id, m.instanceID, c.generation, ErrUnknownMember)
@@ -177,14 +177,14 @@ func (t *tx) dropMember(g *group, m *classicMember) {
 	}
 }
 
-// heard starts the member's session anew.
+// renewSession restarts the member's session timeout.
 func (t *tx) heard(m *classicMember) {
 	if !m.isNew {
 		t.alarms.set(&m.session, t.now.Add(m.sessionTimeout))
 	}
 }
 
-// refuseClassic makes the error for a member of a classic group.
+// classicError returns a *MemberError for a member of a classic group.
 func (t *tx) refuseClassic(g *group, member, instance string, generation int32, kind error) error {
 	e := &MemberError{Group: g.id, Member: member, InstanceID: instance, Epoch: generation, Current: -1, Err: kind}
 	if g.classic != nil && kind != ErrUnknownMember {
@@ -193,8 +193,8 @@ func (t *tx) refuseClassic(g *group, member, instance string, generation int32, 
 	return e
 }
 
-// checkClassic returns the group and the member if it is a current one: known, not
-// fenced, of this generation.
+// checkClassic returns the group and the member if the member is known, not fenced and in the
+// current generation.
 func (t *tx) checkClassic(id, member, instance string, generation int32) (*group, *classicMember, error) {
 	g := t.groups[id]
 	if g == nil {
@@ -216,21 +216,21 @@ func (t *tx) checkClassic(id, member, instance string, generation int32) (*group
 	case m == nil:
 		return nil, nil, t.refuseClassic(g, member, instance, generation, ErrUnknownMember)
 	case m.former != 0 && generation == m.former && c.state == StatePreparingRebalance:
-	case generation != c.generation || m.isNew: // a new one is of the next generation
+	case generation != c.generation || m.isNew: // a new member belongs to the next generation
 		return nil, nil, t.refuseClassic(g, member, instance, generation, ErrIllegalGeneration)
 	}
 	return g, m, nil
 }
 
-// mayCommitClassic fences: in a group with members nobody but a member of this
-// generation commits, and not before it can know what is assigned to it.
+// mayCommitClassic fences commits to a classic group with members. Only a member of the current
+// generation may commit, and only once the generation has an assignment.
 func (t *tx) mayCommitClassic(g *group, req *CommitRequest) error {
 	_, m, err := t.checkClassic(req.Group, req.Member, req.InstanceID, req.Epoch)
 	if err != nil {
 		return err
 	}
 	if req.Producer != nil {
-		return nil // as in Kafka, whatever the group's state
+		return nil // as in Kafka, regardless of the group's state
 	}
 	if g.classic.state == StateCompletingRebalance {
 		return t.refuseClassic(g, req.Member, req.InstanceID, req.Epoch, ErrRebalanceInProgress)

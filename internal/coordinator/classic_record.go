@@ -2,21 +2,20 @@ package coordinator
 
 import "github.com/leatlog/leat/internal/coordinator/eventloop"
 
-// classicRecord is GroupMetadata: a group of the classic protocol as it was when it
-// became stable or empty. Key 2.
+// classicRecord is Kafka's GroupMetadata (key 2): a classic group's state when it last became
+// stable or empty.
 type classicRecord struct {
 	group string
 	value *classicValue
 }
 
-// classicValue is never changed: a change is a new one.
+// classicValue is immutable.
 type classicValue struct {
 	protocolType string
 	generation   int32
-	protocol     string // empty: none is selected, there are no members
+	protocol     string // empty if the group has no members
 	leader       string
-	// stateMs is when the group got into this state, Unix milliseconds; -1 when
-	// unknown.
+	// stateMs is when the group entered this state, in Unix milliseconds, or -1 if unknown.
 	stateMs int64
 	members []classicMemberValue
 }
@@ -30,7 +29,7 @@ type classicMemberValue struct {
 	subscription, assignment []byte
 }
 
-// bytes is about what the value takes as a record.
+// bytes returns the approximate encoded size of the value.
 func (v *classicValue) bytes() int {
 	n := 0
 	for i := range v.members {
@@ -71,10 +70,10 @@ func getClassicValue(d *eventloop.Decoder) *classicValue {
 	v := &classicValue{stateMs: -1}
 	version := d.Int16()
 	if version < 0 || version > 4 {
-		d.Fail("version %d of GroupMetadataValue is not known", version)
+		d.Fail("unknown version %d of GroupMetadataValue", version)
 		return v
 	}
-	// Version 4 is the flexible one: compact, and with tagged fields.
+	// Version 4 is flexible: it uses compact types and tagged fields.
 	str, null, bytes, end := d.Text, d.NullableText, d.Bytes, func() {}
 	count := d.Count32
 	if version >= 4 {
@@ -112,8 +111,8 @@ func getClassicValue(d *eventloop.Decoder) *classicValue {
 	return v
 }
 
-// minClassicMemberBytes is what a member takes at least, in the shortest version:
-// three empty strings, a null, two integers, two empty arrays and the tags.
+// minClassicMemberBytes is the minimum encoded size of a member in the most compact version: three
+// empty strings, a null, two integers, two empty arrays and the tags.
 const minClassicMemberBytes = 3 + 1 + 8 + 2 + 1
 
 func (r *classicRecord) apply(s *state) {

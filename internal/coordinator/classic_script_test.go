@@ -14,14 +14,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// subscription is what a consumer says of itself.
+// subscription returns an encoded consumer subscription.
 func subscription(topics ...string) []byte {
 	m := kmsg.NewConsumerMemberMetadata()
 	m.Version, m.Topics = 3, topics
 	return m.AppendTo(nil)
 }
 
-// owning is subscription of a consumer that keeps partitions while it joins.
+// owning is like subscription for a consumer that keeps partitions while it joins.
 func owning(owned []TopicPartitions, topics ...string) []byte {
 	m := kmsg.NewConsumerMemberMetadata()
 	m.Version, m.Topics = 3, topics
@@ -34,7 +34,7 @@ func owning(owned []TopicPartitions, topics ...string) []byte {
 	return m.AppendTo(nil)
 }
 
-// assignment is what a leader of consumers gives a member.
+// assignment returns an encoded consumer assignment.
 func assignment(list []TopicPartitions) []byte {
 	a := kmsg.NewConsumerMemberAssignment()
 	for _, tp := range list {
@@ -45,15 +45,15 @@ func assignment(list []TopicPartitions) []byte {
 	return a.AppendTo(nil)
 }
 
-// classicScript is what a script knows of the members of classic groups.
+// classicScript is a script's state for the members of classic groups.
 type classicScript struct {
 	ids         map[string]string // group/name -> member id
 	generations map[string]int32
-	last        int // of the ids given out
+	last        int // number of the last issued id
 
 	wg  sync.WaitGroup
 	mu  sync.Mutex
-	out []string // what came since the last command
+	out []string // responses since the last command
 }
 
 func (s *classicScript) newID() string {
@@ -61,7 +61,7 @@ func (s *classicScript) newID() string {
 	return fmt.Sprint(s.last)
 }
 
-// answered returns what came since the last command, ordered by member.
+// answered returns the responses since the last command, ordered by member.
 func (s *classicScript) answered() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,7 +71,7 @@ func (s *classicScript) answered() string {
 	return out
 }
 
-// async runs a request that may wait, and notes its answer.
+// async runs a request that may block, and records its response.
 func (s *classicScript) async(name string, request func() string) string {
 	s.wg.Go(func() {
 		line := request()

@@ -5,15 +5,14 @@ import "context"
 // ClassicHeartbeatRequest is the classic protocol's Heartbeat.
 type ClassicHeartbeatRequest struct {
 	Group, Member string
-	// InstanceID is group.instance.id of a static member; empty: not checked.
+	// InstanceID is a static member's group.instance.id. If empty, it is not checked.
 	InstanceID string
 	Generation int32
 }
 
-// ClassicHeartbeat says that a member is alive. It fails with a *MemberError of
-// ErrRebalanceInProgress (the member is to join again; it counts as alive),
-// ErrUnknownMember, ErrFencedInstance or ErrIllegalGeneration, or a *GroupError of
-// ErrInvalidGroupID.
+// ClassicHeartbeat renews a classic member's session. It fails with a *MemberError wrapping
+// ErrRebalanceInProgress (the session is renewed, but the member must rejoin), ErrUnknownMember,
+// ErrFencedInstance or ErrIllegalGeneration, or a *GroupError wrapping ErrInvalidGroupID.
 func (c *Coordinator) ClassicHeartbeat(ctx context.Context, req ClassicHeartbeatRequest) error {
 	if err := checkClassicGroupID(req.Group); err != nil {
 		return err
@@ -35,30 +34,30 @@ func (c *Coordinator) ClassicHeartbeat(ctx context.Context, req ClassicHeartbeat
 	return err
 }
 
-// LeavingMember is a member that leaves, or that an administrator removes.
+// LeavingMember identifies a member that leaves or is removed by an administrator.
 type LeavingMember struct {
-	// Member may be empty if InstanceID is given: then it is whoever holds that.
+	// Member may be empty if InstanceID is set, which selects the holder of that instance id.
 	Member     string
 	InstanceID string
 }
 
-// LeaveRequest is the classic protocol's LeaveGroup. A request of version 2 and below
-// is one with a single member.
+// LeaveRequest is the classic protocol's LeaveGroup. Up to v2 a request has a single member.
 type LeaveRequest struct {
 	Group   string
 	Members []LeavingMember
 }
 
-// LeaveResult is what became of one LeavingMember.
+// LeaveResult is the result for one LeavingMember.
 type LeaveResult struct {
 	Member, InstanceID string
-	// Err is nil, or a *MemberError of ErrUnknownMember or ErrFencedInstance; the
-	// other members are not affected.
+	// Err is nil or a *MemberError wrapping ErrUnknownMember or ErrFencedInstance. It does not
+	// affect the other members.
 	Err error
 }
 
-// LeaveGroup removes members from a group, of either protocol, and the group rebalances. The
-// results are in the request's order. Those of a group that does not exist are unknown. It fails with a *GroupError of ErrInvalidGroupID.
+// LeaveGroup removes members from a group of either protocol and starts a rebalance. Results are in
+// request order; if the group does not exist, every member is reported as unknown. LeaveGroup fails
+// with a *GroupError wrapping ErrInvalidGroupID.
 func (c *Coordinator) LeaveGroup(ctx context.Context, req LeaveRequest) ([]LeaveResult, error) {
 	if err := checkClassicGroupID(req.Group); err != nil {
 		return nil, err

@@ -6,8 +6,7 @@ import (
 	"fmt"
 )
 
-// MemberAssignment is what the leader gives a member, as bytes that members
-// understand.
+// MemberAssignment is the leader's assignment for one member, as opaque bytes.
 type MemberAssignment struct {
 	Member     string
 	Assignment []byte
@@ -16,29 +15,30 @@ type MemberAssignment struct {
 // SyncRequest is the classic protocol's SyncGroup.
 type SyncRequest struct {
 	Group, Member string
-	// InstanceID is group.instance.id of a static member; empty: not checked.
+	// InstanceID is a static member's group.instance.id. If empty, it is not checked.
 	InstanceID string
 	Generation int32
-	// ProtocolType and Protocol are those of the JoinResponse; empty: not checked.
+	// ProtocolType and Protocol must match the JoinResponse. If empty, they are not checked.
 	ProtocolType, Protocol string
-	// Assignments are the leader's; of others they are not looked at. A member that
-	// is left out has nothing, one that does not exist is passed over.
+	// Assignments are ignored unless the member is the leader. Omitted members get an empty
+	// assignment, and unknown members are skipped.
 	Assignments []MemberAssignment
 }
 
-// SyncResponse is what a member has to do.
+// SyncResponse carries a member's assignment.
 type SyncResponse struct {
 	ProtocolType, Protocol string
 	Assignment             []byte
 }
 
-// SyncGroup gives a member its assignment, and takes the leader's for all. It returns
-// when the leader's is durable. That can take as long as the rebalance timeout; a
-// second request of the same member ends the first with ErrRebalanceInProgress.
+// SyncGroup returns a member's assignment and, if the member is the leader, stores the assignments
+// of all members. It blocks until the leader's assignments are durable, which can take up to the
+// rebalance timeout. A second request from the same member fails the first with
+// ErrRebalanceInProgress.
 //
-// Refusals: *MemberError of ErrUnknownMember, ErrFencedInstance, ErrIllegalGeneration
-// or ErrRebalanceInProgress; *GroupError of ErrInconsistentProtocol or
-// ErrInvalidGroupID; *RequestError of a leader whose assignments exceed
+// SyncGroup fails with a *MemberError wrapping ErrUnknownMember, ErrFencedInstance,
+// ErrIllegalGeneration or ErrRebalanceInProgress; a *GroupError wrapping ErrInconsistentProtocol or
+// ErrInvalidGroupID; or a *RequestError if the leader's assignments exceed
 // ClassicOptions.GroupMaxBytes.
 func (c *Coordinator) SyncGroup(ctx context.Context, req SyncRequest) (SyncResponse, error) {
 	if err := checkClassicGroupID(req.Group); err != nil {
@@ -58,7 +58,7 @@ func (t *tx) sync(req *SyncRequest) (*answer[SyncResponse], error) {
 	c := g.classic
 	if req.ProtocolType != "" && req.ProtocolType != c.protocolType || req.Protocol != "" && req.Protocol != c.protocol {
 		return nil, &GroupError{Group: g.id, State: c.state, Err: ErrInconsistentProtocol,
-			Detail: fmt.Sprintf("this generation's is %q of type %q", clip([]byte(c.protocol), 64), clip([]byte(c.protocolType), 64))}
+			Detail: fmt.Sprintf("this generation uses protocol %q of type %q", clip([]byte(c.protocol), 64), clip([]byte(c.protocolType), 64))}
 	}
 	switch {
 	case c.state == StatePreparingRebalance:
@@ -77,8 +77,8 @@ func (t *tx) sync(req *SyncRequest) (*answer[SyncResponse], error) {
 	return replyNow(t, c.assignedTo(m)), nil
 }
 
-// assign writes the leader's assignment down, and tells those who wait for it. The
-// timer goes on for those who have not asked yet.
+// assign stores the leader's assignments and responds to the waiting members. The timer keeps
+// running for members that have not synced yet.
 func (t *tx) assign(g *group, assignments []MemberAssignment) error {
 	c := g.classic
 	given := make(map[string][]byte, len(c.members))
@@ -94,7 +94,7 @@ func (t *tx) assign(g *group, assignments []MemberAssignment) error {
 	size := v.bytes()
 	if limit := t.opts.Classic.GroupMaxBytes; size > limit {
 		return &RequestError{"SyncRequest.Assignments",
-			fmt.Sprintf("at most %d bytes as a record together with the members' metadata, these are %d", limit, size)}
+			fmt.Sprintf("at most %d bytes encoded, including member metadata, got %d", limit, size)}
 	}
 	for i := range v.members {
 		c.members[v.members[i].id].assignment = v.members[i].assignment

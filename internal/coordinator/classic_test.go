@@ -62,8 +62,7 @@ func TestClassicBadRequests(t *testing.T) {
 	require.Zero(t, w.log.appendCount())
 }
 
-// TestClassicLargeSubscription: a member may name thousands of topics, once for each
-// assignor.
+// A member may list thousands of topics, once per assignor.
 func TestClassicLargeSubscription(t *testing.T) {
 	w := newWorld(t, func(o *Options) { o.Classic.InitialRebalanceDelay = -1 })
 	defer w.close(t)
@@ -82,8 +81,8 @@ func TestClassicLargeSubscription(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// TestClassicWaitsEnd: a request that waits for others ends with its ctx, with the
-// coordinator, and if the log fails.
+// A request that waits for other members returns when its ctx is done, the coordinator stops or the
+// log fails.
 func TestClassicWaitsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
@@ -123,8 +122,8 @@ func TestClassicWaitsEnd(t *testing.T) {
 	})
 }
 
-// TestClassicAnswersAreDurable: nobody hears of an assignment whose append fails, and
-// then the last one is what holds.
+// No member receives an assignment whose append failed, and the last durable assignment stays in
+// effect.
 func TestClassicAnswersAreDurable(t *testing.T) {
 	for _, landed := range []bool{false, true} {
 		t.Run(fmt.Sprint(landed), func(t *testing.T) {
@@ -151,7 +150,7 @@ func TestClassicAnswersAreDurable(t *testing.T) {
 	}
 }
 
-// TestClassicPendingIsBounded: ids that nobody joins with do not pile up.
+// Unused member ids do not accumulate.
 func TestClassicPendingIsBounded(t *testing.T) {
 	w := newWorld(t, func(o *Options) { o.GroupMaxSize = 3; o.MaxGroups = 1 })
 	defer w.close(t)
@@ -173,12 +172,12 @@ func TestClassicPendingIsBounded(t *testing.T) {
 	})
 	req.Member = ids[6]
 	_, err := w.c.JoinGroup(t.Context(), req)
-	require.ErrorIs(t, err, ErrUnknownMember, "taken back")
+	require.ErrorIs(t, err, ErrUnknownMember, "the id was dropped")
 	_, err = w.c.JoinGroup(t.Context(), joinRequest("h", "a"))
 	require.ErrorIs(t, err, ErrGroupMaxSize)
 }
 
-// TestClassicManyMembers: a thousand members join at once, and rebalance once.
+// A thousand members that join at once cause one rebalance.
 func TestClassicManyMembers(t *testing.T) {
 	const n = 1000
 	synctest.Test(t, func(t *testing.T) {
@@ -210,9 +209,9 @@ func TestClassicManyMembers(t *testing.T) {
 	})
 }
 
-// FuzzReplayClassic: whatever value of a classic group a log holds, it is refused as
-// corrupt or gives a group that can be described, joined and left, and that ends when
-// nobody is heard of.
+// FuzzReplayClassic checks that any stored value of a classic group is either rejected as corrupt
+// or yields a group that can be described, joined and left, and that empties when its sessions
+// expire.
 func FuzzReplayClassic(f *testing.F) {
 	for _, r := range samples() {
 		if r, ok := r.(*classicRecord); ok && r.value != nil {
@@ -250,7 +249,7 @@ func FuzzReplayClassic(f *testing.F) {
 				break
 			}
 		}
-		// Answers are not waited for here: most wait for others.
+		// Do not wait for the responses: most depend on other members.
 		_, err = submit(ctx, w.c, 0, func(t *tx) (*answer[JoinResponse], error) {
 			req := joinRequest("g", "a")
 			req.InstanceID = "i"

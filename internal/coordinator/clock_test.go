@@ -7,8 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// fakeClock is a clock that stands until it is advanced. It is for tests that
-// cannot live in a synctest bubble.
+// fakeClock is a manually advanced clock, for tests that cannot run in a synctest bubble.
 type fakeClock struct {
 	mu     sync.Mutex
 	passed time.Duration

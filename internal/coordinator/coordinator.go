@@ -11,25 +11,24 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
-// Coordinator coordinates the consumer groups of the partitions of
-// __consumer_offsets that this node leads. Its methods may be called concurrently.
+// Coordinator coordinates the consumer groups in the partitions of __consumer_offsets that this
+// node leads. It is safe for concurrent use.
 type Coordinator struct {
 	opts     Options
 	watchers watchers
 
-	ctx    context.Context // of all partitions; ended by Close
+	ctx    context.Context // parent of all partitions' contexts; canceled by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // the partitions' goroutines
 
 	mu         sync.Mutex
 	closed     bool
-	partitions map[int32]*partition // those whose goroutine runs
-	ended      map[int32]time.Time  // when the last one of a number that was loaded did
+	partitions map[int32]*partition // partitions with a running goroutine
+	ended      map[int32]time.Time  // when each partition last stopped after being loaded
 }
 
-// New returns a Coordinator. It reads nothing yet: a partition is loaded by Load,
-// or when a request for one of its groups comes first. It fails with
-// *RequestErrors, joined, that name the options.
+// New returns a Coordinator. It reads nothing: a partition is loaded by Load or by the first
+// request for one of its groups. For invalid options New returns one *RequestError each, joined.
 func New(opts Options) (*Coordinator, error) {
 	opts = opts.withDefaults()
 	if err := opts.validate(); err != nil {
@@ -41,15 +40,15 @@ func New(opts Options) (*Coordinator, error) {
 	return c, nil
 }
 
-// PartitionFor returns the partition of __consumer_offsets that a group belongs
-// to: as in Kafka, Java's hash of the id, its absolute value modulo the count.
+// PartitionFor returns a group's partition of __consumer_offsets. As in Kafka, this is the absolute
+// value of Java's hash of the id, modulo the partition count.
 func (c *Coordinator) PartitionFor(group string) int32 {
 	return eventloop.PartitionFor(group, c.opts.Partitions)
 }
 
-// Load reads a partition, unless that is done, and returns once its groups can be
-// served. It fails with ErrNotCoordinator, ErrNotAvailable (which wraps the cause:
-// ErrCorrupt, say), ErrClosed or ctx's error; in the last case loading goes on.
+// Load loads a partition if needed and returns once its groups can be served. It fails with
+// ErrNotCoordinator, ErrNotAvailable (wrapping the cause, such as ErrCorrupt), ErrClosed or ctx's
+// error. If ctx is done, loading continues in the background.
 func (c *Coordinator) Load(ctx context.Context, number int32) error {
 	p, err := c.partition(number)
 	if err != nil {
@@ -65,10 +64,10 @@ func (c *Coordinator) Load(ctx context.Context, number int32) error {
 	}
 }
 
-// Unload gives a partition up, as when its leadership is lost: requests that wait
-// are refused with ErrNotCoordinator, an append under way is cancelled, and what was
-// known is forgotten. It returns when the partition's Log is no longer used. A later
-// request asks Options.Logs again.
+// Unload stops serving a partition, for example after losing its leadership. Waiting requests fail
+// with ErrNotCoordinator, an in-flight append is canceled, and the in-memory state is discarded.
+// Unload returns once the partition's Log is no longer in use. A later request calls Options.Logs
+// again.
 func (c *Coordinator) Unload(number int32) {
 	c.mu.Lock()
 	p := c.partitions[number]
@@ -79,7 +78,7 @@ func (c *Coordinator) Unload(number int32) {
 	}
 }
 
-// Close stops everything and waits for it; later calls return ErrClosed. It may be
+// Close stops all partitions and waits for them. Later requests return ErrClosed. Close may be
 // called more than once. It does not close the Logs.
 func (c *Coordinator) Close() error {
 	c.mu.Lock()
@@ -95,7 +94,7 @@ func (c *Coordinator) Close() error {
 	return nil
 }
 
-// partition returns the partition, starting to load it if it is not there.
+// partition returns a partition, and starts loading it if needed.
 func (c *Coordinator) partition(number int32) (*partition, error) {
 	if number < 0 || number >= c.opts.Partitions {
 		return nil, &RequestError{"partition", "in [0, Options.Partitions)"}
@@ -117,7 +116,7 @@ func (c *Coordinator) partition(number int32) (*partition, error) {
 	return p, nil
 }
 
-// remove forgets a partition whose goroutine ends.
+// remove unregisters a partition whose goroutine is exiting.
 func (c *Coordinator) remove(p *partition) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -126,13 +125,13 @@ func (c *Coordinator) remove(p *partition) {
 		select {
 		case <-p.ready:
 			c.ended[p.number] = time.Now()
-		default: // it took no commits
+		default: // never loaded, so it accepted no commits
 		}
 	}
 }
 
-// since returns from when on a partition that is loaded now knows who committed: of what was
-// committed before, only what the log has is known.
+// since returns the time from which a partition loaded now knows the origin of every commit. For
+// earlier commits only the log's contents are known.
 func (c *Coordinator) since(number int32, log Log) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// TestPartitionFor has values of Java's String.hashCode; polygenelubricants has
-// Integer.MIN_VALUE, which Kafka takes as 0.
+// The values are from Java's String.hashCode. polygenelubricants hashes to Integer.MIN_VALUE, which
+// Kafka maps to 0.
 func TestPartitionFor(t *testing.T) {
 	w := newWorld(t, func(o *Options) { o.Partitions = 50 })
 	defer w.close(t)
@@ -100,7 +100,7 @@ func TestBadRequests(t *testing.T) {
 	require.ErrorIs(t, w.c.Load(ctx, 1), ErrInvalidRequest)
 	require.ErrorIs(t, w.c.Load(ctx, -1), ErrInvalidRequest)
 
-	// A commit that would not fit into a batch is refused whole.
+	// A commit that does not fit in a batch is rejected as a whole.
 	w.topics.set("t", 1000)
 	var many []OffsetCommit
 	for p := range int32(200) {
@@ -111,7 +111,7 @@ func TestBadRequests(t *testing.T) {
 	require.ErrorContains(t, err, "10000 bytes")
 	require.Zero(t, w.log.appendCount())
 
-	// The member is given an id, what was sent is not kept or changed.
+	// The member gets an id, and the request is neither retained nor modified.
 	topics := []string{"u", "t", "t"}
 	resp, err := w.c.Heartbeat(ctx, HeartbeatRequest{Group: "g", Topics: topics, RebalanceTimeout: minute})
 	require.NoError(t, err)
@@ -120,7 +120,7 @@ func TestBadRequests(t *testing.T) {
 	require.Equal(t, 5*time.Second, resp.HeartbeatInterval)
 }
 
-// TestMaxGroups bounds the groups of a partition, offsets-only ones too.
+// MaxGroups limits the groups of a partition, including those that only store offsets.
 func TestMaxGroups(t *testing.T) {
 	w := newWorld(t, func(o *Options) { o.MaxGroups = 1 })
 	defer w.close(t)
@@ -140,8 +140,7 @@ func TestMaxGroups(t *testing.T) {
 	require.Equal(t, "b", typed.Group)
 }
 
-// TestCommitsShareAppends: 64 members commit while an append is under way; the
-// next append has them all.
+// 64 members commit during an append, and all share the next append.
 func TestCommitsShareAppends(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
@@ -176,8 +175,8 @@ func TestCommitsShareAppends(t *testing.T) {
 	})
 }
 
-// TestReadInAnAppendThatFails: a fetch that shares a round with a commit shows what is
-// durable when that one's append fails.
+// A fetch that shares a round with a commit returns only durable state if the commit's append
+// fails.
 func TestReadInAnAppendThatFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
@@ -213,8 +212,8 @@ func TestReadInAnAppendThatFails(t *testing.T) {
 	})
 }
 
-// TestNothingIsSeenBeforeItIsDurable: a fetch that comes while a commit's append is
-// under way waits, and if the append fails shows what was before.
+// A fetch that arrives during a commit's append waits, and returns the previous offset if the
+// append fails.
 func TestNothingIsSeenBeforeItIsDurable(t *testing.T) {
 	for _, landed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -249,7 +248,7 @@ func TestNothingIsSeenBeforeItIsDurable(t *testing.T) {
 			synctest.Wait()
 			select {
 			case <-fetched:
-				t.Fatal("fetched beside an append under way")
+				t.Fatal("the fetch returned during an in-flight append")
 			default:
 			}
 			w.log.gate <- struct{}{}
@@ -258,7 +257,7 @@ func TestNothingIsSeenBeforeItIsDurable(t *testing.T) {
 			require.ErrorIs(t, err, errDisk)
 			require.ErrorContains(t, err, "partition 0 of __consumer_offsets")
 
-			// Read anew: what the log has is what is true.
+			// After the reload, the log is the source of truth.
 			require.NoError(t, <-fetched)
 			want := base.Offset(1)
 			if landed {
@@ -269,8 +268,7 @@ func TestNothingIsSeenBeforeItIsDurable(t *testing.T) {
 	}
 }
 
-// TestUnload: what waits is refused, a watcher wakes, and the log is not used
-// afterwards.
+// Unload fails waiting requests, signals watchers and stops using the log.
 func TestUnload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
@@ -325,7 +323,7 @@ func (w *world) commitAs(m *client, offset base.Offset) error {
 	return err
 }
 
-// TestClose refuses what waits and what comes later, and wakes watchers.
+// Close fails waiting and later requests, and signals watchers.
 func TestClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
@@ -355,8 +353,8 @@ func TestClose(t *testing.T) {
 	})
 }
 
-// TestCancelledRequests: a request whose ctx ends while it waits is not carried
-// out; one whose append is under way may be.
+// A request that is canceled while queued is not applied. A request whose append is in flight may
+// be.
 func TestCancelledRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
@@ -387,8 +385,8 @@ func TestCancelledRequests(t *testing.T) {
 	})
 }
 
-// TestCorruptLog: the partition is not served, the error names the record, and
-// nothing is written.
+// A partition with a corrupt record is not served, the error identifies the record, and nothing is
+// written.
 func TestCorruptLog(t *testing.T) {
 	w := newWorld(t, nil)
 	defer w.close(t)
@@ -401,8 +399,8 @@ func TestCorruptLog(t *testing.T) {
 	require.Zero(t, w.log.appendCount())
 }
 
-// TestWatchersMakeRebalancesQuick: members that heartbeat only when they are told
-// of news, or have something to acknowledge, come to rest without time passing.
+// Members that heartbeat only when signaled, or to acknowledge a revocation, converge without any
+// time passing.
 func TestWatchersMakeRebalancesQuick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
@@ -429,7 +427,7 @@ func TestWatchersMakeRebalancesQuick(t *testing.T) {
 					}
 					select {
 					case <-news:
-						m.needsAck = true // send owned: what it has not changed
+						m.needsAck = true // send Owned even though it is unchanged
 					case <-ctx.Done():
 						if err := m.leave(context.Background(), LeaveEpoch); err != nil {
 							t.Error(err)
@@ -456,7 +454,7 @@ func TestWatchersMakeRebalancesQuick(t *testing.T) {
 		}
 		stable(20)
 		w.topics.set("t", 140)
-		w.topics.set("t", 100) // shrinking does not happen to topics, but must not hurt
+		w.topics.set("t", 100) // topics never shrink, but it must do no harm
 		stable(20)
 		for _, l := range leave[:15] {
 			l()
@@ -470,7 +468,7 @@ func TestWatchersMakeRebalancesQuick(t *testing.T) {
 	})
 }
 
-// TestDeletedTopic: its offsets leave the log too, not only what is shown.
+// A deleted topic's offsets are removed from the log, not just hidden.
 func TestDeletedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
@@ -485,9 +483,8 @@ func TestDeletedTopic(t *testing.T) {
 	})
 }
 
-// TestGroupWithoutOffsets: a group that is nothing but offsets stays when the last of them goes,
-// as in Kafka. No record tells of it any more: it ends when old offsets are looked for, and for
-// whoever takes over.
+// As in Kafka, a group that only stores offsets remains after its last offset is deleted. It then
+// has no record, so it disappears at the next expiry check or failover.
 func TestGroupWithoutOffsets(t *testing.T) {
 	for name, end := range map[string]func(*world){
 		"expiry":    func(w *world) { time.Sleep(w.c.opts.OffsetsRetentionCheckInterval) },
@@ -518,7 +515,7 @@ func TestGroupWithoutOffsets(t *testing.T) {
 	}
 }
 
-// TestErrorsSayWhat: an error names what it concerns.
+// Errors identify the group, member or partition.
 func TestErrorsSayWhat(t *testing.T) {
 	w := newWorld(t, nil)
 	defer w.close(t)
@@ -527,15 +524,15 @@ func TestErrorsSayWhat(t *testing.T) {
 	_, err := m.join(t.Context(), "t")
 	require.NoError(t, err)
 	_, err = m.send(t.Context(), HeartbeatRequest{Epoch: 7})
-	require.EqualError(t, err, `group "billing", member "m" (instance "i"), epoch 7, expected 1: FENCED_MEMBER_EPOCH: the member has another epoch`)
-	require.EqualError(t, w.c.DeleteGroup(t.Context(), "billing", Origin{}), `group "billing" (Stable): NON_EMPTY_GROUP: the group has members: it has 1`)
+	require.EqualError(t, err, `group "billing", member "m" (instance "i"), epoch 7, expected 1: FENCED_MEMBER_EPOCH: the member epoch does not match`)
+	require.EqualError(t, w.c.DeleteGroup(t.Context(), "billing", Origin{}), `group "billing" (Stable): NON_EMPTY_GROUP: the group has members: member count is 1`)
 	results, err := w.c.CommitOffsets(t.Context(), CommitRequest{Group: "billing", Member: "m", Epoch: 1, Offsets: []OffsetCommit{{Topic: "t", Partition: 1}}})
 	require.NoError(t, err)
 	require.EqualError(t, results[0].Err, `group "billing", topic "t", partition 1: UNKNOWN_TOPIC_OR_PARTITION: no such topic or partition: the topic has 1 partitions`)
 }
 
-// TestManyAtOnce is for the race detector: everything from many goroutines, with
-// take-overs and failures, and afterwards the log is the state.
+// For the race detector: runs all operations from many goroutines, with failovers and failures, and
+// then checks that the state matches the log.
 func TestManyAtOnce(t *testing.T) {
 	w := newWorld(t, nil)
 	defer w.close(t)
@@ -604,13 +601,13 @@ func TestManyAtOnce(t *testing.T) {
 	require.Equal(t, live, w.replayed(t))
 }
 
-// threeClients returns three that may join a group, and what checks their heartbeats.
+// threeClients returns three clients of one group and a function that checks a heartbeat's result.
 func threeClients(t *testing.T, w *world) (a, b, c *client, must func(HeartbeatResponse, error)) {
 	of := func(id string) *client { return &client{c: w.c, group: "g", id: id} }
 	return of("a"), of("b"), of("c"), func(_ HeartbeatResponse, err error) { t.Helper(); require.NoError(t, err) }
 }
 
-// Each thing that is to be given up has the whole rebalance timeout.
+// Each revocation gets the full rebalance timeout.
 func TestEachRevocationHasItsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, func(o *Options) { o.SessionTimeout = 10 * time.Minute; o.MaxSessionTimeout = time.Hour })
@@ -621,17 +618,17 @@ func TestEachRevocationHasItsTimeout(t *testing.T) {
 		must(a.join(ctx, "t"))
 		must(a.beat(ctx))
 		must(b.join(ctx, "t"))
-		must(a.beat(ctx)) // is told to give something up; its rebalance timeout is a minute
+		must(a.beat(ctx)) // told to revoke; the rebalance timeout is one minute
 		time.Sleep(50 * time.Second)
-		must(c.join(ctx, "t")) // and more is to go
-		must(a.beat(ctx))      // has given up the first, is told of the second
+		must(c.join(ctx, "t")) // requires a second revocation
+		must(a.beat(ctx))      // acknowledges the first, is told of the second
 		time.Sleep(20 * time.Second)
-		must(a.beat(ctx)) // has given up the second, after 20 s
+		must(a.beat(ctx)) // acknowledges the second after 20 s
 	})
 }
 
-// A client that says what it owns when that changes, and after a heartbeat without an answer
-// (Kafka's), is given a partition by the answer that is lost, and has it taken back.
+// Kafka's client sends Owned only after a change or a heartbeat without a response. Such a client
+// is assigned a partition in a lost response, and the partition is then revoked.
 func TestLostAnswerIsTakenBackFromAClientThatTellsChanges(t *testing.T) {
 	w := newWorld(t, nil)
 	defer w.close(t)
@@ -647,11 +644,11 @@ func TestLostAnswerIsTakenBackFromAClientThatTellsChanges(t *testing.T) {
 	require.Equal(t, "t:0", show(a.assigned))
 	require.NoError(t, b.leave(ctx, LeaveEpoch))
 	lost := *a
-	must(lost.beat(ctx)) // a does not hear it
+	must(lost.beat(ctx)) // a does not receive the response
 	require.Equal(t, "t:0,1", show(lost.assigned))
 	must(c.join(ctx, "t"))
 	must(a.send(ctx, HeartbeatRequest{Epoch: a.epoch, Topics: a.topics, RebalanceTimeout: minute, Owned: a.owned}))
-	require.Equal(t, "t:0", show(a.assigned)) // what it has: nothing to tell
+	require.Equal(t, "t:0", show(a.assigned)) // same as it owns, so it reports nothing
 	for range 10 {
 		must(a.send(ctx, HeartbeatRequest{Epoch: a.epoch}))
 		must(c.beat(ctx))
@@ -659,8 +656,8 @@ func TestLostAnswerIsTakenBackFromAClientThatTellsChanges(t *testing.T) {
 	require.Equal(t, "t:1", show(c.assigned))
 }
 
-// A member of the classic protocol that has joined and not been given anything yet is replaced
-// by one of the same instance that speaks KIP-848: that one is to read all there is.
+// A static classic member that has joined but has no assignment yet is replaced by a KIP-848 member
+// with the same instance id. The new member must get all partitions.
 func TestUpgradeByAStaticMemberThatReplacesOneWithoutPartitions(t *testing.T) {
 	w := newWorld(t, func(o *Options) { o.Classic.InitialRebalanceDelay = -1 })
 	defer w.close(t)

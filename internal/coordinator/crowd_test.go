@@ -13,35 +13,35 @@ import (
 	"pgregory.net/rapid"
 )
 
-// asking is what every actor of a crowd has: one process that may be a member.
+// actorBase is the state common to all actors. An actor is a process that may be a member.
 type asking struct {
 	name, instance string
-	busy           bool // a request waits for an answer
-	gone           bool // it stopped; its answers are of no interest
+	busy           bool // a request is in flight
+	gone           bool // stopped; its responses are ignored
 }
 
 func (a *asking) self() *asking { return a }
 
-// crowd is what the models of a group have in common whose members ask on goroutines of
-// their own, since some requests wait for those of others. It lives in a bubble of synctest.
+// actorModel is the common part of the group models whose members send requests on their own
+// goroutines, since some requests wait for other members. It runs in a synctest bubble.
 type crowd[A interface {
 	comparable
 	self() *asking
 }] struct {
 	*world
-	step    func(*rapid.T, A)                // the next thing that an actor does
-	refused func(require.TestingT, A, error) // takes in a refusal, as a client does, with mu
+	step    func(*rapid.T, A)                // performs an actor's next step
+	refused func(require.TestingT, A, error) // handles an error as a client does; called with mu held
 
 	mu      sync.Mutex // guards the actors
 	wg      sync.WaitGroup
 	actors  []A
-	next    int // of what has to differ
+	next    int // counter for unique values
 	ids     int
 	pauses  int
-	offsets map[offsetKey]int64 // that were committed
+	offsets map[offsetKey]int64 // committed offsets
 }
 
-// open starts the coordinator; close ends it.
+// open starts the coordinator; close stops it.
 func (m *crowd[A]) open(t *rapid.T, rebalanceDelay time.Duration) {
 	m.offsets = map[offsetKey]int64{}
 	m.world = newWorld(t, func(o *Options) {
@@ -63,8 +63,8 @@ func (m *crowd[A]) pick(t *rapid.T) A {
 	return rapid.SampledFrom(m.actors).Draw(t, "actor")
 }
 
-// pause lets time pass. The lock orders what was read before it and what answers
-// that come meanwhile write; time alone does not.
+// pause advances time. The lock orders earlier reads before the writes of responses that arrive
+// meanwhile; sleeping alone does not.
 func (m *crowd[A]) pause(d time.Duration) {
 	m.mu.Lock()
 	m.pauses++
@@ -90,7 +90,7 @@ func (m *crowd[A]) removeLocked(a A) {
 
 func (m *crowd[A]) crash(t *rapid.T) { m.remove(m.pick(t)) }
 
-// async runs a request that may wait for others, and then what it told.
+// async runs a request that may block, and then handles its result.
 func (m *crowd[A]) async(t *rapid.T, a A, request func() error) {
 	a.self().busy = true
 	m.wg.Go(func() {
@@ -117,7 +117,7 @@ func (m *crowd[A]) failure(t *rapid.T) {
 
 func (m *crowd[A]) takeover(*rapid.T) { m.c.Unload(0) }
 
-// tryInside is inside, but for a failure of the log that was pending.
+// tryInside is like inside but tolerates a pending injected log failure.
 func (m *crowd[A]) tryInside(t *rapid.T, fn func(t require.TestingT, s *state)) bool {
 	if _, err := m.c.ListGroups(context.Background(), ListFilter{}); err != nil {
 		require.ErrorIs(t, err, ErrNotAvailable)
@@ -127,14 +127,14 @@ func (m *crowd[A]) tryInside(t *rapid.T, fn func(t require.TestingT, s *state)) 
 	return true
 }
 
-// landed reports whether a commit is there whose outcome was open.
+// landed reports whether a commit with an unknown outcome was stored.
 func (m *crowd[A]) landed(t *rapid.T, k offsetKey, offset int64) bool {
 	got, err := m.c.FetchOffsets(context.Background(), FetchRequest{Group: "g", Partitions: []TopicPartitions{{Topic: k.topic, Partitions: []int32{k.partition}}}})
 	require.NoError(t, err)
 	return int64(got[0].Offset) == offset
 }
 
-// checkState holds after every action: the state is valid and what a replay gives.
+// checkState verifies that the state is valid and matches a replay.
 func (m *crowd[A]) checkState(t *rapid.T) {
 	synctest.Wait()
 	if !m.tryInside(t, func(t require.TestingT, s *state) { s.valid(t) }) {
@@ -145,7 +145,7 @@ func (m *crowd[A]) checkState(t *rapid.T) {
 	require.Equal(t, m.replayed(t), live)
 }
 
-// checkOffsets holds after every action: what was committed is there, and nothing else.
+// checkOffsets verifies that exactly the committed offsets are stored.
 func (m *crowd[A]) checkOffsets(t *rapid.T) {
 	got, err := m.c.FetchOffsets(context.Background(), FetchRequest{Group: "g"})
 	require.NoError(t, err)
@@ -156,15 +156,15 @@ func (m *crowd[A]) checkOffsets(t *rapid.T) {
 	require.Equal(t, m.offsets, offsets)
 }
 
-// settle lets everybody who lives act until nothing changes, and returns what the group
-// says then. Some actors leave for that.
+// settle runs all live actors until nothing changes, and returns the group's description. It
+// removes actors that would prevent convergence.
 func (m *crowd[A]) settle(t *rapid.T, check func(*rapid.T)) GroupDescription {
 	m.log.mu.Lock()
 	m.log.fail = nil
 	m.log.mu.Unlock()
 	all := slices.Clone(m.actors)
 	for i, a := range all {
-		// Two processes of one instance fence each other for ever: the last one stays.
+		// Two processes with one instance id fence each other forever, so keep only the last.
 		name := a.self().instance
 		again := func(b A) bool { return b.self().instance == name }
 		if name != "" && slices.ContainsFunc(all[i+1:], again) {

@@ -6,28 +6,27 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
-// currentRecord is ConsumerGroupCurrentMemberAssignment. Key 8.
+// currentRecord is Kafka's ConsumerGroupCurrentMemberAssignment (key 8).
 type currentRecord struct {
 	group, member string
 	value         *currentValue
 }
 
-// currentValue is where a member is on its way to its target. It is never
-// changed: a step is a new one.
+// currentValue is a member's current assignment and reconciliation state. It is immutable.
 type currentValue struct {
-	// epoch is the member epoch expected in heartbeats, previous the one before: a
-	// member that did not get our answer comes with it.
+	// epoch is the member epoch expected in heartbeats. previous is the epoch before it, which a
+	// member sends if it missed the last response.
 	epoch, previous int32
 	state           MemberState
-	// assigned is what the member may read; revoking is what it still has and must
-	// let go of. They are disjoint.
+	// assigned are the partitions that the member may consume; revoking are those that it still
+	// owns and must revoke. The sets are disjoint.
 	assigned, revoking partitionSet
-	// since has the member epochs at which it was given partitions of these, where that
-	// was not epoch.
+	// since holds the member epoch at which each partition was assigned, if that differs from
+	// epoch.
 	since map[topicPartition]int32
 }
 
-// after sets since by the value that v follows, and returns v.
+// after carries over the assignment epochs from the preceding value c, and returns v.
 func (v *currentValue) after(c *currentValue) *currentValue {
 	keep := func(tp topicPartition) {
 		if c.assigned.has(tp.topic, tp.partition) {
@@ -49,7 +48,7 @@ func (v *currentValue) setSince(tp topicPartition, epoch int32) {
 	v.since[tp] = epoch
 }
 
-// sinceOf returns the member epoch at which the member was given a partition that it has.
+// sinceOf returns the member epoch at which an owned partition was assigned.
 func (v *currentValue) sinceOf(tp topicPartition) int32 {
 	if epoch, ok := v.since[tp]; ok {
 		return epoch
@@ -85,7 +84,7 @@ func getCurrentValue(d *eventloop.Decoder) *currentValue {
 	// members have partitions pending revocation.
 	switch {
 	case state < 0 || state > int8(MemberUnreleased):
-		d.Fail("member state %d is not known", state)
+		d.Fail("unknown member state %d", state)
 	case len(v.revoking) > 0:
 		v.state = MemberUnrevoked
 	case state <= int8(MemberStable):
@@ -96,12 +95,12 @@ func getCurrentValue(d *eventloop.Decoder) *currentValue {
 	return v
 }
 
-// tagAssignmentEpochs is the tagged field AssignmentEpochs of the topics in
-// ConsumerGroupCurrentMemberAssignmentValue: one for each partition, in their order. If it is
-// absent or null they are all the member epoch.
+// tagAssignmentEpochs is the tagged field AssignmentEpochs of a topic in
+// ConsumerGroupCurrentMemberAssignmentValue. It has one epoch per partition, in partition order. If
+// it is absent or null, every epoch is the member epoch.
 const tagAssignmentEpochs = 0
 
-// putPartitionSet writes a set; of is the value that it is part of, nil for a target.
+// putPartitionSet encodes s. of is the value that contains s, or nil for a target assignment.
 func putPartitionSet(e *eventloop.Encoder, s partitionSet, of *currentValue) {
 	e.Uvarint(len(s) + 1)
 	for _, id := range s.ids() {
@@ -145,7 +144,7 @@ func getPartitionSet(d *eventloop.Decoder, of *currentValue) partitionSet {
 				return
 			}
 			if epochs := field.Count(4); epochs != len(list) {
-				field.Fail("%d assignment epochs of %d partitions", epochs, len(list))
+				field.Fail("%d assignment epochs for %d partitions", epochs, len(list))
 				return
 			}
 			for _, p := range list {
@@ -163,7 +162,7 @@ func getPartitionSet(d *eventloop.Decoder, of *currentValue) partitionSet {
 func (r *currentRecord) apply(s *state) {
 	s.touch(r.group)
 	if r.value == nil {
-		// The member's own tombstone follows; until then it has nothing.
+		// The member's own tombstone follows. Until then it owns no partitions.
 		if g := s.groups[r.group]; g != nil && g.members[r.member] != nil {
 			m := g.members[r.member]
 			m.release(g.owners)

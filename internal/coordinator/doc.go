@@ -1,124 +1,118 @@
-// Package coordinator is the group coordinator: it decides who is in a consumer
-// group, which member reads which partitions, and keeps the offsets that groups
-// have committed. It runs on the node that leads the group's partition of
-// __consumer_offsets, for the partitions of that topic that the node leads.
+// Package coordinator implements the group coordinator. It manages consumer group membership,
+// assigns partitions to members and stores committed offsets. A node coordinates the groups in the
+// partitions of __consumer_offsets that it leads.
 //
-// # Nouns
+// # Concepts
 //
-// A [Coordinator] serves groups. A group lives in one partition of
-// __consumer_offsets ([Coordinator.PartitionFor]), the group partition. Its members
-// use one of two protocols, or both at once; a group without members becomes one of
-// the protocol that is used next, and keeps its offsets.
+// A [Coordinator] serves groups. Each group belongs to one partition of __consumer_offsets, its
+// group partition (see [Coordinator.PartitionFor]). Members use the KIP-848 protocol, the classic
+// protocol, or a mix. An empty group adopts the protocol of the next member to join, and keeps its
+// offsets.
 //
-// In KIP-848's protocol a member joins a group by its first [Coordinator.Heartbeat] and
-// is told there what it may read: the coordinator assigns and each member moves at its
-// own pace.
+// In the KIP-848 protocol a member joins with its first [Coordinator.Heartbeat] and receives its
+// assignment in heartbeat responses. The coordinator computes assignments, and members reconcile
+// independently.
 //
-//   - The group epoch grows with every change that asks for a new assignment: a
-//     member comes, goes or subscribes to something else, a topic grows or is
-//     deleted.
-//   - The target assignment is what all members are to have; the assignment epoch
-//     is the group epoch that it was made for.
-//   - The member epoch is the assignment epoch that a member has arrived at. It
-//     fences: heartbeats and commits with another one are refused. A commit may come
-//     with an earlier one if the member has had the partitions since then: it was on its
-//     way when the epoch changed.
-//   - A member may subscribe by a regular expression ([HeartbeatRequest.TopicRegex]). The
-//     topics that it matches are looked up with every change of the group or the topics.
-//   - Reconciliation is the way of a member from what it has to its target. First
-//     it gives up what others get, then it takes what is free. So at every moment a
-//     partition has one owner at most.
+//   - The group epoch increases with every change that requires a new assignment: a member joins,
+//     leaves or changes its subscription, or a topic gains partitions or is deleted.
+//   - The target assignment is the desired assignment of all members. The assignment epoch is the
+//     group epoch for which it was computed.
+//   - The member epoch is the assignment epoch that a member has reached. Heartbeats and commits
+//     with a different epoch are rejected. A commit may carry an earlier epoch if the member has
+//     owned the partitions since then, because it may have been in flight when the epoch changed.
+//   - A member may subscribe by regular expression ([HeartbeatRequest.TopicRegex]). The expression
+//     is reevaluated whenever the group or the topics change.
+//   - Reconciliation moves a member from its current assignment to its target. The member first
+//     revokes partitions that move to other members, then receives those that are free. A partition
+//     therefore never has more than one owner.
 //
-// In the classic protocol the group moves as one, and a member, the leader, assigns:
+// In the classic protocol the whole group rebalances together, and one member, the leader, computes
+// the assignment:
 //
-//   - A member joins by [Coordinator.JoinGroup], which waits for the others. Then there
-//     is a new generation: its members, and a protocol that all of them support, do not
-//     change any more.
-//   - The leader is told all members and what they said of themselves. It assigns, and
-//     hands that in with [Coordinator.SyncGroup]; the others get their part by the same
-//     call, which waits for the leader.
-//   - [Coordinator.ClassicHeartbeat] keeps a member alive and tells it when to join
-//     again: when somebody comes, goes ([Coordinator.LeaveGroup], or its session ran
-//     out) or wants something else.
-//   - The generation fences: whoever comes with another one is refused.
-//   - A static member (group.instance.id) that restarts takes the place of its former
-//     process, without a rebalance if it wants what it wanted before.
+//   - A member joins with [Coordinator.JoinGroup], which waits for the other members. A new
+//     generation then begins, with fixed members and a protocol that all of them support.
+//   - The leader receives all members and their metadata, and submits the assignment with
+//     [Coordinator.SyncGroup]. The other members get their assignments from the same call, which
+//     waits for the leader.
+//   - [Coordinator.ClassicHeartbeat] renews a member's session and tells it when to rejoin: when a
+//     member joins, leaves ([Coordinator.LeaveGroup] or session expiry) or changes its
+//     subscription.
+//   - Requests with a different generation are rejected.
+//   - A static member (group.instance.id) that restarts replaces its previous process, without a
+//     rebalance if its subscription is unchanged.
 //
-// Consumers of both kinds meet in one group (KIP-848's online migration), so that the
-// processes of a group can change over one by one, and back:
+// A group can have consumers of both protocols (KIP-848 online migration), which allows a rolling
+// upgrade or downgrade:
 //
-//   - When a member joins a classic group by Heartbeat, the group becomes one of KIP-848's
-//     protocol. Its classic members stay, with what the last generation gave them; the
-//     generation is their member epoch from then on.
-//   - For them the coordinator assigns, and each moves at its own pace: ClassicHeartbeat
-//     tells it to join again when there is a step to take, JoinGroup answers at once and
-//     names no leader, and SyncGroup tells what it may read. By joining a member says what
-//     it still has, and that it has given up the rest.
-//   - When the last member that speaks KIP-848 goes, the group becomes a classic one
-//     again, and those who are left join for a new generation.
-//   - Both take consumers: other protocol types, and metadata that cannot be read, are
-//     refused.
+//   - When a member joins a classic group with Heartbeat, the group is upgraded to KIP-848. Its
+//     classic members stay and keep their last assignments. From then on their generation is their
+//     member epoch.
+//   - The coordinator computes their assignments, and they reconcile independently.
+//     ClassicHeartbeat tells a member to rejoin for each reconciliation step, JoinGroup responds
+//     immediately without a leader, and SyncGroup returns the assignment. By rejoining, a member
+//     reports the partitions it still owns and acknowledges revoking the rest.
+//   - When the last KIP-848 member leaves, the group is downgraded to the classic protocol, and the
+//     remaining members rejoin for a new generation.
+//   - Migration works only for consumers. Other protocol types and undecodable metadata are
+//     rejected.
 //
 // # Guarantees
 //
-// What a call answers is durable (but for a classic generation that is still forming,
-// of which more below): a change is appended to the group partition and
-// synced before anybody sees it. Requests of a group partition are serial, and all
-// that arrive while an append is under way share the next one. If an append fails,
-// everything that was decided with it is forgotten and the partition is read anew:
-// what the log holds is what was true.
+// Responses report only durable state, except for a classic generation that is still forming (see
+// below): a change is appended to the group partition and fsynced before it becomes visible.
+// Requests to a group partition run serially, and those that arrive during an append share the next
+// append. If an append fails, the in-memory state is discarded and reloaded from the log, which is
+// the source of truth.
 //
-// Everything durable is in the log. After a take-over [Log.Replay] gives the same
-// groups, members, epochs, assignments and offsets; the time-outs start anew. A classic
-// group is written when the leader hands the assignment in, before anybody gets his
-// part, and when it becomes empty. A generation that was still forming is forgotten:
-// the one before goes on, and those who wait are told to find the coordinator. Nobody
-// can have committed with the forgotten one.
+// All durable state is in the log. After a failover, [Log.Replay] restores the same groups,
+// members, epochs, assignments and offsets, and timeouts restart. A classic group is written when
+// the leader submits the assignment, before any member receives it, and when the group becomes
+// empty. A generation that was still forming is lost: the previous generation continues, and
+// waiting members are told to rediscover the coordinator. No member can have committed offsets in
+// the lost generation.
 //
-// A classic generation has one assignment, and there is one at a time: a commit with
-// another is refused, and so is one before the assignment is there.
+// A classic group has one generation at a time, with one assignment. A commit is rejected if it
+// carries another generation or arrives before the assignment.
 //
-// A commit by a member that is gone, or with an epoch since which the member has not had
-// all the partitions, is refused whole. An offset that was committed for a topic never
-// shows for another topic that got its name later.
+// A commit is rejected as a whole if the member has been removed, or has not owned all of the
+// partitions since the commit's epoch. An offset committed for a topic is never returned for a
+// later topic of the same name.
 //
-// A commit never replaces one that its client sent after it, however late the network or a
-// node that was stopped brings it, provided that the client closes the connection of a commit that it
-// abandons, or sends its next commit to that node over the same connection ([ErrLate]).
+// A commit never overwrites a later commit from the same client, no matter how long the network or
+// a paused node delays it. This requires that the client either closes the connection of an
+// abandoned commit or sends its next commit to that node over the same connection. See [ErrLate].
 //
-// Offsets that a producer commits within its transaction ([CommitRequest.Producer]) are pending
-// until that ends ([Coordinator.EndTransaction]): then all of them count, or none. If others were
-// committed for the same partition meanwhile, those with the newest record count, as in Kafka. Whoever
-// reads on where another one stopped asks for stable offsets ([FetchRequest.RequireStable]).
+// Offsets committed in a transaction ([CommitRequest.Producer]) are pending until the transaction
+// ends ([Coordinator.EndTransaction]), and then take effect atomically or not at all. If the same
+// partition had other commits meanwhile, the newest record wins, as in Kafka. A consumer that takes
+// over a partition should request stable offsets ([FetchRequest.RequireStable]).
 //
 // # Caveats
 //
-// Session and rebalance time-outs are counted by [Options.Clock] and checked when it
-// fires and before each round of requests. A single change is one append: one of a
-// group with thousands of members and topics can exceed Options.MaxBatchBytes.
+// Session and rebalance timeouts use [Options.Clock]. They are checked when its timer fires and
+// before each round of requests. A single change is always one append, so a change to a group with
+// thousands of members and topics can exceed Options.MaxBatchBytes.
 //
-// A coordinator that takes over between the end of a group's last member of KIP-848's
-// protocol and the next generation refuses commits until the classic members have joined
-// again. A classic
-// member that was removed while the next generation was forming is back if the
-// coordinator moves before that generation is written, until its session runs out. The
-// number of a forgotten generation is used again. A classic group's subscriptions and
-// assignments are read only if its protocol type is consumer and they are in the
-// consumer's own format.
+// After a failover between a downgrade and the next generation, the coordinator rejects commits
+// until the classic members have rejoined. A classic member that was removed while the next
+// generation was forming reappears, until its session expires, if a failover happens before that
+// generation is written. The number of a lost generation is reused. A classic group's subscriptions
+// and assignments are decoded only if its protocol type is consumer and they use the consumer
+// protocol's format.
 //
-// # The records
+// # Record format
 //
-// Keys and values are Kafka's, so that its tools can read them. The first two bytes
-// of a key say what the record is; those of a value are its version. Integers are
-// big-endian; a string is an int16 length and the bytes; a compact one (c) has its
-// length plus one as a varint, and 0 for null; a compact array likewise; tags is the
-// list of tagged fields, mostly a zero byte.
+// Keys and values use Kafka's formats, so Kafka's tools can read them. The first two bytes of a key
+// are the record type, and the first two bytes of a value its version. Integers are big-endian. A
+// string is an int16 length followed by the bytes. A compact string or array (c-) starts with its
+// length plus one as a varint, or 0 for null. tags is the list of tagged fields, usually a zero
+// byte.
 //
 //	key                                       value
 //	1  group string, topic string,            OffsetCommitValue, version 3:
 //	   partition int32                          offset int64, leaderEpoch int32, metadata string,
 //	                                            commitTimestamp int64
-//	                                          version 4 (the topic's id is known):
+//	                                          version 4 (the topic id is known):
 //	                                            offset int64, leaderEpoch int32, metadata c-string,
 //	                                            commitTimestamp int64, tags {0: topicId uuid}
 //	2  group string                           GroupMetadataValue, version 3 (the classic protocol):
@@ -135,8 +129,8 @@
 //	                                            instanceId c-string?, rackId c-string?, clientId c-string,
 //	                                            clientHost c-string, topics c-array of c-string,
 //	                                            regex c-string?, rebalanceTimeoutMs int32,
-//	                                            serverAssignor c-string?, tags {0: a member of the classic
-//	                                            protocol: 1 int8, sessionTimeoutMs int32, protocols c-array
+//	                                            serverAssignor c-string?, tags {0: classic member
+//	                                            metadata: 1 int8, sessionTimeoutMs int32, protocols c-array
 //	                                            of (name c-string, metadata c-bytes, tags), tags}
 //	6  group string                           ConsumerGroupTargetAssignmentMetadataValue, version 0:
 //	                                            assignmentEpoch int32, tags
@@ -146,24 +140,23 @@
 //	                                            memberEpoch int32, previousMemberEpoch int32, state int8,
 //	                                            assigned c-array of topics, revoking c-array of topics, tags
 //
-//	topic: id uuid, partitions c-array of int32, tags; those of key 8 {0: assignmentEpochs
-//	       c-array of int32: the member epochs at which the partitions were given; without
-//	       it all are memberEpoch}
+//	topic: id uuid, partitions c-array of int32, tags; in key 8 the tags are {0: assignmentEpochs
+//	       c-array of int32: the member epochs at which the partitions were assigned; if absent,
+//	       all are memberEpoch}
 //
 // Kafka writes a null tag 0 of keys 5 and 8 as the byte 0; leat omits the tag. The state of key 8
 // is 1 (stable), 2 (unrevoked) or 3 (unreleased); Kafka's 0, 1 and 2 are read too.
 //
-// The tag 10000 is ours, Kafka skips it: when the last member left, Unix
-// milliseconds, which offsets.retention.minutes counts from. Key 0 and the other
-// versions of OffsetCommitValue and GroupMetadataValue (0 to 4) are read too. Keys 4 and
-// those above 8 are passed over; a known one that cannot be decoded is a
-// [CorruptError], and the partition is not served. Bytes of each are in
-// testdata/records.
+// Tag 10000 is specific to leat, and Kafka skips it. It holds the time the last member left, in
+// Unix milliseconds, from which offsets.retention.minutes counts. Key 0 and the other versions of
+// OffsetCommitValue and GroupMetadataValue (0 to 4) are also read. Key 4 and keys above 8 are
+// skipped. A record of a known type that cannot be decoded causes a [CorruptError], and the
+// partition is not served. testdata/records has an encoded example of each record.
 //
-// # Bytes and concurrency
+// # Ownership and concurrency
 //
-// Requests are not kept or changed, answers belong to the caller. All methods may be
-// called concurrently. JoinGroup and SyncGroup wait in their callers, one of each per
-// member: a second ends the first. Goroutines: one per loaded partition, ended by Unload
-// and Close, which wait for it.
+// Requests are neither retained nor modified, and responses belong to the caller. All methods are
+// safe for concurrent use. JoinGroup and SyncGroup block the calling goroutine; each member may
+// have one of each in flight, and a second call fails the first. Each loaded partition has one
+// goroutine, which Unload and Close stop and wait for.
 package coordinator

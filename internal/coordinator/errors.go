@@ -5,106 +5,100 @@ import (
 	"fmt"
 )
 
-// What a call can fail with, to branch on with errors.Is. The name of Kafka's
-// error code is the text's first word, so that a listener finds its number. The
-// struct errors of this package carry the facts and unwrap to one of these.
+// Sentinel errors, for use with errors.Is. Where Kafka has an error code, the message starts with
+// its name, so that a listener can find its number. The package's error types carry the details and
+// unwrap to these sentinels.
 var (
-	// ErrClosed says that the Coordinator was closed.
+	// ErrClosed means that the Coordinator is closed.
 	ErrClosed = errors.New("coordinator is closed")
-	// ErrNotCoordinator says that this node does not coordinate the group, or no
-	// longer: find the coordinator and ask there. A log provider returns it
-	// (wrapped) for a partition that this node does not lead.
+	// ErrNotCoordinator means that this node does not, or no longer does, coordinate the group.
+	// Find the coordinator and retry there. Options.Logs returns it, wrapped, for a partition that
+	// this node does not lead.
 	ErrNotCoordinator = errors.New("NOT_COORDINATOR: this node does not coordinate the group")
-	// ErrNotAvailable says that the group's partition could not be read or
-	// written. Whether a write took effect is unknown; the coordinator reads its
-	// partition anew before it answers again. Retry.
+	// ErrNotAvailable means that the group's partition could not be read or written. The outcome of
+	// a write is unknown. The coordinator reloads the partition before it serves further requests.
+	// Retry.
 	ErrNotAvailable = errors.New("COORDINATOR_NOT_AVAILABLE: the group's partition cannot be read or written")
-	// ErrUnknownMember says that the group has no such member: it left, or its
-	// session ran out. Give up what is owned and join with epoch 0.
+	// ErrUnknownMember means that the group has no such member: it left or its session expired. The
+	// member must release its partitions and rejoin with epoch 0.
 	ErrUnknownMember = errors.New("UNKNOWN_MEMBER_ID: the group has no such member")
-	// ErrFencedMemberEpoch says that a heartbeat came with an epoch that is not
-	// the member's. Give up what is owned and join with epoch 0.
-	ErrFencedMemberEpoch = errors.New("FENCED_MEMBER_EPOCH: the member has another epoch")
-	// ErrStaleMemberEpoch says that a fetch of offsets came with an epoch that is not
-	// the member's, or a commit with one since which it has not had the partitions.
-	// Nothing was committed. Take the epoch of the last heartbeat and, if the partition
-	// is still owned, retry.
-	ErrStaleMemberEpoch = errors.New("STALE_MEMBER_EPOCH: the member has another epoch")
-	// ErrFencedInstance says that another member has taken over the
-	// group.instance.id. Stop: two processes run under one instance id.
+	// ErrFencedMemberEpoch means that a heartbeat has the wrong member epoch. The member must
+	// release its partitions and rejoin with epoch 0.
+	ErrFencedMemberEpoch = errors.New("FENCED_MEMBER_EPOCH: the member epoch does not match")
+	// ErrStaleMemberEpoch means that an offset fetch has the wrong member epoch, or that the member
+	// has not owned the partitions since the epoch of a commit. Nothing was committed. If the
+	// member still owns the partition, retry with the epoch from the last heartbeat.
+	ErrStaleMemberEpoch = errors.New("STALE_MEMBER_EPOCH: the member epoch does not match")
+	// ErrFencedInstance means that another member has taken over the group.instance.id. The member
+	// must stop: two processes are using one instance id.
 	ErrFencedInstance = errors.New("FENCED_INSTANCE_ID: another member has taken over the instance id")
-	// ErrUnreleasedInstance says that another member still holds the
-	// group.instance.id: it has neither left nor timed out.
+	// ErrUnreleasedInstance means that another member still holds the group.instance.id, and has
+	// neither left nor timed out.
 	ErrUnreleasedInstance = errors.New("UNRELEASED_INSTANCE_ID: another member holds the instance id")
-	// ErrGroupNotFound says that there is no such group.
+	// ErrGroupNotFound means that the group does not exist.
 	ErrGroupNotFound = errors.New("GROUP_ID_NOT_FOUND: no such group")
-	// ErrNonEmptyGroup says that the group has members, and what was asked for
-	// needs one without.
+	// ErrNonEmptyGroup means that the operation requires a group without members.
 	ErrNonEmptyGroup = errors.New("NON_EMPTY_GROUP: the group has members")
-	// ErrGroupMaxSize says that the group, or the number of groups, is at its
+	// ErrGroupMaxSize means that the size of the group, or the number of groups, has reached its
 	// limit.
-	ErrGroupMaxSize = errors.New("GROUP_MAX_SIZE_REACHED: no room")
-	// ErrGroupSubscribedToTopic says that members of the group subscribe to the
-	// topic, so its offsets cannot be deleted.
+	ErrGroupMaxSize = errors.New("GROUP_MAX_SIZE_REACHED: limit reached")
+	// ErrGroupSubscribedToTopic means that a topic's offsets cannot be deleted because members of
+	// the group subscribe to it.
 	ErrGroupSubscribedToTopic = errors.New("GROUP_SUBSCRIBED_TO_TOPIC: members subscribe to the topic")
-	// ErrUnsupportedAssignor says that there is no server-side assignor of that
-	// name.
-	ErrUnsupportedAssignor = errors.New("UNSUPPORTED_ASSIGNOR: no server-side assignor of that name")
-	// ErrInvalidRegex says that the regular expression to subscribe by cannot be compiled,
-	// is too long or too large, or that the group has too many of them.
-	ErrInvalidRegex = errors.New("INVALID_REGULAR_EXPRESSION: the regular expression cannot be used")
-	// ErrIllegalGeneration says that a classic member came with a generation that is
-	// not the group's. It joins again.
-	ErrIllegalGeneration = errors.New("ILLEGAL_GENERATION: the group has another generation")
-	// ErrRebalanceInProgress says that the classic group is rebalancing: the member
-	// commits what it has, and joins again.
-	ErrRebalanceInProgress = errors.New("REBALANCE_IN_PROGRESS: the group is rebalancing, join again")
-	// ErrMemberIDRequired gives a classic member that joins its id
-	// (MemberError.Member): it joins again with it (KIP-394).
-	ErrMemberIDRequired = errors.New("MEMBER_ID_REQUIRED: join again with the member id of this answer")
-	// ErrInconsistentProtocol says that the member and the group have no protocol in
-	// common: another protocol type, no assignor that all members support, or KIP-848
-	// against the classic protocol.
+	// ErrUnsupportedAssignor means that the server-side assignor is unknown.
+	ErrUnsupportedAssignor = errors.New("UNSUPPORTED_ASSIGNOR: unknown server-side assignor")
+	// ErrInvalidRegex means that a subscription's regular expression does not compile or is too
+	// long or complex, or that the group has too many regular expressions.
+	ErrInvalidRegex = errors.New("INVALID_REGULAR_EXPRESSION: invalid regular expression")
+	// ErrIllegalGeneration means that a classic member sent the wrong generation. The member must
+	// rejoin.
+	ErrIllegalGeneration = errors.New("ILLEGAL_GENERATION: the generation does not match")
+	// ErrRebalanceInProgress means that the classic group is rebalancing. The member should commit
+	// its offsets and rejoin.
+	ErrRebalanceInProgress = errors.New("REBALANCE_IN_PROGRESS: the group is rebalancing; rejoin")
+	// ErrMemberIDRequired means that a new classic member must rejoin with the id in
+	// MemberError.Member (KIP-394).
+	ErrMemberIDRequired = errors.New("MEMBER_ID_REQUIRED: rejoin with the member id from this response")
+	// ErrInconsistentProtocol means that the member is incompatible with the group: the protocol
+	// types differ, no assignor is supported by all members, or KIP-848 and classic members cannot
+	// be mixed.
 	ErrInconsistentProtocol = errors.New("INCONSISTENT_GROUP_PROTOCOL: no protocol in common with the group")
-	// ErrInvalidSessionTimeout says that a classic member's session timeout is outside
+	// ErrInvalidSessionTimeout means that a classic member's session timeout is not between
 	// group.min.session.timeout.ms and group.max.session.timeout.ms.
-	ErrInvalidSessionTimeout = errors.New("INVALID_SESSION_TIMEOUT: the session timeout is out of bounds")
-	// ErrInvalidGroupID says that a classic request has no group id, or one that is too
-	// long.
-	ErrInvalidGroupID = errors.New("INVALID_GROUP_ID: the group id has to be 1 to 32767 bytes")
-	// ErrInvalidRequest says that a field of the request breaks a rule.
-	ErrInvalidRequest = errors.New("INVALID_REQUEST: a field breaks a rule")
-	// ErrUnknownTopicOrPartition says that the topic does not exist or has no such
-	// partition.
+	ErrInvalidSessionTimeout = errors.New("INVALID_SESSION_TIMEOUT: the session timeout is out of range")
+	// ErrInvalidGroupID means that the group id of a classic request is empty or too long.
+	ErrInvalidGroupID = errors.New("INVALID_GROUP_ID: the group id must be 1 to 32767 bytes")
+	// ErrInvalidRequest means that a request field is invalid.
+	ErrInvalidRequest = errors.New("INVALID_REQUEST: invalid field")
+	// ErrUnknownTopicOrPartition means that the topic or partition does not exist.
 	ErrUnknownTopicOrPartition = errors.New("UNKNOWN_TOPIC_OR_PARTITION: no such topic or partition")
-	// ErrOffsetMetadataTooLarge says that the string that goes with a committed
-	// offset is longer than offset.metadata.max.bytes.
+	// ErrOffsetMetadataTooLarge means that a committed offset's metadata exceeds
+	// offset.metadata.max.bytes.
 	ErrOffsetMetadataTooLarge = errors.New("OFFSET_METADATA_TOO_LARGE: the metadata string is too long")
-	// ErrUnstableOffset says that an open transaction may change the committed offset. Ask again.
-	ErrUnstableOffset = errors.New("UNSTABLE_OFFSET_COMMIT: a transaction that may change the offset is open")
-	// ErrProducerEpoch says that another producer has taken over the transactional id.
-	ErrProducerEpoch = errors.New("INVALID_PRODUCER_EPOCH: the producer was replaced by a newer one")
-	// ErrTransactionEnded says that the producer's transaction has ended in the group's
-	// partition since Producer.Ended was read. Read it again, and make sure that another one is open.
+	// ErrUnstableOffset means that an open transaction may change the committed offset. Retry.
+	ErrUnstableOffset = errors.New("UNSTABLE_OFFSET_COMMIT: an open transaction may change the offset")
+	// ErrProducerEpoch means that another producer has taken over the transactional id.
+	ErrProducerEpoch = errors.New("INVALID_PRODUCER_EPOCH: the producer was fenced by a newer one")
+	// ErrTransactionEnded means that the producer's transaction has ended in the group's partition
+	// since Producer.Ended was read. Read it again and verify that a new transaction is open.
 	ErrTransactionEnded = errors.New("INVALID_TXN_STATE: the producer's transaction has ended")
-	// ErrCorrupt says that a record of the group's partition cannot be decoded.
+	// ErrCorrupt means that a record in the group's partition cannot be decoded.
 	ErrCorrupt = errors.New("corrupt group record")
 )
 
-// MemberError is a refusal that concerns one member. It unwraps to
-// ErrUnknownMember, ErrFencedMemberEpoch, ErrStaleMemberEpoch, ErrFencedInstance or
-// ErrUnreleasedInstance, and in the classic protocol also to ErrIllegalGeneration,
-// ErrRebalanceInProgress or ErrMemberIDRequired.
+// MemberError is an error about one member. It unwraps to ErrUnknownMember, ErrFencedMemberEpoch,
+// ErrStaleMemberEpoch, ErrFencedInstance or ErrUnreleasedInstance; in the classic protocol also to
+// ErrIllegalGeneration, ErrRebalanceInProgress or ErrMemberIDRequired.
 type MemberError struct {
 	Group, Member string
-	// InstanceID is the group.instance.id that the request named, if any.
+	// InstanceID is the request's group.instance.id, if any.
 	InstanceID string
-	// Epoch is the member epoch of the request, or its generation.
+	// Epoch is the request's member epoch or generation.
 	Epoch int32
-	// Current is the member epoch or generation that the coordinator expects; -1
-	// when it knows no such member.
+	// Current is the member epoch or generation that the coordinator expects, or -1 if the member
+	// is unknown.
 	Current int32
-	// Err is the sentinel.
+	// Err is the sentinel error.
 	Err error
 }
 
@@ -119,16 +113,16 @@ func (e *MemberError) Error() string {
 
 func (e *MemberError) Unwrap() error { return e.Err }
 
-// GroupError is a refusal that concerns a group. It unwraps to ErrGroupNotFound,
-// ErrNonEmptyGroup, ErrGroupMaxSize, ErrUnsupportedAssignor, ErrInvalidRegex,
-// ErrInconsistentProtocol, ErrInvalidSessionTimeout or ErrInvalidGroupID.
+// GroupError is an error about a group. It unwraps to ErrGroupNotFound, ErrNonEmptyGroup,
+// ErrGroupMaxSize, ErrUnsupportedAssignor, ErrInvalidRegex, ErrInconsistentProtocol,
+// ErrInvalidSessionTimeout or ErrInvalidGroupID.
 type GroupError struct {
 	Group string
-	// State is the group's.
+	// State is the group's state.
 	State State
-	// Detail says more: the limit, the name that is not known.
+	// Detail adds context, such as the limit or the unknown name.
 	Detail string
-	// Err is the sentinel.
+	// Err is the sentinel error.
 	Err error
 }
 
@@ -142,10 +136,9 @@ func (e *GroupError) Error() string {
 
 func (e *GroupError) Unwrap() error { return e.Err }
 
-// RequestError names the field of a request that breaks a rule. It unwraps to
-// ErrInvalidRequest.
+// RequestError identifies an invalid request field. It unwraps to ErrInvalidRequest.
 type RequestError struct {
-	// Field is the field's name in the request's struct, Rule what it has to be.
+	// Field is the name of the struct field, and Rule the constraint that it violates.
 	Field, Rule string
 }
 
@@ -155,15 +148,14 @@ func (e *RequestError) Error() string {
 
 func (e *RequestError) Unwrap() error { return ErrInvalidRequest }
 
-// OffsetError is a refusal that concerns the offset of one partition. It unwraps
-// to ErrUnknownTopicOrPartition, ErrOffsetMetadataTooLarge, ErrInvalidRequest,
-// ErrUnstableOffset or ErrGroupSubscribedToTopic.
+// OffsetError is an error about one partition's offset. It unwraps to ErrUnknownTopicOrPartition,
+// ErrOffsetMetadataTooLarge, ErrInvalidRequest, ErrUnstableOffset or ErrGroupSubscribedToTopic.
 type OffsetError struct {
 	Group, Topic string
 	Partition    int32
-	// Detail says more: the limit, the partition count.
+	// Detail adds context, such as the limit or the partition count.
 	Detail string
-	// Err is the sentinel.
+	// Err is the sentinel error.
 	Err error
 }
 
@@ -173,12 +165,12 @@ func (e *OffsetError) Error() string {
 
 func (e *OffsetError) Unwrap() error { return e.Err }
 
-// CorruptError names a record of a group partition that cannot be decoded. It
-// unwraps to ErrCorrupt.
+// CorruptError identifies a record in a group partition that cannot be decoded. It unwraps to
+// ErrCorrupt.
 type CorruptError struct {
 	// Key is the record's key.
 	Key []byte
-	// What says which part is wrong, and how.
+	// What describes which part is corrupt, and how.
 	What string
 }
 

@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// expireOffsets removes what nobody will ask for any more: offsets of topics that
-// are gone, offsets of groups without members after offsets.retention.minutes
-// (KIP-211: counted from when the last member left, or the commit if that is
-// later), and then groups without members and offsets. What a transaction may change stays until
-// that has ended. What does not fit into one round waits for the next; it reports whether there
-// is more.
+// expireOffsets deletes the offsets of deleted topics, expired offsets, and then groups with
+// neither members nor offsets. An offset of an empty group, or of a topic that no member subscribes
+// to, expires offsets.retention.minutes after the last member left or the commit, whichever is
+// later (KIP-211). An offset that an open transaction may change does not expire. expireOffsets
+// reports whether work remains that did not fit in this round.
 func (t *tx) expireOffsets() (more bool) {
 	for _, id := range slices.Sorted(maps.Keys(t.groups)) {
 		g := t.groups[id]
@@ -37,8 +36,8 @@ func (t *tx) expireOffsets() (more bool) {
 	return false
 }
 
-// reads returns the topics that members subscribe to, and whether that is known: not of
-// members that are no consumers, nor while a classic group rebalances.
+// subscribedTopicSet returns the topics that members subscribe to. known is false if the members
+// are not consumers or a classic group is rebalancing.
 func (g *group) reads() (topics map[string]bool, known bool) {
 	topics = make(map[string]bool)
 	for _, topic := range g.subscribed() {
@@ -50,8 +49,7 @@ func (g *group) reads() (topics map[string]bool, known bool) {
 	return topics, true
 }
 
-// expireDeleted removes the offsets of topics that are gone, after a change of
-// the topics.
+// expireDeleted deletes the offsets of deleted topics. It runs after the topics change.
 func (t *tx) expireDeleted() (more bool) {
 	for _, id := range slices.Sorted(maps.Keys(t.groups)) {
 		g := t.groups[id]
@@ -68,8 +66,8 @@ func (t *tx) expireDeleted() (more bool) {
 	return false
 }
 
-// outlived reports whether all that a group has committed for a partition, or has pending, was of topics
-// that are gone.
+// topicDeleted reports whether all of the group's committed and pending offsets for k belong to
+// deleted topics.
 func (t *tx) outlived(g *group, k offsetKey) bool {
 	topic, exists := t.opts.Topics.Topic(k.topic)
 	v := g.offsets[k]

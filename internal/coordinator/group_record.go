@@ -2,7 +2,7 @@ package coordinator
 
 import "github.com/leatlog/leat/internal/coordinator/eventloop"
 
-// groupRecord is ConsumerGroupMetadata. Key 3.
+// groupRecord is Kafka's ConsumerGroupMetadata (key 3).
 type groupRecord struct {
 	group string
 	value *groupValue
@@ -10,16 +10,15 @@ type groupRecord struct {
 
 type groupValue struct {
 	epoch int32
-	// hash is over the subscribed topics as they were when the epoch was set: a
-	// new coordinator sees by it whether they have changed since.
+	// hash covers the subscribed topics as of this epoch, so that a new coordinator can detect
+	// changes.
 	hash int64
-	// emptyMs is when the last member left, Unix milliseconds; 0 while there are
-	// members.
+	// emptyMs is when the last member left, in Unix milliseconds, or 0 if the group has members.
 	emptyMs int64
 }
 
-// tagEmptySince is a tagged field of ours in ConsumerGroupMetadataValue. Kafka
-// skips tags it does not know.
+// tagEmptySince is a leat-specific tagged field in ConsumerGroupMetadataValue. Kafka skips unknown
+// tags.
 const tagEmptySince = 10_000
 
 func (r *groupRecord) kv() KV {

@@ -19,22 +19,22 @@ import (
 
 func TestMain(m *testing.M) { testenv.Main(m) }
 
-// memLog is a Log in memory that can be made to fail or to wait.
+// memLog is an in-memory Log that can be made to fail or block.
 type memLog struct {
 	mu      sync.Mutex
 	entries []Entry
 	next    base.Offset
 	ended   map[int64]base.Offset // the last marker of each producer
-	epochs  map[int64]int16       // of producers
+	epochs  map[int64]int16       // producer epochs
 	appends int
-	// fail, if not nil, is asked before each append; lost says that the records of
-	// the failing append are in the log nevertheless.
+	// fail, if not nil, is called before each append. landed means that the failed append is stored
+	// anyway.
 	fail func() (err error, landed bool)
-	// gate, if not nil, is received from before each append.
+	// gate, if not nil, blocks each append until it can be received from.
 	gate chan struct{}
-	// waiting gets a value when an append starts to wait at the gate.
+	// waiting is signaled when an append blocks at the gate.
 	waiting chan struct{}
-	// since is what Since returns.
+	// since is the result of Since.
 	since time.Time
 }
 
@@ -62,7 +62,7 @@ func (l *memLog) AppendPending(ctx context.Context, batches []*PendingBatch) err
 	})
 }
 
-// write calls add, unless the log is to fail.
+// write calls add unless a failure is injected.
 func (l *memLog) write(ctx context.Context, add func()) error {
 	if l.gate != nil {
 		l.waiting <- struct{}{}
@@ -93,7 +93,7 @@ func (l *memLog) add(producer int64, records []KV) {
 	}
 }
 
-// mark ends the transaction of a producer, and returns the marker's offset.
+// mark ends a producer's transaction and returns the marker's offset.
 func (l *memLog) mark(producer int64, epoch int16, commit bool) base.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -107,7 +107,7 @@ func (l *memLog) mark(producer int64, epoch int16, commit bool) base.Offset {
 	return at
 }
 
-// has reports whether an offset was committed, which no other commit has.
+// has reports whether the log has a commit of offset, which must be unique.
 func (l *memLog) has(offset base.Offset) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -118,7 +118,7 @@ func (l *memLog) has(offset base.Offset) bool {
 	})
 }
 
-// producer is one that is about to commit.
+// producer returns the Producer for a new commit.
 func (l *memLog) producer(id int64) *Producer {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -148,8 +148,7 @@ func (l *memLog) Replay(ctx context.Context, fn func(Entry) error) error {
 	return ctx.Err()
 }
 
-// failNext makes the next append fail; landed says that its records are in the log
-// nevertheless.
+// failNext makes the next append fail. If landed is set, its records are stored anyway.
 func (l *memLog) failNext(landed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -159,14 +158,14 @@ func (l *memLog) failNext(landed bool) {
 	}
 }
 
-// compact keeps the last record of each key, but for those of aborted transactions, and its
-// tombstone and the markers of transactions without records only if asked. It ends where the oldest
-// transaction began that is open.
+// compact keeps the last record of each key, ignoring aborted transactions. It keeps tombstones,
+// and markers of transactions without records, only if tombstones is set. It stops at the start of
+// the oldest open transaction.
 func (l *memLog) compact(tombstones bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	type outcome struct{ open, committed bool }
-	outcomes := make([]outcome, len(l.entries)) // of what each is in
+	outcomes := make([]outcome, len(l.entries)) // outcome of each entry's transaction
 	last := map[string]int{}
 	for i, e := range l.entries {
 		outcomes[i] = outcome{committed: true}
@@ -186,7 +185,7 @@ func (l *memLog) compact(tombstones bool) {
 		}
 	}
 	var kept []Entry
-	ends := map[int64]bool{} // producers with records that the next marker is for
+	ends := map[int64]bool{} // producers with records awaiting a marker
 	for i, e := range l.entries {
 		keep := i >= stable || tombstones || ends[e.Producer]
 		if !e.Ends {
@@ -206,12 +205,12 @@ func (l *memLog) appendCount() int {
 	return l.appends
 }
 
-// memTopics is a Topics that tests change.
+// memTopics is a mutable Topics.
 type memTopics struct {
 	mu      sync.Mutex
 	topics  map[string]Topic
 	changed chan struct{}
-	last    byte // of the ids given out
+	last    byte // last issued topic id
 }
 
 var _ Topics = (*memTopics)(nil)
@@ -239,7 +238,7 @@ func (t *memTopics) Changed() <-chan struct{} {
 	return t.changed
 }
 
-// set creates a topic, gives it another count, or (count 0) deletes it.
+// set creates a topic, changes its partition count, or deletes it if count is 0.
 func (t *memTopics) set(name string, count int32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -258,7 +257,7 @@ func (t *memTopics) set(name string, count int32) {
 	t.changed = make(chan struct{})
 }
 
-// world is a coordinator with one group partition and what is around it.
+// world is a test fixture: a coordinator with one group partition, its log and its topics.
 type world struct {
 	topics *memTopics
 	log    *memLog
@@ -288,14 +287,14 @@ func (w *world) start(t require.TestingT) {
 
 func (w *world) close(t require.TestingT) { require.NoError(t, w.c.Close()) }
 
-// client is the member's side: what a member of this process remembers.
+// client is the client-side state of an in-process member.
 type client struct {
 	c            *Coordinator
 	group, id    string
 	instance     string
 	epoch        int32
-	owned        []TopicPartitions // what it reads
-	assigned     []TopicPartitions // what it was told last
+	owned        []TopicPartitions // partitions being consumed
+	assigned     []TopicPartitions // last assignment received
 	topics       []string
 	sight        *access.Sight
 	needsAck     bool
@@ -326,7 +325,7 @@ func (m *client) join(ctx context.Context, topics ...string) (HeartbeatResponse,
 	return m.send(ctx, HeartbeatRequest{Topics: topics, RebalanceTimeout: minute})
 }
 
-// beat sends a heartbeat; it acknowledges what it was told if told is new.
+// beat sends a heartbeat that acknowledges the last assignment if it is new.
 func (m *client) beat(ctx context.Context) (HeartbeatResponse, error) {
 	req := HeartbeatRequest{Epoch: m.epoch}
 	if m.needsAck {
@@ -342,7 +341,7 @@ func (m *client) leave(ctx context.Context, epoch int32) error {
 	return err
 }
 
-// show prints partitions as t:0,1 u:2.
+// show formats partitions as t:0,1 u:2.
 func show(list []TopicPartitions) string {
 	if len(list) == 0 {
 		return "-"
@@ -354,7 +353,7 @@ func show(list []TopicPartitions) string {
 	return strings.Join(words, " ")
 }
 
-// code is the first word of the sentinel that err wraps: Kafka's name.
+// code returns the Kafka error name of the sentinel that err wraps.
 func code(err error) string {
 	for _, sentinel := range []error{ErrClosed, ErrNotCoordinator, ErrNotAvailable, ErrUnknownMember, ErrFencedMemberEpoch,
 		ErrStaleMemberEpoch, ErrFencedInstance, ErrUnreleasedInstance, ErrGroupNotFound, ErrNonEmptyGroup, ErrGroupMaxSize,

@@ -11,86 +11,86 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/assignor"
 )
 
-// HeartbeatRequest is KIP-848's ConsumerGroupHeartbeat: a member joins, stays,
-// says what changed, acknowledges revocations and leaves by it.
+// HeartbeatRequest is KIP-848's ConsumerGroupHeartbeat. A member uses it to join, renew its
+// session, report changes, acknowledge revocations and leave.
 type HeartbeatRequest struct {
-	// Group is the group's id: 1 to 32767 bytes.
+	// Group is the group id, 1 to 32767 bytes.
 	Group string
-	// Member is the member's id, chosen by the member and kept for its lifetime
-	// (16 random bytes, say), at most 32767 bytes. Empty with JoinEpoch: the
-	// coordinator makes one and returns it.
+	// Member is the member id, at most 32767 bytes. The member chooses it (for example, 16 random
+	// bytes) and keeps it for its lifetime. If it is empty with JoinEpoch, the coordinator
+	// generates and returns an id.
 	Member string
-	// Epoch is the member epoch of the last response; or JoinEpoch, LeaveEpoch,
+	// Epoch is the member epoch from the last response, or JoinEpoch, LeaveEpoch or
 	// StaticLeaveEpoch.
 	Epoch int32
-	// InstanceID is group.instance.id: not empty for a static member, in its first
-	// heartbeat and when it leaves; it may be left out in between.
+	// InstanceID is a static member's group.instance.id. It is required in the first heartbeat and
+	// when leaving, and optional otherwise.
 	InstanceID string
-	// Rack is the member's; empty: unchanged.
+	// Rack is the member's rack. Empty means unchanged.
 	Rack string
-	// ClientID and ClientHost are shown by DescribeGroup; empty: unchanged.
+	// ClientID and ClientHost are shown by DescribeGroup. Empty means unchanged.
 	ClientID, ClientHost string
-	// RebalanceTimeout is how long the member may take to revoke partitions before
-	// it is removed (max.poll.interval.ms), in whole milliseconds. Zero: unchanged;
-	// positive when joining.
+	// RebalanceTimeout is how long the member may take to revoke partitions before it is removed
+	// (max.poll.interval.ms), in whole milliseconds. It must be positive when joining. Zero means
+	// unchanged.
 	RebalanceTimeout time.Duration
-	// SessionTimeout overrides Options.SessionTimeout for a member of this process,
-	// within Min- and MaxSessionTimeout, from this heartbeat on. It has no field in
-	// Kafka's protocol, and a new coordinator learns it from the next heartbeat that
-	// has it. Zero: unchanged.
+	// SessionTimeout overrides Options.SessionTimeout for an in-process member, starting with this
+	// heartbeat. It must be between Options.MinSessionTimeout and MaxSessionTimeout. Kafka's
+	// protocol has no such field, and a new coordinator learns the value from the next heartbeat
+	// that sets it. Zero means unchanged.
 	SessionTimeout time.Duration
-	// Topics are the subscribed topics' names. Nil: unchanged. A topic need not exist yet.
+	// Topics are the names of the subscribed topics, which need not exist yet. Nil means unchanged.
 	Topics []string
-	// TopicRegex is a regular expression of RE2's language: topics whose names it matches
-	// as a whole, and which are not internal, are subscribed to besides, as soon as there
-	// are such. At most 1,024 bytes, 100 different ones in a group. Nil: unchanged; empty:
-	// none. A member that joins has Topics or TopicRegex.
+	// TopicRegex is an RE2 expression of at most 1,024 bytes. The member also subscribes to every
+	// existing or future non-internal topic whose whole name matches. A group may have 100 distinct
+	// expressions. Nil means unchanged, and empty means none. A joining member must set Topics or
+	// TopicRegex.
 	TopicRegex *string
-	// Sight is which of the topics that TopicRegex matches the member may know of; nil: all.
+	// Sight limits TopicRegex to the topics that the member is authorized to see. Nil allows all
+	// topics.
 	Sight *access.Sight
-	// Assignor is the server-side assignor that the member prefers, one of assignor.ServerNames.
-	// Empty: unchanged, or no preference. The group takes what most of its members
-	// prefer.
+	// Assignor is the member's preferred server-side assignor, one of assignor.ServerNames. Empty
+	// means unchanged or no preference. The group uses the assignor that most members prefer.
 	Assignor string
-	// Owned are the partitions that the member has: those it reads, and those that
-	// an earlier response gave it and that it might still start to read. Nil:
-	// unchanged since the last heartbeat; empty but not nil: none. When joining it is
-	// none in either case. To give up partitions that the response left out, send
-	// what is left.
+	// Owned are the partitions that the member is consuming, plus those from earlier responses that
+	// it may still start to consume. Nil means unchanged since the last heartbeat, and an empty
+	// non-nil slice means none; when joining, both mean none. To acknowledge a revocation, send the
+	// remaining partitions.
 	Owned []TopicPartitions
 }
 
-// HeartbeatResponse is what the member has to know.
+// HeartbeatResponse is the response to a HeartbeatRequest.
 type HeartbeatResponse struct {
-	// Member is the member's id, Epoch its epoch from now on.
+	// Member is the member id, and Epoch the member epoch to use from now on.
 	Member string
 	Epoch  int32
-	// HeartbeatInterval is after how long the next heartbeat is due at the latest.
+	// HeartbeatInterval is the maximum time until the next heartbeat.
 	HeartbeatInterval time.Duration
-	// Assignment is what the member may read, complete, ordered by topic. Nil: as
-	// before. What it has and does not find here it has to stop reading, commit,
-	// and acknowledge with Owned in a heartbeat, before its rebalance timeout.
+	// Assignment is the member's complete assignment, ordered by topic, or nil if unchanged. For
+	// any owned partition that is missing, the member must stop consuming, commit, and acknowledge
+	// through HeartbeatRequest.Owned within its rebalance timeout.
 	Assignment *Assignment
 }
 
 // Assignment is a set of partitions by topic.
 type Assignment struct{ Topics []TopicPartitions }
 
-// maxSubscriptionBytes bounds the names of the topics that a member subscribes
-// to, so that its record fits into a batch.
+// maxSubscriptionBytes limits the total size of a member's subscribed topic names, so that its
+// record fits in a batch.
 const maxSubscriptionBytes = 256 << 10
 
-// Heartbeat handles one heartbeat and returns once what it changed is durable.
+// Heartbeat handles one heartbeat and returns once its changes are durable.
 //
-// Refusals are *MemberError, *GroupError and *RequestError. On ErrUnknownMember
-// and ErrFencedMemberEpoch the member has lost all it had: it stops reading and
-// joins with JoinEpoch. Joining a group with members of the classic protocol makes it one
-// of this protocol, in which they stay, if they are consumers whose metadata can be read
-// (KIP-848's online migration); else it is refused with ErrGroupNotFound.
-// After an error that leaves the outcome open
-// (ErrNotAvailable, ErrNotCoordinator, ctx's) it sends a full heartbeat:
-// RebalanceTimeout, Topics and Owned all set, Epoch as it knows it; the answer then
-// has the Assignment. (Owned alone does too, if it is not what is assigned.)
+// If a member joins a classic group, the group is upgraded to KIP-848 and keeps its classic members
+// (online migration). This requires that they are consumers with decodable metadata; otherwise
+// Heartbeat fails with ErrGroupNotFound.
+//
+// A rejected heartbeat returns a *MemberError, *GroupError or *RequestError. After ErrUnknownMember
+// or ErrFencedMemberEpoch the member has lost its partitions; it must stop consuming and rejoin
+// with JoinEpoch. After an error with an unknown outcome (ErrNotAvailable, ErrNotCoordinator or
+// ctx's error) it must send a full heartbeat, with RebalanceTimeout, Topics, Owned and its last
+// known Epoch. The response to a full heartbeat includes the Assignment, as does the response to
+// any heartbeat whose Owned differs from the assignment.
 func (c *Coordinator) Heartbeat(ctx context.Context, req HeartbeatRequest) (HeartbeatResponse, error) {
 	if err := c.checkHeartbeat(&req); err != nil {
 		return HeartbeatResponse{}, err
@@ -99,8 +99,8 @@ func (c *Coordinator) Heartbeat(ctx context.Context, req HeartbeatRequest) (Hear
 		func(resp HeartbeatResponse) bool { return resp.Assignment != nil })
 }
 
-// checkHeartbeat refuses what needs no state, and completes the request. It
-// copies what the request's slices hold.
+// checkHeartbeat performs the stateless validation of a request and fills in defaults. It copies
+// the request's topics.
 func (c *Coordinator) checkHeartbeat(r *HeartbeatRequest) error {
 	bad := func(field, rule string) error { return &RequestError{"HeartbeatRequest." + field, rule} }
 	if err := checkGroupID(r.Group); err != nil {
@@ -131,7 +131,7 @@ func (c *Coordinator) checkHeartbeat(r *HeartbeatRequest) error {
 		case r.RebalanceTimeout == 0:
 			return bad("RebalanceTimeout", "positive when joining")
 		case r.Topics == nil && (r.TopicRegex == nil || *r.TopicRegex == ""):
-			return bad("Topics", "set when joining, or TopicRegex")
+			return bad("Topics", "set when joining without TopicRegex")
 		case len(r.Owned) > 0:
 			return bad("Owned", "empty when joining")
 		}
@@ -191,9 +191,9 @@ func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
 
 	t.toConsumer(req.Group)
 	g := t.group(req.Group)
-	// What the member was last told, for all we know; for one that joins, nothing.
+	// The assignment last sent to the member, as far as known. Nil for a new member.
 	var told partitionSet
-	missed := false // an answer of ours, it seems
+	missed := false // whether the member appears to have missed a response
 	if m != nil {
 		told = m.current.assigned
 		missed = req.Epoch != m.current.epoch
@@ -203,10 +203,10 @@ func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
 	changed = t.look(g, m, req.Sight, changed)
 	owned := t.owned(req.Owned)
 	if owned == nil && m.denied {
-		owned = partitionSet{} // it has our last answer, and nothing has changed
+		owned = partitionSet{} // it received the last response and still owns nothing to revoke
 	}
-	// What classic members had when they were upgraded need not be all there is, nor does who
-	// takes the place of one bring a rebalance.
+	// An upgrade needs a rebalance: the classic members' assignments may be incomplete, and
+	// replacing a static member does not trigger one.
 	if changed || upgraded {
 		t.rebalance(g)
 	} else if g.epoch() > g.assignmentEpoch {
@@ -235,9 +235,8 @@ func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
 	return resp, nil
 }
 
-// admit decides whether the heartbeat may be handled, and changes nothing. It
-// returns the member if there is one already, and for a static member that comes
-// back under another id the member whose place it takes.
+// admit checks whether the heartbeat is allowed, without changing state. It returns the member, if
+// it exists, or the member that a static member with a new id replaces.
 func (t *tx) admit(req *HeartbeatRequest) (m, replaces *member, err error) {
 	refuse := func(current int32, kind error) (*member, *member, error) {
 		return nil, nil, &MemberError{Group: req.Group, Member: req.Member, InstanceID: req.InstanceID,
@@ -277,15 +276,15 @@ func (t *tx) admit(req *HeartbeatRequest) (m, replaces *member, err error) {
 	}
 	if req.TopicRegex != nil && *req.TopicRegex != "" && req.Epoch >= 0 && !g.roomForPattern(*req.TopicRegex, m) {
 		return nil, nil, &GroupError{Group: g.id, State: g.state(), Err: ErrInvalidRegex,
-			Detail: fmt.Sprintf("its members have %d others already", maxPatterns)}
+			Detail: fmt.Sprintf("the group already uses %d other regular expressions", maxPatterns)}
 	}
 	if join {
 		if m != nil && m.meta.instanceID != req.InstanceID {
-			return nil, nil, &RequestError{"HeartbeatRequest.InstanceID", "the one that the member joined with"}
+			return nil, nil, &RequestError{"HeartbeatRequest.InstanceID", "the instance id that the member joined with"}
 		}
 		if m == nil && len(g.members) >= t.opts.GroupMaxSize {
 			return nil, nil, &GroupError{Group: g.id, State: g.state(),
-				Detail: fmt.Sprintf("it has %d members (group.consumer.max.size)", len(g.members)), Err: ErrGroupMaxSize}
+				Detail: fmt.Sprintf("the group has %d members (group.consumer.max.size)", len(g.members)), Err: ErrGroupMaxSize}
 		}
 		return m, nil, nil
 	}
@@ -298,14 +297,14 @@ func (t *tx) admit(req *HeartbeatRequest) (m, replaces *member, err error) {
 		return m, nil, nil
 	case req.Epoch == m.current.previous && req.Owned != nil && m.current.epoch > 0 &&
 		t.owned(req.Owned).subsetOf(m.current.assigned):
-		// Our last answer, which had the new epoch, did not reach it.
+		// The member missed the response with its new epoch.
 		return m, nil, nil
 	}
 	return refuse(m.current.epoch, ErrFencedMemberEpoch)
 }
 
-// owned turns what a request says into a set; nil is nil. Topics that the group
-// does not know by name are left out.
+// owned converts a request's partitions to a set, or nil for a nil list. It skips topics that have
+// no id and an unknown name.
 func (t *tx) owned(list []TopicPartitions) partitionSet {
 	if list == nil {
 		return nil
@@ -325,8 +324,8 @@ func (t *tx) owned(list []TopicPartitions) partitionSet {
 	return s
 }
 
-// update writes down what the member says of itself, making it if need be. It
-// reports whether the group has to rebalance.
+// update stores the member's metadata from the request, creating the member if needed. It reports
+// whether the group must rebalance.
 func (t *tx) update(g *group, m, replaces *member, req *HeartbeatRequest) bool {
 	before := &memberValue{rebalanceTimeoutMs: -1}
 	switch {
@@ -336,7 +335,7 @@ func (t *tx) update(g *group, m, replaces *member, req *HeartbeatRequest) bool {
 		before = replaces.meta
 	}
 	after := *before
-	after.classic = nil // it may take the place of one that has it
+	after.classic = nil // the replaced member may be classic
 	set := func(field *string, v string) {
 		if v != "" {
 			*field = v

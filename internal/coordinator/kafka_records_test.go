@@ -84,8 +84,8 @@ func TestDecodeKafkaRecords(t *testing.T) {
 	require.Empty(t, want, "records without golden bytes")
 }
 
-// TestMemberStateEncodingUnchanged: released versions reject any other state number, so a
-// coordinator could not move to a node that has not been upgraded.
+// Released versions reject any other state number, so with a different encoding a coordinator could
+// not move to a node that has not been upgraded.
 func TestMemberStateEncodingUnchanged(t *testing.T) {
 	const stateAt = 2 + 4 + 4
 	records := kafkaRecords()

@@ -24,42 +24,43 @@ import (
 // became the coordinator. If such a request may be older than that, it fails with ErrNotAvailable, which
 // clients retry after any change of coordinator.
 
-// ErrLate says that a request may have been sent before another one that was carried out. It
-// changed nothing.
-var ErrLate = errors.New("the request may have been sent before one that was carried out")
+// ErrLate means that a request may have been sent before another request that has already been
+// applied. The late request changed nothing.
+var ErrLate = errors.New("the request may be older than one already applied")
 
-// Origin says where a request came from. The zero value is for one whose caller waits in this
-// process: it is never late.
+// Origin identifies the source of a request. The zero value is an in-process caller, whose requests
+// are never late.
 type Origin struct {
-	// Client tells clients apart that are no members.
+	// Client identifies a client that is not a group member.
 	Client string
 	base.Arrival
 }
 
-// LateError is why a request is refused that may be late. It unwraps to ErrLate.
+// LateError rejects a request that may be late. It unwraps to ErrLate.
 type LateError struct {
 	Group  string
 	Origin Origin
-	// Since is the time at which the connection had to be confirmed open.
+	// Since is the earliest acceptable time for the confirmation that the connection is open.
 	Since time.Time
 }
 
-// Error names the group and how old the confirmation of the connection is.
+// Error returns the group and the age of the connection's confirmation.
 func (e *LateError) Error() string {
-	return fmt.Sprintf("group %q: %v: the connection was last confirmed open %v before it", e.Group, ErrLate, e.Since.Sub(e.Origin.Confirmed))
+	return fmt.Sprintf("group %q: %v: the connection was last confirmed open %v earlier", e.Group, ErrLate, e.Since.Sub(e.Origin.Confirmed))
 }
 
 // Unwrap returns ErrLate.
 func (e *LateError) Unwrap() error { return ErrLate }
 
-// committer is who committed an offset, and over which connection. It is not durable, and
-// shared by the offsets of a request.
+// committer identifies the client and connection that committed an offset. It is shared by all
+// offsets of a request and is not durable.
 type committer struct {
 	name    string
 	arrival base.Arrival
 }
 
-// committer returns who sends a request: the member, if it is from one.
+// committer identifies the sender of a request, by member id if there is one. It returns nil for an
+// in-process caller.
 func (o Origin) committer(member string) *committer {
 	if o.Local() {
 		return nil
@@ -94,9 +95,9 @@ func (g *group) hasInherited() bool {
 	return false
 }
 
-// checkOrder rejects a commit that may be late and replaces a committed offset, or a pending one of
-// the same transaction. A commit of the same offset is no exception: it would make its connection the
-// current one for the late commits behind it. g may be nil.
+// checkOrder rejects a commit that may be late and replaces a committed offset, or a pending offset
+// of the same transaction. This includes a commit of the same offset, which would make its
+// connection the current one for the late commits behind it. g may be nil.
 func (t *tx) checkOrder(g *group, by *committer, req *CommitRequest) error {
 	if g == nil || by == nil {
 		return nil

@@ -34,11 +34,11 @@ func TestLateCommits(t *testing.T) {
 		return int64(got[0].Offset)
 	}
 
-	// Of one client, over several connections.
+	// One client, several connections.
 	require.NoError(t, commit("", -1, at(1), 0, 5))
 	require.NoError(t, commit("", -1, at(2), 0, 9))
 	require.ErrorIs(t, commit("", -1, at(1), 0, 5), ErrLate)
-	require.ErrorIs(t, commit("", -1, at(1), 0, 12), ErrLate, "it skips what is between")
+	require.ErrorIs(t, commit("", -1, at(1), 0, 12), ErrLate, "it would skip records")
 	require.ErrorIs(t, commit("", -1, at(1), 0, 9), ErrLate, "later commits on its connection would pass")
 	require.NoError(t, commit("", -1, at(1), 1, 5), "another partition")
 	require.EqualValues(t, 9, committed(0))
@@ -49,10 +49,10 @@ func TestLateCommits(t *testing.T) {
 	require.ErrorIs(t, commit("", -1, at(2), 0, 3), ErrLate, "the newer connection may be the abandoned one")
 	other := at(0)
 	other.Client = "other@host"
-	require.NoError(t, commit("", -1, other, 0, 4), "nobody knows which of two clients was first")
+	require.NoError(t, commit("", -1, other, 0, 4), "the order of two clients is unknown")
 	require.NoError(t, commit("", -1, Origin{}, 0, 5), "in this process")
 
-	// Of a member.
+	// A group member.
 	resp, err := w.c.Heartbeat(t.Context(), HeartbeatRequest{Group: "g", Member: "m", Topics: []string{"t"}, RebalanceTimeout: minute})
 	require.NoError(t, err)
 	require.NoError(t, commit("m", resp.Epoch, at(3), 0, 20))
@@ -60,7 +60,7 @@ func TestLateCommits(t *testing.T) {
 	late.Client = "it calls itself another way@host"
 	require.ErrorIs(t, commit("m", resp.Epoch, late, 0, 10), ErrLate)
 
-	// The partition is read anew, which does not tell who committed.
+	// After a reload, the committer is unknown.
 	w.log.failNext(false)
 	require.ErrorIs(t, commit("m", resp.Epoch, at(3), 0, 21), ErrNotAvailable)
 	require.ErrorIs(t, commit("m", resp.Epoch, at(2), 0, 10), ErrLate)
@@ -68,7 +68,7 @@ func TestLateCommits(t *testing.T) {
 	fresh := func(after time.Duration) Origin { return connectedAt("c@host", began.Add(now+after)) }
 	require.NoError(t, commit("m", resp.Epoch, fresh(0), 0, 21))
 
-	// Another node coordinated, and took newer ones.
+	// Another node was the coordinator and accepted newer commits.
 	w.c.Unload(0)
 	w.log.since = fresh(time.Hour).Connected
 	require.ErrorIs(t, commit("m", resp.Epoch, fresh(time.Minute), 0, 10), ErrLate)
@@ -80,7 +80,7 @@ func TestLateCommits(t *testing.T) {
 	require.NoError(t, commit("m", resp.Epoch, open, 0, 10), "it undoes nothing of the other coordinator's")
 	require.NoError(t, commit("m", resp.Epoch, fresh(time.Hour), 0, 22))
 
-	// What removes offsets, likewise.
+	// The same applies to requests that delete offsets.
 	_, err = w.c.Heartbeat(t.Context(), HeartbeatRequest{Group: "g", Member: "m", Epoch: LeaveEpoch})
 	require.NoError(t, err)
 	forget := DeleteRequest{Group: "g", Partitions: []TopicPartitions{{Topic: "t", Partitions: []int32{1}}}, Origin: fresh(time.Minute)}

@@ -6,16 +6,18 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// MemberState is where a member is on its way to the target assignment; the
-// numbers are Kafka's.
+// MemberState is a member's reconciliation state. The values are stored in records; Kafka numbers
+// the same states from 0.
 type MemberState int8
 
 const (
-	// MemberStable: it has what the target of its epoch gives it.
+	// MemberStable means that the member has the target assignment of its epoch.
 	MemberStable MemberState = 1
-	// MemberUnrevoked: it has to let go of partitions, and has not said so yet.
+	// MemberUnrevoked means that the member must revoke partitions and has not acknowledged that
+	// yet.
 	MemberUnrevoked MemberState = 2
-	// MemberUnreleased: it waits for partitions that others still have.
+	// MemberUnreleased means that the member is waiting for partitions that other members still
+	// own.
 	MemberUnreleased MemberState = 3
 )
 
@@ -31,44 +33,44 @@ func (s MemberState) String() string {
 	return "Unknown"
 }
 
-// The member epochs that are none.
+// Special member epochs.
 const (
-	// JoinEpoch is the epoch of a heartbeat that joins.
+	// JoinEpoch is the epoch with which a member joins.
 	JoinEpoch int32 = 0
-	// LeaveEpoch is the epoch of a heartbeat that leaves for good.
+	// LeaveEpoch is the epoch with which a member leaves permanently.
 	LeaveEpoch int32 = -1
-	// StaticLeaveEpoch is the epoch of a heartbeat by which a static member
-	// leaves and keeps its place until its session runs out.
+	// StaticLeaveEpoch is the epoch with which a static member leaves temporarily. It keeps its
+	// assignment until its session expires.
 	StaticLeaveEpoch int32 = -2
 )
 
-// member is one member of a group under KIP-848's protocol.
+// member is a member of a KIP-848 group.
 type member struct {
 	group, id string
 	meta      *memberValue
 	current   *currentValue
 
-	// The rest is not durable.
+	// The remaining fields are not durable.
 
 	sessionTimeout time.Duration
-	choseTimeout   bool      // the member itself did, in HeartbeatRequest.SessionTimeout
-	sessionEnds    time.Time // when it is removed unless it is heard of
-	// revokeEnds is when it is removed unless it has revoked, or a classic one unless it
-	// has joined again or synced; zero: nothing of that is awaited.
+	choseTimeout   bool      // sessionTimeout came from HeartbeatRequest.SessionTimeout
+	sessionEnds    time.Time // deadline for the next heartbeat
+	// revokeEnds is the deadline to revoke partitions or, for a classic member, to rejoin or sync.
+	// It is zero if nothing is outstanding.
 	revokeEnds time.Time
-	// denied says that it had nothing of what it is to revoke when it was told so: it will
-	// have nothing to say of that.
+	// nothingToRevoke is set if the member reported owning none of the partitions that it was told
+	// to revoke. It will then send no acknowledgment.
 	denied bool
-	// sight is which topics it may know of, as it was when it was heard of last, and seen those
-	// of them that its pattern matches.
+	// topicFilter selects the topics that the member was authorized to see at its last heartbeat.
+	// visibleTopics are those among them that match its pattern.
 	sight *access.Sight
 	seen  []string
 
-	index    int  // in timers; -1: not there
-	notified bool // its watchers were told of news since its last heartbeat
+	index    int  // index in timers, or -1
+	notified bool // its watchers have been notified since its last heartbeat
 }
 
-// member returns the member, making the group and it if there is none.
+// member returns a member, creating it and its group if needed.
 func (s *state) member(groupID, id string) *member {
 	g := s.group(groupID)
 	m := g.members[id]
@@ -79,8 +81,8 @@ func (s *state) member(groupID, id string) *member {
 	return m
 }
 
-// defaultRebalanceTimeout is for a member whose record has none:
-// max.poll.interval.ms of Kafka's consumers.
+// defaultRebalanceTimeout applies if a member's record has no rebalance timeout. It is the default
+// max.poll.interval.ms of Kafka's consumer.
 const defaultRebalanceTimeout = 5 * time.Minute
 
 func (m *member) rebalanceTimeout() time.Duration {
@@ -90,10 +92,10 @@ func (m *member) rebalanceTimeout() time.Duration {
 	return time.Duration(m.meta.rebalanceTimeoutMs) * time.Millisecond
 }
 
-// usesClassic reports whether the member speaks the classic protocol.
+// usesClassic reports whether the member uses the classic protocol.
 func (m *member) usesClassic() bool { return m.meta.classic != nil }
 
-// ownSessionTimeout is the session timeout of the member, or is one for its kind.
+// ownSessionTimeout returns a classic member's own session timeout, and otherwise consumer.
 func (m *member) ownSessionTimeout(consumer time.Duration) time.Duration {
 	if c := m.meta.classic; c != nil && c.sessionTimeoutMs > 0 {
 		return time.Duration(c.sessionTimeoutMs) * time.Millisecond
@@ -101,13 +103,13 @@ func (m *member) ownSessionTimeout(consumer time.Duration) time.Duration {
 	return consumer
 }
 
-// hold notes m as the owner of what it has.
+// hold records m as the owner of its assigned and revoking partitions.
 func (m *member) hold(owners map[topicPartition]string) {
 	m.current.assigned.each(func(tp topicPartition) { owners[tp] = m.id })
 	m.current.revoking.each(func(tp topicPartition) { owners[tp] = m.id })
 }
 
-// release takes m off as the owner of what it has.
+// release removes m as the owner of its assigned and revoking partitions.
 func (m *member) release(owners map[topicPartition]string) {
 	free := func(tp topicPartition) {
 		if owners[tp] == m.id {

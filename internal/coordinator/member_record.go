@@ -6,27 +6,26 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
-// memberRecord is ConsumerGroupMemberMetadata. Key 5.
+// memberRecord is Kafka's ConsumerGroupMemberMetadata (key 5).
 type memberRecord struct {
 	group, member string
 	value         *memberValue
 }
 
-// memberValue is what a member says of itself. It is never changed: a change is
-// a new one.
+// memberValue is a member's metadata. It is immutable.
 type memberValue struct {
 	instanceID, rack     string
 	clientID, clientHost string
 	topics               []string // ascending
-	regex                string   // of topics that it subscribes to besides; empty: none
+	regex                string   // subscribes to further topics; may be empty
 	rebalanceTimeoutMs   int32
 	assignor             string
-	// classic is what a member says that uses the classic protocol; nil: KIP-848's.
+	// classic is nil for a KIP-848 member.
 	classic *classicSupport
 }
 
-// classicSupport is what a member of the classic protocol says of itself besides, in a
-// group of KIP-848's. It is never changed.
+// classicSupport is the additional metadata of a classic member in a KIP-848 group. It is
+// immutable.
 type classicSupport struct {
 	sessionTimeoutMs int32
 	protocols        []JoinProtocol
@@ -110,7 +109,7 @@ func getClassicSupport(d *eventloop.Decoder) *classicSupport {
 	}
 	d.Tags(nil)
 	if err := d.End(); err == nil && len(c.protocols) == 0 {
-		d.Fail("a member of the classic protocol without any protocol")
+		d.Fail("classic member has no protocols")
 	}
 	return c
 }

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// place writes a member down as after says, where before is what was known of it: m,
-// which may be nil for a new one, or the one that it replaces. It reports whether the
-// group has to rebalance.
+// putMember stores after as the metadata of member id. m is the existing member, or nil for a new
+// one; before is the metadata of m or of the member it replaces. putMember reports whether the
+// group must rebalance.
 func (t *tx) place(g *group, m, replaces *member, id string, before, after *memberValue) bool {
 	preferred, votes := "", before.assignor != after.assignor
 	if votes {
@@ -33,8 +33,8 @@ func (t *tx) place(g *group, m, replaces *member, id string, before, after *memb
 	return m == nil && replaces == nil || !slices.Equal(before.topics, after.topics) || before.regex != after.regex || votes && t.preferred(g) != preferred
 }
 
-// leaveStatic lets a static member go for a while: it keeps its place and what
-// it was assigned; what it had to revoke is free, for it reads nothing any more.
+// leaveStatic handles a static member's temporary leave. The member keeps its assignment.
+// Partitions that it had to revoke are released, since it has stopped consuming.
 func (t *tx) leaveStatic(m *member) {
 	if m.current.epoch != StaticLeaveEpoch {
 		away := &currentValue{epoch: StaticLeaveEpoch, previous: m.current.epoch,
@@ -46,7 +46,7 @@ func (t *tx) leaveStatic(m *member) {
 	t.timers.set(m)
 }
 
-// remove takes a member out of its group; the caller rebalances.
+// remove removes a member from its group. The caller must rebalance.
 func (t *tx) remove(g *group, m *member) {
 	t.emit(&currentRecord{g.id, m.id, nil})
 	if g.target[m.id] != nil {
@@ -55,8 +55,8 @@ func (t *tx) remove(g *group, m *member) {
 	t.emit(&memberRecord{g.id, m.id, nil})
 }
 
-// expireMembers removes the members that were silent or slow to revoke for too
-// long, group by group. What does not fit into one round waits for the next.
+// expireMembers removes members whose session or rebalance timeout has expired, one group at a
+// time. Groups that do not fit in this round wait for the next.
 func (t *tx) expireMembers(log func(g *group, m *member)) {
 	for t.bytes <= t.opts.MaxBatchBytes && len(t.timers) > 0 && !t.timers[0].due().After(t.now) {
 		g := t.groups[t.timers[0].group]
@@ -74,9 +74,9 @@ func (t *tx) expireMembers(log func(g *group, m *member)) {
 	}
 }
 
-// spare gives a member more time that is at work in this process: what kept it silent kept the
-// coordinator as well, a process that was stopped, say, or the clock of a test that went on by a
-// day at once. It does not do so for a member that had its time to revoke.
+// extendIfAlive extends the deadlines of a live in-process member and reports whether it did.
+// Whatever delayed the member also delayed the coordinator, such as a paused process or a test
+// clock that jumped a day. A member that had its full time to revoke gets no extension.
 func (t *tx) spare(m *member) bool {
 	if m.current.epoch == StaticLeaveEpoch || !t.opts.Alive(m.group, m.id) {
 		return false

@@ -6,25 +6,24 @@ import (
 	"time"
 )
 
-// A group moves between the two protocols while it has members (KIP-848's online
-// migration, group.consumer.migration.policy=bidirectional). Its form is KIP-848's as
-// long as one member speaks that.
+// A group can switch protocols while it has members (KIP-848 online migration,
+// group.consumer.migration.policy=bidirectional). It is a KIP-848 group as long as at least one
+// member uses that protocol.
 //
 //	classic group ──a member joins by Heartbeat──▶ KIP-848 group, members of both kinds
 //	      ▲                                                 │
-//	      └── the last that speaks KIP-848 goes, some stay ─┘
+//	      └── the last KIP-848 member leaves, others stay ──┘
 
-// errClassicMember refuses a Heartbeat under the id of a member of the classic protocol.
-var errClassicMember = &RequestError{"HeartbeatRequest.Member", "not the id of a member of the classic protocol"}
+// errClassicMember rejects a Heartbeat that uses a classic member's id.
+var errClassicMember = &RequestError{"HeartbeatRequest.Member", "different from the id of every classic member"}
 
-// maybeUpgrade makes a group of the classic protocol one of KIP-848's, if the request is
-// from a member that joins it. A refusal leaves it as it is, and then admit would refuse
-// nothing else.
+// maybeUpgrade upgrades a classic group to KIP-848 if the request joins it. On error the group is
+// unchanged. After an upgrade, admit does not reject the request.
 func (t *tx) maybeUpgrade(req *HeartbeatRequest) (upgraded bool, err error) {
 	g := t.groups[req.Group]
 	if req.Epoch != JoinEpoch || g == nil || g.classic == nil || g.classic.state == StateEmpty {
-		// Who comes with an epoch was a member once and is unknown now: it gives up
-		// what it had, and finds out when it joins.
+		// A request with an epoch is from a former member that is now unknown. It releases its
+		// partitions and then rejoins.
 		return false, nil
 	}
 	if err := t.mayUpgrade(g, req); err != nil {
@@ -40,7 +39,7 @@ func (t *tx) mayUpgrade(g *group, req *HeartbeatRequest) error {
 		return &GroupError{Group: g.id, State: g.state(), Err: kind, Detail: fmt.Sprintf(format, args...)}
 	}
 	if c.protocolType != protocolTypeConsumer {
-		return refuse(ErrGroupNotFound, "its members are of type %q in the classic protocol", clip([]byte(c.protocolType), 64))
+		return refuse(ErrGroupNotFound, "the group's classic members have protocol type %q", clip([]byte(c.protocolType), 64))
 	}
 	if c.members[req.Member] != nil {
 		return errClassicMember
@@ -48,10 +47,10 @@ func (t *tx) mayUpgrade(g *group, req *HeartbeatRequest) error {
 	n, size := 1, 0
 	for _, m := range c.members {
 		if m.isNew {
-			continue // it joins again
+			continue // it will rejoin
 		}
 		if _, ok := readSubscription(m.protocols[0].Metadata); !ok || !readableAssignment(m.assignment) {
-			return refuse(ErrGroupNotFound, "what its member %q says of itself or was given in the classic protocol cannot be read", m.id)
+			return refuse(ErrGroupNotFound, "cannot decode the subscription or assignment of classic member %q", m.id)
 		}
 		if m.instanceID == "" || m.instanceID != req.InstanceID {
 			n++
@@ -59,21 +58,21 @@ func (t *tx) mayUpgrade(g *group, req *HeartbeatRequest) error {
 		size += m.bytes() + len(m.assignment)
 	}
 	if n > t.opts.GroupMaxSize {
-		return refuse(ErrGroupMaxSize, "it would have %d members (group.consumer.max.size)", n)
+		return refuse(ErrGroupMaxSize, "the group would have %d members (group.consumer.max.size)", n)
 	}
 	if limit := t.opts.Classic.GroupMaxBytes; size > limit {
-		return refuse(ErrGroupMaxSize, "its members' metadata is %d bytes, %d can be moved to KIP-848's protocol", size, limit)
+		return refuse(ErrGroupMaxSize, "member metadata totals %d bytes, limit for an upgrade to KIP-848 is %d", size, limit)
 	}
 	return nil
 }
 
-// upgrade makes a group of the classic protocol one of KIP-848's. Its members stay: what
-// they have is what the last generation gave them and what they said they had when they
-// joined, which they may not have let go of yet; the generation is their epoch. Who waits
-// is told to join again; who has not been in a generation yet is forgotten.
+// upgrade converts a classic group to KIP-848. Each member keeps its last assignment, plus the
+// partitions that it reported owning when it joined and may not have revoked yet. The generation
+// becomes its member epoch. Waiting members are told to rejoin, and members that were never part of
+// a generation are dropped.
 func (t *tx) upgrade(g *group) {
 	c := g.classic
-	t.opts.Logger.Info("group moves to KIP-848's protocol", "group", g.id, "generation", c.generation, "members", len(c.members))
+	t.opts.Logger.Info("upgrading group to the KIP-848 protocol", "group", g.id, "generation", c.generation, "members", len(c.members))
 	epoch := max(c.generation, 0)
 	taken := make(map[topicPartition]bool)
 	type moved struct {
@@ -107,7 +106,7 @@ func (t *tx) upgrade(g *group) {
 		said, _ := readSubscription(m.meta.classic.protocols[0].Metadata)
 		t.take(m.current.assigned, said.owned, taken)
 	}
-	for id := range c.pending { // in no order: only alarms are stopped
+	for id := range c.pending { // order is irrelevant: this only stops alarms
 		t.dropPending(c, id)
 	}
 	t.alarms.stop(&c.timer)
@@ -136,8 +135,8 @@ func (t *tx) upgrade(g *group) {
 	t.drop(g)
 }
 
-// take adds to a set those partitions of a list, which names topics, that there are and
-// that nobody has taken: a leader of the classic protocol may be wrong.
+// claimPartitions adds to set the partitions in list that exist and are not yet taken. A classic
+// leader's assignment may be invalid.
 func (t *tx) take(set partitionSet, list []TopicPartitions, taken map[topicPartition]bool) {
 	for _, tp := range list {
 		topic := t.topic(tp.Topic)
@@ -151,7 +150,7 @@ func (t *tx) take(set partitionSet, list []TopicPartitions, taken map[topicParti
 	}
 }
 
-// topic returns the topic of that name, the zero value if there is none.
+// topic returns the named topic, or the zero value if it does not exist.
 func (t *tx) topic(name string) Topic {
 	topic, _ := t.opts.Topics.Topic(name)
 	return topic
@@ -159,16 +158,16 @@ func (t *tx) topic(name string) Topic {
 
 func millis32(d time.Duration) int32 { return int32(d / time.Millisecond) }
 
-// departed lets a group of KIP-848's protocol go on without members that were removed.
+// membersRemoved downgrades or rebalances a KIP-848 group after members were removed.
 func (t *tx) departed(g *group) {
 	if !t.downgrade(g, "") {
 		t.rebalance(g)
 	}
 }
 
-// downgrade makes a group of KIP-848's protocol one of the classic protocol if all its
-// members speak that, except for one that goes, without which it may be empty. They are
-// told to join again. It reports whether it did.
+// downgrade converts a KIP-848 group to the classic protocol if all members other than except are
+// classic, and tells them to rejoin. except is a departing member, and may be the only one.
+// downgrade reports whether it converted the group.
 func (t *tx) downgrade(g *group, except string) bool {
 	c := t.classicFrom(g, except)
 	if c == nil {
@@ -176,10 +175,10 @@ func (t *tx) downgrade(g *group, except string) bool {
 	}
 	value := c.asValue(t.nowMs())
 	if value.bytes() > t.opts.Classic.GroupMaxBytes {
-		return false // it goes on as it is, with the coordinator's assignments
+		return false // too large; keep using server-side assignment
 	}
-	t.opts.Logger.Info("group moves to the classic protocol", "group", g.id, "epoch", g.epoch(), "members", len(c.members))
-	t.emit(&classicRecord{g.id, value}) // first, so that the group is never without anything
+	t.opts.Logger.Info("downgrading group to the classic protocol", "group", g.id, "epoch", g.epoch(), "members", len(c.members))
+	t.emit(&classicRecord{g.id, value}) // first, so that the group is never dropped as empty
 	for _, id := range g.sortedMembers() {
 		t.remove(g, g.members[id])
 	}
@@ -190,16 +189,16 @@ func (t *tx) downgrade(g *group, except string) bool {
 		t.alarms.set(&m.session, t.now.Add(m.sessionTimeout))
 	}
 	if len(c.members) > 0 {
-		t.prepareRebalance(g, "the last member of KIP-848's protocol left")
+		t.prepareRebalance(g, "the last KIP-848 member left")
 	}
 	return true
 }
 
-// classicFrom is what a group of KIP-848's protocol would be in the classic one, nil if
-// it cannot be that.
+// classicFrom returns the classic form of a KIP-848 group, or nil if the group cannot be
+// downgraded.
 //
-// Its generation follows the group's epoch and has no leader: whoever reads that from the
-// log knows that a rebalance is due. Until then the members go by their epochs.
+// The generation follows the group epoch and has no leader, which tells a coordinator that replays
+// the log that a rebalance is due. Until then, members keep using their member epochs.
 func (t *tx) classicFrom(g *group, except string) *classicGroup {
 	c := newClassicGroup()
 	c.state, c.protocolType, c.generation = StateStable, protocolTypeConsumer, g.epoch()
@@ -239,7 +238,7 @@ func (t *tx) classicFrom(g *group, except string) *classicGroup {
 	return c
 }
 
-// present returns partitions by topic name, without those of topics that are gone.
+// existingPartitions is like group.named but omits deleted topics.
 func (t *tx) present(g *group, s partitionSet) []TopicPartitions {
 	return slices.DeleteFunc(g.named(s), func(tp TopicPartitions) bool {
 		return tp.Topic == "" || t.topic(tp.Topic).ID != tp.ID

@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// Members of the classic protocol in a group of KIP-848's. The coordinator assigns, and
-// a member takes each step of its reconciliation by joining and syncing: JoinGroup
-// answers at once, with the member epoch as the generation, and never names a leader.
-// ClassicHeartbeat says when there is a step to take.
+// This file handles classic members of a KIP-848 group. The coordinator computes the assignment,
+// and a member performs each reconciliation step by joining and syncing. JoinGroup responds
+// immediately, with the member epoch as the generation and no leader. ClassicHeartbeat signals when
+// the next step is due.
 
-// joinMixed is JoinGroup.
+// joinMixed handles JoinGroup in a KIP-848 group.
 func (t *tx) joinMixed(g *group, req *JoinRequest) (*answer[JoinResponse], error) {
 	said, ok := readSubscription(req.Protocols[0].Metadata)
 	if !ok {
 		return nil, &GroupError{Group: g.id, State: g.state(), Err: ErrInconsistentProtocol,
-			Detail: "it has members of KIP-848's protocol, and what this one says of itself cannot be read"}
+			Detail: "the group has KIP-848 members, and this member's subscription cannot be decoded"}
 	}
 	m, replaces, err := t.admitMixed(g, req)
 	if err != nil {
 		return nil, err
 	}
 	if m == nil && req.Member != "" && len(said.owned) > 0 {
-		// It was a member once, and does not know that others have now what it had.
+		// A former member that does not know that its partitions were reassigned.
 		return nil, t.refuseMixed(g, req.Member, req.InstanceID, -1, ErrUnknownMember)
 	}
 	id := req.Member
@@ -60,14 +60,13 @@ func (t *tx) joinMixed(g *group, req *JoinRequest) (*answer[JoinResponse], error
 	t.reconcile(g, m, true, owned)
 	m.sessionTimeout = req.SessionTimeout
 	t.heardMixed(m)
-	m.revokeEnds = t.now.Add(m.rebalanceTimeout()) // it has to sync
+	m.revokeEnds = t.now.Add(m.rebalanceTimeout()) // deadline to sync
 	t.timers.set(m)
 	return replyNow(t, JoinResponse{Member: id, Generation: m.current.epoch, ProtocolType: protocolTypeConsumer, Protocol: req.Protocols[0].Name}), nil
 }
 
-// admitMixed decides whether a member of the classic protocol may join, and changes
-// nothing. It returns the member if there is one, and for a static member that starts
-// anew the one whose place it takes.
+// admitMixed checks whether a classic member may join, without changing state. It returns the
+// member, if it exists, or the member that a restarted static member replaces.
 func (t *tx) admitMixed(g *group, req *JoinRequest) (m, replaces *member, err error) {
 	refuse := func(kind error) (*member, *member, error) {
 		return nil, nil, t.refuseMixed(g, req.Member, req.InstanceID, -1, kind)
@@ -89,11 +88,11 @@ func (t *tx) admitMixed(g *group, req *JoinRequest) (m, replaces *member, err er
 	}
 	if !t.supportedMixed(g, req, m, replaces) {
 		return nil, nil, &GroupError{Group: g.id, State: g.state(), Err: ErrInconsistentProtocol,
-			Detail: "its members are consumers, and no protocol of this one is one of all others in the classic protocol"}
+			Detail: "the member must be a consumer with a protocol that all other classic members support"}
 	}
 	if m == nil && replaces == nil && len(g.members) >= t.opts.GroupMaxSize {
 		return nil, nil, &GroupError{Group: g.id, State: g.state(), Err: ErrGroupMaxSize,
-			Detail: fmt.Sprintf("it has %d members (group.consumer.max.size)", len(g.members))}
+			Detail: fmt.Sprintf("the group has %d members (group.consumer.max.size)", len(g.members))}
 	}
 	total := protocolBytes(req.Protocols)
 	for _, o := range g.members {
@@ -103,14 +102,13 @@ func (t *tx) admitMixed(g *group, req *JoinRequest) (m, replaces *member, err er
 	}
 	if limit := 4 * t.opts.Classic.GroupMaxBytes; total > limit {
 		return nil, nil, &GroupError{Group: g.id, State: g.state(), Err: ErrGroupMaxSize,
-			Detail: fmt.Sprintf("the metadata of its members of the classic protocol would be %d bytes, %d are allowed", total, limit)}
+			Detail: fmt.Sprintf("classic member metadata would total %d bytes, limit is %d", total, limit)}
 	}
 	return m, replaces, nil
 }
 
-// supportedMixed reports whether somebody with the protocols of the request can be in the
-// group, in the place of m or replaces: all of the classic protocol have one in common,
-// so that they can go back to it.
+// supportedMixed reports whether a member with the request's protocols can join in place of m or
+// replaces. All classic members must share a protocol, so that the group can be downgraded.
 func (t *tx) supportedMixed(g *group, req *JoinRequest, m, replaces *member) bool {
 	if req.ProtocolType != protocolTypeConsumer {
 		return false
@@ -130,7 +128,7 @@ func (t *tx) supportedMixed(g *group, req *JoinRequest, m, replaces *member) boo
 	return len(names) > 0
 }
 
-// syncMixed is SyncGroup.
+// syncMixed handles SyncGroup in a KIP-848 group.
 func (t *tx) syncMixed(g *group, req *SyncRequest) (*answer[SyncResponse], error) {
 	m, err := t.checkMixed(g, req.Member, req.InstanceID, req.Generation)
 	if err != nil {
@@ -139,7 +137,7 @@ func (t *tx) syncMixed(g *group, req *SyncRequest) (*answer[SyncResponse], error
 	protocol := m.meta.classic.protocols[0]
 	if req.ProtocolType != "" && req.ProtocolType != protocolTypeConsumer || req.Protocol != "" && req.Protocol != protocol.Name {
 		return nil, &GroupError{Group: g.id, State: g.state(), Err: ErrInconsistentProtocol,
-			Detail: fmt.Sprintf("the member joined with %q of type %q", clip([]byte(protocol.Name), 64), protocolTypeConsumer)}
+			Detail: fmt.Sprintf("the member joined with protocol %q of type %q", clip([]byte(protocol.Name), 64), protocolTypeConsumer)}
 	}
 	if m.current.epoch < g.epoch() && m.current.state != MemberUnrevoked {
 		return nil, t.again(g, m)
@@ -154,7 +152,7 @@ func (t *tx) syncMixed(g *group, req *SyncRequest) (*answer[SyncResponse], error
 		Assignment: writeAssignment(said.version, t.present(g, m.current.assigned))}), nil
 }
 
-// heartbeatMixed is ClassicHeartbeat.
+// heartbeatMixed handles ClassicHeartbeat in a KIP-848 group.
 func (t *tx) heartbeatMixed(g *group, req *ClassicHeartbeatRequest) error {
 	m, err := t.checkMixed(g, req.Member, req.InstanceID, req.Generation)
 	if err != nil {
@@ -167,8 +165,8 @@ func (t *tx) heartbeatMixed(g *group, req *ClassicHeartbeatRequest) error {
 	return nil
 }
 
-// leaveMixed is LeaveGroup. It removes members of both protocols: an administrator need not
-// know which one they speak.
+// leaveMixed handles LeaveGroup in a KIP-848 group. It removes members of either protocol, so that
+// an administrator need not know which one they use.
 func (t *tx) leaveMixed(g *group, req *LeaveRequest, results []LeaveResult) {
 	gone := false
 	for i, l := range req.Members {
@@ -190,7 +188,7 @@ func (t *tx) leaveMixed(g *group, req *LeaveRequest, results []LeaveResult) {
 	}
 }
 
-// again tells a member to join again, within its rebalance timeout.
+// requireRejoin tells a member to rejoin within its rebalance timeout.
 func (t *tx) again(g *group, m *member) error {
 	if m.revokeEnds.IsZero() {
 		m.revokeEnds = t.now.Add(m.rebalanceTimeout())
@@ -199,13 +197,13 @@ func (t *tx) again(g *group, m *member) error {
 	return t.refuseMixed(g, m.id, m.meta.instanceID, m.current.epoch, ErrRebalanceInProgress)
 }
 
-// heardMixed starts the member's session anew.
+// renewSessionMixed restarts the member's session timeout.
 func (t *tx) heardMixed(m *member) {
 	m.sessionEnds = t.now.Add(m.sessionTimeout)
 	t.timers.set(m)
 }
 
-// checkMixed returns the member of the classic protocol of that id and generation.
+// checkMixed returns the classic member with the given id and generation.
 func (t *tx) checkMixed(g *group, id, instance string, generation int32) (*member, error) {
 	m, err := t.memberMixed(g, id, instance, generation)
 	if err == nil && generation != m.current.epoch {
@@ -214,7 +212,7 @@ func (t *tx) checkMixed(g *group, id, instance string, generation int32) (*membe
 	return m, err
 }
 
-// memberMixed is checkMixed for any generation.
+// memberMixed is like checkMixed but accepts any generation.
 func (t *tx) memberMixed(g *group, id, instance string, generation int32) (*member, error) {
 	m, err := t.memberOf(g, id, instance, generation)
 	if err == nil && !m.usesClassic() {
@@ -223,8 +221,8 @@ func (t *tx) memberMixed(g *group, id, instance string, generation int32) (*memb
 	return m, err
 }
 
-// memberOf returns the member of that id, which holds the instance if one is named. The
-// generation is for the error.
+// memberOf returns the member with the given id, which must hold instance if that is set.
+// generation is only used in errors.
 func (t *tx) memberOf(g *group, id, instance string, generation int32) (*member, error) {
 	m := g.members[id]
 	if instance != "" {
@@ -241,7 +239,7 @@ func (t *tx) memberOf(g *group, id, instance string, generation int32) (*member,
 	return m, nil
 }
 
-// refuseMixed makes the error for a member of the classic protocol.
+// mixedError returns a *MemberError for a classic member of a KIP-848 group.
 func (t *tx) refuseMixed(g *group, id, instance string, generation int32, kind error) error {
 	e := &MemberError{Group: g.id, Member: id, InstanceID: instance, Epoch: generation, Current: -1, Err: kind}
 	if m := g.members[id]; m != nil {

@@ -18,11 +18,11 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// mixedActor is a consumer of either protocol, as it sees itself.
+// mixedActor is the client-side state of a consumer of either protocol.
 type mixedActor struct {
 	asking
-	// kip848 is the client of one that speaks KIP-848; unsure says that its last answer
-	// did not come. The rest is of those that speak the classic protocol.
+	// kip848 is the client of a KIP-848 consumer, and unsure is set if its last response was lost.
+	// The remaining fields are for classic consumers.
 	kip848 *client
 	unsure bool
 
@@ -32,10 +32,10 @@ type mixedActor struct {
 	leader     bool
 	members    []JoinedMember
 	synced     bool
-	again      bool // it gave something up, and joins to tell
+	again      bool // revoked partitions and must rejoin to acknowledge
 }
 
-// has returns what the actor may read from, as it knows.
+// has returns the partitions that the actor believes it owns.
 func (a *mixedActor) has() map[int32]bool {
 	if a.kip848 == nil {
 		return a.reads
@@ -58,20 +58,20 @@ func (a *mixedActor) member() (id string, epoch int32) {
 	return a.id, a.generation
 }
 
-// mixedModel drives a group whose members speak both protocols.
+// mixedModel drives a group with members of both protocols.
 type mixedModel struct {
 	crowd[*mixedActor]
-	// eager members of the classic protocol give all up before they join, the others
-	// keep what they have (COOPERATIVE).
+	// eager makes classic members revoke all partitions before they join. Otherwise they keep them
+	// (COOPERATIVE).
 	eager bool
 }
 
 const mixedPartitions = 6
 
-// TestMixedModel runs random histories of a group with members of both protocols: no
-// partition is read by two, offsets are committed by members alone and none is lost, the
-// state is what a replay gives, and when it is quiet all is read, in the form that those
-// who are left want.
+// TestMixedModel runs random histories of a group with members of both protocols. It checks that no
+// partition has two consumers, that only members commit and no commit is lost, and that the state
+// matches a replay. When idle, all partitions must be assigned and the group must use the protocol
+// of the remaining members.
 func TestMixedModel(t *testing.T) {
 	testenv.Sequential(t)
 	synctest.Test(t, func(t *testing.T) { rapid.Check(bubble{t}, runMixedModel) })
@@ -102,7 +102,7 @@ func runMixedModel(t *rapid.T) {
 	m.rest(t)
 }
 
-// start starts a consumer, a static one perhaps in the place of another.
+// start starts a consumer. A static consumer may replace another.
 func (m *mixedModel) start(t *rapid.T, kip848 bool) {
 	if len(m.actors) >= 8 {
 		t.Skip("enough")
@@ -119,7 +119,7 @@ func (m *mixedModel) start(t *rapid.T, kip848 bool) {
 	m.step(t, a)
 }
 
-// act is the next thing that a client does.
+// act performs a client's next step.
 func (m *mixedModel) act(t *rapid.T, a *mixedActor) {
 	switch {
 	case a.kip848 != nil:
@@ -142,7 +142,7 @@ func (m *mixedModel) rejoin(t *rapid.T) {
 	}
 }
 
-// beat is the heartbeat of one that speaks KIP-848.
+// beat sends the heartbeat of a KIP-848 consumer.
 func (m *mixedModel) beat(t *rapid.T, a *mixedActor) {
 	ctx, c := context.Background(), a.kip848
 	var err error
@@ -167,7 +167,7 @@ func (m *mixedModel) beat(t *rapid.T, a *mixedActor) {
 	synctest.Wait()
 }
 
-// outcome handles a refusal as a client of the classic protocol does; m.mu is held.
+// outcome handles an error as a classic client does. m.mu must be held.
 func (m *mixedModel) outcome(t require.TestingT, a *mixedActor, err error) {
 	var refused *MemberError
 	a.synced, a.members, a.leader = false, nil, false
@@ -179,7 +179,7 @@ func (m *mixedModel) outcome(t require.TestingT, a *mixedActor, err error) {
 		a.generation = 0
 	case errors.Is(err, ErrIllegalGeneration):
 		a.generation = 0
-		clear(a.reads) // they are lost
+		clear(a.reads) // the partitions are lost
 	case errors.Is(err, ErrUnknownMember), errors.Is(err, ErrGroupMaxSize):
 		a.id, a.generation = "", 0
 		clear(a.reads)
@@ -240,8 +240,8 @@ func (m *mixedModel) sync(t *rapid.T, a *mixedActor) {
 	})
 }
 
-// lead assigns as a cooperative leader does: what a member is to have that another still
-// has, nobody gets before that one has given it up.
+// lead assigns like a cooperative leader: a partition that must move stays unassigned until its
+// owner has revoked it.
 func lead(members []JoinedMember) []MemberAssignment {
 	owner := map[int32]string{}
 	for _, m := range members {
@@ -284,7 +284,8 @@ func (m *mixedModel) leave(t *rapid.T) {
 	synctest.Wait()
 }
 
-// evict removes a member that lives, as an administrator does. It hears of it when it asks next.
+// evict removes a live member, as an administrator does. The member finds out with its next
+// request.
 func (m *mixedModel) evict(t *rapid.T) {
 	a := m.pick(t)
 	m.mu.Lock()
@@ -303,7 +304,7 @@ func (m *mixedModel) evict(t *rapid.T) {
 	synctest.Wait()
 }
 
-// commit commits with an epoch that may be old.
+// commit commits with a possibly stale epoch.
 func (m *mixedModel) commit(t *rapid.T) {
 	a := m.pick(t)
 	m.next++
@@ -346,10 +347,10 @@ func (m *mixedModel) commit(t *rapid.T) {
 	synctest.Wait()
 }
 
-// check holds after every action.
+// check verifies the invariants after every action.
 func (m *mixedModel) check(t *rapid.T) {
 	m.checkState(t)
-	in := map[string]bool{} // who is a member
+	in := map[string]bool{} // current members
 	m.inside(t, func(_ require.TestingT, s *state) {
 		if g := s.groups["g"]; g != nil {
 			for id := range g.members {
@@ -369,7 +370,7 @@ func (m *mixedModel) check(t *rapid.T) {
 		defer m.mu.Unlock()
 		for _, a := range m.actors {
 			if id, _ := a.member(); !in[id] {
-				continue // its session is over, and it does not know yet
+				continue // its session has expired, but it does not know yet
 			}
 			for p := range a.has() {
 				require.NotContains(t, reads, p, "%s reads it too", a.name)

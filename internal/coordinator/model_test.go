@@ -17,13 +17,13 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// dump prints what is durable of a state, and what is derived from it.
+// dump formats the durable state and the state derived from it.
 func (s *state) dump() string {
 	var out strings.Builder
 	for _, id := range sortedKeys(s.groups) {
 		g := s.groups[id]
 		if (g.classic == nil || g.classic.value == nil) && g.meta == nil && len(g.offsets) == 0 && len(g.pending) == 0 {
-			continue // nothing is durable: its first members are still joining, or its last offset was deleted
+			continue // nothing is durable: the first members are still joining, or the last offset was deleted
 		}
 		fmt.Fprintf(&out, "group %s assignment=%d", id, g.assignmentEpoch)
 		if g.meta != nil {
@@ -37,7 +37,7 @@ func (s *state) dump() string {
 			newest := base.Offset(-1)
 			if v := g.offsets[k]; v != nil {
 				known := *v
-				newest, known.at = v.at, 0 // which may be less than it is
+				newest, known.at = v.at, 0 // may be lower than the real offset
 				known.local = false        // not durable
 				fmt.Fprintf(&out, "  offset %v %+v\n", k, known)
 			}
@@ -84,7 +84,7 @@ func (s *state) dump() string {
 	return out.String()
 }
 
-// valid checks what holds between the fields of a state.
+// valid checks the invariants of a state.
 func (s *state) valid(t require.TestingT) {
 	pending := 0
 	for id, g := range s.groups {
@@ -103,7 +103,7 @@ func (s *state) valid(t require.TestingT) {
 			claim := func(tp topicPartition) {
 				require.NotContains(t, owners, tp, "two owners")
 				owners[tp] = id
-				require.GreaterOrEqual(t, m.current.sinceOf(tp), JoinEpoch, "given at an epoch that is none")
+				require.GreaterOrEqual(t, m.current.sinceOf(tp), JoinEpoch, "assigned at an invalid epoch")
 			}
 			m.current.assigned.each(claim)
 			m.current.revoking.each(claim)
@@ -131,7 +131,7 @@ func (s *state) valid(t require.TestingT) {
 		require.NotEmpty(t, keys)
 		pending -= len(keys)
 	}
-	require.Zero(t, pending, "what is open is pending")
+	require.Zero(t, pending, "state.open matches the pending offsets")
 	n, alarms := 0, 0
 	for _, g := range s.groups {
 		n += len(g.members)
@@ -141,9 +141,8 @@ func (s *state) valid(t require.TestingT) {
 	require.Len(t, s.alarms.heap, alarms)
 }
 
-// inside runs fn on the state, between rounds. fn runs in the partition's goroutine,
-// so it fails through the t that it is given, which ends it with a panic that is
-// caught there.
+// inside runs fn on the state between rounds. fn runs on the partition's goroutine, so it must fail
+// through the t passed to it, whose panic is recovered there.
 func (w *world) inside(t require.TestingT, fn func(t require.TestingT, s *state)) {
 	_, err := submit(context.Background(), w.c, 0, func(tx *tx) (_ struct{}, err error) {
 		f := &failure{}
@@ -161,13 +160,13 @@ func (w *world) inside(t require.TestingT, fn func(t require.TestingT, s *state)
 	require.NoError(t, err)
 }
 
-// failure is a require.TestingT that keeps what failed.
+// failure is a require.TestingT that records failure messages.
 type failure struct{ text string }
 
 func (f *failure) Errorf(format string, args ...any) { f.text += fmt.Sprintf(format, args...) }
 func (f *failure) FailNow()                          { panic(f) }
 
-// replayed is the dump of a fresh replay of the log.
+// replayed returns the dump of a fresh replay of the log.
 func (w *world) replayed(t require.TestingT) string {
 	s := newState()
 	require.NoError(t, w.log.Replay(context.Background(), func(e Entry) error {
@@ -178,7 +177,8 @@ func (w *world) replayed(t require.TestingT) string {
 	return s.dump()
 }
 
-// checkCompacted compacts the log, first with its tombstones: it says the same.
+// checkCompacted verifies that compaction, first keeping and then dropping tombstones, does not
+// change the replayed state.
 func (w *world) checkCompacted(t require.TestingT) {
 	before := w.replayed(t)
 	w.log.compact(true)
@@ -189,27 +189,27 @@ func (w *world) checkCompacted(t require.TestingT) {
 
 var errDisk = errors.New("the disk is gone")
 
-// model drives one group and knows what must be true of it.
+// model drives one group and checks its invariants.
 type model struct {
 	*world
 	clock   fakeClock
-	clients []*client           // those that still act, and zombies
-	dead    map[*client]bool    // crashed: they commit and heartbeat, but nobody relies on them
-	unsure  map[*client]bool    // the last answer did not come
-	offsets map[offsetKey]int64 // what has been committed
-	next    int                 // of ids and offsets
+	clients []*client           // active clients and zombies
+	dead    map[*client]bool    // crashed: zombies that still commit and heartbeat, but are not relied on
+	unsure  map[*client]bool    // the last response was lost
+	offsets map[offsetKey]int64 // committed offsets
+	next    int                 // counter for ids and offsets
 	counts  map[string]int32
 
-	committed map[offsetKey]time.Time // when
+	committed map[offsetKey]time.Time // commit times
 	producers map[int64]*modelProducer
-	// reads and emptySince are of the group at the last check.
+	// reads and emptySince describe the group at the last check.
 	reads      map[string]bool
 	emptySince time.Time
 }
 
-// TestModel runs random histories against a plain model of what must hold: one
-// owner at most per partition and moment, nothing committed by a stale member,
-// the state is what a replay gives, and all comes to rest when it is quiet.
+// TestModel runs random histories against a simple model. It checks that a partition never has two
+// owners, that stale members cannot commit, that the state matches a replay, and that the group
+// converges when idle.
 func TestModel(t *testing.T) {
 	testenv.Sequential(t)
 	rapid.Check(t, runModel)
@@ -264,7 +264,7 @@ func (m *model) forget(c *client) {
 	m.clients = slices.DeleteFunc(m.clients, func(o *client) bool { return o == c })
 }
 
-// outcome handles the error of a heartbeat as a member does.
+// outcome handles a heartbeat's error as a member does.
 func (m *model) outcome(t *rapid.T, c *client, err error) {
 	switch {
 	case err == nil:
@@ -275,7 +275,7 @@ func (m *model) outcome(t *rapid.T, c *client, err error) {
 		if errors.As(err, &typed) {
 			require.Equal(t, c.id, typed.Member)
 		}
-		m.forget(c) // it gives up all it has
+		m.forget(c) // it releases all partitions
 	case errors.Is(err, ErrNotAvailable):
 		m.unsure[c] = true
 	default:
@@ -295,7 +295,7 @@ func (m *model) join(t *rapid.T) {
 	m.outcome(t, c, err)
 }
 
-// heartbeat is the next one of c, a full one if the last went astray.
+// heartbeat sends c's next heartbeat, a full one if the last response was lost.
 func (m *model) heartbeat(t *rapid.T, c *client) {
 	ctx := context.Background()
 	var err error
@@ -314,8 +314,7 @@ func (m *model) heartbeat(t *rapid.T, c *client) {
 
 func (m *model) beat(t *rapid.T) { m.heartbeat(t, m.pick(t)) }
 
-// cling is a heartbeat of a member that has not let go of anything yet, and says
-// so.
+// beatWithoutRevoking sends a heartbeat that reports that the member has not revoked anything yet.
 func (m *model) cling(t *rapid.T) {
 	c := m.pick(t)
 	if c.epoch == 0 || m.unsure[c] {
@@ -331,7 +330,7 @@ func (m *model) leave(t *rapid.T) {
 	if c.instance != "" && rapid.Bool().Draw(t, "for a while") {
 		epoch = StaticLeaveEpoch
 	}
-	// Whatever the answer, it has stopped.
+	// The member stops regardless of the response.
 	if err := c.leave(context.Background(), epoch); err != nil {
 		m.outcome(t, c, err)
 	}
@@ -340,7 +339,7 @@ func (m *model) leave(t *rapid.T) {
 
 func (m *model) crash(t *rapid.T) { m.dead[m.pick(t)] = true }
 
-// comeBack is a static member that starts again, under a new id.
+// comeBack restarts a static member with a new member id.
 func (m *model) comeBack(t *rapid.T) {
 	m.next++
 	c := &client{c: m.c, group: "g", id: fmt.Sprintf("m%d", m.next), instance: rapid.SampledFrom([]string{"i1", "i2"}).Draw(t, "instance")}
@@ -370,13 +369,13 @@ func (m *model) advance(t *rapid.T) {
 	m.clock.advance(time.Duration(rapid.IntRange(1, 25).Draw(t, "s")) * time.Second)
 }
 
-// failure makes the next append fail; its records may have landed.
+// failure makes the next append fail. Its records may still be stored.
 func (m *model) failure(t *rapid.T) {
 	m.log.failNext(rapid.Bool().Draw(t, "landed"))
 }
 
-// commit commits as anybody, zombies too, with an epoch that may be old; within a transaction if
-// there is a producer.
+// commit commits as any client, including zombies, with a possibly stale epoch. If p is not nil,
+// the commit is in its transaction.
 func (m *model) commit(t *rapid.T, p *modelProducer) {
 	c := m.pick(t)
 	ctx := context.Background()
@@ -387,9 +386,9 @@ func (m *model) commit(t *rapid.T, p *modelProducer) {
 	}
 	k := offsetKey{topic, rapid.Int32Range(0, m.counts[topic]-1).Draw(t, "partition")}
 	epoch := c.epoch - rapid.Int32Range(0, 1).Draw(t, "behind")
-	// Who is current, by the coordinator's own word? A pending failure may hit here.
+	// Ask the coordinator for the current members. A pending injected failure may occur here.
 	current := map[string]int32{}
-	owns, ownsFormer := false, false // the partition; some of a topic that had its name before
+	owns, ownsFormer := false, false // owns the partition; owns partitions of a deleted topic of the same name
 	now, _ := m.topics.Topic(topic)
 	d, err := m.c.DescribeGroup(ctx, "g")
 	if err == nil {
@@ -425,7 +424,7 @@ func (m *model) commit(t *rapid.T, p *modelProducer) {
 			done()
 		}
 	case errors.Is(err, ErrNotAvailable):
-		// Open: either value is right, but only one of them from now on.
+		// Unknown outcome: either value is valid, but it must not change from now on.
 		if m.log.has(base.Offset(m.next)) {
 			require.True(t, may)
 			done()
@@ -442,11 +441,11 @@ func (m *model) commit(t *rapid.T, p *modelProducer) {
 	}
 }
 
-// check holds after every action.
+// check verifies the invariants after every action.
 func (m *model) check(t *rapid.T) {
 	ctx := context.Background()
 	d, err := m.c.DescribeGroup(ctx, "g")
-	if errors.Is(err, ErrNotAvailable) { // a failure that was pending
+	if errors.Is(err, ErrNotAvailable) { // a pending injected failure
 		d, err = m.c.DescribeGroup(ctx, "g")
 	}
 	if !errors.Is(err, ErrGroupNotFound) {
@@ -459,8 +458,7 @@ func (m *model) check(t *rapid.T) {
 	})
 	require.Equal(t, live, m.replayed(t))
 
-	// What members read, as they see it themselves: what they have been told, and
-	// what they have not yet let go of.
+	// The partitions that members believe they own: those assigned and those not yet revoked.
 	reads := map[topicPartition]string{}
 	for _, c := range m.clients {
 		in := slices.ContainsFunc(d.Members, func(o MemberDescription) bool { return o.Member == c.id && o.Epoch > 0 })
@@ -490,8 +488,8 @@ func (m *model) check(t *rapid.T) {
 	m.checkPending(t)
 }
 
-// expire forgets the offsets that are gone and may be: they are old, and no member reads the
-// topic, or did not at the last check.
+// expire drops missing offsets from the model if they were allowed to expire: they are old, and no
+// member subscribes to the topic, or none did at the last check.
 func (m *model) expire(d GroupDescription, have map[offsetKey]int64) {
 	reads := map[string]bool{}
 	for _, member := range d.Members {
@@ -511,7 +509,7 @@ func (m *model) expire(d GroupDescription, have map[offsetKey]int64) {
 	m.reads, m.emptySince = reads, d.EmptySince
 }
 
-// settle lets everybody who lives act until nothing changes.
+// settle runs all live clients until nothing changes.
 func (m *model) settle(t *rapid.T) {
 	m.log.fail = nil
 	for c := range m.dead {
@@ -522,7 +520,7 @@ func (m *model) settle(t *rapid.T) {
 	}
 	for range 12 {
 		m.clock.advance(10 * time.Second)
-		m.check(t) // sessions and offsets end before anybody acts
+		m.check(t) // sessions and offsets expire before any client acts
 		for _, c := range slices.Clone(m.clients) {
 			m.heartbeat(t, c)
 			m.heartbeat(t, c)

@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
-// offsetRecord sets or (value nil) removes a committed offset. Keys 0 and 1.
+// offsetRecord sets a committed offset, or deletes it if value is nil (keys 0 and 1).
 type offsetRecord struct {
 	group, topic string
 	partition    int32
@@ -16,15 +16,16 @@ type offsetRecord struct {
 // offsetValue is a committed offset.
 type offsetValue struct {
 	offset      int64
-	leaderEpoch int32 // -1: unknown
+	leaderEpoch int32 // -1 if unknown
 	metadata    string
-	commitMs    int64   // when it was committed, Unix milliseconds
-	topicID     TopicID // zero when unknown
+	commitMs    int64   // commit time in Unix milliseconds
+	topicID     TopicID // zero if unknown
 
-	by    *committer // nil: not known, or of this process. Not durable.
-	local bool       // committed by a caller in this process. Not durable.
-	// at is the offset of the record. Of a committed one that this coordinator has appended itself it
-	// may be less, but is above those of all pending ones that were there.
+	by    *committer // nil if unknown or in-process. Not durable.
+	local bool       // committed by an in-process caller. Not durable.
+	// at is the record's offset in the group partition. For a non-transactional commit that this
+	// coordinator appended, it may be lower than the real offset, but it is above those of all
+	// offsets pending at the time.
 	at base.Offset
 }
 
@@ -62,7 +63,7 @@ func getOffsetValue(d *eventloop.Decoder) *offsetValue {
 	v := &offsetValue{leaderEpoch: -1}
 	version := d.Int16()
 	if version < 0 || version > 4 {
-		d.Fail("version %d of OffsetCommitValue is not known", version)
+		d.Fail("unknown version %d of OffsetCommitValue", version)
 		return v
 	}
 	v.offset = d.Int64()
@@ -76,7 +77,7 @@ func getOffsetValue(d *eventloop.Decoder) *offsetValue {
 	}
 	v.commitMs = d.Int64()
 	if version == 1 {
-		d.Int64() // expire timestamp: offsets.retention.minutes decides instead
+		d.Int64() // expire timestamp; offsets.retention.minutes applies instead
 	}
 	if version >= 4 {
 		d.Tags(func(tag int, field *eventloop.Decoder) {
@@ -94,11 +95,11 @@ func (r *offsetRecord) apply(s *state) {
 		r.value.at = s.next
 		s.group(r.group).offsets[k] = r.value
 	} else if g := s.groups[r.group]; g != nil {
-		delete(g.offsets, k) // the group stays, until it is deleted or expires
+		delete(g.offsets, k) // the group remains until it is deleted or expires
 		s.dropPending(g, k)
 	}
 }
 
-// of reports whether the offset was committed for the topic of that id. One
-// without an id is of any topic of its name.
+// of reports whether the offset was committed for the topic with the given id. An offset without a
+// topic id matches any topic of the same name.
 func (v *offsetValue) of(id TopicID) bool { return v.topicID == (TopicID{}) || v.topicID == id }

@@ -12,22 +12,21 @@ import (
 
 // OffsetCommit is the offset to commit for one partition.
 type OffsetCommit struct {
-	// Topic is the topic's name; ID, if not zero, must be that topic's.
+	// Topic is the topic name. ID, if not zero, must match the topic.
 	Topic     string
 	ID        TopicID
 	Partition int32
-	// Offset is that of the next record to read: the last processed one plus one. Clients of
-	// Kafka say by a negative one that there is none; it is kept, and told, as it is. Within
-	// this process it is refused.
+	// Offset is the offset of the next record to consume: the last processed offset plus one. Kafka
+	// clients use a negative value for "no offset", which is stored and returned unchanged. A
+	// negative value from an in-process caller is rejected.
 	Offset base.Offset
-	// LeaderEpoch is that of the last processed record's leader; -1 for unknown.
+	// LeaderEpoch is the leader epoch of the last processed record, or -1 if unknown.
 	LeaderEpoch base.LeaderEpoch
-	// Metadata is a string of the member's, at most Options.OffsetMetadataMaxBytes
-	// bytes.
+	// Metadata is an application-defined string of at most Options.OffsetMetadataMaxBytes bytes.
 	Metadata string
 }
 
-// CheckOffset refuses a negative offset, with an *OffsetError.
+// CheckOffset returns an *OffsetError if the offset is negative.
 func (o *OffsetCommit) CheckOffset(group string) error {
 	if o.Offset >= 0 {
 		return nil
@@ -39,49 +38,47 @@ func (o *OffsetCommit) CheckOffset(group string) error {
 // CommitRequest commits offsets (Kafka's OffsetCommit).
 type CommitRequest struct {
 	Group string
-	// Member and Epoch are the committing member's, Epoch that of its last
-	// heartbeat, or in a classic group the generation. Epoch negative, or Member empty and
-	// Epoch zero: not by a member, which is allowed as long as the group has none.
+	// Member and Epoch identify the committing member. Epoch is from its last heartbeat, or is the
+	// generation in a classic group. A negative Epoch, or zero with an empty Member, marks a commit
+	// by a non-member, which is allowed only while the group has no members.
 	Member string
 	Epoch  int32
-	// Generation says that Epoch can only be that of the classic protocol: one that speaks
-	// KIP-848 is refused with ErrStaleMemberEpoch.
+	// Generation is set if Epoch can only be a classic generation. A commit by a KIP-848 member
+	// then fails with ErrStaleMemberEpoch.
 	Generation bool
-	// InstanceID is group.instance.id of a static member; empty: not checked.
+	// InstanceID is a static member's group.instance.id. If empty, it is not checked.
 	InstanceID string
 	Offsets    []OffsetCommit
 	Origin     Origin
-	// Producer commits within its transaction (Kafka's TxnOffsetCommit): the offsets are pending
-	// until EndTransaction. A request with Epoch -1 and without Member and InstanceID is allowed then
-	// even if the group has members (KIP-447). nil: they count at once.
+	// Producer, if not nil, makes the commit part of its transaction (Kafka's TxnOffsetCommit): the
+	// offsets are pending until EndTransaction. Such a request may have Epoch -1 and no Member or
+	// InstanceID even if the group has members (KIP-447).
 	Producer *Producer
-	// Beside is what the Log of the group stores together with the offsets, all or nothing; nil for
-	// nothing. What it is the Log knows. It does not go with Producer.
+	// Beside, if not nil, is data that the group's Log stores atomically with the offsets. It is
+	// opaque to the coordinator and cannot be combined with Producer.
 	Beside any
 }
 
-// PartitionResult is what became of one partition of a request.
+// PartitionResult is the result for one partition of a request.
 type PartitionResult struct {
 	Topic     string
 	ID        TopicID
 	Partition int32
-	// Err is nil, or an *OffsetError; the other partitions are not affected.
+	// Err is nil or an *OffsetError. It does not affect the other partitions.
 	Err error
 }
 
-// CommitOffsets commits offsets. It returns once they are durable, with one result
-// for each offset of the request, in its order. Commits to one group partition that
-// arrive together share an append.
+// CommitOffsets commits offsets and returns once they are durable, with one result per offset in
+// request order. Concurrent commits to one group partition share an append.
 //
-// An error concerns the whole request, and then nothing was committed:
-// *MemberError with ErrUnknownMember, ErrStaleMemberEpoch, ErrIllegalGeneration,
-// ErrRebalanceInProgress (the assignment of this generation is not there yet) or
-// ErrFencedInstance, *GroupError, *RequestError, *LateError; within a transaction also
-// ErrProducerEpoch and ErrTransactionEnded. After ErrNotAvailable, ErrNotCoordinator and ctx's
-// error the outcome is open.
+// An error applies to the whole request. After ErrNotAvailable, ErrNotCoordinator or ctx's error
+// the outcome is unknown. After any of the following, nothing was committed: a *MemberError
+// wrapping ErrUnknownMember, ErrStaleMemberEpoch, ErrIllegalGeneration, ErrRebalanceInProgress (the
+// generation has no assignment yet) or ErrFencedInstance; a *GroupError, *RequestError or
+// *LateError; and, in a transaction, ErrProducerEpoch or ErrTransactionEnded.
 //
-// With CommitRequest.Beside an error of one offset is one of the request, unless its topic is gone,
-// and so is the Log's refusal of what goes along.
+// With CommitRequest.Beside, the whole request also fails if the Log rejects the Beside value, or
+// if any offset fails for a reason other than an unknown topic or partition.
 func (c *Coordinator) CommitOffsets(ctx context.Context, req CommitRequest) ([]PartitionResult, error) {
 	if req.Producer != nil {
 		return c.commitPending(ctx, &req)
@@ -105,15 +102,15 @@ func (c *Coordinator) CommitOffsets(ctx context.Context, req CommitRequest) ([]P
 	})
 }
 
-// ResetRequest sets offsets of a group without members.
+// ResetRequest sets the offsets of a group without members.
 type ResetRequest struct {
 	Group   string
 	Offsets []OffsetCommit
 }
 
-// ResetOffsets sets the offsets of a group that has no members, or does not exist
-// yet, and otherwise fails with a *GroupError of ErrNonEmptyGroup. It is what
-// kafka-consumer-groups --reset-offsets does. For the rest it is CommitOffsets.
+// ResetOffsets sets the offsets of a group that is empty or does not exist yet, like
+// kafka-consumer-groups --reset-offsets. If the group has members, it fails with a *GroupError
+// wrapping ErrNonEmptyGroup. Otherwise it behaves like CommitOffsets.
 func (c *Coordinator) ResetOffsets(ctx context.Context, req ResetRequest) ([]PartitionResult, error) {
 	if err := checkGroupID(req.Group); err != nil {
 		return nil, err
@@ -127,12 +124,12 @@ func (c *Coordinator) ResetOffsets(ctx context.Context, req ResetRequest) ([]Par
 }
 
 func (g *group) nonEmpty() error {
-	return &GroupError{Group: g.id, State: g.state(), Detail: fmt.Sprintf("it has %d", g.size()), Err: ErrNonEmptyGroup}
+	return &GroupError{Group: g.id, State: g.state(), Detail: fmt.Sprintf("member count is %d", g.size()), Err: ErrNonEmptyGroup}
 }
 
-// mayCommit fences. Nobody but a member commits to a group that has members: with its
-// current epoch, or with an earlier one if it has had the partitions since then (KIP-1251).
-// Such a commit was sent before the member learned of its new epoch.
+// mayCommit fences commits. If the group has members, only a member may commit. It must use its
+// current epoch, or an earlier epoch since which it has owned the partitions (KIP-1251); such a
+// commit was sent before the member learned its new epoch.
 func (t *tx) mayCommit(g *group, req *CommitRequest) error {
 	if (req.Epoch < 0 || req.Member == "" && req.Epoch == 0 && req.Producer == nil) && (g == nil || !g.occupied()) {
 		return nil
@@ -151,8 +148,8 @@ func (t *tx) mayCommit(g *group, req *CommitRequest) error {
 	return err
 }
 
-// hasSince reports whether the member has had all partitions of the request since the epoch
-// of the request, or longer.
+// ownedSince reports whether the member has owned all of the request's partitions since the
+// request's epoch or earlier.
 func (t *tx) hasSince(m *member, req *CommitRequest) bool {
 	c := m.current
 	if req.Epoch <= 0 || req.Epoch > c.epoch {
@@ -169,8 +166,7 @@ func (t *tx) hasSince(m *member, req *CommitRequest) bool {
 	return true
 }
 
-// checkMember refuses a request about offsets that is not from a current member.
-// g may be nil.
+// checkMember rejects an offset request that is not from a current member. g may be nil.
 func (g *group) checkMember(id, memberID, instanceID string, epoch int32) error {
 	e := &MemberError{Group: id, Member: memberID, InstanceID: instanceID, Epoch: epoch, Current: -1, Err: ErrUnknownMember}
 	if g == nil {
@@ -197,7 +193,7 @@ func (g *group) checkMember(id, memberID, instanceID string, epoch int32) error 
 	return nil
 }
 
-// commit emits what can be committed, or nothing if that is too much at once.
+// commit emits records for the valid offsets, or nothing if they exceed the batch size.
 func (t *tx) commit(group, member string, by *committer, offsets []OffsetCommit) ([]PartitionResult, error) {
 	results, records, err := t.offsetRecords(group, member, by, offsets)
 	for _, r := range records {
@@ -206,7 +202,8 @@ func (t *tx) commit(group, member string, by *committer, offsets []OffsetCommit)
 	return results, err
 }
 
-// offsetRecords returns the records of what can be committed. member is the one that commits, or empty.
+// offsetRecords returns the records for the valid offsets. member is the committing member, or
+// empty.
 func (t *tx) offsetRecords(group, member string, by *committer, offsets []OffsetCommit) ([]PartitionResult, []*offsetRecord, error) {
 	if t.groups[group] == nil && len(t.groups) >= t.opts.MaxGroups {
 		return nil, nil, &GroupError{Group: group, State: StateDead,
@@ -228,7 +225,7 @@ func (t *tx) offsetRecords(group, member string, by *committer, offsets []Offset
 		size += len(group) + len(o.Topic) + len(o.Metadata) + 60 + recordOverheadBytes
 	}
 	if size > t.opts.MaxBatchBytes {
-		return nil, nil, &RequestError{"Offsets", fmt.Sprintf("at most %d bytes as records, these are %d: commit them in parts",
+		return nil, nil, &RequestError{"Offsets", fmt.Sprintf("at most %d bytes encoded, got %d: commit them in several requests",
 			t.opts.MaxBatchBytes, size)}
 	}
 	return results, records, nil
@@ -243,9 +240,9 @@ func (t *tx) checkOffset(group, member string, by *committer, o *OffsetCommit) (
 	case !ok || len(o.Topic) > maxStringBytes:
 		return refuse(ErrUnknownTopicOrPartition, "the topic does not exist")
 	case o.ID != (TopicID{}) && o.ID != topic.ID:
-		return refuse(ErrUnknownTopicOrPartition, "the topic of that id is gone, its name is that of %v", topic.ID)
+		return refuse(ErrUnknownTopicOrPartition, "the topic with that id was deleted; the name now belongs to topic id %v", topic.ID)
 	case o.ID == (TopicID{}) && t.groups[group].readsFormer(member, o.Topic, topic.ID):
-		return refuse(ErrUnknownTopicOrPartition, "the member reads one of that name that is gone")
+		return refuse(ErrUnknownTopicOrPartition, "the member is consuming a deleted topic of the same name")
 	case o.Partition < 0 || o.Partition >= topic.Partitions:
 		return refuse(ErrUnknownTopicOrPartition, "the topic has %d partitions", topic.Partitions)
 	case o.Offset < 0 && by == nil:
@@ -253,14 +250,15 @@ func (t *tx) checkOffset(group, member string, by *committer, o *OffsetCommit) (
 	case o.LeaderEpoch < -1:
 		return refuse(ErrInvalidRequest, "leader epoch %d is below -1", o.LeaderEpoch)
 	case len(o.Metadata) > t.opts.OffsetMetadataMaxBytes:
-		return refuse(ErrOffsetMetadataTooLarge, "it has %d bytes, offset.metadata.max.bytes is %d",
+		return refuse(ErrOffsetMetadataTooLarge, "got %d bytes, offset.metadata.max.bytes is %d",
 			len(o.Metadata), t.opts.OffsetMetadataMaxBytes)
 	}
 	return topic, nil
 }
 
-// readsFormer reports whether a member of KIP-848's protocol has partitions of a topic that was
-// deleted, and whose name is that of another one now: it has not heard of that yet. g may be nil.
+// ownsDeletedTopic reports whether a KIP-848 member still owns partitions of a deleted topic whose
+// name now belongs to the topic with id now. Such a member has not learned of the deletion yet. g
+// may be nil.
 func (g *group) readsFormer(member, name string, now TopicID) bool {
 	if g == nil || g.members[member] == nil {
 		return false
@@ -279,16 +277,16 @@ func (g *group) readsFormer(member, name string, now TopicID) bool {
 	return false
 }
 
-// FetchRequest asks for committed offsets (Kafka's OffsetFetch).
+// FetchRequest fetches committed offsets (Kafka's OffsetFetch).
 type FetchRequest struct {
 	Group string
-	// Member and Epoch are checked if Member is not empty and the group is one of KIP-848's
-	// protocol, or was one and is gone.
+	// Member and Epoch are checked if Member is set and the group uses KIP-848, or no longer exists
+	// while Epoch is positive.
 	Member string
 	Epoch  int32
-	// Partitions are those asked for; nil: all that have a committed offset.
+	// Partitions selects the partitions. Nil means all that have a committed offset.
 	Partitions []TopicPartitions
-	// RequireStable refuses offsets that an open transaction may change, see CommittedOffset.Err.
+	// RequireStable withholds offsets that an open transaction may change; see CommittedOffset.Err.
 	RequireStable bool
 }
 
@@ -297,23 +295,23 @@ type CommittedOffset struct {
 	Topic     string
 	ID        TopicID
 	Partition int32
-	// Offset is that of the next record to read; negative, as a rule -1: none is committed.
+	// Offset is the offset of the next record to consume. It is negative, usually -1, if no offset
+	// is committed.
 	Offset base.Offset
-	// LeaderEpoch is -1 when unknown.
+	// LeaderEpoch is -1 if unknown.
 	LeaderEpoch base.LeaderEpoch
 	Metadata    string
-	// CommittedAt is when it was committed; zero if it was not.
+	// CommittedAt is the commit time, or zero if no offset is committed.
 	CommittedAt time.Time
-	// Err is nil, or an *OffsetError of ErrUnstableOffset: then there is no offset here. Ask again,
-	// in this process when Watch tells of news.
+	// Err is nil or an *OffsetError wrapping ErrUnstableOffset, in which case there is no offset.
+	// Retry; an in-process caller can wait for a signal from Watch first.
 	Err error
 }
 
-// FetchOffsets returns committed offsets, durable ones: those asked for in the
-// request's order, or all ordered by topic and partition. A group that does not
-// exist has none. An offset committed for a topic that was deleted since, perhaps
-// recreated, is none. It fails with a *MemberError of ErrUnknownMember or
-// ErrStaleMemberEpoch.
+// FetchOffsets returns durable committed offsets, in request order or, if the request selects all,
+// ordered by topic and partition. A group that does not exist has no offsets. Offsets of a deleted
+// topic are not returned, even if the topic was recreated. FetchOffsets fails with a *MemberError
+// wrapping ErrUnknownMember or ErrStaleMemberEpoch.
 func (c *Coordinator) FetchOffsets(ctx context.Context, req FetchRequest) ([]CommittedOffset, error) {
 	if err := checkOffsetsGroupID(req.Group); err != nil {
 		return nil, err
@@ -334,7 +332,7 @@ func (t *tx) fetch(req *FetchRequest) ([]CommittedOffset, error) {
 		if req.RequireStable && g.unstable(k, id) {
 			g.awaited = true
 			o.Err = &OffsetError{Group: req.Group, Topic: k.topic, Partition: k.partition, Err: ErrUnstableOffset,
-				Detail: "ask again when it has ended"}
+				Detail: "retry after the transaction ends"}
 		} else if v != nil {
 			o.Offset, o.LeaderEpoch, o.Metadata = base.Offset(v.offset), base.LeaderEpoch(v.leaderEpoch), v.metadata
 			o.CommittedAt = time.UnixMilli(v.commitMs)
@@ -373,19 +371,19 @@ func (t *tx) fetch(req *FetchRequest) ([]CommittedOffset, error) {
 	return out, nil
 }
 
-// DeleteRequest removes committed offsets (Kafka's OffsetDelete).
+// DeleteRequest deletes committed offsets (Kafka's OffsetDelete).
 type DeleteRequest struct {
 	Group string
-	// Partitions are named by Topic; ID is not looked at.
+	// Partitions are identified by Topic; ID is ignored.
 	Partitions []TopicPartitions
 	Origin     Origin
 }
 
-// DeleteOffsets removes committed offsets, and what open transactions have committed so far, of
-// topics that no member of the group subscribes to. The results are in the request's order, partition by partition; a
-// partition without an offset is no error, one that does not exist is. It fails with a *GroupError of
-// ErrGroupNotFound, or of ErrNonEmptyGroup for a classic group with members that are
-// not consumers.
+// DeleteOffsets deletes the committed and pending offsets of topics that no member of the group
+// subscribes to. It returns one result per partition, in request order. A partition without an
+// offset is not an error, but an unknown partition is. DeleteOffsets fails with a *GroupError
+// wrapping ErrGroupNotFound, or ErrNonEmptyGroup for a classic group whose members are not
+// consumers.
 func (c *Coordinator) DeleteOffsets(ctx context.Context, req DeleteRequest) ([]PartitionResult, error) {
 	if err := checkClassicGroupID(req.Group); err != nil {
 		return nil, err
@@ -429,7 +427,7 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, req DeleteRequest) ([]P
 		}
 		if size > t.opts.MaxBatchBytes {
 			return nil, &RequestError{"DeleteRequest.Partitions",
-				fmt.Sprintf("at most %d bytes as records, these are %d: delete in parts", t.opts.MaxBatchBytes, size)}
+				fmt.Sprintf("at most %d bytes encoded, got %d: delete them in several requests", t.opts.MaxBatchBytes, size)}
 		}
 		for _, r := range records {
 			t.emit(r)

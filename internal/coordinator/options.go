@@ -14,121 +14,115 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/assignor"
 )
 
-// TopicID tells a topic from one of the same name that was deleted. It is
-// Kafka's topic id; zero is none.
+// TopicID is Kafka's topic id, which distinguishes a topic from a deleted topic of the same name.
+// Zero means no id.
 type TopicID [16]byte
 
-// String is the id in hex.
+// String returns the id in hex.
 func (id TopicID) String() string { return fmt.Sprintf("%x", id[:]) }
 
-// Topic is what the coordinator needs to know of a topic.
+// Topic is the topic metadata that the coordinator needs.
 type Topic struct {
 	ID         TopicID
 	Partitions int32
 }
 
-// Topics is the node's view of the topics. It has to be complete when the
-// coordinator is used first: offsets of a topic that it does not know are
-// removed. Its methods do not block and may be called concurrently.
+// Topics is the node's view of the topics. It must be complete before the coordinator is first
+// used, because offsets of unknown topics are deleted. Its methods must not block and must be safe
+// for concurrent use.
 type Topics interface {
-	// Topic returns the topic of that name, and whether there is one.
+	// Topic returns the named topic and whether it exists.
 	Topic(name string) (Topic, bool)
-	// Names returns the topics that a regular expression may match, ascending: all but
-	// internal ones. The caller does not change it.
+	// Names returns the non-internal topics, which a regular expression may match, in ascending
+	// order. The caller must not modify the slice.
 	Names() []string
-	// Changed returns a channel that is closed at the next change after the call:
-	// a topic created, deleted or given partitions.
+	// Changed returns a channel that is closed the next time a topic is created, is deleted or
+	// gains partitions.
 	Changed() <-chan struct{}
 }
 
 // Options configure a Coordinator. Zero values mean the defaults.
 type Options struct {
-	// Logs gives the group partition of that number, [0, Partitions). Required. A
-	// partition that this node does not lead is an error that wraps
-	// ErrNotCoordinator. It may block, and is called by one goroutine per
-	// partition.
+	// Logs opens a group partition, numbered in [0, Partitions). Required. If this node does not
+	// lead the partition, the error wraps ErrNotCoordinator. Logs may block, and is called by one
+	// goroutine per partition.
 	Logs func(ctx context.Context, partition int32) (Log, error)
 	// Topics is the view of the topics. Required.
 	Topics Topics
-	// Clock; nil is the system's.
+	// Clock defaults to the system clock.
 	Clock base.Clock
-	// Alive reports whether a member is at work in this process, which then does not have to
-	// be heard of; nil: of none it is known. It must not block.
+	// Alive reports whether a member is running in this process, in which case its session does not
+	// expire. It must not block. If nil, no member is considered alive.
 	Alive func(group, member string) bool
-	// Logger; nil discards.
+	// Logger defaults to discarding all output.
 	Logger *slog.Logger
-	// Partitions is how many partitions __consumer_offsets has; default 50
+	// Partitions is the partition count of __consumer_offsets; default 50
 	// (offsets.topic.num.partitions). It must never change.
 	Partitions int32
 
-	// SessionTimeout is how long a member may be silent before it is removed;
-	// default 45 s (group.consumer.session.timeout.ms).
+	// SessionTimeout is how long a member may go without a heartbeat before it is removed; default
+	// 45 s (group.consumer.session.timeout.ms).
 	SessionTimeout time.Duration
-	// MinSessionTimeout and MaxSessionTimeout bound what a member in this process
-	// may ask for in HeartbeatRequest.SessionTimeout; defaults 1 s and 30 min.
+	// MinSessionTimeout and MaxSessionTimeout limit an in-process member's
+	// HeartbeatRequest.SessionTimeout; defaults 1 s and 30 min.
 	MinSessionTimeout, MaxSessionTimeout time.Duration
-	// HeartbeatInterval is what members are told; default 5 s
-	// (group.consumer.heartbeat.interval.ms). Less than SessionTimeout.
+	// HeartbeatInterval is the interval sent to members; default 5 s
+	// (group.consumer.heartbeat.interval.ms). It must be less than SessionTimeout.
 	HeartbeatInterval time.Duration
-	// GroupSettings returns the settings that a group has of its own; nil: none has any. It is
-	// asked at every heartbeat, from several goroutines, and does not block. What it answers may
-	// change at any time.
+	// GroupSettings, if not nil, returns a group's overrides. It is called concurrently, on every
+	// heartbeat, and must not block. Its result may change at any time.
 	GroupSettings func(group string) GroupSettings
-	// Assignor is the server-side assignor of a group whose members name none;
-	// default uniform (the first of group.consumer.assignors).
+	// Assignor is the server-side assignor used if no member has a preference; default uniform (the
+	// first of group.consumer.assignors).
 	Assignor string
-	// GroupMaxSize is how many members a group may have; default 1,000
-	// (group.consumer.max.size).
+	// GroupMaxSize limits the members of a group; default 1,000 (group.consumer.max.size).
 	GroupMaxSize int
-	// MaxGroups is how many groups one partition of __consumer_offsets may have;
-	// default 100,000.
+	// MaxGroups limits the groups per partition of __consumer_offsets; default 100,000.
 	MaxGroups int
-	// OffsetMetadataMaxBytes bounds the string that goes with a committed offset;
-	// default 4096 (offset.metadata.max.bytes).
+	// OffsetMetadataMaxBytes limits a committed offset's metadata; default 4096
+	// (offset.metadata.max.bytes).
 	OffsetMetadataMaxBytes int
-	// OffsetsRetention is how long the offsets of a group without members are
-	// kept, counted from the later of the commit and the last member's leaving;
-	// default 7 days (offsets.retention.minutes). Negative is for ever.
+	// OffsetsRetention is how long an empty group's offsets are kept after the commit or after the
+	// last member left, whichever is later; default 7 days (offsets.retention.minutes). Negative
+	// means forever.
 	OffsetsRetention time.Duration
-	// OffsetsRetentionCheckInterval is how often that is looked at; default 10 min
+	// OffsetsRetentionCheckInterval is how often offsets are checked for expiry; default 10 min
 	// (offsets.retention.check.interval.ms).
 	OffsetsRetentionCheckInterval time.Duration
-	// MaxBatchBytes is the size of an append above which no further request joins
-	// it; default 512 KiB.
+	// MaxBatchBytes is the size above which an append takes no further requests; default 512 KiB.
 	MaxBatchBytes int
-	// NewMemberID makes the id of a member that joins without; default 16 random
-	// bytes in base64 URL form, as Kafka's clients make them. Of a classic member it is
-	// the end of the id, after the client id.
+	// NewMemberID generates the id of a member that joins without one; default 16 random bytes in
+	// URL-safe base64, as in Kafka's clients. For a classic member the result is appended to the
+	// client id.
 	NewMemberID func() string
-	// Classic configures groups of the classic protocol.
+	// Classic configures classic groups.
 	Classic ClassicOptions
 
-	steady func() time.Time // Clock's, see base.Steady
+	steady func() time.Time // monotonic time of Clock; see base.Steady
 }
 
-// ClassicOptions configure the groups of JoinGroup and SyncGroup. Zero values mean
-// the defaults. Their size is bounded by Options.GroupMaxSize too (group.max.size).
+// ClassicOptions configure classic (JoinGroup and SyncGroup) groups. Zero values mean the defaults.
+// Options.GroupMaxSize also applies to these groups (group.max.size).
 type ClassicOptions struct {
-	// MinSessionTimeout and MaxSessionTimeout bound the session timeout that a member
-	// asks for; defaults 6 s (group.min.session.timeout.ms) and 30 min
-	// (group.max.session.timeout.ms).
+	// MinSessionTimeout and MaxSessionTimeout limit the session timeout that a member may request;
+	// defaults 6 s (group.min.session.timeout.ms) and 30 min (group.max.session.timeout.ms).
 	MinSessionTimeout, MaxSessionTimeout time.Duration
-	// InitialRebalanceDelay is how long an empty group waits for more members after
-	// one joined, and again after each that comes meanwhile, up to the rebalance
-	// timeout; default 3 s (group.initial.rebalance.delay.ms). Negative: not at all.
+	// InitialRebalanceDelay is how long an empty group waits for more members after the first
+	// joins. The delay repeats while members keep joining, up to the rebalance timeout. Default 3 s
+	// (group.initial.rebalance.delay.ms); negative disables it.
 	InitialRebalanceDelay time.Duration
-	// MemberMaxBytes bounds the protocols of one member, names and metadata; default
-	// 1,000,000, as much as its group may have of the selected one. Java's consumer names
-	// its topics once for each assignor, of which it has two.
+	// MemberMaxBytes limits the total size of one member's protocol names and metadata; default
+	// 1,000,000, the same as GroupMaxBytes. The Java consumer lists its topics once for each of its
+	// two assignors.
 	MemberMaxBytes int
-	// GroupMaxBytes bounds the record of a group: every member's metadata of the
-	// selected protocol and its assignment; default 1,000,000, as much as fits into a
-	// batch of max.message.bytes. The metadata of all protocols may be four times that.
+	// GroupMaxBytes limits a group's record, which holds every member's assignment and metadata for
+	// the selected protocol; default 1,000,000, which fits in a batch of max.message.bytes. The
+	// metadata of all protocols together may be four times as large.
 	GroupMaxBytes int
 }
 
-// maxQueuedRequests bounds the requests that wait for one partition; further
-// ones wait in their callers, until their ctx ends.
+// maxQueuedRequests is the capacity of a partition's request queue. When it is full, callers block
+// until there is space or their ctx is done.
 const maxQueuedRequests = 1024
 
 func (o Options) withDefaults() Options {
@@ -211,7 +205,7 @@ func (o Options) validate() error {
 	return errors.Join(errs...)
 }
 
-// NewMemberID returns an id as Kafka's clients make them.
+// NewMemberID returns a random member id in the format of Kafka's clients.
 func NewMemberID() string {
 	var b [16]byte
 	rand.Read(b[:]) // never fails

@@ -11,52 +11,49 @@ import (
 	"time"
 )
 
-// partition coordinates the groups of one partition of __consumer_offsets. Its
-// goroutine alone reads and changes the state and writes the log, so the
-// requests of a partition are serial; those that wait while an append is under
-// way share the next one.
+// partition coordinates the groups in one partition of __consumer_offsets. Only its goroutine
+// accesses the state and writes the log, so requests run serially. Requests that queue up during an
+// append share the next append.
 type partition struct {
 	c      *Coordinator
 	number int32
 
-	ops chan *op // requests; the goroutine receives
-	// ready is closed by the goroutine once the state is loaded, done when the
-	// goroutine ends.
+	ops chan *op // request queue
+	// ready is closed once the state is loaded, and done when the goroutine exits.
 	ready, done chan struct{}
 	cancel      context.CancelFunc
 
 	mu  sync.Mutex
-	err error // why it stops, the first reason; what requests get after done
+	err error // first reason for stopping; returned to requests after done
 
-	// The goroutine's own:
+	// Owned by the goroutine:
 
 	log       Log
 	state     *state
-	changed   <-chan struct{} // the next change of the topics
-	nextCheck time.Time       // when offsets are looked through for old ones
+	changed   <-chan struct{} // closed at the next topic change
+	nextCheck time.Time       // time of the next offset expiry check
 }
 
 // op is one request to a partition.
 type op struct {
 	ctx context.Context
-	// run decides and emits; what it captures may be read once done is closed.
+	// run handles the request and emits records. Variables that it captures may be read once done
+	// is closed.
 	run func(*tx)
-	// transactional is one that commits within a transaction or with something beside, see
-	// partition.transact.
+	// transactional marks a commit with a Producer or a Beside value; see partition.transact.
 	transactional bool
-	// done is closed by the partition's goroutine when run has run and its records
-	// are durable, or err says why not.
+	// done is closed by the partition's goroutine once run has returned and its records are
+	// durable, or once err is set.
 	done  chan struct{}
 	err   error
-	wrote bool // it has records in the append
+	wrote bool // run emitted records
 }
 
-// submitAgainMax is how often a request is handed in again after others have made the
-// partition fail.
+// maxResubmits limits how often a request is resubmitted after another request's append failed.
 const submitAgainMax = 3
 
-// submit runs decide in the partition's goroutine and returns what it returned
-// once its records, and all that it saw, are durable.
+// submit runs decide on the partition's goroutine. It returns decide's result once the records it
+// emitted, and all state it observed, are durable.
 func submit[T any](ctx context.Context, c *Coordinator, number int32, decide func(*tx) (T, error)) (T, error) {
 	return submitOp(ctx, c, number, false, decide)
 }
@@ -73,7 +70,7 @@ func submitOp[T any](ctx context.Context, c *Coordinator, number int32, transact
 		ran, err := p.do(o)
 		switch {
 		case !ran && again > 0 && p.lost(err):
-			continue // another's append failed: the partition is read anew
+			continue // another request's append failed; reload the partition
 		case err != nil:
 			return zero, err
 		case refused != nil:
@@ -83,14 +80,14 @@ func submitOp[T any](ctx context.Context, c *Coordinator, number int32, transact
 	}
 }
 
-// look is submit for what only reads, and must not tell what is outdated.
+// submitRead is like submit for a read-only request that must not return stale state.
 func look[T any](ctx context.Context, c *Coordinator, number int32, read func(*tx) (T, error)) (T, error) {
 	return submitConfirmed(ctx, c, number, read, func(T) bool { return true })
 }
 
-// submitConfirmed is submit that makes sure that this node still coordinates before it tells
-// a refusal, or an answer that matters: one that was replaced may not have heard of it, and
-// what needs no record is answered without the log.
+// submitConfirmed is like submit, but confirms that this node is still the coordinator before
+// returning a rejection or a result for which matters is true. A deposed coordinator may not know
+// that it was replaced, and a request that writes nothing would not find out from the log.
 func submitConfirmed[T any](ctx context.Context, c *Coordinator, number int32, decide func(*tx) (T, error), matters func(T) bool) (T, error) {
 	var log Log
 	value, err := submit(ctx, c, number, func(t *tx) (T, error) {
@@ -98,7 +95,7 @@ func submitConfirmed[T any](ctx context.Context, c *Coordinator, number int32, d
 		return decide(t)
 	})
 	if err != nil && (ctx.Err() != nil || errors.Is(err, ErrNotAvailable) || errors.Is(err, ErrNotCoordinator)) {
-		return value, err // decide may be under way, or there is nothing to tell
+		return value, err // decide may still be running, or there is no result to confirm
 	}
 	if log != nil && (err != nil || matters(value)) {
 		if err := log.Confirm(ctx); err != nil {
@@ -109,9 +106,8 @@ func submitConfirmed[T any](ctx context.Context, c *Coordinator, number int32, d
 	return value, err
 }
 
-// do hands the request in and waits for it. If it returns the ctx's error the
-// request may still take effect. It reports false if it has changed nothing and will
-// not.
+// do enqueues the request and waits for it. If it returns ctx's error, the request may still take
+// effect. ran is false if the request has changed nothing and never will.
 func (p *partition) do(o *op) (ran bool, err error) {
 	if err := o.ctx.Err(); err != nil {
 		return false, err
@@ -128,7 +124,7 @@ func (p *partition) do(o *op) (ran bool, err error) {
 		return o.err == nil || o.wrote, o.err
 	case <-p.done:
 		select {
-		case <-o.done: // in the last round
+		case <-o.done: // completed in the final round
 			return o.err == nil || o.wrote, o.err
 		default:
 			return false, p.reason()
@@ -138,7 +134,7 @@ func (p *partition) do(o *op) (ran bool, err error) {
 	}
 }
 
-// stop makes the goroutine end; requests get reason from then on.
+// stop tells the goroutine to exit. Later requests fail with reason.
 func (p *partition) stop(reason error) {
 	p.mu.Lock()
 	if p.err == nil {
@@ -154,22 +150,22 @@ func (p *partition) reason() error {
 	return p.err
 }
 
-// lost reports whether a request's error is that the partition was loaded and then
-// failed, rather than given up or closed. It waits until another can be loaded.
+// failedAfterLoad reports whether err means that the partition failed after it was loaded, rather
+// than being unloaded or closed. If so, it waits until the partition can be reloaded.
 func (p *partition) lost(err error) bool {
 	if !errors.Is(err, ErrNotAvailable) {
 		return false
 	}
 	select {
 	case <-p.ready:
-		<-p.done // it ends with the append that failed
+		<-p.done // the goroutine exits after the failed append
 		return true
 	default:
 		return false
 	}
 }
 
-// run is the goroutine.
+// run is the partition's goroutine.
 func (p *partition) run(ctx context.Context) {
 	pprof.SetGoroutineLabels(pprof.WithLabels(ctx,
 		pprof.Labels("leat", "group-coordinator", "partition", strconv.Itoa(int(p.number)))))
@@ -179,7 +175,7 @@ func (p *partition) run(ctx context.Context) {
 		err = p.loop(ctx)
 	}
 	p.stop(err)
-	p.c.remove(p) // before done: nobody starts another one while this one appends
+	p.c.remove(p) // only after the last append, so that no successor runs concurrently, and before done
 	close(p.done)
 	p.c.watchers.fireAll(func(group string) bool { return p.c.PartitionFor(group) == p.number })
 }
@@ -214,7 +210,7 @@ func (p *partition) load(ctx context.Context) error {
 	return nil
 }
 
-// failed makes the error that requests get when the partition's log fails.
+// failed wraps a log error for returning to requests.
 func (p *partition) failed(doing string, err error) error {
 	if errors.Is(err, ErrNotCoordinator) {
 		return err
@@ -222,9 +218,9 @@ func (p *partition) failed(doing string, err error) error {
 	return fmt.Errorf("%w: %s partition %d of __consumer_offsets: %w", ErrNotAvailable, doing, p.number, err)
 }
 
-// loop serves until the partition is stopped or its log fails.
+// loop serves requests until the partition is stopped or its log fails.
 func (p *partition) loop(ctx context.Context) error {
-	timer := p.c.opts.Clock.NewTimer(0) // at once: the topics may have changed while nobody looked
+	timer := p.c.opts.Clock.NewTimer(0) // fire immediately: topics may have changed while the partition was not loaded
 	defer timer.Stop()
 	for {
 		var first *op
@@ -237,7 +233,7 @@ func (p *partition) loop(ctx context.Context) error {
 		}
 		if err := p.round(ctx, first); err != nil {
 			if ctx.Err() == nil {
-				p.c.opts.Logger.Error("group partition failed; it is read anew on the next request",
+				p.c.opts.Logger.Error("group partition failed; reloading on the next request",
 					"partition", p.number, "err", err)
 			}
 			return err
@@ -253,9 +249,8 @@ func (p *partition) loop(ctx context.Context) error {
 	}
 }
 
-// round handles what is due and the requests that wait, first before the others,
-// makes their records durable with one append, and answers. An error says that
-// the state is no longer that of the log.
+// round runs maintenance and the queued requests, starting with first, makes their records durable
+// in one append, and sends the responses. An error means that the state no longer matches the log.
 func (p *partition) round(ctx context.Context, first *op) error {
 	t := p.begin()
 	p.upkeep(t)
@@ -303,7 +298,7 @@ func (p *partition) begin() *tx {
 	return &tx{state: p.state, partition: p, opts: &p.c.opts, now: p.c.opts.steady(), date: p.c.opts.Clock.Now()}
 }
 
-// appended makes the error that requests get of that of an append.
+// appended converts an append's error to the error that requests return.
 func (p *partition) appended(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return p.reason() // unloaded or closed meanwhile
@@ -314,14 +309,14 @@ func (p *partition) appended(ctx context.Context, err error) error {
 	return nil
 }
 
-// upkeep does what time and the topics ask for.
+// maintain handles expired timeouts, topic changes and offset retention.
 func (p *partition) upkeep(t *tx) {
 	t.expireMembers(func(g *group, m *member) {
-		why := "its session ran out"
+		why := "session expired"
 		if m.sessionEnds.After(t.now) {
-			why = "it did not revoke partitions within its rebalance timeout"
+			why = "did not revoke partitions within the rebalance timeout"
 			if m.usesClassic() {
-				why = "it did not join again or sync within its rebalance timeout"
+				why = "did not rejoin or sync within the rebalance timeout"
 			}
 		}
 		t.opts.Logger.Warn("member removed", slog.String("group", g.id), slog.String("member", m.id),
@@ -336,13 +331,13 @@ func (p *partition) upkeep(t *tx) {
 	default:
 	}
 	if dirty {
-		// First the channel, then the look: a change in between is not missed.
+		// Get the channel before reading the topics, so that no change is missed.
 		p.changed = t.opts.Topics.Changed()
 		for _, id := range sortedKeys(t.groups) {
 			more = t.refresh(t.groups[id]) || more
 		}
 		if more {
-			p.changed = nil // look at them again in the next round
+			p.changed = nil // check the topics again in the next round
 		}
 		more = t.expireDeleted() || more
 	}
@@ -355,7 +350,7 @@ func (p *partition) upkeep(t *tx) {
 	}
 }
 
-// announce tells the members of this process what is durable now.
+// notifyWatchers signals the in-process members affected by the changes that are now durable.
 func (p *partition) announce() {
 	for _, name := range p.state.gone {
 		p.c.watchers.fire(name)

@@ -8,17 +8,20 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// state is what one group partition holds: what Replay of its log gives.
+// state is the in-memory state of a group partition, as built by replaying its log.
 type state struct {
 	groups map[string]*group
-	// open has the pending offsets of each producer whose transaction is open: groups have the values.
+	// open indexes the pending offsets of open transactions by producer id. The values are in
+	// group.pending.
 	open map[int64]map[pendingKey]struct{}
-	// next is no more than the offset that the next record gets, and above those of all pending offsets.
+	// next is a lower bound for the next record's offset. It is above the record offsets of all
+	// pending offsets.
 	next base.Offset
-	// since is from when on it is known who commits, see Coordinator.since; zero: always was.
+	// since is the time from which the origin of every commit is known, or zero for always. See
+	// Coordinator.since.
 	since time.Time
-	// touched are the groups whose members may have news since the last round,
-	// gone the members that were removed.
+	// touched are the groups whose members may have updates since the last round. gone are the
+	// removed members.
 	touched map[string]struct{}
 	gone    []memberName
 	timers  timers
@@ -31,7 +34,7 @@ func newState() *state {
 	return &state{groups: make(map[string]*group), open: make(map[int64]map[pendingKey]struct{}), touched: make(map[string]struct{})}
 }
 
-// group returns the group, making it if there is none.
+// group returns a group, creating it if needed.
 func (s *state) group(id string) *group {
 	g := s.groups[id]
 	if g == nil {
@@ -50,7 +53,7 @@ func (s *state) group(id string) *group {
 	return g
 }
 
-// drop forgets the group if nothing is left of it.
+// drop discards the group if it has no state left.
 func (s *state) drop(g *group) {
 	if g.meta == nil && g.classic == nil && g.assignmentEpoch == 0 && len(g.offsets) == 0 && len(g.pending) == 0 && len(g.members) == 0 && len(g.target) == 0 {
 		delete(s.groups, g.id)
@@ -59,7 +62,7 @@ func (s *state) drop(g *group) {
 
 func (s *state) touch(group string) { s.touched[group] = struct{}{} }
 
-// replay applies what the log has. It reports false for a record that is of no use here.
+// replay applies a log entry. It reports false for a record type that the coordinator does not use.
 func (s *state) replay(e Entry) (known bool, err error) {
 	if e.Ends {
 		s.endTransaction(e.Producer, e.Commit, e.Offset)
@@ -78,14 +81,14 @@ func (s *state) replay(e Entry) (known bool, err error) {
 	return true, nil
 }
 
-// loaded completes the state after a replay: what is derived, and the timers,
-// which start anew because the members talked to another coordinator until now.
+// loaded builds derived state after a replay. It restarts all timers, because members were sending
+// heartbeats to another coordinator until now.
 func (s *state) loaded(now time.Time, opts *Options) {
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
 		clear(g.owners)
 		if g.meta == nil && len(g.members) > 0 {
-			g.meta = &groupValue{epoch: g.assignmentEpoch} // a log of another hand
+			g.meta = &groupValue{epoch: g.assignmentEpoch} // only in a log that leat did not write
 		}
 		for _, m := range g.members {
 			m.hold(g.owners)
@@ -97,11 +100,11 @@ func (s *state) loaded(now time.Time, opts *Options) {
 			s.timers.set(m)
 		}
 		if len(g.members) > 0 {
-			g.classic = nil // again a log of another hand: a group is kept in one form
+			g.classic = nil // likewise: leat stores a group in only one form
 		} else if g.classic != nil {
 			s.loadClassic(g, now, opts.SessionTimeout)
 		}
-		s.drop(g) // if it only had offsets and has none: no record tells it from a deleted one
+		s.drop(g) // an offsets-only group without offsets is indistinguishable from a deleted one
 	}
 	clear(s.touched)
 	s.gone = nil

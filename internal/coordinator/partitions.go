@@ -6,17 +6,17 @@ import (
 	"slices"
 )
 
-// TopicPartitions are some partitions of one topic. Requests name the topic by
-// ID, or by Topic where ID is zero; answers have both, with Topic empty if the
-// topic is gone. Partitions are ascending in answers.
+// TopicPartitions is a set of partitions of one topic. Requests identify the topic by ID, or by
+// Topic if ID is zero. Responses set both, except that Topic is empty for a deleted topic, and list
+// partitions in ascending order.
 type TopicPartitions struct {
 	Topic      string
 	ID         TopicID
 	Partitions []int32
 }
 
-// partitionSet is a set of partitions by topic id; lists are ascending, without
-// doubles and not empty. It is never changed once it is part of a group.
+// partitionSet is a set of partitions by topic id. Each list is sorted, non-empty and free of
+// duplicates. A set is immutable once it is part of a group.
 type partitionSet map[TopicID][]int32
 
 // topicPartition is one partition of a topic.
@@ -25,12 +25,12 @@ type topicPartition struct {
 	partition int32
 }
 
-// ids returns the topics in ascending order.
+// ids returns the topic ids in ascending order.
 func (s partitionSet) ids() []TopicID {
 	return slices.SortedFunc(maps.Keys(s), func(a, b TopicID) int { return bytes.Compare(a[:], b[:]) })
 }
 
-// add puts partitions into a set under construction, keeping it ordered.
+// add inserts partitions into a set under construction, keeping it sorted.
 func (s partitionSet) add(id TopicID, partitions ...int32) {
 	list := append(s[id], partitions...)
 	if len(list) == 0 {

@@ -2,10 +2,10 @@ package coordinator
 
 import "iter"
 
-// CommitBytesMax bounds a request, well below what the coordinator takes.
+// CommitBytesMax is the target size of a commit request, well below the coordinator's limit.
 const CommitBytesMax = 256 << 10
 
-// CommitParts cuts offsets into requests.
+// CommitParts splits list into requests of about CommitBytesMax.
 func CommitParts(group string, list []OffsetCommit) iter.Seq[[]OffsetCommit] {
 	return func(yield func([]OffsetCommit) bool) {
 		for len(list) > 0 {
@@ -22,7 +22,7 @@ func CommitParts(group string, list []OffsetCommit) iter.Seq[[]OffsetCommit] {
 	}
 }
 
-// UnknownGroup is the error for a group that does not exist.
+// UnknownGroup returns the error for a group that does not exist.
 func UnknownGroup(group string) error {
 	return &GroupError{Group: group, State: StateDead, Err: ErrGroupNotFound}
 }

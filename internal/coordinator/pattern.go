@@ -8,10 +8,10 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
-// maxPatterns bounds how many different regular expressions the members of a group subscribe by.
+// maxPatterns limits the distinct regular expressions in a group's subscriptions.
 const maxPatterns = 100
 
-// checkPattern returns a *GroupError of ErrInvalidRegex for what cannot be compiled.
+// checkPattern returns a *GroupError wrapping ErrInvalidRegex if text does not compile.
 func checkPattern(group, text string) error {
 	if _, err := eventloop.CompilePattern(text); err != nil {
 		return &GroupError{Group: group, Detail: fmt.Sprintf("%q: %v", clip([]byte(text), 64), err), Err: ErrInvalidRegex}
@@ -19,8 +19,8 @@ func checkPattern(group, text string) error {
 	return nil
 }
 
-// roomForPattern reports whether a member of the group may have this pattern, which others
-// may have too.
+// canAddPattern reports whether the group stays within maxPatterns if a member uses this pattern.
+// Members may share a pattern.
 func (g *group) roomForPattern(text string, except *member) bool {
 	others := make(map[string]struct{})
 	for _, m := range g.members {
@@ -31,7 +31,7 @@ func (g *group) roomForPattern(text string, except *member) bool {
 	return len(others) < maxPatterns
 }
 
-// matchPatterns looks up which topics the patterns of the group's members match now.
+// matchPatterns evaluates the members' patterns against the current topics.
 func (t *tx) matchPatterns(g *group) {
 	matched := make(map[string][]string)
 	var names []string
@@ -42,7 +42,7 @@ func (t *tx) matchPatterns(g *group) {
 		}
 		re, err := eventloop.CompilePattern(text)
 		if err != nil {
-			matched[text] = nil // of a log of another hand
+			matched[text] = nil // only in a log that leat did not write
 			continue
 		}
 		if names == nil {
@@ -61,7 +61,7 @@ func (t *tx) matchPatterns(g *group) {
 		pattern string
 		access.Sight
 	}
-	seen := make(map[view][]string) // most members see the same
+	seen := make(map[view][]string) // most members share the same view
 	for _, m := range g.members {
 		if m.sight == nil || m.meta.regex == "" {
 			m.seen = nil
@@ -81,9 +81,10 @@ func (t *tx) matchPatterns(g *group) {
 	}
 }
 
-// look notes which topics a member may know of, and reports whether the group has to rebalance: for
-// another reason, which is changed, or since it subscribes to others by that. Nothing of it is
-// durable: of a group that was just loaded a member is taken to see all until it is heard of.
+// updateTopicFilter records which topics a member is authorized to see. It reports whether the
+// group must rebalance, either because changed is set or because the new filter changes the
+// subscription. Filters are not durable: after a load, a member is assumed to see all topics until
+// its next heartbeat.
 func (t *tx) look(g *group, m *member, now *access.Sight, changed bool) bool {
 	if changed || m.meta.regex == "" || m.sight.Equal(now) {
 		m.sight = now
@@ -94,7 +95,7 @@ func (t *tx) look(g *group, m *member, now *access.Sight, changed bool) bool {
 	return t.readTopics(g) != g.meta.hash || known && !slices.Equal(had, g.topics(m))
 }
 
-// topics returns the names that a member subscribes to, by name and by pattern, ascending.
+// topics returns the topics that a member subscribes to by name or pattern, in ascending order.
 func (g *group) topics(m *member) []string {
 	matched := g.matched[m.meta.regex]
 	if m.sight != nil {

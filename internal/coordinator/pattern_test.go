@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
-// The members of a group have so many different patterns, and no more.
+// A group is limited to maxPatterns distinct patterns.
 func TestGroupHasRoomForPatterns(t *testing.T) {
 	w := newWorld(t, nil)
 	defer w.close(t)
@@ -21,8 +21,8 @@ func TestGroupHasRoomForPatterns(t *testing.T) {
 		require.NoError(t, join(fmt.Sprintf("m%d", i), fmt.Sprintf("t%d", i)))
 	}
 	require.ErrorIs(t, join("more", "other"), ErrInvalidRegex)
-	require.NoError(t, join("more", "t1"), "one that there is")
-	require.NoError(t, join("m0", "other"), "in the place of its own")
+	require.NoError(t, join("more", "t1"), "an existing pattern")
+	require.NoError(t, join("m0", "other"), "replaces the member's own pattern")
 }
 
 func FuzzSubscription(f *testing.F) {

@@ -7,19 +7,19 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// An offset that a producer commits within a transaction is pending until that ends (KIP-98).
-// The group does not have it yet, but who asks for stable offsets is told to wait. If the
-// transaction is committed it becomes the group's, unless the group has one whose record is
-// newer: as in Kafka the order of the records counts, and not that of the markers. Compaction keeps the
-// newest record of a key, so that a replay comes to the same.
+// An offset committed in a transaction is pending until the transaction ends (KIP-98). It is not
+// visible yet, but requests for stable offsets are told to retry. When the transaction commits, the
+// offset takes effect unless the group has an offset with a newer record: as in Kafka, the order of
+// the records matters, not the order of the markers. Compaction keeps the newest record of each
+// key, so a replay yields the same result.
 
-// pendingKey says what a pending offset is for.
+// pendingKey identifies the group and partition of a pending offset.
 type pendingKey struct {
 	group string
 	offsetKey
 }
 
-// pendingRecord sets an offset within a transaction.
+// pendingRecord sets an offset in a transaction.
 type pendingRecord struct {
 	*offsetRecord
 	producer int64
@@ -38,7 +38,8 @@ func (r *pendingRecord) apply(s *state) {
 	s.open[r.producer][pendingKey{g.id, k}] = struct{}{}
 }
 
-// dropPending forgets what producers have pending for a partition: it was removed after that.
+// dropPending discards all pending offsets for a partition, because a later tombstone deleted its
+// offset.
 func (s *state) dropPending(g *group, k offsetKey) {
 	for producer := range g.pending[k] {
 		s.takePending(producer, pendingKey{g.id, k})
@@ -58,13 +59,13 @@ func (s *state) takePending(producer int64, k pendingKey) *offsetValue {
 	return v
 }
 
-// endTransaction does what a marker says, which is at an offset. The group of an aborted
-// transaction stays, until it is deleted or expires.
+// endTransaction applies the transaction marker at offset at. After an abort, the group remains
+// until it is deleted or expires.
 func (s *state) endTransaction(producer int64, commit bool, at base.Offset) {
-	for k := range s.open[producer] { // in no order: each is for itself
+	for k := range s.open[producer] { // order is irrelevant: the keys are independent
 		g := s.groups[k.group]
 		if g.pending[k.offsetKey][producer].at > at {
-			continue // of a later transaction: a replay has met this marker already
+			continue // belongs to a later transaction; the replay already applied this marker
 		}
 		v := s.takePending(producer, k)
 		if g.awaited {
@@ -90,28 +91,29 @@ func (g *group) unstable(k offsetKey, id TopicID) bool {
 	return false
 }
 
-// EndTransaction tells that the transaction of a producer has ended in a group partition, by a
-// marker at that offset, which has to be durable. Whoever asks from then on gets what the producer
-// committed there, or what was before. Call it before anybody hears that the transaction has ended,
-// and before the producer can begin another one. Telling it twice does no harm.
+// EndTransaction notifies the coordinator that a producer's transaction has ended in a group
+// partition, with a durable marker at offset at. Later requests see the transaction's offsets if it
+// committed, and the previous offsets if it aborted. Call EndTransaction before reporting the end
+// of the transaction to any client, and before the producer can begin another. It is idempotent.
 //
-// It may wait for an append that is under way, so do not call it from where one is completed.
+// EndTransaction may wait for an in-flight append, so do not call it from code that completes an
+// append.
 func (c *Coordinator) EndTransaction(number int32, producerID int64, commit bool, at base.Offset) {
 	c.mu.Lock()
 	p := c.partitions[number]
 	c.mu.Unlock()
 	if p == nil {
-		return // whoever loads it finds the marker
+		return // the next load replays the marker
 	}
-	// Requests are carried out in order, so nobody has to wait for this one.
+	// Requests run in order, so there is no need to wait for this one.
 	o := &op{ctx: c.ctx, done: make(chan struct{}), run: func(t *tx) { t.endTransaction(producerID, commit, at) }}
 	select {
 	case p.ops <- o:
-	case <-p.done: // the same
+	case <-p.done: // the next load replays the marker
 	}
 }
 
-// commitPending is CommitOffsets within a transaction.
+// commitPending implements CommitOffsets with CommitRequest.Producer.
 func (c *Coordinator) commitPending(ctx context.Context, req *CommitRequest) ([]PartitionResult, error) {
 	if err := checkClassicGroupID(req.Group); err != nil {
 		return nil, err
@@ -133,7 +135,7 @@ func (c *Coordinator) commitPending(ctx context.Context, req *CommitRequest) ([]
 	})
 }
 
-// commitBeside is CommitOffsets together with something else.
+// commitBeside implements CommitOffsets with CommitRequest.Beside.
 func (c *Coordinator) commitBeside(ctx context.Context, req *CommitRequest) ([]PartitionResult, error) {
 	if err := checkOffsetsGroupID(req.Group); err != nil {
 		return nil, err
@@ -156,9 +158,9 @@ func (c *Coordinator) commitBeside(ctx context.Context, req *CommitRequest) ([]P
 	})
 }
 
-// mayCommitPending fences as mayCommit does, but for requests that name no member: producers that are older
-// than KIP-447 do not, and are fenced by their epoch alone. Whoever has an old epoch is told that
-// it is an old generation, the one error of the two that producers know.
+// mayCommitPending is like mayCommit but allows requests without a member. Producers that predate
+// KIP-447 send none, and are fenced only by their producer epoch. A stale member epoch is reported
+// as ErrIllegalGeneration, because producers do not recognize ErrStaleMemberEpoch.
 func (t *tx) mayCommitPending(g *group, req *CommitRequest) error {
 	if req.Epoch < 0 && req.Member == "" && req.InstanceID == "" {
 		return nil
@@ -171,14 +173,14 @@ func (t *tx) mayCommitPending(g *group, req *CommitRequest) error {
 	return err
 }
 
-// held is a batch that a request has decided on and that the log may refuse.
+// heldBatch is a batch that a request has prepared and that the log may still reject.
 type held struct {
 	PendingBatch
 	records []record
 }
 
-// hold is emit for the records of a request that the log may refuse: they are applied once
-// they have been appended.
+// hold is like emit for records that the log may reject. They are applied only after they have been
+// appended.
 func (t *tx) hold(b PendingBatch, records []*offsetRecord) {
 	t.held = &held{PendingBatch: b}
 	for _, r := range records {
@@ -193,9 +195,9 @@ func (t *tx) hold(b PendingBatch, records []*offsetRecord) {
 	}
 }
 
-// transact carries out the requests of a round that commit within transactions, or with something
-// beside. They come after the others, because the log may refuse each of them for itself, and what
-// allows them has to be true when they are appended.
+// transact runs a round's commits that have a Producer or a Beside value. They run after the other
+// requests, because the log may reject each one individually and their preconditions must hold at
+// the time of the append.
 func (p *partition) transact(ctx context.Context, ops []*op) error {
 	for len(ops) > 0 {
 		t := p.begin()
@@ -208,7 +210,7 @@ func (p *partition) transact(ctx context.Context, ops []*op) error {
 			t.held = nil
 			o.run(t)
 			if t.held == nil {
-				close(o.done) // refused
+				close(o.done) // rejected
 				continue
 			}
 			o.wrote = true

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// TestTransactionsModel is TestModel without members: a few partitions, for which producers and others
-// commit offsets, and of which all that can go wrong happens to each.
+// TestTransactionsModel is TestModel without members. Transactional and plain commits go to only a
+// few partitions, so that each partition sees every kind of failure.
 func TestTransactionsModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := newModel(t, map[string]int32{"t": 2, "u": 1})
@@ -37,15 +37,15 @@ func TestTransactionsModel(t *testing.T) {
 	})
 }
 
-// modelProducer is a producer that commits offsets for the model's group within its transactions.
+// modelProducer commits offsets for the model's group in transactions.
 type modelProducer struct {
 	id      int64
 	pending map[offsetKey]modelOffset
-	ended   []base.Offset // where its transactions did, after -1
+	ended   []base.Offset // -1, then the marker offset of each of its transactions
 }
 
 type modelOffset struct {
-	offset int64 // a commit has a higher one than those before it
+	offset int64 // increases with each commit
 	at     time.Time
 }
 
@@ -56,7 +56,7 @@ func (m *model) producer(id int64) *modelProducer {
 	return m.producers[id]
 }
 
-// draw is what a request says, which may have lain around since an earlier transaction.
+// draw returns a request's Producer, which may be left over from an earlier transaction.
 func (p *modelProducer) draw(t *rapid.T) *Producer {
 	late := rapid.IntRange(0, 4).Draw(t, "late") == 0
 	return &Producer{ID: p.id, Ended: p.ended[max(0, len(p.ended)-1-map[bool]int{true: 1}[late])]}
@@ -72,7 +72,7 @@ func (m *model) transact(t *rapid.T) { m.commit(t, m.drawProducer(t)) }
 
 func (m *model) end(t *rapid.T) { m.endOf(t, m.drawProducer(t).id) }
 
-// endOf ends a transaction. The coordinator hears of it later, perhaps from the log alone, or again.
+// endOf ends a transaction. The coordinator may be notified late, twice, or only through the log.
 func (m *model) endOf(t *rapid.T, id int64) {
 	p := m.producer(id)
 	commit := rapid.Bool().Draw(t, "commit")
@@ -98,7 +98,7 @@ func (m *model) endOf(t *rapid.T, id int64) {
 
 func (m *model) compact(t *rapid.T) { m.log.compact(rapid.Bool().Draw(t, "tombstones")) }
 
-// forgetOffset removes an offset, and what is pending for it.
+// forgetOffset deletes a partition's committed and pending offsets.
 func (m *model) forgetOffset(t *rapid.T) {
 	k := offsetKey{"t", 0}
 	if m.counts[k.topic] == 0 {
@@ -140,7 +140,7 @@ func (m *model) isPending(k offsetKey) bool {
 	return false
 }
 
-// checkPending: who asks for stable offsets gets none that a transaction may change.
+// checkPending verifies that RequireStable withholds offsets that a transaction may change.
 func (m *model) checkPending(t *rapid.T) {
 	req := FetchRequest{Group: "g", RequireStable: true}
 	for _, topic := range sortedKeys(m.counts) {

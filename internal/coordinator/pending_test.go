@@ -12,9 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// TestProducersShareAppends: producers commit while an append is under way, and one of them with
-// an old epoch. The next append has them all, after what others commit; the log refuses the one, and that
-// harms nobody else.
+// Producers commit during an append, one of them with a stale epoch. All share the next append,
+// after the plain commits. The log rejects the stale producer without affecting the others.
 func TestProducersShareAppends(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
@@ -47,7 +46,7 @@ func TestProducersShareAppends(t *testing.T) {
 		}
 		go commit(9, nil)
 		synctest.Wait()
-		for range 3 { // the first one, the plain one, the producers
+		for range 3 { // the first commit, the plain commit, the producers' commits
 			w.log.gate <- struct{}{}
 			synctest.Wait()
 		}
@@ -62,7 +61,7 @@ func TestProducersShareAppends(t *testing.T) {
 			}
 		}
 		require.Equal(t, 3, w.log.appendCount())
-		require.Equal(t, 1, loads, "what the log refuses is no failure")
+		require.Equal(t, 1, loads, "a rejected batch does not reload the partition")
 		got, err := w.c.FetchOffsets(t.Context(), FetchRequest{Group: "g", RequireStable: true, Partitions: []TopicPartitions{{Topic: "t", Partitions: []int32{0, 1, 3, 8, 9}}}})
 		require.NoError(t, err)
 		for i, unstable := range []bool{false, true, false, true, false} {
@@ -71,8 +70,8 @@ func TestProducersShareAppends(t *testing.T) {
 	})
 }
 
-// TestFailedAppendInATransaction: an append of producers fails, and its records are in the log or not. What
-// was answered before it stays, and the partition is read anew.
+// A transactional append fails, with or without storing its records. Earlier commits remain, and
+// the partition is reloaded.
 func TestFailedAppendInATransaction(t *testing.T) {
 	for _, landed := range []bool{false, true} {
 		w := newWorld(t, nil)
@@ -89,7 +88,7 @@ func TestFailedAppendInATransaction(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, map[bool]base.Offset{false: 1, true: 2}[landed], got[0].Offset)
 		w.close(t)
-		w.c.EndTransaction(0, 1, true, 0) // does not wait for anybody
+		w.c.EndTransaction(0, 1, true, 0) // does not block
 	}
 }
 
@@ -112,8 +111,8 @@ func TestLateCommitInATransaction(t *testing.T) {
 	require.NoError(t, commit(1, time.Second, 12), "in the next one")
 }
 
-// TestCommitBeside: offsets that go with something else count once both are stored, and neither if the
-// log or the group refuses.
+// Offsets and their Beside value take effect together, or not at all if the log or the group
+// rejects the commit.
 func TestCommitBeside(t *testing.T) {
 	w := newWorld(t, nil)
 	defer w.close(t)

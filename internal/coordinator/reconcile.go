@@ -2,23 +2,22 @@ package coordinator
 
 import "time"
 
-// reconcile takes a member a step towards its target. owned is what the member
-// says it has, which is how it acknowledges a revocation; nil: it does not say.
-// sure says that it will not come to have more by an answer that it was given before, as
-// of a member that joins.
+// reconcile moves a member one step toward its target assignment. owned is the set that the member
+// reports owning, which acknowledges revocations, or nil if it reported none. sure is set if no
+// earlier response can still add to owned, as for a joining member.
 //
-//	Stable ──new target──▶ has to give something up? ──yes──▶ Unrevoked (keeps its epoch)
-//	                          │ no                               │ owned no longer has it
+//	Stable ──new target──▶ must revoke partitions? ────yes──▶ Unrevoked (keeps its epoch)
+//	                          │ no                               │ revocation acknowledged
 //	                          ▼                                  ▼
-//	              takes what is free, and the target's epoch ◀───┘
-//	                 │ all free               │ somebody still has some
+//	            gets free partitions and the target's epoch ◀────┘
+//	                 │ all free               │ some still owned by others
 //	                 ▼                        ▼
-//	               Stable                 Unreleased ──heartbeat──▶ tries again
+//	               Stable                 Unreleased ──heartbeat──▶ retry
 func (t *tx) reconcile(g *group, m *member, sure bool, owned partitionSet) {
 	next := g.step(m, sure, owned)
 	if c := m.current; next != c {
 		t.emit(&currentRecord{g.id, m.id, next})
-		m.revokeEnds = time.Time{} // each step has its own time
+		m.revokeEnds = time.Time{} // each step has its own deadline
 	}
 	if m.current.state != MemberUnrevoked {
 		m.revokeEnds = time.Time{}
@@ -27,8 +26,7 @@ func (t *tx) reconcile(g *group, m *member, sure bool, owned partitionSet) {
 	}
 }
 
-// step returns where the member is next: its current value itself if nothing
-// changes.
+// step returns the member's next state, or m.current itself if nothing changes.
 func (g *group) step(m *member, sure bool, owned partitionSet) *currentValue {
 	c := m.current
 	switch c.state {
@@ -49,13 +47,13 @@ func (g *group) step(m *member, sure bool, owned partitionSet) *currentValue {
 		}
 	}
 
-	// What it was revoking is given up by now; the rest it keeps as far as the
-	// target has it.
+	// Any earlier revocation is complete. The member keeps the partitions that are still in its
+	// target.
 	//
-	// A member is asked to give up even what it says it does not have: it may have
-	// been given that by an answer it has not acted on yet, and if our answer to
-	// this heartbeat is lost it will act on that one, while somebody else reads the
-	// partition already. Only one that joins has no such answer.
+	// A member must revoke even partitions that it reports not owning. It may have received them in
+	// a response that it has not processed yet, and if the response to this heartbeat is lost, it
+	// would start consuming them while another member does too. Only a joining member has no such
+	// outstanding response.
 	target := g.target[m.id]
 	keep, give := c.assigned.split(target)
 	if sure {
@@ -82,7 +80,7 @@ func (g *group) step(m *member, sure bool, owned partitionSet) *currentValue {
 	return next.after(c)
 }
 
-// anyFree reports whether a member that waits for partitions could have one now.
+// anyFree reports whether a member that is waiting for partitions can make progress.
 func (g *group) anyFree(m *member) bool {
 	_, missing := g.target[m.id].split(m.current.assigned)
 	waits := false
@@ -94,10 +92,10 @@ func (g *group) anyFree(m *member) bool {
 			}
 		}
 	}
-	return !waits // the target shrank to what it has: it is stable
+	return !waits // the target shrank to the current assignment, so the member is stable
 }
 
-// news reports whether the next heartbeat would bring the member something new.
+// hasUpdate reports whether the member's next heartbeat would return a new epoch or assignment.
 func (g *group) news(m *member) bool {
 	switch c := m.current; c.state {
 	case MemberStable:
@@ -105,5 +103,5 @@ func (g *group) news(m *member) bool {
 	case MemberUnreleased:
 		return c.epoch != g.assignmentEpoch || g.anyFree(m)
 	}
-	return false // it was told what to revoke: the next word is the member's
+	return false // waiting for the member to acknowledge a revocation
 }

@@ -6,11 +6,11 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
-// The versions of keys: the type of a record.
+// Key versions, which identify the record type.
 const (
 	keyOffsetCommitV0    = 0
 	keyOffsetCommit      = 1
-	keyGroupMetadata     = 2 // the classic protocol's groups
+	keyGroupMetadata     = 2 // classic groups
 	keyConsumerGroup     = 3
 	keyPartitionMetadata = 4 // Kafka stopped writing it in 4.1
 	keyMember            = 5
@@ -19,11 +19,11 @@ const (
 	keyCurrentAssignment = 8
 )
 
-// maxStringBytes is the longest string that Kafka's formats hold.
+// maxStringBytes is the maximum length of a string in Kafka's formats.
 const maxStringBytes = eventloop.MaxTextBytes
 
-// record is one typed record. Handlers decide which records there are, apply
-// changes the state: live right after the decision, and again at replay.
+// record is a typed record. Request handlers create records, and apply changes the state, both when
+// a record is emitted and on replay.
 type record interface {
 	// kv encodes the record; a tombstone has a nil value.
 	kv() KV
@@ -31,10 +31,10 @@ type record interface {
 	apply(s *state)
 }
 
-// getVersion0 reads a value's version, which has to be 0.
+// getVersion0 reads a value's version, which must be 0.
 func getVersion0(d *eventloop.Decoder, name string) {
 	if v := d.Int16(); d.Err() == nil && v != 0 {
-		d.Fail("version %d of %s is not known", v, name)
+		d.Fail("unknown version %d of %s", v, name)
 	}
 }
 
@@ -51,9 +51,8 @@ func memberKey(version int16, group, member string) []byte {
 	return e
 }
 
-// decodeRecord decodes a record of a group partition. A key version that is not
-// known, or not used, gives nil and no error; what cannot be decoded gives a
-// *CorruptError. Nothing of key and value is kept.
+// decodeRecord decodes a record of a group partition. It returns nil and no error for an unknown or
+// unused key version, and a *CorruptError if decoding fails. It does not retain key or value.
 func decodeRecord(key, value []byte) (record, error) {
 	corrupt := func(what string, err error) error {
 		return &CorruptError{Key: append([]byte(nil), clip(key, 256)...), What: fmt.Sprintf("%s: %v", what, err)}
@@ -94,7 +93,7 @@ func decodeRecord(key, value []byte) (record, error) {
 	return r, nil
 }
 
-// unlessNil decodes a value; that of a tombstone is nil and stays zero.
+// unlessNil decodes a value, or returns the zero value for a tombstone.
 func unlessNil[T any](value []byte, v *eventloop.Decoder, decode func(*eventloop.Decoder) T) (decoded T) {
 	if value != nil {
 		decoded = decode(v)

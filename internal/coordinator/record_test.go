@@ -14,7 +14,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// samples are records of every kind, with and without each optional part.
+// samples returns records of every type, with and without each optional part.
 func samples() []record {
 	a, b := TopicID{0: 0xaa, 15: 1}, TopicID{0: 0xbb, 15: 2}
 	set := partitionSet{b: {7}, a: {0, 1, 300}}
@@ -52,8 +52,7 @@ func samples() []record {
 	}
 }
 
-// TestGoldenRecords holds the bytes of the format: a change of them is a change of
-// what is on disk.
+// TestGoldenRecords pins the encoded bytes. Changing them changes the on-disk format.
 func TestGoldenRecords(t *testing.T) {
 	const file = "testdata/records/v0.txt"
 	var got strings.Builder
@@ -77,8 +76,7 @@ func TestGoldenRecords(t *testing.T) {
 	require.Equal(t, string(want), got.String())
 }
 
-// TestOffsetsAreKafkas compares with the bytes that another implementation of
-// Kafka's formats writes, in every version.
+// TestOffsetRecordsMatchKafka compares every version with the bytes that kmsg writes.
 func TestOffsetsAreKafkas(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.StringN(0, 20, 60)
@@ -114,7 +112,7 @@ func TestOffsetsAreKafkas(t *testing.T) {
 	})
 }
 
-// TestClassicIsKafkas does the same for groups of the classic protocol.
+// TestClassicRecordsMatchKafka compares classic group records with the bytes that kmsg writes.
 func TestClassicIsKafkas(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.StringN(0, 20, 60)
@@ -195,7 +193,7 @@ func TestSkippedAndCorruptRecords(t *testing.T) {
 		check(kv.Key, append([]byte{0, 9}, kv.Value[2:]...))
 		check(kv.Key, append([]byte{0xff, 0xff}, kv.Value[2:]...))
 	}
-	// Counts that promise more than there is, and tags without end.
+	// Counts that exceed the input, and truncated tags.
 	key := memberKey(keyTargetMember, "g", "m")
 	for _, value := range []string{"0000ffffffff0f", "0000ffffffffff01", "0000" + "02" + strings.Repeat("00", 16) + "ffffffff0f",
 		"0000" + "01" + "ffffffff0f", "0000" + "01" + "0205000500"} {
@@ -206,15 +204,15 @@ func TestSkippedAndCorruptRecords(t *testing.T) {
 	}
 }
 
-// TestUnknownTags are skipped: a newer writer may add some.
+// Unknown tags are skipped, since a newer writer may add some.
 func TestUnknownTags(t *testing.T) {
 	r, err := decodeRecord(groupKey(keyTarget, "g"), []byte{0, 0, 0, 0, 0, 7, 2, 3, 1, 0xff, 9, 0})
 	require.NoError(t, err)
 	require.Equal(t, &targetRecord{"g", &targetValue{epoch: 7}}, r)
 }
 
-// FuzzDecodeRecord: no input panics or costs more memory than it is long, and what
-// is decoded is encoded and decoded again to the same, and can be applied.
+// FuzzDecodeRecord checks that no input panics or allocates more than its length, and that a
+// decoded record round-trips and can be applied.
 func FuzzDecodeRecord(f *testing.F) {
 	for _, r := range samples() {
 		kv := r.kv()

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// termLog is the Log of one leadership.
+// termLog is the Log of one leadership term.
 type termLog struct {
 	*memLog
 	confirm func() error
@@ -18,8 +18,7 @@ type termLog struct {
 
 func (l *termLog) Confirm(context.Context) error { return l.confirm() }
 
-// TestLookWhileTheLeadIsLostAndWonBack: what a coordinator remembered before others
-// coordinated is not told after it does so again.
+// A read that spans losing and regaining leadership does not return state from the earlier term.
 func TestLookWhileTheLeadIsLostAndWonBack(t *testing.T) {
 	term := 1
 	var w *world
@@ -32,7 +31,7 @@ func TestLookWhileTheLeadIsLostAndWonBack(t *testing.T) {
 			mine := term
 			return &termLog{w.log, func() error {
 				if mine == 1 && term == 1 {
-					// Just now another node coordinates, and then this one again.
+					// Another node becomes the coordinator, and then this node again.
 					w.c.Unload(0)
 					between := w.opts
 					between.Logs = func(context.Context, int32) (Log, error) { return w.log, nil }
@@ -60,8 +59,8 @@ func TestLookWhileTheLeadIsLostAndWonBack(t *testing.T) {
 	require.Equal(t, base.Offset(9), got[0].Offset)
 }
 
-// TestAssignmentOfAFormerCoordinator: who does not know that it was replaced gives no
-// partitions away, and throws nobody out: another member may have them, or it be known there.
+// A deposed coordinator neither assigns partitions nor rejects members: the new coordinator may
+// have assigned the partitions elsewhere, or may know the member.
 func TestAssignmentOfAFormerCoordinator(t *testing.T) {
 	replaced := false
 	var w *world
@@ -81,7 +80,7 @@ func TestAssignmentOfAFormerCoordinator(t *testing.T) {
 	resp, err := w.c.Heartbeat(t.Context(), full)
 	require.NoError(t, err)
 	require.NotNil(t, resp.Assignment)
-	full.Epoch = resp.Epoch // the answer was lost
+	full.Epoch = resp.Epoch // the response was lost
 	replaced = true
 	_, err = w.c.Heartbeat(t.Context(), full)
 	require.ErrorIs(t, err, ErrNotCoordinator)

@@ -22,36 +22,36 @@ import (
 
 const minute = time.Minute
 
-var update = flag.Bool("update", false, "write what the scripts and golden files give instead of checking it")
+var update = flag.Bool("update", false, "update scripts and golden files instead of checking them")
 
-// TestScripts runs testdata/scripts: histories of the protocol. A command is a
-// line, what it gives the lines after it, indented. The time is a bubble's.
+// TestScripts runs the protocol histories in testdata/scripts. Each command is one line, followed
+// by its expected output, indented. Scripts run in a synctest bubble.
 //
 //	topic t 3                  create the topic, or give it 3 partitions; 0 deletes it
 //	options session=45s ...    for the whole script: session, size, retention, assignor, delay, bytes
 //	join g a topics=t,u        heartbeat with epoch 0; instance=, assignor=, rebalance=, session=
-//	beat g a                   the next heartbeat, acknowledging what it was told; owned=, epoch=, topics=, assignor=
-//	                           owned=same: as before; owned=none; full: everything set
+//	beat g a                   the next heartbeat, acknowledging the assignment; owned=, epoch=, topics=, assignor=
+//	                           owned=same: as before; owned=none; full: all fields set
 //	leave g a / away g a       epoch -1 / -2
 //	commit g a t:0=5           epoch=, metadata=; member "-": none
-//	commit g a t:0=5 producer=7   within the producer's transaction; ended=: where its last one did, pepoch=: its epoch
-//	end 7 commit / abort       the marker, of which the coordinator hears; untold: only the log has it
+//	commit g a t:0=5 producer=7   in the producer's transaction; ended=: offset of its last marker, pepoch=: its epoch
+//	end 7 commit / abort       write the marker and notify the coordinator; untold: do not notify
 //	fetch g [t:0,1] [stable=yes] / reset g t:0=5 / forget g t:0 / delete g / groups / describe g
-//	advance 46s                let time pass
-//	news g a                   whether a watcher was told something since the last news or beat
+//	advance 46s                advance the clock
+//	news g a                   whether the watcher was signaled since the last news or beat
 //
-// The classic protocol; answers that come later are shown below the command after
-// which they came, with the member's name:
+// Classic protocol commands. A delayed response appears, with the member's name, below the command
+// that triggered it:
 //
-//	cjoin g a topics=t         JoinGroup; id= (default: as last told, "-": none), instance=, protocols=range,sticky,
+//	cjoin g a topics=t         JoinGroup; id= (default: last received, "-": none), instance=, protocols=range,sticky,
 //	                           type=, session=, rebalance=, v4: needs a member id, v9: can skip the assignment
 //	csync g a a=t:0 b=t:1      SyncGroup; the pairs are the leader's assignments; gen=, id=, protocol=, type=
 //	cbeat g a / cleave g a     Heartbeat; gen=, id= / LeaveGroup; id=, instance=
 //	ccommit g a t:0=5          OffsetCommit with the generation; gen=, id=
 //
-// And of both:
+// Commands for both protocols:
 //
-//	take-over                  unload the partition and load it anew; unload: only that
+//	take-over                  unload and reload the partition; unload: only unload it
 //	compact [tombstones]       keep the last record of each key in the log
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/scripts/*.txt")
@@ -76,7 +76,7 @@ func TestScripts(t *testing.T) {
 				for line := range strings.Lines(string(in)) {
 					line = strings.TrimRight(line, "\n")
 					if strings.HasPrefix(line, "  ") {
-						continue // what was given last time
+						continue // expected output
 					}
 					fmt.Fprintln(&out, line)
 					if line == "" || line[0] == '#' {
@@ -110,7 +110,7 @@ type script struct {
 	classic classicScript
 }
 
-// client returns the member's client, made and watched at first.
+// client returns the member's client, creating and watching it on first use.
 func (s *script) client(group, id string) *client {
 	name := group + "/" + id
 	if s.clients[name] == nil {
@@ -123,7 +123,7 @@ func (s *script) client(group, id string) *client {
 	return s.clients[name]
 }
 
-// run runs one command and returns what it gave.
+// run runs one command and returns its output.
 func (s *script) run(words []string) string {
 	ctx := context.Background()
 	args := map[string]string{}
@@ -174,7 +174,7 @@ func (s *script) run(words []string) string {
 		s.c.Unload(0)
 		return ""
 	case "compact":
-		s.log.compact(len(plain) > 1) // with "tombstones" they stay
+		s.log.compact(len(plain) > 1) // "tombstones" keeps them
 		return ""
 	case "news":
 		s.client(arg(1), arg(2))
@@ -317,7 +317,7 @@ func (s *script) run(words []string) string {
 	return ""
 }
 
-// producer is the one of a commit, nil if that is in no transaction.
+// producer returns a commit's Producer, or nil for a non-transactional commit.
 func (s *script) producer(args map[string]string) *Producer {
 	if args["producer"] == "" {
 		return nil
@@ -332,7 +332,7 @@ func (s *script) producer(args map[string]string) *Producer {
 	return p
 }
 
-// see gives a member rights to some topics, by how their names begin: sees=orders-,bills-
+// see authorizes a member to see topics by name prefix: sees=orders-,bills-
 func (s *script) see(m *client, args map[string]string) {
 	prefixes, ok := args["sees"]
 	if !ok {

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// GroupSettings are the settings that a group may have of its own; 0 is the coordinator's. The
-// timeouts are of members that speak KIP-848's protocol: the others say themselves what they want.
+// GroupSettings are per-group overrides; zero means the coordinator's default. The timeouts apply
+// only to KIP-848 members, since classic members choose their own.
 type GroupSettings struct {
 	SessionTimeout    time.Duration // consumer.session.timeout.ms
 	HeartbeatInterval time.Duration // consumer.heartbeat.interval.ms
 	OffsetsRetention  time.Duration // offsets.retention.minutes
 }
 
-// settings returns what a group goes by now. A member learns of a change by its next heartbeat.
+// settings returns a group's effective settings. A member sees a change at its next heartbeat.
 func (o *Options) settings(group string) (s GroupSettings) {
 	if o.GroupSettings != nil {
 		s = o.GroupSettings(group)

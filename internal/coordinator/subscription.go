@@ -8,14 +8,14 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
-// protocolTypeConsumer is the protocol type of consumers: the one whose metadata
-// and assignments a coordinator can read.
+// protocolTypeConsumer is the protocol type of consumers, the only type whose metadata and
+// assignments the coordinator can decode.
 const protocolTypeConsumer = "consumer"
 
-// subscribedTopics returns the topics of a ConsumerProtocolSubscription, in
-// ascending order, and whether it is one.
+// subscribedTopics returns the topics of a ConsumerProtocolSubscription in ascending order, and
+// whether metadata could be decoded.
 //
-//	version int16, topics array of string, and what is not looked at here
+//	version int16, topics array of string, further fields that are ignored here
 func subscribedTopics(metadata []byte) ([]string, bool) {
 	d := eventloop.NewDecoder(metadata)
 	_, topics := getSubscription(d)
@@ -37,15 +37,15 @@ func getSubscription(d *eventloop.Decoder) (version int16, topics []string) {
 //	1: owned partitions array of (topic string, partitions array of int32)
 //	2: generation int32
 //	3: rack string?
-//	later versions have more, which is passed over
+//	fields of later versions are ignored
 type consumerSubscription struct {
 	version int16
 	topics  []string          // ascending
-	owned   []TopicPartitions // none in version 0: such a member gives up all before it joins
+	owned   []TopicPartitions // empty in version 0, whose members revoke everything before joining
 	rack    string
 }
 
-// readSubscription reads what a consumer says of itself, and reports whether it can.
+// readSubscription decodes a consumer's subscription and reports whether it is valid.
 func readSubscription(metadata []byte) (s consumerSubscription, ok bool) {
 	d := eventloop.NewDecoder(metadata)
 	s.version, s.topics = getSubscription(d)
@@ -76,7 +76,7 @@ func getTopicPartitions(d *eventloop.Decoder) (out []TopicPartitions) {
 	return out
 }
 
-// writeAssignment is the ConsumerProtocolAssignment of these partitions, named by topic.
+// writeAssignment encodes list as a ConsumerProtocolAssignment.
 //
 //	version int16, array of (topic string, partitions array of int32), user data bytes?
 func writeAssignment(version int16, list []TopicPartitions) []byte {
@@ -94,15 +94,14 @@ func writeAssignment(version int16, list []TopicPartitions) []byte {
 	return e
 }
 
-// consumerProtocolVersion is the highest version of a consumer's own formats that is
-// written.
+// consumerProtocolVersion is the highest consumer protocol version that the coordinator writes.
 const consumerProtocolVersion = 3
 
-// assignedPartitions returns the partitions of a ConsumerProtocolAssignment, ordered
-// by topic, or nil if it is none.
+// assignedPartitions returns the partitions of a ConsumerProtocolAssignment, ordered by topic, or
+// nil if it cannot be decoded.
 //
-//	version int16, array of (topic string, partitions array of int32), and what is
-//	not looked at here
+//	version int16, array of (topic string, partitions array of int32), further fields
+//	that are ignored here
 func assignedPartitions(assignment []byte, id func(topic string) TopicID) []TopicPartitions {
 	d := eventloop.NewDecoder(assignment)
 	getVersion(d)
@@ -117,7 +116,7 @@ func assignedPartitions(assignment []byte, id func(topic string) TopicID) []Topi
 	return out
 }
 
-// readableAssignment reports whether an assignment is a ConsumerProtocolAssignment, or none.
+// readableAssignment reports whether assignment is empty or a valid ConsumerProtocolAssignment.
 func readableAssignment(assignment []byte) bool {
 	if len(assignment) == 0 {
 		return true
@@ -128,7 +127,8 @@ func readableAssignment(assignment []byte) bool {
 	return d.Err() == nil
 }
 
-// getVersion reads a version of a consumer's own formats: later ones only add.
+// getVersion reads a consumer protocol version. Newer versions are accepted, since they only add
+// fields.
 func getVersion(d *eventloop.Decoder) int16 {
 	v := d.Int16()
 	if d.Err() == nil && v < 0 {
@@ -137,9 +137,9 @@ func getVersion(d *eventloop.Decoder) int16 {
 	return v
 }
 
-// sameSubscription reports whether a static member that comes back asks for what it
-// asked for before. Of a consumer that is its topics: what it owned then, and a
-// sticky assignor's notes of it, are no wish. Of others it is the bytes.
+// sameSubscription reports whether a restarted static member's subscription is unchanged. For
+// consumers it compares only the topics, ignoring owned partitions and a sticky assignor's user
+// data. For other protocol types it compares the bytes.
 func sameSubscription(protocolType string, before, after []byte) bool {
 	if protocolType == protocolTypeConsumer {
 		if a, ok := subscribedTopics(before); ok {

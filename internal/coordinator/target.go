@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/assignor"
 )
 
-// rebalance gives the group its next epoch and a target assignment for it.
+// rebalance increments the group epoch and computes a new target assignment.
 func (t *tx) rebalance(g *group) {
 	next := groupValue{epoch: g.epoch() + 1, hash: t.readTopics(g)}
 	if len(g.members) == 0 {
@@ -17,9 +17,9 @@ func (t *tx) rebalance(g *group) {
 	t.retarget(g)
 }
 
-// refresh rebalances the group if the topics that it subscribes to are not what
-// they were when its epoch was set: created, deleted, recreated or grown. It reports
-// whether that has to wait for the next round, since this one is full.
+// refresh rebalances the group if a subscribed topic was created, deleted, recreated or given more
+// partitions since the group epoch was set. It reports whether the rebalance must wait because this
+// round is full.
 func (t *tx) refresh(g *group) (later bool) {
 	if len(g.members) == 0 || t.readTopics(g) == g.meta.hash {
 		return false
@@ -31,8 +31,7 @@ func (t *tx) refresh(g *group) (later bool) {
 	return false
 }
 
-// readTopics looks up the subscribed topics, notes their names by id, and
-// returns a hash of them.
+// readTopics looks up the subscribed topics, updates g.names and returns a hash of their metadata.
 func (t *tx) readTopics(g *group) int64 {
 	t.matchPatterns(g)
 	names := make(map[TopicID]string)
@@ -50,7 +49,7 @@ func (t *tx) readTopics(g *group) int64 {
 		b = binary.BigEndian.AppendUint32(b, uint32(topic.Partitions))
 		h.Write(b) // never fails
 	}
-	for tp := range g.owners { // of deleted topics too, as long as a member has them
+	for tp := range g.owners { // keep the names of deleted topics while a member still owns their partitions
 		if name, ok := g.names[tp.topic]; ok && names[tp.topic] == "" {
 			names[tp.topic] = name
 		}
@@ -59,8 +58,8 @@ func (t *tx) readTopics(g *group) int64 {
 	return int64(h.Sum64())
 }
 
-// preferred returns the server-side assignor that most members name, the first
-// by name of several, or the default.
+// preferred returns the server-side assignor that most members prefer, or the default. Ties go to
+// the first name in sort order.
 func (t *tx) preferred(g *group) string {
 	votes := make(map[string]int)
 	for _, m := range g.members {
@@ -77,8 +76,8 @@ func (t *tx) preferred(g *group) string {
 	return best
 }
 
-// retarget makes the target assignment of the group's epoch. The assignor gets
-// the last target as what members own: that is where they are heading to.
+// retarget computes the target assignment for the group epoch. It passes the previous target to the
+// assignor as the owned partitions, since members are converging on it.
 func (t *tx) retarget(g *group) {
 	ids := make(map[string]TopicID)
 	counts := make(map[string]int32)
@@ -100,7 +99,7 @@ func (t *tx) retarget(g *group) {
 			Topics: g.topics(m), Owned: owned})
 	}
 	assign, ok := assignor.Server(t.preferred(g))
-	if !ok { // a replayed member's preference that this version does not have
+	if !ok { // a replayed member prefers an assignor that this version lacks
 		assign = assignor.Uniform
 	}
 	result := assign(members, counts)

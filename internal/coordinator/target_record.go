@@ -2,7 +2,7 @@ package coordinator
 
 import "github.com/leatlog/leat/internal/coordinator/eventloop"
 
-// targetRecord is ConsumerGroupTargetAssignmentMetadata. Key 6.
+// targetRecord is Kafka's ConsumerGroupTargetAssignmentMetadata (key 6).
 type targetRecord struct {
 	group string
 	value *targetValue
@@ -39,10 +39,10 @@ func (r *targetRecord) apply(s *state) {
 	s.touch(r.group)
 }
 
-// targetMemberRecord is ConsumerGroupTargetAssignmentMember. Key 7.
+// targetMemberRecord is Kafka's ConsumerGroupTargetAssignmentMember (key 7).
 type targetMemberRecord struct {
 	group, member string
-	value         partitionSet // nil: a tombstone
+	value         partitionSet // nil for a tombstone
 }
 
 func (r *targetMemberRecord) kv() KV {

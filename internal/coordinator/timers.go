@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// timers is a heap of members by the time at which they are due.
+// timers is a min-heap of members by deadline.
 type timers []*member
 
 var _ heap.Interface = (*timers)(nil)
 
-// due is when the member has to be removed.
+// due returns the deadline at which the member is removed.
 func (m *member) due() time.Time {
 	if !m.revokeEnds.IsZero() && m.revokeEnds.Before(m.sessionEnds) {
 		return m.revokeEnds
@@ -35,14 +35,14 @@ func (t timers) Swap(i, j int) {
 	t[i].index, t[j].index = i, j
 }
 
-// Push is heap's; use set.
+// Push implements heap.Interface. Use set instead.
 func (t *timers) Push(x any) {
 	m := x.(*member)
 	m.index = len(*t)
 	*t = append(*t, m)
 }
 
-// Pop is heap's; use remove.
+// Pop implements heap.Interface. Use remove instead.
 func (t *timers) Pop() any {
 	last := len(*t) - 1
 	m := (*t)[last]
@@ -52,7 +52,7 @@ func (t *timers) Pop() any {
 	return m
 }
 
-// set puts m where its times say.
+// set inserts m, or repositions it after its deadline changed.
 func (t *timers) set(m *member) {
 	if m.index < 0 {
 		heap.Push(t, m)

@@ -2,26 +2,24 @@ package coordinator
 
 import "time"
 
-// tx is one round of a partition: the records that its requests decided on, and
-// the state as it is with them. What a request decides the next one sees; nobody
-// is answered before the records are durable, and if they cannot be made so the
-// state is thrown away and read anew. A request that is refused has emitted
-// nothing.
+// tx is one round of a partition's event loop: the records emitted by its requests, and the state
+// with those records applied. Each request sees the changes of earlier ones. No response is sent
+// before the records are durable; if the append fails, the state is discarded and reloaded. A
+// rejected request emits nothing.
 type tx struct {
 	*state
 	partition *partition
 	opts      *Options
-	now       time.Time // by which time is measured
-	date      time.Time // the same for people, and for what is kept; it may be set
+	now       time.Time // monotonic time, for timeouts
+	date      time.Time // wall-clock time, for stored timestamps; may jump
 	records   []KV
 	bytes     int
-	held      *held // what a request wants to append that the log may refuse
-	// answers are given once the records are durable.
+	held      *held // the current request's batch, which the log may reject
+	// responses are sent once the records are durable.
 	answers []func()
 }
 
-// recordOverheadBytes is about what a record takes in a batch besides its key
-// and value.
+// recordOverheadBytes is the approximate size of a record in a batch, excluding its key and value.
 const recordOverheadBytes = 16
 
 // emit adds a record to the round and applies it.

@@ -2,33 +2,32 @@ package coordinator
 
 import "sync"
 
-// watchers are the channels on which members of this process learn that a
-// heartbeat is worth while.
+// watchers holds the channels that tell in-process members to send a heartbeat early.
 type watchers struct {
 	mu sync.Mutex
 	by map[memberName]map[*watcher]struct{}
 }
 
 type watcher struct {
-	// c holds one signal; it is never closed.
+	// c buffers one signal and is never closed.
 	c chan struct{}
 }
 
 func (w *watcher) signal() {
 	select {
 	case w.c <- struct{}{}:
-	default: // one is waiting already
+	default: // a signal is already pending
 	}
 }
 
-// Watch returns a channel that gets a value whenever the member's next heartbeat
-// would bring something new: a new epoch or assignment, a partition that has come
-// free, the news that the member is no more, or that the coordinator was unloaded
-// or closed; and when a transaction has ended for which offsets were refused as unstable. Several such events may be one value. The channel is never closed.
+// Watch returns a channel that is signaled when the member's next heartbeat would return something
+// new: a new epoch or assignment, a released partition, the member's removal, or that the
+// coordinator was unloaded or closed. It is also signaled when a transaction ends that caused
+// ErrUnstableOffset. Signals may be coalesced. The channel is never closed.
 //
-// Watch before the first heartbeat, under an id of the member's own choice: what
-// happened before Watch is told by the heartbeat after it. The member need not
-// exist yet. Call stop when done; it may be called more than once.
+// Call Watch before the first heartbeat, with a member id chosen by the caller; the member need not
+// exist yet. Events before Watch are reported by the next heartbeat. Call stop when done; it may be
+// called more than once.
 func (c *Coordinator) Watch(group, member string) (news <-chan struct{}, stop func()) {
 	name := memberName{group, member}
 	w := &watcher{c: make(chan struct{}, 1)}
@@ -57,7 +56,7 @@ func (w *watchers) fire(name memberName) {
 	}
 }
 
-// fireAll signals the watchers of all members of groups that match.
+// fireAll signals the watchers of all members of the matching groups.
 func (w *watchers) fireAll(match func(group string) bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
