@@ -9,33 +9,33 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
-// AddRequest names partitions of a transaction (Kafka's AddPartitionsToTxn; AddOffsetsToTxn with the
-// group's partition of __consumer_offsets).
+// AddRequest adds partitions to a transaction (Kafka's AddPartitionsToTxn, or AddOffsetsToTxn with
+// the group's partition of __consumer_offsets).
 type AddRequest struct {
 	TransactionalID string
 	Producer        Producer
-	// Partitions are to be written to. Whether they exist is for the caller to know.
+	// Partitions are the partitions to write to. The coordinator does not check that they exist.
 	Partitions []TopicPartition
-	// TV2 says that the client speaks the second version of transactions (transaction.version 2): it
-	// does not add partitions itself, this comes with Produce 12 and TxnOffsetCommit 5.
+	// TV2 is set if the client uses transaction.version 2, in which Produce v12 and TxnOffsetCommit
+	// v5 add partitions implicitly.
 	TV2 bool
-	// Arrival is as in InitRequest. It is looked at in the first version only: in the second each
-	// transaction has an epoch of its own.
+	// Arrival is as in InitRequest. It is ignored with TV2, where each transaction has its own
+	// epoch.
 	Arrival base.Arrival
 }
 
-// AddPartitions makes partitions part of the id's transaction, and begins one if none is open.
+// AddPartitions adds partitions to the open transaction, beginning one if needed.
 //
-// It fails with a *TransactionError of ErrIDMapping, ErrProducerFenced, ErrConcurrent, ErrLimit or
-// ErrLate, or a *RequestError.
+// It fails with a *TransactionError wrapping ErrIDMapping, ErrProducerFenced, ErrConcurrent,
+// ErrLimit or ErrLate, or with a *RequestError.
 func (c *Coordinator) AddPartitions(ctx context.Context, req AddRequest) error {
 	_, err := c.add(ctx, req, false)
 	return err
 }
 
-// AddPartitionsBefore is AddPartitions for who appends to these partitions next, in this process. It
-// does not wait for the disk if the storage keeps the order: then what is appended is lost with what
-// this has written, or not at all.
+// AddPartitionsBefore is like AddPartitions for an in-process caller that appends to the partitions
+// next. If the storage preserves write order, it does not wait for the fsync, because the later
+// appends cannot be durable without this record.
 func (c *Coordinator) AddPartitionsBefore(ctx context.Context, req AddRequest) error {
 	_, err := c.add(ctx, req, true)
 	return err
@@ -44,7 +44,7 @@ func (c *Coordinator) AddPartitionsBefore(ctx context.Context, req AddRequest) e
 func (c *Coordinator) add(ctx context.Context, req AddRequest, early bool) (struct{}, error) {
 	for _, p := range req.Partitions {
 		if p.Topic == "" || len(p.Topic) > eventloop.MaxTextBytes || p.Partition < 0 {
-			return struct{}{}, &RequestError{"Partitions", "partitions of a topic"}
+			return struct{}{}, &RequestError{"Partitions", "valid topic partitions"}
 		}
 	}
 	return ask(ctx, c, req.TransactionalID, early, func(r *round, _ int64) (struct{}, error) { return struct{}{}, r.add(&req) })
@@ -68,14 +68,14 @@ func (r *round) add(req *AddRequest) error {
 	v := t.value
 	v.partitions = join(v.partitions, req.Partitions)
 	if n := len(v.partitions); n > r.c.opts.MaxPartitions {
-		return no(ErrLimit, fmt.Sprintf("it would write to %d partitions, %d are allowed: use smaller transactions", n, r.c.opts.MaxPartitions))
+		return no(ErrLimit, fmt.Sprintf("the transaction would have %d partitions, limit is %d: use smaller transactions", n, r.c.opts.MaxPartitions))
 	}
 	v.state, v.previous, v.last, v.updated, v.version = StateOngoing, v.producer.ID, none, r.nowMs(), version(req.TV2)
 	if !ongoing {
 		v.started = v.updated
 	}
 	if kv, most := (&record{t.id, &v}).kv(), r.c.opts.MaxBatchBytes/2; kv.Bytes() > most {
-		return no(ErrLimit, fmt.Sprintf("its partitions take %d bytes, %d are allowed: use smaller transactions", kv.Bytes(), most))
+		return no(ErrLimit, fmt.Sprintf("the transaction's partition list takes %d bytes, limit is %d: use smaller transactions", kv.Bytes(), most))
 	}
 	r.write(t.id, &v)
 	if !ongoing {
@@ -84,7 +84,8 @@ func (r *round) add(req *AddRequest) error {
 	return nil
 }
 
-// current returns the id's transaction if the producer has the id and can write.
+// current returns the transaction if the request's producer owns the transactional id and may
+// write.
 func (r *round) current(req *AddRequest) (*transaction, error) {
 	t := r.ids[req.TransactionalID]
 	no := func(err error) (*transaction, error) {
@@ -94,7 +95,7 @@ func (r *round) current(req *AddRequest) (*transaction, error) {
 	case t == nil:
 		return no(ErrIDMapping)
 	case t.state.preparing() && req.Producer.ID == t.next:
-		return no(ErrConcurrent) // it was told that id when the transaction ended
+		return no(ErrConcurrent) // the producer got this id when it ended the transaction
 	case req.Producer.ID != t.producer.ID:
 		return no(ErrIDMapping)
 	case req.Producer.Epoch != t.producer.Epoch:
@@ -105,7 +106,7 @@ func (r *round) current(req *AddRequest) (*transaction, error) {
 	return t, nil
 }
 
-// version is the transaction.version of a client.
+// version returns a client's transaction.version.
 func version(tv2 bool) int16 {
 	if tv2 {
 		return 2
@@ -113,12 +114,12 @@ func version(tv2 bool) int16 {
 	return 0
 }
 
-// Verify returns which of the partitions are no part of the id's open transaction: a transactional
-// batch for them is refused with TRANSACTION_ABORTABLE (KIP-890, AddPartitionsToTxn with VerifyOnly).
-// The leader of a partition asks before it takes the first batch of a transaction.
+// Verify returns the partitions that are not part of the open transaction (KIP-890,
+// AddPartitionsToTxn with VerifyOnly). A partition leader calls it before accepting the first batch
+// of a transaction, and rejects batches for missing partitions with TRANSACTION_ABORTABLE.
 //
-// It fails with a *TransactionError of ErrIDMapping, ErrProducerFenced or ErrConcurrent, or a
-// *RequestError.
+// It fails with a *TransactionError wrapping ErrIDMapping, ErrProducerFenced or ErrConcurrent, or
+// with a *RequestError.
 func (c *Coordinator) Verify(ctx context.Context, req AddRequest) (missing []TopicPartition, err error) {
 	return ask(ctx, c, req.TransactionalID, false, func(r *round, _ int64) ([]TopicPartition, error) {
 		t, err := r.current(&req)

@@ -15,21 +15,22 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
-// Description is what Describe tells of a transactional id.
+// Description is the state of a transactional id.
 type Description struct {
 	TransactionalID string
-	// Producer is who has the id.
+	// Producer is the current owner of the id.
 	Producer Producer
 	State    State
 	Timeout  time.Duration
-	// Started is when the last transaction began; zero if the producer has begun none.
+	// Started is when the last transaction began, or zero if the producer has begun none.
 	Started time.Time
-	// Partitions are those of an open or ending transaction, ascending. They are not to be changed.
+	// Partitions are the partitions of an open or ending transaction, ascending. The caller must
+	// not modify them.
 	Partitions []TopicPartition
 }
 
-// Describe tells the state of a transactional id. It fails with a *TransactionError of ErrNotFound,
-// or a *RequestError.
+// Describe returns the state of a transactional id. It fails with a *TransactionError wrapping
+// ErrNotFound, or with a *RequestError.
 func (c *Coordinator) Describe(ctx context.Context, transactionalID string) (Description, error) {
 	return ask(ctx, c, transactionalID, false, func(r *round, _ int64) (Description, error) {
 		t := r.ids[transactionalID]
@@ -48,29 +49,28 @@ func (t *transaction) describe() Description {
 	return d
 }
 
-// ListFilter says which transactional ids List returns. Empty fields match all.
+// ListFilter selects the transactional ids that List returns. Empty fields match all ids.
 type ListFilter struct {
-	// States are Kafka's names.
+	// States are Kafka's state names.
 	States      []string
 	ProducerIDs []int64
-	// LongerThan matches those whose last transaction began longer ago, and those that have begun
-	// none, as in Kafka; nil: all.
+	// LongerThan matches ids whose last transaction began more than this long ago and, as in Kafka,
+	// ids that have begun none. Nil matches all.
 	LongerThan *time.Duration
-	// Pattern is a regular expression that has to match the whole id. The language is RE2's, as with
-	// Kafka.
+	// Pattern is a regular expression that must match the whole id. The syntax is RE2, as in Kafka.
 	Pattern string
 }
 
-// Listed is what List returns.
+// Listed is the result of List.
 type Listed struct {
 	// Transactions are ordered by transactional id.
 	Transactions []Description
-	// UnknownStates are those of ListFilter.States that are none.
+	// UnknownStates are the entries of ListFilter.States that are not valid state names.
 	UnknownStates []string
 }
 
-// listedAtOnce is how many partitions List reads side by side. One that was not used yet waits for
-// its log.
+// listConcurrency is the number of partitions that List reads concurrently. A partition that is not
+// loaded yet blocks on its log.
 const listedAtOnce = 8
 
 // List returns the transactional ids that this node coordinates. It loads each partition of
@@ -95,7 +95,7 @@ func (c *Coordinator) List(ctx context.Context, filter ListFilter) (Listed, erro
 			return nil
 		})
 	}
-	_ = asked.Wait() // each has its error in errs
+	_ = asked.Wait() // errors are in errs
 	for p, failed := range errs {
 		if failed != nil && !errors.Is(failed, ErrNotCoordinator) {
 			err = cmp.Or(err, failed)

@@ -7,32 +7,33 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
-// book is one partition of __transaction_state.
+// partitionState is the state machine of one partition of __transaction_state.
 type book struct {
 	c     *Coordinator
-	ctx   context.Context // ends with the book
+	ctx   context.Context // canceled when the partition stops
 	log   Log
-	since time.Time // from when on it is known which requests were carried out; zero: always was
+	since time.Time // all requests applied after this time are known; zero for always
 
 	ids  map[string]*transaction
-	open map[string]*transaction // those that are ongoing
-	// preparing has those whose markers are to be written apart from the records.
+	open map[string]*transaction // transactions in StateOngoing
+	// preparing holds the transactions whose markers are written separately from their records.
 	preparing map[string]*transaction
 
-	// nextTimeout is no later than the first open transaction times out; zero if none is open.
+	// nextTimeout is at or before the earliest timeout of an open transaction, or zero if none is
+	// open.
 	nextTimeout time.Time
-	nextCheck   time.Time // when ids are looked through for idle ones
+	nextCheck   time.Time // time of the next check for idle ids
 
 	markers markerWriters
 }
 
 var _ eventloop.Book[*round] = (*book)(nil)
 
-// round is what requests decide on that share a commit.
+// round collects the writes of the requests that share a commit.
 type round struct {
 	*book
-	now     time.Time // by which time is measured
-	date    time.Time // the same for people, and for what is kept; it may be set
+	now     time.Time // monotonic time, for timeouts
+	date    time.Time // wall-clock time, for stored timestamps; may jump
 	records []KV
 	bytes   int
 	ending  []Markers
@@ -40,11 +41,11 @@ type round struct {
 
 var _ eventloop.Round = (*round)(nil)
 
-// checkInterval is how often idle ids are looked for
+// checkInterval is how often idle ids are checked for expiry
 // (transaction.remove.expired.transaction.cleanup.interval.ms).
 const checkInterval = time.Hour
 
-// open reads a partition.
+// open loads a partition.
 func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (eventloop.Book[*round], error) {
 	begin := c.steady()
 	log, err := c.opts.Logs(ctx, number)
@@ -73,7 +74,7 @@ func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (
 	}
 	now := c.steady()
 	for _, t := range b.open {
-		b.begins(t, now) // its producer talked to another coordinator until now
+		b.begins(t, now) // its producer was using another coordinator until now
 		t.inherited = true
 	}
 	b.nextCheck = now.Add(checkInterval)
@@ -109,7 +110,7 @@ func (b *book) apply(r *record) {
 	}
 }
 
-// begins starts the timeout of an open transaction.
+// startTimeout starts the timeout of an open transaction.
 func (b *book) begins(t *transaction, now time.Time) {
 	t.ends = now.Add(t.timeout)
 	if b.nextTimeout.IsZero() || t.ends.Before(b.nextTimeout) {
@@ -117,7 +118,7 @@ func (b *book) begins(t *transaction, now time.Time) {
 	}
 }
 
-// Begin implements eventloop.Book.
+// Begin implements eventloop.StateMachine.
 func (b *book) Begin() *round {
 	r := &round{book: b, now: b.c.steady(), date: b.c.opts.Clock.Now()}
 	r.completeWritten()
@@ -130,7 +131,7 @@ func (b *book) Begin() *round {
 	return r
 }
 
-// Due implements eventloop.Book.
+// Due implements eventloop.StateMachine.
 func (b *book) Due() time.Time {
 	if !b.nextTimeout.IsZero() && b.nextTimeout.Before(b.nextCheck) {
 		return b.nextTimeout
@@ -138,16 +139,16 @@ func (b *book) Due() time.Time {
 	return b.nextCheck
 }
 
-// Wake implements eventloop.Book.
+// Wake implements eventloop.StateMachine.
 func (b *book) Wake() <-chan struct{} { return b.markers.wake }
 
-// Empty implements eventloop.Book.
+// Empty implements eventloop.StateMachine.
 func (b *book) Empty() bool { return len(b.ids) == 0 }
 
-// Close implements eventloop.Book.
+// Close implements eventloop.StateMachine.
 func (b *book) Close() { b.markers.wg.Wait() }
 
-// Commit implements eventloop.Book.
+// Commit implements eventloop.StateMachine.
 func (b *book) Commit(ctx context.Context, r *round, placed func()) error {
 	var err error
 	if len(r.ending) > 0 {
@@ -179,7 +180,7 @@ func (r *round) write(id string, v *value) {
 	r.apply(rec)
 }
 
-// refuse makes the error of a request for a transactional id. t is nil if it is not known.
+// newTransactionError returns a *TransactionError. t is nil if the transactional id is unknown.
 func refuse(id string, p *Producer, t *transaction, err error, detail string) error {
 	e := &TransactionError{TransactionalID: id, Producer: p, State: StateDead, Detail: detail, Err: err}
 	if t != nil {

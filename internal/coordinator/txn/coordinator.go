@@ -10,17 +10,17 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
-// Coordinator coordinates the transactions of the transactional ids whose partitions of
-// __transaction_state this node leads. Its methods may be called concurrently.
+// Coordinator coordinates the transactional ids in the partitions of __transaction_state that this
+// node leads. It is safe for concurrent use.
 type Coordinator struct {
 	opts   Options
-	steady func() time.Time // Options.Clock's, see base.Steady
+	steady func() time.Time // monotonic time of Options.Clock; see base.Steady
 	books  *eventloop.Ledger[*round]
 	gate   *Gate
 }
 
-// New returns a Coordinator. It reads nothing yet: a partition is loaded by Load, or when a request
-// for one of its ids comes first. It fails with *RequestErrors, joined, that name the options.
+// New returns a Coordinator. It reads nothing: a partition is loaded by Load or by the first
+// request for one of its ids. For invalid options New returns one *RequestError each, joined.
 func New(opts Options) (*Coordinator, error) {
 	opts = opts.withDefaults()
 	if err := opts.validate(); err != nil {
@@ -31,7 +31,7 @@ func New(opts Options) (*Coordinator, error) {
 		Topic: eventloop.TransactionsTopic, Label: "transaction-coordinator", Partitions: opts.Partitions, Clock: opts.Clock,
 		Open: c.open, Closed: ErrClosed, Elsewhere: ErrNotCoordinator, Unavailable: ErrNotAvailable,
 		Failed: func(number int32, err error) {
-			opts.Logger.Error("partition of transactions failed; it is read anew on the next request", "partition", number, "err", err)
+			opts.Logger.Error("transaction partition failed; reloading on the next request", "partition", number, "err", err)
 		},
 	})
 	return c, nil
@@ -42,27 +42,31 @@ func (c *Coordinator) PartitionFor(transactionalID string) int32 {
 	return eventloop.PartitionFor(transactionalID, c.opts.Partitions)
 }
 
-// Load reads a partition, unless that is done, and returns once its ids can be served. What was left
-// there goes on from then: transactions whose outcome was decided are completed, open ones time out.
-// So a node loads what it leads. It fails with ErrNotCoordinator, ErrNotAvailable (which wraps the
-// cause: ErrCorrupt, say), ErrClosed or ctx's error; in the last case loading goes on.
+// Load loads a partition if needed and returns once its ids can be served. Loading resumes
+// unfinished work: decided transactions are completed, and open ones can time out. A node should
+// therefore load every partition that it leads.
+//
+// Load fails with ErrNotCoordinator, ErrNotAvailable (wrapping the cause, such as ErrCorrupt),
+// ErrClosed or ctx's error. If ctx is done, loading continues in the background.
 func (c *Coordinator) Load(ctx context.Context, number int32) error { return c.books.Load(ctx, number) }
 
-// Unload gives a partition up, as when its leadership is lost: requests that wait are refused with
-// ErrNotCoordinator, a write under way is cancelled, and what was known is forgotten. It returns when
-// the partition's Log is no longer used. A later request asks Options.Logs again.
+// Unload stops serving a partition, for example after losing its leadership. Waiting requests fail
+// with ErrNotCoordinator, an in-flight write is canceled, and the in-memory state is discarded.
+// Unload returns once the partition's Log is no longer in use. A later request calls Options.Logs
+// again.
 func (c *Coordinator) Unload(number int32) { c.books.Unload(number) }
 
-// Close stops everything and waits for it; later calls return ErrClosed. Open transactions stay
-// open, for the next coordinator. It may be called more than once. It does not close the Logs.
+// Close stops all partitions and waits for them. Later requests return ErrClosed. Open transactions
+// stay open for the next coordinator. Close may be called more than once. It does not close the
+// Logs.
 func (c *Coordinator) Close() error {
 	c.books.Close()
 	return nil
 }
 
-// ask runs decide on the id's partition and returns what it returned once that is durable, or, if
-// early is set, sure to be durable before what is appended next. decide gets a new producer id if it
-// returned errNeedsID before.
+// submitForID runs decide on the transactional id's partition. It returns the result once it is
+// durable or, if early is set, ordered in storage before later appends. If decide returns
+// errNeedsID, it runs again with a new producer id in fresh.
 func ask[T any](ctx context.Context, c *Coordinator, transactionalID string, early bool, decide func(r *round, fresh int64) (T, error)) (T, error) {
 	var zero T
 	switch {
@@ -86,8 +90,8 @@ func ask[T any](ctx context.Context, c *Coordinator, transactionalID string, ear
 	}
 }
 
-// errNeedsID says that a request has to be decided on again, with a new producer id: to get one may
-// take long, and others do not wait for that.
+// errNeedsID asks for a request to be rerun with a new producer id. Allocating an id can be slow
+// and must not block other requests.
 var errNeedsID = errors.New("a new producer id is needed")
 
 func (c *Coordinator) newProducerID(ctx context.Context) (int64, error) {
@@ -96,17 +100,17 @@ func (c *Coordinator) newProducerID(ctx context.Context) (int64, error) {
 	case err != nil && ctx.Err() != nil:
 		return none, ctx.Err()
 	case err != nil:
-		return none, fmt.Errorf("%w: no new producer id: %w", ErrNotAvailable, err)
+		return none, fmt.Errorf("%w: allocating a producer id: %w", ErrNotAvailable, err)
 	case id < 0:
-		return none, fmt.Errorf("%w: %d is no producer id", ErrNotAvailable, id)
+		return none, fmt.Errorf("%w: invalid producer id %d", ErrNotAvailable, id)
 	}
 	return id, nil
 }
 
 type submitter[T any] = func(context.Context, *eventloop.Ledger[*round], int32, func(*round) (T, error)) (T, bool, error)
 
-// confirmed is submit that makes sure that this node still coordinates before it tells what no
-// record had to be written for: one that was replaced may not have heard of it.
+// confirmed calls submit and, if the request wrote no record, confirms that this node is still the
+// coordinator. A deposed coordinator may not know that it was replaced.
 func confirmed[T any](ctx context.Context, c *Coordinator, number int32, submit submitter[T], decide func(*round) (T, error)) (T, error) {
 	var zero T
 	var log Log
@@ -118,7 +122,7 @@ func confirmed[T any](ctx context.Context, c *Coordinator, number int32, submit 
 		return value, err
 	}
 	if err != nil && (ctx.Err() != nil || errors.Is(err, ErrNotAvailable) || errors.Is(err, ErrNotCoordinator) || errors.Is(err, ErrClosed)) {
-		return value, err // decide may be under way, or there is nothing to tell
+		return value, err // decide may still be running, or there is no result to confirm
 	}
 	if err := log.Confirm(ctx); err != nil {
 		return zero, err

@@ -24,7 +24,7 @@ func TestProducerIDIsReplacedWhenItsEpochsAreUsedUp(t *testing.T) {
 				v.producer.Epoch = epochMax
 				w.has("id", v)
 				end := EndRequest{TransactionalID: "id", Producer: Producer{7, epochMax}, Commit: true, TV2: true}
-				for range 3 { // the same answer for retries
+				for range 3 { // retries get the same response
 					p, err := w.c.End(t.Context(), end)
 					require.NoError(t, err)
 					require.Equal(t, Producer{8, 0}, p)
@@ -94,8 +94,8 @@ func TestTransactionTimesOut(t *testing.T) {
 		p := w.init("id")
 		w.add("id", p, false, tps("t", 2)...)
 		time.Sleep(59 * time.Second)
-		w.add("id", p, false, tps("u", 1)...) // begins no new timeout
-		w.restart()                           // does
+		w.add("id", p, false, tps("u", 1)...) // does not restart the timeout
+		w.restart()                           // restarts the timeout
 		require.NoError(t, w.c.Load(t.Context(), 0))
 		time.Sleep(59 * time.Second)
 		synctest.Wait()
@@ -109,7 +109,7 @@ func TestTransactionTimesOut(t *testing.T) {
 		_, err = w.c.End(t.Context(), EndRequest{TransactionalID: "id", Producer: p, Commit: true, TV2: true})
 		require.ErrorIs(t, err, ErrState)
 		next, err := w.c.End(t.Context(), EndRequest{TransactionalID: "id", Producer: p, TV2: true})
-		require.NoError(t, err, "the second version of the protocol goes on after an abort")
+		require.NoError(t, err, "a TV2 producer can continue after an abort")
 		require.Equal(t, Producer{1, 1}, next)
 	})
 }
@@ -121,15 +121,16 @@ func TestNewProducerFencesTheFormerOne(t *testing.T) {
 		w.add("id", former, true, tps("t", 1)...)
 		_, err := w.c.InitProducerID(t.Context(), InitRequest{TransactionalID: "id", Timeout: time.Minute})
 		require.ErrorIs(t, err, ErrConcurrent)
-		// It must not get the epoch that the new one waits for, and begin another transaction.
+		// The fenced producer must not get the epoch that the new producer is waiting for and begin
+		// another transaction.
 		_, err = w.c.End(t.Context(), EndRequest{TransactionalID: "id", Producer: former, TV2: true})
 		require.ErrorIs(t, err, ErrProducerFenced)
 		require.Equal(t, Producer{1, 2}, w.init("id"))
 	})
 }
 
-// A producer of the second version must not take the end of another one's transaction for its own, and
-// share the epoch of a producer of the first version.
+// A TV2 producer must not mistake the end of a TV1 producer's transaction for its own and share
+// that producer's epoch.
 func TestFencedProducerIsNotToldTheEpochOfAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
@@ -165,12 +166,12 @@ func TestIdleIDIsForgotten(t *testing.T) {
 	})
 }
 
-// connectedAt is the arrival of a request as soon as its connection was accepted.
+// connectedAt returns the Arrival of a request that arrived as soon as its connection was accepted.
 func connectedAt(at time.Time) base.Arrival {
 	return base.Arrival{Connected: at, Confirmed: at, Drained: at, Received: at}
 }
 
-// A request of the first version that a client has given up must not end or begin its next transaction.
+// An abandoned TV1 request must not end or begin the client's next transaction.
 func TestLateRequestIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
@@ -197,7 +198,7 @@ func TestLateRequestIsRefused(t *testing.T) {
 		require.ErrorIs(t, err, ErrLate)
 		require.Equal(t, "Ongoing 1/0", w.show("id"))
 
-		// After a failure it is not known any more which connection was the newest.
+		// After a failure, the coordinator no longer knows which connection was the newest.
 		w.fail = func(int) fault { w.fail = nil; return faultLost }
 		time.Sleep(time.Second)
 		require.ErrorIs(t, w.c.AddPartitions(t.Context(), AddRequest{TransactionalID: "id", Producer: p, Partitions: tps("t", 2), Arrival: connectedAt(second)}), ErrNotAvailable)
@@ -226,7 +227,7 @@ func TestLimits(t *testing.T) {
 		w.add("a", p, false, tps("t", 3)...)
 		err = w.c.AddPartitions(t.Context(), AddRequest{TransactionalID: "a", Producer: p, Partitions: tps("t", 4)})
 		require.ErrorIs(t, err, ErrLimit)
-		require.ErrorContains(t, err, "4 partitions, 3 are allowed")
+		require.ErrorContains(t, err, "4 partitions, limit is 3")
 		long := AddRequest{TransactionalID: "b", Producer: Producer{2, 0}, Partitions: tps(fmt.Sprintf("%0200d", 0), 1)}
 		require.ErrorIs(t, w.c.AddPartitions(t.Context(), long), ErrLimit)
 		require.Equal(t, "Empty 2/0", w.show("b"))
@@ -277,12 +278,12 @@ func TestNoProducerID(t *testing.T) {
 
 		v := in(StateOngoing)
 		v.producer.Epoch = epochMax
-		w.restart() // the last one may still have the partition, and would not read it again
+		w.restart() // the old coordinator may still have the partition loaded, and would not reread it
 		w.has("id", v)
 		require.Equal(t, "Ongoing 7/32766", w.show("id"))
 		time.Sleep(2 * time.Minute)
 		synctest.Wait()
-		require.Equal(t, "Ongoing 7/32766", w.show("id"), "there is no id to go on with")
+		require.Equal(t, "Ongoing 7/32766", w.show("id"), "no new producer id is available")
 		fails.Store(false)
 		time.Sleep(abortRetryInterval)
 		synctest.Wait()

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A client that loses its node at any write, and asks again, gets what it asked for, and its
-// transaction ends alike in all partitions.
+// If the node crashes at any write, the client's retry succeeds and its transaction has the same
+// outcome in all partitions.
 func TestCrashAtEachStep(t *testing.T) {
 	for _, tv2 := range []bool{false, true} {
 		for _, apart := range []bool{false, true} {
@@ -20,7 +20,7 @@ func TestCrashAtEachStep(t *testing.T) {
 				}
 				for _, commit := range []bool{true, false} {
 					for at, more := 1, true; more; at++ {
-						more = false // unless it comes to that
+						more = false // unless the run reaches this write
 						t.Run(fmt.Sprintf("tv2=%v apart=%v fault=%d commit=%v write %d", tv2, apart, f, commit, at), func(t *testing.T) {
 							synctest.Test(t, func(t *testing.T) { more = crashAt(t, tv2, apart, f, commit, at) })
 						})
@@ -31,7 +31,7 @@ func TestCrashAtEachStep(t *testing.T) {
 	}
 }
 
-// crashAt reports whether there was such a write.
+// crashAt reports whether the run reached write number at.
 func crashAt(t *testing.T, tv2, apart bool, f fault, commit bool, at int) (crashed bool) {
 	w := newWorld(t, nil)
 	w.apart = apart
@@ -43,9 +43,9 @@ func crashAt(t *testing.T, tv2, apart bool, f fault, commit bool, at int) (crash
 			crashed = true
 			return f
 		}
-		return faultLost // there is no process any more
+		return faultLost // the process has crashed
 	}
-	// again asks until there is an answer, as clients do.
+	// again retries until it gets a response, as clients do.
 	again := func(ask func() error) error {
 		for tries := 0; ; tries++ {
 			require.Less(t, tries, 1000, "it does not end")
@@ -83,7 +83,7 @@ func crashAt(t *testing.T, tv2, apart bool, f fault, commit bool, at int) (crash
 		return err
 	}))
 	require.Equal(t, Producer{p.ID, p.Epoch + version(tv2)/2}, then)
-	require.NoError(t, again(func() error { // waits for the markers, if they are apart
+	require.NoError(t, again(func() error { // waits for separately written markers
 		return w.c.AddPartitions(t.Context(), AddRequest{TransactionalID: "id", Producer: then, TV2: tv2, Partitions: all})
 	}))
 	want := fmt.Sprintf("%s %d/%d", map[bool]string{true: "commit", false: "abort"}[commit], then.ID, then.Epoch)
@@ -95,7 +95,7 @@ func crashAt(t *testing.T, tv2, apart bool, f fault, commit bool, at int) (crash
 	return crashed
 }
 
-// crashed reports whether a write has failed since the last restart, and makes the next ones succeed.
+// crashed reports whether a write has failed since the last restart, and lets later writes succeed.
 func (s *store) crashed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,82 +1,84 @@
-// Package txn is the transaction coordinator: it decides who may use a transactional id, which
-// partitions its transaction writes to, and whether that is committed or aborted. It runs on the node
-// that leads the id's partition of __transaction_state.
+// Package txn implements the transaction coordinator. It tracks which producer owns a transactional
+// id, which partitions its transaction writes to, and whether the transaction commits or aborts. It
+// runs on the node that leads the id's partition of __transaction_state.
 //
-// # Nouns
+// # Concepts
 //
-// A transactional id belongs to a program, however often it restarts. [Coordinator.InitProducerID]
-// gives its process a [Producer]: a producer id, under which partitions know it, and an epoch. Every
-// new process gets a higher epoch, and partitions refuse the batches of lower ones: it fences.
+// A transactional id identifies an application across restarts. [Coordinator.InitProducerID] gives
+// each process a [Producer]: a producer id, which identifies it to partitions, and an epoch. Every
+// new process gets a higher epoch, which fences older processes because partitions reject batches
+// with lower epochs.
 //
-// A transaction is what a producer writes to some partitions, to be read all or not at all. A marker
-// in each of them ends it: commit or abort.
+// A transaction is a producer's atomic write to a set of partitions. It ends with a commit or abort
+// marker in each partition.
 //
-// # Who calls what
+// # Call sequence
 //
-//	a program begins          InitProducerID
+//	producer starts           InitProducerID
 //	it writes to a partition  AddPartitions by the client, then Verify by the partition's leader
-//	  second version          AddPartitionsBefore by the partition's leader
+//	  with TV2                AddPartitionsBefore by the partition's leader
 //	it commits offsets        the same with the group's partition of __consumer_offsets
 //	it commits or aborts      End
-//	a node leads a partition  Load, and Unload when it no longer does
-//	the cluster is copied     Hold
+//	a node leads a partition  Load, and Unload when it loses leadership
+//	the cluster is backed up  Hold
 //
-// The two versions of the protocol are told apart by the request, never by the state: clients of both
-// may follow each other, also within a transaction. The first (transaction.version below 2) has one
-// epoch for all transactions of a process. In the second (KIP-890) each has its own, so that no
-// request or batch can come so late that it takes part in the next one.
+// The request, not the stored state, determines the protocol version, so clients of both versions
+// may follow each other, even within a transaction. TV1 (transaction.version below 2) uses one
+// epoch for all transactions of a process. TV2 (KIP-890) uses a new epoch for each transaction, so
+// that a late request or batch cannot become part of the next one.
 //
 // # States
 //
-//	state             InitProducerID        AddPartitions   End                      when time runs out
-//	Empty, Complete…  next epoch → Empty    → Ongoing       see below                idle: forgotten
+//	state             InitProducerID        AddPartitions   End                      on timeout
+//	Empty, Complete…  next epoch → Empty    → Ongoing       see below                idle id expires
 //	Ongoing           aborts, ErrConcurrent more partitions → Prepare… or Complete…  fenced and aborted
-//	Prepare…          ErrConcurrent         ErrConcurrent   ErrConcurrent; if it was
-//	                                                        the other way, ErrState
+//	Prepare…          ErrConcurrent         ErrConcurrent   ErrConcurrent; ErrState
+//	                                                        for the opposite outcome
 //
-// If nothing is open, End answers in the second version by the request's epoch. Last is what the same
-// client had before, and so a retry:
+// With TV2 and no open transaction, the result of End depends on the request's epoch. "last" is the
+// same client's previous epoch, which indicates a retry:
 //
 //	state           abort, current  abort, last        commit, current  commit, last
 //	Empty           next epoch      ErrProducerFenced  ErrState         ErrProducerFenced
-//	CompleteAbort   next epoch      the same answer    ErrState         ErrState
-//	CompleteCommit  next epoch      ErrState           ErrState         the same answer
+//	CompleteAbort   next epoch      same response      ErrState         ErrState
+//	CompleteCommit  next epoch      ErrState           ErrState         same response
 //
-// In the first the epoch has to be the state's, the same result again is no error, and Empty is
-// ErrState. An epoch is fenced by the next, of which there are 32,767: then a new producer id follows.
+// With TV1 the epoch must be current, repeating the same outcome succeeds, and Empty yields
+// ErrState. Each epoch fences the previous one. After 32,767 epochs a new producer id is assigned.
 //
 // # Guarantees
 //
-// What a call answers is durable. Requests of a partition of __transaction_state are serial, and all
-// that arrive while a write is under way share the next one.
+// Responses report only durable state. Requests to a partition of __transaction_state run serially,
+// and those that arrive during a write share the next write.
 //
-// The markers of a transaction are all alike. Where the [Log] can it stores them and the end of the
-// transaction in one commit. Else the outcome is durable first (Prepare…), then come the markers, then
-// Complete…: from the first on nothing changes it, and whoever coordinates next writes the markers that
-// are missing.
+// All markers of a transaction are identical. If the [Log] supports it, the markers and the
+// transaction's final state are stored in one commit. Otherwise the outcome (Prepare…) is made
+// durable first, then the markers, then Complete…. The outcome is final after the first step, and a
+// later coordinator writes any missing markers.
 //
-// A crash at any point leaves what a client can go on with: it asks again, and a retry is known as one.
-// Open transactions go on too; their timeout begins anew.
+// A client can continue after a crash at any point: it retries, and the coordinator recognizes the
+// retry. Open transactions stay open, and their timeouts restart.
 //
 // # Limits
 //
-// 100,000 transactional ids in a partition of __transaction_state, 10,000 partitions in a transaction:
-// [Options]. What exceeds them is refused with [ErrLimit].
+// By default a partition of __transaction_state holds 100,000 transactional ids, and a transaction
+// spans 10,000 partitions; see [Options]. Requests that exceed a limit fail with [ErrLimit].
 //
 // # Caveats
 //
-// A process that was fenced by a timeout may go on by aborting, in the second version: it gets the epoch
-// that it was fenced with, as with Kafka. Not so if another process has asked for the id: Kafka 4.1 lets
-// the former one go on until that has asked again.
+// With TV2, a process that was fenced by a timeout may continue by aborting. As in Kafka, it gets
+// the epoch that fenced it. It cannot continue if another process has requested the id, whereas
+// Kafka 4.1 lets it continue until the new process retries.
 //
-// Partitions are remembered by name, as in Kafka's records: if a topic is deleted and made anew in the
-// middle of a transaction, the new one gets a marker too.
+// As in Kafka's records, partitions are tracked by topic name. If a topic is deleted and recreated
+// during a transaction, the new topic also gets a marker.
 //
-// # The records
+// # Record format
 //
-// They are Kafka's, so that its tools can read them, in a compacted topic. The first two bytes are the
-// version. Integers are big-endian; a string is an int16 length and the bytes; a compact one (c) has its
-// length plus one as a varint, a compact array likewise, 0 being null.
+// Records are stored in a compacted topic in Kafka's format, so Kafka's tools can read them. The
+// first two bytes are the version. Integers are big-endian. A string is an int16 length followed by
+// the bytes. A compact string or array (c-) starts with its length plus one as a varint, or 0 for
+// null.
 //
 //	key, TransactionLogKey 0: transactionalId string
 //	value, TransactionLogValue 1:
@@ -86,14 +88,15 @@
 //	  tags {0: previousProducerId int64, 1: nextProducerId int64, 2: transaction.version int16,
 //	        10000: lastEpoch int16}
 //
-// The tag 10000 is ours, Kafka skips it: with it a client's retry is known after the coordinator has
-// changed, too. Version 0 of the value, without tags and compact forms, is read too. A key of
-// another version is passed over; a record that cannot be decoded is a [CorruptError], and the partition
-// is not served.
+// Tag 10000 is specific to leat, and Kafka skips it. It lets a new coordinator recognize a client's
+// retry. Value version 0, which has no tags or compact types, is also read. Keys of other versions
+// are skipped. A record that cannot be decoded causes a [CorruptError], and the partition is not
+// served.
 //
-// # Bytes and concurrency
+// # Ownership and concurrency
 //
-// Requests are not kept or changed. Lists of partitions in answers are shared and not to be changed. All
-// methods may be called concurrently. Goroutines: one for each loaded partition that has ids, and one for
-// each transaction whose markers are being written apart; Unload and Close wait for them.
+// Requests are neither retained nor modified. Partition lists in responses are shared and must not
+// be modified. All methods are safe for concurrent use. There is one goroutine for each loaded
+// partition that has ids, and one for each transaction whose markers are being written separately.
+// Unload and Close wait for them.
 package txn

@@ -12,23 +12,23 @@ import (
 type EndRequest struct {
 	TransactionalID string
 	Producer        Producer
-	// Commit or abort.
+	// Commit is false to abort.
 	Commit bool
-	// TV2 says that the client speaks the second version of transactions: EndTxn 5.
+	// TV2 is set if the client uses transaction.version 2 (EndTxn v5).
 	TV2 bool
 	// Arrival is as in AddRequest.
 	Arrival base.Arrival
-	// Settle is for how long End waits for the markers, where they are written apart: it returns when all
-	// are there, or another node is to write the rest. What was decided stands if that takes longer. 0 does
-	// not wait.
+	// Settle is how long End waits for markers that are written separately; zero means no wait. End
+	// returns earlier once all markers are written or another node takes over. The outcome is final
+	// even if the wait times out.
 	Settle time.Duration
 }
 
-// End commits or aborts the id's transaction. It returns what the client goes on with: in the second
-// version of the protocol the next epoch, or another producer id. A retry gets the same answer.
+// End commits or aborts the transaction. It returns the Producer that the client must use next;
+// with TV2 it has the next epoch or a new producer id. A retry gets the same response.
 //
-// It fails with a *TransactionError of ErrIDMapping, ErrProducerFenced, ErrState, ErrConcurrent or
-// ErrLate, or a *RequestError.
+// End fails with a *TransactionError wrapping ErrIDMapping, ErrProducerFenced, ErrState,
+// ErrConcurrent or ErrLate, or with a *RequestError.
 func (c *Coordinator) End(ctx context.Context, req EndRequest) (Producer, error) {
 	if req.Commit {
 		if err := c.gate.Pass(ctx); err != nil {
@@ -68,8 +68,8 @@ func (c *Coordinator) End(ctx context.Context, req EndRequest) (Producer, error)
 	return p, err
 }
 
-// endFirst is for the first version of the protocol: the epoch stays, so that the result alone tells
-// a retry from a mistake.
+// endTV1 implements End for TV1. The epoch does not change, so only the requested outcome
+// distinguishes a retry from an invalid request.
 func (r *round) endFirst(t *transaction, req *EndRequest) (Producer, error) {
 	switch {
 	case req.Producer.ID != t.producer.ID:
@@ -92,16 +92,16 @@ func (r *round) endFirst(t *transaction, req *EndRequest) (Producer, error) {
 	return t.producer, nil
 }
 
-// end is for the second version: with each transaction the epoch grows, so that the request's tells
-// whether it is for the last one.
+// endTV2 implements End for TV2. Each transaction bumps the epoch, so the request's epoch shows
+// whether it refers to the previous transaction.
 func (r *round) end(t *transaction, req *EndRequest, fresh int64) (Producer, error) {
 	p := t.producer
-	// Kafka takes any request with the epoch before for a retry. Then a producer that was fenced by one
-	// of the first version is told the epoch of that, and shares it.
+	// Kafka treats any request with the previous epoch as a retry. A producer fenced by a TV1
+	// producer would then learn that producer's epoch and share it.
 	retry := t.retries(req.Producer)
 	switch {
 	case t.state.preparing() && (req.Producer == p || req.Producer == Producer{t.next, 0}):
-		return Producer{}, ErrConcurrent // it was told so when it ended the transaction, and aborts another
+		return Producer{}, ErrConcurrent // the producer got this epoch when it ended the transaction, and is aborting the next one
 	case req.Producer.ID != p.ID && !retry:
 		return Producer{}, ErrIDMapping
 	case req.Producer != p && !retry, retry && (t.state == StateOngoing || t.state == StateEmpty):
@@ -120,16 +120,16 @@ func (r *round) end(t *transaction, req *EndRequest, fresh int64) (Producer, err
 	return r.finish(t, ending{commit: req.Commit, tv2: true, fresh: fresh}), nil
 }
 
-// ending says how a transaction ends.
+// ending describes how a transaction ends.
 type ending struct {
 	commit bool
-	tv2    bool  // the epoch grows
-	fresh  int64 // the producer id that follows if there is no epoch left, or none
-	fenced bool  // the producer may not go on: another one wants the id
+	tv2    bool  // bump the epoch
+	fresh  int64 // the next producer id if the epochs are exhausted, or none
+	fenced bool  // another producer requested the id, so this one may not continue
 }
 
-// finish ends a transaction; one that is not open can be aborted by the second version of the
-// protocol. It returns who has the id then.
+// finish ends a transaction and returns the id's resulting Producer. TV2 can also abort when no
+// transaction is open.
 func (r *round) finish(t *transaction, e ending) Producer {
 	v := t.value
 	v.state, v.updated, v.version, v.last = StatePrepareAbort, r.nowMs(), version(e.tv2), none
@@ -164,5 +164,5 @@ func (r *round) finish(t *transaction, e ending) Producer {
 	return completed.producer
 }
 
-// markerBytes is about what a marker takes in a commit.
+// markerBytes is the approximate size of a marker in a commit.
 const markerBytes = 128

@@ -5,61 +5,64 @@ import (
 	"fmt"
 )
 
-// What a call can fail with, to branch on with errors.Is. The name of Kafka's error code is the
-// text's first word, so that a listener finds its number. The struct errors of this package carry
-// the facts and unwrap to one of these.
+// Sentinel errors, for use with errors.Is. Where Kafka has an error code, the message starts with
+// its name, so that a listener can find its number. The package's error types carry the details and
+// unwrap to these sentinels.
 var (
-	// ErrClosed says that the Coordinator was closed.
+	// ErrClosed means that the Coordinator is closed.
 	ErrClosed = errors.New("transaction coordinator is closed")
-	// ErrNotCoordinator says that this node does not coordinate the transactional id, or no longer:
-	// find the coordinator and ask there. A log provider returns it (wrapped) for a partition that
-	// this node does not lead.
+	// ErrNotCoordinator means that this node does not, or no longer does, coordinate the
+	// transactional id. Find the coordinator and retry there. Options.Logs returns it, wrapped, for
+	// a partition that this node does not lead.
 	ErrNotCoordinator = errors.New("NOT_COORDINATOR: this node does not coordinate the transactional id")
-	// ErrNotAvailable says that the id's partition could not be read or written, or that there was no
-	// new producer id. Whether a write took effect is unknown; the coordinator reads its partition
-	// anew before it answers again. Retry.
+	// ErrNotAvailable means that the id's partition could not be read or written, or that no
+	// producer id could be allocated. The outcome of a write is unknown. The coordinator reloads
+	// the partition before it serves further requests. Retry.
 	ErrNotAvailable = errors.New("COORDINATOR_NOT_AVAILABLE: the state of the transactional id cannot be read or written")
-	// ErrConcurrent says that the last transaction of the id is still ending. Retry.
-	ErrConcurrent = errors.New("CONCURRENT_TRANSACTIONS: the last transaction of the id is still ending, try again")
-	// ErrProducerFenced says that the id has another epoch: a newer producer has it, or the
-	// transaction timed out. Below EndTxn 2, AddPartitionsToTxn 2, AddOffsetsToTxn 2 and InitProducerId 4
-	// clients know it as INVALID_PRODUCER_EPOCH.
-	ErrProducerFenced = errors.New("PRODUCER_FENCED: the transactional id has another epoch")
-	// ErrIDMapping says that the transactional id has another producer id, or is not known.
-	ErrIDMapping = errors.New("INVALID_PRODUCER_ID_MAPPING: the transactional id does not have this producer id")
-	// ErrState says that what was asked for does not fit the state: to commit what was aborted, or
-	// what was never begun.
-	ErrState = errors.New("INVALID_TXN_STATE: the transaction is in another state")
-	// ErrTimeout says that a timeout is not positive or above transaction.max.timeout.ms.
-	ErrTimeout = errors.New("INVALID_TRANSACTION_TIMEOUT: the timeout is out of bounds")
-	// ErrNotFound says that there is no such transactional id.
+	// ErrConcurrent means that the previous transaction is still ending. Retry.
+	ErrConcurrent = errors.New("CONCURRENT_TRANSACTIONS: the previous transaction is still ending; retry")
+	// ErrProducerFenced means that the producer epoch is not current: a newer producer owns the id,
+	// or the transaction timed out. Clients get INVALID_PRODUCER_EPOCH instead before EndTxn v2,
+	// AddPartitionsToTxn v2, AddOffsetsToTxn v2 and InitProducerId v4.
+	ErrProducerFenced = errors.New("PRODUCER_FENCED: the producer epoch does not match")
+	// ErrIDMapping means that the transactional id is unknown or has a different producer id.
+	ErrIDMapping = errors.New("INVALID_PRODUCER_ID_MAPPING: the producer id does not match the transactional id")
+	// ErrState means that the operation is invalid in the current state, such as committing a
+	// transaction that was aborted or never begun.
+	ErrState = errors.New("INVALID_TXN_STATE: the operation is invalid in the transaction's current state")
+	// ErrTimeout means that a transaction timeout is not positive or exceeds
+	// transaction.max.timeout.ms.
+	ErrTimeout = errors.New("INVALID_TRANSACTION_TIMEOUT: the timeout is out of range")
+	// ErrNotFound means that the transactional id does not exist.
 	ErrNotFound = errors.New("TRANSACTIONAL_ID_NOT_FOUND: no such transactional id")
-	// ErrLimit says that there are too many transactional ids, or partitions in a transaction.
-	ErrLimit = errors.New("POLICY_VIOLATION: a limit of transactions is reached")
-	// ErrPattern says that the regular expression to list by cannot be compiled.
-	ErrPattern = errors.New("INVALID_REGULAR_EXPRESSION: the regular expression cannot be used")
-	// ErrInvalidRequest says that a field of the request breaks a rule.
-	ErrInvalidRequest = errors.New("INVALID_REQUEST: a field breaks a rule")
-	// ErrLate says that a request may have been sent before another one that was carried out. It
-	// changed nothing, and succeeds with a newer Arrival if its client still waits for it.
-	ErrLate = errors.New("the request may have been sent before one that was carried out")
-	// ErrCorrupt says that a record of __transaction_state cannot be decoded.
+	// ErrLimit means that there are too many transactional ids, or too many partitions in a
+	// transaction.
+	ErrLimit = errors.New("POLICY_VIOLATION: transaction limit reached")
+	// ErrPattern means that ListFilter.Pattern does not compile.
+	ErrPattern = errors.New("INVALID_REGULAR_EXPRESSION: invalid regular expression")
+	// ErrInvalidRequest means that a request field is invalid.
+	ErrInvalidRequest = errors.New("INVALID_REQUEST: invalid field")
+	// ErrLate means that a request may have been sent before another request that has already been
+	// applied. The late request changed nothing. If its client is still waiting, it succeeds when
+	// resubmitted with a newer Arrival.
+	ErrLate = errors.New("the request may be older than one already applied")
+	// ErrCorrupt means that a record in __transaction_state cannot be decoded.
 	ErrCorrupt = errors.New("corrupt transaction record")
 )
 
-// TransactionError is a refusal that concerns one transactional id. It unwraps to ErrConcurrent,
+// TransactionError is an error about one transactional id. It unwraps to ErrConcurrent,
 // ErrProducerFenced, ErrIDMapping, ErrState, ErrTimeout, ErrNotFound, ErrLimit or ErrLate.
 type TransactionError struct {
 	TransactionalID string
-	// Producer is the request's, if it named one.
+	// Producer is the request's producer, if any.
 	Producer *Producer
-	// State is the transaction's; StateDead if the id is not known.
+	// State is the transaction's state, or StateDead if the id is unknown.
 	State State
-	// Current is who has the id, unless State is StateDead.
+	// Current is the owner of the id, unless State is StateDead.
 	Current Producer
-	// Detail says more: the limit, the timeout.
+	// Detail adds context, such as the limit or the timeout.
 	Detail string
-	// Err is the sentinel.
+	// Err is the sentinel error.
 	Err error
 }
 
@@ -69,7 +72,7 @@ func (e *TransactionError) Error() string {
 		s += fmt.Sprintf(", producer id %d, epoch %d", e.Producer.ID, e.Producer.Epoch)
 	}
 	if e.State != StateDead {
-		s += fmt.Sprintf(" (it is %v, of producer id %d, epoch %d)", e.State, e.Current.ID, e.Current.Epoch)
+		s += fmt.Sprintf(" (state %v, current producer id %d, epoch %d)", e.State, e.Current.ID, e.Current.Epoch)
 	}
 	s += ": " + e.Err.Error()
 	if e.Detail != "" {
@@ -80,9 +83,9 @@ func (e *TransactionError) Error() string {
 
 func (e *TransactionError) Unwrap() error { return e.Err }
 
-// RequestError names the field of a request that breaks a rule. It unwraps to ErrInvalidRequest.
+// RequestError identifies an invalid request field. It unwraps to ErrInvalidRequest.
 type RequestError struct {
-	// Field is the field's name in the request's struct, Rule what it has to be.
+	// Field is the name of the struct field, and Rule the constraint that it violates.
 	Field, Rule string
 }
 
@@ -92,12 +95,12 @@ func (e *RequestError) Error() string {
 
 func (e *RequestError) Unwrap() error { return ErrInvalidRequest }
 
-// CorruptError names a record of __transaction_state that cannot be decoded. It unwraps to
+// CorruptError identifies a record in __transaction_state that cannot be decoded. It unwraps to
 // ErrCorrupt.
 type CorruptError struct {
-	// Key is the beginning of the record's key.
+	// Key is a prefix of the record's key.
 	Key []byte
-	// What says which part is wrong, and how.
+	// What describes which part is corrupt, and how.
 	What string
 }
 

@@ -20,32 +20,32 @@ func TestMain(m *testing.M) { testenv.Main(m) }
 
 var errDisk = errors.New("the disk failed")
 
-// store is what a node has on its disk: one partition of __transaction_state, and the partitions that
-// transactions write to. It outlives coordinators.
+// store is a node's disk: one partition of __transaction_state and the data partitions. It outlives
+// coordinators.
 type store struct {
 	mu      sync.Mutex
-	apart   bool // markers are not in one commit with records
+	apart   bool // markers are written separately from records
 	records []KV
 	data    map[TopicPartition]*dataPartition
-	lastID  int64 // of producers
-	epoch   int32 // of the coordinator
+	lastID  int64 // last issued producer id
+	epoch   int32 // coordinator epoch
 
 	steps int // writes so far
-	// fail, if not nil, is asked at each write what goes wrong.
+	// fail, if not nil, returns the fault to inject into each write.
 	fail func(step int) fault
 }
 
-// fault is what goes wrong with a write.
+// fault is an injected write failure.
 type fault int
 
 const (
 	faultNone      fault = iota
-	faultLost            // it fails, and nothing was stored
-	faultUncertain       // it fails, but was stored
-	faultHalf            // of markers apart: it fails, and the first half was stored
+	faultLost            // fails without storing
+	faultUncertain       // fails after storing
+	faultHalf            // fails after storing the first half of separately written markers
 )
 
-// dataPartition takes batches and markers by the rules of a partition's leader.
+// dataPartition accepts batches and markers by the rules of a partition leader.
 type dataPartition struct {
 	batches   []batch
 	producers map[int64]*producerState
@@ -53,7 +53,7 @@ type dataPartition struct {
 
 type batch struct {
 	producer Producer
-	tag      string // what the client calls its transaction
+	tag      string // the client's name for its transaction
 	marker   bool
 	commit   bool
 }
@@ -84,7 +84,7 @@ func (d *dataPartition) producer(id int64) *producerState {
 	return p
 }
 
-// write does store, unless it is to fail.
+// write calls store, subject to injected faults.
 func (s *store) write(ctx context.Context, store func(half bool)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -180,7 +180,7 @@ func (l *stateLog) Confirm(ctx context.Context) error { return ctx.Err() }
 func (l *stateLog) Since() time.Time                  { return time.Time{} }
 func (l *stateLog) Epoch() int32                      { return l.epoch }
 
-// world is a coordinator with one partition, and what it stands on.
+// world is a test fixture: a coordinator with one partition, and its store.
 type world struct {
 	t testing.TB
 	*store
@@ -220,12 +220,12 @@ func (w *world) restart() {
 	w.start()
 }
 
-// has puts a state into the log, as if a coordinator had left it.
+// has writes a state to the log, as if an earlier coordinator had left it.
 func (w *world) has(id string, v value) {
 	w.append([]KV{(&record{id, &v}).kv()})
 }
 
-// code is the first word of the sentinel that err wraps: Kafka's name.
+// code returns the Kafka error name of the sentinel that err wraps.
 func code(err error) string {
 	if err == nil {
 		return "NONE"
@@ -239,7 +239,7 @@ func code(err error) string {
 	return err.Error()
 }
 
-// show is what the coordinator says of an id: state, producer id and epoch.
+// show formats an id's state, producer id and epoch.
 func (w *world) show(id string) string {
 	d, err := w.c.Describe(w.t.Context(), id)
 	if err != nil {
@@ -248,7 +248,7 @@ func (w *world) show(id string) string {
 	return fmt.Sprintf("%v %d/%d", d.State, d.Producer.ID, d.Producer.Epoch)
 }
 
-// marks shows the markers of a partition.
+// marks formats the markers of a partition.
 func (w *world) marks(p TopicPartition) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -271,7 +271,7 @@ func (w *world) add(id string, p Producer, tv2 bool, partitions ...TopicPartitio
 	require.NoError(w.t, w.c.AddPartitions(w.t.Context(), AddRequest{TransactionalID: id, Producer: p, TV2: tv2, Partitions: partitions}))
 }
 
-// tps are partitions 0, 1, … of a topic.
+// tps returns partitions 0 to n-1 of a topic.
 func tps(topic string, n int) (list []TopicPartition) {
 	for i := range n {
 		list = append(list, TopicPartition{topic, int32(i)})

@@ -8,27 +8,28 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// HoldMax is how long a Hold lasts unless it is asked for again: who dies meanwhile stops nothing.
+// HoldMax is how long a Hold lasts unless it is renewed, so that a crashed caller cannot block
+// commits.
 const HoldMax = time.Second
 
-// Gate is where commits wait while who makes a backup looks for a moment without one. Its methods may be
-// called concurrently.
+// Gate pauses commits while a backup waits for a moment with no commit in flight. It is safe for
+// concurrent use.
 type Gate struct {
 	clock  base.Clock
-	steady func() time.Time     // clock's, see base.Steady
-	held   atomic.Pointer[hold] // nil: commits do not wait
+	steady func() time.Time     // monotonic time of clock; see base.Steady
+	held   atomic.Pointer[hold] // nil if commits are not paused
 }
 
-// hold is for how long commits wait.
+// hold is one period during which commits are paused.
 type hold struct {
-	until time.Time     // by Gate.steady
-	over  chan struct{} // closed when another hold, or none, takes its place
+	until time.Time     // measured by Gate.steady
+	over  chan struct{} // closed when the hold is replaced or released
 }
 
-// NewGate returns one that is open.
+// NewGate returns an open Gate.
 func NewGate(clock base.Clock) *Gate { return &Gate{clock: clock, steady: base.Steady(clock)} }
 
-// Hold has each Pass that comes from now on wait until HoldMax from now; false lets all go on.
+// Hold(true) blocks calls of Pass for HoldMax from now. Hold(false) releases them.
 func (g *Gate) Hold(on bool) {
 	var next *hold
 	if on {
@@ -39,7 +40,7 @@ func (g *Gate) Hold(on bool) {
 	}
 }
 
-// Pass returns when no Hold is in force, or with ctx's error if that ends while one is.
+// Pass blocks while a Hold is in effect. It returns ctx's error if ctx is done first.
 func (g *Gate) Pass(ctx context.Context) error {
 	for {
 		h := g.held.Load()
@@ -62,5 +63,5 @@ func (g *Gate) Pass(ctx context.Context) error {
 	}
 }
 
-// Hold is Gate.Hold for each End that commits. Aborts do not wait.
+// Hold applies Gate.Hold to End calls that commit. Aborts are not paused.
 func (c *Coordinator) Hold(on bool) { c.gate.Hold(on) }

@@ -8,45 +8,45 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// InitRequest asks for the producer id of a transactional id (Kafka's InitProducerId).
+// InitRequest requests a producer id for a transactional id (Kafka's InitProducerId).
 type InitRequest struct {
 	TransactionalID string
-	// Timeout is after how long an open transaction is aborted (transaction.timeout.ms), at least a
-	// millisecond.
+	// Timeout is how long a transaction may stay open before it is aborted
+	// (transaction.timeout.ms), at least a millisecond.
 	Timeout time.Duration
-	// Former is what the client had until now, if it goes on after an error (KIP-360); nil if it is a
-	// new one.
+	// Former is the client's current Producer if it is recovering from an error (KIP-360), or nil
+	// for a new client.
 	Former *Producer
 	// Arrival is zero for a caller in this process. A request that its client may have abandoned before
 	// the last applied request of the transactional id fails with ErrLate.
 	Arrival base.Arrival
 }
 
-// InitProducerID gives the transactional id to the caller: with the next epoch, or another producer
-// id if there is none left, so that who had it before is fenced. If a transaction is open it is
-// aborted, and the call fails with ErrConcurrent: it is to be made again.
+// InitProducerID makes the caller the owner of the transactional id and fences the previous owner.
+// It bumps the epoch, or assigns a new producer id if the epochs are exhausted. If a transaction is
+// open, InitProducerID aborts it and fails with ErrConcurrent; the caller must retry.
 //
-// It fails with a *TransactionError of ErrConcurrent, ErrProducerFenced (Former is not the newest),
-// ErrTimeout, ErrLimit or ErrLate, or a *RequestError.
+// It fails with a *TransactionError wrapping ErrConcurrent, ErrProducerFenced (Former is not
+// current), ErrTimeout, ErrLimit or ErrLate, or with a *RequestError.
 func (c *Coordinator) InitProducerID(ctx context.Context, req InitRequest) (Producer, error) {
 	if req.Timeout < time.Millisecond || req.Timeout > c.opts.MaxTimeout {
 		return Producer{}, refuse(req.TransactionalID, req.Former, nil, ErrTimeout,
-			fmt.Sprintf("%v was asked for, transaction.max.timeout.ms allows 1 ms to %v", req.Timeout, c.opts.MaxTimeout))
+			fmt.Sprintf("got %v, transaction.max.timeout.ms allows 1 ms to %v", req.Timeout, c.opts.MaxTimeout))
 	}
 	if f := req.Former; f != nil && (f.ID < 0 || f.Epoch < 0) {
 		return Producer{}, &RequestError{"Former", "a producer id and an epoch, or nil"}
 	}
 	p, err := ask(ctx, c, req.TransactionalID, false, func(r *round, fresh int64) (initialized, error) { return r.init(&req, fresh) })
 	if err == nil && p.aborted {
-		return Producer{}, refuse(req.TransactionalID, req.Former, nil, ErrConcurrent, "it was open and is aborted now")
+		return Producer{}, refuse(req.TransactionalID, req.Former, nil, ErrConcurrent, "the open transaction was aborted")
 	}
 	return p.Producer, err
 }
 
-// initialized is the answer to InitProducerID.
+// initialized is the result of round.init.
 type initialized struct {
 	Producer
-	aborted bool // an open transaction: nobody is given the id yet
+	aborted bool // an open transaction was aborted, and the id was not assigned yet
 }
 
 func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
@@ -56,7 +56,7 @@ func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
 	}
 	if t == nil {
 		if len(r.ids) >= r.c.opts.MaxIDs {
-			return no(ErrLimit, fmt.Sprintf("partition %d of __transaction_state has %d transactional ids, the most that it may have",
+			return no(ErrLimit, fmt.Sprintf("partition %d of __transaction_state has %d transactional ids, which is the limit",
 				r.c.PartitionFor(req.TransactionalID), len(r.ids)))
 		}
 		if fresh == none {
@@ -98,7 +98,7 @@ func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
 	return r.give(req, v), nil
 }
 
-// give writes who has the id now.
+// assignProducer records the new owner of the transactional id.
 func (r *round) give(req *InitRequest, v value) initialized {
 	r.write(req.TransactionalID, &value{producer: v.producer, previous: v.previous, next: none, last: v.last, timeout: req.Timeout,
 		state: StateEmpty, started: none, updated: r.nowMs()})
@@ -106,9 +106,9 @@ func (r *round) give(req *InitRequest, v value) initialized {
 	return initialized{Producer: v.producer}
 }
 
-// late reports whether a request may have been abandoned before one that was applied, by this
-// coordinator or an earlier one. The first version of transactions has one epoch for many transactions,
-// so the epoch does not show that. A request that is not late becomes the last applied one.
+// late reports whether a request may have been abandoned before another request was applied, by
+// this coordinator or an earlier one. The epoch cannot show this, because TV1 uses one epoch for
+// many transactions. A request that is not late is recorded as the last applied request.
 func (r *round) late(t *transaction, a base.Arrival) bool {
 	switch {
 	case a.Local():

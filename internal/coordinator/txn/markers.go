@@ -7,29 +7,30 @@ import (
 	"time"
 )
 
-// Where markers cannot be in one commit with the records, each transaction whose outcome is decided
-// has a goroutine that writes them, until that succeeds or the partition is given up.
+// If markers cannot share a commit with the records, each decided transaction gets a goroutine that
+// retries writing them until it succeeds or the partition is unloaded.
 
 const (
-	// markerWritersMax is for how many transactions of a partition markers are written side by side.
+	// markerWritersMax limits how many transactions per partition have their markers written
+	// concurrently.
 	markerWritersMax = 64
-	// markerPauseMin is the time before markers are written anew after a failure; that doubles up to
-	// markerPauseMax.
+	// markerBackoffMin is the initial backoff after a failed marker write. It doubles up to
+	// markerBackoffMax.
 	markerPauseMin = 100 * time.Millisecond
 	markerPauseMax = 10 * time.Second
 )
 
-// markerWriters are the goroutines that write markers for a book.
+// markerWriters tracks the goroutines that write a partition's markers.
 type markerWriters struct {
 	wg   sync.WaitGroup
-	wake chan struct{} // gets a value when there is more in written; never closed
+	wake chan struct{} // signaled when written grows; never closed
 	busy map[string]struct{}
 
 	mu      sync.Mutex
-	written []string // transactional ids whose markers are there
+	written []string // transactional ids whose markers have been written
 }
 
-// writeMarkers starts goroutines for transactions that have none.
+// writeMarkers starts a marker writer for each decided transaction that lacks one.
 func (b *book) writeMarkers() {
 	w := &b.markers
 	if len(b.preparing) == len(w.busy) {
@@ -50,23 +51,23 @@ func (b *book) writeMarkers() {
 				w.mu.Lock()
 				w.written = append(w.written, id)
 				w.mu.Unlock()
-				close(settled) // behind that: who begins the next transaction finds this one complete
+				close(settled) // after updating written, so that the next transaction finds this one complete
 				select {
 				case w.wake <- struct{}{}:
-				default: // one is waiting already
+				default: // a signal is already pending
 				}
 			}
 		})
 	}
 }
 
-// markersOf returns what ends a transaction whose outcome is decided.
+// markersOf returns the markers of a decided transaction.
 func (b *book) markersOf(v *value) Markers {
 	return Markers{Producer: v.producer, CoordinatorEpoch: b.log.Epoch(), Commit: v.state.committing(), TV2: v.version >= 2,
 		Partitions: v.partitions}
 }
 
-// writeUntilDone reports false if the book was closed before.
+// writeUntilDone retries writing the markers. It reports false if the partition stops first.
 func (b *book) writeUntilDone(id string, m Markers) bool {
 	timer := b.c.opts.Clock.NewTimer(markerPauseMax)
 	defer timer.Stop()
@@ -78,7 +79,7 @@ func (b *book) writeUntilDone(id string, m Markers) bool {
 		if b.ctx.Err() != nil {
 			return false
 		}
-		b.c.opts.Logger.Warn("the markers of a transaction could not be written; trying again", "id", id,
+		b.c.opts.Logger.Warn("writing transaction markers failed; retrying", "id", id,
 			"partitions", len(m.Partitions), "pause", pause, "err", err)
 		timer.Reset(pause)
 		select {
@@ -89,7 +90,7 @@ func (b *book) writeUntilDone(id string, m Markers) bool {
 	}
 }
 
-// completeWritten completes the transactions whose markers are there.
+// completeWritten completes the transactions whose markers have been written.
 func (r *round) completeWritten() {
 	w := &r.markers
 	w.mu.Lock()
@@ -98,7 +99,7 @@ func (r *round) completeWritten() {
 	w.mu.Unlock()
 	for _, id := range written {
 		delete(w.busy, id)
-		v := r.preparing[id].value // nothing else ends that state
+		v := r.preparing[id].value // only this function ends the Prepare states
 		v.complete()
 		v.updated = r.nowMs()
 		r.write(id, &v)

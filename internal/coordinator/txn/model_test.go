@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Clients of both versions take one transactional id from each other, die in the middle, and send
-// requests that come late or twice, while writes fail and the node is restarted. No transaction is
-// torn: its batches are all committed or all aborted, as its client was told, and none stays open.
+// TV1 and TV2 clients compete for one transactional id, crash mid-transaction, and send late and
+// duplicate requests, while writes fail and the node restarts. Every transaction must be atomic,
+// match the outcome reported to its client, and eventually end.
 func TestNoTransactionIsTorn(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -29,11 +29,11 @@ type model struct {
 	*world
 	begun time.Time
 
-	life sync.RWMutex // held for writing while the node is restarted
+	life sync.RWMutex // write-locked during a restart
 	boot int          // counts restarts
 
-	late sync.WaitGroup // requests that are under way though their client gave them up
-	told sync.Map       // of a transaction's tag: whether its client was told that it is committed
+	late sync.WaitGroup // abandoned requests that are still in flight
+	told sync.Map       // transaction tag -> whether its client was told that it committed
 }
 
 const modelTime = time.Minute
@@ -42,7 +42,7 @@ func runModel(t *testing.T, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	m := &model{world: newWorld(t, nil), begun: time.Now()}
 	m.apart = rng.IntN(2) == 0
-	if rng.IntN(2) == 0 { // the epochs are used up on the way
+	if rng.IntN(2) == 0 { // exhaust the epochs during the run
 		m.lastID = 1
 		m.has("id", value{producer: Producer{1, epochMax - int16(rng.IntN(20))}, previous: none, next: none, last: none, timeout: time.Minute,
 			state: StateEmpty, started: none, updated: time.Now().UnixMilli()})
@@ -73,11 +73,11 @@ func runModel(t *testing.T, seed uint64) {
 	clients.Wait()
 	m.late.Wait()
 	require.NoError(t, m.c.Load(t.Context(), 0))
-	time.Sleep(2 * time.Minute) // what is open times out
+	time.Sleep(2 * time.Minute) // open transactions time out
 	m.check(t)
 }
 
-// check looks at what readers of the partitions would see.
+// check verifies what consumers of the partitions would see.
 func (m *model) check(t *testing.T) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -108,13 +108,13 @@ func (m *model) check(t *testing.T) {
 	require.Positive(t, ended, "no transaction ended as it was told")
 }
 
-// modelClient is a program that begins one transaction after the other.
+// modelClient is an application that runs transactions in sequence.
 type modelClient struct {
 	*model
 	name      string
 	rng       *rand.Rand
 	connected time.Time
-	boot      int // of the node that it is connected to
+	boot      int // model.boot when the client connected
 	count     int
 }
 
@@ -135,7 +135,7 @@ func (c *modelClient) run(ctx context.Context) {
 				return to.InitProducerID(ctx, req)
 			})
 			if err != nil {
-				break // another one has it
+				break // another client owns the id
 			}
 			for err == nil && c.rng.IntN(20) > 0 {
 				p, err = c.transact(ctx, p, tv2)
@@ -146,7 +146,7 @@ func (c *modelClient) run(ctx context.Context) {
 	}
 }
 
-// transact makes one transaction and returns what the next one is to be made with.
+// transact runs one transaction and returns the Producer for the next.
 func (c *modelClient) transact(ctx context.Context, p Producer, tv2 bool) (Producer, error) {
 	c.count++
 	tag := fmt.Sprintf("%s-%d", c.name, c.count)
@@ -160,7 +160,7 @@ func (c *modelClient) transact(ctx context.Context, p Producer, tv2 bool) (Produ
 				return p, err
 			}
 		}
-		if c.rng.IntN(10) == 0 { // a batch that its client has given up comes late
+		if c.rng.IntN(10) == 0 { // an abandoned batch arrives late
 			late := *c
 			late.rng = rand.New(rand.NewPCG(c.rng.Uint64(), 0))
 			c.late.Go(func() {
@@ -174,7 +174,7 @@ func (c *modelClient) transact(ctx context.Context, p Producer, tv2 bool) (Produ
 		}
 	}
 	if c.rng.IntN(15) == 0 {
-		return p, errGaveUp // it dies
+		return p, errGaveUp // the client crashes
 	}
 	next, err := call(c, func(to *Coordinator, connected time.Time) (Producer, error) {
 		return to.End(ctx, EndRequest{TransactionalID: "id", Producer: p, Commit: commit, TV2: tv2, Arrival: connectedAt(connected)})
@@ -189,7 +189,7 @@ func (c *modelClient) transact(ctx context.Context, p Producer, tv2 bool) (Produ
 	return p, err
 }
 
-// produce appends a batch as the partition's leader does.
+// produce appends a batch as a partition leader does.
 func (c *modelClient) produce(ctx context.Context, p Producer, tv2 bool, tp TopicPartition, tag string) error {
 	for range 2 {
 		c.mu.Lock()
@@ -223,13 +223,13 @@ func (c *modelClient) produce(ctx context.Context, p Producer, tv2 bool, tp Topi
 			c.mu.Unlock()
 			return nil
 		}
-		c.mu.Unlock() // a transaction ended since: look again
+		c.mu.Unlock() // a transaction ended meanwhile; check again
 	}
 	return errRefused
 }
 
-// call sends a request as often as it takes. Some come late, or are answered to nobody: then the
-// client connects anew and asks again.
+// call retries a request until it gets a response. Some attempts arrive late or lose their
+// response, and the client then reconnects.
 func call[T any](c *modelClient, send func(to *Coordinator, connected time.Time) (T, error)) (T, error) {
 	var zero T
 	for range 1000 {
@@ -244,21 +244,21 @@ func call[T any](c *modelClient, send func(to *Coordinator, connected time.Time)
 			to, now := c.c, c.model.boot
 			c.life.RUnlock()
 			if boot != now {
-				return zero, errGaveUp // the connection ended with the node
+				return zero, errGaveUp // the restart closed the connection
 			}
 			return send(to, connected)
 		}
 		time.Sleep(time.Duration(c.rng.IntN(30)) * time.Millisecond)
 		value, err := zero, errGaveUp
 		switch c.rng.IntN(20) {
-		case 0: // it comes later than what follows
+		case 0: // arrives after later requests
 			late := time.Millisecond << c.rng.IntN(12)
 			c.late.Go(func() {
 				time.Sleep(late)
-				_, _ = deliver() // nobody hears the answer
+				_, _ = deliver() // the response is discarded
 			})
 		case 1:
-			_, _ = deliver() // the answer is lost
+			_, _ = deliver() // the response is lost
 		default:
 			value, err = deliver()
 		}

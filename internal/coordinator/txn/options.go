@@ -14,7 +14,7 @@ import (
 // KV is one record of a partition of __transaction_state. A nil Value is a tombstone.
 type KV = eventloop.KV
 
-// Producer is a producer id and the epoch of who has it.
+// Producer is a producer id and epoch.
 type Producer struct {
 	ID    int64
 	Epoch int16
@@ -26,84 +26,84 @@ type TopicPartition struct {
 	Partition int32
 }
 
-// Markers are what ends a transaction: one for each partition, all of the same content.
+// Markers describes the markers that end a transaction: an identical one in each partition.
 type Markers struct {
-	// Producer is whose transaction ends. Of the second version of the protocol its epoch is higher
-	// than that of the data.
+	// Producer is the transaction's producer. With TV2 its epoch is higher than that of the data.
 	Producer Producer
 	// CoordinatorEpoch is Log.Epoch.
 	CoordinatorEpoch int32
-	// Commit or abort.
+	// Commit is false for abort markers.
 	Commit bool
-	// TV2 says that the epoch has to be higher than that of the data (transaction.version 2).
+	// TV2 requires the epoch to be higher than that of the data (transaction.version 2).
 	TV2 bool
-	// Partitions are ascending, without doubles, and not to be changed.
+	// Partitions are sorted and free of duplicates, and must not be modified.
 	Partitions []TopicPartition
 }
 
-// Log is one partition of __transaction_state. The coordinator calls Replay once, before the rest.
-// Append and Finish are called by one goroutine at a time, the others concurrently.
+// Log is one partition of __transaction_state. The coordinator calls Replay once, before any other
+// operation. It calls Append and Finish serially, and the other methods concurrently.
 type Log interface {
-	// Append appends the records as one batch: after it returned nil they are durable, and a Replay
-	// gives all of them or, if it failed, all or none. It does not keep the slices. On a partition
-	// that this node no longer leads it fails. It may call placed, from any goroutine but before it
-	// returns, once the records have their place in a storage that keeps the order: what this process
-	// appends from then on is durable only if they are.
+	// Append appends the records as one atomic batch. If it returns nil, the records are durable;
+	// after an error, Replay yields all of them or none. Append does not retain the slices, and
+	// fails if this node no longer leads the partition.
+	//
+	// Before returning, Append may call placed, from any goroutine, once the records are ordered in
+	// storage, meaning that later appends by this process are durable only if these records are.
 	Append(ctx context.Context, records []KV, placed func()) error
-	// Finish is Append that stores markers too: all in one commit, or nothing of it. A marker that
-	// was written already, or whose partition is gone, is none that is missing. When it returns,
-	// what the markers end is to be seen as ended. Called if Apart reported false for each of them.
+	// Finish is like Append but also stores markers, in the same atomic commit. A marker that was
+	// already written, or whose partition was deleted, counts as written. When Finish returns, the
+	// transactions must be visible as ended. It is called only if Apart reported false for all of
+	// the markers.
 	Finish(ctx context.Context, records []KV, markers []Markers, placed func()) error
-	// Apart reports whether some of these partitions are where Finish does not reach, as in a
-	// cluster. Then the coordinator appends Prepare…, calls WriteMarkers and appends Complete….
-	// It does not block.
+	// Apart reports whether Finish cannot reach some of the partitions, as in a cluster. The
+	// coordinator then appends Prepare…, calls WriteMarkers and appends Complete…. Apart must not
+	// block.
 	Apart(partitions []TopicPartition) bool
-	// WriteMarkers writes the markers and returns when they are durable, as Finish does. It is called
-	// again until it returns nil, also by later coordinators.
+	// WriteMarkers writes the markers and, like Finish, returns once they are durable. It is
+	// retried until it returns nil, also by later coordinators.
 	WriteMarkers(ctx context.Context, markers Markers) error
-	// Replay calls fn with every committed record in order; those that compaction removed are left
-	// out. Key and value are valid until fn returns. It stops at fn's first error and returns it.
+	// Replay calls fn, in log order, for every committed record that compaction has not removed.
+	// Key and value are valid until fn returns. Replay stops at fn's first error and returns it.
 	Replay(ctx context.Context, fn func(key, value []byte) error) error
-	// Confirm makes sure that nobody else has appended since this Log was given, so that what was
-	// built of it and has just been looked up is the newest. It fails with what wraps
-	// ErrNotCoordinator if not.
+	// Confirm verifies that no other node has appended since this Log was opened, so that a
+	// preceding read of the in-memory state was current. Otherwise it returns an error wrapping
+	// ErrNotCoordinator.
 	Confirm(ctx context.Context) error
-	// Since returns from when on this node alone appends; zero if nobody else ever did.
+	// Since returns when this node became the only writer, or zero if there never was another.
 	Since() time.Time
-	// Epoch counts the coordinators that the partition has had: the markers of older ones are
-	// refused.
+	// Epoch returns the coordinator epoch, which increases with each new coordinator of the
+	// partition. Markers with an older epoch are rejected.
 	Epoch() int32
 }
 
 // Options configure a Coordinator. Zero values mean the defaults.
 type Options struct {
-	// Logs gives the partition of __transaction_state of that number, [0, Partitions). Required. One
-	// that this node does not lead is an error that wraps ErrNotCoordinator. It may block, and is
-	// called by one goroutine for each partition.
+	// Logs opens a partition of __transaction_state, numbered in [0, Partitions). Required. If this
+	// node does not lead the partition, the error wraps ErrNotCoordinator. Logs may block, and is
+	// called by one goroutine per partition.
 	Logs func(ctx context.Context, number int32) (Log, error)
-	// NewProducerID returns a producer id that nobody else has. Required. It may block, and is called
+	// NewProducerID allocates a unique producer id. Required. It may block, and is called
 	// concurrently.
 	NewProducerID func(ctx context.Context) (int64, error)
-	// Clock; nil is the system's.
+	// Clock defaults to the system clock.
 	Clock base.Clock
-	// Logger; nil discards.
+	// Logger defaults to discarding all output.
 	Logger *slog.Logger
-	// Partitions is how many partitions __transaction_state has; default 50
+	// Partitions is the partition count of __transaction_state; default 50
 	// (transaction.state.log.num.partitions). It must never change.
 	Partitions int32
-	// MaxTimeout is the longest timeout that a producer may ask for; default 1 h
-	// (transaction.max.timeout.ms, 15 min in Kafka: Flink asks for an hour).
+	// MaxTimeout is the longest transaction timeout that a producer may request; default 1 h
+	// (transaction.max.timeout.ms). Kafka's default is 15 min, but Flink requests an hour.
 	MaxTimeout time.Duration
-	// IDExpiration is after how long without a use a transactional id is forgotten; default 7 days
+	// IDExpiration is how long an unused transactional id is kept; default 7 days
 	// (transactional.id.expiration.ms).
 	IDExpiration time.Duration
-	// MaxIDs is how many transactional ids one partition of __transaction_state may have; default
-	// 100,000.
+	// MaxIDs limits the transactional ids per partition of __transaction_state; default 100,000.
 	MaxIDs int
-	// MaxPartitions is how many partitions a transaction may write to; default 10,000.
+	// MaxPartitions limits the partitions of a transaction; default 10,000.
 	MaxPartitions int
-	// MaxBatchBytes is the size of a commit above which no further request joins it; default 512 KiB.
-	// The record of a transaction, which has all its partitions, may have half as much.
+	// MaxBatchBytes is the size above which a commit takes no further requests; default 512 KiB. A
+	// transaction's record, which lists all of its partitions, may be at most half this size.
 	MaxBatchBytes int
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
-// keyTransaction is the version of TransactionLogKey, the only one.
+// keyTransaction is the only version of TransactionLogKey.
 const keyTransaction = 0
 
 // Tagged fields of TransactionLogValue.
@@ -16,10 +16,10 @@ const (
 	tagPrevious = 0
 	tagNext     = 1
 	tagVersion  = 2
-	tagLast     = 10000 // ours, Kafka skips it and forgets the epoch
+	tagLast     = 10000 // leat-specific; Kafka skips it and does not persist the last epoch
 )
 
-// record sets or (value nil) removes a transactional id.
+// record sets a transactional id's state, or deletes the id if value is nil.
 type record struct {
 	id    string
 	value *value
@@ -64,7 +64,7 @@ func (r *record) kv() KV {
 	return KV{Key: k, Value: e}
 }
 
-// putPartitions appends the partitions by topic. Kafka has null for an empty transaction.
+// putPartitions encodes the partitions by topic. Kafka writes null for an empty transaction.
 func putPartitions(e *eventloop.Encoder, v *value) {
 	if v.state == StateEmpty {
 		e.Uvarint(0)
@@ -92,8 +92,8 @@ func putPartitions(e *eventloop.Encoder, v *value) {
 	}
 }
 
-// decodeRecord decodes a record of __transaction_state. A key version that is not known gives nil
-// and no error; what cannot be decoded gives a *CorruptError. Nothing of key and value is kept.
+// decodeRecord decodes a record of __transaction_state. It returns nil and no error for an unknown
+// key version, and a *CorruptError if decoding fails. It does not retain key or val.
 func decodeRecord(key, val []byte) (*record, error) {
 	corrupt := func(what string, err error) error {
 		return &CorruptError{Key: slices.Clone(key[:min(len(key), 64)]), What: fmt.Sprintf("%s: %v", what, err)}
@@ -118,11 +118,11 @@ func decodeRecord(key, val []byte) (*record, error) {
 	return r, nil
 }
 
-// getValue reads a TransactionLogValue, whose version 1 has compact forms and tagged fields.
+// getValue decodes a TransactionLogValue. Version 1 uses compact types and tagged fields.
 func getValue(d *eventloop.Decoder) *value {
 	version := d.Int16()
 	if d.Err() == nil && (version < 0 || version > 1) {
-		d.Fail("version %d of TransactionLogValue is not known", version)
+		d.Fail("unknown version %d of TransactionLogValue", version)
 	}
 	v := &value{previous: none, next: none, last: none}
 	v.producer = Producer{ID: d.Int64(), Epoch: d.Int16()}
@@ -151,11 +151,11 @@ func getValue(d *eventloop.Decoder) *value {
 	switch {
 	case d.Err() != nil:
 	case v.state < StateEmpty || v.state > StateCompleteAbort:
-		d.Fail("state %d cannot be", v.state)
+		d.Fail("invalid state %d", v.state)
 	case v.producer.ID < 0 || v.producer.Epoch < 0:
-		d.Fail("producer id %d with epoch %d cannot be", v.producer.ID, v.producer.Epoch)
+		d.Fail("invalid producer id %d or epoch %d", v.producer.ID, v.producer.Epoch)
 	case v.timeout < 0:
-		d.Fail("timeout %v cannot be", v.timeout)
+		d.Fail("invalid timeout %v", v.timeout)
 	}
 	return v
 }

@@ -32,7 +32,7 @@ func FuzzDecodeRecord(f *testing.F) {
 		same, err := decodeRecord(again.Key, again.Value)
 		require.NoError(t, err)
 		if r.value.state == StateEmpty {
-			r.value.partitions = nil // which Kafka does not write
+			r.value.partitions = nil // Kafka does not write them
 		}
 		require.Equal(t, r, same)
 		twice := same.kv()
@@ -48,7 +48,7 @@ func TestDecodeVersion0(t *testing.T) {
 		state: StateOngoing, partitions: []TopicPartition{{"t", 1}, {"t", 3}}, updated: 9, started: 8}}, r)
 }
 
-// The bytes are those that Kafka 4.1.1 writes of the same values.
+// The expected bytes are those that Kafka 4.1.1 writes for the same values.
 func TestRecordsAreKafkas(t *testing.T) {
 	const then, began = 1700000000123, 1700000000100
 	orders := []TopicPartition{{"orders", 0}, {"orders", 2}}

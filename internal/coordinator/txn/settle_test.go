@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// End waits for markers that come late, but not for longer than it is to.
+// End waits for delayed markers, but no longer than Settle.
 func TestEndWaitsForMarkers(t *testing.T) {
 	for settle, want := range map[time.Duration]time.Duration{0: 0, markerPauseMin / 2: markerPauseMin / 2, time.Minute: markerPauseMin} {
 		t.Run(settle.String(), func(t *testing.T) {
@@ -18,7 +18,7 @@ func TestEndWaitsForMarkers(t *testing.T) {
 				p := w.init("id")
 				w.add("id", p, true, tps("t", 2)...)
 				w.mu.Lock()
-				first := w.steps + 2 // behind the outcome
+				first := w.steps + 2 // the write after the outcome
 				w.fail = func(step int) fault { return map[int]fault{first: faultHalf}[step] }
 				w.mu.Unlock()
 				began := time.Now()
@@ -28,7 +28,7 @@ func TestEndWaitsForMarkers(t *testing.T) {
 				require.Equal(t, want, time.Since(began))
 				if settle > markerPauseMin {
 					require.NotEmpty(t, w.marks(TopicPartition{"t", 1}))
-					w.add("id", next, true, tps("t", 1)...) // at once
+					w.add("id", next, true, tps("t", 1)...) // succeeds immediately
 				}
 			})
 		})

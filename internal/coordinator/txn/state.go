@@ -2,31 +2,33 @@ package txn
 
 import "fmt"
 
-// State is that of a transactional id. The numbers are Kafka's, as in its records.
+// State is the state of a transactional id. The values match those in Kafka's records.
 type State int8
 
 // The states of a transactional id.
 const (
-	// StateEmpty: a producer has the id and has begun nothing.
+	// StateEmpty means that a producer owns the id but has not begun a transaction.
 	StateEmpty State = iota
-	// StateOngoing: a transaction is open.
+	// StateOngoing means that a transaction is open.
 	StateOngoing
-	// StatePrepareCommit and StatePrepareAbort: the outcome is decided, the markers are being written.
+	// StatePrepareCommit and StatePrepareAbort mean that the outcome is decided and the markers are
+	// being written.
 	StatePrepareCommit
 	StatePrepareAbort
-	// StateCompleteCommit and StateCompleteAbort: the last transaction has ended, all markers are there.
+	// StateCompleteCommit and StateCompleteAbort mean that the last transaction has ended and all
+	// of its markers are written.
 	StateCompleteCommit
 	StateCompleteAbort
-	// StateDead: there is no such id.
+	// StateDead means that the id does not exist.
 	StateDead
-	// StatePrepareEpochFence is one that Kafka passes through, but never writes.
+	// StatePrepareEpochFence is a transient state that Kafka never writes.
 	StatePrepareEpochFence
 )
 
 var stateNames = [...]string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort",
 	"Dead", "PrepareEpochFence"}
 
-// String is Kafka's name of the state.
+// String returns Kafka's name for the state.
 func (s State) String() string {
 	if s >= 0 && int(s) < len(stateNames) {
 		return stateNames[s]
@@ -34,8 +36,8 @@ func (s State) String() string {
 	return fmt.Sprintf("State(%d)", int8(s))
 }
 
-// preparing reports whether the outcome is decided, and the markers may not be there.
+// preparing reports whether the outcome is decided but markers may still be missing.
 func (s State) preparing() bool { return s == StatePrepareCommit || s == StatePrepareAbort }
 
-// committing reports whether the outcome is, or was, to commit.
+// committing reports whether the outcome is commit.
 func (s State) committing() bool { return s == StatePrepareCommit || s == StateCompleteCommit }

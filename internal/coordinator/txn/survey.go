@@ -5,14 +5,14 @@ import (
 	"slices"
 )
 
-// Survey is what the records of __transaction_state say, for who has them and no Coordinator. All of a
-// partition are added in their order.
+// Survey builds transaction state from the records of __transaction_state without a Coordinator.
+// Add all records of a partition in log order.
 type Survey struct {
 	ids     map[string]*value
 	highest int64
 }
 
-// Add takes a record. Its error is a *CorruptError.
+// Add applies a record. It fails with a *CorruptError.
 func (s *Survey) Add(key, val []byte) error {
 	r, err := decodeRecord(key, val)
 	if err != nil || r == nil {
@@ -30,17 +30,18 @@ func (s *Survey) Add(key, val []byte) error {
 	return nil
 }
 
-// HighestProducerID returns it, 0 for none.
+// HighestProducerID returns the highest producer id seen, or 0.
 func (s *Survey) HighestProducerID() int64 { return s.highest }
 
-// Outcome is what was decided of a transaction.
+// Outcome is the decided outcome of a transaction.
 type Outcome struct {
-	Producer   Producer // of the markers
+	Producer   Producer // producer id and epoch of the markers
 	Commit     bool
-	Partitions []TopicPartition // which get a marker
+	Partitions []TopicPartition // the partitions that get a marker
 }
 
-// Outcomes returns, by producer id, those of the transactions whose markers may not all be there.
+// Outcomes returns, by producer id, the outcomes of decided transactions whose markers may be
+// incomplete.
 func (s *Survey) Outcomes() map[int64]Outcome {
 	all := make(map[int64]Outcome)
 	for _, v := range s.ids {
@@ -51,8 +52,8 @@ func (s *Survey) Outcomes() map[int64]Outcome {
 	return all
 }
 
-// Abandoned returns the records by which the ids are forgotten that have an open transaction. Who goes on with
-// it is refused, and begins anew.
+// Abandoned returns tombstones for the transactional ids with an open transaction. A producer that
+// continues such a transaction is then rejected and must start over.
 func (s *Survey) Abandoned() (records []KV) {
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
 		if s.ids[id].state == StateOngoing {
@@ -62,8 +63,8 @@ func (s *Survey) Abandoned() (records []KV) {
 	return records
 }
 
-// Commits reports whether a record of __transaction_state says that a transaction is committed, or was and has
-// its markers now. The error is a *CorruptError.
+// Commits reports whether a record of __transaction_state has the state PrepareCommit or
+// CompleteCommit. It fails with a *CorruptError.
 func Commits(key, val []byte) (bool, error) {
 	r, err := decodeRecord(key, val)
 	return r != nil && r.value != nil && r.value.state.committing(), err

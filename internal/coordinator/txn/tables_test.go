@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// in is an id's state, of producer id 7 with epoch 5, whose client had epoch 4 before.
+// in returns a value in state s with producer id 7, epoch 5 and last epoch 4.
 func in(s State) value {
 	v := value{producer: Producer{7, 5}, previous: 7, next: none, last: 4, timeout: time.Minute, state: s, started: none, updated: time.Now().UnixMilli()}
 	if s != StateEmpty {
@@ -24,7 +24,7 @@ func in(s State) value {
 	return v
 }
 
-// stuck makes markers fail for ever, so that Prepare… stays.
+// stuck makes marker writes fail forever, so that the id stays in a Prepare state.
 func stuck(w *world) {
 	w.apart = true
 	w.fail = func(int) fault { return faultLost }
@@ -36,11 +36,11 @@ func TestEnd(t *testing.T) {
 		tv2    bool
 		from   State
 		commit bool
-		epoch  int16 // the state's is 5
+		epoch  int16 // the current epoch is 5
 		want   string
 		then   string
 	}{
-		// What the second version may do with nothing open.
+		// TV2 with no open transaction.
 		{true, StateEmpty, false, 5, same, "CompleteAbort 7/6"},
 		{true, StateEmpty, false, 4, fenced, "Empty 7/5"},
 		{true, StateEmpty, true, 5, state, "Empty 7/5"},
@@ -59,14 +59,15 @@ func TestEnd(t *testing.T) {
 		{true, StateOngoing, true, 4, fenced, "Ongoing 7/5"},
 		{true, StateOngoing, false, 4, fenced, "Ongoing 7/5"},
 		{true, StateOngoing, false, 6, fenced, "Ongoing 7/5"},
-		// Markers are being written: 4 has ended it, 5 knows so already and aborts the next.
+		// Markers are being written. Epoch 4 retries the End; epoch 5 has the result and aborts the
+		// next transaction.
 		{true, StatePrepareCommit, true, 4, busy, "PrepareCommit 7/5"},
 		{true, StatePrepareCommit, false, 4, state, "PrepareCommit 7/5"},
 		{true, StatePrepareCommit, false, 5, busy, "PrepareCommit 7/5"},
 		{true, StatePrepareAbort, false, 4, busy, "PrepareAbort 7/5"},
 		{true, StatePrepareAbort, true, 4, state, "PrepareAbort 7/5"},
 		{true, StatePrepareAbort, false, 3, fenced, "PrepareAbort 7/5"},
-		// The first version: the epoch has to be the same, and stays.
+		// TV1: the epoch must match and does not change.
 		{false, StateEmpty, true, 5, state, "Empty 7/5"},
 		{false, StateEmpty, false, 5, state, "Empty 7/5"},
 		{false, StateOngoing, true, 5, same, "CompleteCommit 7/5"},
@@ -96,7 +97,7 @@ func TestEnd(t *testing.T) {
 				if err == nil {
 					d, err := w.c.Describe(t.Context(), "id")
 					require.NoError(t, err)
-					require.Equal(t, d.Producer, p, "what the client goes on with")
+					require.Equal(t, d.Producer, p, "the client's next Producer")
 				}
 				if row.from == StateOngoing && err == nil {
 					want := fmt.Sprintf("%s 7/%d", map[bool]string{true: "commit", false: "abort"}[row.commit], p.Epoch)
@@ -121,7 +122,7 @@ func TestInitProducerID(t *testing.T) {
 		{StateOngoing, nil, "CONCURRENT_TRANSACTIONS", "CompleteAbort 7/6"},
 		{StatePrepareCommit, nil, "CONCURRENT_TRANSACTIONS", "PrepareCommit 7/5"},
 		{StatePrepareAbort, nil, "CONCURRENT_TRANSACTIONS", "PrepareAbort 7/5"},
-		// KIP-360: a client goes on after an error.
+		// KIP-360: a client recovers from an error.
 		{StateEmpty, &Producer{7, 5}, "7/6", "Empty 7/6"},
 		{StateCompleteAbort, &Producer{7, 5}, "7/6", "Empty 7/6"},
 		{StateCompleteAbort, &Producer{7, 4}, "7/5", "Empty 7/5"},

@@ -9,58 +9,59 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// none is a producer id, or an epoch, that nobody has.
+// none represents an absent producer id, epoch or timestamp.
 const none = -1
 
-// epochMax is the highest epoch that a producer gets. There is one above it, so that whoever has it
-// can be fenced.
+// epochMax is the highest epoch given to a producer. One higher epoch is reserved for fencing that
+// producer.
 const epochMax = math.MaxInt16 - 1
 
 // transaction is a transactional id with its last transaction.
 type transaction struct {
 	id string
 	value
-	// ends is when an open transaction times out, by Options.Clock's steady time.
+	// ends is when an open transaction times out, in the monotonic time of Options.Clock.
 	ends time.Time
-	// arrival is that of the last applied request; zero if unknown.
+	// arrival is the Arrival of the last applied request, or zero if unknown.
 	arrival base.Arrival
 	// inherited is whether the open transaction began before the partition was loaded.
 	inherited bool
-	// settled is closed when the markers of a transaction whose outcome is decided are there. It is another
-	// one for each, and stays open if another coordinator writes them.
+	// settled is closed once the markers of a decided transaction are written. Each transaction
+	// gets a new channel, which stays open if another coordinator writes the markers.
 	settled chan struct{}
 }
 
-// value is what is durable of a transactional id: TransactionLogValue.
+// value is the durable state of a transactional id (Kafka's TransactionLogValue).
 type value struct {
-	// producer is who has the id. While a transaction of the second version ends it is that of the
+	// producer is the owner of the id. While a TV2 transaction is ending, it has the epoch of the
 	// markers.
 	producer Producer
-	// previous is the producer id before the last change, next the one that follows when the markers
-	// are written, as the epochs of this one are used up; or none.
+	// previous is the producer id before the last change. next is the producer id to use once the
+	// markers are written, if the current id's epochs are exhausted. Either may be none.
 	previous, next int64
-	// last is the epoch that the same client had with the previous id, as long as it has not used the
-	// new one; or none.
+	// last is the epoch that the same client had with previous, until the client uses its new
+	// epoch; otherwise none.
 	last    int16
 	timeout time.Duration
 	state   State
-	// partitions are those of an open or ending transaction, ascending and without doubles. The slice
-	// is never changed.
+	// partitions are the partitions of an open or ending transaction, sorted and free of
+	// duplicates. The slice is immutable.
 	partitions []TopicPartition
-	// started is when the transaction began, or none; updated the last change. Unix milliseconds.
+	// started is when the transaction began, or none. updated is the time of the last change. Both
+	// are Unix milliseconds.
 	started, updated int64
 	// version is the transaction.version of the client that made the last change.
 	version int16
 }
 
-// retries reports whether a request is of the client that has the id now, and was sent before it knew
-// that it had it.
+// retries reports whether p is the current owner's previous id and epoch, meaning that the client
+// sent the request before it learned the new ones.
 func (v *value) retries(p Producer) bool { return v.last != none && p == Producer{v.previous, v.last} }
 
-// exhausted reports whether the producer id has no epoch left to give.
+// exhausted reports whether the producer id has run out of epochs.
 func (v *value) exhausted() bool { return v.producer.Epoch >= epochMax }
 
-// complete says that the markers are written.
+// complete moves v from a Prepare state to the matching Complete state.
 func (v *value) complete() {
 	v.state += StateCompleteCommit - StatePrepareCommit
 	v.partitions = nil
@@ -80,7 +81,7 @@ func (v *value) has(p TopicPartition) bool {
 	return ok
 }
 
-// join returns the union of two lists, ascending and without doubles.
+// join returns the sorted union of two lists.
 func join(a, b []TopicPartition) []TopicPartition {
 	all := slices.Concat(a, b)
 	slices.SortFunc(all, compareTopicPartitions)

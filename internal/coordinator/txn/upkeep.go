@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// abortRetryInterval is the time before a transaction that timed out is tried again, after there was
-// no producer id to go on with.
+// abortRetryInterval is the backoff before retrying the abort of a timed-out transaction when no
+// producer id could be allocated.
 const abortRetryInterval = time.Second
 
-// abortOverdue aborts the open transactions whose timeout has run out, and fences their producers.
-// What does not fit into one round waits for the next.
+// abortTimedOut aborts the open transactions that have timed out and fences their producers. Aborts
+// that do not fit in this round wait for the next.
 func (r *round) abortOverdue() {
 	for _, id := range slices.Sorted(maps.Keys(r.open)) {
 		t := r.open[id]
@@ -26,13 +26,13 @@ func (r *round) abortOverdue() {
 			var err error
 			if fresh, err = r.c.newProducerID(r.ctx); err != nil {
 				t.ends = r.now.Add(abortRetryInterval)
-				r.c.opts.Logger.Warn("a transaction that timed out cannot be aborted yet", "id", id, "err", err)
+				r.c.opts.Logger.Warn("aborting timed-out transaction failed; retrying", "id", id, "err", err)
 				continue
 			}
 		}
-		r.c.opts.Logger.Warn("transaction timed out and is aborted", "id", id, "producer", t.producer.ID, "epoch", t.producer.Epoch,
+		r.c.opts.Logger.Warn("transaction timed out; aborting", "id", id, "producer", t.producer.ID, "epoch", t.producer.Epoch,
 			"timeout", t.timeout, "partitions", len(t.partitions))
-		r.finish(t, ending{tv2: true, fresh: fresh}) // it may go on, as with Kafka
+		r.finish(t, ending{tv2: true, fresh: fresh}) // as in Kafka, the producer may continue
 	}
 	r.nextTimeout = time.Time{}
 	for _, t := range r.open {
@@ -42,8 +42,8 @@ func (r *round) abortOverdue() {
 	}
 }
 
-// forgetIdle removes the ids that nobody has used for long. What does not fit into one round waits
-// for the next.
+// expireIdle deletes the ids that have been unused for Options.IDExpiration. Deletions that do not
+// fit in this round wait for the next.
 func (r *round) forgetIdle() {
 	r.nextCheck = r.now.Add(checkInterval)
 	since := r.date.Add(-r.c.opts.IDExpiration).UnixMilli()
