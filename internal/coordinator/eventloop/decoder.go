@@ -6,18 +6,17 @@ import (
 	"math"
 )
 
-// Decoder reads Kafka's primitive types from bytes that nobody vouches for. The first thing that
-// does not fit is the error of End, and everything after it reads as zero; nothing is allocated
-// beyond the length of the input.
+// Decoder reads Kafka's primitive types from untrusted input. After the first error, which End
+// returns, all reads return zero values. It never allocates more than the length of the input.
 type Decoder struct {
 	in  []byte
 	err error
 }
 
-// NewDecoder returns a Decoder of b, which it does not keep longer than it is used.
+// NewDecoder returns a Decoder that reads from b. Decoded values do not alias b.
 func NewDecoder(b []byte) *Decoder { return &Decoder{in: b} }
 
-// Fail makes the Decoder fail, unless it has.
+// Fail sets the Decoder's error, unless it already has one.
 func (d *Decoder) Fail(format string, args ...any) {
 	if d.err == nil {
 		d.err = fmt.Errorf(format, args...)
@@ -28,17 +27,17 @@ func (d *Decoder) Fail(format string, args ...any) {
 // Err returns the first error.
 func (d *Decoder) Err() error { return d.err }
 
-// End returns the first error, or one if anything is left.
+// End returns the first error, or an error if input remains.
 func (d *Decoder) End() error {
 	if d.err == nil && len(d.in) > 0 {
-		d.Fail("%d bytes too many", len(d.in))
+		d.Fail("%d trailing bytes", len(d.in))
 	}
 	return d.err
 }
 
 func (d *Decoder) take(n int, what string) []byte {
 	if n < 0 || n > len(d.in) {
-		d.Fail("%s needs %d bytes, %d are left", what, n, len(d.in))
+		d.Fail("%s needs %d bytes, %d remain", what, n, len(d.in))
 		return nil
 	}
 	b := d.in[:n]
@@ -46,7 +45,7 @@ func (d *Decoder) take(n int, what string) []byte {
 	return b
 }
 
-// Skip passes over so many bytes of what, for the error if there are fewer.
+// Skip skips n bytes. what names them in the error if the input is too short.
 func (d *Decoder) Skip(n int, what string) { d.take(n, what) }
 
 // Int8 reads one byte.
@@ -91,7 +90,7 @@ func (d *Decoder) UUID() (id [16]byte) {
 func (d *Decoder) Uvarint() int {
 	v, n := binary.Uvarint(d.in[:min(len(d.in), 5)])
 	if n <= 0 || v > math.MaxUint32 {
-		d.Fail("varint is cut short or over 32 bits")
+		d.Fail("varint is truncated or exceeds 32 bits")
 		return 0
 	}
 	d.in = d.in[n:]
@@ -101,7 +100,7 @@ func (d *Decoder) Uvarint() int {
 // Text reads a string with an int16 length.
 func (d *Decoder) Text() string { return string(d.take(int(d.Int16()), "string")) }
 
-// NullableText reads a string with an int16 length that may be null, as the empty one.
+// NullableText is like Text but decodes null as the empty string.
 func (d *Decoder) NullableText() string {
 	n := d.Int16()
 	if n == -1 {
@@ -110,17 +109,17 @@ func (d *Decoder) NullableText() string {
 	return string(d.take(int(n), "string"))
 }
 
-// Compact reads a string with its length plus one as a varint.
+// Compact reads a compact string, prefixed by its length plus one as a varint.
 func (d *Decoder) Compact() string {
 	n := d.Uvarint()
 	if n == 0 {
-		d.Fail("null where a string has to be")
+		d.Fail("unexpected null string")
 		return ""
 	}
 	return string(d.take(n-1, "string"))
 }
 
-// NullableCompact is Compact for a string that may be null, as the empty one.
+// NullableCompact is like Compact but decodes null as the empty string.
 func (d *Decoder) NullableCompact() string {
 	n := d.Uvarint()
 	if n == 0 {
@@ -129,22 +128,23 @@ func (d *Decoder) NullableCompact() string {
 	return string(d.take(n-1, "string"))
 }
 
-// Bytes reads bytes with an int32 length, a copy; nil if there are none.
+// Bytes reads bytes with an int32 length. It returns a copy, or nil if the length is zero.
 func (d *Decoder) Bytes() []byte {
 	return append([]byte(nil), d.take(int(d.Int32()), "bytes")...)
 }
 
-// CompactBytes reads bytes with their length plus one as a varint, a copy; nil if there are none.
+// CompactBytes reads bytes prefixed by their length plus one as a varint. It returns a copy, or nil
+// if the length is zero.
 func (d *Decoder) CompactBytes() []byte {
 	n := d.Uvarint()
 	if n == 0 {
-		d.Fail("null where bytes have to be")
+		d.Fail("unexpected null bytes")
 		return nil
 	}
 	return append([]byte(nil), d.take(n-1, "bytes")...)
 }
 
-// Count32 is Count for an array with an int32 length.
+// Count32 is like Count for an array with an int32 length.
 func (d *Decoder) Count32(least int) int {
 	n := int(d.Int32())
 	if n < 0 || n > len(d.in)/least {
@@ -154,12 +154,12 @@ func (d *Decoder) Count32(least int) int {
 	return n
 }
 
-// Count reads the length of an array whose elements take at least least bytes each, so that it
-// cannot promise more than there is.
+// Count reads the length of a compact array. It fails if the remaining input cannot hold that many
+// elements, given a minimum element size of least bytes.
 func (d *Decoder) Count(least int) int {
 	n := d.Uvarint()
 	if n == 0 {
-		d.Fail("null where an array has to be")
+		d.Fail("unexpected null array")
 		return 0
 	}
 	if n--; n > len(d.in)/least {
@@ -169,8 +169,7 @@ func (d *Decoder) Count(least int) int {
 	return n
 }
 
-// Null skips a null and reports whether there was one: of a type whose null is so many bytes of
-// this value.
+// Null skips the given encoding of null if it comes next, and reports whether it did.
 func (d *Decoder) Null(null ...byte) bool {
 	if len(d.in) < len(null) || string(d.in[:len(null)]) != string(null) {
 		return false
@@ -179,7 +178,8 @@ func (d *Decoder) Null(null ...byte) bool {
 	return true
 }
 
-// Tags reads tagged fields; known gets those it wants, the others are skipped.
+// Tags reads tagged fields and calls known, if not nil, for each. Fields that known does not read
+// are skipped.
 func (d *Decoder) Tags(known func(tag int, field *Decoder)) {
 	n := d.Uvarint()
 	if n > len(d.in)/2 {

@@ -1,28 +1,28 @@
-// Package eventloop is what coordinators are built on: state that is made of the records in a
-// partition of an internal topic, such as __consumer_offsets, and nothing else.
+// Package eventloop is the coordinator runtime. It runs state machines whose state is derived
+// entirely from the records in a partition of an internal topic, such as __consumer_offsets.
 //
-// # Nouns
+// # Concepts
 //
-// A [Ledger] serves the partitions of one topic that this node leads. Each is a [Book]: what
-// Options.Open made of its records. A request is decided on by one goroutine for each book, so
-// requests of a book are serial. What a [Round] of them decides is one commit, and nobody is
-// answered before it is durable.
+// A [Runtime] serves the partitions of one topic that this node leads. Each partition has a
+// [StateMachine], which Options.Open builds from its records, and one goroutine that handles its
+// requests serially. The requests of a [Round] share one commit, and get their responses only once
+// it is durable.
 //
 // # Guarantees
 //
-// If a commit fails, what was decided with it is forgotten with the book, which is opened anew for
-// the next request: what the log holds is what was true. Requests that had written nothing are
-// handed in again meanwhile, so that they do not fail for others.
+// If a commit fails, the state machine is discarded, and the next request reloads it from the log,
+// which is the source of truth. Requests that wrote nothing are resubmitted, so that they do not
+// fail because of other requests.
 //
-// A book in which nothing is, and nothing is to be done, has no goroutine.
+// An empty, idle state machine has no goroutine.
 //
-// # Bytes
+// # Encoding
 //
-// [Encoder] and [Decoder] are the primitive types of Kafka's formats, for records that its tools
-// can read.
+// [Encoder] and [Decoder] implement the primitive types of Kafka's formats, so that Kafka's tools
+// can read the records.
 //
 // # Concurrency
 //
-// All functions and the methods of Ledger may be called concurrently. Unload and Close wait for the
-// goroutines.
+// All functions and the methods of Runtime are safe for concurrent use. Unload and Close wait for
+// the goroutines to exit.
 package eventloop

@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// MaxTextBytes is the longest string that Kafka's formats hold.
+// MaxTextBytes is the maximum length of a string in Kafka's formats.
 const MaxTextBytes = math.MaxInt16
 
 // Encoder appends Kafka's primitive types. Integers are big-endian.
@@ -35,7 +35,7 @@ func (e *Encoder) Text(v string) {
 	*e = append(*e, v...)
 }
 
-// NullableText is Text, with the empty string as null.
+// NullableText is like Text but encodes the empty string as null.
 func (e *Encoder) NullableText(v string) {
 	if v == "" {
 		e.Int16(-1)
@@ -44,13 +44,13 @@ func (e *Encoder) NullableText(v string) {
 	e.Text(v)
 }
 
-// Compact appends a string with its length plus one as a varint.
+// Compact appends a compact string, prefixed by its length plus one as a varint.
 func (e *Encoder) Compact(v string) {
 	e.Uvarint(len(v) + 1)
 	*e = append(*e, v...)
 }
 
-// NullableCompact is Compact, with the empty string as null.
+// NullableCompact is like Compact but encodes the empty string as null.
 func (e *Encoder) NullableCompact(v string) {
 	if v == "" {
 		e.Uvarint(0)

@@ -58,10 +58,10 @@ func TestFormsReadBack(t *testing.T) {
 		require.Error(t, d.End(), "cut to %d bytes", n)
 	}
 	d, _ = read(append(e, 0))
-	require.ErrorContains(t, d.End(), "1 bytes too many")
+	require.ErrorContains(t, d.End(), "1 trailing bytes")
 }
 
-// A count that promises more than is there is refused before anybody makes room for it.
+// A count that exceeds the remaining input is rejected before any allocation.
 func TestCountsAreChecked(t *testing.T) {
 	for name, read := range map[string]func(*Decoder) int{
 		"array":          func(d *Decoder) int { return d.Count(4) },

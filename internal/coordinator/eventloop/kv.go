@@ -5,23 +5,23 @@ import (
 	"unicode/utf16"
 )
 
-// The topics that coordinators keep their records in.
+// The internal topics in which coordinators store their records.
 const (
 	OffsetsTopic      = "__consumer_offsets"
 	TransactionsTopic = "__transaction_state"
 )
 
-// KV is one record of a book. A nil Value is a tombstone.
+// KV is one record of a coordinator's partition. A nil Value is a tombstone.
 type KV struct{ Key, Value []byte }
 
-// recordOverheadBytes is about what a record takes in a batch besides its key and value.
+// recordOverheadBytes is the approximate size of a record in a batch, excluding its key and value.
 const recordOverheadBytes = 16
 
-// Bytes is about what the record takes in a batch.
+// Bytes returns the approximate size of the record in a batch.
 func (kv KV) Bytes() int { return len(kv.Key) + len(kv.Value) + recordOverheadBytes }
 
-// PartitionFor returns which of so many partitions an id belongs to: as in Kafka, Java's hash of
-// it, its absolute value modulo the count.
+// PartitionFor returns the partition that an id belongs to. As in Kafka, this is the absolute value
+// of Java's hash of the id, modulo the partition count.
 func PartitionFor(id string, partitions int32) int32 {
 	var h int32
 	for _, unit := range utf16.Encode([]rune(id)) {

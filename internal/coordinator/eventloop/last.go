@@ -8,16 +8,18 @@ import (
 )
 
 const (
-	// markersPatience is how long a batch waits for the markers of its producer's last transaction
-	// (add.partitions.to.txn.retry.backoff.max.ms), markersPause the time between two looks.
+	// markerWaitTimeout is how long a batch waits for the markers of its producer's previous
+	// transaction (add.partitions.to.txn.retry.backoff.max.ms). markerPollInterval is the time
+	// between attempts.
 	markersPatience = 100 * time.Millisecond
 	markersPause    = 2 * time.Millisecond
 )
 
-// AfterLastTransaction calls admit until its error does not say any more that the producer's last
-// transaction is still ending, for a moment at most. In the second version of transactions he begins the
-// next one as soon as the outcome of the last is decided, and in a cluster the markers follow then: he
-// would wait for longer if he was sent back. admit has to ask the replica anew where the last one ended.
+// AfterLastTransaction retries admit, for up to markerWaitTimeout, while ending reports that the
+// producer's previous transaction is still ending. With transaction version 2, a producer begins
+// its next transaction as soon as the previous outcome is decided, and in a cluster the markers are
+// written after that. Retrying here is faster than returning the error to the client. Each call of
+// admit must ask the replica again where the previous transaction ended.
 func AfterLastTransaction(ctx context.Context, clock base.Clock, ending func(error) bool, admit func() error) error {
 	err := admit()
 	if err == nil || !ending(err) {

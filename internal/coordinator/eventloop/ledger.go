@@ -10,80 +10,83 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Round is what requests decide on that share a commit. What a request decides the next one sees.
-// A request that is refused has written nothing.
+// Round collects the writes of the requests that share a commit. Each request sees the changes of
+// earlier ones. A rejected request writes nothing.
 type Round interface {
-	// Written returns how many records the round has.
+	// Written returns the number of records in the round.
 	Written() int
-	// Full reports whether no further request shall join.
+	// Full reports whether the round should take no further requests.
 	Full() bool
 }
 
-// Book is one partition: what its records say, and its log. One goroutine at a time calls its
-// methods.
+// StateMachine is the in-memory state and the log of one partition. Its methods are never called
+// concurrently.
 type Book[R Round] interface {
-	// Begin begins a round and does first what is due.
+	// Begin starts a round and performs any work that is due.
 	Begin() R
-	// Commit makes durable what the round has written. An error says that the book may differ from
-	// the log: it is closed. Commit may call placed, before it returns, once what this process
-	// appends later is durable only if this is.
+	// Commit makes the round's records durable. After an error the state may differ from the log,
+	// and the state machine is closed. Before returning, Commit may call placed once the records
+	// are ordered in storage, meaning that later appends by this process are durable only if these
+	// records are.
 	Commit(ctx context.Context, round R, placed func()) error
-	// Due returns when Begin has something to do without a request; zero is never.
+	// Due returns when Begin next has work to do without a request, or zero for never.
 	Due() time.Time
-	// Wake gets a value, or is closed, when that is now; it may be nil.
+	// Wake returns a channel that is signaled or closed when Begin has work to do now. It may
+	// return nil.
 	Wake() <-chan struct{}
-	// Empty reports whether nothing is in the book and nothing is to be done: its goroutine may end.
+	// Empty reports whether there is no state and no pending work, so that the goroutine may exit.
 	Empty() bool
-	// Close waits for what the book has started, whose ctx, that of Options.Open, has ended.
+	// Close waits for the state machine's background work. The ctx passed to Options.Open is
+	// already canceled.
 	Close()
 }
 
-// Options say what a Ledger serves. All fields are required.
+// Options configure a Runtime. All fields are required.
 type Options[R Round] struct {
-	// Topic is the one whose partitions the books are, for errors.
+	// Topic is the name of the topic, for error messages.
 	Topic string
 	// Label names the goroutines in profiles.
 	Label string
-	// Partitions is how many books there are.
+	// Partitions is the topic's partition count.
 	Partitions int32
-	// Clock is what Book.Due goes by.
+	// Clock is the time source for StateMachine.Due.
 	Clock base.Clock
-	// Open reads a partition. It may block, and is called by one goroutine for each. ended is when
-	// the last book of that number ended in this process, zero if there was none or nothing was in
-	// it. One that is not served here is an error that wraps Elsewhere.
+	// Open loads a partition. It may block, and is called by one goroutine per partition. ended is
+	// when the partition's last non-empty state machine stopped in this process, or zero. If this
+	// node does not serve the partition, the error wraps Elsewhere.
 	Open func(ctx context.Context, number int32, ended time.Time) (Book[R], error)
-	// Closed, Elsewhere and Unavailable are the errors that requests get after Close, after Unload,
-	// and when a log fails: that wraps Unavailable and the cause.
+	// Closed and Elsewhere are the errors that requests get after Close and Unload. If a log fails,
+	// requests get an error that wraps Unavailable and the cause.
 	Closed, Elsewhere, Unavailable error
-	// Failed is told the error of a log that failed while it was served. It must not block.
+	// Failed is called when the log of a loaded partition fails. It must not block.
 	Failed func(number int32, err error)
 }
 
-// Ledger serves the partitions of a topic that this node leads.
+// Runtime serves the partitions of a topic that this node leads.
 type Ledger[R Round] struct {
 	opts   Options[R]
-	steady func() time.Time // Options.Clock's, see base.Steady
+	steady func() time.Time // monotonic time of Options.Clock; see base.Steady
 
-	ctx    context.Context // of all books; ended by Close
+	ctx    context.Context // parent of all partitions' contexts; canceled by Close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // the shelves' goroutines
+	wg     sync.WaitGroup // the partitions' goroutines
 
 	mu      sync.Mutex
 	closed  bool
-	shelves map[int32]*shelf[R] // those whose goroutine runs
+	shelves map[int32]*shelf[R] // partitions with a running goroutine
 	ended   map[int32]time.Time // see Options.Open
 }
 
-// New returns a Ledger. It reads nothing yet.
+// New returns a Runtime. It does not load any partition.
 func New[R Round](opts Options[R]) *Ledger[R] {
 	l := &Ledger[R]{opts: opts, steady: base.Steady(opts.Clock), shelves: make(map[int32]*shelf[R]), ended: make(map[int32]time.Time)}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
 
-// Load reads a partition, unless that is done, and returns once it can be served. It fails with
-// Options.Elsewhere, Unavailable (which wraps the cause), Closed or ctx's error; in the last case
-// loading goes on.
+// Load loads a partition if needed and returns once it can be served. It fails with
+// Options.Elsewhere, Unavailable (wrapping the cause), Closed or ctx's error. If ctx is done,
+// loading continues in the background.
 func (l *Ledger[R]) Load(ctx context.Context, number int32) error {
 	s, err := l.shelf(number, nil)
 	if err != nil {
@@ -94,7 +97,7 @@ func (l *Ledger[R]) Load(ctx context.Context, number int32) error {
 		return nil
 	case <-s.done:
 		select {
-		case <-s.ready: // and it ended since, or was empty
+		case <-s.ready: // loaded, but has since stopped or was empty
 			return nil
 		default:
 			return s.reason()
@@ -104,9 +107,9 @@ func (l *Ledger[R]) Load(ctx context.Context, number int32) error {
 	}
 }
 
-// Unload gives a partition up, as when its leadership is lost: requests that wait are refused with
-// Options.Elsewhere, a commit under way is cancelled, and what was known is forgotten. It returns
-// when the Book is closed. A later request opens another.
+// Unload stops serving a partition, for example after losing its leadership. Waiting requests fail
+// with Options.Elsewhere, an in-flight commit is canceled, and the in-memory state is discarded.
+// Unload returns once the StateMachine is closed. A later request reloads the partition.
 func (l *Ledger[R]) Unload(number int32) {
 	l.mu.Lock()
 	s := l.shelves[number]
@@ -117,8 +120,8 @@ func (l *Ledger[R]) Unload(number int32) {
 	}
 }
 
-// Close stops everything and waits for it; later requests get Options.Closed. It may be called more
-// than once.
+// Close stops all partitions and waits for them. Later requests fail with Options.Closed. Close may
+// be called more than once.
 func (l *Ledger[R]) Close() {
 	l.mu.Lock()
 	l.closed = true
@@ -131,8 +134,8 @@ func (l *Ledger[R]) Close() {
 	l.wg.Wait()
 }
 
-// shelf returns the place of a partition, starting to load it if it is not there: then first, if it
-// is not nil, is handed in already.
+// loopFor returns a partition's event loop, starting it if needed. A new loop starts with first, if
+// not nil, already queued.
 func (l *Ledger[R]) shelf(number int32, first *op[R]) (*shelf[R], error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -155,7 +158,7 @@ func (l *Ledger[R]) shelf(number int32, first *op[R]) (*shelf[R], error) {
 	return s, nil
 }
 
-// remove forgets a shelf whose goroutine ends.
+// remove unregisters an event loop whose goroutine is exiting.
 func (l *Ledger[R]) remove(s *shelf[R]) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

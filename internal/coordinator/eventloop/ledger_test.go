@@ -25,14 +25,14 @@ var (
 	errDisk        = errors.New("disk")
 )
 
-// disk is what the books of a test are written to. A book is the words that were added to it.
+// disk is the storage of the test's state machines. A state machine is a list of words.
 type disk struct {
 	mu     sync.Mutex
 	words  []string
 	opened int
-	// landed says that a commit with the word bad, which fails, is stored nevertheless.
+	// landed makes the failing commit of the word "bad" be stored anyway.
 	landed bool
-	// hold, if not nil, is received from in each commit, after placed was called.
+	// hold, if not nil, blocks each commit after it calls placed.
 	hold chan struct{}
 	due  time.Time
 }
@@ -45,7 +45,7 @@ func (d *disk) has() []string {
 
 type page struct {
 	*disk
-	words []string // in the place of the disk's
+	words []string // in-memory copy of the disk's words
 }
 
 type lines struct {
@@ -162,7 +162,8 @@ func TestPlacedAnswerDoesNotWaitForTheDisk(t *testing.T) {
 	})
 }
 
-// A commit that fails is the failure of what wrote in it. Others are decided on anew, by what the log has.
+// A failed commit fails only the requests that wrote to it. Other requests are rerun against the
+// reloaded state.
 func TestFailedCommit(t *testing.T) {
 	for _, landed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("landed=%v", landed), func(t *testing.T) {
@@ -202,7 +203,7 @@ func TestRefusalIsToldAsItIs(t *testing.T) {
 	})
 }
 
-// A book without anything in it is closed, and opened again when it is asked for.
+// An empty state machine is closed, and reopened on the next request.
 func TestEmptyBookHasNoGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{}
@@ -288,7 +289,8 @@ func TestCanceledRequest(t *testing.T) {
 }
 
 func TestPartitionFor(t *testing.T) {
-	// String.hashCode of Java: "Aa" and "BB" are 2112, the last one is the lowest int.
+	// Java's String.hashCode: "Aa" and "BB" hash to 2112, and "polygenelubricants" to the minimum
+	// int.
 	for id, want := range map[string]int32{"": 0, "a": 97 % 50, "Aa": 2112 % 50, "BB": 2112 % 50, "polygenelubricants": 0, "\U0001F600": 1772899 % 50} {
 		require.Equal(t, want, PartitionFor(id, 50), "%q", id)
 	}

@@ -9,57 +9,59 @@ import (
 	"sync"
 )
 
-// maxQueuedRequests bounds the requests that wait for one book; further ones wait in their callers,
-// until their ctx ends.
+// maxQueuedRequests is the capacity of a partition's request queue. When it is full, callers block
+// until there is space or their ctx is done.
 const maxQueuedRequests = 1024
 
-// submitAgainMax is how often a request is handed in again after others have made the book fail.
+// maxResubmits limits how often a request is resubmitted after another request's commit failed.
 const submitAgainMax = 3
 
-// errEmpty is why the goroutine of an empty book ends.
-var errEmpty = errors.New("nothing is in the book")
+// errEmpty stops the event loop of an empty state machine.
+var errEmpty = errors.New("state machine is empty")
 
-// shelf is the place of one book. Its goroutine alone uses the book, so the requests of a book are
-// serial; those that wait while a commit is under way share the next one.
+// partitionLoop is the event loop of one partition. Only its goroutine uses the state machine, so
+// requests run serially. Requests that queue up during a commit share the next commit.
 type shelf[R Round] struct {
 	l      *Ledger[R]
 	number int32
 
-	ops chan *op[R] // requests; the goroutine receives
-	// ready is closed by the goroutine once the book is open, done when the goroutine ends.
+	ops chan *op[R] // request queue
+	// ready is closed once the state machine is loaded, and done when the goroutine exits.
 	ready, done chan struct{}
 	cancel      context.CancelFunc
 
 	mu  sync.Mutex
-	err error // why it stops, the first reason; what requests get after done
+	err error // first reason for stopping; returned to requests after done
 
-	book Book[R] // the goroutine's own; nil until it is open
+	book Book[R] // owned by the goroutine; nil until loaded
 }
 
-// op is one request to a book.
+// op is one request to a partition.
 type op[R Round] struct {
 	ctx context.Context
-	// run decides and writes; what it captures may be read once done is closed.
+	// run handles the request and writes records. Variables that it captures may be read once done
+	// is closed.
 	run func(R)
-	// early says that the answer need not wait longer than until what run wrote is placed.
+	// early allows a response as soon as the records are ordered in storage; see SubmitPlaced.
 	early bool
-	// done is closed when run has run and what it wrote is durable, or err says why not.
+	// done is closed once run has returned and its records are durable, or once err is set.
 	done   chan struct{}
 	err    error
-	wrote  bool // it has records in the commit
-	queued bool // it was handed in with the shelf
+	wrote  bool // run wrote records
+	queued bool // enqueued when the loop was created
 }
 
-// Submit runs decide in the goroutine of a book and returns what it returned once what it wrote,
-// and all that it saw, is durable. wrote reports whether it wrote anything. After
-// Options.Unavailable, Elsewhere and ctx's error the outcome may be open. decide may run again after
-// a failure that was not its own.
+// Submit runs decide on the partition's goroutine. It returns decide's result once the records it
+// wrote, and all state it observed, are durable. wrote reports whether it wrote any records. After
+// Options.Unavailable, Elsewhere or ctx's error the outcome may be unknown. decide may run again
+// after a failure caused by another request.
 func Submit[R Round, T any](ctx context.Context, l *Ledger[R], number int32, decide func(R) (T, error)) (value T, wrote bool, err error) {
 	return submit(ctx, l, number, false, decide)
 }
 
-// SubmitPlaced is Submit that may return earlier: once what this process appends from then on is
-// durable only if what decide wrote is. It is for who appends to the same storage next.
+// SubmitPlaced is like Submit but may return as soon as the records are ordered in storage, meaning
+// that later appends by this process are durable only if these records are. It is for callers that
+// append to the same storage next.
 func SubmitPlaced[R Round, T any](ctx context.Context, l *Ledger[R], number int32, decide func(R) (T, error)) (value T, wrote bool, err error) {
 	return submit(ctx, l, number, true, decide)
 }
@@ -76,7 +78,7 @@ func submit[R Round, T any](ctx context.Context, l *Ledger[R], number int32, ear
 		ran, err := s.do(o)
 		switch {
 		case !ran && errors.Is(err, errEmpty), !ran && again > 0 && s.lost(err):
-			continue // it is opened anew
+			continue // reload the partition
 		case err != nil:
 			return zero, false, err
 		case refused != nil:
@@ -86,8 +88,8 @@ func submit[R Round, T any](ctx context.Context, l *Ledger[R], number int32, ear
 	}
 }
 
-// do hands the request in and waits for it. If it returns the ctx's error the request may still
-// take effect. It reports false if it has changed nothing and will not.
+// do enqueues the request and waits for it. If it returns ctx's error, the request may still take
+// effect. ran is false if the request has changed nothing and never will.
 func (s *shelf[R]) do(o *op[R]) (ran bool, err error) {
 	if !o.queued {
 		if err := o.ctx.Err(); err != nil {
@@ -106,7 +108,7 @@ func (s *shelf[R]) do(o *op[R]) (ran bool, err error) {
 		return o.err == nil || o.wrote, o.err
 	case <-s.done:
 		select {
-		case <-o.done: // in the last round
+		case <-o.done: // completed in the final round
 			return o.err == nil || o.wrote, o.err
 		default:
 			return false, s.reason()
@@ -116,7 +118,7 @@ func (s *shelf[R]) do(o *op[R]) (ran bool, err error) {
 	}
 }
 
-// stop makes the goroutine end; requests get reason from then on.
+// stop tells the goroutine to exit. Later requests fail with reason.
 func (s *shelf[R]) stop(reason error) {
 	s.mu.Lock()
 	if s.err == nil {
@@ -132,22 +134,22 @@ func (s *shelf[R]) reason() error {
 	return s.err
 }
 
-// lost reports whether a request's error is that the book was open and then failed, rather than
-// given up or closed. It waits until another can be opened.
+// failedAfterLoad reports whether err means that the partition failed after it was loaded, rather
+// than being unloaded or closed. If so, it waits until the partition can be reloaded.
 func (s *shelf[R]) lost(err error) bool {
 	if !errors.Is(err, s.l.opts.Unavailable) {
 		return false
 	}
 	select {
 	case <-s.ready:
-		<-s.done // it ends with the commit that failed
+		<-s.done // the goroutine exits after the failed commit
 		return true
 	default:
 		return false
 	}
 }
 
-// run is the goroutine.
+// run is the partition's goroutine.
 func (s *shelf[R]) run(ctx context.Context) {
 	pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("leat", s.l.opts.Label, "partition", strconv.Itoa(int(s.number)))))
 	s.l.mu.Lock()
@@ -165,11 +167,11 @@ func (s *shelf[R]) run(ctx context.Context) {
 	if s.book != nil {
 		s.book.Close()
 	}
-	s.l.remove(s) // before done: nobody starts another one while this one appends
+	s.l.remove(s) // only after the last append, so that no successor runs concurrently, and before done
 	close(s.done)
 }
 
-// failed makes the error that requests get when the book's log fails.
+// failed wraps a log error for returning to requests.
 func (s *shelf[R]) failed(doing string, err error) error {
 	if errors.Is(err, s.l.opts.Elsewhere) {
 		return err
@@ -177,9 +179,9 @@ func (s *shelf[R]) failed(doing string, err error) error {
 	return fmt.Errorf("%w: %s partition %d of %s: %w", s.l.opts.Unavailable, doing, s.number, s.l.opts.Topic, err)
 }
 
-// loop serves until the shelf is stopped, its log fails or the book is empty.
+// loop serves requests until the partition is stopped, its log fails or the state machine is empty.
 func (s *shelf[R]) loop(ctx context.Context) error {
-	timer := s.l.opts.Clock.NewTimer(0) // at once: something may be due since the log was written
+	timer := s.l.opts.Clock.NewTimer(0) // fire immediately: work may have become due since the log was written
 	defer timer.Stop()
 	for {
 		var first *op[R]
@@ -206,8 +208,8 @@ func (s *shelf[R]) loop(ctx context.Context) error {
 	}
 }
 
-// round handles what is due and the requests that wait, first before the others, commits, and
-// answers. An error says that the book may no longer be what the log says.
+// round runs due work and the queued requests, starting with first, then commits and sends the
+// responses. An error means that the state may no longer match the log.
 func (s *shelf[R]) round(ctx context.Context, first *op[R]) error {
 	r := s.book.Begin()
 	var ops, early []*op[R]
