@@ -19,18 +19,18 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-var kafkaAddr = flag.String("leat.kafka", "", "host:port of an Apache Kafka whose answers TestGroupAnswers writes down")
+var kafkaAddr = flag.String("leat.kafka", "", "host:port of an Apache Kafka broker whose responses TestGroupResponsesMatchKafka records")
 
 const groupAnswers = "testdata/kafka-answers.txt"
 
-// TestGroupAnswers asks what programs ask about groups, of each kind and in each state, and
-// compares the answers with those of Apache Kafka 4.3.1.
+// TestGroupResponsesMatchKafka sends group requests for every kind and state of group, and compares
+// the responses with those of Apache Kafka 4.3.1.
 func TestGroupAnswers(t *testing.T) {
 	testAnswers(t, groupAnswers, otherGroupAnswers, (*groupAsker).run)
 }
 
-// testAnswers compares what run asks and is answered with what a file has, but for those lines that
-// others stand for.
+// checkResponses compares the requests and responses of run with a golden file. others overrides
+// individual lines of the file.
 func testAnswers(t *testing.T, file string, others map[string]string, run func(*groupAsker)) {
 	addr := *kafkaAddr
 	if addr == "" {
@@ -56,9 +56,9 @@ func testAnswers(t *testing.T, file string, others map[string]string, run func(*
 	}
 }
 
-// otherGroupAnswers are those that differ from Apache Kafka's. To a member whose group is gone
-// it says so, which clients take for a failure that they cannot mend; here they are told that
-// they are no members, and join again.
+// groupResponseOverrides are the responses that differ from Apache Kafka's. Kafka tells a member of
+// a deleted group that the group does not exist, which clients treat as fatal. leat reports an
+// unknown member, so that they rejoin.
 var otherGroupAnswers = map[string]string{
 	`fetch/9 "no" by "m" in e+1 of [t] -> ok [t-0=-1/-1/""/ok]`:   `fetch/9 "no" by "m" in e+1 of [t] -> UNKNOWN_MEMBER_ID []`,
 	`commit/8 "no" by "m" in e+1 of t-0: 5 -> ILLEGAL_GENERATION`: `commit/8 "no" by "m" in e+1 of t-0: 5 -> UNKNOWN_MEMBER_ID`,
@@ -66,13 +66,13 @@ var otherGroupAnswers = map[string]string{
 	`beat "no" by "m" instance - in 1 -> GROUP_ID_NOT_FOUND`:      `beat "no" by "m" instance - in 1 -> UNKNOWN_MEMBER_ID`,
 }
 
-// groupAsker sends requests and writes down the answers.
+// groupClient sends requests and records the responses.
 type groupAsker struct {
 	t     *testing.T
 	c     *kafkatest.Conn
-	mark  string            // begins the names of groups and topics, in requests only
-	named map[string]string // what the coordinator chose -> what is written
-	epoch int32             // a member's; others are written as how far they are from it
+	mark  string            // prefix of group and topic names, in requests only
+	named map[string]string // id chosen by the coordinator -> recorded name
+	epoch int32             // a member's epoch; other epochs are recorded relative to it
 	out   strings.Builder
 }
 
@@ -118,7 +118,7 @@ func (a *groupAsker) ask(version int16, req kmsg.Request) kmsg.Response {
 	return a.c.Ask(req)
 }
 
-// commit commits for partition 0 of t.
+// commit commits an offset for partition 0 of t.
 func (a *groupAsker) commit(version int16, group, member string, epoch int32, offset int64) {
 	a.commitOf(version, group, member, epoch, "t", 0, offset, "")
 }
@@ -134,7 +134,7 @@ func (a *groupAsker) commitOf(version int16, group, member string, epoch int32, 
 	a.say("commit/%d %q by %q in %s of %s-%d: %d -> %s", version, group, member, a.in(epoch), topic, partition, offset, errorName(resp.Topics[0].Partitions[0].ErrorCode))
 }
 
-// fetch asks for committed offsets, of all topics if none is named.
+// fetch fetches committed offsets, for all topics if none is given.
 func (a *groupAsker) fetch(version int16, group, member string, epoch int32, topics ...string) {
 	var got []string
 	code := int16(0)
@@ -194,7 +194,7 @@ func (a *groupAsker) delete(group string) {
 	a.say("delete %q -> %s", group, errorName(resp.Groups[0].ErrorCode))
 }
 
-// describe asks by both APIs, and for the group's line in the list.
+// describe describes the group through both APIs and looks it up in ListGroups.
 func (a *groupAsker) describe(group string) {
 	for _, version := range []int16{5, 6} {
 		req := kmsg.NewPtrDescribeGroupsRequest()
@@ -223,7 +223,7 @@ func (a *groupAsker) list(states, types []string) {
 	a.say("list %v %v -> %s %v", states, types, errorName(resp.ErrorCode), got)
 }
 
-// leave removes a member; with an instance it is administration.
+// leave removes a member. With an instance id it acts as an administrator.
 func (a *groupAsker) leave(version int16, group, member, instance string) {
 	req := kmsg.NewPtrLeaveGroupRequest()
 	req.Group, req.MemberID = a.name(group), member
@@ -242,7 +242,7 @@ func (a *groupAsker) leave(version int16, group, member, instance string) {
 	a.say("leave/%d %q %q instance %s -> %s %v", version, group, member, instance, errorName(resp.ErrorCode), got)
 }
 
-// join makes a classic group of one member, which reads topic, and returns the member's id.
+// join creates a classic group with one member that subscribes to topic, and returns the member id.
 func (a *groupAsker) join(group, topic, instance string) (member string, generation int32) {
 	return a.joinAs("consumer", group, topic, instance)
 }
@@ -281,7 +281,7 @@ func (a *groupAsker) call(id, name string) {
 	a.named[id] = name
 }
 
-// beat is a heartbeat of KIP-848's protocol; it returns the member epoch.
+// beat sends a KIP-848 heartbeat and returns the member epoch.
 func (a *groupAsker) beat(group, member, instance string, epoch int32, topics ...string) int32 {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Group, req.MemberID, req.MemberEpoch, req.InstanceID = a.name(group), member, epoch, orNull(instance)
@@ -485,7 +485,7 @@ func (a *groupAsker) run() {
 	a.list(nil, nil)
 }
 
-// prepare makes the topics t and u, and waits for the coordinator.
+// prepare creates the topics t and u, and waits for the coordinator.
 func (a *groupAsker) prepare() {
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.TimeoutMillis = 10_000
@@ -498,7 +498,7 @@ func (a *groupAsker) prepare() {
 		require.Zero(a.t, r.ErrorCode)
 	}
 
-	require.Eventually(a.t, func() bool { // the first makes the topic of the offsets
+	require.Eventually(a.t, func() bool { // the first request creates __consumer_offsets
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.CoordinatorKey = "g"
 		fetch := kmsg.NewPtrOffsetFetchRequest()

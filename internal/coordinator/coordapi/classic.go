@@ -16,7 +16,7 @@ func (b *Server) joinGroup(ctx context.Context, c kafka.Client, req *kmsg.JoinGr
 	resp := kmsg.NewPtrJoinGroupResponse()
 	resp.Generation, resp.MemberID = -1, req.MemberID
 	if req.Version < 7 {
-		resp.Protocol = new(string) // it cannot be null there
+		resp.Protocol = new(string) // not nullable before v7
 	}
 	co, err := b.Coordinator(ctx, req.Group, true)
 	if err != nil {

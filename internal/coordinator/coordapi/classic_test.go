@@ -15,8 +15,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// The settings of the classic protocol: how long a group waits for its first members,
-// and which session timeouts there are.
+// Covers the classic protocol's initial rebalance delay and session timeout limits.
 func TestClassicSettings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) {
@@ -53,7 +52,7 @@ func TestClassicSettings(t *testing.T) {
 	})
 }
 
-// What a member says of itself, and what its leader assigns, is bounded; the group goes on.
+// Oversized member metadata and assignments are rejected, and the group keeps working.
 func TestHugeGroupMetadata(t *testing.T) {
 	log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.Groups.InitialRebalanceDelay = -1 }))
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})

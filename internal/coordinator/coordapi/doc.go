@@ -1,2 +1,3 @@
-// Package coordapi answers the requests that Kafka's clients send about groups, by a coordinator.
+// Package coordapi serves Kafka's group and transaction APIs by translating requests into
+// coordinator calls.
 package coordapi

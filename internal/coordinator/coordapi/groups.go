@@ -16,22 +16,23 @@ import (
 	"github.com/leatlog/leat/kafka"
 )
 
-// Server answers Kafka's group APIs with a coordinator.
+// Server serves Kafka's group APIs with a group coordinator.
 type Server struct {
-	// Coordinator returns this node's, nil if there are no groups yet and create is false.
+	// Coordinator returns this node's coordinator, or nil if there are no groups yet and create is
+	// false.
 	Coordinator func(ctx context.Context, group string, create bool) (*coordinator.Coordinator, error)
 	// TopicName returns "" for an unknown id.
 	TopicName func(id [16]byte) string
-	// CheckGroup returns what is wrong with a group's name.
+	// CheckGroup validates a group id.
 	CheckGroup func(group string) error
 	Code       func(error) kafka.Code
-	// Verify makes sure that a partition of __consumer_offsets is in the open transaction of the
-	// request's producer. Before that it looks where his last one there ended, which it returns, see
-	// coordinator.Producer. It is asked for TxnOffsetCommit alone.
+	// Verify checks that a partition of __consumer_offsets is in the producer's open transaction.
+	// It returns the offset at which the producer's last transaction ended in that partition, read
+	// before the check; see coordinator.Producer. It is called only for TxnOffsetCommit.
 	Verify func(ctx context.Context, partition int32, req *kmsg.TxnOffsetCommitRequest) (ended base.Offset, err error)
 }
 
-// Serve translates a request of Kafka's protocol for the group coordinator.
+// Serve handles a Kafka group request.
 func (b *Server) Serve(ctx context.Context, c kafka.Client, req kmsg.Request) kmsg.Response {
 	switch req := req.(type) {
 	case *kmsg.ConsumerGroupHeartbeatRequest:
@@ -61,10 +62,10 @@ func (b *Server) Serve(ctx context.Context, c kafka.Client, req kmsg.Request) km
 	case *kmsg.DeleteGroupsRequest:
 		return b.deleteGroups(ctx, c, req)
 	}
-	return req.ResponseKind() // not advertised, so it does not come
+	return req.ResponseKind() // unreachable: the API is not advertised
 }
 
-// told is an error as an answer tells it.
+// errorFields returns the error code and message of a response for err.
 func (b *Server) told(err error) (code int16, text *string) {
 	if err == nil {
 		return 0, nil
@@ -73,8 +74,7 @@ func (b *Server) told(err error) (code int16, text *string) {
 	return int16(b.Code(err)), &s
 }
 
-// distinct returns names without those that came before: what a request names many
-// times is answered once.
+// distinct removes duplicates from names in place, so that each name gets one response.
 func distinct(names []string) []string {
 	seen := make(map[string]struct{}, len(names))
 	return slices.DeleteFunc(names, func(name string) bool {
@@ -126,13 +126,13 @@ func (b *Server) heartbeat(ctx context.Context, c kafka.Client, req *kmsg.Consum
 	return resp
 }
 
-// What ConsumerGroupDescribe calls the kinds of members.
+// Member types in ConsumerGroupDescribe.
 const (
 	memberTypeClassic  = 0
-	memberTypeConsumer = 1 // KIP-848's
+	memberTypeConsumer = 1 // KIP-848
 )
 
-// unknownOperations says that authorized operations are not told.
+// unknownOperations means that authorized operations are not reported.
 const unknownOperations = -1 << 31
 
 func (b *Server) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
@@ -145,7 +145,7 @@ func (b *Server) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerG
 		case group == "":
 			err = b.CheckGroup(group)
 		case err == nil && d.Protocol != coordinator.ProtocolConsumer:
-			err = coordinator.UnknownGroup(group) // so tools ask DescribeGroups
+			err = coordinator.UnknownGroup(group) // makes tools fall back to DescribeGroups
 		}
 		if err != nil {
 			o.ErrorCode, o.ErrorMessage = b.told(err)
@@ -191,8 +191,8 @@ func (b *Server) describeGroup(ctx context.Context, group string) (coordinator.G
 	return co.DescribeGroup(ctx, group)
 }
 
-// describeGroups is for groups of the classic protocol, and those that only hold
-// offsets. By KIP-848 a group of the other protocol is not found here.
+// describeGroups describes classic groups and groups that only store offsets. As KIP-848 specifies,
+// it reports KIP-848 groups as not found.
 func (b *Server) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
 	for _, group := range distinct(req.Groups) {
@@ -212,9 +212,9 @@ func (b *Server) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsReq
 				o.Members = append(o.Members, om)
 			}
 			if d.Protocol == coordinator.ProtocolNone {
-				o.Protocol = "" // it has members neither of the one kind nor the other
+				o.Protocol = "" // the group only stores offsets
 			}
-		case req.Version < 6 && b.Code(err) == kafka.GroupIDNotFound: // Dead says it
+		case req.Version < 6 && b.Code(err) == kafka.GroupIDNotFound: // reported as state Dead
 		default:
 			o.ErrorCode, o.ErrorMessage = b.told(err)
 		}
@@ -238,7 +238,7 @@ func (b *Server) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) km
 		o := kmsg.NewListGroupsResponseGroup()
 		o.Group, o.GroupState, o.GroupType = g.Group, string(g.State), string(g.Protocol)
 		if g.Protocol == coordinator.ProtocolNone {
-			o.GroupType = string(coordinator.ProtocolClassic) // as Kafka has it
+			o.GroupType = string(coordinator.ProtocolClassic) // as in Kafka
 		}
 		o.ProtocolType = g.ProtocolType
 		if containsFold(req.StatesFilter, o.GroupState) && containsFold(req.TypesFilter, o.GroupType) {
@@ -248,8 +248,7 @@ func (b *Server) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) km
 	return resp
 }
 
-// containsFold reports whether an empty list, which filters nothing, or one that has
-// s lets s through.
+// containsFold reports whether list contains s, ignoring case. An empty list matches everything.
 func containsFold(list []string, s string) bool {
 	for _, l := range list {
 		if strings.EqualFold(l, s) {

@@ -19,8 +19,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// A group of KIP-848 with two members that share, one that leaves, and commits that
-// a later member begins at.
+// Two members share a KIP-848 group, one leaves, and a later member resumes from the committed
+// offsets.
 func TestGroup(t *testing.T) {
 	log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) {
 		c.Groups = leat.GroupsConfig{HeartbeatInterval: 100 * time.Millisecond, OffsetsPartitions: 3}
@@ -54,7 +54,7 @@ func TestGroup(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, described["workers"].Members, 1)
 
-	// A member inside the process joins the same group.
+	// An in-process member joins the same group.
 	inside, err := log.JoinGroup(ctx, "workers", []string{"work"})
 	require.NoError(t, err)
 	soon := func() context.Context {
@@ -67,7 +67,7 @@ func TestGroup(t *testing.T) {
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
 		}
-		one.PollFetches(soon()) // it gives up partitions as it polls
+		one.PollFetches(soon()) // polling revokes partitions
 		return len(inside.Assignment()) == 2
 	}, 30*time.Second, 10*time.Millisecond)
 	require.NoError(t, inside.Close())
@@ -79,8 +79,8 @@ func TestGroup(t *testing.T) {
 	}, 30*time.Second, 20*time.Millisecond)
 }
 
-// A group of the classic protocol: two members share, one leaves, what is committed is
-// where a later member begins.
+// Two members share a classic group, one leaves, and a later member resumes from the committed
+// offsets.
 func TestClassicGroup(t *testing.T) {
 	log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.Groups.OffsetsPartitions = 3 }))
 	ctx := kafkatest.Context(t)
@@ -114,7 +114,7 @@ func TestClassicGroup(t *testing.T) {
 		})
 	}
 	total := 0
-	for total < 2 { // cooperative: perhaps nothing at first
+	for total < 2 { // cooperative rebalance: the first assignment may be empty
 		select {
 		case n := <-assigned:
 			total += n
@@ -150,9 +150,8 @@ func TestClassicGroup(t *testing.T) {
 	}, 30*time.Second, 20*time.Millisecond)
 }
 
-// A member inside the process joins a group of a client that speaks the classic protocol,
-// takes its share, and leaves again. Each record is read once, from where the one before
-// had committed.
+// An in-process member joins a classic client's group, takes its share of partitions and leaves.
+// Each record is consumed once, since each owner resumes from the previous owner's commit.
 func TestGroupOfBothProtocols(t *testing.T) {
 	log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) {
 		c.Groups = leat.GroupsConfig{OffsetsPartitions: 3, InitialRebalanceDelay: -1}
@@ -191,7 +190,7 @@ func TestGroupOfBothProtocols(t *testing.T) {
 			return len(seen) == produced
 		}, 30*time.Second, 10*time.Millisecond)
 	}
-	var shares sync.Map // partition of the client's -> true
+	var shares sync.Map // set of the client's partitions
 	classic := kafkatest.Client(t, addr, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("work"), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.HeartbeatInterval(50*time.Millisecond), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.Balancers(kgo.CooperativeStickyBalancer()), kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, a map[string][]int32) {
 		for _, n := range a["work"] {
 			shares.Store(n, true)

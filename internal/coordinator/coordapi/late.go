@@ -27,7 +27,7 @@ func isLate(err error) bool {
 	return errors.Is(err, coordinator.ErrLate) || errors.Is(err, txn.ErrLate)
 }
 
-// origin identifies the sender of a request for the group coordinator.
+// origin identifies the sender of a request to the group coordinator.
 func origin(c kafka.Client, a base.Arrival) coordinator.Origin {
 	return coordinator.Origin{Client: c.ID + "@" + c.Host, Arrival: a}
 }

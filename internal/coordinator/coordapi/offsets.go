@@ -16,7 +16,7 @@ import (
 func (b *Server) commitOffsets(ctx context.Context, c kafka.Client, req *kmsg.OffsetCommitRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	var list []coordinator.OffsetCommit
-	var codes []*int16 // of the offsets in list
+	var codes []*int16 // error codes, parallel to list
 	var all []*int16
 	resp.Topics = make([]kmsg.OffsetCommitResponseTopic, len(req.Topics))
 	for i := range req.Topics {
@@ -78,14 +78,15 @@ func (b *Server) commitOffsets(ctx context.Context, c kafka.Client, req *kmsg.Of
 	return resp
 }
 
-// wantedOffsets are those of a topic that a fetch asks for.
+// wantedOffsets are the partitions of one topic in an OffsetFetch request.
 type wantedOffsets struct {
 	topic      string
 	id         [16]byte
 	partitions []int32
 }
 
-// fetchGroupOffsets is an OffsetFetch of one group. all is a request without topics.
+// fetchGroupOffsets fetches the offsets of one group. all is set for a request without a topic
+// list.
 func (b *Server) fetchGroupOffsets(ctx context.Context, req coordinator.FetchRequest, all bool, want []wantedOffsets) ([]coordinator.CommittedOffset, error) {
 	co, err := b.Coordinator(ctx, req.Group, false)
 	if err != nil {
@@ -121,7 +122,7 @@ func (b *Server) fetchOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest)
 		}
 		offsets, err := b.fetchGroupOffsets(ctx, coordinator.FetchRequest{Group: req.Group, RequireStable: req.RequireStable}, req.Topics == nil && req.Version >= 2, want)
 		resp.ErrorCode, _ = b.told(err)
-		if err != nil && req.Version < 2 { // the partitions tell it
+		if err != nil && req.Version < 2 { // these versions report errors per partition
 			for _, t := range req.Topics {
 				for _, p := range t.Partitions {
 					offsets = append(offsets, coordinator.CommittedOffset{Topic: t.Topic, Partition: p, Offset: base.NoOffset, LeaderEpoch: -1})
@@ -154,7 +155,7 @@ func (b *Server) fetchOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest)
 	return resp
 }
 
-// fetchGroup is for the versions that name groups, and from 10 on topics by id.
+// fetchGroup handles one group of OffsetFetch v8+. From v10 on, topics are identified by id.
 func (b *Server) fetchGroup(ctx context.Context, req *kmsg.OffsetFetchRequest, g *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group = g.Group

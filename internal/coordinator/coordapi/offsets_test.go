@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// A client has given up a commit, and the connection with it, and has committed anew over
-// another: what still comes over the first is not carried out, and has no answer.
+// A client abandons a commit and its connection, and commits again on a new connection. The commit
+// that arrives late on the old connection is not applied and gets no response.
 func TestCommitOverAFormerConnection(t *testing.T) {
 	log := leattest.New(t)
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
@@ -31,7 +31,7 @@ func TestCommitOverAFormerConnection(t *testing.T) {
 	pooled, former, later := kafkatest.Dial(t, addr), kafkatest.Dial(t, addr), kafkatest.Dial(t, addr)
 	require.Zero(t, former.Ask(commit(5)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
 	require.Zero(t, later.Ask(commit(9)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
-	// A fetch that waits holds the commit back until the end of the connection has arrived too.
+	// A waiting fetch delays the commit until the broker has also received the connection's close.
 	former.Send(&kmsg.FetchRequest{Version: 4, ReplicaID: -1, MaxWaitMillis: 500, MinBytes: 1, MaxBytes: 1,
 		Topics: []kmsg.FetchRequestTopic{{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1}}}}})
 	former.Send(commit(6))

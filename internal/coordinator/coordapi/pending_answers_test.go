@@ -10,20 +10,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestOffsetsInTransactionsAnswers commits offsets within transactions as clients of each age do, and
-// compares the answers with those of Apache Kafka 4.3.1.
+// TestTxnOffsetCommitResponsesMatchKafka commits offsets in transactions with each request version,
+// and compares the responses with those of Apache Kafka 4.3.1.
 func TestOffsetsInTransactionsAnswers(t *testing.T) {
 	testAnswers(t, "testdata/kafka-transactions.txt", nil, func(a *groupAsker) { (&producerAsker{groupAsker: a}).run() })
 }
 
-// producerAsker is a groupAsker that is a producer with a transactional id too.
+// producerClient is a groupClient that is also a transactional producer.
 type producerAsker struct {
 	*groupAsker
 	id    int64
 	epoch int16
 }
 
-// again does what has to wait for the transaction before, which may still be ending.
+// again retries a request while the previous transaction is still ending.
 func (a *producerAsker) again(ask func() (code int16)) (code int16) {
 	require.Eventually(a.t, func() bool {
 		code = ask()
@@ -40,7 +40,7 @@ func (a *producerAsker) init() {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	id := a.name("x")
 	req.TransactionalID, req.TransactionTimeoutMillis = &id, 60_000
-	find := kmsg.NewPtrFindCoordinatorRequest() // the first makes the topic of the transactions
+	find := kmsg.NewPtrFindCoordinatorRequest() // the first request creates __transaction_state
 	find.CoordinatorKey, find.CoordinatorType = id, 1
 	a.again(func() int16 { return a.ask(3, find).(*kmsg.FindCoordinatorResponse).ErrorCode })
 	code := a.again(func() int16 {
@@ -65,7 +65,7 @@ func (a *producerAsker) end(commit bool) {
 	a.say("end %t -> %s", commit, errorName(code))
 }
 
-// offer commits within the transaction, for partition 0 of t.
+// offer commits an offset for partition 0 of t in the transaction.
 func (a *producerAsker) offer(version int16, group, member string, generation int32, offset int64) {
 	a.offerOf(version, group, member, generation, "-", "t", 0, offset, "")
 }
@@ -85,7 +85,8 @@ func (a *producerAsker) offerOf(version int16, group, member string, generation 
 	a.say("offer/%d %q by %q instance %s in %s of %s-%d: %d -> %s", version, group, member, instance, a.in(generation), topic, partition, offset, errorName(code))
 }
 
-// committed asks for what counts, and for what is stable. Kafka answers EndTxn before all markers are written.
+// committed fetches the offset with and without RequireStable. Kafka responds to EndTxn before all
+// markers are written.
 func (a *producerAsker) committed(group string, settled bool) {
 	for _, stable := range []bool{true, false} {
 		req := kmsg.NewPtrOffsetFetchRequest()
@@ -104,7 +105,7 @@ func (a *producerAsker) run() {
 	a.prepare()
 	a.init()
 	a.say("\n# A group of offsets alone")
-	a.offer(3, "simple", "", -1, 1) // nothing is open
+	a.offer(3, "simple", "", -1, 1) // no transaction is open
 	a.offer(4, "simple", "", -1, 1)
 	a.add("simple")
 	for version := range int16(5) {
@@ -194,7 +195,7 @@ func (a *producerAsker) run() {
 		older.offer(version, "simple", "", -1, 21)
 	}
 	a.committed("simple", true)
-	a.offer(5, "simple", "", -1, 22) // which adds the group (KIP-890)
+	a.offer(5, "simple", "", -1, 22) // adds the group implicitly (KIP-890)
 	a.committed("simple", false)
 	a.end(true)
 	a.committed("simple", true)

@@ -12,12 +12,12 @@ import (
 	"github.com/leatlog/leat/kafka"
 )
 
-// commitPendingOffsets answers TxnOffsetCommit (KIP-98, KIP-447): offsets that count if the
-// transaction of the producer is committed.
+// commitPendingOffsets handles TxnOffsetCommit (KIP-98, KIP-447). The offsets take effect if the
+// producer's transaction commits.
 func (b *Server) commitPendingOffsets(ctx context.Context, c kafka.Client, req *kmsg.TxnOffsetCommitRequest) kmsg.Response {
 	resp := kmsg.NewPtrTxnOffsetCommitResponse()
 	var list []coordinator.OffsetCommit
-	var codes []*int16 // of the offsets in list
+	var codes []*int16 // error codes, parallel to list
 	resp.Topics = make([]kmsg.TxnOffsetCommitResponseTopic, len(req.Topics))
 	for i := range req.Topics {
 		t, o := &req.Topics[i], &resp.Topics[i]
@@ -50,7 +50,7 @@ func (b *Server) commitPendingOffsets(ctx context.Context, c kafka.Client, req *
 	return resp
 }
 
-// pendingCode is the code of an error that concerns the whole request, as Kafka tells it here.
+// pendingCode returns the code that Kafka uses for a request-level error of TxnOffsetCommit.
 func (b *Server) pendingCode(version int16, err error) kafka.Code {
 	switch code := b.Code(err); {
 	case code == kafka.ProducerFenced:
@@ -62,8 +62,8 @@ func (b *Server) pendingCode(version int16, err error) kafka.Code {
 	}
 }
 
-// commitPending makes sure that the transaction is open, and commits. If it ended in between, it looks once
-// more: another one may be open.
+// commitPending verifies that the transaction is open and commits the offsets. If the transaction
+// ended in between, it retries once, since a new one may be open.
 func (b *Server) commitPending(ctx context.Context, req *kmsg.TxnOffsetCommitRequest, commit coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
 	if len(commit.Offsets) == 0 {
 		return nil, nil
@@ -88,7 +88,8 @@ func (b *Server) commitPending(ctx context.Context, req *kmsg.TxnOffsetCommitReq
 	}
 }
 
-// commitParts commits as many requests as it takes. After an error some of the offsets may be committed.
+// commitParts commits the offsets in as many requests as needed. After an error, some of them may
+// be committed.
 func commitParts(ctx context.Context, co *coordinator.Coordinator, commit coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
 	for part := range coordinator.CommitParts(commit.Group, commit.Offsets) {
 		commit.Offsets = part

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/kafka"
 )
 
-// endingLog keeps nothing; the transaction of its producer ended at an offset.
+// endingLog stores nothing. Its producer's last transaction ended at offset ended.
 type endingLog struct{ ended base.Offset }
 
 func (l *endingLog) Append(context.Context, []coordinator.KV) error { return nil }
@@ -32,7 +32,7 @@ func (l *endingLog) Replay(context.Context, func(coordinator.Entry) error) error
 func (l *endingLog) Since() time.Time                                            { return time.Time{} }
 func (l *endingLog) Confirm(context.Context) error                               { return nil }
 
-// oneTopic is t, with two partitions.
+// oneTopic has the single topic t, with two partitions.
 type oneTopic struct{}
 
 func (oneTopic) Topic(name string) (coordinator.Topic, bool) {
@@ -47,7 +47,7 @@ func TestOffsetsInATransaction(t *testing.T) {
 		Logs: func(context.Context, int32) (coordinator.Log, error) { return log, nil }})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, co.Close()) }()
-	var ended []base.Offset // what Verify answers
+	var ended []base.Offset // results of Verify
 	notOpen := errors.New("not open")
 	s := coordapi.Server{
 		Coordinator: func(context.Context, string, bool) (*coordinator.Coordinator, error) { return co, nil },
@@ -91,7 +91,7 @@ func TestOffsetsInATransaction(t *testing.T) {
 			require.EqualValues(t, 1, topic.Partitions[0].Partition)
 			codes = append(codes, kafka.Code(topic.Partitions[0].ErrorCode))
 		}
-		require.Empty(t, ended, "each look is used")
+		require.Empty(t, ended, "every Verify result is consumed")
 		return codes
 	}
 	both := func(c kafka.Code) []kafka.Code { return []kafka.Code{c, c} }

@@ -16,13 +16,16 @@ import (
 	"github.com/leatlog/leat/kafka"
 )
 
-// Transactions answers Kafka's transactional APIs with a coordinator. It is a kafka.Transactions.
+// Transactions serves Kafka's transaction APIs with a transaction coordinator. It implements
+// kafka.Transactions.
 type Transactions struct {
-	// Coordinator returns this node's, nil if there are no transactions yet and create is false.
+	// Coordinator returns this node's coordinator, or nil if there are no transactions yet and
+	// create is false.
 	Coordinator func(ctx context.Context, create bool) (*txn.Coordinator, error)
-	// GroupPartition returns the partition of __consumer_offsets that has a group's offsets.
+	// GroupPartition returns a group's partition of __consumer_offsets.
 	GroupPartition func(ctx context.Context, group string) (int32, error)
-	// Engine finds the coordinator of an id, ends transactions in partitions whatever that says, and holds commits back.
+	// Engine finds the coordinator of a transactional id, writes markers without consulting that
+	// coordinator, and pauses commits.
 	Engine interface {
 		TransactionCoordinatorOf(ctx context.Context, id string) (node int32, err error)
 		Admit(ctx context.Context, req *txn.AddRequest, here func(ctx context.Context, req *txn.AddRequest) error) error
@@ -62,11 +65,11 @@ func (t *Transactions) Serve(ctx context.Context, c kafka.Client, req kmsg.Reque
 	case *kmsg.ListTransactionsRequest:
 		return t.list(ctx, req)
 	}
-	return req.ResponseKind() // not advertised, so it does not come
+	return req.ResponseKind() // unreachable: the API is not advertised
 }
 
-// told is the code of an error. Clients know PRODUCER_FENCED from a version of each API on only, and
-// take INVALID_PRODUCER_EPOCH for the same before.
+// errorCode returns the error code for err. API versions that predate PRODUCER_FENCED get
+// INVALID_PRODUCER_EPOCH instead.
 func (t *Transactions) told(err error, knowsFenced bool) int16 {
 	code := t.Code(err)
 	if code == kafka.ProducerFenced && !knowsFenced {
@@ -102,7 +105,8 @@ func (t *Transactions) init(ctx context.Context, c kafka.Client, req *kmsg.InitP
 	return resp
 }
 
-// add makes partitions part of a transaction. Only InitProducerID makes the first coordinator.
+// add adds partitions to a transaction. It does not create the coordinator; only InitProducerID
+// does.
 func (t *Transactions) add(ctx context.Context, c kafka.Client, id string, p txn.Producer, partitions []txn.TopicPartition) error {
 	co, err := t.Coordinator(ctx, false)
 	if err != nil {
@@ -116,7 +120,7 @@ func (t *Transactions) add(ctx context.Context, c kafka.Client, id string, p txn
 	})
 }
 
-// unknownID is the error for a producer where there have never been transactions.
+// unknownID returns the error for a producer when no coordinator has been created yet.
 func unknownID(id string, p txn.Producer) error {
 	return &txn.TransactionError{TransactionalID: id, Producer: &p, State: txn.StateDead, Err: txn.ErrIDMapping}
 }
@@ -197,8 +201,8 @@ func (t *Transactions) end(ctx context.Context, c kafka.Client, req *kmsg.EndTxn
 	return resp
 }
 
-// writeMarkers is for coordinators on other nodes, and for administrators, who end a transaction that
-// its coordinator does not know of.
+// writeMarkers handles WriteTxnMarkers, sent by coordinators on other nodes and by administrators
+// who end a hanging transaction.
 func (t *Transactions) writeMarkers(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) kmsg.Response {
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	list := make([]txn.Markers, len(req.Markers))
@@ -296,7 +300,7 @@ func (t *Transactions) Admit(ctx context.Context, p kafka.TransactionalProducer,
 	return t.Engine.Admit(ctx, &txn.AddRequest{TransactionalID: p.TransactionalID, Producer: txn.Producer{ID: p.ProducerID, Epoch: p.Epoch}, Partitions: list, TV2: add}, t.admitHere)
 }
 
-// admitHere is Admit by this node's coordinator.
+// admitHere implements Admit with this node's coordinator.
 func (t *Transactions) admitHere(ctx context.Context, req *txn.AddRequest) error {
 	co, err := t.Coordinator(ctx, false)
 	switch {
@@ -310,13 +314,13 @@ func (t *Transactions) admitHere(ctx context.Context, req *txn.AddRequest) error
 	missing, err := co.Verify(ctx, *req)
 	if err == nil && len(missing) > 0 {
 		err = &kafka.Error{Code: kafka.TransactionAbortable,
-			Text: fmt.Sprintf("transactional id %q: partition %d of topic %q is no part of its transaction: abort it and begin anew", req.TransactionalID, missing[0].Partition, missing[0].Topic)}
+			Text: fmt.Sprintf("transactional id %q: partition %d of topic %q is not part of the transaction: abort it and begin a new one", req.TransactionalID, missing[0].Partition, missing[0].Topic)}
 	}
 	return err
 }
 
-// AdmitOffsets is Admit for the offsets of a group, which lie in a partition of __consumer_offsets. It
-// calls look each time before it asks: there the producer's last transaction may be ending.
+// AdmitOffsets is like Admit for a group's partition of __consumer_offsets. It retries while the
+// producer's previous transaction is still ending there, and calls look before each attempt.
 func (t *Transactions) AdmitOffsets(ctx context.Context, clock base.Clock, partition int32, req *kmsg.TxnOffsetCommitRequest, look func()) error {
 	ask := &txn.AddRequest{TransactionalID: req.TransactionalID, Producer: txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
 		Partitions: offsetsOf(partition), TV2: req.Version >= 5}
