@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// The assignors' names in Kafka's protocol: a server-side assignor goes by one
-// in ConsumerGroupHeartbeat, a client-side one in JoinGroup.
+// Assignor names in Kafka's protocol. Server-side assignors are named in ConsumerGroupHeartbeat,
+// client-side assignors in JoinGroup.
 const (
 	NameRange             = "range"
 	NameRoundRobin        = "roundrobin"
@@ -17,48 +17,45 @@ const (
 	NameUniform           = "uniform"
 )
 
-// Partitions is a set of partitions by topic. What this package returns has
-// the lists ascending and no empty ones.
+// Partitions is a set of partitions by topic. In values returned by this package, every list is
+// sorted and non-empty.
 type Partitions map[string][]int32
 
-// Assignment is what each member, by its id, is to read. Every member has an
-// entry.
+// Assignment maps member ids to their partitions. Every member has an entry.
 type Assignment map[string]Partitions
 
-// Member is what an assignor knows of one consumer.
+// Member describes a consumer to an assignor.
 type Member struct {
 	// ID is the member id, unique in the group.
 	ID string
-	// InstanceID is group.instance.id of a static member, else empty. range and
-	// roundrobin order by it, so that a static member that comes back under a
-	// new id has the place it had.
+	// InstanceID is a static member's group.instance.id, or empty. range and roundrobin sort by it,
+	// so that a static member keeps its position when it rejoins with a new member id.
 	InstanceID string
-	// Rack is the member's rack; no assignor looks at it yet.
+	// Rack is the member's rack. No assignor uses it yet.
 	Rack string
-	// Topics are the subscribed topics, in any order; doubles count once.
+	// Topics are the subscribed topics, in any order. Duplicates are ignored.
 	Topics []string
-	// Owned is what the member owns, or was assigned last. What does not exist
-	// any more, or is not subscribed to, is ignored. A partition that two
-	// members claim stays with the higher Generation, then the lower ID.
+	// Owned are the partitions that the member owns or was last assigned. Deleted and unsubscribed
+	// partitions are ignored. If two members claim a partition, the higher Generation wins, then
+	// the lower ID.
 	Owned Partitions
-	// Generation is when Owned was assigned. It counts for the classic
-	// protocol's sticky assignors only: the coordinator of a KIP-848 group knows
-	// the owners and leaves it 0.
+	// Generation is the generation in which Owned was assigned. It matters only for the classic
+	// protocol's sticky assignors; the coordinator of a KIP-848 group knows the owners and leaves
+	// it 0.
 	Generation int32
 }
 
-// Func is an assignor. Members are in any order and have distinct ids;
-// partitions has the partition count of each topic that exists. A subscribed
-// topic that is not there, or has no partitions, is left out.
+// Func is an assignor. Members may be in any order and must have distinct ids. partitions holds the
+// partition count of each existing topic. Subscribed topics that do not exist or have no partitions
+// are skipped.
 type Func func(members []Member, partitions map[string]int32) Assignment
 
-// ServerNames is the names that Server knows, for messages.
+// ServerNames lists the names that Server accepts, for use in error messages.
 const ServerNames = "uniform, range or roundrobin"
 
-// Server returns the server-side assignor of that name (KIP-848's
-// group.consumer.assignors), one of ServerNames. It reports whether there is one.
-// Kafka's brokers come with uniform and range; roundrobin is there for groups that
-// had it with the classic protocol.
+// Server returns the named server-side assignor (KIP-848's group.consumer.assignors) and whether it
+// exists; see ServerNames. Kafka's brokers ship uniform and range. roundrobin is provided for
+// groups that used it with the classic protocol.
 func Server(name string) (Func, bool) {
 	switch name {
 	case NameUniform:
@@ -71,9 +68,8 @@ func Server(name string) (Func, bool) {
 	return nil, false
 }
 
-// Client returns the client-side assignor of that name, as the classic
-// protocol's members list them (partition.assignment.strategy). It reports
-// whether there is one.
+// Client returns the named client-side assignor (the classic protocol's
+// partition.assignment.strategy) and whether it exists.
 func Client(name string) (Func, bool) {
 	switch name {
 	case NameRange:
@@ -88,7 +84,7 @@ func Client(name string) (Func, bool) {
 	return nil, false
 }
 
-// Count returns how many partitions are in p.
+// Count returns the number of partitions in p.
 func (p Partitions) Count() int {
 	n := 0
 	for _, list := range p {
@@ -106,8 +102,8 @@ func newAssignment(members []Member) Assignment {
 	return a
 }
 
-// byPlace returns the members in the order that range and roundrobin deal in:
-// static ones first, by instance id, then the others by member id.
+// inAssignmentOrder sorts members as range and roundrobin require: static members first, by
+// instance id, then dynamic members by member id.
 func byPlace(members []Member) []*Member {
 	out := make([]*Member, len(members))
 	for i := range members {
@@ -125,9 +121,8 @@ func byPlace(members []Member) []*Member {
 	return out
 }
 
-// subscribers returns, for each existing topic with partitions that somebody
-// subscribes to, the indexes into members of its subscribers, ascending, and
-// the names of those topics, ascending.
+// subscribers returns the subscribed topics that have partitions and, for each, its subscribers as
+// indexes into members. Both are in ascending order.
 func subscribers(members []*Member, partitions map[string]int32) (byTopic map[string][]int32, topics []string) {
 	byTopic = make(map[string][]int32)
 	for i, m := range members {
@@ -137,7 +132,7 @@ func subscribers(members []*Member, partitions map[string]int32) (byTopic map[st
 			}
 			list := byTopic[t]
 			if n := len(list); n > 0 && list[n-1] == int32(i) {
-				continue // named twice
+				continue // duplicate topic
 			}
 			byTopic[t] = append(list, int32(i))
 		}

@@ -93,7 +93,7 @@ func TestByName(t *testing.T) {
 	require.False(t, ok)
 }
 
-// group draws topics and members; equal ones subscribe to the same topics.
+// group draws topics and members. If equal is set, all members have the same subscription.
 func group(t *rapid.T, equal bool) ([]Member, map[string]int32) {
 	partitions := map[string]int32{}
 	var topics []string
@@ -121,8 +121,8 @@ func group(t *rapid.T, equal bool) ([]Member, map[string]int32) {
 	return members, partitions
 }
 
-// checkComplete fails unless each partition that has a subscriber is with
-// exactly one of them, and nothing else is with anybody.
+// checkComplete fails unless each subscribed partition is assigned to exactly one of its
+// subscribers and nothing else is assigned.
 func checkComplete(t require.TestingT, members []Member, partitions map[string]int32, a Assignment) {
 	require.Len(t, a, len(members))
 	owner := map[string]map[int32]string{}
@@ -187,8 +187,8 @@ func TestCompleteAndDeterministic(t *testing.T) {
 	}
 }
 
-// TestRelieved checks balance for different subscriptions against a plain
-// search: no chain of hand-overs leads from a member to one with two less.
+// Checks balance for unequal subscriptions against a naive search: no chain of transfers leads from
+// a member to a member with two fewer partitions.
 func TestRelieved(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		members, partitions := group(t, false)
@@ -217,7 +217,7 @@ func TestRelieved(t *testing.T) {
 	})
 }
 
-// own returns the members with what a gives them as what they own.
+// own returns the members with Owned set from a.
 func own(members []Member, a Assignment) []Member {
 	out := slices.Clone(members)
 	for i := range out {
@@ -226,12 +226,12 @@ func own(members []Member, a Assignment) []Member {
 	return out
 }
 
-// moves counts the partitions that are with another member in b than in a.
+// moves counts the partitions whose owner differs between a and b.
 func moves(a, b Assignment) int {
 	n := 0
 	for id, parts := range a {
 		if _, stayed := b[id]; !stayed {
-			continue // somebody has to take those of one that left
+			continue // the partitions of a departed member must move
 		}
 		for topic, list := range parts {
 			for _, p := range list {
@@ -275,8 +275,8 @@ func TestStickyWithOtherSubscriptions(t *testing.T) {
 	})
 }
 
-// TestCooperative runs rounds until nobody revokes: at no time may a partition
-// be given to one while another owns it, and the end is what Sticky wants.
+// Rebalances until no member revokes. A partition is never assigned while another member owns it,
+// and the final assignment matches Sticky's.
 func TestCooperative(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		members, partitions := group(t, rapid.Bool().Draw(t, "equal"))
@@ -333,8 +333,8 @@ func big(equal bool) ([]Member, map[string]int32) {
 	return members, partitions
 }
 
-// BenchmarkAssign is 1,000 members and 10,000 partitions: from nothing, and
-// with one member that has just joined.
+// BenchmarkAssign assigns 10,000 partitions to 1,000 members, from scratch and after one member
+// joins.
 func BenchmarkAssign(b *testing.B) {
 	for _, name := range []string{"range", "roundrobin", "sticky", "uniform"} {
 		for _, equal := range []bool{true, false} {

@@ -1,35 +1,32 @@
-// Package assignor decides which member of a consumer group reads which
-// partitions. Every assignor is a pure function of its input: no clock, no
-// randomness, no order of a map shows in the result, so two coordinators that
-// see the same group agree.
+// Package assignor assigns partitions to the members of a consumer group. Every assignor is a pure
+// function: the result does not depend on the clock, randomness or map order, so two coordinators
+// compute the same assignment for the same group.
 //
-// # Nouns
+// # Concepts
 //
-// A [Member] is one consumer with its subscribed topics and what it owns now.
-// A [Partitions] is a set of partitions by topic, each list ascending. An
-// [Assignment] gives each member its Partitions; every member has an entry, if
-// need be an empty one.
+// A [Member] is a consumer with its subscribed topics and owned partitions. [Partitions] is a set
+// of partitions by topic, with each list sorted. An [Assignment] maps every member to its
+// Partitions, which may be empty.
 //
-// # The assignors
+// # Assignors
 //
-//	name                where it runs            balance             moves on a change
+//	name                where it runs            balance             partitions moved on a change
 //	range               client and server side   per topic           many
-//	roundrobin          client and server side   over all topics     many
-//	sticky              client side              over all topics     the fewest
-//	cooperative-sticky  client side, KIP-429     over all topics     the fewest, in two steps
-//	uniform             server side, KIP-848     over all topics     the fewest
+//	roundrobin          client and server side   across topics       many
+//	sticky              client side              across topics       minimal
+//	cooperative-sticky  client side, KIP-429     across topics       minimal, in two steps
+//	uniform             server side, KIP-848     across topics       minimal
 //
-// All of them give each partition of a topic that somebody subscribes to, to
-// exactly one of its subscribers; cooperative-sticky alone holds back, for one
-// round, a partition that its owner has to let go of first.
+// Every assignor gives each partition of a subscribed topic to exactly one subscriber. The
+// exception is cooperative-sticky, which leaves a partition unassigned for one rebalance if its
+// owner must revoke it first.
 //
-// Where all members subscribe to the same topics, the balanced ones differ by
-// one partition at most. Where they do not, no member can be relieved any more:
-// there is no chain of hand-overs from a member to one that has two or more
-// partitions less.
+// If all members have the same subscription, the balancing assignors give them partition counts
+// that differ by at most one. Otherwise the result cannot be improved: there is no chain of
+// partition transfers from any member to a member with at least two fewer partitions.
 //
-// # Bytes and concurrency
+// # Ownership and concurrency
 //
-// The input is read and never kept or changed; what is returned belongs to the
-// caller. The functions may run concurrently on the same input.
+// Inputs are neither retained nor modified, and results belong to the caller. The functions may run
+// concurrently on the same input.
 package assignor

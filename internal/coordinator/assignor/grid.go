@@ -6,23 +6,23 @@ import (
 	"strings"
 )
 
-// nobody is the index of no member.
+// noMember is the member index of an unowned partition.
 const nobody = int32(-1)
 
-// grid is the state of a balanced assignment: topics and members by index, in
-// the order of their names, and who has each partition.
+// grid is the working state of a balanced assignment: the owner of each partition. Topics and
+// members are indexed in name order.
 type grid struct {
 	members  []*Member
 	topics   []string
 	subs     [][]int32 // by topic: its subscribers, ascending; never empty
 	topicsOf [][]int32 // by member: its topics, ascending
-	// owner is who has each partition, by topic; had is who had it at the start.
+	// owner holds each partition's current owner, by topic; had holds its initial owner.
 	owner, had [][]int32
-	// load is how many partitions of owner a member has.
+	// load is the number of partitions that each member has in owner.
 	load []int
 }
 
-// newGrid reads the input: what is subscribed to, and who owns what of it.
+// newGrid builds a grid from the members' subscriptions and owned partitions.
 func newGrid(members []Member, partitions map[string]int32) *grid {
 	g := &grid{members: make([]*Member, len(members)), load: make([]int, len(members))}
 	for i := range members {
@@ -54,8 +54,8 @@ func newGrid(members []Member, partitions map[string]int32) *grid {
 				if p < 0 || int(p) >= len(g.owner[t]) {
 					continue
 				}
-				// Members come by ascending id: the lower one keeps it unless the
-				// later one has it of a later generation.
+				// Members are sorted by id, so the lower id wins unless this member has a later
+				// generation.
 				if o := g.owner[t][p]; o == nobody || g.members[o].Generation < member.Generation {
 					g.owner[t][p] = int32(m)
 				}
@@ -84,7 +84,7 @@ func (g *grid) assign(members []Member) Assignment {
 	return g.result(members)
 }
 
-// balance gives every partition an owner and evens out the loads.
+// balance assigns every partition and evens out the loads.
 func (g *grid) balance() {
 	if len(g.topics) == 0 {
 		return
@@ -97,8 +97,8 @@ func (g *grid) balance() {
 	g.relieve()
 }
 
-// homogeneous reports whether all members that subscribe to anything that
-// exists subscribe to the same.
+// homogeneous reports whether all members subscribe to the same existing topics, ignoring members
+// that subscribe to none.
 func (g *grid) homogeneous() bool {
 	for t := range g.subs {
 		if !slices.Equal(g.subs[t], g.subs[0]) {
@@ -108,10 +108,10 @@ func (g *grid) homogeneous() bool {
 	return true
 }
 
-// balanceEqual is for equal subscriptions: each subscriber keeps what it has up
-// to its quota, and the rest goes to those below theirs. The quota is the
-// average rounded down, and one more for as many members as the rest of the
-// division says: first those that have that many already.
+// balanceEqual balances homogeneous subscriptions. Each subscriber keeps its partitions up to its
+// quota, and the rest go to subscribers below their quota. The quota is the average rounded down.
+// The remainder raises the quota of that many members by one, preferring those that already own
+// enough partitions.
 func (g *grid) balanceEqual() {
 	subs := g.subs[0]
 	total := 0
@@ -144,8 +144,8 @@ func (g *grid) balanceEqual() {
 			}
 		}
 	}
-	// Deal the rest in turns rather than member by member: a topic's partitions
-	// then spread over the members.
+	// Assign the rest round-robin rather than filling one member at a time, so that each topic
+	// spreads across members.
 	at := 0
 	for t := range g.owner {
 		for p, m := range g.owner[t] {
@@ -162,8 +162,8 @@ func (g *grid) balanceEqual() {
 	}
 }
 
-// fill gives each partition without an owner to the subscriber with the least;
-// the topics with the fewest subscribers first, because theirs have no choice.
+// fill assigns each unowned partition to its least loaded subscriber. Topics with the fewest
+// subscribers go first, because they are the most constrained.
 func (g *grid) fill() {
 	order := make([]int, len(g.topics))
 	for t := range order {

@@ -1,10 +1,9 @@
 package assignor
 
-// Range deals each topic on its own: its partitions in order, cut into runs of
-// equal length (the first members get one more where it does not come out
-// even), one run for each subscriber in their order. Topics with equally many
-// partitions and the same subscribers are cut alike, which is what a join of two
-// such topics needs. It is Kafka's RangeAssignor.
+// Range is Kafka's RangeAssignor. It splits each topic's partitions into consecutive ranges of
+// equal length, one per subscriber in order; the first subscribers get one extra partition if the
+// division is uneven. Topics with the same partition count and subscribers are split identically,
+// which provides the co-partitioning that joins need.
 func Range(members []Member, partitions map[string]int32) Assignment {
 	out := newAssignment(members)
 	ordered := byPlace(members)
@@ -33,11 +32,10 @@ func Range(members []Member, partitions map[string]int32) Assignment {
 	return out
 }
 
-// ServerRange is KIP-848's server-side "range": runs of consecutive partitions,
-// topics of equal count cut alike, a static member at its place whatever its
-// member id, each topic dealt to its own subscribers only. Range does all of
-// that; the two have names of their own because they are chosen in different
-// places ([Server], [Client]). Neither tries to be sticky.
+// ServerRange is KIP-848's server-side "range" assignor. It assigns consecutive partitions,
+// co-partitions topics of equal size, keeps a static member's position regardless of its member id,
+// and assigns each topic only to its subscribers. It is identical to Range, and has its own name
+// because [Server] selects it rather than [Client]. Neither is sticky.
 func ServerRange(members []Member, partitions map[string]int32) Assignment {
 	return Range(members, partitions)
 }

@@ -2,17 +2,15 @@ package assignor
 
 import "slices"
 
-// relieve evens out the loads where subscriptions differ. From the member with
-// the most it looks for the member with the least that can be reached by
-// hand-overs: x reaches y when x has a partition of a topic that y subscribes
-// to. Along that chain each hands one to the next, as long as the ends differ by
-// two or more.
+// balanceUnequal evens out the loads when subscriptions differ. Member x reaches member y if x owns
+// a partition of a topic that y subscribes to. Starting from the most loaded member, it finds the
+// least loaded member that is transitively reachable. If their loads differ by at least two, each
+// member along the path transfers partitions to the next.
 //
-// A member from which nobody with two less can be reached is done, and so is
-// all it reaches: whatever is found later starts at a member with no more load
-// and ends at one with two less than that, hence outside of what it reaches, and
-// changes nothing there. So every search either improves the balance or takes
-// its members out of the game.
+// A member that reaches no member with at least two fewer partitions is done, and so is every
+// member it reaches. Any later path starts at a member with no more load and ends at a member with
+// at least two fewer, so it lies outside that reachable set and does not change it. Every search
+// therefore either improves the balance or marks its members done.
 func (g *grid) relieve() {
 	held := make([][]int, len(g.members)) // by member: count per topic, parallel to topicsOf
 	for m := range held {
@@ -49,7 +47,7 @@ func (g *grid) relieve() {
 			}
 			continue
 		}
-		// Hand over as much at once as levels the two ends and every link has.
+		// Move enough partitions to level both ends, limited by what each link owns.
 		units := (g.load[source] - g.load[target]) / 2
 		for m := target; m != source; m = s.from[m] {
 			units = min(units, *at(s.from[m], s.via[m]))
@@ -65,18 +63,18 @@ func (g *grid) relieve() {
 	}
 }
 
-// search is a breadth-first search over hand-overs; its slices are reused.
+// search is a breadth-first search over possible transfers. Its slices are reused.
 type search struct {
 	*grid
 	held      [][]int
-	from, via []int32 // by member: who would hand it a partition, of which topic
+	from, via []int32 // by member: the predecessor that would transfer a partition to it, and the topic
 	seenTopic []bool
 	done      []bool
 	queue     []int32 // the members reached, the source first
 }
 
-// run returns the member with the least load that source reaches, the nearest
-// of several, and leaves the way to it in from and via.
+// run returns the least loaded member that source reaches, preferring the nearest, and records the
+// path in from and via.
 func (s *search) run(source int32) int32 {
 	clear(s.seenTopic)
 	for m := range s.from {
@@ -91,7 +89,7 @@ func (s *search) run(source int32) int32 {
 			if s.seenTopic[t] || s.held[m][j] == 0 {
 				continue
 			}
-			s.seenTopic[t] = true // all its subscribers are reached from here on
+			s.seenTopic[t] = true // all of its subscribers are reached below
 			for _, next := range s.subs[t] {
 				if s.from[next] != nobody || s.done[next] {
 					continue
@@ -107,8 +105,8 @@ func (s *search) run(source int32) int32 {
 	return best
 }
 
-// hand moves units partitions of topic t from giver to taker: first those that
-// taker had, then those that giver had not, then the highest.
+// transfer moves units partitions of topic t from giver to taker. It prefers partitions that taker
+// owned initially, then those that giver did not, then the highest numbered.
 func (g *grid) hand(giver, taker, t int32, units int) {
 	owner, had := g.owner[t], g.had[t]
 	wanted := [...]func(p int) bool{

@@ -1,17 +1,17 @@
 package assignor
 
-// RoundRobin lays the partitions of all topics in one line, topics by name, and
-// deals them in turn to the members in their order, passing over those that do
-// not subscribe to the topic. It is Kafka's RoundRobinAssignor. With equal
-// subscriptions it is balanced within one; with others it need not be.
+// RoundRobin is Kafka's RoundRobinAssignor. It lists the partitions of all topics, sorted by topic
+// name, and assigns them to the members in turn, skipping members that do not subscribe to the
+// topic. Loads differ by at most one if all subscriptions are equal, but may be unbalanced
+// otherwise.
 func RoundRobin(members []Member, partitions map[string]int32) Assignment {
 	out := newAssignment(members)
 	ordered := byPlace(members)
 	byTopic, topics := subscribers(ordered, partitions)
-	turn := int32(0) // whose turn it is: an index into ordered
+	turn := int32(0) // index in ordered of the next member
 	for _, topic := range topics {
 		subs := byTopic[topic]
-		at := 0 // the first subscriber whose turn comes
+		at := 0 // index in subs of the next subscriber
 		for at < len(subs) && subs[at] < turn {
 			at++
 		}

@@ -1,24 +1,20 @@
 package assignor
 
-// Sticky balances over all topics and moves as few partitions as that allows
-// away from what members own. It is what Kafka's StickyAssignor is for: the
-// classic protocol's eager rebalance, in which every member has let go of
-// everything and Owned is what it had before. Members say in Generation when
-// they had it, so that one that slept through a rebalance loses its claim.
+// Sticky balances across all topics while moving as few partitions as possible. Like Kafka's
+// StickyAssignor, it is for the classic protocol's eager rebalance, in which every member has
+// revoked all partitions and Owned is its previous assignment. Generation ensures that a member
+// that missed a rebalance loses its claim.
 //
-// Uniform does the same work for KIP-848's groups; what differs is who runs it
-// (a member against the coordinator) and where Owned comes from (the member's
-// word against the coordinator's last target).
+// Uniform is the same algorithm for KIP-848 groups. It runs on the coordinator instead of a member,
+// and takes Owned from the last target assignment instead of from the members.
 func Sticky(members []Member, partitions map[string]int32) Assignment {
 	return newGrid(members, partitions).assign(members)
 }
 
-// CooperativeSticky is Sticky for the classic protocol's cooperative rebalance
-// (KIP-429), in which members keep reading what they own. A partition that has
-// to move is in nobody's assignment this time: its owner sees it gone, revokes
-// it and joins again, and the next call, in which nobody owns it, gives it out.
-// So, unlike with every other assignor here, a subscribed partition may be
-// without a member in one result.
+// CooperativeSticky is Sticky for the classic protocol's cooperative rebalance (KIP-429), in which
+// members keep consuming their partitions. A partition that must move is left unassigned: its owner
+// revokes it and rejoins, and the next call assigns it. It is the only assignor that may leave a
+// subscribed partition unassigned.
 func CooperativeSticky(members []Member, partitions map[string]int32) Assignment {
 	g := newGrid(members, partitions)
 	g.balance()
@@ -32,10 +28,9 @@ func CooperativeSticky(members []Member, partitions map[string]int32) Assignment
 	return g.result(members)
 }
 
-// Uniform is KIP-848's server-side "uniform" and the default of a group: it
-// balances over all topics and moves as few partitions as that allows away from
-// the members that have them. Subscriptions may be equal (each member then has
-// the average, rounded down or up) or differ.
+// Uniform is KIP-848's server-side "uniform" assignor and the default. It balances across all
+// topics while moving as few partitions as possible. Subscriptions may differ; if they are equal,
+// each member gets the average, rounded down or up.
 func Uniform(members []Member, partitions map[string]int32) Assignment {
 	return newGrid(members, partitions).assign(members)
 }
