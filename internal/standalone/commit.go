@@ -24,7 +24,7 @@ func (e *Engine) Rows(context.Context, bool) (engine.Rows, error) {
 // Yield implements engine.Committer. The conflicting write is complete, or Commit has waited for it.
 func (e *Engine) Yield(ctx context.Context, _ int) error { return ctx.Err() }
 
-// rows are those of all tables at one moment.
+// rows is a consistent snapshot of all tables.
 type rows struct{ *store.RowView }
 
 func (r rows) Row(p engine.Partition, key []byte) (store.Row, bool, error) {
@@ -51,7 +51,8 @@ func (r rows) Newest(p engine.Partition) (base.Offset, error) {
 	return r.RowView.Newest(in)
 }
 
-// dependOn makes what was read a condition of a batch, and of those that are stored with it.
+// dependOn makes the transaction's read set a precondition of a and of the batches stored
+// atomically with it.
 func dependOn(a *store.Append, seen engine.Seen) {
 	for _, r := range seen.Rows {
 		a.Reads = append(a.Reads, store.RowRead{Partition: r.In.Opened(), Key: r.Key, Offset: r.Offset})
@@ -62,13 +63,15 @@ func dependOn(a *store.Append, seen engine.Seen) {
 	a.AsOf = seen.AsOf
 }
 
-// beside is what a Commit has stored with offsets of a group.
+// commitPayload holds the batches and read set that Commit stores atomically with a group's
+// offsets.
 type beside struct {
 	batches []*store.Append
 	seen    engine.Seen
 }
 
-// Commit implements engine.Committer, by one commit of the store: it needs no markers.
+// Commit implements engine.Committer with a single store commit, so it needs no transaction
+// markers.
 func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
 	if len(batches) == 0 && offsets == nil {
 		return nil, nil
@@ -100,14 +103,14 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 	return nil, e.outcome(ctx, batches, seen, err)
 }
 
-// outcome completes the error of a commit: with the topic that was deleted meanwhile, or by saying that
-// it is open what became of it.
+// outcome translates the error of a commit: it waits briefly on a row lock, names a topic that was
+// deleted meanwhile, or marks the outcome as unknown.
 func (e *Engine) outcome(ctx context.Context, batches []*engine.Append, seen engine.Seen, err error) error {
 	var locked *store.RowLockedError
 	switch {
 	case errors.As(err, &locked):
 		return e.awaitUnlock(ctx, locked)
-	case errors.Is(err, store.ErrPartitionDropped): // so it is over, and the batches are not used any more
+	case errors.Is(err, store.ErrPartitionDropped): // the commit has finished, so the batches are no longer in use
 		for _, p := range partitionsOf(batches, seen) {
 			if p.Opened().Leaving() {
 				return p.(*partition).topic.gone()
@@ -133,8 +136,8 @@ func partitionsOf(batches []*engine.Append, seen engine.Seen) (all []engine.Part
 	return all
 }
 
-// lockWaitMax bounds one wait for an open transaction, because a group member sends no heartbeat
-// while it commits. It is real time: a test's clock may stand still.
+// lockWaitMax limits one wait for an open transaction, because a group member sends no heartbeat
+// while it commits. It is real time, since a test's clock may be stopped.
 const lockWaitMax = 100 * time.Millisecond
 
 // awaitUnlock delays the retry of an update that an open transaction blocks, and returns the conflict.
@@ -149,7 +152,7 @@ func (e *Engine) awaitUnlock(ctx context.Context, locked *store.RowLockedError) 
 	return locked
 }
 
-// refusal returns why batches that go together were refused, or nil.
+// rejectionCause returns the error that caused an atomic set of batches to be rejected, or nil.
 func refusal(list []*store.Append) error {
 	for _, a := range list {
 		if a.Err != nil && !errors.Is(a.Err, store.ErrRefusedWith) {

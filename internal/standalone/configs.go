@@ -12,14 +12,14 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// configPrefix begins the store's names of the records: "config/<kind>/<name>".
+// configPrefix is the prefix of the store settings that hold configs: "config/<kind>/<name>".
 const configPrefix = "config/"
 
 func configSetting(r raftmeta.Resource) string {
 	return fmt.Sprintf("%s%d/%s", configPrefix, r.Kind, r.Name)
 }
 
-// configRecord is what is stored of a resource. Fields are only ever added.
+// configRecord is the stored form of a resource's configs. Fields may only be added.
 type configRecord struct {
 	Version int                   `json:"version"` // 1
 	Kind    raftmeta.ResourceKind `json:"kind"`
@@ -29,11 +29,12 @@ type configRecord struct {
 
 const configVersion = 1
 
-// resourcesMax bounds how many resources have configs: clients name groups as they like.
+// resourcesMax limits the number of resources with configs, because clients can name arbitrary
+// groups.
 const resourcesMax = 100_000
 
-// configs is what Kafka's tools set for the groups, the users and the node of a Log, in the settings of its
-// store: one JSON record for each that has something.
+// configs holds the dynamic configs that Kafka's tools set for groups, users and the node. Each
+// configured resource is one JSON record in the store's settings.
 type configs struct {
 	store *store.Store
 
@@ -43,7 +44,7 @@ type configs struct {
 	all raftmeta.ConfigSet
 }
 
-// openConfigs reads what a store has.
+// openConfigs loads the configs from s.
 func openConfigs(s *store.Store) (*configs, error) {
 	set := &configs{store: s}
 	err := s.Scan(configPrefix, func(name string, value []byte) error {
@@ -77,17 +78,17 @@ func (c *configs) ConfigSet() raftmeta.ConfigSet {
 // Configured implements engine.Configs.
 func (c *configs) Configured(r raftmeta.Resource) map[string]string { return c.ConfigSet().Get(r) }
 
-// AllConfigured implements engine.Configs; the names are in their order.
+// AllConfigured implements engine.Configs. The names are sorted.
 func (c *configs) AllConfigured(kind raftmeta.ResourceKind) []string {
 	return c.ConfigSet().Names(kind)
 }
 
-// AlterConfigured replaces what was set for a resource by what fn makes of it, and returns when that is
-// durable. fn returns another map, or an error, which ends it; it must be short, and must not
-// call the store.
+// AlterConfigured replaces a resource's configs with the result of fn, and returns once the change
+// is durable. fn must return a new map, or an error to cancel the change. It must be fast and must
+// not call the store.
 func (c *configs) AlterConfigured(_ context.Context, r raftmeta.Resource, fn func(now map[string]string) (map[string]string, error)) error {
 	return c.store.Update(func(tx *store.Tx) error {
-		// What is in memory may lack a change that is not durable yet.
+		// Read from the store: the in-memory copy lacks changes that are not durable yet.
 		old := configRecord{}
 		v, ok, err := tx.Get(configSetting(r))
 		if err == nil && ok {
@@ -101,7 +102,7 @@ func (c *configs) AlterConfigured(_ context.Context, r raftmeta.Resource, fn fun
 			return err
 		}
 		if !ok && c.ConfigSet().Len() >= resourcesMax {
-			return fmt.Errorf("%d groups, users and other resources have configs of their own, and more cannot have", resourcesMax)
+			return fmt.Errorf("limit of %d groups, users and other resources with their own configs reached", resourcesMax)
 		}
 		if len(next) == 0 {
 			err = tx.Delete(configSetting(r))

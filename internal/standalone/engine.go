@@ -1,4 +1,4 @@
-// Package standalone is the engine of a Log that has its directory to itself.
+// Package standalone implements the engine of a Log that is not part of a cluster.
 package standalone
 
 import (
@@ -19,12 +19,12 @@ import (
 	"github.com/leatlog/leat/kafka"
 )
 
-// Engine keeps all in one store.
+// Engine is the standalone engine. It keeps all data in one store.
 type Engine struct {
 	host engine.Host
 	engine.Machine
 	*configs
-	epoch   base.LeaderEpoch // in which it leads all partitions
+	epoch   base.LeaderEpoch // leader epoch of all partitions
 	updates updates
 	closing atomic.Bool
 
@@ -35,7 +35,7 @@ type Engine struct {
 
 var _ engine.Engine = (*Engine)(nil)
 
-// Open tells the host of the topics that there are.
+// Open returns an Engine and reports the existing topics to host.
 func Open(host engine.Host, m engine.Machine) (*Engine, error) {
 	set, err := openConfigs(m.Store)
 	if err != nil {
@@ -50,9 +50,9 @@ func Open(host engine.Host, m engine.Machine) (*Engine, error) {
 	return e, e.load()
 }
 
-const nodeID int32 = engine.AloneID // as clients see it
+const nodeID int32 = engine.AloneID // the broker id that clients see
 
-var replicas = []int32{nodeID} // where every partition is
+var replicas = []int32{nodeID} // the replica set of every partition
 
 func (e *Engine) Count(*engine.ClusterMetrics) {}
 func (e *Engine) Err() error                   { return nil }
@@ -71,7 +71,8 @@ func (e *Engine) Checkpoint(_ context.Context, dir string, _ func(done, total in
 	})
 }
 
-// KeepsBatches implements engine.Appender: readers get the batches as they are.
+// KeepsBatches implements engine.Appender. The engine retains appended batches and hands them to
+// readers.
 func (e *Engine) KeepsBatches() bool { return true }
 
 // Append implements engine.Appender.
@@ -101,7 +102,8 @@ type groupLog struct {
 	e *Engine
 }
 
-// Append implements coordinator.Log. What is handed to the disk cannot be called back.
+// Append implements coordinator.Log. A write that has been submitted to the store cannot be
+// canceled.
 func (o *groupLog) Append(ctx context.Context, records []coordinator.KV) error {
 	batch, h, err := o.Encode(ctx, nil, records)
 	if err != nil {
@@ -117,8 +119,8 @@ func (o *groupLog) Append(ctx context.Context, records []coordinator.KV) error {
 	return a.Err
 }
 
-// AppendPending implements coordinator.Log, by one commit. What is beside a batch is what Commit has
-// given to the coordinator.
+// AppendPending implements coordinator.Log with a single commit. A batch's Beside is the
+// *commitPayload that Commit passed to the coordinator.
 func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.PendingBatch) error {
 	var list []*store.Append
 	offsets := make([]*store.Append, len(batches))
@@ -166,7 +168,7 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 			}
 		}
 		switch {
-		case b.Beside != nil: // a row that the update has read; the offsets partition is intact
+		case b.Beside != nil: // a conflict on a row that the update read; the offsets partition is intact
 			b.Err = a.Err
 		case errors.Is(a.Err, store.ErrInvalidProducerEpoch):
 			b.Err = errors.Join(coordinator.ErrProducerEpoch, a.Err)
@@ -179,7 +181,7 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 	return nil
 }
 
-// The work of upkeep is all here.
+// All maintenance runs on this node.
 
 func (e *Engine) Retain(ctx context.Context, id engine.TopicID) (engine.Retained, error) {
 	return e.host.Retain(ctx, id, nil)
@@ -192,7 +194,7 @@ func (e *Engine) Keeps(engine.Partition) bool         { return true }
 func (e *Engine) Leads(engine.Partition) bool         { return true }
 func (e *Engine) ReleaseSpace(context.Context, int64) {}
 
-// There are no other nodes.
+// Cluster operations. A standalone Log has no other nodes.
 
 func (e *Engine) View() (engine.View, error)                      { return engine.View{}, engine.ErrNoCluster }
 func (e *Engine) CheckQuorum(context.Context) error               { return nil }
@@ -208,7 +210,7 @@ func (e *Engine) SetReplicationFactor(context.Context, string, int) error {
 }
 func (e *Engine) LeadersChanged() <-chan struct{} { return nil }
 
-// What Kafka's clients ask.
+// Methods for the Kafka listener.
 
 func (e *Engine) NodeID() int32                                                    { return nodeID }
 func (e *Engine) Membership() kafka.Membership                                     { return nil }
@@ -243,7 +245,7 @@ func (e *Engine) Resting(one engine.Partition) (kafka.Resting, bool) {
 	p := one.(*partition)
 	k, r := p.rests()
 	if k == nil && r == nil {
-		if e.rest([]engine.Partition{p}, func(*partition, error) {}) != nil { // Locate tells what is wrong
+		if e.rest([]engine.Partition{p}, func(*partition, error) {}) != nil { // Locate reports the error
 			return kafka.Resting{}, false
 		}
 		k, _ = p.rests()
@@ -295,7 +297,7 @@ func (e *Engine) ElectLeaders(_ context.Context, _ kafka.ElectionType, partition
 		err := e.exists(p)
 		if err == nil {
 			err = &kafka.Error{Code: kafka.ElectionNotNeeded,
-				Text: fmt.Sprintf("topic %q partition %d: node %d is its only replica, and leads", p.Topic, p.Partition, nodeID)}
+				Text: fmt.Sprintf("topic %q partition %d: node %d is the only replica and already the leader", p.Topic, p.Partition, nodeID)}
 		}
 		results = append(results, kafka.PartitionResult{TopicPartition: p, Err: err})
 	}
@@ -310,7 +312,7 @@ func (e *Engine) AlterReassignments(_ context.Context, list []kafka.Reassignment
 			each[i] = err
 		case r.Replicas == nil:
 			each[i] = &kafka.Error{Code: kafka.NoReassignmentInProgress,
-				Text: fmt.Sprintf("topic %q partition %d: no reassignment is under way that could be cancelled", r.Topic, r.Partition)}
+				Text: fmt.Sprintf("topic %q partition %d: no reassignment in progress to cancel", r.Topic, r.Partition)}
 		default:
 			each[i] = e.CheckPlacement(1, [][]int32{r.Replicas})
 		}

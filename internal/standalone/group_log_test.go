@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// someTopic is t, with a few partitions.
+// someTopic has the single topic t, with a few partitions.
 type someTopic struct{}
 
 func (someTopic) Topic(name string) (coordinator.Topic, bool) {
@@ -27,8 +27,8 @@ func (someTopic) Changed() <-chan struct{} { return nil }
 
 const groupLogPartitions = 3
 
-// TestGroupLogTransactions: producers and others commit offsets, transactions end, the log is compacted
-// and read anew at any time. The newest record counts that is not of an aborted transaction.
+// Transactional and plain commits, transaction ends, compactions and reloads are interleaved at
+// random. The newest record that is not in an aborted transaction wins.
 func TestGroupLogTransactions(t *testing.T) {
 	ctx := t.Context()
 	s, err := store.Open(store.Options{Dir: t.TempDir(), Clock: base.SystemClock{}})
@@ -63,7 +63,7 @@ func TestGroupLogTransactions(t *testing.T) {
 
 	const producers = 3
 	rnd := rand.New(rand.NewPCG(1, 2))
-	var offset base.Offset // each is higher than those before it
+	var offset base.Offset // increases with each commit
 	committed := make([]base.Offset, groupLogPartitions)
 	pending := make([]map[int32]base.Offset, producers)
 	for i := range pending {
@@ -115,7 +115,7 @@ func TestGroupLogTransactions(t *testing.T) {
 	require.Less(t, p.CompactedTo(), p.HighWatermark())
 	require.Positive(t, p.CompactedTo())
 
-	// A newer producer has the id.
+	// A newer producer owns the transactional id.
 	older := producer(0)
 	marker := recordbatch.BuildMarker(recordbatch.Marker{}, 0, 1, time.Now().UnixMilli())
 	h, err := recordbatch.ParseHeader(marker)

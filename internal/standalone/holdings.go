@@ -9,8 +9,9 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// Holdings returns what a Log has left in a store that no engine has opened, for the node that it is to
-// be: nil if there are neither topics nor configs.
+// Holdings returns the topics, configs and counters of a standalone Log, for converting its
+// directory to a cluster node. No engine may have opened the store. The result is nil if the store
+// has no configs and never had a topic.
 func Holdings(host engine.Host, s *store.Store) (*engine.Holdings, error) {
 	h := new(engine.Holdings)
 	err := s.Scan(topicPrefix, func(name string, value []byte) error {

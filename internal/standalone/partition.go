@@ -22,12 +22,12 @@ type topic struct {
 	all     atomic.Pointer[[]engine.Partition]
 	deleted atomic.Bool
 
-	table atomic.Bool // it is to have rows
-	rows  sync.Mutex  // held while the store is told so of a partition
+	table atomic.Bool // whether the topic is a table and so needs rows
+	rows  sync.Mutex  // held while updating a partition's table state in the store
 }
 
-// keepRows tells the store whether the topic is a table. It may be told of a change twice, but never of an
-// older one behind a newer.
+// keepRows tells the store whether the partition belongs to a table. The store may see a change
+// twice, but never out of order.
 func (t *topic) keepRows(r *store.Partition, number int32) error {
 	t.rows.Lock()
 	defer t.rows.Unlock()
@@ -70,7 +70,7 @@ func (t *topic) becomeTable(commit func() error) error {
 	return commit()
 }
 
-// keepAllRows does so for all partitions.
+// keepAllRows calls keepRows for every partition.
 func (t *topic) keepAllRows() error {
 	for i, p := range t.parts() {
 		r, err := p.Local()
@@ -95,13 +95,14 @@ func (t *topic) gone() error {
 	return engine.TopicError(t.record.Load().Name, engine.ErrTopicDeleted)
 }
 
-// partition is opened in the store when it is first used.
+// partition implements engine.Partition. It is opened in the store on first use.
 type partition struct {
 	topic  *topic
 	number int32
 	id     base.PartitionID
 	stored atomic.Pointer[store.Partition]
-	// resting is what the store has told of it. That holds until it is opened, as nothing changes it before.
+	// peek caches the store's summary of the unopened partition. It stays valid until the partition
+	// is opened, because nothing can change it before then.
 	resting atomic.Pointer[store.Peek]
 }
 
@@ -122,8 +123,8 @@ func (p *partition) Local() (*store.Partition, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The topic may have been deleted since, and what the store returned be a new
-	// partition under the id of one that it has dropped.
+	// If the topic was deleted meanwhile, the store may have returned a new partition under the id
+	// of the dropped one.
 	if p.topic.deleted.Load() {
 		p.topic.e.Store.Forget(r)
 		return nil, p.topic.gone()
@@ -136,8 +137,8 @@ func (p *partition) Local() (*store.Partition, error) {
 	return r, nil
 }
 
-// rest looks at those of partitions that nobody has opened or looked at yet. failed is told of each that cannot be
-// looked at.
+// peekUnopened loads the summaries of the partitions that are neither open nor already summarized.
+// It calls failed for each partition that cannot be read.
 func (e *Engine) rest(partitions []engine.Partition, failed func(p *partition, err error)) error {
 	var unseen []*partition
 	var ids []base.PartitionID
@@ -162,16 +163,17 @@ func (e *Engine) rest(partitions []engine.Partition, failed func(p *partition, e
 	})
 }
 
-// rests returns what is known of the partition while it rests, nil for nothing, or the partition if it is open.
+// peekOrOpened returns the store partition if it is open, and otherwise the cached summary, which
+// may be nil.
 func (p *partition) rests() (*store.Peek, *store.Partition) {
-	k := p.resting.Load() // first: Local forgets it when the partition is open
+	k := p.resting.Load() // load first: Local clears it after opening the partition
 	if r := p.stored.Load(); r != nil {
 		return nil, r
 	}
 	return k, nil
 }
 
-// untouched is what all partitions share that never had a record.
+// emptyPeek is the summary shared by all partitions that never had a record.
 var untouched = store.Peek{MaxTimestamp: -1, OldestTimestamp: -1, StartEpoch: -1}
 
 // Row implements engine.Partition.
@@ -183,7 +185,8 @@ func (p *partition) Row(_ context.Context, key []byte) (store.Row, bool, error) 
 	return r.Row(key)
 }
 
-// get is of what there is: who has a partition has opened it, or asked for its bounds.
+// get returns fn's result, or the zero value if the partition cannot be opened. Callers have
+// already opened the partition or requested its bounds.
 func get[T any](p *partition, fn func(*store.Partition) T) (v T) {
 	if r, err := p.Local(); err == nil {
 		v = fn(r)
@@ -263,7 +266,7 @@ type reader struct {
 func (r reader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
 	err := r.Partition.Read(f, from, maxBytes)
 	if len(f.Batches) == 0 && r.Leaving() {
-		f.HighWatermark = from // the topic is being deleted, which the reader is told soon
+		f.HighWatermark = from // the topic is being deleted; the reader is notified shortly
 	}
 	return err
 }
@@ -301,7 +304,7 @@ func (e *Engine) Infos(_ context.Context, id engine.TopicID, _ bool) ([]engine.I
 			infos[i] = engine.Info{Number: p.number, LogStart: k.LogStart, HighWatermark: k.HighWatermark, Records: k.Records, Bytes: k.Bytes, MaxTimestamp: k.MaxTimestamp}
 		}
 	}
-	if t.deleted.Load() { // since, and what was looked at may have been gone
+	if t.deleted.Load() { // deleted meanwhile, so the summaries may be of dropped partitions
 		return nil, t.gone()
 	}
 	return infos, errors.Join(bad...)

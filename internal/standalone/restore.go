@@ -19,9 +19,9 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// Restore makes a backup, if the store is one, what a Log without a cluster leaves. It comes before all else
-// that an opening does. After a crash it is done again. With rows the tables get theirs at once, not when they
-// are used first: who makes a node of the directory needs them.
+// Restore converts the store to a standalone Log if it holds a backup. It must be the first step of
+// opening a Log, and runs again after a crash. If rows is set, table rows are built now instead of
+// on first use, as converting the directory to a cluster node requires.
 func Restore(ctx context.Context, host engine.Host, m engine.Machine, rows bool) error {
 	if err := restoreRecord(ctx, host, m, rows); err != nil {
 		return err
@@ -37,9 +37,9 @@ func restoreRecord(ctx context.Context, host engine.Host, m engine.Machine, rows
 	}
 	if !r.Whole {
 		whole, _ := strings.CutSuffix(m.Dir, ".unfinished")
-		return &engine.DirectoryError{Dir: m.Dir, Rule: fmt.Sprintf("it is a backup that is not finished: make it again, which goes on with what is here, and open %s", whole)}
+		return &engine.DirectoryError{Dir: m.Dir, Rule: fmt.Sprintf("the backup is incomplete: run the backup again to resume it, then open %s", whole)}
 	}
-	// From now on it is no backup that another one may replace.
+	// Remove the backup mark, so that a later backup cannot replace this directory.
 	fsys := m.Store.FS()
 	if err := fsys.Remove(fsys.PathJoin(m.Dir, backup.Mark)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -97,12 +97,12 @@ func restoreRecord(ctx context.Context, host engine.Host, m engine.Machine, rows
 	})
 }
 
-// abandonedAtOnce is how many transactional ids are forgotten with one batch.
+// abandonBatchSize is the number of transactional id tombstones per batch.
 const abandonedAtOnce = 1000
 
-// abandonTransactions has the coordinator forget the ids whose transaction was open: some of its records may not
-// be in the copy, so that nobody may go on with it. It returns what was decided of others, and the highest
-// producer id that the coordinator knows.
+// abandonTransactions deletes the transactional ids that had an open transaction. The backup may
+// lack some of its records, so no producer may continue it. It returns the outcomes of decided
+// transactions and the highest producer id that the coordinator knows.
 func abandonTransactions(ctx context.Context, m engine.Machine, r *backup.Record) (outcomes map[int64]txn.Outcome, producers int64, err error) {
 	outcomes = make(map[int64]txn.Outcome)
 	i := slices.IndexFunc(r.Topics, func(t *backup.RecordTopic) bool { return t.Name == engine.TransactionsTopic })
@@ -142,7 +142,8 @@ func appendAll(m engine.Machine, list ...*store.Append) error {
 	return err
 }
 
-// endTransactions ends what is open in the copy: as it was decided, and else it is aborted.
+// endTransactions writes markers for the transactions that are open in the backup's partitions. It
+// uses the decided outcome if there is one, and aborts otherwise.
 func endTransactions(m engine.Machine, r *backup.Record, outcomes map[int64]txn.Outcome) error {
 	now := m.Clock.Now().UnixMilli()
 	for _, t := range r.Topics {

@@ -19,25 +19,25 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// The settings of the store.
+// Names of store settings.
 const (
 	topicPrefix        = "topic/"
 	producerIDsSetting = "producer-ids"
 	clusterIDSetting   = "cluster-id"
-	// leaderEpochSetting is the leader epoch of all partitions. It is 0 but in a Log that was copied from a
-	// cluster: clients know epochs from there, and ignore who tells a lower one.
+	// leaderEpochSetting holds the leader epoch of all partitions. It is 0 unless the Log was
+	// restored from a cluster's backup: clients remember that cluster's epochs and ignore a broker
+	// that reports a lower one.
 	leaderEpochSetting = "leader-epoch"
 )
 
-// record is what is stored of a topic, as JSON under "topic/<name>". Fields are only ever
-// added.
+// record is a topic's metadata, stored as JSON under "topic/<name>". Fields may only be added.
 type record struct {
 	Version int       `json:"version"` // 1
 	Name    string    `json:"name"`
 	ID      textID    `json:"id"`
 	Created time.Time `json:"created"`
 	engine.Stored
-	// PartitionIDs are the store's names for partition 0, 1, ...
+	// PartitionIDs are the store's ids for partitions 0, 1, ...
 	PartitionIDs []base.PartitionID `json:"partition_ids"`
 }
 
@@ -52,7 +52,7 @@ func (id textID) MarshalText() ([]byte, error) {
 func (id *textID) UnmarshalText(text []byte) error {
 	b, err := base64.RawURLEncoding.DecodeString(string(text))
 	if err != nil || len(b) != len(id) {
-		return errors.New("a topic id is not 16 bytes in base64")
+		return errors.New("topic id is not 16 bytes in base64")
 	}
 	copy(id[:], b)
 	return nil
@@ -68,13 +68,13 @@ func (e *Engine) load() error {
 	})
 }
 
-// known is a record as the host sees it.
+// engineTopic converts a record to the host's representation.
 func (e *Engine) known(r *record) (*engine.Topic, error) {
 	s, err := e.host.DecodeSettings(r.Stored)
 	return &engine.Topic{Name: r.Name, ID: engine.TopicID(r.ID), Created: r.Created, Settings: s}, err
 }
 
-// adopt makes a record that is durable the topic's.
+// applyRecord updates the in-memory topic from a durable record.
 func (e *Engine) adopt(t *topic, r *record) error {
 	k, err := e.known(r)
 	if err != nil {
@@ -85,7 +85,7 @@ func (e *Engine) adopt(t *topic, r *record) error {
 	}
 	if had := len(k.Parts); len(r.PartitionIDs) > had {
 		k.Parts = append(make([]engine.Partition, 0, len(r.PartitionIDs)), k.Parts...)
-		added := make([]partition, len(r.PartitionIDs)-had) // there may be many
+		added := make([]partition, len(r.PartitionIDs)-had) // one allocation, since there may be many
 		for i := range added {
 			added[i] = partition{topic: t, number: int32(had + i), id: r.PartitionIDs[had+i]}
 			k.Parts = append(k.Parts, &added[i])
@@ -104,7 +104,7 @@ func (e *Engine) adopt(t *topic, r *record) error {
 // CreateTopic implements engine.Topics.
 func (e *Engine) CreateTopic(_ context.Context, n engine.NewTopic, validateOnly bool) error {
 	if n.Factor > 1 {
-		return engine.TopicError(n.Name, &engine.ConfigError{Property: "replication.factor", Value: fmt.Sprint(n.Factor), Rule: "must be 1 on a Log without a cluster"})
+		return engine.TopicError(n.Name, &engine.ConfigError{Property: "replication.factor", Value: fmt.Sprint(n.Factor), Rule: "must be 1 on a standalone Log"})
 	}
 	stored, err := e.host.EncodeSettings(n.Settings)
 	if err != nil {
@@ -124,7 +124,7 @@ func (e *Engine) CreateTopic(_ context.Context, n engine.NewTopic, validateOnly 
 		if r.PartitionIDs, err = takePartitionIDs(tx, n.Number); err != nil {
 			return err
 		}
-		tx.OnDurable(func() { _ = e.adopt(&topic{e: e}, r) }) // it was encoded a moment ago
+		tx.OnDurable(func() { _ = e.adopt(&topic{e: e}, r) }) // cannot fail: r was just encoded
 		return set(tx, r)
 	})
 	if err != nil {
@@ -136,8 +136,8 @@ func (e *Engine) CreateTopic(_ context.Context, n engine.NewTopic, validateOnly 
 
 var errChanged = errors.New("leat: config changed")
 
-// AlterTopic calls fn outside of the change, which no other change and no append runs beside:
-// fn may call a function of the program's, and that may call the Log.
+// AlterTopic implements engine.Topics. It calls fn outside the store update, which blocks all other
+// updates and appends, because fn may run application code that calls the Log.
 func (e *Engine) AlterTopic(ctx context.Context, id engine.TopicID, fn func(engine.Settings) (engine.Settings, error)) error {
 	t := e.topic(id)
 	if t == nil {
@@ -171,7 +171,7 @@ func (e *Engine) AlterTopic(ctx context.Context, id engine.TopicID, fn func(engi
 		} else {
 			err = commit()
 		}
-		if table || e.isTable(s) || t.table.Load() { // else who made it one meanwhile sees to it
+		if table || e.isTable(s) || t.table.Load() { // otherwise a concurrent change that makes it a table builds the rows
 			if keepErr := t.keepAllRows(); err == nil {
 				err = keepErr
 			}
@@ -206,7 +206,7 @@ func (e *Engine) AddPartitions(_ context.Context, id engine.TopicID, total func(
 		if err != nil {
 			return err
 		}
-		if e.isTable(s) { // by a change that total cannot see yet
+		if e.isTable(s) { // made a table by a change that total cannot see yet
 			return engine.TopicError(r.Name, &engine.ConfigError{Property: "partitions", Value: fmt.Sprint(n), Rule: "must not change: the topic is a table"})
 		}
 		r.PartitionIDs = append(slices.Clone(r.PartitionIDs), ids...)
@@ -216,7 +216,7 @@ func (e *Engine) AddPartitions(_ context.Context, id engine.TopicID, total func(
 	})
 }
 
-// change stores a change of a topic: fn gets a copy of its record.
+// change updates a topic's stored record. fn modifies a copy.
 func (e *Engine) change(t *topic, fn func(tx *store.Tx, r *record) error) error {
 	return e.Store.Update(func(tx *store.Tx) error {
 		r, err := t.stored(tx)
@@ -264,7 +264,7 @@ func (e *Engine) DeleteTopic(_ context.Context, id engine.TopicID) error {
 			if err := tx.Delete(topicPrefix + r.Name); err != nil {
 				return err
 			}
-			// Before the store forgets the partitions, see partition.Local.
+			// Must run before the store drops the partitions; see partition.Local.
 			tx.OnDurable(func() {
 				t.deleted.Store(true)
 				e.mu.Lock()
@@ -289,7 +289,7 @@ func (e *Engine) DeleteTopic(_ context.Context, id engine.TopicID) error {
 			}
 		case err == nil:
 			if err := e.Store.RemoveDamaged(ids...); err != nil {
-				e.Logger.Warn("a damaged topic was deleted; it takes space until the files are written anew", "topic", r.Name, "err", err)
+				e.Logger.Warn("deleted corrupt topic; its disk space is not reclaimed until the files are rewritten", "topic", r.Name, "err", err)
 			}
 			e.host.Tell(r.Name, 0, true)
 		}
@@ -297,8 +297,8 @@ func (e *Engine) DeleteTopic(_ context.Context, id engine.TopicID) error {
 	}
 }
 
-// stored returns the record as the changes before this one left it: that in memory changes
-// when a change is durable, and the next one is made while that is awaited.
+// stored returns the topic's record including all earlier changes. The in-memory record is updated
+// only once a change is durable, and the next change can start before then.
 func (t *topic) stored(tx *store.Tx) (*record, error) {
 	last := t.record.Load()
 	v, ok, err := tx.Get(topicPrefix + last.Name)
@@ -323,7 +323,7 @@ func decode(setting string, value []byte) (*record, error) {
 		return nil, fmt.Errorf("%w: setting %q has version %d, this version reads up to %d", store.ErrNewerFormat, setting, r.Version, recordVersion)
 	}
 	if topicPrefix+r.Name != setting || len(r.PartitionIDs) == 0 {
-		return nil, fmt.Errorf("%w: setting %q is of topic %q with %d partitions", store.ErrCorrupt, setting, r.Name, len(r.PartitionIDs))
+		return nil, fmt.Errorf("%w: setting %q describes topic %q with %d partitions", store.ErrCorrupt, setting, r.Name, len(r.PartitionIDs))
 	}
 	return r, nil
 }
@@ -336,7 +336,7 @@ func set(tx *store.Tx, r *record) error {
 	return tx.Set(topicPrefix+r.Name, v)
 }
 
-// takePartitionIDs returns n ids that were never given out.
+// takePartitionIDs allocates n ids that have never been used.
 func takePartitionIDs(tx *store.Tx, n int) ([]base.PartitionID, error) {
 	next, err := number(tx.Get(engine.NextPartitionIDSetting))
 	if err != nil {
@@ -360,8 +360,8 @@ func number(v []byte, ok bool, err error) (uint64, error) {
 	return binary.BigEndian.Uint64(v), nil
 }
 
-// ReserveProducerIDs reserves ids in the store, so that none is given out twice over
-// restarts (KIP-730).
+// ReserveProducerIDs reserves a block of ids in the store, so that no id is reused after a restart
+// (KIP-730).
 func (e *Engine) ReserveProducerIDs(context.Context) (first int64, err error) {
 	err = e.Store.Update(func(tx *store.Tx) error {
 		v, err := number(tx.Get(producerIDsSetting))
@@ -374,8 +374,7 @@ func (e *Engine) ReserveProducerIDs(context.Context) (first int64, err error) {
 	return first, err
 }
 
-// ClusterID returns the Log's own id, making it when it is asked for first (Kafka's
-// cluster.id).
+// ClusterID returns the Log's id (Kafka's cluster.id), generating it on first use.
 func (e *Engine) ClusterID(context.Context) (id string, err error) {
 	err = e.Store.Update(func(tx *store.Tx) error {
 		v, ok, err := tx.Get(clusterIDSetting)
@@ -384,7 +383,7 @@ func (e *Engine) ClusterID(context.Context) (id string, err error) {
 			return err
 		}
 		var b [16]byte
-		_, _ = rand.Read(b[:]) // never fails, by its documentation
+		_, _ = rand.Read(b[:]) // documented never to fail
 		id = base64.RawURLEncoding.EncodeToString(b[:])
 		return tx.Set(clusterIDSetting, []byte(id))
 	})

@@ -23,7 +23,7 @@ func open(t *testing.T, dir string) *leat.Log {
 	return l
 }
 
-// onStore does something with the store of a Log that is closed.
+// onStore calls do with the store of a closed Log.
 func onStore(t *testing.T, dir string, do func(s *store.Store) error) {
 	t.Helper()
 	s, err := store.Open(store.Options{Dir: dir, Clock: base.SystemClock{}, Logger: slog.New(slog.DiscardHandler)})
@@ -32,8 +32,7 @@ func onStore(t *testing.T, dir string, do func(s *store.Store) error) {
 	require.NoError(t, s.Close())
 }
 
-// Each change of a topic is there when its Log is opened again, and what was never said goes on
-// to follow the defaults of the Log.
+// Topic changes survive reopening the Log, and unset properties keep following the Log's defaults.
 func TestTopicsAreKept(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()
 	l := open(t, dir)
@@ -60,13 +59,13 @@ func TestTopicsAreKept(t *testing.T) {
 	require.NoError(t, err)
 	changed, err = l.Topic(ctx, "changed")
 	require.NoError(t, err)
-	require.Equal(t, time.Minute, changed.Config().Retention, "it was taken back")
+	require.Equal(t, time.Minute, changed.Config().Retention, "the override was removed")
 	require.Equal(t, 5000, changed.Config().MaxMessageBytes)
 	require.NoError(t, l.Close())
 }
 
-// What commit 854814c stored of a topic with every property that it knew is read, and a change
-// leaves the rest of it as it was.
+// A topic record written by commit 854814c, with every property of that version, can be read, and a
+// change preserves its other fields.
 func TestFirstStoredTopic(t *testing.T) {
 	const (
 		before = `{"version":1,"name":"t","id":"8Z44QZggxqAywdlB8tmeAQ","created":"2026-12-19T22:39:57.593451012Z","config":{"partitions":2,`

@@ -21,7 +21,7 @@ func (e *Engine) TransactionLog(_ context.Context, number int32) (txn.Log, error
 	return &transactionLog{engine.OffsetsLog{Stored: r, Clock: e.Clock}, e}, nil
 }
 
-// replica returns a partition by its topic's name.
+// replica returns a partition by topic name and number.
 func (e *Engine) replica(topic string, number int32) (*store.Partition, error) {
 	e.mu.RLock()
 	t := e.byName[topic]
@@ -36,7 +36,7 @@ func (e *Engine) replica(topic string, number int32) (*store.Partition, error) {
 	return parts[number].Local()
 }
 
-// transactionLog is a partition of __transaction_state. All that ends a transaction is one commit.
+// transactionLog is a partition of __transaction_state. It ends a transaction in a single commit.
 type transactionLog struct {
 	engine.OffsetsLog
 	e *Engine
@@ -44,7 +44,7 @@ type transactionLog struct {
 
 var _ txn.Log = (*transactionLog)(nil)
 
-// Epoch implements txn.Log: there is one coordinator.
+// Epoch implements txn.Log. The coordinator never changes.
 func (o *transactionLog) Epoch() int32 { return 0 }
 
 // Apart implements txn.Log.
@@ -98,15 +98,15 @@ func (e *Engine) Admit(ctx context.Context, req *txn.AddRequest, here func(conte
 	return here(ctx, req)
 }
 
-// marker is one on its way into its partition.
+// marker is a transaction marker to be appended to a partition.
 type marker struct {
 	store.Append
 	in     txn.TopicPartition
 	ending *txn.Markers
 }
 
-// finish stores what a coordinator noted, if record is set, with the markers of what ended by it, in
-// one commit. Then it tells the coordinator of groups which offsets are committed.
+// finish stores the coordinator's record, if any, and the markers of the ending transactions in one
+// commit. It then notifies the group coordinator of the markers in __consumer_offsets.
 func (e *Engine) finish(record *store.Append, ending []txn.Markers, placed func()) error {
 	var list []*store.Append
 	if record != nil {
@@ -118,7 +118,7 @@ func (e *Engine) finish(record *store.Append, ending []txn.Markers, placed func(
 		for _, p := range ending[i].Partitions {
 			m, err := e.marker(&ending[i], p, now)
 			if errors.Is(err, engine.ErrUnknownTopic) || errors.Is(err, engine.ErrUnknownPartition) || errors.Is(err, engine.ErrTopicDeleted) {
-				continue // its records are gone, also if there is another topic of the name
+				continue // the transaction's records were deleted, even if the topic is recreated
 			}
 			if err != nil {
 				return err
@@ -139,12 +139,13 @@ func (e *Engine) finish(record *store.Append, ending []txn.Markers, placed func(
 		case m.Err == nil && m.in.Topic == engine.OffsetsTopic && groups != nil:
 			groups.EndTransaction(m.in.Partition, m.ending.Producer.ID, m.ending.Commit, m.BaseOffset)
 		case m.Err != nil && !errors.Is(m.Err, store.ErrPartitionDropped) && !errors.Is(m.Err, store.ErrTransactionEnded):
-			refused = append(refused, fmt.Errorf("the marker of a transaction in partition %d of topic %q: %w", m.in.Partition, m.in.Topic, m.Err))
+			refused = append(refused, fmt.Errorf("writing transaction marker to partition %d of topic %q: %w", m.in.Partition, m.in.Topic, m.Err))
 		}
 	}
 	err := errors.Join(refused...)
-	if err != nil && record != nil { // which is stored: nobody would write the marker again
-		e.Logger.Error("a transaction has ended but in some partitions, where readers of committed records wait until an administrator ends it", "err", err)
+	if err != nil && record != nil { // the record is stored, so the marker would never be retried
+		e.Logger.Error("transaction ended without markers in some partitions; read_committed consumers block there until an "+
+			"administrator ends it", "err", err)
 		return nil
 	}
 	return err

@@ -10,17 +10,17 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// updates is what a backup over Kafka's protocol needs of Commit, which leaves no trace in
-// __transaction_state: to learn whether there was one, and to have the next wait.
+// updates lets a backup over the Kafka protocol detect and pause calls of Commit, which write
+// nothing to __transaction_state.
 type updates struct {
 	gate *txn.Gate
 
 	mu      sync.Mutex
 	storing int
-	last    int64 // counts on from the time of Open in ns: a restart does not begin with old marks
+	last    int64 // starts at the time of Open in ns, so that a restart does not reuse marks
 }
 
-// storeUpdates stores batches among which are those of a Commit.
+// storeUpdates stores batches that include those of a Commit.
 func (e *Engine) storeUpdates(list []*store.Append) error {
 	e.updates.note(+1)
 	defer e.updates.note(-1)
