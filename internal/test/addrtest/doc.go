@@ -1,2 +1,2 @@
-// Package addrtest gives tests addresses to listen on that they have to know before.
+// Package addrtest provides listen addresses for tests that must know them in advance.
 package addrtest

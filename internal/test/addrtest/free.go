@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// Ports are taken from [portMin, portMax), below those that Linux and others give to outgoing
-// connections: one of these could have the port of a node that is stopped for a while.
+// Ports come from [portMin, portMax), below the ephemeral port range of Linux and other systems.
+// Otherwise an outgoing connection could take the port of a temporarily stopped node.
 const portMin, portMax = 10_000, 32_000
 
-// taken counts the ports that this process has tried. Other test processes begin elsewhere.
+// taken counts the ports that this process has tried. Other test processes start at other ports.
 var taken atomic.Uint32
 
-// Free returns a loopback address on which nobody listens, another one each time.
+// Free returns an unused loopback address, a different one on each call.
 func Free(t testing.TB) string {
 	t.Helper()
 	for range portMax - portMin {
@@ -29,11 +29,11 @@ func Free(t testing.TB) string {
 		}
 		return ln.Addr().String()
 	}
-	t.Fatalf("no port from %d to %d is free", portMin, portMax-1)
+	t.Fatalf("no free port between %d and %d", portMin, portMax-1)
 	return ""
 }
 
-// FreeN returns n such addresses.
+// FreeN returns n addresses from Free.
 func FreeN(t testing.TB, n int) []string {
 	t.Helper()
 	addrs := make([]string, n)

@@ -1,12 +1,13 @@
-// Package alloctest measures how much memory tests of decoders allocate.
+// Package alloctest measures allocations in decoder tests.
 package alloctest
 
 import "runtime"
 
-// tries is how often Least runs a function that seems to have allocated too much.
+// tries is the maximum number of times Least runs a function.
 const tries = 10
 
-// Of returns how many bytes f allocates. What other goroutines allocate meanwhile counts too.
+// Of returns the number of bytes that f allocates, including concurrent allocations by other
+// goroutines.
 func Of(f func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -15,8 +16,8 @@ func Of(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// Least is Of for a function that can be repeated: it runs again while it seems to take more
-// than the bound, as others do not allocate by chance every time.
+// Least is like Of for a repeatable function. It reruns f while the result exceeds bound and
+// returns the minimum, which filters out sporadic allocations by other goroutines.
 func Least(bound uint64, f func()) uint64 {
 	got := Of(f)
 	for i := 1; i < tries && got > bound; i++ {

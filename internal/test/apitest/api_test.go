@@ -33,13 +33,15 @@ func TestAPI(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff := lineDiff(string(want), got); diff != "" {
-		t.Errorf("the exported API is not what docs/api.txt says; if that is meant, run\n\n"+
-			"\tgo test ./internal/test/apitest -update\n\nand commit the file with the change:\n%s", diff)
+		t.Errorf("the exported API differs from docs/api.txt; if the change is intended, run\n\n"+
+			"\tgo test ./internal/test/apitest -update\n\n"+
+			"and commit the file with the change:\n"+
+			"%s", diff)
 	}
 }
 
-// lineDiff returns the lines that only one of the texts has, by how often it
-// has them; it is "" for equal texts alone.
+// lineDiff compares the texts as multisets of lines and returns the difference. It returns "" only
+// for equal texts.
 func lineDiff(want, got string) string {
 	if want == got {
 		return ""

@@ -1,13 +1,12 @@
-// Package apitest keeps docs/api.txt: the exported API of the module's public
-// packages as text, so that no change of it goes unseen in a review.
+// Package apitest maintains docs/api.txt, a listing of the exported API of the module's public
+// packages, so that every API change is visible in review.
 //
-// It has no code but its test. When the change is meant, rewrite the listing
-// and commit it with the change:
+// The package contains only tests. After an intended change, regenerate the listing and commit it
+// with the change:
 //
 //	make api
 //
-// Public is every package that is neither a command, nor an example, nor
-// internal; a new one is listed without being named here. Where an exported
-// name is an alias of an internal type, the listing has that type and its
-// methods too, since users call them.
+// Every package that is not a command, an example or internal counts as public, so new packages are
+// listed automatically. If an exported name is an alias of an internal type, the listing includes
+// that type and its methods, since users call them.
 package apitest

@@ -34,12 +34,12 @@ func render(dir, module string) (string, error) {
 	return strings.TrimSuffix(r.out.String(), "\n"), nil
 }
 
-// publicDirs returns the directories below dir, relative and with slashes, that
-// hold a package which others may import.
+// publicDirs returns the directories below dir that hold an importable package, as relative
+// slash-separated paths.
 func publicDirs(dir string) ([]string, error) {
 	var dirs []string
 	err := filepath.WalkDir(dir, func(p string, d fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) { // another test's, gone meanwhile
+		if errors.Is(err, fs.ErrNotExist) { // removed by a concurrent test
 			return nil
 		}
 		if err != nil || !d.IsDir() {
@@ -80,8 +80,8 @@ type renderer struct {
 	out         bytes.Buffer
 }
 
-// load returns the exported declarations of the package at importPath, which
-// is the module's, and what its files import under which name.
+// load returns the exported declarations of the module's package at importPath, and its imports by
+// local name.
 func (r *renderer) load(importPath string) (*doc.Package, map[string]string, error) {
 	dir := filepath.Join(r.dir, filepath.FromSlash(strings.TrimPrefix(importPath, r.module)))
 	b, err := build.ImportDir(dir, 0)
@@ -112,8 +112,7 @@ func (r *renderer) load(importPath string) (*doc.Package, map[string]string, err
 	return p, imports, err
 }
 
-// pkg writes one package: constants, variables, functions and types, each kind
-// in the order go doc has.
+// pkg writes a package's constants, variables, functions and types in go doc order.
 func (r *renderer) pkg(importPath string) error {
 	p, imports, err := r.load(importPath)
 	if err != nil {
@@ -158,7 +157,7 @@ func (r *renderer) funcs(funcs []*doc.Func) error {
 	return nil
 }
 
-// typ writes t and below it, indented, what belongs to it.
+// typ writes t, followed by its indented values, functions and methods.
 func (r *renderer) typ(t *doc.Type) error {
 	if err := r.decl(t.Decl, ""); err != nil {
 		return err
@@ -176,8 +175,8 @@ func (r *renderer) typ(t *doc.Type) error {
 	return nil
 }
 
-// internalTarget writes, indented, the type that t is an alias of when that is
-// one of the module's internal packages.
+// internalTarget writes, indented, the target of the alias t if the target is declared in an
+// internal package of the module.
 func (r *renderer) internalTarget(t *doc.Type, imports map[string]string) error {
 	spec, ok := t.Decl.Specs[0].(*ast.TypeSpec)
 	if !ok || !spec.Assign.IsValid() {
@@ -208,8 +207,8 @@ func (r *renderer) internalTarget(t *doc.Type, imports map[string]string) error 
 	return nil
 }
 
-// decl writes a declaration without its comments and, for a function, its body.
-// Package doc has already taken out what is not exported.
+// decl writes a declaration without comments or function body. Package doc has already removed
+// unexported names.
 func (r *renderer) decl(d ast.Decl, prefix string) error {
 	switch d := d.(type) {
 	case *ast.FuncDecl:
@@ -244,8 +243,7 @@ func (r *renderer) print(node ast.Node, prefix string) error {
 	return nil
 }
 
-// indent puts prefix before every line that is not empty, and leaves the empty
-// ones out: the printer keeps the blank lines that comments leave.
+// indent prefixes each line and drops blank lines, which the printer leaves in place of comments.
 func indent(text, prefix string) string {
 	var b strings.Builder
 	for line := range strings.Lines(text) {

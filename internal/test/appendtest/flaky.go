@@ -1,4 +1,5 @@
-// Package appendtest has an appender between a producer and its engine that fails in tests.
+// Package appendtest provides a fault-injecting appender to place between a producer and its
+// engine.
 package appendtest
 
 import (
@@ -9,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Flaky loses some requests, or single batches of them, and of others the answer, like a
-// network, and a leader that is busy when one batch comes and not when the next does.
+// Flaky randomly drops requests, responses and individual batches. It simulates a lossy network and
+// a leader that is too busy for one batch but accepts the next.
 type Flaky struct {
 	next engine.Appender
 	mu   sync.Mutex
@@ -19,18 +20,18 @@ type Flaky struct {
 
 var _ engine.Appender = (*Flaky)(nil)
 
-// NewFlaky returns one before next. What it loses comes from seed.
+// NewFlaky returns a Flaky that wraps next. The seed determines what it drops.
 func NewFlaky(next engine.Appender, seed uint64) *Flaky {
 	return &Flaky{next: next, rng: rand.New(rand.NewPCG(seed, 2))}
 }
 
-// LostError is what Flaky says of what it loses. It may be tried again.
+// LostError is the retriable error that Flaky returns for anything it drops.
 type LostError struct{}
 
 // Error implements error.
 func (LostError) Error() string { return "lost on the way" }
 
-// Retriable tells producers to try again.
+// Retriable marks the error as retriable for producers.
 func (LostError) Retriable() bool { return true }
 
 // KeepsBatches implements engine.Appender.

@@ -14,11 +14,11 @@ import (
 	"testing"
 )
 
-// pkg is what go list -json says of a package.
+// pkg is a package as reported by go list -json.
 type pkg struct {
 	ImportPath                         string
 	Imports, TestImports, XTestImports []string // direct
-	Deps                               []string // direct and not, without those of tests
+	Deps                               []string // transitive, excluding test dependencies
 }
 
 func TestImports(t *testing.T) {
@@ -29,16 +29,16 @@ func TestImports(t *testing.T) {
 	}
 }
 
-// dependOnTree reads every directory of the module, so that go test, which
-// caches a result by what the test itself opened and knows nothing of what go
-// list reads, runs the test again when any file changed.
+// dependOnTree reads every directory of the module so that any file change invalidates the cached
+// test result. The go test cache tracks only the files that the test itself opens, not those that
+// go list reads.
 func dependOnTree(t *testing.T) {
 	t.Helper()
 	err := filepath.WalkDir("../../..", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() && d.Name() == ".git" {
 			return fs.SkipDir
 		}
-		if errors.Is(err, fs.ErrNotExist) { // another test's, gone meanwhile
+		if errors.Is(err, fs.ErrNotExist) { // removed by a concurrent test
 			return nil
 		}
 		return err
@@ -74,7 +74,7 @@ func listPackages(t *testing.T) []pkg {
 	return pkgs
 }
 
-// check returns what is wrong with pkgs by the tables of rules_test.go.
+// check returns the violations of the rules in rules_test.go.
 func check(pkgs []pkg) []string {
 	var problems []string
 	problem := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
@@ -82,28 +82,29 @@ func check(pkgs []pkg) []string {
 		path := local(p.ImportPath)
 		layer := layerOf(path)
 		if layer < 0 {
-			problem("%s is in no layer: add it to layers in internal/test/archtest/rules_test.go, in the lowest that is above all it imports", p.ImportPath)
+			problem("%s is in no layer: add it to layers in internal/test/archtest/rules_test.go, in the lowest layer "+
+				"above all its imports", p.ImportPath)
 			continue
 		}
 		for _, imported := range p.Imports {
 			switch {
 			case !within(imported, module):
 			case layerOf(local(imported)) >= layer:
-				problem("%s imports %s, which is not in a layer below its own: declare the interface it needs and be given it", p.ImportPath, imported)
+				problem("%s imports %s, which is not in a layer below its own: declare an interface and inject the dependency", p.ImportPath, imported)
 			case within(path, "examples") && !slices.Contains(public, local(imported)):
-				problem("%s imports %s, which no user's program can", p.ImportPath, imported)
+				problem("%s imports %s, which no user's program can import", p.ImportPath, imported)
 			}
 			if slices.Contains(pure, path) && slices.ContainsFunc(impure, func(i string) bool { return within(imported, i) }) {
-				problem("%s imports %s, and only computes: take what it needs as an argument", p.ImportPath, imported)
+				problem("%s imports %s but must be pure: pass the dependency as an argument", p.ImportPath, imported)
 			}
 		}
 		for _, o := range owners {
 			mayInTests := slices.Concat(o.from, o.inTests)
 			if i := importOf(p.Imports, o.dependency); i != "" && !slices.Contains(o.from, path) {
-				problem("%s imports %s, which only %v may", p.ImportPath, i, o.from)
+				problem("%s imports %s, which only %v may import", p.ImportPath, i, o.from)
 			}
 			if i := importOf(slices.Concat(p.TestImports, p.XTestImports), o.dependency); i != "" && !slices.Contains(mayInTests, path) {
-				problem("the tests of %s import %s, which only those of %q may", p.ImportPath, i, mayInTests)
+				problem("the tests of %s import %s, which only the tests of %q may import", p.ImportPath, i, mayInTests)
 			}
 		}
 		if inTests := slices.Concat(p.TestImports, p.XTestImports); slices.Contains(inTests, "pgregory.net/rapid") && !slices.Contains(inTests, module+"/internal/test/testenv") {
@@ -121,7 +122,7 @@ func check(pkgs []pkg) []string {
 	return problems
 }
 
-// local returns the path of a package below the module.
+// local returns a package's path relative to the module.
 func local(path string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(path, module), "/")
 }
@@ -151,7 +152,7 @@ func within(path, parent string) bool {
 	return path == parent || strings.HasPrefix(path, parent+"/")
 }
 
-// TestCheck breaks each rule and sees that check says so.
+// TestCheck violates each rule and verifies that check reports it.
 func TestCheck(t *testing.T) {
 	in := func(path string) string { return strings.TrimSuffix(module+"/"+path, "/") }
 	for _, tt := range []struct {
@@ -171,8 +172,8 @@ func TestCheck(t *testing.T) {
 		{"example", pkg{ImportPath: in("examples/a"), Imports: []string{module, "fmt"}}, ""},
 		{"example of internals", pkg{ImportPath: in("examples/a"), Imports: []string{in("internal/base")}}, "no user's program"},
 		{"pure", pkg{ImportPath: in("internal/coordinator/assignor"), Imports: []string{"slices", "cmp"}}, ""},
-		{"clock in pure", pkg{ImportPath: in("internal/coordinator/assignor"), Imports: []string{"time"}}, "only computes"},
-		{"randomness in pure", pkg{ImportPath: in("internal/coordinator/assignor"), Imports: []string{"math/rand/v2"}}, "only computes"},
+		{"clock in pure", pkg{ImportPath: in("internal/coordinator/assignor"), Imports: []string{"time"}}, "must be pure"},
+		{"randomness in pure", pkg{ImportPath: in("internal/coordinator/assignor"), Imports: []string{"math/rand/v2"}}, "must be pure"},
 		{"rapid with random seeds", pkg{ImportPath: module, TestImports: []string{"pgregory.net/rapid"}}, "call testenv.Main"},
 		{"Pebble at home", pkg{ImportPath: in("internal/store"), Imports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, ""},
 		{"Pebble elsewhere", pkg{ImportPath: module, Imports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, "which only [internal/store internal/faultdisk] may"},

@@ -1,11 +1,11 @@
-// Package archtest keeps the import arrows of the module: packages import
-// downwards only, and each heavy dependency has one package that knows it.
+// Package archtest enforces the module's import rules: packages import only from lower layers, and
+// each heavy dependency is confined to one package.
 //
-// It has no code but its test, which reads go list. The tables of the rules
-// stand in rules_test.go; a package that is in no table fails the test, so that
-// its place is decided when it is made and not when it is tangled.
+// The package contains only a test, which reads the output of go list. The rules are tables in
+// rules_test.go. A package missing from them fails the test, so its layer is decided when it is
+// created.
 //
-// The arrows are what lets a layer be tested and replaced alone, and Pebble
-// and dragonboat be updated by changing one package each. A package that needs
-// something from above declares a small interface and is given it.
+// The rules let a layer be tested and replaced in isolation, and let Pebble or dragonboat be
+// upgraded by changing one package. A package that needs something from a higher layer declares a
+// small interface and has it injected.
 package archtest

@@ -1,14 +1,12 @@
 package archtest
 
-// module is the path of this module; the paths in the tables are below it, ""
-// being the root package.
+// module is this module's path. Paths in the tables are relative to it; "" is the root package.
 const module = "github.com/leatlog/leat"
 
-// layers is every package of the module, from the bottom up. A package may
-// import those of the layers below its own, and none of its own layer. A path
-// that ends in /... stands for all packages below it.
+// layers lists every package of the module, from the bottom up. A package may import from lower
+// layers, but not from its own. A path ending in /... matches all packages below it.
 var layers = [][]string{
-	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/faultdisk", "internal/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/testenv", "internal/wire/wiretest"}, // tools of tests
+	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/faultdisk", "internal/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
 	{"internal/base", "internal/admin/bytesize", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten"},
 	{"internal/recordbatch", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/statelog", "internal/auth/tlsfile", "internal/wire", "raftmeta"},
 	{"internal/auth/access", "internal/auth/access/accesstest", "internal/test/batchtest", "internal/store"},
@@ -21,16 +19,15 @@ var layers = [][]string{
 	{"leattest", "leatprom", "console"},
 	{"cmd/leat/internal/..."},
 	{"cmd/...", "examples/..."},
-	// What only checks the rest.
+	// Packages that contain only tests.
 	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "docs/dashboard"},
 }
 
-// public is the layers' packages that a user of the module may import; the
-// examples import no other of the module.
+// public lists the packages intended for users. Examples may import no other package of the module.
 var public = []string{"", "leattest", "leatprom", "console"}
 
-// owners is the dependencies that few packages may import: by those of from,
-// and by the tests of inTests too.
+// owners lists restricted dependencies. Only the packages in from, and the tests of those in
+// inTests, may import them.
 var owners = []struct {
 	dependency    string
 	from, inTests []string
@@ -38,7 +35,7 @@ var owners = []struct {
 	{
 		dependency: "github.com/cockroachdb/pebble",
 		from:       []string{"internal/store", "internal/faultdisk"},
-		inTests:    []string{"", "internal/backup"}, // vfs, to crash and to starve a whole Log, or a copy at each write
+		inTests:    []string{"", "internal/backup"}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
 	},
 	{
 		dependency: "github.com/lni/dragonboat",
@@ -51,8 +48,8 @@ var owners = []struct {
 	},
 }
 
-// banned is what no package may depend on, not even through others, outside of
-// tests: what uses leat does not want to build it.
+// banned lists dependencies that non-test code must not have, even transitively, so that programs
+// using leat need not build them.
 var banned = []string{
 	"github.com/nats-io",
 	"github.com/stretchr/testify",
@@ -60,19 +57,19 @@ var banned = []string{
 	"github.com/twmb/franz-go/pkg/kgo",
 }
 
-// exempt is what may depend on something banned after all: nobody imports a program, only
-// tests a tool of theirs, and who imports the console wants it.
+// exempt lists the exceptions to banned. Commands are never imported, test helpers are imported
+// only by tests, and importing the console is opt-in.
 var exempt = map[string][]string{
-	"console":                    {"github.com/twmb/franz-go/pkg/kgo"}, // it is a client
-	"cmd/leat":                   {"github.com/twmb/franz-go/pkg/kgo"}, // it talks to any broker
-	"internal/admin/accessadmin": {"github.com/twmb/franz-go/pkg/kgo"}, // it is for clients
-	"internal/test/kafkatest":    {"github.com/twmb/franz-go/pkg/kgo"}, // it is a client
-	"internal/admin/partitioner": {"github.com/twmb/franz-go/pkg/kgo"}, // it is for clients
-	"internal/admin/recordjson":  {"github.com/twmb/franz-go/pkg/kgo"}, // the same
+	"console":                    {"github.com/twmb/franz-go/pkg/kgo"}, // a Kafka client
+	"cmd/leat":                   {"github.com/twmb/franz-go/pkg/kgo"}, // a client of any broker
+	"internal/admin/accessadmin": {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code
+	"internal/test/kafkatest":    {"github.com/twmb/franz-go/pkg/kgo"}, // a Kafka client
+	"internal/admin/partitioner": {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code
+	"internal/admin/recordjson":  {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code
 }
 
-// pure is the packages that only compute: same input, same output.
+// pure lists the packages that must be deterministic and free of side effects.
 var pure = []string{"internal/coordinator/assignor"}
 
-// impure is what a pure package does not import.
+// impure lists the imports forbidden in pure packages.
 var impure = []string{"crypto/rand", "io", "log", "math/rand", "net", "os", "sync", "syscall", "time"}

@@ -1,4 +1,4 @@
-// Package batchtest makes record batches for tests, and reads them.
+// Package batchtest builds and decodes record batches for tests.
 package batchtest
 
 import (
@@ -13,7 +13,7 @@ func New(t testing.TB, o recordbatch.FinishOptions, add func(b *recordbatch.Buil
 	t.Helper()
 	var b recordbatch.Builder
 	if err := add(&b); err != nil {
-		t.Fatalf("a record of the batch: %v", err)
+		t.Fatalf("append record to batch: %v", err)
 	}
 	batch, err := b.Finish(o)
 	if err != nil {
@@ -35,17 +35,17 @@ func OfValues(t testing.TB, o recordbatch.FinishOptions, ms int64, values ...str
 	})
 }
 
-// Values returns the values of the records in batches from an offset on. The batches must
-// match their checksums.
+// Values returns the values of the records in batches, starting at offset from. A checksum mismatch
+// fails the test.
 func Values(t testing.TB, batches [][]byte, from base.Offset) (values []string) {
 	t.Helper()
 	for _, b := range batches {
 		if _, err := recordbatch.Verify(b); err != nil {
-			t.Fatalf("a batch that was read: %v", err)
+			t.Fatalf("verify batch: %v", err)
 		}
 		var it recordbatch.Iterator
 		if err := it.Reset(b, nil); err != nil {
-			t.Fatalf("a batch that was read: %v", err)
+			t.Fatalf("decode batch: %v", err)
 		}
 		for it.Next() {
 			if r := it.Record(); r.Offset >= from {
@@ -53,7 +53,7 @@ func Values(t testing.TB, batches [][]byte, from base.Offset) (values []string) 
 			}
 		}
 		if err := it.Err(); err != nil {
-			t.Fatalf("the records of a batch: %v", err)
+			t.Fatalf("decode records: %v", err)
 		}
 	}
 	return values

@@ -1,4 +1,4 @@
-// Package certtest makes authorities and certificates for the tests of TLS.
+// Package certtest creates certificate authorities and certificates for TLS tests.
 package certtest
 
 import (
@@ -18,9 +18,9 @@ import (
 
 // Authority signs certificates.
 type Authority struct {
-	// Pool trusts it, and nothing else.
+	// Pool contains only the CA certificate.
 	Pool *x509.CertPool
-	// PEM is its own certificate.
+	// PEM is the PEM-encoded CA certificate.
 	PEM []byte
 
 	key  *ecdsa.PrivateKey
@@ -47,8 +47,8 @@ func New(t testing.TB) *Authority {
 	return a
 }
 
-// Sign returns a certificate for servers and clients at 127.0.0.1, valid for an hour,
-// unless a change makes it another. The PEM texts are of it and of its key.
+// Sign issues a server and client certificate for 127.0.0.1, valid for an hour, and also returns
+// the certificate and its key as PEM. The changes modify the template before it is signed.
 func (a *Authority) Sign(t testing.TB, changes ...func(*x509.Certificate)) (cert tls.Certificate, certPEM, keyPEM []byte) {
 	t.Helper()
 	key := newKey(t)
@@ -75,8 +75,7 @@ func (a *Authority) Sign(t testing.TB, changes ...func(*x509.Certificate)) (cert
 	return cert, certPEM, keyPEM
 }
 
-// Config returns a configuration that shows a certificate of the authority, and trusts
-// it alone.
+// Config returns a TLS configuration that presents a certificate issued by a and trusts only a.
 func (a *Authority) Config(t testing.TB, changes ...func(*x509.Certificate)) *tls.Config {
 	t.Helper()
 	cert, _, _ := a.Sign(t, changes...)

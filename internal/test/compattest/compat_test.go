@@ -14,19 +14,19 @@ import (
 
 func TestMain(m *testing.M) { testenv.Main(m) }
 
-// TestDirectoriesOfReleases opens what each release has stored. It holds all that the
-// release has said, takes more, and holds both when it is opened again.
+// TestOpenReleaseDirectories opens the data directories written by each release. Each must hold the
+// recorded contents, accept new writes, and retain both after reopening.
 func TestDirectoriesOfReleases(t *testing.T) {
 	testenv.Sequential(t)
 	archives, err := filepath.Glob("testdata/*/*.tar.zst")
 	if err != nil || len(archives) == 0 {
-		t.Fatalf("there are no directories: %v", err)
+		t.Fatalf("no archives in testdata: %v", err)
 	}
 	for _, archive := range archives {
 		name := strings.TrimSuffix(archive, ".tar.zst")
 		t.Run(filepath.ToSlash(strings.TrimPrefix(name, "testdata"+string(filepath.Separator))), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				// One after the other: two clusters at a time starve each other under the race detector.
+				// Not parallel: two concurrent clusters starve each other under the race detector.
 				a, want := readContents(t, name+".jsonl.zst")
 				dir := unpack(t, archive)
 				logs := openAll(t, dir, a)
@@ -44,12 +44,13 @@ func TestDirectoriesOfReleases(t *testing.T) {
 	}
 }
 
-// TestDirectoriesOfReleasesBecomeNodes opens standalone directories and backups as the first node of a cluster.
+// TestOpenReleaseDirectoriesAsFirstNode opens standalone directories and backups as the first node
+// of a cluster.
 func TestDirectoriesOfReleasesBecomeNodes(t *testing.T) {
 	testenv.Sequential(t)
 	archives, err := filepath.Glob("testdata/*/*.tar.zst")
 	if err != nil || len(archives) == 0 {
-		t.Fatalf("there are no directories: %v", err)
+		t.Fatalf("no archives in testdata: %v", err)
 	}
 	for _, archive := range archives {
 		name := strings.TrimSuffix(filepath.Base(archive), ".tar.zst")

@@ -15,16 +15,16 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// contents is what a Log holds, a line of JSON for each topic, record and group, in an
-// order that does not depend on when it is read. Fields are only ever added to a line:
-// those of an earlier release are compared as far as they go.
+// contents describes a Log's data as one JSON line per topic, record and group, in a deterministic
+// order. Lines only ever gain fields; a line from an earlier release is compared on the fields it
+// has.
 type contents []string
 
 type topicLine struct {
 	Topic      string           `json:"topic"`
 	ID         leat.TopicID     `json:"id"`
 	Config     leat.TopicConfig `json:"config"`
-	Partitions [][2]leat.Offset `json:"partitions"` // log start and high watermark of each
+	Partitions [][2]leat.Offset `json:"partitions"` // log start offset and high watermark
 }
 
 type recordLine struct {
@@ -43,7 +43,7 @@ type groupLine struct {
 	Offsets map[string]leat.OffsetAndMetadata `json:"offsets"` // by topic-partition
 }
 
-// text is bytes as they are seen in a line: quoted, long ones by their hash.
+// text formats bytes for a line: quoted, or as a hash if they are long.
 func text(b []byte) *string {
 	if b == nil {
 		return nil
@@ -55,7 +55,7 @@ func text(b []byte) *string {
 	return &s
 }
 
-// contentsOf reads all that a Log holds.
+// contentsOf reads all data of a Log.
 func contentsOf(t testing.TB, l *leat.Log) contents {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -74,7 +74,7 @@ func contentsOf(t testing.TB, l *leat.Log) contents {
 	}
 	for _, info := range topics {
 		if info.Internal {
-			continue // what they are for is seen: the groups
+			continue // covered by the group lines below
 		}
 		line := topicLine{Topic: info.Name, ID: info.ID, Config: info.Config}
 		var records []recordLine
@@ -116,7 +116,7 @@ func readPartition(ctx context.Context, t testing.TB, l *leat.Log, topic string,
 		return low, err
 	})
 	c, err := l.NewConsumer(leat.Assign(topic, number), bounds)
-	// NewConsumer waits some seconds for a leader, and an election can take longer.
+	// NewConsumer waits a few seconds for a leader, but an election can take longer.
 	for electing := new(leat.LeaderError); errors.As(err, &electing) && ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 		c, err = l.NewConsumer(leat.Assign(topic, number), bounds)
 	}
@@ -144,7 +144,7 @@ func readPartition(ctx context.Context, t testing.TB, l *leat.Log, topic string,
 	return low, end, records
 }
 
-// compare reports what a Log does not hold as its release has said, and what it has besides.
+// compare reports lines that are missing from got, different or unexpected.
 func compare(t testing.TB, want, got contents) {
 	t.Helper()
 	const reported = 5
@@ -169,7 +169,7 @@ func compare(t testing.TB, want, got contents) {
 	}
 }
 
-// has tells whether a line has all that another one has.
+// has reports whether the JSON line contains every field of part, with equal values.
 func has(t testing.TB, line, part string) bool {
 	t.Helper()
 	var l, p any

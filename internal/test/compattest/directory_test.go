@@ -27,17 +27,17 @@ import (
 	"github.com/leatlog/leat/internal/testhooks"
 )
 
-// about is the first line of a directory's contents: what is needed to open it.
+// dirInfo is the first line of a contents file. It has the settings needed to open the directory.
 type about struct {
-	// Written is when the directory was left: retention, and what expires, go by it.
+	// Written is when the directory was last written. Retention and expiry are relative to it.
 	Written time.Time `json:"written"`
-	// Nodes are the Raft addresses of the nodes of a cluster, whose directories are named
-	// like their numbers; none without a cluster.
+	// Nodes maps node IDs to Raft addresses. Each node's directory is named after its ID. Nodes is
+	// empty for a standalone Log.
 	Nodes map[uint64]string `json:"nodes,omitempty"`
 	// SuperUser is the administrator of a directory whose clients had to authenticate.
 	SuperUser string `json:"super_user,omitempty"`
 
-	network *faultnet.Network // of the nodes; nil: one of their own
+	network *faultnet.Network // connects the nodes; nil creates a new network
 }
 
 // kafkaOptions returns the options of a listener that serves the directory.
@@ -50,10 +50,10 @@ func (a about) kafkaOptions() []leat.KafkaOption {
 
 func clientAddr(node uint64) string { return fmt.Sprintf("%s:%d", host, 9000+node) }
 
-// host is the machine that all nodes of a cluster are on, in a network in memory.
+// host is the address of all nodes on the in-memory network.
 const host = "127.0.0.1"
 
-// shiftedClock is the system's clock as it was when a directory was written.
+// shiftedClock is the system clock, shifted back to when a directory was written.
 type shiftedClock struct {
 	base.SystemClock
 	by time.Duration
@@ -61,13 +61,13 @@ type shiftedClock struct {
 
 func (c shiftedClock) Now() time.Time { return time.Now().Add(c.by) }
 
-// openAll opens a directory as the Log that it is, or as all nodes of its cluster.
+// openAll opens a directory as a standalone Log, or as all nodes of its cluster.
 func openAll(t testing.TB, dir string, a about) []*leat.Log {
 	t.Helper()
 	cfg := leat.Config{
 		Dir:   dir,
 		Clock: shiftedClock{by: time.Until(a.Written)},
-		// What is there is to be seen as it was left.
+		// Background cleanup must not change the stored data.
 		RetentionCheckInterval: -1,
 		CompactionInterval:     -1,
 	}
@@ -92,7 +92,7 @@ func openAll(t testing.TB, dir string, a about) []*leat.Log {
 				Seeds:             a.Nodes,
 				HeartbeatInterval: 200 * time.Millisecond,
 				SessionTimeout:    5 * time.Second,
-				Insecure:          true, // nobody else is on this network
+				Insecure:          true, // the network is private to the test
 			}
 		}
 		all.Go(func() {
@@ -109,8 +109,8 @@ func openAll(t testing.TB, dir string, a about) []*leat.Log {
 	return logs
 }
 
-// closeAll closes the nodes of a cluster at once: each waits for the others to take what it
-// leads.
+// closeAll closes all nodes concurrently, because each one waits for the others to take over its
+// leadership.
 func closeAll(t testing.TB, logs []*leat.Log) {
 	t.Helper()
 	var all sync.WaitGroup
@@ -126,7 +126,7 @@ func closeAll(t testing.TB, logs []*leat.Log) {
 	all.Wait()
 }
 
-// unpack makes the directory that an archive has.
+// unpack extracts an archive into a temporary directory.
 func unpack(t testing.TB, archive string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -157,7 +157,7 @@ func unpackFile(name string, r io.Reader) error {
 	return errors.Join(err, f.Close())
 }
 
-// pack is the reverse of unpack. It leaves out empty directories, which nothing needs.
+// pack is the inverse of unpack. It omits empty directories, which are not needed.
 func pack(t testing.TB, archive, dir string) {
 	t.Helper()
 	compress(t, archive, func(out io.Writer) error {
@@ -195,7 +195,7 @@ func decompress(t testing.TB, name string) io.Reader {
 	}
 	t.Cleanup(func() {
 		r.Close()
-		_ = f.Close() // it was read
+		_ = f.Close() // read-only
 	})
 	return r
 }
@@ -215,7 +215,7 @@ func compress(t testing.TB, name string, write func(io.Writer) error) {
 	}
 }
 
-// readContents reads what a directory holds, as its release has said.
+// readContents reads the contents file that a release recorded for a directory.
 func readContents(t testing.TB, name string) (about, contents) {
 	t.Helper()
 	var a about

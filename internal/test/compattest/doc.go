@@ -1,22 +1,22 @@
-// Package compattest holds the promise that what was stored by a release opens, whole, in
-// every later one: testdata has directories that releases have written, with what is in
-// them, and the tests open them and read everything.
+// Package compattest tests storage compatibility: data written by a release must open intact in
+// every later release. testdata holds data directories written by releases, along with their
+// expected contents. The tests open them and read everything.
 //
-// A directory NAME of a release is two files below testdata/RELEASE:
+// A data directory NAME is stored as two files in testdata/RELEASE:
 //
-//	NAME.tar.zst     the directory, or those of all nodes of a cluster, one for each number
-//	NAME.jsonl.zst   what it holds, as the release itself has read it: a line about the
-//	                 directory, then one for each topic, record and group; see contents
+//	NAME.tar.zst     the directory; for a cluster, one directory per node ID
+//	NAME.jsonl.zst   its contents as read by that release: a header line, then one
+//	                 line per topic, record and group; see contents
 //
 // The directories of b91b3f9 also hold a table, transactions, users, an ACL and a quota, and
 // "backup" is a Checkpoint of its cluster. NAME.json summarizes them; see features_test.go.
 //
-// To add those of the next release, run on its commit
+// To add a release, check out its commit, run
 //
 //	make stored RELEASE=v1.2.3
 //
-// which writes them, and commit the files. Nothing else is to be done: the tests take what
-// is there. Files of a release are never written anew.
+// and commit the new files. The tests pick them up automatically. Never regenerate the files of a
+// release.
 //
-// It has no code but its tests. One of them is a step of tools/upgrade.sh.
+// The package contains only tests. One of them is a step of tools/upgrade.sh.
 package compattest

@@ -64,7 +64,8 @@ func TestTablesTransactionsAndUsers(t *testing.T) {
 					require.Equal(t, 10+10, countUncommitted(ctx, t, l, "pending"))
 				}
 
-				// A backup aborts what is open. Elsewhere the transaction stays open until it is fenced.
+				// A backup aborts open transactions. Otherwise the transaction stays open until it
+				// is fenced.
 				open, err := root.ListTransactions(ctx, nil, []string{"Ongoing"})
 				require.NoError(t, err)
 				if name == "backup" {

@@ -15,15 +15,15 @@ import (
 )
 
 var (
-	brokers = flag.String("leat.brokers", "", "addresses of a cluster that is upgraded, for TestTransactionsOfUpgrade")
-	mixed   = flag.Bool("leat.mixed", false, "the nodes of the cluster are of two versions")
+	brokers = flag.String("leat.brokers", "", "addresses of the cluster being upgraded, for TestTransactionsOfUpgrade")
+	mixed   = flag.Bool("leat.mixed", false, "the cluster runs two versions")
 )
 
-// TestTransactionsOfUpgrade is a step of tools/upgrade.sh: transactions are refused until all nodes know
-// them, and work from then on.
+// TestTransactionsOfUpgrade is a step of tools/upgrade.sh. Transactions must be rejected until all
+// nodes support them, and must work afterwards.
 func TestTransactionsOfUpgrade(t *testing.T) {
 	if *brokers == "" {
-		t.Skip("no cluster is named with -leat.brokers")
+		t.Skip("-leat.brokers is not set")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -46,7 +46,7 @@ func client(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 	return c
 }
 
-// refusesTransactions asks each node who coordinates a transactional id.
+// checkTransactionsRejected sends each node a FindCoordinator request for a transactional ID.
 func refusesTransactions(ctx context.Context, t *testing.T) {
 	c := client(t)
 	nodes, err := kadm.NewClient(c).ListBrokers(ctx)
@@ -72,15 +72,16 @@ func refusesTransactions(ctx context.Context, t *testing.T) {
 		told = told || code == kerr.UnsupportedVersion.Code
 	}
 	switch {
-	case accepted == len(nodes): // the older commit knows transactions too
+	case accepted == len(nodes): // the older commit also supports transactions
 	case accepted > 0:
-		t.Errorf("%d nodes take a transactional id, and %d do not know transactions", accepted, len(nodes)-accepted)
+		t.Errorf("%d nodes accept a transactional ID, but %d do not support transactions", accepted, len(nodes)-accepted)
 	case !told:
-		t.Error("no node says that others are too old")
+		t.Error("no node returned UNSUPPORTED_VERSION")
 	}
 }
 
-// transact commits a transaction, aborts one and commits another, and reads what is committed.
+// transact commits a transaction, aborts a second, commits a third, and reads the committed
+// records.
 func transact(ctx context.Context, t *testing.T, versions kgo.Opt) {
 	const topic = "transactions"
 	admin := kadm.NewClient(client(t))
@@ -112,6 +113,6 @@ func transact(ctx context.Context, t *testing.T, versions kgo.Opt) {
 		fetches.EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
 	}
 	if len(got) != 2 || got[0] != "first" {
-		t.Errorf("%q are committed", got)
+		t.Errorf("unexpected committed records: %q", got)
 	}
 }

@@ -14,13 +14,13 @@ import (
 	"github.com/leatlog/leat"
 )
 
-var release = flag.String("leat.release", "", "TestWriteDirectories writes the directories of a release of this name")
+var release = flag.String("leat.release", "", "release name under which TestWriteDirectories writes its directories")
 
-// TestWriteDirectories writes what this build stores to testdata, and what is in it, when a
-// release is named; see the package documentation.
+// TestWriteDirectories writes this build's data directories and their contents to testdata if
+// -leat.release is set; see the package documentation.
 func TestWriteDirectories(t *testing.T) {
 	if *release == "" {
-		t.Skip("no release is named with -leat.release")
+		t.Skip("-leat.release is not set")
 	}
 	to := filepath.Join("testdata", *release)
 	if err := os.Mkdir(to, 0o755); err != nil {
@@ -35,7 +35,7 @@ func TestWriteDirectories(t *testing.T) {
 		logs := openAll(t, dir, a)
 		fill(t, logs[0])
 		want := contentsOf(t, logs[0])
-		// The files as they are now are what kill -9 leaves: nothing is closed in order.
+		// Copy the files before Close, to capture the state that kill -9 would leave.
 		left := t.TempDir()
 		if err := os.CopyFS(left, os.DirFS(dir)); err != nil {
 			t.Fatal(err)
@@ -49,7 +49,7 @@ func TestWriteDirectories(t *testing.T) {
 	}
 }
 
-// fill stores something of each kind.
+// fill writes sample data of every kind.
 func fill(t testing.TB, l *leat.Log) {
 	t.Helper()
 	must := func(err error) {

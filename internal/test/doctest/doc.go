@@ -1,8 +1,6 @@
-// Package doctest checks the module's Markdown: a link to a file of the
-// repository leads to one, a link to a heading to a heading, and what is shown as
-// Go compiles, and if it is a program prints what is said of it. What docs/operations.md
-// says is logged is.
+// Package doctest checks the module's Markdown files. Links to repository files and headings must
+// resolve, Go snippets must compile, and complete programs must print the documented output. Log
+// messages listed in docs/operations.md must exist in the source.
 //
-// It has no code but its tests. Links out of the repository are not followed, so
-// that the tests need no network.
+// The package contains only tests. External links are not followed, so the tests need no network.
 package doctest

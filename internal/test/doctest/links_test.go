@@ -34,7 +34,7 @@ func walkMarkdown(fn func(path string) error) error { return walk(".md", fn) }
 func walk(ext string, fn func(path string) error) error {
 	files := 0
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) { // another test's, gone meanwhile
+		if errors.Is(err, fs.ErrNotExist) { // removed by a concurrent test
 			return nil
 		}
 		if err != nil {
@@ -61,7 +61,7 @@ var (
 	outside = regexp.MustCompile(`^[a-z][a-z0-9+.-]*:`)
 )
 
-// check returns what is wrong with the links of the Markdown file at path.
+// check returns the broken links of the Markdown file at path.
 func check(path string) ([]string, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -71,15 +71,15 @@ func check(path string) ([]string, error) {
 	for n, line := range prose(string(text)) {
 		for _, m := range link.FindAllStringSubmatch(code.ReplaceAllString(line, ""), -1) {
 			if why := broken(path, m[1]); why != "" {
-				problems = append(problems, fmt.Sprintf("%s:%d: the link to %s leads nowhere: %s", path, n, m[1], why))
+				problems = append(problems, fmt.Sprintf("%s:%d: broken link to %s: %s", path, n, m[1], why))
 			}
 		}
 	}
 	return problems, nil
 }
 
-// broken says why target, a link in the file at from, leads nowhere, and ""
-// when it leads somewhere or out of the repository.
+// broken returns why the link target in the file from does not resolve, or "" if it resolves or is
+// external.
 func broken(from, target string) string {
 	if outside.MatchString(target) {
 		return ""
@@ -107,7 +107,7 @@ func broken(from, target string) string {
 	return "no such heading"
 }
 
-// prose yields the lines outside of fenced code, with their numbers from 1.
+// prose yields the lines outside fenced code blocks, with 1-based line numbers.
 func prose(text string) func(yield func(int, string) bool) {
 	return func(yield func(int, string) bool) {
 		fenced, n := false, 0
@@ -124,7 +124,7 @@ func prose(text string) func(yield func(int, string) bool) {
 	}
 }
 
-// anchor returns the fragment by which hosts of Git repositories name a heading.
+// anchor returns the URL fragment that Git hosting sites generate for a heading.
 func anchor(title string) string {
 	return strings.Map(func(r rune) rune {
 		switch {

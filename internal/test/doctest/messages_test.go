@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestLogMessages wants every message that docs/operations.md says is logged to be in the
-// source, word for word: people search for them, and watch for them.
+// TestLogMessages checks that every log message listed in docs/operations.md occurs verbatim in the
+// source, because operators search for and alert on them.
 func TestLogMessages(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(root, "docs", "operations.md"))
 	if err != nil {
@@ -23,7 +23,7 @@ func TestLogMessages(t *testing.T) {
 	for _, row := range regexp.MustCompile(`(?m)^\| (?:Error|Warn|Info|Debug) \| (.*?) \|`).FindAllStringSubmatch(string(page), -1) {
 		for _, m := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(row[1], -1) {
 			messages++
-			// "... panicked" is put together from who did.
+			// "... panicked" messages are built from the callback's name.
 			if !strings.Contains(source, `"`+m[1]+`"`) && !strings.Contains(source, `"`+strings.TrimSuffix(m[1], " panicked")+`"`) {
 				t.Errorf("docs/operations.md: nothing logs %q", m[1])
 			}
@@ -34,7 +34,7 @@ func TestLogMessages(t *testing.T) {
 	}
 }
 
-// goSource returns the module's source but its tests.
+// goSource returns the module's non-test source.
 func goSource() (string, error) {
 	var all strings.Builder
 	err := walk(".go", func(path string) error {

@@ -13,27 +13,27 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// snippet is a block of Go in a Markdown file.
+// snippet is a Go code block in a Markdown file.
 type snippet struct {
-	path string // of the file, relative to the root
-	line int    // of its first line
+	path string // relative to the repository root
+	line int    // first line of the block
 	text string
-	// output is the text block that follows, what a program prints; expected says
-	// that there is one.
+	// output is the text block that follows a program and shows what it prints. expected is set if
+	// that block exists.
 	output   string
 	expected bool
 }
 
 func (s *snippet) program() bool { return strings.HasPrefix(s.text, "package main\n") }
 
-// snippets returns the blocks of Go in a text. A block of the language "text"
-// that follows one of them, before any other block, is its output.
+// snippets returns the Go code blocks in markdown. If the next block after a Go block has the
+// language "text", it is that block's output.
 func snippets(path, markdown string) []snippet {
 	var out []snippet
 	var current *strings.Builder
 	var language string
 	var begins int
-	last := "" // language of the block before
+	last := "" // language of the previous block
 	for n, line := range strings.SplitAfter(markdown, "\n") {
 		trimmed := strings.TrimSpace(line)
 		switch {
@@ -55,7 +55,7 @@ func snippets(path, markdown string) []snippet {
 	return out
 }
 
-// imports are what a fragment may use without saying so.
+// imports lists the packages that a fragment may use without importing them.
 var imports = map[string]string{
 	"leat":     "github.com/leatlog/leat",
 	"leattest": "github.com/leatlog/leat/leattest",
@@ -74,8 +74,8 @@ var imports = map[string]string{
 	"tls":      "crypto/tls",
 }
 
-// fragmentsFile puts fragments into one file: functions as they are, and the others
-// each as the body of a function that has a ctx and a log. Errors of the compiler name
+// fragmentsFile combines fragments into one source file. Functions are copied unchanged; any other
+// fragment becomes the body of a function with the parameters ctx and log. Compiler errors point to
 // the Markdown file.
 func fragmentsFile(fragments []snippet) string {
 	used := map[string]bool{"leat": true, "context": true}
@@ -101,9 +101,9 @@ func fragmentsFile(fragments []snippet) string {
 	return file.String() + ")\n" + body.String()
 }
 
-// TestSnippets compiles every block of Go in the Markdown files. One that is a
-// program is run, in an empty directory, and prints what the text block behind it
-// says. Others are functions, or bodies of them.
+// TestSnippets compiles every Go block in the Markdown files. A complete program is also run in an
+// empty directory, and its output must match the text block after it. Other blocks must be
+// functions or function bodies.
 func TestSnippets(t *testing.T) {
 	testenv.Sequential(t)
 	absolute, err := filepath.Abs(root)
@@ -146,7 +146,7 @@ func TestSnippets(t *testing.T) {
 	}
 }
 
-// build compiles a file of source within the module.
+// build compiles a source file within the module.
 func build(t *testing.T, module, output, source string) ([]byte, error) {
 	file := filepath.Join(t.TempDir(), "snippet.go")
 	if err := os.WriteFile(file, []byte(source), 0o644); err != nil {
@@ -159,7 +159,7 @@ func build(t *testing.T, module, output, source string) ([]byte, error) {
 
 func runProgram(t *testing.T, module string, s snippet) {
 	if !s.expected {
-		t.Fatal("a program needs a text block behind it with what it prints")
+		t.Fatal("a program must be followed by a text block with its output")
 	}
 	program := filepath.Join(t.TempDir(), "program.exe")
 	if out, err := build(t, module, program, fmt.Sprintf("//line %s:%d\n%s", s.path, s.line, s.text)); err != nil {
@@ -174,7 +174,7 @@ func runProgram(t *testing.T, module string, s snippet) {
 		t.Fatalf("%v\n%s%s", err, out, stderr.Bytes())
 	}
 	if string(out) != s.output {
-		t.Errorf("it prints\n%s, the text says\n%s", out, s.output)
+		t.Errorf("got output\n%s, want\n%s", out, s.output)
 	}
 }
 

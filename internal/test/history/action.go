@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Action is what a call asks for.
+// Action is the operation that a call requests.
 type Action interface {
 	fmt.Stringer
 	result(Result) string
@@ -14,32 +14,33 @@ type Action interface {
 // Send appends values to a partition, in order, at consecutive offsets.
 type Send struct {
 	Partition Partition
-	Producer  string // a producer id: one that starts anew is another
-	// Sequence counts the producer's sends to the partition in the order in which
-	// they were first called. A retry has the number of the first try.
+	Producer  string // producer ID; a restarted producer needs a new one
+	// Sequence numbers the producer's sends to the partition in the order of their first attempts.
+	// A retry reuses the number.
 	Sequence   int64
 	Values     []string
-	Key        string // of all of them, in a compacted topic
+	Key        string // shared by all values, in a compacted topic
 	Idempotent bool
-	// Batch tells that the values went as one record batch, so that the window of
-	// duplicates is known to count it as one.
+	// Batch is set if the values were sent as one record batch, which takes one slot in the
+	// deduplication window.
 	Batch bool
-	// Transaction is the name of the one that the send is part of. Then the outcome is that of the
-	// transaction: OK, with the offset of the record, if it was committed, Failed if it was aborted.
+	// Transaction names the transaction that the send belongs to, if any. The send then has the
+	// transaction's outcome: OK, with the record's offset, if it committed, and Failed if it
+	// aborted.
 	Transaction string
 }
 
-// Read asks for records from a position on.
+// Read fetches records starting at Position.
 type Read struct {
 	Partition Partition
 	Position  int64
-	// Current tells that the answer is of the leader, and as new as the call. A
-	// replica that lags may answer others.
+	// Current is set if the leader serves the read and the result is at least as recent as the
+	// call. Other reads may be served by a lagging replica.
 	Current bool
 }
 
-// Seek says where the client reads next, because somebody told it to; None: that
-// its next Read may be anywhere, as after a rebalance.
+// Seek sets the position of the client's next Read. None means that the next Read may start
+// anywhere, as after a rebalance.
 type Seek struct {
 	Partition Partition
 	Position  int64
@@ -48,70 +49,73 @@ type Seek struct {
 // EndOffset asks the leader for the offset after the last readable record.
 type EndOffset struct{ Partition Partition }
 
-// HighWatermark asks a node up to where it knows a partition. Node is a life of it.
+// HighWatermark asks a node for its high watermark of a partition. Node identifies one run of the
+// node, from start to stop.
 type HighWatermark struct {
 	Partition Partition
 	Node      string
 }
 
-// CreateTopic asks a node to make a topic of a name. Number is another one each time.
+// CreateTopic asks a node to create a topic. Number must be unique per call.
 type CreateTopic struct {
 	Name   string
 	Number int64
-	Node   string // a life of it
+	Node   string // one run of the node
 }
 
-// DeleteTopic asks a node to delete the topic of a name.
+// DeleteTopic asks a node to delete a topic by name.
 type DeleteTopic struct{ Name, Node string }
 
-// LookUp asks a node which topic of a name it knows.
+// LookUp asks a node which incarnation of a topic it knows.
 type LookUp struct{ Name, Node string }
 
-// Trim asks to remove the records before an offset.
+// Trim deletes the records before an offset.
 type Trim struct {
 	Partition Partition
 	Before    int64
 }
 
-// Commit stores a group's offset of a partition.
+// Commit commits a group's offset for a partition.
 type Commit struct {
 	Group      string
 	Partition  Partition
 	Member     string
-	Generation int64 // None: not known
+	Generation int64 // None if unknown
 	Offset     int64
 }
 
-// Committed asks for a group's offset of a partition.
+// Committed fetches a group's committed offset for a partition.
 type Committed struct {
 	Group     string
 	Partition Partition
 }
 
-// Own says that a member of a group was given a partition.
+// Own records that a partition was assigned to a group member.
 type Own struct {
 	Group      string
 	Partition  Partition
 	Member     string
-	Generation int64 // None: not known
-	// Described tells that it is not the member that says so but the group's coordinator, who
-	// may know it by another name. It may have been so before: commits are not judged by it.
+	Generation int64 // None if unknown
+	// Described is set if the coordinator, not the member, reported the assignment. The coordinator
+	// may know the member by another name and the report may be stale, so commits are not checked
+	// against it.
 	Described bool
 }
 
-// Admin asks for a change of topics or nodes.
+// Admin requests a change to topics or nodes.
 type Admin struct{ What string }
 
-// Fault says that something was broken.
+// Fault records that a fault was injected.
 type Fault struct{ What string }
 
-// Heal says that all is whole again, and within which time calls have to succeed.
+// Heal records that all faults are healed. Calls must succeed again within the given time.
 type Heal struct{ Within time.Duration }
 
-// Drained says that some clients have together read all there is, of a topic or of all.
+// Drained records that a set of clients has, together, read all records of one topic or of all
+// topics.
 type Drained struct {
 	Readers []string
-	Topic   string // empty for all
+	Topic   string // empty for all topics
 }
 
 func (s Send) String() string {
@@ -221,7 +225,7 @@ func (h Heal) result(Result) string { return "" }
 func (d Drained) String() string       { return fmt.Sprintf("%q have read everything", d.Readers) }
 func (d Drained) result(Result) string { return "" }
 
-// quoted returns a few of values.
+// quoted formats values, abbreviating long lists.
 func quoted(values []string) string {
 	if len(values) <= 4 {
 		return fmt.Sprintf("%q", values)

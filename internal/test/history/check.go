@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Check looks for violations in what was recorded. Calls that have not ended
-// count as unknown.
+// Check searches the recorded history for invariant violations. Unfinished calls have the outcome
+// Unknown.
 func (h *History) Check() *Report {
 	c := &checker{
 		report:     &Report{Seed: h.seed},
@@ -47,48 +47,48 @@ func (h *History) Check() *Report {
 	return c.report
 }
 
-// checker is a run of Check.
+// checker holds the state of one Check call.
 type checker struct {
 	report     *Report
-	pieceTime  time.Duration // for each run of porcupine
-	ops        []Op          // by start
+	pieceTime  time.Duration // timeout of each porcupine run
+	ops        []Op          // sorted by start time
 	replicas   []Replica
 	topics     map[string]Topic
 	partitions map[Partition]*facts
 	sends      map[string]*send // by value
-	tries      []*send          // each once, by the start of the first try
+	tries      []*send          // each send once, sorted by the start of its first attempt
 }
 
-// send is one send, in all its tries.
+// send is a logical send with all of its attempts.
 type send struct {
 	Send
-	ops     []int // the tries, indexes into checker.ops
+	ops     []int // the attempts, as indexes into checker.ops
 	outcome Outcome
-	// start and end bound when it took effect: the first begin, and the first end
-	// of a try that was OK, else Never.
+	// start and end bound when the send took effect. start is the start of the first attempt; end
+	// is the earliest end of an OK attempt, or Never.
 	start, end time.Duration
-	offset     int64 // acknowledged by the first OK
+	offset     int64 // from the first OK attempt
 	seenAt     []int64
 }
 
-// facts is what is known of a partition.
+// facts holds the observations about a partition.
 type facts struct {
 	Partition
 	Topic
 	sends    []*send
-	at       map[int64]sighting  // the first of each offset
-	of       map[string]sighting // the first of each value
+	at       map[int64]sighting  // first sighting of each offset
+	of       map[string]sighting // first sighting of each value
 	replicas []Replica
-	trims    []int // ops
-	reads    []int // ops that were OK
-	ends     []int // ops that were OK
-	marks    []int // ops of HighWatermark that were OK
+	trims    []int // indexes into checker.ops
+	reads    []int // successful Read ops
+	ends     []int // successful EndOffset ops
+	marks    []int // successful HighWatermark ops
 }
 
-// hasGaps tells whether there are offsets without a record that can be read.
+// hasGaps reports whether the partition may have offsets without a readable record.
 func (f *facts) hasGaps() bool { return f.Compacted || f.Transactional }
 
-// sighting is a place where a record was seen.
+// sighting is one observation of a record.
 type sighting struct {
 	Record
 	op      int    // index into ops, or -1
@@ -96,7 +96,7 @@ type sighting struct {
 	ack     bool   // op is a Send
 }
 
-// facts returns what is known of a partition.
+// facts returns the observations about a partition.
 func (c *checker) facts(p Partition) *facts {
 	f := c.partitions[p]
 	if f == nil {
@@ -106,7 +106,7 @@ func (c *checker) facts(p Partition) *facts {
 	return f
 }
 
-// sorted returns the partitions in an order that does not change.
+// sorted returns the partitions in a deterministic order.
 func (c *checker) sorted() []*facts {
 	return slices.SortedFunc(maps.Values(c.partitions), func(a, b *facts) int {
 		return cmp.Or(cmp.Compare(a.Partition.Topic, b.Partition.Topic), cmp.Compare(a.Number, b.Number))
@@ -123,7 +123,7 @@ func (c *checker) violated(invariant int, ops []int, format string, args ...any)
 	c.report.Violations = append(c.report.Violations, v)
 }
 
-// who names where something was seen, for a text.
+// observer names the source of a sighting, for violation messages.
 func (c *checker) who(s sighting) string {
 	switch {
 	case s.op < 0:
@@ -134,7 +134,7 @@ func (c *checker) who(s sighting) string {
 	return c.ops[s.op].Client
 }
 
-// collectSends groups the tries of each send.
+// collectSends groups the attempts of each send.
 func (c *checker) collectSends() {
 	type key struct {
 		Partition
@@ -157,7 +157,7 @@ func (c *checker) collectSends() {
 			f := c.facts(a.Partition)
 			f.sends = append(f.sends, s)
 		} else if !slices.Equal(s.Values, a.Values) {
-			c.violated(0, []int{s.ops[0], i}, "two sends have one producer and sequence, and different values")
+			c.violated(0, []int{s.ops[0], i}, "two sends have the same producer and sequence but different values")
 			continue
 		}
 		s.ops = append(s.ops, i)
@@ -182,7 +182,7 @@ func (c *checker) collectSends() {
 	}
 }
 
-// collectSightings notes where each record was seen, and what must not be seen.
+// collectSightings records every observation of a record and reports invalid ones.
 func (c *checker) collectSightings() {
 	for i, o := range c.ops {
 		if o.Outcome != OK {
@@ -235,7 +235,7 @@ func (c *checker) collectSightings() {
 	}
 }
 
-// see notes a sighting, and reports what contradicts an earlier one or the sends
+// see records a sighting and reports any conflict with earlier sightings or with the sends
 // (invariants 2, 3, 4, 9, 17 and 20).
 func (c *checker) see(f *facts, s sighting) {
 	if first, ok := f.at[s.Offset]; !ok {
@@ -251,13 +251,13 @@ func (c *checker) see(f *facts, s sighting) {
 	}
 	switch {
 	case sent == nil:
-		c.violated(17, []int{s.op}, "%s offset %d is %q for %s, which nobody sent", f.Partition, s.Offset, s.Value, c.who(s))
+		c.violated(17, []int{s.op}, "%s offset %d is %q for %s, but was never sent", f.Partition, s.Offset, s.Value, c.who(s))
 		return
 	case sent.Partition != f.Partition && sent.Partition.Number == f.Number && topicName(sent.Partition.Topic) == topicName(f.Partition.Topic):
-		c.violated(20, []int{sent.ops[0], s.op}, "%s offset %d is %q for %s, which was sent to another topic of the name", f.Partition, s.Offset, s.Value, c.who(s))
+		c.violated(20, []int{sent.ops[0], s.op}, "%s offset %d is %q for %s, but was sent to another incarnation of the topic", f.Partition, s.Offset, s.Value, c.who(s))
 		return
 	case sent.Partition != f.Partition:
-		c.violated(17, []int{sent.ops[0], s.op}, "%s offset %d is %q for %s, which was sent to %s", f.Partition, s.Offset, s.Value, c.who(s), sent.Partition)
+		c.violated(17, []int{sent.ops[0], s.op}, "%s offset %d is %q for %s, but was sent to %s", f.Partition, s.Offset, s.Value, c.who(s), sent.Partition)
 		return
 	}
 	if again && first.Offset != s.Offset && sent.Idempotent {
@@ -271,17 +271,17 @@ func (c *checker) see(f *facts, s sighting) {
 		sent.seenAt = append(sent.seenAt, s.Offset)
 	}
 	if sent.outcome == Failed {
-		c.violated(3, append([]int{s.op}, sent.ops...), "%s offset %d is %q for %s, whose send failed", f.Partition, s.Offset, s.Value, c.who(s))
+		c.violated(3, append([]int{s.op}, sent.ops...), "%s offset %d is %q for %s, but its send failed", f.Partition, s.Offset, s.Value, c.who(s))
 	}
 	if s.op >= 0 && c.ops[s.op].End < sent.start {
 		c.violated(9, []int{s.op, sent.ops[0]}, "%s offset %d was read before %q was sent", f.Partition, s.Offset, s.Value)
 	}
-	if s.op >= 0 && sent.Idempotent { // another copy may have come later
-		sent.end = min(sent.end, c.ops[s.op].End) // it had happened by then
+	if s.op >= 0 && sent.Idempotent { // a non-idempotent send may add another copy later
+		sent.end = min(sent.end, c.ops[s.op].End) // the send had taken effect by then
 	}
 }
 
-// known returns at which offset the i-th value of a send is, if that is known.
+// known returns the offset of a send's i-th value, if it is known.
 func (f *facts) known(s *send, i int) (int64, bool) {
 	if s.outcome == OK {
 		return s.offset + int64(i), true
@@ -290,8 +290,7 @@ func (f *facts) known(s *send, i int) (int64, bool) {
 	return at.Offset, ok
 }
 
-// trimmed returns up to where a trim was asked for that may have happened by a
-// time, at most.
+// trimmed returns the highest offset of any Trim that may have taken effect by the given time.
 func (c *checker) trimmed(f *facts, by time.Duration) int64 {
 	var before int64
 	for _, i := range f.trims {

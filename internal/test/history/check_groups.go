@@ -9,20 +9,20 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// groupPartition is what an offset is committed for.
+// groupPartition is the key of a committed offset.
 type groupPartition struct {
 	group string
 	Partition
 }
 
-// groupFacts is what is known of a group's partition.
+// groupFacts holds the observations about one partition of a group.
 type groupFacts struct {
-	commits []int // not those that failed
-	fetches []int // OK
+	commits []int // excluding failed commits
+	fetches []int // successful only
 	owns    []int
 }
 
-// checkGroups looks at committed offsets and owners (invariants 13 and 14).
+// checkGroups checks committed offsets and partition ownership (invariants 13 and 14).
 func (c *checker) checkGroups() {
 	all := make(map[groupPartition]*groupFacts)
 	of := func(group string, p Partition) *groupFacts {
@@ -60,7 +60,7 @@ func (c *checker) checkGroups() {
 	}
 }
 
-// checkCommitted compares what was fetched with what was committed.
+// checkCommitted compares fetched offsets with committed offsets.
 func (c *checker) checkCommitted(k groupPartition, g *groupFacts) {
 	found := false
 	for _, i := range g.fetches {
@@ -74,11 +74,11 @@ func (c *checker) checkCommitted(k groupPartition, g *groupFacts) {
 		}
 		if value != None && len(writers) == 0 {
 			found = true
-			c.violated(13, []int{i}, "%s of group %s: offset %d was committed by nobody", k.Partition, k.group, value)
+			c.violated(13, []int{i}, "%s of group %s: offset %d was never committed", k.Partition, k.group, value)
 			continue
 		}
-		// A commit that ended before the fetch began hides every commit that ended
-		// before that one began, and the time before all commits.
+		// A commit that ended before the fetch began overwrites the initial state and every commit
+		// that ended before it began.
 		for _, w := range g.commits {
 			newer := c.ops[w]
 			if newer.Outcome != OK || newer.End >= fetch.Start || newer.Action.(Commit).Offset == value {
@@ -93,7 +93,7 @@ func (c *checker) checkCommitted(k groupPartition, g *groupFacts) {
 		}
 	}
 	if found {
-		return // porcupine would only say so too
+		return // porcupine would report the same violation
 	}
 	events := slices.Concat(g.commits, g.fetches)
 	slices.Sort(events)
@@ -115,7 +115,7 @@ func (c *checker) checkCommitted(k groupPartition, g *groupFacts) {
 			if o.Outcome == Unknown {
 				end = Never
 				if isCommit && !fetched[a.Offset] {
-					continue // nobody saw it: as if it had not happened
+					continue // never observed, so treat it as not applied
 				}
 			}
 			if n < first && end < c.ops[events[first]].Start {
@@ -127,14 +127,14 @@ func (c *checker) checkCommitted(k groupPartition, g *groupFacts) {
 		case porcupine.Unknown:
 			c.report.Timeouts++
 		case porcupine.Illegal:
-			c.violated(13, []int{events[first], events[last-1]}, "%s of group %s: %d commits and fetches between these are in no order that is right", k.Partition, k.group, len(piece))
+			c.violated(13, []int{events[first], events[last-1]}, "%s of group %s: the %d commits and fetches between these calls are not linearizable", k.Partition, k.group, len(piece))
 		}
 	}
 }
 
-// atRest returns the first of events, which are in the order of their starts, from one on
-// that begins when none before it is under way: what those have seen came before it. A
-// commit of unknown outcome may be under way for ever.
+// nextQuiescent returns the index of the first event, at or after from, that starts while no
+// earlier event is in flight. No earlier event can have observed it. events must be sorted by start
+// time. Commits of unknown outcome are ignored, as they may stay in flight forever.
 func (c *checker) atRest(events []int, from int) int {
 	var busy time.Duration
 	for n, i := range events {
@@ -148,7 +148,7 @@ func (c *checker) atRest(events []int, from int) int {
 	return len(events)
 }
 
-// anyOffset is the state of a register that nobody has read yet.
+// anyOffset is the state of a register that has not been read yet.
 const anyOffset = int64(-2)
 
 type registerInput struct {
@@ -156,7 +156,7 @@ type registerInput struct {
 	value int64
 }
 
-// registerModel is a committed offset as porcupine knows it.
+// registerModel returns the porcupine model of a committed offset.
 func registerModel(state int64) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return state },
@@ -170,15 +170,14 @@ func registerModel(state int64) porcupine.Model {
 	}
 }
 
-// checkOwners looks for two owners of a generation and for commits of members
-// that are owners no more.
+// checkOwners detects two owners in one generation, and commits accepted from former owners.
 func (c *checker) checkOwners(k groupPartition, g *groupFacts) {
 	type key struct {
 		number    int64
 		described bool
 	}
 	owner := make(map[key]int)
-	var said []int // by the members themselves
+	var said []int // Own ops reported by the members themselves
 	for _, i := range g.owns {
 		own := c.ops[i].Action.(Own)
 		if !own.Described {
@@ -201,13 +200,13 @@ func (c *checker) checkOwners(k groupPartition, g *groupFacts) {
 			continue
 		}
 		commit := o.Action.(Commit)
-		// The last that was given the partition before the commit began, if no other
-		// was given it at the same time.
+		// Find the last member that was assigned the partition before the commit began, unless an
+		// assignment was in progress then.
 		last := -1
 		for _, j := range said {
 			own := c.ops[j]
 			if own.Start < o.Start && own.End >= o.Start {
-				last = -1 // who came last is not known
+				last = -1 // the latest owner is ambiguous
 				break
 			}
 			if own.End < o.Start && (last < 0 || own.Start >= c.ops[last].Start) {

@@ -2,7 +2,7 @@ package history
 
 import "slices"
 
-// checkProgress looks for calls that succeed after each heal (invariant 19).
+// checkProgress checks that calls succeed after each Heal (invariant 19).
 func (c *checker) checkProgress() {
 	kinds := []struct {
 		name string
@@ -18,7 +18,7 @@ func (c *checker) checkProgress() {
 			continue
 		}
 		until := o.End + heal.Within
-		// A fault that comes before the time is up excuses.
+		// A new fault before the deadline voids the requirement.
 		if slices.ContainsFunc(c.ops[i:], func(o Op) bool { _, ok := o.Action.(Fault); return ok && o.Start <= until }) {
 			continue
 		}
@@ -37,7 +37,7 @@ func (c *checker) checkProgress() {
 				}
 				later = later || p.End > until
 			}
-			// Clients that stopped before the time was up prove nothing.
+			// Clients that stopped before the deadline prove nothing.
 			if tried >= 0 && !done && later {
 				c.violated(19, []int{i, tried}, "no %s succeeded within %s", kind.name, heal.Within)
 			}
@@ -45,8 +45,8 @@ func (c *checker) checkProgress() {
 	}
 }
 
-// checkDrained looks for acknowledged records in what readers saw that read
-// everything (invariant 19).
+// checkDrained checks that the readers of each Drained action saw every acknowledged record
+// (invariant 19).
 func (c *checker) checkDrained() {
 	for i, o := range c.ops {
 		drained, ok := o.Action.(Drained)
@@ -77,7 +77,7 @@ func (c *checker) checkDrained() {
 				}
 				for n, v := range s.Values {
 					if at := s.offset + int64(n); at >= removed && !seen[f.Partition][at] {
-						c.violated(19, append([]int{i}, s.ops...), "%s offset %d, acknowledged as %q, was seen by none of them", f.Partition, at, v)
+						c.violated(19, append([]int{i}, s.ops...), "%s offset %d, acknowledged as %q, was seen by no reader", f.Partition, at, v)
 					}
 				}
 			}

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// window is how many batches of a producer a partition remembers.
+// window is the number of batches per producer that a partition retains for deduplication.
 const window = 5
 
-// checkAcked looks for acknowledged records on the replicas (invariant 1).
+// checkAcked checks that every replica holds the acknowledged records (invariant 1).
 func (c *checker) checkAcked(f *facts) {
 	if f.Compacted {
 		return
@@ -26,7 +26,7 @@ func (c *checker) checkAcked(f *facts) {
 			for i, v := range s.Values {
 				offset := s.offset + int64(i)
 				if offset < r.Start {
-					continue // invariant 20's
+					continue // covered by invariant 20
 				}
 				if got, ok := has[offset]; !ok {
 					c.violated(1, s.ops, "%s offset %d, acknowledged as %q, is missing on replica %s, which holds [%d, %d)",
@@ -39,8 +39,8 @@ func (c *checker) checkAcked(f *facts) {
 	}
 }
 
-// checkReadThenLost looks on the replicas for what was read: what was not
-// durable may be gone (invariant 9).
+// checkReadThenLost checks that every replica holds the records that were read. A record read
+// before it was durable could be missing (invariant 9).
 func (c *checker) checkReadThenLost(f *facts) {
 	if f.Compacted {
 		return
@@ -63,13 +63,13 @@ func (c *checker) checkReadThenLost(f *facts) {
 	}
 }
 
-// checkKeys looks on the replicas of a compacted topic for the last value of each key
+// checkKeys checks that every replica of a compacted topic holds the last value of each key
 // (invariant 20).
 func (c *checker) checkKeys(f *facts) {
 	if !f.Compacted {
 		return
 	}
-	last := make(map[string]*send) // that were acknowledged
+	last := make(map[string]*send) // last acknowledged send by key
 	for _, s := range f.sends {
 		if s.Key != "" && s.outcome == OK && (last[s.Key] == nil || s.offset > last[s.Key].offset) {
 			last[s.Key] = s
@@ -93,7 +93,7 @@ func (c *checker) checkKeys(f *facts) {
 	}
 }
 
-// checkTries looks at sends that were tried several times (invariants 4 and 5).
+// checkRetries checks sends with several attempts (invariants 4 and 5).
 func (c *checker) checkTries() {
 	type key struct {
 		Partition
@@ -109,7 +109,7 @@ func (c *checker) checkTries() {
 		}
 		for _, i := range s.ops {
 			if o := c.ops[i]; o.Outcome == OK && o.Result.Offset != s.offset {
-				c.violated(4, s.ops, "%s: tries of one send were acknowledged at offsets %d and %d", s.Partition, s.offset, o.Result.Offset)
+				c.violated(4, s.ops, "%s: attempts of one send were acknowledged at offsets %d and %d", s.Partition, s.offset, o.Result.Offset)
 			}
 		}
 	}
@@ -123,7 +123,7 @@ func (c *checker) checkTries() {
 				continue
 			}
 			for _, i := range s.ops[1:] {
-				// Later batches that were acknowledged before this try began.
+				// Later batches that were acknowledged before this attempt began.
 				var later []int
 				for _, l := range sends[n+1:] {
 					if l.Batch && l.outcome == OK && l.end < c.ops[i].Start {
@@ -138,8 +138,7 @@ func (c *checker) checkTries() {
 	}
 }
 
-// checkOrder compares the order of a producer's sends with that of their offsets
-// (invariant 6).
+// checkOrder checks that a producer's sends have offsets in send order (invariant 6).
 func (c *checker) checkOrder(f *facts) {
 	byProducer := make(map[string][]*send)
 	for _, s := range f.sends {
@@ -158,7 +157,7 @@ func (c *checker) checkOrder(f *facts) {
 					continue
 				}
 				if at <= last {
-					c.violated(6, append(slices.Clone(lastSend.ops), s.ops...), "%s: producer %s sent %q (sequence %d), which is at offset %d, after what is at offset %d",
+					c.violated(6, append(slices.Clone(lastSend.ops), s.ops...), "%s: producer %s sent %q (sequence %d), which is at offset %d, after the record at offset %d",
 						f.Partition, producer, v, s.Sequence, at, last)
 				}
 				last, lastSend = at, s
@@ -167,8 +166,8 @@ func (c *checker) checkOrder(f *facts) {
 	}
 }
 
-// checkGrowth looks for a send that got an offset not above one that was known
-// before it began (invariant 7), and at the offsets within a replica.
+// checkGrowth checks that each send gets an offset above all offsets observed before it began, and
+// that the offsets within a replica are in sequence (invariant 7).
 func (c *checker) checkGrowth(f *facts) {
 	type event struct {
 		at     int64 // an offset
@@ -203,7 +202,7 @@ func (c *checker) checkGrowth(f *facts) {
 			return cmp.Compare(at(a), at(b))
 		}
 		if a.starts != b.starts && a.starts {
-			return -1 // what begins when another ends is beside it
+			return -1 // a call that starts as another ends is concurrent with it
 		}
 		return 0
 	})
@@ -222,7 +221,7 @@ func (c *checker) checkGrowth(f *facts) {
 		expected := r.Start
 		for _, rec := range r.Records {
 			if rec.Offset < expected || (rec.Offset > expected && !f.hasGaps()) || rec.Offset >= r.End {
-				c.violated(7, nil, "%s on replica %s, which holds [%d, %d): offset %d follows where %d is due", f.Partition, r.Name, r.Start, r.End, rec.Offset, expected)
+				c.violated(7, nil, "%s on replica %s, which holds [%d, %d): got offset %d, want %d", f.Partition, r.Name, r.Start, r.End, rec.Offset, expected)
 			}
 			expected = rec.Offset + 1
 		}
@@ -232,8 +231,7 @@ func (c *checker) checkGrowth(f *facts) {
 	}
 }
 
-// checkRemoval compares where replicas begin with what was asked to be removed
-// (invariant 20).
+// checkRemoval compares the replicas' log start offsets with the requested trims (invariant 20).
 func (c *checker) checkRemoval(f *facts) {
 	asked, done := c.trimmed(f, Never), int64(0)
 	for _, i := range f.trims {
@@ -244,9 +242,9 @@ func (c *checker) checkRemoval(f *facts) {
 	for _, r := range f.replicas {
 		switch {
 		case r.Start > asked && !f.Retained:
-			c.violated(20, f.trims, "%s begins at offset %d on replica %s, and no more than what is before %d was to be removed", f.Partition, r.Start, r.Name, asked)
+			c.violated(20, f.trims, "%s starts at offset %d on replica %s, but was trimmed to at most %d", f.Partition, r.Start, r.Name, asked)
 		case r.Start < done:
-			c.violated(20, f.trims, "%s begins at offset %d on replica %s, and what is before %d was removed", f.Partition, r.Start, r.Name, done)
+			c.violated(20, f.trims, "%s starts at offset %d on replica %s, but was trimmed to %d", f.Partition, r.Start, r.Name, done)
 		}
 	}
 	for _, i := range f.reads {
@@ -262,7 +260,7 @@ func (c *checker) checkRemoval(f *facts) {
 	}
 }
 
-// checkConsumers follows each consumer's position (invariant 8).
+// checkConsumers tracks each consumer's position (invariant 8).
 func (c *checker) checkConsumers() {
 	type key struct {
 		client string
@@ -270,7 +268,7 @@ func (c *checker) checkConsumers() {
 	}
 	type position struct {
 		at int64
-		op int // which set it
+		op int // the op that set the position
 	}
 	positions := make(map[key]position)
 	for i, o := range c.ops {
@@ -299,16 +297,16 @@ func (c *checker) checkConsumers() {
 			for _, r := range o.Result.Records {
 				switch {
 				case r.Offset < expected:
-					c.violated(8, []int{last, i}, "%s read offset %d of %s where %d was due: backwards", o.Client, r.Offset, f.Partition, expected)
+					c.violated(8, []int{last, i}, "%s read offset %d of %s, want %d: moved backwards", o.Client, r.Offset, f.Partition, expected)
 				case f.Transactional:
 					for at := expected; at < r.Offset; at++ {
 						if _, seen := f.at[at]; seen {
-							c.violated(8, []int{last, i}, "%s read offset %d of %s where %d was due, which others have read: a gap", o.Client, r.Offset, f.Partition, at)
+							c.violated(8, []int{last, i}, "%s read offset %d of %s, want %d, which was observed elsewhere: gap", o.Client, r.Offset, f.Partition, at)
 							break
 						}
 					}
 				case r.Offset > expected && !f.Compacted && !f.Retained && r.Offset > c.trimmed(f, o.End):
-					c.violated(8, []int{last, i}, "%s read offset %d of %s where %d was due: a gap", o.Client, r.Offset, f.Partition, expected)
+					c.violated(8, []int{last, i}, "%s read offset %d of %s, want %d: gap", o.Client, r.Offset, f.Partition, expected)
 				}
 				expected, last = r.Offset+1, i
 			}

@@ -15,7 +15,7 @@ func TestMain(m *testing.M) { testenv.Main(m) }
 
 var tp = Partition{Topic: "orders", Number: 0}
 
-// script writes a history by hand; times are in milliseconds.
+// script builds a history by hand. Times are in milliseconds.
 type script struct{ *History }
 
 func ms(n int) time.Duration { return time.Duration(n) * time.Millisecond }
@@ -24,7 +24,7 @@ func (s script) op(client string, start, end int, a Action, o Outcome, r Result)
 	s.Add(Op{Client: client, Action: a, Start: ms(start), End: ms(end), Outcome: o, Result: r})
 }
 
-// sent is an idempotent send of a value, by a producer that is its own client.
+// sent records an idempotent send. The producer's name is also the client's name.
 func (s script) sent(producer string, seq, start, end int, o Outcome, offset int64, values ...string) {
 	s.op(producer, start, end, Send{Partition: tp, Producer: producer, Sequence: int64(seq), Values: values, Idempotent: true, Batch: true}, o, Result{Offset: offset})
 }
@@ -89,18 +89,17 @@ func (s script) replica(name string, start int64, values ...string) {
 	s.Replica(Replica{Name: name, Partition: tp, Start: start, End: start + int64(len(values)), Records: records(start, values...)})
 }
 
-// part is a send in a transaction.
+// part records a send within a transaction.
 func (s script) part(transaction, value string, start, end int, o Outcome, offset int64) {
 	s.op(transaction, start, end, Send{Partition: tp, Producer: transaction, Sequence: int64(start), Values: []string{value}, Idempotent: true, Transaction: transaction}, o, Result{Offset: offset})
 }
 
-// TestChecks has a right history and a wrong one that is like it, or several, for
-// each invariant.
+// TestChecks tests each invariant with a valid history and one or more similar invalid ones.
 func TestChecks(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name   string
-		broken []int // nil: a right one
+		broken []int // violated invariants; nil for a valid history
 		do     func(script)
 	}{
 		{"nothing", nil, func(s script) {}},
@@ -345,7 +344,7 @@ func TestChecks(t *testing.T) {
 			s.committed(10, 11, 9)
 			s.commit("m", 1, 12, 13, 11, Failed)
 			s.committed(14, 15, 9)
-			s.commit("m", 1, 16, 17, 2, OK) // back on purpose
+			s.commit("m", 1, 16, 17, 2, OK) // deliberate rewind
 			s.committed(18, 19, 2)
 		}},
 		{"a commit that went back", []int{13}, func(s script) {
@@ -389,7 +388,7 @@ func TestChecks(t *testing.T) {
 			s.own("m1", None, 0)
 			s.described("id1", 1, 1)
 			s.own("m2", None, 3)
-			s.described("id1", 1, 4) // an old answer
+			s.described("id1", 1, 4) // a stale response
 			s.commit("m2", None, 5, 6, 7, OK)
 			s.described("id2", 2, 7)
 		}},
@@ -464,7 +463,7 @@ func TestChecks(t *testing.T) {
 		{"topics", nil, func(s script) {
 			s.lookUp("n1", 0, 1, None)
 			s.create("n1", 2, 5, 1, OK)
-			s.lookUp("n2", 3, 4, 1) // it knows before the answer came
+			s.lookUp("n2", 3, 4, 1) // n2 sees the topic before n1 responds
 			s.lookUp("n3", 6, 7, None)
 			s.delete("n2", 8, 9, Unknown)
 			s.lookUp("n1", 10, 11, 1)
@@ -515,7 +514,7 @@ func TestChecks(t *testing.T) {
 		{"high watermarks", nil, func(s script) {
 			s.sent("p", 0, 0, 9, OK, 0, "a", "b")
 			s.mark("n1", 2, 3, 2)
-			s.mark("n2", 4, 5, 0) // it is behind
+			s.mark("n2", 4, 5, 0) // n2 lags
 			s.mark("n1", 6, 8, 2)
 			s.end(10, 11, 2)
 		}},
@@ -620,12 +619,12 @@ func TestChecks(t *testing.T) {
 	}
 }
 
-// Only the model checker looks at topics: where it does not come to an end, they are not checked.
+// Only the model checker checks topics, so its timeout must be reported as a violation.
 func TestTopicsThatCannotBeChecked(t *testing.T) {
 	t.Parallel()
 	s := script{New(1)}
 	s.pieceTime = time.Millisecond
-	for number := range int64(40) { // in any order
+	for number := range int64(40) { // all concurrent
 		s.create("n1", 0, 1, number, Unknown)
 		s.delete("n2", 0, 1, Unknown)
 	}
@@ -633,7 +632,7 @@ func TestTopicsThatCannotBeChecked(t *testing.T) {
 	require.Equal(t, []int{0}, s.Check().Broken())
 }
 
-// TestReport sees what a person is told.
+// TestReport checks the text of a report.
 func TestReport(t *testing.T) {
 	t.Parallel()
 	h := New(99)
@@ -650,7 +649,7 @@ invariant 1, an acknowledged record is readable at its acknowledged offset: orde
 	require.Contains(t, r.String(), "seed 99: 7 violations; 1 of 1 sends acknowledged")
 }
 
-// rest returns s from the end of its n-th line on.
+// rest returns the suffix of s that starts at the end of its n-th line.
 func rest(s string, n int) string {
 	for i, c := range s {
 		if c == '\n' {

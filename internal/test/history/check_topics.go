@@ -7,12 +7,12 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// toldChanges is how many changes of a name are told with a call that does not fit them.
+// maxReportedChanges is the number of topic changes listed with a call that conflicts with them.
 const toldChanges = 4
 
-// checkTopics puts the changes of each name of a topic, and what nodes knew of it, in an
-// order that fits their times (invariant 16). A node may be behind with what was changed. Its
-// own changes it knows when it answers, and it never goes back.
+// checkTopics checks that the changes and lookups of each topic name are linearizable (invariant
+// 16). A node's view may lag, but it includes the node's own changes by the time the node responds,
+// and it never moves backwards.
 func (c *checker) checkTopics() {
 	calls := make(map[string][]porcupine.Operation)
 	nodes := make(map[string]int)
@@ -44,15 +44,15 @@ func (c *checker) checkTopics() {
 		in.op, in.node = i, nodes[node]
 		calls[name] = append(calls[name], porcupine.Operation{Input: in, Call: int64(o.Start), Return: int64(end)})
 		if in.change && !in.unknown {
-			// Others may know of the change before this node does, which has to when it answers.
+			// Other nodes may see the change first. This node must see it by the time it responds.
 			in.change, in.answer = false, true
 			calls[name] = append(calls[name], porcupine.Operation{Input: in, Call: int64(end), Return: int64(end)})
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(calls)) {
 		switch r, info := porcupine.CheckOperationsVerbose(topicModel, calls[name], c.pieceTime); r {
-		case porcupine.Unknown: // nothing else looks at topics
-			c.violated(0, nil, "topic %s: its %d calls could not be put in order in %v", name, len(calls[name]), c.pieceTime)
+		case porcupine.Unknown: // no other check covers topics
+			c.violated(0, nil, "topic %s: linearizability check of %d calls timed out after %v", name, len(calls[name]), c.pieceTime)
 		case porcupine.Illegal:
 			at := firstLeft(calls[name], info)
 			ops := []int{at}
@@ -61,13 +61,13 @@ func (c *checker) checkTopics() {
 					ops = append(ops, in.op)
 				}
 			}
-			c.violated(16, ops, "topic %s: %q does not fit what was changed and known before", name, c.ops[at])
+			c.violated(16, ops, "topic %s: %q conflicts with earlier changes and lookups", name, c.ops[at])
 		}
 	}
 }
 
-// firstLeft returns the op that ended first of those that the longest order which porcupine
-// found has no place for.
+// firstUnplaced returns the earliest-ending op that is missing from porcupine's longest partial
+// linearization.
 func firstLeft(calls []porcupine.Operation, info porcupine.LinearizationInfo) int {
 	placed := make(map[int]bool)
 	for _, orders := range info.PartialLinearizationsOperations() {
@@ -93,12 +93,12 @@ type topicInput struct {
 	op      int
 	node    int
 	change  bool
-	answer  bool  // the node knows the change that op is; else, without change, it is a look
-	topic   int64 // None: there is none
-	unknown bool  // the change may have been refused
+	answer  bool  // the response to the change op; if neither this nor change is set, a lookup
+	topic   int64 // None if the topic does not exist
+	unknown bool  // the change may have been rejected
 }
 
-// topicState is all that a name has stood for, and how far in it each node is known to be.
+// topicState holds all incarnations of a topic name, and each node's known position among them.
 type topicState struct {
 	topics []topicChange
 	nodes  map[int]int
@@ -115,7 +115,7 @@ func (s topicState) seen(node, at int) topicState {
 	return s
 }
 
-// topicModel is the name of a topic as porcupine knows it.
+// topicModel is the porcupine model of a topic name.
 var topicModel = porcupine.Model{
 	Init: func() any { return topicState{[]topicChange{{None, -1}}, map[int]int{}} },
 	Step: func(state, input, _ any) (bool, any) {
@@ -126,16 +126,16 @@ var topicModel = porcupine.Model{
 			at := slices.Index(s.topics, topicChange{in.topic, in.op})
 			return at >= 0, s.seen(in.node, max(from, at))
 		case !in.change:
-			// The first that fits leaves most to what the node shows later.
+			// The earliest match constrains the node's later lookups least.
 			at := slices.IndexFunc(s.topics[from:], func(c topicChange) bool { return c.topic == in.topic })
 			return at >= 0, s.seen(in.node, from+at)
-		case in.topic != None && s.topics[len(s.topics)-1].topic != None: // a name that is taken is not given again
+		case in.topic != None && s.topics[len(s.topics)-1].topic != None: // an existing topic cannot be created again
 			return in.unknown, s
 		case in.unknown && in.topic == None && s.topics[len(s.topics)-1].topic == None:
 			return true, s
 		}
-		// One that is free may be freed: who lost the answer to his first attempt cannot tell that
-		// another was quicker.
+		// Deleting a missing topic may succeed: a client that lost the response to its first
+		// attempt cannot tell that another client deleted the topic first.
 		s.topics = append(slices.Clip(s.topics), topicChange{in.topic, in.op})
 		return true, s
 	},

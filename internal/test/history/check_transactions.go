@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// checkTransactions looks on each node for transactions of which it holds a part (invariant 11).
+// checkTransactions checks that no node holds only part of a transaction (invariant 11).
 func (c *checker) checkTransactions() {
 	type node struct {
 		holds  map[Partition]bool

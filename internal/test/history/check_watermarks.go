@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// mark is a high watermark that was known at a time.
+// mark is a high watermark observed at a given time.
 type mark struct {
 	offset int64
 	op     int
 	at     time.Duration
 }
 
-// marks are by time, and grow.
+// marks is sorted by time; its offsets never decrease.
 type marks []mark
 
-// newMarks returns what was known after each of the calls, which are ops of HighWatermark.
+// newMarks returns the highest watermark observed after each of the given HighWatermark ops.
 func (c *checker) newMarks(ops []int) marks {
 	var all marks
 	for _, i := range ops {
@@ -33,7 +33,7 @@ func (c *checker) newMarks(ops []int) marks {
 	return all
 }
 
-// before returns the highest that was known before a time.
+// before returns the highest watermark observed before t.
 func (m marks) before(t time.Duration) mark {
 	if i := sort.Search(len(m), func(i int) bool { return m[i].at >= t }); i > 0 {
 		return m[i-1]
@@ -41,8 +41,8 @@ func (m marks) before(t time.Duration) mark {
 	return mark{op: -1}
 }
 
-// checkWatermarks compares the high watermarks that nodes told with those that they told
-// before, and with what became of the offsets below them (invariant 10).
+// checkWatermarks compares each node's high watermarks with its earlier ones, and with later end
+// offsets, sends and final replica contents (invariant 10).
 func (c *checker) checkWatermarks(f *facts) {
 	byNode := make(map[string][]int)
 	for _, i := range f.marks {

@@ -1,5 +1,5 @@
-// Package history records what concurrent clients of a log did and saw, and
-// checks afterwards that no invariant was broken.
+// Package history records the operations of concurrent log clients and checks the recorded history
+// for invariant violations.
 //
 //	h := history.New(seed)
 //	call := h.Begin("producer-1", history.Send{Partition: tp, Producer: "p1", Sequence: 0, Values: []string{"p1-0"}, Idempotent: true})
@@ -11,40 +11,36 @@
 //	default:
 //		call.Unknown(err)
 //	}
-//	h.Replica(history.Replica{Name: "node1", Partition: tp, ...}) // at the end, of each
+//	h.Replica(history.Replica{Name: "node1", Partition: tp, ...}) // at the end, for each replica
 //	if err := h.Check().Err(); err != nil {
 //		t.Fatal(err)
 //	}
 //
-// An Op is one call of a client: an Action, when it began and ended, and its
-// Outcome. A call whose client does not know what became of it, because a
-// connection broke or time was up, has the outcome Unknown: it may have had its
-// effect, may have it later, or never. Saying Failed of such a call is a mistake
-// that the checks will report as one of the log.
+// An Op is one client call: an Action, its start and end times, and its Outcome. If the client
+// cannot tell what happened, after a broken connection or a timeout, the outcome is Unknown: the
+// call may have taken effect, may take effect later, or never. Recording such a call as Failed
+// makes the checks wrongly blame the log.
 //
-// # What a workload has to do
+// # Workload requirements
 //
-// Every value is sent by one Send only, or by several that have the same Producer
-// and Sequence: they are tries of one send. So a value that is read tells which
-// send it came from. A topic that is deleted and made again gets another name in
-// the history, see [Incarnation]. A client's calls of Read and Seek
-// follow each other: it is one consumer. A name that topics are made under is used for
-// some hundred calls only, and no more after a few changes of unknown outcome: the model
-// checker tries each of those at any time.
+// Each value must belong to one Send, or to several with the same Producer and Sequence, which are
+// attempts of one send. A value that is read thus identifies its send. A topic that is deleted and
+// recreated gets a new name in the history; see [Incarnation]. Each client is one consumer, so its
+// Read and Seek calls must not overlap. Use a name passed to CreateTopic for only a few hundred
+// calls, and stop after a few changes of unknown outcome, because the model checker tries each of
+// those at every point in time.
 //
-// # What is checked
+// # Checks
 //
-// The numbers are those of Invariants. Each check is sound: what it reports is
-// wrong whatever happened that was not recorded. A check has nothing to say where
-// nothing was recorded, so a test looks at Report's counts too.
+// Invariants lists the invariants by number. Each check is sound: a reported violation is real
+// regardless of unrecorded events. An empty history passes every check, so tests should also assert
+// on the counts in Report.
 //
-// The appends of a partition, what was read from it and its end offset are
-// checked for linearizability twice: by the order that the offsets give, which
-// is fast and names the calls that disagree, and by the model checker porcupine.
+// A partition's appends, reads and end offsets are checked for linearizability twice: by offset
+// order, which is fast and identifies the conflicting calls, and by the model checker porcupine.
 //
-// The names of topics are checked by porcupine too. What a node knows of a topic that
-// another one made or deleted may be old; it is held to what nodes promise: each sees its
-// own changes, and what it shows never goes back.
+// Porcupine also checks topic creation and deletion. A node's view of another node's changes may be
+// stale, so the check requires only what nodes guarantee: read-your-writes and monotonic reads.
 //
-// A History may be used from several goroutines at once.
+// A History is safe for concurrent use.
 package history

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// History is what clients did and saw, and what replicas hold in the end.
+// History records client operations and the final contents of replicas.
 type History struct {
 	seed      uint64
 	begun     time.Time
-	pieceTime time.Duration // for each run of porcupine
+	pieceTime time.Duration // timeout of each porcupine run
 
 	mu       sync.Mutex
 	ops      []Op
@@ -19,46 +19,44 @@ type History struct {
 	topics   map[string]Topic
 }
 
-// Topic is what a topic may do to its records. The zero value keeps them all.
+// Topic describes which records a topic may drop or hide. The zero value keeps all records.
 type Topic struct {
-	// Retained topics remove old records by themselves.
+	// Retained topics delete old records through retention.
 	Retained bool
-	// Compacted topics remove records in between.
+	// Compacted topics remove records from the middle of the log.
 	Compacted bool
-	// Transactional topics are written to in transactions only, and what is recorded of them was read
-	// as committed: there are offsets in between that no reader sees.
+	// Transactional topics are written only in transactions and read with read_committed, so
+	// readers skip some offsets.
 	Transactional bool
 }
 
-// Replica is what a replica of a partition holds when all is over: all of it,
-// after every fault is healed and the replica has caught up.
+// Replica is the complete final content of a partition replica, after all faults have healed and
+// the replica has caught up.
 type Replica struct {
-	Name      string // of its node
+	Name      string // node name
 	Partition Partition
 	Start     int64 // log start offset
 	End       int64 // log end offset
 	Records   []Record
-	// Applied and Hash are the Raft index the replica has applied and a hash of
-	// its content there; an empty Hash is not compared. Where a hash is of several
-	// partitions, as of a Raft group's, they are a Replica with a name of their own and
-	// without records.
+	// Applied is the replica's applied Raft index, and Hash is a hash of its content at that index.
+	// An empty Hash is not compared. Record a hash that covers several partitions, such as a
+	// shard's, as a separately named Replica without records.
 	Applied uint64
 	Hash    string
 }
 
-// New returns an empty History, which begins now. The seed is told with what is
-// found.
+// New returns an empty History that starts now. The seed is included in reports.
 func New(seed uint64) *History {
 	return &History{seed: seed, begun: time.Now(), pieceTime: pieceTime, topics: make(map[string]Topic)}
 }
 
-// Call is a call under way.
+// Call is a call in progress.
 type Call struct {
 	h *History
 	i int
 }
 
-// Begin records that a client begins a call.
+// Begin records the start of a client's call.
 func (h *History) Begin(client string, a Action) Call {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -66,7 +64,7 @@ func (h *History) Begin(client string, a Action) Call {
 	return Call{h, len(h.ops) - 1}
 }
 
-// OK records that the call succeeded, and what it gave.
+// OK records that the call succeeded with result r.
 func (c Call) OK(r Result) { c.end(func(o *Op) { o.Outcome, o.Result = OK, r }) }
 
 // Failed records that the call had no effect and will have none.
@@ -83,7 +81,7 @@ func (c Call) end(f func(*Op)) {
 	f(o)
 }
 
-// Note records what takes no time: Seek, Own, Fault, Heal, Drained.
+// Note records an instantaneous action: Seek, Own, Fault, Heal or Drained.
 func (h *History) Note(client string, a Action) { h.Begin(client, a).OK(Result{}) }
 
 // Add records a call whose times are known.
@@ -93,14 +91,14 @@ func (h *History) Add(o Op) {
 	h.ops = append(h.ops, o)
 }
 
-// Replica records what a replica holds in the end.
+// Replica records the final content of a replica.
 func (h *History) Replica(r Replica) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.replicas = append(h.replicas, r)
 }
 
-// Declare says what an incarnation of a topic may do to its records.
+// Declare sets the properties of a topic incarnation.
 func (h *History) Declare(topic string, t Topic) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -110,7 +108,7 @@ func (h *History) Declare(topic string, t Topic) {
 // Since returns the time since the history began.
 func (h *History) Since() time.Duration { return time.Since(h.begun) }
 
-// Ops returns the calls so far, by their start.
+// Ops returns the calls recorded so far, sorted by start time.
 func (h *History) Ops() []Op {
 	h.mu.Lock()
 	ops := slices.Clone(h.ops)

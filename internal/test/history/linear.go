@@ -9,14 +9,14 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Bounds of a run of porcupine: its memory grows with the square of the calls.
+// Limits of one porcupine run, whose memory use is quadratic in the number of calls.
 const (
 	pieceOps  = 1500
 	pieceTime = 20 * time.Second
 )
 
-// event is a call on a partition as far as its end offset is concerned. The
-// state is the offset the next record gets; it only grows.
+// event is a call on a partition, reduced to its relation to the end offset. The model's state is
+// the next record's offset, which only grows.
 type event struct {
 	kind       eventKind
 	offset     int64
@@ -31,14 +31,14 @@ const (
 	appended eventKind = iota
 	// ended: the state was offset.
 	ended
-	// nothing: the state was at most offset, as nothing was there to read.
+	// nothing: the read returned no records, so the state was at most offset.
 	nothing
-	// something: the state was above offset, as a record was there to read.
+	// something: the read returned a record, so the state was above offset.
 	something
 )
 
-// key sorts events by the states in which they may happen: what sees a state
-// goes before the append that ends it.
+// key orders events by the state in which they may occur. An event that observes a state sorts
+// before the append that ends that state.
 func (e event) key() int64 {
 	if e.kind == appended {
 		return 2*e.offset + 1
@@ -46,14 +46,14 @@ func (e event) key() int64 {
 	return 2 * e.offset
 }
 
-// checkLinear checks that appends, reads and end offsets of a partition can be
-// put in an order that fits their times (invariant 16).
+// checkLinear checks that a partition's appends, reads and end offsets are linearizable (invariant
+// 16).
 func (c *checker) checkLinear(f *facts) {
 	events := c.events(f)
 	found := false
 	if a, b, ok := outOfOrder(events); ok {
 		found = true
-		c.violated(16, []int{a.op, b.op}, "%s: the second of these calls began after the first had ended, and their results are in the other order", f.Partition)
+		c.violated(16, []int{a.op, b.op}, "%s: the second call began after the first ended, but their results are in the opposite order", f.Partition)
 	}
 	for piece := range slices.Chunk(events, pieceOps) {
 		switch r, _ := porcupine.CheckOperationsVerbose(partitionModel(), operations(piece), c.pieceTime); r {
@@ -62,18 +62,18 @@ func (c *checker) checkLinear(f *facts) {
 		case porcupine.Illegal:
 			if !found {
 				found = true
-				c.violated(16, []int{piece[0].op, piece[len(piece)-1].op}, "%s: %d calls from %s on are in no order that is right", f.Partition, len(piece), seconds(piece[0].start))
+				c.violated(16, []int{piece[0].op, piece[len(piece)-1].op}, "%s: the %d calls starting at %s are not linearizable", f.Partition, len(piece), seconds(piece[0].start))
 			}
 		}
 	}
 }
 
-// events returns the calls on a partition, by their start.
+// events returns the calls on a partition, sorted by start time.
 func (c *checker) events(f *facts) []event {
 	var events []event
 	for _, s := range f.sends {
 		if !s.Idempotent && len(s.ops) > 1 {
-			continue // it may be there more than once
+			continue // may have been appended more than once
 		}
 		for i, v := range s.Values {
 			at, ok := f.known(s, i)
@@ -99,12 +99,12 @@ func (c *checker) events(f *facts) []event {
 	return events
 }
 
-// outOfOrder looks for two events of which the second had to begin its effect
-// after the first had ended, though its state comes before.
+// outOfOrder finds two events where second started after first ended, although second's state
+// precedes first's.
 //
-// The states order the events, so the earliest time for each is its start or
-// that of one before it in that order, and if one has no time left then there is
-// no order at all.
+// States order the events, so an event takes effect no earlier than its own start and the start of
+// every event before it in that order. If that time is after the event's end, no linearization
+// exists.
 func outOfOrder(events []event) (first, second event, found bool) {
 	sorted := slices.Clone(events)
 	// A record that was read had been appended by the end of that read.
@@ -134,7 +134,7 @@ func outOfOrder(events []event) (first, second event, found bool) {
 			if latest.start > e.end {
 				return e, latest, true
 			}
-		case nothing: // it may have been in an earlier state
+		case nothing: // may have occurred in an earlier state
 		case something:
 			continue
 		}
@@ -145,16 +145,15 @@ func outOfOrder(events []event) (first, second event, found bool) {
 	return event{}, event{}, false
 }
 
-// partitionInput is what a step of the model needs to know of an event.
+// partitionInput is the input of one model step.
 type partitionInput struct {
 	event
 	// before is the highest offset below the event's that an event appended, or -1.
 	before int64
 }
 
-// partitionModel is a partition as porcupine knows it: the state is the next
-// offset. Offsets that no event appended may be filled at any time: by sends that
-// are not part of the events.
+// partitionModel returns the porcupine model of a partition, whose state is the next offset.
+// Offsets that no event appended may be filled at any time by sends outside the events.
 func partitionModel() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return int64(0) },
@@ -174,8 +173,8 @@ func partitionModel() porcupine.Model {
 	}
 }
 
-// operations returns events for porcupine. Reads of records whose append is not
-// among them are left out.
+// operations converts events to porcupine operations. It omits reads of records whose append is not
+// among the events.
 func operations(events []event) []porcupine.Operation {
 	var offsets []int64
 	for _, e := range events {

@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// TestOutOfOrderIsPorcupine compares the check by offsets with the model checker
-// on random events of a partition.
+// TestOutOfOrderMatchesPorcupine compares the offset-order check with the model checker on random
+// partition events.
 func TestOutOfOrderIsPorcupine(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(5, 5))
@@ -36,7 +36,7 @@ func TestOutOfOrderIsPorcupine(t *testing.T) {
 			taken[e.offset] = taken[e.offset] || e.kind == appended
 			events = append(events, e)
 		}
-		// The check by offsets uses reads only of what was appended, as porcupine's.
+		// Like porcupine's model, the offset-order check uses only reads of appended offsets.
 		slices.SortStableFunc(events, func(a, b event) int { return int(a.start - b.start) })
 		a, b, found := outOfOrder(events)
 		right := porcupine.CheckOperations(partitionModel(), operations(events))
@@ -46,11 +46,11 @@ func TestOutOfOrderIsPorcupine(t *testing.T) {
 			require.Greater(t, b.start, a.end, "run %d", run)
 		}
 	}
-	require.Greater(t, wrong, 4000, "of the runs many are wrong")
-	require.Less(t, wrong, 16_000, "and many right")
+	require.Greater(t, wrong, 4000, "too few invalid histories")
+	require.Less(t, wrong, 16_000, "too few valid histories")
 }
 
-// simulation is a log without faults of its own, and clients that lose answers.
+// simulation models a correct log whose clients lose responses.
 type simulation struct {
 	*History
 	rng       *rand.Rand
@@ -58,9 +58,9 @@ type simulation struct {
 	log       []string // by offset
 	start     int64
 	committed int64
-	topics    []int64        // all that a name has stood for
-	known     map[string]int // how far in topics each node is
-	lost      int            // changes of topics of unknown outcome
+	topics    []int64        // all incarnations of the topic name
+	known     map[string]int // each node's position in topics
+	lost      int            // number of topic changes of unknown outcome
 	marks     map[string]int64
 }
 
@@ -70,7 +70,7 @@ func (s *simulation) call(client string, a Action, o Outcome, do func() Result) 
 	s.now += time.Duration(1 + s.rng.IntN(1000))
 	r := do()
 	s.now += time.Duration(1 + s.rng.IntN(1000))
-	// Calls overlap: each is told to have begun earlier and ended later.
+	// Widen the call's interval so that calls overlap.
 	op := Op{Client: client, Action: a, Start: max(0, begin-time.Duration(s.rng.IntN(3000))), End: s.now + time.Duration(s.rng.IntN(3000)), Outcome: o}
 	if o == OK {
 		op.Result = r
@@ -80,12 +80,12 @@ func (s *simulation) call(client string, a Action, o Outcome, do func() Result) 
 	s.Add(op)
 }
 
-// simulate returns a right history.
+// simulate returns a valid history.
 func simulate(seed uint64) *simulation {
 	s := &simulation{History: New(seed), rng: rand.New(rand.NewPCG(seed, 0)), committed: None, topics: []int64{None}, known: map[string]int{}, marks: map[string]int64{}}
 	sequence := map[string]int64{}
 	position := map[string]int64{}
-	last := map[string]time.Duration{} // a consumer's calls follow each other
+	last := map[string]time.Duration{} // a consumer's calls do not overlap
 	for range 300 {
 		switch s.rng.IntN(11) {
 		case 0, 1, 2:
@@ -110,7 +110,7 @@ func simulate(seed uint64) *simulation {
 		case 3, 4:
 			c := fmt.Sprintf("c%d", s.rng.IntN(2))
 			at := max(position[c], s.start)
-			end := at + s.rng.Int64N(int64(len(s.log))-at+1) // it may lag
+			end := at + s.rng.Int64N(int64(len(s.log))-at+1) // the replica may lag
 			op := Op{Client: c, Action: Read{Partition: tp, Position: position[c]}, Outcome: OK}
 			op.Start = max(last[c], s.now)
 			s.now += 100
@@ -139,7 +139,7 @@ func simulate(seed uint64) *simulation {
 				return Result{Offset: s.marks[node]}
 			})
 		case 9:
-			if s.rng.IntN(3) == 0 && s.lost < 3 { // porcupine has to try each at any time
+			if s.rng.IntN(3) == 0 && s.lost < 3 { // porcupine must try each at every point in time
 				s.lost++
 				s.changeTopic(Unknown)
 			} else {
@@ -158,8 +158,8 @@ func simulate(seed uint64) *simulation {
 
 func (s *simulation) node() string { return fmt.Sprintf("n%d", s.rng.IntN(3)) }
 
-// changeTopic makes the topic, or deletes it if it is there. If the outcome is unknown it
-// may have done nothing.
+// changeTopic creates the topic, or deletes it if it exists. With an unknown outcome, the change
+// may have no effect.
 func (s *simulation) changeTopic(o Outcome) {
 	node := s.node()
 	a, to := Action(DeleteTopic{"t", node}), int64(None)
@@ -176,8 +176,8 @@ func (s *simulation) changeTopic(o Outcome) {
 	})
 }
 
-// addCompacted writes keys to a compacted partition, and adds a replica from which compaction
-// removed some values, and a wrong one the last of a key.
+// addCompacted writes keys to a compacted partition and adds a replica from which compaction
+// removed some values. If wrong is set, the replica also lacks the last value of one key.
 func (s *simulation) addCompacted(wrong bool) {
 	state := Partition{Topic: "state"}
 	s.Declare(state.Topic, Topic{Compacted: true})
@@ -203,8 +203,8 @@ func (s *simulation) addReplicas(change func([]Record) []Record) {
 	s.Replica(Replica{Name: "n2", Partition: tp, Start: s.start, End: int64(len(s.log)), Records: change(slices.Clone(whole))})
 }
 
-// TestRightHistories sees that nothing is found in what a right log did, though
-// answers are lost, readers lag and calls overlap.
+// TestValidHistories checks that a correct log yields no violations despite lost responses, lagging
+// readers and overlapping calls.
 func TestRightHistories(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(60) {
@@ -225,14 +225,14 @@ func TestRightHistories(t *testing.T) {
 	}
 }
 
-// TestWrongHistories breaks right histories in one place each.
+// TestInvalidHistories injects one violation into each valid history.
 func TestWrongHistories(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
 	same := func(r []Record) []Record { return r }
 	for _, tt := range []struct {
 		name   string
-		broken int // among others
+		broken int // an invariant that must be among those violated
 		do     func(*simulation)
 	}{
 		{"a record is missing", 7, func(s *simulation) {
@@ -263,7 +263,7 @@ func TestWrongHistories(t *testing.T) {
 				s.log = append(s.log, "z")
 				return Result{Offset: int64(len(s.log)) - 1}
 			})
-			s.now += 10_000 // after all that is under way
+			s.now += 10_000 // after all calls in flight
 			s.call("admin", EndOffset{tp}, OK, func() Result { return Result{Offset: int64(len(s.log)) - 1} })
 			s.addReplicas(same)
 		}},
@@ -315,7 +315,7 @@ func TestWrongHistories(t *testing.T) {
 	}
 }
 
-// TestManyOps sees that a long history is checked in pieces and soon.
+// TestManyOps checks that a long history is checked in pieces without timeouts.
 func TestManyOps(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -338,8 +338,8 @@ func TestManyOps(t *testing.T) {
 	t.Logf("%d calls in %v", len(h.Ops()), time.Since(begun))
 }
 
-// TestACallAcrossPieces sees that a call that is under way where a history would be cut
-// may have seen what comes behind.
+// TestCallSpanningPieces checks that a call in flight at a piece boundary may observe writes from
+// the next piece.
 func TestACallAcrossPieces(t *testing.T) {
 	t.Parallel()
 	h := New(1)

@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// Never is the end of a call that did not end.
+// Never is the end time of an unfinished call.
 const Never = time.Duration(math.MaxInt64)
 
-// None is the committed offset of a partition without one.
+// None is the committed offset of a partition that has no commit.
 const None = int64(-1)
 
-// Outcome is what a client knows of its call.
+// Outcome is the result of a call as known to its client.
 type Outcome uint8
 
 // The outcomes.
 const (
-	Unknown Outcome = iota // it may have happened, may happen yet, or never
-	OK                     // it happened between begin and end
-	Failed                 // it did not happen, and will not
+	Unknown Outcome = iota // may have taken effect, may take effect later, or never
+	OK                     // took effect between start and end
+	Failed                 // had no effect and never will
 )
 
 // String returns the outcome's name.
@@ -43,8 +43,8 @@ type Partition struct {
 // String returns topic/number.
 func (p Partition) String() string { return fmt.Sprintf("%s/%d", p.Topic, p.Number) }
 
-// Incarnation returns the name by which a history knows the n-th topic of a
-// name, from 0; the first has the name itself.
+// Incarnation returns the history's name for the n-th topic created under a name, counting from 0.
+// Incarnation 0 is the name itself.
 func Incarnation(topic string, n int) string {
 	if n == 0 {
 		return topic
@@ -67,25 +67,26 @@ type Record struct {
 // String returns offset=value.
 func (r Record) String() string { return fmt.Sprintf("%d=%s", r.Offset, r.Value) }
 
-// Op is one call of a client.
+// Op is one client call.
 type Op struct {
 	Client     string
 	Action     Action
-	Start, End time.Duration // since the history began; End is Never while it runs
+	Start, End time.Duration // since the history began; End is Never while in progress
 	Outcome    Outcome
-	Result     Result // of an outcome of OK
-	Err        string // of the other outcomes
+	Result     Result // set if Outcome is OK
+	Err        string // set for other outcomes
 }
 
-// Result is what a call that was OK gave.
+// Result is the result of a successful call.
 type Result struct {
-	// Offset is, of Send, that of the first value; of EndOffset, HighWatermark and
-	// Committed what was asked for; of LookUp the topic's Number, None for no topic.
+	// Offset is the first value's offset for Send, and the requested offset for EndOffset,
+	// HighWatermark and Committed. For LookUp it is the topic's Number, or None if the topic does
+	// not exist.
 	Offset  int64
-	Records []Record // of Read
+	Records []Record // for Read
 }
 
-// String returns the call on a line, with its times.
+// String formats the call and its times on one line.
 func (o Op) String() string {
 	var b strings.Builder
 	end := "never"

@@ -7,40 +7,40 @@ import (
 	"strings"
 )
 
-// Invariants is what the checks look after, by number.
+// Invariants describes the checked invariants, by number.
 var Invariants = map[int]string{
-	0:  "the history can be judged",
+	0:  "the history is checkable",
 	1:  "an acknowledged record is readable at its acknowledged offset",
 	2:  "one value per partition and offset, on every replica",
-	3:  "a send that failed is never read",
+	3:  "a failed send is never read",
 	4:  "an idempotent send appears once, and a retry returns the first offset",
-	5:  "the duplicate window is five batches, and beyond it is an error",
-	6:  "one producer's order in a partition is the offsets' order",
-	7:  "offsets only grow and are never used again",
+	5:  "the deduplication window is five batches, and older retries fail",
+	6:  "offsets in a partition follow each producer's send order",
+	7:  "offsets only grow and are never reused",
 	8:  "a consumer polls without gaps and never goes backwards",
 	9:  "nothing is readable before it is durable",
-	10: "a node's high watermark never goes back, nor passes what is committed",
-	11: "of a transaction all is read or nothing",
+	10: "a node's high watermark never decreases or exceeds the committed records",
+	11: "a transaction is read entirely or not at all",
 	13: "a committed offset never goes back or changes by itself",
-	14: "a partition has one owner per generation, and a stale commit is refused",
-	15: "at one applied index replicas have equal content",
-	16: "appends, reads of the leader, end offsets and changes of topics are linearizable",
-	17: "what nobody sent is never read",
+	14: "a partition has one owner per generation, and a stale commit is rejected",
+	15: "replicas at the same applied index have equal content",
+	16: "appends, leader reads, end offsets and topic changes are linearizable",
+	17: "only records that were sent are read",
 	19: "after a fault heals, calls succeed and every acknowledged record is seen",
-	20: "only what may be removed is removed, and what is removed stays so",
+	20: "only eligible records are removed, and they never reappear",
 }
 
-// toldOf is how many violations of one invariant a Report's error tells in full.
+// maxReportedViolations is the number of violations per invariant that Report.Err lists in full.
 const toldOf = 5
 
-// Violation is an invariant that was broken.
+// Violation is a violation of an invariant.
 type Violation struct {
 	Invariant int
-	Text      string // what is wrong
-	Ops       []Op   // the calls that show it
+	Text      string // description
+	Ops       []Op   // the calls involved
 }
 
-// String returns the violation in lines: what is wrong, then the calls by time.
+// String returns the description, followed by one line per call in time order.
 func (v Violation) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "invariant %d, %s: %s", v.Invariant, Invariants[v.Invariant], v.Text)
@@ -50,33 +50,33 @@ func (v Violation) String() string {
 	return b.String()
 }
 
-// Report is what Check found, and how much there was to check.
+// Report holds the violations that Check found and counts of what it checked.
 type Report struct {
 	Seed       uint64
 	Violations []Violation
 
-	Sends, Acked  int // calls of Send; those that were OK
-	Reads         int // calls of Read that gave records
+	Sends, Acked  int // all Send calls; successful Send calls
+	Reads         int // Read calls that returned records
 	RecordsRead   int
-	Commits       int // calls of Commit that were OK
-	EndOffsets    int // calls of EndOffset that were OK
-	Trims         int // calls of Trim that were OK
-	LookUps       int // calls of LookUp that were OK
-	Watermarks    int // calls of HighWatermark that were OK
-	Keys          int // keys of compacted topics, of each replica
-	Transactions  int // transactions that were committed
-	Owners        int // owners of a partition in a generation
-	Replicas      int // replicas of partitions
-	Hashes        int // hashes that there was another one to compare with
-	UnknownFound  int // sends of an unknown outcome whose values were seen
-	UnknownAbsent int // and those whose were not
-	// Timeouts is how many pieces of partitions and groups porcupine could not finish in its
-	// time; the checks by offsets cover what matters most of those. One of topics is a
-	// Violation.
+	Commits       int // successful Commit calls
+	EndOffsets    int // successful EndOffset calls
+	Trims         int // successful Trim calls
+	LookUps       int // successful LookUp calls
+	Watermarks    int // successful HighWatermark calls
+	Keys          int // keys of compacted topics, counted per replica
+	Transactions  int // committed transactions
+	Owners        int // partition owners, counted per generation
+	Replicas      int // partition replicas
+	Hashes        int // hashes compared with another replica's
+	UnknownFound  int // sends of unknown outcome whose values were observed
+	UnknownAbsent int // sends of unknown outcome whose values were not observed
+	// Timeouts counts the pieces of partition and group histories on which porcupine timed out. The
+	// offset-based checks still cover their most important properties. A timeout on a topic history
+	// is a Violation instead.
 	Timeouts int
 }
 
-// Err returns nil, or an error that tells the seed and what was broken.
+// Err returns an error with the seed and the violations, or nil if there are none.
 func (r *Report) Err() error {
 	if len(r.Violations) == 0 {
 		return nil
@@ -97,7 +97,7 @@ func (r *Report) Err() error {
 	return errors.New(b.String())
 }
 
-// Broken returns the numbers of the invariants that were broken, ascending.
+// Broken returns the numbers of the violated invariants in ascending order.
 func (r *Report) Broken() []int {
 	var broken []int
 	for _, v := range r.Violations {
@@ -107,7 +107,7 @@ func (r *Report) Broken() []int {
 	return slices.Compact(broken)
 }
 
-// String returns the counts on a line.
+// String formats the counts on one line.
 func (r *Report) String() string {
 	return fmt.Sprintf("seed %d: %d violations; %d of %d sends acknowledged, %d of unknown outcome found and %d not; %d reads of %d records; %d end offsets; %d trims; %d topics looked up; %d high watermarks; %d last values; %d commits; %d transactions; %d owners; %d replicas with %d hashes compared; %d time-outs of the model checker",
 		r.Seed, len(r.Violations), r.Acked, r.Sends, r.UnknownFound, r.UnknownAbsent, r.Reads, r.RecordsRead, r.EndOffsets, r.Trims, r.LookUps, r.Watermarks, r.Keys, r.Commits, r.Transactions, r.Owners, r.Replicas, r.Hashes, r.Timeouts)

@@ -1,5 +1,5 @@
-// Package kafkatest talks to listeners for Kafka's protocol in tests: as a program does, by a
-// client, or request by request on a connection, on which a test may also send what is bad.
+// Package kafkatest helps test Kafka listeners, either through a regular client or with raw
+// requests on a connection, which may also carry malformed input.
 package kafkatest
 
 import (
@@ -10,25 +10,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Context ends with the test, and bounds what it waits for.
+// Context returns a context that is canceled after a minute or when the test ends.
 func Context(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// Client returns a client of the listener at addr, which is closed when the test ends.
+// Client returns a client of the listener at addr. The client is closed when the test ends.
 func Client(t testing.TB, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(addr)}, opts...)...)
 	if err != nil {
-		t.Fatalf("a client of %s: %v", addr, err)
+		t.Fatalf("create client for %s: %v", addr, err)
 	}
 	t.Cleanup(c.Close)
 	return c
 }
 
-// Consume polls until it has n records, or more if they come together.
+// Consume polls until it has at least n records.
 func Consume(ctx context.Context, t testing.TB, c *kgo.Client, n int) (records []*kgo.Record) {
 	t.Helper()
 	for len(records) < n {

@@ -11,19 +11,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// connTimeout is how long a connection lasts: longer than any answer takes.
+// connTimeout is a connection's deadline. It exceeds the time that any response takes.
 const connTimeout = 30 * time.Second
 
-// correlationID is that of every request.
+// correlationID is used for every request.
 const correlationID = 1
 
-// Conn is a connection to a listener. What fails on it ends its test.
+// Conn is a raw connection to a listener. Errors fail the test immediately.
 type Conn struct {
 	net.Conn
 	t testing.TB
 }
 
-// Dial connects to the listener at addr until the test ends.
+// Dial connects to the listener at addr. The connection is closed when the test ends.
 func Dial(t testing.TB, addr string) *Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
@@ -33,7 +33,7 @@ func Dial(t testing.TB, addr string) *Conn {
 	return Over(t, c)
 }
 
-// Over is Dial with a connection that there is, such as one with TLS.
+// Wrap is like Dial for an existing connection, such as a TLS connection.
 func Over(t testing.TB, c net.Conn) *Conn {
 	t.Helper()
 	t.Cleanup(func() { _ = c.Close() })
@@ -43,9 +43,9 @@ func Over(t testing.TB, c net.Conn) *Conn {
 	return &Conn{c, t}
 }
 
-// Frame returns a request as it goes over a connection, from a client that does not name itself.
+// Frame returns the wire encoding of a request with a null client ID.
 func Frame(req kmsg.Request) []byte {
-	b := make([]byte, 4) // for the length
+	b := make([]byte, 4) // length prefix
 	b = binary.BigEndian.AppendUint16(b, uint16(req.Key()))
 	b = binary.BigEndian.AppendUint16(b, uint16(req.GetVersion()))
 	b = binary.BigEndian.AppendUint32(b, correlationID)
@@ -58,7 +58,7 @@ func Frame(req kmsg.Request) []byte {
 	return b
 }
 
-// Ask sends a request and returns its answer.
+// RoundTrip sends a request and returns its response.
 func (c *Conn) Ask(req kmsg.Request) kmsg.Response {
 	c.t.Helper()
 	c.Send(req)
@@ -73,7 +73,7 @@ func (c *Conn) Send(req kmsg.Request) {
 	}
 }
 
-// Receive returns the next answer, which is the one to req.
+// Receive reads the next response and decodes it as the response to req.
 func (c *Conn) Receive(req kmsg.Request) kmsg.Response {
 	c.t.Helper()
 	body := c.ReceiveBody()
@@ -83,24 +83,24 @@ func (c *Conn) Receive(req kmsg.Request) kmsg.Response {
 		body = body[1:]
 	}
 	if err := resp.ReadFrom(body); err != nil {
-		c.t.Fatalf("an answer to %s: %v", kmsg.NameForKey(req.Key()), err)
+		c.t.Fatalf("decoding a %s response: %v", kmsg.NameForKey(req.Key()), err)
 	}
 	return resp
 }
 
-// ReceiveBody returns the next answer as it came, from behind the correlation id on.
+// ReceiveBody returns the raw bytes of the next response, after the correlation ID.
 func (c *Conn) ReceiveBody() []byte {
 	c.t.Helper()
 	var size [4]byte
 	if _, err := io.ReadFull(c, size[:]); err != nil {
-		c.t.Fatalf("waiting for an answer: %v", err)
+		c.t.Fatalf("waiting for a response: %v", err)
 	}
 	body := make([]byte, binary.BigEndian.Uint32(size[:]))
 	if _, err := io.ReadFull(c, body); err != nil {
-		c.t.Fatalf("reading an answer of %d bytes: %v", len(body), err)
+		c.t.Fatalf("reading a response of %d bytes: %v", len(body), err)
 	}
 	if got := binary.BigEndian.Uint32(body); got != correlationID {
-		c.t.Fatalf("an answer with correlation id %d, want %d", got, correlationID)
+		c.t.Fatalf("response has correlation ID %d, want %d", got, correlationID)
 	}
 	return body[4:]
 }
@@ -111,6 +111,6 @@ func (c *Conn) AwaitClosed() {
 	_, err := io.Copy(io.Discard, c)
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
-		c.t.Fatal("the connection stays open")
+		c.t.Fatal("connection was not closed")
 	}
 }

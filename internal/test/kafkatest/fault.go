@@ -57,7 +57,7 @@ func (f Fault) String() string {
 	return s
 }
 
-// matches reports whether f is due at an applicable fault of a response.
+// matches reports whether f should be injected at the given applicable fault of a response.
 func (f Fault) matches(at Fault) bool {
 	return f.Key == at.Key && f.Kind == at.Kind && f.Path == at.Path && f.Undetectable == at.Undetectable &&
 		(f.Skip == at.Skip || f.Repeat && f.Skip < at.Skip)
@@ -126,7 +126,7 @@ func encodes(resp kmsg.Response, code reflect.Value) bool {
 	return !bytes.Equal(before, resp.AppendTo(nil))
 }
 
-// clearData resets a struct to its defaults, except for the fields that say what it is about.
+// clearData resets a struct to its defaults, except for its identifying fields.
 func clearData(v reflect.Value) {
 	blank := reflect.New(v.Type())
 	blank.Interface().(interface{ Default() }).Default()

@@ -13,18 +13,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// goodClientStep is how long the good client may wait for one record to be stored, or read.
+// goodClientStep is the well-behaved client's timeout for producing or reading one record.
 const goodClientStep = 20 * time.Second
 
-// HeldMax is how many bytes more than before a process may hold while clients send what is
-// bad.
+// MaxHeapGrowth is the allowed growth of the live heap, in bytes, while clients send malformed
+// input.
 const HeldMax = 32 << 20
 
-// WithGoodClient runs fn while a client produces records and reads each of them, which must
-// not notice. Meanwhile the process may hold mayHold bytes more than before.
+// WithGoodClient runs fn while a well-behaved client produces records and reads each one back. It
+// fails the test if that client is disrupted or the live heap grows by more than mayHold bytes.
 func WithGoodClient(t testing.TB, addr, topic string, mayHold int64, fn func()) {
 	t.Helper()
-	for range 2 { // which empties pools
+	for range 2 { // two cycles empty every sync.Pool
 		runtime.GC()
 	}
 	before := liveHeap()
@@ -39,7 +39,7 @@ func WithGoodClient(t testing.TB, addr, topic string, mayHold int64, fn func()) 
 		for ctx.Err() == nil {
 			r := &kgo.Record{Topic: topic, Value: fmt.Append(nil, "good ", rounds)}
 			if err := produceAndRead(c, r); err != nil {
-				t.Errorf("the good client, record %d: %v", rounds, err)
+				t.Errorf("well-behaved client, record %d: %v", rounds, err)
 				return
 			}
 			rounds++
@@ -52,21 +52,21 @@ func WithGoodClient(t testing.TB, addr, topic string, mayHold int64, fn func()) 
 	cancel()
 	wg.Wait()
 	if rounds == 0 {
-		t.Fatal("the good client has done nothing")
+		t.Fatal("well-behaved client made no progress")
 	}
 	if held = max(held, after-before); held > mayHold {
-		t.Fatalf("%d bytes held, want %d at most", held, mayHold)
+		t.Fatalf("heap grew by %d bytes, want at most %d", held, mayHold)
 	}
 }
 
-// liveHeap returns how many bytes were in use when the garbage collector last looked.
+// liveHeap returns the size of the live heap in bytes at the last garbage collection.
 func liveHeap() int64 {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
 	return int64(live[0].Value.Uint64())
 }
 
-// produceAndRead stores a record and polls until it comes back.
+// produceAndRead produces a record and polls until it is consumed.
 func produceAndRead(c *kgo.Client, r *kgo.Record) error {
 	ctx, cancel := context.WithTimeout(context.Background(), goodClientStep)
 	defer cancel()

@@ -8,25 +8,25 @@ import (
 	"sync"
 )
 
-// nameEnv tells a process which child it is.
+// nameEnv is the environment variable that selects the child function to run.
 const nameEnv = "LEAT_TEST_CHILD"
 
-// maxLineBytes bounds a line that a child and its test send each other.
+// maxLineBytes limits the lines exchanged between a child and its test.
 const maxLineBytes = 1 << 20
 
-// Child is what a child knows of itself.
+// Child is the child process's side of the connection to its test.
 type Child struct {
-	// Args are those that Start was given.
+	// Args are the arguments passed to Start.
 	Args []string
-	// Lines delivers what the test writes. It is closed when the test is gone or has
-	// closed it: the child should end.
+	// Lines delivers the lines that the test writes. It is closed when the test exits or closes the
+	// child's stdin; the child should then exit.
 	Lines <-chan string
 
 	mu  sync.Mutex
 	out io.Writer
 }
 
-// Say writes a line to the test.
+// WriteLine writes a formatted line to the test.
 func (c *Child) Say(format string, args ...any) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -34,9 +34,9 @@ func (c *Child) Say(format string, args ...any) error {
 	return err
 }
 
-// Main runs this process as a child if it was started as one, and then ends it: with
-// status 1 and the error on standard error if the child returned one. Otherwise it
-// returns at once. It is called before anything else in TestMain.
+// Main runs the selected child function and exits if this process was started as a child. If the
+// function returns an error, Main prints it to stderr and exits with status 1. In any other process
+// Main returns immediately. Call it first in TestMain.
 func Main(children map[string]func(*Child) error) {
 	name, ok := os.LookupEnv(nameEnv)
 	if !ok {
@@ -52,7 +52,7 @@ func Main(children map[string]func(*Child) error) {
 func run(name string, children map[string]func(*Child) error) error {
 	f := children[name]
 	if f == nil {
-		return fmt.Errorf("there is no such child")
+		return fmt.Errorf("no such child")
 	}
 	lines := make(chan string)
 	go func() { // ends with the process

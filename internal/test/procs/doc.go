@@ -1,22 +1,20 @@
-// Package procs runs parts of a test in processes of their own, which can be
-// killed and stopped as no goroutine can.
+// Package procs runs parts of a test in child processes, which, unlike goroutines, can be killed
+// and suspended.
 //
-// A child is the test's own binary, started again. TestMain says what children
-// there are:
+// A child re-executes the test binary. TestMain registers the child functions:
 //
 //	func TestMain(m *testing.M) {
-//		procs.Main(map[string]func(*procs.Child) error{"node": runNode}) // a child ends here
+//		procs.Main(map[string]func(*procs.Child) error{"node": runNode}) // a child exits here
 //		goleak.VerifyTestMain(m)
 //	}
 //
-// The child says a line when it is ready and others as it goes; the test reads
-// them, writes lines to it, and kills, stops and resumes it:
+// The child writes a line when it is ready, and more as it runs. The test can read those lines,
+// write lines to the child, and kill, stop and resume it:
 //
 //	p := procs.Start(t, "node", "1", dir)
 //	ready, err := p.Line(ctx)
 //	p.Kill()
 //
-// A child ends by itself when its standard input does, and so with the test's
-// process, however that ends. Every child is killed and waited for when its test
-// is over.
+// A child exits when its stdin is closed, so it never outlives the test process. Every child is
+// killed and reaped when its test ends.
 package procs

@@ -12,33 +12,32 @@ import (
 	"testing"
 )
 
-// Proc is a child of a test. All methods may be called concurrently.
+// Proc is a test's child process. All methods may be called concurrently.
 type Proc struct {
 	name  string
 	cmd   *exec.Cmd
 	stdin io.WriteCloser
-	// lines delivers what the child says; closed when it says no more.
+	// lines delivers the child's output lines and is closed at EOF.
 	lines chan string
-	// done is closed when the child has ended and err is set.
+	// done is closed when the child has exited and err is set.
 	done chan struct{}
 	err  error
-	// gone is closed by the end of the test, so that lines that nobody reads do
-	// not keep the child.
+	// gone is closed when the test ends, so that unread lines do not block the child.
 	gone chan struct{}
 }
 
-// ErrEnded is returned for a child that has ended.
-var ErrEnded = errors.New("procs: the child has ended")
+// ErrEnded is returned for a child that has exited.
+var ErrEnded = errors.New("procs: child has exited")
 
-// Start starts a child with arguments. What it writes to standard error goes to
-// the test's output. A child that cannot be started ends the test.
+// Start starts the named child with args. The child's stderr goes to the test's output. The test
+// fails if the child cannot be started.
 func Start(t testing.TB, name string, args ...string) *Proc {
 	t.Helper()
 	return StartBy(t, nil, name, args...)
 }
 
-// StartBy is Start by a program that ends as the child, as "ip netns exec" does. by is
-// the program with its arguments; the child and its own come behind them.
+// StartVia is like Start but runs the child through a wrapper that execs it, such as "ip netns
+// exec". by is the wrapper's command line; the child's command line is appended to it.
 func StartBy(t testing.TB, by []string, name string, args ...string) *Proc {
 	t.Helper()
 	self, err := os.Executable()
@@ -64,13 +63,13 @@ func StartBy(t testing.TB, by []string, name string, args ...string) *Proc {
 	go p.read(stdout)
 	t.Cleanup(func() {
 		close(p.gone)
-		_ = p.Kill() // most have ended
+		_ = p.Kill() // most children have already exited
 		<-p.done
 	})
 	return p
 }
 
-// read delivers the child's lines, then waits for its end.
+// read delivers the child's lines, then waits for it to exit.
 func (p *Proc) read(stdout io.Reader) {
 	in := bufio.NewScanner(stdout)
 	in.Buffer(nil, maxLineBytes)
@@ -80,14 +79,13 @@ func (p *Proc) read(stdout io.Reader) {
 		case <-p.gone:
 		}
 	}
-	_, scanErr := io.Copy(io.Discard, stdout) // after a line that is too long
+	_, scanErr := io.Copy(io.Discard, stdout) // drain the output after an overlong line
 	close(p.lines)
 	p.err = errors.Join(p.cmd.Wait(), in.Err(), scanErr)
 	close(p.done)
 }
 
-// Line returns the next line that the child says, or an error when it ends or ctx
-// does.
+// Line returns the child's next output line, or an error if the child exits or ctx is done.
 func (p *Proc) Line(ctx context.Context) (string, error) {
 	select {
 	case line, ok := <-p.lines:
@@ -97,7 +95,7 @@ func (p *Proc) Line(ctx context.Context) (string, error) {
 		}
 		return line, nil
 	case <-ctx.Done():
-		return "", fmt.Errorf("procs: waiting for a line of %s: %w", p.name, ctx.Err())
+		return "", fmt.Errorf("procs: waiting for a line from %s: %w", p.name, ctx.Err())
 	}
 }
 
@@ -108,14 +106,13 @@ func orNil(err error) error {
 	return err
 }
 
-// Say writes a line to the child.
+// WriteLine writes a formatted line to the child.
 func (p *Proc) Say(format string, args ...any) error {
 	_, err := fmt.Fprintf(p.stdin, format+"\n", args...)
 	return err
 }
 
-// End closes the child's input, which asks it to end, and waits for that. It
-// returns what the child failed with.
+// End closes the child's stdin, which tells it to exit, and then calls Wait.
 func (p *Proc) End(ctx context.Context) error {
 	if err := p.stdin.Close(); err != nil && !errors.Is(err, os.ErrClosed) {
 		return err
@@ -123,8 +120,8 @@ func (p *Proc) End(ctx context.Context) error {
 	return p.Wait(ctx)
 }
 
-// Wait waits until the child has ended, and returns what it failed with. What it
-// says must be read meanwhile.
+// Wait waits for the child to exit and returns its exit error. The child's output must be read
+// concurrently.
 func (p *Proc) Wait(ctx context.Context) error {
 	select {
 	case <-p.done:
@@ -146,5 +143,5 @@ func (p *Proc) signal(s os.Signal) error {
 	return nil
 }
 
-// ID returns the number of the child's process.
+// ID returns the child's process ID.
 func (p *Proc) ID() int { return p.cmd.Process.Pid }

@@ -94,7 +94,7 @@ func TestKill(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-// state returns the state of a process as the kernel tells it.
+// state returns a process's state as reported by the kernel.
 func state(t *testing.T, id int) string {
 	t.Helper()
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", id))
@@ -131,8 +131,8 @@ func TestFailingChild(t *testing.T) {
 	require.ErrorContains(t, p.Wait(t.Context()), "exit status 1")
 }
 
-// TestUnread sees that the end of a test ends children that are stopped or that
-// nobody listens to.
+// TestCleanupKillsChildren checks that the end of a test kills children that are stopped or have
+// unread output.
 func TestUnread(t *testing.T) {
 	var procs []*Proc
 	t.Run("test", func(t *testing.T) {

@@ -4,9 +4,8 @@ package procs
 
 import "syscall"
 
-// Stop stops the child with SIGSTOP: it does nothing until Continue, and its
-// connections stay.
+// Stop suspends the child with SIGSTOP until Continue is called. Its connections stay open.
 func (p *Proc) Stop() error { return p.signal(syscall.SIGSTOP) }
 
-// Continue lets a child go on that was stopped.
+// Continue resumes a stopped child.
 func (p *Proc) Continue() error { return p.signal(syscall.SIGCONT) }

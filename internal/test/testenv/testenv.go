@@ -1,7 +1,8 @@
-// Package testenv tells tests at which of two levels they run.
+// Package testenv selects one of two test levels.
 //
-// The gate is a plain go test: quick, with fixed seeds. The soak sets LEAT_SOAK=1, which adds the slow
-// tests and the full sizes, and LEAT_SEED, which replaces the seeds. CONTRIBUTING.md describes both.
+// The gate is a plain go test: quick, with fixed seeds. The soak sets LEAT_SOAK=1, which adds the
+// slow tests and the full sizes, and LEAT_SEED, which replaces the seeds. CONTRIBUTING.md describes
+// both.
 package testenv
 
 import (
@@ -19,10 +20,11 @@ const (
 	soakEnv = "LEAT_SOAK"
 	seedEnv = "LEAT_SEED"
 
-	// parallelTests exceeds the processors of a small machine, because tests with sockets mostly wait.
+	// parallelTests exceeds the CPU count of a small machine, because tests with sockets mostly
+	// wait.
 	parallelTests = 4
 
-	// The garbage collector runs rarely until a process of the gate nears its limit of 1 GiB.
+	// In the gate, the garbage collector runs rarely until the process nears its 1 GiB limit.
 	gateGCPercent   = 400
 	gateMemoryLimit = 512 << 20
 )
@@ -50,7 +52,7 @@ func setDefault(name string, value any) {
 	}
 }
 
-// Soak reports whether LEAT_SOAK is set, to any value but the empty one.
+// Soak reports whether LEAT_SOAK is non-empty.
 func Soak() bool { return os.Getenv(soakEnv) != "" }
 
 // SoakOnly skips the test in the gate. The reason says why the test is slow or depends on chance.
