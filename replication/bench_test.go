@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// processorTime is what the process has used of it.
+// processorTime returns the CPU time that the process has used.
 func processorTime(b *testing.B) time.Duration {
 	var r syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &r); err != nil {
@@ -19,7 +19,7 @@ func processorTime(b *testing.B) time.Duration {
 	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
 }
 
-// BenchmarkIdle is what three nodes of twelve shards cost when nothing happens.
+// BenchmarkIdle measures the CPU cost of three idle nodes with twelve shards.
 func BenchmarkIdle(b *testing.B) {
 	c := newCluster(b, 3, func(c *Config) { c.Tick = DefaultTick })
 	for shard := range base.ShardID(12) {
@@ -29,7 +29,7 @@ func BenchmarkIdle(b *testing.B) {
 			}
 		}
 	}
-	time.Sleep(2 * time.Second) // the elections are not idle
+	time.Sleep(2 * time.Second) // exclude the elections
 	before := processorTime(b)
 	b.ResetTimer()
 	for range b.N {
@@ -38,8 +38,8 @@ func BenchmarkIdle(b *testing.B) {
 	b.ReportMetric(100*float64(processorTime(b)-before)/float64(b.Elapsed()), "%core")
 }
 
-// BenchmarkFailover is how long a shard has no leader that takes a command after
-// its leader was killed, with the default settings.
+// BenchmarkFailover measures how long a shard accepts no commands after its leader is killed, with
+// the default settings.
 func BenchmarkFailover(b *testing.B) {
 	c := newDataCluster(b, 3, func(c *Config) { c.Tick = DefaultTick })
 	var total, worst time.Duration

@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// slowNetwork is TCP that connects when it is told to.
+// slowNetwork is a TCP network whose dials block until the test releases them.
 type slowNetwork struct {
 	TCP
 	dialled atomic.Int32
-	entered chan struct{} // receives for each that begins
-	connect chan struct{} // lets one go on
+	entered chan struct{} // receives when a dial starts
+	connect chan struct{} // releases one dial
 }
 
 func (n *slowNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
@@ -28,7 +28,7 @@ func (n *slowNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 }
 
-// Calls whose time is shorter than it takes to connect would else never arrive.
+// Without reuse, calls with a timeout shorter than the connect time would never succeed.
 func TestCallTakesOverAConnectionThatCameTooLate(t *testing.T) {
 	t.Parallel()
 	b := startTransport(t, TransportConfig{NodeID: 2, ClusterID: "c",
@@ -52,7 +52,7 @@ func TestCallTakesOverAConnectionThatCameTooLate(t *testing.T) {
 	}
 }
 
-// Who has joined a cluster meanwhile tells so.
+// A node that has joined a cluster since the dial must present its new cluster id.
 func TestCallLeavesAConnectionFromBeforeTheCluster(t *testing.T) {
 	t.Parallel()
 	b := startTransport(t, TransportConfig{NodeID: 2, ClusterID: "c",
@@ -96,8 +96,7 @@ func TestConnectionThatNoCallComesForIsClosed(t *testing.T) {
 	}
 }
 
-// TestAskKeepsItsConnection: one question after the other goes over one connection, and those of which the
-// peer has closed the connection get their answer all the same.
+// Successive Asks share one connection, and succeed even if the peer has closed it.
 func TestAskKeepsItsConnection(t *testing.T) {
 	t.Parallel()
 	b := startTransport(t, TransportConfig{NodeID: 2, ClusterID: "c",

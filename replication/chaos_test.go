@@ -19,12 +19,12 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// chaosClient appends to a partition of its own through whichever node leads, and
-// tries again what it does not know the outcome of, as an idempotent producer.
+// chaosClient is an idempotent producer for its own partition. It appends through the current
+// leader and retries appends with an unknown outcome.
 type chaosClient struct {
 	c         *cluster
 	partition base.PartitionID
-	acked     int // batches, each of one record: the next sequence and offset
+	acked     int // single-record batches; determines the next sequence and offset
 }
 
 // run appends until stop is closed.
@@ -69,11 +69,11 @@ func (x *chaosClient) append(ctx context.Context) (AppendResult, error) {
 	return AppendResult{}, err
 }
 
-// chaosSequence is that of the n-th batch of a client. It wraps soon.
+// chaosSequence returns the sequence of a client's n-th batch. It wraps around early.
 func chaosSequence(n int) int32 { return int32((math.MaxInt32 - 20 + int64(n)) & math.MaxInt32) }
 
-// age makes the data shard of a member that is closed go on as if it had come to a Raft
-// index and a term in a long life.
+// age advances the data shard of a closed member to the given Raft index and term, as if it had run
+// for a long time.
 func (m *member) age(index base.RaftIndex, term uint64) {
 	t := m.c.t
 	t.Helper()
@@ -101,8 +101,8 @@ func (m *member) age(index base.RaftIndex, term uint64) {
 	}
 }
 
-// Whatever happens to the network and to single nodes, nothing that was
-// acknowledged is lost, doubled or out of order, and the replicas are equal.
+// Under network faults and single-node failures, no acknowledged batch is lost, duplicated or
+// reordered, and the replicas stay equal.
 func TestChaos(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {
@@ -116,9 +116,9 @@ func TestChaos(t *testing.T) {
 					c.createPartition(100 + i)
 					clients = append(clients, &chaosClient{c: c, partition: 100 + i})
 				}
-				if seed > 0 { // a shard that is old
+				if seed > 0 { // a long-running shard
 					for _, m := range c.nodes {
-						if err := m.data.ReadIndex(t.Context()); err != nil { // it has all partitions
+						if err := m.data.ReadIndex(t.Context()); err != nil { // ensures that it has all partitions
 							t.Fatal(err)
 						}
 					}
@@ -134,7 +134,7 @@ func TestChaos(t *testing.T) {
 						m.startData(ShardConfig{Replica: base.ReplicaID(m.id)})
 					}
 				}
-				c.net.SlowAll(faultnet.Conditions{Latency: 5 * time.Millisecond}) // or the load would stop the clock
+				c.net.SlowAll(faultnet.Conditions{Latency: 5 * time.Millisecond}) // otherwise the load would keep the fake clock from advancing
 				stop := make(chan struct{})
 				failed := make(chan error, len(clients))
 				var wg sync.WaitGroup
@@ -202,8 +202,8 @@ func TestChaos(t *testing.T) {
 	}
 }
 
-// requireAtLeast reads a partition: n batches, and at most one more, whose
-// outcome the client did not learn.
+// requireAtLeast checks that a partition has n batches, plus at most one whose outcome the client
+// never learned.
 func (m *member) requireAtLeast(id base.PartitionID, n int) {
 	t := m.c.t
 	t.Helper()

@@ -17,17 +17,16 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// cluster is nodes in one process, with disks in memory and a network that can
-// be cut.
+// cluster is an in-process cluster with in-memory disks and a network that can be partitioned.
 type cluster struct {
 	t     testing.TB
 	net   *faultnet.Network
 	nodes []*member
 	tune  func(*Config)
-	mu    sync.RWMutex // guards data of nodes, where goroutines use it
+	mu    sync.RWMutex // guards the nodes' data fields against concurrent goroutines
 }
 
-// member is one node of a cluster; what is open is nil while it is down.
+// member is one node of a cluster. Its handles are nil while it is down.
 type member struct {
 	c    *cluster
 	id   base.NodeID
@@ -83,7 +82,7 @@ func (m *member) tryOpen() error {
 		t.Fatal(err)
 	}
 	conf := Config{Transport: m.transport, Store: m.store, Dir: "raft", FS: m.fs, Tick: testTick, ElectionTicks: 10, HeartbeatTicks: 2,
-		ProposeTimeout: time.Minute} // on a busy machine elections take long
+		ProposeTimeout: time.Minute} // elections are slow on a loaded machine
 	if m.c.tune != nil {
 		m.c.tune(&conf)
 	}
@@ -111,10 +110,10 @@ func (m *member) close() {
 	m.c.mu.Unlock()
 }
 
-// powerOff takes a node's power: what was not synced is lost but for a part. The
-// node is cut off first, for in this process it goes on until it is closed, and
-// would confirm what it writes to a disk that is gone. Its connections break: what it
-// writes to them would arrive once it is back.
+// powerOff simulates a power loss, in which only a part of the unsynced data survives. The node is
+// disconnected first, because it keeps running until it is closed and would acknowledge writes to a
+// lost disk. Its connections are broken, because data written to them would otherwise arrive after
+// the restart.
 func (m *member) powerOff(unsyncedPercent int) {
 	name := fmt.Sprintf("node%d", m.id)
 	m.fs.Crash(func() {
@@ -124,7 +123,7 @@ func (m *member) powerOff(unsyncedPercent int) {
 	})
 }
 
-// powerOn is called when the node is closed, before it is opened again.
+// powerOn must be called after the node is closed and before it is reopened.
 func (m *member) powerOn() {
 	m.fs.Restart()
 	m.c.net.Rejoin(fmt.Sprintf("node%d", m.id))
@@ -151,8 +150,7 @@ func (m *member) startMeta(members map[base.ReplicaID]string) {
 	}
 }
 
-// register is a MetaMachine that keeps the sum and the number of what was
-// proposed, each a number.
+// register is a MetaMachine that keeps the sum and count of the proposed numbers.
 type register struct {
 	mu       sync.Mutex
 	sum, n   uint64
@@ -191,7 +189,7 @@ func (r *register) state() (sum, n uint64) {
 	return r.sum, r.n
 }
 
-// metaLeader waits until a node that is up leads the metadata.
+// metaLeader waits until a running node leads the metadata shard.
 func (c *cluster) metaLeader() *member {
 	c.t.Helper()
 	var leader *member
@@ -207,7 +205,7 @@ func (c *cluster) metaLeader() *member {
 	return leader
 }
 
-// add proposes a number until it is certain that it was applied.
+// add proposes a number until it is known to be applied.
 func (c *cluster) add(v uint64) uint64 {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
@@ -259,12 +257,12 @@ func TestMetaSurvivesLeaders(t *testing.T) {
 		for range 3 {
 			dead := c.metaLeader()
 			dead.close()
-			add(50) // the log moves on to where only a Raft snapshot leads
+			add(50) // advance the log so far that catching up needs a Raft snapshot
 			dead.open()
 			dead.startMeta(nil)
 			c.requireSum(sum)
 		}
-		// All at once.
+		// Restart all nodes together.
 		for _, m := range c.nodes {
 			m.close()
 		}

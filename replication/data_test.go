@@ -19,7 +19,7 @@ import (
 
 const dataShard base.ShardID = 16
 
-// batchOf returns a batch of one record per value, of a producer if it has an id.
+// batchOf returns a batch with one record per value, idempotent if producer is a valid id.
 func batchOf(t testing.TB, producer int64, sequence int32, values ...string) []byte {
 	t.Helper()
 	return batchtest.OfValues(t, recordbatch.FinishOptions{ProducerID: producer, BaseSequence: sequence}, 1_700_000_000_000, values...)
@@ -60,14 +60,13 @@ func (c *cluster) dataLeader() *member {
 	return leader
 }
 
-// lead runs f with the leader until it has an outcome; outcomes that are not
-// known are tried again, so f must be idempotent.
+// lead runs f on the leader until the outcome is known. f may be retried, so it must be idempotent.
 func (c *cluster) lead(f func(ctx context.Context, s *DataShard) error) error {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
 	for {
-		try, end := context.WithTimeout(ctx, 20*time.Second) // what is lost with a leader gets no answer
+		try, end := context.WithTimeout(ctx, 20*time.Second) // a request lost with its leader gets no response
 		err := f(try, c.dataLeader().data)
 		end()
 		if err == nil || !Retriable(err) || ctx.Err() != nil {
@@ -84,7 +83,7 @@ func (c *cluster) createPartition(id base.PartitionID) {
 	}
 }
 
-// produce appends n batches as an idempotent producer, from a sequence on.
+// produce appends n batches as an idempotent producer, starting at sequence.
 func (c *cluster) produce(id base.PartitionID, sequence, n int, size int) {
 	c.t.Helper()
 	for i := sequence; i < sequence+n; i++ {
@@ -107,7 +106,7 @@ func (c *cluster) produce(id base.PartitionID, sequence, n int, size int) {
 	}
 }
 
-// requireBatches reads all of a partition from one node's store.
+// requireBatches checks that a node's store has exactly n batches of a partition.
 func (m *member) requireBatches(id base.PartitionID, n int) {
 	t := m.c.t
 	t.Helper()
@@ -197,7 +196,7 @@ func TestDataSurvivesLeaders(t *testing.T) {
 	})
 }
 
-// What a partition says to a command reaches who proposed it.
+// The proposer receives the partition's result for each command.
 func TestDataResults(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -270,7 +269,7 @@ func TestDataResults(t *testing.T) {
 	})
 }
 
-// Appends that are under way together keep their order.
+// Pipelined appends keep their order.
 func TestAppendsKeepTheirOrder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -293,9 +292,8 @@ func TestAppendsKeepTheirOrder(t *testing.T) {
 	})
 }
 
-// A node that was away for longer than the log reaches back, and one that is new,
-// are built from a Raft snapshot; a node whose disk was wiped comes back under a
-// new id.
+// A node that lags beyond the retained log and a new node are both built from a Raft snapshot. A
+// node with a wiped disk returns under a new replica id.
 func TestReplicasAreBuiltFromRaftSnapshots(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -327,7 +325,7 @@ func TestReplicasAreBuiltFromRaftSnapshots(t *testing.T) {
 			t.Errorf("staged, and left: %q, %v", names, err)
 		}
 
-		// A node joins without a vote, and gets it once it has caught up.
+		// A node joins as a learner and is promoted once it has caught up.
 		fresh := &member{c: c, id: 4, disk: faultdisk.New(4), fs: NewMemFS()}
 		c.nodes = append(c.nodes, fresh)
 		fresh.open()
@@ -358,7 +356,7 @@ func TestReplicasAreBuiltFromRaftSnapshots(t *testing.T) {
 		if err := c.dataLeader().data.RemoveReplica(ctx, 4, m.Version-1); !errors.Is(err, ErrRejected) {
 			t.Fatalf("a change on an old view of the members: %v", err)
 		}
-		// The first is wiped, and replaced under a new id.
+		// The first node is wiped and replaced under a new id.
 		wiped := c.nodes[0]
 		wiped.close()
 		change("remove", func(s *DataShard, v uint64) error { return s.RemoveReplica(ctx, 1, v) })
@@ -373,13 +371,13 @@ func TestReplicasAreBuiltFromRaftSnapshots(t *testing.T) {
 		}
 		c.requireEqual()
 
-		// The leadership goes where it is wanted.
+		// Leadership moves to the requested replica.
 		if err := c.dataLeader().data.Transfer(ctx, 5, nil); err != nil {
 			t.Fatal(err)
 		}
 		waitFor(t, "the new leader to know", wiped.data.IsLeader)
 
-		// A replica that was removed leaves nothing, and does not start again.
+		// A removed replica leaves no data and cannot start again.
 		change("remove", func(s *DataShard, v uint64) error { return s.RemoveReplica(ctx, 4, v) })
 		if err := fresh.node.StopShard(dataShard); err != nil && !errors.Is(err, ErrShardStopped) {
 			t.Fatal(err)
@@ -397,8 +395,8 @@ func TestReplicasAreBuiltFromRaftSnapshots(t *testing.T) {
 	})
 }
 
-// A replica that has nothing is sent the log where that is all there, and a Raft snapshot
-// once its beginning was forgotten; one that has something is sent the log all the same.
+// An empty replica is sent the log if it is complete, and a Raft snapshot after ForgetFirst. A
+// replica with data is still sent the log.
 func TestForgetFirst(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -450,7 +448,7 @@ func TestForgetFirst(t *testing.T) {
 	})
 }
 
-// What retention frees waits for the Raft log; CompactLog moves that on.
+// Data removed by retention stays on disk until CompactLog truncates the Raft log.
 func TestCompactLog(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -479,8 +477,8 @@ func TestCompactLog(t *testing.T) {
 	})
 }
 
-// dragonboat tells of a leader from a goroutine of its own, possibly before it answers so
-// when it is asked. Who acts when he is told, and asks first, would have done nothing.
+// dragonboat announces a leader from its own goroutine, possibly before GetLeaderID returns that
+// leader. A callback that checks Leader first must not see the old state.
 func TestALeaderIsKnownWhenItIsTold(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -501,7 +499,7 @@ func TestALeaderIsKnownWhenItIsTold(t *testing.T) {
 				}
 				s, err := n.Shard(shard)
 				if err != nil {
-					return // it is being started
+					return // the shard is still starting
 				}
 				l, at, ok := s.Leader()
 				mu.Lock()

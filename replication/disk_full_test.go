@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Each heartbeat response makes the leader send the missing entries again, so a stalled shard pauses them.
+// Each heartbeat response makes the leader resend the missing entries, so a stalled shard
+// suppresses its responses.
 func TestStalledShardPausesHeartbeatResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s stalls

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// What a node says that was removed reaches the metadata alone.
+// Messages from a removed node reach only the metadata shard.
 func TestExcluded(t *testing.T) {
 	t.Parallel()
 	n := &Node{logs: newLogDB(nil, nil, ""), cfg: Config{Transport: startTransport(t, TransportConfig{NodeID: 2, ClusterID: "c"})}}
@@ -53,7 +53,7 @@ func TestExcluded(t *testing.T) {
 		t.Fatal(err)
 	}
 	select {
-	case <-snapshots.(*snapshotConn).ended: // it is refused
+	case <-snapshots.(*snapshotConn).ended: // rejected
 	case <-b.chunks:
 		t.Error("a Raft snapshot was taken")
 	case <-time.After(time.Minute):

@@ -24,8 +24,8 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// fullFS is a file system that is full once full is set, and that once forgetful is set
-// fails to sync the directory from which something is removed, or if it is blind, to open it.
+// fullFS injects faults. If full is set, the disk is full. If failDirSync is set, syncing a
+// directory after a removal fails; if failDirOpen is set too, opening it fails.
 type fullFS struct {
 	vfs.FS
 	full, forgetful, blind, removed atomic.Bool
@@ -60,16 +60,16 @@ func (f *fullFS) Create(name string) (vfs.File, error) {
 	return f.FS.Create(name)
 }
 
-// A node whose disk fails does not end the process: it leaves the cluster and
-// tells why, and the others go on.
+// A disk failure does not terminate the process. The node leaves the cluster and reports the cause,
+// and the other nodes continue.
 func TestFailedDiskTakesItsNodeOut(t *testing.T) {
 	t.Parallel()
 	for name, fail := range map[string]func(m *member, files *fullFS){
-		"fsync fails":            func(m *member, _ *fullFS) { m.disk.FailSync() },
-		"disk is full":           func(m *member, _ *fullFS) { m.disk.Fill() },
-		"dragonboat's files are": func(_ *member, files *fullFS) { files.full.Store(true) },
+		"fsync fails":               func(m *member, _ *fullFS) { m.disk.FailSync() },
+		"disk is full":              func(m *member, _ *fullFS) { m.disk.Fill() },
+		"dragonboat's disk is full": func(_ *member, files *fullFS) { files.full.Store(true) },
 		"an old Raft snapshot's removal is not synced": func(_ *member, files *fullFS) { files.forgetful.Store(true) },
-		"nor its directory opened": func(_ *member, files *fullFS) {
+		"an old Raft snapshot's directory cannot be opened": func(_ *member, files *fullFS) {
 			files.blind.Store(true)
 			files.forgetful.Store(true)
 		},
@@ -91,8 +91,8 @@ func TestFailedDiskTakesItsNodeOut(t *testing.T) {
 				broken := c.dataLeader()
 				shard := broken.data
 				fail(broken, files[broken.id-1])
-				broken.data = nil // of no use any more
-				// What it still answers must be true, and it ends with an error.
+				broken.data = nil // no longer usable
+				// Its remaining responses must be correct, and it must end with an error.
 				n := 10
 				for ; ; time.Sleep(time.Millisecond) {
 					p, err := shard.Append(AppendCommand{Partition: 100, Epoch: 1, NowMillis: 1, Batch: batchOf(t, 7, int32(n), "x")})
@@ -128,7 +128,7 @@ func TestFailedDiskTakesItsNodeOut(t *testing.T) {
 				if len(told) > 0 {
 					t.Errorf("OnFail was told again: %v", <-told)
 				}
-				// Restarted on a disk that is well, it catches up.
+				// After a restart on a healthy disk, the node catches up.
 				broken.disk.Repair()
 				files[broken.id-1].full.Store(false)
 				files[broken.id-1].forgetful.Store(false)
@@ -145,8 +145,7 @@ func TestFailedDiskTakesItsNodeOut(t *testing.T) {
 	}
 }
 
-// Power is lost on all nodes at once, with some of what was not synced; what was
-// acknowledged is there.
+// All nodes lose power at once, along with some unsynced data. Acknowledged data survives.
 func TestPowerLoss(t *testing.T) {
 	t.Parallel()
 	for _, unsynced := range []int{0, 50, 100} {
@@ -190,11 +189,11 @@ func TestPowerLoss(t *testing.T) {
 	}
 }
 
-// Memory is bounded: what cannot be replicated is refused, not kept.
+// Memory is bounded: proposals that cannot be replicated are rejected, not buffered.
 func TestOverloadIsRefused(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		// The leader must not notice meanwhile that it is alone.
+		// The leader must not detect the lost quorum during the test.
 		c := newDataCluster(t, 3, func(c *Config) { c.MaxUnappliedBytes, c.Tick, c.ElectionTicks = DefaultMaxFrameBytes, DefaultTick, 20 })
 		c.createPartition(100)
 		leader := c.dataLeader()
@@ -230,8 +229,8 @@ func TestOverloadIsRefused(t *testing.T) {
 		if err := c.lead(func(ctx context.Context, s *DataShard) error { return s.Barrier(ctx) }); err != nil {
 			t.Fatal(err)
 		}
-		// Nobody waited for those, and still they make room, once dragonboat has let go of them too. What is lost
-		// with the lead keeps its room until it times out.
+		// Abandoned proposals free their capacity once dragonboat has released them too. Proposals
+		// lost in a leader change hold it until they time out.
 		waitFor(t, "room for more", func() bool {
 			_, now, _ := leader.data.leader()
 			return now != term || fill(30) == nil
@@ -246,8 +245,7 @@ func TestOverloadIsRefused(t *testing.T) {
 	})
 }
 
-// A replica that comes back without its log fails its node, and not the process:
-// it must not vote.
+// A replica that restarts without its log must not vote. It fails its node, not the process.
 func TestWipedReplicaIsNoticed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -262,7 +260,7 @@ func TestWipedReplicaIsNoticed(t *testing.T) {
 		wiped.close()
 		wiped.disk, wiped.fs = faultdisk.New(9), NewMemFS()
 		wiped.open()
-		// The leader may be heard before the replica has quite started.
+		// The leader's message may arrive before the replica has fully started.
 		_, err := wiped.node.StartData(ShardConfig{Shard: dataShard, Replica: base.ReplicaID(wiped.id), Members: c.members()})
 		if err != nil && !errors.Is(err, ErrLogLost) {
 			t.Fatal(err)
@@ -275,7 +273,7 @@ func TestWipedReplicaIsNoticed(t *testing.T) {
 	})
 }
 
-// A directory is good for any number of step workers.
+// A directory works with any number of step workers.
 func TestStepWorkersMayChange(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -293,7 +291,7 @@ func TestStepWorkersMayChange(t *testing.T) {
 	})
 }
 
-// A file of dragonboat's that is damaged is an error of Open, and not a Node without a host.
+// A corrupt dragonboat file makes Open fail instead of returning a Node without a host.
 func TestDamagedHostFile(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -330,7 +328,7 @@ func TestDamagedHostFile(t *testing.T) {
 	})
 }
 
-// That is noticed from the first message on, which may come while dragonboat is still
+// A lost log is detected from the first message, which may arrive while dragonboat is still
 // starting the replica.
 func TestLostLogIsNoticedAtTheStart(t *testing.T) {
 	t.Parallel()
@@ -375,8 +373,8 @@ func TestDirectoryOfAnotherNode(t *testing.T) {
 	})
 }
 
-// A step of dragonboat that is under way when a node fails and is closed reads on. It
-// panics, in a goroutine of its own, when it gets a part of what it asked for.
+// A dragonboat step that is running when a node fails and closes keeps reading. It panics on its
+// own goroutine if it gets only part of the requested entries.
 func TestEntriesOfANodeThatIsClosed(t *testing.T) {
 	t.Parallel()
 	s, err := store.Open(store.Options{Dir: "store", FS: faultdisk.New(1).FS()})

@@ -30,7 +30,7 @@ func TestFencedEpochIsRefused(t *testing.T) {
 		if err := s.Fence(t.Context(), 7); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Fence(t.Context(), 6); err != nil { // does not lower it
+		if err := s.Fence(t.Context(), 6); err != nil { // does not lower the fence
 			t.Fatal(err)
 		}
 		if err := add(6); !errors.Is(err, ErrNotLeader) {

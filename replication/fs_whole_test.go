@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The files of dragonboat's first start are whole or missing, whenever a crash comes.
+// After a crash at any point, the files of dragonboat's first start are either complete or missing.
 func TestFirstFilesAreWholeOrMissing(t *testing.T) {
 	t.Parallel()
 	fs, err := newRaftFS(vfs.NewMem(), "/", nil)

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// What is on disk, and what every replica must read alike, does not change.
+// The on-disk formats, and the formats that all replicas must decode identically, never change.
 func TestFormatsDoNotChange(t *testing.T) {
 	t.Parallel()
 	entry := pb.Entry{Term: 300, Index: 7, Type: pb.EncodedEntry, Key: 5, ClientID: 6, SeriesID: 7, RespondedTo: 8,
@@ -55,7 +55,7 @@ func TestFormatsDoNotChange(t *testing.T) {
 	}
 }
 
-// A command that a later version has made stops a replica; garbage is a result.
+// A command from a newer version stops a replica, whereas a malformed command is only rejected.
 func TestCommandsOfLaterVersions(t *testing.T) {
 	t.Parallel()
 	for _, b := range [][]byte{{10, 1}, {0, 1}, {1, 2, 0}, {99, 99}, append(append([]byte{7, 1}, make([]byte, 28)...), 2, 0)} {
@@ -70,8 +70,8 @@ func TestCommandsOfLaterVersions(t *testing.T) {
 	}
 }
 
-// Nodes are upgraded one after the other: this build understands the hello of a later one, and
-// is spoken to in its own version where that still knows it.
+// For rolling upgrades, this build must understand a newer build's hello, and negotiate its own
+// version if the newer build still supports it.
 func TestHelloOfLaterBuilds(t *testing.T) {
 	t.Parallel()
 	if v := (versions{2, 4}).common(versions{3, 5}); v != 4 {

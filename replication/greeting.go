@@ -147,7 +147,7 @@ func (t *Transport) admit(h *hello) *RefusedError {
 	switch {
 	case spoken.common(h.versions) == 0:
 		return &RefusedError{Reason: RefusedVersion,
-			Detail: fmt.Sprintf("this node supports peer protocol versions %v, not %v", spoken, h.versions)}
+			Detail: fmt.Sprintf("this node speaks versions %v of the nodes' protocol, not %v", spoken, h.versions)}
 	case h.raftTypes != raftio.TransportBinVersion:
 		return &RefusedError{Reason: RefusedVersion,
 			Detail: fmt.Sprintf("this node uses Raft message format version %d, not %d", raftio.TransportBinVersion, h.raftTypes)}

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// intercept lets a test change the messages of Raft that reach a node; it loses those that
-// arrive does not let through.
+// intercept lets a test modify the Raft messages that reach a node. A message is dropped if arrives
+// returns false.
 func (m *member) intercept(arrives func(*pb.Message) bool) (restore func()) {
 	r := m.transport.raft.Load()
 	set := func(f func(pb.MessageBatch)) {
@@ -32,7 +32,7 @@ func (m *member) intercept(arrives func(*pb.Message) bool) (restore func()) {
 	return func() { set(before) }
 }
 
-// note takes note in a channel with room for one.
+// note signals a channel of capacity one without blocking.
 func note(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -40,8 +40,8 @@ func note(c chan struct{}) {
 	}
 }
 
-// A replica without a vote that has missed a message catches up, although the leader, the
-// only voter, sends no heartbeats: a read waits for the answer of a voter that was removed.
+// A learner that missed a message catches up even though the leader, the only voter, sends it no
+// heartbeats because a read is waiting for a removed voter.
 func TestHeard(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

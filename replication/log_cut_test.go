@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 )
 
-// TestReplicaIsBuiltWhileMuchComes: what is appended while a replica is sent all that there is, is many
-// times more than the Raft log keeps. It catches up all the same.
+// A replica catches up even if many times the retained log tail is appended during its snapshot
+// transfer.
 func TestReplicaIsBuiltWhileMuchComes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -61,11 +61,11 @@ func TestReplicaIsBuiltWhileMuchComes(t *testing.T) {
 			t.Fatal(err)
 		}
 		fresh.startData(ShardConfig{Replica: 2, Join: true, NonVoting: true})
-		var at base.RaftIndex // what the leader had when the first transfer was through
+		var at base.RaftIndex // the leader's index when the first transfer finished
 		waitFor(t, "the new replica to catch up", func() bool {
 			sent := leader.node.Transfers()
 			if len(sent) > 2 {
-				t.Fatalf("it was sent all there is again and again: %+v", sent)
+				t.Fatalf("the replica was sent repeated snapshots: %+v", sent)
 			}
 			if at == 0 && len(sent) > 0 && sent[0].State == TransferDone {
 				at, err = leader.data.Applied()

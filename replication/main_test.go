@@ -8,6 +8,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	raftLoggers.add(slog.New(slog.DiscardHandler)) // for what runs without a Node
+	raftLoggers.add(slog.New(slog.DiscardHandler)) // for tests that run without a Node
 	testenv.Main(m)
 }

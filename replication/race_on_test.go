@@ -4,6 +4,6 @@ package replication
 
 import "time"
 
-// testTick is longer under the race detector: several clusters on two processors would hold
-// elections without end.
+// testTick is longer under the race detector; otherwise several clusters on two processors would
+// hold endless elections.
 const testTick = 40 * time.Millisecond

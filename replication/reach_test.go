@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// cutNetwork is TCP that reaches nobody while it is cut.
+// cutNetwork is a TCP network whose dials fail while cut is set.
 type cutNetwork struct {
 	TCP
 	cut atomic.Bool
@@ -26,7 +26,7 @@ func (n *cutNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return n.TCP.Dial(ctx, addr)
 }
 
-// logLines collects what a logger writes.
+// logLines collects a logger's output.
 type logLines struct {
 	mu  sync.Mutex
 	all []string
@@ -50,8 +50,8 @@ func (l *logLines) with(text string) (found []string) {
 	return found
 }
 
-// dragonboat connects to a peer again and again. That it is gone is told once, with its
-// number, and that it is back too.
+// dragonboat redials a peer continually. The outage is logged once, with the node id, and so is the
+// recovery.
 func TestAPeerThatIsGoneIsToldOnce(t *testing.T) {
 	var logged logLines
 	network := &cutNetwork{}
@@ -68,7 +68,7 @@ func TestAPeerThatIsGoneIsToldOnce(t *testing.T) {
 				t.Fatal("connected over a network that is cut")
 			}
 		}
-		if told := logged.with("a node cannot be reached"); len(told) != 1 || !strings.Contains(told[0], "level=WARN") || !strings.Contains(told[0], "peer=2") {
+		if told := logged.with("node unreachable"); len(told) != 1 || !strings.Contains(told[0], "level=WARN") || !strings.Contains(told[0], "peer=2") {
 			t.Fatalf("logged %q", told)
 		}
 		network.cut.Store(false)
@@ -85,12 +85,13 @@ func TestAPeerThatIsGoneIsToldOnce(t *testing.T) {
 	}
 }
 
-// What dragonboat says of connections is in the details, the rest is told once while it repeats.
+// dragonboat's transport errors are debug messages, and its other errors are logged once while they
+// repeat.
 func TestRaftSaysThingsOnce(t *testing.T) {
 	var logged logLines
 	logger := slog.New(slog.NewTextHandler(&logged, nil))
 	var all loggers
-	all.install.Do(func() {}) // the process has its own
+	all.install.Do(func() {}) // the process-wide factory is already installed
 	all.add(logger)
 	for i := range 5 {
 		(&raftLogger{all: &all, pkg: transportPkg}).Errorf("no connection to %d", i)
@@ -102,6 +103,6 @@ func TestRaftSaysThingsOnce(t *testing.T) {
 	all.remove(logger)
 	(&raftLogger{all: &all, pkg: "raft"}).Errorf("gone")
 	if len(logged.with("gone")) != 0 {
-		t.Fatal("a Node that is closed was told")
+		t.Fatal("a closed Node received a log message")
 	}
 }

@@ -21,8 +21,8 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// pair is our Raft log and dragonboat's own, tan, with one history. What it
-// generates is what Raft may do.
+// pair applies the same operations to our Raft log and to tan, dragonboat's own. It generates only
+// operations that Raft may perform.
 type pair struct {
 	t   *testing.T
 	rng *rand.Rand
@@ -38,14 +38,14 @@ type pair struct {
 	ops  []string
 }
 
-// shardKinds are the shards of a pair. All get the same commands, which in one of them are
-// a MetaMachine's: that some look like appends of partitions says nothing there.
+// shardKinds lists a pair's shards. All get the same commands. One is a MetaMachine shard, in which
+// commands that look like appends must not be treated as such.
 var shardKinds = map[base.ShardID]shardKind{16: partitionShard, 17: machineShard, 18: partitionShard}
 
-// refLog is what a replica's log must be.
+// refLog is the expected state of a replica's log.
 type refLog struct {
 	state    pb.State
-	removed  uint64 // entries up to it are gone
+	removed  uint64 // last removed entry
 	snapshot uint64 // index of the last Raft snapshot
 	last     uint64
 }
@@ -64,7 +64,7 @@ func (p *pair) open() {
 		p.t.Fatal(err)
 	}
 	f := newFault(func() {})
-	f.release() // a failure is seen by both
+	f.release() // do not block on a failure; pair.both reports it
 	p.ours = newLogDB(p.store, f, "/dir/host/")
 	for shard, kind := range shardKinds {
 		if err := p.ours.begin(shard, kind); err != nil {
@@ -97,7 +97,7 @@ func (p *pair) fatalf(format string, args ...any) {
 	p.t.Fatalf(format, args...)
 }
 
-// both runs an operation on both and wants no error of either.
+// both runs an operation on both logs and requires success.
 func (p *pair) both(what string, f func(db raftio.ILogDB) error) {
 	p.t.Helper()
 	p.ops = append(p.ops, what)
@@ -114,9 +114,9 @@ func (p *pair) both(what string, f func(db raftio.ILogDB) error) {
 func (p *pair) entry(shard, index, term uint64) pb.Entry {
 	e := pb.Entry{Index: index, Term: term, Type: pb.EntryType(p.rng.IntN(3)), Key: p.rng.Uint64(), ClientID: p.rng.Uint64(), SeriesID: p.rng.Uint64N(9)}
 	switch p.rng.IntN(4) {
-	case 0: // a new leader's
+	case 0: // a new leader's entry
 		e.Type = pb.ApplicationEntry
-	case 1: // an append, as Propose makes it
+	case 1: // an append, as encoded by Propose
 		e.Type = pb.EncodedEntry
 		c := command{kind: kindAppend, partition: base.PartitionID(10*shard + p.rng.Uint64N(3)), epoch: 1, nowMillis: 5, batch: make([]byte, 1+p.rng.IntN(2000))}
 		e.Cmd = c.appendTo([]byte{0})
@@ -129,7 +129,7 @@ func (p *pair) entry(shard, index, term uint64) pb.Entry {
 	return e
 }
 
-// update makes a change of one replica's log.
+// update generates a change to one replica's log.
 func (p *pair) update(id raftio.NodeInfo, l *refLog) pb.Update {
 	u := pb.Update{ShardID: id.ShardID, ReplicaID: id.ReplicaID}
 	if p.rng.IntN(4) == 0 {
@@ -139,13 +139,13 @@ func (p *pair) update(id raftio.NodeInfo, l *refLog) pb.Update {
 	l.state.Term = max(l.state.Term, 1)
 	first := l.last + 1
 	switch p.rng.IntN(10) {
-	case 0: // from another replica, for this one is too far behind
+	case 0: // a snapshot from another replica, because this one lags too far
 		index := l.last + 1 + p.rng.Uint64N(10)
 		u.Snapshot = pb.Snapshot{Index: index, Term: l.state.Term, ShardID: id.ShardID, Filepath: fmt.Sprintf("/dir/host/x/%d", index), OnDiskIndex: index}
 		l.state.Commit = max(l.state.Commit, index)
 		l.snapshot, l.removed, l.last = index, index, index
 		first = index + 1
-	case 1, 2: // another leader's entries take the place of some
+	case 1, 2: // a new leader's entries replace a suffix
 		if l.last > max(l.state.Commit, l.removed) {
 			low := max(l.state.Commit, l.removed) + 1
 			first = low + p.rng.Uint64N(l.last-low+1)
@@ -192,7 +192,7 @@ func (p *pair) step() {
 			what += fmt.Sprintf(" %d: %d entries, %+v, snapshot %d;", u.ShardID, len(u.EntriesToSave), u.State, u.Snapshot.Index)
 		}
 		p.both(what, func(db raftio.ILogDB) error { return db.SaveRaftState(updates, 1) })
-	case 0: // its own Raft snapshot
+	case 0: // a local Raft snapshot
 		p.apply(id, l)
 		if l.state.Commit > l.snapshot {
 			l.snapshot += 1 + p.rng.Uint64N(l.state.Commit-l.snapshot)
@@ -214,9 +214,9 @@ func (p *pair) step() {
 			p.fatalf("%v", err)
 		}
 		if p.rng.IntN(2) == 0 {
-			// What both were told to keep is there after a power loss.
+			// Data saved to both logs survives a power loss.
 			p.disk.Crash([]int{0, 50, 100}[p.rng.IntN(3)])
-			_ = p.store.Close() // the life on that disk has ended
+			_ = p.store.Close() // the disk has crashed
 		} else if err := p.store.Close(); err != nil {
 			p.fatalf("%v", err)
 		}
@@ -225,8 +225,8 @@ func (p *pair) step() {
 	p.compare()
 }
 
-// apply tells the store that all up to the commit index is applied. What a MetaMachine has
-// applied it is never told.
+// apply advances the store's applied index to the commit index. The store never learns a
+// MetaMachine's applied index.
 func (p *pair) apply(id raftio.NodeInfo, l *refLog) {
 	p.t.Helper()
 	shard := base.ShardID(id.ShardID)
@@ -256,7 +256,7 @@ func compareNodes(a, b raftio.NodeInfo) int {
 	return cmp.Or(cmp.Compare(a.ShardID, b.ShardID), cmp.Compare(a.ReplicaID, b.ReplicaID))
 }
 
-// compare reads everything from both.
+// compare compares the full contents of both logs.
 func (p *pair) compare() {
 	p.t.Helper()
 	ours, err := p.ours.ListNodeInfo()
@@ -331,8 +331,7 @@ func (p *pair) compare() {
 	}
 }
 
-// The Raft log in the store reads back what dragonboat's own does, after any
-// history.
+// After any sequence of operations, the store's Raft log reads the same as dragonboat's own.
 func TestLogReadsBackLikeTan(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()

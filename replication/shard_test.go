@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// The replica that is to lead is lost in the moment in which it is asked to: what is proposed
-// here must not wait for it as long as a proposal may take.
+// If the transfer target is lost just as it is asked to lead, proposals must not stay blocked for a
+// whole proposal timeout.
 func TestTransferToAReplicaThatIsLostIsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newDataCluster(t, 3, nil)

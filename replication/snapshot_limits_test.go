@@ -7,8 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// TestSnapshotLimits sees that a limit which is set while the node runs holds, on the side that
-// sends and on the one that receives.
+// A limit set on a running node takes effect on both the sender and the receiver.
 func TestSnapshotLimits(t *testing.T) {
 	t.Parallel()
 	const limit = 16 << 20
@@ -41,8 +40,8 @@ func TestSnapshotLimits(t *testing.T) {
 	}
 }
 
-// TestSetSnapshotLimits: what is set cannot raise what the node was configured to send, and is
-// not so low that a transfer would be taken for dead.
+// A limit cannot exceed the configured send rate, or be so low that a transfer looks like a dead
+// connection.
 func TestSetSnapshotLimits(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ most, out, in, wantOut, wantIn int64 }{
@@ -65,13 +64,13 @@ func TestSetSnapshotLimits(t *testing.T) {
 	}
 }
 
-// TestLimiterChanges: what waits goes by the new limit.
+// A new limit applies to current waiters.
 func TestLimiterChanges(t *testing.T) {
 	t.Parallel()
 	l := newLimiter(base.SystemClock{}, 1)
 	l.wait(100, nil)
 	waited := make(chan bool)
-	go func() { waited <- l.wait(1<<20, nil) }() // for days
+	go func() { waited <- l.wait(1<<20, nil) }() // would wait for days
 	waitFor(t, "the wait to begin", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// update appends what an update does to a partition, with the leader. Without a key it has only read.
+// update appends an update's batch through the leader. An empty key means a read-only update.
 func (c *cluster) update(producer int64, key string, u *store.UpdateConditions) (AppendResult, error) {
 	c.t.Helper()
 	var got AppendResult
@@ -41,7 +41,7 @@ func (c *cluster) update(producer int64, key string, u *store.UpdateConditions) 
 	return got, err
 }
 
-// row returns a batch of one record with a key.
+// row returns a batch with one keyed record.
 func row(t testing.TB, o recordbatch.FinishOptions, key string) []byte {
 	t.Helper()
 	var b recordbatch.Builder
@@ -55,8 +55,8 @@ func row(t testing.TB, o recordbatch.FinishOptions, key string) []byte {
 	return append([]byte(nil), batch...)
 }
 
-// What updates have read and written is held on every replica until their markers, on one that was away and is
-// built from a Raft snapshot, too, and on one that starts again from its log.
+// Every replica locks the rows that updates read and wrote until their markers, including one built
+// from a Raft snapshot and one that restarts from its log.
 func TestTables(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -97,7 +97,7 @@ func TestTables(t *testing.T) {
 			}
 		}
 		away.close()
-		for range 20 { // more than the log keeps
+		for range 20 { // more than the log retains
 			if _, err := c.transact(100, -1, row(t, recordbatch.FinishOptions{ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1}, "c"), false); err != nil {
 				t.Fatal(err)
 			}
@@ -129,7 +129,7 @@ func TestTables(t *testing.T) {
 		}
 		got, err = c.update(3, "b", read("a", 0))
 		must(23, err, got)
-		away.close() // what its log has is applied again
+		away.close() // its log is replayed on restart
 		away.open()
 		away.startData(ShardConfig{Replica: base.ReplicaID(away.id)})
 		check()
@@ -148,7 +148,8 @@ func TestTables(t *testing.T) {
 	})
 }
 
-// Entries that come together and make many rows are applied in several steps, to the same.
+// Entries that arrive together and write many rows are applied in several commits, with the same
+// result.
 func TestManyRowsAtOnce(t *testing.T) {
 	t.Parallel()
 	s, err := store.Open(store.Options{Dir: "log", FS: store.NewMemFS()})

@@ -13,7 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
-// transact appends a batch of a transaction, or a marker, with the leader, which says what has ended.
+// transact appends a transactional batch or marker through the leader, which supplies the offset of
+// the last marker.
 func (c *cluster) transact(id base.PartitionID, producer int64, batch []byte, newEpoch bool) (AppendResult, error) {
 	c.t.Helper()
 	var got AppendResult
@@ -35,15 +36,15 @@ func (c *cluster) transact(id base.PartitionID, producer int64, batch []byte, ne
 	return got, err
 }
 
-// transactional returns a batch of one record that is of a transaction.
+// transactional returns a transactional batch with one record.
 func transactional(t testing.TB, producer int64, epoch int16, sequence int32) []byte {
 	t.Helper()
 	o := recordbatch.FinishOptions{ProducerID: producer, ProducerEpoch: epoch, BaseSequence: sequence, Transactional: true}
 	return batchtest.OfValues(t, o, 1_700_000_000_000, "v")
 }
 
-// Transactions come out alike on every replica, on one that was away and is built from a Raft snapshot
-// amid them, too. None is proposed before all nodes know them.
+// Transactions have the same outcome on every replica, including one built from a Raft snapshot
+// while they are open. None is proposed until all nodes support them.
 func TestTransactions(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -81,8 +81,8 @@ func (e *shardEnd) fill(t *testing.T, shard base.ShardID, batches, size int) {
 	}
 }
 
-// ticket makes a View of a shard wait for its connection; the chunk is what dragonboat
-// would send.
+// prepareSnapshot registers a View of a shard for sending. It returns the snapshot reference and
+// the chunk that dragonboat would send.
 func (e *shardEnd) ticket(t *testing.T, shard base.ShardID) (ticket, pb.Chunk) {
 	t.Helper()
 	v, err := e.store.View(shard)
@@ -106,8 +106,8 @@ func (e *shardEnd) stagedNames(t *testing.T) []string {
 	return names
 }
 
-// A shard goes before its ticket, as fast as the limit allows and not faster, and is
-// staged when the ticket is there.
+// A shard's data precedes its snapshot reference, is sent at the rate limit, and is staged when the
+// reference arrives.
 func TestShardsGoWithTheirTickets(t *testing.T) {
 	t.Parallel()
 	const limit = 16 << 20
@@ -124,7 +124,7 @@ func TestShardsGoWithTheirTickets(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := <-b.chunks; !bytes.Equal(got.Data, chunk.Data) {
-		t.Fatal("the ticket became another")
+		t.Fatal("the snapshot reference changed in transit")
 	}
 	tail := chunk
 	tail.ChunkId, tail.Data = 1, nil
@@ -157,13 +157,13 @@ func TestShardsGoWithTheirTickets(t *testing.T) {
 	if names := b.stagedNames(t); len(names) > 0 {
 		t.Errorf("left: %q", names)
 	}
-	// A ticket is good for one connection.
+	// A snapshot reference is valid for one connection.
 	if err := c.SendChunk(chunk); err == nil {
-		t.Error("a ticket was taken twice")
+		t.Error("a snapshot reference was accepted twice")
 	}
 }
 
-// What one connection has staged and may yet remove is not taken for another's.
+// A connection must not rely on data that another connection staged and may still remove.
 func TestShardIsStagedByOneConnection(t *testing.T) {
 	t.Parallel()
 	a := startShards(t, TransportConfig{NodeID: 1, ClusterID: "c"})
@@ -176,7 +176,7 @@ func TestShardIsStagedByOneConnection(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(c.Close)
-		err = c.SendChunk(chunk) // and not the last
+		err = c.SendChunk(chunk) // not the last chunk
 		chunk.ChunkId, chunk.Data = 1, nil
 		return c.(*snapshotConn), chunk, err
 	}
@@ -185,10 +185,10 @@ func TestShardIsStagedByOneConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-b.chunks
-	_, _, _ = send() // it fails if the refusal is quicker
+	_, _, _ = send() // fails if the rejection arrives first
 	waitFor(t, "the second to be refused", func() bool {
 		if len(b.chunks) > 0 {
-			t.Fatal("a ticket is there for what the first may remove")
+			t.Fatal("a snapshot reference was delivered for data that the first connection may remove")
 		}
 		all := b.t.Transfers()
 		return len(all) == 2 && all[1].State == TransferFailed
@@ -207,7 +207,7 @@ func TestShardIsStagedByOneConnection(t *testing.T) {
 	}
 }
 
-// What is staged for a ticket that does not arrive goes again.
+// Staged data is removed if its snapshot reference never arrives.
 func TestStagedWithoutTicketGoes(t *testing.T) {
 	t.Parallel()
 	a := startShards(t, TransportConfig{NodeID: 1, ClusterID: "c"})
@@ -218,7 +218,7 @@ func TestStagedWithoutTicketGoes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.SendChunk(chunk); err != nil { // and not the last
+	if err := c.SendChunk(chunk); err != nil { // not the last chunk
 		t.Fatal(err)
 	}
 	<-b.chunks
@@ -234,7 +234,7 @@ func TestStagedWithoutTicketGoes(t *testing.T) {
 	}
 }
 
-// Frames that do not belong where they are end the connection and leave nothing.
+// Unexpected frames close the connection and leave nothing staged.
 func TestBadShardFrames(t *testing.T) {
 	t.Parallel()
 	a := startShards(t, TransportConfig{NodeID: 1, ClusterID: "c"})
@@ -274,7 +274,7 @@ func TestBadShardFrames(t *testing.T) {
 			}
 			for _, f := range frames {
 				if err := c.send(f.t, f.body); err != nil {
-					break // it was closed already
+					break // already closed
 				}
 			}
 			<-c.ended
@@ -287,7 +287,7 @@ func TestBadShardFrames(t *testing.T) {
 	}
 }
 
-// lines is a writer that keeps what is written to it.
+// lines is a writer that sends each write to a channel.
 type lines chan string
 
 func (l lines) Write(b []byte) (int, error) {
@@ -295,12 +295,12 @@ func (l lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// A shard that is larger than what the disk has free is refused before it comes, which is told
-// once, however often it is tried.
+// A shard larger than the free disk space is rejected before it is sent. The rejection is logged
+// once, regardless of retries.
 func TestShardWithoutRoom(t *testing.T) {
 	t.Parallel()
 	logged := make(lines, 100)
-	s, err := store.Open(store.Options{Dir: t.TempDir()}) // on a disk that tells what it has
+	s, err := store.Open(store.Options{Dir: t.TempDir()}) // a real disk, which reports its usage
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -327,13 +327,13 @@ func TestShardWithoutRoom(t *testing.T) {
 		<-c.ended
 		c.Close()
 		all := b.t.Transfers()
-		if len(all) != 1 || all[0].State != TransferRefused || !strings.Contains(all[0].Refused, "takes 1152921504606846976 bytes") {
+		if len(all) != 1 || all[0].State != TransferRefused || !strings.Contains(all[0].Refused, "needs 1152921504606846976 bytes") {
 			t.Errorf("transfers: %+v", all)
 		}
 	}
 	told := 0
 	for len(logged) > 0 {
-		if strings.Contains(<-logged, "not enough room") {
+		if strings.Contains(<-logged, "not enough disk space") {
 			told++
 		}
 	}
@@ -342,7 +342,7 @@ func TestShardWithoutRoom(t *testing.T) {
 	}
 }
 
-// Of two shards that come together the first has its room.
+// Of two concurrent incoming shards, the first has priority for disk space.
 func TestShardsShareRoom(t *testing.T) {
 	t.Parallel()
 	s := transfers{clock: base.SystemClock{}}

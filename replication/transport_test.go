@@ -58,7 +58,7 @@ func startTransportWith(t *testing.T, c TransportConfig, limits timeouts) *Trans
 	return tr
 }
 
-// raftEnd is dragonboat's end of a transport.
+// raftEnd stands in for dragonboat on a transport.
 type raftEnd struct {
 	*raftTransport
 	messages chan pb.MessageBatch
@@ -139,7 +139,7 @@ func TestTransportCarriesRaft(t *testing.T) {
 				out[0].Shard != 9 || out[0].Replica != 2 || out[0].Index != 77 || out[0].Peer != b.t.Addr() {
 				t.Fatalf("outgoing: %+v", out)
 			}
-			// The receiver counts after its handler returned.
+			// The receiver counts a transfer after its handler returns.
 			waitFor(t, "the transfer to be counted", func() bool {
 				in := b.t.Transfers()
 				return len(in) == 1 && in[0].State == TransferDone && in[0].Bytes == 6<<20 && in[0].Incoming
@@ -148,7 +148,7 @@ func TestTransportCarriesRaft(t *testing.T) {
 	}
 }
 
-// waitFor polls for what has no event to wait for.
+// waitFor polls until ok returns true.
 func waitFor(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(20 * time.Second)
@@ -178,7 +178,7 @@ func TestTransportNoticesAPeerThatWentAway(t *testing.T) {
 	if err := mc.SendMessageBatch(heartbeat); !errors.Is(err, ErrRefused) {
 		t.Fatalf("sent to a closed node: %v", err)
 	}
-	// When it is back, no message is lost to the old connection.
+	// After the peer restarts, no message is lost on the old connection.
 	b = startRaft(t, bt)
 	if err := mc.SendMessageBatch(heartbeat); err != nil {
 		t.Fatal(err)
@@ -241,7 +241,7 @@ func TestTransportCalls(t *testing.T) {
 		}
 		return make([]byte, MaxMaxFrameBytes/32), nil
 	}})
-	// One that belongs to no cluster yet may call.
+	// A node may call before it has joined a cluster.
 	a := startTransport(t, TransportConfig{NodeID: 1})
 	got, err := a.Call(t.Context(), b.Addr(), 1, []byte("body"))
 	if err != nil || string(got) != `1 "" body` {
@@ -308,7 +308,7 @@ func TestPlainTextIsForLoopback(t *testing.T) {
 	}
 }
 
-// What does not belong to the protocol ends its own connection and no other.
+// A protocol violation closes only the offending connection.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
 	frame := func(typ frameType, body []byte) []byte {
@@ -377,7 +377,7 @@ func TestBadInput(t *testing.T) {
 					}
 					defer c.Close()
 					if _, err := c.Write(input); err != nil {
-						return // closed already
+						return // already closed
 					}
 					if err := c.SetReadDeadline(time.Now().Add(15 * time.Second)); err != nil {
 						t.Error(err)
@@ -418,7 +418,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 		conns = append(conns, c)
 	}
 	closed := 0
-	for _, c := range conns[2:] { // a quarter may be in their handshake
+	for _, c := range conns[2:] { // a quarter of the limit may be in the handshake
 		if err := c.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
@@ -434,7 +434,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 func TestStrangersAreNotLetIn(t *testing.T) {
 	t.Parallel()
 	ours, theirs := certtest.New(t), certtest.New(t)
-	shared := ours.Config(t) // with a listener that lets more clients in
+	shared := ours.Config(t) // shared with a listener that accepts more clients
 	shared.ClientCAs = theirs.Pool
 	shared.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		return &tls.Config{Certificates: shared.Certificates}, nil
@@ -474,7 +474,7 @@ func TestStrangersAreNotLetIn(t *testing.T) {
 	}
 }
 
-// Certificates and authorities are replaced while a transport runs.
+// Certificates and CAs can be rotated while a transport runs.
 func TestCertificatesAreReplaced(t *testing.T) {
 	t.Parallel()
 	first, second := certtest.New(t), certtest.New(t)
@@ -511,7 +511,7 @@ func TestCertificatesAreReplaced(t *testing.T) {
 	if _, err := new.Call(t.Context(), b.Addr(), 1, nil); err != nil {
 		t.Error(err)
 	}
-	// A file that is cut off half way changes nothing.
+	// A truncated file is ignored.
 	if err := os.WriteFile(names[0], []byte("-----BEGIN"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -541,7 +541,7 @@ func TestListenErrorNamesTheAddress(t *testing.T) {
 	}
 }
 
-// fakeClock is a clock whose timers fire when its time is set.
+// fakeClock is a clock that advances only through its timers.
 type fakeClock struct {
 	base.SystemClock
 	now    time.Time
@@ -551,7 +551,7 @@ type fakeClock struct {
 
 func (c *fakeClock) Now() time.Time { return c.now }
 
-// NewTimer returns a timer that fires at once and lets the time pass.
+// NewTimer advances the clock by d and returns a timer that fires immediately.
 func (c *fakeClock) NewTimer(d time.Duration) base.Timer {
 	c.now = c.now.Add(d)
 	c.slept += d

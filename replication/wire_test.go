@@ -45,7 +45,7 @@ func randomMessages(rng *rand.Rand, n int) []pb.Message {
 	return messages
 }
 
-// frames encodes messages as SendMessageBatch does and gives the bodies.
+// frames encodes messages like SendMessageBatch and returns the frame bodies.
 func frames(t *testing.T, limit int, messages []pb.Message) [][]byte {
 	t.Helper()
 	f := messageFrames{limit: limit}
@@ -85,8 +85,7 @@ func TestMessagesComeBack(t *testing.T) {
 	}
 }
 
-// A Replicate message that does not fit into a frame arrives as several that
-// follow each other.
+// A Replicate message that does not fit in a frame arrives as several consecutive messages.
 func TestMessagesAreCut(t *testing.T) {
 	t.Parallel()
 	const limit = 64 << 10
