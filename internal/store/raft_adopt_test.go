@@ -18,18 +18,18 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// The partitions of a store that is to be adopted.
+// The partitions of the store to adopt.
 const (
-	adoptedPlain     base.PartitionID = 1 + iota // trimmed into a batch, with a producer and large batches
-	adoptedCompacted                             // from offset 0 on
+	adoptedPlain     base.PartitionID = 1 + iota // trimmed mid-batch, with a producer and large batches
+	adoptedCompacted                             // starts at offset 0
 	adoptedEmpty
-	adoptedTransacts // committed, aborted and open ones
-	adoptedRows      // has rows that are not wanted any more
+	adoptedTransacts // committed, aborted and open transactions
+	adoptedRows      // has rows but is no longer a table
 	adoptedTable
 	adoptedBeyond
 )
 
-// unreplicated fills partitions as a Log alone does, and closes the store.
+// unreplicated fills the partitions like a standalone Log, and closes the store.
 func unreplicated(t testing.TB, fs FS) {
 	s, err := Open(Options{Dir: "log", FS: fs})
 	require.NoError(t, err)
@@ -68,7 +68,7 @@ func adopt(tx *Tx) error {
 		}})
 }
 
-// contentsOf is what readers see, whether or not the partitions are replicated.
+// contentsOf returns the data that readers see, whether or not the partitions are replicated.
 func contentsOf(t testing.TB, s *Store) map[string]any {
 	t.Helper()
 	all := map[string]any{}
@@ -76,7 +76,7 @@ func contentsOf(t testing.TB, s *Store) map[string]any {
 		p, _, err := s.lookup(id)
 		require.NoError(t, err)
 		if p == nil {
-			continue // nobody has stored anything in it
+			continue // never written
 		}
 		require.NoError(t, p.valid())
 		committed, _, err := readCommitted(p, p.LogStart(), 1<<20)
@@ -108,7 +108,7 @@ func TestAdoptShard(t *testing.T) {
 	disk = disk.CrashClone(vfs.CrashCloneCfg{})
 	s = openMem(t, disk)
 	require.Equal(t, want, contentsOf(t, s))
-	require.ErrorContains(t, s.Update(adopt), "shard 16 is here already")
+	require.ErrorContains(t, s.Update(adopt), "shard 16 already exists")
 	r := newReplica(t, s, 16)
 	require.Equal(t, base.RaftIndex(16), r.applied(), "the highest end offset")
 	require.Equal(t, base.RaftIndex(16), r.last)
@@ -116,7 +116,7 @@ func TestAdoptShard(t *testing.T) {
 	empty := r.partition(adoptedEmpty)
 	require.Zero(t, empty.HighWatermark())
 
-	// A batch that is sent again got its offset already.
+	// A retried batch gets its original offset.
 	at, duplicate, err := r.append(adoptedPlain, sealed(t, 5, 0, 14, 10, "plain7", strings.Repeat("x", 150_000)))
 	require.NoError(t, err)
 	require.True(t, duplicate)
@@ -124,18 +124,18 @@ func TestAdoptShard(t *testing.T) {
 	_, _, err = r.append(adoptedPlain, sealed(t, 5, 0, 20, 10, "a gap"))
 	require.ErrorIs(t, err, ErrOutOfOrderSequence)
 
-	// Open transactions end as they would have.
+	// Open transactions end normally.
 	x := r.partition(adoptedTransacts)
 	require.Equal(t, base.Offset(4), x.LastStable())
 	require.Equal(t, base.Offset(5), r.mustTransact(adoptedTransacts, marker(t, x, 3, 0, recordbatch.Marker{Commit: true, CoordinatorEpoch: 2})))
 	require.Equal(t, base.Offset(6), x.LastStable())
 
-	// What comes goes on where the offsets were.
+	// New batches continue at the old end offsets.
 	for id, next := range map[base.PartitionID]base.Offset{adoptedPlain: 16, adoptedCompacted: 8, adoptedEmpty: 0, adoptedRows: 2} {
 		require.Equal(t, next, r.mustAppend(id, "new"))
 	}
 
-	// A table has its rows, and goes on having them; what is none any more has none.
+	// A table keeps maintaining its rows, and a former table has none.
 	_, _, err = r.partition(adoptedRows).Row([]byte("k"))
 	require.ErrorIs(t, err, ErrNoRows)
 	_, _, err = r.append(adoptedTable, keyed(t, nobody, 10, kv{"k", "newer", 0}))
@@ -147,7 +147,7 @@ func TestAdoptShard(t *testing.T) {
 		require.Equal(t, want, string(row.Value))
 	}
 
-	// Another replica is built of it, and so is one of that.
+	// Build a second replica from this one, and a third from the second.
 	first := openMem(t, NewMemFS())
 	for from, to := s, first; ; from, to = first, openMem(t, NewMemFS()) {
 		_, err = importShard(to, 16, bytes.NewReader(export(t, from, 16)), nil, nil)
@@ -159,7 +159,7 @@ func TestAdoptShard(t *testing.T) {
 		}
 	}
 
-	// Compaction and trims go over both.
+	// Compaction and trims cover both adopted and replicated batches.
 	p := r.partition(adoptedCompacted)
 	require.NoError(t, s.RemoveLogTo(16, 1, r.last))
 	require.Positive(t, compact(t, p, CompactOptions{}).RecordsRemoved)
@@ -183,7 +183,7 @@ func TestAdoptShard(t *testing.T) {
 	require.Equal(t, want, contentsOf(t, openMem(t, disk)))
 }
 
-// sortedKeys leaves out what has no key, in the order of the keys.
+// sortedKeys returns the keyed records in key order.
 func sortedKeys(all []kv) (out []kv) {
 	for _, key := range []string{"k0", "k1", "k2"} {
 		for _, r := range all {
@@ -195,7 +195,8 @@ func sortedKeys(all []kv) (out []kv) {
 	return out
 }
 
-// TestAdoptShardCrash: whenever the power goes, the partitions are the shard's or nobody's, and whole.
+// After a power loss at any point, the partitions are intact and either all adopted or all
+// unreplicated.
 func TestAdoptShardCrash(t *testing.T) {
 	t.Parallel()
 	disk := faultdisk.NewMem()
@@ -203,7 +204,7 @@ func TestAdoptShardCrash(t *testing.T) {
 	var left []*faultdisk.Mem
 	rng := rand.New(rand.NewPCG(1, 2))
 	var adopting atomic.Bool
-	var mu sync.Mutex // of left and rng: Pebble writes from several goroutines
+	var mu sync.Mutex // guards left and rng, because Pebble writes from several goroutines
 	watched := errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if adopting.Load() && (op.Kind == errorfs.OpFileWrite || op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) {
 			mu.Lock()

@@ -17,8 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// TestAppliedThatRegressedIsRefused: a store that is older than its Raft log is
-// not served.
+// A shard whose applied index is older than its Raft log proves is not served.
 func TestAppliedThatRegressedIsRefused(t *testing.T) {
 	t.Parallel()
 	fs := NewMemFS()
@@ -43,8 +42,7 @@ func TestAppliedThatRegressedIsRefused(t *testing.T) {
 	require.Zero(t, newReplica(t, s, 16).applied())
 }
 
-// TestApplyCrash: what is applied is lost as a suffix only, and applied again it
-// gets the same offsets.
+// A crash loses only a suffix of the applied entries, and reapplying them yields the same offsets.
 func TestApplyCrash(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -141,8 +139,7 @@ func TestApplyAfterTheDiskFailed(t *testing.T) {
 	within(t, "closing", func() { require.ErrorIs(t, s.Close(), ErrFailed) })
 }
 
-// TestReadersBesideApply reads, looks and compacts while several shards are
-// applied to.
+// TestReadsConcurrentWithApply reads, inspects and compacts while several shards apply entries.
 func TestReadersBesideApply(t *testing.T) {
 	t.Parallel()
 	s, err := Open(Options{Dir: "log", FS: NewMemFS(), TailCacheBytes: 64 << 10, MemTableBytes: smallMemTable})

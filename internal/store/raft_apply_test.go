@@ -33,7 +33,7 @@ func newReplica(t testing.TB, s *Store, id base.ShardID) *replica {
 	return r
 }
 
-// save puts an entry with a batch into the log and returns its index.
+// save appends an entry with a batch to the log and returns its index.
 func (r *replica) save(p base.PartitionID, a *Append) base.RaftIndex {
 	r.t.Helper()
 	r.last++
@@ -45,7 +45,7 @@ func (r *replica) save(p base.PartitionID, a *Append) base.RaftIndex {
 	return r.last
 }
 
-// apply runs fn in an Apply that ends with the last entry of the log.
+// apply runs fn in an Apply and commits at the log's last index.
 func (r *replica) apply(fn func(a *Apply)) {
 	r.t.Helper()
 	a, err := r.s.BeginApply(r.id)
@@ -54,7 +54,7 @@ func (r *replica) apply(fn func(a *Apply)) {
 	require.NoError(r.t, a.Commit(r.last))
 }
 
-// create makes partitions, by one entry.
+// create creates partitions with a single entry.
 func (r *replica) create(ids ...base.PartitionID) {
 	r.t.Helper()
 	r.save(0, nil)
@@ -202,7 +202,7 @@ func TestApplyRefusesDuplicatesAndSkipsTheirData(t *testing.T) {
 	s = openMem(t, fs)
 	r = newReplica(t, s, 16)
 	check()
-	// The window survived, too.
+	// The deduplication window survived too.
 	_, dup, err = r.append(7, batch(1, "b"))
 	require.NoError(t, err)
 	require.True(t, dup)
@@ -243,7 +243,7 @@ func TestReplicatedTrimKeepsWhatTheRaftLogNeeds(t *testing.T) {
 	}
 	require.ErrorIs(t, r.partition(7).TrimTo(3), ErrReplicated)
 	require.NoError(t, s.RemoveLogTo(16, 1, 4))
-	r.trim(7, 11) // inside of the sixth batch, which is at position 7
+	r.trim(7, 11) // inside the sixth batch, which is at position 7
 	p := r.partition(7)
 	check := func(gone base.RaftIndex) {
 		t.Helper()
@@ -269,7 +269,7 @@ func TestReplicatedTrimKeepsWhatTheRaftLogNeeds(t *testing.T) {
 	require.NoError(t, s.RemoveLogTo(16, 1, 8))
 	check(6)
 	requireNothingDeferred(t, s)
-	// To the end, and appended to again, in one Apply with it.
+	// Trim to the end and append again in the same Apply.
 	i := r.save(7, sealed(t, -1, -1, -1, r.now, "x"))
 	j := r.save(7, sealed(t, -1, -1, -1, r.now, "y"))
 	r.apply(func(a *Apply) {
@@ -321,7 +321,7 @@ func TestReplicatedDrop(t *testing.T) {
 		require.ErrorIs(t, err, ErrUnknownPartition)
 		_, err = a.Trim(7, 1)
 		require.ErrorIs(t, err, ErrUnknownPartition)
-		// Made, filled and dropped at once.
+		// Created, filled and dropped in one Apply.
 		require.NoError(t, a.CreatePartition(9))
 	})
 	<-woken
@@ -354,8 +354,8 @@ func TestReplicatedDrop(t *testing.T) {
 	newReplica(t, s, 16).create(10)
 }
 
-// TestDropAndCreateInOneApply: a partition that is dropped and created again is the same,
-// whichever commands share an Apply.
+// Dropping and recreating a partition has the same result however the commands are grouped into
+// Applies.
 func TestDropAndCreateInOneApply(t *testing.T) {
 	t.Parallel()
 	var hashes [][32]byte
@@ -433,7 +433,7 @@ func TestApplyCommitAndDiscard(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, ok)
 
-	// Again, and for good.
+	// Apply again, and commit this time.
 	r.apply(func(a *Apply) {
 		at, dup, err := a.Append(r.command(7, i, x))
 		require.NoError(t, err)
@@ -451,7 +451,7 @@ func TestApplyCommitAndDiscard(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, ok)
 
-	// What was applied is not applied again.
+	// An applied entry cannot be applied again.
 	for _, to := range []base.RaftIndex{0, i - 1, i} {
 		a, err = s.BeginApply(16)
 		require.NoError(t, err)
@@ -465,13 +465,13 @@ func TestApplyCommitAndDiscard(t *testing.T) {
 	require.Equal(t, i, r.applied())
 	require.Equal(t, []string{"a", "b"}, values(t, p, 0))
 
-	// Standalone calls leave replicated partitions alone.
+	// Standalone operations do not affect replicated partitions.
 	y := sealed(t, -1, -1, -1, 1, "y")
 	y.Partition = p
 	require.NoError(t, s.Append([]*Append{y}, AppendHooks{}))
 	require.ErrorIs(t, y.Err, ErrReplicated)
 	require.ErrorIs(t, s.Update(func(tx *Tx) error { return tx.DropPartition(p) }), ErrReplicated)
-	// And the other way round.
+	// Nor do commands affect standalone partitions.
 	alone, err := s.Partition(50)
 	require.NoError(t, err)
 	appendTo(t, alone, sealed(t, -1, -1, -1, 1, "alone"))
@@ -528,9 +528,8 @@ func TestEpochOfAReplicatedPartitionDoesNotFall(t *testing.T) {
 	require.Equal(t, base.LeaderEpoch(4), h.LeaderEpoch)
 }
 
-// TestReplicatedProducersExpireByTheCommandsTime: whether a producer is still
-// known depends on the commands, not on when a replica was opened or how old the
-// records say they are.
+// Producer expiry depends on the commands' times, not on record timestamps or on when a replica was
+// opened.
 func TestReplicatedProducersExpireByTheCommandsTime(t *testing.T) {
 	t.Parallel()
 	for _, reopen := range []bool{false, true} {
@@ -550,7 +549,7 @@ func TestReplicatedProducersExpireByTheCommandsTime(t *testing.T) {
 				r = newReplica(t, s, 16)
 				r.now = now
 			}
-			// Records from long ago.
+			// Records with old timestamps.
 			_, dup, err := r.append(7, sealed(t, 5, 0, seq, 1, "v"))
 			require.False(t, dup)
 			return err
@@ -568,8 +567,7 @@ func TestReplicatedProducersExpireByTheCommandsTime(t *testing.T) {
 	}
 }
 
-// TestTrimAndAppendInOneApply: a trim removes what is below it and leaves what is
-// between it and the batches of its own Apply.
+// A trim removes the batches below it, and keeps those between it and the batches of its own Apply.
 func TestTrimAndAppendInOneApply(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
@@ -590,8 +588,7 @@ func TestTrimAndAppendInOneApply(t *testing.T) {
 	require.Equal(t, []string{"2", "3", "4", "5"}, values(t, r.partition(7), 2))
 }
 
-// TestImportRemovesWhatWaited: data that waited for the Raft log is not forgotten
-// when a snapshot replaces the log.
+// Deferred removals still run when a snapshot replaces the Raft log.
 func TestImportRemovesWhatWaited(t *testing.T) {
 	t.Parallel()
 	source := openMem(t, NewMemFS())
@@ -615,7 +612,7 @@ func TestImportRemovesWhatWaited(t *testing.T) {
 	requireNothingDeferred(t, s)
 }
 
-// TestProducersDuringAnApply: who asks for the producers waits for the commands under way.
+// Producers waits for a running Apply.
 func TestProducersDuringAnApply(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())

@@ -16,16 +16,16 @@ import (
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
-// benchBatch is a sealed batch of one record of random bytes.
+// benchBatch returns a sealed batch with one record of random bytes.
 func benchBatch(b *testing.B, size int) *Append {
 	value := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
 	return toAppend(b, batchtest.OfValues(b, nobody, 1, string(value)))
 }
 
-// BenchmarkSaveLog saves entries of 12 shards from 4 goroutines, as dragonboat's
-// step workers do: each call has an entry for each of three shards and is durable
-// when it returns. With apply, the entries are applied as well.
+// BenchmarkSaveLog saves entries of 12 shards from 4 goroutines, like dragonboat's step workers.
+// Each call durably saves one entry for each of three shards. The apply variant also applies the
+// entries.
 func BenchmarkSaveLog(b *testing.B) {
 	for _, c := range []struct {
 		size  int
@@ -86,8 +86,8 @@ func BenchmarkSaveLog(b *testing.B) {
 	}
 }
 
-// BenchmarkReplicatedRead reads a partition from disk; with standalone, one that
-// is not replicated, for comparison.
+// BenchmarkReplicatedRead reads a partition from disk. The standalone variant reads an unreplicated
+// partition for comparison.
 func BenchmarkReplicatedRead(b *testing.B) {
 	for _, size := range []int{1 << 10, 64 << 10} {
 		for _, replicated := range []bool{false, true} {

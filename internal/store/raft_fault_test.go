@@ -21,21 +21,20 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// shardUnderLoad saves, applies, trims, shortens the log and compacts until the
-// disk fails.
+// shardUnderLoad saves, applies, trims, truncates the log and compacts until the disk fails.
 type shardUnderLoad struct {
 	id    base.ShardID
 	p     base.PartitionID
-	saved atomic.Uint64 // durable: SaveLog returned
-	first atomic.Uint64 // the log may have been shortened to here
+	saved atomic.Uint64 // last index for which SaveLog returned
+	first atomic.Uint64 // the log may have been truncated up to this index
 }
 
-// batch is that of an entry, for every shard and try the same.
+// batch returns the deterministic batch of entry i.
 func (x *shardUnderLoad) batch(t testing.TB, i base.RaftIndex) *Append {
 	return sealed(t, -1, -1, -1, 1, fmt.Sprint(x.id, "-", i), strings.Repeat("x", 2000))
 }
 
-// entry is the first a creation and then always a batch.
+// entry returns entry i. The first entry creates the partition, and the others carry batches.
 func (x *shardUnderLoad) entry(t testing.TB, i base.RaftIndex) LogEntry {
 	e := LogEntry{Index: i, Head: fmt.Append(nil, i)}
 	if i > 1 {
@@ -73,7 +72,7 @@ func (x *shardUnderLoad) apply(t testing.TB, s *Store, i base.RaftIndex) error {
 	return errors.Join(err, a.Commit(i))
 }
 
-// run goes on until an error, or until stop is closed. Without stop the error has to come soon.
+// run runs until an error occurs or stop is closed. If stop is nil, the error must occur soon.
 func (x *shardUnderLoad) run(t testing.TB, s *Store, stop <-chan struct{}) error {
 	for i := base.RaftIndex(x.saved.Load()) + 1; i < 5000 || stop != nil; i++ {
 		select {
@@ -106,14 +105,14 @@ func (x *shardUnderLoad) run(t testing.TB, s *Store, stop <-chan struct{}) error
 	return errors.New("the fault was never met")
 }
 
-// require checks what a store must have after the failure, applies the rest of
-// the log, and goes on.
+// require checks the store's state after the failure, applies the rest of the log, and continues
+// writing.
 func (x *shardUnderLoad) require(t testing.TB, s *Store) {
 	t.Helper()
 	x.requireSaved(t, s, base.RaftIndex(x.saved.Load()))
 }
 
-// requireSaved is require for when it was known to be saved up to an index.
+// requireSaved is like require, given the last index known to be saved.
 func (x *shardUnderLoad) requireSaved(t testing.TB, s *Store, saved base.RaftIndex) {
 	t.Helper()
 	first, last, err := s.LogBounds(x.id, 1)
@@ -136,8 +135,8 @@ func (x *shardUnderLoad) requireSaved(t testing.TB, s *Store, saved base.RaftInd
 	require.Equal(t, base.Offset(last-1)*2, p.HighWatermark())
 }
 
-// TestDiskFaultsOfTheRaftSide breaks the disk at each kind of write, as
-// TestDiskFaults does, under a load of several shards.
+// TestRaftDiskFaults fails the disk at each kind of write, like TestDiskFaults, under load from
+// several shards.
 func TestDiskFaultsOfTheRaftSide(t *testing.T) {
 	for name, point := range faultPoints() {
 		for i, cause := range []error{syscall.ENOSPC, syscall.EIO} {
@@ -233,8 +232,8 @@ func testRaftDiskFault(t *testing.T, point faultPoint, cause error, once bool) {
 	require.NoError(t, s.Close())
 }
 
-// TestCrashUnderRaftLoad takes the power at any moment, while several shards save,
-// apply, trim, shorten and compact at once.
+// TestCrashUnderRaftLoad simulates power losses while several shards concurrently save, apply,
+// trim, truncate their logs and compact.
 func TestCrashUnderRaftLoad(t *testing.T) {
 	t.Parallel()
 	for seed := range testenv.Size[uint64](2, 6) {
@@ -285,7 +284,7 @@ func TestCrashUnderRaftLoad(t *testing.T) {
 	}
 }
 
-// TestImportOnAFailingDisk: an import that the disk ends is one to repeat.
+// An import that a disk failure interrupts can be repeated.
 func TestImportOnAFailingDisk(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -320,7 +319,7 @@ func TestImportOnAFailingDisk(t *testing.T) {
 		switch {
 		case s.Failure() != nil:
 			require.ErrorIs(t, err, ErrFailed, "after %d writes", n*n)
-		case err != nil: // it was not even staged
+		case err != nil: // staging already failed
 			require.ErrorIs(t, err, syscall.EIO, "after %d writes", n*n)
 			require.Equal(t, []string{"old"}, values(t, old.partition(7), 0))
 		}
@@ -337,8 +336,8 @@ func TestImportOnAFailingDisk(t *testing.T) {
 	}
 }
 
-// Whoever reads a partition while its shard is removed must not take it for one that
-// compaction has emptied: it would go on at the end.
+// A reader must not mistake a partition that is being removed for one emptied by compaction,
+// because it would skip to the end.
 func TestReadWhileAShardIsRemoved(t *testing.T) {
 	fs := NewMemFS()
 	s := openMem(t, fs)
@@ -368,7 +367,7 @@ func TestReadWhileAShardIsRemoved(t *testing.T) {
 	})
 	removed := make(chan error, 1)
 	go func() { removed <- s.RemoveShard(16) }()
-	for err == nil && len(read.Batches) == 2 { // until the removal can be seen
+	for err == nil && len(read.Batches) == 2 { // until the removal is visible
 		err = p.Read(&read, 0, 1000)
 	}
 	close(slow)

@@ -24,7 +24,7 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// export returns what ExportShard writes.
+// export returns the output of ExportShard.
 func export(t testing.TB, s *Store, id base.ShardID) []byte {
 	t.Helper()
 	v, err := s.View(id)
@@ -51,8 +51,8 @@ func hashOf(t testing.TB, s *Store, id base.ShardID, compacted func(base.Partiti
 	return sum
 }
 
-// contentKeys are all keys and values of replicated partitions, but for the data
-// that no index entry points to.
+// contentKeys returns all keys and values of replicated partitions, except data that no index entry
+// refers to.
 func contentKeys(t testing.TB, s *Store) map[string]string {
 	t.Helper()
 	out := map[string]string{}
@@ -82,12 +82,12 @@ func contentKeys(t testing.TB, s *Store) map[string]string {
 	return out
 }
 
-// filledShard is a shard with all that an export must carry, and must not.
+// filledShard returns a shard with every kind of data that an export must include or omit.
 func filledShard(t testing.TB, s *Store) *replica {
 	r := newReplica(t, s, 16)
 	r.create(7, 8, 9, 10)
 	for i := range int32(6) {
-		// Two records each: every second sequence is refused.
+		// Each batch has two records, so every second sequence is rejected.
 		_, _, err := r.append(7, sealed(t, 5, 0, i, r.now, fmt.Sprint("seven", i), strings.Repeat("x", 9000)))
 		require.Equal(t, i%2 == 1, errors.Is(err, ErrOutOfOrderSequence), "%v", err)
 		_, _, err = r.append(7, sealed(t, 6, 0, 2*i, r.now, fmt.Sprint("seven", i), strings.Repeat("x", 70_000*int(i%2))))
@@ -118,7 +118,7 @@ func TestExportImport(t *testing.T) {
 	at := r.last
 	want := contentKeys(t, source)
 	sum := hashOf(t, source, 16, nil)
-	// What comes after the View is not part of it.
+	// Changes after the View was created are not exported.
 	r.mustAppend(8, "later")
 	r.trim(7, 2)
 	r.mustAppend(7, "later")
@@ -141,7 +141,7 @@ func TestExportImport(t *testing.T) {
 	_, err = v.Hash(nil)
 	require.ErrorIs(t, err, ErrClosed)
 
-	// Into an empty store, and over one that has something else.
+	// Import into an empty store, and over other data.
 	for _, before := range []func(s *Store){
 		func(*Store) {},
 		func(s *Store) {
@@ -160,7 +160,7 @@ func TestExportImport(t *testing.T) {
 		if err == nil {
 			require.Equal(t, []string{"old"}, values(t, watched, 0))
 		}
-		// Raft says so first, and has more behind it already.
+		// Raft records the snapshot first, and already has later entries.
 		tailBatch := sealed(t, -1, -1, -1, 1, "tail")
 		saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Snapshot: []byte("s"), SnapshotIndex: at, SnapshotInstalled: true,
 			Entries: []LogEntry{{Index: at + 1, Partition: 8, Payload: tailBatch.Batch}}})
@@ -190,7 +190,7 @@ func TestExportImport(t *testing.T) {
 		require.ErrorIs(t, err, ErrUnknownPartition)
 		crashed := openMem(t, disk.CrashClone(vfs.CrashCloneCfg{}))
 		check(crashed)
-		// It goes on from there.
+		// The shard continues from the snapshot.
 		for _, s := range []*Store{s, crashed} {
 			r := newReplica(t, s, 16)
 			require.Equal(t, at, r.applied())
@@ -216,7 +216,7 @@ type failingWriter struct{ err error }
 
 func (w failingWriter) Write([]byte) (int, error) { return 0, w.err }
 
-// stagedNames are what lies in the place where shards are staged.
+// stagedNames lists the staging directory.
 func stagedNames(t testing.TB, s *Store) []string {
 	t.Helper()
 	names, err := s.fs.List(s.fs.PathJoin(s.opts.Dir, stagedRoot))
@@ -226,8 +226,8 @@ func stagedNames(t testing.TB, s *Store) []string {
 	return names
 }
 
-// TestInterruptedStaging: wherever a stream ends too early, the shard is what it was,
-// now and after a crash, and nothing is left.
+// A stream truncated at any point leaves the shard unchanged and nothing staged, also after a
+// crash.
 func TestInterruptedStaging(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -286,9 +286,8 @@ func TestInterruptedStaging(t *testing.T) {
 	}
 }
 
-// TestInterruptedInstall: wherever the disk ends an installation, the shard has what
-// it had, or says that it has nothing, or has all that is new; and the installation
-// can be repeated from what was staged.
+// After a disk failure at any point of an install, the shard has its old data, reports an
+// incomplete import, or has all the new data. The install can be repeated from the staged data.
 func TestInterruptedInstall(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -307,13 +306,13 @@ func TestInterruptedInstall(t *testing.T) {
 		old.create(7, 30)
 		old.mustAppend(7, "old")
 		p := old.partition(7)
-		// Raft takes the snapshot before it is installed.
+		// Raft records the snapshot before it is installed.
 		saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Snapshot: []byte("s"), SnapshotIndex: r.last + 1, SnapshotInstalled: true, Sync: true})
 		applied, fresh, err := s.StageShard(16, bytes.NewReader(stream), nil, nil)
 		require.NoError(t, err)
 		require.True(t, fresh)
 		require.Equal(t, r.last, applied)
-		// Once more, as when the first ticket was lost.
+		// Stage again, as if the first snapshot reference was lost.
 		_, fresh, err = s.StageShard(16, bytes.NewReader(stream), nil, nil)
 		require.NoError(t, err)
 		require.False(t, fresh)
@@ -374,7 +373,7 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-// TestDamagedImport: no flipped bit goes unnoticed, and none panics.
+// Every flipped bit is detected, without a panic.
 func TestDamagedImport(t *testing.T) {
 	t.Parallel()
 	source := openMem(t, NewMemFS())
@@ -394,7 +393,7 @@ func TestDamagedImport(t *testing.T) {
 	_, err := importShard(s, 16, bytes.NewReader(stream), nil, nil)
 	require.NoError(t, err)
 
-	// An id that is in use.
+	// A partition id that is in use.
 	for _, use := range []func(s *Store){
 		func(s *Store) { newReplica(t, s, 17).create(7) },
 		func(s *Store) {
@@ -412,7 +411,7 @@ func TestDamagedImport(t *testing.T) {
 	}
 }
 
-// keysOf are the keys of one partition.
+// keysOf returns the keys of one partition.
 func keysOf(t testing.TB, s *Store, id base.PartitionID) (out []string) {
 	t.Helper()
 	it, err := s.db.NewIter(nil)
@@ -426,7 +425,7 @@ func keysOf(t testing.TB, s *Store, id base.PartitionID) (out []string) {
 	return out
 }
 
-// TestGoldenStream: what one version exports the next must be able to import.
+// A stream exported by one version must be importable by the next.
 func TestGoldenStream(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
@@ -447,8 +446,8 @@ func TestGoldenStream(t *testing.T) {
 	require.Equal(t, contentKeys(t, s), contentKeys(t, to))
 }
 
-// FuzzImport: a stream from anywhere neither panics nor makes an import allocate
-// what it only claims to hold.
+// FuzzImport checks that no stream causes a panic, or an allocation based only on a declared
+// length.
 func FuzzImport(f *testing.F) {
 	source, err := Open(Options{Dir: "log", FS: NewMemFS()})
 	require.NoError(f, err)
@@ -460,7 +459,7 @@ func FuzzImport(f *testing.F) {
 	stream := export(f, source, 16)
 	require.NoError(f, source.Close())
 	f.Add(stream)
-	// The frames' bodies alone, which the fuzzer can change without their sums.
+	// Only the frame bodies, so that the fuzzer can mutate them without breaking checksums.
 	rest := stream[len(streamMagic)+1:]
 	var bodies []byte
 	for len(rest) > 0 {
@@ -504,8 +503,8 @@ func FuzzImport(f *testing.F) {
 	})
 }
 
-// TestReplicatedCompaction: what the Raft log needs stays as it was proposed, and
-// replicas that compacted differently have equal hashes.
+// Compaction leaves batches that the Raft log needs as proposed, and replicas that compacted
+// differently have equal hashes.
 func TestReplicatedCompaction(t *testing.T) {
 	t.Parallel()
 	fs := NewMemFS()
@@ -566,8 +565,8 @@ func TestReplicatedCompaction(t *testing.T) {
 	require.Equal(t, contentKeys(t, s), contentKeys(t, other))
 }
 
-// TestReclaimWhileAShardIsInstalled: the Raft log has a payload already for a partition that
-// comes with the snapshot, and Reclaim asks for that partition before it is there.
+// The Raft log already has a payload for a partition that arrives with the snapshot, and Reclaim
+// opens that partition before it is installed.
 func TestReclaimWhileAShardIsInstalled(t *testing.T) {
 	source := newReplica(t, openMem(t, NewMemFS()), 16)
 	source.create(7)

@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 )
 
-// logEntries makes entries [first, first+n) with payloads for a partition.
+// logEntries returns the entries [first, first+n), with payloads for partition p.
 func logEntries(first base.RaftIndex, n int, p base.PartitionID, text string) []LogEntry {
 	var out []LogEntry
 	for i := range n {
@@ -29,7 +29,7 @@ func logEntries(first base.RaftIndex, n int, p base.PartitionID, text string) []
 	return out
 }
 
-// readLog reads [lo, hi) of a log, copied.
+// readLog returns a copy of the entries [lo, hi).
 func readLog(t testing.TB, s *Store, shard base.ShardID, replica base.ReplicaID, lo, hi base.RaftIndex) []LogEntry {
 	t.Helper()
 	var out []LogEntry
@@ -51,8 +51,7 @@ func requireBounds(t testing.TB, s *Store, shard base.ShardID, replica base.Repl
 	require.Equal(t, [2]base.RaftIndex{first, last}, [2]base.RaftIndex{f, l})
 }
 
-// hasPosition tells whether a partition has data at a position, whatever its
-// index says.
+// hasPosition reports whether a partition has data at a position, regardless of its index.
 func hasPosition(t testing.TB, s *Store, p base.PartitionID, at base.RaftIndex) bool {
 	t.Helper()
 	_, ok, err := s.get(positionKey(p, at))
@@ -66,7 +65,7 @@ func saveLog(t testing.TB, s *Store, u LogUpdate) {
 	require.NoError(t, s.SaveLog([]LogUpdate{u}))
 }
 
-// setApplied makes a shard's applied index, as an Apply would.
+// setApplied sets a shard's applied index, as an Apply would.
 func setApplied(t testing.TB, s *Store, id base.ShardID, to base.RaftIndex) {
 	t.Helper()
 	sh, err := s.shard(id)
@@ -130,7 +129,7 @@ func TestLogKeepsWhatWasSaved(t *testing.T) {
 	check()
 }
 
-// TestLogCountsFsyncs: the latency of commits has what SaveLog fsynced, and only that.
+// The commit latency metric counts exactly the SaveLog calls that fsync.
 func TestLogCountsFsyncs(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
@@ -143,7 +142,7 @@ func TestLogCountsFsyncs(t *testing.T) {
 	save := func(index base.RaftIndex, sync bool) {
 		require.NoError(t, s.SaveLog([]LogUpdate{{Shard: 16, Replica: 1, Entries: logEntries(index, 1, 7, "a"), Sync: sync}}))
 	}
-	save(1, true) // the first writes more
+	save(1, true) // the first call has extra writes
 	before := commits()
 	save(2, true)
 	save(3, false)
@@ -176,7 +175,7 @@ func TestLogReplacesAConflictingSuffix(t *testing.T) {
 		}
 	}
 	check()
-	// The same position of the same partition, in one batch with its removal.
+	// Remove and rewrite the same position of a partition in one batch.
 	saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Entries: logEntries(5, 2, 8, "b")})
 	check()
 	require.NoError(t, s.Close())
@@ -271,7 +270,7 @@ func TestInstalledRaftSnapshotResetsTheLog(t *testing.T) {
 	require.NoError(t, s.Close())
 	s = openMem(t, fs)
 	check()
-	// A snapshot that is recorded first, and entries that follow it.
+	// Record a snapshot first, then entries that follow it.
 	saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Snapshot: []byte("y"), SnapshotIndex: 200})
 	requireBounds(t, s, 16, 1, 101, 102)
 	saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Entries: logEntries(201, 1, 7, "c")})
@@ -279,8 +278,8 @@ func TestInstalledRaftSnapshotResetsTheLog(t *testing.T) {
 	require.False(t, hasPosition(t, s, 7, 102))
 }
 
-// TestLogSurvivesCrashes: what SaveLog returned with Sync is there after a power
-// loss, of several shards, saved at once and in one call.
+// Entries saved with Sync survive a power loss, whether several shards save concurrently or in one
+// call.
 func TestLogSurvivesCrashes(t *testing.T) {
 	t.Parallel()
 	disk := faultdisk.NewMem()
@@ -313,8 +312,7 @@ func TestLogSurvivesCrashes(t *testing.T) {
 	}
 }
 
-// TestSaveLogAfterTheDiskFailed: an error, of this call and of all later ones,
-// and what was durable is there after the next open.
+// After a disk failure this and all later calls fail, and durable entries survive a reopen.
 func TestSaveLogAfterTheDiskFailed(t *testing.T) {
 	t.Parallel()
 	for name, hit := range map[string]func(errorfs.Op) bool{
@@ -361,7 +359,7 @@ func TestSaveLogAfterTheDiskFailed(t *testing.T) {
 	}
 }
 
-// TestDamagedPayload: a payload that is not what was saved is an error.
+// A corrupt payload is an error.
 func TestDamagedPayload(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
@@ -388,9 +386,8 @@ func TestDamagedPayload(t *testing.T) {
 	require.ErrorIs(t, read(), ErrCorrupt)
 }
 
-// TestDropLogOfAShardWithoutPartitions: what of such a log was applied the store does not
-// know. A payload, which an earlier release put into one by mistake, can be read as long as
-// its entry is there, and goes with it.
+// The store does not know the applied index of a shard without partitions. A payload that an
+// earlier release stored by mistake is readable while its entry exists, and is deleted with it.
 func TestDropLogOfAShardWithoutPartitions(t *testing.T) {
 	t.Parallel()
 	fs := NewMemFS()

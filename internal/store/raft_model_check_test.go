@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// raftCommand is an entry that was committed, and what must come of it.
+// raftCommand is a committed entry and its expected result.
 type raftCommand struct {
 	kind  string
 	p     base.PartitionID
@@ -24,7 +24,7 @@ type raftCommand struct {
 	name  string
 	value string
 
-	// What the first replica that applied it said; the model says the same.
+	// The result on the first replica that applied the entry, which must match the model.
 	at  base.Offset
 	dup bool
 	err error
@@ -38,7 +38,7 @@ type raftShardModel struct {
 
 var errOutOfRange = errors.New("out of range")
 
-// applyOne applies an entry and compares what comes of it with what must.
+// applyOne applies an entry and checks its result.
 func (w *raftWorld) applyOne(a *Apply, i base.RaftIndex, c *raftCommand) error {
 	var at base.Offset
 	var dup bool
@@ -67,11 +67,11 @@ func (w *raftWorld) applyOne(a *Apply, i base.RaftIndex, c *raftCommand) error {
 	return nil
 }
 
-// compacted tells which partitions may be compacted: the others are compared byte
-// by byte.
+// compactedHere reports whether a partition may be compacted. The others are compared byte for
+// byte.
 func compactedHere(id base.PartitionID) bool { return id%2 == 0 }
 
-// same tells whether a store's logs and applied indexes are as given.
+// same reports whether a store's logs and applied indexes match want.
 func (w *raftWorld) same(n *raftNode, want [2]raftReplicaState) bool {
 	for si, s := range w.shards {
 		r := &want[si]
@@ -106,7 +106,7 @@ func (w *raftWorld) same(n *raftNode, want [2]raftReplicaState) bool {
 
 var errDiffers = errors.New("differs")
 
-// check compares a store with what it should be, completely.
+// check compares a store's full state with the model.
 func (w *raftWorld) check(n *raftNode) {
 	w.t.Helper()
 	if !w.same(n, n.now) {
@@ -137,7 +137,7 @@ func (w *raftWorld) check(n *raftNode) {
 	}
 }
 
-// checkLatest compares what compaction must leave.
+// checkLatest checks the records that compaction must preserve.
 func (m *modelPartition) checkLatest(p *Partition) error {
 	if err := p.valid(); err != nil {
 		return err
@@ -173,9 +173,9 @@ func (m *modelPartition) checkLatest(p *Partition) error {
 	return err
 }
 
-// finish lets everybody come to the end, and looks for what is left over.
+// finish brings all replicas up to date and checks for leftover data.
 func (w *raftWorld) finish() {
-	for _, s := range w.shards { // to replace all junk
+	for _, s := range w.shards { // overwrites all uncommitted entries
 		end := len(s.committed)
 		for _, n := range w.nodes {
 			end = max(end, int(n.now[s.id-16].last()))

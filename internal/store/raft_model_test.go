@@ -18,10 +18,9 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 )
 
-// TestRaftMetamorphic does what Raft may do to the replicas of two shards on two
-// stores, and compares with what they should be: entries that lose, entries that
-// come again, applies in any grouping, shortened logs, snapshots, wiped replicas,
-// compactions, crashes.
+// TestRaftMetamorphic runs random Raft operations on the replicas of two shards in two stores, and
+// compares them with a model: overwritten and repeated entries, applies in any grouping, log
+// truncation, snapshots, wiped replicas, compactions and crashes.
 //
 //	go test ./internal/store -run TestRaftMetamorphic -store.seed N
 func TestRaftMetamorphic(t *testing.T) {
@@ -60,22 +59,22 @@ func (m *raftShardModel) apply(c *raftCommand) (at base.Offset, dup bool, err er
 	return 0, false, nil
 }
 
-// raftShard is the truth of one shard.
+// raftShard is the authoritative state of one shard.
 type raftShard struct {
 	id        base.ShardID
 	committed []*raftCommand     // [i] is entry i+1
-	ids       []base.PartitionID // that it ever had
-	dropped   base.PartitionID   // the last
+	ids       []base.PartitionID // every partition that it ever had
+	dropped   base.PartitionID   // the most recently dropped
 	now       *raftShardModel
 }
 
-// unknown is a partition that the shard never has. An id is only ever used with
-// one shard, also if it is of no partition.
+// unknown returns a partition id that the shard never has. Even unused ids must not be shared
+// between shards.
 func (s *raftShard) unknown(r *rand.Rand) base.PartitionID {
 	return base.PartitionID(s.id)*1000 + base.PartitionID(r.IntN(2))
 }
 
-// at makes the model as of an applied index.
+// at returns the model as of an applied index.
 func (s *raftShard) at(applied base.RaftIndex) *raftShardModel {
 	m := &raftShardModel{partitions: map[base.PartitionID]*modelPartition{}, settings: map[string]string{}}
 	for _, c := range s.committed[:applied] {
@@ -84,12 +83,12 @@ func (s *raftShard) at(applied base.RaftIndex) *raftShardModel {
 	return m
 }
 
-// raftReplicaState is what one replica on one store should be. It is copied by
-// value; log is never written to in place.
+// raftReplicaState is the expected state of one replica. It is copied by value, so log is never
+// modified in place.
 type raftReplicaState struct {
 	id      base.ReplicaID
 	first   base.RaftIndex
-	log     []LogEntry // from first on
+	log     []LogEntry // starts at first
 	applied base.RaftIndex
 	state   string
 }
@@ -101,12 +100,12 @@ type raftNode struct {
 	disk    *faultdisk.Mem
 	s       *Store
 	now     [2]raftReplicaState
-	history [][2]raftReplicaState // since all was durable; any of it may be what a crash leaves
+	history [][2]raftReplicaState // states since the last sync; a crash may leave any of them
 }
 
 type raftWorld struct {
 	t       *testing.T
-	m       *metamorphic // for its batches and its history
+	m       *metamorphic // for its batches and history
 	r       *rand.Rand
 	opts    Options
 	shards  [2]*raftShard
@@ -154,10 +153,10 @@ func (w *raftWorld) open(n *raftNode, disk *faultdisk.Mem) {
 	n.s = s
 }
 
-// durable says that a crash takes nothing of what was done so far.
+// durable records that all writes so far survive a crash.
 func (n *raftNode) durable() { n.history = [][2]raftReplicaState{n.now} }
 
-// wrote notes what was written, and whether it and all before it is durable.
+// wrote records a write, and whether it and all earlier writes are durable.
 func (n *raftNode) wrote(sync bool) {
 	if sync {
 		n.durable()
@@ -189,7 +188,7 @@ func (w *raftWorld) pick() (ni int, n *raftNode, si int, s *raftShard) {
 func (w *raftWorld) propose() {
 	s := w.shards[w.r.IntN(len(w.shards))]
 	for range 1 + w.r.IntN(6) {
-		// Leaders have clocks of their own, and hours pass.
+		// Leaders' clocks are skewed, and hours pass.
 		c := &raftCommand{kind: "nothing", now: w.m.now + int64(w.r.IntN(7_200_000)) - 3_600_000}
 		if w.r.IntN(8) == 0 {
 			w.m.now += int64(w.r.IntN(20 * 3_600_000))
@@ -219,7 +218,7 @@ func (w *raftWorld) propose() {
 			c.model = modelAppend{records: w.m.records(), id: -1, ts: w.m.now, now: c.now}
 			c.batch = w.m.build(nil, c.model)
 		case k == 8 && s.dropped != 0:
-			c.kind, c.p, s.dropped = "create", s.dropped, 0 // a former leader's that comes late
+			c.kind, c.p, s.dropped = "create", s.dropped, 0 // a former leader's delayed command
 		case k > 8:
 			c.kind, c.model = "append", w.m.batch(s.now.partitions[c.p])
 			c.model.now = c.now
@@ -231,7 +230,7 @@ func (w *raftWorld) propose() {
 	}
 }
 
-// entry is the log's entry of a committed command.
+// entry returns the log entry of a committed command.
 func (s *raftShard) entry(i base.RaftIndex) LogEntry {
 	c := s.committed[i-1]
 	e := LogEntry{Index: i, Head: fmt.Append(nil, "committed ", i)}
@@ -241,8 +240,7 @@ func (s *raftShard) entry(i base.RaftIndex) LogEntry {
 	return e
 }
 
-// agreed is the last entry of a replica's log that is a committed one, and all
-// before it.
+// agreed returns the end of the committed prefix of a replica's log.
 func (s *raftShard) agreed(r *raftReplicaState) base.RaftIndex {
 	at := r.first - 1
 	for i, e := range r.log {
@@ -254,13 +252,13 @@ func (s *raftShard) agreed(r *raftReplicaState) base.RaftIndex {
 	return at
 }
 
-// put changes the expected log as SaveLog does.
+// put updates the expected log like SaveLog.
 func (r *raftReplicaState) put(entries []LogEntry) {
 	keep := entries[0].Index - r.first
 	r.log = append(slices.Clone(r.log[:keep]), entries...)
 }
 
-// save brings some replicas of a node nearer to what is committed, in one call.
+// save saves more committed entries for some of a node's replicas, in one call.
 func (w *raftWorld) save() {
 	ni, n, _, _ := w.pick()
 	var us []LogUpdate
@@ -291,7 +289,7 @@ func (w *raftWorld) save() {
 	n.wrote(slices.ContainsFunc(us, func(u LogUpdate) bool { return u.Sync }))
 }
 
-// saveJunk saves entries that will lose.
+// saveJunk saves entries that will be overwritten.
 func (w *raftWorld) saveJunk() {
 	ni, n, si, s := w.pick()
 	r := &n.now[si]
@@ -316,7 +314,7 @@ func (w *raftWorld) saveJunk() {
 	n.wrote(u.Sync)
 }
 
-// apply applies some of what a replica has of what is committed.
+// apply applies some of a replica's committed entries.
 func (w *raftWorld) apply() {
 	ni, n, si, s := w.pick()
 	w.applyTo(ni, n, si, s, 1+w.r.IntN(10))
@@ -399,7 +397,7 @@ func (w *raftWorld) read() {
 	}
 }
 
-// misuse does what must be refused and must change nothing.
+// misuse makes calls that must be rejected without changing anything.
 func (w *raftWorld) misuse() {
 	_, n, si, s := w.pick()
 	r := &n.now[si]
@@ -435,7 +433,7 @@ func (w *raftWorld) reclaim() {
 	w.m.ok(n.s.Reclaim(w.t.Context()))
 }
 
-// snapshot brings a replica to where the other node's is, if that is ahead.
+// snapshot installs a snapshot of the other node's replica, if that is ahead.
 func (w *raftWorld) snapshot() {
 	ni, n, si, s := w.pick()
 	w.snapshotTo(ni, n, si, s, w.r.IntN(3) == 0)
@@ -476,7 +474,7 @@ func (w *raftWorld) snapshotTo(ni int, n *raftNode, si int, s *raftShard, interr
 			w.open(n, crashed)
 		}
 	}
-	// It may be staged already, also after a crash.
+	// The snapshot may already be staged, even after a crash.
 	_, _, err = n.s.StageShard(s.id, bytes.NewReader(whole), nil, nil)
 	w.m.ok(err)
 	w.m.ok(n.s.InstallShard(s.id, at))
@@ -488,7 +486,7 @@ func (w *raftWorld) snapshotTo(ni int, n *raftNode, si int, s *raftShard, interr
 	n.wrote(true)
 }
 
-// wipe removes a replica and makes it anew, under another id.
+// wipe removes a replica and recreates it under a new id.
 func (w *raftWorld) wipe() {
 	ni, n, si, s := w.pick()
 	r := &n.now[si]
@@ -536,8 +534,8 @@ func (w *raftWorld) clone(n *raftNode) *faultdisk.Mem {
 	return n.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rand.New(rand.NewPCG(w.r.Uint64(), 1))})
 }
 
-// crash loses a suffix of what was written since all was durable, and never
-// anything else: what is found is one of the states that there were.
+// crash crashes a node, which may lose only a suffix of the unsynced writes. The recovered state
+// must be one from its history.
 func (w *raftWorld) crash() {
 	ni, n, _, _ := w.pick()
 	crashed := w.clone(n)
@@ -560,5 +558,5 @@ func (w *raftWorld) crash() {
 		w.m.say("shard %d: log [%d, %d], applied %d; expected at last [%d, %d], %d", s.id, first, last, applied,
 			n.now[si].first, n.now[si].last(), n.now[si].applied)
 	}
-	w.m.ok(errors.New("the crash left what never was"))
+	w.m.ok(errors.New("the crash left a state that never existed"))
 }

@@ -11,17 +11,17 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// tableModel is what a replicated table knows beside its log: its rows, and what open transactions hold. A nil
-// one is that of a partition that is none.
+// tableModel models a replicated table's rows and row locks. It is nil for a partition that is not
+// a table.
 type tableModel struct {
-	rows    map[string]rowAt // deleted ones, too
-	changed base.Offset      // where the last batch or marker is that changed rows, or -1
+	rows    map[string]rowAt // including deleted rows
+	changed base.Offset      // offset of the last batch or marker that changed rows, or -1
 	held    map[int64]*heldModel
 }
 
-// heldModel is what a producer's open transaction has.
+// heldModel models the locks of a producer's open transaction.
 type heldModel struct {
-	epoch  int16 // of what was read, or -1
+	epoch  int16 // epoch of the reads, or -1
 	reads  map[string]bool
 	ranges bool
 	writes map[string]rowAt
@@ -31,7 +31,7 @@ func newTableModel() *tableModel {
 	return &tableModel{rows: map[string]rowAt{}, changed: -1, held: map[int64]*heldModel{}}
 }
 
-// read returns where the row of a key is, or -1.
+// read returns the offset of a key's row, or -1.
 func (m *tableModel) read(key string, start base.Offset) base.Offset {
 	if r, ok := m.rows[key]; ok && !r.deleted && r.offset >= start {
 		return r.offset
@@ -39,7 +39,7 @@ func (m *tableModel) read(key string, start base.Offset) base.Offset {
 	return -1
 }
 
-// admit tells whether a request may come that is right in all else.
+// admit checks an otherwise valid request against the rows and locks.
 func (m *tableModel) admit(a txnRequest, start base.Offset) error {
 	if m == nil || a.kind == txnNone {
 		return nil
@@ -56,7 +56,7 @@ func (m *tableModel) admit(a txnRequest, start base.Offset) error {
 		return nil
 	}
 	for _, c := range a.update.Rows {
-		// A row that a trim took is no reason.
+		// Removal by a trim is not a conflict.
 		if now := m.read(string(c.Key), start); now != c.Offset && (now >= 0 || c.Offset >= start) {
 			return ErrRowChanged
 		}
@@ -85,7 +85,7 @@ func (m *tableModel) admit(a txnRequest, start base.Offset) error {
 	return nil
 }
 
-// follow notes what a request that is stored changes.
+// follow applies the effects of a stored request.
 func (m *tableModel) follow(a txnRequest, at, start base.Offset) {
 	if m == nil {
 		return
@@ -123,7 +123,7 @@ func (m *tableModel) follow(a txnRequest, at, start base.Offset) {
 	}
 }
 
-// hold is append for a request without a batch.
+// hold is like append for a request without a batch.
 func (m *txnModel) hold(a txnRequest) error {
 	p := m.producer(a.producer)
 	switch {
@@ -141,7 +141,7 @@ func (m *txnModel) hold(a txnRequest) error {
 	return err
 }
 
-// decide makes an update of a request, mostly with conditions that are true.
+// decide turns a request into an update, usually with valid conditions.
 func (x *raftTxnRun) decide(m *txnModel, q *txnRequest) {
 	if q.kind != txnData || q.update != nil || x.r.IntN(3) == 0 {
 		return
@@ -163,14 +163,14 @@ func (x *raftTxnRun) decide(m *txnModel, q *txnRequest) {
 	}
 }
 
-// TestReplicatedTablesMetamorphic is TestReplicatedTransactionsMetamorphic with tables, and updates that were
-// decided on their rows: which are refused, what rows there are and what open transactions hold of them is the
-// same on every replica, whatever happened to it.
+// TestReplicatedTablesMetamorphic is TestReplicatedTransactionsMetamorphic with tables and updates
+// that read rows. Rejections, rows and row locks must be the same on every replica, whatever its
+// history.
 func TestReplicatedTablesMetamorphic(t *testing.T) {
 	testReplicatedTransactions(t, true)
 }
 
-// validLocks tells whether what is in memory of the locks is what is stored.
+// validLocks checks that the in-memory locks match the stored ones.
 func (p *Partition) validLocks() error {
 	a, err := p.store.BeginApply(p.sh.id)
 	if err != nil {

@@ -14,21 +14,22 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// createTable makes a partition that keeps rows.
+// createTable creates a partition that keeps rows.
 func (r *replica) createTable(id base.PartitionID) {
 	r.t.Helper()
 	r.save(0, nil)
 	r.apply(func(a *Apply) { require.NoError(r.t, a.CreateTable(id)) })
 }
 
-// put saves and applies a batch without a producer: keys and values in turn, "-" deletes.
+// put saves and applies a batch without a producer. kvs alternates keys and values; the value "-"
+// deletes.
 func (r *replica) put(id base.PartitionID, kvs ...string) {
 	r.t.Helper()
 	_, _, err := r.append(id, keyed(r.t, nobody, r.now, pairs(kvs)...))
 	require.NoError(r.t, err)
 }
 
-// update saves and applies what an update does to a partition: a batch, or none if it has no records.
+// update saves and applies an update, which has no batch if kvs is empty.
 func (r *replica) update(id base.PartitionID, producer int64, epoch int16, u *UpdateConditions, kvs ...string) error {
 	r.t.Helper()
 	c := AppendCommand{Partition: id, Epoch: 1, NowMillis: r.now, Transactional: true, Update: u, Producer: producer, ProducerEpoch: epoch}
@@ -49,7 +50,7 @@ func (r *replica) end(id base.PartitionID, producer int64, epoch int16, m record
 	r.mustTransact(id, marker(r.t, r.partition(id), producer, epoch, m))
 }
 
-// wasRead returns the conditions of rows that were read: keys and offsets in turn.
+// wasRead returns read conditions from alternating keys and offsets.
 func wasRead(keyOffsets ...any) *UpdateConditions {
 	u := new(UpdateConditions)
 	for i := 0; i < len(keyOffsets); i += 2 {
@@ -58,18 +59,19 @@ func wasRead(keyOffsets ...any) *UpdateConditions {
 	return u
 }
 
-// TestUpdatesMeet: of two updates that one after the other would come to something else for, one is refused.
+// If two concurrent updates conflict, so that running them serially would give another result, one
+// is rejected.
 func TestUpdatesMeet(t *testing.T) {
 	t.Parallel()
 	all := func(newest base.Offset) *UpdateConditions { return &UpdateConditions{Ranges: true, Newest: newest} }
 	for _, c := range []struct {
 		name     string
-		read     *UpdateConditions // by the first, which is open
+		read     *UpdateConditions // read by the first update, which is still open
 		put      []string
-		mine     *UpdateConditions // by the second
+		mine     *UpdateConditions // read by the second update
 		puts     []string
 		want     error
-		wantOnce error // when the first has committed
+		wantOnce error // after the first has committed
 	}{
 		{name: "of other rows", read: wasRead("a", 0), put: []string{"a", "2"}, mine: wasRead("b", 1), puts: []string{"b", "2"}},
 		{name: "both read", read: wasRead("a", 0), mine: wasRead("a", 0), puts: []string{"b", "2"}},
@@ -98,8 +100,7 @@ func TestUpdatesMeet(t *testing.T) {
 	}
 }
 
-// TestHeldRowsBlockNobodyElse: batches that were decided on no row come whatever updates hold, and their
-// rows stay if they are newer.
+// Blind writes succeed regardless of row locks, and their rows win if they are newer.
 func TestHeldRowsBlockNobodyElse(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
@@ -121,7 +122,8 @@ func TestHeldRowsBlockNobodyElse(t *testing.T) {
 	require.NoError(t, r.partition(7).KeepRows(true))
 }
 
-// TestReadsThatComeLate hold nothing: nobody would let go of it.
+// Reads that arrive after their transaction has ended take no locks, because nothing would release
+// them.
 func TestReadsThatComeLate(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
@@ -147,7 +149,7 @@ func TestReadsThatComeLate(t *testing.T) {
 	require.NoError(t, r.update(7, 2, 0, wasRead("a", 2), "a", "2"))
 }
 
-// TestRowViewsOfReplicas: a view shows a table's rows as they were, or says why it cannot.
+// A view shows a replicated table's rows as of its creation, or returns an error.
 func TestRowViewsOfReplicas(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
@@ -164,7 +166,8 @@ func TestRowViewsOfReplicas(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 0, newest)
 
-	// Elsewhere a Raft snapshot begins to replace the partition, and does not come to its end at once.
+	// On another store, a Raft snapshot starts to replace the partition but does not finish
+	// immediately.
 	other := openMem(t, NewMemFS())
 	o := newReplica(t, other, 16)
 	o.createTable(7)
@@ -202,7 +205,7 @@ func TestRowViewsOfReplicas(t *testing.T) {
 	require.NoError(t, errors.Join(now.Durable(), before.Close(), v.Close(), was.Close(), amid.Close(), now.Close()))
 }
 
-// TestDamagedImportOfATable: no flipped bit goes unnoticed, and none panics.
+// Every flipped bit is detected, without a panic.
 func TestDamagedImportOfATable(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -226,7 +229,7 @@ func TestDamagedImportOfATable(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, contentKeys(t, source), contentKeys(t, s))
 
-	// What has a checksum and is no row is refused all the same.
+	// An invalid row is rejected even if its checksum is valid.
 	state, row := (&rowsState{}).encode(), (&storedRow{value: []byte("v")}).appendTo(nil)
 	reads := (&rowReadsRecord{ranges: true}).encode()
 	require.NoError(t, checkStoredRow(nil, state, 1))
@@ -281,7 +284,7 @@ func FuzzConditions(f *testing.F) {
 	})
 }
 
-// TestReplicatedRowsGo: a replica's compaction removes rows as that of a log alone does.
+// Compaction removes rows on a replica as it does on a standalone log.
 func TestReplicatedRowsGo(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
@@ -314,7 +317,8 @@ func TestReplicatedRowsGo(t *testing.T) {
 	require.Zero(t, countRows(t, p))
 }
 
-// TestTablesThatGoAndCome in one Apply have their own rows only, whether that is committed or not.
+// A table that is dropped and recreated in one Apply has only its own rows, whether the Apply is
+// committed or discarded.
 func TestTablesThatGoAndCome(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, NewMemFS()), 16)

@@ -19,8 +19,8 @@ import (
 type txnCommand struct {
 	p     base.PartitionID
 	q     txnRequest
-	batch *Append     // nil: a trim
-	to    base.Offset // of a trim
+	batch *Append     // nil for a trim
+	to    base.Offset // trim offset
 	now   int64
 
 	at  base.Offset
@@ -47,25 +47,25 @@ type txnReplica struct {
 
 const (
 	txnShard base.ShardID = 16
-	// txnPlainPartition is compared byte by byte, txnCompactedPartition is compacted by each replica at
-	// its own times.
+	// txnPlainPartition is compared byte for byte. Each replica compacts txnCompactedPartition
+	// independently.
 	txnPlainPartition     base.PartitionID = 1
 	txnCompactedPartition base.PartitionID = 2
 )
 
 type raftTxnRun struct {
-	txnRun                 // for its requests and its history
-	models   [3]txnModel   // by partition, as of all that is committed
-	log      []*txnCommand // [i] is entry i+2, behind the one that makes the partitions
+	txnRun                 // for its requests and history
+	models   [3]txnModel   // by partition, as of all committed entries
+	log      []*txnCommand // [i] is entry i+2; entry 1 creates the partitions
 	replicas [3]txnReplica
 	clock    int64
-	tables   bool // the partitions are
+	tables   bool // the partitions are tables
 }
 
-// TestReplicatedTransactionsMetamorphic has producers with transactions, whose requests come late and
-// twice, in partitions that three replicas apply in groups of any size, with Raft snapshots amid open
-// transactions, crashes, compactions and shortened logs. Each is what the model says at its index, and
-// in the end all are the same.
+// TestReplicatedTransactionsMetamorphic runs transactional producers with delayed and duplicated
+// requests. Three replicas apply the entries in groups of any size, with Raft snapshots during open
+// transactions, crashes, compactions and log truncation. Each replica must match the model at its
+// index, and all must be equal at the end.
 func TestReplicatedTransactionsMetamorphic(t *testing.T) {
 	testReplicatedTransactions(t, false)
 }
@@ -93,7 +93,7 @@ func testReplicatedTransactions(t *testing.T, tables bool) {
 		for i := range x.replicas {
 			r := &x.replicas[i]
 			for end := base.RaftIndex(len(x.log) + 1); r.applied < end; {
-				x.applyTo(r, end) // or discard it
+				x.applyTo(r, end) // may discard instead
 			}
 			x.checkReplica(r)
 			sums[i] = hashOf(t, r.s, txnShard, func(id base.PartitionID) bool { return id == txnCompactedPartition })
@@ -122,7 +122,7 @@ func (x *raftTxnRun) pick() *txnReplica { return &x.replicas[x.r.IntN(len(x.repl
 // propose commits entries.
 func (x *raftTxnRun) propose() {
 	for range 1 + x.r.IntN(4) {
-		// Leaders have clocks of their own, and producers may be silent for long.
+		// Leaders' clocks are skewed, and producers may be idle for a long time.
 		c := &txnCommand{p: txnPlainPartition + base.PartitionID(x.r.IntN(2)), now: x.clock + x.r.Int64N(7_200_000) - 3_600_000}
 		if x.r.IntN(8) == 0 {
 			x.clock += x.r.Int64N(20 * 3_600_000)
@@ -148,7 +148,7 @@ func (x *raftTxnRun) propose() {
 	}
 }
 
-// model returns that of an empty partition.
+// model returns the model of an empty partition.
 func (x *raftTxnRun) model() *txnModel {
 	m := &txnModel{producers: map[int64]*txnModelProducer{}}
 	if x.tables {
@@ -157,7 +157,7 @@ func (x *raftTxnRun) model() *txnModel {
 	return m
 }
 
-// at makes the model of a partition as of an applied index.
+// at returns the model of a partition as of an applied index.
 func (x *raftTxnRun) at(p base.PartitionID, applied base.RaftIndex) *txnModel {
 	m := x.model()
 	for i, c := range x.log {
@@ -173,7 +173,7 @@ func (x *raftTxnRun) applySome() {
 	x.applyTo(r, min(r.applied+1+base.RaftIndex(x.r.IntN(12)), base.RaftIndex(len(x.log)+1)))
 }
 
-// applyTo saves and applies what a replica does not have.
+// applyTo saves and applies a replica's missing entries up to index to.
 func (x *raftTxnRun) applyTo(r *txnReplica, to base.RaftIndex) {
 	if to <= r.applied {
 		return
@@ -292,7 +292,7 @@ func (x *raftTxnRun) compactSome() {
 	x.checkReplica(r)
 }
 
-// shorten removes the first entries of a log, so that what they brought can be compacted.
+// shorten removes the first entries of a log, so that their batches can be compacted.
 func (x *raftTxnRun) shorten() {
 	r := x.pick()
 	first, _, err := r.s.LogBounds(txnShard, 1)
@@ -312,7 +312,7 @@ func (x *raftTxnRun) crashOne() {
 	x.checkReplica(r)
 }
 
-// snapshot brings a replica to where another one is.
+// snapshot installs one replica's snapshot on another.
 func (x *raftTxnRun) snapshot() {
 	from, r := x.pick(), x.pick()
 	if from.applied <= r.applied {

@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// transact saves and applies a batch that may be of a transaction.
+// transact saves and applies a batch that may be transactional.
 func (r *replica) transact(p base.PartitionID, x *Append) (at base.Offset, err error) {
 	r.t.Helper()
 	i := r.save(p, x)
@@ -38,8 +38,9 @@ func (r *replica) mustTransact(p base.PartitionID, x *Append) base.Offset {
 	return at
 }
 
-// transactingShard has in partition 7: plain 0, aborted 1, committed 2, open 3 of producer 3, committed
-// 4, their markers 5 to 7, open 8 of producer 4, plain 9, and 10 of producer 6, open and without sequence.
+// transactingShard returns a shard whose partition 7 has, by offset: 0 plain, 1 aborted, 2
+// committed, 3 open (producer 3), 4 committed, 5 to 7 markers, 8 open (producer 4), 9 plain, and 10
+// open without a sequence (producer 6).
 func transactingShard(t testing.TB, s *Store) *replica {
 	r := newReplica(t, s, 16)
 	r.create(7, 8)
@@ -58,8 +59,8 @@ func transactingShard(t testing.TB, s *Store) *replica {
 	return r
 }
 
-// TestSnapshotAmidTransactions: a replica that is built from a Raft snapshot knows the open
-// transactions, the aborted ones and where the last ones ended, as the others do.
+// A replica built from a Raft snapshot has the same open transactions, aborted transactions and
+// last markers as the other replicas.
 func TestSnapshotAmidTransactions(t *testing.T) {
 	t.Parallel()
 	source := openMem(t, NewMemFS())
@@ -118,20 +119,21 @@ func TestSnapshotAmidTransactions(t *testing.T) {
 		}
 	}
 
-	// All goes with the partition.
+	// Dropping the partition removes all its transaction state.
 	r.save(0, nil)
 	r.apply(func(a *Apply) { require.NoError(t, a.DropPartition(7, r.last)) })
 	require.Zero(t, abortedKeys(t, source))
 }
 
-// TestSnapshotsWithoutTransactionsAreForEarlierVersions: nodes are upgraded one after the other.
+// Rolling upgrades require that older versions can read snapshots without transactions.
 func TestSnapshotsWithoutTransactionsAreForEarlierVersions(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
 	r := newReplica(t, s, 16)
 	r.create(7)
 	r.mustAppend(7, "a")
-	// A command of before there were transactions says nothing of them, whatever its batch does.
+	// A command from before transaction support is non-transactional, whatever its batch header
+	// says.
 	_, _, err := r.append(7, keyed(t, recordbatch.FinishOptions{ProducerID: 1, Transactional: true}, 5, kv{"a", "1", 0}))
 	require.NoError(t, err)
 	require.Equal(t, base.Offset(2), r.partition(7).LastStable())
@@ -139,14 +141,14 @@ func TestSnapshotsWithoutTransactionsAreForEarlierVersions(t *testing.T) {
 	require.EqualValues(t, streamVersion, stream[len(streamMagic)])
 	require.EqualValues(t, formatRaft, s.format.version.Load())
 
-	// Nor has such a stream any.
+	// A stream of the old version must not contain transactions.
 	r.mustTransact(7, inTransaction(t, r.partition(7), 2, 0, 0, kv{"a", "1", 0}))
 	stream = export(t, s, 16)
 	stream[len(streamMagic)] = streamVersion
 	_, err = importShard(openMem(t, NewMemFS()), 16, bytes.NewReader(stream), nil, nil)
 	require.ErrorIs(t, err, ErrCorrupt)
 
-	// What an earlier version has staged is installed.
+	// A snapshot staged by an older version can be installed.
 	staged := stagedRecord{shard: 16, applied: 5, partitions: []base.PartitionID{7}}
 	staged.tables = [len(stagedKinds)]int{1, 1, 0, 1, 0, 1, 1}
 	old := staged.encode()
@@ -161,7 +163,7 @@ func TestSnapshotsWithoutTransactionsAreForEarlierVersions(t *testing.T) {
 	}
 }
 
-// TestDamagedImportWithTransactions: no flipped bit goes unnoticed, and none panics.
+// Every flipped bit is detected, without a panic.
 func TestDamagedImportWithTransactions(t *testing.T) {
 	t.Parallel()
 	source := openMem(t, NewMemFS())
@@ -184,8 +186,8 @@ func TestDamagedImportWithTransactions(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// TestAbortedRecordsStayHiddenWhileThePartitionGoes: a reader that got batches from memory, and then finds
-// none of what is known of aborted transactions, must not take their records for committed.
+// A reader that got batches from memory, and then finds the aborted transactions deleted, must not
+// treat their records as committed.
 func TestAbortedRecordsStayHiddenWhileThePartitionGoes(t *testing.T) {
 	t.Parallel()
 	for what, replaced := range map[string]func(r *replica, stream []byte){
@@ -222,7 +224,7 @@ func TestAbortedRecordsStayHiddenWhileThePartitionGoes(t *testing.T) {
 	}
 }
 
-// TestMarkersThatAreNone are refused, and stop no replica.
+// Malformed markers are rejected without stopping the replica.
 func TestMarkersThatAreNone(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
@@ -232,13 +234,13 @@ func TestMarkersThatAreNone(t *testing.T) {
 		_, err := r.transact(7, &Append{Batch: good[:i:i], Header: toAppend(t, good).Header, Ended: -1})
 		require.ErrorIs(t, err, recordbatch.ErrInvalidRecord, "%d bytes", i)
 	}
-	for i := 21; i < len(good); i++ { // behind the checksum
+	for i := 21; i < len(good); i++ { // after the checksum
 		for bit := range 8 {
 			bad := bytes.Clone(good)
 			bad[i] ^= 1 << bit
 			h, err := recordbatch.ParseHeader(bad)
 			if err != nil || h.Size() != len(bad) {
-				continue // seen before it comes here
+				continue // caught by earlier validation
 			}
 			_, ended := r.partition(7).Transaction(h.ProducerID)
 			if _, err := r.transact(7, &Append{Batch: bad, Header: h, Ended: ended}); err != nil && !errors.As(err, new(*SequenceError)) && !errors.As(err, new(*TransactionError)) {
@@ -249,8 +251,8 @@ func TestMarkersThatAreNone(t *testing.T) {
 	require.NoError(t, r.partition(7).app.producers.valid())
 }
 
-// TestReadCommittedOfAReplica: readers of a replica see each committed record once and in order, and no
-// aborted one, while it applies, is replaced by Raft snapshots and compacted.
+// Readers see each committed record once and in order, and no aborted record, while the replica
+// applies entries, installs Raft snapshots and compacts.
 func TestReadCommittedOfAReplica(t *testing.T) {
 	t.Parallel()
 	const entries, snapshotEvery = 120, 40
@@ -259,7 +261,7 @@ func TestReadCommittedOfAReplica(t *testing.T) {
 	r.create(7)
 	rnd := rand.New(rand.NewPCG(1, 1))
 	var log []*Append
-	streams := map[int][]byte{} // by how much of the log they have
+	streams := map[int][]byte{} // by number of entries covered
 	open, want := map[int64][]kv{}, []kv(nil)
 	seq := map[int64]int32{}
 	for i := range entries {
@@ -326,7 +328,7 @@ func TestReadCommittedOfAReplica(t *testing.T) {
 					select {
 					case <-wake:
 					case <-done:
-						over = true // one look more
+						over = true // one more read
 					}
 				}
 			})
@@ -355,9 +357,8 @@ func TestReadCommittedOfAReplica(t *testing.T) {
 	}
 }
 
-// TestForgottenProducersAreForgottenByAll: a transaction that is refused since its producer was silent
-// for long leaves the same on a replica that goes on, on one that starts anew, and on one that had
-// forgotten the producer before.
+// A transaction that is rejected because its producer expired leaves the same state on a running
+// replica, a restarted replica, and a replica that had already expired the producer.
 func TestForgottenProducersAreForgottenByAll(t *testing.T) {
 	t.Parallel()
 	var sums [3][32]byte
@@ -385,7 +386,7 @@ func TestForgottenProducersAreForgottenByAll(t *testing.T) {
 			require.NoError(t, err)
 			r = newReplica(t, s, 16)
 		}
-		r.now = began + 1 // of a leader whose clock is behind
+		r.now = began + 1 // from a leader whose clock is behind
 		late.Ended = -1
 		require.Equal(t, base.Offset(2), r.mustTransact(7, late))
 		sums[i] = hashOf(t, s, 16, nil)

@@ -19,8 +19,8 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// TestReclaimOfReplicatedPartitions: what a trim and a drop leave to the Raft log
-// is garbage once that is shortened, and its space comes back.
+// Trimmed and dropped data that the Raft log retains becomes garbage once the log is truncated, and
+// its space is reclaimed.
 func TestReclaimOfReplicatedPartitions(t *testing.T) {
 	t.Parallel()
 	s := openSmall(t, time.Hour)
@@ -48,7 +48,7 @@ func TestReclaimOfReplicatedPartitions(t *testing.T) {
 	require.NoError(t, r.partition(1).valid())
 }
 
-// TestCheckpointOfReplicatedPartitions: a copy is a node of its own.
+// A checkpoint is an independent copy of the node.
 func TestCheckpointOfReplicatedPartitions(t *testing.T) {
 	t.Parallel()
 	fs := NewMemFS()
@@ -65,8 +65,8 @@ func TestCheckpointOfReplicatedPartitions(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
-// TestRaftSideAtOnce does at once what replication does from several goroutines,
-// for the race detector and for locks that wait for each other.
+// TestRaftConcurrentOperations runs replication's operations concurrently, to find data races and
+// deadlocks.
 func TestRaftSideAtOnce(t *testing.T) {
 	for _, apart := range []int{0, 1} {
 		t.Run(fmt.Sprintf("apart=%d", apart), func(t *testing.T) {
@@ -84,7 +84,7 @@ func testRaftSideAtOnce(t *testing.T, apart int) {
 	stop := make(chan struct{})
 	var appliers, others sync.WaitGroup
 	repeat := func(fn func() error) { others.Go(func() { repeatUntil(t, stop, fn) }) }
-	// expected are results that a caller lives with.
+	// expected filters out the errors that callers tolerate.
 	expected := func(err error) error {
 		if errors.Is(err, ErrShardImporting) || errors.As(err, new(*OffsetOutOfRangeError)) || errors.Is(err, ErrLogRange) {
 			return nil
@@ -122,7 +122,7 @@ func testRaftSideAtOnce(t *testing.T, apart int) {
 					return
 				}
 				applied.Store(uint64(at))
-				if n%50 == 30 { // a snapshot of its own replaces all
+				if n%50 == 30 { // replace the shard with its own snapshot
 					var stream bytes.Buffer
 					v, err := s.View(r.id)
 					if err == nil {
@@ -152,7 +152,7 @@ func testRaftSideAtOnce(t *testing.T, apart int) {
 		repeat(func() error {
 			if to := applied.Load(); to > 20 {
 				err := s.RemoveLogTo(r.id, 1, base.RaftIndex(to-20))
-				if errors.Is(err, ErrNotApplied) { // an import is under way
+				if errors.Is(err, ErrNotApplied) { // an import is in progress
 					err = nil
 				}
 				return err
@@ -194,7 +194,7 @@ func testRaftSideAtOnce(t *testing.T, apart int) {
 	require.NoError(t, s.Close())
 }
 
-// TestCleanableOfALoggedPartition: a compaction would find nothing to do.
+// Batches that are still in the Raft log are not cleanable.
 func TestCleanableOfALoggedPartition(t *testing.T) {
 	t.Parallel()
 	s, err := Open(Options{Dir: "log", FS: NewMemFS()})
@@ -216,8 +216,7 @@ func TestCleanableOfALoggedPartition(t *testing.T) {
 	require.Less(t, found.Bytes, p.SizeBytes())
 }
 
-// TestShardWithoutReplicaGoes: a crash may come between the removal of a replica and that of
-// its shard.
+// A crash may occur between removing a replica and removing its shard.
 func TestShardWithoutReplicaGoes(t *testing.T) {
 	t.Parallel()
 	fs := NewMemFS()
@@ -237,8 +236,7 @@ func TestShardWithoutReplicaGoes(t *testing.T) {
 	require.Equal(t, []string{"stays"}, values(t, newReplica(t, s, 17).partition(50), 0))
 }
 
-// TestNothingWaitsForALogThatIsNotHere: a leader may speak to a replica that was removed here
-// while another one of the shard is.
+// A leader may address a removed replica while the node hosts another replica of the same shard.
 func TestNothingWaitsForALogThatIsNotHere(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
@@ -255,8 +253,8 @@ func TestNothingWaitsForALogThatIsNotHere(t *testing.T) {
 	require.EqualValues(t, 2, st.RecordsRemoved)
 }
 
-// TestDamagedReplicatedBatch: what a reader gets of damaged data or a damaged
-// index is an error that says where, beside what comes before, and the way around.
+// Reading corrupt data or a corrupt index returns the preceding batches and an error with the
+// location, from which the reader can skip ahead.
 func TestDamagedReplicatedBatch(t *testing.T) {
 	t.Parallel()
 	s, err := Open(Options{Dir: "log", FS: NewMemFS(), TailCacheBytes: 1})

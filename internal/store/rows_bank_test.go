@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 )
 
-// TestRowsAtOnce: a view never has the rows of half a commit.
+// A view never shows a partial commit.
 func TestRowsAtOnce(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	ps := tables(t, s, 4)
@@ -55,8 +55,8 @@ func TestRowsAtOnce(t *testing.T) {
 	readers.Wait()
 }
 
-// transfer moves money between two accounts, in different partitions, and leaves a receipt, all or
-// nothing, as often as it takes.
+// transfer atomically moves money between two accounts in different partitions and writes a
+// receipt. It retries on conflicts.
 func transfer(t testing.TB, s *Store, ps []*Partition, rnd *rand.Rand, receipt string) (conflicts int, err error) {
 	for ; ; conflicts++ {
 		v := s.RowView()
@@ -100,8 +100,8 @@ func transfer(t testing.TB, s *Store, ps []*Partition, rnd *rand.Rand, receipt s
 	}
 }
 
-// TestRowsAfterPowerLoss: whenever the power goes, the sum is right, rows are what the records say,
-// and what was acknowledged is there.
+// After a power loss at any point, the total is correct, the rows match the records, and
+// acknowledged transfers survive.
 func TestRowsAfterPowerLoss(t *testing.T) {
 	for seed := range uint64(4) {
 		rnd := rand.New(rand.NewPCG(seed, 0))

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// BenchmarkRowCache looks up rows of 100 bytes among ten million, of which hardly any is near a processor.
+// BenchmarkRowCache looks up 100-byte rows among ten million, almost none of which is in the CPU
+// cache.
 func BenchmarkRowCache(b *testing.B) {
 	const n = 10_000_000
 	var c rowCache

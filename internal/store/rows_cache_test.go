@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// TestRowCacheModel: who looks as of a clock gets what the database has then, or nothing, whenever what was
-// read before comes into the cache.
+// A lookup at a clock returns the database's value at that clock or misses, no matter when earlier
+// reads are added to the cache.
 func TestRowCacheModel(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -23,7 +23,7 @@ func TestRowCacheModel(t *testing.T) {
 		c.init([]int64{0, 3 * rowChunkBytes, 100 * rowChunkBytes}[seed%3], func(n int) { reserved += n })
 		type version struct {
 			since uint64
-			value []byte // nil: there is none
+			value []byte // nil if the row does not exist
 		}
 		type read struct {
 			key   string
@@ -31,7 +31,7 @@ func TestRowCacheModel(t *testing.T) {
 			asOf  uint64
 		}
 		rows, clock := make(map[string][]version), uint64(1)
-		whole := []uint64{0, c.all()}[seed/3%2] // the cache begins with all rows
+		whole := []uint64{0, c.all()}[seed/3%2] // the cache starts out complete
 		at := func(key string, asOf uint64) (value []byte) {
 			for _, v := range rows[key] {
 				if v.since <= asOf {
@@ -45,7 +45,7 @@ func TestRowCacheModel(t *testing.T) {
 		hits := 0
 		for range 30_000 {
 			switch rng.IntN(10) {
-			case 0: // a commit, which some look into before it is applied
+			case 0: // a commit, with some lookups before it is applied
 				if rng.IntN(500) == 0 {
 					c.forget(clock + 1)
 				}
@@ -67,7 +67,7 @@ func TestRowCacheModel(t *testing.T) {
 				}
 				for k, v := range changes {
 					rows[k] = append(rows[k], version{clock + 1, v})
-					if rng.IntN(5) == 0 { // who has looked at the clock before and reads after
+					if rng.IntN(5) == 0 { // a reader that loads the clock before the commit and reads after it
 						late = append(late, read{k, v, clock})
 					}
 				}
@@ -94,7 +94,7 @@ func TestRowCacheModel(t *testing.T) {
 	}
 }
 
-// TestRowCacheKeepsWhatIsUsed: rows that are asked for again stay when others come.
+// Rows that are read again survive eviction.
 func TestRowCacheKeepsWhatIsUsed(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -112,9 +112,8 @@ func TestRowCacheKeepsWhatIsUsed(t *testing.T) {
 	}
 }
 
-// TestRowCacheHasAll: of a table that was empty when somebody looked into it first all rows are in memory, until
-// there is no more room; then, and when the store is opened again, the database is asked. What is told of a key is
-// the same all the time.
+// If a table was empty at its first lookup, the cache holds all its rows until it is full. After
+// that, and after a reopen, lookups go to the database. The results are the same throughout.
 func TestRowCacheHasAll(t *testing.T) {
 	t.Parallel()
 	disk := NewMemFS()

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 )
 
-// rowsOf returns the newest committed record of each key that has a value, in the order of keys.
+// rowsOf returns the latest committed record of each key, excluding tombstones, in key order.
 func (m *txnModel) rowsOf() []kv {
 	newest := map[string]kv{}
 	counts := m.counts()
@@ -33,7 +33,7 @@ func (m *txnModel) rowsOf() []kv {
 	return slices.SortedFunc(maps.Values(newest), func(a, b kv) int { return cmp.Compare(a.key, b.key) })
 }
 
-// checkRows compares a partition's rows with the model: all, those of a range, and one.
+// checkRows compares a full scan, a range scan and a lookup with the model.
 func (m *txnModel) checkRows(r *rand.Rand, p *Partition) (err error) {
 	v := p.store.RowView()
 	defer func() { err = errors.Join(err, v.Close()) }()
@@ -71,8 +71,8 @@ func readRows(v *RowView, p *Partition, from, to []byte) (out []kv, err error) {
 	return out, nil
 }
 
-// TestRowsMetamorphic is TestTransactionsMetamorphic with a partition that keeps rows, from time to
-// time, which are what the newest committed records say, whatever happens.
+// TestRowsMetamorphic is TestTransactionsMetamorphic with rows toggled on and off. The rows must
+// always match the latest committed records.
 func TestRowsMetamorphic(t *testing.T) {
 	forSeeds(t, func(t *testing.T, seed uint64) {
 		x := &txnRun{t: t, r: rand.New(rand.NewPCG(seed, 3)), disk: faultdisk.NewMem(), now: time.UnixMilli(1_700_000_000_000)}
@@ -94,7 +94,7 @@ func TestRowsMetamorphic(t *testing.T) {
 	})
 }
 
-// keepRows mostly turns rows on.
+// keepRows enables or, less often, disables rows.
 func (x *txnRun) keepRows() {
 	x.rows = x.r.IntN(3) > 0
 	x.say("rows %v", x.rows)

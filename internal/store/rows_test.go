@@ -34,7 +34,7 @@ func tables(t testing.TB, s *Store, n int) []*Partition {
 	return ps
 }
 
-// put appends records to a partition: keys and values in turn, "-" deletes.
+// put appends records to a partition. kvs alternates keys and values; the value "-" deletes.
 func put(t testing.TB, p *Partition, kvs ...string) *Append {
 	t.Helper()
 	a := keyed(t, nobody, 1, pairs(kvs)...)
@@ -77,7 +77,7 @@ func TestRowsAsOfThen(t *testing.T) {
 	require.ErrorIs(t, err, ErrClosed)
 }
 
-// TestRowsOfARecord: a row has all that its record has, with the time that the log gave it.
+// A row has all the fields of its record, with the log append time.
 func TestRowsOfARecord(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p := tables(t, s, 1)[0]
@@ -110,7 +110,7 @@ func TestRowsOfARecord(t *testing.T) {
 	require.EqualValues(t, 3, r.Offset)
 }
 
-// TestRowsPages: what is read in several pieces is as of one moment.
+// A scan over several pages is consistent as of one point in time.
 func TestRowsPages(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p := tables(t, s, 2)[0]
@@ -132,14 +132,13 @@ func TestRowsPages(t *testing.T) {
 	require.Equal(t, n, i)
 }
 
-// TestRowsDecideCommits: a commit that was decided on rows, or on all of a partition, is refused if
-// they have changed.
+// A commit that read rows, or a whole partition, is rejected if they have changed.
 func TestRowsDecideCommits(t *testing.T) {
 	for _, c := range []struct {
 		name    string
-		between []string // what is put into the partition, which has a and b
+		between []string // written after the read; the partition starts with a and b
 		trimTo  base.Offset
-		key     string // that is read; "" is a range
+		key     string // the key that is read; "" reads a range
 		refused bool
 	}{
 		{name: "nothing", key: "a"},
@@ -195,7 +194,7 @@ func TestRowsDecideCommits(t *testing.T) {
 	}
 }
 
-// TestRowIsDurable: a row is told once it is durable, and a RowView says when that is so.
+// Partition.Row returns only durable rows, and RowView.Durable waits for durability.
 func TestRowIsDurable(t *testing.T) {
 	disk := faultdisk.New(1)
 	s, err := Open(Options{Dir: "log", FS: disk.FS()})
@@ -212,7 +211,7 @@ func TestRowIsDurable(t *testing.T) {
 	require.Equal(t, "2", rowValue(t, v, p, "k"), "a view is ahead")
 	var repaired atomic.Bool
 	go func() {
-		for range 1000 { // long enough for who does not wait
+		for range 1000 { // long enough for a call that does not wait to return
 			runtime.Gosched()
 		}
 		repaired.Store(true)
@@ -227,7 +226,7 @@ func TestRowIsDurable(t *testing.T) {
 	require.NoError(t, errors.Join(<-stored, a.Err, v.Close(), s.Close()))
 }
 
-// TestRowsRefuse has what is no use of rows.
+// TestRowsRejectMisuse covers invalid uses of rows.
 func TestRowsRefuse(t *testing.T) {
 	clock := &movingClock{}
 	s, err := Open(Options{Dir: "log", FS: NewMemFS(), Clock: clock})
@@ -278,7 +277,7 @@ func TestRowsRefuse(t *testing.T) {
 	require.NoError(t, v.Close())
 }
 
-// movingClock is ahead of the system's.
+// movingClock runs ahead of the system clock.
 type movingClock struct {
 	base.SystemClock
 	ahead atomic.Int64
@@ -330,8 +329,8 @@ func FuzzRow(f *testing.F) {
 	})
 }
 
-// TestRowsBuiltMeanwhile: rows of what was stored before are made while others append, delete, compact
-// and trim; and after a power loss amid that, too.
+// Rows for existing records are built correctly during concurrent appends, deletes, compactions and
+// trims, and after a power loss during the build.
 func TestRowsBuiltMeanwhile(t *testing.T) {
 	for seed := range uint64(4) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
@@ -403,7 +402,7 @@ func TestRowsBuiltMeanwhile(t *testing.T) {
 	}
 }
 
-// TestRowsGo: what is deleted, trimmed or turned off leaves nothing.
+// Deleting, trimming or disabling rows leaves nothing on disk.
 func TestRowsGo(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p := tables(t, s, 2)[0]
@@ -437,7 +436,7 @@ func TestRowsGo(t *testing.T) {
 	require.Zero(t, countRows(t, p))
 }
 
-// TestRowsThatWereRead: damage that a reader meets costs the rows until they are made anew.
+// Corruption found by a reader makes the rows unavailable until they are rebuilt.
 func TestRowsThatWereRead(t *testing.T) {
 	for _, read := range []func(v *RowView, p *Partition) error{
 		func(_ *RowView, p *Partition) error { _, _, err := p.Row([]byte("a")); return err },
@@ -461,7 +460,7 @@ func TestRowsThatWereRead(t *testing.T) {
 	}
 }
 
-// TestRowsOfDamagedRecords: a partition with a damaged batch is used on, without rows.
+// A partition with a corrupt batch stays usable, without rows.
 func TestRowsOfDamagedRecords(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p := openPartitions(t, s, 1)[0]
@@ -479,7 +478,7 @@ func TestRowsOfDamagedRecords(t *testing.T) {
 	checkFold(t, p)
 }
 
-// TestRowsLost: rows that cannot be read do no harm to a marker, and are made anew.
+// Unreadable rows do not make a marker fail, and are rebuilt.
 func TestRowsLost(t *testing.T) {
 	fs := NewMemFS()
 	s := openMem(t, fs)

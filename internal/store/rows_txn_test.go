@@ -36,7 +36,7 @@ func endTransaction(t testing.TB, p *Partition, producer int64, ended base.Offse
 	return a
 }
 
-// TestRowsOfTransactionsInOneCommit: of two transactions that a commit ends, each has its own rows.
+// Two transactions that end in the same commit each resolve only their own rows.
 func TestRowsOfTransactionsInOneCommit(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p := tables(t, s, 1)[0]
@@ -63,7 +63,7 @@ func TestRowsOfTransactionsInOneCommit(t *testing.T) {
 	require.Equal(t, []kv{{"b", "2", 3}, {"c", "2", 4}}, got)
 }
 
-// TestRowsTooLarge: neither a call nor a transaction brings more rows than a commit can hold.
+// Neither a call nor a transaction can write more rows than a commit can hold.
 func TestRowsTooLarge(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	s.rows.bytesMax = 150
@@ -93,7 +93,7 @@ func TestRowsTooLarge(t *testing.T) {
 	checkFold(t, ps[0])
 }
 
-// TestRowsOfATransactionThatEnds: one that ends while the rows of its records are made is looked at anew.
+// If a transaction ends while the rows of its records are being built, the records are read again.
 func TestRowsOfATransactionThatEnds(t *testing.T) {
 	for _, commit := range []bool{false, true} {
 		s := openMem(t, NewMemFS())
@@ -110,7 +110,7 @@ func TestRowsOfATransactionThatEnds(t *testing.T) {
 		require.False(t, done)
 		require.NoError(t, p.KeepRows(true))
 		checkFold(t, p)
-		require.Equal(t, map[bool]int{false: 2, true: 3}[commit], countRows(t, p), "with what is known of them all")
+		require.Equal(t, map[bool]int{false: 2, true: 3}[commit], countRows(t, p), "including the rowsState")
 	}
 }
 
