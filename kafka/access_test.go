@@ -23,19 +23,19 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// guardedNode is a node whose listener has an access.Policy. It does whatever it is asked for, and
-// remembers what that was: nothing, if a client had no right.
+// guardedNode is a node whose listener has an access.Policy. Its backend accepts and records every
+// operation, so tests can check that a denied request has no effect.
 type guardedNode struct {
 	*fakeNode
 	topic  *fakeTopic
 	server *Server
-	logged bytes.Buffer // read it when nobody asks
+	logged bytes.Buffer // read only while no request is in flight
 
 	mu   sync.Mutex
 	done []string
 }
 
-// newGuarded serves a topic "t" with a partition and a group "g" to a client that has not logged in.
+// newGuarded serves a one-partition topic "t" and a group "g" to an unauthenticated client.
 func newGuarded(t testing.TB, p *access.Policy) *guardedNode {
 	fc := newFakeCluster(t, Limits{})
 	fc.makesTopics = true
@@ -62,7 +62,7 @@ func (n *guardedNode) do(what string, args ...any) {
 	n.done = append(n.done, fmt.Sprintf(what, args...))
 }
 
-// did returns what was done since it was asked last.
+// did returns the operations recorded since the last call.
 func (n *guardedNode) did() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -140,7 +140,8 @@ func (n *guardedNode) AlterReassignments(_ context.Context, list []Reassignment,
 	return make([]error, len(list)), nil
 }
 
-// ServeGroup knows every group, and each has a member that consumes the topic t and offsets of it.
+// ServeGroup treats every group as existing, with one member that consumes topic t and has
+// committed offsets for it.
 func (n *guardedNode) ServeGroup(_ context.Context, _ Client, req kmsg.Request) kmsg.Response {
 	asked := func(what any) {
 		if v := reflect.ValueOf(what); v.Kind() != reflect.Slice || v.Len() > 0 {
@@ -200,7 +201,7 @@ func (n *guardedNode) ServeGroup(_ context.Context, _ Client, req kmsg.Request) 
 	return req.ResponseKind()
 }
 
-// rightOf reads a rule for everybody, "read on topic:t".
+// parsePermission parses a permission such as "read on topic:t" into an ACL for all users.
 func rightOf(t testing.TB, text string) access.Rule {
 	op, resource, _ := strings.Cut(text, " on ")
 	r := access.Rule{User: access.Everybody, Host: access.AnyHost}
@@ -212,7 +213,7 @@ func rightOf(t testing.TB, text string) access.Rule {
 	return r
 }
 
-// allowEach is a Policy.Allow.
+// allowEach builds a Policy.Allow from a per-action predicate.
 func allowEach(allow func(a access.Action) bool) func(context.Context, access.Identity, string, []access.Action) []bool {
 	return func(_ context.Context, _ access.Identity, _ string, actions []access.Action) []bool {
 		all := make([]bool, len(actions))
@@ -223,25 +224,27 @@ func allowEach(allow func(a access.Action) bool) func(context.Context, access.Id
 	}
 }
 
-// guarded is a request and the rights that it takes.
+// guarded is a request and the permissions that it requires.
 type guarded struct {
-	name string // besides the API's, where that has several
+	name string // distinguishes several cases of one API
 	req  func(n *guardedNode) kmsg.Request
-	// with are rights that it takes besides.
+	// with lists permissions that are required in addition.
 	with string
-	// rights are those that each alone are enough, with with. Empty: none is needed.
+	// rights lists permissions of which any one suffices, together with those in with. If empty,
+	// none is needed.
 	rights string
-	// code is what it is answered without; None: what cannot be seen is left out.
+	// code is the error code without permission. None means that unauthorized resources are
+	// filtered out.
 	code Code
 }
 
-// enough reports whether a right will do, together with those of with.
+// enough reports whether a permission suffices, together with those in with.
 func (g *guarded) enough(right string) bool {
 	return g.rights == "" || slices.Contains(strings.Split(g.rights, ", "), right)
 }
 
-// wrong tells how the answer to who has a right, and those of with, differs from what is written here;
-// "" if it does not.
+// wrong describes how the response to a client with a permission, plus those in with, differs from
+// the expectation. It returns "" if it matches.
 func (g *guarded) wrong(t testing.TB, right string, resp kmsg.Response) string {
 	codes := refusalCodes(resp)
 	first, _, _ := strings.Cut(g.rights, ", ")
@@ -259,14 +262,14 @@ func (g *guarded) wrong(t testing.TB, right string, resp kmsg.Response) string {
 	return ""
 }
 
-// guardedAPIs has the requests of each API.
+// guardedAPIs holds the test requests of each API.
 var guardedAPIs = map[kmsg.Key][]guarded{
 	kmsg.ApiVersions:      {{req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrApiVersionsRequest() }}},
-	kmsg.SASLHandshake:    nil, // it is about who the client is
+	kmsg.SASLHandshake:    nil, // authentication, not authorization
 	kmsg.SASLAuthenticate: nil,
 	kmsg.DescribeUserSCRAMCredentials: {{rights: describesCluster, code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
-		req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "u"}} // without, Apache Kafka 4.3.1 never answers who has no right
+		req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "u"}} // without a user, Apache Kafka 4.3.1 never responds to an unauthorized client
 		return req
 	}}},
 	kmsg.AlterUserSCRAMCredentials: {{rights: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
@@ -479,14 +482,14 @@ var guardedAPIs = map[kmsg.Key][]guarded{
 	kmsg.UnregisterBroker: {{rights: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrUnregisterBrokerRequest() }}},
 }
 
-// What implies Describe, of a topic, a group and the cluster.
+// The permissions that imply Describe on a topic, a group and the cluster.
 const (
 	describesT       = "describe on topic:t, read on topic:t, write on topic:t, delete on topic:t, alter on topic:t"
 	describesG       = "describe on group:g, read on group:g, write on group:g, delete on group:g, alter on group:g"
 	describesCluster = "describe on cluster, read on cluster, write on cluster, delete on cluster, alter on cluster"
 )
 
-// emptyBatch is none: whoever may produce is told so.
+// emptyBatch is an invalid batch, for which an authorized producer gets a validation error.
 var emptyBatch = make([]byte, 61)
 
 func metadataOf(topics []kmsg.MetadataRequestTopic) *kmsg.MetadataRequest {
@@ -547,7 +550,7 @@ func alterConfig(kind kmsg.ConfigResourceType, name, property, value string) fun
 	}
 }
 
-// refusals returns the codes of an answer that are about rights.
+// authzErrorCodes returns the authorization error codes in a response.
 func refusalCodes(resp kmsg.Response) (codes []Code) {
 	var look func(v reflect.Value)
 	look = func(v reflect.Value) {
@@ -569,7 +572,7 @@ func refusalCodes(resp kmsg.Response) (codes []Code) {
 	return codes
 }
 
-// tells reports whether an answer has what a right is about: the topic t or the group g.
+// reveals reports whether a response contains a permission's resource: topic t or group g.
 func tells(t testing.TB, resp kmsg.Response, right string) bool {
 	text, err := json.Marshal(resp)
 	require.NoError(t, err)
@@ -577,7 +580,8 @@ func tells(t testing.TB, resp kmsg.Response, right string) bool {
 	return bytes.Contains(text, []byte(`"`+name+`"`))
 }
 
-// singleRights are all that are about what the requests of guardedAPIs name, and first none, "".
+// allPermissions returns "" (no permission), followed by every permission on the resources in
+// guardedAPIs.
 func singleRights() []string {
 	rights := []string{""}
 	for op := kmsg.ACLOperationRead; op <= kmsg.ACLOperationIdempotentWrite; op++ {
@@ -588,8 +592,8 @@ func singleRights() []string {
 	return rights
 }
 
-// Each API asks for the rights of the table in Kafka's documentation, and for no other: here each
-// is asked with every single right that there is. Who has none is told nothing, and changes nothing.
+// Each API requires exactly the permissions listed in Kafka's documentation. The test sends each
+// request with every single permission. An unauthorized client learns nothing and changes nothing.
 func TestEachAPIAsksForRights(t *testing.T) {
 	var now atomic.Pointer[access.Rules]
 	program := newGuarded(t, &access.Policy{Allow: func(_ context.Context, who access.Identity, host string, actions []access.Action) (all []bool) {
@@ -603,7 +607,7 @@ func TestEachAPIAsksForRights(t *testing.T) {
 	for i := range apis {
 		key := apis[i].Key
 		cases, ok := guardedAPIs[key]
-		require.True(t, ok, "guardedAPIs lacks %s: which rights does it take?", key.Name())
+		require.True(t, ok, "guardedAPIs lacks %s: which permissions does it require?", key.Name())
 		for _, one := range cases {
 			about := key.Name() + " " + one.name
 			var with []access.Rule
@@ -621,7 +625,7 @@ func TestEachAPIAsksForRights(t *testing.T) {
 				stored.storeRules(t, list)
 				for n, c := range clients {
 					if n == program && key == kmsg.InitProducerID && right == "write on topic:new" {
-						continue // a function is asked about the topics that there are
+						continue // the callback is only asked about existing topics
 					}
 					req := one.req(n)
 					req.SetVersion(max(req.GetVersion(), apis[i].Min))
@@ -636,7 +640,7 @@ func TestEachAPIAsksForRights(t *testing.T) {
 	}
 }
 
-// storeRules makes these the only ones that are stored.
+// storeRules replaces all stored ACLs.
 func (n *guardedNode) storeRules(t testing.TB, rules []access.Rule) {
 	all := access.Filter{Type: kmsg.ACLResourceTypeAny, Pattern: kmsg.ACLResourcePatternTypeAny, Operation: kmsg.ACLOperationAny, Permission: kmsg.ACLPermissionTypeAny}
 	require.NoError(t, n.Book().DeleteRules(t.Context(), []access.Filter{all})[0].Err)
@@ -645,7 +649,7 @@ func (n *guardedNode) storeRules(t testing.TB, rules []access.Rule) {
 	}
 }
 
-// Who may not describe a topic does not learn whether there is one.
+// A client without Describe on a topic cannot learn whether it exists.
 func TestHiddenTopicsAreAsMissing(t *testing.T) {
 	n := newGuarded(t, &access.Policy{Rules: access.NewRules(nil)})
 	c := n.dial(t)

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// creation is an ACL for everybody on a resource, as people write it.
+// creation returns an ACL for all users on a resource given in text form.
 func creation(t testing.TB, resource string, op kmsg.ACLOperation) kmsg.CreateACLsRequestCreation {
 	r, err := access.ParseResource(resource)
 	require.NoError(t, err)
@@ -20,7 +20,7 @@ func creation(t testing.TB, resource string, op kmsg.ACLOperation) kmsg.CreateAC
 	return a
 }
 
-// describeAll asks for all ACLs.
+// describeAll returns a request for all ACLs.
 func describeAll(version int16) *kmsg.DescribeACLsRequest {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.Version, req.ResourceType, req.Operation, req.PermissionType = version, kmsg.ACLResourceTypeAny, kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
@@ -120,7 +120,8 @@ func TestCreateACLsRefuses(t *testing.T) {
 	}
 }
 
-// Where the stored rules do not count they cannot be changed, and those that count are told.
+// If the policy overrides the stored ACLs, they cannot be changed, and DescribeACLs returns the
+// ACLs in effect.
 func TestACLsThatAreFixed(t *testing.T) {
 	for name, p := range map[string]*access.Policy{
 		"rules":      {Rules: access.NewRules([]access.Rule{rightOf(t, "all on cluster"), rightOf(t, "read on topic:orders-*")})},
@@ -143,7 +144,7 @@ func TestACLsThatAreFixed(t *testing.T) {
 	}
 }
 
-// ACLs that Kafka stores are stored, described and deleted as they were written.
+// ACLs that Kafka accepts are stored, described and deleted unchanged.
 func TestACLsThatKafkaStores(t *testing.T) {
 	c := newGuarded(t, &access.Policy{SuperUsers: []string{access.Anonymous.User}}).dial(t)
 	for _, change := range []func(a *kmsg.CreateACLsRequestCreation){

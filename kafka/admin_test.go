@@ -48,7 +48,7 @@ func TestReassignments(t *testing.T) {
 			for i, p := range resp.Topics[0].Partitions {
 				require.EqualValues(t, i, p.Partition)
 				require.EqualValues(t, tt.want[i], p.ErrorCode)
-				require.Equal(t, tt.want[i] != None, p.ErrorMessage != nil, "the reason is told")
+				require.Equal(t, tt.want[i] != None, p.ErrorMessage != nil, "an error has a message")
 			}
 			require.Len(t, resp.Topics[0].Partitions, len(tt.want))
 		})
@@ -70,7 +70,7 @@ func TestReassignments(t *testing.T) {
 	moving = ask[*kmsg.ListPartitionReassignmentsResponse](c, list).Topics
 	require.Len(t, moving[0].Partitions, 1)
 	list.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{}
-	require.Empty(t, ask[*kmsg.ListPartitionReassignmentsResponse](c, list).Topics, "none are asked for")
+	require.Empty(t, ask[*kmsg.ListPartitionReassignmentsResponse](c, list).Topics, "no partitions were requested")
 
 	twice := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
@@ -82,7 +82,7 @@ func TestReassignments(t *testing.T) {
 	}
 }
 
-// TestPartitionShards: a topic tells its partitions' shards to who asks for them by name.
+// A topic's partition shards are described only if the property is requested by name.
 func TestPartitionShards(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	shared, alone := fc.addTopic(t, "shared", 2, 2), fc.addTopic(t, "alone", 2, 2)
@@ -142,7 +142,7 @@ func TestElectLeaders(t *testing.T) {
 		require.EqualValues(t, 2, resp.Topics[0].Partitions[0].Partition)
 		require.Empty(t, elect(version, 0).Topics)
 	}
-	for _, kind := range []int8{1, 2, -1} { // what the backend refuses, and what there is not
+	for _, kind := range []int8{1, 2, -1} { // a type that the backend rejects, and unknown types
 		resp := elect(2, kind, some(0))
 		require.EqualValues(t, InvalidRequest, resp.ErrorCode)
 		require.EqualValues(t, InvalidRequest, resp.Topics[0].Partitions[0].ErrorCode)
@@ -235,7 +235,7 @@ func TestDescribeTopicPartitions(t *testing.T) {
 	_, parts = all(2, cursor("t3", 2), "t1", "t3", "t4")
 	require.Equal(t, []string{"t3-2", "t4-0", "t4-1", "t4-2"}, parts)
 	_, parts = all(100, cursor("t31", 2), "t3", "t4")
-	require.Equal(t, want[12:], parts, "a cursor of what is gone goes on behind it")
+	require.Equal(t, want[12:], parts, "a cursor at a deleted topic resumes after it")
 	_, parts = all(100, cursor("t4", 99))
 	require.Empty(t, parts)
 	_, parts = all(100, cursor("t4", -1))

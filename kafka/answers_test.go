@@ -7,7 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Everybody may do everything, and is told so on demand, in Kafka's numbers (KIP-430).
+// Without an authorizer, all operations are reported as authorized on request, in Kafka's encoding
+// (KIP-430).
 func TestAuthorizedOperations(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	name, missing := fc.addTopic(t, "t", 1, 1).name, "missing"
@@ -37,7 +38,7 @@ func TestAuthorizedOperations(t *testing.T) {
 	require.EqualValues(t, 3576, ask[*kmsg.DescribeTopicPartitionsResponse](c, partitions).Topics[0].AuthorizedOperations)
 }
 
-// Tools read Kafka's version from the features (KIP-584).
+// Tools infer the Kafka version from the features (KIP-584).
 func TestFeatures(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	req := kmsg.NewPtrApiVersionsRequest()
@@ -56,8 +57,8 @@ func TestFeatures(t *testing.T) {
 	require.Equal(t, map[string]int16{"metadata.version": 27, "group.version": 1}, levels)
 }
 
-// An offset comes with the leader epoch of its record, the end with that of now; an epoch that has
-// not begun has no end.
+// An offset is returned with its record's leader epoch, and the log end with the current epoch. A
+// future epoch has no end offset.
 func TestOffsetsWithTheirEpochs(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 1)
@@ -67,7 +68,7 @@ func TestOffsetsWithTheirEpochs(t *testing.T) {
 		req.Version, req.Topics[0].Partitions[0].Timestamp = version, timestamp
 		return ask[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions[0]
 	}
-	require.Zero(t, list(10, offsetEarliest).LeaderEpoch, "an empty log has the epoch of now")
+	require.Zero(t, list(10, offsetEarliest).LeaderEpoch, "an empty log has the current epoch")
 	c.produce(topic, 0, 2)
 	fc.lead(topic, 0, 1)
 	fc.lead(topic, 0, 1)

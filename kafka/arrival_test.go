@@ -36,7 +36,7 @@ func TestPooledClientModel(t *testing.T) {
 	}
 }
 
-// Requests that a client pipelines behind one that may be late are all answered, in order.
+// Requests pipelined behind a possibly late request all get responses, in order.
 func TestPipelinedRequestsOverOlderConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newPooledClient(t, 0)
@@ -156,7 +156,8 @@ func (c *pooledClient) step() {
 	require.Equal(c.t, c.want, c.state())
 }
 
-// nextOfTransaction returns a request of the first version of transactions and expects its effect.
+// nextOfTransaction returns the next request of transaction protocol version 1 and records its
+// expected effect.
 func (c *pooledClient) nextOfTransaction() kmsg.Request {
 	switch ongoing, n := c.want.txn == "Ongoing", c.rng.IntN(8); {
 	case ongoing && n < 3:
@@ -178,7 +179,7 @@ func (c *pooledClient) nextOfTransaction() kmsg.Request {
 		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{c.rng.Int32N(2)}}}}
 }
 
-// send sends requests until one is answered. The network holds back the attempts before that one.
+// send sends requests until one gets a response. The network delays the earlier attempts.
 func (c *pooledClient) send(next func() kmsg.Request) {
 	for {
 		for len(c.pool) < 3 {
@@ -201,7 +202,7 @@ func (c *pooledClient) send(next func() kmsg.Request) {
 	}
 }
 
-// deliver lets abandoned requests arrive. The end of their connection follows with a delay.
+// deliver delivers abandoned requests. The disconnect follows after a delay.
 func (c *pooledClient) deliver(i int) {
 	h := c.held[i]
 	c.held = slices.Delete(c.held, i, i+1)

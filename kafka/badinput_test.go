@@ -43,15 +43,16 @@ func TestBadFrames(t *testing.T) {
 		"tag count 2^32-1": append(size(15), 0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f),
 		"array of max":     append(size(14), 0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff),
 		"array of -2":      append(size(14), 0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xfe),
-		// Metadata 12: compact arrays, whose count is one more.
+		// Metadata v12 has compact arrays, which encode the count plus one.
 		"overlong varint":                     append(size(22), 0, 3, 0, 12, 0, 0, 0, 1, 0xff, 0xff, 0, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 1),
 		"array of as many as there are bytes": append(size(20), 0, 3, 0, 12, 0, 0, 0, 1, 0xff, 0xff, 0, 9, 0, 0, 0, 0, 0, 0, 0, 0),
-		// OffsetFetch 1: a group, an array of one topic, and in it one of max.
+		// OffsetFetch v1: a group and an array of one topic, whose partition array has the maximum
+		// count.
 		"array of max in an array": append(size(24), 0, 9, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 'g', 0, 0, 0, 1, 0, 1, 't', 0x7f, 0xff, 0xff, 0xff),
 		"nothing":                  nil,
 	}
 	kafkatest.WithGoodClient(t, addr, "t", kafkatest.HeldMax, func() {
-		zeros := kafkatest.Dial(t, addr) // a Produce of nothing with acks=0; what follows it is ignored
+		zeros := kafkatest.Dial(t, addr) // an empty Produce with acks=0; trailing bytes are ignored
 		_, err := zeros.Write(append(size(64), make([]byte, 64)...))
 		require.NoError(t, err)
 		require.NotEmpty(t, zeros.Ask(kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse).ApiKeys)
@@ -94,7 +95,7 @@ func TestBadFrames(t *testing.T) {
 	})
 }
 
-// A version of ApiVersions that is unknown is answered, and the connection goes on.
+// An unknown ApiVersions version gets a response, and the connection stays open.
 func TestUnknownApiVersions(t *testing.T) {
 	addr := leattest.ServeKafka(t, leattest.New(t))
 	c := kafkatest.Dial(t, addr)
@@ -109,7 +110,7 @@ func TestUnknownApiVersions(t *testing.T) {
 	require.Zero(t, c.Ask(req).(*kmsg.ApiVersionsResponse).ErrorCode)
 }
 
-// Names that Kafka does not allow get its error, wherever they are sent, and make nothing.
+// In every API, an invalid name gets Kafka's error and creates nothing.
 func TestBadNames(t *testing.T) {
 	log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.AutoCreateTopics = true }))
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
@@ -150,14 +151,14 @@ func TestBadNames(t *testing.T) {
 		}
 		require.ErrorIs(t, commit("g", strings.Repeat("x", 32_000)), kerr.OffsetMetadataTooLarge)
 		require.NoError(t, commit("../g", ""), "a group may have any name")
-		require.NoError(t, commit("", ""), "and consumers without a group none")
+		require.NoError(t, commit("", ""), "the empty group ID is allowed for consumers without a group")
 	})
 	topics, err := log.Topics(t.Context())
 	require.NoError(t, err)
 	require.Len(t, topics, 2) // t and __consumer_offsets
 }
 
-// What a request names many times is answered once.
+// Duplicate entries in a request appear once in the response.
 func TestRepeatedNames(t *testing.T) {
 	log := leattest.New(t)
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 100})

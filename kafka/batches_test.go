@@ -20,7 +20,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// sealed is a batch of n records, changed and sealed anew.
+// sealed returns a batch of n records, modified by change and resealed.
 func sealed(t testing.TB, codec recordbatch.Codec, n int, change func(b []byte)) []byte {
 	var b recordbatch.Builder
 	b.Reset(nil)
@@ -40,7 +40,7 @@ func sealed(t testing.TB, codec recordbatch.Codec, n int, change func(b []byte))
 func TestBadBatches(t *testing.T) {
 	testenv.Sequential(t)
 	log := leattest.New(t)
-	const maxMessage = 6 << 20 // 100 MiB of zeros are 4.7 MiB for snappy
+	const maxMessage = 6 << 20 // snappy compresses 100 MiB of zeros to 4.7 MiB
 	topic, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 2, MaxMessageBytes: maxMessage})
 	require.NoError(t, err)
 	addr := leattest.ServeKafka(t, log)
@@ -88,8 +88,8 @@ func TestBadBatches(t *testing.T) {
 		require.NoError(t, b.Append(time.Now().UnixMilli(), nil, make([]byte, 100<<20), nil))
 		bomb, err := b.Finish(recordbatch.FinishOptions{Codec: codec, ProducerID: -1})
 		require.NoError(t, err)
-		bomb = bytes.Clone(bomb) // without the memory of b
-		require.Less(t, len(bomb), maxMessage, "%v: it would be refused for its own size", codec)
+		bomb = bytes.Clone(bomb) // drop b's large buffer
+		require.Less(t, len(bomb), maxMessage, "%v: the compressed size alone would be rejected", codec)
 		some := sealed(t, codec, 50, nil)
 		cases = append(cases,
 			badBatch{codec.String() + ", a bomb", bomb, kerr.MessageTooLarge},
@@ -110,14 +110,14 @@ func TestBadBatches(t *testing.T) {
 		req.Topics = append(req.Topics, rt)
 		return req
 	}
-	// A bomb is unpacked up to the limit, into the memory that there is for each processor.
+	// A decompression bomb expands up to the limit, in one buffer per processor.
 	unpacked := int64(runtime.GOMAXPROCS(0)) * recordbatch.DefaultMaxDecompressedBytes
 	kafkatest.WithGoodClient(t, addr, "t", unpacked+kafkatest.HeldMax, func() {
 		for _, tt := range cases {
 			resp := c.Ask(produce(-1, 1, tt.batch)).(*kmsg.ProduceResponse)
 			ps := resp.Topics[0].Partitions
 			require.ErrorIs(t, kerr.ErrorForCode(ps[1].ErrorCode), tt.want, tt.name)
-			require.Zero(t, ps[0].ErrorCode, "%s: the other partition suffers", tt.name)
+			require.Zero(t, ps[0].ErrorCode, "%s: the other partition failed too", tt.name)
 			require.NotNil(t, ps[1].ErrorMessage)
 		}
 		for partition, want := range map[int32]error{-1: kerr.UnknownTopicOrPartition, 2: kerr.UnknownTopicOrPartition, 1 << 30: kerr.UnknownTopicOrPartition} {
@@ -131,7 +131,7 @@ func TestBadBatches(t *testing.T) {
 		resp = c.Ask(old).(*kmsg.ProduceResponse)
 		require.ErrorIs(t, kerr.ErrorForCode(resp.Topics[0].Partitions[1].ErrorCode), kerr.UnsupportedVersion)
 
-		// acks=0 has no answer that could tell: the connection is closed.
+		// With acks=0 there is no response, so the connection is closed.
 		_, err := c.Write(kafkatest.Frame(produce(0, 1, flipped)))
 		require.NoError(t, err)
 		c.AwaitClosed()
@@ -143,8 +143,8 @@ func TestBadBatches(t *testing.T) {
 	require.Less(t, info.HighWatermark, leat.Offset(1_000_000)) // only what the good client wrote
 }
 
-// An idempotent producer's retry gets its first offset, a gap and an old epoch are
-// refused.
+// An idempotent producer's retry gets its original offset. A sequence gap and a stale epoch are
+// rejected.
 func TestSequences(t *testing.T) {
 	log := leattest.New(t)
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
@@ -186,8 +186,8 @@ func TestSequences(t *testing.T) {
 	}
 }
 
-// What a Produce is told of times: every record that was refused, with why (KIP-467), and for a
-// retry the time that is stored. Records from before 1970 are stored and found.
+// A Produce response lists each record rejected for its timestamp, with the reason (KIP-467), and a
+// retry gets the stored append time. Records from before 1970 are stored and found.
 func TestTimestamps(t *testing.T) {
 	log := leattest.New(t)
 	ctx := kafkatest.Context(t)
@@ -225,7 +225,7 @@ func TestTimestamps(t *testing.T) {
 	first := produce("dated", 5, 6)
 	require.Zero(t, first.ErrorCode)
 	require.GreaterOrEqual(t, first.LogAppendTime, now)
-	for time.Now().UnixMilli() == first.LogAppendTime { // the clock moves on by itself
+	for time.Now().UnixMilli() == first.LogAppendTime { // wait for the clock to advance
 	}
 	retry := produce("dated", 5, 6)
 	require.Equal(t, first.BaseOffset, retry.BaseOffset)
@@ -249,8 +249,7 @@ func TestTimestamps(t *testing.T) {
 	}
 }
 
-// A topic that compresses, and one that dates records itself, get what they want from
-// every client.
+// A topic's compression.type and LogAppendTime apply to every client's batches.
 func TestTopicRules(t *testing.T) {
 	log := leattest.New(t)
 	ctx := kafkatest.Context(t)
@@ -285,8 +284,8 @@ func TestTopicRules(t *testing.T) {
 	}
 }
 
-// A batch that unpacks to more than the listener would take, which the program itself wrote,
-// is found by time all the same.
+// A lookup by timestamp works in a batch that was written in-process and exceeds the listener's
+// decompression limit.
 func TestTimeOfLargeBatch(t *testing.T) {
 	ctx := kafkatest.Context(t)
 	log := leattest.New(t)

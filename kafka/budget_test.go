@@ -38,8 +38,8 @@ func TestBudgetInLine(t *testing.T) {
 			defer mu.Unlock()
 			return slices.Clone(order)
 		}
-		wait("large", 100) // as much as there is
-		wait("small", 1)   // would fit, and waits for its turn
+		wait("large", 100) // capped at the total
+		wait("small", 1)   // would fit, but waits in FIFO order
 		require.False(t, b.try(1))
 		require.Empty(t, got())
 		b.release(8)
@@ -78,7 +78,7 @@ func TestBudgetGivenUp(t *testing.T) {
 		synctest.Wait()
 		cancel(cause)
 		require.ErrorIs(t, <-failed, cause)
-		<-behind // who stands behind goes on
+		<-behind // the next waiter proceeds
 		b.release(10)
 		require.True(t, b.try(10))
 	})

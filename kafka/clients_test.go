@@ -44,7 +44,7 @@ func TestProduceConsume(t *testing.T) {
 	}
 	require.Len(t, seen, 100)
 
-	// What clients wrote the library reads, and the other way round.
+	// The library reads what Kafka clients wrote, and vice versa.
 	lc, err := log.NewConsumer(leat.Assign("orders"), leat.StartAt(leat.Earliest))
 	require.NoError(t, err)
 	got := 0
@@ -194,7 +194,7 @@ func TestAutoCreate(t *testing.T) {
 	require.ErrorIs(t, p.ProduceSync(ctx, &kgo.Record{Topic: "new", Value: []byte("v")}).FirstErr(), kerr.UnknownTopicOrPartition)
 }
 
-// What everybody may do with a group is told on demand, as by a Kafka without an authorizer.
+// A group's authorized operations are reported on request, as by Kafka without an authorizer.
 func TestGroupOperations(t *testing.T) {
 	c := kafkatest.Dial(t, leattest.ServeKafka(t, leattest.New(t)))
 	for wanted, want := range map[bool]int32{false: -1 << 31, true: 3400} {

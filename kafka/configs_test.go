@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// configClient asks for configs and sets them, as Kafka's tools do.
+// configClient describes and alters configs as Kafka's tools do.
 type configClient struct {
 	t      testing.TB
 	client *kgo.Client
@@ -46,7 +46,7 @@ func (c *configClient) described(kind kmsg.ConfigResourceType, name string, name
 	return all
 }
 
-// alter makes a change and returns what is wrong with it.
+// alter applies one change and returns its error.
 func (c *configClient) alter(kind kmsg.ConfigResourceType, name string, op kmsg.IncrementalAlterConfigOp, property, value string) error {
 	c.t.Helper()
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -70,7 +70,7 @@ const (
 	groupKind = kmsg.ConfigResourceTypeGroupConfig
 )
 
-// written is a topic's config as somebody has it in a file, with what Kafka shows of it.
+// written lists topic config values as written in a file, and as Kafka describes them.
 var written = []struct{ name, value, shown string }{
 	{"cleanup.policy", "delete,compact", "delete,compact"},
 	{"retention.ms", "0", "0"},
@@ -88,7 +88,7 @@ var written = []struct{ name, value, shown string }{
 	{"leader.replication.throttled.replicas", "0:1, 1:1", "0:1,1:1"},
 }
 
-// testTopicConfigs has a topic with all of it, and sees that it is shown as it was set.
+// testTopicConfigs creates a topic with all the written configs and checks how they are described.
 func testTopicConfigs(c *configClient) {
 	c.t.Helper()
 	configs := make(map[string]*string)
@@ -143,10 +143,10 @@ func (c *configClient) checkWritten() {
 	unset := all["file.delete.delay.ms"]
 	require.Equal(c.t, "60000", *unset.Value)
 	require.Equal(c.t, kmsg.ConfigSourceDefaultConfig, unset.Source)
-	require.NotContains(c.t, all, "message.format.version", "Kafka has it no more")
+	require.NotContains(c.t, all, "message.format.version", "removed from Kafka")
 }
 
-// testGroupConfigs gives a group settings of its own, which its members are told.
+// testGroupConfigs sets group overrides and checks that members receive them.
 func testGroupConfigs(c *configClient) {
 	c.t.Helper()
 	const session, heartbeat = "consumer.session.timeout.ms", "consumer.heartbeat.interval.ms"
@@ -193,7 +193,7 @@ func (c *configClient) checkGroup() {
 	require.Equal(c.t, "earliest", *all["share.auto.offset.reset"].Value)
 }
 
-// heartbeatInterval joins a group, and returns what its members are told.
+// heartbeatInterval joins a group and returns the heartbeat interval that members receive.
 func (c *configClient) heartbeatInterval(group string) time.Duration {
 	c.t.Helper()
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
@@ -205,7 +205,7 @@ func (c *configClient) heartbeatInterval(group string) time.Duration {
 	return time.Duration(resp.HeartbeatIntervalMillis) * time.Millisecond
 }
 
-// testNodeConfigs sets what Kafka's tool that moves replicas does, and removes it.
+// testNodeConfigs sets and removes the properties that Kafka's reassignment tool uses.
 func testNodeConfigs(c *configClient) {
 	c.t.Helper()
 	const rate = "leader.replication.throttled.rate"
@@ -217,7 +217,7 @@ func testNodeConfigs(c *configClient) {
 		{"", rate, "2000000", nil},
 		{"1", rate, "-1", kerr.InvalidRequest},
 		{"1", "num.io.threads", "16", nil},
-		{"1", "log.retention.ms", "1000", kerr.InvalidRequest}, // a default of topics is set where the node is configured
+		{"1", "log.retention.ms", "1000", kerr.InvalidRequest}, // topic defaults are static node configuration
 		{"1", "max.connections", "10", kerr.InvalidRequest},
 		{"1", "nonsense", "10", kerr.InvalidRequest},
 	} {
@@ -236,8 +236,8 @@ func testNodeConfigs(c *configClient) {
 	require.Empty(c.t, c.described(nodeKind, "1", rate))
 }
 
-// TestConfigsAreKept sets configs as Spring's KafkaAdmin, Terraform and Kafka's own tools do,
-// which compare what they set with what they read, also after a restart.
+// TestConfigsSurviveRestart sets configs like Spring's KafkaAdmin, Terraform and Kafka's own tools,
+// which compare the values they set with those they read back, also after a restart.
 func TestConfigsAreKept(t *testing.T) {
 	t.Parallel()
 	cfg := leat.Config{Dir: t.TempDir()}
@@ -257,7 +257,7 @@ func TestConfigsAreKept(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, leat.CompactDelete, topic.Config().CleanupPolicy)
 
-		if restarted == 1 { // what the program sets goes before what a client wrote
+		if restarted == 1 { // the application's setting overrides the client's
 			require.NoError(t, log.AlterTopic(t.Context(), "t", func(c *leat.TopicConfig) { c.CleanupPolicy = leat.Compact }))
 			require.Equal(t, "compact", *c.described(topicKind, "t")["cleanup.policy"].Value)
 			require.Equal(t, "1", *c.described(topicKind, "t")["flush.messages"].Value)
@@ -266,7 +266,7 @@ func TestConfigsAreKept(t *testing.T) {
 	}
 }
 
-// The same in a cluster, where every node tells it.
+// The same in a cluster, where every node describes the configs.
 func TestConfigsOfCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -288,7 +288,7 @@ func TestConfigsOfCluster(t *testing.T) {
 	})
 }
 
-// The defaults of topics that a Log is set to are those of the node for Kafka's tools.
+// A Log's topic defaults appear as node properties to Kafka's tools.
 func TestConfigsOfDefaults(t *testing.T) {
 	log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.TopicDefaults.Retention = time.Hour }))
 	c := &configClient{t, kafkatest.Client(t, leattest.ServeKafka(t, log)), kafkatest.Context(t)}
@@ -305,7 +305,7 @@ func TestConfigsOfDefaults(t *testing.T) {
 	require.True(t, node.ReadOnly)
 }
 
-// Configs that are lists, and the old way to replace a whole config.
+// List-valued configs, and the legacy AlterConfigs, which replaces a whole config.
 func TestAlterConfigs(t *testing.T) {
 	log := leattest.New(t)
 	ctx := kafkatest.Context(t)
@@ -334,12 +334,12 @@ func TestAlterConfigs(t *testing.T) {
 		code  int16
 	}{
 		{add, "compact", "compact,delete", 0},
-		{add, "compact", "compact,delete", 0}, // it is there
+		{add, "compact", "compact,delete", 0}, // already present
 		{subtract, "delete", "compact", 0},
-		{subtract, "delete", "compact", 0}, // it is not there
+		{subtract, "delete", "compact", 0}, // not present
 		{add, "delete, compact", "compact,delete", 0},
 		{add, "nonsense", "compact,delete", kerr.InvalidConfig.Code},
-		{subtract, "delete,compact", "compact,delete", kerr.InvalidConfig.Code}, // nothing is left
+		{subtract, "delete,compact", "compact,delete", kerr.InvalidConfig.Code}, // the list would be empty
 		{remove, "", "delete", 0},
 		{set, "compact", "compact", 0},
 		{7, "compact", "compact", kerr.InvalidRequest.Code},
@@ -382,7 +382,7 @@ func TestAlterConfigs(t *testing.T) {
 		require.Zero(t, answers[1].ErrorCode)
 		require.Equal(t, kerr.UnknownTopicOrPartition.Code, answers[2].ErrorCode)
 		require.Equal(t, "12345", topic.Config().Properties()["retention.ms"])
-		require.NotEqual(t, 5000, topic.Config().MaxMessageBytes, "what is not named inherits again")
+		require.NotEqual(t, 5000, topic.Config().MaxMessageBytes, "an omitted property reverts to its inherited value")
 		require.Equal(t, "delete", policy())
 
 		replace.Resources = append(replace.Resources, r)
@@ -397,7 +397,7 @@ func TestAlterConfigs(t *testing.T) {
 	}
 }
 
-// Every node tells the replication factor that the cluster has.
+// Every node reports the cluster's replication factor.
 func TestNodeConfigOfCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

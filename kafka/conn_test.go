@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
-// dripping is a client's end of a connection that takes so many bytes each second.
+// slowConn is the client end of a connection that reads perSecond bytes per second.
 type dripping struct {
 	net.Conn
 	perSecond int
@@ -29,7 +29,7 @@ func (d dripping) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Who reads an answer slowly is served, but for who would hold its memory for long.
+// A slow reader is served, unless it would hold the response's memory for too long.
 func TestSlowReaders(t *testing.T) {
 	const answerBytes = 16 << 20
 	for _, tt := range []struct {
@@ -80,8 +80,8 @@ func TestSlowReaders(t *testing.T) {
 	}
 }
 
-// However many requests a connection sends, it has the memory of one, and of one answer, but
-// for appends that are under way: what else comes waits for the answers before it.
+// A connection holds memory for one request and one response, however many requests it sends. Only
+// appends are pipelined; other requests wait for the earlier responses.
 func TestOneRequestAtATime(t *testing.T) {
 	refused := produceRequest(12, &fakeTopic{name: "none"}, 0, nil)
 	metadata := kmsg.NewPtrMetadataRequest()
@@ -89,7 +89,7 @@ func TestOneRequestAtATime(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		req    kmsg.Request
-		inLine int // with the append before it
+		inLine int // including the preceding append
 	}{{"Metadata", metadata, 1}, {"a Produce that appends nothing", refused, 2}} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

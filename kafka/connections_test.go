@@ -18,13 +18,13 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// As many connections as are allowed that say nothing leave a client that works alone, and
-// take little memory; those are both ends of each.
+// The maximum number of idle connections does not disturb an active client and uses little memory,
+// counting both ends of each connection.
 func TestManyIdleConnections(t *testing.T) {
 	testenv.SoakOnly(t, "opens thousands of connections")
 	const (
 		most    = 10_000
-		spare   = 5_000 // files that others have open, and that listeners leave to storage
+		spare   = 5_000 // descriptors used elsewhere or reserved for storage
 		perConn = 32 << 10
 	)
 	n := most
@@ -48,7 +48,7 @@ func TestManyIdleConnections(t *testing.T) {
 		conns := make([]*kafkatest.Conn, n)
 		for i := range conns {
 			conns[i] = kafkatest.Dial(t, addr)
-			if i%2 == 0 { // half have said something
+			if i%2 == 0 { // half of them have sent a request
 				_, err := conns[i].Write(versions)
 				require.NoError(t, err)
 				conns[i].ReceiveBody()
@@ -61,7 +61,8 @@ func TestManyIdleConnections(t *testing.T) {
 	})
 }
 
-// Requests that nobody reads the answers of do not pile up, and end their connection.
+// If a client does not read its responses, its requests do not pile up and its connection is
+// closed.
 func TestUnreadAnswers(t *testing.T) {
 	log := leattest.New(t)
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
@@ -81,14 +82,14 @@ func TestUnreadAnswers(t *testing.T) {
 			n, err := c.Write(bytes.Repeat(one, 1000))
 			sent += n / len(one)
 			if err != nil {
-				break // it was closed
+				break // the connection was closed
 			}
 		}
 		require.Less(t, sent, 1_000_000)
 	})
 }
 
-// Frames that are announced and do not come take no memory.
+// A length prefix without the frame's bytes allocates no memory.
 func TestAnnouncedFrames(t *testing.T) {
 	log := leattest.New(t)
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
@@ -99,7 +100,7 @@ func TestAnnouncedFrames(t *testing.T) {
 			_, err := kafkatest.Dial(t, addr).Write([]byte{0x06, 0, 0, 0, 0, 0, 0, 13}) // 96 MiB
 			require.NoError(t, err)
 		}
-		time.Sleep(200 * time.Millisecond) // all of them are read from by now
+		time.Sleep(200 * time.Millisecond) // the server has read all the prefixes by now
 	})
 }
 
@@ -119,7 +120,7 @@ func TestConnectionLimits(t *testing.T) {
 	for _, c := range conns { // they are idle now
 		c.AwaitClosed()
 	}
-	require.Eventually(t, func() bool { // and there is room again
+	require.Eventually(t, func() bool { // new connections are accepted again
 		c := kafkatest.Dial(t, addr)
 		_, err := c.Write(kafkatest.Frame(versions))
 		n, _ := io.ReadFull(c, make([]byte, 4))

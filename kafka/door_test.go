@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
-// serveWithAccess serves a node of the cluster at another listener, where clients log in.
+// serveWithAccess serves a node of the cluster on another listener, which requires authentication.
 func (fc *fakeCluster) serveWithAccess(t *testing.T, p access.Policy, changes ...func(*door)) (addr string) {
 	t.Helper()
 	s, err := NewServer(fc.nodes[0], Options{Access: &p})
@@ -35,8 +35,8 @@ func (fc *fakeCluster) serveWithAccess(t *testing.T, p access.Policy, changes ..
 	return ln.Addr().String()
 }
 
-// The nodes of a cluster log in by the secret that they share, and may do everything, also where
-// nobody else logs in by SCRAM.
+// Cluster nodes authenticate with their shared secret and bypass the ACLs, even if SCRAM is
+// unavailable to clients.
 func TestNodesLogIn(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	who := make(chan access.Identity, 10)
@@ -70,8 +70,8 @@ func TestNodesLogIn(t *testing.T) {
 	require.Zero(t, enter(fc.book.Secret()))
 }
 
-// Who fails to log in hangs up first: some clients do not look at an answer behind which the
-// connection ends.
+// After a failed authentication the client disconnects first, because some clients ignore a
+// response that is followed by a disconnect.
 func TestFailedLoginIsRead(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	c := kafkatest.Dial(t, fc.serveWithAccess(t, access.Policy{}, func(d *door) { d.hangUp = time.Minute }))
@@ -83,13 +83,14 @@ func TestFailedLoginIsRead(t *testing.T) {
 	require.EqualValues(t, SASLAuthenticationFailed, c.Ask(shown).(*kmsg.SASLAuthenticateResponse).ErrorCode)
 	require.NoError(t, c.SetReadDeadline(time.Now().Add(10*time.Millisecond)))
 	_, err := c.Read(make([]byte, 1))
-	require.ErrorIs(t, err, os.ErrDeadlineExceeded, "the connection is still there")
+	require.ErrorIs(t, err, os.ErrDeadlineExceeded, "the connection is still open")
 	require.NoError(t, c.Conn.(*net.TCPConn).CloseWrite())
 	require.NoError(t, c.SetReadDeadline(time.Now().Add(30*time.Second)))
 	c.AwaitClosed()
 }
 
-// shareLines reports whether two of the addresses, or of the users from them, have the same line by chance.
+// shareBuckets reports whether any two of the addresses, or of the users at them, hash to the same
+// bucket.
 func shareLines(g *guesses, logins [][2]string) bool {
 	lines, hosts := make(map[*guessLine]bool), make(map[string]bool)
 	for _, l := range logins {
@@ -99,7 +100,7 @@ func shareLines(g *guesses, logins [][2]string) bool {
 	return len(lines) < len(hosts)+len(logins)
 }
 
-// Guessing is slowed down, for one user from one address before others notice.
+// Guessing is throttled for one user at one address before other clients are affected.
 func TestGuesses(t *testing.T) {
 	g := newGuesses()
 	for shareLines(g, [][2]string{{"10.0.0.1", "alice"}, {"10.0.0.1", "bob"}, {"10.0.0.2", "alice"}, {"2001:db8::2", "x"}, {"2001:db8:0:1::2", "x"}}) {
@@ -117,17 +118,17 @@ func TestGuesses(t *testing.T) {
 	}
 	require.Zero(t, free("10.0.0.1", "alice"))
 	g.failed(now, "10.0.0.1", "alice", rand.Text())
-	for i := range 40 { // turns, for good logins too
+	for i := range 40 { // valid attempts are throttled too
 		require.Equal(t, time.Duration(i+1)*guessesOfUser.apart, free("10.0.0.1", "alice"))
 	}
 	_, ok := g.turn(now, "10.0.0.1", "alice")
-	require.False(t, ok, "waits longer than guessWaitMax")
+	require.False(t, ok, "waits longer than authDelayMax")
 	require.Zero(t, free("10.0.0.1", "bob"))
 	require.Zero(t, free("10.0.0.2", "alice"))
 	now = now.Add(time.Minute)
 	require.Zero(t, free("10.0.0.1", "alice"))
 
-	for i := range 1000 { // the addresses of one network are one, whatever the user
+	for i := range 1000 { // one IPv6 network counts as one address, for any user
 		g.failed(now, "2001:db8::1", string(rune('a'+i)), "guess")
 	}
 	require.NotZero(t, free("2001:db8::2", "x"))

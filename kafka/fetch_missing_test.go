@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// remove deletes a topic of the cluster.
+// remove deletes a topic from the cluster.
 func (fc *fakeCluster) remove(t *fakeTopic) {
 	fc.mu.Lock()
 	t.gone = true
@@ -20,7 +20,7 @@ func (fc *fakeCluster) remove(t *fakeTopic) {
 	}
 }
 
-// awaitWatched waits until a Fetch waits for news of a replica.
+// awaitWatched blocks until a Fetch is watching the replica.
 func awaitWatched(t testing.TB, r *fakeReplica) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -30,8 +30,9 @@ func awaitWatched(t testing.TB, r *fakeReplica) {
 	}, 20*time.Second, time.Millisecond, "the Fetch does not wait")
 }
 
-// A topic that is deleted ends the Fetch that waits for it. The client goes on to ask for it until
-// it has new metadata: those Fetches wait for the other topics, or it would ask without a pause.
+// Deleting a topic completes a Fetch that waits for it. The client keeps requesting the topic until
+// it refreshes its metadata; those Fetches must wait for the other topics, or the client would
+// spin.
 func TestFetchBesideADeletedTopic(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	stays := fc.addTopic(t, "stays", 1, 1)
@@ -39,7 +40,7 @@ func TestFetchBesideADeletedTopic(t *testing.T) {
 	for _, tt := range []struct {
 		version int16
 		session bool
-		want    Code // of the topic that is gone
+		want    Code // for the deleted topic
 	}{
 		{4, false, UnknownTopicOrPartition},
 		{12, false, UnknownTopicOrPartition},
@@ -96,7 +97,7 @@ func TestFetchBesideADeletedTopic(t *testing.T) {
 			got := codes(req)
 			require.Equal(t, 1, got[tt.want], "version %d: %v", tt.version, got)
 			require.Greater(t, got[None], 1, "version %d: it waited for the record", tt.version)
-			if at++; tt.session { // the session is told of the new offset
+			if at++; tt.session { // send the new offset to the session
 				moved := fetchRequest(tt.version, stays, 0)
 				moved.Topics[0].Partitions[0].FetchOffset = at
 				ask[*kmsg.FetchResponse](c, inSession(moved, id, epoch))
@@ -104,7 +105,7 @@ func TestFetchBesideADeletedTopic(t *testing.T) {
 			}
 		}
 
-		// Where nothing else is asked for, there is nothing to wait for.
+		// A Fetch of only the deleted topic has nothing to wait for.
 		only := fetchRequest(tt.version, goes, 0)
 		only.MaxWaitMillis = int32(fetchWaitMax.Milliseconds())
 		c.Send(inSession(only, 0, -1))
@@ -112,8 +113,8 @@ func TestFetchBesideADeletedTopic(t *testing.T) {
 	}
 }
 
-// A partition that a topic does not have is no reason to answer early either, and one that a
-// request names twice counts as it is named last.
+// An unknown partition does not complete a Fetch early either. For a duplicated partition the last
+// entry wins.
 func TestFetchBesideAMissingPartition(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 1)

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// toldParts is which partitions an answer tells of, in its order.
+// responsePartitions returns the partitions in a response, in order.
 func toldParts(resp *kmsg.FetchResponse) (parts []int32) {
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
@@ -22,13 +22,13 @@ func toldParts(resp *kmsg.FetchResponse) (parts []int32) {
 	return parts
 }
 
-// inSession makes a request part of a session.
+// inSession sets a request's session ID and epoch.
 func inSession(req *kmsg.FetchRequest, id, epoch int32) *kmsg.FetchRequest {
 	req.SessionID, req.SessionEpoch = id, epoch
 	return req
 }
 
-// nothing is a request that changes nothing.
+// nothing returns an incremental request without changes.
 func nothing(version int16, id, epoch int32) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.MaxBytes, req.MinBytes = version, 1<<20, 1
@@ -67,8 +67,8 @@ func TestFetchSession(t *testing.T) {
 		resp = ask[*kmsg.FetchResponse](c, nothing(version, id, 3))
 		require.Equal(t, []int32{0, 2}, toldParts(resp), "the offset did not move, so it comes again")
 
-		// The client goes on behind what it got; one partition is told of by a new log end
-		// only, as another one's records fill the answer.
+		// The client advances past the fetched records. One partition reports only a new high
+		// watermark, because the other's records fill the response.
 		next := at(fetchRequest(version, topic, 0, 2))
 		resp = ask[*kmsg.FetchResponse](c, inSession(next, id, 4))
 		require.Empty(t, toldParts(resp))
@@ -86,9 +86,9 @@ func TestFetchSession(t *testing.T) {
 		resp = ask[*kmsg.FetchResponse](c, inSession(small, id, 6))
 		require.Len(t, resp.Topics[0].Partitions, 1)
 		require.Positive(t, len(resp.Topics[0].Partitions[0].RecordBatches))
-		require.Zero(t, told[resp.Topics[0].Partitions[0].Partition], "the other one has its turn")
+		require.Zero(t, told[resp.Topics[0].Partitions[0].Partition], "the other partition is served next")
 
-		// Another topic comes, partitions go.
+		// Add another topic and remove partitions.
 		change := inSession(fetchRequest(version, other, 0), id, 7)
 		gone := kmsg.NewFetchRequestForgottenTopic()
 		gone.Topic, gone.TopicID, gone.Partitions = "t", topic.id, []int32{0, 1, 2, 77}
@@ -98,16 +98,16 @@ func TestFetchSession(t *testing.T) {
 		resp = ask[*kmsg.FetchResponse](c, change)
 		require.Equal(t, []int32{0}, toldParts(resp))
 		require.Equal(t, version < 13, resp.Topics[0].Topic == "other")
-		p.produce(topic, 0, 1) // is not asked for any more
+		p.produce(topic, 0, 1) // no longer in the session
 		require.Empty(t, toldParts(ask[*kmsg.FetchResponse](c, nothing(version, id, 8))))
 
-		// A partition that is unknown is told of each time, the others go on.
+		// An unknown partition appears in every response, and the others are unaffected.
 		resp = ask[*kmsg.FetchResponse](c, inSession(fetchRequest(version, topic, 99), id, 9))
 		require.Equal(t, []int32{99}, toldParts(resp))
 		require.EqualValues(t, UnknownTopicOrPartition, resp.Topics[0].Partitions[0].ErrorCode)
 		require.Equal(t, []int32{99}, toldParts(ask[*kmsg.FetchResponse](c, nothing(version, id, 10))))
 
-		// The epochs.
+		// Invalid session epochs.
 		for _, epoch := range []int32{10, 12, math.MaxInt32, math.MinInt32} {
 			resp = ask[*kmsg.FetchResponse](c, nothing(version, id, epoch))
 			require.EqualValues(t, InvalidFetchSessionEpoch, resp.ErrorCode)
@@ -123,9 +123,9 @@ func TestFetchSession(t *testing.T) {
 		}
 		resp = ask[*kmsg.FetchResponse](c, nothing(names, id, 11))
 		require.EqualValues(t, FetchSessionTopicIDError, resp.ErrorCode)
-		require.Zero(t, ask[*kmsg.FetchResponse](c, nothing(version, id, 11)).ErrorCode, "it lives on")
+		require.Zero(t, ask[*kmsg.FetchResponse](c, nothing(version, id, 11)).ErrorCode, "the session survives")
 
-		// A full request ends it: with epoch 0 for a new one, with -1 for none.
+		// A full request ends the session: epoch 0 creates a new one, and -1 does not.
 		resp = ask[*kmsg.FetchResponse](c, inSession(fetchRequest(version, topic, 3), id, 0))
 		require.Positive(t, resp.SessionID)
 		require.NotEqual(t, id, resp.SessionID)
@@ -136,7 +136,7 @@ func TestFetchSession(t *testing.T) {
 		require.Equal(t, []int32{3}, toldParts(resp))
 		require.EqualValues(t, FetchSessionIDNotFound, ask[*kmsg.FetchResponse](c, nothing(version, id, 1)).ErrorCode)
 
-		// One whose last partition goes, and one that never has any.
+		// A session whose last partition is removed, and one that never has any.
 		resp = ask[*kmsg.FetchResponse](c, inSession(fetchRequest(version, topic, 3), 0, 0))
 		empty := nothing(version, resp.SessionID, 1)
 		gone.Partitions = []int32{3}
@@ -152,7 +152,7 @@ func TestFetchSession(t *testing.T) {
 	}
 }
 
-// A session waits like any Fetch, and what comes meanwhile ends the wait.
+// A Fetch in a session waits like any other, and new records complete it.
 func TestFetchSessionWaits(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 2, 1)
@@ -164,7 +164,7 @@ func TestFetchSessionWaits(t *testing.T) {
 	p.produce(topic, 1, 1)
 	require.Equal(t, []int32{1}, toldParts(c.Receive(wait).(*kmsg.FetchResponse)))
 
-	// The wait of a session whose connection ends is over with it.
+	// The wait ends when the session's connection closes.
 	wait.SessionEpoch, wait.MaxWaitMillis = 2, 300
 	wait.Topics = fetchRequest(12, topic, 1).Topics
 	wait.Topics[0].Partitions[0].FetchOffset = 1
@@ -177,7 +177,7 @@ func TestFetchSessionWaits(t *testing.T) {
 	}, 25*time.Second, time.Millisecond)
 }
 
-// A Fetch without partitions is answered at once: it ends the client's session.
+// A Fetch without partitions returns immediately and ends the client's session.
 func TestFetchOfNothing(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 1)
@@ -190,7 +190,7 @@ func TestFetchOfNothing(t *testing.T) {
 	gone.Topic, gone.Partitions = "t", []int32{0}
 	forgets.ForgottenTopics = append(forgets.ForgottenTopics, gone)
 	for _, req := range []*kmsg.FetchRequest{nothing(4, 0, -1), nothing(12, begin(), -1), forgets} {
-		req.MaxWaitMillis = int32(fetchWaitMax.Milliseconds()) // longer than the client waits
+		req.MaxWaitMillis = int32(fetchWaitMax.Milliseconds()) // longer than the client's timeout
 		resp := ask[*kmsg.FetchResponse](c, req)
 		require.Zero(t, resp.ErrorCode)
 		require.Zero(t, resp.SessionID)
@@ -212,13 +212,13 @@ func TestFetchSessionLimits(t *testing.T) {
 		return ask[*kmsg.FetchResponse](c, inSession(fetchRequest(12, topic, some[:n]...), 0, 0)).SessionID
 	}
 	one := node.dial(t)
-	require.Zero(t, begin(one, 21), "more partitions than all may have")
+	require.Zero(t, begin(one, 21), "more partitions than the total limit")
 	id := begin(one, 15)
 	require.Positive(t, id)
 	two := node.dial(t)
 	require.Zero(t, begin(two, 6))
 	require.Positive(t, begin(two, 5))
-	// A session that grows beyond what there is ends: the client begins anew.
+	// A session that grows past the limit ends, and the client starts over.
 	resp := ask[*kmsg.FetchResponse](one, inSession(fetchRequest(12, topic, some[15:17]...), id, 1))
 	require.EqualValues(t, FetchSessionIDNotFound, resp.ErrorCode)
 	count, partitions := node.server.sessions.count()
@@ -230,7 +230,7 @@ func TestFetchSessionLimits(t *testing.T) {
 		return count == 0 && partitions == 0
 	}, 10*time.Second, time.Millisecond)
 
-	// One connection has a few, the oldest makes room.
+	// Beyond the per-connection limit, the oldest session is evicted.
 	var ids []int32
 	for range sessionsPerConn + 2 {
 		ids = append(ids, begin(one, 1))
@@ -244,13 +244,13 @@ func TestFetchSessionLimits(t *testing.T) {
 		}
 		require.EqualValues(t, want, ask[*kmsg.FetchResponse](one, nothing(12, id, 1)).ErrorCode)
 	}
-	// All together have ten; of those that are in use none makes room.
+	// The server has ten sessions in total, and recently used sessions are not evicted.
 	two = node.dial(t)
 	require.Positive(t, begin(two, 1))
 	last := begin(two, 1)
 	require.Positive(t, last)
 	require.Zero(t, begin(two, 1))
-	// Another connection may go on with a session, which is then its own.
+	// Another connection can continue a session and then owns it.
 	three := node.dial(t)
 	require.Zero(t, ask[*kmsg.FetchResponse](three, nothing(12, last, 1)).ErrorCode)
 	require.NoError(t, two.Close())
@@ -261,7 +261,7 @@ func TestFetchSessionLimits(t *testing.T) {
 	require.Zero(t, ask[*kmsg.FetchResponse](three, nothing(12, last, 2)).ErrorCode)
 }
 
-// steppedClock is moved by the test.
+// steppedClock is advanced by the test.
 type steppedClock struct {
 	base.SystemClock
 	now time.Time
@@ -269,7 +269,7 @@ type steppedClock struct {
 
 func (c *steppedClock) Now() time.Time { return c.now }
 
-// Who was idle for long enough makes room, the longest first.
+// Sessions that were idle long enough are evicted, least recently used first.
 func TestFetchSessionEviction(t *testing.T) {
 	clock := &steppedClock{now: time.Unix(1e9, 0)}
 	ss := newSessions(clock, &Limits{FetchSessions: 3, FetchSessionPartitions: 100})
@@ -292,11 +292,11 @@ func TestFetchSessionEviction(t *testing.T) {
 	c := begin(2)
 	require.Zero(t, begin(3))
 	clock.now = clock.now.Add(sessionIdleMin - time.Second)
-	s, incremental, code := ss.begin(conns[1], nothing(12, b, 1)) // b is used for long
+	s, incremental, code := ss.begin(conns[1], nothing(12, b, 1)) // b stays busy for a long time
 	require.True(t, incremental)
 	require.Equal(t, None, code)
 	d := begin(3)
-	require.Positive(t, d, "the oldest makes room")
+	require.Positive(t, d, "the oldest session is evicted")
 	_, _, code = ss.begin(conns[0], nothing(12, a, 1))
 	require.Equal(t, FetchSessionIDNotFound, code)
 	require.Zero(t, begin(4), "the next is not idle for long enough")

@@ -89,7 +89,7 @@ func TestFetchEdges(t *testing.T) {
 		session.SessionID, session.SessionEpoch = 5, 1
 		require.EqualValues(t, kerr.FetchSessionIDNotFound.Code, c.Ask(session).(*kmsg.FetchResponse).ErrorCode)
 
-		// A Fetch that waits learns at once that its topic is gone, and of a record.
+		// A waiting Fetch completes immediately when its topic is deleted or a record arrives.
 		for _, tt := range []struct {
 			event func()
 			code  int16
@@ -114,8 +114,8 @@ func TestFetchEdges(t *testing.T) {
 	})
 }
 
-// A topic that is deleted and made anew under its name, within a fetch session by name:
-// the session tells of the first, and then serves the second.
+// If a topic is deleted and recreated during a name-based fetch session, the session reports the
+// deletion and then serves the new topic.
 func TestSessionTopicDeleted(t *testing.T) {
 	log := leattest.New(t)
 	ctx := kafkatest.Context(t)
@@ -149,7 +149,7 @@ func TestSessionTopicDeleted(t *testing.T) {
 	_, err = log.CreateTopic(ctx, "t", leat.TopicConfig{})
 	require.NoError(t, err)
 	resp = fetch(id, 2, 0)
-	require.Zero(t, resp.Topics[0].Partitions[0].ErrorCode, "that the error is over is news")
+	require.Zero(t, resp.Topics[0].Partitions[0].ErrorCode, "recovery from the error is reported")
 	require.Zero(t, resp.Topics[0].Partitions[0].HighWatermark)
 	require.Empty(t, fetch(id, 3, 0).Topics)
 }

@@ -49,8 +49,8 @@ type systemClockNode struct{ *fakeNode }
 
 func (systemClockNode) Clock() base.Clock { return base.SystemClock{} }
 
-// authenticator serves a listener on a simulated network, where user shop has the password "right". It
-// returns a function that authenticates once, always from the same address.
+// newAuthAttempt serves a listener on a simulated network, where user shop has the password
+// "right". It returns a function that authenticates once, always from the same address.
 func authenticator(t *testing.T, node Backend) func(mechanism, secret string) authOutcome {
 	const addr = "broker:9092"
 	keys := make(access.UserKeys)
@@ -184,7 +184,8 @@ func TestCorrectCredentialsBesideFailingClients(t *testing.T) {
 	}
 }
 
-// A repeated stale password and bad signatures are no guesses, and do not delay the user's other clients.
+// A repeated stale password and bad signatures do not count as guesses, and do not delay the user's
+// other clients.
 func TestStaleCredentialsDelayNobody(t *testing.T) {
 	node := systemClockNode{newFakeCluster(t, Limits{}).nodes[0]}
 	synctest.Test(t, func(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
-// sink is a connection whose client takes everything.
+// sink is a connection that discards all writes.
 type sink struct{ net.Conn }
 
 func (sink) Read([]byte) (int, error)         { return 0, io.EOF }
@@ -28,26 +28,26 @@ func (sink) LocalAddr() net.Addr              { return &net.TCPAddr{IP: net.IPv4
 func (sink) SetReadDeadline(time.Time) error  { return nil }
 func (sink) SetWriteDeadline(time.Time) error { return nil }
 
-// hastyClock's timers fire at once, so that no request waits.
+// instantClock's timers fire immediately, so that no request waits.
 type hastyClock struct{ base.SystemClock }
 
 func (c hastyClock) NewTimer(time.Duration) base.Timer { return c.SystemClock.NewTimer(0) }
 
-// fuzzNode is a node that knows the group APIs as far as their answers go.
+// fuzzNode is a node that returns empty responses to the group APIs.
 type fuzzNode struct{ *fakeNode }
 
 func (fuzzNode) Clock() base.Clock { return hastyClock{} }
 
-// Book is empty each time, so that no input finds what another has stored.
+// Book returns an empty cache each time, so that inputs are independent.
 func (fuzzNode) Book() *access.Book { return access.NewBook(new(accesstest.Store)) }
 
 func (fuzzNode) ServeGroup(_ context.Context, _ Client, req kmsg.Request) kmsg.Response {
 	return req.ResponseKind()
 }
 
-// FuzzHandle gives a whole server requests that have the right shape and any values:
-// none of them panics, none keeps memory or watches anything when it is answered, and
-// what is allocated is bounded by what was sent and by what is stored.
+// FuzzHandle sends well-formed requests with arbitrary values to a complete server. No request may
+// panic or leak memory or watches, and allocations must be bounded by the size of the request and
+// the stored data.
 func FuzzHandle(f *testing.F) {
 	r := rand.New(rand.NewPCG(5, 6))
 	for i := range apis {
@@ -63,11 +63,11 @@ func FuzzHandle(f *testing.F) {
 	fc := &fakeCluster{coordinator: 1, deposed: make(map[int32]bool), draining: make(map[int32]bool)}
 	node := &fakeNode{cluster: fc, id: 1, store: s, addr: "127.0.0.1:1"}
 	fc.nodes = append(fc.nodes, node)
-	// The random requests name "", "n", "na", ... and partitions of any number.
+	// The random requests use the names "", "n", "na", ... and arbitrary partition numbers.
 	for _, name := range []string{"n", "name"} {
 		fc.addTopic(f, name, 3, 1)
 	}
-	// The client of the second has rights to some of it.
+	// The second server's client is authorized for only some of the resources.
 	rights := []access.Rule{rightOf(f, "all on topic:n"), rightOf(f, "describe on cluster"), rightOf(f, "all on group:n*")}
 	var servers []*Server
 	for _, p := range []*access.Policy{nil, {Anonymous: true, Rules: access.NewRules(rights)}} {
@@ -103,7 +103,7 @@ func handleAny(t *testing.T, fc *fakeCluster, server *Server, input []byte) {
 	c.close(ClosedByClient)
 	server.sessions.drop(c)
 	if bound := uint64(4<<20 + 16*len(input) + 16*int(parsed.cost)); got > bound && parsed.key != int16(kmsg.Produce) {
-		t.Errorf("%s %d: %d bytes reckoned at %d took %d bytes, more than %d", parsed.api.Key.Name(), parsed.version, len(input), parsed.cost, got, bound)
+		t.Errorf("%s %d: %d bytes with estimated cost %d allocated %d bytes, more than %d", parsed.api.Key.Name(), parsed.version, len(input), parsed.cost, got, bound)
 	}
 	require.Zero(t, c.requests.addr.used())
 	require.Zero(t, c.answers.addr.used())

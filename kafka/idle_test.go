@@ -9,15 +9,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// What waits takes little memory: a connection whose Fetch waits for records has one
-// goroutine, and no buffer. The clients' ends of the connections are counted too.
+// A connection that waits in a Fetch uses one goroutine and no buffer. The measurement includes the
+// client ends of the connections.
 func TestIdleConnections(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 4, 1)
 	node := fc.nodes[0]
 	usage := func() (bytes int64, goroutines int) {
 		var m runtime.MemStats
-		for range 3 { // stacks shrink by half in a cycle, and pools are emptied in two
+		for range 3 { // each GC cycle halves stacks, and pools empty after two cycles
 			runtime.GC()
 		}
 		runtime.ReadMemStats(&m)
@@ -45,7 +45,7 @@ func TestIdleConnections(t *testing.T) {
 	require.Less(t, (after-before)/n, int64(24<<10), "bytes for each connection")
 	t.Logf("%d bytes for each connection", (after-before)/n)
 
-	// All of them learn of a record.
+	// Every waiting client receives a new record.
 	node.dial(t).produce(topic, 2, 1)
 	for _, c := range clients {
 		req := fetchRequest(12, topic)

@@ -8,15 +8,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// port returns where a node of the cluster listens.
+// port returns the port that the node listens on.
 func (n *fakeNode) port(t testing.TB) int32 {
 	_, port, err := splitAddr(n.addr)
 	require.NoError(t, err)
 	return port
 }
 
-// Metadata and DescribeCluster tell of all nodes, the node's own address among them,
-// and of each partition's replicas.
+// Metadata and DescribeCluster list all nodes, including the node's own address, and each
+// partition's replicas.
 func TestClusterMetadata(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 3, 3)
@@ -64,8 +64,8 @@ func TestClusterMetadata(t *testing.T) {
 	}
 }
 
-// Who does not know the leader gives no hint: clients would take an epoch without a leader
-// for one.
+// A node that does not know the leader sends no leader hint, because clients would mistake an epoch
+// without a leader for a hint.
 func TestNoLeaderIsNoHint(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 2, 3)
@@ -89,8 +89,7 @@ func TestNoLeaderIsNoHint(t *testing.T) {
 	}
 }
 
-// Who is asked and does not lead says who does, in all versions of all APIs that only
-// leaders serve.
+// A non-leader returns the current leader, in all versions of all leader-only APIs.
 func TestNotLeader(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic, alone := fc.addTopic(t, "t", 2, 3), fc.addTopic(t, "alone", 1, 1)
@@ -136,7 +135,7 @@ func TestNotLeader(t *testing.T) {
 	del.Topics = append(del.Topics, dt)
 	require.EqualValues(t, NotLeaderOrFollower, ask[*kmsg.DeleteRecordsResponse](c, del).Topics[0].Partitions[0].ErrorCode)
 
-	// The leader serves what this node refuses.
+	// The leader serves the requests that this node rejects.
 	leader := fc.nodes[1].dial(t)
 	fc.replicate(t, topic, 0, 2)
 	end.Topics[0].Partitions[0].LeaderEpoch = 0
@@ -146,7 +145,7 @@ func TestNotLeader(t *testing.T) {
 	require.EqualValues(t, 3, epochs.EndOffset)
 	leader.produce(topic, 0, 1)
 
-	// A Fetch by a node without a replica, and one too old for followers.
+	// A Fetch sent to a node without a replica, and a Fetch too old for follower fetching.
 	stranger := fc.nodes[2].dial(t)
 	for version := int16(4); version <= 18; version++ {
 		resp := ask[*kmsg.FetchResponse](stranger, fetchRequest(version, alone, 0))
@@ -172,7 +171,7 @@ func TestNotLeader(t *testing.T) {
 		require.EqualValues(t, want, resp.Topics[0].Partitions[0].ErrorCode)
 	}
 
-	// A node that learns only from the others that it leads no longer.
+	// A deposed leader that finds out only from the other nodes.
 	fc.mu.Lock()
 	fc.deposed[1] = true
 	fc.mu.Unlock()
@@ -186,7 +185,7 @@ func TestNotLeader(t *testing.T) {
 	}
 }
 
-// The leader epoch that a client knows is compared with that of now (KIP-320).
+// The client's leader epoch is checked against the current epoch (KIP-320).
 func TestLeaderEpochs(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 3)
@@ -236,15 +235,15 @@ func TestLeaderEpochs(t *testing.T) {
 	}
 }
 
-// A follower serves what it has; what it does not have yet it waits for, and in the
-// end the leader decides whether there is such an offset (KIP-392).
+// A follower serves the records that it has and waits for the rest. If they do not arrive, the
+// leader decides whether the offset exists (KIP-392).
 func TestFetchFromFollower(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 3)
 	leader, follower := fc.nodes[0].dial(t), fc.nodes[1].dial(t)
 	leader.produce(topic, 0, 2)
 
-	// Racks: none, that of the leader, that of a follower, one where nobody is.
+	// Racks: none, the leader's, a follower's, and one without nodes.
 	for rack, want := range map[string]int32{"": -1, "a": -1, "b": 2, "c": 3, "d": -1} {
 		req := fetchRequest(11, topic, 0)
 		req.Rack = rack
@@ -257,7 +256,7 @@ func TestFetchFromFollower(t *testing.T) {
 		req := fetchRequest(11, topic, 0)
 		req.Rack, req.Topics[0].Partitions[0].FetchOffset = "b", offset
 		p := ask[*kmsg.FetchResponse](leader, req).Topics[0].Partitions[0]
-		require.EqualValues(t, OffsetOutOfRange, p.ErrorCode, "a client believes that of the leader alone")
+		require.EqualValues(t, OffsetOutOfRange, p.ErrorCode, "clients trust this error only from the leader")
 		require.EqualValues(t, -1, p.PreferredReadReplica)
 	}
 	fc.mu.Lock()
@@ -287,8 +286,8 @@ func TestFetchFromFollower(t *testing.T) {
 	require.EqualValues(t, 2, p.HighWatermark)
 }
 
-// A leader that was just elected may not show yet what the one before it handed out: it
-// makes sure before it says that an offset is out of range.
+// A newly elected leader may not have applied records that its predecessor served, so it runs a
+// read barrier before it reports an offset as out of range.
 func TestFetchFromANewLeader(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 3)
@@ -322,8 +321,8 @@ func TestFetchFromANewLeader(t *testing.T) {
 	require.EqualValues(t, NotLeaderOrFollower, code)
 }
 
-// An offset that is out of range is told beside the error of another partition, which may be
-// there in every answer: the client would else never learn of it.
+// An out-of-range offset is reported together with another partition's error. That error may be in
+// every response, and would otherwise hide it forever.
 func TestFetchOutOfRangeBesideAnError(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 1)
@@ -335,7 +334,7 @@ func TestFetchOutOfRangeBesideAnError(t *testing.T) {
 	require.EqualValues(t, UnknownTopicOrPartition, parts[1].ErrorCode)
 }
 
-// A Fetch that waits learns of a new leader at once.
+// A waiting Fetch completes immediately when the leader changes.
 func TestFetchLeaderMoves(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 3)
@@ -392,7 +391,7 @@ func TestClusterCoordinator(t *testing.T) {
 	fc.mu.Unlock()
 	c := fc.nodes[1].dial(t)
 	require.EqualValues(t, CoordinatorLoadInProgress, ask[*kmsg.HeartbeatResponse](c, beat).ErrorCode)
-	for _, nobody := range []int32{NoNode, 17} { // none, and one that has just gone
+	for _, nobody := range []int32{NoNode, 17} { // no coordinator, and a node that just went down
 		fc.mu.Lock()
 		fc.coordinator = nobody
 		fc.mu.Unlock()
@@ -402,7 +401,7 @@ func TestClusterCoordinator(t *testing.T) {
 		require.EqualValues(t, CoordinatorNotAvailable, ask[*kmsg.FindCoordinatorResponse](c, old).ErrorCode)
 	}
 	find.CoordinatorType = 1
-	require.EqualValues(t, TransactionalIDAuthorization, ask[*kmsg.FindCoordinatorResponse](c, find).Coordinators[0].ErrorCode, "clients take it as final")
+	require.EqualValues(t, TransactionalIDAuthorization, ask[*kmsg.FindCoordinatorResponse](c, find).Coordinators[0].ErrorCode, "clients treat this code as fatal")
 	find.CoordinatorType = 2
 	require.EqualValues(t, InvalidRequest, ask[*kmsg.FindCoordinatorResponse](c, find).Coordinators[0].ErrorCode)
 }

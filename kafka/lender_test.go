@@ -20,7 +20,7 @@ func TestLentClasses(t *testing.T) {
 		sizes[class], last = size, class
 	}
 	class, size := lentClass(lentBytesMax)
-	require.Equal(t, len(new(lender).pools)-1, class, "the largest pieces are of the last class")
+	require.Equal(t, len(new(lender).pools)-1, class, "the largest buffers are in the last class")
 	require.Equal(t, lentBytesMax, size)
 	class, size = lentClass(lentBytesMax + 1)
 	require.Equal(t, -1, class)
@@ -34,17 +34,17 @@ func TestLoan(t *testing.T) {
 	for _, n := range []int{1, 16 << 10, 16<<10 + 1, 1 << 20, 1<<20 + 1, 5 << 20} {
 		b := borrowed.alloc(n)
 		require.Len(t, b, n)
-		require.False(t, seen[&b[0]], "what is lent is nobody else's")
+		require.False(t, seen[&b[0]], "leased buffers do not overlap")
 		seen[&b[0]] = true
 	}
 	borrowed.release()
 	require.Empty(t, borrowed.pieces)
-	borrowed.release() // nothing is given back twice
+	borrowed.release() // a second release is a no-op
 	a, b := borrowed.alloc(100<<10), borrowed.alloc(100<<10)
 	require.NotSame(t, &a[0], &b[0])
 }
 
-// What is small shares a piece, and what is given back leaves the rest as it is.
+// Small allocations share a buffer, and releasing some buffers leaves the others intact.
 func TestLoanSmall(t *testing.T) {
 	var l lender
 	borrowed := loan{from: &l}

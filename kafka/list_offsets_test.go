@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// listRequest asks each of the partitions for the offset of a time.
+// listRequest returns a ListOffsets request for a timestamp in each of the partitions.
 func listRequest(version int16, timestamp int64, topic *fakeTopic, partitions ...int32) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version = version
@@ -23,14 +23,14 @@ func listRequest(version int16, timestamp int64, topic *fakeTopic, partitions ..
 	return req
 }
 
-// whenLookedUp has fn called by each lookup of an offset by time.
+// whenLookedUp registers fn to be called on each offset lookup by timestamp.
 func (fc *fakeCluster) whenLookedUp(fn func()) {
 	fc.mu.Lock()
 	fc.lookUp = fn
 	fc.mu.Unlock()
 }
 
-// A partition that a request names many times is not looked up at all, wherever it stands.
+// A duplicated partition is never looked up, wherever it appears in the request.
 func TestListOffsetsOnceEach(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 2, 1)
@@ -50,7 +50,7 @@ func TestListOffsetsOnceEach(t *testing.T) {
 	require.EqualValues(t, InvalidRequest, resp.Topics[1].Partitions[0].ErrorCode)
 }
 
-// A time that a later version of Kafka gave a meaning is refused as one of a later version.
+// A special timestamp from a later Kafka version is rejected with UNSUPPORTED_VERSION.
 func TestListOffsetsOfTheFuture(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	req := listRequest(1, 1, fc.addTopic(t, "t", 1, 1), 0)
@@ -59,8 +59,8 @@ func TestListOffsetsOfTheFuture(t *testing.T) {
 	require.EqualValues(t, UnsupportedVersion, resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// A lookup has one of the places for batches that are unpacked at a time, and once the
-// listener is closed no further one begins.
+// A lookup holds one of the decompressors, and no further lookup starts once the listener is
+// closed.
 func TestListOffsetsUnpacks(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 3, 1)

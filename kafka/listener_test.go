@@ -29,7 +29,7 @@ func TestTLS(t *testing.T) {
 		leat.WithKafkaLimits(leat.KafkaLimits{RequestTimeout: time.Second}))
 	ctx := kafkatest.Context(t)
 	good := kafkatest.Client(t, addr, kgo.DialTLSConfig(&tls.Config{RootCAs: pool, Certificates: []tls.Certificate{cert}}), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	value := make([]byte, 700_000) // more than a piece of an answer
+	value := make([]byte, 700_000) // larger than one response chunk
 	for range 3 {
 		require.NoError(t, good.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: value}).FirstErr())
 	}
@@ -37,20 +37,20 @@ func TestTLS(t *testing.T) {
 		require.Len(t, r.Value, len(value))
 	}
 
-	plain := kafkatest.Dial(t, addr) // Kafka's protocol in plain text
+	plain := kafkatest.Dial(t, addr) // the Kafka protocol in plaintext
 	_, err = plain.Write(kafkatest.Frame(kmsg.NewPtrApiVersionsRequest()))
 	require.NoError(t, err)
 	plain.AwaitClosed()
-	kafkatest.Dial(t, addr).AwaitClosed() // nothing at all
+	kafkatest.Dial(t, addr).AwaitClosed() // sends nothing
 	stranger, err := tls.Dial("tcp", addr, &tls.Config{RootCAs: pool})
-	if err == nil { // TLS 1.3 tells the client only when it reads
+	if err == nil { // with TLS 1.3 the client sees the error only when it reads
 		_, err = stranger.Read(make([]byte, 1))
 		require.NoError(t, stranger.Close())
 	}
 	require.Error(t, err)
 }
 
-// A client that is set to SASL learns that there is none.
+// A client configured for SASL learns that the listener has no SASL.
 func TestSASL(t *testing.T) {
 	addr := leattest.ServeKafka(t, leattest.New(t))
 	c := kafkatest.Client(t, addr, kgo.SASL(plain.Auth{User: "u", Pass: "p"}.AsMechanism()))

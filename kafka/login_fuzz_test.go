@@ -12,8 +12,9 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
-// FuzzLogin sends a listener where clients log in any frames, one after the other, of a client that
-// has no password: it never gets in, and nothing but the APIs of a login is served.
+// FuzzLogin sends arbitrary frame sequences, from a client without a password, to a listener that
+// requires authentication. The client must never authenticate, and only the authentication APIs may
+// be served.
 func FuzzLogin(f *testing.F) {
 	frames := func(parts ...[]byte) (all []byte) {
 		for _, p := range parts {

@@ -32,7 +32,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// withAccess makes clients log in. Rights are no matter of these tests.
+// withAccess requires authentication. These tests do not cover authorization.
 func withAccess(p access.Policy) leat.KafkaOption {
 	if p.Allow == nil {
 		p.Allow = func(_ context.Context, _ access.Identity, _ string, actions []access.Action) []bool {
@@ -43,14 +43,14 @@ func withAccess(p access.Policy) leat.KafkaOption {
 			return all
 		}
 	}
-	if p.Users == nil && p.Admin == "" { // a listener has to have somebody who can make users
+	if p.Users == nil && p.Admin == "" { // a listener needs an admin who can create users
 		p.Admin, p.SuperUsers = "root", []string{"root"}
 		p.AdminKeys = access.UserKeys{sasl.ScramSHA256: {Salt: []byte("salt"), Iterations: sasl.IterationsMin, Stored: []byte("of no password"), Server: []byte("of none")}}
 	}
 	return func(o *kafka.Options) { o.Access = &p }
 }
 
-// store makes a user by an administrator's client, at a listener where nobody logs in.
+// store creates a user with an admin client, through a listener without authentication.
 func store(t *testing.T, addr, user, password string, mechanism kadm.ScramMechanism) {
 	t.Helper()
 	admin := kadm.NewClient(kafkatest.Client(t, addr))
@@ -59,7 +59,7 @@ func store(t *testing.T, addr, user, password string, mechanism kadm.ScramMechan
 	require.NoError(t, done.Error())
 }
 
-// logins are all ways to show a password.
+// logins returns all password mechanisms.
 func logins(user, password string) map[string]kgosasl.Mechanism {
 	s := scram.Auth{User: user, Pass: password}
 	return map[string]kgosasl.Mechanism{"PLAIN": plain.Auth{User: user, Pass: password}.AsMechanism(), "SCRAM-SHA-256": s.AsSha256Mechanism(), "SCRAM-SHA-512": s.AsSha512Mechanism()}
@@ -87,7 +87,7 @@ func TestLogin(t *testing.T) {
 	}
 	for name, m := range logins("b=o,b", "builder") {
 		if err := ping(t, addr, m); name == "SCRAM-SHA-256" {
-			require.ErrorIs(t, err, kerr.SaslAuthenticationFailed, "there are no keys for it")
+			require.ErrorIs(t, err, kerr.SaslAuthenticationFailed, "the user has no keys for this mechanism")
 		} else {
 			require.NoError(t, err, name)
 		}
@@ -97,15 +97,17 @@ func TestLogin(t *testing.T) {
 			require.ErrorIs(t, ping(t, addr, m), kerr.SaslAuthenticationFailed, "%s, %s", name, who)
 		}
 	}
-	// A client that is set to several tries the next one where the listener does not know the first.
+	// A client with several mechanisms falls back to the next if the listener does not support the
+	// first.
 	tokens := oauth.Auth{Token: "x"}.AsMechanism()
 	require.NoError(t, ping(t, addr, tokens, logins("alice", "wonder")["PLAIN"]))
 	require.ErrorIs(t, ping(t, addr, tokens), kerr.UnsupportedSaslMechanism)
 	c := kafkatest.Client(t, addr, kgo.RequestRetries(0))
-	require.Error(t, c.Ping(kafkatest.Context(t)), "without a login")
+	require.Error(t, c.Ping(kafkatest.Context(t)), "without authentication")
 }
 
-// Tools change the password of one mechanism at a time. PLAIN takes the last one.
+// Tools change the password of one mechanism at a time. PLAIN accepts the most recently set
+// password.
 func TestLastPassword(t *testing.T) {
 	log := leattest.New(t)
 	open := leattest.ServeKafka(t, log)
@@ -124,7 +126,7 @@ func TestLastPassword(t *testing.T) {
 	}
 }
 
-// Fixed users, and functions of the program, are in place of stored ones.
+// Fixed users and application callbacks replace the stored users.
 func TestLoginByProgram(t *testing.T) {
 	log := leattest.New(t)
 	store(t, leattest.ServeKafka(t, log), "alice", "wonder", kadm.ScramSha256)
@@ -186,7 +188,7 @@ func TestLoginByProgram(t *testing.T) {
 	}
 }
 
-// connection is one on which a test logs in by hand.
+// connection lets a test drive the SASL exchange manually.
 type connection struct {
 	*kafkatest.Conn
 	t *testing.T
@@ -208,7 +210,7 @@ func (c connection) show(message string) *kmsg.SASLAuthenticateResponse {
 	return c.Ask(req).(*kmsg.SASLAuthenticateResponse)
 }
 
-// bare sends a message as a frame, and returns the one that answers it.
+// bare sends a message as a raw frame and returns the reply.
 func (c connection) bare(message string) string {
 	c.t.Helper()
 	_, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...))
@@ -236,7 +238,7 @@ func (c connection) metadata() *kmsg.MetadataResponse {
 
 const plainAlice = "\x00alice\x00wonder"
 
-// served returns a listener where alice can log in, and one where everybody can do everything.
+// served returns a listener on which alice can authenticate, and a listener without authentication.
 func served(t *testing.T, p access.Policy, options ...leattest.Option) (addr, open string) {
 	t.Helper()
 	log := leattest.New(t, options...)
@@ -245,7 +247,7 @@ func served(t *testing.T, p access.Policy, options ...leattest.Option) (addr, op
 	return leattest.ServeKafka(t, log, withAccess(p)), open
 }
 
-// What comes when is answered, or not, as by Kafka.
+// Requests at each stage of authentication are served or rejected as in Kafka.
 func TestLoginInOrder(t *testing.T) {
 	addr, open := served(t, access.Policy{})
 	advertised := func(r *kmsg.ApiVersionsResponse) (yes bool) {
@@ -274,9 +276,9 @@ func TestLoginInOrder(t *testing.T) {
 	require.EqualValues(t, 34, c.choose(1, "PLAIN").ErrorCode)
 	require.EqualValues(t, 34, c.show(plainAlice).ErrorCode)
 	require.True(t, advertised(c.versions()))
-	require.NotEmpty(t, c.metadata().Brokers, "the connection goes on")
+	require.NotEmpty(t, c.metadata().Brokers, "the connection stays open")
 
-	c = dial(t, addr) // ApiVersions is asked once
+	c = dial(t, addr) // ApiVersions is allowed only once
 	c.versions()
 	c.Send(kmsg.NewPtrApiVersionsRequest())
 	c.AwaitClosed()
@@ -290,7 +292,7 @@ func TestLoginInOrder(t *testing.T) {
 		require.Zero(t, n, "%T is answered: %v", req, err)
 	}
 
-	c = dial(t, addr) // between the messages of a login there is nothing else
+	c = dial(t, addr) // no other request is allowed during the SASL exchange
 	require.Zero(t, c.choose(1, "SCRAM-SHA-256").ErrorCode)
 	require.EqualValues(t, 34, c.versions().ErrorCode)
 	c.AwaitClosed()
@@ -319,7 +321,7 @@ func TestLoginInOrder(t *testing.T) {
 	require.EqualValues(t, 58, a.ErrorCode)
 	require.Equal(t, "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-512", *a.ErrorMessage)
 	c.AwaitClosed()
-	c = dial(t, addr) // there are no delegation tokens
+	c = dial(t, addr) // delegation tokens are not supported
 	require.Zero(t, c.choose(1, "SCRAM-SHA-256").ErrorCode)
 	client, err := sasl.NewClient(sasl.ScramSHA256, "alice", "wonder")
 	require.NoError(t, err)
@@ -330,7 +332,7 @@ func TestLoginInOrder(t *testing.T) {
 	require.EqualValues(t, 58, c.show(string(last)).ErrorCode)
 }
 
-// Clients of old send the messages without Kafka's requests around them.
+// Old clients send SASL messages as raw frames, without SaslAuthenticate.
 func TestBareLogin(t *testing.T) {
 	addr, _ := served(t, access.Policy{})
 	c := dial(t, addr)
@@ -357,14 +359,14 @@ func TestBareLogin(t *testing.T) {
 		n, _ := io.Copy(io.Discard, c)
 		require.Zero(t, n)
 	}
-	// A frame that is too large is refused for its length, before anybody has logged in.
+	// Before authentication, an oversized frame is rejected by its length.
 	c = dial(t, addr)
 	_, err = c.Write(binary.BigEndian.AppendUint32(nil, 512<<10+1))
 	require.NoError(t, err)
 	c.AwaitClosed()
 }
 
-// A session ends unless the client logs in again, as the same (KIP-368).
+// A session expires unless the client re-authenticates as the same principal (KIP-368).
 func TestSession(t *testing.T) {
 	clock := leattest.NewClock(time.Now())
 	addr, open := served(t, access.Policy{Session: time.Minute}, leattest.WithClock(clock))
@@ -391,7 +393,7 @@ func TestSession(t *testing.T) {
 		req := kmsg.NewPtrSASLAuthenticateRequest()
 		req.SASLAuthBytes = []byte(message)
 		c.Send(req)
-		require.NoError(t, clock.BlockUntil(kafkatest.Context(t), 1)) // the answer is held back
+		require.NoError(t, clock.BlockUntil(kafkatest.Context(t), 1)) // the response is delayed
 		clock.Advance(100 * time.Millisecond)
 		resp := c.Receive(req).(*kmsg.SASLAuthenticateResponse)
 		require.EqualValues(t, 58, resp.ErrorCode)
@@ -407,12 +409,12 @@ func TestSession(t *testing.T) {
 	require.NotEmpty(t, again.metadata().Brokers)
 }
 
-// A client library logs in again by itself, on its connections, as often as sessions end.
+// A client library re-authenticates its connections whenever their sessions expire.
 func TestClientInSessions(t *testing.T) {
 	clock := leattest.NewClock(time.Now())
 	log := leattest.New(t, leattest.WithClock(clock))
 	store(t, leattest.ServeKafka(t, log), "alice", "wonder", kadm.ScramSha256)
-	addr := leattest.ServeKafka(t, log, withAccess(access.Policy{Session: time.Second})) // so short that each request has a login of its own
+	addr := leattest.ServeKafka(t, log, withAccess(access.Policy{Session: time.Second})) // so short that each request re-authenticates
 	var logins atomic.Int32
 	c := kafkatest.Client(t, addr, kgo.SASL(plain.Plain(func(context.Context) (plain.Auth, error) {
 		logins.Add(1)
@@ -428,7 +430,7 @@ func TestClientInSessions(t *testing.T) {
 	require.Zero(t, log.Metrics().Kafka.Closed["login"])
 }
 
-// Who was deleted, or has another password, is disconnected; others stay.
+// Deleting a user or changing its password disconnects that user's clients, and no others.
 func TestChangedUserIsDisconnected(t *testing.T) {
 	addr, open := served(t, access.Policy{})
 	store(t, open, "bob", "builder", kadm.ScramSha256)
@@ -439,7 +441,7 @@ func TestChangedUserIsDisconnected(t *testing.T) {
 		return c
 	}
 	alice, bob := enter(plainAlice), enter("\x00bob\x00builder")
-	store(t, open, "bob", "other", kadm.ScramSha512) // not by which he came
+	store(t, open, "bob", "other", kadm.ScramSha512) // not the mechanism that bob authenticated with
 	require.NotEmpty(t, bob.metadata().Brokers)
 	store(t, open, "bob", "other", kadm.ScramSha256)
 	bob.AwaitClosed()
@@ -477,21 +479,22 @@ func TestCertificateLogin(t *testing.T) {
 	require.Empty(t, l.Mechanism)
 	require.Error(t, client(given, strangers))
 	require.Error(t, client(given, nil))
-	for len(seen) > 0 { // of other connections of the client
+	for len(seen) > 0 { // from the client's other connections
 		<-seen
 	}
 	require.NoError(t, client(given, authority, kgo.SASL(logins("alice", "wonder")["PLAIN"])))
 	l = <-seen
 	require.Equal(t, "alice", l.User)
-	require.Nil(t, l.Certificate, "with SASL only that counts")
+	require.Nil(t, l.Certificate, "SASL takes precedence over the certificate")
 
 	require.NoError(t, client(serve(tls.VerifyClientCertIfGiven, access.Policy{CertificateNames: "RULE:CN=bob,O=x/bob/"}), authority))
 	require.Error(t, client(serve(tls.VerifyClientCertIfGiven, access.Policy{CertificateNames: "RULE:CN=alice,O=x/alice/"}), authority))
-	require.Error(t, client(serve(tls.RequireAnyClientCert, access.Policy{}), authority), "a certificate that nobody verified")
+	require.Error(t, client(serve(tls.RequireAnyClientCert, access.Policy{}), authority), "an unverified certificate")
 	require.NoError(t, client(serve(tls.RequireAnyClientCert, access.Policy{Anonymous: true}), strangers))
 }
 
-// A password or token does not go over a line on which others listen.
+// Mechanisms that send a cleartext password or token are offered only with TLS or on a loopback
+// address.
 func TestPlainTextNeedsPrivacy(t *testing.T) {
 	log := leattest.New(t)
 	anyone := func(context.Context, access.Login) (access.Identity, error) { return access.Identity{User: "x"}, nil }
@@ -505,7 +508,7 @@ func TestPlainTextNeedsPrivacy(t *testing.T) {
 		{"an address that others reach", &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)}, false, nil},
 		{"the same, with TLS", &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)}, true, []string{"PLAIN", "OAUTHBEARER"}},
 	} {
-		ln, err := net.Listen("tcp", "127.0.0.1:0") // which only says that it is elsewhere
+		ln, err := net.Listen("tcp", "127.0.0.1:0") // only pretends to have another address
 		require.NoError(t, err)
 		opts := []leat.KafkaOption{withAccess(access.Policy{Login: anyone}), leat.WithKafkaInsecure(), leat.WithKafkaAdvertised(ln.Addr().String())}
 		authority := certtest.New(t)
@@ -538,7 +541,7 @@ func TestPlainTextNeedsPrivacy(t *testing.T) {
 	}
 }
 
-// listener says that it has another address.
+// listener reports a fake address.
 type listener struct {
 	net.Listener
 	at net.Addr
@@ -546,7 +549,8 @@ type listener struct {
 
 func (l listener) Addr() net.Addr { return l.at }
 
-// OAUTHBEARER's bad tokens are told in its own way, and then in Kafka's.
+// A bad OAUTHBEARER token gets the mechanism's own error message first, and then Kafka's error
+// code.
 func TestBadToken(t *testing.T) {
 	addr, _ := served(t, access.Policy{Tokens: tokens{}})
 	c := dial(t, addr)
@@ -570,7 +574,7 @@ func TestBadToken(t *testing.T) {
 	require.Equal(t, `{"status":"invalid_token"}`, string(c.show("n,,\x01auth=Bearer old\x01\x01").SASLAuthBytes))
 }
 
-// tokens knows two: "good", and "old", whose time is over.
+// tokens accepts "good", and "old", which has expired.
 type tokens struct{}
 
 func (tokens) Verify(_ context.Context, token string) (access.Identity, error) {

@@ -15,11 +15,11 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
-// slowSink is a connection whose client takes nothing until take is called.
+// slowSink is a connection whose writes block until take is called.
 type slowSink struct {
 	sink
-	writes chan struct{} // has one once something is written
-	read   chan struct{} // closed by take, which may be called again
+	writes chan struct{} // signaled on the first write
+	read   chan struct{} // closed by take, which is idempotent
 	take   func()
 }
 
@@ -37,7 +37,7 @@ func (s slowSink) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// storeBatch stores a batch that need not fit the limits of the listener.
+// storeBatch stores a batch, bypassing the listener's limits.
 func (n *fakeNode) storeBatch(t testing.TB, topic *fakeTopic, partition int32, size int) (stored int64) {
 	t.Helper()
 	batch := testBatch(t, 1, size)
@@ -49,8 +49,9 @@ func (n *fakeNode) storeBatch(t testing.TB, topic *fakeTopic, partition int32, s
 	return int64(len(batch))
 }
 
-// A first batch comes whole whatever the client allows, and counts until it is read: who
-// does not find memory for it waits. One that is larger than all memory comes alone.
+// A first batch is returned whole regardless of the client's limit, and counts against the budget
+// until it is read. A Fetch without memory for it waits. A batch larger than the whole budget is
+// served alone.
 func TestFetchMemory(t *testing.T) {
 	const limit = 256 << 10
 	fc := newFakeCluster(t, Limits{RequestBytes: limit, FetchBytes: limit, MemoryBytes: limit})
@@ -61,7 +62,7 @@ func TestFetchMemory(t *testing.T) {
 	require.Greater(t, node.storeBatch(t, topic, 1, 2*limit), int64(limit))
 	addr := newBudget(server.limits.MemoryBytesPerAddr)
 	var sinks []slowSink
-	defer func() { // a test that fails ends, too
+	defer func() { // do not hang if the test fails
 		for _, s := range sinks {
 			s.take()
 		}
@@ -87,20 +88,20 @@ func TestFetchMemory(t *testing.T) {
 	<-first.writes
 	require.Equal(t, size, server.answers.used())
 	second := fetch(0)
-	require.Eventually(t, waits, 20*time.Second, time.Millisecond, "there is no memory for a second")
+	require.Eventually(t, waits, 20*time.Second, time.Millisecond, "no memory for a second response")
 	require.Equal(t, size, server.answers.used())
 	first.take()
 	<-second.writes
 	require.Equal(t, size, server.answers.used())
 	large := fetch(1)
-	require.Eventually(t, waits, 20*time.Second, time.Millisecond, "it comes alone")
+	require.Eventually(t, waits, 20*time.Second, time.Millisecond, "the oversized batch is served alone")
 	second.take()
 	<-large.writes
 	require.EqualValues(t, limit, server.answers.used())
 	large.take()
 }
 
-// A Produce counts until its answer is read, which has parts of it.
+// A Produce request counts against the budget until its response, which aliases it, is read.
 func TestProduceMemory(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 1)
@@ -119,7 +120,7 @@ func TestProduceMemory(t *testing.T) {
 	require.Zero(t, server.requests.used())
 }
 
-// Answers that wait for memory take none, however many they are.
+// Responses that wait for memory hold none, regardless of their number.
 func TestAnswersWaitWithoutMemory(t *testing.T) {
 	const limit, clients = 3 << 19, 40
 	fc := newFakeCluster(t, Limits{RequestBytes: limit, FetchBytes: limit, MemoryBytes: limit})
@@ -156,7 +157,7 @@ func TestAnswersWaitWithoutMemory(t *testing.T) {
 	}
 }
 
-// locateHook is a topic that tells when it is looked for.
+// locateHook is a topic that calls a hook on each Locate.
 type locateHook struct {
 	nodeTopic
 	locate func()
@@ -167,7 +168,7 @@ func (t locateHook) Locate(partition int32) (Location, error) {
 	return t.nodeTopic.Locate(partition)
 }
 
-// A Fetch that waits for more than there is does not keep what there is meanwhile.
+// A Fetch that waits for more data does not hold the available batches in the meantime.
 func TestFetchWaitsWithoutMemory(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 1)
@@ -178,10 +179,9 @@ func TestFetchWaitsWithoutMemory(t *testing.T) {
 	f := &fetcher{conn: c, version: 12, limit: 1 << 20, lent: []loan{{from: &node.server.memory}}}
 	looks := 0
 	f.parts = []fetched{{number: 0, maxBytes: 1 << 20, epoch: noEpoch, topic: locateHook{nodeTopic{node, topic}, func() {
-		// The first look is before anything was read, the second when it begins to wait,
-		// and the third when it was woken.
+		// Locate is called before the first read, when the wait starts, and after the wakeup.
 		if looks++; looks > 1 && (f.parts[0].fetch.Batches != nil || f.bytesLent() > 0) {
-			t.Errorf("look %d: it waited with %d batches, and %d bytes lent", looks, len(f.parts[0].fetch.Batches), f.bytesLent())
+			t.Errorf("lookup %d: waited with %d batches and %d leased bytes", looks, len(f.parts[0].fetch.Batches), f.bytesLent())
 		}
 		if looks == 3 {
 			node.storeBatch(t, topic, 0, 100<<10)

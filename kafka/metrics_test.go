@@ -13,8 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Requests are counted by API, with those whose answers tell of errors, and connections
-// by why they ended.
+// The meter counts requests and errors by API, and closed connections by reason.
 func TestMeter(t *testing.T) {
 	fc := newFakeCluster(t, Limits{RequestTimeout: 300 * time.Millisecond, ConnectionsPerAddr: 2, RequestBytes: 1 << 16, IdleTimeout: 500 * time.Millisecond})
 	topic := fc.addTopic(t, "t", 2, 1)
@@ -28,7 +27,7 @@ func TestMeter(t *testing.T) {
 	ask[*kmsg.FetchResponse](c, fetchRequest(12, topic, 0, 9))
 	ask[*kmsg.FetchResponse](c, nothing(12, 77, 5))
 	heartbeat := kmsg.NewPtrHeartbeatRequest()
-	ask[*kmsg.HeartbeatResponse](c, heartbeat) // the second node coordinates
+	ask[*kmsg.HeartbeatResponse](c, heartbeat) // the second node is the coordinator
 	meta := kmsg.NewPtrMetadataRequest()
 	meta.Version = 9
 	ask[*kmsg.MetadataResponse](c, meta)
@@ -42,7 +41,7 @@ func TestMeter(t *testing.T) {
 		t.Helper()
 		require.Eventually(t, func() bool { return node.server.meter.Read().Closed[reason.String()] == n }, 10*time.Second, time.Millisecond, reason.String())
 	}
-	closed(ClosedIdle, 1) // c, now
+	closed(ClosedIdle, 1) // c has idled out
 	bad := node.dial(t)
 	_, err := bad.Write([]byte("GET / HTTP/1.1\r\n\r\n"))
 	require.NoError(t, err)
@@ -88,7 +87,7 @@ func TestMeter(t *testing.T) {
 	require.Zero(t, u.AnswerBytes)
 }
 
-// The names of the keys have room in the meter.
+// Every API key fits in the meter's array.
 func TestMeterKeys(t *testing.T) {
 	for i := range apis {
 		require.Less(t, int(apis[i].Key), apiKeys)
@@ -97,17 +96,18 @@ func TestMeterKeys(t *testing.T) {
 	}
 }
 
-// One address has its share of the memory, and others find some when it is used up.
+// An address is limited to its share of the memory, and other addresses can still acquire memory
+// when that share is exhausted.
 func TestShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newBudget(10)
 		mine, other := share{newBudget(6), all}, share{newBudget(6), all}
-		n, err := mine.acquire(context.Background(), 100) // as much as the address has
+		n, err := mine.acquire(context.Background(), 100) // capped at the address's share
 		require.NoError(t, err)
 		require.EqualValues(t, 6, n)
 		require.False(t, mine.try(1))
 		require.True(t, other.try(4))
-		require.False(t, other.try(1), "all of it is used")
+		require.False(t, other.try(1), "the budget is exhausted")
 		require.EqualValues(t, 4, other.addr.used())
 		got := make(chan int64, 2)
 		wait := func(s share, n int64) {
@@ -120,10 +120,10 @@ func TestShare(t *testing.T) {
 			}()
 			synctest.Wait()
 		}
-		wait(mine, 3) // stands in the line of its own address
+		wait(mine, 3) // waits in its address's queue
 		other.release(4)
-		require.True(t, other.try(4), "and not in front of others")
-		wait(other, 2) // stands in the line of all
+		require.True(t, other.try(4), "does not block other addresses")
+		wait(other, 2) // waits in the global queue
 		require.Empty(t, got)
 		mine.release(6)
 		require.EqualValues(t, 5, <-got+<-got)

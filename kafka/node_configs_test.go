@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// drainRequest makes a change of a node's config.
+// drainRequest returns a request that alters a node's config.
 func drainRequest(node string, validate bool, changes ...kmsg.IncrementalAlterConfigsRequestResourceConfig) *kmsg.IncrementalAlterConfigsRequest {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Version, req.ValidateOnly = 1, validate
@@ -55,7 +55,7 @@ func TestNodeConfigs(t *testing.T) {
 		node    string
 		changes []kmsg.IncrementalAlterConfigsRequestResourceConfig
 		code    Code
-		want    bool // node 3 drains afterwards
+		want    bool // whether node 3 is draining afterwards
 	}{
 		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(set, drainingProperty, "yes")}, InvalidConfig, false},
 		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(add, drainingProperty, "true")}, InvalidConfig, false},
@@ -93,7 +93,7 @@ func TestNodeConfigs(t *testing.T) {
 		}
 	}
 
-	// Each node tells of every one what the cluster keeps, and of itself all.
+	// Each node describes the cluster-stored properties of every node, and all of its own.
 	require.NoError(t, fc.SetDraining(t.Context(), 3, true))
 	for node, want := range map[string]string{"1": "false", "2": "false", "3": "true"} {
 		o := c.nodeConfigs(node, drainingProperty, raftAddressProperty, shardsProperty)
@@ -118,13 +118,13 @@ func TestNodeConfigs(t *testing.T) {
 			}
 		}
 		return false
-	}(), "it is among all")
+	}(), "included when all properties are requested")
 	require.EqualValues(t, InvalidRequest, c.nodeConfigs("3").ErrorCode)
 	require.EqualValues(t, InvalidRequest, c.nodeConfigs("3", drainingProperty, "log.dirs").ErrorCode)
 	require.EqualValues(t, BrokerIDNotRegistered, c.nodeConfigs("9", drainingProperty).ErrorCode)
 }
 
-// TestDefaultReplicationFactor alters the one property that all nodes have together.
+// TestDefaultReplicationFactor alters the cluster-wide default.replication.factor.
 func TestDefaultReplicationFactor(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	fc.factor = 1
@@ -146,7 +146,7 @@ func TestDefaultReplicationFactor(t *testing.T) {
 		{"", nodeChange(set, factorProperty, "4"), InvalidReplicationFactor, 3},
 	} {
 		was := fc.ReplicationFactor()
-		if tt.code != InvalidReplicationFactor { // that is known when it is tried
+		if tt.code != InvalidReplicationFactor { // detected only when the change is applied
 			o := ask[*kmsg.IncrementalAlterConfigsResponse](c, drainRequest(tt.node, true, tt.change)).Resources[0]
 			require.EqualValues(t, tt.code, o.ErrorCode, "case %d", i)
 			require.Equal(t, was, fc.ReplicationFactor(), "case %d", i)
@@ -167,7 +167,7 @@ func TestUnregisterBroker(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	c := fc.nodes[0].dial(t)
 	require.True(t, serves(c, kmsg.UnregisterBroker))
-	require.NoError(t, fc.SetDraining(t.Context(), 3, true)) // and it is empty
+	require.NoError(t, fc.SetDraining(t.Context(), 3, true)) // the fake node is then empty
 	for node, want := range map[int32]Code{2: InvalidRequest, 3: None, 9: BrokerIDNotRegistered, -1: BrokerIDNotRegistered} {
 		req := kmsg.NewPtrUnregisterBrokerRequest()
 		req.BrokerID = node
@@ -187,8 +187,8 @@ func serves(c *testClient, key kmsg.Key) bool {
 	return false
 }
 
-// TestNodesNeedAuthorization refuses what changes nodes, and nothing else, to a client
-// that the cluster does not allow it.
+// TestNodesNeedAuthorization checks that an unauthorized client is denied changes to nodes, and
+// nothing else.
 func TestNodesNeedAuthorization(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	fc.refusal = refuse(ClusterAuthorizationFailed, "not you")
@@ -201,7 +201,7 @@ func TestNodesNeedAuthorization(t *testing.T) {
 	}{
 		{"3", nodeChange(set, drainingProperty, "true"), ClusterAuthorizationFailed},
 		{"", nodeChange(set, factorProperty, "2"), ClusterAuthorizationFailed},
-		{"3", nodeChange(remove, "leader.replication.throttled.rate", ""), None}, // as Kafka's tool that moves replicas does
+		{"3", nodeChange(remove, "leader.replication.throttled.rate", ""), None}, // as Kafka's reassignment tool does
 	} {
 		for _, validate := range []bool{true, false} {
 			o := ask[*kmsg.IncrementalAlterConfigsResponse](c, drainRequest(tt.node, validate, tt.change)).Resources[0]
@@ -216,7 +216,7 @@ func TestNodesNeedAuthorization(t *testing.T) {
 	require.Zero(t, c.nodeConfigs("3", drainingProperty).ErrorCode)
 }
 
-// An empty list of names asks for all, as none does.
+// An empty list of names requests all properties, like a null list.
 func TestDescribeConfigsWithoutNames(t *testing.T) {
 	c := newFakeCluster(t, Limits{}).nodes[1].dial(t)
 	all := c.nodeConfigs("2")

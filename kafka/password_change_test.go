@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
-// Setting the same password again disconnects nobody, with any tool and mechanism. Another password
-// disconnects the clients wherever the broker can tell that it differs.
+// Setting the same password again disconnects no client, with any tool and mechanism. A new
+// password disconnects clients whenever the broker can detect the change.
 func TestPasswordChangeAndSessions(t *testing.T) {
 	addr, open := served(t, access.Policy{})
 	admin := kafkatest.Client(t, open)

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A connection is read on as long as little of it is under way, and again once it is
-// little; or it ends.
+// Reading pauses while a connection's in-flight appends exceed the limit, until they drop below it
+// or the connection closes.
 func TestAwaitAppends(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -31,7 +31,7 @@ func TestAwaitAppends(t *testing.T) {
 		require.False(t, done)
 		p.appendEnds(part)
 		synctest.Wait()
-		require.False(t, done, "one more has to end")
+		require.False(t, done, "another append must finish first")
 		p.appendEnds(part)
 		synctest.Wait()
 		require.True(t, done)

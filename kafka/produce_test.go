@@ -7,8 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Who asks for acks=1 is answered before the batch is durable, unless flush.messages=1 asks for
-// more.
+// An acks=1 request is acknowledged before the batch is durable, unless flush.messages=1.
 func TestFlushMessages(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	c := fc.nodes[0].dial(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// docNames are the names that the document has where kmsg's differ: Kafka's own.
+// docNames maps kmsg's API names to Kafka's, which the document uses, where they differ.
 var docNames = map[string]string{
 	"InitProducerID":               "InitProducerId",
 	"AlterPartitionAssignments":    "AlterPartitionReassignments",
@@ -22,7 +22,7 @@ var docNames = map[string]string{
 	"DeleteACLs":                   "DeleteAcls",
 }
 
-// What docs/kafka-protocol.md lists is what is served.
+// docs/kafka-protocol.md lists exactly the supported APIs.
 func TestDocumentListsEveryAPI(t *testing.T) {
 	text, err := os.ReadFile("../docs/kafka-protocol.md")
 	require.NoError(t, err)
@@ -44,8 +44,8 @@ func TestDocumentListsEveryAPI(t *testing.T) {
 	require.Equal(t, served, listed)
 }
 
-// lowest and highest versions that clients need: they take features from the one, and
-// speak the other without asking or leave a feature out below it.
+// Clients infer features from an API's minimum version. They also need a certain maximum version,
+// which they either use unconditionally or require for a feature.
 func TestVersionsThatClientsNeed(t *testing.T) {
 	for name, want := range map[string][2]int16{
 		"Produce": {0, 13}, "Fetch": {4, 18}, "ListOffsets": {1, 10}, "Metadata": {0, 13}, "OffsetCommit": {2, 9}, "OffsetFetch": {1, 9},

@@ -20,7 +20,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// quotaEntity makes an entity of types and names; "*" is the default.
+// quotaEntity builds an entity from type and name pairs; "*" is the default.
 func quotaEntity(parts ...string) (e kadm.ClientQuotaEntity) {
 	for i := 0; i < len(parts); i += 2 {
 		c := kadm.ClientQuotaEntityComponent{Type: parts[i]}
@@ -40,7 +40,7 @@ func setQuota(t testing.TB, adm *kadm.Client, e kadm.ClientQuotaEntity, key stri
 	return altered[0].Err
 }
 
-// Administrators set, see and remove quotas, which the Log keeps.
+// Admin clients set, describe and remove quotas, which the Log persists.
 func TestClientQuotas(t *testing.T) {
 	log := leattest.New(t)
 	ctx := kafkatest.Context(t)
@@ -113,17 +113,17 @@ func TestClientQuotas(t *testing.T) {
 	require.NoError(t, setQuota(t, adm, quotaEntity("client-id", "*"), "controller_mutation_rate", 0))
 	described, err = adm.DescribeClientQuotas(ctx, false, nil)
 	require.NoError(t, err)
-	require.Len(t, described, 4) // without bob, and without the one that lost its quota
+	require.Len(t, described, 4) // excludes bob and the entity whose quota was removed
 }
 
-// throttled is a Log whose clock stands still, with a connection of a client without a name.
+// throttled is a Log with a manual clock, and a connection without a client ID.
 type throttled struct {
 	*kafkatest.Conn
 	t     *testing.T
 	clock *leattest.Clock
 	log   *leat.Log
 	addr  string
-	waits time.Duration // all until now
+	waits time.Duration // total throttle time so far
 }
 
 func newThrottled(t *testing.T, key string, limit float64, opts ...leat.KafkaOption) *throttled {
@@ -139,11 +139,11 @@ func newThrottled(t *testing.T, key string, limit float64, opts ...leat.KafkaOpt
 	return c
 }
 
-// wait lets the time pass that the client has been told to wait, after which it is served again.
+// wait advances the clock by the client's throttle time, after which it is served again.
 func (c *throttled) wait(millis int32) {
 	c.t.Helper()
 	require.Positive(c.t, millis)
-	require.NoError(c.t, c.clock.BlockUntil(c.t.Context(), 1)) // the connection rests
+	require.NoError(c.t, c.clock.BlockUntil(c.t.Context(), 1)) // the connection is paused
 	c.waits += time.Duration(millis) * time.Millisecond
 	c.Send(kmsg.NewPtrApiVersionsRequest())
 	c.clock.Advance(time.Duration(millis) * time.Millisecond)
@@ -181,21 +181,21 @@ func fetchFrom(from int64) *kmsg.FetchRequest {
 	return req
 }
 
-// A producer over its rate is stored, and waits.
+// A producer over its quota has its batch stored and is then throttled.
 func TestProducerQuota(t *testing.T) {
 	c := newThrottled(t, "producer_byte_rate", 1000)
 	require.Zero(t, c.produce(9_000).ThrottleMillis)
 	over := c.produce(9_000).ThrottleMillis
 	require.InDelta(t, 8_000, over, 500)
 	c.wait(over)
-	again := kafkatest.Dial(t, leattest.ServeKafka(t, c.log)) // all listeners know what was used
+	again := kafkatest.Dial(t, leattest.ServeKafka(t, c.log)) // quota usage is shared by all listeners
 	other := *c
 	other.Conn = again
 	require.Positive(t, other.produce(9_000).ThrottleMillis)
 }
 
-// A consumer gets what its quota allows in ten seconds, and a batch that goes beyond it. Then it waits,
-// and over another connection gets nothing.
+// A consumer gets ten seconds of quota plus one batch. It is then throttled, and gets no records on
+// another connection either.
 func TestConsumerQuota(t *testing.T) {
 	c := newThrottled(t, "consumer_byte_rate", 1000)
 	for range 4 {
@@ -212,14 +212,14 @@ func TestConsumerQuota(t *testing.T) {
 	none := other.fetch(3)
 	require.Empty(t, none.Topics)
 	require.Equal(t, third.ThrottleMillis, none.ThrottleMillis)
-	require.NoError(t, c.clock.BlockUntil(t.Context(), 2)) // both connections rest
+	require.NoError(t, c.clock.BlockUntil(t.Context(), 2)) // both connections are paused
 	c.clock.Advance(11 * time.Second)
 	last := c.fetch(3)
 	require.Zero(t, last.ThrottleMillis)
 	require.InDelta(t, 4_000, len(last.Topics[0].Partitions[0].RecordBatches), 500)
 }
 
-// A fetch session that begins with an empty answer, for the client has to wait, has its partitions.
+// A fetch session keeps its partitions even if its first response is empty because of throttling.
 func TestConsumerQuotaInSession(t *testing.T) {
 	c := newThrottled(t, "consumer_byte_rate", 100)
 	c.produce(4_000)
@@ -239,7 +239,7 @@ func TestConsumerQuotaInSession(t *testing.T) {
 	require.Greater(t, len(resp.Topics[0].Partitions[0].RecordBatches), 4_000)
 }
 
-// A batch that is larger than a quota allows at all comes all the same, and is waited for.
+// A batch larger than the whole quota is still returned, and the client is throttled for it.
 func TestConsumerQuotaOfLargeBatch(t *testing.T) {
 	c := newThrottled(t, "consumer_byte_rate", 100)
 	c.produce(4_000)
@@ -249,7 +249,7 @@ func TestConsumerQuotaOfLargeBatch(t *testing.T) {
 	c.wait(resp.ThrottleMillis)
 }
 
-// The time of requests counts too; a client waits for a second at most.
+// The request time quota throttles a client for at most one second.
 func TestRequestQuota(t *testing.T) {
 	c := newThrottled(t, "request_percentage", 1e-9)
 	require.EqualValues(t, 1000, c.produce(1).ThrottleMillis)
@@ -260,7 +260,8 @@ func TestRequestQuota(t *testing.T) {
 	require.EqualValues(t, 1000, c.Ask(req).(*kmsg.MetadataResponse).ThrottleMillis)
 }
 
-// Who made too many partitions is refused if its version says that it understands, else it waits.
+// A request over the mutation quota is rejected if its version supports that, and throttled
+// otherwise.
 func TestMutationQuota(t *testing.T) {
 	c := newThrottled(t, "controller_mutation_rate", 1)
 	create := func(version int16, name string, partitions int32) *kmsg.CreateTopicsResponse {
@@ -270,7 +271,7 @@ func TestMutationQuota(t *testing.T) {
 		req.Version, req.Topics = version, append(req.Topics, topic)
 		return c.Ask(req).(*kmsg.CreateTopicsResponse)
 	}
-	made := create(6, "a", 15) // the bucket has eleven, and may be overdrawn once
+	made := create(6, "a", 15) // the bucket holds 11 tokens and can be overdrawn once
 	require.Zero(t, made.Topics[0].ErrorCode)
 	require.Zero(t, made.ThrottleMillis)
 	refused := create(6, "b", 1)
@@ -298,13 +299,13 @@ func TestMutationQuota(t *testing.T) {
 	require.Equal(t, 20, found.NumPartitions())
 }
 
-// An address that connects too often is closed until its rate is the quota again.
+// Connections from an address over its connection rate quota are closed until the rate recovers.
 func TestConnectionQuota(t *testing.T) {
 	clock := leattest.NewClock(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
 	addr := leattest.ServeKafka(t, leattest.New(t, leattest.WithClock(clock)))
 	adm := kadm.NewClient(kafkatest.Client(t, addr))
 	require.NoError(t, setQuota(t, adm, quotaEntity("ip", "*"), "connection_creation_rate", 1))
-	for range 11 { // the last one is more than ten seconds allow
+	for range 11 { // the last connection exceeds ten seconds of quota
 		kafkatest.Dial(t, addr).Ask(kmsg.NewPtrApiVersionsRequest())
 	}
 	kafkatest.Dial(t, addr).AwaitClosed()
@@ -312,8 +313,8 @@ func TestConnectionQuota(t *testing.T) {
 	kafkatest.Dial(t, addr).Ask(kmsg.NewPtrApiVersionsRequest())
 }
 
-// A client that goes while it is held off leaves no connection behind; with TLS too, over which
-// one that waits is served again.
+// A client that disconnects while throttled leaks no connection, and a client that stays is served
+// again. Both also hold with TLS.
 func TestThrottledConnectionEnds(t *testing.T) {
 	authority := certtest.New(t)
 	cert, _, _ := authority.Sign(t)
@@ -335,7 +336,7 @@ func TestThrottledConnectionEnds(t *testing.T) {
 	}
 }
 
-// A listener that is closed does not wait for those who are held off: leattest would fail.
+// Closing a listener does not wait for throttled clients; leattest would fail if it did.
 func TestThrottledAtClose(t *testing.T) {
 	c := newThrottled(t, "producer_byte_rate", 1)
 	require.Positive(t, c.produce(1000).ThrottleMillis)
@@ -344,7 +345,7 @@ func TestThrottledAtClose(t *testing.T) {
 	require.NoError(t, c.log.Close())
 }
 
-// throttleHook notes how long a client was told to wait.
+// throttleHook records a client's longest throttle time.
 type throttleHook struct{ longest atomic.Int64 }
 
 func (h *throttleHook) OnBrokerThrottle(_ kgo.BrokerMetadata, wait time.Duration, afterResponse bool) {
@@ -353,7 +354,7 @@ func (h *throttleHook) OnBrokerThrottle(_ kgo.BrokerMetadata, wait time.Duration
 	}
 }
 
-// A client of Kafka's understands that it is to wait.
+// A Kafka client library recognizes the throttle time.
 func TestClientIsThrottled(t *testing.T) {
 	log := leattest.New(t)
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})

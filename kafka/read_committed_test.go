@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
-// append stores a batch with the leader, beside the listener.
+// append stores a batch on the leader, bypassing the listener.
 func (fc *fakeCluster) append(t testing.TB, topic *fakeTopic, batch []byte) {
 	t.Helper()
 	h, err := recordbatch.ParseHeader(batch)
@@ -39,8 +39,8 @@ func (fc *fakeCluster) marker(t testing.TB, topic *fakeTopic, producer int64, m 
 	fc.append(t, topic, recordbatch.BuildMarker(m, producer, 0, 1))
 }
 
-// TestFetchCommitted: a client that reads committed records gets them up to the last stable offset
-// and is told what was aborted; it waits for the offset to move, without looking again and again.
+// A read_committed Fetch returns records up to the last stable offset and lists the aborted
+// transactions. It waits for the last stable offset to advance without polling.
 func TestFetchCommitted(t *testing.T) {
 	for _, version := range []int16{4, 11, 12, 17} {
 		t.Run(fmt.Sprint("version ", version), func(t *testing.T) {
@@ -81,12 +81,12 @@ func TestFetchCommitted(t *testing.T) {
 			fc.marker(t, topic, 8, recordbatch.Marker{Commit: true})
 			fc.marker(t, topic, 7, recordbatch.Marker{})
 			got := c.Receive(waits).(*kmsg.FetchResponse).Topics[0].Partitions[0]
-			require.LessOrEqual(t, replica.reads.Load()-before, int32(moves+3), "it looks only when the high watermark moves")
-			// The transaction has ended a moment before its marker can be read.
+			require.LessOrEqual(t, replica.reads.Load()-before, int32(moves+3), "reads only when the high watermark advances")
+			// The transaction ends just before its marker becomes readable.
 			require.Contains(t, []int64{4 + moves, 5 + moves}, got.LastStableOffset)
 			require.Equal(t, got.HighWatermark, got.LastStableOffset)
 			require.Equal(t, []kmsg.FetchResponseTopicPartitionAbortedTransaction{{ProducerID: 7, FirstOffset: 1}}, got.AbortedTransactions)
-			require.Empty(t, fetch(1, 0).AbortedTransactions, "who reads all is told of none")
+			require.Empty(t, fetch(1, 0).AbortedTransactions, "read_uncommitted lists no aborted transactions")
 		})
 	}
 }
@@ -139,8 +139,7 @@ func TestDescribeTransactionalProducers(t *testing.T) {
 	require.Equal(t, [2]int64{-1, 3}, [2]int64{int64(got[1].CoordinatorEpoch), got[1].CurrentTxnStartOffset})
 }
 
-// TestProduceBesideATransaction: a producer with an open transaction may not write outside of it, and
-// is told so.
+// A producer with an open transaction gets an error for a non-transactional batch.
 func TestProduceBesideATransaction(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 1)

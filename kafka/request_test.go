@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/wire/wiretest"
 )
 
-// randomRequest is the frame of a valid request.
+// randomRequest returns the frame of a random valid request.
 func randomRequest(r *rand.Rand, a *api, version int16) []byte {
 	req := a.Key.Request()
 	wiretest.Fill(r, req)
@@ -29,8 +29,8 @@ func randomRequest(r *rand.Rand, a *api, version int16) []byte {
 	return req.AppendTo(b)
 }
 
-// A frame is read as it was written in every version of every API; what is cut short is
-// refused, and what follows a request ignored.
+// Requests round-trip in every version of every API. Truncated requests are rejected, and trailing
+// bytes are ignored.
 func TestRequests(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
@@ -61,7 +61,7 @@ func TestRequests(t *testing.T) {
 	}
 }
 
-// What makes kmsg spin or allocate is refused before it sees it.
+// Input that would make kmsg spin or over-allocate is rejected before decoding.
 func TestRequestsRefuse(t *testing.T) {
 	header := func(key kmsg.Key, version int16) []byte {
 		b := []byte{0, byte(key), 0, byte(version), 0, 0, 0, 1, 0, 0}
@@ -98,8 +98,8 @@ func TestRequestsRefuse(t *testing.T) {
 	}
 }
 
-// librdkafka writes the null array of all topics in four bytes where one is right. Kafka
-// reads the first and ignores the last three.
+// librdkafka encodes the null array for all topics in four bytes instead of one. Kafka reads the
+// first byte and ignores three trailing bytes.
 func TestMetadataOfLibrdkafka(t *testing.T) {
 	frame := []byte("\x00\x03\x00\x0d\x00\x00\x00\x03\x00\x07rdkafka\x00\x00\x00\x00\x00\x01\x00\x00")
 	req, err := parseRequest(frame)
@@ -122,15 +122,15 @@ func FuzzRequest(f *testing.F) {
 			return
 		}
 		var decoded kmsg.Request
-		// What is charged for a request is not less than what it takes.
+		// A request's estimated cost is at least what decoding allocates.
 		bound := uint64(4096 + 4*len(frame) + int(req.cost))
 		if got := alloctest.Least(bound, func() { decoded, err = req.decode() }); got > bound {
-			t.Errorf("%d bytes reckoned at %d took %d bytes, more than %d", len(frame), req.cost, got, bound)
+			t.Errorf("%d bytes with estimated cost %d allocated %d bytes, more than %d", len(frame), req.cost, got, bound)
 		}
 		if err == nil {
 			decoded.AppendTo(nil)
 		} else if decoded != nil {
-			t.Error(fmt.Errorf("a request beside the error %w", err))
+			t.Error(fmt.Errorf("got both a request and the error %w", err))
 		}
 	})
 }

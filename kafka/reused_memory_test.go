@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// Batches that are read from disk lie in memory that is used again once they are sent.
-// Clients that read at a time, each at its own pace and over and over, get their own.
+// Buffers for batches read from disk are reused after sending. Concurrent clients that read
+// repeatedly, at different speeds, still get the right data.
 func TestFetchMemoryIsReused(t *testing.T) {
 	t.Parallel()
 	ctx := kafkatest.Context(t)
@@ -27,7 +27,7 @@ func TestFetchMemoryIsReused(t *testing.T) {
 	_, err = log.CreateTopic(ctx, "t", leat.TopicConfig{Partitions: partitions, MaxMessageBytes: 4 << 20})
 	require.NoError(t, err)
 	addr := leattest.ServeKafka(t, log)
-	value := func(partition int32, offset int64) []byte { // of sizes below, at and above those of pieces
+	value := func(partition int32, offset int64) []byte { // sizes below, at and above the pool's size classes
 		seed := strconv.Itoa(int(partition)) + "/" + strconv.FormatInt(offset, 10) + ";"
 		return bytes.Repeat([]byte(seed), 100<<(offset%12))
 	}
@@ -68,9 +68,8 @@ func TestFetchMemoryIsReused(t *testing.T) {
 	require.NoError(t, g.Wait())
 }
 
-// The memory of a Produce is used for another one once the tail has let go of its
-// batches, but not while somebody reads them: consumers that follow closely, or fall
-// behind, get what was produced.
+// A Produce request's buffer is reused once the tail cache releases its batches, but not while a
+// reader holds them. Consumers get the right data whether they keep up or lag.
 func TestProduceMemoryIsReused(t *testing.T) {
 	t.Parallel()
 	ctx := kafkatest.Context(t)

@@ -17,15 +17,16 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
-// Where another Kafka is, as "make test-clients" starts one: a listener where who does not log in may
-// do everything, and one where the users u0, u1 and so on log in by PLAIN, with their name.
+// Environment variables with the addresses of an external Kafka broker, such as the one that "make
+// test-clients" starts: a listener that gives unauthenticated clients full access, and a listener
+// on which users u0, u1, ... authenticate with PLAIN, with their name as the password.
 const (
 	kafkaEnv      = "LEAT_TEST_KAFKA"
 	kafkaLoginEnv = "LEAT_TEST_KAFKA_LOGIN"
 )
 
-// TestRightsElsewhere asks another Kafka what TestEachAPIAsksForRights asks, and wants the same
-// answers: the table of both is Kafka's.
+// TestRightsElsewhere sends the requests of TestAuthorizationOfEachAPI to an external Kafka broker
+// and expects the same results, which verifies that their shared table matches Kafka.
 func TestRightsElsewhere(t *testing.T) {
 	if os.Getenv(kafkaLoginEnv) == "" {
 		t.Skipf("%s names no Kafka", kafkaLoginEnv)
@@ -43,7 +44,7 @@ func TestRightsElsewhere(t *testing.T) {
 			}
 		}
 		order := slices.Sorted(maps.Keys(byWith))
-		slices.Reverse(order) // the last are those with no other right, which delete the topic
+		slices.Reverse(order) // run last the cases that need no other permission, which delete the topic
 		for _, with := range order {
 			rights := strings.FieldsFunc(with, func(r rune) bool { return r == ',' })
 			for i, right := range rights {
@@ -61,24 +62,25 @@ func TestRightsElsewhere(t *testing.T) {
 	})
 }
 
-// notElsewhere are requests that need a transaction, and some for what only leat has.
+// skippedOnKafka lists requests that need a transaction or a leat-specific feature.
 var notElsewhere = []string{"Produce in a transaction", "DescribeTransactions its topics", "ListTransactions ", "AddPartitionsToTxn by a node", "IncrementalAlterConfigs node's replicas"}
 
-// otherRights are how Apache Kafka differs.
+// kafkaDifferences lists the cases in which Apache Kafka differs.
 var otherRights = map[string]string{
-	// Its brokers ask each other. leat's nodes need no rights, and nobody else is meant to have this one.
+	// Kafka brokers send this request to each other. leat's nodes bypass the ACLs, and no other
+	// client should have this permission.
 	`OffsetForLeaderEpoch  with "cluster-action on cluster"`: "gets [], want 29",
 }
 
-// elsewhere is another Kafka, with a topic t and a group g that has a member.
+// externalKafka is an external Kafka broker with a topic t and a group g that has one member.
 type elsewhere struct {
 	t      *testing.T
 	admin  *testClient
-	node   *guardedNode    // has the topic
-	least  map[int16]int16 // version of each API
+	node   *guardedNode    // holds the topic
+	least  map[int16]int16 // minimum version of each API
 	rights []string
-	users  []*testClient // each has one of the rights
-	asked  string        // last
+	users  []*testClient // one per permission
+	asked  string        // the last request
 }
 
 func newElsewhere(t *testing.T) *elsewhere {
@@ -107,7 +109,7 @@ func newElsewhere(t *testing.T) *elsewhere {
 	return k
 }
 
-// patience lets a connection last for longer than those of other tests.
+// extendDeadline gives a connection a longer deadline than in other tests.
 func (k *elsewhere) patience(c *testClient) {
 	require.NoError(k.t, c.SetDeadline(time.Now().Add(5*time.Minute)))
 }
@@ -124,7 +126,7 @@ func (k *elsewhere) logIn(user string) *testClient {
 	return c
 }
 
-// allow gives somebody a right, which counts once awaitRules has seen it.
+// allow grants a user a permission, which is in effect once awaitRules has seen it.
 func (k *elsewhere) allow(user, right string) {
 	r := rightOf(k.t, right)
 	a := kmsg.NewCreateACLsRequestCreation()
@@ -135,7 +137,7 @@ func (k *elsewhere) allow(user, right string) {
 	require.Zero(k.t, ask[*kmsg.CreateACLsResponse](k.admin, req).Results[0].ErrorCode, right)
 }
 
-// forbid takes a right from everybody.
+// revoke removes a permission from all users.
 func (k *elsewhere) forbid(right string) {
 	r := rightOf(k.t, right)
 	f := kmsg.NewDeleteACLsRequestFilter()
@@ -146,22 +148,22 @@ func (k *elsewhere) forbid(right string) {
 	require.Zero(k.t, ask[*kmsg.DeleteACLsResponse](k.admin, req).Results[0].ErrorCode, right)
 }
 
-// awaitRules waits until somebody has rights to n resources.
+// awaitRules waits until a user has ACLs on n resources.
 func (k *elsewhere) awaitRules(user string, n int) {
 	req := describeAll(3)
 	req.Principal = new(access.Principal(user))
 	k.await(func() bool { return len(ask[*kmsg.DescribeACLsResponse](k.admin, req).Resources) == n })
 }
 
-// await waits for what a broker learns a moment after it has acknowledged it.
+// await polls for a change that the broker applies shortly after acknowledging it.
 func (k *elsewhere) await(cond func() bool) {
 	k.t.Helper()
 	for end := time.Now().Add(20 * time.Second); !cond(); time.Sleep(5 * time.Millisecond) {
-		require.True(k.t, time.Now().Before(end), "it does not come")
+		require.True(k.t, time.Now().Before(end), "timed out")
 	}
 }
 
-// makeTopic makes the topic t, if it is not there.
+// makeTopic creates topic t if it does not exist.
 func (k *elsewhere) makeTopic() {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version, req.TimeoutMillis = 5, 10_000
@@ -176,7 +178,7 @@ func (k *elsewhere) makeTopic() {
 	})
 }
 
-// removeNew deletes the topic new, which a request may just have made.
+// removeNew deletes the topic "new", which a request may have created.
 func (k *elsewhere) removeNew() {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version, req.TimeoutMillis, req.TopicNames = 5, 10_000, []string{"new"}
@@ -188,12 +190,13 @@ func (k *elsewhere) removeNew() {
 	})
 }
 
-// join makes a member of the group g, which has committed an offset: so neither can be deleted.
+// join adds a member to group g and commits an offset, so that neither the group nor the offset can
+// be deleted.
 func (k *elsewhere) join() {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis = 1, "g", "member", 60_000
 	req.SubscribedTopicNames, req.Topics = []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-	find := kmsg.NewPtrFindCoordinatorRequest() // by which the first one is made
+	find := kmsg.NewPtrFindCoordinatorRequest() // the first lookup creates the coordinator
 	find.Version, find.CoordinatorKeys = 4, []string{"g"}
 	transactions := *find
 	transactions.CoordinatorType, transactions.CoordinatorKeys = 1, []string{"x"}
@@ -214,7 +217,7 @@ func (k *elsewhere) askAsEach(key kmsg.Key, least int16, one *guarded) {
 	for i, right := range k.rights {
 		req := one.req(k.node)
 		req.SetVersion(max(req.GetVersion(), least))
-		if p, ok := req.(*kmsg.ProduceRequest); ok { // it looks at the batch before it looks at rights
+		if p, ok := req.(*kmsg.ProduceRequest); ok { // Kafka validates the batch before authorization
 			p.Topics[0].Partitions[0].Records = testBatch(k.t, 1, 10)
 		}
 		about := fmt.Sprintf("%s %s with %q", key.Name(), one.name, right)

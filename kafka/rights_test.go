@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// allow makes ACLs by an administrator's client.
+// allow creates ACLs with an admin client.
 func allow(t *testing.T, admin *kadm.Client, b *kadm.ACLBuilder) {
 	t.Helper()
 	made, err := admin.CreateACLs(kafkatest.Context(t), b)
@@ -27,8 +27,8 @@ func allow(t *testing.T, admin *kadm.Client, b *kadm.ACLBuilder) {
 	}
 }
 
-// A producer and a group have the rights that Kafka's tool gives them (--producer, --consumer),
-// over a listener where they log in: they work, and see nothing else.
+// With the ACLs that kafka-acls grants for --producer and --consumer, an authenticated producer and
+// consumer group work, and can access nothing else.
 func TestRightsOfClients(t *testing.T) {
 	log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.AutoCreateTopics = true }))
 	open := leattest.ServeKafka(t, log)
@@ -48,13 +48,13 @@ func TestRightsOfClients(t *testing.T) {
 	allow(t, admin, kadm.NewACLs().Topics("orders-").ResourcePatternType(kadm.ACLPatternPrefixed).Allow("User:bob").Operations(kmsg.ACLOperationRead, kmsg.ACLOperationDescribe))
 	allow(t, admin, kadm.NewACLs().Groups("billing").ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:bob").Operations(kmsg.ACLOperationRead))
 
-	// An idempotent producer makes its topic, and produces to no other.
+	// An idempotent producer creates its topic and cannot produce to any other.
 	ann := as("ann", kgo.AllowAutoTopicCreation())
 	require.NoError(t, ann.ProduceSync(ctx, &kgo.Record{Topic: "orders-eu", Value: []byte("1")}).FirstErr())
 	require.ErrorIs(t, ann.ProduceSync(ctx, &kgo.Record{Topic: "secret", Value: []byte("2")}).FirstErr(), kerr.TopicAuthorizationFailed)
 	require.ErrorIs(t, ann.ProduceSync(ctx, &kgo.Record{Topic: "other", Value: []byte("2")}).FirstErr(), kerr.TopicAuthorizationFailed)
 
-	// Groups of both protocols, by a pattern, which the client or the coordinator matches.
+	// Groups of both protocols subscribe by pattern, which the client or the coordinator matches.
 	//lint:ignore SA1029 it is how kgo is told to use KIP-848
 	for name, ctx := range map[string]context.Context{"classic": ctx, "KIP-848": context.WithValue(ctx, "opt_in_kafka_next_gen_balancer_beta", true)} {
 		bob := as("bob", kgo.WithContext(ctx), kgo.ConsumerGroup("billing"), kgo.ConsumeRegex(), kgo.ConsumeTopics(".*"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))

@@ -9,7 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// Nodes are never held off: by who they are where clients log in, else by what they call themselves.
+// Nodes are never throttled. They are identified by their identity with authentication, and
+// otherwise by client ID.
 func TestNodesHaveNoQuotas(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	c := &conn{server: &Server{backend: fc.nodes[1]}}
@@ -24,7 +25,7 @@ func TestNodesHaveNoQuotas(t *testing.T) {
 	require.False(t, c.isNode())
 }
 
-// Without quotas requests do not pay for them.
+// Quota accounting has no overhead if no quotas are set.
 func TestNoQuotasTakeNothing(t *testing.T) {
 	c := &conn{server: &Server{backend: newFakeCluster(t, Limits{}).nodes[0]}}
 	r := &request{api: findAPI(int16(kmsg.Produce)), version: 9}

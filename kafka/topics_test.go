@@ -15,7 +15,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// Scripts look for Kafka's words, and for TOPIC_ALREADY_EXISTS whatever else a request asks for.
+// Scripts match Kafka's error messages, and expect TOPIC_ALREADY_EXISTS to take precedence over
+// other errors.
 func TestErrorsInKafkasWords(t *testing.T) {
 	log := leattest.New(t)
 	c := kafkatest.Dial(t, leattest.ServeKafka(t, log))
@@ -80,7 +81,7 @@ func TestErrorsInKafkasWords(t *testing.T) {
 		require.Contains(t, text, tt.text)
 	}
 
-	// A program that creates topics by the library may go on to have both names.
+	// The library API still allows both of the colliding names.
 	_, err := log.CreateTopic(t.Context(), "c_d", leat.TopicConfig{})
 	require.NoError(t, err)
 	_, err = log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
@@ -140,8 +141,8 @@ func TestErrorsInKafkasWords(t *testing.T) {
 	}
 }
 
-// checkValidateOnly compares what clients are told of a topic that would be with what they
-// are told once it is.
+// checkValidateOnly compares the response to a validate-only request with the response to the real
+// creation.
 func checkValidateOnly(t *testing.T, client *kgo.Client, factor int16) {
 	t.Helper()
 	ctx, adm := kafkatest.Context(t), kadm.NewClient(client)
@@ -167,7 +168,7 @@ func TestValidateOnly(t *testing.T) {
 	checkValidateOnly(t, kafkatest.Client(t, leattest.ServeKafka(t, leattest.New(t))), 1)
 }
 
-// A cluster refuses to validate what it would refuse to do.
+// In a cluster, a validate-only request fails whenever the real request would.
 func TestValidateOnlyInCluster(t *testing.T) {
 	t.Parallel()
 	c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
@@ -180,7 +181,7 @@ func TestValidateOnlyInCluster(t *testing.T) {
 	created, err := adm.ValidateCreateTopics(ctx, 1, 4, nil, "u")
 	require.NoError(t, err)
 	require.ErrorIs(t, created["u"].Err, kerr.InvalidReplicationFactor)
-	large := kadm.StringPtr("268435456") // a batch of that size fits no frame between nodes
+	large := kadm.StringPtr("268435456") // a batch of this size exceeds the frame limit between nodes
 	created, err = adm.ValidateCreateTopics(ctx, 1, -1, map[string]*string{"max.message.bytes": large}, "u")
 	require.NoError(t, err)
 	require.ErrorIs(t, created["u"].Err, kerr.InvalidConfig)
@@ -189,7 +190,7 @@ func TestValidateOnlyInCluster(t *testing.T) {
 	require.ErrorIs(t, altered[0].Err, kerr.InvalidConfig)
 }
 
-// What a standalone node says of replicas: it is the only one.
+// A standalone node reports itself as the only replica.
 func TestOneNode(t *testing.T) {
 	log := leattest.New(t)
 	ctx := kafkatest.Context(t)
@@ -323,7 +324,7 @@ func TestDescribeOneNode(t *testing.T) {
 	require.Equal(t, "4.0", configs["inter.broker.protocol.version"])
 }
 
-// A standalone Log has no nodes to drain, and does not serve what removes one.
+// A standalone Log has no nodes to drain and does not serve UnregisterBroker.
 func TestDrainsNothingAlone(t *testing.T) {
 	addr := leattest.ServeKafka(t, leattest.New(t))
 	c := kafkatest.Dial(t, addr)

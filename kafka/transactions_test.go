@@ -12,7 +12,7 @@ import (
 
 func (n *fakeNode) Transactions() Transactions { return nil }
 
-// guardedTransactions has one transactional id, x, which writes to the topic t.
+// guardedTransactions has one transactional ID, x, which writes to topic t.
 type guardedTransactions struct{ n *guardedNode }
 
 func (n *guardedNode) Transactions() Transactions { return guardedTransactions{n} }
@@ -49,7 +49,7 @@ func (g guardedTransactions) Serve(_ context.Context, _ Client, req kmsg.Request
 	return req.ResponseKind()
 }
 
-// The rights that transactions take, which TestEachAPIAsksForRights goes through with the others.
+// Register the permissions of the transaction APIs for TestAuthorizationOfEachAPI.
 func init() {
 	const (
 		writesX    = "write on transactional-id:x"
@@ -94,7 +94,7 @@ func init() {
 			{name: "by the topic", with: writesX, rights: "write on topic:t", code: TopicAuthorizationFailed, req: addPartitions},
 			{name: "by a node", rights: "cluster-action on cluster", code: ClusterAuthorizationFailed, req: func(n *guardedNode) kmsg.Request {
 				req := addPartitions(n).(*kmsg.AddPartitionsToTxnRequest)
-				req.Version = 3 // which has tagged fields
+				req.Version = 3 // the first version with tagged fields
 				wire.Admit(req, true)
 				return req
 			}},
@@ -136,12 +136,12 @@ func init() {
 	}
 }
 
-// What a transaction coordinator answers to the leader of a partition is told to the producer in the
-// codes that its version knows, and that have it do what helps.
+// A transaction coordinator's error is translated to a code that the producer's version knows and
+// that triggers the right recovery.
 func TestAdmissionCodes(t *testing.T) {
 	for _, c := range []struct {
 		code            Code
-		told, toldSince Code // below Produce 12, and from there on
+		told, toldSince Code // before Produce v12, and from v12 on
 	}{
 		{ProducerFenced, InvalidProducerEpoch, InvalidProducerEpoch},
 		{InvalidProducerEpoch, InvalidProducerEpoch, InvalidProducerEpoch},

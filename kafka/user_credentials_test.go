@@ -74,7 +74,7 @@ func TestUserCredentials(t *testing.T) {
 	require.Equal(t, []credential{{"alice", 2, 16384}}, all)
 }
 
-// Where users are set with the listener they cannot be altered there.
+// Users that are fixed in a listener's configuration cannot be altered through it.
 func TestFixedUserCredentials(t *testing.T) {
 	log := leattest.New(t)
 	k, err := sasl.NewKeys(sasl.ScramSHA512, "p")

@@ -9,9 +9,9 @@ import (
 
 var typeNames = map[Type]string{Boolean: "BOOLEAN", String: "STRING", Int: "INT", Long: "LONG", Double: "DOUBLE", List: "LIST"}
 
-// TestKafkasOwn compares the tables with what Apache Kafka answers: every property that it has is
-// known, with its type and the node's property behind it, and the default of those that are only
-// kept; and there are no others but old ones and leat's.
+// TestTablesMatchKafka compares the tables with Apache Kafka's DescribeConfigs output. Every Kafka
+// property must be defined with the same type and node property, and Text properties with the same
+// default. Any other property must be Old or specific to leat.
 func TestKafkasOwn(t *testing.T) {
 	text, err := os.ReadFile("testdata/kafka-4.3.1.txt")
 	if err != nil {
@@ -96,12 +96,12 @@ func TestCheck(t *testing.T) {
 		{"flush.messages", "1", ""},
 		{"flush.messages", "0", "must be at least 1"},
 		{"flush.ms", "-1", "must be at least 0"},
-		{"flush.ms", "1.5", "must be a whole number"},
-		{"index.interval.bytes", "4294967296", "must be a whole number of 32 bits"},
+		{"flush.ms", "1.5", "must be an integer"},
+		{"index.interval.bytes", "4294967296", "must be a 32-bit integer"},
 		{"compression.gzip.level", "10", "must be from 1 to 9, or -1 for gzip's own default"},
 		{"compression.lz4.level", "18", "must be at most 17"},
 		{"preallocate", "maybe", "must be true or false"},
-		{"unclean.leader.election.enable", "True", "must be false: a replica that lacks acknowledged records never leads, so that none is lost"},
+		{"unclean.leader.election.enable", "True", "must be false: to prevent data loss, a replica that lacks acknowledged records never becomes the leader"},
 		{"remote.storage.enable", "false", ""},
 		{"leader.replication.throttled.replicas", "*", ""},
 		{"leader.replication.throttled.replicas", "", ""},
@@ -119,6 +119,6 @@ func TestCheck(t *testing.T) {
 		}
 	}
 	if OfNode("log.retention.ms") != Topic("retention.ms") || OfNode(LeaderRate) != Node(LeaderRate) || OfNode("log.dirs") == nil || OfNode("nonsense") != nil {
-		t.Error("a property of a node is taken for another")
+		t.Error("wrong result for a node property lookup")
 	}
 }

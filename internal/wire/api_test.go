@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/wire/wiretest"
 )
 
-// message is what kmsg's requests and responses have in common.
+// message is the interface common to kmsg's requests and responses.
 type message interface {
 	SetVersion(v int16)
 	IsFlexible() bool
@@ -21,8 +21,8 @@ type message interface {
 	ReadFrom(b []byte) error
 }
 
-// The layouts say what kmsg writes, in every version of every API; and what is cut short
-// or goes on is refused.
+// The layouts match kmsg's encoding in every version of every API. Truncated messages and trailing
+// bytes are rejected.
 func TestAPIs(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// What only nodes of leat say is read as it was written, and clients do not say it.
+// The leat-specific tagged fields round-trip, and are absent from ordinary client requests.
 func TestTagsOfNodes(t *testing.T) {
 	t.Parallel()
 	end := kmsg.NewPtrEndTxnRequest()

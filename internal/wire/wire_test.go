@@ -14,7 +14,7 @@ func TestParseRefuses(t *testing.T) {
 		"[i32":         `"]" is missing`,
 		"i32]":         `unknown type "]"`,
 		"{i32]":        `unknown type "]"`,
-		"<x i32>":      "the number of a tagged field",
+		"<x i32>":      "invalid tag number",
 		"<1 i32":       `">" is missing`,
 		"? i32":        "? without {",
 		"i32:x+":       `versions "x"`,
@@ -37,45 +37,45 @@ func TestCheck(t *testing.T) {
 		flexible int16
 		version  int16
 		in       string
-		want     string // part of the error; empty: none
+		want     string // substring of the error; empty for success
 		cost     int64
 	}{
 		"fixed":                     {"i8 bool i16 i32 i64 uuid", Never, 0, strings.Repeat("x", 32), "", 0},
-		"too short":                 {"i32", Never, 0, "xxx", "4 bytes are needed, 3 are left", 0},
-		"too long":                  {"i32", Never, 0, "xxxxx", "1 bytes too many", 0},
+		"too short":                 {"i32", Never, 0, "xxx", "need 4 bytes, have 3", 0},
+		"too long":                  {"i32", Never, 0, "xxxxx", "1 trailing bytes", 0},
 		"other versions' fields":    {"i32:1+ i8:-0 i16:1-2", Never, 3, "xxxx", "", 0},
 		"string":                    {"str", Never, 0, "\x00\x02ab", "", 0},
 		"null string":               {"str", Never, 0, "\xff\xff", "", 0},
-		"string of -2":              {"str", Never, 0, "\xff\xfe", "-2 bytes are needed", 0},
-		"string beyond the end":     {"str", Never, 0, "\x00\x03ab", "3 bytes are needed", 0},
+		"string of -2":              {"str", Never, 0, "\xff\xfe", "need -2 bytes", 0},
+		"string beyond the end":     {"str", Never, 0, "\x00\x03ab", "need 3 bytes", 0},
 		"compact string":            {"str", 0, 0, "\x03ab\x00", "", 0},
 		"bytes":                     {"bytes", Never, 0, "\x00\x00\x00\x01a", "", 0},
-		"bytes of 2 GiB":            {"bytes", Never, 0, "\x7f\xff\xff\xffa", "bytes are needed", 0},
+		"bytes of 2 GiB":            {"bytes", Never, 0, "\x7f\xff\xff\xffa", "bytes, have", 0},
 		"array":                     {"[i16 str]", Never, 0, "\x00\x00\x00\x02xx\x00\x01axx\x00\x00", "", 2 * StructBytes},
 		"null array":                {"[i16]", Never, 0, "\xff\xff\xff\xff", "", 0},
-		"array of -2":               {"[i16]", Never, 0, "\xff\xff\xff\xfe", "an array of -2 elements", 0},
-		"array of what is left":     {"[i16]", Never, 0, "\x00\x00\x00\x02xxx", "2 bytes are needed, 1 are left", 0},
-		"array beyond the end":      {"[i16]", Never, 0, "\x00\x00\x00\x04xx", "an array of 4 elements in 2 bytes", 0},
-		"compact array of 2^32-2":   {"[i16]", 0, 0, "\xff\xff\xff\xff\x0f", "an array of 4294967294 elements", 0},
-		"array over the limit":      {"[bool]", Never, 0, "\x00\x00\x0f\xff" + strings.Repeat("x", 4095), "more than 1048576 bytes", 0},
+		"array of -2":               {"[i16]", Never, 0, "\xff\xff\xff\xfe", "array of -2 elements", 0},
+		"array of what is left":     {"[i16]", Never, 0, "\x00\x00\x00\x02xxx", "need 2 bytes, have 1", 0},
+		"array beyond the end":      {"[i16]", Never, 0, "\x00\x00\x00\x04xx", "array of 4 elements does not fit in 2 bytes", 0},
+		"compact array of 2^32-2":   {"[i16]", 0, 0, "\xff\xff\xff\xff\x0f", "array of 4294967294 elements", 0},
+		"array over the limit":      {"[bool]", Never, 0, "\x00\x00\x0f\xff" + strings.Repeat("x", 4095), "exceeds 1048576 bytes", 0},
 		"list":                      {"*i32 *str", Never, 0, "\x00\x00\x00\x01xxxx\x00\x00\x00\x01\x00\x01a", "", 2 * ListBytes},
-		"list cut short":            {"*i32", Never, 0, "\x00\x00\x00\x02xxxxxxx", "8 bytes are needed, 7 are left", 0},
+		"list cut short":            {"*i32", Never, 0, "\x00\x00\x00\x02xxxxxxx", "need 8 bytes, have 7", 0},
 		"struct":                    {"{i8 i8}", 0, 0, "xx\x00\x00", "", 0},
 		"null struct":               {"?{i32}", 0, 0, "\xff\x00", "", 0},
 		"struct that may be null":   {"?{i8}", 0, 0, "\x01x\x00\x00", "", StructBytes},
 		"unknown tag":               {"i8", 0, 0, "x\x01\x05\x02ab", "", TagBytes},
-		"tag count of 2^32-1":       {"i8", 0, 0, "x\xff\xff\xff\xff\x0f", "4294967295 tagged fields in 0 bytes", 0},
-		"tag beyond the end":        {"i8", 0, 0, "x\x01\x05\x03ab", "3 bytes are needed", 0},
+		"tag count of 2^32-1":       {"i8", 0, 0, "x\xff\xff\xff\xff\x0f", "4294967295 tagged fields do not fit in 0 bytes", 0},
+		"tag beyond the end":        {"i8", 0, 0, "x\x01\x05\x03ab", "need 3 bytes", 0},
 		"tagged struct":             {"i8 <0 i8>", 0, 0, "x\x01\x00\x02y\x00", "", TagBytes},
 		"tag count inside a tag":    {"i8 <0 i8>", 0, 0, "x\x01\x00\x06y\xff\xff\xff\xff\x0f", "4294967295 tagged fields", 0},
-		"tagged struct, too long":   {"i8 <0 i8>", 0, 0, "x\x01\x00\x03y\x00z", "1 bytes too many in the tagged field 0", 0},
+		"tagged struct, too long":   {"i8 <0 i8>", 0, 0, "x\x01\x00\x03y\x00z", "1 trailing bytes in tagged field 0", 0},
 		"tagged array":              {"i8 (2 [i8])", 0, 0, "x\x01\x02\x03\x02y\x00", "", TagBytes + StructBytes},
-		"tagged array beyond":       {"i8 (2 [i8])", 0, 0, "x\x01\x02\x03\x09y\x00", "an array of 8 elements in 2 bytes", 0},
-		"varint of six bytes":       {"str", 0, 0, "\x80\x80\x80\x80\x80\x00", "a varint is cut short or over 32 bits", 0},
-		"varint of over 32 bits":    {"str", 0, 0, "\xff\xff\xff\xff\x1f", "a varint is cut short or over 32 bits", 0},
-		"nothing":                   {"i8", 0, 0, "", "1 bytes are needed", 0},
-		"the end before the tags":   {"i8", 0, 0, "x", "a varint is cut short", 0},
-		"the first of two failures": {"[i16] [i16]", Never, 0, "\xff\xff\xff\xfe\xff\xff\xff\xfd", "an array of -2", 0},
+		"tagged array beyond":       {"i8 (2 [i8])", 0, 0, "x\x01\x02\x03\x09y\x00", "array of 8 elements does not fit in 2 bytes", 0},
+		"varint of six bytes":       {"str", 0, 0, "\x80\x80\x80\x80\x80\x00", "varint is truncated or exceeds 32 bits", 0},
+		"varint of over 32 bits":    {"str", 0, 0, "\xff\xff\xff\xff\x1f", "varint is truncated or exceeds 32 bits", 0},
+		"nothing":                   {"i8", 0, 0, "", "need 1 bytes", 0},
+		"the end before the tags":   {"i8", 0, 0, "x", "varint is truncated", 0},
+		"the first of two failures": {"[i16] [i16]", Never, 0, "\xff\xff\xff\xfe\xff\xff\xff\xfd", "array of -2", 0},
 	} {
 		l := MustParse(tt.notation, tt.flexible)
 		require.Equal(t, tt.version >= tt.flexible, l.Flexible(tt.version))
@@ -101,14 +101,14 @@ func TestSkipTags(t *testing.T) {
 	}
 }
 
-// What a client sends may go on behind what is known, and costs more where the answer
-// has a struct for each name.
+// Rules can allow trailing bytes, and raise the cost of list elements for responses that have a
+// struct per element.
 func TestRules(t *testing.T) {
 	t.Parallel()
 	l := MustParse("*str <0 i8>", 0)
 	in := []byte("\x02\x02a\x01\x00\x03y\x00zrest")
 	_, err := l.Check(0, in, Rules{Limit: 1 << 10})
-	require.ErrorContains(t, err, "1 bytes too many in the tagged field 0")
+	require.ErrorContains(t, err, "1 trailing bytes in tagged field 0")
 	cost, err := l.Check(0, in, Rules{Limit: 1 << 10, ListBytes: 100, Trailing: true})
 	require.NoError(t, err)
 	require.EqualValues(t, 100+TagBytes, cost)

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// A book that follows random changes equals one that reads the store from scratch, and the rules that it
+// A cache that follows random changes equals one built from scratch, and the ACL sets that it
 // returned earlier do not change.
 func TestBookFollowsChanges(t *testing.T) {
 	testenv.Sequential(t)
@@ -79,7 +79,8 @@ func TestBookFollowsChanges(t *testing.T) {
 	}
 }
 
-// FuzzStoredRule reads any stored segment. What it reads is stored and read again unchanged.
+// FuzzStoredRule parses arbitrary stored segments. Every ACL that it parses must survive a round
+// trip.
 func FuzzStoredRule(f *testing.F) {
 	f.Add("2/3/orders", "allow/8/*/bob")
 	f.Add("x7/2/3/orders", "deny/3/10.0.0.0%2F8/Group%3Aops")

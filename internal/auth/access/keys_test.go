@@ -44,7 +44,7 @@ func TestUsers(t *testing.T) {
 		require.Empty(t, book.Users()["bad"], bad)
 	}
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s"} {
-		require.NotContains(t, fmt.Sprintf(verb, access.UserKeys{"A": one}), fmt.Sprintf(verb, []byte("stored")), "keys are shown")
+		require.NotContains(t, fmt.Sprintf(verb, access.UserKeys{"A": one}), fmt.Sprintf(verb, []byte("stored")), "key material is not redacted")
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access/accesstest"
 )
 
-// quotaOf makes an entity of "type=name" parts; "*" is the default.
+// quotaOf builds an entity from type and name pairs; "*" is the default.
 func quotaOf(t testing.TB, parts ...string) (e QuotaEntity) {
 	for i := 0; i < len(parts); i += 2 {
 		name := &parts[i+1]
@@ -32,13 +32,13 @@ func set(t testing.TB, b *Book, e QuotaEntity, k QuotaKey, limit float64) {
 	require.NoError(t, b.AlterQuotas(t.Context(), e, map[QuotaKey]*float64{k: change}))
 }
 
-// The quotas that a client belongs to, in Kafka's order: each counts when those before it are gone.
+// Quotas apply in Kafka's order of precedence: each takes effect once those before it are removed.
 func TestQuotaPrecedence(t *testing.T) {
 	b := NewBook(new(accesstest.Store))
 	require.Nil(t, b.Quotas())
 	order := []struct {
 		entity       QuotaEntity
-		user, client string // who shares it
+		user, client string // the clients that share the quota
 	}{
 		{quotaOf(t, "user", "a&b", "client-id", "c=1 ü"), "a&b", "c=1 ü"},
 		{quotaOf(t, "user", "a&b", "client-id", "*"), "a&b", "c=1 ü"},
@@ -69,7 +69,7 @@ func TestQuotaPrecedence(t *testing.T) {
 	require.Nil(t, b.Quotas())
 }
 
-// A client without an id belongs to the defaults, and to no client of a name.
+// A client without a client ID matches default quotas, but no named client ID.
 func TestQuotaOfNamelessClient(t *testing.T) {
 	b := NewBook(new(accesstest.Store))
 	set(t, b, quotaOf(t, "user", "u"), ProducerBytes, 3)
@@ -103,19 +103,19 @@ func TestQuotaValidation(t *testing.T) {
 		name *string
 		want string
 	}{
-		{"group", &name, `quotas are for a user, a client-id or an ip, not for "group"`},
-		{"user", &empty, "the name of the user is empty"},
-		{"client-id", &long, "the name of the client-id has 1001 bytes, at most 1000 are allowed"},
+		{"group", &name, `entity type must be user, client-id or ip, got "group"`},
+		{"user", &empty, "user name is empty"},
+		{"client-id", &long, "client-id name is 1001 bytes long, the maximum is 1000"},
 		{"ip", &host, `"localhost" is not an IP address`},
 	} {
 		var e QuotaEntity
 		require.EqualError(t, e.Add(tt.kind, tt.name), tt.want)
 	}
 	both := quotaOf(t, "ip", "*")
-	require.EqualError(t, both.Add("ip", nil), "ip is named twice")
+	require.EqualError(t, both.Add("ip", nil), "duplicate entity type ip")
 	require.NoError(t, both.Add("user", &name))
-	require.EqualError(t, both.Validate(), "a quota for an ip cannot name a user or a client-id too")
-	require.EqualError(t, QuotaEntity{}.Validate(), "a quota is for a user, a client-id, both of them, or an ip; this one names none")
+	require.EqualError(t, both.Validate(), "an ip quota cannot be combined with a user or client-id")
+	require.EqualError(t, QuotaEntity{}.Validate(), "quota entity is empty: specify a user, a client-id, both, or an ip")
 
 	user, ip := quotaOf(t, "user", "u"), quotaOf(t, "ip", "127.0.0.1")
 	for _, tt := range []struct {
@@ -124,12 +124,12 @@ func TestQuotaValidation(t *testing.T) {
 		limit  float64
 		want   string
 	}{
-		{user, "producer_byte_rate", 0, "producer_byte_rate is 0, but has to be more than 0"},
-		{user, "producer_byte_rate", 1.5, "producer_byte_rate is 1.5, but has to be a whole number"},
-		{user, "request_percentage", -1, "request_percentage is -1, but has to be more than 0"},
-		{user, "connection_creation_rate", 1, `connection_creation_rate cannot be set for "user=u": an ip has connection_creation_rate, users and clients have the others`},
-		{ip, "request_percentage", 1, `request_percentage cannot be set for "ip=127.0.0.1": an ip has connection_creation_rate, users and clients have the others`},
-		{user, "x", 1, `there is no quota "x"; there are producer_byte_rate, consumer_byte_rate, request_percentage, controller_mutation_rate, connection_creation_rate`},
+		{user, "producer_byte_rate", 0, "producer_byte_rate must be greater than 0, got 0"},
+		{user, "producer_byte_rate", 1.5, "producer_byte_rate must be an integer, got 1.5"},
+		{user, "request_percentage", -1, "request_percentage must be greater than 0, got -1"},
+		{user, "connection_creation_rate", 1, `connection_creation_rate cannot be set for "user=u": an ip takes only connection_creation_rate, and users and client IDs take only the other quotas`},
+		{ip, "request_percentage", 1, `request_percentage cannot be set for "ip=127.0.0.1": an ip takes only connection_creation_rate, and users and client IDs take only the other quotas`},
+		{user, "x", 1, `unknown quota "x"; valid quotas are producer_byte_rate, consumer_byte_rate, request_percentage, controller_mutation_rate, connection_creation_rate`},
 	} {
 		_, err := tt.entity.ParseQuota(tt.key, &tt.limit)
 		require.EqualError(t, err, tt.want)
@@ -140,14 +140,14 @@ func TestQuotaValidation(t *testing.T) {
 	require.Equal(t, Mutations, k)
 }
 
-// Quotas of entities by chance are found as by going over all of them.
+// Lookups among random entities agree with a linear scan.
 func TestQuotasModel(t *testing.T) {
 	names := []string{"", "*", "a", "b", "a&client-id=b"}
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 300 {
 		b := NewBook(new(accesstest.Store))
 		type stored struct {
-			user, client string // "" is none
+			user, client string // "" means absent
 			key          QuotaKey
 		}
 		model := make(map[stored]float64)

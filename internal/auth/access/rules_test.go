@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// naive decides as the rules are written down, one after the other.
+// naive is the reference authorizer, a linear scan of the ACLs.
 func naive(rules []Rule, user, host string, a Action) Decision {
 	d := Decision{Unnamed: true}
 	for i := range rules {
@@ -47,13 +47,13 @@ func naive(rules []Rule, user, host string, a Action) Decision {
 	return d
 }
 
-// pick is one of a few values, so that rules and actions meet.
+// pick chooses from a few values, so that ACLs and actions often match.
 func pick[T any](rnd *rand.Rand, of ...T) T { return of[rnd.IntN(len(of))] }
 
 func randomRule(rnd *rand.Rand) Rule {
 	r := Rule{Resource: Resource{pick(rnd, onTopic, onGroup), pick(rnd, literal, prefixed), pick(rnd, "a", "ab", "abc", "b", "ba", "*")},
 		User: pick(rnd, "ann", "bob", "*"), Host: pick(rnd, "*", "*", "10.0.0.1", "::1"), Operation: kmsg.ACLOperation(2 + rnd.IntN(11)), Deny: rnd.IntN(4) == 0}
-	switch rnd.IntN(16) { // what Kafka stores and never matches
+	switch rnd.IntN(16) { // ACLs that Kafka stores but never matches
 	case 0:
 		r.SetPrincipal(pick(rnd, "Group:ann", "Group:*", "user:ann", "User:"))
 	case 1:
@@ -62,7 +62,7 @@ func randomRule(rnd *rand.Rand) Rule {
 	return r
 }
 
-// Rules decide as the naive way does, over random sets, and name a rule that says so.
+// For random ACL sets, Decide agrees with naive and returns an ACL that justifies the decision.
 func TestDecideModel(t *testing.T) {
 	var allowed, denied, unnamed int
 	for seed := range uint64(400) {
@@ -77,7 +77,7 @@ func TestDecideModel(t *testing.T) {
 			user, host := pick(rnd, "ann", "bob", "Group:ann"), pick(rnd, "10.0.0.1", "::1", "10.0.0.2")
 			want, got := naive(list, user, host, a), rules.Decide(user, host, a)
 			same := want.Allowed == got.Allowed && want.Unnamed == got.Unnamed && (want.Allowed || want.Rule != nil) == (got.Rule != nil)
-			if got.Rule != nil { // it alone says the same
+			if got.Rule != nil { // that ACL alone gives the same decision
 				alone := naive([]Rule{*got.Rule}, user, host, a)
 				same = same && got.Allowed == alone.Allowed && got.Allowed == (alone.Rule == nil)
 			}
@@ -99,7 +99,7 @@ func TestDecideModel(t *testing.T) {
 	}
 }
 
-// Who may do something to any resource may do it to one that can be named, and the other way round.
+// DecideAny allows an operation if and only if Decide allows it on some resource.
 func TestDecideAnyModel(t *testing.T) {
 	names := []string{"a", "ab", "abc", "b", "ba", "*", "ax", "abx", "abcx", "bx", "bax", "*x", "other"}
 	yes, no := 0, 0
@@ -148,7 +148,7 @@ func TestNoRules(t *testing.T) {
 	}
 }
 
-// A decision allocates nothing, however many rules there are.
+// Decide does not allocate, regardless of the number of ACLs.
 func TestDecideAllocates(t *testing.T) {
 	var list []Rule
 	for i := range 1000 {

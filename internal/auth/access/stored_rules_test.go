@@ -38,8 +38,8 @@ func noErrors(t *testing.T, errs []error) {
 	}
 }
 
-// What is stored is read again as it was, also of users and groups with strange names, and another
-// book of the same store sees it.
+// Stored ACLs round-trip, including unusual user and group names, and are visible to another cache
+// over the same store.
 func TestRulesAreStored(t *testing.T) {
 	s := new(accesstest.Store)
 	b := access.NewBook(s)
@@ -54,10 +54,10 @@ func TestRulesAreStored(t *testing.T) {
 	require.ElementsMatch(t, rules, access.NewBook(s).Rules().All())
 
 	changed = b.Changed()
-	noErrors(t, b.AddRules(t.Context(), rules[:2])) // they are there
+	noErrors(t, b.AddRules(t.Context(), rules[:2])) // already stored
 	select {
 	case <-changed:
-		t.Error("nothing was to be stored")
+		t.Error("unexpected write to the store")
 	default:
 	}
 	require.Len(t, b.Rules().All(), len(rules))
@@ -80,16 +80,16 @@ func TestAddRulesRefuses(t *testing.T) {
 	noErrors(t, errs[:30_000])
 	var full *access.TooManyRulesError
 	require.ErrorAs(t, errs[len(errs)-1], &full)
-	require.ErrorContains(t, full, "topic:a has too many rules")
-	noErrors(t, b.AddRules(t.Context(), many[990:1010])) // they are there
+	require.ErrorContains(t, full, "topic:a has too many ACLs")
+	noErrors(t, b.AddRules(t.Context(), many[990:1010])) // already stored
 	for _, i := range []int{7, 20_000} {
 		deleted := b.DeleteRules(t.Context(), []access.Filter{filter(func(f *access.Filter) { f.Principal = new(many[i].Principal()) })})
 		require.Equal(t, many[i:i+1], deleted[0].Rules)
 	}
 }
 
-// Every ACL that Kafka stores is read back as it was written. Those that an earlier build would misread
-// are in segments that it ignores, and that need a metadata version which it does not know.
+// Every ACL that Kafka stores round-trips. ACLs that an earlier build would misread are in segments
+// that it ignores, and that require a metadata version unknown to it.
 func TestRulesThatKafkaStores(t *testing.T) {
 	s := new(accesstest.Store)
 	var rules []access.Rule
@@ -147,7 +147,7 @@ func TestRulesFitACluster(t *testing.T) {
 	}
 }
 
-// What a later version of leat stored, and this one cannot read, lets nobody in.
+// An unreadable ACL from a later version of leat grants no access.
 func TestRulesOfALaterVersion(t *testing.T) {
 	s := new(accesstest.Store)
 	store := func(resource, config string) {
@@ -215,8 +215,8 @@ func TestFilters(t *testing.T) {
 	}
 }
 
-// Random rules come and go; what is there is what was added and not deleted, and each filter is
-// told what it picked, even if others did too.
+// After random additions and deletions, exactly the undeleted ACLs remain. Each filter's result
+// lists its matches, even if other filters match them too.
 func TestDeleteRulesModel(t *testing.T) {
 	for seed := range uint64(100) {
 		rnd := rand.New(rand.NewPCG(seed, 3))

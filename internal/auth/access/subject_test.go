@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// The names are what Java 17 makes of the subjects (X500Principal.getName), but for the last two,
-// whose text is not UTF-8.
+// The expected names are the output of Java 17's X500Principal.getName, except for the last two,
+// which are not valid UTF-8.
 func TestSubjectName(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ der, name string }{

@@ -44,7 +44,7 @@ func TestResourceText(t *testing.T) {
 	}
 }
 
-// What there is can be written down and read again, whatever its name.
+// Every valid resource round-trips through its text form, whatever its name.
 func FuzzResourceText(f *testing.F) {
 	f.Add(int8(3), true, `a\*`)
 	f.Add(int8(4), false, ClusterName)

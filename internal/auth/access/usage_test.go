@@ -11,7 +11,7 @@ import (
 
 var start = time.Unix(1_700_000_000, 0)
 
-// What is used over the limit is waited for, so that the rate over the window is the limit.
+// Usage over the limit is throttled so that the rate over the window equals the limit.
 func TestUsageOfRate(t *testing.T) {
 	var u Usage
 	q := Quota{Key: ProducerBytes, Limit: 1000, client: "c"}
@@ -25,7 +25,7 @@ func TestUsageOfRate(t *testing.T) {
 	require.Equal(t, waitMax, u.Add(start.Add(11*time.Second), q, 1e12))
 }
 
-// A bucket holds what eleven seconds fill.
+// The token bucket holds eleven seconds of quota.
 func TestUsageOfMutations(t *testing.T) {
 	var u Usage
 	q := Quota{Key: Mutations, Limit: 2}
@@ -41,7 +41,7 @@ func TestUsageOfMutations(t *testing.T) {
 	require.Zero(t, wait)
 }
 
-// The windows tell what going over all that was used does.
+// The sliding window agrees with a sum over the full usage history.
 func TestUsageModel(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for range 200 {
@@ -69,7 +69,7 @@ func TestUsageModel(t *testing.T) {
 	}
 }
 
-// Clients choose their ids: those that are gone are forgotten, and there is a bound.
+// Clients choose their own IDs, so idle budgets are evicted and their number is bounded.
 func TestUsageIsBounded(t *testing.T) {
 	var u Usage
 	add := func(at time.Duration, n int) {
@@ -79,7 +79,7 @@ func TestUsageIsBounded(t *testing.T) {
 	}
 	add(0, budgetsMax+10)
 	require.Len(t, u.budgets, budgetsMax+1)
-	require.NotZero(t, u.Add(start, Quota{Key: ProducerBytes, Limit: 1, client: "late"}, 1)) // it shares with ten others
+	require.NotZero(t, u.Add(start, Quota{Key: ProducerBytes, Limit: 1, client: "late"}, 1)) // shares a budget with ten other clients
 	add(12*time.Second, 5)
 	require.Len(t, u.budgets, 5)
 }

@@ -39,7 +39,7 @@ func claimsOf(audience any) map[string]any {
 	return claims
 }
 
-// Every spelling of a key's numbers, with every decoration, verifies tokens.
+// Tokens are verified with every encoding of a key's numbers and with any optional fields.
 func TestKeySetSpellings(t *testing.T) {
 	t.Parallel()
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
@@ -129,7 +129,7 @@ func TestTokensClockSkewAndRefresh(t *testing.T) {
 	require.ErrorContains(t, verify(-2), "expired")
 	require.NoError(t, os.WriteFile(o.Keys, keySet(t, newSigner(t, "2")), 0o600))
 	now = now.Add(o.Refresh)
-	require.ErrorContains(t, verify(2), "is not in", "a revoked key")
+	require.ErrorContains(t, verify(2), "not found in", "a revoked key")
 }
 
 func FuzzParseKeySet(f *testing.F) {

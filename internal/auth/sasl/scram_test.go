@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// The examples of RFC 5802, whose hash no mechanism here has, and of RFC 7677.
+// Test vectors from RFC 5802, whose hash no supported mechanism uses, and from RFC 7677.
 func TestVectors(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -52,7 +52,7 @@ func TestVectors(t *testing.T) {
 	}
 }
 
-// exchange has a client log in; change may alter what it sends.
+// exchange runs a SCRAM exchange. change may tamper with the client's messages.
 func exchange(t *testing.T, mechanism, user, password string, k access.Keys, change func(step int, message string) string) (who string, err error) {
 	t.Helper()
 	c, err := NewClient(mechanism, user, password)
@@ -112,7 +112,7 @@ func TestExchange(t *testing.T) {
 	}
 }
 
-// librdkafka before 2.6.1 sends the client's nonce a second time; nothing else is taken.
+// The doubled client nonce of librdkafka before 2.6.1 is accepted, but no other variation.
 func TestDoubledNonce(t *testing.T) {
 	t.Parallel()
 	k, err := NewKeys(ScramSHA512, "secret")
@@ -139,7 +139,7 @@ func TestDoubledNonce(t *testing.T) {
 	}
 }
 
-// A user that there is not looks the same each time, and like no other.
+// The decoy salt of an unknown user is stable, and differs between users.
 func TestNoKeys(t *testing.T) {
 	t.Parallel()
 	one := NoKeys(ScramSHA256, "alice", "s")
@@ -151,7 +151,7 @@ func TestNoKeys(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, one.Salt, len(known.Salt))
 	require.Equal(t, known.Iterations, one.Iterations)
-	require.NotEqual(t, one.Stored, NoKeys(ScramSHA256, "alice", "s").Stored, "could be computed")
+	require.NotEqual(t, one.Stored, NoKeys(ScramSHA256, "alice", "s").Stored, "the stored key is predictable")
 }
 
 func TestParsePlain(t *testing.T) {
@@ -199,8 +199,8 @@ func TestParseBearer(t *testing.T) {
 	}
 }
 
-// FuzzMessages gives everything that clients send any bytes: nothing panics, nobody gets in, and an
-// error has nothing of what was sent.
+// FuzzMessages feeds arbitrary bytes to every message parser. Nothing may panic or authenticate,
+// and errors must not echo the input.
 func FuzzMessages(f *testing.F) {
 	for _, s := range []string{"\x00alice\x00x", "n,,\x01auth=Bearer t\x01\x01", "n,,n=user,r=abc", "n,a=u,n=u,r=abc,tokenauth=true", "c=biws,r=abcS,p=AAAA", "c=biws,r=,p=", ",,", "n,"} {
 		f.Add([]byte(s), []byte("c=biws,r=abcS,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="))
@@ -208,10 +208,10 @@ func FuzzMessages(f *testing.F) {
 	k := NoKeys(ScramSHA256, "x", "y")
 	f.Fuzz(func(t *testing.T, first, last []byte) {
 		if user, password, err := ParsePlain(first); err == nil && (user == "" || password == "") {
-			t.Errorf("%q is taken", first)
+			t.Errorf("%q was accepted", first)
 		}
 		if _, token, err := ParseBearer(first); err == nil && token == "" {
-			t.Errorf("%q is taken", first)
+			t.Errorf("%q was accepted", first)
 		}
 		s := NewServer(ScramSHA256)
 		s.nonce = "S"
@@ -222,7 +222,7 @@ func FuzzMessages(f *testing.F) {
 		}
 		s.Challenge(k)
 		if _, err := s.Finish(last); err == nil {
-			t.Errorf("%q and %q log in", first, last)
+			t.Errorf("%q and %q authenticated", first, last)
 		}
 		c, err := NewClient(ScramSHA256, "u", "p")
 		if err != nil {
@@ -230,7 +230,7 @@ func FuzzMessages(f *testing.F) {
 		}
 		c.nonce, c.step = "abc", 1
 		if _, done, _ := c.Next(last); done {
-			t.Errorf("%q logs a client in", last)
+			t.Errorf("the client accepted %q", last)
 		}
 	})
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// signer signs tokens with a key of its own.
+// signer signs tokens with its own key.
 type signer struct {
 	t   testing.TB
 	id  string
@@ -42,7 +42,7 @@ func (s *signer) sign(claims map[string]any) string {
 	return token
 }
 
-// keySet is the JSON Web Key Set of signers.
+// keySet returns the JSON Web Key Set of the signers.
 func keySet(t testing.TB, of ...*signer) []byte {
 	t.Helper()
 	set := jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: []byte("a shared secret"), KeyID: "shared"}}}
@@ -128,8 +128,8 @@ func TestTokens(t *testing.T) {
 func TestKeysOfTokens(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		"":                      "without keys",
-		"http://127.0.0.1/keys": "only a file or an https URL",
+		"":                      "requires a JSON Web Key Set",
+		"http://127.0.0.1/keys": "use a file or an https URL",
 		"/does/not/exist":       "no such file",
 		t.TempDir():             "directory",
 	} {
@@ -144,11 +144,11 @@ func TestKeysOfTokens(t *testing.T) {
 	}
 }
 
-// An unknown key makes the set be read again, but not as often as somebody may ask.
+// An unknown key triggers a rate-limited reload of the JWKS.
 func TestKeysAreReadAgain(t *testing.T) {
 	t.Parallel()
 	first, second := newSigner(t, "1"), newSigner(t, "2")
-	var answer atomic.Pointer[[]byte] // nil: it fails
+	var answer atomic.Pointer[[]byte] // nil makes the provider fail
 	var asked atomic.Int32
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked.Add(1)
@@ -183,7 +183,7 @@ func TestKeysAreReadAgain(t *testing.T) {
 	require.ErrorContains(t, verify(first), "500")
 	set := keySet(t, first)
 	answer.Store(&set)
-	require.ErrorContains(t, verify(first), "500", "it is not asked again at once")
+	require.ErrorContains(t, verify(first), "500", "no immediate retry")
 	now = now.Add(keySetPause)
 	require.NoError(t, verify(first))
 	require.EqualValues(t, 2, asked.Load())
@@ -198,21 +198,21 @@ func TestKeysAreReadAgain(t *testing.T) {
 	require.NoError(t, verify(second))
 	require.EqualValues(t, 3, asked.Load())
 
-	answer.Store(nil) // the provider is down: what is known stays good
+	answer.Store(nil) // the provider is down; cached keys stay valid
 	now = now.Add(urlAge)
 	require.NoError(t, verify(first))
 	require.EqualValues(t, 4, asked.Load())
 	only := keySet(t, second)
 	answer.Store(&only)
 	now = now.Add(fileAge)
-	require.ErrorContains(t, verify(first), `"1"`, "a key that was taken out")
+	require.ErrorContains(t, verify(first), `"1"`, "a removed key")
 	require.NoError(t, verify(second))
 
 	_, err := newTokens("/moved").Verify(t.Context(), token(first))
-	require.ErrorContains(t, err, "leads elsewhere")
+	require.ErrorContains(t, err, "redirects are not followed")
 }
 
-// While a slow provider is asked for a key, others log in whose keys are known.
+// Tokens with cached keys are verified while a slow JWKS reload is in progress.
 func TestSlowKeysHoldUpNobodyElse(t *testing.T) {
 	t.Parallel()
 	first, second := newSigner(t, "1"), newSigner(t, "2")
@@ -235,11 +235,11 @@ func TestSlowKeysHoldUpNobodyElse(t *testing.T) {
 	}
 	ended := make(chan error)
 	for _, keys := range [][]byte{keySet(t, first), keySet(t, first, second)} {
-		for range 2 { // one asks, and one waits for that
+		for range 2 { // one call reloads, and the other waits for it
 			go func() { ended <- verify(second) }()
 		}
 		<-asked
-		if tokens.keys.keys != nil { // nobody writes it before there is an answer
+		if tokens.keys.keys != nil { // not written before the provider responds
 			require.NoError(t, verify(first))
 		}
 		answer <- keys

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/test/certtest"
 )
 
-// The authorities of clients come beside the nodes' own, and are read again too.
+// Client CAs are trusted in addition to the nodes' CA, and are also reloaded.
 func TestClientAuthorities(t *testing.T) {
 	nodes, first, second := certtest.New(t), certtest.New(t), certtest.New(t)
 	dir := t.TempDir()
@@ -42,14 +42,14 @@ func TestClientAuthorities(t *testing.T) {
 	}
 }
 
-// A listener alone needs no authorities, and takes a new certificate once it is whole.
+// A listener needs no CA file, and switches to a new certificate once its key is in place too.
 func TestCertificateIsReplaced(t *testing.T) {
 	authority := certtest.New(t)
 	dir := t.TempDir()
 	certFile, keyFile := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
 	source := Source(certFile, keyFile, "")
 	if _, err := source(); err == nil {
-		t.Fatal("files that are not there")
+		t.Fatal("no error for missing files")
 	}
 	write := func(name string, b []byte, at time.Time) {
 		if err := os.WriteFile(name, b, 0o600); err != nil {
@@ -65,7 +65,7 @@ func TestCertificateIsReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		if c.RootCAs != nil || c.ClientCAs != nil || c.ClientAuth != tls.NoClientCert {
-			t.Error("authorities from nowhere")
+			t.Error("unexpected CAs")
 		}
 		return c.Certificates[0].Leaf.SerialNumber.String()
 	}
