@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What waits for a callback is refused in it, and works beside it.
+// Calls that wait for a produce callback fail inside it, and work from other goroutines.
 func TestWaitsInProduceCallback(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
@@ -42,7 +42,7 @@ func TestWaitsInProduceCallback(t *testing.T) {
 	require.Zero(t, l.callouts.Inside())
 }
 
-// The same of a member's functions.
+// Calls that wait for a rebalance callback fail inside it.
 func TestWaitsInGroupCallback(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
@@ -65,7 +65,7 @@ func TestWaitsInGroupCallback(t *testing.T) {
 	}
 }
 
-// Hooks that panic and hooks that close the Log, on whatever goroutine they run.
+// Hooks may panic or call Close, on any goroutine.
 func TestHooksThatMisbehave(t *testing.T) {
 	var full atomic.Bool
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -106,15 +106,15 @@ func TestHooksThatMisbehave(t *testing.T) {
 	_, err = p.ProduceSync(t.Context(), Record{Topic: "t"})
 	require.ErrorIs(t, err, ErrStorageFailed)
 	<-failed
-	_ = l.Close() // may say that it could not write
+	_ = l.Close() // may return the write error
 	require.Len(t, closes, 5)
 	for _, err := range closes {
 		require.ErrorIs(t, err, ErrInCallback)
 	}
-	require.Equal(t, 5, bytes.Count(logged.Bytes(), []byte("the hook CallbackPanicked panicked")))
+	require.Equal(t, 5, bytes.Count(logged.Bytes(), []byte("CallbackPanicked hook panicked")))
 }
 
-// lockedBuffer is a buffer for several goroutines.
+// lockedBuffer is a buffer that is safe for concurrent use.
 type lockedBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -159,14 +159,14 @@ func BenchmarkProduceSyncContext(b *testing.B) {
 	}
 }
 
-// A callback that ends its goroutine, as t.FailNow does, keeps none of the others from
-// running, nor Close from ending.
+// A callback that calls runtime.Goexit, as t.FailNow does, blocks neither later callbacks nor
+// Close.
 func TestCallbackThatEndsItsGoroutine(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
 	p, err := l.NewProducer()
 	require.NoError(t, err)
-	var called []int // on one goroutine after the other
+	var called []int // callbacks never run concurrently
 	for i := range 10 {
 		topic := "t"
 		if i%3 == 2 {

@@ -9,10 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestClosed calls every method of everything that belongs to a closed Log, found
-// by reflection so that none is forgotten: those that return an error return
-// ErrClosed, the others do no harm. The arguments are zero values but for ctx and
-// names.
+// TestClosed uses reflection to call every method of a closed Log and its objects. Methods that
+// return an error must return ErrClosed, and the others must be harmless. Arguments other than ctx
+// and names are zero values.
 func TestClosed(t *testing.T) {
 	l := openTest(t, Config{})
 	topic := mustTopic(t, l, "t", TopicConfig{})
@@ -24,7 +23,7 @@ func TestClosed(t *testing.T) {
 	g := mustJoin(t, l, "g", []string{"t"})
 	require.NoError(t, l.Close())
 
-	works := map[string]bool{ // what needs no open Log
+	works := map[string]bool{ // methods that work on a closed Log
 		"Topic.Partition": true,
 		"Log.Close":       true, "Producer.Close": true, "Consumer.Close": true, "ConsumerGroup.Close": true,
 	}
@@ -60,7 +59,7 @@ func TestClosed(t *testing.T) {
 	require.ErrorIs(t, <-told, ErrClosed)
 }
 
-// arguments are those of a call that would be in order, as far as types tell.
+// arguments returns plausible arguments for a function of type f.
 func arguments(t *testing.T, f reflect.Type) []reflect.Value {
 	var in []reflect.Value
 	for i := range f.NumIn() {
@@ -91,7 +90,7 @@ func arguments(t *testing.T, f reflect.Type) []reflect.Value {
 	return in
 }
 
-// Close waits for a change of a topic that is under way.
+// Close waits for a topic change in progress.
 func TestCloseWaitsForAlterTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, err := Open(t.Context(), Config{InMemory: true})
@@ -113,8 +112,8 @@ func TestCloseWaitsForAlterTopic(t *testing.T) {
 	})
 }
 
-// A loop that goes on after errors ends with the Log, also before that has come to close
-// its consumer.
+// A loop that continues after errors ends when the Log closes, even before the Log has closed its
+// consumer.
 func TestRecordsEndWhileTheLogCloses(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})

@@ -18,12 +18,12 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// TestCheckpointOfANodeBreaksOff: what is not finished is not taken for a Log, and gone on with; of a full disk
-// nothing is kept. The node does not mind.
+// An unfinished backup does not open as a Log, and the next Checkpoint resumes it. A backup that
+// fails on a full disk is discarded. The node is unaffected.
 func TestCheckpointOfANodeBreaksOff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var fails atomic.Pointer[syscall.Errno] // what writing to the copy fails with
+		var fails atomic.Pointer[syscall.Errno] // error injected into writes to the backup
 		fs := errorfs.Wrap(faultdisk.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if err := fails.Load(); err != nil && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, "copy.unfinished/values") {
 				return &os.PathError{Op: "write", Path: op.Path, Err: *err}
@@ -51,7 +51,7 @@ func TestCheckpointOfANodeBreaksOff(t *testing.T) {
 		var dir *DirectoryError
 		_, err = Open(t.Context(), Config{Dir: "copy.unfinished", Machine: testhooks.Machine{FS: fs}})
 		require.ErrorAs(t, err, &dir)
-		require.ErrorContains(t, err, "make it again")
+		require.ErrorContains(t, err, "the backup is incomplete")
 
 		fails.Store(nil)
 		ended, end := context.WithCancel(t.Context())

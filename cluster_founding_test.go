@@ -17,8 +17,8 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// TestPowerLossWhileALogBecomesANode: what is left is the directory of a Log without a cluster or that of
-// its first node, and whole.
+// After a power loss during bootstrap, the directory is intact, as either a standalone Log or the
+// cluster's first node.
 func TestPowerLossWhileALogBecomesANode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -42,7 +42,8 @@ func TestPowerLossWhileALogBecomesANode(t *testing.T) {
 		before := disk.Save()
 
 		const addr, clients = "127.0.0.1:7001", "127.0.0.1:9092"
-		// node opens the directory as a node's, whose power goes at a sync, or never for 0.
+		// node opens the directory as a cluster node and loses power at sync number lossAt, or
+		// never if it is 0.
 		node := func(lossAt int64, percent int) (l *Log, lost bool, err error) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()

@@ -51,7 +51,7 @@ func quorumAlerts(v *engine.View) (all []string) {
 		}
 	}
 	for _, advice := range slices.Sorted(maps.Keys(counts)) {
-		all = append(all, fmt.Sprintf("%d partitions are offline without nodes %s", counts[advice], advice))
+		all = append(all, fmt.Sprintf("%d partitions are offline and have no quorum without nodes %s", counts[advice], advice))
 	}
 	return all
 }

@@ -70,9 +70,9 @@ func TestCompactionInTheBackground(t *testing.T) {
 	topic := create(t, l, "t", leat.TopicConfig{CleanupPolicy: leat.Compact, SegmentBytes: 1, DeleteRetention: time.Hour})
 	deletes := create(t, l, "deletes", leat.TopicConfig{})
 	lagging := create(t, l, "lagging", leat.TopicConfig{CleanupPolicy: leat.Compact, SegmentBytes: 1, MinCompactionLag: time.Hour, MinCleanableDirtyRatio: -1})
-	// Never half of it is new, but nothing waits for longer than a day.
+	// The dirty ratio is never reached, but the max compaction lag is one day.
 	overdue := create(t, l, "overdue", leat.TopicConfig{CleanupPolicy: leat.Compact, MinCleanableDirtyRatio: 1, MaxCompactionLag: 24 * time.Hour})
-	round := func(d time.Duration) { // one round begins d later, and ends
+	round := func(d time.Duration) { // advances the clock by d and waits for one round
 		t.Helper()
 		require.NoError(t, clock.BlockUntil(t.Context(), 1))
 		clock.Advance(d)
@@ -86,9 +86,9 @@ func TestCompactionInTheBackground(t *testing.T) {
 	require.Equal(t, compacted{leat.TopicPartition{Topic: "t"}, 2}, <-done)
 	require.Equal(t, []string{"2 a=2", "3 b="}, contents(t, l, topic, 0))
 	require.Empty(t, done)
-	require.Equal(t, int64(1), l.Metrics().Compaction.Runs, "what is too young is not looked through")
+	require.Equal(t, int64(1), l.Metrics().Compaction.Runs, "records within the min compaction lag are not scanned")
 
-	put(t, l, "t", 0, "a", "3") // a third: not enough
+	put(t, l, "t", 0, "a", "3") // dirty ratio 1/3: below the minimum
 	round(15 * time.Second)
 	require.Empty(t, done)
 	require.Len(t, contents(t, l, topic, 0), 3)
@@ -97,7 +97,7 @@ func TestCompactionInTheBackground(t *testing.T) {
 	require.Equal(t, compacted{leat.TopicPartition{Topic: "lagging"}, 1}, <-done)
 	require.Equal(t, []string{"1 a=2", "2 b=1"}, contents(t, l, lagging, 0))
 
-	put(t, l, "t", 0, "a", "4", "a", "5") // and the tombstone had its time
+	put(t, l, "t", 0, "a", "4", "a", "5") // the tombstone has also expired
 	round(15 * time.Second)
 	require.Equal(t, compacted{leat.TopicPartition{Topic: "t"}, 4}, <-done)
 	require.Equal(t, []string{"6 a=5"}, contents(t, l, topic, 0))
@@ -121,7 +121,7 @@ func TestCompactionInTheBackground(t *testing.T) {
 	require.Zero(t, m.Errors)
 }
 
-// TestCompactionReachesWhatNobodyTouches leaves work behind for the next Log.
+// A reopened Log compacts partitions that it has not opened.
 func TestCompactionReachesWhatNobodyTouches(t *testing.T) {
 	clock := leattest.NewClock(start)
 	cfg := leat.Config{Dir: t.TempDir(), Clock: clock, RetentionCheckInterval: -1}
@@ -154,14 +154,14 @@ func TestCompactOnDemand(t *testing.T) {
 	require.Equal(t, int64(2), res.RecordsRemoved)
 	require.Equal(t, []string{"1 a=2", "2 b=1"}, contents(t, l, topic, 0))
 	require.Equal(t, []string{"1 c=", "2 d=1"}, contents(t, l, topic, 1))
-	// Tombstones go with the second, though nothing is new.
+	// The second compaction removes tombstones, although there are no new records.
 	res, err = topic.Compact(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, int64(1), res.RecordsRemoved)
 	require.Equal(t, []string{"2 d=1"}, contents(t, l, topic, 1))
 }
 
-// A topic that is altered to be compacted no more keeps what no compaction has come to.
+// Disabling compaction mid-run preserves the partitions not yet compacted.
 func TestCompactionGoesByTheConfigThatThereIs(t *testing.T) {
 	clock := leattest.NewClock(start)
 	var l *leat.Log
@@ -199,7 +199,7 @@ func TestCompactErrors(t *testing.T) {
 	require.ErrorAs(t, err, &ce)
 	require.Equal(t, "cleanup.policy", ce.Property)
 
-	// At one byte a second it takes minutes, and the others wait for it.
+	// At one byte per second, compaction takes minutes and blocks other compactions.
 	topic := create(t, l, "t", leat.TopicConfig{CleanupPolicy: leat.Compact})
 	put(t, l, "t", 0, "a", "1", "a", "2")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -217,8 +217,9 @@ func TestCompactErrors(t *testing.T) {
 	require.ErrorIs(t, <-second, leat.ErrClosed)
 }
 
-// Who follows a compacted topic sees every value for as long as segment.ms and segment.bytes
-// say. Topic.Compact asks for less, and max.compaction.lag.ms bounds the time.
+// Background compaction skips the active segment defined by segment.ms and segment.bytes, so a
+// caught-up consumer sees every value. Topic.Compact includes it, and max.compaction.lag.ms caps
+// its age.
 func TestCompactionLeavesTheNewestPart(t *testing.T) {
 	clock := leattest.NewClock(start)
 	l := open(t, leat.Config{Clock: clock, RetentionCheckInterval: -1})
@@ -232,7 +233,7 @@ func TestCompactionLeavesTheNewestPart(t *testing.T) {
 		topics[name] = create(t, l, name, c)
 		put(t, l, name, 0, "a", "1", "a", "2", "a", "3", "a", "4")
 	}
-	after := func(d time.Duration) map[string]int { // a round begins then, and ends
+	after := func(d time.Duration) map[string]int { // advances the clock by d and waits for one round
 		t.Helper()
 		require.NoError(t, clock.BlockUntil(t.Context(), 1))
 		clock.Advance(d)
@@ -251,13 +252,12 @@ func TestCompactionLeavesTheNewestPart(t *testing.T) {
 	require.Len(t, contents(t, l, topics["aged"], 0), 1)
 }
 
-// TestCompactionSpaceOfTheNewestPart has a state of 500 keys changed for 15 minutes, at a slow and
-// a fast pace, and looks at how large its partition gets: the state twice, as ever, and what
-// segment.ms and segment.bytes keep.
+// This test updates 500 keys for 15 minutes, at a slow and a fast rate. The partition must stay
+// within twice the live data plus the active segment.
 func TestCompactionSpaceOfTheNewestPart(t *testing.T) {
 	for _, pace := range []struct {
 		name            string
-		recordsPerRound int // of 15 s
+		recordsPerRound int // a round is 15 s
 		bytesMax        int64
 	}{
 		{"10 a second", 150, 2 << 20},
@@ -291,7 +291,7 @@ func TestCompactionSpaceOfTheNewestPart(t *testing.T) {
 					most[i] = max(most[i], infos[0].Bytes)
 				}
 			}
-			t.Logf("at most %d KiB, and %d KiB without a newest part", most[0]>>10, most[1]>>10)
+			t.Logf("at most %d KiB, and %d KiB without an active segment", most[0]>>10, most[1]>>10)
 			require.Less(t, most[0], pace.bytesMax)
 			require.Less(t, most[1], int64(1<<20))
 		})

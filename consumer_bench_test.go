@@ -7,9 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// BenchmarkConsume reports the time of one record of 100 bytes, from six
-// partitions, again and again from the beginning. source=disk bypasses the
-// batches in memory, source=tail has all of them there.
+// BenchmarkConsume measures the time per 100-byte record, reading six partitions repeatedly from
+// the start. source=disk bypasses the tail cache; source=tail serves everything from it.
 func BenchmarkConsume(b *testing.B) {
 	const records, partitions = 600_000, 6
 	for _, source := range []string{"disk", "tail"} {

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
-// inTransaction stores records of a producer's transaction, and endTransaction its marker.
+// inTransaction stores transactional records, and endTransaction stores the marker.
 func inTransaction(t testing.TB, topic *Topic, producer int64, seq int32, values ...string) {
 	t.Helper()
 	appendBatch(t, topic, 0, batchtest.OfValues(t, recordbatch.FinishOptions{ProducerID: producer, BaseSequence: seq, Transactional: true}, 1, values...))
@@ -22,8 +22,8 @@ func endTransaction(t testing.TB, topic *Topic, producer int64, commit bool) {
 	appendBatch(t, topic, 0, recordbatch.BuildMarker(recordbatch.Marker{Commit: commit}, producer, 0, 1))
 }
 
-// TestConsumersReadCommitted: a consumer gets the records of a transaction once it is committed, and
-// waits for that without a timer; one with WithUncommitted gets them at once.
+// A consumer gets a transaction's records when it commits, and waits for that without a timer. With
+// WithUncommitted it gets them immediately.
 func TestConsumersReadCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := openTest(t, Config{})
@@ -76,7 +76,7 @@ func TestConsumersReadCommitted(t *testing.T) {
 		require.Empty(t, got, "an older transaction is open")
 		endTransaction(t, topic, 7, false)
 		for range 2 {
-			require.Equal(t, []string{"0:3=b", "0:4=c"}, <-got, "also for who began at the end")
+			require.Equal(t, []string{"0:3=b", "0:4=c"}, <-got, "also for a consumer that started at the end")
 		}
 		require.Equal(t, []string{"a", "b", "c"}, toEnd())
 		require.Equal(t, int64(2), c.Lag()[tp], "the markers")
@@ -91,7 +91,7 @@ func TestConsumersReadCommitted(t *testing.T) {
 	})
 }
 
-// TestReadCommittedPiecemeal goes back and forth in what was read at once.
+// This test seeks back and forth within a single fetch.
 func TestReadCommittedPiecemeal(t *testing.T) {
 	l := openTest(t, Config{})
 	topic := mustTopic(t, l, "t", TopicConfig{})

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// toEnd returns the values that RecordsToEnd gives, and the errors.
+// toEnd returns the values and errors that RecordsToEnd yields.
 func toEnd(t *testing.T, c *Consumer) (got []string, errs []error) {
 	t.Helper()
 	for r, err := range c.RecordsToEnd(within(t)) {
@@ -21,7 +21,7 @@ func toEnd(t *testing.T, c *Consumer) (got []string, errs []error) {
 	return got, errs
 }
 
-// Who reads a topic whole reads the partitions that it gets, from their beginning.
+// A consumer of a whole topic reads new partitions from their start.
 func TestConsumerFollowsItsTopic(t *testing.T) {
 	for name, start := range map[string]Start{
 		"earliest": Earliest, "latest": Latest, "offset": AtOffset(1), "time": AtTime(time.Now().Add(time.Hour)),
@@ -42,12 +42,12 @@ func TestConsumerFollowsItsTopic(t *testing.T) {
 				got = got[1:]
 			}
 			require.ElementsMatch(t, []string{"1:0=a", "1:1=b", "2:0=c"}, got)
-			require.Equal(t, []TopicPartition{{"t", 0}}, named.Assignment(), "it was told what to read")
+			require.Equal(t, []TopicPartition{{"t", 0}}, named.Assignment(), "explicitly assigned partitions do not change")
 		})
 	}
 }
 
-// What a call does for all partitions it does for those that the topic has got just now.
+// Methods that apply to all partitions include those just added to the topic.
 func TestConsumerCallsKnowNewPartitions(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 1})
@@ -85,13 +85,13 @@ func TestConsumerCallsKnowNewPartitions(t *testing.T) {
 
 	require.NoError(t, l.AddPartitions(t.Context(), "t", 6))
 	produceTo(t, l, "t", 5, "before")
-	require.NoError(t, c.AddPartitions(Latest, TopicPartition{"t", 5}), "a program that follows by itself says where")
+	require.NoError(t, c.AddPartitions(Latest, TopicPartition{"t", 5}), "an explicit AddPartitions sets the start")
 	produceTo(t, l, "t", 5, "after")
 	got, _ = toEnd(t, c)
 	require.Equal(t, []string{"5:1=after"}, got)
 }
 
-// A Poll that waits sees records of a partition that is made meanwhile.
+// A blocked Poll gets records from a partition created while it waits.
 func TestPollWakesForANewPartition(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 1})
@@ -109,8 +109,8 @@ func TestPollWakesForANewPartition(t *testing.T) {
 	require.Equal(t, []string{"1:0=a"}, <-got)
 }
 
-// A topic that is deleted and made anew is read on, after one error, whenever the reader
-// learns of it; one of which all partitions were removed is not.
+// A consumer follows a deleted and recreated topic after exactly one error, whenever it notices the
+// deletion, unless all the topic's partitions were removed from it.
 func TestConsumerFollowsATopicMadeAnew(t *testing.T) {
 	l := openTest(t, Config{})
 	anew := func(value string) {
@@ -133,7 +133,7 @@ func TestConsumerFollowsATopicMadeAnew(t *testing.T) {
 	mustTopic(t, l, "t", TopicConfig{Partitions: 1})
 	produceTo(t, l, "t", 0, "second")
 	got, errs = toEnd(t, c)
-	require.Empty(t, errs, "it was told")
+	require.Empty(t, errs, "the deletion was already reported")
 	require.Equal(t, []string{"0:0=second"}, got)
 
 	require.NoError(t, c.RemovePartitions(TopicPartition{"t", 0}))
@@ -141,8 +141,8 @@ func TestConsumerFollowsATopicMadeAnew(t *testing.T) {
 	require.Empty(t, c.Assignment())
 }
 
-// A group that begins at the latest record misses nothing that comes after that: in
-// partitions that are added, or while none of its members is there.
+// A group that starts at Latest misses no later records, whether they are in new partitions or
+// arrive while the group is empty.
 func TestGroupAtTheLatestMissesNothing(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 1})

@@ -19,8 +19,8 @@ func trim(t *testing.T, topic *Topic, before Offset) {
 	require.NoError(t, part.DeleteRecords(t.Context(), before))
 }
 
-// A program that logs errors and goes on gets one that stays a few times a minute, whatever
-// it is, and the records of other partitions meanwhile. It gets on as soon as it is over.
+// A loop that logs errors and continues sees any persistent error a few times a minute, keeps
+// getting other partitions' records, and resumes as soon as the error clears.
 func TestErrorsThatStayAreToldAtAPace(t *testing.T) {
 	tp := TopicPartition{"t", 0}
 	for name, tt := range map[string]struct {
@@ -64,7 +64,7 @@ func TestErrorsThatStayAreToldAtAPace(t *testing.T) {
 					tt.spoil(t, l, c)
 
 					var errs, others int
-					var over time.Time // when the trouble was
+					var over time.Time // when the error cleared
 					ctx, cancel := context.WithCancel(t.Context())
 					defer cancel()
 					take := func(r Record, err error) {
@@ -73,7 +73,7 @@ func TestErrorsThatStayAreToldAtAPace(t *testing.T) {
 						case err != nil:
 							errs++
 							require.ErrorIs(t, err, tt.want)
-							require.True(t, over.IsZero(), "told when it was over")
+							require.True(t, over.IsZero(), "error returned after it cleared")
 						case r.Topic == "other":
 							others++
 						default:
@@ -116,7 +116,7 @@ func TestErrorsThatStayAreToldAtAPace(t *testing.T) {
 	}
 }
 
-// A Poll that keeps an error to itself ends with its context, and with the consumer.
+// A Poll in error backoff ends when its context is done or the consumer closes.
 func TestPollEndsBesideAnErrorThatStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := openTest(t, Config{})
@@ -142,7 +142,8 @@ func TestPollEndsBesideAnErrorThatStays(t *testing.T) {
 	})
 }
 
-// A member that cannot begin to read says so at the same pace, and stops when it is closed.
+// A member that cannot start reading reports the error with the same backoff, and stops when
+// closed.
 func TestGroupTellsWhatStaysAtAPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := openTest(t, Config{})

@@ -97,7 +97,7 @@ func TestRecordsBreakKeepsThePosition(t *testing.T) {
 	}
 }
 
-// What was handed out is the caller's: no later call changes it, whatever the way to it.
+// The caller owns delivered records: no later call modifies them, however they were obtained.
 func TestRecordsBelongToTheCaller(t *testing.T) {
 	const n = 10_000
 	for _, codec := range []Compression{Uncompressed, LZ4} {
@@ -115,7 +115,7 @@ func TestRecordsBelongToTheCaller(t *testing.T) {
 			seen := make(map[string]bool)
 			done := make(chan struct{})
 			batches := make(chan []Record, n)
-			go func() { // as a program that hands batches to workers
+			go func() { // like a program that passes batches to workers
 				defer close(done)
 				for rs := range batches {
 					for i, r := range rs {
@@ -124,7 +124,7 @@ func TestRecordsBelongToTheCaller(t *testing.T) {
 							t.Errorf("record %d of a batch is of several", i)
 						}
 						seen[v] = true
-						// And what is appended to one shows in no other.
+						// Appending to one record's slices does not affect another record.
 						_ = append(append(r.Value, "overwritten"...), append(r.Key, "overwritten"...)...)
 						_ = append(r.Headers, Header{Key: "overwritten"})
 					}
@@ -144,7 +144,7 @@ func TestRecordsBelongToTheCaller(t *testing.T) {
 	}
 }
 
-// With reuse only the slice is overwritten: copies of the records stay what they were.
+// WithRecordReuse overwrites only the slice; copies of the records stay valid.
 func TestRecordReuse(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 1})

@@ -36,13 +36,12 @@ const (
 	crashRunEnv  = "LEAT_TEST_CRASH_RUN"
 	crashTopic   = "acked"
 	crashTrimmed = "trimmed"
-	crashBegin   = "BEGIN" // said by the child when its work begins
+	crashBegin   = "BEGIN" // printed by the child when it starts working
 )
 
-// TestKill kills a process with SIGKILL while it produces, trims, compacts,
-// checkpoints, creates and deletes topics, opens or closes its Log, and looks
-// after each kill whether every acknowledged record is at its offset, and
-// nothing is there twice.
+// TestKill sends SIGKILL to a process while it produces, trims, compacts, checkpoints, creates and
+// deletes topics, and opens or closes its Log. After each kill, every acknowledged record must be
+// at its offset, with no duplicates.
 func TestKill(t *testing.T) {
 	testenv.SoakOnly(t, "kills processes")
 	t.Parallel()
@@ -52,7 +51,7 @@ func TestKill(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "log")
 	acked := newAckedRecords()
 	for run := range *crashRounds {
-		// From before the Log is open to the middle of a busy life.
+		// The delay ranges from before Open to the middle of the workload.
 		after := time.Duration(rng.Int64N(int64(160 * time.Millisecond)))
 		runAndKill(t, dir, run, rng.Uint64(), after, acked)
 		acked.verify(t, dir)
@@ -68,8 +67,7 @@ func TestKill(t *testing.T) {
 	t.Logf("%d acknowledged records survived %d kills", n, *crashRounds)
 }
 
-// runAndKill starts the child, takes down what it says was acknowledged, and
-// kills it.
+// runAndKill starts the child, records the acknowledgements that it prints, and kills it.
 func runAndKill(t *testing.T, dir string, run int, seed uint64, after time.Duration, acked *ackedRecords) {
 	cmd := exec.Command(os.Args[0], "-test.run=^TestKillChild$", "-test.v")
 	cmd.Env = append(os.Environ(), crashDirEnv+"="+dir, fmt.Sprintf("%s=%d/%d", crashRunEnv, run, seed))
@@ -84,7 +82,7 @@ func runAndKill(t *testing.T, dir string, run int, seed uint64, after time.Durat
 		line, err := lines.ReadString('\n')
 		if err != nil {
 			require.True(t, errors.Is(err, io.EOF) || errors.Is(err, os.ErrClosed), "%v", err)
-			break // a last line without its end does not count
+			break // ignore an incomplete last line
 		}
 		if line == crashBegin+"\n" {
 			kill = time.AfterFunc(after, func() { _ = cmd.Process.Kill() })
@@ -100,7 +98,7 @@ func runAndKill(t *testing.T, dir string, run int, seed uint64, after time.Durat
 	require.True(t, errors.As(err, &exit) && exit.ExitCode() == -1, "the child was to be killed, it ended with %v\n%s", err, stderr.String())
 }
 
-// ackedRecords is what children were told to be stored.
+// ackedRecords holds the writes that were acknowledged to the children.
 type ackedRecords struct {
 	at       map[TopicPartition]map[Offset]string // ids
 	logStart map[TopicPartition]Offset            // acknowledged DeleteRecords
@@ -110,8 +108,7 @@ func newAckedRecords() *ackedRecords {
 	return &ackedRecords{at: map[TopicPartition]map[Offset]string{}, logStart: map[TopicPartition]Offset{}}
 }
 
-// add takes a line "ACK topic partition offset id" or "TRIM topic partition
-// offset" of a child.
+// add parses a child's line "ACK topic partition offset id" or "TRIM topic partition offset".
 func (a *ackedRecords) add(t *testing.T, line string) {
 	f := strings.Fields(line)
 	if len(f) < 4 || (f[0] != "ACK" && f[0] != "TRIM") {
@@ -135,7 +132,7 @@ func (a *ackedRecords) add(t *testing.T, line string) {
 	a.at[tp][Offset(offset)] = f[4]
 }
 
-// verify opens the Log and compares.
+// verify opens the Log and checks it against the acknowledged writes.
 func (a *ackedRecords) verify(t *testing.T, dir string) {
 	ctx := t.Context()
 	l, err := Open(ctx, Config{Dir: dir})
@@ -185,7 +182,7 @@ func (a *ackedRecords) verify(t *testing.T, dir string) {
 	}
 }
 
-// crashValue makes a value that says its id and can be checked.
+// crashValue returns a value that contains its ID and a checksum.
 func crashValue(id string, size int) []byte {
 	sum := sha256.Sum256([]byte(id))
 	return append([]byte(id+" "+hex.EncodeToString(sum[:8])+" "), bytes.Repeat(sum[:1], size)...)
@@ -212,7 +209,7 @@ func TestKillChild(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	c := &crashChild{dir: dir, id: fmt.Sprintf("r%d", run)}
 	c.say(crashBegin)
-	for { // until the kill
+	for { // until killed
 		c.live(rng, time.Duration(10+rng.IntN(60))*time.Millisecond)
 	}
 }
@@ -221,7 +218,7 @@ type crashChild struct {
 	dir string
 	id  string
 
-	mu sync.Mutex // of standard output, and next
+	mu sync.Mutex // guards standard output and next
 	n  int
 }
 
@@ -248,11 +245,11 @@ func (c *crashChild) ack(m RecordMetadata, id string) {
 	c.say("ACK %s %d %d %s", m.Topic, m.Partition, m.Offset, id)
 }
 
-// live opens the Log, works on it in every way at once, and closes it.
+// live opens the Log, runs all workloads concurrently, and closes it.
 func (c *crashChild) live(rng *rand.Rand, d time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
-	// Small memtables, so that flushes and compactions are met too.
+	// Use small memtables, so that kills also hit flushes and compactions.
 	l, err := Open(context.Background(), Config{Dir: c.dir, MemTableBytes: 1 << 20})
 	if err != nil {
 		c.bad(err)
@@ -318,7 +315,7 @@ func (c *crashChild) produceAsync(ctx context.Context, l *Log, rng *rand.Rand) {
 	c.bad(p.Close())
 }
 
-// change does everything that writes besides producing.
+// change runs every kind of write other than producing.
 func (c *crashChild) change(ctx context.Context, l *Log, rng *rand.Rand) {
 	for ctx.Err() == nil {
 		switch rng.IntN(4) {

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 )
 
-// TestDamagedTopic flips a bit of each file of a closed Log. One topic suffers at most, and the
-// program is told which; it can be deleted, and a topic of its name is new.
+// This test flips a bit in each file of a closed Log. At most one topic is affected, and it is
+// reported. That topic can be deleted and recreated.
 func TestDamagedTopic(t *testing.T) {
 	disk := faultdisk.New(7)
 	names := []string{"a", "b", "c"}
@@ -64,7 +64,7 @@ func TestDamagedTopic(t *testing.T) {
 		if bad != "" {
 			suffered[bad] = true
 			d := <-told
-			if d.File != "" { // else it is our own checksum that tells, or Pebble does not
+			if d.File != "" { // File is empty if leat's own checksum found the corruption, or Pebble names no file
 				require.Equal(t, path.Base(file), path.Base(d.File), what)
 			}
 			require.Equal(t, []TopicPartition{{Topic: bad}}, d.Partitions, what)

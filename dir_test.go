@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The directory is the one that was meant when the Log was opened.
+// A relative Dir is resolved at Open.
 func TestRelativeDirSurvivesChdir(t *testing.T) {
 	home := t.TempDir()
 	t.Chdir(home)
@@ -19,7 +19,7 @@ func TestRelativeDirSurvivesChdir(t *testing.T) {
 	require.NoError(t, err)
 	elsewhere := t.TempDir()
 	t.Chdir(elsewhere)
-	for range 40 { // new files of the write-ahead log, flushes
+	for range 40 { // enough for new write-ahead log files and flushes
 		_, err = p.ProduceSync(t.Context(), Record{Topic: "t", Value: make([]byte, 200<<10)})
 		require.NoError(t, err)
 	}
@@ -39,7 +39,7 @@ func TestRelativeDirSurvivesChdir(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-// One directory has many names.
+// The lock applies to every path of a directory.
 func TestDirUnderAnotherNameIsLocked(t *testing.T) {
 	home := t.TempDir()
 	t.Chdir(home)

@@ -13,9 +13,9 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 )
 
-// TestFullDisk has a disk that reports no size, so nothing is reserved: from the write on that finds no room, every write is an error that
-// tells why, and the program is told once; what was acknowledged can be read, now
-// and by the next Log on the directory.
+// TestFullDisk uses a disk that reports no size, so no space is reserved. Once a write runs out of
+// space, all writes fail with the cause and the hook is called once. Acknowledged records remain
+// readable, also after reopening.
 func TestFullDisk(t *testing.T) {
 	disk := faultdisk.NewMem()
 	var full atomic.Bool
@@ -72,8 +72,8 @@ func TestFullDisk(t *testing.T) {
 	rs, err := c.Poll(t.Context(), 10)
 	require.NoError(t, err)
 	require.Equal(t, []string{"0:0=a", "0:1=b"}, values(rs))
-	_ = l.Close() // may say that it could not write; it must end
-	require.Empty(t, failed, "it is told once")
+	_ = l.Close() // may return the write error, but must not hang
+	require.Empty(t, failed, "the hook is called once")
 
 	full.Store(false)
 	l = openTest(t, Config{fs: disk})

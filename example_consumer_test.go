@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// consumerExample is when the first record of these examples was made.
+// consumerExample is the timestamp of the first record in these examples.
 var consumerExample = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
 func ExampleLog_NewConsumer() {
@@ -44,7 +44,7 @@ func ExampleConsumer_Poll() {
 	must(err)
 	defer c.Close()
 	for range 2 {
-		records, err := c.Poll(ctx, 2) // waits until there is one
+		records, err := c.Poll(ctx, 2) // blocks until a record is available
 		if err != nil {
 			fmt.Println(err)
 			return
@@ -80,10 +80,10 @@ func ExampleConsumer_Records() {
 			break
 		}
 	}
-	// Another loop goes on where that one was left.
+	// A second loop resumes where the first one stopped.
 	for r, err := range c.Records(ctx) {
 		if err != nil {
-			fmt.Println(err) // that of ctx is the last
+			fmt.Println(err) // the context's error ends the loop
 			continue
 		}
 		fmt.Println(string(r.Value))
@@ -97,7 +97,7 @@ func ExampleConsumer_Records() {
 	// context canceled
 }
 
-// Build a state from all that a topic holds.
+// Build state from all records in a topic.
 func ExampleConsumer_RecordsToEnd() {
 	ctx := context.Background()
 	log := openExample(ctx, "orders")
@@ -136,8 +136,8 @@ func ExampleConsumer_Seek() {
 	must(err)
 	fmt.Printf("%s %s\n", records[0].Value, records[1].Value)
 
-	// An offset that is not there is an error of its partition, unless
-	// WithResetPolicy says where to go on.
+	// An out-of-range offset is an error for its partition, unless WithResetPolicy sets where to
+	// continue.
 	must(c.Seek(orders, 99))
 	_, err = c.Poll(ctx, 0)
 	if gone, ok := errors.AsType[*leat.OffsetOutOfRangeError](err); ok {
@@ -216,8 +216,8 @@ func ExampleConsumer_AddPartitions() {
 	// [orders/1 orders/2]
 }
 
-// A Start of one's own goes on at offsets that the program keeps itself, for
-// instance in the database that it writes its output to.
+// A custom Start resumes from offsets that the program stores itself, for example in the database
+// that holds its output.
 func ExampleStart() {
 	ctx := context.Background()
 	log := openExample(ctx, "orders")

@@ -32,7 +32,7 @@ func ExampleLog_JoinGroup() {
 	}
 	must(g.Close()) // commits and leaves
 
-	// A member that comes later goes on behind.
+	// A later member resumes from the committed offset.
 	g, err = log.JoinGroup(ctx, "billing", []string{"orders"})
 	must(err)
 	defer g.Close()
@@ -56,7 +56,7 @@ func ExampleConsumerGroup_Poll() {
 	for processed := 0; processed < 3; {
 		records, err := g.Poll(ctx, 2)
 		if errors.Is(err, leat.ErrMemberLost) {
-			continue // the next Poll joins again
+			continue // the next Poll rejoins
 		}
 		must(err)
 		for _, r := range records {
@@ -76,14 +76,14 @@ func ExampleConsumerGroup_Commit() {
 	log := openExample(ctx, "orders")
 	defer log.Close()
 	produceExample(ctx, log, "orders", time.Now(), "a", "b", "c")
-	g, err := log.JoinGroup(ctx, "billing", []string{"orders"}, leat.WithAutoCommit(0)) // by hand
+	g, err := log.JoinGroup(ctx, "billing", []string{"orders"}, leat.WithAutoCommit(0)) // commit manually
 	must(err)
 	defer g.Close()
 
 	records, err := g.Poll(ctx, 2)
 	must(err)
 	g.Mark(records...)
-	must(g.Commit(ctx)) // it is durable now
+	must(g.Commit(ctx)) // the offsets are now durable
 
 	committed, err := g.Committed(ctx)
 	must(err)
@@ -125,13 +125,13 @@ func ExampleOnRevoked() {
 
 	g, err := log.JoinGroup(ctx, "billing", []string{"orders"},
 		leat.OnAssigned(func(_ context.Context, tps []leat.TopicPartition) {
-			fmt.Println("got", tps) // load what belongs to them
+			fmt.Println("got", tps) // load state for these partitions
 		}),
 		leat.OnRevoked(func(_ context.Context, tps []leat.TopicPartition) {
-			fmt.Println("giving up", tps) // finish and mark what is under way
+			fmt.Println("giving up", tps) // finish and mark work in progress
 		}))
 	must(err)
-	_, err = g.Poll(ctx, 0) // the callbacks run inside of Poll, Records and Close
+	_, err = g.Poll(ctx, 0) // the callbacks run inside Poll, Records and Close
 	must(err)
 	must(g.Close())
 	// Output:
@@ -146,7 +146,7 @@ func ExampleConsumerGroup_Assignment() {
 	defer log.Close()
 	must(log.AddPartitions(ctx, "orders", 6))
 
-	// A member learns of its partitions in Poll, which waits for records.
+	// A member gets its partitions in Poll, which then blocks waiting for records.
 	polling, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	changed := make(chan struct{}, 100)
@@ -221,7 +221,7 @@ func ExampleLog_DescribeGroup() {
 	// biller [orders] [orders/0]
 }
 
-// To process everything once more, all members leave and the group goes back.
+// To reprocess a topic, close all members and reset the group's offsets.
 func ExampleLog_ResetGroupOffsets() {
 	ctx := context.Background()
 	log := openExample(ctx, "orders")

@@ -20,7 +20,7 @@ func ExampleLog_ServeKafka() {
 	ended := make(chan error, 1)
 	go func() { ended <- log.ServeKafka(ctx, ln) }()
 
-	// Any client of Kafka's would do, in any language and any process.
+	// Any Kafka client works, in any language and process.
 	client, err := kgo.NewClient(kgo.SeedBrokers(ln.Addr().String()))
 	must(err)
 	err = client.ProduceSync(ctx, &kgo.Record{Topic: "orders", Value: []byte("two lamps")}).FirstErr()

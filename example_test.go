@@ -12,14 +12,14 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// must ends an example that went wrong. A program handles the error.
+// must panics on an error. Real programs should handle it.
 func must(err error) {
 	if err != nil {
 		panic(err)
 	}
 }
 
-// openExample opens a Log in memory, with a topic of one partition.
+// openExample opens an in-memory Log and creates single-partition topics.
 func openExample(ctx context.Context, topics ...string) *leat.Log {
 	log, err := leat.Open(ctx, leat.Config{InMemory: true})
 	must(err)
@@ -30,7 +30,8 @@ func openExample(ctx context.Context, topics ...string) *leat.Log {
 	return log
 }
 
-// produceExample stores values in a topic, one a second from at on.
+// produceExample stores values in a topic, with timestamps one second apart starting at the given
+// time.
 func produceExample(ctx context.Context, log *leat.Log, topic string, at time.Time, values ...string) {
 	p, err := log.NewProducer()
 	must(err)
@@ -91,7 +92,7 @@ func ExampleLog_CreateTopic() {
 	topic, err := log.CreateTopic(ctx, "orders", leat.TopicConfig{
 		Partitions:     6,
 		Retention:      30 * 24 * time.Hour,
-		RetentionBytes: 10 << 30, // of each partition
+		RetentionBytes: 10 << 30, // per partition
 	})
 	if err != nil {
 		fmt.Println(err)
@@ -196,7 +197,7 @@ func ExampleLog_DeleteTopic() {
 	_, err = log.CreateTopic(ctx, "orders", leat.TopicConfig{})
 	must(err)
 
-	// The handle is that of the topic that was deleted.
+	// The handle still refers to the deleted topic.
 	_, err = old.Partition(0)
 	fmt.Println(errors.Is(err, leat.ErrTopicDeleted))
 	// Output:
@@ -233,7 +234,7 @@ func ExampleProducer_ProduceSync() {
 		leat.Record{Topic: "orders", Key: []byte("43"), Value: []byte("a chair"),
 			Headers: []leat.Header{{Key: "trace", Value: []byte("c0ffee")}}},
 	)
-	if err != nil { // none, some or all are stored: see the offsets
+	if err != nil { // some records may have been stored; check the offsets
 		fmt.Println(err)
 		return
 	}
@@ -281,7 +282,7 @@ func ExampleProducer_Flush() {
 	must(err)
 	defer p.Close()
 
-	// Without callbacks, Flush tells whether something went wrong.
+	// Without callbacks, Flush returns the first error.
 	p.Produce(ctx, leat.Record{Topic: "clicks", Value: []byte("a")}, nil)
 	p.Produce(ctx, leat.Record{Topic: "klicks", Value: []byte("b")}, nil)
 	fmt.Println(p.Flush(ctx))
@@ -363,7 +364,7 @@ func ExamplePartition_OffsetForTime() {
 
 	offset, at, err = partition.OffsetForTime(ctx, noon.Add(time.Hour))
 	must(err)
-	fmt.Println(offset, at.IsZero()) // nothing yet: where the next record goes
+	fmt.Println(offset, at.IsZero()) // no such record: returns the high watermark
 	// Output:
 	// 1 12:00:01
 	// 3 true
@@ -406,7 +407,7 @@ func ExampleLog_Checkpoint() {
 	must(log.Checkpoint(ctx, backup))
 	produceExample(ctx, log, "orders", time.Now(), "not in the copy")
 
-	// The copy is a Log of its own, open beside the original.
+	// The backup is an independent Log and can be open alongside the original.
 	copied, err := leat.Open(ctx, leat.Config{Dir: backup})
 	must(err)
 	defer copied.Close()

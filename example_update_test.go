@@ -39,10 +39,10 @@ func ExampleLog_Process() {
 	defer log.Close()
 	produceExample(ctx, log, "orders", time.Now(), "two lamps", "a chair")
 
-	// Each order gets one invoice, whatever crashes.
+	// Each order gets exactly one invoice, even across crashes.
 	err := log.Process(ctx, "billing", []string{"orders"}, func(tx *leat.Tx, order leat.Record) error {
 		if order.Offset == 1 {
-			defer cancel() // enough for an example
+			defer cancel() // stop the example
 		}
 		return tx.Produce(leat.Record{Topic: "invoices", Value: append([]byte("invoice for "), order.Value...)})
 	})
@@ -69,14 +69,14 @@ func ExampleLog_Table() {
 	stock, err := log.Table(ctx, "stock")
 	must(err)
 
-	// What is left, and a mail to whoever buys more, are stored together.
+	// The stock update and the notification commit atomically.
 	sell := func(article string, n int) error {
 		return log.Update(ctx, func(tx *leat.Tx) error {
 			value, ok, err := tx.Get(stock, []byte(article))
 			if err != nil {
 				return err
 			}
-			left := 10 // of what was never sold
+			left := 10 // initial stock
 			if ok {
 				left = int(value[0])
 			}

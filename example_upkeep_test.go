@@ -18,7 +18,7 @@ func ExampleTopic_ApplyRetention() {
 
 	topic, err := log.Topic(ctx, "orders")
 	must(err)
-	removed, err := topic.ApplyRetention(ctx) // a Log does so every few minutes by itself
+	removed, err := topic.ApplyRetention(ctx) // also runs in the background every few minutes
 	must(err)
 	fmt.Println(removed.RecordsRemoved)
 	// Output:
@@ -39,7 +39,7 @@ func ExampleTopic_Compact() {
 		must(err)
 	}
 
-	done, err := topic.Compact(ctx) // a Log does so by itself when half of it is new
+	done, err := topic.Compact(ctx) // also runs in the background once half of a partition is dirty
 	must(err)
 	fmt.Println("removed:", done.RecordsRemoved)
 

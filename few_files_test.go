@@ -17,7 +17,7 @@ import (
 
 const fewFilesEnv = "LEAT_TEST_FEW_FILES"
 
-// TestFewOpenFiles connects more clients to a process than it may have files open.
+// TestFewOpenFiles connects more clients to a process than its file descriptor limit allows.
 func TestFewOpenFiles(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFewOpenFilesChild$", "-test.v", "-test.timeout=3m")
 	cmd.Env = append(os.Environ(), fewFilesEnv+"="+t.TempDir())
@@ -38,8 +38,8 @@ func TestFewOpenFiles(t *testing.T) {
 	require.Contains(t, strings.Join(said, "\n"), "--- PASS: TestFewOpenFilesChild")
 }
 
-// TestFewOpenFilesChild is that process. Storage has the files that it needs, and one that
-// is lacking for a while does not end it.
+// TestFewOpenFilesChild is the server process. Storage must get the descriptors it needs, and
+// survive a temporary shortage.
 func TestFewOpenFilesChild(t *testing.T) {
 	dir := os.Getenv(fewFilesEnv)
 	if dir == "" {
@@ -67,7 +67,7 @@ func TestFewOpenFilesChild(t *testing.T) {
 		}
 	}
 	write()
-	var held []*os.File // the program's own
+	var held []*os.File // descriptors held by the application
 	for {
 		f, err := os.Open(os.DevNull)
 		if err != nil {
@@ -76,7 +76,7 @@ func TestFewOpenFilesChild(t *testing.T) {
 		}
 		held = append(held, f)
 	}
-	write() // with what storage has in reserve
+	write() // uses the storage's reserved descriptors
 	for _, f := range held {
 		require.NoError(t, f.Close())
 	}

@@ -187,8 +187,8 @@ func (v *smallVolume) verify() {
 	}
 }
 
-// TestFullVolumeRecovers fills a volume with batches that go to blob files or to the value log, and frees
-// it in each way that an operator has.
+// TestFullVolumeRecovers fills a volume with batches that go to blob files or to the value log, and
+// frees space in each way available to an operator.
 func TestFullVolumeRecovers(t *testing.T) {
 	t.Parallel()
 	remedies := map[string]func(*smallVolume){
@@ -258,7 +258,7 @@ func TestFullVolumeKeepsServing(t *testing.T) {
 	require.True(t, v.produce("t", 8))
 	require.False(t, v.log.Metrics().Storage.DiskFull)
 	require.Equal(t, 1, v.logs.count(`msg="disk full`))
-	require.Equal(t, 1, v.logs.count(`msg="no longer: disk full`))
+	require.Equal(t, 1, v.logs.count(`msg="resolved: disk full`))
 	v.verify()
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestGroupsWithoutAny: a Log that no group uses has neither the topic nor a
-// goroutine for them, and asking does not make them.
+// A Log without groups has no offsets topic and no coordinator goroutine, and read-only calls do
+// not create them.
 func TestGroupsWithoutAny(t *testing.T) {
 	l := openTest(t, Config{})
 	ctx := t.Context()
@@ -73,7 +73,7 @@ func TestGroupAdmin(t *testing.T) {
 	}, lags)
 	require.Equal(t, map[TopicPartition]int64{{"t", 0}: 1, {"t", 1}: 0}, g.Lag(), "from the position")
 
-	// As long as somebody reads, nothing of that can be changed from outside.
+	// Admin calls cannot change offsets while the group has members.
 	_, err = l.ResetGroupOffsets(ctx, "g", Earliest)
 	require.ErrorIs(t, err, ErrGroupNotEmpty)
 	var ge *GroupError
@@ -85,7 +85,7 @@ func TestGroupAdmin(t *testing.T) {
 	require.Equal(t, 1, l.Metrics().GroupMembers)
 	require.NoError(t, g.Close())
 	require.Zero(t, l.Metrics().GroupMembers)
-	// One, by hand: it took the marks back, so there was none to commit at the end.
+	// The only commit is the explicit one. It rewound the marks, so Close had nothing to commit.
 	require.Equal(t, GroupMetrics{CommittedOffsets: 1, PartitionsAssigned: 2, PartitionsRevoked: 2}, l.Metrics().Groups)
 
 	at, err := l.ResetGroupOffsets(ctx, "g", AtOffset(99))
@@ -109,7 +109,7 @@ func TestGroupAdmin(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, groups)
 
-	// A group that nobody has joined can be given its offsets.
+	// Offsets can be set for a group that has never had members.
 	at, err = l.ResetGroupOffsets(ctx, "new", AtOffset(2), "t")
 	require.NoError(t, err)
 	require.Len(t, at, 2)
@@ -158,7 +158,7 @@ func TestGroupBadInput(t *testing.T) {
 	}
 	topics, err := l.Topics(ctx)
 	require.NoError(t, err)
-	require.Len(t, topics, 1, "nothing was made for them")
+	require.Len(t, topics, 1, "invalid calls create no topic")
 
 	cancelled, cancel := context.WithCancel(ctx)
 	cancel()
@@ -199,7 +199,7 @@ func TestGroupBadInput(t *testing.T) {
 	require.ErrorIs(t, err, ErrInvalidConfig)
 }
 
-// TestGroupSeekAndMarks: marks go forward only, CommitOffsets takes them back.
+// Marks only move forward; CommitOffsets rewinds them.
 func TestGroupSeekAndMarks(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
@@ -241,8 +241,8 @@ func TestGroupSeekAndMarks(t *testing.T) {
 	require.ErrorIs(t, g.Seek(TopicPartition{"t", 1}, 0), ErrNotAssigned)
 }
 
-// The offsets go in several requests, of which the first removes the last offset there is. The
-// group stays, as in Kafka, until it is deleted.
+// The deletion takes several requests, and the first removes the group's last offset. As in Kafka,
+// the group remains until it is deleted.
 func TestGroupOffsetsAreDeletedToTheLast(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 100})

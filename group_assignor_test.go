@@ -8,8 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestGroupAssignors: two members come to own what the assignor that they ask for
-// gives them.
+// Two members end up with the assignment of the assignor that they request.
 func TestGroupAssignors(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
@@ -40,7 +39,7 @@ func TestGroupAssignors(t *testing.T) {
 				g := mustJoin(t, l, "g", []string{"t", "u"}, WithAssignor(tt.ask), WithInstanceID(id), poke)
 				members = append(members, g)
 				go func() {
-					_, err := g.Poll(ctx, 1) // for ever: there is nothing to read
+					_, err := g.Poll(ctx, 1) // blocks: there is nothing to read
 					polled <- err
 				}()
 			}

@@ -18,7 +18,7 @@ type ledger struct {
 	next  []Offset
 	total int
 	want  int
-	done  chan struct{} // closed when all are there
+	done  chan struct{} // closed when all records are processed
 }
 
 func newLedger(t *testing.T, partitions, want int) *ledger {
@@ -66,8 +66,7 @@ func produceMany(t *testing.T, l *Log, topic string, partitions, perPartition in
 	require.NoError(t, p.Close())
 }
 
-// TestGroupOfManyMembers shares a hundred partitions among twenty members that
-// join at once.
+// TestGroupOfManyMembers shares 100 partitions among 20 members that join concurrently.
 func TestGroupOfManyMembers(t *testing.T) {
 	const partitions, members, perPartition = 100, 20, 20
 	l := openTest(t, Config{})
@@ -109,7 +108,7 @@ func TestGroupOfManyMembers(t *testing.T) {
 	produceMany(t, l, "t", partitions, perPartition)
 	ledger.wait(t)
 
-	// Once it is stable everybody has the same.
+	// Once the group is stable, all members have the same number of partitions.
 	for d, err := l.DescribeGroup(ctx, "g"); ; d, err = l.DescribeGroup(ctx, "g") {
 		require.NoError(t, err)
 		if d.State == GroupStable {
@@ -131,9 +130,8 @@ func TestGroupOfManyMembers(t *testing.T) {
 	}
 }
 
-// TestGroupChurn: members join and leave all the time, by Poll or by Records, in
-// order. No partition ever has two owners, and each record is processed once and
-// in the order of its partition.
+// Members continually join and leave gracefully, using Poll or Records. No partition ever has two
+// owners, and each record is processed once, in partition order.
 func TestGroupChurn(t *testing.T) {
 	const partitions, workers, rounds, perPartition = 8, 6, 12, 400
 	l := openTest(t, Config{})
@@ -211,7 +209,7 @@ func TestGroupChurn(t *testing.T) {
 				id := 1 + w*rounds + round
 				leave := make(chan struct{})
 				if round%4 == 3 {
-					close(leave) // before it has got anything, perhaps
+					close(leave) // possibly before its first assignment
 				}
 				select {
 				case <-ledger.done:
@@ -233,7 +231,7 @@ func TestGroupChurn(t *testing.T) {
 			}
 		})
 	}
-	wg.Go(func() { member(0, ledger.done, 0, true, true) }) // reads what the others leave
+	wg.Go(func() { member(0, ledger.done, 0, true, true) }) // reads whatever the others leave
 	ledger.wait(t)
 	wg.Wait()
 	owners.check(t)

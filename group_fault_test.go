@@ -22,8 +22,8 @@ import (
 	"github.com/leatlog/leat/kafka"
 )
 
-// TestGroupOnAFailedDisk: commits say so, Poll says so, nothing hangs, and what was
-// committed before is there when the disk is well again.
+// After a disk failure, commits and Poll return the error and nothing hangs. Earlier commits
+// survive once the disk is healthy again.
 func TestGroupOnAFailedDisk(t *testing.T) {
 	var broken atomic.Bool
 	cause := errors.New("input/output error")
@@ -51,7 +51,7 @@ func TestGroupOnAFailedDisk(t *testing.T) {
 	require.ErrorIs(t, err, ErrStorageFailed)
 	require.ErrorIs(t, err, ErrGroupNotAvailable)
 	require.ErrorIs(t, err, cause)
-	_, err = g.Poll(within(t), 0) // by the commit in the background
+	_, err = g.Poll(within(t), 0) // the error comes from the auto-commit
 	for err == nil {
 		_, err = g.Poll(within(t), 0)
 	}
@@ -64,13 +64,13 @@ func TestGroupOnAFailedDisk(t *testing.T) {
 	require.ErrorIs(t, g.Close(), ErrStorageFailed)
 	require.Error(t, l.Close())
 
-	// What was written and not synced may be there or not: here it is not.
+	// Unsynced writes may or may not survive; here they are dropped.
 	l = openTest(t, Config{fs: mem.CrashClone(vfs.CrashCloneCfg{})})
 	g = mustJoin(t, l, "g", []string{"t"})
 	require.Equal(t, []string{"0:1=b"}, values(collect(t, g, 1)))
 }
 
-// collectUnmarked returns what the member can have at once.
+// collectUnmarked returns the immediately available records without marking them.
 func collectUnmarked(t *testing.T, g *ConsumerGroup) []Record {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
 	defer cancel()
@@ -81,8 +81,8 @@ func collectUnmarked(t *testing.T, g *ConsumerGroup) []Record {
 	return rs
 }
 
-// TestGroupLosesTheCoordinator: the group's partition is given up and read anew,
-// and a request under way is cut off; members go on.
+// Members keep working when the group's offsets partition is unloaded and reloaded, interrupting a
+// request in flight.
 func TestGroupLosesTheCoordinator(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 4})
@@ -97,7 +97,7 @@ func TestGroupLosesTheCoordinator(t *testing.T) {
 				case errors.Is(err, ErrClosed):
 					return
 				case errors.Is(err, coordinator.ErrNotCoordinator):
-					// It goes on trying.
+					// The member keeps retrying.
 				case err != nil:
 					t.Error(err)
 				default:
@@ -125,7 +125,7 @@ func TestGroupLosesTheCoordinator(t *testing.T) {
 	owners.check(t)
 }
 
-// TestOffsetsAreCompacted: __consumer_offsets keeps what counts.
+// Compacting __consumer_offsets preserves the current state.
 func TestOffsetsAreCompacted(t *testing.T) {
 	dir := t.TempDir()
 	l := openTest(t, Config{Dir: dir})
@@ -156,8 +156,8 @@ func TestOffsetsAreCompacted(t *testing.T) {
 	require.Equal(t, map[TopicPartition]OffsetAndMetadata{{"t", 1}: {Offset: 200}}, committed)
 }
 
-// TestGroupLostWhileClosing: Close says that marks were not committed, and each
-// partition is told once.
+// If the member is lost during Close, Close reports the uncommitted marks, and each partition gets
+// one callback.
 func TestGroupLostWhileClosing(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
@@ -175,7 +175,7 @@ func TestGroupLostWhileClosing(t *testing.T) {
 	require.Equal(t, "assigned", await(t, events).what)
 	require.Empty(t, events)
 
-	// And lost before Close, without a Poll to tell it.
+	// The member is lost before Close, with no Poll to report it.
 	events, on = recordEvents()
 	g = mustJoin(t, l, "g", []string{"t"}, append(on, WithAutoCommit(0))...)
 	_ = collect(t, g, 1)
@@ -188,7 +188,7 @@ func TestGroupLostWhileClosing(t *testing.T) {
 	require.Empty(t, events)
 }
 
-// TestHooksMayAskForGroups: the first group makes a topic, which a hook is told.
+// The first group creates the offsets topic, which calls a hook.
 func TestHooksMayAskForGroups(t *testing.T) {
 	var l *Log
 	told := make(chan string, 10)
@@ -201,9 +201,8 @@ func TestHooksMayAskForGroups(t *testing.T) {
 	require.NoError(t, g.Close())
 }
 
-// TestGroupCommitsSurviveACrash: the power goes while members commit. Every
-// acknowledged commit is there, none is ahead of what was asked for, and members
-// of the next opening do not wait for those of the last.
+// Power is lost while members commit. Every acknowledged commit survives, no offset is ahead of
+// what was requested, and new members do not wait for those from before the crash.
 func TestGroupCommitsSurviveACrash(t *testing.T) {
 	t.Parallel()
 	t.Run("dynamic", func(t *testing.T) { commitAndCrash(t) })
@@ -246,7 +245,7 @@ func commitAndCrash(t *testing.T, opts ...GroupOption) {
 				acked.Store(at)
 				first()
 				if rs, err = g.Poll(polling, 1); err != nil {
-					if polling.Err() == nil { // else it was told to stop, or has read all there is
+					if polling.Err() == nil { // otherwise it was stopped or has read everything
 						t.Error(err)
 					}
 					return
@@ -273,7 +272,8 @@ func commitAndCrash(t *testing.T, opts ...GroupOption) {
 	require.GreaterOrEqual(t, acked.Load(), int64(rounds))
 }
 
-// Members on other nodes look for a coordinator again, whatever kept this one from answering.
+// Whatever made the coordinator unavailable, the code makes members on other nodes look it up
+// again.
 func TestKafkaCodesOfACoordinatorThatIsNone(t *testing.T) {
 	t.Parallel()
 	l := openTest(t, Config{})

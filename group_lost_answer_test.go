@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/testhooks"
 )
 
-// unsureLog stores what it is given, and says once that it does not know: as when the
-// leadership of its shard ends before the answer of the Raft group is there.
+// unknownOutcomeLog stores every append but reports an unknown outcome once, as when the shard's
+// leadership is lost before Raft returns the result.
 type unsureLog struct {
 	coordinator.Log
 	unsure *atomic.Bool
@@ -30,7 +30,8 @@ func (u unsureLog) Append(ctx context.Context, records []coordinator.KV) error {
 	return err
 }
 
-// unsureCluster is a node that is its own cluster, and what makes its coordinator unsure once.
+// unknownOutcomeCluster returns a single-node cluster, and a flag that makes its coordinator's next
+// append report an unknown outcome.
 func unsureCluster(t *testing.T) (*Log, *atomic.Bool) {
 	l, err := Open(t.Context(), Config{Dir: t.TempDir(), Machine: testhooks.Machine{Network: faultnet.New(1).Node("127.0.0.1")},
 		Cluster: nodeConfig("127.0.0.1:7001", "127.0.0.1:9092")})
@@ -53,8 +54,8 @@ func unsureCluster(t *testing.T) (*Log, *atomic.Bool) {
 	return l, unsure
 }
 
-// The member waits for a partition that another has; it is given it in its own epoch, and
-// that answer is lost on its way through the node.
+// A member waits for a partition that another member owns. The response that assigns it, in the
+// same epoch, is lost inside the node.
 func TestClusterGroupAnswerWithAnAssignmentIsLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -63,12 +64,12 @@ func TestClusterGroupAnswerWithAnAssignmentIsLost(t *testing.T) {
 		require.NoError(t, a.settle(t.Context()))
 		require.Equal(t, parts("t", 0, 1), a.Assignment())
 		b := memberOf(t, l, l.engine.Groups(nil))
-		require.NoError(t, a.heartbeat(t.Context())) // has to give one up
+		require.NoError(t, a.heartbeat(t.Context())) // a must revoke one partition
 		require.NoError(t, a.settle(t.Context()))
 		require.Len(t, a.Assignment(), 1)
-		require.NoError(t, a.heartbeat(t.Context())) // has
+		require.NoError(t, a.heartbeat(t.Context())) // a has revoked it
 		unsure.Store(true)
-		require.NoError(t, b.heartbeat(t.Context())) // is given it; the answer is lost, do repeats
+		require.NoError(t, b.heartbeat(t.Context())) // assigned to b; the response is lost and the request is retried
 		require.False(t, unsure.Load())
 		for range 20 {
 			require.NoError(t, a.heartbeat(t.Context()))
@@ -79,7 +80,7 @@ func TestClusterGroupAnswerWithAnAssignmentIsLost(t *testing.T) {
 	})
 }
 
-// The same with an answer that has a new epoch: the member is fenced.
+// Retrying a heartbeat whose lost response carried a new epoch must not fence the member.
 func TestClusterGroupRepeatedHeartbeatFencesNobody(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -96,7 +97,7 @@ func TestClusterGroupRepeatedHeartbeatFencesNobody(t *testing.T) {
 	})
 }
 
-// deafCoordinator handles a heartbeat, and loses the answer.
+// lossyCoordinator handles a heartbeat and drops the response.
 type deafCoordinator struct {
 	engine.Groups
 	deaf bool
@@ -111,8 +112,8 @@ func (d *deafCoordinator) Heartbeat(ctx context.Context, req coordinator.Heartbe
 	return resp, err
 }
 
-// A partition is given by an answer that is lost, and taken back before the member asks
-// again: it never heard of it, and never says that it does not have it.
+// A partition is assigned in a lost response and revoked before the next heartbeat. The member
+// never saw it, so it never explicitly acknowledges the revocation.
 func TestGroupLostAnswerIsTakenBack(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 2})
@@ -128,8 +129,8 @@ func TestGroupLostAnswerIsTakenBack(t *testing.T) {
 	require.Len(t, a.Assignment(), 1)
 	require.NoError(t, b.leaveTalking(t.Context()))
 	d.deaf = true
-	require.Error(t, a.heartbeat(t.Context())) // is given the other one, and does not hear it
-	c := memberOf(t, l, service)               // for which it is now
+	require.Error(t, a.heartbeat(t.Context())) // assigns the other partition; the response is lost
+	c := memberOf(t, l, service)               // the partition's new target
 	for range 20 {
 		require.NoError(t, a.heartbeat(t.Context()))
 		require.NoError(t, a.settle(t.Context()))
@@ -139,7 +140,7 @@ func TestGroupLostAnswerIsTakenBack(t *testing.T) {
 	require.Len(t, c.Assignment(), 1, "nobody reads the partition until a's rebalance timeout")
 }
 
-// A group is deleted, and the answer is lost: that it is gone is no failure.
+// If the response to DeleteGroup is lost, the retry must not fail because the group is gone.
 func TestClusterDeletesAGroupWhoseAnswerIsLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 )
 
-// polling polls and marks in a goroutine until the member or the Log is closed,
-// and sends what it gets.
+// polling polls and marks in a goroutine until the member or the Log is closed, and sends the
+// records on the returned channel.
 func polling(t *testing.T, g *ConsumerGroup) <-chan Record {
 	out := make(chan Record, 10000)
 	var wg sync.WaitGroup
@@ -39,7 +39,7 @@ func polling(t *testing.T, g *ConsumerGroup) <-chan Record {
 	return out
 }
 
-// events are calls of a member's callbacks.
+// event is a call of a member's callback.
 type event struct {
 	what string
 	tps  []TopicPartition
@@ -60,7 +60,7 @@ func await[T any](t testing.TB, c <-chan T) T {
 		require.True(t, ok, "closed")
 		return v
 	case <-within(t).Done():
-		t.Fatal("waited in vain")
+		t.Fatal("timed out")
 		panic("unreachable")
 	}
 }
@@ -73,8 +73,8 @@ func parts(topic string, numbers ...int32) []TopicPartition {
 	return tps
 }
 
-// TestGroupRevokesInPoll: a member gives up what another is to have in its own
-// Poll, with the callback first; what it commits there is where the other begins.
+// A member revokes partitions inside its own Poll, running the callback first. The new owner starts
+// at the offset committed there.
 func TestGroupRevokesInPoll(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 2})
@@ -118,7 +118,7 @@ func TestGroupRevokesInPoll(t *testing.T) {
 	require.Len(t, a.Assignment(), 1)
 	require.NotContains(t, a.Assignment(), e.tps[0])
 
-	// It has given it up: it cannot commit for it any more.
+	// The member cannot commit for a revoked partition.
 	require.ErrorIs(t, a.CommitOffsets(t.Context(), map[TopicPartition]OffsetAndMetadata{e.tps[0]: {Offset: 1}}), ErrNotAssigned)
 	a.Mark(rs...)
 	require.NoError(t, a.Commit(t.Context()))
@@ -129,8 +129,7 @@ func TestGroupRevokesInPoll(t *testing.T) {
 	require.NoError(t, a.Close())
 }
 
-// TestGroupMemberFenced: a member that the group has thrown out gets nothing more,
-// cannot commit, learns why once, and comes back.
+// A fenced member gets no more records, cannot commit, reports the cause once, and rejoins.
 func TestGroupMemberFenced(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
@@ -164,8 +163,7 @@ func TestGroupMemberFenced(t *testing.T) {
 	require.Equal(t, "revoked", await(t, events).what)
 }
 
-// TestGroupStaticMembers: one that comes back gets what it had, and nobody else
-// notices.
+// A static member that rejoins gets its partitions back without affecting other members.
 func TestGroupStaticMembers(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 4})
@@ -198,8 +196,8 @@ func TestGroupStaticMembers(t *testing.T) {
 	require.Empty(t, eventsA)
 }
 
-// TestGroupTwins: a member whose place another one has taken stops, and cannot come
-// back before that one has left.
+// A member whose instance ID is taken over stops, and cannot rejoin until the other member has
+// left.
 func TestGroupTwins(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
@@ -209,7 +207,7 @@ func TestGroupTwins(t *testing.T) {
 	rs := collect(t, g, 1)
 	require.NoError(t, g.Commit(t.Context()))
 	require.Equal(t, "assigned", await(t, events).what)
-	// As if it was away for a while: its place is free.
+	// Simulate a temporary leave, which frees the instance ID.
 	_, err := g.coord.Heartbeat(t.Context(), coordinator.HeartbeatRequest{Group: "g", Member: g.id, InstanceID: "one", Epoch: coordinator.StaticLeaveEpoch})
 	require.NoError(t, err)
 	twin := mustJoin(t, l, "g", []string{"t"}, WithInstanceID("one"), WithAutoCommit(0))
@@ -228,7 +226,7 @@ func TestGroupTwins(t *testing.T) {
 	_, err = g.Poll(within(t), 0)
 	require.ErrorIs(t, err, ErrUnreleasedInstance)
 	require.NoError(t, twin.Close())
-	for { // it goes on trying
+	for { // the member keeps retrying
 		rs, err = g.Poll(within(t), 0)
 		if err == nil {
 			break
@@ -239,8 +237,8 @@ func TestGroupTwins(t *testing.T) {
 	require.NoError(t, g.Close())
 }
 
-// TestGroupFollowsTopics: partitions that a topic gets, a topic that is made after
-// the join, one that is deleted and one that is made anew.
+// A group handles added partitions, a topic created after the join, and a topic that is deleted and
+// recreated.
 func TestGroupFollowsTopics(t *testing.T) {
 	l := openTest(t, Config{})
 	events, on := recordEvents()
@@ -275,19 +273,18 @@ func TestGroupCallbackPanics(t *testing.T) {
 	boom := func(context.Context, []TopicPartition) { panic("mine") }
 	g := mustJoin(t, l, "g", []string{"t"}, OnAssigned(boom), OnRevoked(boom))
 	_, err := g.Poll(t.Context(), 0)
-	require.EqualError(t, err, "leat: the function given to OnAssigned panicked: mine")
+	require.EqualError(t, err, "leat: OnAssigned function panicked: mine")
 	require.Equal(t, []string{"0:0=a"}, values(collect(t, g, 1)))
-	require.EqualError(t, g.Close(), "leat: the function given to OnRevoked panicked: mine")
+	require.EqualError(t, g.Close(), "leat: OnRevoked function panicked: mine")
 	committed, err := l.GroupOffsets(t.Context(), "g")
 	require.NoError(t, err)
-	require.Equal(t, map[TopicPartition]OffsetAndMetadata{{"t", 0}: {Offset: 1}}, committed, "it has left in order all the same")
+	require.Equal(t, map[TopicPartition]OffsetAndMetadata{{"t", 0}: {Offset: 1}}, committed, "the member still left gracefully")
 	d, err := l.DescribeGroup(t.Context(), "g")
 	require.NoError(t, err)
 	require.Empty(t, d.Members)
 }
 
-// TestLogCloseEndsMembers: whatever they are doing, and what is marked is
-// committed.
+// Log.Close closes members in any state and commits their marks.
 func TestLogCloseEndsMembers(t *testing.T) {
 	dir := t.TempDir()
 	l := openTest(t, Config{Dir: dir})
@@ -311,7 +308,7 @@ func TestLogCloseEndsMembers(t *testing.T) {
 		case r := <-got[2]:
 			seen[TopicPartition{r.Topic, r.Partition}] = r.Offset + 1
 		case <-within(t).Done():
-			t.Fatal("waited in vain")
+			t.Fatal("timed out")
 		}
 	}
 	require.NoError(t, l.Close())
@@ -333,8 +330,7 @@ func TestLogCloseEndsMembers(t *testing.T) {
 	}
 }
 
-// TestGroupAfterACrash: the members of a Log that ended without closing do not
-// hold up those of the next opening.
+// Members of a Log that crashed do not delay the members of the reopened Log.
 func TestGroupAfterACrash(t *testing.T) {
 	dir := t.TempDir() + "/copy"
 	l := openTest(t, Config{Dir: t.TempDir()})
@@ -346,7 +342,7 @@ func TestGroupAfterACrash(t *testing.T) {
 	s := mustJoin(t, l, "s", []string{"t"}, WithInstanceID("one"))
 	_ = collect(t, s, 1)
 	require.NoError(t, s.Commit(t.Context()))
-	require.NoError(t, l.Checkpoint(t.Context(), dir)) // what a crash leaves
+	require.NoError(t, l.Checkpoint(t.Context(), dir)) // equivalent to the state after a crash
 
 	l = openTest(t, Config{Dir: dir})
 	g = mustJoin(t, l, "g", []string{"t"})
@@ -356,7 +352,7 @@ func TestGroupAfterACrash(t *testing.T) {
 	require.Equal(t, []string{"0:1=b"}, values(collect(t, s, 1)))
 }
 
-// What the program begins in a callback may go on with its context, which is that of Poll.
+// Work started in a callback can keep using its context, which is the context of Poll.
 func TestContextOfAGroupCallback(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
@@ -369,8 +365,8 @@ func TestContextOfAGroupCallback(t *testing.T) {
 	require.NoError(t, given.Err())
 }
 
-// TestGroupMarksAfterItsOffsetWasBehindTheEnd: who was set behind the end of a partition, and
-// so begins anew, commits how far it really gets.
+// A member whose committed offset is beyond the partition's end is reset, and then commits its
+// actual progress.
 func TestGroupMarksAfterItsOffsetWasBehindTheEnd(t *testing.T) {
 	t.Parallel()
 	l := openTest(t, Config{})

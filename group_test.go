@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// within bounds what a test waits for.
+// within returns a context with the tests' default timeout.
 func within(t testing.TB) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -28,7 +28,7 @@ func mustJoin(t testing.TB, l *Log, group string, topics []string, opts ...Group
 	return g
 }
 
-// collect polls and marks until n records are there.
+// collect polls and marks until it has n records.
 func collect(t testing.TB, g *ConsumerGroup, n int) []Record {
 	t.Helper()
 	var out []Record
@@ -80,15 +80,15 @@ func TestGroupResumesAfterReopen(t *testing.T) {
 	g := mustJoin(t, l, "g", []string{"t"})
 	rs := collect(t, g, 2)
 	require.Len(t, rs, 2)
-	require.NoError(t, l.Close()) // commits what is marked
+	require.NoError(t, l.Close()) // commits the marks
 
 	l = openTest(t, Config{Dir: dir})
 	g = mustJoin(t, l, "g", []string{"t"})
 	require.Equal(t, []string{"0:2=c"}, values(collect(t, g, 1)))
 }
 
-// TestGroupMembersComeAndGo: several members read a topic while it is written,
-// and one leaves half way. In order, nothing is lost and nothing doubled.
+// Several members read a topic while it is written, and one leaves halfway. Records arrive in
+// order, with no loss or duplicates.
 func TestGroupMembersComeAndGo(t *testing.T) {
 	const partitions, perPartition, members = 6, 500, 3
 	l := openTest(t, Config{})
@@ -160,7 +160,7 @@ func TestGroupMembersComeAndGo(t *testing.T) {
 	owners.check(t)
 }
 
-// owners keeps who owns a partition, from OnAssigned to the end of OnRevoked.
+// owners tracks each partition's owner, from OnAssigned to the end of OnRevoked.
 type owners struct {
 	mu       sync.Mutex
 	of       map[TopicPartition]int

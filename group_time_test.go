@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// advanceUntil moves the clock until c has something. Each step gives the
-// goroutines that it wakes the time to set their timers again.
+// advanceUntil advances the clock until c delivers a value. Each step gives the woken goroutines
+// time to reset their timers.
 func advanceUntil[T any](t *testing.T, clock *leattest.Clock, step time.Duration, c <-chan T) T {
 	t.Helper()
 	began := time.Now()
@@ -22,13 +22,14 @@ func advanceUntil[T any](t *testing.T, clock *leattest.Clock, step time.Duration
 		case v := <-c:
 			return v
 		case <-time.After(2 * time.Millisecond):
-			require.Less(t, time.Since(began), 30*time.Second, "waited in vain")
+			require.Less(t, time.Since(began), 30*time.Second, "timed out")
 			clock.Advance(step)
 		}
 	}
 }
 
-// sit polls in a goroutine until ctx ends, and sends what it is assigned.
+// startMember joins a group and polls in a goroutine until ctx is done. It sends each assignment on
+// the returned channel.
 func sit(ctx context.Context, t *testing.T, l *leat.Log, group string, opts ...leat.GroupOption) (<-chan []leat.TopicPartition, func()) {
 	assigned := make(chan []leat.TopicPartition, 100)
 	opts = append(opts, leat.OnAssigned(func(_ context.Context, tps []leat.TopicPartition) { assigned <- tps }))
@@ -54,8 +55,8 @@ func sit(ctx context.Context, t *testing.T, l *leat.Log, group string, opts ...l
 	return assigned, func() { <-done }
 }
 
-// TestMemberThatDoesNotPoll loses its partitions to one that does, learns why, and
-// comes back. What it had marked is committed.
+// A member that stops polling loses its partitions to one that polls, reports the cause, and
+// rejoins. Its marks are committed.
 func TestMemberThatDoesNotPoll(t *testing.T) {
 	clock := leattest.NewClock(start)
 	l := open(t, leat.Config{Clock: clock, Groups: leat.GroupsConfig{SessionTimeout: 24 * time.Hour}})
@@ -110,8 +111,8 @@ func TestMemberThatDoesNotPoll(t *testing.T) {
 	require.NoError(t, g.Close())
 }
 
-// TestMemberThatPollsStays: whatever the clock says, as long as it polls, or waits
-// in Poll, and its heartbeats are sent.
+// A member stays in its group as long as it polls or is blocked in Poll, and its heartbeats are
+// sent.
 func TestMemberThatPollsStays(t *testing.T) {
 	clock := leattest.NewClock(start)
 	l := open(t, leat.Config{Clock: clock})
@@ -119,11 +120,11 @@ func TestMemberThatPollsStays(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	assigned, wait := sit(ctx, t, l, "g", leat.WithMaxPollInterval(time.Minute))
 	<-assigned
-	for range 100 { // 300 s: five sessions and more
+	for range 100 { // 300 s: more than five session timeouts
 		clock.Advance(3 * time.Second)
 		_, err := l.DescribeGroup(ctx, "g")
 		require.NoError(t, err)
-		time.Sleep(time.Millisecond) // its heartbeats are sent by a goroutine that has a timer only
+		time.Sleep(time.Millisecond) // let the timer-driven heartbeat goroutine run
 	}
 	d, err := l.DescribeGroup(ctx, "g")
 	require.NoError(t, err)
@@ -133,8 +134,7 @@ func TestMemberThatPollsStays(t *testing.T) {
 	wait()
 }
 
-// TestMembersOutliveTheClock: neither setting the clock nor a day that passes at once takes a
-// member from its group, also while it is to give up partitions.
+// Neither setting the clock nor advancing it by a day removes a member, even during a revocation.
 func TestMembersOutliveTheClock(t *testing.T) {
 	for name, pass := range map[string]func(*leattest.Clock, time.Duration){
 		"a day passes": (*leattest.Clock).Advance, "the clock is set": (*leattest.Clock).Jump,
@@ -152,7 +152,7 @@ func TestMembersOutliveTheClock(t *testing.T) {
 				require.Equal(t, leat.Offset(i), rs[0].Offset)
 				g.Mark(rs...)
 				pass(clock, 24*time.Hour)
-				_, err = l.DescribeGroup(t.Context(), "g") // the coordinator has seen what time it is
+				_, err = l.DescribeGroup(t.Context(), "g") // makes the coordinator observe the new time
 				require.NoError(t, err)
 			}
 			other, err := l.JoinGroup(t.Context(), "g", []string{"t"})
@@ -173,8 +173,7 @@ func TestMembersOutliveTheClock(t *testing.T) {
 	}
 }
 
-// TestAutoCommit: marks are committed in the background, at their time, or not if
-// it is off.
+// Marks are committed in the background at the configured interval, unless auto-commit is off.
 func TestAutoCommit(t *testing.T) {
 	clock := leattest.NewClock(start)
 	l := open(t, leat.Config{Clock: clock, Groups: leat.GroupsConfig{SessionTimeout: 24 * time.Hour}})

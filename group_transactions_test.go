@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// A producer's open transaction may change where a partition is read on from. The member
-// reads the others meanwhile, and that one at once when the transaction has ended.
+// An open transaction may change a partition's committed offset. The member reads its other
+// partitions in the meantime, and starts on that one as soon as the transaction ends.
 func TestGroupWaitsForTransactions(t *testing.T) {
 	for _, commits := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -61,7 +61,7 @@ func TestGroupWaitsForTransactions(t *testing.T) {
 			rs = <-polled
 			require.Len(t, rs, map[bool]int{false: 3, true: 1}[commits])
 			require.Zero(t, rs[0].Partition)
-			require.Zero(t, time.Since(began), "it was told")
+			require.Zero(t, time.Since(began), "the member was notified")
 			require.NoError(t, g.Close())
 		})
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestHooks: what a program is told of topics, in order and when it is done.
+// Topic hooks are called in order, after each change is complete.
 func TestHooks(t *testing.T) {
 	var got []string
 	l := openTest(t, Config{AutoCreateTopics: true, Hooks: Hooks{

@@ -20,7 +20,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// clientOf is a client that logs in.
+// clientOf returns a client that authenticates with m.
 func clientOf(t testing.TB, addr string, m sasl.Mechanism) *kadm.Client {
 	t.Helper()
 	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.SASL(m))
@@ -33,7 +33,7 @@ func scramOf(user, password string) sasl.Mechanism {
 	return scram.Auth{User: user, Pass: password}.AsSha256Mechanism()
 }
 
-// Users and rules are values of the program.
+// Users and ACLs come from KafkaAccess fields.
 func TestKafkaAccessByValues(t *testing.T) {
 	t.Parallel()
 	log := leattest.New(t)
@@ -59,12 +59,12 @@ func TestKafkaAccessByValues(t *testing.T) {
 	require.Equal(t, leat.KafkaAction{Operation: "delete", Type: "topic", Name: "orders"}, d.Action)
 	require.NotEmpty(t, d.Reason)
 
-	// What the program decides cannot be changed from outside.
+	// Clients cannot alter statically configured access.
 	_, err = adm.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "x", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "x"}})
 	require.Error(t, err)
 }
 
-// Functions of the program decide on logins and rights.
+// Callbacks implement authentication and authorization.
 func TestKafkaAccessByFunctions(t *testing.T) {
 	t.Parallel()
 	log := leattest.New(t)
@@ -113,19 +113,19 @@ func TestKafkaAccessByFunctions(t *testing.T) {
 	}
 }
 
-// A listener that nobody could use as was meant is refused, with a word on what to do.
+// An unusable access config is rejected with advice.
 func TestKafkaAccessRefused(t *testing.T) {
 	t.Parallel()
 	log := leattest.New(t)
 	for want, access := range map[string]leat.KafkaAccess{
-		"set KafkaAccess.Admin":              {},
-		"no super user can log in":           {SuperUsers: []string{"root"}},
-		`user "root" has no password`:        {Admin: leat.KafkaUser{Name: "root"}},
-		`"User:root" must be the name`:       {SuperUsers: []string{"User:root"}},
-		`"a" is there twice`:                 {Users: []leat.KafkaUser{{Name: "a", Password: "1"}, {Name: "a", Password: "2"}}},
-		`Rules[0]: "orders" names no resour`: {Rules: []leat.KafkaRule{{User: "a", Operation: "read", Resource: "orders"}}},
-		`Rules[0]: "reed" is no operation`:   {Rules: []leat.KafkaRule{{User: "a", Operation: "reed", Resource: "topic:a"}}},
-		"field Tokens: ":                     {Tokens: &leat.KafkaTokens{Keys: "/there/is/no/such.json"}},
+		"set KafkaAccess.Admin":               {},
+		"no superuser can authenticate":       {SuperUsers: []string{"root"}},
+		`user "root" has no password`:         {Admin: leat.KafkaUser{Name: "root"}},
+		`"User:root" must be a user name`:     {SuperUsers: []string{"User:root"}},
+		`duplicate user "a"`:                  {Users: []leat.KafkaUser{{Name: "a", Password: "1"}, {Name: "a", Password: "2"}}},
+		`Rules[0]: invalid resource "orders"`: {Rules: []leat.KafkaRule{{User: "a", Operation: "read", Resource: "orders"}}},
+		`Rules[0]: unknown operation "reed"`:  {Rules: []leat.KafkaRule{{User: "a", Operation: "reed", Resource: "topic:a"}}},
+		"field Tokens: ":                      {Tokens: &leat.KafkaTokens{Keys: "/there/is/no/such.json"}},
 	} {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		require.NoError(t, err)
@@ -135,7 +135,8 @@ func TestKafkaAccessRefused(t *testing.T) {
 	}
 }
 
-// The nodes of a cluster reach each other where clients have to log in, and share what is stored.
+// Cluster nodes reach each other through authenticated listeners, and share the stored users and
+// ACLs.
 func TestKafkaAccessInACluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -146,7 +147,7 @@ func TestKafkaAccessInACluster(t *testing.T) {
 		ctx := kafkatest.Context(t)
 		_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 6})
 		require.NoError(t, err)
-		// Every node produces to leaders on others, and shares a group with them.
+		// Every node produces to leaders on other nodes, and all nodes share a group.
 		for id := 1; id <= 3; id++ {
 			p, err := c.Node(id).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 			require.NoError(t, err)

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
-// TestMonitoringOpensNothing asks for sizes and offsets of partitions that nobody uses, and for the same once
-// they are open.
+// This test requests the sizes and offsets of unopened partitions, and compares them with the
+// results once the partitions are open.
 func TestMonitoringOpensNothing(t *testing.T) {
 	cfg := Config{fs: vfs.NewMem()}
 	l, err := Open(t.Context(), cfg)
@@ -47,7 +47,7 @@ func TestMonitoringOpensNothing(t *testing.T) {
 		EndEpoch     int32
 		Bytes        int64
 		StartC, EndC int16
-		OfATime      kmsg.ListOffsetsResponseTopicPartition // of those without records
+		OfATime      kmsg.ListOffsetsResponseTopicPartition // for partitions without records
 	}
 	ask := func() []known {
 		t.Helper()

@@ -31,7 +31,7 @@ var rootAccess = leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: 
 type accessCluster struct {
 	*leattest.Cluster
 	t       *testing.T
-	options sync.Map // of leat.KafkaOption, by node
+	options sync.Map // node ID to leat.KafkaOption
 }
 
 func newAccessCluster(t *testing.T, options ...leat.KafkaOption) *accessCluster {
@@ -97,8 +97,8 @@ func TestClusterAuthenticationLifecycle(t *testing.T) {
 			c.await(node, true, root)
 		}
 		added := c.AddNode()
-		c.restartWith(2, leat.WithKafkaNoAuthentication()) // one node cannot open the cluster
-		c.restartWith(1, nil)                              // nor does a forgotten option
+		c.restartWith(2, leat.WithKafkaNoAuthentication()) // one node cannot disable authentication for the cluster
+		c.restartWith(1, nil)                              // nor can an omitted option
 		for _, node := range []int{1, 2, added} {
 			require.False(t, c.serves(node), node)
 			require.True(t, c.serves(node, root), node)
@@ -135,7 +135,7 @@ func TestClusterAuthenticationRestrictions(t *testing.T) {
 	})
 }
 
-// A node that has lost settings which it cannot inherit does not open, until they are withdrawn.
+// A node that lacks settings it cannot inherit fails to open until the requirement is withdrawn.
 func TestClusterAuthenticationNotInheritable(t *testing.T) {
 	t.Parallel()
 	authority := certtest.New(t)
@@ -178,7 +178,7 @@ func TestClusterAuthenticationNotInheritable(t *testing.T) {
 	}
 }
 
-// fileLogger returns a logger, and a function that counts a text in its output.
+// fileLogger returns a logger and a function that counts occurrences of a string in its output.
 func fileLogger(t *testing.T) (*slog.Logger, func(text string) int) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	require.NoError(t, err)
@@ -190,7 +190,8 @@ func fileLogger(t *testing.T) (*slog.Logger, func(text string) int) {
 	}
 }
 
-// A node that withdraws mandatory certificates is open before the others are, and says so.
+// A node that withdraws mandatory certificates accepts all clients before the other nodes do, and
+// logs a warning.
 func TestClusterAuthenticationCertificatesWithdrawn(t *testing.T) {
 	t.Parallel()
 	authority, addrs := certtest.New(t), addrtest.FreeN(t, 4)

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// The handler of a closed Log: the connections end, and ServeKafka says why.
+// Closing the Log ends the connections, and ServeKafka returns ErrClosed.
 func TestKafkaClose(t *testing.T) {
 	log := leattest.New(t)
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
@@ -43,7 +43,7 @@ func TestKafkaClose(t *testing.T) {
 	require.ErrorIs(t, err, net.ErrClosed)
 }
 
-// A ctx that ends before anything is served is no failure either.
+// A context that is done before serving starts is not an error.
 func TestKafkaWithEndedContext(t *testing.T) {
 	log := leattest.New(t)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -79,13 +79,13 @@ func TestKafkaInsecure(t *testing.T) {
 	port := ln.Addr().(*net.TCPAddr).Port
 	c := kafkatest.Dial(t, (&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port}).String())
 	meta := c.Ask(kmsg.NewPtrMetadataRequest()).(*kmsg.MetadataResponse)
-	require.Equal(t, "127.0.0.1", meta.Brokers[0].Host) // where the client came to
+	require.Equal(t, "127.0.0.1", meta.Brokers[0].Host) // the address that the client connected to
 	require.EqualValues(t, port, meta.Brokers[0].Port)
 	cancel()
 	require.NoError(t, <-ended)
 }
 
-// What listeners counted stays after they have ended, and several are counted together.
+// Metrics are summed over listeners and persist after the listeners close.
 func TestKafkaMetricsOfListeners(t *testing.T) {
 	log := leattest.New(t)
 	require.Empty(t, log.Metrics().Kafka.APIs)

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// TestLabels sees the labels of each role in a dump of the goroutines.
+// TestLabels checks that a goroutine dump shows the pprof labels of each role.
 func TestLabels(t *testing.T) {
 	clock := &seenClock{seen: make(chan string, 1)}
 	l := openTest(t, Config{Clock: clock})
@@ -34,7 +34,7 @@ func TestLabels(t *testing.T) {
 		return strings.Contains(d, label("retention")) && strings.Contains(d, label("compaction"))
 	}, 10*time.Second, time.Millisecond)
 
-	// The program's labels are not those of the library's goroutines.
+	// The library's goroutines do not inherit the caller's labels.
 	pprof.Do(t.Context(), pprof.Labels("program", "mine"), func(ctx context.Context) {
 		p, err := l.NewProducer(WithLinger(time.Hour))
 		require.NoError(t, err)
@@ -50,7 +50,7 @@ func TestLabels(t *testing.T) {
 		require.NotContains(t, d, `"leat.role":"callback", "program"`)
 	})
 
-	// The goroutine that appends asks for the time when it is done.
+	// The append goroutine reads the clock when it finishes.
 	p, err := l.NewProducer()
 	require.NoError(t, err)
 	p.Produce(t.Context(), Record{Topic: "t"}, nil)
@@ -60,8 +60,7 @@ func TestLabels(t *testing.T) {
 	require.Contains(t, <-clock.seen, label("append"))
 }
 
-// seenClock keeps the goroutines that were there at a time when one of those that
-// append asked for the time.
+// seenClock captures a goroutine dump when an append goroutine reads the time.
 type seenClock struct {
 	base.SystemClock
 	armed atomic.Bool

@@ -69,7 +69,7 @@ func TestMetrics(t *testing.T) {
 	require.Positive(t, m.Storage.DiskBytes)
 	require.Positive(t, m.Storage.MemTableBytes)
 	require.False(t, m.Storage.Failed)
-	require.Greater(t, m.Storage.CommitLatency.Count, int64(2)) // topics are commits too
+	require.Greater(t, m.Storage.CommitLatency.Count, int64(2)) // creating a topic is also a commit
 
 	require.NoError(t, p.Close())
 	require.NoError(t, c.Close())

@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// Functions of the program's that panic, or are missing, are errors of the call
-// that was given them, and do no harm to the next.
+// A nil or panicking function fails the call that it was passed to, and does not affect later
+// calls.
 
 func TestAlterTopicSurvivesItsFunction(t *testing.T) {
 	l := open(t, leat.Config{InMemory: true})
@@ -21,14 +21,14 @@ func TestAlterTopicSurvivesItsFunction(t *testing.T) {
 	before := topic.Config()
 	require.EqualError(t, l.AlterTopic(t.Context(), "orders", nil), `topic "orders": leat: invalid config: "alter" = "nil": must be a function`)
 	err := l.AlterTopic(t.Context(), "orders", func(c *leat.TopicConfig) { c.Retention = time.Hour; panic("mine") })
-	require.EqualError(t, err, `topic "orders": leat: the function given to AlterTopic panicked: mine`)
+	require.EqualError(t, err, `topic "orders": leat: AlterTopic function panicked: mine`)
 	require.Equal(t, before, topic.Config())
 	require.NoError(t, l.AlterTopic(t.Context(), "orders", func(c *leat.TopicConfig) { c.Retention = time.Hour }))
 	require.Equal(t, time.Hour, topic.Config().Retention)
 }
 
-// The function given to AlterTopic may call the Log, and alter the topic itself: what it
-// changes then is seen when it runs again.
+// The function passed to AlterTopic may call the Log and alter the same topic. It sees that change
+// when it runs again.
 func TestAlterTopicInAlterTopic(t *testing.T) {
 	l := open(t, leat.Config{InMemory: true})
 	topic := create(t, l, "orders", leat.TopicConfig{})
@@ -45,7 +45,7 @@ func TestAlterTopicInAlterTopic(t *testing.T) {
 	require.EqualValues(t, 1<<30, topic.Config().RetentionBytes)
 }
 
-// Changes that meet are all made.
+// Concurrent changes are all applied.
 func TestAlterTopicConcurrently(t *testing.T) {
 	l := open(t, leat.Config{InMemory: true})
 	topic := create(t, l, "orders", leat.TopicConfig{RetentionBytes: 1})
@@ -65,7 +65,7 @@ func TestAlterTopicTellsARuleOnce(t *testing.T) {
 	l := open(t, leat.Config{InMemory: true})
 	create(t, l, "orders", leat.TopicConfig{})
 	err := l.AlterTopic(t.Context(), "orders", func(c *leat.TopicConfig) { c.MaxMessageBytes = -3 })
-	require.EqualError(t, err, `topic "orders": leat: invalid config: "max.message.bytes" = "-3": must be a whole number from 1 to 268435456`)
+	require.EqualError(t, err, `topic "orders": leat: invalid config: "max.message.bytes" = "-3": must be an integer from 1 to 268435456`)
 }
 
 func TestPartitionerThatPanicsCostsNoRoom(t *testing.T) {
@@ -113,8 +113,7 @@ func TestDeleteRecordsBelowZero(t *testing.T) {
 	require.ErrorIs(t, part.DeleteRecords(t.Context(), -1), leat.ErrOffsetOutOfRange)
 }
 
-// A program that wrote to __consumer_offsets, or changed how it is kept, would
-// lose its groups.
+// Writing to __consumer_offsets or changing its config would lose the groups.
 func TestInternalTopicsAreLeftAlone(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, leat.Config{Dir: dir})
@@ -167,7 +166,7 @@ func TestResetOfAGroupWithMembersThatCommittedNothing(t *testing.T) {
 	require.Empty(t, at)
 }
 
-// A Start that panics, or closes the Log that waits for it.
+// A Start may panic, or call Close on the Log that is waiting for it.
 func TestStartThatMisbehaves(t *testing.T) {
 	l := open(t, leat.Config{InMemory: true})
 	create(t, l, "orders", leat.TopicConfig{})
@@ -175,7 +174,7 @@ func TestStartThatMisbehaves(t *testing.T) {
 		require.ErrorIs(t, l.Close(), leat.ErrInCallback)
 		panic("mine")
 	}
-	const want = `topic "orders" partition 0: the Start panicked: mine`
+	const want = `topic "orders" partition 0: Start function panicked: mine`
 	_, err := l.NewConsumer(leat.Assign("orders"), leat.StartAt(start))
 	require.EqualError(t, err, want)
 	c, err := l.NewConsumer()
@@ -190,7 +189,7 @@ func TestStartThatMisbehaves(t *testing.T) {
 	require.ErrorContains(t, err, want)
 }
 
-// A loop over records without a context gets an error and ends.
+// Iterating with a nil context yields an error and ends.
 func TestRecordsWithoutContext(t *testing.T) {
 	l := open(t, leat.Config{InMemory: true})
 	create(t, l, "orders", leat.TopicConfig{})

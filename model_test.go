@@ -24,8 +24,8 @@ var (
 	modelSeed = flag.Uint64("leat.model-seed", 0, "seed of the first run of TestModel; default LEAT_SEED")
 )
 
-// TestModel drives a Log with random operations, reopens it and takes the power
-// away, and compares all of it with a plain model in memory.
+// TestModel runs random operations on a Log, including reopens and power losses, and compares the
+// Log with an in-memory model.
 func TestModel(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -47,8 +47,8 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// logModel is a Log and what must be in it. Every operation is acknowledged
-// before the next begins, so that a crash may change nothing.
+// logModel is a Log and its expected contents. Every operation is acknowledged before the next
+// starts, so a crash must not change anything.
 type logModel struct {
 	t   *testing.T
 	rng *rand.Rand
@@ -108,7 +108,7 @@ func (m *logModel) step() {
 	}
 }
 
-// crash goes on with what a power loss leaves of the file system.
+// crash simulates a power loss and reopens the Log.
 func (m *logModel) crash() {
 	percent := []int{0, 50, 100}[m.rng.IntN(3)]
 	left := m.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: m.rng})
@@ -246,7 +246,7 @@ func (m *logModel) deleteRecords() {
 	mp.start = max(mp.start, to)
 }
 
-// read compares what a consumer gets from a random place on.
+// read checks the records that a consumer gets from a random offset.
 func (m *logModel) read() {
 	name, mt := m.pick()
 	if mt == nil {
@@ -286,7 +286,7 @@ func (m *logModel) same(want, got *Record) {
 	require.True(m.t, want.Timestamp.Equal(got.Timestamp), "%v, want %v", got.Timestamp, want.Timestamp)
 }
 
-// check compares the whole Log.
+// check compares the whole Log with the model.
 func (m *logModel) check() {
 	infos, err := m.log.Topics(m.t.Context())
 	require.NoError(m.t, err)

@@ -59,7 +59,8 @@ func TestProcessErrorNamesRecord(t *testing.T) {
 	}
 }
 
-// runtime.Goexit, as by t.Fatal, runs the deferred commit of Process in the middle of the function.
+// runtime.Goexit, which t.Fatal calls, runs the deferred commit of Process in the middle of the
+// function.
 func TestProcessGoexitCommitsNoPartialRecord(t *testing.T) {
 	t.Parallel()
 	ctx, l, rows := processFixture(t, 5)

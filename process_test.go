@@ -11,8 +11,7 @@ import (
 
 const lockedDirEnv = "LEAT_TEST_LOCKED_DIR"
 
-// TestASecondProcessIsLockedOut opens a directory that this process has open from
-// another one.
+// Another process cannot open a directory that this process has open.
 func TestASecondProcessIsLockedOut(t *testing.T) {
 	dir := t.TempDir()
 	l := openTest(t, Config{Dir: dir})

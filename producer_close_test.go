@@ -11,8 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// Whoever still produces while and after a producer is closed is told, once for
-// each record.
+// Every record produced during or after Close gets exactly one callback.
 func TestProduceBesideClose(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(30, 300) {

@@ -18,13 +18,13 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// idle checks what a producer counts once it is closed.
+// idle checks that a closed producer's counters are back at rest.
 func (p *Producer) idle(t *testing.T) {
 	t.Helper()
 	require.Equal(t, produce.Load{Flushing: 1}, p.do.Load())
 }
 
-// failingFS fails every write once told to.
+// failingFS fails every write once failing is set.
 type failingFS struct {
 	vfs.FS
 	failing atomic.Bool
@@ -68,9 +68,9 @@ func (f *failingFile) SyncData() error {
 
 var _ vfs.File = (*failingFile)(nil)
 
-// Producers of every kind are used in every way, until they or the Log are
-// closed or the disk fails: each record is answered for once, nobody waits for
-// ever, and nothing stays counted.
+// This test uses every kind of producer through every method until the producer or the Log is
+// closed, or the disk fails. Each record must complete exactly once, no call may hang, and no
+// buffer accounting may leak.
 func TestProducersInEveryWay(t *testing.T) {
 	for i, end := range []string{"producer", "log", "disk"} {
 		for j, acks := range []Acks{AcksAll, AcksLeader, AcksNone} {
@@ -96,7 +96,7 @@ func produceInEveryWay(t *testing.T, end string, opts ...ProducerOption) {
 	p, err := l.NewProducer(append(opts, WithBufferBytes(bufferBytesMin), WithBatchBytes(3000))...)
 	require.NoError(t, err)
 	var produced, told, twice, ended atomic.Int64
-	underWay := make(chan struct{}) // closed once some hundreds are answered for
+	underWay := make(chan struct{}) // closed once a few hundred records have completed
 	var wg sync.WaitGroup
 	for i := range 6 {
 		rng := rand.New(rand.NewPCG(uint64(i), 7))
@@ -136,7 +136,7 @@ func produceInEveryWay(t *testing.T, end string, opts ...ProducerOption) {
 						}
 					})
 				case k < 18:
-					rs := make([]Record, 1+rng.IntN(80)) // up to more than the buffer holds
+					rs := make([]Record, 1+rng.IntN(80)) // may exceed the buffer
 					for i := range rs {
 						rs[i] = record()
 					}
@@ -156,7 +156,7 @@ func produceInEveryWay(t *testing.T, end string, opts ...ProducerOption) {
 	<-underWay
 	switch end {
 	case "producer":
-		_ = p.Close() // the first failure of a record without a callback
+		_ = p.Close() // returns the first failure of a record without a callback
 	case "log":
 		_ = l.Close()
 	case "disk":

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A callback that does not return holds the producer up, but not a call whose context
-// ends, nor one in the callback itself.
+// A blocked callback stalls the producer, but not a call whose context is done or a call from the
+// callback itself.
 func TestProduceBehindASlowCallback(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
@@ -55,13 +55,13 @@ func TestProduceBehindASlowCallback(t *testing.T) {
 	require.NoError(t, p.Flush(t.Context()))
 	require.NoError(t, p.Close())
 	require.Len(t, inside, 2)
-	require.ErrorIs(t, inside[0], ErrBufferFull, "there was no room, and the callback is what makes it")
+	require.ErrorIs(t, inside[0], ErrBufferFull, "the buffer is full until the callback returns")
 	require.ErrorIs(t, inside[0], ErrInCallback)
 	require.NoError(t, inside[1])
 }
 
-// Records that are refused in a loop queue callbacks up to the buffer's size, and what is
-// refused in a callback does not wait for it.
+// Rejected records queue callbacks only up to the buffer size. A record rejected inside a callback
+// does not wait.
 func TestRefusedRecordsWaitForCallbacks(t *testing.T) {
 	l := openTest(t, Config{})
 	p, err := l.NewProducer(WithBufferBytes(bufferBytesMin))
@@ -69,7 +69,7 @@ func TestRefusedRecordsWaitForCallbacks(t *testing.T) {
 	release := make(chan struct{})
 	free := sync.OnceFunc(func() { close(release) })
 	defer free()
-	const callBytes = 256 // what a queued callback counts
+	const callBytes = 256 // accounted size of a queued callback
 	const loops = 3 * bufferBytesMin / callBytes
 	var refused, again atomic.Int64
 	callback := func(_ RecordMetadata, err error) {
@@ -98,7 +98,7 @@ func TestRefusedRecordsWaitForCallbacks(t *testing.T) {
 	require.EqualValues(t, 1, again.Load())
 }
 
-// A ProduceSync leaves an fsync that hangs when its context ends.
+// ProduceSync returns when its context is done, even during a hung fsync.
 func TestProduceSyncLeavesAHangingDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
@@ -116,11 +116,11 @@ func TestProduceSyncLeavesAHangingDisk(t *testing.T) {
 		free()
 		m, err := p.ProduceSync(t.Context(), Record{Topic: "t", Value: []byte("second")})
 		require.NoError(t, err)
-		require.Equal(t, Offset(1), m[0].Offset, "what was taken is stored")
+		require.Equal(t, Offset(1), m[0].Offset, "the buffered record is still stored")
 	})
 }
 
-// An acknowledgement that does not wait for the fsync shows nothing to readers.
+// A record acknowledged before its fsync is not visible to readers.
 func TestNothingIsReadableBeforeItIsDurable(t *testing.T) {
 	disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
 	l := openTest(t, Config{fs: disk})
@@ -154,11 +154,11 @@ func TestNothingIsReadableBeforeItIsDurable(t *testing.T) {
 	require.Len(t, rs, 1)
 }
 
-// slowFS holds up fsyncs of the write-ahead log.
+// slowFS blocks fsyncs of the write-ahead log.
 type slowFS struct {
 	vfs.FS
 	holding atomic.Bool
-	hold    chan struct{} // closed to let them go on
+	hold    chan struct{} // closed to release them
 }
 
 func (f *slowFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {

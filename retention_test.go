@@ -46,7 +46,7 @@ func produce(t testing.TB, l *leat.Log, topic string, partition int32, values ..
 	require.NoError(t, p.Close())
 }
 
-// bounds are the log start and the high watermark of a partition.
+// bounds returns the log start offset and high watermark of a partition.
 func bounds(t testing.TB, topic *leat.Topic, partition int32) [2]leat.Offset {
 	t.Helper()
 	p, err := topic.Partition(partition)
@@ -61,7 +61,7 @@ type removal struct {
 	from, to leat.Offset
 }
 
-// TestRetentionByTimeInTheBackground lets days pass on a fake clock.
+// This test advances a fake clock by days.
 func TestRetentionByTimeInTheBackground(t *testing.T) {
 	clock := leattest.NewClock(start)
 	removed := make(chan removal, 10)
@@ -78,14 +78,14 @@ func TestRetentionByTimeInTheBackground(t *testing.T) {
 	for _, topic := range []string{"old", "kept", "compacted"} {
 		produce(t, l, topic, 0, "a", "b")
 	}
-	next := func(d time.Duration) { // a round begins d later
+	next := func(d time.Duration) { // advances the clock by d to start a round
 		require.NoError(t, clock.BlockUntil(t.Context(), 1))
 		clock.Advance(d)
 	}
 	next(day)
 	produce(t, l, "old", 0, "c")
 	next(day)
-	// All three are two days old at most: just not more than that.
+	// The records are at most exactly two days old, so none has expired.
 	require.NoError(t, clock.BlockUntil(t.Context(), 1))
 	require.Equal(t, [2]leat.Offset{0, 3}, bounds(t, old, 0))
 	next(5 * time.Minute)
@@ -99,13 +99,13 @@ func TestRetentionByTimeInTheBackground(t *testing.T) {
 	require.Equal(t, [2]leat.Offset{0, 2}, bounds(t, kept, 0))
 	require.Equal(t, [2]leat.Offset{0, 2}, bounds(t, compacted, 0))
 	require.Empty(t, removed)
-	// An empty partition that gets records again is found again.
+	// Retention resumes for an empty partition that gets new records.
 	produce(t, l, "old", 0, "d")
 	next(3 * day)
 	require.Equal(t, removal{leat.TopicPartition{Topic: "old", Partition: 0}, 3, 4}, <-removed)
 }
 
-// TestRetentionReachesWhatNobodyTouches reopens a Log and never uses a topic.
+// A reopened Log applies retention to a topic that it never uses.
 func TestRetentionReachesWhatNobodyTouches(t *testing.T) {
 	dir := t.TempDir()
 	clock := leattest.NewClock(start)
@@ -123,13 +123,13 @@ func TestRetentionReachesWhatNobodyTouches(t *testing.T) {
 	l = open(t, cfg)
 	require.NoError(t, clock.BlockUntil(t.Context(), 1))
 	clock.Advance(5 * time.Minute)
-	require.NoError(t, clock.BlockUntil(t.Context(), 1)) // a round that saw nothing to do
+	require.NoError(t, clock.BlockUntil(t.Context(), 1)) // a round with nothing to delete
 	require.Empty(t, removed)
 	clock.Advance(2 * day)
 	require.Equal(t, removal{leat.TopicPartition{Topic: "idle", Partition: 1}, 0, 2}, <-removed)
 	require.NoError(t, clock.BlockUntil(t.Context(), 1))
 	require.Empty(t, removed)
-	// A config that is altered holds for partitions that were looked at before.
+	// An altered config also applies to partitions already inspected.
 	require.NoError(t, l.AlterTopic(t.Context(), "big", func(c *leat.TopicConfig) { c.RetentionBytes = 1 }))
 	clock.Advance(5 * time.Minute)
 	require.Equal(t, removal{leat.TopicPartition{Topic: "big"}, 0, 2}, <-removed)
@@ -153,10 +153,10 @@ func TestApplyRetentionBySize(t *testing.T) {
 	}{
 		{leat.Unlimited, 0},
 		{10 * batch, 0},
-		{9*batch + 1, 0}, // without one it would be below the limit
+		{9*batch + 1, 0}, // deleting a batch would go below the limit
 		{9 * batch, 1},
 		{5*batch - 1, 5},
-		{1, 9}, // the newest stays
+		{1, 9}, // the newest batch is kept
 	} {
 		require.NoError(t, l.AlterTopic(t.Context(), "t", func(c *leat.TopicConfig) { c.RetentionBytes = tt.limit }))
 		before := bounds(t, topic, 1)[0]
@@ -172,8 +172,7 @@ func TestApplyRetentionBySize(t *testing.T) {
 	}
 }
 
-// What is altered while retention is at a topic holds for the partitions that it has not
-// come to.
+// A config change during a retention pass applies to the remaining partitions.
 func TestRetentionGoesByTheConfigThatThereIs(t *testing.T) {
 	clock := leattest.NewClock(start)
 	var l *leat.Log
@@ -193,8 +192,7 @@ func TestRetentionGoesByTheConfigThatThereIs(t *testing.T) {
 	require.Equal(t, [2]leat.Offset{0, 1}, bounds(t, topic, 1))
 }
 
-// TestRetentionByTimeGoesByTheLatestTimestamp has a batch that is old behind one
-// that is not.
+// An expired batch follows one that has not expired.
 func TestRetentionByTimeGoesByTheLatestTimestamp(t *testing.T) {
 	clock := leattest.NewClock(start)
 	l := open(t, leat.Config{Clock: clock, RetentionCheckInterval: -1, CompactionInterval: -1})
@@ -238,8 +236,8 @@ func at(t testing.TB, l *leat.Log, topic, key string, ts time.Time) {
 	require.NoError(t, p.Close())
 }
 
-// What claims to be from the future keeps nothing alive, and what is removed counts no more:
-// neither for retention nor for who asks for the latest record, or for one by its time.
+// A future timestamp does not block retention. Deleted records affect neither retention nor lookups
+// by timestamp or maximum timestamp.
 func TestRetentionPastTheFuture(t *testing.T) {
 	clock := leattest.NewClock(start)
 	l := open(t, leat.Config{Clock: clock, RetentionCheckInterval: -1, CompactionInterval: -1})

@@ -35,8 +35,8 @@ func shutdownSeeds() []uint64 {
 	return seeds
 }
 
-// shutdownHang is how long a call may take to return after it was interrupted. It is below the timeouts by
-// which calls on a node without a quorum give up by themselves.
+// shutdownHang is how long a call may take to return after it was interrupted. It is below the
+// timeouts after which calls on a node without a quorum fail anyway.
 const shutdownHang = 55 * time.Second
 
 // An interruption happens to all calls at once, while a function of Update or Process is half done.
@@ -51,8 +51,8 @@ const (
 
 func (i interruption) String() string { return [...]string{"close", "cancel", "rebalance"}[i] }
 
-// TestShutdownStandalone interrupts every blocking call at seeded points, and checks after reopening that each
-// transaction is whole or absent.
+// TestShutdownStandalone interrupts every blocking call at seeded points, and checks after
+// reopening that each transaction is complete or absent.
 func TestShutdownStandalone(t *testing.T) {
 	t.Parallel()
 	for _, seed := range shutdownSeeds() {
@@ -124,7 +124,7 @@ type shutdownBank struct {
 	orders int // records in "orders"
 
 	updates  atomic.Int64
-	outcomes sync.Map // of the updates whose outcome is known: id to whether it is committed
+	outcomes sync.Map // for updates with a known outcome: ID to whether it committed
 }
 
 const shutdownAccounts = 16
@@ -287,8 +287,8 @@ func drainRecords(records iter.Seq2[leat.Record, error]) error {
 	return nil
 }
 
-// run starts all calls, interrupts them at a seeded point, and returns when they and Close have returned.
-// isolate, if not nil, takes the quorum from the node before that.
+// run starts all calls, interrupts them at a seeded point, and returns when they and Close have
+// returned. isolate, if not nil, first cuts the node off from its quorum.
 func (b *shutdownBank) run(l *leat.Log, how interruption, isolate func()) {
 	t := b.t
 	orders := make([]leat.Record, 40)
@@ -370,7 +370,7 @@ func (b *shutdownBank) run(l *leat.Log, how interruption, isolate func()) {
 	}
 	time.AfterFunc(moment, func() { close(resume) })
 	if isolate != nil {
-		time.Sleep(time.Second) // for each call to block
+		time.Sleep(time.Second) // let each call block
 	}
 	switch how {
 	case byCancel:
@@ -435,7 +435,7 @@ func (b *shutdownBank) verify(l *leat.Log) {
 	}
 	accounts, err := l.Table(t.Context(), "accounts")
 	require.NoError(t, err)
-	require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error { // which never settles for stale rows
+	require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error { // Update never accepts stale rows
 		clear(got)
 		for r, err := range tx.Range(accounts, nil, nil) {
 			if err != nil {

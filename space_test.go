@@ -10,8 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// TestRetentionGivesSpaceBack writes 200 MB, applies retention, and sees the
-// files go.
+// This test writes 200 MB, applies retention, and checks that the files are deleted.
 func TestRetentionGivesSpaceBack(t *testing.T) {
 	testenv.SoakOnly(t, "writes 200 MB")
 	t.Parallel()
@@ -42,10 +41,9 @@ func TestRetentionGivesSpaceBack(t *testing.T) {
 	require.Equal(t, 4, res.Partitions)
 	require.Greater(t, res.BytesRemoved, int64(total*9/10-8<<20))
 
-	// ApplyRetention saw to it that nothing refers to the files any more; they are
-	// removed in the background, as soon as nobody reads them. Those that hold
-	// "kept" too are not old enough to be written anew, and spare files of the
-	// write-ahead log stay.
+	// After ApplyRetention the files are unreferenced, and are deleted in the background once no
+	// reader uses them. Files shared with "kept" are too new to be rewritten, and spare write-ahead
+	// log files remain.
 	deadline := time.Now().Add(time.Minute)
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()

@@ -20,8 +20,8 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 )
 
-// TestProcessTables counts words: rows that are read and written for each record, in a commit with its
-// offset, while another one changes them too.
+// TestProcessTables counts words. Each record reads and writes a row in the same commit as its
+// offset, while another writer changes the same rows.
 func TestProcessTables(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "words", TopicConfig{Partitions: 2})
@@ -61,7 +61,7 @@ func TestProcessTables(t *testing.T) {
 	require.Equal(t, []string{"0=40", "1=20", "2=20"}, rows(t, table.Range(t.Context(), nil, nil)))
 }
 
-// count adds one to the number that a row is.
+// count increments the number stored in a row.
 func count(tx *Tx, table *Table, key []byte) error {
 	v, ok, err := tx.Get(table, key)
 	n := 0
@@ -71,14 +71,14 @@ func count(tx *Tx, table *Table, key []byte) error {
 	return errors.Join(err, tx.Put(table, key, strconv.AppendInt(nil, int64(n+1), 10)))
 }
 
-// TestProcessTogether: records whose function reads rows share a commit, each sees what was done for those
-// before it, and what keeps one of them from being stored does not change what comes of any.
+// Records that read rows share a commit, and each sees the writes of earlier ones. A failure to
+// store one record does not change the result of any.
 func TestProcessTogether(t *testing.T) {
 	const records = 50
 	failure := errors.New("failure")
 	for name, c := range map[string]struct {
 		fn       func(l *Log, tx *Tx, table *Table, call int) error
-		max      int // of a batch in the topic out
+		max      int // max.message.bytes of topic "out"
 		commits  int // at most
 		calls    int // at least
 		want     int
@@ -92,7 +92,7 @@ func TestProcessTogether(t *testing.T) {
 			return l.Update(context.Background(), func(tx *Tx) error { return count(tx, table, []byte("n")) })
 		}},
 		"error": {commits: 3, calls: records + 1, want: records, failures: 2, fn: func(_ *Log, _ *Tx, _ *Table, call int) error {
-			if call == 20 || call == 21 { // it is called again before the error counts
+			if call == 20 || call == 21 { // the function is rerun before its error is returned
 				return failure
 			}
 			return nil
@@ -106,7 +106,7 @@ func TestProcessTogether(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { // the time that records are held for does not pass
+			synctest.Test(t, func(t *testing.T) { // the fake clock keeps roundTime from expiring
 				l := openTest(t, Config{})
 				mustTopic(t, l, "in", TopicConfig{})
 				mustTopic(t, l, "out", TopicConfig{MaxMessageBytes: c.max})
@@ -144,8 +144,8 @@ func TestProcessTogether(t *testing.T) {
 	}
 }
 
-// TestProcessTablesAmongPowerLosses counts records in rows while processes share them, others change the
-// same rows, members are thrown out, and power is lost: each counts once.
+// This test counts records in rows with several Process calls, concurrent writers, removed members
+// and power losses. Each record must count once.
 func TestProcessTablesAmongPowerLosses(t *testing.T) {
 	const records = 150
 	disk := faultdisk.NewMem()
@@ -220,13 +220,13 @@ func TestProcessTablesAmongPowerLosses(t *testing.T) {
 	require.Positive(t, crashes*thrown)
 }
 
-// TestProcessRounds: while a round is stored the function runs for the next records. It sees what the round
-// before has put, deleted rows too, whether others change rows meanwhile or not, and whether it reads rows or
-// ranges: so all records count once, in their order.
+// While a round commits, the function runs for the next records and sees that round's writes and
+// deletes. This holds with or without concurrent writers, and for both row and range reads, so
+// every record counts once and in order.
 func TestProcessRounds(t *testing.T) {
 	const records = 60
 	for name, c := range map[string]struct {
-		changed []int // calls in which others change the row
+		changed []int // calls during which another writer changes the row
 		ranges  bool
 	}{
 		"alone":          {},
@@ -258,7 +258,7 @@ func TestProcessRounds(t *testing.T) {
 							}
 						}
 					}
-					// A row that is there for each second record.
+					// This row exists for every second record.
 					_, odd, err := tx.Get(table, []byte("odd"))
 					if err == nil && odd {
 						err = tx.Delete(table, []byte("odd"))

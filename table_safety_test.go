@@ -316,7 +316,7 @@ func appendRow(t *testing.T, p *store.Partition, l *Log, key string) error {
 func TestTableDeletesMisplacedRows(t *testing.T) {
 	l := openTest(t, Config{})
 	ctx := t.Context()
-	const key = "z" // sorts behind the other rows, so that the scan needs several pages to reach it
+	const key = "z" // sorts after the other rows, so the scan needs several pages to reach it
 	home := recordbatch.KeyPartition([]byte(key), 3)
 	legacy := func(name string) *Table {
 		table := mustTable(t, l, name, 3)
@@ -365,7 +365,7 @@ func TestTopicWithMisplacedKeyCannotBecomeTable(t *testing.T) {
 		_, err := p.ProduceSync(ctx, Record{Topic: topic, Partition: partition, Key: key, Value: value})
 		require.NoError(t, err)
 	}
-	// Each case misplaces a key, and returns what removes it.
+	// Each case misplaces a key and returns a function that removes it.
 	for name, misplace := range map[string]func(topic string) (repair func()){
 		"partitioner": func(topic string) func() {
 			require.NoError(t, l.AddPartitions(ctx, topic, 2))

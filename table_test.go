@@ -42,7 +42,7 @@ func rows(t testing.TB, seq iter.Seq2[Record, error]) []string {
 	return out
 }
 
-// put sets rows, "key=value" each, and "key" deletes one.
+// put applies changes to a table: "key=value" sets a row, and "key" deletes it.
 func put(t testing.TB, table *Table, changes ...string) {
 	t.Helper()
 	require.NoError(t, table.topic.log.Update(t.Context(), func(tx *Tx) error {
@@ -73,7 +73,7 @@ func TestTable(t *testing.T) {
 		v, ok, err := tx.Get(table, key)
 		require.NoError(t, err)
 		require.True(t, ok)
-		require.Equal(t, "1", string(v), "what it has done itself")
+		require.Equal(t, "1", string(v), "a transaction reads its own writes")
 		require.NoError(t, tx.Delete(table, []byte("c")))
 		_, ok, err = tx.Get(table, []byte("c"))
 		require.NoError(t, err)
@@ -112,7 +112,7 @@ func TestTable(t *testing.T) {
 	require.Empty(t, rows(t, table.Range(ctx, []byte("c"), []byte("d"))))
 }
 
-// TestTxRange compares what an update sees with a map, over more rows than are read at a time.
+// TestTxRange compares a transaction's view with a map, over more than one page of rows.
 func TestTxRange(t *testing.T) {
 	l := openTest(t, Config{})
 	table := mustTable(t, l, "t", 3)
@@ -147,7 +147,7 @@ func TestTxRange(t *testing.T) {
 				same(tx.Range(table, nil, nil), "", "z")
 				same(tx.Range(table, []byte("05"), []byte("1234")), "05", "1234")
 			}
-			// A loop has what was there when it began, whatever its body does.
+			// Writes in the loop body do not affect the iteration.
 			before, n := len(want), 0
 			for r, err := range tx.Range(table, nil, nil) {
 				require.NoError(t, err)
@@ -169,7 +169,7 @@ func TestTxRange(t *testing.T) {
 	}
 }
 
-// TestUpdateAgain: the function runs again if, and only if, something that it has read has changed.
+// The function runs again if and only if something that it read has changed.
 func TestUpdateAgain(t *testing.T) {
 	get := func(key string) func(*Tx, *Table) {
 		return func(tx *Tx, table *Table) {
@@ -181,7 +181,7 @@ func TestUpdateAgain(t *testing.T) {
 	write := func(tx *Tx, table *Table) { require.NoError(t, tx.Put(table, []byte("mine"), nil)) }
 	for name, c := range map[string]struct {
 		does  []func(*Tx, *Table)
-		other string // what somebody else changes meanwhile
+		other string // concurrent change
 		runs  int
 	}{
 		"changed":         {[]func(*Tx, *Table){get("a"), write}, "a=2", 2},
@@ -215,7 +215,7 @@ func TestUpdateAgain(t *testing.T) {
 	}
 }
 
-// TestUpdateAgainEnds: an update that always finds changes ends with its ctx.
+// An Update that always conflicts ends with its context.
 func TestUpdateAgainEnds(t *testing.T) {
 	l := openTest(t, Config{})
 	table := mustTable(t, l, "t", 1)
@@ -234,7 +234,7 @@ func TestUpdateAgainEnds(t *testing.T) {
 	require.Equal(t, []string{"a=5"}, rows(t, table.Range(t.Context(), nil, nil)))
 }
 
-// TestUpdateReadsMuch: more rows than an update notes one by one.
+// The transaction reads more rows than it tracks individually.
 func TestUpdateReadsMuch(t *testing.T) {
 	l := openTest(t, Config{})
 	table := mustTable(t, l, "t", 1)
@@ -253,8 +253,8 @@ func TestUpdateReadsMuch(t *testing.T) {
 	require.Equal(t, 2, runs)
 }
 
-// TestTableTransfers moves money between accounts from many goroutines. None is made or lost, and nobody
-// sees some on its way.
+// TestTableTransfers moves money between accounts from many goroutines. The total never changes,
+// and no reader sees a partial transfer.
 func TestTableTransfers(t *testing.T) {
 	const accounts, movers, moves = 8, 6, 40
 	l := openTest(t, Config{})
@@ -299,7 +299,7 @@ func TestTableTransfers(t *testing.T) {
 	t.Logf("%d runs of %d updates", runs.Load(), movers*moves)
 }
 
-// transfer moves an amount if the account has it, and writes a receipt.
+// transfer moves an amount if the balance covers it, and writes a receipt.
 func transfer(tx *Tx, table *Table, from, to, amount int) error {
 	account := func(i int) []byte { return strconv.AppendInt(nil, int64(i), 10) }
 	add := func(i, n int) error {
@@ -316,8 +316,7 @@ func transfer(tx *Tx, table *Table, from, to, amount int) error {
 	return errors.Join(add(from, -amount), add(to, amount), tx.Produce(Record{Topic: "receipts", Value: []byte("moved")}))
 }
 
-// TestTableAmongPowerLosses: after a loss of power the rows are what the topic's records make them, and no
-// transfer is half there.
+// After a power loss, the rows match the topic's records and no transfer is partial.
 func TestTableAmongPowerLosses(t *testing.T) {
 	const accounts = 5
 	disk := faultdisk.NewMem()
@@ -380,7 +379,7 @@ func TestTableAmongPowerLosses(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-// TestTableAltered: a topic becomes a table, with the rows of what it has, and stops being one.
+// A topic becomes a table, with rows from its existing records, and then a plain topic again.
 func TestTableAltered(t *testing.T) {
 	l := openTest(t, Config{})
 	ctx := t.Context()
@@ -415,7 +414,7 @@ func TestTableAltered(t *testing.T) {
 	require.ErrorIs(t, l.Update(ctx, func(tx *Tx) error { return tx.Put(table, []byte("1"), nil) }), ErrTopicDeleted)
 }
 
-// TestTableRefuses: what a table cannot be, and cannot do.
+// Invalid table configs and operations are rejected.
 func TestTableRefuses(t *testing.T) {
 	l := openTest(t, Config{})
 	ctx := t.Context()
@@ -427,7 +426,7 @@ func TestTableRefuses(t *testing.T) {
 	}
 	for _, c := range []TopicConfig{{Table: true}, {Table: true, CleanupPolicy: Delete}, {Table: true, CleanupPolicy: CompactDelete}} {
 		_, err := l.CreateTopic(ctx, "new", c)
-		refused(err, "needs cleanup.policy compact")
+		refused(err, "requires cleanup.policy compact")
 	}
 	refused(l.AlterTopic(ctx, "t", func(c *TopicConfig) { c.CleanupPolicy = Delete }), "leat.table")
 	refused(l.AddPartitions(ctx, "t", 2), "is a table")
@@ -446,7 +445,7 @@ func TestTableRefuses(t *testing.T) {
 		require.ErrorIs(t, tx.Delete(table, nil), ErrInvalidRecord)
 		_, _, err := tx.Get(nil, []byte("a"))
 		refused(err, "Log.Table")
-		refused(tx.Put(other, []byte("a"), nil), "the Log that is updated")
+		refused(tx.Put(other, []byte("a"), nil), "the same Log as the transaction")
 		for _, err := range tx.Range(new(Table), nil, nil) {
 			refused(err, "Log.Table")
 		}
@@ -460,7 +459,7 @@ func TestTableRefuses(t *testing.T) {
 	require.Empty(t, rows(t, table.Range(ctx, nil, nil)))
 }
 
-// TestTableClosed: a loop over rows ends with its Log, and does not keep it from closing.
+// A row iteration ends when the Log closes, and does not block Close.
 func TestTableClosed(t *testing.T) {
 	l := openTest(t, Config{})
 	table := mustTable(t, l, "t", 2)
@@ -477,7 +476,7 @@ func TestTableClosed(t *testing.T) {
 	require.ErrorIs(t, err, ErrClosed)
 }
 
-// TestTableWatch: who watches has every row in the end, and never an older value after a newer one.
+// A watcher eventually sees every row, and never an older value after a newer one.
 func TestTableWatch(t *testing.T) {
 	l := openTest(t, Config{})
 	table := mustTable(t, l, "t", 3)
@@ -493,7 +492,7 @@ func TestTableWatch(t *testing.T) {
 		for i := range last {
 			put(t, table, "a="+strconv.Itoa(i+1), "x="+strconv.Itoa(i+1))
 		}
-		<-seen // nobody is told of a row that was gone before the loop began
+		<-seen // a row deleted before the loop starts would not be yielded
 		put(t, table, "b")
 	})
 	at, deleted := 0, false

@@ -9,8 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A time that milliseconds since 1970 cannot hold is refused, not stored as
-// another.
+// A time that overflows Unix milliseconds is rejected, not stored as a different time.
 func TestTimestampsBeyondMilliseconds(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{MessageTimestampAfterMax: Forever})
@@ -26,7 +25,7 @@ func TestTimestampsBeyondMilliseconds(t *testing.T) {
 	require.True(t, last.Equal(m[0].Timestamp))
 }
 
-// A missing context is an error like another.
+// A nil context is an ordinary error.
 func TestNilContext(t *testing.T) {
 	var none context.Context
 	_, err := Open(none, Config{InMemory: true})

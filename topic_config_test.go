@@ -38,7 +38,7 @@ func TestTopicConfigDefaultsLeaveNoZero(t *testing.T) {
 	got := reflect.ValueOf(TopicConfig{}.withDefaults())
 	for i := range got.NumField() {
 		if name := got.Type().Field(i).Name; name == "ReplicationFactor" || name == "Table" || name == "texts" {
-			continue // that of the cluster, which another node may know; false; what clients wrote, if anything
+			continue // respectively: set by the cluster; false by default; set only by clients
 		}
 		if got.Field(i).IsZero() {
 			t.Errorf("%s has no default", got.Type().Field(i).Name)
@@ -330,8 +330,7 @@ func TestTopicConfigValidate(t *testing.T) {
 	}
 }
 
-// TestTopicConfigJSON holds the stored form: what is written today must be read
-// for ever.
+// TestTopicConfigJSON pins the stored format, which must stay readable forever.
 func TestTopicConfigJSON(t *testing.T) {
 	const golden = `{"partitions":6,"cleanup_policy":"compact","retention_ns":-1,"retention_bytes":1099511627776,` +
 		`"max_message_bytes":2097152,"min_compaction_lag_ns":60000000000,"max_compaction_lag_ns":3600000000000,` +
@@ -393,21 +392,21 @@ func TestConfigErrorIsShort(t *testing.T) {
 		t.Errorf("%v lacks %q", err, want)
 	}
 	err = c.SetProperty("retention.ms", "a week")
-	if want := `leat: invalid config: "retention.ms" = "a week": must be a whole number of milliseconds from 1 on, or -1 for no limit`; err.Error() != want {
+	if want := `leat: invalid config: "retention.ms" = "a week": must be a whole number of milliseconds, at least 1, or -1 for no limit`; err.Error() != want {
 		t.Errorf("got  %v\nwant %s", err, want)
 	}
 }
 
-// A field that is refused must not be told to become 0, which would be the default.
+// The error must not suggest 0, which in a field selects the default.
 func TestConfigErrorNamesNoZero(t *testing.T) {
 	err := TopicConfig{Retention: time.Microsecond}.validate()
-	if want := `leat: invalid config: "retention.ms" = "1µs": must be a whole number of milliseconds from 1 on, or -1 for no limit`; err == nil || err.Error() != want {
+	if want := `leat: invalid config: "retention.ms" = "1µs": must be a whole number of milliseconds, at least 1, or -1 for no limit`; err == nil || err.Error() != want {
 		t.Errorf("got  %v\nwant %s", err, want)
 	}
 }
 
-// FuzzTopicConfigSetProperty: whatever is set is valid, is shown, and is what
-// showing and setting again gives; whatever is refused changes nothing.
+// FuzzTopicConfigSetProperty checks that an accepted value is valid and round-trips, and that a
+// rejected value changes nothing.
 func FuzzTopicConfigSetProperty(f *testing.F) {
 	for name, value := range fullTopicConfig().Properties() {
 		f.Add(name, value)
@@ -434,7 +433,7 @@ func FuzzTopicConfigSetProperty(f *testing.F) {
 		if err := set.validate(); err != nil {
 			t.Fatalf("%q=%q was set and is not valid: %v", name, value, err)
 		}
-		if set == (TopicConfig{}) && name != tableProperty { // which is false
+		if set == (TopicConfig{}) && name != tableProperty { // false is leat.table's zero value
 			t.Fatalf("%q=%q was set and left nothing", name, value)
 		}
 		shown := set.Properties()[name]

@@ -27,8 +27,8 @@ func newKafkaClient(t testing.TB, addr string, opts ...kgo.Opt) *kgo.Client {
 	return c
 }
 
-// TestTransactionOfKafkaClient: what is committed is read, what is aborted is not, and what is open
-// holds back what lies behind it. A newer producer of the same transactional id fences the older.
+// Committed records are read, aborted ones are not, and an open transaction holds back later
+// records. A newer producer with the same transactional ID fences the older one.
 func TestTransactionOfKafkaClient(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -58,22 +58,21 @@ func TestTransactionOfKafkaClient(t *testing.T) {
 	require.Equal(t, []string{"a0", "b0", "a2", "b2"}, committedValues(t, log, "t"))
 
 	next := writer()
-	require.NoError(t, next.BeginTransaction()) // aborts what the other has open
+	require.NoError(t, next.BeginTransaction()) // aborts the older producer's open transaction
 	store(next, "next")
 	require.NoError(t, next.EndTransaction(t.Context(), kgo.TryCommit))
 	require.Equal(t, []string{"a0", "b0", "a2", "b2", "behind", "next"}, committedValues(t, log, "t"))
 	err = c.ProduceSync(t.Context(), kgo.StringRecord("late")).FirstErr()
 	require.True(t, isAny(err, kerr.InvalidProducerEpoch, kerr.ProducerFenced), "%v", err)
 
-	// All of it is there after the Log is opened anew.
+	// The state survives reopening the Log.
 	require.NoError(t, log.Close())
 	log = leattest.New(t, leattest.WithDir(dir))
 	require.Equal(t, []string{"a0", "b0", "a2", "b2", "behind", "next"}, committedValues(t, log, "t"))
 }
 
-// TestTransactionOutlivesItsTopic: a transaction ends although a topic that it wrote to was made anew
-// with fewer partitions, and its id can be used although an administrator has written markers among the
-// coordinator's records.
+// A transaction completes even if a topic that it wrote to was recreated with fewer partitions. Its
+// ID stays usable even if an administrator wrote markers to the coordinator's topic.
 func TestTransactionOutlivesItsTopic(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -134,8 +133,8 @@ func committedValues(t testing.TB, log *leat.Log, topic string) (values []string
 	return values
 }
 
-// TestTransactionsOfGroup: members of a group come and go, and move each record of one topic to
-// another exactly once, with its offset in the same transaction; some transactions are aborted.
+// Group members join and leave while copying each record to another topic exactly once, committing
+// its offset in the same transaction. Some transactions are aborted.
 func TestTransactionsOfGroup(t *testing.T) {
 	t.Parallel()
 	const records, workers = 600, 3
@@ -186,8 +185,8 @@ func TestTransactionsOfGroup(t *testing.T) {
 	}
 }
 
-// moveSome works as a member of the group for some transactions, and then leaves. It tells how many
-// records each has moved that was committed.
+// moveSome joins the group, runs a few transactions and leaves. It calls moved with the record
+// count of each committed transaction.
 func moveSome(ctx context.Context, addr, id string, rng *rand.Rand, moved func(n int)) error {
 	s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(addr), kgo.TransactionalID(id), kgo.DefaultProduceTopic("out"),
 		kgo.ConsumerGroup("movers"), kgo.ConsumeTopics("in"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),

@@ -25,7 +25,7 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// numbered are records 0 to n-1 of a topic.
+// numbered returns records 0 to n-1 for a topic.
 func numbered(topic string, n int) []Record {
 	rs := make([]Record, n)
 	for i := range rs {
@@ -43,7 +43,7 @@ func numbers(n int) []string {
 	return out
 }
 
-// TestProcess: an error undoes what was done for its record, and the record comes again.
+// An error rolls back its record's writes, and the record is redelivered.
 func TestProcess(t *testing.T) {
 	l := openTest(t, Config{AutoCreateTopics: true})
 	mustTopic(t, l, "in", TopicConfig{Partitions: 3})
@@ -78,11 +78,11 @@ func TestProcess(t *testing.T) {
 	require.ErrorIs(t, kept.Produce(Record{Topic: "out"}), ErrTxDone)
 
 	err = process(within(t), func() error { panic("oh") })
-	require.ErrorContains(t, err, "the function given to Process panicked: oh")
+	require.ErrorContains(t, err, "Process function panicked: oh")
 	require.ErrorContains(t, err, "update_process_test.go", "where")
 	ctx, cancel := context.WithCancel(within(t))
 	require.ErrorIs(t, process(ctx, func() error {
-		if calls == 102 { // with the failure and the panic
+		if calls == 102 { // including the failure and the panic
 			cancel()
 		}
 		return nil
@@ -96,8 +96,8 @@ func TestProcess(t *testing.T) {
 	require.ErrorIs(t, l.Update(t.Context(), nil), ErrInvalidConfig)
 }
 
-// TestProcessSlowly: a function that takes too long for its group says so, instead of being called with
-// the same record forever.
+// A function that exceeds the max poll interval fails Process, instead of getting the same record
+// forever.
 func TestProcessSlowly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := openTest(t, Config{})
@@ -117,7 +117,7 @@ func TestProcessSlowly(t *testing.T) {
 	})
 }
 
-// TestProcessLarge: what many records come to does not fit into one batch, nor into one commit.
+// The output of many records exceeds both one batch and one commit.
 func TestProcessLarge(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "in", TopicConfig{Partitions: 1})
@@ -146,7 +146,7 @@ func TestProcessLarge(t *testing.T) {
 	require.Len(t, stored(t, l, "out"), 120)
 }
 
-// groupMember returns the one member.
+// groupMember returns the Log's only group member.
 func (l *Log) groupMember() *ConsumerGroup {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -158,8 +158,8 @@ func (l *Log) groupMember() *ConsumerGroup {
 	return nil
 }
 
-// TestProcessAmongPowerLosses: processes come, go and are thrown out of their group, and now and then
-// power is lost. Each input record has its outcome once.
+// Process calls start, stop and are removed from their group, with occasional power losses. Each
+// input record must be processed exactly once.
 func TestProcessAmongPowerLosses(t *testing.T) {
 	const records = 1500
 	disk := faultdisk.NewMem()
@@ -224,8 +224,8 @@ func TestProcessAmongPowerLosses(t *testing.T) {
 
 const processDirEnv = "LEAT_TEST_PROCESS_DIR"
 
-// TestProcessKilled kills a process with SIGKILL while it processes records, again and again: each
-// has its outcome once.
+// TestProcessKilled repeatedly sends SIGKILL to a process while it processes records. Each must be
+// processed exactly once.
 func TestProcessKilled(t *testing.T) {
 	testenv.SoakOnly(t, "kills processes")
 	t.Parallel()
@@ -248,7 +248,7 @@ func TestProcessKilled(t *testing.T) {
 		out, err := cmd.StdoutPipe()
 		require.NoError(t, err)
 		require.NoError(t, cmd.Start())
-		after := 1 + rnd.IntN(5000) // records that the child has begun
+		after := 1 + rnd.IntN(5000) // records that the child starts before the kill
 		lines := bufio.NewScanner(out)
 		for lines.Scan() {
 			require.NotContains(t, lines.Text(), "--- FAIL")
@@ -261,7 +261,7 @@ func TestProcessKilled(t *testing.T) {
 			}
 		}
 		ended = cmd.Wait() == nil
-		require.Less(t, kills, 100, "it gets nowhere")
+		require.Less(t, kills, 100, "no progress")
 	}
 	l = openTest(t, Config{Dir: dir})
 	times := make(map[string]int)
@@ -275,7 +275,8 @@ func TestProcessKilled(t *testing.T) {
 	t.Logf("killed %d times", kills)
 }
 
-// TestProcessKilledChild is the process that TestProcessKilled kills. It ends by itself when all is done.
+// TestProcessKilledChild is the process that TestProcessKilled kills. It exits once all records are
+// processed.
 func TestProcessKilledChild(t *testing.T) {
 	dir := os.Getenv(processDirEnv)
 	if dir == "" {
@@ -284,7 +285,7 @@ func TestProcessKilledChild(t *testing.T) {
 	l := openTest(t, Config{Dir: dir})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	left := make(map[int32]Offset) // of the partitions that have something to process
+	left := make(map[int32]Offset) // only partitions with unprocessed records
 	topic, err := l.Topic(ctx, "in")
 	require.NoError(t, err)
 	for n := range int32(topic.NumPartitions()) {
