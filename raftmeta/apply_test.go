@@ -9,9 +9,8 @@ import (
 	"testing"
 )
 
-// TestRefusals applies commands that are refused, each on a cluster of its own of
-// three live nodes and a topic "orders" in shard 16, and sees that they change
-// nothing.
+// TestApplyRejectsInvalidCommands checks that rejected commands change nothing. Each runs on its
+// own cluster of three live nodes, with a topic "orders" in shard 16.
 func TestRefusals(t *testing.T) {
 	t.Parallel()
 	orders := TopicID{'o', 'r', 'd', 'e', 'r', 's'}
@@ -32,42 +31,42 @@ func TestRefusals(t *testing.T) {
 		name string
 		cmd  Command
 		code Code
-		want string // part of the message
+		want string // substring of the message
 	}{
 		{"bootstrap again", &Bootstrap{ClusterID: "other", Founders: []NodeID{1}}, AlreadyBootstrapped, `has id "test"`},
 		{"bootstrap without id", &Bootstrap{Founders: []NodeID{1}}, InvalidRequest, "cluster id"},
-		{"another cluster's", with(func(r *RegisterBroker) { r.ClusterID = "other" }), ClusterMismatch, `belongs to cluster "other", and this is "test"`},
+		{"another cluster's", with(func(r *RegisterBroker) { r.ClusterID = "other" }), ClusterMismatch, `belongs to cluster "other", but this is cluster "test"`},
 		{"node 0", with(func(r *RegisterBroker) { r.Node = 0 }), InvalidRequest, "node id 0"},
 		{"large node id", with(func(r *RegisterBroker) { r.Node = 1 << 31 }), InvalidRequest, "2147483648"},
-		{"no address", with(func(r *RegisterBroker) { r.ClientAddr = "" }), InvalidRequest, "without a client address"},
-		{"too old", with(func(r *RegisterBroker) { r.MinVersion, r.MaxVersion = 0, 0 }), UnsupportedVersion, "0 to 0, and the cluster uses 1"},
-		{"Raft address taken", with(func(r *RegisterBroker) { r.RaftAddr = "10.0.0.2:7001" }), AddressInUse, "node 2's"},
-		{"client address taken", with(func(r *RegisterBroker) { r.ClientAddr = "10.0.0.2:9092" }), AddressInUse, "node 2's"},
-		{"id of a live node", register(2, "", 9, 9), NodeIDInUse, "node 2 is alive at 10.0.0.2:7001"},
-		{"other Raft address", &RegisterBroker{Node: 2, ClusterID: "test", Incarnation: Incarnation{2, 2}, Directory: Directory{2, 1}, RaftAddr: "x:1", ClientAddr: "y:1", MinVersion: 1, MaxVersion: 1}, InvalidRequest, "cannot become x:1"},
+		{"no address", with(func(r *RegisterBroker) { r.ClientAddr = "" }), InvalidRequest, "both a Raft address and a client address"},
+		{"too old", with(func(r *RegisterBroker) { r.MinVersion, r.MaxVersion = 0, 0 }), UnsupportedVersion, "0 to 0, but the cluster uses 1"},
+		{"Raft address taken", with(func(r *RegisterBroker) { r.RaftAddr = "10.0.0.2:7001" }), AddressInUse, "in use by node 2"},
+		{"client address taken", with(func(r *RegisterBroker) { r.ClientAddr = "10.0.0.2:9092" }), AddressInUse, "in use by node 2"},
+		{"id of a live node", register(2, "", 9, 9), NodeIDInUse, "node id 2 is in use by a live node at 10.0.0.2:7001"},
+		{"other Raft address", &RegisterBroker{Node: 2, ClusterID: "test", Incarnation: Incarnation{2, 2}, Directory: Directory{2, 1}, RaftAddr: "x:1", ClientAddr: "y:1", MinVersion: 1, MaxVersion: 1}, InvalidRequest, "from 10.0.0.2:7001 to x:1"},
 		{"unfence unknown", &UnfenceBroker{BrokerEpoch{9, 1}}, UnknownNode, "node 9"},
 		{"fence stale", &FenceBroker{BrokerEpoch{1, 1}}, StaleEpoch, "broker epoch"},
 		{"drain unknown", &DrainBroker{Node: 9}, UnknownNode, "node 9"},
 		{"remove with replicas", &RemoveBroker{Node: 1}, HasReplicas, "1 shard (16); drain it first"},
-		{"topic exists", &CreateTopic{Name: "orders", ID: TopicID{1}, Factor: 1, Shards: []ShardID{16}}, TopicExists, `topic "orders" exists`},
-		{"topic id exists", &CreateTopic{Name: "x", ID: orders, Factor: 1, Shards: []ShardID{16}}, TopicExists, `is topic "orders"'s`},
+		{"topic exists", &CreateTopic{Name: "orders", ID: TopicID{1}, Factor: 1, Shards: []ShardID{16}}, TopicExists, `topic "orders" already exists`},
+		{"topic id exists", &CreateTopic{Name: "x", ID: orders, Factor: 1, Shards: []ShardID{16}}, TopicExists, `is in use by topic "orders"`},
 		{"no name", &CreateTopic{ID: TopicID{1}, Factor: 1, Shards: []ShardID{16}}, InvalidRequest, "1 to 249"},
 		{"long name", &CreateTopic{Name: strings.Repeat("x", 250), ID: TopicID{1}, Factor: 1, Shards: []ShardID{16}}, InvalidRequest, "1 to 249"},
 		{"no topic id", &CreateTopic{Name: "x", Factor: 1, Shards: []ShardID{16}}, InvalidRequest, "has no id"},
 		{"factor 0", &CreateTopic{Name: "x", ID: TopicID{1}, Shards: []ShardID{16}}, InvalidRequest, "replication factor 0"},
-		{"no partitions", &CreateTopic{Name: "x", ID: TopicID{1}, Factor: 1}, InvalidRequest, "there must be a new one"},
+		{"no partitions", &CreateTopic{Name: "x", ID: TopicID{1}, Factor: 1}, InvalidRequest, "at least one must be added"},
 		{"unknown shard", &CreateTopic{Name: "x", ID: TopicID{1}, Factor: 1, Shards: []ShardID{99}}, Stale, "shard 99"},
 		{"into the metadata", &CreateTopic{Name: "x", ID: TopicID{1}, Factor: 1, Shards: []ShardID{1}}, Stale, "shard 1"},
-		{"shards made meanwhile", &CreateTopic{Name: "x", ID: TopicID{1}, Factor: 1, FirstShard: 16, NewShards: []NewShard{{Nodes: []NodeID{1}}}, Shards: []ShardID{16}}, Stale, "made meanwhile"},
+		{"shards made meanwhile", &CreateTopic{Name: "x", ID: TopicID{1}, Factor: 1, FirstShard: 16, NewShards: []NewShard{{Nodes: []NodeID{1}}}, Shards: []ShardID{16}}, Stale, "created concurrently"},
 		{"shard of an unknown node", &CreateTopic{Name: "x", ID: TopicID{1}, Factor: 1, FirstShard: 17, NewShards: []NewShard{{Nodes: []NodeID{9}}}, Shards: []ShardID{17}}, Stale, "node 9"},
-		{"shard twice on a node", &CreateTopic{Name: "x", ID: TopicID{1}, Factor: 1, FirstShard: 17, NewShards: []NewShard{{Nodes: []NodeID{2, 2}}}, Shards: []ShardID{17}}, InvalidRequest, "node 2 is named twice"},
+		{"shard twice on a node", &CreateTopic{Name: "x", ID: TopicID{1}, Factor: 1, FirstShard: 17, NewShards: []NewShard{{Nodes: []NodeID{2, 2}}}, Shards: []ShardID{17}}, InvalidRequest, "node 2 is listed twice"},
 		{"shard of no node", &CreateTopic{Name: "x", ID: TopicID{1}, Factor: 1, FirstShard: 17, NewShards: []NewShard{{}}, Shards: []ShardID{17}}, InvalidRequest, "0 replicas"},
-		{"delete unknown", &DeleteTopic{ID: TopicID{9}}, UnknownTopic, "not known"},
-		{"add to unknown", &AddPartitions{Topic: TopicID{9}, Shards: []ShardID{16}}, UnknownTopic, "not known"},
+		{"delete unknown", &DeleteTopic{ID: TopicID{9}}, UnknownTopic, "unknown topic"},
+		{"add to unknown", &AddPartitions{Topic: TopicID{9}, Shards: []ShardID{16}}, UnknownTopic, "unknown topic"},
 		{"added meanwhile", &AddPartitions{Topic: orders, Count: 2, Shards: []ShardID{16}}, Stale, "1 partition now, not 2"},
-		{"add none", &AddPartitions{Topic: orders, Count: 1}, InvalidRequest, "there must be a new one"},
-		{"too many partitions", &AddPartitions{Topic: orders, Count: 1, Shards: make([]ShardID, TopicPartitionsMax)}, InvalidRequest, "at most 100000"},
-		{"configs of unknown", &SetTopicConfigs{Topic: TopicID{9}}, UnknownTopic, "not known"},
+		{"add none", &AddPartitions{Topic: orders, Count: 1}, InvalidRequest, "at least one must be added"},
+		{"too many partitions", &AddPartitions{Topic: orders, Count: 1, Shards: make([]ShardID, TopicPartitionsMax)}, InvalidRequest, "must not exceed 100000"},
+		{"configs of unknown", &SetTopicConfigs{Topic: TopicID{9}}, UnknownTopic, "unknown topic"},
 		{"configs changed meanwhile", &SetTopicConfigs{Topic: orders, Version: 7}, Stale, "version 1, not 7"},
 		{"too many configs", &SetTopicConfigs{Topic: orders, Set: many}, InvalidRequest, "1001 configs"},
 		{"configs too long", &SetTopicConfigs{Topic: orders, Set: long}, InvalidRequest, "of 1310720 bytes"},
@@ -75,16 +74,16 @@ func TestRefusals(t *testing.T) {
 		{"move changed meanwhile", &MoveShard{Shard: 16, Version: 7, Voters: []NodeID{1}}, Stale, "version 1, not 7"},
 		{"move to nowhere", &MoveShard{Shard: 16, Version: 1}, InvalidRequest, "0 replicas"},
 		{"move to unknown", &MoveShard{Shard: 16, Version: 1, Voters: []NodeID{9}}, UnknownNode, "node 9"},
-		{"voter and observer", &MoveShard{Shard: 16, Version: 1, Voters: []NodeID{1}, Observers: []NodeID{1}}, InvalidRequest, "named twice"},
+		{"voter and observer", &MoveShard{Shard: 16, Version: 1, Voters: []NodeID{1}, Observers: []NodeID{1}}, InvalidRequest, "listed twice"},
 		{"advance what rests", &AdvanceMove{Shard: 16, Version: 1, Replica: 1, State: ReplicaLeaving}, NotMoving, "shard 16"},
 		{"complete what rests", &CompleteMove{Shard: 16, Version: 1}, NotMoving, "shard 16"},
-		{"preferred elsewhere", &SetPreferredLeaders{Shard: 16, Version: 1, Preferred: []NodeID{1, 2, 4}}, InvalidRequest, "and not on 1, 2, 4"},
-		{"preferred twice", &SetPreferredLeaders{Shard: 16, Version: 1, Preferred: []NodeID{1, 2, 2}}, InvalidRequest, "and not on"},
+		{"preferred elsewhere", &SetPreferredLeaders{Shard: 16, Version: 1, Preferred: []NodeID{1, 2, 4}}, InvalidRequest, "not on 1, 2, 4"},
+		{"preferred twice", &SetPreferredLeaders{Shard: 16, Version: 1, Preferred: []NodeID{1, 2, 2}}, InvalidRequest, "not on"},
 		{"ids for a stale broker", &AllocateProducerIDs{BrokerEpoch{1, 9}}, StaleEpoch, "broker epoch"},
 		{"unknown setting", &SetClusterSetting{Setting: 99, Value: 1}, Unsupported, "setting 99"},
-		{"setting of 0", &SetClusterSetting{Setting: SettingShardsPerFactor}, InvalidRequest, "within 1 and 1024"},
-		{"setting too large", &SetClusterSetting{Setting: SettingMinInsyncReplicas, Value: 65}, InvalidRequest, "within 1 and 64"},
-		{"version ahead of a broker", &SetClusterSetting{Setting: SettingMetadataVersion, Value: 2}, UnsupportedVersion, "node 1 (1.0) understands metadata versions 1 to 1, not 2"},
+		{"setting of 0", &SetClusterSetting{Setting: SettingShardsPerFactor}, InvalidRequest, "between 1 and 1024"},
+		{"setting too large", &SetClusterSetting{Setting: SettingMinInsyncReplicas, Value: 65}, InvalidRequest, "between 1 and 64"},
+		{"version ahead of a broker", &SetClusterSetting{Setting: SettingMetadataVersion, Value: 2}, UnsupportedVersion, "node 1 (1.0) supports metadata versions 1 to 1, not 2"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -121,7 +120,7 @@ func TestBytesRefused(t *testing.T) {
 		{[]byte{byte(KindDrainBroker), 0, 1, 0}, Unsupported},
 		{[]byte{byte(KindDrainBroker), 1, 1, 2}, Malformed},
 		{[]byte{byte(KindDrainBroker), 1, 1, 0, 0}, Malformed},
-		{[]byte{byte(KindDrainBroker), 1, 0x81, 0x00, 0}, Malformed}, // 1 in two bytes
+		{[]byte{byte(KindDrainBroker), 1, 0x81, 0x00, 0}, Malformed}, // overlong encoding of 1
 		{EncodeCommand(&SetTopicConfigs{Delete: []string{"\xff"}}), Malformed},
 		{EncodeCommand(&SetTopicConfigs{Delete: []string{strings.Repeat("x", stringBytesMax+1)}}), Malformed},
 	} {
@@ -135,7 +134,7 @@ func TestBytesRefused(t *testing.T) {
 	}
 }
 
-// TestHalt sees that a machine which cannot go on says so, and keeps its image.
+// TestHalt checks that a halted machine reports the error and keeps its image.
 func TestHalt(t *testing.T) {
 	t.Parallel()
 	cmd := EncodeCommand(&SetClusterSetting{Setting: SettingMetadataVersion, Value: uint64(MetadataVersionMax) + 1})
@@ -174,7 +173,7 @@ func TestHalt(t *testing.T) {
 	}
 }
 
-// TestBroker goes through the life of a broker.
+// TestBroker covers the lifecycle of a broker.
 func TestBroker(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 4)
@@ -191,7 +190,7 @@ func TestBroker(t *testing.T) {
 		t.Errorf("the same life: epoch %d after %d, rack %q", r.Epoch, epoch, c.img().Broker(4).Rack)
 	}
 	state(BrokerActive)
-	r := c.must(register(4, "new", 2, 1)) // a restart, before anybody noticed
+	r := c.must(register(4, "new", 2, 1)) // a restart before the node is fenced
 	state(BrokerFenced)
 	if r.Epoch == epoch || r.Epoch != r.Index {
 		t.Errorf("epoch %d at %d after %d", r.Epoch, r.Index, epoch)
@@ -243,11 +242,11 @@ func TestBroker(t *testing.T) {
 	}
 	c.join(5, "")
 	other := register(6, "", 1, 1)
-	other.RaftAddr, other.ClientAddr = "10.0.0.4:7001", "10.0.0.4:9092" // free again
+	other.RaftAddr, other.ClientAddr = "10.0.0.4:7001", "10.0.0.4:9092" // available again
 	c.must(other)
 }
 
-// TestTopic goes through the life of a topic.
+// TestTopic covers the lifecycle of a topic.
 func TestTopic(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)

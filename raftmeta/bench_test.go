@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// tenThousand returns a cluster of 10,000 partitions in topics of so many.
+// tenThousand returns a cluster with 10,000 partitions, perTopic in each topic.
 func tenThousand(b *testing.B, perTopic int) *cluster {
 	c := newCluster(b, 3)
 	img := *c.img()
@@ -24,7 +24,7 @@ func tenThousand(b *testing.B, perTopic int) *cluster {
 	return c
 }
 
-// BenchmarkApply applies one command of a kind to 10,000 partitions in 1,000
+// BenchmarkApply applies a command of each kind to a cluster with 10,000 partitions in 1,000
 // topics.
 func BenchmarkApply(b *testing.B) {
 	c := tenThousand(b, 10)
@@ -126,7 +126,7 @@ func BenchmarkImage(b *testing.B) {
 	})
 }
 
-// BenchmarkPlan decides on the moves of 1,000 dedicated shards.
+// BenchmarkPlan plans the moves for 1,000 dedicated shards.
 func BenchmarkPlan(b *testing.B) {
 	c := newCluster(b, 6)
 	c.create("own", 1000, 3, map[string]string{ConfigDedicatedShards: "1000"})

@@ -18,7 +18,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files in testdata")
 
-// samples is a command of each kind with every field set.
+// samples returns a command of each kind, with every field set.
 func samples() []Command {
 	return []Command{
 		&Bootstrap{ClusterID: "4L6g3nShT-eMCtK--X86sw", Founders: []NodeID{1, 2, 300}, ShardsPerFactor: 16, DefaultReplicationFactor: 2, MinInsyncReplicas: 1},
@@ -62,7 +62,7 @@ func samples() []Command {
 	}
 }
 
-// golden compares text with a file, or writes it.
+// golden compares text with a golden file, or rewrites the file with -update.
 func golden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
@@ -77,7 +77,7 @@ func golden(t *testing.T, name, got string) {
 		t.Fatal(err)
 	}
 	if got != string(want) {
-		t.Errorf("the stored form changed; what is in %s must be readable for ever, so a new form needs a new version.\ngot:\n%s\nwant:\n%s", path, got, want)
+		t.Errorf("the encoding changed; %s must stay readable forever, so a new encoding needs a new version.\ngot:\n%s\nwant:\n%s", path, got, want)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestGoldenResult(t *testing.T) {
 	}
 }
 
-// rich returns a cluster that has something of everything in its snapshot.
+// rich returns a cluster whose snapshot exercises all parts of the format.
 func rich(t testing.TB) *cluster {
 	c := newCluster(t, 4, "a", "b", "c")
 	c.create("orders", 3, 0, map[string]string{"retention.ms": "1000"})
@@ -159,8 +159,8 @@ func TestDamagedSnapshot(t *testing.T) {
 	}
 }
 
-// allocationMax bounds what decoding n bytes may allocate: a list element of a
-// byte becomes 32 bytes of memory at most.
+// allocationMax is the allowed allocation for decoding n bytes. A one-byte list element decodes to
+// at most 32 bytes.
 func allocationMax(n int) uint64 { return uint64(n)*64 + 4<<10 }
 
 func FuzzDecodeCommand(f *testing.F) {
@@ -179,8 +179,8 @@ func FuzzDecodeCommand(f *testing.F) {
 		if err == nil && !bytes.Equal(EncodeCommand(c), b) {
 			t.Errorf("%x becomes %x", b, EncodeCommand(c))
 		}
-		// What is decoded is applied, and what is not is refused, on a cluster that
-		// has what it may refer to.
+		// On a cluster with entities to refer to, a command that decodes is applied, and any other
+		// input is rejected.
 		cluster := newCluster(t, 3)
 		cluster.create("orders", 3, 0, nil)
 		before := cluster.img()
@@ -207,8 +207,7 @@ func FuzzDecodeResult(f *testing.F) {
 	})
 }
 
-// FuzzReadImage reads what is a snapshot but for its checksum, which is made
-// right.
+// FuzzReadImage reads fuzzed snapshots with a valid checksum.
 func FuzzReadImage(f *testing.F) {
 	whole := rich(f).snapshot()
 	f.Add(whole[:len(whole)-4])
@@ -217,8 +216,7 @@ func FuzzReadImage(f *testing.F) {
 		b = checksum(b)
 		var img *Image
 		var err error
-		// A record of a few bytes becomes a broker, a shard or a topic, with its
-		// place in the trees.
+		// A record of a few bytes becomes a broker, shard or topic, plus its tree nodes.
 		bound := uint64(len(b))*4096 + 64<<10
 		if got := alloctest.Least(bound, func() { img, err = ReadImage(bytes.NewReader(b)) }); got > bound {
 			t.Errorf("%d bytes were allocated for %d", got, len(b))
@@ -243,7 +241,7 @@ func FuzzReadImage(f *testing.F) {
 	})
 }
 
-// checksum returns b with its checksum behind it.
+// checksum returns b with its checksum appended.
 func checksum(b []byte) []byte {
 	return binary.BigEndian.AppendUint32(bytes.Clone(b), crc32.Checksum(b, castagnoli))
 }

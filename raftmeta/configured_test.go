@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// configured returns a cluster of the version that has configs of nodes and groups.
+// configured returns a cluster at the metadata version that adds node and group configs.
 func configured(t interface {
 	Helper()
 	Fatalf(string, ...any)
@@ -18,7 +18,7 @@ func configured(t interface {
 	return atVersion(t, MetadataV2)
 }
 
-// atVersion returns a cluster of nodes that know a version and use it.
+// atVersion returns a cluster that supports and uses the given metadata version.
 func atVersion(t interface {
 	Helper()
 	Fatalf(string, ...any)
@@ -40,8 +40,8 @@ func atVersion(t interface {
 	return c
 }
 
-// TestTransactsOnceAllNodesKnow sees that there are no transactions while a node does not know them, be
-// it down, and that none comes later that does not.
+// TestTransactsRequiresSupportOnAllNodes checks that transactions stay disabled while any node,
+// even one that is down, does not support them, and that no such node can join later.
 func TestTransactsOnceAllNodesKnow(t *testing.T) {
 	t.Parallel()
 	c := atVersion(t, MetadataV2)
@@ -68,7 +68,7 @@ func TestTransactsOnceAllNodesKnow(t *testing.T) {
 	if !c.img().Transacts() {
 		t.Fatal("all know, and the version is raised")
 	}
-	for _, node := range []NodeID{1, 4} { // one that is made older, and a new one
+	for _, node := range []NodeID{1, 4} { // a downgraded node and a new node
 		r := register(node, "", 4, 1)
 		r.MaxVersion = MetadataV2
 		if r := c.apply(r); r.Code != UnsupportedVersion {
@@ -77,8 +77,8 @@ func TestTransactsOnceAllNodesKnow(t *testing.T) {
 	}
 }
 
-// TestPlanVersion sees that the version is raised only when all nodes know the new one, and
-// that nothing of it is done before.
+// TestPlanVersion checks that the version is raised only when all nodes support it, and that its
+// commands are rejected until then.
 func TestPlanVersion(t *testing.T) {
 	t.Parallel()
 	old := newCluster(t, 3)

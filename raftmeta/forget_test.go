@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// What two of five nodes have goes on, and grows again. What none of them had stays lost, until its topic is
-// deleted.
+// Shards with a replica on the two survivors of five nodes recover and regain their replicas. The
+// other shards stay lost until their topics are deleted.
 func TestForget(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, m: NewMachine()}
@@ -41,7 +41,7 @@ func TestForget(t *testing.T) {
 	}
 	c.must(forget)
 	before := c.img()
-	c.must(forget) // whoever asks again changes nothing
+	c.must(forget) // repeating the command is a no-op
 	img := c.img()
 	if before.Shard(MetadataShard) != img.Shard(MetadataShard) || img.NextShard() != 1000 || img.NextPartition() != 2000 || img.NextProducerID() != 3000 {
 		t.Errorf("next shard %d, partition %d, producer %d", img.NextShard(), img.NextPartition(), img.NextProducerID())

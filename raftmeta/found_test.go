@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// founding is what node 1 brings: a topic in two shared shards, and one with a shard of its own.
+// standaloneFound returns the Found command of node 1: one topic in two shared shards, and one in a
+// dedicated shard.
 func founding() *Found {
 	orders, own := TopicID{1}, TopicID{2}
 	return &Found{
@@ -23,7 +24,7 @@ func founding() *Found {
 	}
 }
 
-// joinNow registers a node of this software.
+// joinCurrent registers a node that runs the current build.
 func (c *cluster) joinNow(node NodeID) {
 	c.t.Helper()
 	r := register(node, "", 1, 1)
@@ -31,13 +32,13 @@ func (c *cluster) joinNow(node NodeID) {
 	c.must(&UnfenceBroker{BrokerEpoch{node, c.must(r).Epoch}})
 }
 
-// TestFoundGrows: what one node has brought gets its replicas as soon as there are nodes for them, and not
-// before; so does what is made meanwhile.
+// TestFoundGrows checks that the shards of a former standalone node, and those created in the
+// meantime, gain replicas as soon as there are enough nodes, and no earlier.
 func TestFoundGrows(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, m: NewMachine()}
 	c.must(founding())
-	c.must(founding()) // whoever asks again changes nothing
+	c.must(founding()) // repeating the command is a no-op
 	c.joinNow(1)
 	img := c.img()
 	if s := img.Settings(); s != (Settings{2, 1, 1, MetadataV3, 3}) || !img.Transacts() || img.NextProducerID() != 3000 || img.NextPartition() != 9 {
@@ -107,7 +108,7 @@ func TestFoundGrows(t *testing.T) {
 	}
 }
 
-// TestFoundStaysSmall: who asks for one replica, or for two, gets no more.
+// TestFoundStaysSmall checks that shards do not grow beyond a requested factor of 1 or 2.
 func TestFoundStaysSmall(t *testing.T) {
 	t.Parallel()
 	for _, want := range []int{1, 2} {
@@ -140,25 +141,25 @@ func TestFoundStaysSmall(t *testing.T) {
 func TestFoundIsRefused(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(c *Found){
-		"one founder, not 2":       func(c *Found) { c.Founders = []NodeID{1, 2} },
-		"cluster id":               func(c *Found) { c.ClusterID = "" },
-		"metadata version 3":       func(c *Found) { c.MetadataVersion = 2 },
-		"the first shard is 16":    func(c *Found) { c.FirstShard = 17 },
-		"must have 1 to 249 bytes": func(c *Found) { c.Topics[0].Name = strings.Repeat("x", 250) },
-		`"orders" comes twice`:     func(c *Found) { c.Topics[1].Name = "orders" },
-		`"own" comes twice`:        func(c *Found) { c.Topics[1].ID = c.Topics[0].ID },
-		"has 0 partitions":         func(c *Found) { c.Topics[0].Partitions = nil },
-		"partition 8 of shard 17":  func(c *Found) { c.NextPartition = 8 },
-		"partition 7 of shard 18":  func(c *Found) { c.Topics[1].Partitions[0].ID = 7 },
-		"partition 7 of shard 1 ":  func(c *Found) { c.Topics[0].Partitions[0].Shard = MetadataShard },
-		"partition 7 of shard 18 ": func(c *Found) { c.Topics[0].Partitions[0].Shard = 18 },
-		"partition 4 of shard 19":  func(c *Found) { c.Topics[1].Partitions[0].Shard = 19 },
+		"one initial member, not 2": func(c *Found) { c.Founders = []NodeID{1, 2} },
+		"cluster id":                func(c *Found) { c.ClusterID = "" },
+		"metadata version 3":        func(c *Found) { c.MetadataVersion = 2 },
+		"first shard id must be 16": func(c *Found) { c.FirstShard = 17 },
+		"must have 1 to 249 bytes":  func(c *Found) { c.Topics[0].Name = strings.Repeat("x", 250) },
+		`"orders" is duplicated`:    func(c *Found) { c.Topics[1].Name = "orders" },
+		`"own" is duplicated`:       func(c *Found) { c.Topics[1].ID = c.Topics[0].ID },
+		"has 0 partitions":          func(c *Found) { c.Topics[0].Partitions = nil },
+		"partition 8 in shard 17":   func(c *Found) { c.NextPartition = 8 },
+		"partition 7 in shard 18":   func(c *Found) { c.Topics[1].Partitions[0].ID = 7 },
+		"partition 7 in shard 1 ":   func(c *Found) { c.Topics[0].Partitions[0].Shard = MetadataShard },
+		"partition 7 in shard 18 ":  func(c *Found) { c.Topics[0].Partitions[0].Shard = 18 },
+		"partition 4 in shard 19":   func(c *Found) { c.Topics[1].Partitions[0].Shard = 19 },
 		"would have 1002 configs": func(c *Found) {
 			for i := range 1001 {
 				c.Configured[0].Configs[fmt.Sprint(i)] = ""
 			}
 		},
-		`the configs of "ann" come twice`: func(c *Found) { c.Configured = append(c.Configured, c.Configured[0]) },
+		`configs of "ann" are duplicated`: func(c *Found) { c.Configured = append(c.Configured, c.Configured[0]) },
 	} {
 		c := &cluster{t: t, m: NewMachine()}
 		f := founding()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// cluster is a machine and what tests do with it.
+// cluster wraps a Machine with test helpers.
 type cluster struct {
 	t interface {
 		Helper()
@@ -15,11 +15,10 @@ type cluster struct {
 	}
 	m     *Machine
 	index RaftIndex
-	log   [][]byte // every command that was applied, by index from 1
+	log   [][]byte // all applied commands, starting at index 1
 }
 
-// newCluster returns a bootstrapped cluster of live nodes 1 to n; racks names
-// theirs in turn.
+// newCluster returns a bootstrapped cluster of live nodes 1 to n, assigned to racks round-robin.
 func newCluster(t interface {
 	Helper()
 	Fatalf(string, ...any)
@@ -41,7 +40,7 @@ func newCluster(t interface {
 	return c
 }
 
-// register returns the registration of a node's life in a directory.
+// register returns the registration of a node with the given incarnation and directory.
 func register(node NodeID, rack string, life, directory byte) *RegisterBroker {
 	return &RegisterBroker{
 		Node: node, ClusterID: "test", Incarnation: Incarnation{byte(node), life}, Directory: Directory{byte(node), directory},
@@ -56,7 +55,7 @@ func (c *cluster) join(node NodeID, rack string) {
 	c.must(&UnfenceBroker{BrokerEpoch{node, r.Epoch}})
 }
 
-// apply applies a command through its encoding.
+// apply encodes and applies a command.
 func (c *cluster) apply(cmd Command) Result {
 	c.t.Helper()
 	return c.applyBytes(EncodeCommand(cmd))
@@ -76,7 +75,7 @@ func (c *cluster) applyBytes(b []byte) Result {
 	return r
 }
 
-// must applies a command that is not refused.
+// must applies a command, and fails the test if it is rejected.
 func (c *cluster) must(cmd Command) Result {
 	c.t.Helper()
 	r := c.apply(cmd)
@@ -88,7 +87,7 @@ func (c *cluster) must(cmd Command) Result {
 
 func (c *cluster) img() *Image { return c.m.Image() }
 
-// create makes a topic whose id is its name.
+// create creates a topic whose ID is its name.
 func (c *cluster) create(name string, partitions, factor int, configs map[string]string) *Topic {
 	c.t.Helper()
 	var id TopicID

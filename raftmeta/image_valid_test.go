@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// valid returns what is wrong with an image, "" for nothing.
+// valid returns a description of an invariant that the image violates, or "".
 func (img *Image) valid() string {
 	counts := make(map[ShardID]int)
 	seen := make(map[PartitionID]bool)

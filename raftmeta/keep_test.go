@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// lose ends nodes for good, and returns their registrations.
+// lose kills nodes permanently, and returns their registrations.
 func (g *groups) lose(nodes ...NodeID) (lost []BrokerEpoch) {
 	for _, n := range nodes {
 		g.dead[n] = true
@@ -16,7 +16,7 @@ func (g *groups) lose(nodes ...NodeID) (lost []BrokerEpoch) {
 	return lost
 }
 
-// keep has the shards go on whose last replica is on a node, and returns them.
+// keep recovers the shards whose sole surviving replica is on node, and returns them.
 func (g *groups) keep(node NodeID, lost []BrokerEpoch) (kept []ShardID) {
 	g.c.t.Helper()
 	var last []KeptReplica
@@ -49,8 +49,8 @@ func (g *groups) keep(node NodeID, lost []BrokerEpoch) (kept []ShardID) {
 	return kept
 }
 
-// Two of five nodes are lost. What has its last replica on a node goes on when that says so, and all is on three nodes
-// again.
+// Two of five nodes are lost. Each shard with a sole survivor recovers once that node confirms it,
+// and all shards return to three replicas.
 func TestKeepReplicas(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, m: NewMachine()}
@@ -96,7 +96,8 @@ func TestKeepReplicas(t *testing.T) {
 	}
 }
 
-// Who is not lost is not given up, and what has moved does not go on with what it had.
+// KeepReplicas does not remove a node that is not lost, and does not recover a shard that has moved
+// since.
 func TestKeepReplicasRefuses(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, m: NewMachine()}
@@ -125,12 +126,12 @@ func TestKeepReplicasRefuses(t *testing.T) {
 	}
 	lost := []BrokerEpoch{at(4), at(5)}
 	refused(InvalidRequest, cmd())
-	refused(InvalidRequest, cmd(lost...)) // they live
+	refused(InvalidRequest, cmd(lost...)) // the nodes are alive
 	c.must(&FenceBroker{at(4)})
 	c.must(&FenceBroker{at(5)})
 	refused(UnknownNode, cmd(BrokerEpoch{9, 1}))
 	refused(InvalidRequest, cmd(at(4), at(4)))
-	refused(Stale, cmd(at(4))) // the other has a replica
+	refused(Stale, cmd(at(4))) // the other node still has a replica
 	other := cmd(lost...)
 	other.Kept[0].Voters = []NodeID{slices.DeleteFunc([]NodeID{1, 2, 3}, func(n NodeID) bool { return n == left[0].Node })[0]}
 	refused(InvalidRequest, other)

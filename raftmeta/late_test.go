@@ -7,15 +7,15 @@ import (
 	"pgregory.net/rapid"
 )
 
-// memberChange is a change of a Raft group's members that was proposed.
+// memberChange is a proposed Raft membership change.
 type memberChange struct {
 	kind    StepKind
 	replica Replica
-	version int // of the members that it was decided on
+	version int // membership version that the change was planned on
 }
 
-// lateGroup is a Raft group that takes and refuses changes as dragonboat does. They may come
-// late: who proposed them has given up on them.
+// lateGroup simulates a Raft group that accepts and rejects membership changes as dragonboat does.
+// Changes may arrive late, after their proposer has given up.
 type lateGroup struct {
 	members Membership
 	node    map[ReplicaID]NodeID
@@ -66,9 +66,9 @@ func (g *lateGroup) apply(c memberChange) {
 	g.version++
 }
 
-// step carries out what comes next as a leader sees it that knows an image, which may be of
-// the past; late says that the change of the members comes later, if at all. It returns
-// whether there was something to do.
+// step executes the next step as planned by a leader with img, which may be stale. If late is set,
+// the membership change is delayed and may never arrive. step reports whether there was anything to
+// do.
 func (g *lateGroup) step(c *cluster, img *Image, id ShardID, late bool) bool {
 	s := img.Shard(id)
 	if !slices.Contains(g.members.Voters, g.members.Leader) {
@@ -84,7 +84,7 @@ func (g *lateGroup) step(c *cluster, img *Image, id ShardID, late bool) bool {
 		g.members.Leader = step.Replica.ID
 	default:
 		if r, ok := c.img().Shard(id).On(step.Replica.Node); step.Kind == StepPromote && (!ok || r.ID != step.Replica.ID) {
-			return true // its node does not run it, so that it does not catch up
+			return true // its node does not run the replica, so it cannot catch up
 		}
 		change := memberChange{step.Kind, step.Replica, g.version}
 		if late {
@@ -96,8 +96,8 @@ func (g *lateGroup) step(c *cluster, img *Image, id ShardID, late bool) bool {
 	return true
 }
 
-// survives reports whether the voters are a majority without those on a node, whatever of
-// the late changes comes.
+// survives reports whether the group keeps its quorum without the node, whichever delayed changes
+// arrive.
 func (g *lateGroup) survives(s *Shard, node NodeID) bool {
 	if len(g.late) > 0 {
 		return false
@@ -111,8 +111,8 @@ func (g *lateGroup) survives(s *Shard, node NodeID) bool {
 	return up > len(g.members.Voters)/2
 }
 
-// TestLateChanges moves a shard here and there while its leaders know old images and changes
-// of its members come late. Once all of that is over, the last move comes to its end.
+// TestLateChanges moves a shard repeatedly while its leaders have stale images and membership
+// changes are delayed. The last move must complete afterwards.
 func TestLateChanges(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

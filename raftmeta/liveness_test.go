@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// TestLiveness follows three brokers over the minutes of a clock of its own.
+// TestLiveness follows three brokers over several minutes of simulated time.
 func TestLiveness(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -13,7 +13,7 @@ func TestLiveness(t *testing.T) {
 	at := func(seconds float64) time.Time { return start.Add(time.Duration(seconds * float64(time.Second))) }
 	l := NewLiveness(0, start)
 	life := func(node NodeID) Incarnation { return c.img().Broker(node).Incarnation }
-	// decide applies what is decided and compares who is fenced after it.
+	// decide applies the commands from Decide, and checks which nodes are fenced.
 	decide := func(seconds, next float64, want ...NodeID) {
 		t.Helper()
 		commands, again := l.Decide(c.img(), at(seconds))
@@ -42,11 +42,11 @@ func TestLiveness(t *testing.T) {
 			t.Errorf("at %v s: still %v", seconds, rest)
 		}
 	}
-	decide(8.9, 9) // a new leader waits a whole session
+	decide(8.9, 9) // a new leader waits for a full session
 	l.Heartbeat(1, life(1), true, at(8.9))
 	l.Heartbeat(2, life(2), true, at(8.9))
-	l.Heartbeat(3, Incarnation{9}, true, at(8.9)) // not who registered
-	l.Heartbeat(9, Incarnation{9}, true, at(8.9)) // nobody
+	l.Heartbeat(3, Incarnation{9}, true, at(8.9)) // not the registered incarnation
+	l.Heartbeat(9, Incarnation{9}, true, at(8.9)) // unknown node
 	decide(9, 17.9, 3)
 	if len(l.heard) != 3 {
 		t.Errorf("it keeps %v", l.heard)
@@ -57,9 +57,9 @@ func TestLiveness(t *testing.T) {
 	decide(17.9, 19, 2)
 	l.Heartbeat(1, life(1), false, at(18)) // shuts down
 	decide(18, 19, 1, 2)
-	r := c.must(register(1, "", 2, 1)) // started again
+	r := c.must(register(1, "", 2, 1)) // restarted
 	decide(18.5, 19, 1, 2)
-	l.Heartbeat(1, life(1), false, at(18.6)) // and has not caught up
+	l.Heartbeat(1, life(1), false, at(18.6)) // not caught up yet
 	decide(18.7, 19, 1, 2)
 	l.Heartbeat(1, life(1), true, at(18.8))
 	decide(18.9, 19, 2)
@@ -72,8 +72,8 @@ func TestLiveness(t *testing.T) {
 	decide(60, 0, 1, 2, 3)
 }
 
-// A node that has registered and sends its first heartbeat in a moment has not been silent for as long as the
-// controller leads: neither one that was started again, nor a new one.
+// A new or restarted node that has registered, but not yet sent a heartbeat, does not count as
+// silent since the controller's election.
 func TestWhoRegistersIsNotDead(t *testing.T) {
 	t.Parallel()
 	const after = 30 * time.Minute

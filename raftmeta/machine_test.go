@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// randomCommand draws a command, most of them sensible for the image.
+// randomCommand draws a command that is usually valid for the image.
 func randomCommand(t *rapid.T, img *Image) []byte {
 	node := NodeID(rapid.IntRange(1, 6).Draw(t, "node"))
 	epoch := BrokerEpoch{Node: node}
@@ -90,10 +90,9 @@ func randomCommand(t *rapid.T, img *Image) []byte {
 	return EncodeCommand(&AllocateProducerIDs{epoch})
 }
 
-// TestDeterminism applies one random log on three machines: one from the
-// beginning, one from a snapshot on, and one that is restored from snapshots
-// again and again while it goes. Results and snapshots are the same bytes; a watcher
-// that looks now and then is told exactly what differs.
+// TestDeterminism applies the same random log to three machines: one from the start, one from a
+// snapshot, and one that is repeatedly restored from snapshots. Results and snapshots must be
+// byte-identical, and a watcher that polls occasionally must see exactly the differences.
 func TestDeterminism(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -114,7 +113,7 @@ func TestDeterminism(t *testing.T) {
 				}
 			}
 			cmd := randomCommand(t, c.img())
-			c.index += RaftIndex(rapid.IntRange(0, 2).Draw(t, "gap")) // what Raft keeps for itself
+			c.index += RaftIndex(rapid.IntRange(0, 2).Draw(t, "gap")) // indexes used by Raft itself
 			result := c.applyBytes(cmd)
 			for i, m := range []*Machine{other, restored} {
 				if got := m.ApplyCommand(c.index, cmd); got != result {
@@ -133,7 +132,7 @@ func TestDeterminism(t *testing.T) {
 					checkDelta(t, d)
 				}
 			}
-			// What shares nothing with the other image differs in the same.
+			// The delta is the same for images that share no structure.
 			checkDelta(t, Delta{restored.Image(), c.img()})
 			if d := (Delta{restored.Image(), c.img()}); !d.Empty() {
 				t.Fatal("equal images differ")
@@ -142,7 +141,7 @@ func TestDeterminism(t *testing.T) {
 	})
 }
 
-// checkDelta compares a delta with what a look at everything finds.
+// checkDelta checks a delta against a full comparison of its images.
 func checkDelta(t *rapid.T, d Delta) {
 	checkChanges(t, "broker", slices.Collect(d.Brokers()), func(img *Image) map[NodeID]*Broker {
 		m := make(map[NodeID]*Broker)
@@ -216,7 +215,7 @@ func checkChanges[K cmp.Ordered, T any](t *rapid.T, what string, got []Change[T]
 	}
 }
 
-// TestOldImages sees that an image stays what it was.
+// TestOldImages checks that images are immutable.
 func TestOldImages(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

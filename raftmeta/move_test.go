@@ -9,23 +9,23 @@ import (
 	"pgregory.net/rapid"
 )
 
-// group is a Raft group as far as its members go.
+// group simulates the membership of a Raft group.
 type group struct {
 	members Membership
 	removed map[ReplicaID]bool
 	node    map[ReplicaID]NodeID
 }
 
-// groups is the Raft groups of a cluster; dead is the nodes that are not running.
+// groups simulates the Raft groups of a cluster. dead holds the nodes that are not running.
 type groups struct {
 	c    *cluster
 	of   map[ShardID]*group
 	dead map[NodeID]bool
-	// losing says that groups may be without a majority. Upkeep then puts in told what it
-	// could not do.
+	// losing allows groups to lose their quorum. upkeep then stores the error from PlanUpkeep in
+	// planErr.
 	losing bool
 	told   error
-	// rotten is the replicas that are damaged: nothing whole can be built from them.
+	// corrupt lists the corrupt replicas, from which no intact replica can be built.
 	rotten map[ShardID][]ReplicaID
 }
 
@@ -47,14 +47,14 @@ func (g *groups) group(s *Shard) *group {
 	return gr
 }
 
-// alive reports whether a replica runs: the image says that its living node
-// should have it run.
+// alive reports whether a replica is running: its node is up, and the image assigns the replica to
+// that node.
 func (g *groups) alive(s *Shard, gr *group, id ReplicaID) bool {
 	r, ok := s.On(gr.node[id])
 	return ok && r.ID == id && !g.dead[gr.node[id]]
 }
 
-// majority reports whether the voters that run can decide.
+// hasQuorum reports whether the running voters form a quorum.
 func (g *groups) majority(s *Shard, gr *group) bool {
 	n := 0
 	for _, id := range gr.members.Voters {
@@ -65,7 +65,7 @@ func (g *groups) majority(s *Shard, gr *group) bool {
 	return n > len(gr.members.Voters)/2
 }
 
-// kill ends a node if every group survives it; it reports whether.
+// kill stops a node if every group survives its loss, and reports whether it did.
 func (g *groups) kill(node NodeID) bool {
 	g.dead[node] = true
 	for s := range g.c.img().Shards() {
@@ -77,8 +77,8 @@ func (g *groups) kill(node NodeID) bool {
 	return true
 }
 
-// step carries out the next step of a shard's move; false when it cannot, as
-// what it waits for is dead, or there is nothing to do.
+// step executes the next step of a shard's move. It returns false if there is nothing to do, or the
+// step waits for a dead node.
 func (g *groups) step(id ShardID) bool {
 	c := g.c
 	s := c.img().Shard(id)
@@ -157,7 +157,7 @@ func (g *groups) step(id ShardID) bool {
 	return true
 }
 
-// finish carries out all moves and compares the groups with the image.
+// finish completes all moves, and checks the groups against the image.
 func (g *groups) finish() {
 	c := g.c
 	for s := range c.img().Shards() {
@@ -196,8 +196,8 @@ func propose[C Command](c *cluster, commands []C) {
 	}
 }
 
-// spreadOf returns how far the most and the least loaded of the active nodes are
-// apart, in replicas and in shards to lead.
+// spreadOf returns the difference between the most and least loaded active nodes, in replicas and
+// in preferred leaderships.
 func (c *cluster) spreadOf() (replicas, leaders int) {
 	l := newLoad(c.img())
 	var counts, leads []int
@@ -208,8 +208,8 @@ func (c *cluster) spreadOf() (replicas, leaders int) {
 	return slices.Max(counts) - slices.Min(counts), slices.Max(leads) - slices.Min(leads)
 }
 
-// checkRacks fails when a shard's voters share a rack although there are active
-// nodes in others.
+// checkRacks fails the test if a shard's voters share a rack although other racks have active
+// nodes.
 func (c *cluster) checkRacks() {
 	c.t.Helper()
 	l := newLoad(c.img())
@@ -220,8 +220,8 @@ func (c *cluster) checkRacks() {
 	}
 }
 
-// TestElasticity lets nodes come, die, lose their disks and go, carries every move
-// out, and holds the cluster against what it should be at every step.
+// TestElasticity adds, kills, wipes and removes nodes, executes every move, and checks the
+// cluster's invariants at each step.
 func TestElasticity(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -238,7 +238,7 @@ func TestElasticity(t *testing.T) {
 				configs[ConfigDedicatedShards] = "3"
 			}
 			c.create(fmt.Sprint("t", i), rapid.IntRange(1, 15).Draw(t, "partitions"), 3, configs)
-			// A later topic cannot change who leads the shards of an earlier one.
+			// A later topic cannot change the leaders of an earlier topic's shards.
 			if replicas, leaders := c.spreadOf(); racks == nil && (replicas > 1 || leaders > 1 && i == 0) {
 				t.Fatalf("new shards are uneven by %d replicas and %d leaders", replicas, leaders)
 			}
@@ -256,7 +256,7 @@ func TestElasticity(t *testing.T) {
 				live = append(live, b.ID)
 			}
 			node := rapid.SampledFrom(live).Draw(t, "node")
-			partly := func() { // some steps, so that what comes next meets moves under way
+			partly := func() { // run only some steps, so that the next event meets moves in progress
 				for s := range c.img().Shards() {
 					for range rapid.IntRange(0, 12).Draw(t, "steps") {
 						g.step(s.ID)
@@ -370,7 +370,7 @@ func TestElasticity(t *testing.T) {
 	})
 }
 
-// TestLeastMovement counts what a join moves: no more than the new node's share.
+// TestLeastMovement checks that a join moves no more than the new node's share of replicas.
 func TestLeastMovement(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -401,7 +401,8 @@ func TestDrainWithoutPlace(t *testing.T) {
 	c.must(&FenceBroker{BrokerEpoch{2, c.img().Broker(2).Epoch}})
 	c.must(&DrainBroker{Node: 3})
 	moves, err := PlanDrain(c.img(), 3)
-	want := "raftmeta: node 3 cannot hand over 2 shards (16, 17): replication factor 3 needs as many active brokers, and of 3 brokers there are 1 active, 1 fenced, 1 draining"
+	want := "raftmeta: node 3 cannot hand over 2 shards (16, 17): not enough active brokers for replication " +
+		"factor 3 (the cluster has 3 brokers: 1 active, 1 fenced, 1 draining)"
 	if !errors.Is(err, NotEnoughBrokers) || err.Error() != want || len(moves) != 0 {
 		t.Errorf("got %v, %v, want %q", moves, err, want)
 	}
@@ -438,7 +439,8 @@ func TestUnrecoverable(t *testing.T) {
 		t.Errorf("while a shard can move: %v", err)
 	}
 	moves, err = PlanDrain(c.img(), 2)
-	want := "raftmeta: node 2 cannot hand over 1 shard (17) whose majority of replicas was lost with the directories of their nodes: it cannot be removed; end the drain and use it on"
+	want := "raftmeta: node 2 cannot hand over 1 shard (17) whose quorum was lost with the data directories of " +
+		"other nodes: the node cannot be removed; cancel the drain and keep using it"
 	if len(moves) != 1 || moves[0].Shard != three || !errors.Is(err, Unrecoverable) || err.Error() != want {
 		t.Errorf("got %v, %v, want %q", moves, err, want)
 	}

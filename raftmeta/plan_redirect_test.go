@@ -6,25 +6,26 @@ import (
 	"testing"
 )
 
-// TestRedirect moves a shard of nodes 1 to 3 to node 4, which is gone before it has the replica.
+// TestRedirect moves a shard on nodes 1 to 3 to node 4, which fails before it has the replica.
 func TestRedirect(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name  string
 		nodes int
 		drain bool
-		want  []NodeID // where the shard goes
+		want  []NodeID // the shard's final nodes
 		err   string
 	}{
 		{"back to where it was", 5, false, []NodeID{1, 2, 3}, ""},
 		{"on to another", 5, true, []NodeID{2, 3, 5}, ""},
-		{"there is no other", 4, true, []NodeID{2, 3, 4}, "raftmeta: the moves of 1 shard (16) wait for nodes that are down (4): start these, or drain them when there are others to take their place"},
+		{"there is no other", 4, true, []NodeID{2, 3, 4}, "raftmeta: moves of 1 shard (16) are waiting for nodes that are down (4): start those nodes, or " +
+			"drain them if other nodes can take their place"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, tt.nodes)
 			g := newGroups(c)
-			g.upkeep(0) // the metadata has its voters
+			g.upkeep(0) // assigns the metadata voters
 			shard := c.create("t", 1, 3, nil).Partitions[0].Shard
 			s := c.img().Shard(shard)
 			if !slices.Equal(slices.Sorted(slices.Values(s.Preferred)), []NodeID{1, 2, 3}) {
@@ -34,7 +35,7 @@ func TestRedirect(t *testing.T) {
 				c.must(&DrainBroker{Node: 1})
 			}
 			c.must(s.to([]NodeID{4, 2, 3}))
-			g.step(shard) // it is in the group, without a vote
+			g.step(shard) // adds the replica as a non-voter
 			c.must(&FenceBroker{BrokerEpoch{4, c.img().Broker(4).Epoch}})
 			g.dead[4] = true
 			if commands, err := PlanUpkeep(c.img(), 1, nil); err != nil || len(commands) > 0 {

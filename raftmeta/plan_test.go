@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestPlacement creates topics and sees that partitions have shards of their own
-// while there are enough, and shared ones evenly from then on.
+// TestPlacement checks that partitions get their own shards while there are enough, and then share
+// shards evenly.
 func TestPlacement(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -83,12 +83,12 @@ func TestCreateRefused(t *testing.T) {
 		{"as it is", func(*CreateTopicRequest) {}, OK, ""},
 		{"no name", func(r *CreateTopicRequest) { r.Name = "" }, InvalidRequest, "1 to 249"},
 		{"no id", func(r *CreateTopicRequest) { r.ID = TopicID{} }, InvalidRequest, "no id"},
-		{"taken", func(r *CreateTopicRequest) { r.Name = "orders" }, TopicExists, `"orders" exists`},
-		{"0 partitions", func(r *CreateTopicRequest) { r.Partitions = 0 }, InvalidRequest, "0 partitions"},
-		{"too many partitions", func(r *CreateTopicRequest) { r.Partitions = TopicPartitionsMax + 1 }, InvalidRequest, "100001 partitions"},
+		{"taken", func(r *CreateTopicRequest) { r.Name = "orders" }, TopicExists, `"orders" already exists`},
+		{"0 partitions", func(r *CreateTopicRequest) { r.Partitions = 0 }, InvalidRequest, "partition count 0"},
+		{"too many partitions", func(r *CreateTopicRequest) { r.Partitions = TopicPartitionsMax + 1 }, InvalidRequest, "partition count 100001"},
 		{"factor -2", func(r *CreateTopicRequest) { r.ReplicationFactor = -2 }, InvalidRequest, "-2"},
 		{"factor 65", func(r *CreateTopicRequest) { r.ReplicationFactor = 65 }, InvalidRequest, "65"},
-		{"factor 3", func(r *CreateTopicRequest) { r.ReplicationFactor = 3 }, NotEnoughBrokers, "of 4 brokers there are 2 active, 1 fenced, 1 draining"},
+		{"factor 3", func(r *CreateTopicRequest) { r.ReplicationFactor = 3 }, NotEnoughBrokers, "4 brokers: 2 active, 1 fenced, 1 draining"},
 		{"default factor", func(r *CreateTopicRequest) { r.ReplicationFactor = -1 }, NotEnoughBrokers, "replication factor 3"},
 		{"dedicated words", func(r *CreateTopicRequest) { r.Configs = map[string]string{ConfigDedicatedShards: "two"} }, InvalidRequest, `"two"`},
 		{"dedicated -1", func(r *CreateTopicRequest) { r.Configs = map[string]string{ConfigDedicatedShards: "-1"} }, InvalidRequest, `"-1"`},
@@ -117,8 +117,8 @@ func TestCreateRefused(t *testing.T) {
 	}
 }
 
-// TestShareWhileDown creates a topic while too few nodes are up for a new shard:
-// it shares the shard that there is, even if that waits for nodes too.
+// TestShareWhileDown creates a topic while too few nodes are up for a new shard. The topic uses the
+// existing shard, even if that shard is also waiting for nodes.
 func TestShareWhileDown(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -133,8 +133,8 @@ func TestShareWhileDown(t *testing.T) {
 	}
 }
 
-// TestPlacementBesideDeadShards creates topics while nodes are down or have lost their
-// directories: no partition goes to a shard without a live majority.
+// TestPlacementBesideDeadShards creates topics while nodes are down or have lost their directories.
+// No partition may go to a shard without a live quorum.
 func TestPlacementBesideDeadShards(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -170,8 +170,8 @@ func TestPlacementBesideDeadShards(t *testing.T) {
 	})
 }
 
-// TestRace lets two nodes plan on the same image: one of the commands is Stale,
-// and planned anew it is not.
+// TestRace has two nodes plan on the same image. One command is Stale, and succeeds when it is
+// planned again.
 func TestRace(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -200,7 +200,7 @@ func TestReassignment(t *testing.T) {
 	g := newGroups(c)
 	c.must(&SetClusterSetting{SettingShardsPerFactor, 2})
 	c.create("a", 2, 3, nil)
-	c.create("b", 3, 3, nil) // b-0 and b-2 share with a-0, b-1 with a-1
+	c.create("b", 3, 3, nil) // b-0 and b-2 share a shard with a-0, and b-1 with a-1
 	first := c.img().Topic("a").Partitions[0].Shard
 	on := func(topic string, n int32, nodes ...NodeID) Reassignment {
 		return Reassignment{Topic: topic, Partition: n, Replicas: nodes}
@@ -213,12 +213,12 @@ func TestReassignment(t *testing.T) {
 		want     string
 	}{
 		{"a whole shard", []Reassignment{on("a", 0, 4, 2, 1), on("b", 0, 4, 2, 1), on("b", 2, 4, 2, 1)}, 1, OK, ""},
-		{"a part", []Reassignment{on("a", 0, 4, 2, 1)}, 0, PartialShard, "the request lacks 2 partitions of them: b-0, b-2"},
+		{"a part", []Reassignment{on("a", 0, 4, 2, 1)}, 0, PartialShard, "the request omits 2 partitions: b-0, b-2"},
 		{"different nodes", []Reassignment{on("a", 0, 4, 2, 1), on("b", 0, 4, 2, 1), on("b", 2, 4, 2, 3)}, 0, InvalidRequest, "partitions a-0 and b-2 share shard 16"},
 		{"unknown topic", []Reassignment{on("x", 0, 1)}, 0, UnknownTopic, `"x"`},
 		{"unknown partition", []Reassignment{on("a", 7, 1)}, 0, UnknownTopic, "partition 7"},
 		{"unknown node", []Reassignment{on("a", 0, 9), on("b", 0, 9), on("b", 2, 9)}, 0, UnknownNode, "node 9"},
-		{"twice the same node", []Reassignment{on("a", 0, 1, 1), on("b", 0, 1, 1), on("b", 2, 1, 1)}, 0, InvalidRequest, "named twice"},
+		{"twice the same node", []Reassignment{on("a", 0, 1, 1), on("b", 0, 1, 1), on("b", 2, 1, 1)}, 0, InvalidRequest, "listed twice"},
 		{"nothing to cancel", []Reassignment{on("a", 0), on("b", 0), on("b", 2)}, 0, NotMoving, "shard 16"},
 		{"no nodes", []Reassignment{{"a", 0, []NodeID{}}, {"b", 0, []NodeID{}}, {"b", 2, []NodeID{}}}, 0, InvalidRequest, "0 replicas"},
 	} {
@@ -232,17 +232,17 @@ func TestReassignment(t *testing.T) {
 			}
 		}
 	}
-	// One shard of two in a request can be had.
+	// One shard of a request can succeed while another fails.
 	moves, errs := PlanReassignment(c.img(), []Reassignment{on("b", 0, 4), on("a", 1, 4, 2, 1), on("b", 1, 4, 2, 1)})
 	if len(moves) != 1 || !errors.Is(errs[0], PartialShard) || errs[1] != nil || errs[2] != nil {
 		t.Errorf("got %v, %v", moves, errs)
 	}
-	// The same partition twice is refused, with all of its shard.
+	// A duplicate partition fails its whole shard.
 	twice := []Reassignment{on("a", 1, 4, 2, 1), on("b", 1, 4, 2, 1), on("b", 1, 4, 2, 1)}
 	if moves, errs := PlanReassignment(c.img(), twice); len(moves) != 0 || !errors.Is(errs[2], InvalidRequest) {
 		t.Errorf("got %v, %v", moves, errs)
 	}
-	// As it is, there is nothing to move.
+	// Requesting the current assignment moves nothing.
 	as := c.img().Shard(first).Preferred
 	if moves, errs := PlanReassignment(c.img(), []Reassignment{on("a", 0, as...), on("b", 0, as...), on("b", 2, as...)}); len(moves) != 0 || errs[0] != nil {
 		t.Errorf("got %v, %v", moves, errs)
@@ -252,7 +252,7 @@ func TestReassignment(t *testing.T) {
 	whole := []Reassignment{on("a", 0, 4, 2), on("b", 0, 4, 2), on("b", 2, 4, 2)}
 	moves, _ = PlanReassignment(c.img(), whole)
 	propose(c, moves)
-	for range 4 { // one replica is gone already
+	for range 4 { // until one replica has been removed
 		g.step(first)
 	}
 	for i := range whole {
@@ -302,7 +302,7 @@ func TestLeaderPreference(t *testing.T) {
 	}
 }
 
-// TestSpread compares with the best that there is, found by trying all.
+// TestSpread compares spread with the optimum found by brute force.
 func TestSpread(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -350,7 +350,7 @@ func TestSpread(t *testing.T) {
 	})
 }
 
-// TestMetadataVoters goes through the sizes of a cluster.
+// TestMetadataVoters checks the number of metadata voters for each cluster size.
 func TestMetadataVoters(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -377,7 +377,7 @@ func TestMetadataVoters(t *testing.T) {
 		}
 	}
 	c.must(&FenceBroker{BrokerEpoch{2, c.img().Broker(2).Epoch}})
-	check(5, 2) // who is away for a while keeps its vote
+	check(5, 2) // a node that is temporarily down keeps its vote
 	c.must(&DrainBroker{Node: 2})
 	check(5, 2)
 	if r, ok := c.img().Shard(MetadataShard).On(2); !ok || r.State != ReplicaVoter || r.ID != 2 {
@@ -388,7 +388,7 @@ func TestMetadataVoters(t *testing.T) {
 	for n := NodeID(3); n <= 6; n++ {
 		c.must(&DrainBroker{Node: n})
 	}
-	check(5, 1) // who drains votes until it is removed
+	check(5, 1) // a draining node votes until it is removed
 	c.must(&RemoveBroker{Node: 3})
 	check(5, 0)
 	for n := NodeID(4); n <= 6; n++ {
@@ -398,7 +398,7 @@ func TestMetadataVoters(t *testing.T) {
 	check(2, 0)
 }
 
-// TestFoundersFirst sees that a founder that is late keeps its vote.
+// TestLateInitialMemberKeepsVote checks that an initial member that registers late keeps its vote.
 func TestFoundersFirst(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, m: NewMachine()}
@@ -414,7 +414,7 @@ func TestFoundersFirst(t *testing.T) {
 	}
 }
 
-// TestNewRack sees that a rack that comes gets one replica of each shard.
+// TestNewRack checks that a new rack gets one replica of each shard.
 func TestNewRack(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 4, "a", "b")
@@ -473,7 +473,7 @@ func TestReplicationFactor(t *testing.T) {
 			}
 		}
 	}
-	// New partitions go to shards of the factor that the topic has now.
+	// New partitions go to shards with the topic's current factor.
 	cmd, err := PlanAddPartitions(c.img(), "orders", 3)
 	if err != nil {
 		t.Fatal(err)
@@ -486,8 +486,8 @@ func TestReplicationFactor(t *testing.T) {
 	}
 }
 
-// TestDefaultReplicationFactor grows a cluster of one node, whose shards are moving to the
-// new ones when they get replicas there.
+// TestDefaultReplicationFactor raises the factor of a cluster that began with one node, while its
+// shards are moving to the new nodes.
 func TestDefaultReplicationFactor(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -521,7 +521,7 @@ func TestDefaultReplicationFactor(t *testing.T) {
 	}
 	moves := PlanBalance(c.img())
 	propose(c, moves)
-	for range 3 { // some are nearly there
+	for range 3 { // some moves are nearly complete
 		g.step(moves[0].Shard)
 	}
 	check := func(factor int) {

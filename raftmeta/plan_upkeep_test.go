@@ -10,7 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// upkeep proposes what is due, and carries moves out a bit, until all is done.
+// upkeep alternates between proposing maintenance commands and advancing moves, until nothing is
+// left to do.
 func (g *groups) upkeep(movesMax int) {
 	c := g.c
 	for round := 0; ; round++ {
@@ -35,7 +36,7 @@ func (g *groups) upkeep(movesMax int) {
 			}
 			progress = g.step(s.ID) || progress
 		}
-		if movesMax > 0 && moving > movesMax && !g.losing { // more may go on when a node is back
+		if movesMax > 0 && moving > movesMax && !g.losing { // more moves may resume when a node returns
 			c.t.Fatalf("%d shards move at a time, and not %d at most", moving, movesMax)
 		}
 		if !progress {
@@ -44,8 +45,8 @@ func (g *groups) upkeep(movesMax int) {
 	}
 }
 
-// TestUpkeep lets several things happen at once and sees that upkeep alone brings
-// the cluster to where nothing is to be done.
+// TestUpkeep triggers several events at once, and checks that PlanUpkeep alone makes the cluster
+// converge.
 func TestUpkeep(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -94,8 +95,8 @@ func TestUpkeep(t *testing.T) {
 	})
 }
 
-// unnoted reports whether a shard has a voter more or less than the image knows, which could
-// then be wrong about its majority.
+// membershipDiverged reports whether a shard's Raft group has more or fewer voters than the image
+// records. The image may then be wrong about its quorum.
 func (g *groups) unnoted(id ShardID) bool {
 	s := g.c.img().Shard(id)
 	return slices.ContainsFunc(s.Replicas, func(r Replica) bool {
@@ -104,8 +105,8 @@ func (g *groups) unnoted(id ShardID) bool {
 	})
 }
 
-// TestUpkeepWithoutMajorities takes nodes, and with them the majority of some shards, while
-// others move: those come to what they should be.
+// TestUpkeepWithQuorumLoss kills nodes so that some shards lose their quorum while others are
+// moving. The others must still converge.
 func TestUpkeepWithoutMajorities(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -151,7 +152,7 @@ func TestUpkeepWithoutMajorities(t *testing.T) {
 		check := func(may majority) {
 			t.Helper()
 			g.upkeep(movesMax)
-			if errors.Is(g.told, NotEnoughBrokers) { // a move waits for the node that is down, which can be drained
+			if errors.Is(g.told, NotEnoughBrokers) { // a move is waiting for the node that is down, which can be drained
 				c.must(&DrainBroker{Node: down})
 				drained = append(drained, down)
 				g.upkeep(movesMax)
@@ -176,8 +177,7 @@ func TestUpkeepWithoutMajorities(t *testing.T) {
 	})
 }
 
-// TestUpkeepSaysWhatItCannot sees that one shard in trouble does not hold up the
-// others.
+// TestUpkeepContinuesPastStuckShard checks that one stuck shard does not block the others.
 func TestUpkeepSaysWhatItCannot(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 4)

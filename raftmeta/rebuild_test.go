@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A directory is given up only while the others are a majority of every shard without it.
+// A directory can be discarded only if every shard keeps its quorum without it.
 func TestRebuildBroker(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, m: NewMachine()}
@@ -41,5 +41,5 @@ func TestRebuildBroker(t *testing.T) {
 	if c.img().Broker(2).Directory == two.Directory {
 		t.Error("what was refused is there")
 	}
-	c.must(cmd) // once more, as after a lost answer
+	c.must(cmd) // a retry, as after a lost response
 }

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// newClusterNow is newCluster with nodes that know all that this software does, and use it.
+// newCurrentCluster is like newCluster, at the latest metadata version that this build supports.
 func newClusterNow(t interface {
 	Helper()
 	Fatalf(string, ...any)
@@ -45,7 +45,7 @@ func (c *cluster) unfence(node NodeID) {
 	c.must(&UnfenceBroker{BrokerEpoch{node, c.img().Broker(node).Epoch}})
 }
 
-// rot damages the replica of a shard on a node, and has the node tell of it.
+// corruptReplica corrupts a shard's replica on a node, and has the node report it.
 func (g *groups) rot(id ShardID, node NodeID) Result {
 	r, ok := g.c.img().Shard(id).On(node)
 	if !ok {
@@ -55,8 +55,9 @@ func (g *groups) rot(id ShardID, node NodeID) Result {
 	return g.c.apply(&LoseReplica{Shard: id, Replica: r.ID})
 }
 
-// TestDamagedReplicas damages replicas on two nodes, at any moment, also of the same shard and while a node is
-// away. In the end all are whole, and never was there a moment without a whole one.
+// TestCorruptReplicasAreReplaced corrupts replicas on two nodes at random times, including replicas
+// of the same shard and while a node is down. Each shard must always have an intact replica, and
+// all replicas must be intact at the end.
 func TestDamagedReplicas(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -92,7 +93,7 @@ func TestDamagedReplicas(t *testing.T) {
 			if r, ok := s.On(d.node); !ok || d.node == away || slices.Contains(g.rotten[d.shard], r.ID) {
 				continue
 			}
-			// What is damaged on all nodes that have it is lost, and nobody can mend it.
+			// Data that is corrupt on every replica is lost and cannot be repaired.
 			if slices.ContainsFunc(s.Replicas, func(r Replica) bool {
 				return r.Node != d.node && (r.State == ReplicaVoter || r.State == ReplicaRemoving) && slices.Contains(g.group(s).members.Voters, r.ID) && !slices.Contains(g.rotten[d.shard], r.ID)
 			}) {
@@ -110,7 +111,7 @@ func TestDamagedReplicas(t *testing.T) {
 			delete(g.dead, away)
 			c.unfence(away)
 		}
-		for _, d := range refused { // the node tells it again
+		for _, d := range refused { // the node reports the corruption again
 			if r, ok := c.img().Shard(d.shard).On(d.node); ok && slices.Contains(g.rotten[d.shard], r.ID) {
 				c.must(&LoseReplica{Shard: d.shard, Replica: r.ID})
 			}
@@ -140,7 +141,7 @@ func TestLoseReplicaRefused(t *testing.T) {
 			t.Errorf("shard %d: %v, want %v with %q", shard, r.Err(), code, text)
 		}
 	}
-	refused(MetadataShard, InvalidRequest, "holds the metadata")
+	refused(MetadataShard, InvalidRequest, "is the metadata shard")
 	refused(99, UnknownShard, "99")
 	refused(one, Unrecoverable, "no other replica")
 	other := c.img().Shard(three).Replicas[2].Node
@@ -150,7 +151,7 @@ func TestLoseReplicaRefused(t *testing.T) {
 	c.must(&LoseReplica{Shard: three, Replica: 1})
 	version := c.img().Shard(three).Version
 	c.must(&LoseReplica{Shard: three, Replica: 1})
-	c.must(&LoseReplica{Shard: three, Replica: 77}) // gone since
+	c.must(&LoseReplica{Shard: three, Replica: 77}) // already removed
 	if s := c.img().Shard(three); s.Version != version || s.Replicas[0].State != ReplicaDamaged {
 		t.Errorf("told again: %+v", s)
 	}
@@ -159,7 +160,8 @@ func TestLoseReplicaRefused(t *testing.T) {
 	}
 }
 
-// TestReplaceDead has a dead node's replicas rebuilt on others, which may end at any moment by its return.
+// TestReplaceDead rebuilds a dead node's replicas on other nodes. The node may return at any time,
+// which ends the rebuild.
 func TestReplaceDead(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -172,7 +174,7 @@ func TestReplaceDead(t *testing.T) {
 		movesMax := rapid.IntRange(1, 3).Draw(t, "moves")
 		g.upkeep(movesMax)
 		dead := NodeID(rapid.IntRange(1, nodes).Draw(t, "dead"))
-		if !g.kill(dead) { // a shard with two replicas waits for it
+		if !g.kill(dead) { // a shard with two replicas needs the node
 			return
 		}
 		c.fence(dead)
@@ -230,7 +232,7 @@ func TestReplaceDead(t *testing.T) {
 	})
 }
 
-// TestReturnKeepsReplicas counts what is copied when a node comes back at once: nothing.
+// TestReturnKeepsReplicas checks that nothing is copied when a node returns immediately.
 func TestReturnKeepsReplicas(t *testing.T) {
 	t.Parallel()
 	c := newClusterNow(t, 4)
@@ -279,9 +281,9 @@ func TestNetworkIsNotDeath(t *testing.T) {
 		c.create("t", 6, 3, nil)
 		return c
 	}
-	refused(with(3), NotEnoughBrokers, "replication factor 3 needs as many", 3)
-	refused(with(6), Unrecoverable, "only 3 of 6 nodes live", 4, 5, 6)
-	refused(with(6, "a", "b", "c"), Unrecoverable, `all 2 nodes of rack "c" are away`, 3, 6)
+	refused(with(3), NotEnoughBrokers, "not enough active brokers for replication factor 3", 3)
+	refused(with(6), Unrecoverable, "only 3 of 6 nodes alive", 4, 5, 6)
+	refused(with(6, "a", "b", "c"), Unrecoverable, `all 2 nodes of rack "c" are down`, 3, 6)
 	c := with(6, "a", "b", "c")
 	c.fence(3)
 	cmd, _, err := PlanReplaceDead(c.img(), []NodeID{3})
@@ -289,7 +291,7 @@ func TestNetworkIsNotDeath(t *testing.T) {
 		t.Fatal(cmd, err)
 	}
 	c.must(cmd)
-	c.fence(6) // the rack was on its way out
+	c.fence(6) // the rack was in the middle of failing
 	commands, err := PlanUpkeep(c.img(), 0, nil)
 	if !errors.Is(err, Unrecoverable) || slices.ContainsFunc(commands, func(c Command) bool { m, ok := c.(*MoveShard); return ok && m.Shard != MetadataShard }) {
 		t.Errorf("replicas are rebuilt without rack c: %v, %v", commands, err)
@@ -301,8 +303,8 @@ func TestNetworkIsNotDeath(t *testing.T) {
 	}
 }
 
-// TestFlappingNode has a node come and go for eight hours, in lives and pauses of several lengths, and counts what is copied
-// for it: once what it had, and nothing while its pauses are short.
+// TestFlappingNode has a node go up and down for eight hours, with periods of various lengths. Its
+// replicas must be copied at most once, and not at all if its outages are short.
 func TestFlappingNode(t *testing.T) {
 	t.Parallel()
 	const after, steady, step = 30 * time.Minute, 5 * time.Minute, 10 * time.Second

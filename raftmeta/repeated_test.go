@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestCreationAfterDeletion: who had no answer to a creation proposes it once more. A topic that somebody has
-// deleted in between stays deleted, also for a node that begins with a Raft snapshot.
+// TestCreationAfterDeletion retries a CreateTopic that got no response. A topic that was deleted in
+// between must stay deleted, including on a node that starts from a Raft snapshot.
 func TestCreationAfterDeletion(t *testing.T) {
 	t.Parallel()
 	c := atVersion(t, MetadataV3)
@@ -30,7 +30,7 @@ func TestCreationAfterDeletion(t *testing.T) {
 	if again := c.apply(first); !errors.Is(again.Err(), UnknownTopic) || !Shows(c.img(), first) || c.img().Topic("orders") != nil {
 		t.Fatalf("the creation that came again: %v, and there is %v", again.Err(), c.img().Topic("orders"))
 	}
-	c.must(create(2)) // another one of the name
+	c.must(create(2)) // a different topic with the same name
 
 	img := *c.img()
 	for i := range deletedMax + 10 {

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestAim changes the aim of one move again and again, and sees which replica is
-// to stay and which is to run.
+// TestSetTarget retargets a move repeatedly, and checks which replicas stay and which run.
 func TestAim(t *testing.T) {
 	t.Parallel()
 	s := newShard(FirstShard, ShardMetadata, TopicID{}, []NodeID{1, 2, 3})

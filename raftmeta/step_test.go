@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestSteps spells out moves step by step.
+// TestSteps checks the exact sequence of steps of several moves.
 func TestSteps(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

@@ -9,8 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// balanced returns the height of the subtree and fails where it is no AVL tree in
-// order.
+// balanced returns the height of the subtree, and fails the test unless it is an ordered AVL tree.
 func balanced(t *rapid.T, n *node[int, *int], lo, hi int) int32 {
 	if n == nil {
 		return 0
@@ -25,7 +24,7 @@ func balanced(t *rapid.T, n *node[int, *int], lo, hi int) int32 {
 	return n.height
 }
 
-// TestTree compares trees with maps, old versions too, and their differences.
+// TestTree checks trees, their old versions and their diffs against maps.
 func TestTree(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -94,7 +93,7 @@ func TestTree(t *testing.T) {
 	})
 }
 
-// TestDiffSkips sees that what two trees share is not gone over.
+// TestDiffSkips checks that diff skips shared subtrees.
 func TestDiffSkips(t *testing.T) {
 	t.Parallel()
 	var tr ordered[int, *int]

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestWatcherMerges gives one watcher many changes at once.
+// TestWatcherMerges checks that a watcher merges many changes into one Delta.
 func TestWatcherMerges(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -37,7 +37,7 @@ func TestWatcherMerges(t *testing.T) {
 	for range d.Brokers() {
 		t.Error("a broker changed")
 	}
-	// A refused command is no change, but has an index.
+	// A rejected command changes nothing, but advances the index.
 	c.apply(&DeleteTopic{a.ID})
 	d, err = w.Next(t.Context())
 	if err != nil || !d.Empty() || d.To.Index() != c.index {
