@@ -8,13 +8,13 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// answerer makes errors of what a node answers to a request.
+// responseErrors converts the error codes in a node's response to errors.
 type answerer struct {
 	node base.NodeID
 	api  kmsg.Key
 }
 
-// code makes an error of a code about the whole request; nil of 0.
+// code returns the error for a top-level error code, or nil if the code is 0.
 func (a answerer) code(code int16, message *string) error {
 	if code == 0 {
 		return nil
@@ -26,7 +26,7 @@ func (a answerer) code(code int16, message *string) error {
 	return e
 }
 
-// group is code for an error about a group.
+// group is like code, for an error that concerns a group.
 func (a answerer) group(group string, code int16, message *string) error {
 	err := a.code(code, message)
 	if e, ok := err.(*Error); ok {
@@ -35,8 +35,8 @@ func (a answerer) group(group string, code int16, message *string) error {
 	return err
 }
 
-// partition is code for an error about a partition, with the leader that the peer
-// knows of.
+// partition is like code, for an error that concerns a partition. It records the current leader if
+// the peer reported one.
 func (a answerer) partition(tp *TopicPartition, code int16, message *string, leader, epoch int32) error {
 	err := a.code(code, message)
 	if e, ok := err.(*Error); ok {
@@ -48,12 +48,12 @@ func (a answerer) partition(tp *TopicPartition, code int16, message *string, lea
 	return err
 }
 
-// missing says that an answer has nothing about what was asked.
+// missing returns the error for a response that lacks a requested item.
 func (a answerer) missing(what string) error {
-	return fmt.Errorf("%w: the answer of node %d to %s has no %s", ErrMalformed, a.node, a.api.Name(), what)
+	return fmt.Errorf("%w: response from node %d to %s is missing %s", ErrMalformed, a.node, a.api.Name(), what)
 }
 
-// missingPartition is missing for a partition.
+// missingPartition returns the error for a response that lacks a requested partition.
 func (a answerer) missingPartition(tp *TopicPartition) error {
 	return a.missing(fmt.Sprintf("topic %q partition %d", tp.label(), tp.Partition))
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/peer"
 )
 
-// poolFor returns a Pool whose node answers everything with what change makes of an
-// answer without errors.
+// poolFor returns a Pool whose node responds to every request with a successful response, as
+// modified by change.
 func poolFor(t testing.TB, change func(req kmsg.Request, resp kmsg.Response)) *peer.Pool {
 	t.Helper()
 	f := newFake(t, func(c *fakeConn) {
@@ -36,7 +36,7 @@ func poolFor(t testing.TB, change func(req kmsg.Request, resp kmsg.Response)) *p
 	return newPool(t, f.addr(), peer.Config{})
 }
 
-// Who is not the leader tells who is (KIP-951).
+// A non-leader reports the current leader (KIP-951).
 func TestLeaderHint(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -75,8 +75,8 @@ func TestLeaderHint(t *testing.T) {
 	require.Equal(t, base.LeaderEpoch(-1), e.LeaderEpoch)
 }
 
-// A last batch that is cut short is left out; one that is none is an error beside those
-// before it.
+// A truncated last batch is dropped. A malformed batch yields an error along with the preceding
+// batches.
 func TestFetchedBatches(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -112,11 +112,11 @@ func TestFetchedBatches(t *testing.T) {
 	require.Equal(t, [][]byte{one}, f.Batches)
 }
 
-// An answer that does not tell of what was asked, or of something else, is no answer.
+// A response that omits a requested item, or includes an unrequested one, is malformed.
 func TestAnswersThatDoNotFit(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	// What the peer answers: nothing, something else, or the same twice.
+	// The peer responds with nothing, a different item, or the same item twice.
 	var now atomic.Value
 	p := poolFor(t, func(req kmsg.Request, resp kmsg.Response) {
 		how := now.Load().(string)

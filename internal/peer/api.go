@@ -8,11 +8,11 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// api is a row of the table of what can be asked.
+// api describes a Kafka API that can be sent to peers.
 type api struct {
 	*wire.API
-	floor int16 // the first version that has the same fields as the newest
-	named int16 // the last version whose request names topics, where the later have ids; 0: none
+	floor int16 // first version with the same fields as the newest
+	named int16 // last version that identifies topics by name rather than ID; 0 if not applicable
 	class class
 }
 
@@ -20,8 +20,8 @@ func row(key kmsg.Key, floor, named int16, c class) api {
 	return api{API: wire.Find(int16(key)), floor: floor, named: named, class: c}
 }
 
-// apis is every API that a peer is asked, ascending by key. A Pool and a peer of another
-// version of leat meet at the highest version that both have. It never changes.
+// apis lists the APIs that can be sent to peers, sorted by key. A Pool uses the highest version
+// that both it and the peer support. The slice is read-only.
 var apis = []api{
 	row(kmsg.Produce, 9, 12, classOrdered),
 	row(kmsg.Fetch, 12, 12, classLong),
@@ -63,7 +63,7 @@ var apis = []api{
 	row(kmsg.DescribeTopicPartitions, 0, 0, classShort),
 }
 
-// findAPI returns the row of an API, or nil.
+// findAPI returns the entry for an API key, or nil.
 func findAPI(key int16) *api {
 	i, ok := slices.BinarySearchFunc(apis, key, func(a api, key int16) int { return int(a.Key) - int(key) })
 	if !ok {
@@ -72,8 +72,8 @@ func findAPI(key int16) *api {
 	return &apis[i]
 }
 
-// versions returns those in which req says what it means, [lo, hi]: with names where
-// it has names, with ids where it has ids.
+// versions returns the range of versions that can express req, which depends on whether req
+// identifies its topics by name, by ID or both.
 func (a *api) versions(req kmsg.Request) versions {
 	v := versions{a.floor, a.Max}
 	if a.named == 0 {
@@ -89,7 +89,7 @@ func (a *api) versions(req kmsg.Request) versions {
 	return v
 }
 
-// naming reports whether all topics of a request have ids, and whether all have names.
+// naming reports whether all topics in a request have IDs, and whether all have names.
 func naming(req kmsg.Request) (ids, names bool) {
 	ids, names = true, true
 	add := func(name string, id [16]byte) {
@@ -115,7 +115,7 @@ func naming(req kmsg.Request) (ids, names bool) {
 				add(req.Groups[i].Topics[j].Topic, req.Groups[i].Topics[j].TopicID)
 			}
 			if len(req.Groups[i].Topics) == 0 {
-				ids = false // the answer tells of all topics, and has to name them
+				ids = false // the response covers all topics, and must name them
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/wire/wiretest"
 )
 
-// randomAnswer is what follows the correlation id of a valid answer.
+// randomResponse returns the bytes after the correlation ID of a valid random response.
 func randomAnswer(r *rand.Rand, a *api, version int16) []byte {
 	resp := kmsg.ResponseForKey(int16(a.Key))
 	wiretest.Fill(r, resp)
@@ -26,8 +26,8 @@ func randomAnswer(r *rand.Rand, a *api, version int16) []byte {
 
 const testDecodedMax = 16 << 20
 
-// An answer is read as it was written in every version of every API; what is cut short or
-// goes on is refused.
+// Responses round-trip in every version of every API. Truncated responses and trailing bytes are
+// rejected.
 func TestAnswerBytes(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
@@ -58,8 +58,8 @@ func TestAnswerBytes(t *testing.T) {
 	}
 }
 
-// FuzzAnswer decodes what a peer sends: it never panics, and takes no more memory than
-// the layout says.
+// FuzzAnswer checks that decoding a response never panics, and allocates no more than its layout
+// allows.
 func FuzzAnswer(f *testing.F) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for i := range apis {
@@ -89,7 +89,7 @@ func FuzzAnswer(f *testing.F) {
 	})
 }
 
-// A request goes out in a version in which its topics are named as it names them.
+// A request uses a version that supports the way it identifies topics.
 func TestVersions(t *testing.T) {
 	t.Parallel()
 	id := [16]byte{1}

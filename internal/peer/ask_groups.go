@@ -9,21 +9,20 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// groupAnswer is what an answer has about one group.
+// groupResult is the part of a response that concerns one group.
 type groupAnswer[R any] struct {
 	group  string
 	result R
 }
 
-// askGroups sends a node a request about groups, each of which may be there once, and
-// returns the results that read finds in the answer, in the order of the groups. The
-// answer must tell of each group, and of no others.
+// requestGroups sends a request for a set of distinct groups, extracts the results with read, and
+// returns them in the order of groups. The response must cover exactly the requested groups.
 func askGroups[R any](ctx context.Context, p *Pool, id base.NodeID, req kmsg.Request, groups []string,
 	read func(from answerer, resp kmsg.Response) ([]groupAnswer[R], error)) ([]R, error) {
 	asked := make(map[string]int, len(groups))
 	for i, g := range groups {
 		if _, again := asked[g]; again {
-			return nil, fmt.Errorf("%w: group %q is there twice", ErrInvalidRequest, g)
+			return nil, fmt.Errorf("%w: duplicate group %q", ErrInvalidRequest, g)
 		}
 		asked[g] = i
 	}
@@ -40,7 +39,7 @@ func askGroups[R any](ctx context.Context, p *Pool, id base.NodeID, req kmsg.Req
 	for _, a := range answers {
 		i, ok := asked[a.group]
 		if !ok {
-			return nil, fmt.Errorf("%w: node %d answered %s for group %q, which was not asked for, or twice", ErrMalformed, id, from.api.Name(), a.group)
+			return nil, fmt.Errorf("%w: response from node %d to %s has unexpected or duplicate group %q", ErrMalformed, id, from.api.Name(), a.group)
 		}
 		delete(asked, a.group)
 		out[i] = a.result

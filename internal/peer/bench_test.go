@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// BenchmarkProduce sends batches over loopback to a peer that only reads and answers
-// (fake), and to a Log in memory; as many at a time as it says.
+// BenchmarkProduce sends batches over loopback, at several concurrency levels, to a peer that only
+// reads and responds (fake) and to an in-memory Log.
 func BenchmarkProduce(b *testing.B) {
 	for _, system := range []string{"fake", "leat"} {
 		for _, size := range []int{1 << 10, 64 << 10} {

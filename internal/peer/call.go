@@ -7,28 +7,30 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Call is a request that was started. Its answer comes whether or not somebody waits.
+// Call is a request that has been started. It completes whether or not the caller waits for it.
 type Call struct {
 	api      *api
-	req      kmsg.Request // nil once it is sent
-	allowed  versions     // that it may be sent in
-	version  int16        // the one that it was sent in
+	req      kmsg.Request // nil once sent
+	allowed  versions     // versions that can express req
+	version  int16        // version in which req was sent
 	link     *link
-	deadline time.Time // of the answer; set when it is sent
+	deadline time.Time // for the response; set when the request is sent
 
-	over bool          // its long link is free, or has the next; guarded by node.mu
+	over bool          // the call has released its long link; guarded by node.mu
 	done chan struct{} // closed by finish
-	resp kmsg.Response // set before done is closed, as err
+	resp kmsg.Response // resp and err are set before done is closed
 	err  error
 }
 
-// Done returns a channel that is closed when the answer is there or will not come.
+// Done returns a channel that is closed when the call has received its response or failed.
 func (c *Call) Done() <-chan struct{} { return c.done }
 
-// Wait returns the answer. Its byte slices are the caller's; they lie in one block
-// with the rest of the answer. If ctx ends before, a request that was not sent yet
-// never will be; one that was goes on, on a connection that others use on. The error
-// is an *UnreachableError, an *InterruptedError or a *VersionError.
+// Wait blocks until the response arrives, and returns it. The caller owns its byte slices, which
+// share one buffer with the rest of the response.
+//
+// If ctx is done first, an unsent request is never sent. A request that was already sent continues,
+// and its connection stays in use. The error is an *UnreachableError, an *InterruptedError or a
+// *VersionError.
 func (c *Call) Wait(ctx context.Context) (kmsg.Response, error) {
 	select {
 	case <-c.done:
@@ -57,20 +59,20 @@ func (c *Call) Wait(ctx context.Context) (kmsg.Response, error) {
 	return nil, e
 }
 
-// finish ends a call that is no longer in line, once. No lock may be held. Who waits
-// for the call finds its link free for the next.
+// finish completes a call that is no longer queued. It must be called once, with no lock held. It
+// releases the link before it wakes the waiter.
 func (c *Call) finish(resp kmsg.Response, err error) {
 	c.resp, c.err = resp, err
 	c.link.release(c)
 	close(c.done)
 }
 
-// unreachable ends a call that has no answer because of the connection.
+// unreachable fails a call because of a connection error.
 func (c *Call) unreachable(addr string, sent bool, err error) {
 	c.finish(nil, &UnreachableError{Node: c.link.node.id, Addr: addr, API: c.api.Key, Sent: sent, Err: err})
 }
 
-// choose returns the version to send a call in to a peer that serves those of its API.
+// choose returns the version to use with a peer that supports the versions in served.
 func (c *Call) choose(served versions) (int16, error) {
 	if lo, hi := max(c.allowed.lo, served.lo), min(c.allowed.hi, served.hi); lo <= hi {
 		return hi, nil

@@ -7,28 +7,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// class says which connections a request may take. A listener answers the requests
-// of a connection in their order, and but for Produce it handles one at a time.
+// class selects the connections that a request may use. A listener responds to the requests on a
+// connection in order and, except for Produce, handles them one at a time.
 type class uint8
 
 const (
-	// classOrdered is for Produce: what has the same key takes the same connection.
+	// classOrdered is for Produce. Requests with the same key use the same connection.
 	classOrdered class = iota
-	// classMember is for what a member tells its group, or somebody commits for it: what has
-	// the same key takes the same connection, or a commit that was given up while it was on
-	// its way could come behind the next one and take the group back.
+	// classMember is for a group member's heartbeats and offset commits. Requests with the same key
+	// use the same connection. Otherwise, a commit that was abandoned in flight could arrive after
+	// the next commit and rewind the group's offsets.
 	classMember
-	// classShort is for what is answered as soon as it is done.
+	// classShort is for requests that do not block on the peer.
 	classShort
-	// classLong is for what may wait for others before it is answered: it has a
-	// connection to itself meanwhile.
+	// classLong is for requests that may block on the peer. Each has exclusive use of a connection.
 	classLong
 )
 
-// seed makes the hash of order keys; within a process all links agree.
+// seed seeds the hash of ordering keys. It is shared by all links in the process.
 var seed = maphash.MakeSeed()
 
-// memberKey returns the key of what a member tells its group: both their names.
+// memberKey returns the ordering key of a classMember request: a hash of the group and member IDs.
 func memberKey(req kmsg.Request) uint64 {
 	var h maphash.Hash
 	h.SetSeed(seed)
@@ -43,8 +42,8 @@ func memberKey(req kmsg.Request) uint64 {
 	return h.Sum64()
 }
 
-// orderKey returns the key of a Produce: its first topic, by the id if it has one, and
-// partition.
+// orderKey returns the ordering key of a Produce request: a hash of its first topic (by ID, if set)
+// and partition.
 func orderKey(req kmsg.Request) uint64 {
 	p, ok := req.(*kmsg.ProduceRequest)
 	if !ok || len(p.Topics) == 0 {
@@ -65,9 +64,8 @@ func orderKey(req kmsg.Request) uint64 {
 	return h.Sum64()
 }
 
-// patience is how long an answer may take: timeout, and on top of it what the peer may
-// wait by the request's own word, where it waits for others or for longer than
-// timeout.
+// responseTimeout returns how long to wait for a response. It adds the request's own wait time to
+// timeout if the request is in classLong or that wait time exceeds timeout.
 func patience(a *api, req kmsg.Request, timeout time.Duration) time.Duration {
 	millis := int32(0)
 	switch req := req.(type) {
@@ -88,9 +86,9 @@ func patience(a *api, req kmsg.Request, timeout time.Duration) time.Duration {
 }
 
 const (
-	// patienceMax bounds how long a request may ask for.
+	// requestWaitMax caps a request's own wait time.
 	patienceMax = 30 * time.Minute
-	// syncMillisMax is for a SyncGroup, which waits for the group's leader and does
-	// not say for how long.
+	// syncMillisMax is the wait time assumed for SyncGroup, which waits for the group leader but
+	// carries no timeout.
 	syncMillisMax = 5 * 60 * 1000
 )

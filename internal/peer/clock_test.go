@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// recordingClock is the system's clock, but for timers of less than a minute: these
-// fire at once. It remembers how long they were to be.
+// recordingClock is the system clock, except that timers shorter than a minute fire immediately. It
+// records the timers' durations.
 type recordingClock struct {
 	base.SystemClock
 	mu     sync.Mutex
@@ -26,7 +26,7 @@ func (c *recordingClock) NewTimer(d time.Duration) base.Timer {
 	return c.SystemClock.NewTimer(d)
 }
 
-// pauses is how long the timers were to be.
+// pauses returns the recorded durations.
 func (c *recordingClock) pauses() []time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,55 +11,51 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Config says how a Pool reaches peers. Zero values are the defaults; nothing can be
-// unlimited.
+// Config configures a Pool. Zero values select the defaults. No limit can be disabled.
 type Config struct {
-	// Dial connects to a host:port; nil is TCP. It must end when ctx does, and what it
-	// returns must have working deadlines.
+	// Dial connects to a host:port; nil means TCP. It must return when ctx is done, and the
+	// connection must support deadlines.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// TLS is asked for what each new connection uses; nil is plain text. Where that has
-	// no ServerName, the host of the address is verified. It is called by several
-	// goroutines at once, and what it returned must not change.
+	// TLS returns the TLS config for each new connection; nil means plaintext. If the config has no
+	// ServerName, the host of the address is verified. TLS is called concurrently, and a config
+	// must not be modified after it has been returned.
 	TLS func() (*tls.Config, error)
-	// Secret returns what the nodes of a cluster know and nobody else, by which they log in to
-	// listeners that want a login; nil or "" is none.
+	// Secret returns the cluster secret, with which nodes authenticate to listeners that require
+	// SASL. Nil or "" means that there is no secret.
 	Secret func() string
-	// ClientID is what the peer's listener calls this one (client.id).
+	// ClientID identifies this node to the peer's listener (client.id).
 	ClientID string
-	// Timeout bounds writing a request and waiting for its answer, on top of what a
-	// Fetch, JoinGroup or SyncGroup lets the peer wait (request.timeout.ms). A
-	// connection that is slower is closed. Default 30 s.
+	// Timeout limits writing a request and waiting for its response, in addition to the wait time
+	// of a Fetch, JoinGroup or SyncGroup (request.timeout.ms). A connection that exceeds it is
+	// closed. Default 30 s.
 	Timeout time.Duration
-	// ConnectTimeout bounds making a connection, until the peer told which versions
-	// it serves (socket.connection.setup.timeout.ms). Default 5 s.
+	// ConnectTimeout limits connection setup, including version negotiation
+	// (socket.connection.setup.timeout.ms). Default 5 s.
 	ConnectTimeout time.Duration
-	// MaxInFlight bounds the requests of a connection that wait to be sent or
-	// answered; more wait in line with their callers. Default 128.
+	// MaxInFlight limits the queued and in-flight requests per connection. Further callers block.
+	// Default 128.
 	MaxInFlight int
-	// MaxResponseBytes bounds an answer. It must be more than what is asked for in
-	// a Fetch by the size of the largest batch. Default 64 MiB.
+	// MaxResponseBytes limits the size of a response. It must exceed the size requested in a Fetch
+	// by the size of the largest batch. Default 64 MiB.
 	MaxResponseBytes int
-	// ConnsPerPeer is how many connections share the Produces to a peer, and as
-	// many again the other short requests. A listener stores up to Limits.InFlight
-	// Produces of a connection at a time, and does others one by one. Default 4.
+	// ConnsPerPeer is the number of connections per peer for each of Produce requests, group member
+	// requests and other short requests. On each connection, a listener handles up to
+	// Limits.InFlight Produce requests concurrently, and other requests one at a time. Default 4.
 	ConnsPerPeer int
-	// LongConnsPerPeer bounds the requests to a peer that wait there (Fetch,
-	// JoinGroup, SyncGroup): each has a connection to itself. More wait in line
-	// with their callers. Default 32.
+	// LongConnsPerPeer limits the concurrent requests that may block on a peer (Fetch, JoinGroup,
+	// SyncGroup), each of which has its own connection. Further callers block. Default 32.
 	LongConnsPerPeer int
-	// IdleTimeout is after how long without a request a connection is closed
-	// (connections.max.idle.ms). It must be less than the listener's. Default
-	// 5 minutes.
+	// IdleTimeout is how long an unused connection stays open (connections.max.idle.ms). It must be
+	// less than the listener's idle timeout. Default 5 minutes.
 	IdleTimeout time.Duration
-	// BackoffMin and BackoffMax are the pauses before a second attempt to connect
-	// and before a late one (reconnect.backoff.ms, reconnect.backoff.max.ms). They
-	// double from one to the other, each with up to a fifth added or taken at random.
-	// Defaults 20 ms and 1 s.
+	// BackoffMin and BackoffMax are the initial and maximum delay between connection attempts
+	// (reconnect.backoff.ms, reconnect.backoff.max.ms). The delay doubles with each failure, and
+	// has up to 20% jitter in either direction. Defaults 20 ms and 1 s.
 	BackoffMin, BackoffMax time.Duration
-	// Clock times pauses and idleness; nil is the system's. Deadlines of reading and
-	// writing are always the system's.
+	// Clock drives backoff and idle timeouts; nil means the system clock. Read and write deadlines
+	// always use the system clock.
 	Clock base.Clock
-	// Logger receives diagnostics; nil means none.
+	// Logger receives diagnostics; nil disables logging.
 	Logger *slog.Logger
 }
 
@@ -96,13 +92,13 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// ConfigError names a field of Config that breaks its rule.
+// ConfigError reports an invalid Config field.
 type ConfigError struct{ Field, Rule string }
 
-// Error tells the field and the rule.
+// Error returns the field and the rule that it violates.
 func (e *ConfigError) Error() string { return fmt.Sprintf("peer: Config.%s %s", e.Field, e.Rule) }
 
-// validate is for a config with its defaults.
+// validate checks a config to which the defaults have been applied.
 func (c *Config) validate() error {
 	switch {
 	case c.Timeout < 0:

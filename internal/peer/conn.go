@@ -10,48 +10,47 @@ import (
 )
 
 const (
-	// chunkBytes is how much is collected for one write, but for a first request
-	// that is larger.
+	// chunkBytes is the target size of one write. A large request may exceed it.
 	chunkBytes = 256 << 10
-	// chunkBytesKept is up to where the memory of a write is used again.
+	// chunkBytesKept is the largest write buffer that is reused.
 	chunkBytesKept = 4 << 20
-	// readBufferBytes is how much is read at a time of small answers.
+	// readBufferBytes is the size of the read buffer, which serves small responses.
 	readBufferBytes = 16 << 10
 )
 
-// errIdle is why a connection ends that has nothing to do.
+// errIdle is the reason for closing an idle connection.
 var errIdle = errors.New("idle")
 
-// conn is a connection that is ready for requests. Its link's goroutine writes, another
-// reads. Answers come in the order of the requests.
+// conn is an established connection. The link's goroutine writes requests, and a second goroutine
+// reads responses, which arrive in request order.
 type conn struct {
 	link   *link
 	addr   string
-	raw    net.Conn // what ends it
+	raw    net.Conn // closed to end the connection
 	net    net.Conn // raw, or TLS over it
 	in     *bufio.Reader
 	served map[int16]versions
 
-	chunk   []byte    // the writer's
-	lastUse time.Time // the writer's, by Config.Clock
+	chunk   []byte    // owned by the writer
+	lastUse time.Time // owned by the writer; from Config.Clock
 
 	dead chan struct{} // closed by endLocked
 
 	// Guarded by link.mu:
-	err         error   // why it ended; set once
-	sent        []*Call // and not answered, oldest first
-	correlation int32   // of the oldest in sent; the others follow
-	answered    bool    // at least once
+	err         error   // why the connection ended; set once
+	sent        []*Call // awaiting a response, oldest first
+	correlation int32   // correlation ID of sent[0]; the rest are consecutive
+	answered    bool    // at least one response was received
 }
 
-// endLocked ends the connection: reading and writing fail from now on.
+// endLocked closes the connection, which makes all reads and writes fail.
 func (c *conn) endLocked(err error) {
 	if c.err != nil {
 		return
 	}
 	c.err = err
 	close(c.dead)
-	_ = c.raw.Close() // what matters is that it is no longer used
+	_ = c.raw.Close() // the connection is discarded either way
 }
 
 func (c *conn) end(err error) {
@@ -60,7 +59,7 @@ func (c *conn) end(err error) {
 	c.endLocked(err)
 }
 
-// write sends what comes into line until the connection ends.
+// write sends queued requests until the connection ends.
 func (c *conn) write() {
 	cfg := &c.link.node.pool.cfg
 	idle := cfg.Clock.NewTimer(cfg.IdleTimeout)
@@ -73,7 +72,7 @@ func (c *conn) write() {
 			}
 			if _, err := c.net.Write(c.chunk); err != nil {
 				if errors.Is(err, os.ErrDeadlineExceeded) {
-					err = fmt.Errorf("%w: the peer does not read", ErrTimeout)
+					err = fmt.Errorf("%w: write blocked because the peer is not reading", ErrTimeout)
 				}
 				c.end(err)
 				return
@@ -93,8 +92,8 @@ func (c *conn) write() {
 	}
 }
 
-// idle ends the connection if it had nothing to do for limit, and else returns when
-// that may be so.
+// idle closes the connection if it has been unused for limit. It returns the time until the next
+// check.
 func (c *conn) idle(now time.Time, limit time.Duration) time.Duration {
 	c.link.mu.Lock()
 	defer c.link.mu.Unlock()
@@ -108,8 +107,7 @@ func (c *conn) idle(now time.Time, limit time.Duration) time.Duration {
 	return limit
 }
 
-// collect encodes requests from the line as the next chunk. It reports whether there
-// are any.
+// collect encodes queued requests into the next chunk, and reports whether there were any.
 func (c *conn) collect() bool {
 	l := c.link
 	c.chunk = c.chunk[:0]
@@ -135,7 +133,7 @@ func (c *conn) collect() bool {
 		call.req.SetVersion(version)
 		c.chunk = appendRequest(c.chunk, call.req, c.correlation+int32(len(c.sent)), l.node.pool.cfg.ClientID)
 		call.deadline = now.Add(patience(call.api, call.req, l.node.pool.cfg.Timeout))
-		call.req = nil // from now on it is the caller's again
+		call.req = nil // the caller owns the request again
 		if len(c.sent) == 0 {
 			c.await(call.deadline)
 		}
@@ -152,14 +150,14 @@ func (c *conn) collect() bool {
 	return len(c.chunk) > 0
 }
 
-// await sets until when the next byte of an answer has to be there; zero is for ever.
+// await sets the deadline for the next byte of a response. The zero time means no deadline.
 func (c *conn) await(deadline time.Time) {
 	if err := c.net.SetReadDeadline(deadline); err != nil {
 		c.endLocked(err)
 	}
 }
 
-// read takes the answers until the connection ends, and then ends it.
+// read reads responses until an error occurs, and then closes the connection.
 func (c *conn) read() {
 	for {
 		if err := c.readAnswer(); err != nil {
@@ -169,7 +167,7 @@ func (c *conn) read() {
 	}
 }
 
-// readAnswer takes one answer.
+// readResponse reads one response and completes its call.
 func (c *conn) readAnswer() error {
 	if _, err := c.in.Peek(1); err != nil {
 		return c.readError(err)
@@ -177,7 +175,7 @@ func (c *conn) readAnswer() error {
 	c.link.mu.Lock()
 	if len(c.sent) == 0 {
 		c.link.mu.Unlock()
-		return fmt.Errorf("%w: bytes that are no answer", ErrMalformed)
+		return fmt.Errorf("%w: unsolicited data", ErrMalformed)
 	}
 	call, correlation := c.sent[0], c.correlation
 	c.link.mu.Unlock()
@@ -197,7 +195,7 @@ func (c *conn) readAnswer() error {
 	c.answered = true
 	var due time.Time
 	if len(c.sent) > 0 {
-		// What was answered may have held up the next.
+		// The previous request may have delayed the next one on the peer.
 		due = time.Now().Add(c.link.node.pool.cfg.Timeout)
 		if next := c.sent[0].deadline; next.After(due) {
 			due = next
@@ -209,7 +207,7 @@ func (c *conn) readAnswer() error {
 	return nil
 }
 
-// readError makes the end of a deadline ErrTimeout.
+// readError converts an exceeded deadline to ErrTimeout.
 func (c *conn) readError(err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return ErrTimeout

@@ -8,14 +8,13 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// ConsumerGroup is a group of KIP-848 as its coordinator describes it.
+// ConsumerGroup is a coordinator's description of a KIP-848 group.
 type ConsumerGroup struct {
 	kmsg.ConsumerGroupDescribeResponseGroup
 	Err error // an *Error
 }
 
-// ConsumerGroupDescribe asks a coordinator about groups of KIP-848. The results are in the
-// order of the question.
+// ConsumerGroupDescribe describes KIP-848 groups. The results are in the order of groups.
 func (p *Pool) ConsumerGroupDescribe(ctx context.Context, id base.NodeID, groups ...string) ([]ConsumerGroup, error) {
 	req := kmsg.NewPtrConsumerGroupDescribeRequest()
 	req.Groups = groups

@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// ConsumerGroupHeartbeat is a member's word to its coordinator (KIP-848). The error is an
-// *Error, or one of Wait's.
+// ConsumerGroupHeartbeat sends a member's heartbeat to its coordinator (KIP-848). The error is an
+// *Error or an error from Call.Wait.
 func (p *Pool) ConsumerGroupHeartbeat(ctx context.Context, id base.NodeID, req *kmsg.ConsumerGroupHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
 	group := req.Group
 	answer, err := p.Do(ctx, id, req)

@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// DeleteGroups removes groups without members. The results are an *Error or nil for each
-// group, in the order of the question.
+// DeleteGroups deletes empty groups. It returns an *Error or nil for each group, in the order of
+// groups.
 func (p *Pool) DeleteGroups(ctx context.Context, id base.NodeID, groups ...string) ([]error, error) {
 	req := kmsg.NewPtrDeleteGroupsRequest()
 	req.Groups = groups

@@ -8,9 +8,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// DeleteRecords asks a partition's leader to move the log start to before, -1 being the
-// high watermark, and returns where it is then. The error is an *Error, or one of
-// Wait's; the call may be repeated.
+// DeleteRecords asks a partition's leader to advance the log start offset to before, or to the high
+// watermark if before is -1, and returns the new log start offset. It is safe to retry. The error
+// is an *Error or an error from Call.Wait.
 func (p *Pool) DeleteRecords(ctx context.Context, id base.NodeID, tp TopicPartition, before base.Offset) (base.Offset, error) {
 	index, err := indexTopics(1, func(int) *TopicPartition { return &tp })
 	if err != nil {

@@ -8,14 +8,14 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// ClassicGroup is a group of the classic protocol as its coordinator describes it.
+// ClassicGroup is a coordinator's description of a group that uses the classic protocol.
 type ClassicGroup struct {
 	kmsg.DescribeGroupsResponseGroup
 	Err error // an *Error
 }
 
-// DescribeGroups asks a coordinator about groups of the classic protocol. The results are
-// in the order of the question.
+// DescribeGroups describes groups that use the classic protocol. The results are in the order of
+// groups.
 func (p *Pool) DescribeGroups(ctx context.Context, id base.NodeID, groups ...string) ([]ClassicGroup, error) {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = groups

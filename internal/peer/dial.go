@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// dial makes a connection and asks which versions there are.
+// dial connects to addr. If login is set, it also negotiates API versions and authenticates.
 func dial(ctx context.Context, l *link, addr string, login bool) (*conn, error) {
 	cfg := &l.node.pool.cfg
 	ctx, cancel := context.WithTimeoutCause(ctx, cfg.ConnectTimeout, ErrConnectTimeout)
@@ -30,23 +30,24 @@ func dial(ctx context.Context, l *link, addr string, login bool) (*conn, error) 
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		_ = raw.Close() // a second time it fails
+		_ = raw.Close() // may already be closed
 		return nil, err
 	}
 	return c, nil
 }
 
-// Dial returns a connection to where a peer listens. With login nothing has to be shown on it any more;
-// without, nothing but a certificate was. It is the caller's, who closes it.
+// Dial returns a connection to a peer's listener, which the caller must close. If login is set, the
+// connection is already authenticated. Otherwise only the TLS handshake, if any, has been
+// performed.
 func (p *Pool) Dial(ctx context.Context, addr string, login bool) (net.Conn, error) {
 	c, err := dial(ctx, &link{node: &node{pool: p}}, addr, login)
 	if err != nil {
 		return nil, err
 	}
-	return c.net, nil // nobody sends what was not asked for: nothing is left in c.in
+	return c.net, nil // the peer sends nothing unsolicited, so c.in is empty
 }
 
-// dialError tells why connecting failed: ctx's cause if that is it.
+// dialError wraps the error of a connection setup step, preferring the cause of ctx if it is done.
 func dialError(ctx context.Context, doing string, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
@@ -54,14 +55,14 @@ func dialError(ctx context.Context, doing string, err error) error {
 	return fmt.Errorf("%s: %w", doing, err)
 }
 
-// prepare does what comes before the first request, without login no more than TLS. When ctx ends raw is
-// closed.
+// prepare performs the TLS handshake and, if login is set, version negotiation and authentication.
+// The caller closes raw when ctx is done.
 func (c *conn) prepare(ctx context.Context, login bool) error {
 	cfg := &c.link.node.pool.cfg
 	if cfg.TLS != nil {
 		t, err := cfg.TLS()
 		if err != nil {
-			return dialError(ctx, "the TLS configuration", err)
+			return dialError(ctx, "loading TLS config", err)
 		}
 		if t.ServerName == "" {
 			host, _, err := net.SplitHostPort(c.addr)
@@ -73,7 +74,7 @@ func (c *conn) prepare(ctx context.Context, login bool) error {
 		}
 		client := tls.Client(c.raw, t)
 		if err := client.HandshakeContext(ctx); err != nil {
-			return dialError(ctx, "the TLS handshake", err)
+			return dialError(ctx, "TLS handshake", err)
 		}
 		c.net = client
 	}
@@ -82,22 +83,22 @@ func (c *conn) prepare(ctx context.Context, login bool) error {
 	}
 	c.in = bufio.NewReaderSize(c.net, readBufferBytes)
 	if err := c.negotiate(); err != nil {
-		return dialError(ctx, "asking which versions are served", err)
+		return dialError(ctx, "negotiating API versions", err)
 	}
 	if err := c.login(); err != nil {
-		return dialError(ctx, "logging in", err)
+		return dialError(ctx, "authenticating", err)
 	}
-	return c.net.SetReadDeadline(time.Time{}) // of readFrame
+	return c.net.SetReadDeadline(time.Time{}) // clear the deadline set by readFrame
 }
 
-// notServed is for an API that is not there.
+// notServed is the version range of an unsupported API.
 var notServed = versions{-1, -1}
 
-// versions are some of an API: from lo to hi, both included.
+// versions is an inclusive range of API versions.
 type versions struct{ lo, hi int16 }
 
-// negotiate asks for the versions that the peer serves, in version 0, in which
-// everybody answers. It ends at the latest when raw is closed.
+// negotiate requests the peer's supported versions with ApiVersions v0, which every peer supports.
+// Closing raw interrupts it.
 func (c *conn) negotiate() error {
 	answer, err := c.exchange(kmsg.NewPtrApiVersionsRequest())
 	if err != nil {
@@ -116,19 +117,19 @@ func (c *conn) negotiate() error {
 	return nil
 }
 
-// refused is the error for a code that a request before the first of a Call was answered with.
+// setupError returns the error for an error code received during connection setup.
 func (c *conn) refused(api kmsg.Key, code int16) error {
 	return &Error{Code: code, API: api, Node: c.link.node.id, Partition: -1, LeaderEpoch: -1}
 }
 
-// exchange sends a request, alone, and waits for its answer.
+// exchange sends a single request, without pipelining, and waits for its response.
 func (c *conn) exchange(req kmsg.Request) (kmsg.Response, error) {
 	if _, err := c.net.Write(appendRequest(nil, req, 0, c.link.node.pool.cfg.ClientID)); err != nil {
 		return nil, err
 	}
 	body, err := c.readFrame(0, negotiationBytesMax)
 	switch {
-	case errors.Is(err, ErrResponseTooLarge): // nobody's limit: this is another protocol
+	case errors.Is(err, ErrResponseTooLarge): // not a configured limit: the peer speaks another protocol
 		return nil, fmt.Errorf("%w: %v", ErrMalformed, err)
 	case err != nil:
 		return nil, c.readError(err)

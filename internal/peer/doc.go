@@ -1,42 +1,40 @@
-// Package peer sends requests to other nodes of a cluster, over Kafka's protocol and
-// to the address that their clients use: one protocol, one set of certificates.
+// Package peer sends requests to other nodes of a cluster. It uses the Kafka protocol and the
+// nodes' client addresses, so that nodes and clients share one protocol and one set of
+// certificates.
 //
-// # Nouns
+// # Concepts
 //
-// A [Pool] knows where nodes are and holds the connections to them. A [Call] is a
-// request that was started. The methods of Pool that are named after an API of Kafka
-// make a request of plain values and errors of the codes in the answer; Do sends any
-// request of package kmsg.
+// A [Pool] holds the addresses of the nodes and the connections to them. A [Call] is a request that
+// has been started. The Pool methods that are named after Kafka APIs build a request from plain
+// values, and convert the error codes in the response to errors. Do sends any supported kmsg
+// request.
 //
 // # Guarantees
 //
-//   - Requests of a connection are pipelined: each is sent without waiting for the
-//     answers to those before. Produces to one partition take one connection, in the
-//     order of their starts, and so do the heartbeats and commits of one member of a
-//     group; other short requests have connections beside these. A request that may wait
-//     at the peer (Fetch, JoinGroup, SyncGroup) has one to itself meanwhile, so that it
-//     holds up no others.
-//   - A connection is made when there is a request for it, with a pause that doubles
-//     after each attempt that failed. Requests that wait for an attempt fail with it;
-//     those that come later wait for the next. An idle one is closed.
-//   - The versions that a peer serves are asked for on each connection. A request goes
-//     out in the highest that both sides have, so that nodes of several versions of
-//     leat work together while a cluster is upgraded.
-//   - A request is not sent again. An error says whether it may have been carried out
-//     ([Sent]), and each has Retriable() bool where that may help.
-//   - What a peer sends is bounded before it is allocated: an answer by
-//     Config.MaxResponseBytes, its memory grows as its bytes arrive, and its counts
-//     are checked before it is decoded. An answer that is not Kafka's protocol, not
-//     in order or too late ends the connection.
-//   - Every wait ends with the caller's context or with Close.
+//   - Requests on a connection are pipelined. Produce requests for a partition share one connection
+//     and are sent in the order in which they were started, as are the heartbeats and commits of a
+//     group member. Other short requests use separate connections. A request that may block on the
+//     peer (Fetch, JoinGroup, SyncGroup) has exclusive use of a connection, so that it delays no
+//     other request.
+//   - Connections are opened on demand, with exponential backoff, and closed when idle. Requests
+//     that are waiting for a connection attempt fail if it fails. Later requests wait for the next
+//     attempt.
+//   - API versions are negotiated on each connection. A request uses the highest version that both
+//     sides support, so that different releases of leat interoperate during a rolling upgrade.
+//   - Requests are never retried. [Sent] reports whether a failed request may have been executed,
+//     and errors for which a retry may help have a Retriable() bool method.
+//   - Memory for responses is bounded. A response is limited to Config.MaxResponseBytes, its buffer
+//     grows only as bytes arrive, and its counts are validated before decoding. A malformed,
+//     out-of-order or late response closes the connection.
+//   - Every blocking call returns when its context is done or the Pool is closed.
 //
 // # Caveats
 //
-// A connection on which some request is not answered fails all that are in line on it.
-// Whether the node at an address is the one that is meant is for TLS to say.
+// If one request on a connection gets no response, all requests queued on that connection fail.
+// Only TLS verifies that the node at an address is the intended node.
 //
-// # Bytes
+// # Buffer ownership
 //
-// A request and its batches are read until Wait returned; a call whose Wait was ended
-// by its context has read them. The answer belongs to the caller.
+// A request and its batches may be read until Wait returns. They are not read afterwards, even if
+// Wait returned because its context was done. The caller owns the response.
 package peer

@@ -12,133 +12,128 @@ import (
 )
 
 var (
-	// ErrClosed is returned by a Pool that is closed.
-	ErrClosed = errors.New("peer: the pool is closed")
-	// ErrNoAddress is why a request to a node whose address is not known fails.
-	ErrNoAddress = errors.New("no address of the node is known")
-	// ErrAddressChanged is why the requests under way to a node's former address
-	// fail.
-	ErrAddressChanged = errors.New("the node's address changed")
-	// ErrTimeout is why a request fails that was not answered in time.
-	ErrTimeout = errors.New("no answer within Config.Timeout")
-	// ErrConnectTimeout is why a request fails for which no connection was made in
-	// time.
+	// ErrClosed is returned by a closed Pool.
+	ErrClosed = errors.New("peer: pool closed")
+	// ErrNoAddress means that the Pool has no address for the node.
+	ErrNoAddress = errors.New("node address unknown")
+	// ErrAddressChanged fails requests that are in flight to a node's previous address.
+	ErrAddressChanged = errors.New("node address changed")
+	// ErrTimeout means that no response arrived in time.
+	ErrTimeout = errors.New("no response within Config.Timeout")
+	// ErrConnectTimeout means that no connection was established in time.
 	ErrConnectTimeout = errors.New("no connection within Config.ConnectTimeout")
-	// ErrDisconnected is why the requests under way to a node fail when Disconnect is
-	// called.
-	ErrDisconnected = errors.New("disconnected, as the node is known to be gone")
-	// ErrMalformed is why a request fails whose answer is not Kafka's protocol.
+	// ErrDisconnected fails the pending requests to a node when Disconnect is called.
+	ErrDisconnected = errors.New("disconnected because the node is known to be down")
+	// ErrMalformed means that a response violates the Kafka protocol.
 	ErrMalformed = wire.ErrMalformed
-	// ErrResponseTooLarge is why a request fails whose answer is longer than
-	// Config.MaxResponseBytes.
-	ErrResponseTooLarge = errors.New("the answer is too large")
-	// ErrUnknownAPI is returned for a request that peers are not asked.
-	ErrUnknownAPI = errors.New("peer: not an API that peers are asked")
-	// ErrInvalidRequest is returned for a call whose arguments cannot be asked.
+	// ErrResponseTooLarge means that a response exceeds Config.MaxResponseBytes.
+	ErrResponseTooLarge = errors.New("response too large")
+	// ErrUnknownAPI is returned for a request whose API cannot be sent to peers.
+	ErrUnknownAPI = errors.New("peer: unsupported API")
+	// ErrInvalidRequest is returned for a call with invalid arguments.
 	ErrInvalidRequest = errors.New("peer: invalid request")
 
-	// errAbandoned is why a connection is closed whose request nobody waits for
-	// any more, as another needs its place.
-	errAbandoned = errors.New("nobody waits for the answer any more")
+	// errAbandoned is the reason for closing a connection whose caller has stopped waiting, when
+	// another request needs its slot.
+	errAbandoned = errors.New("request abandoned by its caller")
 )
 
-// UnreachableError says that a request has no answer because of the connection. It is
-// returned by the call and means nothing for later ones.
+// UnreachableError reports that a request got no response because of a connection failure. It
+// implies nothing about later requests.
 type UnreachableError struct {
 	Node base.NodeID
-	Addr string // as of when it failed; empty if none is known
+	Addr string // at the time of the failure; empty if unknown
 	API  kmsg.Key
-	// Sent says that the peer may have received the request: what it did is not
-	// known. Without it the peer did nothing.
+	// Sent is true if the peer may have received the request, so that the outcome is unknown. If it
+	// is false, the peer did not execute the request.
 	Sent bool
 	Err  error
 }
 
-// Error tells which node, and what is known of the outcome.
+// Error describes the node, the cause and what is known of the outcome.
 func (e *UnreachableError) Error() string {
-	outcome := "the request was not sent"
+	outcome := "request not sent"
 	if e.Sent {
-		outcome = "the outcome is not known"
+		outcome = "outcome unknown"
 	}
 	return fmt.Sprintf("peer: %s to node %d at %q: %v (%s)", e.API.Name(), e.Node, e.Addr, e.Err, outcome)
 }
 
-// Unwrap returns the reason.
+// Unwrap returns the cause.
 func (e *UnreachableError) Unwrap() error { return e.Err }
 
-// Retriable reports whether the same request may fare better later, or at another
-// node. With Sent it may be done twice then, unless the peer knows retries.
+// Retriable reports whether the request may succeed later or on another node. If Sent is true, a
+// retry may execute it twice, unless the peer deduplicates it.
 func (e *UnreachableError) Retriable() bool {
 	return !errors.Is(e.Err, ErrClosed) && !errors.Is(e.Err, ErrResponseTooLarge)
 }
 
-// InterruptedError says that the caller's context ended before the answer was there.
+// InterruptedError reports that the caller's context was done before the response arrived.
 type InterruptedError struct {
 	Node base.NodeID
 	API  kmsg.Key
-	// Sent says that the peer may have received the request. Without it the peer did
-	// nothing and never will.
+	// Sent is true if the peer may have received the request. If it is false, the request was not
+	// sent and never will be.
 	Sent bool
 	Err  error // the context's cause
 }
 
-// Error tells which request, and what is known of the outcome.
+// Error describes the request and what is known of the outcome.
 func (e *InterruptedError) Error() string {
-	outcome := "the request was not sent"
+	outcome := "request not sent"
 	if e.Sent {
-		outcome = "the outcome is not known"
+		outcome = "outcome unknown"
 	}
-	return fmt.Sprintf("peer: waiting for the answer to %s from node %d: %v (%s)", e.API.Name(), e.Node, e.Err, outcome)
+	return fmt.Sprintf("peer: waiting for %s response from node %d: %v (%s)", e.API.Name(), e.Node, e.Err, outcome)
 }
 
 // Unwrap returns the context's cause.
 func (e *InterruptedError) Unwrap() error { return e.Err }
 
-// VersionError says that a peer and this node have no version of an API in common
-// that says what the request means. Nothing was sent.
+// VersionError reports that this node and the peer share no API version that can express the
+// request. The request was not sent.
 type VersionError struct {
 	Node base.NodeID
 	API  kmsg.Key
-	// Min and Max are what this node could send.
+	// Min and Max are the versions that this node can send.
 	Min, Max int16
-	// PeerMin and PeerMax are what the peer serves; -1 if it does not serve the API.
+	// PeerMin and PeerMax are the versions that the peer supports, or -1 if it does not support the
+	// API.
 	PeerMin, PeerMax int16
 }
 
-// Error tells both ranges and which side to upgrade.
+// Error describes both version ranges and which side to upgrade.
 func (e *VersionError) Error() string {
 	side := "upgrade that node"
 	if e.PeerMin > e.Max {
 		side = "upgrade this node"
 	}
-	served := fmt.Sprintf("it serves %d to %d", e.PeerMin, e.PeerMax)
+	served := fmt.Sprintf("the peer supports %d to %d", e.PeerMin, e.PeerMax)
 	if e.PeerMax < 0 {
-		served = "it does not serve it"
+		served = "the peer does not support the API"
 	}
-	return fmt.Sprintf("peer: node %d: %s is needed in version %d to %d, %s: %s", e.Node, e.API.Name(), e.Min, e.Max, served, side)
+	return fmt.Sprintf("peer: node %d: %s requires version %d to %d, but %s: %s", e.Node, e.API.Name(), e.Min, e.Max, served, side)
 }
 
-// Error is an error code that a peer answered.
+// Error is an error code in a peer's response.
 type Error struct {
-	Code int16 // Kafka's
+	Code int16 // Kafka error code
 	API  kmsg.Key
-	Node base.NodeID // who answered
-	// Topic and Partition are what it is about; Topic is empty and Partition -1
-	// where it is about the whole request. A topic that was named by its id alone is
-	// here as the id's hexadecimal digits.
+	Node base.NodeID // the node that responded
+	// Topic and Partition identify the affected partition. They are "" and -1 if the error applies
+	// to the whole request. If the request had only a topic ID, Topic is the ID in hexadecimal.
 	Topic     string
 	Partition int32
-	// Group is the group it is about, if any.
+	// Group is the affected group, if any.
 	Group   string
-	Message string // the peer's words, if it sent any
-	// Leader and LeaderEpoch are the leader that the peer knows of, with
-	// NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH (KIP-951); 0 and -1 if it told
-	// none.
+	Message string // the peer's error message, if any
+	// Leader and LeaderEpoch are the current leader, as reported with NOT_LEADER_OR_FOLLOWER and
+	// FENCED_LEADER_EPOCH (KIP-951). They are 0 and -1 if the peer reported none.
 	Leader      base.NodeID
 	LeaderEpoch base.LeaderEpoch
 }
 
-// Error tells what it is about, the code's name and the peer's words.
+// Error describes the affected resource, the error code and the peer's message.
 func (e *Error) Error() string {
 	about := ""
 	switch {
@@ -159,16 +154,16 @@ func (e *Error) Error() string {
 	return s
 }
 
-// Unwrap returns kerr's error for the code; for a code that it does not know,
-// UNKNOWN_SERVER_ERROR.
+// Unwrap returns the kerr error for the code, or UNKNOWN_SERVER_ERROR if kerr does not know the
+// code.
 func (e *Error) Unwrap() error { return kerr.ErrorForCode(e.Code) }
 
-// Retriable reports what Kafka says about the code.
+// Retriable reports whether Kafka defines the code as retriable.
 func (e *Error) Retriable() bool { return kerr.IsRetriable(e.Unwrap()) }
 
-// Sent reports whether the request of a failed call may have been carried out
-// nevertheless: its connection broke or its caller went away after it was sent. An
-// answer with an error code is not that.
+// Sent reports whether a failed request may have been executed anyway, because its connection broke
+// or its caller stopped waiting after it was sent. It returns false for a response with an error
+// code.
 func Sent(err error) bool {
 	if u, ok := errors.AsType[*UnreachableError](err); ok {
 		return u.Sent

@@ -14,11 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// fakePeer is a listener whose answers a test decides on.
+// fakePeer is a listener whose responses the test controls.
 type fakePeer struct {
 	t      testing.TB
 	ln     net.Listener
-	serve  func(c *fakeConn) // on a goroutine of each connection; it is closed afterwards
+	serve  func(c *fakeConn) // runs on a goroutine per connection, which is closed afterwards
 	closed chan struct{}
 	wg     sync.WaitGroup
 
@@ -27,7 +27,8 @@ type fakePeer struct {
 	made  int
 }
 
-// newFake serves until the test ends; serve nil answers all requests.
+// newFake starts a fake that serves until the test ends. If serve is nil, it responds to every
+// request.
 func newFake(t testing.TB, serve func(c *fakeConn)) *fakePeer {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -71,7 +72,7 @@ func (f *fakePeer) breakAll() {
 	f.conns = nil
 }
 
-// connections is how many were made so far.
+// connections returns the number of connections accepted so far.
 func (f *fakePeer) connections() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -90,7 +91,7 @@ func (f *fakePeer) close() {
 	f.wg.Wait()
 }
 
-// fakeVersions is what a fake says that it serves.
+// fakeVersions lists the API versions that a fake advertises.
 var fakeVersions = [][3]int16{{0, 0, 13}, {1, 4, 18}, {2, 1, 10}, {3, 0, 13}, {8, 2, 10}, {9, 1, 10}, {10, 0, 6}, {11, 0, 9}, {12, 0, 4},
 	{13, 0, 5}, {14, 0, 5}, {15, 0, 6}, {16, 0, 5}, {18, 0, 4}, {21, 0, 2}, {23, 2, 4}, {42, 0, 2}, {47, 0, 0}, {68, 0, 1}, {69, 0, 1}}
 
@@ -98,18 +99,18 @@ var fakeVersions = [][3]int16{{0, 0, 13}, {1, 4, 18}, {2, 1, 10}, {3, 0, 13}, {8
 type fakeConn struct {
 	net.Conn
 	fake     *fakePeer
-	number   int // of the fake's connections
+	number   int // index among the fake's connections
 	versions [][3]int16
 }
 
-// fakeRequest is a request that came.
+// fakeRequest is a received request.
 type fakeRequest struct {
 	kmsg.Request
 	correlation int32
 	clientID    string
 }
 
-// next reads a request; false at the end.
+// next reads a request. It returns false when the connection has ended.
 func (c *fakeConn) next() (fakeRequest, bool) {
 	var size [4]byte
 	if _, err := io.ReadFull(c, size[:]); err != nil {
@@ -135,10 +136,10 @@ func (c *fakeConn) next() (fakeRequest, bool) {
 	return r, true
 }
 
-// answer is the frame of the answer to r that says that all went well.
+// okFrame returns the frame of a successful response to r.
 func (c *fakeConn) answer(r fakeRequest) []byte { return frameOf(r, c.response(r)) }
 
-// frameOf is the frame of an answer to r.
+// frameOf returns the frame of a response to r.
 func frameOf(r fakeRequest, resp kmsg.Response) []byte {
 	resp.SetVersion(r.GetVersion())
 	b := binary.BigEndian.AppendUint32([]byte{0, 0, 0, 0}, uint32(r.correlation))
@@ -185,19 +186,19 @@ func (c *fakeConn) response(r fakeRequest) kmsg.Response {
 	return resp
 }
 
-// send writes a frame; false if the other side is gone.
+// send writes a frame. It returns false if the client has disconnected.
 func (c *fakeConn) send(frame []byte) bool {
 	_, err := c.Write(frame)
 	return err == nil
 }
 
-// negotiate answers the first request.
+// negotiate responds to the initial ApiVersions request.
 func (c *fakeConn) negotiate() bool {
 	r, ok := c.next()
 	return ok && c.send(c.answer(r))
 }
 
-// answerAll answers every request.
+// respondAll responds to every request.
 func (c *fakeConn) answerAll() {
 	for {
 		r, ok := c.next()
@@ -207,14 +208,14 @@ func (c *fakeConn) answerAll() {
 	}
 }
 
-// drain reads until the other side is gone.
+// drain reads until the client disconnects.
 func (c *fakeConn) drain() {
 	if _, err := io.Copy(io.Discard, c); err != nil && !errors.Is(err, net.ErrClosed) && !bytes.Contains([]byte(err.Error()), []byte("reset")) {
 		c.fake.t.Errorf("draining: %v", err)
 	}
 }
 
-// answerFast answers Produces with little work, for measurements.
+// respondFast responds to Produce requests with minimal overhead, for benchmarks.
 func (c *fakeConn) answerFast() {
 	if !c.negotiate() {
 		return

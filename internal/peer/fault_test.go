@@ -25,7 +25,7 @@ func produce(t testing.TB, ctx context.Context, p *peer.Pool) error {
 	return err
 }
 
-// unreachable requires that err says so.
+// unreachable asserts that err is an *UnreachableError with the given Sent.
 func unreachable(t testing.TB, err error, sent bool) *peer.UnreachableError {
 	t.Helper()
 	var u *peer.UnreachableError
@@ -36,8 +36,8 @@ func unreachable(t testing.TB, err error, sent bool) *peer.UnreachableError {
 	return u
 }
 
-// A connection that breaks after any byte fails what is on it, says whether it was
-// sent, and the next is made.
+// A connection that breaks after any byte fails its requests, reports whether they were sent, and
+// is replaced.
 func TestBrokenAtEveryByte(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -63,7 +63,7 @@ func TestBrokenAtEveryByte(t *testing.T) {
 					return
 				}
 				room -= len(frame)
-				left.Store(sent.Load()) // the whole answer is about to leave
+				left.Store(sent.Load()) // the whole response is about to be sent
 				c.send(frame)
 			}
 		})
@@ -83,18 +83,17 @@ func TestBrokenAtEveryByte(t *testing.T) {
 	}
 }
 
-// What a peer sends that it should not ends the connection, and nothing is allocated
-// for it.
-func TestBadAnswers(t *testing.T) { // not parallel: it measures what is allocated
+// An invalid response closes the connection, and its declared sizes are not allocated.
+func TestBadAnswers(t *testing.T) { // not parallel: measures allocations
 	frame := func(size, correlation uint32, rest ...byte) []byte {
 		b := binary.BigEndian.AppendUint32(nil, size)
 		b = binary.BigEndian.AppendUint32(b, correlation)
 		return append(b, rest...)
 	}
 	for name, tt := range map[string]struct {
-		negotiated bool // before it comes
+		negotiated bool // complete version negotiation first
 		bytes      []byte
-		hold       bool // keep the connection open then
+		hold       bool // keep the connection open afterwards
 		want       error
 		retriable  bool
 	}{
@@ -147,7 +146,7 @@ func TestBadAnswers(t *testing.T) { // not parallel: it measures what is allocat
 	}
 }
 
-// Bytes that come without a request end the connection; the next request has another.
+// Unsolicited bytes close the connection. The next request uses a new one.
 func TestUnaskedBytes(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -173,7 +172,7 @@ func TestUnaskedBytes(t *testing.T) {
 	require.Equal(t, 2, f.connections())
 }
 
-// A peer that does not read is given up on.
+// A write to a peer that does not read times out.
 func TestPeerThatDoesNotRead(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -190,7 +189,7 @@ func TestPeerThatDoesNotRead(t *testing.T) {
 	unreachable(t, err, true)
 }
 
-// An answer that trickles in is waited for as long as pieces of it come.
+// A slow response does not time out as long as it makes progress.
 func TestSlowAnswer(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -212,8 +211,8 @@ func TestSlowAnswer(t *testing.T) {
 	require.NoError(t, produce(t, ctx, p))
 }
 
-// When the connection breaks that some wait on, none of them is sent again, and what is
-// behind an unanswered request fails with it.
+// When a connection breaks, no request is resent, and requests queued behind an in-flight request
+// fail with it.
 func TestNoneOvertakes(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -264,7 +263,7 @@ func TestNoneOvertakes(t *testing.T) {
 	require.EqualValues(t, 11, <-got)
 }
 
-// A connection that the peer closed while there was nothing to do costs nothing.
+// No request fails because the peer has closed an idle connection.
 func TestClosedWhileIdle(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -289,7 +288,7 @@ func TestClosedWhileIdle(t *testing.T) {
 	}
 }
 
-// tellClose tells once that it was closed.
+// closeNotifier signals once when the connection is closed.
 type tellClose struct {
 	net.Conn
 	once atomic.Bool
@@ -304,7 +303,7 @@ func (c *tellClose) Close() error {
 	return err
 }
 
-// An idle connection is closed from this side.
+// The Pool closes idle connections.
 func TestIdle(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -323,8 +322,8 @@ func TestIdle(t *testing.T) {
 
 var errDial = errors.New("no route")
 
-// Each attempt to connect fails those that wait for it, and the next comes after a
-// pause that doubles.
+// A failed connection attempt fails the requests that wait for it, and the next attempt follows
+// after an exponential backoff.
 func TestBackoff(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -351,7 +350,7 @@ func TestBackoff(t *testing.T) {
 		want *= time.Millisecond
 		require.InDelta(t, want, pauses[i], 0.2*float64(want)+1, "pause %d", i)
 	}
-	// After an answer the next connection is made at once.
+	// A response resets the backoff.
 	before := len(clock.pauses())
 	f.breakAll()
 	require.Eventually(t, func() bool { return produce(t, ctx, p) == nil }, time.Minute, time.Millisecond)

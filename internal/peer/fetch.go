@@ -12,17 +12,16 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// FetchRequest asks for batches of some partitions.
+// FetchRequest requests batches from a set of partitions.
 type FetchRequest struct {
-	// MaxWait is how long the peer may wait until there are MinBytes in all
+	// MaxWait is how long the peer may wait for a total of MinBytes to become available
 	// (fetch.max.wait.ms, fetch.min.bytes).
 	MaxWait  time.Duration
 	MinBytes int
-	// MaxBytes bounds the batches of all partitions, but for a first one that is
-	// larger (fetch.max.bytes). Zero is a quarter of Config.MaxResponseBytes, which
-	// is also the most.
+	// MaxBytes limits the total size of the batches, except that the first batch may exceed it
+	// (fetch.max.bytes). The default and maximum is a quarter of Config.MaxResponseBytes.
 	MaxBytes int
-	// Rack is where the reader is (client.rack).
+	// Rack is the reader's rack (client.rack).
 	Rack string
 	// ReadCommitted stops before the first open transaction (isolation.level).
 	ReadCommitted bool
@@ -32,44 +31,44 @@ type FetchRequest struct {
 // FetchPartition is a partition to read from.
 type FetchPartition struct {
 	TopicPartition
-	Offset base.Offset // the first that is wanted
-	// LeaderEpoch is the partition's as the caller knows it; a leader of another
-	// refuses (KIP-320). -1 is not known.
+	Offset base.Offset // first offset to fetch
+	// LeaderEpoch is the partition's leader epoch as known to the caller, or -1 if unknown. A
+	// leader with a different epoch rejects the request (KIP-320).
 	LeaderEpoch base.LeaderEpoch
-	// MaxBytes bounds the partition's batches as FetchRequest's does all
-	// (max.partition.fetch.bytes). Zero is the request's.
+	// MaxBytes is like FetchRequest.MaxBytes, for this partition (max.partition.fetch.bytes). Zero
+	// selects the request's limit.
 	MaxBytes int
 }
 
-// Fetched is what there is of a partition.
+// Fetched is the result of a Fetch for one partition.
 type Fetched struct {
-	// Batches are RecordBatches as they are stored, whole, in the order of their
-	// offsets; the first may begin before the offset that was asked for. Only
-	// their lengths were checked: recordbatch.Verify checks the rest. They lie in
-	// one block with all of the answer.
+	// Batches holds complete RecordBatches, as stored, in offset order. The first may start before
+	// the requested offset. Only their lengths are validated; recordbatch.Verify checks the rest.
+	// They share one buffer with the whole response.
 	Batches [][]byte
-	// Aborted are the aborted transactions that the batches may be of, with ReadCommitted.
+	// Aborted lists the aborted transactions that may overlap the batches. It is set only with
+	// ReadCommitted.
 	Aborted       []Aborted
 	HighWatermark base.Offset // -1 if the peer does not know
 	LastStable    base.Offset
 	LogStart      base.Offset
-	// PreferredReplica is the node that the reader should rather ask (KIP-392); 0 if
-	// none.
+	// PreferredReplica is the node that the reader should fetch from instead (KIP-392), or 0.
 	PreferredReplica base.NodeID
-	// Err is an *Error, or about batches that cannot be told apart: those before are
-	// in Batches.
+	// Err is an *Error, or reports an invalid batch boundary. In the latter case, Batches holds the
+	// preceding batches.
 	Err error
 }
 
-// Aborted is an aborted transaction: the producer's batches from First on, up to its next marker.
+// Aborted is an aborted transaction. It covers the producer's batches from First up to its next
+// marker.
 type Aborted struct {
 	ProducerID int64
 	First      base.Offset
 }
 
-// Fetch reads from partitions, which may wait at the peer. The results are in the
-// order of the request's partitions. The error is about the request in whole: an
-// *Error, ErrInvalidRequest, or one of Wait's.
+// Fetch reads from partitions, and may block on the peer. The results are in the order of
+// r.Partitions. The error applies to the whole request, and is an *Error, ErrInvalidRequest or an
+// error from Call.Wait.
 func (p *Pool) Fetch(ctx context.Context, id base.NodeID, r FetchRequest) ([]Fetched, error) {
 	index, err := indexTopics(len(r.Partitions), func(i int) *TopicPartition { return &r.Partitions[i].TopicPartition })
 	if err != nil {
@@ -111,7 +110,7 @@ func fetchPartition(fp *FetchPartition, maxBytes int) kmsg.FetchRequestTopicPart
 	return o
 }
 
-// fetched puts an answer in the order of the request.
+// fetched converts a response to results in request order.
 func fetched(from answerer, resp *kmsg.FetchResponse, index *topicIndex, asked []FetchPartition) ([]Fetched, error) {
 	if err := from.code(resp.ErrorCode, nil); err != nil {
 		return nil, err
@@ -145,8 +144,8 @@ func fetched(from answerer, resp *kmsg.FetchResponse, index *topicIndex, asked [
 	return out, nil
 }
 
-// splitBatches cuts what a peer sent into batches. A last one that is cut short is left
-// out, as Kafka allows it.
+// splitBatches splits a response's record data into batches. It drops a truncated last batch, which
+// the Kafka protocol allows.
 func splitBatches(b []byte) (batches [][]byte, err error) {
 	for len(b) >= recordbatch.HeaderSize {
 		if length := int64(int32(binary.BigEndian.Uint32(b[8:]))); length > int64(len(b))-12 {

@@ -19,8 +19,8 @@ type Coordinator struct {
 	Err   error // an *Error
 }
 
-// FindCoordinator asks a node who coordinates groups. The results are in the order of
-// the question.
+// FindCoordinator asks a node for the coordinators of groups. The results are in the order of
+// groups.
 func (p *Pool) FindCoordinator(ctx context.Context, id base.NodeID, groups ...string) ([]Coordinator, error) {
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorKeys = groups
@@ -29,7 +29,7 @@ func (p *Pool) FindCoordinator(ctx context.Context, id base.NodeID, groups ...st
 			c := Coordinator{Group: o.Key, Err: from.group(o.Key, o.ErrorCode, o.ErrorMessage)}
 			if c.Err == nil {
 				if o.NodeID <= 0 || o.Port < 0 || o.Port > math.MaxUint16 {
-					return nil, fmt.Errorf("%w: node %d says that group %q has the coordinator %d at port %d", ErrMalformed, id, o.Key, o.NodeID, o.Port)
+					return nil, fmt.Errorf("%w: node %d returned an invalid coordinator for group %q: node %d, port %d", ErrMalformed, id, o.Key, o.NodeID, o.Port)
 				}
 				c.Node, c.Host, c.Port = nodeID(o.NodeID), o.Host, uint16(o.Port)
 			}

@@ -13,20 +13,19 @@ import (
 )
 
 const (
-	// negotiationBytesMax bounds the answer to the first request. Kafka's is below
-	// 2 KiB.
+	// negotiationBytesMax limits responses during connection setup. Kafka's ApiVersions response is
+	// below 2 KiB.
 	negotiationBytesMax = 64 << 10
-	// frameBytesFirst is how much memory an answer gets before any of it is there; it
-	// grows frameGrowth times whenever it is full.
+	// frameBytesFirst is the initial buffer size for a response. The buffer grows by a factor of
+	// frameGrowth whenever it is full.
 	frameBytesFirst = 64 << 10
 	frameGrowth     = 8
-	// pieceBytes is how much of an answer has to come within one Config.Timeout.
+	// pieceBytes is how much of a response must arrive within each Config.Timeout.
 	pieceBytes = 256 << 10
 )
 
-// readFrame reads an answer of at most limit bytes and returns what follows its
-// correlation id, which has to be the one given. Memory is taken as bytes arrive and
-// not by what the length says.
+// readFrame reads a response of at most limit bytes, checks its correlation ID, and returns the
+// bytes that follow the ID. It allocates as bytes arrive, rather than trusting the declared length.
 func (c *conn) readFrame(correlation int32, limit int) ([]byte, error) {
 	var header [8]byte
 	if _, err := io.ReadFull(c.in, header[:]); err != nil {
@@ -35,9 +34,9 @@ func (c *conn) readFrame(correlation int32, limit int) ([]byte, error) {
 	n := int64(int32(binary.BigEndian.Uint32(header[:])))
 	switch got := int32(binary.BigEndian.Uint32(header[4:])); {
 	case n < 4:
-		return nil, fmt.Errorf("%w: an answer of %d bytes", ErrMalformed, n)
+		return nil, fmt.Errorf("%w: invalid response length %d", ErrMalformed, n)
 	case got != correlation:
-		return nil, fmt.Errorf("%w: the answer has correlation id %d, not %d", ErrMalformed, got, correlation)
+		return nil, fmt.Errorf("%w: response has correlation id %d, not %d", ErrMalformed, got, correlation)
 	case n > int64(limit):
 		return nil, fmt.Errorf("%w: %d bytes, the limit is %d (Config.MaxResponseBytes)", ErrResponseTooLarge, n, limit)
 	}
@@ -59,7 +58,7 @@ func (c *conn) readFrame(correlation int32, limit int) ([]byte, error) {
 	return body, nil
 }
 
-// cutShort makes the end within an answer an error that is none between answers.
+// unexpectedEOF converts io.EOF in the middle of a response to io.ErrUnexpectedEOF.
 func cutShort(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
@@ -67,14 +66,14 @@ func cutShort(err error) error {
 	return err
 }
 
-// decodedMax bounds what an answer takes beside its bytes when it is decoded.
+// decodedMax limits the memory that decoding a response may allocate, in addition to the raw bytes.
 func (p *Pool) decodedMax() int64 { return max(decodedBytesMin, 4*int64(p.cfg.MaxResponseBytes)) }
 
-// decodedBytesMin lets an answer with many small parts be decoded also where
-// MaxResponseBytes is small.
+// decodedBytesMin allows a response with many small elements to be decoded even if MaxResponseBytes
+// is small.
 const decodedBytesMin = 16 << 20
 
-// appendRequest appends a frame with a request in the version that it has.
+// appendRequest appends a frame that contains req, in the version set on req.
 func appendRequest(dst []byte, req kmsg.Request, correlation int32, clientID string) []byte {
 	start := len(dst)
 	dst = append(dst, 0, 0, 0, 0)
@@ -91,21 +90,21 @@ func appendRequest(dst []byte, req kmsg.Request, correlation int32, clientID str
 	return dst
 }
 
-// decode makes what follows the correlation id an answer. Its byte slices lie in b.
+// decode decodes the bytes after the correlation ID. The response's byte slices alias b.
 func decode(a *api, version int16, b []byte, limit int64) (kmsg.Response, error) {
 	var err error
 	if a.AnswerTags(version) { // the header has tagged fields
 		if b, err = wire.SkipTags(b); err != nil {
-			return nil, fmt.Errorf("the answer to %s version %d: %w", a.Key.Name(), version, err)
+			return nil, fmt.Errorf("response to %s version %d: %w", a.Key.Name(), version, err)
 		}
 	}
 	if _, err := a.Response.Check(version, b, wire.Rules{Limit: limit}); err != nil {
-		return nil, fmt.Errorf("the answer to %s version %d: %w", a.Key.Name(), version, err)
+		return nil, fmt.Errorf("response to %s version %d: %w", a.Key.Name(), version, err)
 	}
 	resp := kmsg.ResponseForKey(int16(a.Key))
 	resp.SetVersion(version)
 	if err := resp.ReadFrom(b); err != nil {
-		return nil, fmt.Errorf("%w: the answer to %s version %d: %w", ErrMalformed, a.Key.Name(), version, err)
+		return nil, fmt.Errorf("%w: response to %s version %d: %w", ErrMalformed, a.Key.Name(), version, err)
 	}
 	return resp, nil
 }

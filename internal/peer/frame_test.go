@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
-// memoryConn is a connection on which bytes came; its deadlines do nothing.
+// memoryConn is a connection that reads from memory and ignores deadlines.
 type memoryConn struct {
 	net.Conn
 	io.Reader
@@ -27,8 +27,7 @@ func (c *memoryConn) Read(b []byte) (int, error)      { return c.Reader.Read(b) 
 func (c *memoryConn) SetReadDeadline(time.Time) error { return nil }
 func (c *memoryConn) Close() error                    { return nil }
 
-// connOn returns a connection on which b came, as the answers to Produces that were
-// sent.
+// connOn returns a connection that has sent Produce requests and receives b as their responses.
 func connOn(t testing.TB, b []byte, limit, sent int) (*conn, []*Call) {
 	t.Helper()
 	p, err := New(Config{MaxResponseBytes: limit})
@@ -46,14 +45,14 @@ func connOn(t testing.TB, b []byte, limit, sent int) (*conn, []*Call) {
 	return c, calls
 }
 
-// answerFrame is a valid answer to a Produce.
+// responseFrame returns a valid Produce response frame.
 func answerFrame(r *rand.Rand, correlation uint32) []byte {
 	body := randomAnswer(r, findAPI(int16(kmsg.Produce)), 13)
 	b := binary.BigEndian.AppendUint32(nil, uint32(4+len(body)))
 	return append(binary.BigEndian.AppendUint32(b, correlation), body...)
 }
 
-// Frames of all sizes come whole, also those for which memory is taken in steps.
+// Frames of all sizes are read completely, including those whose buffer grows in steps.
 func TestFrameSizes(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{0, 1, frameBytesFirst - 1, frameBytesFirst, frameBytesFirst + 1, frameBytesFirst*frameGrowth + 7, 3 << 20} {
@@ -70,8 +69,8 @@ func TestFrameSizes(t *testing.T) {
 	}
 }
 
-// FuzzFrames reads what a peer sends: it never panics, answers calls in their order or
-// not at all, and takes no memory but for bytes that came.
+// FuzzFrames checks that reading responses never panics, completes calls only in order, and
+// allocates only for bytes that have arrived.
 func FuzzFrames(f *testing.F) {
 	r := rand.New(rand.NewPCG(5, 6))
 	f.Add(append(answerFrame(r, 0), answerFrame(r, 1)...))
@@ -81,7 +80,7 @@ func FuzzFrames(f *testing.F) {
 		const limit = 64 << 20
 		var calls []*Call
 		var err error
-		// Each byte may be an element, and the frame grows once beyond what came.
+		// Each byte may be an element, and the buffer may grow once beyond the received bytes.
 		bound := uint64(4*frameBytesFirst+2*frameGrowth*len(b)) + 600*uint64(len(b))
 		got := alloctest.Least(bound, func() {
 			var c *conn

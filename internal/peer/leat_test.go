@@ -21,7 +21,7 @@ import (
 
 const node base.NodeID = 1
 
-// newPool returns a Pool that knows a node, closed when the test ends.
+// newPool returns a Pool with one node. The Pool is closed when the test ends.
 func newPool(t testing.TB, addr string, cfg peer.Config) *peer.Pool {
 	t.Helper()
 	p, err := peer.New(cfg)
@@ -45,7 +45,7 @@ func sealed(t testing.TB, values ...string) []byte {
 	return batchtest.OfValues(t, recordbatch.FinishOptions{ProducerID: recordbatch.NoProducerID}, 1000, values...)
 }
 
-// topicNamed makes a topic and returns its partition 0, by name and id.
+// topicNamed creates a topic and returns its partition 0, with both name and ID.
 func topicNamed(t testing.TB, ctx context.Context, log *leat.Log, p *peer.Pool, name string, partitions int) peer.TopicPartition {
 	t.Helper()
 	_, err := log.CreateTopic(ctx, name, leat.TopicConfig{Partitions: partitions})
@@ -81,7 +81,7 @@ func TestLeatProduceFetch(t *testing.T) {
 		require.NoError(t, fetched[1].Err)
 		require.Empty(t, fetched[1].Batches)
 	}
-	// A Fetch that waits does not hold up the Produce that it waits for.
+	// A blocked Fetch does not delay the Produce that it is waiting for.
 	type result struct {
 		fetched []peer.Fetched
 		err     error
@@ -98,7 +98,7 @@ func TestLeatProduceFetch(t *testing.T) {
 	require.Equal(t, []string{"late"}, batchtest.Values(t, r.fetched[0].Batches, next))
 }
 
-// What the listener refuses is an error that tells what of.
+// A rejection by the listener becomes an error that identifies the affected resource.
 func TestLeatErrors(t *testing.T) {
 	log := leattest.New(t)
 	ctx := testContext(t)
@@ -169,8 +169,8 @@ func TestLeatOffsets(t *testing.T) {
 	require.ErrorIs(t, err, kerr.UnknownLeaderEpoch)
 }
 
-// A node that has no groups says of which partitions: none. One of an earlier version does
-// not say it.
+// A node without groups reports an empty list of covered partitions. An older version reports no
+// list.
 func TestListGroupsOfNoPartitions(t *testing.T) {
 	ctx := testContext(t)
 	p := newPool(t, leattest.ServeKafka(t, leattest.New(t)), peer.Config{})
@@ -255,7 +255,7 @@ func TestLeatGroups(t *testing.T) {
 	require.ErrorContains(t, err, `group "billing"`)
 }
 
-// Produces of one partition are stored in the order in which they were started.
+// Produce requests for a partition are stored in the order in which they were started.
 func TestLeatOrder(t *testing.T) {
 	log := leattest.New(t)
 	ctx := testContext(t)

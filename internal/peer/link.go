@@ -8,35 +8,35 @@ import (
 	"time"
 )
 
-// link is a line of requests to a node with the connection that they take, one at a
-// time. It has a goroutine while it has something to send or is connected.
+// link is a queue of requests to a node, served by at most one connection at a time. Its goroutine
+// runs while the link is connected or has requests to send.
 type link struct {
 	node *node
-	long bool // it has one request at a time
+	long bool // carries one request at a time
 
-	// slots has a token for each call that is in line, sent or not.
+	// slots holds a token for each queued or in-flight call.
 	slots chan struct{}
-	wake  chan struct{} // of capacity 1; has something when queue or closed changed
+	wake  chan struct{} // capacity 1; signals a change to queue or closed
 
 	mu      sync.Mutex
-	closed  error   // why; nil while the link may be used
-	queue   []*Call // not sent yet, in the order of their starts
-	running bool    // the goroutine is there
-	// interrupted is what ends the attempt to connect; nil while there is none.
+	closed  error   // reason for closing; nil while the link is open
+	queue   []*Call // unsent calls, in start order
+	running bool    // the goroutine is running
+	// interrupted cancels the connection attempt in progress. It is nil if there is none.
 	interrupted context.CancelCauseFunc
 	conn        *conn // nil while not connected
 
-	failures int // attempts since the last that led to an answer; the goroutine's
+	failures int // failed attempts since the last response; owned by the goroutine
 }
 
 func newLink(n *node, maxInFlight int) *link {
 	return &link{node: n, slots: make(chan struct{}, maxInFlight), wake: make(chan struct{}, 1)}
 }
 
-// load is how many calls are in line.
+// load returns the number of queued and in-flight calls.
 func (l *link) load() int { return len(l.slots) }
 
-// start puts a call in line. It waits for room until ctx ends.
+// start enqueues a call. It blocks until a slot is free or ctx is done.
 func (l *link) start(ctx context.Context, c *Call) error {
 	c.link = l
 	select {
@@ -47,7 +47,7 @@ func (l *link) start(ctx context.Context, c *Call) error {
 		case <-ctx.Done():
 			return &InterruptedError{Node: l.node.id, API: c.api.Key, Err: context.Cause(ctx)}
 		case <-l.node.ended:
-			l.slots <- struct{}{} // what is in line ends now
+			l.slots <- struct{}{} // the pending calls are failing, which frees a slot
 		}
 	}
 	l.mu.Lock()
@@ -67,15 +67,15 @@ func (l *link) start(ctx context.Context, c *Call) error {
 	return nil
 }
 
-// rouse lets the goroutine look at what there is.
+// signal wakes the link's goroutine.
 func (l *link) rouse() {
 	select {
 	case l.wake <- struct{}{}:
-	default: // it will look anyway
+	default: // a wakeup is already pending
 	}
 }
 
-// release makes room for another call than one that is over.
+// release frees the slot of a completed call.
 func (l *link) release(c *Call) {
 	<-l.slots
 	if l.long {
@@ -83,7 +83,7 @@ func (l *link) release(c *Call) {
 	}
 }
 
-// withdraw takes a call out of the line if it was not sent yet.
+// withdraw removes a call from the queue if it has not been sent yet.
 func (l *link) withdraw(c *Call) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -96,7 +96,7 @@ func (l *link) withdraw(c *Call) bool {
 	return false
 }
 
-// interrupt ends the connection, or the attempt to make one.
+// interrupt closes the connection or cancels the connection attempt.
 func (l *link) interrupt(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,7 +112,7 @@ func (l *link) interruptLocked(err error) {
 	}
 }
 
-// close ends the link: what is in line fails, and all that comes.
+// close closes the link and fails all pending and future calls.
 func (l *link) close(err error) {
 	l.mu.Lock()
 	l.closed = err
@@ -121,7 +121,7 @@ func (l *link) close(err error) {
 	l.rouse()
 }
 
-// run sends what is in line until there is nothing and the connection ended.
+// run sends queued requests until the queue is empty and the connection has ended.
 func (l *link) run() {
 	for l.more() {
 		if c, err := l.connect(); err != nil {
@@ -132,7 +132,7 @@ func (l *link) run() {
 	}
 }
 
-// more reports whether there is something to send. If not, the goroutine ends.
+// more reports whether there are requests to send. If it returns false, the goroutine must exit.
 func (l *link) more() bool {
 	l.mu.Lock()
 	err := l.closed
@@ -143,12 +143,12 @@ func (l *link) more() bool {
 	l.running = false
 	l.mu.Unlock()
 	if err != nil {
-		l.failQueue(err) // nothing comes after it
+		l.failQueue(err) // a closed link accepts no more calls
 	}
 	return false
 }
 
-// failQueue ends what waits to be sent.
+// failQueue fails all unsent calls.
 func (l *link) failQueue(err error) {
 	l.mu.Lock()
 	queue := l.queue
@@ -160,8 +160,8 @@ func (l *link) failQueue(err error) {
 	}
 }
 
-// connect makes a connection, after a pause if the one before was of no use. Where
-// the address changes meanwhile it begins again.
+// connect establishes a connection, after a backoff if the previous attempt failed. It starts over
+// if the address changes in the meantime.
 func (l *link) connect() (*conn, error) {
 	for {
 		ctx, cancel := context.WithCancelCause(l.node.pool.ctx)
@@ -191,13 +191,13 @@ func (l *link) connect() (*conn, error) {
 			err = cause
 		case err != nil:
 			l.failures++
-			l.node.pool.cfg.Logger.Debug("peer: connecting failed", "node", l.node.id, "err", err, "failures", l.failures)
+			l.node.pool.cfg.Logger.Debug("peer: connection attempt failed", "node", l.node.id, "err", err, "failures", l.failures)
 		}
 		if err == nil && cause == nil {
 			return c, nil
 		}
 		if c != nil {
-			_ = c.raw.Close() // made, and not wanted any more
+			_ = c.raw.Close() // established, but no longer wanted
 		}
 		if !errors.Is(cause, ErrAddressChanged) {
 			return nil, err
@@ -205,7 +205,7 @@ func (l *link) connect() (*conn, error) {
 	}
 }
 
-// attempt connects once.
+// attempt makes one connection attempt.
 func (l *link) attempt(ctx context.Context) (*conn, error) {
 	cfg := &l.node.pool.cfg
 	if d := pause(cfg, l.failures); d > 0 {
@@ -220,7 +220,7 @@ func (l *link) attempt(ctx context.Context) (*conn, error) {
 	return dial(ctx, l, l.node.address(), true)
 }
 
-// pause is how long to wait before an attempt after so many that were of no use.
+// backoffDelay returns the delay before the next attempt after the given number of failures.
 func pause(cfg *Config, failures int) time.Duration {
 	if failures == 0 {
 		return 0
@@ -232,7 +232,7 @@ func pause(cfg *Config, failures int) time.Duration {
 	return time.Duration(float64(d) * (0.8 + 0.4*rand.Float64()))
 }
 
-// serve sends what is in line over a connection until that ends.
+// serve sends queued requests over c until the connection ends.
 func (l *link) serve(c *conn) {
 	read := make(chan struct{})
 	go func() {
@@ -240,7 +240,7 @@ func (l *link) serve(c *conn) {
 		c.read()
 	}()
 	c.write()
-	_ = c.raw.Close() // the reader learns of it; a second time it fails
+	_ = c.raw.Close() // unblocks the reader; may already be closed
 	<-read
 
 	l.mu.Lock()
@@ -255,7 +255,7 @@ func (l *link) serve(c *conn) {
 		l.failures++
 	}
 	if len(sent) == 0 {
-		return // whatever waits can go over the next
+		return // queued calls can use the next connection
 	}
 	l.node.pool.cfg.Logger.Debug("peer: connection lost", "node", l.node.id, "addr", c.addr, "unanswered", len(sent), "err", err)
 	l.mu.Lock()

@@ -9,15 +9,15 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// listedTag is a tagged field of ListGroups that only nodes of leat use, and others skip; Kafka
-// numbers its own from 0. In a request it asks for the one in the answer, which has the
-// partitions of __consumer_offsets that the list is of, each an int32. Without it, a list
-// looks the same whether a partition has no groups or another leader.
+// listedTag is a leat-specific tagged field of ListGroups, which other implementations skip. Kafka
+// numbers its own tags from 0. In a request, it asks for the same tag in the response. There it
+// lists, as int32s, the __consumer_offsets partitions that the response covers. Without it, a
+// partition with no groups would be indistinguishable from a partition with another leader.
 const listedTag = 1 << 20
 
-// ListGroups returns the groups that a node coordinates, and the partitions of
-// __consumer_offsets that they are from: nil if the node, of an earlier version, does not tell.
-// states and types filter the groups, none being all.
+// ListGroups returns the groups that a node coordinates, and the __consumer_offsets partitions that
+// the list covers. The partitions are nil if the node runs an older version that does not report
+// them. states and types filter the groups; an empty filter matches all.
 func (p *Pool) ListGroups(ctx context.Context, id base.NodeID, states, types []string) (groups []kmsg.ListGroupsResponseGroup, of []int32, err error) {
 	req := kmsg.NewPtrListGroupsRequest()
 	req.StatesFilter, req.TypesFilter = states, types
@@ -41,8 +41,8 @@ func (p *Pool) ListGroups(ctx context.Context, id base.NodeID, states, types []s
 	return resp.Groups, of, nil
 }
 
-// TellListed adds to the answer to a ListGroups which partitions of __consumer_offsets it is
-// of, if a node asks.
+// SetListedPartitions adds the __consumer_offsets partitions that a ListGroups response covers to
+// that response, if the request asked for them.
 func TellListed(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResponse, of []int32) {
 	req.UnknownTags.Each(func(tag uint32, _ []byte) {
 		if tag == listedTag {

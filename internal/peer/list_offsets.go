@@ -9,21 +9,21 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// The timestamps of ListOffsets that are none.
+// Special timestamps for ListOffsets.
 const (
 	OffsetLatest   int64 = -1 // the high watermark
-	OffsetEarliest int64 = -2 // the log start
+	OffsetEarliest int64 = -2 // the log start offset
 )
 
-// ListOffsetsPartition asks where a partition has a timestamp.
+// ListOffsetsPartition requests the offset for a timestamp in a partition.
 type ListOffsetsPartition struct {
-	TopicPartition // by name: the API has no ids
-	// Timestamp is in milliseconds since 1970, or one of the constants.
+	TopicPartition // must have a name; the API has no topic IDs
+	// Timestamp is in Unix milliseconds, or is OffsetLatest or OffsetEarliest.
 	Timestamp   int64
-	LeaderEpoch base.LeaderEpoch // as of FetchPartition
+	LeaderEpoch base.LeaderEpoch // as in FetchPartition
 }
 
-// LastStable asks the leader of a partition up to where it can be read what is committed.
+// LastStable requests the last stable offset from a partition's leader.
 func (p *Pool) LastStable(ctx context.Context, id base.NodeID, tp TopicPartition) (base.Offset, error) {
 	got, err := p.listOffsets(ctx, id, []ListOffsetsPartition{{TopicPartition: tp, Timestamp: OffsetLatest, LeaderEpoch: -1}}, 1)
 	if err == nil {
@@ -35,16 +35,16 @@ func (p *Pool) LastStable(ctx context.Context, id base.NodeID, tp TopicPartition
 	return got[0].Offset, nil
 }
 
-// ListedOffset is the first record of a timestamp or later.
+// ListedOffset is the first record at or after a timestamp.
 type ListedOffset struct {
 	Offset      base.Offset // -1 if there is none
-	Timestamp   int64       // of the record, in milliseconds since 1970; -1 where it was not asked for
+	Timestamp   int64       // of the record, in Unix milliseconds; -1 unless the lookup was by timestamp
 	LeaderEpoch base.LeaderEpoch
 	Err         error // an *Error
 }
 
-// ListOffsets asks the leader of the partitions. The results are in the order of what
-// was asked.
+// ListOffsets looks up offsets on the leader of the partitions. The results are in the order of
+// parts.
 func (p *Pool) ListOffsets(ctx context.Context, id base.NodeID, parts []ListOffsetsPartition) ([]ListedOffset, error) {
 	return p.listOffsets(ctx, id, parts, 0)
 }
@@ -91,11 +91,11 @@ func (p *Pool) listOffsets(ctx context.Context, id base.NodeID, parts []ListOffs
 	return out, nil
 }
 
-// needNames is for an API that has no ids.
+// needNames returns an error unless every topic has a name. It is for APIs without topic IDs.
 func (x *topicIndex) needNames() error {
 	for i := range x.topics {
 		if x.topics[i].Topic == "" {
-			return fmt.Errorf("%w: topic %x has to be named: the API has no ids", ErrInvalidRequest, x.topics[i].TopicID)
+			return fmt.Errorf("%w: topic %x needs a name because the API does not support topic ids", ErrInvalidRequest, x.topics[i].TopicID)
 		}
 	}
 	return nil

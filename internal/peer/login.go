@@ -8,11 +8,11 @@ import (
 	"github.com/leatlog/leat/internal/auth/sasl"
 )
 
-// errNoSecret passes: a node hears of the secret with the metadata.
-var errNoSecret = errors.New("the peer wants a login, and this node does not know the cluster's secret yet")
+// errNoSecret is transient: a node receives the secret with the metadata.
+var errNoSecret = errors.New("peer requires authentication, but this node has not received the cluster secret yet")
 
-// login shows a peer that wants to know that this is a node of its cluster. Both sides prove that
-// they know the secret, and neither tells it.
+// authenticate performs SASL authentication as a cluster node, if the peer requires it. Both sides
+// prove that they know the secret, without revealing it.
 func (c *conn) login() error {
 	if _, wanted := c.served[int16(kmsg.SASLAuthenticate)]; !wanted {
 		return nil

@@ -10,15 +10,15 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Metadata is what a peer knows of the cluster.
+// Metadata is a peer's view of the cluster.
 type Metadata struct {
 	ClusterID  string
 	Controller base.NodeID // 0 if none is known
 	Brokers    []Broker
-	Topics     []TopicMetadata // in the order of the question
+	Topics     []TopicMetadata // in request order
 }
 
-// Broker is a node as clients know it.
+// Broker is a node as advertised to clients.
 type Broker struct {
 	Node base.NodeID
 	Host string
@@ -26,7 +26,7 @@ type Broker struct {
 	Rack string
 }
 
-// TopicMetadata is a topic, or why it is none.
+// TopicMetadata describes a topic, or holds the error for it.
 type TopicMetadata struct {
 	Name       string
 	ID         [16]byte
@@ -35,7 +35,7 @@ type TopicMetadata struct {
 	Err        error               // an *Error
 }
 
-// PartitionMetadata is a partition with its replicas.
+// PartitionMetadata describes a partition and its replicas.
 type PartitionMetadata struct {
 	Partition     int32
 	Leader        base.NodeID // 0 if there is none
@@ -44,15 +44,15 @@ type PartitionMetadata struct {
 	Err           error // an *Error
 }
 
-// Metadata asks a node about topics by name; it makes none. The error is one of
-// Wait's.
+// Metadata requests metadata for the named topics, without creating them. The error is an *Error or
+// an error from Call.Wait.
 func (p *Pool) Metadata(ctx context.Context, id base.NodeID, topics ...string) (*Metadata, error) {
 	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = make([]kmsg.MetadataRequestTopic, 0, len(topics)) // nil would be all
+	req.Topics = make([]kmsg.MetadataRequestTopic, 0, len(topics)) // nil would request all topics
 	asked := make(map[string]int, len(topics))
 	for _, name := range topics {
 		if _, again := asked[name]; again || name == "" {
-			return nil, fmt.Errorf("%w: topic %q is empty or there twice", ErrInvalidRequest, name)
+			return nil, fmt.Errorf("%w: empty or duplicate topic name %q", ErrInvalidRequest, name)
 		}
 		asked[name] = len(req.Topics)
 		t := kmsg.NewMetadataRequestTopic()
@@ -74,7 +74,7 @@ func (p *Pool) Metadata(ctx context.Context, id base.NodeID, topics ...string) (
 	}
 	for _, b := range resp.Brokers {
 		if b.NodeID <= 0 || b.Port < 0 || b.Port > math.MaxUint16 {
-			return nil, fmt.Errorf("%w: node %d knows a broker %d at port %d", ErrMalformed, id, b.NodeID, b.Port)
+			return nil, fmt.Errorf("%w: node %d returned an invalid broker: id %d, port %d", ErrMalformed, id, b.NodeID, b.Port)
 		}
 		broker := Broker{Node: nodeID(b.NodeID), Host: b.Host, Port: uint16(b.Port)}
 		if b.Rack != nil {
@@ -85,11 +85,11 @@ func (p *Pool) Metadata(ctx context.Context, id base.NodeID, topics ...string) (
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		if t.Topic == nil {
-			return nil, from.missing("name of a topic")
+			return nil, from.missing("a topic name")
 		}
 		k, ok := asked[*t.Topic]
 		if !ok {
-			return nil, fmt.Errorf("%w: node %d answered Metadata of topic %q, which was not asked for, or twice", ErrMalformed, id, *t.Topic)
+			return nil, fmt.Errorf("%w: response from node %d to Metadata has unexpected or duplicate topic %q", ErrMalformed, id, *t.Topic)
 		}
 		delete(asked, *t.Topic)
 		m.Topics[k] = topicMetadata(from, t)
@@ -112,7 +112,7 @@ func topicMetadata(from answerer, t *kmsg.MetadataResponseTopic) TopicMetadata {
 	return m
 }
 
-// nodeID is a broker id of the protocol; what is none there, -1, is 0.
+// nodeID converts a protocol broker ID to a NodeID, mapping -1 (none) to 0.
 func nodeID(id int32) base.NodeID { return base.NodeID(max(id, 0)) }
 
 func nodeIDs(ids []int32) []base.NodeID {

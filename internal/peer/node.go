@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// node is a peer with its links.
+// node holds the links to one peer.
 type node struct {
 	pool    *Pool
 	id      base.NodeID
@@ -16,16 +16,16 @@ type node struct {
 	short   []*link
 	ended   chan struct{} // closed by close
 
-	// slots has a token for each long request that is under way.
+	// slots holds a token for each long request in progress.
 	slots chan struct{}
 
-	mu        sync.Mutex // taken before that of a link
-	closed    error      // why; nil while the node is there
+	mu        sync.Mutex // acquired before link.mu
+	closed    error      // reason for closing; nil while the node is open
 	addr      string
-	long      []*link // all there are
-	free      []*link // those of long that have no request; the last was used last
-	abandoned []*link // those of long whose request nobody waits for, oldest first
-	waiting   int     // calls of takeLong that wait for one
+	long      []*link // all long links
+	free      []*link // idle long links, most recently used last
+	abandoned []*link // long links whose caller has stopped waiting, oldest first
+	waiting   int     // number of blocked takeLong calls
 }
 
 func newNode(p *Pool, id base.NodeID, addr string) *node {
@@ -44,7 +44,7 @@ func (n *node) address() string {
 	return n.addr
 }
 
-// interrupt ends what is under way.
+// interrupt closes all connections and cancels all connection attempts.
 func (n *node) interrupt(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -53,7 +53,7 @@ func (n *node) interrupt(err error) {
 	}
 }
 
-// linksLocked returns all there are.
+// linksLocked returns all links.
 func (n *node) linksLocked() []*link {
 	links := append([]*link(nil), n.ordered...)
 	links = append(links, n.members...)
@@ -73,7 +73,7 @@ func (n *node) setAddress(addr string) {
 	}
 }
 
-// close makes all that is under way fail, and all that comes.
+// close fails all pending and future calls.
 func (n *node) close(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -87,7 +87,7 @@ func (n *node) close(err error) {
 	}
 }
 
-// start puts a call in line on one of the links.
+// start enqueues a call on a link of its class.
 func (n *node) start(ctx context.Context, c *Call) error {
 	switch c.api.class {
 	case classOrdered:
@@ -104,8 +104,8 @@ func (n *node) start(ctx context.Context, c *Call) error {
 	return l.start(ctx, c)
 }
 
-// leastLoaded returns the first of the links that are least in use, so that no more
-// connections are made than there are requests at a time.
+// leastLoaded returns the first short link with the lowest load, so that no more connections are
+// opened than there are concurrent requests.
 func (n *node) leastLoaded() *link {
 	best, load := n.short[0], n.short[0].load()
 	for _, l := range n.short[1:] {
@@ -119,8 +119,8 @@ func (n *node) leastLoaded() *link {
 	return best
 }
 
-// takeLong returns a link that nobody else uses. Where there are as many as there may
-// be, it takes the place of a request that nobody waits for, or waits.
+// takeLong acquires a link for exclusive use. At the limit, it evicts an abandoned request or
+// blocks.
 func (n *node) takeLong(ctx context.Context, c *Call) (*link, error) {
 	select {
 	case n.slots <- struct{}{}:
@@ -151,7 +151,7 @@ func (n *node) takeLong(ctx context.Context, c *Call) (*link, error) {
 	return l, nil
 }
 
-// giveBack makes a long link free once its request has ended.
+// releaseLong frees a long link after its request has completed.
 func (n *node) giveBack(l *link, c *Call) {
 	n.mu.Lock()
 	c.over = true
@@ -166,8 +166,8 @@ func (n *node) giveBack(l *link, c *Call) {
 	<-n.slots
 }
 
-// abandon notes that nobody waits for the request of a long link, which has not
-// ended as far as the caller knows.
+// abandon records that the caller of c has stopped waiting. It does nothing if c has completed in
+// the meantime.
 func (n *node) abandon(l *link, c *Call) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -180,8 +180,8 @@ func (n *node) abandon(l *link, c *Call) {
 	}
 }
 
-// await counts who waits for a link: who begins to ends a request that nobody waits for,
-// or else the next that is abandoned ends.
+// await adjusts the number of callers that are waiting for a long link. A new waiter evicts an
+// abandoned request. If there is none, the next request to be abandoned is evicted.
 func (n *node) await(more int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -190,7 +190,7 @@ func (n *node) await(more int) {
 	}
 }
 
-// interruptAbandonedLocked ends the oldest request that nobody waits for.
+// interruptAbandonedLocked closes the connection of the oldest abandoned request.
 func (n *node) interruptAbandonedLocked() {
 	if len(n.abandoned) == 0 {
 		return

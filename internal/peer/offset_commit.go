@@ -8,27 +8,26 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// CommitRequest is a commit of offsets to a group's coordinator.
+// CommitRequest is an offset commit for a group's coordinator.
 type CommitRequest struct {
 	Group string
-	// Epoch is the member's epoch (KIP-848) or the generation (classic), -1 for a
-	// commit to a group without members.
+	// Epoch is the member epoch (KIP-848) or generation (classic protocol), or -1 to commit for an
+	// empty group.
 	Epoch      int32
 	MemberID   string
 	InstanceID string // group.instance.id; empty for none
 	Offsets    []CommitOffset
 }
 
-// CommitOffset is the offset of a partition from which on the group is to read.
+// CommitOffset is the next offset that the group should read from a partition.
 type CommitOffset struct {
-	TopicPartition // with a name, or all with ids
+	TopicPartition // either all have names, or all have IDs
 	Offset         base.Offset
-	LeaderEpoch    base.LeaderEpoch // of the last record before; -1 if it is not known
+	LeaderEpoch    base.LeaderEpoch // of the last consumed record; -1 if unknown
 	Metadata       string
 }
 
-// OffsetCommit commits offsets. The results are an *Error or nil for each offset, in the
-// order of the request.
+// OffsetCommit commits offsets. It returns an *Error or nil for each offset, in request order.
 func (p *Pool) OffsetCommit(ctx context.Context, id base.NodeID, r CommitRequest) ([]error, error) {
 	get := func(i int) *TopicPartition { return &r.Offsets[i].TopicPartition }
 	index, err := indexTopics(len(r.Offsets), get)

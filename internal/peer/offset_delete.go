@@ -8,9 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// OffsetDelete removes what a group committed for partitions that it does not read any
-// more. The results are an *Error or nil for each partition, in the order of the
-// request; topics are named.
+// OffsetDelete deletes a group's committed offsets for partitions that it no longer consumes.
+// Topics must have names. It returns an *Error or nil for each partition, in request order.
 func (p *Pool) OffsetDelete(ctx context.Context, id base.NodeID, group string, parts []TopicPartition) ([]error, error) {
 	get := func(i int) *TopicPartition { return &parts[i] }
 	index, err := indexTopics(len(parts), get)

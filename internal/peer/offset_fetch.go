@@ -8,20 +8,20 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// OffsetFetchRequest asks for the offsets of a group.
+// OffsetFetchRequest requests a group's committed offsets.
 type OffsetFetchRequest struct {
 	Group string
-	// MemberID and Epoch are of the member that asks (KIP-848); empty and -1 for one
-	// that is none.
+	// MemberID and Epoch identify the requesting member (KIP-848). They are "" and -1 for a
+	// non-member.
 	MemberID string
 	Epoch    int32
 	// RequireStable waits for open transactions (KIP-447).
 	RequireStable bool
-	// Partitions are those that are wanted; nil is all that the group committed.
+	// Partitions lists the partitions to fetch. Nil selects all that have a committed offset.
 	Partitions []TopicPartition
 }
 
-// FetchedOffset is what a group committed for a partition.
+// FetchedOffset is a group's committed offset for a partition.
 type FetchedOffset struct {
 	TopicPartition
 	Offset      base.Offset // -1 if none
@@ -30,9 +30,8 @@ type FetchedOffset struct {
 	Err         error // an *Error
 }
 
-// OffsetFetch returns the offsets of a group: in the order of the request's partitions,
-// or in the coordinator's where these are nil. The error is an *Error, or one of
-// Wait's.
+// OffsetFetch returns a group's committed offsets, in the order of r.Partitions or, if that is nil,
+// in the coordinator's order. The error is an *Error or an error from Call.Wait.
 func (p *Pool) OffsetFetch(ctx context.Context, id base.NodeID, r OffsetFetchRequest) ([]FetchedOffset, error) {
 	get := func(i int) *TopicPartition { return &r.Partitions[i] }
 	index, err := indexTopics(len(r.Partitions), get)
@@ -47,7 +46,7 @@ func (p *Pool) OffsetFetch(ctx context.Context, id base.NodeID, r OffsetFetchReq
 		g.MemberID = &r.MemberID
 	}
 	if r.Partitions != nil {
-		g.Topics = make([]kmsg.OffsetFetchRequestGroupTopic, 0, len(index.topics)) // nil would be all
+		g.Topics = make([]kmsg.OffsetFetchRequestGroupTopic, 0, len(index.topics)) // nil would request all topics
 	}
 	for i := range index.topics {
 		t := kmsg.NewOffsetFetchRequestGroupTopic()

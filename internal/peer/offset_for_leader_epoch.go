@@ -8,17 +8,17 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// EpochEnd is where a leader epoch ends in a partition.
+// EpochEnd is the end of a leader epoch in a partition.
 type EpochEnd struct {
-	// Epoch is the largest epoch of the partition that is not larger than the one
-	// asked for, or that one if its records were removed; -1 if it is negative.
+	// Epoch is the partition's largest epoch that does not exceed the requested epoch, or the
+	// requested epoch if its records were deleted. It is -1 if the requested epoch is negative.
 	Epoch base.LeaderEpoch
-	End   base.Offset // the offset behind its last record, or where the log goes on; -1 if it is negative
+	End   base.Offset // offset after the epoch's last record, or where the log continues; -1 for a negative epoch
 }
 
-// OffsetForLeaderEpoch asks a partition's leader where an epoch ends (KIP-320). known
-// is the epoch in which the caller thinks that it leads; -1 is not known. The error
-// is an *Error, or one of Wait's.
+// OffsetForLeaderEpoch asks a partition's leader for the end offset of an epoch (KIP-320). known is
+// the current leader epoch as known to the caller, or -1 if unknown. The error is an *Error or an
+// error from Call.Wait.
 func (p *Pool) OffsetForLeaderEpoch(ctx context.Context, id base.NodeID, tp TopicPartition, known, epoch base.LeaderEpoch) (EpochEnd, error) {
 	index, err := indexTopics(1, func(int) *TopicPartition { return &tp })
 	if err != nil {

@@ -14,20 +14,19 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Pool sends requests to peers. All methods may be called concurrently.
+// Pool sends requests to peers. It is safe for concurrent use.
 type Pool struct {
 	cfg    Config
-	ctx    context.Context // of all connections
+	ctx    context.Context // parent context of all connections
 	cancel context.CancelCauseFunc
-	wg     sync.WaitGroup // links; Add under mu while not closed
+	wg     sync.WaitGroup // link goroutines; added under mu while not closed
 
 	mu     sync.Mutex
 	closed bool
 	nodes  map[base.NodeID]*node
 }
 
-// New returns a Pool without peers. It connects when there is a request. The error is
-// a *ConfigError.
+// New returns a Pool with no peers. The Pool connects on demand. The error is a *ConfigError.
 func New(cfg Config) (*Pool, error) {
 	p := &Pool{cfg: cfg.withDefaults(), nodes: make(map[base.NodeID]*node)}
 	if err := p.cfg.validate(); err != nil {
@@ -37,9 +36,8 @@ func New(cfg Config) (*Pool, error) {
 	return p, nil
 }
 
-// Close makes every request that is under way fail with ErrClosed, and later ones
-// too, and returns when all connections are closed and all goroutines have ended. A
-// second call waits for the same.
+// Close fails all pending and future requests with ErrClosed, and blocks until all connections are
+// closed and all goroutines have exited. Repeated calls block in the same way.
 func (p *Pool) Close() {
 	p.mu.Lock()
 	p.closed = true
@@ -53,18 +51,17 @@ func (p *Pool) Close() {
 	p.wg.Wait()
 }
 
-// SetAddress says where a node is reached, as host:port. Where that is news,
-// connections to the former address are closed, and the requests on them fail with
-// ErrAddressChanged; those that wait for a connection go to the new one. The error
-// is about the arguments, or ErrClosed.
+// SetAddress sets a node's host:port. If the address has changed, connections to the old address
+// are closed and their requests fail with ErrAddressChanged. Requests that are still waiting for a
+// connection use the new address. The error is ErrInvalidRequest or ErrClosed.
 func (p *Pool) SetAddress(id base.NodeID, addr string) error {
 	if id == 0 || id > math.MaxInt32 {
-		return fmt.Errorf("%w: a node id is from 1 to %d, not %d", ErrInvalidRequest, math.MaxInt32, id)
+		return fmt.Errorf("%w: node id must be from 1 to %d, not %d", ErrInvalidRequest, math.MaxInt32, id)
 	}
 	if host, port, err := net.SplitHostPort(addr); err != nil {
-		return fmt.Errorf("%w: the address of node %d: %w", ErrInvalidRequest, id, err)
+		return fmt.Errorf("%w: address of node %d: %w", ErrInvalidRequest, id, err)
 	} else if host == "" || port == "" {
-		return fmt.Errorf("%w: the address of node %d, %q, must have a host and a port", ErrInvalidRequest, id, addr)
+		return fmt.Errorf("%w: address of node %d, %q, must have a host and a port", ErrInvalidRequest, id, addr)
 	}
 	p.mu.Lock()
 	if p.closed {
@@ -82,8 +79,8 @@ func (p *Pool) SetAddress(id base.NodeID, addr string) error {
 	return nil
 }
 
-// Remove forgets a node. Its connections are closed, and the requests on them fail
-// with ErrNoAddress, as later ones do.
+// Remove removes a node and closes its connections. Pending and future requests to it fail with
+// ErrNoAddress.
 func (p *Pool) Remove(id base.NodeID) {
 	p.mu.Lock()
 	n := p.nodes[id]
@@ -94,10 +91,9 @@ func (p *Pool) Remove(id base.NodeID) {
 	}
 }
 
-// Disconnect closes the connections to a node and ends attempts to make one: all
-// requests to it that are under way fail with ErrDisconnected. It is for a node that
-// is known to be gone by other means, which otherwise shows when Config.Timeout is
-// over. Later requests connect again.
+// Disconnect closes the connections to a node and cancels connection attempts, so that all pending
+// requests to it fail with ErrDisconnected. Use it when the node is known to be down, to avoid
+// waiting for Config.Timeout. Later requests reconnect.
 func (p *Pool) Disconnect(id base.NodeID) {
 	p.mu.Lock()
 	n := p.nodes[id]
@@ -107,11 +103,12 @@ func (p *Pool) Disconnect(id base.NodeID) {
 	}
 }
 
-// Do sends a request and returns the answer: Start and Wait. It sets the version of
-// req, to the highest that both sides have: what older versions say in other fields
-// has to be said in the newest. Topics are named by id or by name, all in the same
-// way. Error codes in the answer are the caller's to read; the methods that are named
-// after an API make errors of them.
+// Do sends a request and returns the response. It is Start followed by Wait.
+//
+// Do sets the version of req to the highest that both sides support, so req must use the fields of
+// the newest version. Either all topics must have names, or all must have IDs. The caller must
+// check the error codes in the response; only the methods that are named after an API convert them
+// to errors.
 func (p *Pool) Do(ctx context.Context, id base.NodeID, req kmsg.Request) (kmsg.Response, error) {
 	c, err := p.Start(ctx, id, req)
 	if err != nil {
@@ -120,19 +117,17 @@ func (p *Pool) Do(ctx context.Context, id base.NodeID, req kmsg.Request) (kmsg.R
 	return c.Wait(ctx)
 }
 
-// Start puts a request in line and returns without waiting for its answer. It waits
-// while too many are in line (Config.MaxInFlight), for a connection where there are
-// too many that wait at the peer (Config.LongConnsPerPeer), until ctx ends.
+// Start enqueues a request and returns without waiting for the response. While Config.MaxInFlight
+// or Config.LongConnsPerPeer is reached, it blocks until there is capacity or ctx is done. req and
+// the data that it refers to must not be modified until Wait returns.
 //
-// Produces to one partition, the first that the request names, are sent in the order
-// of their Starts, as long as all have the topic's id or none. A connection that breaks
-// fails all that is in line on it if any of that was sent; so a request never follows one
-// that was in line before it and failed, unless it was started later.
+// Produce requests with the same first partition are sent in the order of their Start calls,
+// provided that either all or none of them have the topic ID. If a connection breaks with requests
+// in flight, all requests queued on it fail too. A request is therefore never sent after an earlier
+// request has failed, unless it was started after that failure.
 //
-// req and what it refers to must not be changed until Wait returned.
-//
-// The error is an *UnreachableError without Sent if no address of the node is known,
-// an *InterruptedError, ErrUnknownAPI or ErrClosed.
+// The error is an *UnreachableError with Sent false if the node's address is unknown, an
+// *InterruptedError, ErrUnknownAPI or ErrClosed.
 func (p *Pool) Start(ctx context.Context, id base.NodeID, req kmsg.Request) (*Call, error) {
 	if req == nil {
 		return nil, fmt.Errorf("%w: nil", ErrInvalidRequest)
@@ -143,7 +138,7 @@ func (p *Pool) Start(ctx context.Context, id base.NodeID, req kmsg.Request) (*Ca
 	}
 	c := &Call{api: a, req: req, allowed: a.versions(req), done: make(chan struct{})}
 	if c.allowed.lo > c.allowed.hi {
-		return nil, fmt.Errorf("%w: of the topics of a %s some have only names and some only ids", ErrInvalidRequest, a.Key.Name())
+		return nil, fmt.Errorf("%w: %s request mixes topics that have only names with topics that have only ids", ErrInvalidRequest, a.Key.Name())
 	}
 	p.mu.Lock()
 	n, closed := p.nodes[id], p.closed
@@ -163,7 +158,7 @@ func (p *Pool) Start(ctx context.Context, id base.NodeID, req kmsg.Request) (*Ca
 	return c, nil
 }
 
-// spawn runs a link's goroutine; false if the pool is closed.
+// spawn starts a link's goroutine. It returns false if the pool is closed.
 func (p *Pool) spawn(run func()) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

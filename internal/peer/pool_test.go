@@ -87,8 +87,7 @@ func TestMisuse(t *testing.T) {
 	require.False(t, i.Sent)
 }
 
-// A request whose caller goes away before it is sent never is, and its batch may be
-// used again.
+// A request that is canceled before it is sent is never sent, and its batch may be reused.
 func TestWithdrawn(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -133,7 +132,7 @@ func TestWithdrawn(t *testing.T) {
 	require.Equal(t, "batch", <-got)
 }
 
-// A caller that goes away ends its wait, not the connection.
+// Canceling a call ends its wait, but keeps the connection open.
 func TestInterrupted(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -168,7 +167,7 @@ func TestInterrupted(t *testing.T) {
 	require.Equal(t, 1, f.connections())
 }
 
-// More than MaxInFlight requests wait with their callers.
+// Callers block when MaxInFlight is reached.
 func TestInFlightBound(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -204,8 +203,8 @@ func TestInFlightBound(t *testing.T) {
 	}
 }
 
-// newWaitingFake answers all but Fetches that want something: it tells of each, and lets
-// it wait.
+// newWaitingFake returns a fake that responds to everything except Fetch requests that wait for
+// data. It signals each such request on waits, and leaves it pending.
 func newWaitingFake(t *testing.T) (f *fakePeer, waits <-chan struct{}) {
 	got := make(chan struct{}, 10)
 	return newFake(t, func(c *fakeConn) {
@@ -232,8 +231,8 @@ func fetchOrders(ctx context.Context, p *peer.Pool, minBytes int) error {
 	return err
 }
 
-// Requests that wait at the peer have a connection each, as many as there may be; one
-// that nobody waits for makes room for another.
+// Each long request has its own connection, up to the limit. An abandoned request is evicted for a
+// new one.
 func TestLongRequests(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -255,7 +254,7 @@ func TestLongRequests(t *testing.T) {
 		})
 		<-got
 	}
-	// Both are waited for: the next waits in line.
+	// Both requests have waiters, so the next one blocks.
 	short, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
 	defer cancel()
 	require.ErrorIs(t, fetch(short, 0), context.DeadlineExceeded)
@@ -285,7 +284,7 @@ func TestAddressChanges(t *testing.T) {
 	require.NoError(t, err)
 	<-got
 	f := newFake(t, nil)
-	require.NoError(t, p.SetAddress(node, silent.addr())) // no news
+	require.NoError(t, p.SetAddress(node, silent.addr())) // unchanged address
 	require.NoError(t, p.SetAddress(node, f.addr()))
 	_, err = call.Wait(ctx)
 	require.ErrorIs(t, err, peer.ErrAddressChanged)
@@ -298,7 +297,7 @@ func TestAddressChanges(t *testing.T) {
 	require.NoError(t, produce(t, ctx, p))
 }
 
-// What waits for a connection to the former address goes to the new one.
+// Requests that are waiting for a connection to the old address use the new address.
 func TestAddressChangesWhileConnecting(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -321,8 +320,8 @@ func TestAddressChangesWhileConnecting(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Disconnect ends what is sent and what waits for a connection; later requests connect
-// again.
+// Disconnect fails both in-flight requests and those waiting for a connection. Later requests
+// reconnect.
 func TestDisconnect(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -381,7 +380,7 @@ func TestDisconnect(t *testing.T) {
 	require.NoError(t, produce(t, ctx, p))
 }
 
-// Close ends what is sent, what waits to be, what connects and what pauses.
+// Close fails requests that are in flight, queued, connecting or in backoff.
 func TestClose(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -435,7 +434,7 @@ func TestClose(t *testing.T) {
 	require.ErrorIs(t, p.SetAddress(node, f.addr()), peer.ErrClosed)
 }
 
-// A peer of another version of leat is spoken to in what both have.
+// The Pool uses the highest version that it shares with a peer of another release.
 func TestVersionsMeet(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -458,18 +457,18 @@ func TestVersionsMeet(t *testing.T) {
 	for name, tt := range map[string]struct {
 		offer [][3]int16
 		tp    peer.TopicPartition
-		want  int16 // 0: refused
+		want  int16 // 0 means rejected
 		text  string
 	}{
 		"the same":             {[][3]int16{{0, 0, 13}}, orders, 13, ""},
 		"newer":                {[][3]int16{{0, 10, 20}}, orders, 13, ""},
 		"older":                {[][3]int16{{0, 0, 10}}, orders, 10, ""},
 		"older, by name":       {[][3]int16{{0, 0, 13}}, peer.TopicPartition{Topic: "t"}, 12, ""},
-		"too old for ids":      {[][3]int16{{0, 0, 12}}, peer.TopicPartition{TopicID: [16]byte{1}}, 0, "needed in version 13 to 13, it serves 0 to 12: upgrade that node"},
-		"too old":              {[][3]int16{{0, 0, 8}}, orders, 0, "it serves 0 to 8: upgrade that node"},
-		"too new":              {[][3]int16{{0, 14, 20}}, orders, 0, "it serves 14 to 20: upgrade this node"},
-		"without the API":      {[][3]int16{{18, 0, 4}}, orders, 0, "it does not serve it"},
-		"with a strange range": {[][3]int16{{0, 5, -1}}, orders, 0, "it does not serve it"},
+		"too old for ids":      {[][3]int16{{0, 0, 12}}, peer.TopicPartition{TopicID: [16]byte{1}}, 0, "requires version 13 to 13, but the peer supports 0 to 12: upgrade that node"},
+		"too old":              {[][3]int16{{0, 0, 8}}, orders, 0, "the peer supports 0 to 8: upgrade that node"},
+		"too new":              {[][3]int16{{0, 14, 20}}, orders, 0, "the peer supports 14 to 20: upgrade this node"},
+		"without the API":      {[][3]int16{{18, 0, 4}}, orders, 0, "the peer does not support the API"},
+		"with a strange range": {[][3]int16{{0, 5, -1}}, orders, 0, "the peer does not support the API"},
 	} {
 		p := newPool(t, f.addr(), peer.Config{})
 		offer <- tt.offer
@@ -486,8 +485,8 @@ func TestVersionsMeet(t *testing.T) {
 	}
 }
 
-// Thousands of callers at once, on connections that break all the time, get their own
-// answers or learn that they got none.
+// Thousands of concurrent callers, on connections that keep breaking, each get their own response
+// or an error.
 func TestStress(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -532,7 +531,7 @@ func TestStress(t *testing.T) {
 			}
 		})
 	}
-	// Meanwhile the address goes away and comes back.
+	// Concurrently remove and restore the address.
 	stop := make(chan struct{})
 	var flip sync.WaitGroup
 	flip.Go(func() {
@@ -555,7 +554,7 @@ func TestStress(t *testing.T) {
 	require.NoError(t, produce(t, ctx, p))
 }
 
-// waitingContext tells, once, that somebody begins to wait for its end.
+// waitingContext signals once when a caller starts waiting on Done.
 type waitingContext struct {
 	context.Context
 	once  *sync.Once
@@ -567,7 +566,7 @@ func (c waitingContext) Done() <-chan struct{} {
 	return c.Context.Done()
 }
 
-// A request that is given up while another waits for its connection makes room for that.
+// A request that is abandoned while another waits for its connection is evicted.
 func TestLongRequestIsGivenUpForOneThatWaits(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

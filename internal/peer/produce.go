@@ -11,44 +11,45 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// ProduceRequest is a batch for a partition's leader.
+// ProduceRequest is a batch to send to a partition's leader.
 type ProduceRequest struct {
 	TopicPartition
-	// Batch is one RecordBatch as it is to be stored, sealed. It is sent as it is.
+	// Batch is a single sealed RecordBatch. It is sent unmodified.
 	Batch []byte
-	// Timeout is how long the leader may wait for its followers (timeout.ms); zero
-	// is Config.Timeout.
+	// Timeout is how long the leader may wait for its followers (timeout.ms). Zero selects
+	// Config.Timeout.
 	Timeout time.Duration
-	// Leader asks with acks=1 instead of acks=all: min.insync.replicas does not count then.
-	// leat answers both when a majority has the batch.
+	// Leader selects acks=1 instead of acks=all, so that min.insync.replicas does not apply. In
+	// both cases, leat responds once a quorum has the batch.
 	Leader bool
-	// TransactionalID is that of the producer whose transaction the batch is in; empty for none.
+	// TransactionalID is the producer's transactional ID, or empty outside a transaction.
 	TransactionalID string
-	// Conditions are those of an update, whose transaction has the partition already; see wire.Update.
+	// Conditions holds the read conditions of an Update, whose transaction already includes the
+	// partition; see wire.Update.
 	Conditions []byte
 }
 
-// Produced is what became of a batch.
+// Produced is the result of a successful Produce.
 type Produced struct {
-	// BaseOffset is the first record's. The retry of an idempotent batch gets that
-	// of the first time.
+	// BaseOffset is the offset of the first record. A retry of an idempotent batch returns the
+	// original offset.
 	BaseOffset base.Offset
-	// LogAppendTime is the time that all records got, in milliseconds since 1970; -1
-	// if they kept their own.
+	// LogAppendTime is the timestamp assigned to all records, in Unix milliseconds, or -1 if they
+	// kept their own.
 	LogAppendTime int64
 	LogStart      base.Offset
 }
 
-// ProduceCall is a Produce that was started.
+// ProduceCall is a Produce request that has been started.
 type ProduceCall struct {
 	call *Call
 	node base.NodeID
 	tp   TopicPartition
 }
 
-// Produce stores a batch at the leader and returns when a majority has
-// it. The error is an *Error, or one of Wait's; Sent tells whether the batch may be
-// stored in spite of it.
+// Produce sends a batch to the leader and blocks until a quorum has stored it. The error is an
+// *Error or an error from Call.Wait. Sent reports whether the batch may have been stored despite
+// the error.
 func (p *Pool) Produce(ctx context.Context, id base.NodeID, r ProduceRequest) (Produced, error) {
 	c, err := p.StartProduce(ctx, id, r)
 	if err != nil {
@@ -57,14 +58,14 @@ func (p *Pool) Produce(ctx context.Context, id base.NodeID, r ProduceRequest) (P
 	return c.Wait(ctx)
 }
 
-// StartProduce is Start for a Produce: those to one partition are sent in the order of
-// their starts. The batch must not be changed until Wait returned.
+// StartProduce is like Start, for a Produce request. Requests for a partition are sent in the order
+// in which they were started. The batch must not be modified until Wait returns.
 func (p *Pool) StartProduce(ctx context.Context, id base.NodeID, r ProduceRequest) (*ProduceCall, error) {
 	if err := r.validate(); err != nil {
 		return nil, err
 	}
 	if len(r.Batch) == 0 {
-		return nil, fmt.Errorf("%w: an empty batch for topic %q partition %d", ErrInvalidRequest, r.label(), r.Partition)
+		return nil, fmt.Errorf("%w: empty batch for topic %q partition %d", ErrInvalidRequest, r.label(), r.Partition)
 	}
 	timeout := r.Timeout
 	if timeout == 0 {
@@ -88,11 +89,11 @@ func (p *Pool) StartProduce(ctx context.Context, id base.NodeID, r ProduceReques
 	return &ProduceCall{call: call, node: id, tp: r.TopicPartition}, nil
 }
 
-// Done returns a channel that is closed when Wait does not block any more.
+// Done returns a channel that is closed once Wait no longer blocks.
 func (c *ProduceCall) Done() <-chan struct{} { return c.call.Done() }
 
-// Wait returns what became of the batch, as Produce does. If ctx ends before the batch
-// is sent it never will be; else its fate is open.
+// Wait returns the result, as Produce does. If ctx is done before the batch is sent, it is never
+// sent. If ctx is done afterwards, the outcome is unknown.
 func (c *ProduceCall) Wait(ctx context.Context) (Produced, error) {
 	answer, err := c.call.Wait(ctx)
 	if err != nil {

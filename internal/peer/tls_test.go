@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/test/certtest"
 )
 
-// certificate returns one for a name and addresses, and the pool that trusts it.
+// certificate returns a certificate for a name and addresses, and a pool that trusts it.
 func certificate(t testing.TB, name string, addrs ...net.IP) (tls.Certificate, *x509.CertPool) {
 	t.Helper()
 	a := certtest.New(t)
@@ -20,7 +20,7 @@ func certificate(t testing.TB, name string, addrs ...net.IP) (tls.Certificate, *
 	return cert, a.Pool
 }
 
-// The name or address of the peer is verified, and both sides show who they are.
+// The peer's name or address is verified, and both sides present certificates (mTLS).
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -30,7 +30,7 @@ func TestTLS(t *testing.T) {
 	f := newFake(t, func(c *fakeConn) {
 		c.Conn = tls.Server(c.Conn, &tls.Config{Certificates: []tls.Certificate{server}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clientCA})
 		c.answerAll()
-		_ = c.Conn.Close() // tells the client why; the other side may be gone
+		_ = c.Conn.Close() // sends an alert to the client, which may be gone
 	})
 	for name, tt := range map[string]struct {
 		cfg *tls.Config

@@ -5,17 +5,17 @@ import (
 	"fmt"
 )
 
-// TopicPartition names a partition for a peer. Where both are given the id counts, and
-// the name is what errors say; a peer that serves no version with ids gets the name.
+// TopicPartition identifies a partition. If both the topic name and ID are set, the ID takes
+// precedence. The name is then used in errors, and with peers that do not support topic IDs.
 type TopicPartition struct {
 	Topic     string
-	TopicID   [16]byte // zero if it is not known
+	TopicID   [16]byte // zero if unknown
 	Partition int32
 }
 
 func (t *TopicPartition) hasID() bool { return t.TopicID != [16]byte{} }
 
-// label is the topic in an error.
+// label returns the topic's name for use in errors, or else its ID.
 func (t *TopicPartition) label() string {
 	if t.Topic == "" && t.hasID() {
 		return hex.EncodeToString(t.TopicID[:])
@@ -23,10 +23,10 @@ func (t *TopicPartition) label() string {
 	return t.Topic
 }
 
-// validate is for a partition that a request is about.
+// validate checks that t can be used in a request.
 func (t *TopicPartition) validate() error {
 	if t.Topic == "" && !t.hasID() {
-		return fmt.Errorf("%w: a topic without name and id", ErrInvalidRequest)
+		return fmt.Errorf("%w: topic has neither name nor id", ErrInvalidRequest)
 	}
 	if t.Partition < 0 {
 		return fmt.Errorf("%w: topic %q has no partition %d", ErrInvalidRequest, t.label(), t.Partition)
@@ -34,13 +34,13 @@ func (t *TopicPartition) validate() error {
 	return nil
 }
 
-// topicIndex groups the partitions of a request by topic, in the order in which the
-// topics come first, and finds the partitions of the answer.
+// topicIndex groups the partitions of a request by topic, in order of first appearance, and maps
+// the partitions of the response back to the request.
 type topicIndex struct {
 	topics []topicPartitions
 	byID   map[[16]byte]int // index in topics
 	byName map[string]int
-	at     map[[2]int32]int // by index in topics and partition: index in the caller's slice
+	at     map[[2]int32]int // (index in topics, partition) to index in the caller's slice
 }
 
 type topicPartitions struct {
@@ -48,7 +48,7 @@ type topicPartitions struct {
 	indexes        []int // of the partitions in the caller's slice
 }
 
-// indexTopics checks n partitions and groups them. Each may be there once.
+// indexTopics validates n partitions and groups them by topic. Duplicates are an error.
 func indexTopics(n int, get func(i int) *TopicPartition) (*topicIndex, error) {
 	x := &topicIndex{byID: make(map[[16]byte]int), byName: make(map[string]int), at: make(map[[2]int32]int, n)}
 	for i := range n {
@@ -70,7 +70,7 @@ func indexTopics(n int, get func(i int) *TopicPartition) (*topicIndex, error) {
 		}
 		at := [2]int32{int32(ti), tp.Partition}
 		if _, again := x.at[at]; again {
-			return nil, fmt.Errorf("%w: topic %q partition %d is there twice", ErrInvalidRequest, tp.label(), tp.Partition)
+			return nil, fmt.Errorf("%w: duplicate topic %q partition %d", ErrInvalidRequest, tp.label(), tp.Partition)
 		}
 		x.at[at] = i
 		x.topics[ti].indexes = append(x.topics[ti].indexes, i)
@@ -78,7 +78,7 @@ func indexTopics(n int, get func(i int) *TopicPartition) (*topicIndex, error) {
 	return x, nil
 }
 
-// learn adds what a partition of the topic tells of its name and id.
+// learn fills in the topic's missing name or ID from tp.
 func (t *topicPartitions) learn(tp *TopicPartition) {
 	if t.Topic == "" {
 		t.Topic = tp.Topic
@@ -88,8 +88,7 @@ func (t *topicPartitions) learn(tp *TopicPartition) {
 	}
 }
 
-// find returns the index of a topic by its id, or else by its name if it is not
-// another's id.
+// find returns the index of a topic by ID, or else by name if the IDs do not conflict.
 func (x *topicIndex) find(name string, id [16]byte) (int, bool) {
 	if i, ok := x.byID[id]; ok && id != [16]byte{} {
 		return i, true
@@ -101,7 +100,7 @@ func (x *topicIndex) find(name string, id [16]byte) (int, bool) {
 	return 0, false
 }
 
-// index returns where in the caller's slice a partition of an answer belongs.
+// index returns the index in the caller's slice of a partition in the response.
 func (x *topicIndex) index(name string, id [16]byte, partition int32) (int, bool) {
 	ti, ok := x.find(name, id)
 	if !ok {
@@ -111,6 +110,5 @@ func (x *topicIndex) index(name string, id [16]byte, partition int32) (int, bool
 	return i, ok
 }
 
-// millis32 is a duration as the protocol has it: in milliseconds, upwards, within
-// what fits.
+// millis32 clamps milliseconds to the protocol's non-negative int32 range.
 func millis32(ms int64) int32 { return int32(min(max(ms, 0), 1<<31-1)) }

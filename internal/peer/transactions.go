@@ -11,17 +11,17 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// AdmitRequest is what the leader of partitions asks the coordinator of a transactional id.
+// AdmitRequest is a request from a partition leader to a transaction coordinator.
 type AdmitRequest struct {
 	TransactionalID string
 	ProducerID      int64
 	Epoch           int16
-	Add             bool // make the partitions part of the transaction, else they have to be
+	Add             bool // add the partitions to the transaction, instead of verifying that it includes them
 	Partitions      []TopicPartition
 }
 
-// Admit asks the coordinator of a transactional id whether batches of the producer may be appended. A
-// refusal is an *Error.
+// Admit asks a transaction coordinator whether the producer's batches may be appended. A rejection
+// is an *Error.
 func (p *Pool) Admit(ctx context.Context, id base.NodeID, r AdmitRequest) error {
 	get := func(i int) *TopicPartition { return &r.Partitions[i] }
 	index, err := indexTopics(len(r.Partitions), get)
@@ -62,7 +62,7 @@ func (p *Pool) Admit(ctx context.Context, id base.NodeID, r AdmitRequest) error 
 	return refused
 }
 
-// Markers end the transaction of a producer in partitions.
+// Markers describes the markers that end a producer's transaction in a set of partitions.
 type Markers struct {
 	ProducerID       int64
 	Epoch            int16
@@ -72,8 +72,8 @@ type Markers struct {
 	Partitions       []TopicPartition
 }
 
-// WriteTxnMarkers has the leader of partitions write markers. The results are, for each of the
-// markers and its partitions, an *Error or nil.
+// WriteTxnMarkers asks a partition leader to write transaction markers. It returns an *Error or nil
+// for each partition of each element of list.
 func (p *Pool) WriteTxnMarkers(ctx context.Context, id base.NodeID, list []Markers) ([][]error, error) {
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	indexes := make([]*topicIndex, len(list))
@@ -106,13 +106,13 @@ func (p *Pool) WriteTxnMarkers(ctx context.Context, id base.NodeID, list []Marke
 	from := answerer{id, kmsg.WriteTxnMarkers}
 	resp := answer.(*kmsg.WriteTxnMarkersResponse)
 	if len(resp.Markers) != len(list) {
-		return nil, fmt.Errorf("%w: node %d answered %s for %d markers of %d", ErrMalformed, id, from.api.Name(), len(resp.Markers), len(list))
+		return nil, fmt.Errorf("%w: response from node %d to %s has %d markers, not %d", ErrMalformed, id, from.api.Name(), len(resp.Markers), len(list))
 	}
 	out := make([][]error, len(list))
 	for i := range list {
 		m, o := &list[i], &resp.Markers[i]
 		if o.ProducerID != m.ProducerID {
-			return nil, fmt.Errorf("%w: node %d answered %s for producer %d, not %d", ErrMalformed, id, from.api.Name(), o.ProducerID, m.ProducerID)
+			return nil, fmt.Errorf("%w: response from node %d to %s is for producer %d, not %d", ErrMalformed, id, from.api.Name(), o.ProducerID, m.ProducerID)
 		}
 		get := func(k int) *TopicPartition { return &m.Partitions[k] }
 		fill := newFill(from, indexes[i], len(m.Partitions), get)
@@ -131,8 +131,8 @@ func (p *Pool) WriteTxnMarkers(ctx context.Context, id base.NodeID, list []Marke
 	return out, nil
 }
 
-// InitProducer asks the coordinator of a transactional id for its next producer. A transaction of the last
-// one is aborted after the timeout.
+// InitProducer requests the next producer ID and epoch for a transactional ID from its coordinator.
+// timeout is the transaction timeout, after which an open transaction is aborted.
 func (p *Pool) InitProducer(ctx context.Context, id base.NodeID, transactionalID string, timeout time.Duration) (producerID int64, epoch int16, err error) {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID, req.TransactionTimeoutMillis = &transactionalID, millis32(timeout.Milliseconds())
@@ -144,17 +144,17 @@ func (p *Pool) InitProducer(ctx context.Context, id base.NodeID, transactionalID
 	return resp.ProducerID, resp.ProducerEpoch, answerer{id, kmsg.InitProducerID}.code(resp.ErrorCode, nil)
 }
 
-// EndRequest ends the transaction of a producer.
+// EndRequest commits or aborts a producer's transaction.
 type EndRequest struct {
 	TransactionalID string
 	ProducerID      int64
 	Epoch           int16
 	Commit          bool
-	Settle          time.Duration // for how long the answer waits for the markers
+	Settle          time.Duration // how long the coordinator waits for the markers before it responds
 }
 
-// EndTransaction asks the coordinator of a transactional id to end its transaction. It returns what the
-// producer goes on with.
+// EndTransaction asks a transaction coordinator to commit or abort a transaction. It returns the
+// producer ID and epoch for the next transaction.
 func (p *Pool) EndTransaction(ctx context.Context, id base.NodeID, r EndRequest) (producerID int64, epoch int16, err error) {
 	req := kmsg.NewPtrEndTxnRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = r.TransactionalID, r.ProducerID, r.Epoch, r.Commit
@@ -167,14 +167,14 @@ func (p *Pool) EndTransaction(ctx context.Context, id base.NodeID, r EndRequest)
 	return resp.ProducerID, resp.ProducerEpoch, answerer{id, kmsg.EndTxn}.code(resp.ErrorCode, nil)
 }
 
-// Transaction is a transactional id with who writes in its transaction.
+// Transaction identifies a transaction by its transactional ID and producer.
 type Transaction struct {
 	TransactionalID string
 	ProducerID      int64
 	Epoch           int16
 }
 
-// TxnOffsetCommit is OffsetCommit within a transaction. Its offsets have names.
+// TxnOffsetCommit is like OffsetCommit, within a transaction. Topics must have names.
 func (p *Pool) TxnOffsetCommit(ctx context.Context, id base.NodeID, t Transaction, r CommitRequest) ([]error, error) {
 	get := func(i int) *TopicPartition { return &r.Offsets[i].TopicPartition }
 	index, err := indexTopics(len(r.Offsets), get)

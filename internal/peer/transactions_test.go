@@ -11,8 +11,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// What nodes ask each other for the transactions of a client: whether its batches may be appended, and
-// to write markers.
+// Nodes send two requests to each other for a client's transaction: Admit and WriteTxnMarkers.
 func TestLeatTransactions(t *testing.T) {
 	log := leattest.New(t)
 	ctx := testContext(t)
@@ -46,7 +45,7 @@ func TestLeatTransactions(t *testing.T) {
 	require.NoError(t, got[0][0])
 	require.ErrorIs(t, got[0][1], kerr.UnknownTopicOrPartition)
 	require.NoError(t, got[1][0])
-	got, err = p.WriteTxnMarkers(ctx, node, []peer.Markers{other}) // it is there already
+	got, err = p.WriteTxnMarkers(ctx, node, []peer.Markers{other}) // the marker is already written
 	require.NoError(t, err)
 	require.ErrorIs(t, got[0][0], kerr.InvalidProducerEpoch)
 }
