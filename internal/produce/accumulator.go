@@ -15,43 +15,44 @@ type accumulator struct {
 	topic    *Topic
 	number   int32
 	part     engine.Partition
-	full     []*batch // closed, oldest first
-	open     *batch   // takes records; nil when there is none
+	full     []*batch // closed batches, oldest first
+	open     *batch   // accepts records; nil if there is none
 	queued   bool     // in Producer.ready, or held
-	underWay int      // batches that were taken and are not complete
-	// held says that nothing is taken until what is under way is complete: the first batch
-	// of an epoch, one that has to be stored again, or what was sent behind one that failed.
+	underWay int      // batches that were taken and have not completed
+	// held pauses the partition until its in-flight batches have completed. It is set for the first
+	// batch of an epoch, for a batch that needs a retry, and for batches that were sent after a
+	// failed batch.
 	held bool
-	// known says that a batch of the epoch arrived. A partition takes any sequence of a
-	// producer that it does not know: a second batch that came through while the first did
-	// not would be stored ahead of it.
+	// known is true once a batch of the current epoch has been stored. A partition accepts any
+	// sequence number from an unknown producer, so until then a second batch could overtake a first
+	// batch that failed.
 	known bool
-	// retrying says that Producer.retry runs for the partition, and again is what it has to
-	// do: batches that were not stored, and those that were sent behind them, in order.
+	// retrying is true while Producer.retry runs for the partition. again is its queue: the failed
+	// batches and those sent after them, in order.
 	retrying bool
 	again    []*batch
 
-	// Guarded by Producer.order: what the next sealed batch gets.
-	id       int64 // the producer's first, until its epochs are used up
+	// Producer ID, epoch and sequence for the next sealed batch. Guarded by Producer.order.
+	id       int64 // Producer.ID until its epochs are exhausted
 	epoch    int16
 	sequence int32
 }
 
-// tell tells an error of the partition in the program's terms.
+// publicError converts an error of the partition to the root package's error.
 func (p *Producer) tell(a *accumulator, err error) error {
 	return p.Host.Error(a.topic.Name, a.number, err)
 }
 
-// advance takes the sequence past a batch of n records. It wraps from MaxInt32 to 0.
+// advance advances the sequence number by n records. It wraps from MaxInt32 to 0.
 func (a *accumulator) advance(n int32) {
 	a.sequence = int32((int64(a.sequence) + int64(n)) & (1<<31 - 1))
 }
 
-// recordSizeSlack is by how much recordbatch.RecordSizeMax may be too high.
+// recordSizeSlack is the most by which recordbatch.RecordSizeMax overestimates.
 const recordSizeSlack = 22
 
-// appendLocked puts a record into a batch. size bounds what it takes, with a
-// batch header.
+// appendLocked appends a record to its partition's open batch. size is an upper bound on the
+// record's size, including a batch header.
 func (p *Producer) appendLocked(ctx context.Context, t *target, r *Record, size int64, c completion) error {
 	s := t.state
 	now := p.Clock.Now()
@@ -79,7 +80,7 @@ func (p *Producer) appendLocked(ctx context.Context, t *target, r *Record, size 
 		return err
 	}
 	if b.builder.Len() == 1 && b.builder.Size() > s.MaxMessageBytes {
-		// size is a bound; only now it is known.
+		// size was only an upper bound. The exact size is known now.
 		bytes := b.builder.Size()
 		b.builder.Reset(nil)
 		p.dropEmptyLocked(a, b)
@@ -103,7 +104,7 @@ func (p *Producer) appendLocked(ctx context.Context, t *target, r *Record, size 
 	return nil
 }
 
-// awaitLocked takes note of who waits for a record of an open batch.
+// awaitLocked registers the completion for a record in an open batch.
 func (p *Producer) awaitLocked(b *batch, c completion) {
 	if p.Acks == AcksNone {
 		p.completeUnacknowledgedLocked(b, c)
@@ -118,7 +119,7 @@ func (p *Producer) awaitLocked(b *batch, c completion) {
 	}
 }
 
-// openBatchLocked begins a batch.
+// openBatchLocked starts a new batch.
 func (p *Producer) openBatchLocked(a *accumulator, s *State) *batch {
 	b := &batch{producer: p, acc: a, topic: s, group: p.groups[len(p.groups)-1]}
 	b.group.batches++
@@ -141,7 +142,7 @@ func (p *Producer) openBatchLocked(a *accumulator, s *State) *batch {
 	return b
 }
 
-// closeBatchLocked moves the open batch to the full ones, which do not linger.
+// closeBatchLocked moves the open batch to a.full. Full batches do not linger.
 func (p *Producer) closeBatchLocked(a *accumulator, now time.Time) {
 	b := a.open
 	a.open = nil
@@ -152,7 +153,7 @@ func (p *Producer) closeBatchLocked(a *accumulator, now time.Time) {
 	}
 }
 
-// makeDueLocked marks a batch that should be stored as soon as it can be.
+// makeDueLocked marks a batch to be stored as soon as possible.
 func (p *Producer) makeDueLocked(b *batch) {
 	b.due = true
 	if !b.acc.held {
@@ -160,7 +161,7 @@ func (p *Producer) makeDueLocked(b *batch) {
 	}
 }
 
-// holdLocked keeps what else there is of a partition back. The caller takes it out of
+// holdLocked pauses a partition's remaining batches. The caller must remove the partition from
 // Producer.ready.
 func (p *Producer) holdLocked(a *accumulator) {
 	if a.held {
@@ -172,22 +173,22 @@ func (p *Producer) holdLocked(a *accumulator) {
 	p.pending -= bytes
 }
 
-// endBatchesLocked takes note that batches are complete, and lets their partitions go on
-// that were held until then.
+// endBatchesLocked accounts for completed batches, and resumes the partitions that were held for
+// them.
 func (p *Producer) endBatchesLocked(batches []*batch) {
 	for _, b := range batches {
 		a := b.acc
 		a.underWay--
-		if b.err != nil && a.underWay > 0 { // what was sent behind it may have to be stored again
+		if b.err != nil && a.underWay > 0 { // later batches in flight may need a retry
 			p.holdLocked(a)
 			p.ready = slices.DeleteFunc(p.ready, func(x *accumulator) bool { return x == a })
 		}
-		a.known = b.err == nil // what failed for good is followed by the next epoch
+		a.known = b.err == nil // a permanent failure starts a new epoch
 		p.resumeLocked(a)
 	}
 }
 
-// resumeLocked lets a partition go on, unless there is something that it is held for.
+// resumeLocked resumes a held partition, unless it has batches in flight or is retrying.
 func (p *Producer) resumeLocked(a *accumulator) {
 	if !a.held || a.underWay > 0 || a.retrying {
 		return
@@ -199,15 +200,14 @@ func (p *Producer) resumeLocked(a *accumulator) {
 	}
 	p.ready = append(p.ready, a)
 	if a.open != nil {
-		a.open.due = true // it has lingered with what was under way
+		a.open.due = true // it has already lingered while the partition was held
 	}
 	due, bytes := a.waiting()
 	p.dueCount += due
 	p.pending += bytes
 }
 
-// waiting returns how many batches should be stored as soon as they can be, and the bytes
-// of all that no round has taken.
+// waiting returns the number of due batches, and the bytes of all batches that no round has taken.
 func (a *accumulator) waiting() (due int, bytes int64) {
 	due = len(a.full)
 	for _, b := range a.full {
@@ -222,7 +222,7 @@ func (a *accumulator) waiting() (due int, bytes int64) {
 	return due, bytes
 }
 
-// dropEmptyLocked forgets an open batch that got no record.
+// dropEmptyLocked discards the open batch if it is empty.
 func (p *Producer) dropEmptyLocked(a *accumulator, b *batch) {
 	if b.builder.Len() > 0 {
 		return
@@ -232,8 +232,8 @@ func (p *Producer) dropEmptyLocked(a *accumulator, b *batch) {
 	p.endGroupLocked(b.group)
 }
 
-// drainLocked takes the batches that are due, about maxRoundBytes of them. Within
-// a partition they leave in order.
+// drainLocked takes the due batches, up to about maxRoundBytes. It preserves the order within each
+// partition.
 func (p *Producer) drainLocked() []*batch {
 	var out []*batch
 	var now time.Time
@@ -286,15 +286,15 @@ func (p *Producer) drainLocked() []*batch {
 	return out
 }
 
-// takeLocked takes note that a batch leaves for its partition.
+// takeLocked marks a batch as in flight.
 func (p *Producer) takeLocked(b *batch) {
 	b.acc.underWay++
 	b.awaited = len(b.completions)
 	p.syncWaiting -= b.calls
 }
 
-// lingerLoop starts a round when the oldest batch has waited for long enough. It
-// runs while something lingers.
+// lingerLoop starts a round when a batch's linger time has expired. It runs as long as any batch is
+// lingering.
 func (p *Producer) lingerLoop() {
 	p.Labels.Set(goroutine.Linger)
 	timer := p.Clock.NewTimer(p.Linger)

@@ -8,35 +8,34 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// batch is a batch from its first record to its last callback.
+// batch tracks a record batch from its first record to its last callback.
 type batch struct {
 	producer *Producer
 	acc      *accumulator
 	topic    *State
 	group    *flushGroup
-	builder  *recordbatch.Builder // nil once the batch is sealed and not in its buffer
-	lent     bool                 // append.Batch is in the builder's buffer until the batch is complete
-	since    time.Time            // when the first record came
-	reserved int64                // bytes of the buffer
-	due      bool                 // it should be stored as soon as it can be
-	deadline time.Time            // when it is given up if it cannot be stored; zero until it is full or sent again
+	builder  *recordbatch.Builder // nil after sealing, unless lent is set
+	lent     bool                 // append.Batch uses the builder's buffer until the batch completes
+	since    time.Time            // when the first record was added
+	reserved int64                // bytes reserved in the producer's buffer
+	due      bool                 // to be stored as soon as possible
+	deadline time.Time            // delivery deadline; zero until the batch is full or retried
 
-	completions  []completion // for the records that somebody waits for
-	calls        int          // completions of synchronous calls
+	completions  []completion // for the records that have a Waiter
+	calls        int          // number of completions for synchronous calls
 	awaited      int          // len(completions) when the batch was taken
 	unsealed     int          // number of records, if the batch could not be sealed
 	hasCallbacks bool
-	acknowledged bool  // completions have been taken care of
-	told         error // what they were told; set once, before they are
+	acknowledged bool  // the completions have been delivered or queued
+	told         error // error reported to the completions; set once, before they run
 
 	append   engine.Append
-	doubtful bool // an attempt before the last may have stored it, or may still
+	doubtful bool // an earlier attempt may have stored the batch, or may still do so
 	err      error
 }
 
-// seal finishes the batch for the store. It leaves the builder behind, which the
-// next batch may use, once this one is complete if it is lent. The caller holds
-// Producer.order.
+// seal finishes the batch for the store. The builder can then be reused: immediately, or after the
+// batch has completed if its buffer is lent. The caller holds Producer.order.
 func (b *batch) seal(c *recordbatch.Compressor) error {
 	p, a := b.producer, b.acc
 	codec, level := b.topic.compression(p.Codec, p.Level)
@@ -53,7 +52,7 @@ func (b *batch) seal(c *recordbatch.Compressor) error {
 		return err
 	}
 	if b.lent = b.builder.Cap() == 0; b.lent && p.Appender.KeepsBatches() {
-		// The store keeps the batch, the builder keeps its buffer.
+		// The store retains the batch, so copy it and let the builder keep its buffer.
 		scratch := buf
 		buf = append([]byte(nil), scratch...)
 		b.builder.Reset(scratch)
@@ -69,7 +68,7 @@ func (b *batch) seal(c *recordbatch.Compressor) error {
 	return nil
 }
 
-// metadata says where a record of the batch went.
+// metadata returns the result for one record of the batch.
 func (b *batch) metadata(c *completion) (Metadata, error) {
 	m := Metadata{Topic: b.acc.topic.Name, Partition: b.acc.number, Offset: -1, Timestamp: time.UnixMilli(c.timestamp)}
 	if b.told != nil {
@@ -84,7 +83,7 @@ func (b *batch) metadata(c *completion) (Metadata, error) {
 	return m, nil
 }
 
-// records is the number of records of a batch that was sealed or could not be.
+// records returns the record count. It is valid once sealing has been attempted.
 func (b *batch) records() int {
 	if b.append.Batch != nil {
 		return int(b.append.Header.NumRecords)

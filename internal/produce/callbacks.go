@@ -2,20 +2,19 @@ package produce
 
 import "github.com/leatlog/leat/internal/goroutine"
 
-// callbackJob is a batch whose callbacks are to run, or one call by itself.
+// callbackJob is either the callbacks of a batch or a single call.
 type callbackJob struct {
 	batch *batch
-	next  int // the completion of the batch that is to be called
+	next  int // index of the batch's next completion
 	call  func()
 	group *flushGroup
 	bytes int64
 }
 
-// callBytes is about what a call takes while it is queued by itself.
+// callBytes is the approximate memory of a queued single call.
 const callBytes = 256
 
-// queueCallLocked queues one call behind the callbacks that wait. Flush waits
-// for it too.
+// queueCallLocked queues a single call after the pending callbacks. Flush waits for it too.
 func (p *Producer) queueCallLocked(call func()) {
 	p.queueCallbacksLocked(callbackJob{call: call, group: p.groups[len(p.groups)-1], bytes: callBytes})
 }
@@ -30,8 +29,8 @@ func (p *Producer) queueCallbacksLocked(j callbackJob) {
 	}
 }
 
-// runCallbacks calls back until nothing is queued. Another goroutine goes on where a
-// callback ends this one, as t.FailNow does.
+// runCallbacks runs callbacks until the queue is empty. If a callback exits the goroutine, as
+// t.FailNow does, a new goroutine continues.
 func (p *Producer) runCallbacks() {
 	p.Labels.Set(goroutine.Callback)
 	leave := p.Callouts.Enter(p)
@@ -67,7 +66,7 @@ func (p *Producer) runCallbacks() {
 	ended = true
 }
 
-// run runs what has not run of the job.
+// run runs the job's remaining callbacks.
 func (j *callbackJob) run(h Host) {
 	if call := j.call; call != nil {
 		j.call = nil
@@ -78,11 +77,11 @@ func (j *callbackJob) run(h Host) {
 	}
 }
 
-// runBatch runs the callbacks of the batch from j.next on.
+// runBatch runs the batch's callbacks, starting at j.next.
 func (j *callbackJob) runBatch() {
 	for b := j.batch; j.next < len(b.completions); {
 		c := &b.completions[j.next]
-		j.next++ // first, so that a callback that panics does not run again
+		j.next++ // advance first, so that a callback that panics does not run again
 		if c.index == Callback {
 			m, err := b.metadata(c)
 			c.waiter.Done(Callback, m, err)

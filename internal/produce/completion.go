@@ -2,26 +2,26 @@ package produce
 
 import "time"
 
-// Waiter is told what became of its records.
+// Waiter receives the results of its records.
 type Waiter interface {
 	Done(index int32, m Metadata, err error)
 }
 
-// Callback is the index of a record whose Waiter is told on a goroutine of the producer, in
-// the order of offsets within a partition. It may be slow, and call the program.
+// Callback is the index for a record whose Waiter is called on a producer goroutine, in offset
+// order within each partition. Such a Waiter may be slow, and may call application code.
 const Callback = -1
 
-// completion is who waits for a record.
+// completion links a record to its Waiter.
 type completion struct {
-	record    int32 // its index in the batch
-	index     int32 // its index in the call, or Callback
+	record    int32 // index in the batch
+	index     int32 // index in the synchronous call, or Callback
 	timestamp int64
 	waiter    Waiter
 }
 
-// applied acknowledges the batches that got their offsets (acks=1). What fails
-// later is told to nobody but the hook of the failed disk; what was refused may
-// be retried, and is acknowledged when it is complete.
+// applied acknowledges the batches that have been assigned offsets (acks=1). A later failure is
+// reported only to the disk failure hook. A rejected batch may be retried, and is acknowledged when
+// it completes.
 func (p *Producer) applied(batches []*batch) {
 	done := make([]*batch, 0, len(batches))
 	for _, b := range batches {
@@ -32,9 +32,9 @@ func (p *Producer) applied(batches []*batch) {
 	p.acknowledge(done)
 }
 
-// acknowledge tells the waiting calls and queues the callbacks of batches. It
-// does nothing for a batch that was here before. It does not block. One round
-// calls it at a time for its own batches.
+// acknowledge notifies the synchronous waiters of batches and queues their callbacks. It skips
+// batches that are already acknowledged, and does not block. A round calls it only for its own
+// batches, and not concurrently.
 func (p *Producer) acknowledge(batches []*batch) {
 	callbacks := false
 	var now time.Time
@@ -42,7 +42,7 @@ func (p *Producer) acknowledge(batches []*batch) {
 		if b.acknowledged {
 			continue
 		}
-		if b.err == nil { // counted before anybody is told, so that who is told finds it counted
+		if b.err == nil { // update metrics first, so that a notified waiter sees them
 			if now.IsZero() {
 				now = p.Clock.Now()
 			}
@@ -71,7 +71,7 @@ func (p *Producer) acknowledge(batches []*batch) {
 	}
 }
 
-// complete ends batches that are stored or have failed for good.
+// complete finishes batches that were stored or failed permanently.
 func (p *Producer) complete(batches []*batch) {
 	for _, b := range batches {
 		if b.err != nil {
@@ -92,9 +92,9 @@ func (p *Producer) complete(batches []*batch) {
 	}
 }
 
-// Fail reports a record that was not taken, like one that failed later. It waits for
-// callbacks that are too far behind, else a loop of refused records would queue them
-// without bound; but not in a callback, which is what it would wait for.
+// Fail reports a record that Add rejected, in the same way as an asynchronous failure. It blocks
+// while the callback backlog is too large, because a loop of rejected records would otherwise grow
+// the queue without bound. It does not block when called from a callback, which would deadlock.
 func (p *Producer) Fail(m Metadata, w Waiter, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -110,8 +110,7 @@ func (p *Producer) Fail(m Metadata, w Waiter, err error) {
 	p.queueCallLocked(func() { w.Done(Callback, m, err) })
 }
 
-// completeUnacknowledgedLocked answers for a record that nobody waits to be
-// stored (acks=0).
+// completeUnacknowledgedLocked completes a record without waiting for it to be stored (acks=0).
 func (p *Producer) completeUnacknowledgedLocked(b *batch, c completion) {
 	m, err := b.metadata(&c)
 	if c.index != Callback {

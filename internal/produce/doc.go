@@ -1,5 +1,5 @@
-// Package produce is what a Producer does: it collects records into batches by partition
-// (accumulator.go), stores batches of many partitions together in rounds (round.go), those
-// again that were not stored and may be (retry.go), and tells who waits (completion.go,
-// callbacks.go).
+// Package produce implements the Producer. It collects records into per-partition batches
+// (accumulator.go), stores the batches of many partitions together in a round (round.go), retries
+// failed batches (retry.go), and reports the results (completion.go, callbacks.go). It also buffers
+// the reads and writes of transactions (update.go, reads.go).
 package produce

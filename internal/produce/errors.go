@@ -5,15 +5,16 @@ import (
 	"fmt"
 )
 
-// The errors that mean the same above and below.
+// Errors that this package shares with the root package.
 var (
-	ErrBufferFull      = errors.New("leat: producer buffer is full; try again when records were acknowledged, or give it more WithBufferBytes")
+	ErrBufferFull      = errors.New("leat: producer buffer is full; retry after records have been acknowledged, or increase WithBufferBytes")
 	ErrDeliveryTimeout = errors.New("leat: delivery timed out")
 	ErrRecordTooLarge  = errors.New("leat: record is too large")
 	ErrInvalidRecord   = errors.New("leat: invalid record")
 )
 
-// RecordTooLargeError and InvalidRecordError become the Log's errors of these names.
+// RecordTooLargeError, InvalidRecordError and TxTooLargeError are converted to the root package's
+// errors of the same names.
 type (
 	RecordTooLargeError struct {
 		Topic        string
@@ -38,8 +39,9 @@ func (e *InvalidRecordError) Error() string {
 
 func (e *TxTooLargeError) Error() string {
 	if e.Topic == "" {
-		return fmt.Sprintf("leat: an update takes at most %d bytes, this one has %d: make several of it", e.Limit, e.Bytes)
+		return fmt.Sprintf("leat: transaction exceeds the limit of %d bytes (it has %d): split it into smaller transactions", e.Limit, e.Bytes)
 	}
-	return fmt.Sprintf("leat: an update has one batch for each partition: that of topic %q partition %d has %d bytes, the topic's max.message.bytes allows %d: make several of it, or raise that",
+	return fmt.Sprintf("leat: a transaction writes one batch per partition, and its batch for topic %q partition %d has %d "+
+		"bytes, but the topic's max.message.bytes allows %d: split the transaction or raise the limit",
 		e.Topic, e.Partition, e.Bytes, e.Limit)
 }

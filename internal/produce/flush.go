@@ -6,17 +6,17 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// flushGroup counts the batches that were begun between two Flush calls, until
-// they are stored, and their callbacks, until they have run.
+// flushGroup counts the outstanding work that was started between two Flush calls: batches until
+// they are stored, and callbacks until they have run.
 type flushGroup struct {
 	batches int
-	sealed  bool          // no batch is added any more
-	done    chan struct{} // closed when sealed and none is left
+	sealed  bool          // no more batches are added
+	done    chan struct{} // closed when the group is sealed and its count is zero
 }
 
-// Flush stores what was added before the call, without lingering, and returns when it is
-// durable, whatever the acks are, and its callbacks have returned, or with ctx's error. It
-// also returns the first failure of a record that nobody waited for.
+// Flush stores all previously added records without lingering. It blocks until they are durable,
+// regardless of acks, and their callbacks have returned. It returns the context's error, or else
+// the first failure of a record that had no Waiter.
 func (p *Producer) Flush(ctx context.Context) error {
 	if p.Closed() {
 		return engine.ErrClosed
@@ -60,7 +60,7 @@ func (p *Producer) batchDoneLocked(g *flushGroup) {
 	p.endGroupLocked(g)
 }
 
-// endGroupLocked forgets a group whose batches are complete.
+// endGroupLocked removes a group once it is sealed and its batches have completed.
 func (p *Producer) endGroupLocked(g *flushGroup) {
 	if !g.sealed || g.batches > 0 {
 		return

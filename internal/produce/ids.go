@@ -7,24 +7,24 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// IDs hands out producer ids from a block that was reserved, so that no id is given out twice
-// over restarts (KIP-730).
+// IDs allocates producer IDs from reserved blocks, so that no ID is reused across restarts
+// (KIP-730).
 type IDs struct {
 	reserve   func(ctx context.Context) (first int64, err error)
-	turn      chan struct{} // of capacity 1; whoever has put something in may use the rest
+	turn      chan struct{} // capacity 1; a lock that guards next and end
 	next, end int64
 }
 
-// reserveTimeout bounds the wait for another block, which the leader of a cluster's metadata gives.
+// reserveTimeout limits the wait for a new block, which in a cluster comes from the controller.
 const reserveTimeout = time.Minute
 
-// NewIDs returns ids of blocks that reserve returns the first id of.
+// NewIDs returns an allocator that calls reserve for the first ID of each new block.
 func NewIDs(reserve func(ctx context.Context) (first int64, err error)) *IDs {
 	return &IDs{reserve: reserve, turn: make(chan struct{}, 1)}
 }
 
-// Next returns an id that no other producer ever has. Where a block has to be reserved first it
-// waits until ctx ends, for a minute at most, also for the turn of others who need one.
+// Next returns a unique producer ID. If a new block must be reserved, by this or a concurrent call,
+// it blocks until ctx is done or for at most a minute.
 func (b *IDs) Next(ctx context.Context) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, reserveTimeout)
 	defer cancel()

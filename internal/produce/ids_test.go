@@ -7,12 +7,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Who needs a producer id while another waits for a block of them does not wait for longer
-// than its own context.
+// A caller that needs a producer ID while another caller waits for a block does not outwait its own
+// context.
 func TestNextIDLeavesItsTurn(t *testing.T) {
 	asked, reserved := make(chan struct{}), make(chan struct{})
 	ids := NewIDs(func(context.Context) (int64, error) {
-		close(asked) // once: both ids are of one block
+		close(asked) // only once: both IDs come from the same block
 		<-reserved
 		return 0, nil
 	})

@@ -13,7 +13,7 @@ const (
 	BatchBytesUnit = 64
 )
 
-// Metrics counts by the batch, never by the record.
+// Metrics holds producer metrics. They are updated once per batch, never per record.
 type Metrics struct {
 	FailedRecords atomic.Int64
 	BatchBytes    base.Histogram

@@ -2,14 +2,16 @@ package produce
 
 import "github.com/leatlog/leat/internal/engine"
 
-// nestedRow is a row that an update wrote while the function of another one was running.
+// nestedRow is a row that a transaction wrote while the function of another transaction was
+// running.
 type nestedRow struct {
 	in  engine.Partition
 	key string
 }
 
-// NoteNested records the rows that inner writes, with their tables. inner is committed while the function of u
-// runs, on its goroutine. Writes before the first read of u are visible to it, and cause no conflict.
+// NoteNested records the rows that inner writes, and their tables. inner commits on the goroutine
+// of u's function, while that function runs. Writes that precede u's first read are visible to u,
+// and cause no conflict.
 func (u *Update) NoteNested(inner *Update) {
 	if !u.HasRead() {
 		return
@@ -26,8 +28,8 @@ func (u *Update) NoteNested(inner *Update) {
 	}
 }
 
-// ConflictWithNested returns a table in which u has read what a nested update wrote, or "". It must be called
-// before EndReads.
+// ConflictWithNested returns a table in which u has read a row that a nested transaction wrote, or
+// "". It must be called before EndReads.
 func (u *Update) ConflictWithNested() (table string) {
 	for row, table := range u.nested {
 		_, ranged := u.reads.ranges[row.in]

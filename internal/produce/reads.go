@@ -15,39 +15,39 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// rowsReadMax is how many rows an Update notes one by one. If it reads more, it depends on all that is in
-// their partitions.
+// rowsReadMax is the number of row reads that an Update tracks individually. Beyond that, it
+// depends on the whole partition of each further row.
 const rowsReadMax = 10_000
 
-// errBehind is what a function gets that reads a range while there is an update Behind: where that ends is
-// not known yet. It has to be called again.
-var errBehind = errors.New("rows that are about to change can only be read one by one: read them again")
+// errBehind is returned for a range read while Update.Behind is set, because the end offsets of
+// that transaction are not known yet. The transaction's function must be run again.
+var errBehind = errors.New("cannot read a range while the previous transaction is committing: retry the read")
 
-// touchedRows are the rows of tables that an Update has read or changes, found by their keys.
+// touchedRows indexes, by key, the table rows that an Update has read or written.
 type touchedRows struct {
 	seed maphash.Seed
-	at   map[uint64]int32 // one above where the last one with a hash is in list
+	at   map[uint64]int32 // key hash to 1 + index in list of the last row with that hash
 	list []touchedRow
-	keys []byte // the bytes of the keys, but for what did not fit when it was smaller
+	keys []byte // arena for the keys; keys added before it grew remain in its old arrays
 }
 
 type touchedRow struct {
 	in  engine.Partition
 	key []byte
-	// read is the offset of the row that was read, -1 if there was none, and unread. What is below unread
-	// stands for the record with that index of the update Behind.
+	// read is the offset of the row that was read, -1 if the row did not exist, or unread. A value
+	// below unread refers to a record of Update.Behind; see behind.
 	read   base.Offset
-	newest int32 // one above the index of the newest record that changes it, or 0
-	number int32 // where it is in list
-	other  int32 // one above where another one with the same hash is, or 0
+	newest int32 // 1 + index of the latest record that writes the row, or 0
+	number int32 // index in list
+	other  int32 // 1 + index of another row with the same hash, or 0
 }
 
 const unread base.Offset = -2
 
-// behind stands for a record of the update Behind, whose offset is not known yet.
+// behind returns a placeholder for the offset, not yet known, of a record of Update.Behind.
 func behind(record int32) base.Offset { return unread - 1 - base.Offset(record) }
 
-// find returns the row with a key, or nil.
+// find returns the row with the given key, or nil.
 func (t *touchedRows) find(in engine.Partition, key []byte) *touchedRow {
 	if len(t.list) == 0 {
 		return nil
@@ -62,7 +62,7 @@ func (t *touchedRows) find(in engine.Partition, key []byte) *touchedRow {
 	return nil
 }
 
-// add adds a row that find has not found. It may move the others.
+// add adds a row that is not present yet. It invalidates pointers to other rows.
 func (t *touchedRows) add(in engine.Partition, key []byte) *touchedRow {
 	if t.at == nil {
 		t.seed, t.at = maphash.MakeSeed(), make(map[uint64]int32)
@@ -79,19 +79,19 @@ func (t *touchedRows) reset() {
 	clear(t.at)
 	clear(t.list)
 	t.list = t.list[:0]
-	t.keys = make([]byte, 0, len(t.keys)) // who was told to store the update may have them for longer
+	t.keys = make([]byte, 0, len(t.keys)) // the commit may still reference the old keys
 }
 
-// reads is what an Update has read of tables, beside single rows. Its commit is refused if some of it has
-// changed since.
+// reads is the read set of an Update, apart from the individual rows in touchedRows. The commit is
+// rejected if any of it has changed.
 type reads struct {
 	view    engine.Rows                      // nil before the first read
-	single  int                              // rows that were noted one by one
-	ranges  map[engine.Partition]base.Offset // of which more was read than single rows
+	single  int                              // number of rows tracked individually
+	ranges  map[engine.Partition]base.Offset // partitions that are tracked as a whole
 	refused bool                             // errBehind was returned
 }
 
-// noteRow notes what was read of a row.
+// noteRow adds a row to the read set.
 func (u *Update) noteRow(p engine.Partition, key []byte, at base.Offset) error {
 	if _, all := u.reads.ranges[p]; all {
 		return nil
@@ -110,7 +110,7 @@ func (u *Update) noteRow(p engine.Partition, key []byte, at base.Offset) error {
 	return nil
 }
 
-// noteRange notes that any new row of the partition matters.
+// noteRange adds a whole partition to the read set, so that any write to it is a conflict.
 func (u *Update) noteRange(p engine.Partition) error {
 	if _, all := u.reads.ranges[p]; all {
 		return nil
@@ -130,7 +130,7 @@ func (u *Update) noteRange(p engine.Partition) error {
 	return nil
 }
 
-// see appends what was read to what else a commit depends on. The update Behind must be stored.
+// appendReadSet appends the transaction's read set to seen. u.Behind must already be stored.
 func (u *Update) see(seen engine.Seen) engine.Seen {
 	if u.reads.view != nil {
 		u.asOf = u.reads.view.AsOf()
@@ -147,7 +147,7 @@ func (u *Update) see(seen engine.Seen) engine.Seen {
 		if at < unread {
 			record := &u.Behind.records[unread-1-at]
 			at = u.Behind.stored.by[r.in].at + base.Offset(record.nth)
-			asOf = min(asOf, u.Behind.asOf) // others may have changed it before the view was made
+			asOf = min(asOf, u.Behind.asOf) // another writer may have changed the row before the view was created
 		}
 		seen.Rows = append(seen.Rows, engine.RowSeen{In: r.in, Key: r.key, Offset: at})
 	}
@@ -160,13 +160,14 @@ func (u *Update) see(seen engine.Seen) engine.Seen {
 	return seen
 }
 
-// HasRead reports whether the update depends on rows.
+// HasRead reports whether the transaction has read any rows.
 func (u *Update) HasRead() bool { return u.reads.view != nil || u.reads.single > 0 }
 
-// WantsRange reports whether the update could not read a range, or too many rows, because there is one Behind.
+// WantsRange reports whether a range read, or a read beyond rowsReadMax, failed because Behind is
+// set.
 func (u *Update) WantsRange() bool { return u.reads.refused }
 
-// Fits reports whether the records fit into one batch for each partition for certain.
+// Fits reports whether the records are certain to fit in one batch per partition.
 func (u *Update) Fits() bool {
 	for _, p := range u.parts {
 		if recordbatch.HeaderSize+p.bytes > p.state.MaxMessageBytes {
@@ -176,11 +177,11 @@ func (u *Update) Fits() bool {
 	return true
 }
 
-// Bytes returns what the records take at least.
+// Bytes returns a lower bound on the size of the records.
 func (u *Update) Bytes() int { return u.bytes }
 
-// EndReads forgets what was read. Who made something of it, other than a commit, asks for it to be durable:
-// then it returns when it is.
+// EndReads closes the view and ends read tracking. If durable is set, it first blocks until the
+// data that was read is durable. Callers set it when they use that data for anything but a commit.
 func (u *Update) EndReads(durable bool) (err error) {
 	if v := u.reads.view; v != nil {
 		if durable {
@@ -192,11 +193,12 @@ func (u *Update) EndReads(durable bool) (err error) {
 	return err
 }
 
-// look returns the tables as the update sees them. The partition has to be open before.
+// readView returns the transaction's view of the tables. It opens the partition first, as the view
+// requires.
 func (u *Update) look(p engine.Partition) (engine.Rows, error) {
 	_, err := p.Local()
 	if errors.Is(err, engine.ErrNoReplica) {
-		err = nil // another node has one
+		err = nil // another node has a replica
 	}
 	if err == nil && u.reads.view == nil && u.BeforeReads != nil {
 		err = u.BeforeReads()
@@ -207,7 +209,7 @@ func (u *Update) look(p engine.Partition) (engine.Rows, error) {
 	return u.reads.view, err
 }
 
-// Get returns the value of a row, which is the caller's.
+// Get returns the value of a row. The caller owns the value.
 func (u *Update) Get(p engine.Partition, key []byte) (value []byte, ok bool, err error) {
 	if r := u.put(p, key); r > 0 {
 		value = u.records[r-1].Value
@@ -237,7 +239,7 @@ func (u *Update) Get(p engine.Partition, key []byte) (value []byte, ok bool, err
 	return r.Value, ok, u.noteRow(p, key, at)
 }
 
-// put returns one above the index of the newest record that changes a row, or 0.
+// latestWrite returns 1 + the index of the latest record that writes a row, or 0.
 func (u *Update) put(p engine.Partition, key []byte) int32 {
 	if r := u.rows.find(p, key); r != nil {
 		return r.newest
@@ -245,7 +247,7 @@ func (u *Update) put(p engine.Partition, key []byte) int32 {
 	return 0
 }
 
-// noteNewest makes the last record the newest of its row.
+// noteNewest makes the last record the latest write of its row.
 func (u *Update) noteNewest() {
 	n := int32(len(u.records))
 	r := &u.records[n-1]
@@ -256,8 +258,8 @@ func (u *Update) noteNewest() {
 	r.row, r.before, row.newest = row.number, row.newest, n
 }
 
-// changed returns the rows of a partition that the update changes, in the order of their keys. A Value of
-// nil deletes one.
+// changed returns the rows in [from, to) of a partition that the transaction writes, in key order.
+// A nil Value is a deletion.
 func (u *Update) changed(p engine.Partition, from, to []byte) []store.Row {
 	var rows []store.Row
 	for _, row := range u.rows.list {
@@ -270,13 +272,13 @@ func (u *Update) changed(p engine.Partition, from, to []byte) []store.Row {
 	return rows
 }
 
-// Within reports whether a key is in [from, to), where nil is no bound.
+// Within reports whether key is in [from, to). A nil bound is unbounded.
 func Within(key, from, to []byte) bool {
 	return bytes.Compare(key, from) >= 0 && (to == nil || bytes.Compare(key, to) < 0)
 }
 
-// Range returns the rows of partitions, the first of which has number 0, with the keys in [from, to), as they
-// are now: not what the update changes later.
+// Range returns the rows with keys in [from, to) from parts, which is indexed by partition number.
+// The result does not reflect the transaction's later writes.
 func (u *Update) Range(parts []engine.Partition, from, to []byte) (*Rows, error) {
 	rows := new(Rows)
 	for n, p := range parts {
@@ -293,30 +295,31 @@ func (u *Update) Range(parts []engine.Partition, from, to []byte) (*Rows, error)
 	return rows, nil
 }
 
-// A Row is one of a table. Its Offset is -1 if the update has made it.
+// A Row is a row of a table. Its Offset is -1 if the current transaction wrote it.
 type Row struct {
 	Partition int32
 	store.Row
 }
 
-// Time returns when the row's record was made.
+// Time returns the timestamp of the row's record.
 func (r *Row) Time() time.Time { return time.UnixMilli(r.Timestamp) }
 
-// Rows goes over the rows of some partitions in the order of their keys. It must be closed.
+// Rows iterates over the rows of several partitions in key order. It must be closed.
 type Rows struct {
-	parts []*rowsLeft // that have rows left, in the order of their next ones
-	moved []*rowsLeft // whose next row has to be read
+	parts []*rowsLeft // cursors with a row, sorted by that row
+	moved []*rowsLeft // cursors that must be advanced
 }
 
-// rowsLeft is what is left of a partition. Nothing but the view is open between two rows.
+// rowCursor is the position of Rows in one partition. Between rows, only the view stays open.
 type rowsLeft struct {
 	number int32
-	row    store.Row // the next one
+	row    store.Row // the next row
 	pull   func() (store.Row, error, bool)
 	stop   func()
 }
 
-// NewRows returns the rows of partitions, the first of which has number 0, with the keys in [from, to).
+// NewRows returns the rows with keys in [from, to) from parts, which is indexed by partition
+// number.
 func NewRows(v engine.Rows, parts []engine.Partition, from, to []byte) *Rows {
 	s := new(Rows)
 	for n, p := range parts {
@@ -331,7 +334,7 @@ func (s *Rows) add(number int32, rows iter.Seq2[store.Row, error]) {
 	s.moved = append(s.moved, p)
 }
 
-// Close ends the rows.
+// Close releases the iterator.
 func (s *Rows) Close() {
 	for _, p := range append(s.parts, s.moved...) {
 		p.stop()
@@ -339,7 +342,7 @@ func (s *Rows) Close() {
 	*s = Rows{}
 }
 
-// Next returns the next row, whose bytes are the caller's, or false behind the last.
+// Next returns the next row, or false at the end. The caller owns the row's bytes.
 func (s *Rows) Next() (Row, bool, error) {
 	for len(s.moved) > 0 {
 		p := s.moved[len(s.moved)-1]
@@ -366,10 +369,10 @@ func (s *Rows) Next() (Row, bool, error) {
 	return Row{p.number, p.row}, true, nil
 }
 
-// changing returns rows with changes in their place. Both are in the order of keys.
+// mergeChanges overlays changes on rows. Both are in key order.
 func changing(rows iter.Seq2[store.Row, error], changes []store.Row) iter.Seq2[store.Row, error] {
 	return func(yield func(store.Row, error) bool) {
-		// change yields the changes before a key; nil is behind all.
+		// change yields the changes before key, or all remaining changes if key is nil.
 		change := func(key []byte) bool {
 			for len(changes) > 0 && (key == nil || bytes.Compare(changes[0].Key, key) < 0) {
 				r := changes[0]
@@ -388,7 +391,7 @@ func changing(rows iter.Seq2[store.Row, error], changes []store.Row) iter.Seq2[s
 				return
 			}
 			if len(changes) > 0 && bytes.Equal(changes[0].Key, r.Key) {
-				continue // it comes with the next
+				continue // the next call to change yields its replacement
 			}
 			if !yield(r, nil) {
 				return

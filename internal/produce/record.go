@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// Record and Metadata have the fields of the Log's types of these names.
+// Record and Metadata have the same fields as the root package's types of the same names.
 type (
 	Record struct {
 		Topic       string

@@ -12,16 +12,17 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// What is retried waits for a leader, of which there is news, or for room.
+// Backoff for retries, which wait for a leader or for free space. A leader change ends the backoff
+// early.
 const (
 	retryBackoffMin = 20 * time.Millisecond
 	retryBackoffMax = 200 * time.Millisecond
 )
 
-// setAside leaves the batches of a round that have to be stored again to their partitions'
-// retry, so that others need not wait for them, with what was sent behind them. It returns
-// those that are complete, and the partitions for which the caller has to start retry after
-// it has completed these. The round is the oldest, and failed is in its order.
+// deferRetries hands a round's retriable batches, and the batches sent after them, to their
+// partitions' retry queues, so that other partitions need not wait. It returns the finished
+// batches, and the partitions for which the caller must start retry after completing those batches.
+// The round must be the oldest, and failed must be in the order of batches.
 func (p *Producer) setAside(batches, failed []*batch) (done []*batch, failing []*accumulator) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -49,9 +50,9 @@ func (p *Producer) setAside(batches, failed []*batch) (done []*batch, failing []
 	return done, failing
 }
 
-// retry stores what there is to store again of a partition, which is held meanwhile. A
-// later round that had been sent finds a gap in the sequence and comes here in its turn,
-// where the gap is closed.
+// retry retries the failed batches of a partition, which is held in the meantime. A batch that a
+// later round has already sent fails on the sequence gap, joins the retry queue in order, and
+// succeeds once the gap is closed.
 func (p *Producer) retry(a *accumulator) {
 	p.Labels.Set(goroutine.Append)
 	var unavailable error
@@ -65,9 +66,9 @@ func (p *Producer) retry(a *accumulator) {
 	}
 }
 
-// nextAgain returns the next batches for storeAgain. While the partition is unavailable,
-// which is what the last attempt said, that is also one that was not sent yet: in a round
-// others would wait for it. After the last the partition goes on.
+// nextRetry returns the next batches for retryBatches. While the partition is unavailable according
+// to the last attempt, it also returns unsent batches, one at a time, because in a round they would
+// delay other partitions. When no batch is left, it resumes the partition.
 func (p *Producer) nextAgain(a *accumulator, unavailable error) []*batch {
 	p.mu.Lock()
 	if next := a.again; len(next) > 0 {
@@ -110,8 +111,8 @@ func (p *Producer) nextAgain(a *accumulator, unavailable error) []*batch {
 	return next
 }
 
-// storeAgain stores batches of a partition until they are stored, fail for good, or are
-// given up: then it returns what the last attempt said.
+// retryBatches retries a partition's batches until they are stored, fail permanently, or are
+// abandoned. If they are abandoned, it returns the error of the last attempt.
 func (p *Producer) storeAgain(batches []*batch, unavailable error) error {
 	for _, b := range batches {
 		b.append.Finish()
@@ -127,7 +128,7 @@ func (p *Producer) storeAgain(batches []*batch, unavailable error) error {
 			if unavailable == nil || !outOfSequence(left[0].err) {
 				unavailable = left[0].err
 			}
-			for _, b := range left { // the first leaves a gap before the others
+			for _, b := range left { // the first batch leaves a gap that fails the rest
 				b.err = fmt.Errorf("%w: %w", why, unavailable)
 			}
 			return unavailable
@@ -135,7 +136,7 @@ func (p *Producer) storeAgain(batches []*batch, unavailable error) error {
 		if pause.Wait(p.Host.Draining(), changed) != nil {
 			continue
 		}
-		changed = p.Host.LeadersChanged() // what comes beside the attempt counts
+		changed = p.Host.LeadersChanged() // also notice leader changes during the attempt
 		p.renumber(left)
 		appends := make([]*engine.Append, len(left))
 		for i, b := range left {
@@ -147,15 +148,15 @@ func (p *Producer) storeAgain(batches []*batch, unavailable error) error {
 			a.Finish()
 		}
 		if left = outcome(left, err); len(left) > 0 && outOfSequence(left[0].err) {
-			p.beginAnewAfterFailure(left[:1]) // what is missing before it failed for good
+			p.beginAnewAfterFailure(left[:1]) // the missing earlier batch has failed permanently
 		}
 	}
 	return nil
 }
 
-// renumber gives batches of an earlier epoch than the partition's, which were sent behind
-// one that failed for good, their places in this one, as Kafka's producer does (KIP-360). It
-// ends at the first that may be stored, or may still become so: that could be stored twice.
+// renumber moves batches that were sent after a permanently failed batch to the partition's current
+// epoch, with new sequence numbers, as Kafka's producer does (KIP-360). It stops at the first batch
+// that may have been stored, or may still be, because renumbering that batch could duplicate it.
 func (p *Producer) renumber(batches []*batch) {
 	p.order.Lock()
 	defer p.order.Unlock()
@@ -169,12 +170,12 @@ func (p *Producer) renumber(batches []*batch) {
 		}
 		recordbatch.SetProducer(x.Batch, a.id, a.epoch, a.sequence)
 		recordbatch.Reseal(x.Batch)
-		x.Header, _ = recordbatch.ParseHeader(x.Batch) // it was a batch before
+		x.Header, _ = recordbatch.ParseHeader(x.Batch) // the batch is known to be valid
 		a.advance(x.Header.NumRecords)
 	}
 }
 
-// givenUp returns why a batch that could not be stored is not tried any more, or nil.
+// abandonReason returns the reason to stop retrying a batch, or nil.
 func (p *Producer) givenUp(b *batch) error {
 	now := p.Clock.Now()
 	if b.deadline.IsZero() {
@@ -182,16 +183,16 @@ func (p *Producer) givenUp(b *batch) error {
 	}
 	switch {
 	case p.Host.Draining().Err() != nil:
-		return fmt.Errorf("%w before this was acknowledged", engine.ErrClosed)
+		return fmt.Errorf("%w before the record was acknowledged", engine.ErrClosed)
 	case now.After(b.deadline):
 		return fmt.Errorf("%w after %v", ErrDeliveryTimeout, p.DeliveryTimeout)
 	}
 	return nil
 }
 
-// beginAnewAfterFailure gives the partitions of batches that failed for good the
-// next epoch, whose sequence begins at 0: the failed batch left a gap that the
-// current one cannot skip (KIP-360).
+// bumpEpochAfterFailure starts a new epoch, with sequence 0, for the partitions of permanently
+// failed batches. A failed batch leaves a sequence gap that the current epoch cannot skip
+// (KIP-360).
 func (p *Producer) beginAnewAfterFailure(batches []*batch) {
 	for _, b := range batches {
 		if b.err == nil || b.append.Batch == nil || p.ID < 0 {
@@ -205,13 +206,13 @@ func (p *Producer) beginAnewAfterFailure(batches []*batch) {
 	}
 }
 
-// nextEpochOrdered begins the next epoch of a partition, after the last one that of another
-// producer id, for which it may have to wait as NewProducer does.
+// nextEpochOrdered bumps a partition's producer epoch. When the epochs are exhausted, it switches
+// to a new producer ID, which may block as NewProducer does.
 func (p *Producer) nextEpochOrdered(a *accumulator) {
 	if a.epoch == math.MaxInt16 {
 		id, err := p.Host.NewProducerID(p.Host.Draining())
 		if err != nil {
-			return // the next batch is refused for the gap, and asks again
+			return // the next batch fails on the gap, which repeats this call
 		}
 		a.id, a.epoch = id, -1
 	}

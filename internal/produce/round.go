@@ -12,22 +12,21 @@ import (
 )
 
 const (
-	// maxRounds is how many groups of batches are on their way at once: one is
-	// built while the one before is fsynced.
+	// maxRounds is the maximum number of concurrent rounds: one is built while the previous one is
+	// fsynced.
 	maxRounds = 2
-	// pipelineBytes is what must wait for a second round to begin. Below, a
-	// second round would only split what one fsync can carry.
+	// pipelineBytes is the amount of pending data that is required to start a second round. With
+	// less, a second round would only split what one fsync can handle.
 	pipelineBytes = 128 << 10
-	// maxRoundBytes bounds what one round takes.
+	// maxRoundBytes limits the size of a round.
 	maxRoundBytes = 4 << 20
-	// maxRoundBatches bounds what one round takes of a partition. All rounds
-	// together must stay within the five batches that a partition remembers of a
-	// producer, else a retry of the oldest could not be told from a gap
-	// (max.in.flight.requests.per.connection).
+	// maxRoundBatches limits a round's batches per partition. All rounds together must stay within
+	// the five batches that a partition remembers per producer, or a retry of the oldest would be
+	// indistinguishable from a gap (max.in.flight.requests.per.connection).
 	maxRoundBatches = 2
 )
 
-// startLocked reserves a round if there is something to do for one.
+// startLocked reserves a round slot if there is work for a new round.
 func (p *Producer) startLocked() bool {
 	if p.dueCount == 0 && !(p.flushing > 0 && len(p.ready) > 0) {
 		return false
@@ -39,7 +38,7 @@ func (p *Producer) startLocked() bool {
 	return true
 }
 
-// run makes rounds until nothing is left for its slot.
+// run runs rounds until there is no more work for its slot.
 func (p *Producer) run() {
 	p.Labels.Set(goroutine.Append)
 	for again := true; again; {
@@ -48,20 +47,20 @@ func (p *Producer) run() {
 	}
 }
 
-// runInline makes a round on the goroutine of a synchronous caller, unless it
-// would have to wait for something that it need not: a disk that its acks do not
-// ask for, or longer than its context says.
+// runInline runs a round on a synchronous caller's goroutine. It uses a new goroutine instead if
+// the caller would otherwise wait for an fsync that its acks do not require, or could outlast its
+// context.
 func (p *Producer) runInline(ctx context.Context) {
 	if p.Acks == AcksAll && ctx.Done() == nil && p.order.TryLock() {
 		p.runRoundOrdered()
-		p.endRound(true) // what has come meanwhile is not for this caller to store
+		p.endRound(true) // records added in the meantime are stored on another goroutine
 		return
 	}
 	p.wg.Go(p.run) // Close waits for the caller's records first
 }
 
-// endRound frees the slot of a round, and reserves it again if there is more to
-// do: for the caller, or for a goroutine of its own.
+// endRound releases a round slot, and reserves it again if there is more work. The next round then
+// runs on a new goroutine if spawn is set, and otherwise must be run by the caller.
 func (p *Producer) endRound(spawn bool) (again bool) {
 	p.gather()
 	p.mu.Lock()
@@ -73,10 +72,9 @@ func (p *Producer) endRound(spawn bool) (again bool) {
 	return again
 }
 
-// gather lets the synchronous callers that a round has woken run, so that what
-// they produce next shares the next round and its fsync: without it the next
-// round would begin with the first that came and make the others wait for two. It
-// gives up when a few turns brought nobody new.
+// gather yields to the synchronous callers that a round has woken, so that their next records share
+// the next round and its fsync. Otherwise, that round would start with the first caller, and the
+// rest would wait for two fsyncs. It gives up after a few yields without a new record.
 func (p *Producer) gather() {
 	const turnsWithoutNewsMax = 4
 	p.mu.Lock()
@@ -109,7 +107,7 @@ func (p *Producer) runRound() {
 	p.runRoundOrdered()
 }
 
-// runRoundOrdered is runRound for who holds order, which it releases.
+// runRoundOrdered is runRound for a caller that holds p.order. It releases p.order.
 func (p *Producer) runRoundOrdered() {
 	p.mu.Lock()
 	batches := p.drainLocked()
@@ -151,9 +149,8 @@ func (p *Producer) runRoundOrdered() {
 	p.mu.Unlock()
 }
 
-// waitTurn returns when the round is the oldest that is not complete. Without it
-// the goroutine of a later round could be quicker, and callbacks of a partition
-// would run out of order.
+// waitTurn blocks until the round is the oldest incomplete round. Otherwise a later round could
+// overtake it, and a partition's callbacks would run out of order.
 func (p *Producer) waitTurn(number uint64) {
 	p.mu.Lock()
 	for p.active[0] != number {
@@ -162,14 +159,14 @@ func (p *Producer) waitTurn(number uint64) {
 	p.mu.Unlock()
 }
 
-// outcome notes what became of the batches and returns those worth a retry. A batch
-// that was not stored leaves a gap in the sequence for those that were sent behind it:
-// a retry closes it, or they are renumbered.
+// outcome records the result of each batch and returns the batches to retry. A failed batch leaves
+// a sequence gap before the batches sent after it. Either a retry closes the gap, or those batches
+// are renumbered.
 func outcome(batches []*batch, err error) []*batch {
 	var again []*batch
 	for _, b := range batches {
 		if b.append.Batch == nil {
-			continue // it could not be sealed
+			continue // sealing failed
 		}
 		if err != nil {
 			b.append.Err = err
@@ -179,7 +176,7 @@ func outcome(batches []*batch, err error) []*batch {
 		}
 		gap := outOfSequence(b.err) &&
 			(!b.doubtful || slices.ContainsFunc(again, func(x *batch) bool { return x.acc == b.acc }))
-		// A full disk fails a batch at once, unless an earlier attempt may have stored it.
+		// A full disk fails a batch immediately, unless an earlier attempt may have stored it.
 		if gap || engine.IsRetriable(b.err) || b.doubtful && errors.Is(b.err, store.ErrDiskFull) {
 			again = append(again, b)
 		}
@@ -187,8 +184,8 @@ func outcome(batches []*batch, err error) []*batch {
 	return again
 }
 
-// outOfSequence tells that a partition refused a batch for its place in the sequence, or
-// since it has one of a later epoch: nothing of it was stored.
+// outOfSequence reports whether a partition rejected a batch because of its sequence number or a
+// stale producer epoch. In both cases, no part of the batch was stored.
 func outOfSequence(err error) bool {
 	return errors.Is(err, store.ErrOutOfOrderSequence) || errors.Is(err, store.ErrInvalidProducerEpoch)
 }

@@ -8,33 +8,33 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// spaceWaiter is a Produce that waits for room in the buffer.
+// spaceWaiter is a Produce call that is waiting for buffer space.
 type spaceWaiter struct {
 	bytes   int64
-	granted chan struct{} // closed when the bytes are reserved for it, or on Close
+	granted chan struct{} // closed when the bytes are reserved, or on Close
 }
 
-// roomLocked reports whether bytes more may be taken: the buffer has room for them, and
-// callbacks are not that much slower than the disk that they fill another.
+// hasSpaceLocked reports whether bytes more can be accepted: the buffer has space for them, and the
+// callback backlog does not exceed the buffer size.
 func (p *Producer) roomLocked(bytes int64) bool {
 	return p.buffered+bytes <= p.BufferBytes && !p.backlogLocked()
 }
 
-// backlogLocked reports whether what waits for callbacks is more than the buffer.
+// backlogLocked reports whether the callback backlog exceeds the buffer size.
 func (p *Producer) backlogLocked() bool { return p.callbackBytes > p.BufferBytes }
 
-// waitSpaceLocked reserves bytes of the buffer. It gives up p.mu while it waits.
+// waitSpaceLocked reserves buffer space. It releases p.mu while it waits.
 func (p *Producer) waitSpaceLocked(ctx context.Context, bytes int64) error {
 	full := func() error {
-		return fmt.Errorf("%w: %d of %d bytes (buffer.memory) are in use, and %d wait for callbacks", ErrBufferFull, p.buffered, p.BufferBytes, p.callbackBytes)
+		return fmt.Errorf("%w: %d of %d bytes (buffer.memory) are in use, and %d bytes are waiting for callbacks", ErrBufferFull, p.buffered, p.BufferBytes, p.callbackBytes)
 	}
 	if p.NonBlocking {
 		return full()
 	}
-	if err := p.Callouts.Refuse(p); err != nil { // a callback may be what makes room
+	if err := p.Callouts.Refuse(p); err != nil { // blocking in a callback could deadlock, because callbacks free space
 		return errors.Join(full(), err)
 	}
-	// What fills the buffer must be on its way, else nobody makes room.
+	// Flush the buffered records, or no space would be freed.
 	p.flushing++
 	if p.startLocked() {
 		p.wg.Go(p.run)
@@ -58,7 +58,7 @@ func (p *Producer) waitSpaceLocked(ctx context.Context, bytes int64) error {
 				return err
 			}
 		}
-		p.releaseLocked(bytes) // it was granted meanwhile
+		p.releaseLocked(bytes) // granted in the meantime
 		return err
 	}
 	if p.closed {

@@ -1,16 +1,16 @@
 package produce
 
 const (
-	// spareBytesIdle bounds the buffers that an idle producer keeps for later
-	// batches; a busy one keeps up to its buffer.memory.
+	// spareBytesIdle limits the buffers that an idle producer keeps for reuse. A busy producer
+	// keeps up to buffer.memory.
 	spareBytesIdle = 1 << 20
-	// spareCompletionsMax and spareCompletionsLenMax bound the lists of
-	// completions that are kept for later batches.
+	// spareCompletionsMax and spareCompletionsLenMax limit the number and capacity of the
+	// completion slices that are kept for reuse.
 	spareCompletionsMax    = 16
 	spareCompletionsLenMax = 16 << 10
 )
 
-// recycleBuilders takes the builders of sealed batches back.
+// recycleBuilders returns the builders of sealed batches to the pool.
 func (p *Producer) recycleBuilders(batches []*batch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -33,7 +33,7 @@ func (p *Producer) recycleBuilderLocked(b *batch) {
 	}
 }
 
-// takeBackLocked gives a builder the buffer back that it lent to its batch.
+// takeBackLocked returns a lent buffer to its builder, and recycles the builder.
 func (p *Producer) takeBackLocked(b *batch) {
 	if !b.lent {
 		return
@@ -44,7 +44,7 @@ func (p *Producer) takeBackLocked(b *batch) {
 	p.recycleBuilderLocked(b)
 }
 
-// trimSparesLocked gives buffers back if there is nothing to do.
+// trimSparesLocked frees spare buffers if the producer is idle.
 func (p *Producer) trimSparesLocked() {
 	if len(p.active) > 0 || len(p.ready) > 0 {
 		return

@@ -6,31 +6,32 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// stepsBytes is what steps may take before the next one has to wait for its turn.
+// stepsBytes is the amount of pending data at which Add blocks.
 const stepsBytes = 1 << 20
 
-// Steps stores updates that are made one after the other, many of them by one commit: those that come
-// while one is under way share the next. With each goes a mark, and of those under one key the last.
+// Steps group-commits a sequence of transactions, called steps. Steps that are added during a
+// commit share the next commit. Each step carries a keyed mark, and a commit includes the last mark
+// for each key.
 //
-// Invariants: a goroutine commits as long as there are marks and no error; each commit has the
-// steps behind those of the one before it.
+// Invariants: the commit goroutine runs as long as there are marks and no error, and steps are
+// committed in order.
 type Steps[K comparable, V any] struct {
 	updates *Updates
 	commit  func(batches []*engine.Append, seen engine.Seen, marks map[K]V) error
 	failed  func()
 
 	mu         sync.Mutex
-	turn       sync.Cond // on mu: a commit has begun or ended
-	batches    *Batches  // that no commit has taken
-	marks      map[K]V   // of all steps that no commit has taken
+	turn       sync.Cond // on mu; signaled when a commit starts or ends
+	batches    *Batches  // not yet taken by a commit
+	marks      map[K]V   // of the steps not yet taken by a commit
 	committing bool
-	err        error // of a commit: there is no other one until Forget
+	err        error // error of a failed commit; blocks further commits until Forget
 
-	wg sync.WaitGroup // run
+	wg sync.WaitGroup // tracks run
 }
 
-// NewSteps returns Steps that commit by a function, which is called by one goroutine at a time. failed is
-// called once Err returns the error of a commit; it must not call the Steps.
+// NewSteps returns a Steps that stores through commit, which is never called concurrently. failed
+// is called once Err reports a commit error, and must not call methods of the Steps.
 func NewSteps[K comparable, V any](updates *Updates, commit func(batches []*engine.Append, seen engine.Seen, marks map[K]V) error, failed func()) *Steps[K, V] {
 	s := &Steps[K, V]{updates: updates, commit: commit, failed: failed}
 	s.turn.L = &s.mu
@@ -40,8 +41,9 @@ func NewSteps[K comparable, V any](updates *Updates, commit func(batches []*engi
 
 func (s *Steps[K, V]) beginLocked() { s.batches, s.marks = s.updates.Batches(), make(map[K]V) }
 
-// Add has a step stored soon, and takes its records. It waits when too much is on its way. It returns the
-// error of a commit that has failed: then neither the step is stored nor what came after that commit.
+// Add takes the records of u and queues them for the next commit. It blocks while too much data is
+// pending. If an earlier commit has failed, it returns that error, and neither this step nor any
+// other step after that commit is stored.
 func (s *Steps[K, V]) Add(u *Update, key K, mark V) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -51,7 +53,7 @@ func (s *Steps[K, V]) Add(u *Update, key K, mark V) error {
 	if s.err != nil {
 		return s.err
 	}
-	if err := s.batches.Add(u); err != nil { // it did not fit, and is alone
+	if err := s.batches.Add(u); err != nil { // the step is too large by itself, and no other step is pending
 		s.batches = s.updates.Batches()
 		return err
 	}
@@ -64,7 +66,7 @@ func (s *Steps[K, V]) Add(u *Update, key K, mark V) error {
 	return nil
 }
 
-// run commits until there is nothing left.
+// run commits until no steps are pending.
 func (s *Steps[K, V]) run() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -83,14 +85,14 @@ func (s *Steps[K, V]) run() {
 	s.turn.Broadcast()
 }
 
-// Err returns the error of a commit that has failed since the last Forget.
+// Err returns the error of a commit that failed since the last Forget.
 func (s *Steps[K, V]) Err() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err
 }
 
-// Settle returns when all steps are stored, or one has failed: with its error.
+// Settle blocks until all steps are stored or a commit has failed, and returns the commit's error.
 func (s *Steps[K, V]) Settle() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,13 +102,13 @@ func (s *Steps[K, V]) Settle() error {
 	return s.err
 }
 
-// Close is Settle after the last Add.
+// Close is like Settle, but must be called after the last Add.
 func (s *Steps[K, V]) Close() error {
 	s.wg.Wait()
 	return s.Err()
 }
 
-// Forget drops the steps that are not stored, with the error that keeps them from it.
+// Forget discards the uncommitted steps and clears the error.
 func (s *Steps[K, V]) Forget() {
 	_ = s.Settle()
 	s.mu.Lock()

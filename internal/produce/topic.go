@@ -13,41 +13,42 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Topic is a topic as all producers know it. The Log keeps it up to date.
+// Topic is the view of a topic that all producers share. The Log keeps it up to date.
 type Topic struct {
 	Name string
 	now  atomic.Pointer[State]
 }
 
-// State is what a topic has, and asks of records. It is never changed.
+// State is an immutable snapshot of a topic's partitions and record validation settings.
 type State struct {
 	Parts           []engine.Partition
 	MaxMessageBytes int
 	NeedsKeys       bool
-	Table           bool // it has rows that updates read
-	// Recompress says that batches are stored with Codec, whatever the producer's is.
+	Table           bool // the topic is a table, whose rows transactions can read
+	// Recompress makes batches use Codec instead of the producer's codec.
 	Recompress bool
 	Codec      recordbatch.Codec
-	AppendTime bool // the log's clock counts, not the records' timestamps
-	// BeforeMax and AfterMax are how far a timestamp may lie from the clock; 0 is any.
+	AppendTime bool // use log append time instead of the records' timestamps
+	// BeforeMax and AfterMax limit how far a timestamp may be behind or ahead of the clock. Zero
+	// means no limit.
 	BeforeMax, AfterMax time.Duration
-	// Ahead is how far ahead a timestamp may lie to be meant, see store.Append.
+	// Ahead is how far in the future a timestamp is still considered plausible; see store.Append.
 	Ahead time.Duration
 }
 
-// Set gives the topic another state; nil says that it was deleted.
+// Set replaces the topic's state. Nil marks the topic as deleted.
 func (t *Topic) Set(s *State) { t.now.Store(s) }
 
-// target is a topic as one producer sees it.
+// target is one producer's state for a topic.
 type target struct {
 	topic      *Topic
-	state      *State // that accs belong to
+	state      *State // the state that accs corresponds to
 	accs       []*accumulator
-	sticky     int32 // where keyless records go
-	stickyDone int   // bytes that went there in its turn
+	sticky     int32 // current partition for records without a key
+	stickyDone int   // bytes sent to sticky since it was chosen
 }
 
-// targetLocked finds the topic of a record. It may give up p.mu for a while.
+// targetLocked looks up a topic. It may release p.mu temporarily.
 func (p *Producer) targetLocked(ctx context.Context, name string) (*target, error) {
 	t := p.topics[name]
 	if t.gone() {
@@ -61,7 +62,7 @@ func (p *Producer) targetLocked(ctx context.Context, name string) (*target, erro
 		if p.closed {
 			return nil, engine.ErrClosed
 		}
-		// Another goroutine may have been here meanwhile.
+		// Another goroutine may have added the target in the meantime.
 		if t = p.topics[name]; t == nil || t.topic != topic {
 			t = newTarget(topic)
 			p.topics[name] = t
@@ -72,10 +73,10 @@ func (p *Producer) targetLocked(ctx context.Context, name string) (*target, erro
 
 func newTarget(topic *Topic) *target { return &target{topic: topic, sticky: -1} }
 
-// gone reports whether the topic is to be looked up. t may be nil.
+// gone reports whether the topic must be looked up again. t may be nil.
 func (t *target) gone() bool { return t == nil || t.topic.now.Load() == nil }
 
-// follow takes note of what has changed of the topic.
+// refresh updates t to the topic's current state.
 func (t *target) follow() error {
 	s := t.topic.now.Load()
 	if s == nil {
@@ -87,13 +88,13 @@ func (t *target) follow() error {
 			t.accs = append(t.accs, nil)
 		}
 		if t.sticky < 0 {
-			t.sticky = rand.Int32N(int32(len(t.accs))) // else all producers would begin at 0
+			t.sticky = rand.Int32N(int32(len(t.accs))) // otherwise all producers would start at partition 0
 		}
 	}
 	return nil
 }
 
-// accumulatorLocked returns that of the partition which a record goes to. It may release p.mu.
+// accumulatorLocked returns the accumulator of the record's partition. It may release p.mu.
 func (p *Producer) accumulatorLocked(ctx context.Context, t *target, r *Record, size int) (*accumulator, error) {
 	number, err := p.partitionLocked(r, int32(len(t.accs)))
 	if err != nil {
@@ -117,15 +118,15 @@ func (p *Producer) accumulatorLocked(ctx context.Context, t *target, r *Record, 
 }
 
 const (
-	// stickyBytes is how much goes to one partition before the next keyless
-	// record goes to another; stickyBytesMax, while the batch there has not left.
+	// stickyBytes is how much goes to one partition before records without a key switch to the
+	// next. stickyBytesMax applies instead while that partition's batch is still open.
 	stickyBytes    = 64 << 10
 	stickyBytesMax = 256 << 10
 )
 
-// nextSticky returns where a keyless record goes (KIP-794): on to the next
-// partition after stickyBytes, and later while the partition's batch still waits
-// to be stored, so that under load batches are fuller.
+// nextSticky returns the partition for a record without a key (KIP-794). It switches partitions
+// after stickyBytes, or later if the partition's batch is still waiting to be stored, which makes
+// batches fuller under load.
 func (t *target) nextSticky(size int) int32 {
 	if a := t.accs[t.sticky]; t.stickyDone >= stickyBytesMax || (t.stickyDone >= stickyBytes && (a == nil || a.open == nil)) {
 		t.sticky = (t.sticky + 1) % int32(len(t.accs))
@@ -135,7 +136,8 @@ func (t *target) nextSticky(size int) int32 {
 	return t.sticky
 }
 
-// admit checks a record that takes at most size bytes with a batch header, and returns its timestamp.
+// admit validates a record and returns its timestamp. size is an upper bound on the record's size,
+// including a batch header.
 func (s *State) admit(r *Record, size int, now time.Time) (ms int64, err error) {
 	if size > s.MaxMessageBytes+recordSizeSlack {
 		return 0, s.tooLarge(r, size)
@@ -153,7 +155,7 @@ func (s *State) tooLarge(r *Record, size int) error {
 	return &RecordTooLargeError{Topic: r.Topic, Bytes: size, Limit: s.MaxMessageBytes, Setting: "the topic's max.message.bytes"}
 }
 
-// compression returns how batches are compressed that would else be by codec and level.
+// compression returns the codec and level to use, given the producer's settings.
 func (s *State) compression(codec recordbatch.Codec, level int) (recordbatch.Codec, int) {
 	if s.Recompress && s.Codec != codec {
 		return s.Codec, 0
@@ -161,7 +163,7 @@ func (s *State) compression(codec recordbatch.Codec, level int) (recordbatch.Cod
 	return codec, level
 }
 
-// toAppend makes what is stored of a finished batch. It has no producer's settings yet.
+// toAppend builds the engine.Append for a finished batch. The caller adds the producer's settings.
 func (s *State) toAppend(buf []byte, to engine.Partition, clock base.Clock) (engine.Append, error) {
 	if s.AppendTime {
 		recordbatch.SetLogAppendTime(buf, clock.Now().UnixMilli())
@@ -171,13 +173,13 @@ func (s *State) toAppend(buf []byte, to engine.Partition, clock base.Clock) (eng
 	return engine.Append{Append: store.Append{Batch: buf, Header: h, AheadMax: s.Ahead.Milliseconds()}, To: to}, err
 }
 
-// checkTimestamp returns an error for one that the topic does not take.
+// checkTimestamp returns an error if the topic does not accept the record's timestamp.
 func (s *State) checkTimestamp(r *Record, now time.Time) error {
 	if s.AppendTime {
 		return nil
 	}
 	bad := func(rule string, args ...any) error {
-		at := r.Timestamp.Round(0) // it shows no reading of the monotonic clock
+		at := r.Timestamp.Round(0) // strip the monotonic clock reading from the message
 		return &InvalidRecordError{Topic: r.Topic, Rule: fmt.Sprintf("the timestamp %v is "+rule, append([]any{at}, args...)...)}
 	}
 	switch ms := r.Timestamp.UnixMilli(); {
@@ -186,9 +188,9 @@ func (s *State) checkTimestamp(r *Record, now time.Time) error {
 	case s.AfterMax != 0 && r.Timestamp.Sub(now) > s.AfterMax:
 		return bad("more than message.timestamp.after.max.ms (%v) ahead of the clock", s.AfterMax)
 	case time.UnixMilli(ms).Unix() != r.Timestamp.Unix():
-		return bad("beyond what milliseconds since 1970 can hold")
+		return bad("outside the range of Unix milliseconds")
 	case ms == -1:
-		return bad("the millisecond before 1970, which stands for none")
+		return bad("Unix millisecond -1, which is reserved for no timestamp")
 	}
 	return nil
 }

@@ -13,63 +13,66 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// UpdateBytesMax bounds what the records of an Update take.
+// UpdateBytesMax limits the total size of the records in an Update.
 const UpdateBytesMax = 4 << 20
 
-// Updates is what the updates of a Log have in common.
+// Updates holds the state that all transactions of a Log share.
 type Updates struct {
 	Host    Host
 	Clock   base.Clock
 	Metrics *Metrics
 
-	compressors sync.Pool // of *recordbatch.Compressor, which are slow to make
+	compressors sync.Pool // of *recordbatch.Compressor, which is expensive to create
 }
 
-// Update collects records that are stored all or not at all. It is used by one goroutine at a time.
+// Update buffers the records of a transaction, which are stored atomically. It is not safe for
+// concurrent use.
 type Update struct {
 	*Updates
-	// View returns what tables have now, whose Close must be called.
+	// View returns a snapshot of the tables, which must be closed.
 	View func() (engine.Rows, error)
-	// BeforeReads is called before the first row is read, if it is not nil.
+	// BeforeReads, if not nil, is called before the first row is read.
 	BeforeReads func() error
-	// Behind is an update that is stored before this one, or nil. What it does to rows is seen here, so
-	// that nobody has to wait for its commit. It must stay as it is until this one's Batches are made.
+	// Behind is the transaction that commits just before this one, or nil. Its writes are visible
+	// to this transaction, which therefore need not wait for that commit. Behind must not be
+	// modified until this transaction has been added to its Batches.
 	Behind *Update
 
 	topics  map[string]*target
 	parts   map[engine.Partition]*part
 	records []placed
-	bytes   int    // that the records take at least
-	memory  []byte // the bytes of the records, but for what did not fit when it was smaller
+	bytes   int    // lower bound on the size of the records
+	memory  []byte // arena for the records' bytes; data added before it grew remains in its old arrays
 	rows    touchedRows
 	reads   reads
 	nested  map[nestedRow]string // see NoteNested
-	stored  *Batches             // that have its records
-	asOf    uint64               // engine.Rows.AsOf of before it is stored, or 0 if there were none
+	stored  *Batches             // the batches that hold the records
+	asOf    uint64               // engine.Rows.AsOf before the commit, or 0 if there was no view
 }
 
-// part is what an Update has for one partition.
+// part is an Update's state for one partition.
 type part struct {
 	topic   *Topic
 	state   *State
 	number  int32
 	to      engine.Partition
 	records int
-	bytes   int // that the records take at most
+	bytes   int // upper bound on the size of the records
 }
 
-// placed is a record that is on its way to a partition.
+// placed is a record that has been assigned to a partition.
 type placed struct {
 	Record
 	ms   int64
-	size int // at most
+	size int // upper bound
 	part *part
-	nth  int // of those in its part
-	// row is what it changes, or -1, and before the newest record of that until then.
+	nth  int // index among the records of its part
+	// row is the index of the row that the record writes, or -1. before is that row's previous
+	// touchedRow.newest.
 	row, before int32
 }
 
-// New returns an Update without records.
+// New returns an empty Update.
 func (s *Updates) New() *Update {
 	return &Update{Updates: s, topics: make(map[string]*target), parts: make(map[engine.Partition]*part)}
 }
@@ -77,10 +80,10 @@ func (s *Updates) New() *Update {
 // Len returns the number of records.
 func (u *Update) Len() int { return len(u.records) }
 
-// Add takes a copy of a record, for which it may have to make the topic.
+// Add adds a copy of a record. It may auto-create the topic.
 func (u *Update) Add(ctx context.Context, r *Record) error { return u.AddTo(ctx, r, -1) }
 
-// AddTo is Add for a given partition of the record's topic; -1 chooses it by the key.
+// AddTo is like Add, for a given partition. If number is -1, the key selects the partition.
 func (u *Update) AddTo(ctx context.Context, r *Record, number int32) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -116,7 +119,8 @@ func (u *Update) AddTo(ctx context.Context, r *Record, number int32) error {
 	if p == nil {
 		p = &part{topic: t.topic, state: t.state, number: number, to: t.state.Parts[number]}
 	}
-	// What is certain is told now, the rest when the batch is made.
+	// Reject now if the size is certain to exceed a limit. The exact check happens when the batch
+	// is built.
 	if bytes := p.bytes + size - (p.records+1)*recordSizeSlack + recordbatch.HeaderSize; p.records > 0 && bytes > p.state.MaxMessageBytes {
 		return p.tooLarge(bytes)
 	}
@@ -138,7 +142,7 @@ func (p *part) tooLarge(bytes int) error {
 	return &TxTooLargeError{Topic: p.topic.Name, Partition: p.number, Bytes: bytes, Limit: p.state.MaxMessageBytes}
 }
 
-// copy returns a record with bytes of its own.
+// copy returns a deep copy of a record.
 func (u *Update) copy(r *Record) Record {
 	out := Record{Topic: r.Topic, Key: u.copyBytes(r.Key), Value: u.copyBytes(r.Value), Headers: slices.Clone(r.Headers)}
 	for i := range out.Headers {
@@ -149,14 +153,14 @@ func (u *Update) copy(r *Record) Record {
 
 func (u *Update) copyBytes(b []byte) []byte {
 	if len(b) == 0 {
-		return b // nil is not the same as empty
+		return b // preserve the difference between nil and empty
 	}
 	from := len(u.memory)
 	u.memory = append(u.memory, b...)
 	return u.memory[from:len(u.memory):len(u.memory)]
 }
 
-// Undo drops the records from the nth on.
+// Undo drops the records from index n on.
 func (u *Update) Undo(n int) {
 	for i := len(u.records) - 1; i >= n; i-- {
 		r := &u.records[i]
@@ -173,7 +177,7 @@ func (u *Update) Undo(n int) {
 	u.records = u.records[:n]
 }
 
-// Reset makes it an update without records, that has read nothing. EndReads must have been called.
+// Reset clears the records and the read set. EndReads must have been called.
 func (u *Update) Reset() {
 	clear(u.records)
 	clear(u.parts)
@@ -183,28 +187,28 @@ func (u *Update) Reset() {
 	u.Behind, u.stored, u.asOf = nil, nil, 0
 }
 
-// Batches are what is stored by one commit: a batch for each partition.
+// Batches holds the data of one commit: one batch per partition.
 type Batches struct {
 	*Updates
-	all   []*building // in the order in which they began
+	all   []*building // in creation order
 	by    map[engine.Partition]*building
 	seen  engine.Seen
-	since time.Time // when the first record came
+	since time.Time // when the first record was added
 }
 
-// building is a batch that takes records.
+// building is a batch under construction.
 type building struct {
 	*part
 	recordbatch.Builder
-	at base.Offset // once it is stored
+	at base.Offset // base offset, once stored
 }
 
-// Batches returns batches without records.
+// Batches returns an empty Batches.
 func (s *Updates) Batches() *Batches {
 	return &Batches{Updates: s, by: make(map[engine.Partition]*building)}
 }
 
-// Bytes returns what the batches take before they are compressed.
+// Bytes returns the uncompressed size of the batches.
 func (b *Batches) Bytes() (n int) {
 	for _, x := range b.all {
 		n += x.Size()
@@ -212,7 +216,7 @@ func (b *Batches) Bytes() (n int) {
 	return n
 }
 
-// Fits reports whether the records of an update fit into the batches for certain.
+// Fits reports whether the records of u are certain to fit in the batches.
 func (b *Batches) Fits(u *Update) bool {
 	for to, p := range u.parts {
 		size := recordbatch.HeaderSize
@@ -226,8 +230,8 @@ func (b *Batches) Fits(u *Update) bool {
 	return true
 }
 
-// Add takes a copy of an update's records, and notes what they depend on. If they did not Fit it may fail,
-// with a *TxTooLargeError or a *RecordTooLargeError, and then the batches are of no use any more.
+// Add copies the records and the read set of u. Unless Fits returned true, it may fail with a
+// *TxTooLargeError or a *RecordTooLargeError, after which b is unusable.
 func (b *Batches) Add(u *Update) error {
 	if len(b.all) == 0 {
 		b.since = u.Clock.Now()
@@ -256,8 +260,8 @@ func (b *Batches) Add(u *Update) error {
 	return nil
 }
 
-// Store has the batches stored by commit, which may not keep the slice, if what they depend on has not
-// changed: else the error is store.ErrRowChanged.
+// Store stores the batches by calling commit, which must not retain the slice. It returns
+// store.ErrRowChanged if the read set has changed.
 func (b *Batches) Store(commit func([]*engine.Append, engine.Seen) error) error {
 	list, err := b.seal()
 	if err != nil {
@@ -265,7 +269,7 @@ func (b *Batches) Store(commit func([]*engine.Append, engine.Seen) error) error 
 	}
 	if err := commit(list, b.seen); err != nil {
 		if errors.Is(err, store.ErrRowChanged) {
-			return err // they are made anew
+			return err // the transaction will be retried
 		}
 		for _, a := range list {
 			b.Metrics.FailedRecords.Add(int64(a.Header.NumRecords))
