@@ -58,7 +58,7 @@ func TestIterateDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// A Decompressor allocates for a batch, if at all, but not for its records.
+// A Decompressor may allocate per batch, but not per record.
 func TestIterateCompressedAllocations(t *testing.T) {
 	for _, codec := range allCodecs[1:] {
 		batch := benchBatch(t, 5000, 100, codec)

@@ -28,7 +28,7 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// benchBatch is a batch of n records of size bytes.
+// benchBatch returns a batch of n records of size bytes.
 func benchBatch(b testing.TB, n, size int, codec Codec) []byte {
 	var bl Builder
 	for i := range n {
@@ -76,7 +76,7 @@ func BenchmarkFinish(b *testing.B) {
 	}
 }
 
-// BenchmarkIterate reports the time of one record.
+// BenchmarkIterate reports the time per record.
 func BenchmarkIterate(b *testing.B) {
 	for _, size := range []int{100, 1024} {
 		b.Run(fmt.Sprintf("size=%d", size), func(b *testing.B) {
@@ -98,7 +98,7 @@ func BenchmarkIterate(b *testing.B) {
 	}
 }
 
-// BenchmarkRead reports the time of a batch of 1,000 records from its bytes.
+// BenchmarkRead reports the time to decode a batch of 1,000 records.
 func BenchmarkRead(b *testing.B) {
 	for _, codec := range allCodecs {
 		b.Run(fmt.Sprintf("size=100/records=1000/codec=%v", codec), func(b *testing.B) {

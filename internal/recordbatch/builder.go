@@ -7,24 +7,23 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// maxBatchBytes is the largest batch whose length fits its field, with room
-// that makes the sums below safe.
+// maxBatchBytes is the maximum batch size. It fits the length field, with a margin against overflow
+// in the sums below.
 const maxBatchBytes = math.MaxInt32 - 64
 
-// Builder encodes records into a batch. The zero value is ready. It must not
-// be used by several goroutines at once.
+// Builder encodes records into a batch. The zero value is ready to use. It is not safe for
+// concurrent use.
 type Builder struct {
-	buf   []byte // HeaderSize bytes of room, then the records; nil before the first
+	buf   []byte // HeaderSize reserved bytes, then the records; nil before the first record
 	n     int32
-	last  int32 // offset delta of the last record; meaningful when n > 0
-	base  int64 // timestamp of the first record, or what SetBaseTimestamp said
-	max   int64 // largest timestamp; meaningful when n > 0
-	fixed bool  // base was set and is not the first record's
+	last  int32 // offset delta of the last record; valid if n > 0
+	base  int64 // timestamp of the first record, or the value from setBaseTimestamp
+	max   int64 // largest timestamp; valid if n > 0
+	fixed bool  // base was set by setBaseTimestamp
 }
 
-// Reset drops what was built and takes buf, whose contents are overwritten and
-// whose capacity is used; it may be nil. buf belongs to the Builder until
-// Finish or the next Reset.
+// Reset discards the batch and uses buf, which may be nil, as the new buffer. The Builder
+// overwrites buf, and owns it until Finish or the next Reset.
 func (b *Builder) Reset(buf []byte) {
 	*b = Builder{}
 	if cap(buf) >= HeaderSize {
@@ -32,20 +31,19 @@ func (b *Builder) Reset(buf []byte) {
 	}
 }
 
-// setBaseTimestamp makes base the base timestamp, in place of the first
-// record's. It must come before the first record.
+// setBaseTimestamp sets the base timestamp, which defaults to that of the first record. It must be
+// called before the first record is added.
 func (b *Builder) setBaseTimestamp(base int64) {
 	b.base, b.fixed = base, true
 }
 
-// Len returns the number of records so far.
+// Len returns the number of records.
 func (b *Builder) Len() int { return int(b.n) }
 
-// Size returns the bytes that the batch has so far, uncompressed and with its
-// header.
+// Size returns the uncompressed size of the batch, including its header.
 func (b *Builder) Size() int { return max(len(b.buf), HeaderSize) }
 
-// Cap returns the bytes that the Builder's buffer has room for.
+// Cap returns the capacity of the Builder's buffer.
 func (b *Builder) Cap() int { return cap(b.buf) }
 
 // LastOffsetDelta returns the offset delta of the last record, or -1.
@@ -56,7 +54,7 @@ func (b *Builder) LastOffsetDelta() int32 {
 	return b.last
 }
 
-// MaxTimestamp returns the largest timestamp so far, or -1.
+// MaxTimestamp returns the largest timestamp, or -1.
 func (b *Builder) MaxTimestamp() int64 {
 	if b.n == 0 {
 		return -1
@@ -64,15 +62,15 @@ func (b *Builder) MaxTimestamp() int64 {
 	return b.max
 }
 
-// RecordSizeMax returns an upper bound of the bytes that a record adds to a
-// batch, at most 22 too high.
+// RecordSizeMax returns an upper bound on the encoded size of a record. It overestimates by at most
+// 22 bytes.
 func RecordSizeMax(key, value []byte, headers []RecordHeader) int {
-	// Lengths and counts of five bytes at most, a timestamp delta of ten.
+	// Lengths and counts take at most five bytes, and the timestamp delta at most ten.
 	n := 5 + 1 + 10 + 5 + varintLen(uint64(len(key))<<1) + len(key) + varintLen(uint64(len(value))<<1) + len(value)
 	return n + headersSize(headers)
 }
 
-// headersSize returns the bytes of the header count and the headers.
+// headersSize returns the encoded size of the header count and the headers.
 func headersSize(headers []RecordHeader) int {
 	n := varintLen(uint64(len(headers)) << 1)
 	for i := range headers {
@@ -82,9 +80,10 @@ func headersSize(headers []RecordHeader) int {
 	return n
 }
 
-// Append adds a record with the next offset. ts is in milliseconds since 1970;
-// a nil key or value is stored as null. Nothing given is retained. An error, a
-// *TooLargeError for what would end over 2 GiB, leaves the batch as it was.
+// Append adds a record at the next offset. ts is in Unix milliseconds. A nil key or value is stored
+// as null. The arguments are not retained.
+//
+// If the batch would exceed 2 GiB, Append returns a *TooLargeError and leaves the batch unchanged.
 func (b *Builder) Append(ts int64, key, value []byte, headers []RecordHeader) error {
 	delta := b.last + 1
 	if b.n == 0 {
@@ -93,9 +92,8 @@ func (b *Builder) Append(ts int64, key, value []byte, headers []RecordHeader) er
 	return b.AppendDelta(delta, ts, key, value, headers)
 }
 
-// AppendDelta is Append for a record whose offset is delta above the base
-// offset. Deltas must grow from record to record, else it is ErrOffsetDelta.
-// Compaction, which leaves gaps, needs it.
+// AppendDelta is like Append, with an explicit offset delta. It returns ErrOffsetDelta unless the
+// deltas increase. Compaction uses it to leave gaps.
 func (b *Builder) AppendDelta(delta int32, ts int64, key, value []byte, headers []RecordHeader) error {
 	tail := 1
 	if len(headers) > 0 {
@@ -113,8 +111,8 @@ func (b *Builder) AppendDelta(delta int32, ts int64, key, value []byte, headers 
 	return nil
 }
 
-// appendRecord is AppendDelta for a record that an Iterator returned, whose
-// headers are copied as they are. Its attributes, unused in Kafka, become 0.
+// appendRecord is like AppendDelta, for a record from an Iterator. It copies the encoded headers,
+// and zeroes the attributes, which Kafka does not use.
 func (b *Builder) appendRecord(r *Record, delta int32) error {
 	count := uint64(r.NumHeaders) << 1
 	p, err := b.append(delta, r.Timestamp, r.Key, r.Value, varintLen(count)+len(r.RawHeaders))
@@ -126,8 +124,8 @@ func (b *Builder) appendRecord(r *Record, delta int32) error {
 	return nil
 }
 
-// append adds a record but for its last tail bytes, header count and
-// headers, for which it makes room at the returned index.
+// append adds a record except for its last tail bytes (the header count and headers). It reserves
+// those bytes and returns their index.
 func (b *Builder) append(delta int32, ts int64, key, value []byte, tail int) (p int, err error) {
 	if delta < 0 || (b.n > 0 && delta <= b.last) {
 		return 0, ErrOffsetDelta
@@ -140,7 +138,7 @@ func (b *Builder) append(delta int32, ts int64, key, value []byte, tail int) (p 
 		}
 	}
 	tsDelta := zigzag(ts - firstTS)
-	// A length below zero is null. In zigzag that is 1.
+	// A null has length -1, which is 1 in zigzag encoding.
 	keyLen, valueLen := uint64(len(key))<<1, uint64(len(value))<<1
 	if key == nil {
 		keyLen = 1
@@ -176,7 +174,7 @@ func (b *Builder) append(delta int32, ts int64, key, value []byte, tail int) (p 
 	return p, nil
 }
 
-// grow makes cap(b.buf) at least n.
+// grow ensures that cap(b.buf) is at least n.
 func (b *Builder) grow(n int) {
 	b.buf = slices.Grow(b.buf, n-len(b.buf))
 }
@@ -196,44 +194,43 @@ func putHeaders(buf []byte, p int, headers []RecordHeader) {
 	}
 }
 
-// FinishOptions say what the header of a batch tells besides its records.
+// FinishOptions configures the compression and header fields of a batch.
 type FinishOptions struct {
-	// Codec compresses the records; default None. Records that do not get
-	// smaller are stored uncompressed.
+	// Codec compresses the records; default None. If compression does not reduce their size, they
+	// are stored uncompressed.
 	Codec Codec
-	// Level is the codec's own compression level (gzip 1 to 9, lz4 1 to 9, zstd
-	// 1 to 22; snappy has none); 0 is its default.
+	// Level is the codec's compression level (gzip 1 to 9, lz4 1 to 9, zstd 1 to 22; snappy has
+	// none). Zero selects the codec's default.
 	Level int
-	// Compressor keeps the codec's state from batch to batch; nil makes one for
-	// this call, which is slow.
+	// Compressor reuses codec state across batches. If it is nil, Finish creates one, which is
+	// slow.
 	Compressor *Compressor
-	// Dst is where a compressed batch is written if it is large enough; it may
-	// be nil. An uncompressed batch stays in the Builder's own buffer.
+	// Dst, which may be nil, receives a compressed batch if it is large enough. An uncompressed
+	// batch stays in the Builder's buffer.
 	Dst []byte
 
-	// BaseOffset is the offset of delta 0. What a producer sends has 0.
+	// BaseOffset is the offset of delta 0. Producers send 0.
 	BaseOffset base.Offset
-	// LeaderEpoch is the epoch of the leader; the log sets it on append.
+	// LeaderEpoch is the partition leader epoch. The log sets it on append.
 	LeaderEpoch base.LeaderEpoch
-	// ProducerID is the idempotent producer's id. None is -1, not 0.
+	// ProducerID is the idempotent producer's ID. Use -1, not 0, for none.
 	ProducerID int64
-	// ProducerEpoch is that producer's epoch; ignored without an id.
+	// ProducerEpoch is the producer's epoch. It is ignored without a ProducerID.
 	ProducerEpoch int16
-	// BaseSequence is the sequence of the first record; ignored without an id.
+	// BaseSequence is the sequence number of the first record. It is ignored without a ProducerID.
 	BaseSequence int32
 	// Transactional marks the batch as part of a transaction (KIP-98).
 	Transactional bool
-	// Control marks the batch as one that holds a marker (KIP-98).
+	// Control marks the batch as a control batch, which holds a transaction marker (KIP-98).
 	Control bool
 }
 
-// Finish completes the batch: it compresses the records if asked, fills in the
-// header and computes the CRC. The result belongs to the caller. The Builder
-// is then empty; what it keeps of its buffer, when the result is not in
-// it, serves the next batch.
+// Finish compresses the records if requested, fills in the header, computes the CRC, and returns
+// the batch, which the caller owns. The Builder is then empty, and reuses its buffer unless the
+// result occupies it.
 //
-// Without records the error is ErrEmpty, for an unknown codec a *CodecError;
-// both leave the Builder as it was.
+// It returns ErrEmpty if there are no records, or a *CodecError for an unknown codec. In both cases
+// the Builder is unchanged.
 func (b *Builder) Finish(o FinishOptions) ([]byte, error) {
 	if b.n == 0 {
 		return nil, ErrEmpty
@@ -259,8 +256,7 @@ func (b *Builder) Finish(o FinishOptions) ([]byte, error) {
 	return b.finish(h, o.Codec, o.Level, o.Compressor, o.Dst)
 }
 
-// finish seals the batch with h, in which it sets what follows from the
-// records alone.
+// finish fills in the fields of h that derive from the records, and seals the batch with it.
 func (b *Builder) finish(h Header, codec Codec, level int, c *Compressor, dst []byte) ([]byte, error) {
 	if !codec.Valid() {
 		return nil, &CodecError{Codec: codec}

@@ -2,10 +2,10 @@ package recordbatch
 
 import "fmt"
 
-// Codec is the compression of a batch's records, in Kafka's numbers.
+// Codec is the compression codec of a batch's records. Its values are Kafka's.
 type Codec int8
 
-// The codecs of Kafka.
+// Kafka's compression codecs.
 const (
 	None   Codec = 0
 	Gzip   Codec = 1
@@ -17,7 +17,7 @@ const (
 // Valid reports whether c is one of Kafka's codecs.
 func (c Codec) Valid() bool { return c >= None && c <= Zstd }
 
-// String returns the name that compression.type has for c.
+// String returns the codec's name in compression.type.
 func (c Codec) String() string {
 	switch c {
 	case None:
@@ -34,8 +34,8 @@ func (c Codec) String() string {
 	return fmt.Sprintf("codec(%d)", int8(c))
 }
 
-// Attributes are the flags of a batch: the codec in bits 0 to 2, then one bit
-// each. Unknown bits are kept and ignored, as Kafka does.
+// Attributes holds the flags of a batch: the codec in bits 0 to 2, followed by single-bit flags. As
+// in Kafka, unknown bits are preserved and ignored.
 type Attributes int16
 
 // The bits of Attributes.
@@ -47,20 +47,20 @@ const (
 	deleteHorizonBit Attributes = 1 << 6
 )
 
-// Codec returns the compression of the records; it need not be Valid.
+// Codec returns the compression codec, which may not be Valid.
 func (a Attributes) Codec() Codec { return Codec(a & codecMask) }
 
-// TimestampType tells who set the timestamps of a batch
+// TimestampType specifies whether the producer or the log set a batch's timestamps
 // (message.timestamp.type).
 type TimestampType int8
 
 // The timestamp types.
 const (
-	CreateTime    TimestampType = 0 // the producer, record by record
-	LogAppendTime TimestampType = 1 // the log when it took the batch: all records have MaxTimestamp
+	CreateTime    TimestampType = 0 // set by the producer, per record
+	LogAppendTime TimestampType = 1 // set by the log on append; all records have MaxTimestamp
 )
 
-// String returns the name that message.timestamp.type has for t.
+// String returns the type's name in message.timestamp.type.
 func (t TimestampType) String() string {
 	if t == LogAppendTime {
 		return "LogAppendTime"

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
-// xerialFrame packs each block as one of a xerial frame.
+// xerialFrame compresses the blocks into a xerial frame.
 func xerialFrame(t testing.TB, blocks ...[]byte) []byte {
 	t.Helper()
 	out := append([]byte(xerialMagic), 0, 0, 0, 1, 0, 0, 0, 1)
@@ -40,7 +40,7 @@ func TestBombs(t *testing.T) {
 	const limit = 1 << 20
 	zeros := make([]byte, 64<<20)
 	stream := func() []byte {
-		// Without the size in its header.
+		// A frame whose header does not declare its size.
 		var out bytes.Buffer
 		w, err := zstd.NewWriter(&out)
 		if err != nil {
@@ -64,7 +64,7 @@ func TestBombs(t *testing.T) {
 		codec Codec
 		bomb  []byte
 		want  error
-		// What one frame may make the codec's library allocate besides.
+		// Extra memory that the codec library may allocate for one frame.
 		overhead int64
 	}{
 		{"gzip", Gzip, pack(t, Gzip, zeros), ErrDecompressedTooLarge, 1 << 20},
@@ -88,7 +88,7 @@ func TestBombs(t *testing.T) {
 			if errors.As(err, &tooLarge) && (tooLarge.Limit != limit || tooLarge.Codec != c.codec) {
 				t.Fatalf("%+v", tooLarge)
 			}
-			// Growing by doubling allocates twice the bound in sum.
+			// Growing by doubling allocates twice the limit in total.
 			if most := 2*limit + c.overhead + 64<<10; got > most+limit {
 				t.Fatalf("allocated %d bytes, want at most %d", got, most)
 			}
@@ -97,7 +97,7 @@ func TestBombs(t *testing.T) {
 	}
 }
 
-// A batch that is a bomb is refused by Validate and Iterator alike.
+// Both Validate and Iterator reject a decompression bomb.
 func TestBombInBatch(t *testing.T) {
 	for _, codec := range allCodecs[1:] {
 		batch := mustBuild(t, []testRecord{{0, 1, []byte("k"), make([]byte, 8<<20), nil}}, FinishOptions{Codec: codec})
@@ -115,7 +115,7 @@ func TestBombInBatch(t *testing.T) {
 	}
 }
 
-// Exactly the bound is allowed, a byte more is not.
+// Output of exactly the limit is allowed, and one more byte is not.
 func TestDecompressBound(t *testing.T) {
 	for _, codec := range allCodecs[1:] {
 		for _, n := range []int{0, 1, 63, 64, 4095, 4096, 4097, 10_000, 65536, 200_000} {
@@ -136,8 +136,8 @@ func TestDecompressBound(t *testing.T) {
 	}
 }
 
-// Every cut and every byte behind is an error or, for formats that may be
-// continued, less data; a Decompressor works on after it.
+// Truncated input and trailing bytes yield an error or, for formats that allow concatenation, less
+// data. The Decompressor stays usable afterwards.
 func TestDecompressDamaged(t *testing.T) {
 	data := bytes.Repeat([]byte("the mill turns, "), 100)
 	for _, codec := range allCodecs[1:] {
@@ -169,7 +169,7 @@ func TestDecompressDamaged(t *testing.T) {
 	}
 }
 
-// Frames that follow each other are one stream, in the formats that say so.
+// Concatenated frames form one stream, in the formats that allow it.
 func TestManyFrames(t *testing.T) {
 	a, b := []byte("first frame, "), []byte("second frame")
 	for _, codec := range []Codec{Gzip, Zstd} {
@@ -214,7 +214,7 @@ func TestLevels(t *testing.T) {
 	}
 }
 
-// Random bytes do not get smaller, and stay as they are.
+// Incompressible records are stored uncompressed.
 func TestIncompressibleStaysUncompressed(t *testing.T) {
 	noise := make([]byte, 100)
 	for i := range noise {
@@ -271,9 +271,8 @@ func TestDetach(t *testing.T) {
 	}
 }
 
-// A zstd frame that claims much and holds nothing gets no memory; frames that
-// hold nothing for a decoder are skipped; a window larger than the bound is no
-// matter.
+// A zstd frame that declares a large size but is empty causes no allocation. Skippable frames are
+// skipped, and a window larger than the limit is accepted.
 func TestZstdClaims(t *testing.T) {
 	const limit = 32 << 20
 	claim := []byte{0x28, 0xb5, 0x2f, 0xfd, 0xa0, 0, 0, 0, 1, 1, 0, 0} // 16 MiB, then an empty raw block
@@ -299,8 +298,7 @@ func TestZstdClaims(t *testing.T) {
 	}
 }
 
-// S2, which our decoder takes too, is not Kafka's snappy: other clients could
-// not read it.
+// Our decoder accepts S2, but Validate must reject it because other clients cannot read it.
 func TestValidateRefusesS2(t *testing.T) {
 	records := mustBuild(t, benchRecords(2000), FinishOptions{ProducerID: NoProducerID})
 	repack := func(packed []byte) []byte {
@@ -308,7 +306,7 @@ func TestValidateRefusesS2(t *testing.T) {
 		b[posAttributes+1] = byte(Snappy)
 		return fitted(b)
 	}
-	// The level best uses repeats where it can.
+	// The best level uses S2 repeats where it can.
 	s2Batch := repack(s2.EncodeBest(nil, records[HeaderSize:]))
 	if got := collect(t, s2Batch, nil); len(got) != 2000 {
 		t.Fatal("the decoder takes no S2: this test is pointless")
@@ -326,7 +324,7 @@ func TestValidateRefusesS2(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// A literal of every length's length, and what is no literal.
+	// Literals with every size of length field, and elements that are not literals.
 	noise := make([]byte, 1<<17)
 	x := uint32(1)
 	for i := range noise {
@@ -340,7 +338,7 @@ func TestValidateRefusesS2(t *testing.T) {
 	}
 }
 
-// benchRecords are n records whose fields are alike but not the same.
+// benchRecords returns n similar but distinct records.
 func benchRecords(n int) []testRecord {
 	out := make([]testRecord, n)
 	for i := range out {
@@ -350,8 +348,8 @@ func benchRecords(n int) []testRecord {
 	return out
 }
 
-// An lz4 frame may announce blocks of up to 8 MiB, the old format's; that is
-// all that it is believed.
+// An lz4 frame may declare blocks of up to 8 MiB (the legacy format). No larger declared size is
+// trusted.
 func TestLZ4Claims(t *testing.T) {
 	d := NewDecompressor(64 << 20)
 	for name, frame := range map[string][]byte{
@@ -368,7 +366,7 @@ func TestLZ4Claims(t *testing.T) {
 	}
 }
 
-// Only lz4 that Kafka's own clients read is stored.
+// Validate accepts only lz4 data that Kafka's clients can read.
 func TestValidateRefusesOtherLZ4(t *testing.T) {
 	records := mustBuild(t, benchRecords(2000), FinishOptions{ProducerID: NoProducerID})
 	body := records[HeaderSize:]

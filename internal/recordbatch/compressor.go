@@ -10,9 +10,8 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// Compressor keeps the state of the codecs, which is costly to make, from one
-// batch to the next. The zero value is ready. It must not be used by several
-// goroutines at once: keep as many as batches are compressed at a time.
+// Compressor reuses codec state, which is expensive to create, across batches. The zero value is
+// ready to use. It is not safe for concurrent use: each concurrent compression needs its own.
 type Compressor struct {
 	out       bytes.Buffer // refers to a caller's buffer only during compress
 	gzip      *gzip.Writer
@@ -23,8 +22,8 @@ type Compressor struct {
 	zstdLevel int
 }
 
-// compress appends src, packed, to dst. An error is a level that the codec
-// does not have.
+// compress appends the compressed form of src to dst. It fails if the codec does not support the
+// level.
 func (c *Compressor) compress(dst, src []byte, codec Codec, level int) ([]byte, error) {
 	switch codec {
 	case Gzip:
@@ -36,8 +35,8 @@ func (c *Compressor) compress(dst, src []byte, codec Codec, level int) ([]byte, 
 		}
 		at := len(dst)
 		dst = append(dst, make([]byte, n)...)
-		// A bare snappy block, as librdkafka and kgo write it. Every client
-		// reads it, and it is unpacked in one go.
+		// Write a raw snappy block, as librdkafka and kgo do. Every client can read it, and it
+		// decompresses in one call.
 		return dst[:at+len(s2.EncodeSnappy(dst[at:], src))], nil
 	case LZ4:
 		return c.compressLZ4(dst, src, level)
@@ -96,8 +95,7 @@ func (c *Compressor) compressLZ4(dst, src []byte, level int) ([]byte, error) {
 			l = lz4.CompressionLevel(1 << (8 + level))
 		}
 		w := lz4.NewWriter(&c.out)
-		// Blocks of 64 KiB that do not refer to each other: what Kafka's own
-		// reader takes (KIP-57).
+		// Kafka's reader requires independent blocks (KIP-57). Use 64 KiB blocks.
 		err := w.Apply(lz4.CompressionLevelOption(l), lz4.BlockSizeOption(lz4.Block64Kb),
 			lz4.ChecksumOption(false), lz4.ConcurrencyOption(1))
 		if err != nil {

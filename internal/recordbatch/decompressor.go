@@ -12,17 +12,14 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// DefaultMaxDecompressedBytes bounds what a batch may unpack to where nothing
-// else is said.
+// DefaultMaxDecompressedBytes is the default limit on the decompressed size of a batch.
 const DefaultMaxDecompressedBytes = 64 << 20
 
-// minUnpackBytes is what a Decompressor allocates at least.
+// minUnpackBytes is a Decompressor's minimum allocation.
 const minUnpackBytes = 4 << 10
 
-// Decompressor unpacks the records of batches into a buffer that it keeps, and
-// never into more than its bound. The zero value has
-// DefaultMaxDecompressedBytes. It must not be used by several goroutines at
-// once.
+// Decompressor decompresses the records of batches into a reusable buffer of bounded size. The
+// limit of the zero value is DefaultMaxDecompressedBytes. It is not safe for concurrent use.
 type Decompressor struct {
 	limit int // 0 for the default
 	buf   []byte
@@ -32,13 +29,13 @@ type Decompressor struct {
 	zstd  *zstd.Decoder
 }
 
-// NewDecompressor returns a Decompressor that unpacks up to maxBytes;
-// 0 or less is DefaultMaxDecompressedBytes.
+// NewDecompressor returns a Decompressor whose output is limited to maxBytes. A limit of 0 or less
+// selects DefaultMaxDecompressedBytes.
 func NewDecompressor(maxBytes int) *Decompressor {
 	return &Decompressor{limit: max(maxBytes, 0)}
 }
 
-// MaxBytes returns the most that a batch may unpack to.
+// MaxBytes returns the limit on the decompressed size of a batch.
 func (d *Decompressor) MaxBytes() int {
 	if d.limit <= 0 {
 		return DefaultMaxDecompressedBytes
@@ -46,16 +43,15 @@ func (d *Decompressor) MaxBytes() int {
 	return d.limit
 }
 
-// Detach makes the last result of Decompress the caller's: the Decompressor
-// forgets the buffer and makes another for the next batch.
+// Detach transfers ownership of the last result of Decompress to the caller. The Decompressor
+// allocates a new buffer for the next batch.
 func (d *Decompressor) Detach() { d.buf = nil }
 
-// Decompress unpacks src, the records of a batch. The result is d's and valid
-// until d is used again, unless Detach is called. src is not retained; None
-// returns it as it is.
+// Decompress decompresses src, the records of a batch. The result is valid until d is used again,
+// unless Detach is called. src is not retained, and is returned unchanged for codec None.
 //
-// The error is a *DecompressedTooLargeError for what unpacks to more than
-// MaxBytes, a *CorruptError for malformed input, or a *CodecError.
+// The error is a *DecompressedTooLargeError if the output exceeds MaxBytes, a *CorruptError for
+// malformed input, or a *CodecError.
 func (d *Decompressor) Decompress(codec Codec, src []byte) ([]byte, error) {
 	var out []byte
 	var err error
@@ -83,7 +79,7 @@ func (d *Decompressor) Decompress(codec Codec, src []byte) ([]byte, error) {
 	return nil, &CorruptError{Record: NoRecord, Reason: codec.String() + " data is malformed", Err: err}
 }
 
-// errOverLimit is what the unpackers say when the output passes the bound.
+// errOverLimit is returned by the unpack methods when the output exceeds the limit.
 var errOverLimit = errors.New("over the limit")
 
 func (d *Decompressor) unpackGzip(src []byte) ([]byte, error) {
@@ -105,8 +101,8 @@ func (d *Decompressor) unpackLZ4(src []byte) ([]byte, error) {
 	r := d.lz4
 	switch {
 	case !kafkasLZ4(src):
-		// A reader keeps what blocks may refer to over Reset: a frame of blocks
-		// that refer to others would see an earlier batch's bytes.
+		// A reader keeps its dictionary across Reset, so a frame with linked blocks could see the
+		// bytes of an earlier batch.
 		r = lz4.NewReader(&d.in)
 	case r == nil:
 		r = lz4.NewReader(&d.in)
@@ -116,19 +112,19 @@ func (d *Decompressor) unpackLZ4(src []byte) ([]byte, error) {
 	}
 	out, err := d.readAll(r, len(src))
 	if err == nil && d.in.Len() > 0 {
-		err = errors.New("bytes follow the frame")
+		err = errors.New("trailing bytes after the frame")
 	}
 	return out, err
 }
 
-// readAll reads r to its end. The buffer grows with what was really unpacked.
+// readAll reads r to EOF. The buffer grows only with the actual output.
 func (d *Decompressor) readAll(r io.Reader, packed int) ([]byte, error) {
 	limit := d.MaxBytes()
 	buf := d.room(min(4*packed, limit))
 	for {
 		if len(buf) == cap(buf) {
 			if len(buf) >= limit {
-				// Full: all must have been read.
+				// The buffer is at the limit, so r must be at EOF.
 				var one [1]byte
 				switch n, err := r.Read(one[:]); {
 				case n > 0:
@@ -164,7 +160,7 @@ func (d *Decompressor) unpackSnappy(src []byte) ([]byte, error) {
 	return d.appendSnappy(d.room(0), src)
 }
 
-// appendSnappy appends a snappy block, unpacked, to dst.
+// appendSnappy decompresses a snappy block and appends the result to dst.
 func (d *Decompressor) appendSnappy(dst, src []byte) ([]byte, error) {
 	n, err := s2.DecodedLen(src)
 	if err != nil {
@@ -173,10 +169,10 @@ func (d *Decompressor) appendSnappy(dst, src []byte) ([]byte, error) {
 	if n > d.MaxBytes()-len(dst) {
 		return nil, errOverLimit
 	}
-	// Three bytes copy 64 at most: a claim over that is a lie, and gets no
-	// memory.
+	// Three input bytes copy at most 64 output bytes. Reject a larger declared length before
+	// allocating.
 	if n > 22*len(src)+64 {
-		return nil, errors.New("claims more than snappy can pack")
+		return nil, errors.New("declared length exceeds snappy's maximum compression ratio")
 	}
 	at := len(dst)
 	dst = slices.Grow(dst, n)[:at+n]
@@ -190,7 +186,7 @@ func (d *Decompressor) appendSnappy(dst, src []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// room returns the empty buffer with a capacity of n or more.
+// buffer returns the empty buffer, with a capacity of at least n.
 func (d *Decompressor) room(n int) []byte {
 	if n = max(n, min(minUnpackBytes, d.MaxBytes())); cap(d.buf) < n {
 		d.buf = make([]byte, 0, n)
@@ -198,7 +194,7 @@ func (d *Decompressor) room(n int) []byte {
 	return d.buf[:0]
 }
 
-// noEOF makes an end of input where there must be more a plain error.
+// noEOF converts io.EOF to io.ErrUnexpectedEOF.
 func noEOF(err error) error {
 	if err == io.EOF {
 		return io.ErrUnexpectedEOF

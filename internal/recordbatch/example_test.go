@@ -19,14 +19,14 @@ func Example() {
 		fmt.Println(err)
 		return
 	}
-	// What the log does with it.
+	// The log validates the batch and assigns its offsets.
 	if _, err := recordbatch.Validate(batch, recordbatch.Limits{}); err != nil {
 		fmt.Println(err)
 		return
 	}
 	recordbatch.SetBaseOffset(batch, 40)
 	recordbatch.SetLeaderEpoch(batch, 3)
-	// What a consumer does with it.
+	// A consumer iterates over the records.
 	var it recordbatch.Iterator
 	if err := it.Reset(batch, nil); err != nil {
 		fmt.Println(err)

@@ -1,37 +1,34 @@
 package recordbatch
 
-// FilterOptions are what Filter may be told; the zero value will do.
+// FilterOptions configures Filter. The zero value is valid.
 type FilterOptions struct {
-	// Compressor and Level are those of FinishOptions. The codec stays that of
-	// the batch.
+	// Compressor and Level are as in FinishOptions. The batch keeps its codec.
 	Compressor *Compressor
 	Level      int
-	// Dst is where the result is written if it is large enough; it may be nil
-	// and must not overlap the batch.
+	// Dst, which may be nil, receives the result if it is large enough. It must not overlap the
+	// batch.
 	Dst []byte
-	// DeleteHorizon, milliseconds since 1970, becomes the batch's (KIP-534) if
-	// the batch has none yet and keeps a tombstone or is a control batch: the
-	// time from which those may go (now + delete.retention.ms). 0 sets none.
+	// DeleteHorizon is the time, in Unix milliseconds, after which tombstones and markers may be
+	// removed (now + delete.retention.ms, KIP-534). It is set on a batch that has no horizon yet
+	// and either keeps a tombstone or is a control batch. Zero sets no horizon.
 	DeleteHorizon int64
-	// KeepEmpty keeps a batch that lost all records as a header without
-	// records, as Kafka does for the last batch of a producer, whose sequence
-	// must not be forgotten.
+	// KeepEmpty keeps the header of a batch whose records are all removed. Kafka does this for a
+	// producer's last batch, to preserve its sequence number.
 	KeepEmpty bool
 }
 
-// Filter is compaction's step: it returns batch with only the records for which
-// keep returns true. They have their offsets and timestamps; base offset, last
-// offset delta, producer fields, flags and leader epoch are those of the batch, so
-// it covers the same offsets and sequences. kept is the number of records left.
+// Filter compacts a batch: it returns the batch with only the records for which keep returns true,
+// and the number of those records. They keep their offsets and timestamps. The base offset, last
+// offset delta, producer fields, flags and leader epoch are preserved, so the result covers the
+// same offsets and sequence numbers.
 //
-// If all are kept and no delete horizon has to be set, out is batch itself. If none
-// is kept, out is nil, or a header with KeepEmpty. Otherwise out is the
-// caller's, and in Dst if that was large enough.
+// If all records are kept and no delete horizon needs to be set, out is batch itself. If none are
+// kept, out is nil, or just a header with KeepEmpty. Otherwise the caller owns out, which uses Dst
+// if that is large enough.
 //
-// keep is called once for each record, in order, and must not retain it. d
-// unpacks compressed batches, as in Iterator.Reset. batch must be one batch
-// exactly; its CRC is not checked. The error is that of Iterator, or of
-// Builder.Finish, and leaves out nil.
+// keep is called once per record, in order, and must not retain the record. d decompresses the
+// batch, as in Iterator.Reset. batch must be exactly one batch; its CRC is not checked. Errors come
+// from Iterator or Builder.Finish, and leave out nil.
 func Filter(batch []byte, d *Decompressor, keep func(*Record) bool, o FilterOptions) (out []byte, kept int, err error) {
 	var it Iterator
 	if err := it.Reset(batch, d); err != nil {
@@ -39,10 +36,10 @@ func Filter(batch []byte, d *Decompressor, keep func(*Record) bool, o FilterOpti
 	}
 	start := it
 	h := *it.Header()
-	// First decide, then encode: mostly there is nothing to encode.
+	// Select the records before encoding, because usually nothing needs to be re-encoded.
 	chosen := make([]uint64, (int(h.NumRecords)+63)/64)
 	tombstone := h.IsControl()
-	var r Record // a copy, for a keep that writes to it
+	var r Record // a copy, in case keep modifies it
 	for i := 0; it.Next(); i++ {
 		r = *it.Record()
 		null := r.Value == nil
@@ -98,8 +95,8 @@ func Filter(batch []byte, d *Decompressor, keep func(*Record) bool, o FilterOpti
 	return out, kept, nil
 }
 
-// emptyBatch returns h as a batch without records, in dst if that is large
-// enough. It has no base timestamp, as in Kafka.
+// emptyBatch encodes h as a batch without records, in dst if that is large enough. As in Kafka, the
+// batch has no base timestamp.
 func emptyBatch(h Header, dst []byte) []byte {
 	if cap(dst) < HeaderSize {
 		dst = make([]byte, HeaderSize)

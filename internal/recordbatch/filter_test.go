@@ -58,7 +58,7 @@ func TestFilterAllAndNone(t *testing.T) {
 	if got := collect(t, out, nil); len(got) != 0 {
 		t.Fatal(got)
 	}
-	// And once more: an empty batch goes through or goes away.
+	// Filtering an empty batch again keeps or drops it.
 	again, _, err := Filter(out, nil, all, FilterOptions{KeepEmpty: true})
 	if err != nil || !bytes.Equal(again, out) {
 		t.Fatal(err)
@@ -84,7 +84,7 @@ func TestFilterDeleteHorizon(t *testing.T) {
 	if err := diffRecords(collect(t, out, nil), recs); err != nil {
 		t.Fatal(err)
 	}
-	// A horizon that is set stays, also when records go.
+	// An existing horizon is preserved, even when records are removed.
 	out, _, err = Filter(out, nil, func(r *Record) bool { return r.Offset >= 12 }, FilterOptions{DeleteHorizon: horizon + 1})
 	if err != nil {
 		t.Fatal(err)
@@ -95,7 +95,7 @@ func TestFilterDeleteHorizon(t *testing.T) {
 	if err := diffRecords(collect(t, out, nil), recs[2:]); err != nil {
 		t.Fatal(err)
 	}
-	// No tombstone is kept: no horizon.
+	// No horizon is set if no tombstone is kept.
 	out, _, err = Filter(batch, nil, func(r *Record) bool { return r.Value != nil }, FilterOptions{DeleteHorizon: horizon})
 	if err != nil {
 		t.Fatal(err)

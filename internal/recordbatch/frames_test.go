@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// testdata/frames has the same text packed by the codecs' C libraries, with
-// the options that our own packing does not use: lz4 blocks that refer to
-// earlier ones, checksums of blocks and contents, sizes given and not.
+// testdata/frames holds the same text compressed by the codecs' C libraries, with options that our
+// compressor does not use: linked lz4 blocks, block and content checksums, and frames with and
+// without a declared size.
 func TestFramesOfTheCLibraries(t *testing.T) {
 	var text []byte
 	for i := range 12000 {

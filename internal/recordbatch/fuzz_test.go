@@ -13,11 +13,11 @@ import (
 	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
-// fuzzLimit bounds what is unpacked while fuzzing.
+// fuzzLimit limits the decompressed size while fuzzing.
 const fuzzLimit = 1 << 20
 
-// fuzzAllocMax is what unpacking with that bound may allocate: buffers that grow by doubling,
-// and what the codecs' libraries take for themselves, lz4 the most.
+// fuzzAllocMax is the allowed allocation at that limit: buffers that grow by doubling, plus the
+// codec libraries' own memory, which is largest for lz4.
 const fuzzAllocMax = 3*fuzzLimit + 18<<20
 
 // addBatches seeds f with all golden batches.
@@ -49,7 +49,7 @@ func known(err error) bool {
 	return false
 }
 
-// fitted makes length, magic and CRC of b right, so that fuzzing gets past them.
+// fitted fixes the length, magic and CRC of b, so that fuzzing gets past those checks.
 func fitted(b []byte) []byte {
 	if len(b) < HeaderSize {
 		return b
@@ -84,7 +84,7 @@ func FuzzVerify(f *testing.F) {
 		if err != nil || len(batch)+len(rest) != len(b) {
 			t.Fatal(len(batch), len(rest), err)
 		}
-		// What was parsed encodes to the same bytes, but for the CRC.
+		// The parsed header re-encodes to the same bytes, except for the CRC.
 		again := bytes.Clone(batch)
 		g := h
 		g.seal(again)
@@ -99,7 +99,7 @@ func FuzzVerify(f *testing.F) {
 	})
 }
 
-// naiveRecords decodes records in the plainest way: nil when one is malformed.
+// naiveRecords is a simple reference decoder. It returns nil if a record is malformed.
 func naiveRecords(b []byte, h Header) ([]testRecord, bool) {
 	var out []testRecord
 	ok := true
@@ -271,7 +271,7 @@ func FuzzFilter(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		b = fitted(b)
 		before := bytes.Clone(b)
-		// A third goes, chosen by offset.
+		// Remove a third of the records, selected by offset.
 		keep := func(o base.Offset) bool { return uint64(o)%3 != 0 }
 		out, kept, err := Filter(b, shared, func(r *Record) bool { return keep(r.Offset) },
 			FilterOptions{Compressor: &c, KeepEmpty: true, DeleteHorizon: 1 << 40})
@@ -279,7 +279,7 @@ func FuzzFilter(f *testing.F) {
 			t.Fatal("the batch was written to")
 		}
 		if err != nil {
-			// Offsets that do not grow are found by the Builder.
+			// The Builder detects offsets that do not increase.
 			if !known(err) && !errors.Is(err, ErrOffsetDelta) {
 				t.Fatal(err)
 			}
@@ -329,8 +329,8 @@ func FuzzFilter(f *testing.F) {
 	})
 }
 
-// fuzzCodec checks that unpacking stays in its bound, does not depend on what
-// was unpacked before, and undoes packing.
+// fuzzCodec checks that decompression respects its limit, does not depend on earlier input, and
+// inverts compression.
 func fuzzCodec(f *testing.F, codec Codec) {
 	shared := NewDecompressor(fuzzLimit)
 	tiny := NewDecompressor(100)
@@ -414,7 +414,7 @@ func FuzzXerial(f *testing.F) {
 			t.Fatalf("%q, %v", got, err)
 		}
 		if n := int(cut); n > 0 && n < len(frame) {
-			// Cut between two blocks it is a frame of one.
+			// Truncating between the two blocks leaves a valid frame with one block.
 			if got, err = d.Decompress(Snappy, frame[:len(frame)-n]); err == nil && len(got) >= len(want) && len(want) > 0 && len(b) > 0 {
 				t.Fatalf("cut by %d: %d of %d bytes", n, len(got), len(want))
 			}

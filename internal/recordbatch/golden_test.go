@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// testdata/kafka has what MemoryRecords of Apache Kafka's own
-// kafka-clients 4.1.1 makes of variedRecords, in each codec, and a commit
-// marker, and what its compaction leaves of none.batch; testdata/leat has the same records as this package encodes them.
+// testdata/kafka holds the output of MemoryRecords from Apache Kafka's kafka-clients 4.1.1:
+// variedRecords in each codec, a commit marker, and compacted versions of none.batch. testdata/leat
+// holds the same records as encoded by this package.
 
-var update = flag.Bool("update", false, "write testdata/leat anew")
+var update = flag.Bool("update", false, "regenerate testdata/leat")
 
 func goldenOptions(codec Codec) FinishOptions {
 	return FinishOptions{Codec: codec, BaseOffset: 1000, LeaderEpoch: 7,
@@ -62,7 +62,7 @@ func TestSameBytesAsKafka(t *testing.T) {
 	}
 }
 
-// A consumer walks over a marker without noticing, but for IsControl.
+// A control batch iterates like any other batch. Only IsControl distinguishes it.
 func TestReadsKafkasControlBatch(t *testing.T) {
 	golden := readFile(t, "kafka", "commit-marker.batch")
 	h, err := Verify(golden)
@@ -76,8 +76,8 @@ func TestReadsKafkasControlBatch(t *testing.T) {
 	}
 }
 
-// The uncompressed batch is pinned byte by byte. Compressors may change with
-// their version: what they once wrote must only stay readable.
+// The uncompressed batch is pinned byte for byte. Compressor output may change between versions, so
+// old compressed batches only have to remain readable.
 func TestReadsOurOwnBytes(t *testing.T) {
 	for _, codec := range allCodecs {
 		name := filepath.Join("testdata", "leat", codec.String()+".batch")
@@ -99,8 +99,8 @@ func TestReadsOurOwnBytes(t *testing.T) {
 	}
 }
 
-// Compaction leaves the bytes that Kafka's cleaner leaves, delete horizon and
-// empty batches included.
+// Filter produces the same bytes as Kafka's log cleaner, including delete horizons and empty
+// batches.
 func TestFiltersAsKafka(t *testing.T) {
 	const horizon = 1_800_000_000_000 + 86_400_000
 	for _, c := range []struct {

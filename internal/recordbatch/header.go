@@ -14,7 +14,7 @@ const (
 	HeaderSize = 61
 	// Magic is the message format that this package reads and writes.
 	Magic = 2
-	// NoProducerID is the producer id of a batch without one.
+	// NoProducerID is the producer ID of a non-idempotent batch.
 	NoProducerID = -1
 	// NoProducerEpoch is the epoch that goes with NoProducerID.
 	NoProducerEpoch = -1
@@ -24,13 +24,13 @@ const (
 	// noTimestamp is the timestamp of a record without one.
 	noTimestamp = -1
 
-	// prefixSize is what BatchLength does not count: base offset and length.
+	// prefixSize is the size of the base offset and length fields, which BatchLength excludes.
 	prefixSize = 12
-	// minRecordSize is the smallest record: seven fields of a byte.
+	// minRecordSize is the size of the smallest record: seven one-byte fields.
 	minRecordSize = 7
 )
 
-// Where the fields of a header are. doc.go has the picture.
+// Byte offsets of the header fields. See the diagram in doc.go.
 const (
 	posBaseOffset      = 0
 	posBatchLength     = 8
@@ -47,40 +47,39 @@ const (
 	posNumRecords      = 57
 )
 
-// castagnoli is an immutable table.
+// castagnoli is the read-only CRC-32C table.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Header is the fixed part of a batch.
 type Header struct {
-	BaseOffset      base.Offset      // of the first record the batch had when it was appended
-	BatchLength     int32            // bytes after this field; Size counts all
-	LeaderEpoch     base.LeaderEpoch // of the leader that appended it
+	BaseOffset      base.Offset      // of the first record, before any compaction
+	BatchLength     int32            // bytes after this field; see Size for the total
+	LeaderEpoch     base.LeaderEpoch // of the leader that appended the batch
 	Magic           int8
 	CRC             uint32 // CRC-32C of everything from the attributes on
 	Attributes      Attributes
-	LastOffsetDelta int32 // of the last record the batch had when it was appended
-	BaseTimestamp   int64 // milliseconds since 1970; with HasDeleteHorizon it is the horizon
-	MaxTimestamp    int64 // milliseconds since 1970
+	LastOffsetDelta int32 // of the last record, before any compaction
+	BaseTimestamp   int64 // Unix milliseconds; the delete horizon if HasDeleteHorizon
+	MaxTimestamp    int64 // Unix milliseconds
 	ProducerID      int64 // NoProducerID for none
 	ProducerEpoch   int16
-	BaseSequence    int32 // sequence of the first record
-	NumRecords      int32 // fewer than LastOffsetDelta+1 once compaction took some
+	BaseSequence    int32 // sequence number of the first record
+	NumRecords      int32 // less than LastOffsetDelta+1 if compaction removed records
 }
 
-// Size returns the bytes of the whole batch, the header included.
+// Size returns the size of the batch in bytes, including the header.
 func (h *Header) Size() int { return prefixSize + int(h.BatchLength) }
 
-// LastOffset returns the offset of the last record that the batch was
-// appended with.
+// LastOffset returns the offset of the batch's last record, before any compaction.
 func (h *Header) LastOffset() base.Offset { return h.BaseOffset + base.Offset(h.LastOffsetDelta) }
 
 // NextOffset returns the offset after the batch.
 func (h *Header) NextOffset() base.Offset { return h.LastOffset() + 1 }
 
-// Codec returns the compression of the records.
+// Codec returns the compression codec of the records.
 func (h *Header) Codec() Codec { return h.Attributes.Codec() }
 
-// TimestampType tells who set the timestamps.
+// TimestampType returns the batch's timestamp type.
 func (h *Header) TimestampType() TimestampType {
 	if h.Attributes&logAppendTimeBit != 0 {
 		return LogAppendTime
@@ -91,19 +90,19 @@ func (h *Header) TimestampType() TimestampType {
 // IsTransactional reports whether the batch is part of a transaction (KIP-98).
 func (h *Header) IsTransactional() bool { return h.Attributes&transactionalBit != 0 }
 
-// IsControl reports whether the batch holds a marker instead of a user's
-// records; consumers skip it (KIP-98).
+// IsControl reports whether the batch holds a transaction marker rather than user records.
+// Consumers skip such batches (KIP-98).
 func (h *Header) IsControl() bool { return h.Attributes&controlBit != 0 }
 
-// HasDeleteHorizon reports whether BaseTimestamp is the time from which
-// compaction may remove the tombstones of the batch (KIP-534).
+// HasDeleteHorizon reports whether BaseTimestamp is the time after which compaction may remove the
+// batch's tombstones (KIP-534).
 func (h *Header) HasDeleteHorizon() bool { return h.Attributes&deleteHorizonBit != 0 }
 
 // HasProducerID reports whether an idempotent producer wrote the batch.
 func (h *Header) HasProducerID() bool { return h.ProducerID > NoProducerID }
 
-// LastSequence returns the sequence of the last record, which wraps from
-// math.MaxInt32 to 0, or NoSequence.
+// LastSequence returns the sequence number of the last record, or NoSequence. Sequence numbers wrap
+// from math.MaxInt32 to 0.
 func (h *Header) LastSequence() int32 {
 	if h.BaseSequence < 0 {
 		return NoSequence
@@ -111,22 +110,21 @@ func (h *Header) LastSequence() int32 {
 	return int32((int64(h.BaseSequence) + int64(h.LastOffsetDelta)) & math.MaxInt32)
 }
 
-// ParseHeader reads the header of the batch that b begins with and checks that
-// b holds all of it and that the counts are possible; it computes no CRC. More
-// bytes may follow. The error is a *CorruptError, *MagicError or *CodecError.
-// It retains nothing.
+// ParseHeader parses the header of the first batch in b. It checks that b contains the whole batch
+// and that the counts are plausible, but does not verify the CRC. It does not retain b. The error
+// is a *CorruptError, *MagicError or *CodecError.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
 		return Header{}, &CorruptError{Record: NoRecord,
-			Reason: fmt.Sprintf("%d bytes, a header has %d", len(b), HeaderSize)}
+			Reason: fmt.Sprintf("%d bytes, but a header needs %d", len(b), HeaderSize)}
 	}
 	h := readHeader((*[HeaderSize]byte)(b))
 	if h.Magic != Magic {
-		// The length means another thing before format 2: look at magic first.
+		// Check the magic first, because the length has a different meaning before format 2.
 		return Header{}, &MagicError{Magic: h.Magic}
 	}
 	if h.BatchLength < HeaderSize-prefixSize || h.Size() > len(b) {
-		return Header{}, h.corrupt("batch length %d: must be at least %d, and %d bytes are there",
+		return Header{}, h.corrupt("invalid batch length %d: the minimum is %d, and %d bytes are available",
 			h.BatchLength, HeaderSize-prefixSize, len(b)-prefixSize)
 	}
 	if !h.Codec().Valid() {
@@ -144,26 +142,25 @@ func ParseHeader(b []byte) (Header, error) {
 	return h, nil
 }
 
-// Verify is ParseHeader for a b that is one batch exactly, and checks its
-// CRC-32C. It does not look into the records. The errors are ParseHeader's.
+// Verify is like ParseHeader, but requires b to be exactly one batch, and verifies its CRC-32C. It
+// does not inspect the records. It returns the same errors as ParseHeader.
 func Verify(b []byte) (Header, error) {
 	h, err := ParseHeader(b)
 	if err != nil {
 		return Header{}, err
 	}
 	if h.Size() != len(b) {
-		return Header{}, h.corrupt("%d bytes follow the batch", len(b)-h.Size())
+		return Header{}, h.corrupt("%d trailing bytes after the batch", len(b)-h.Size())
 	}
 	if got := checksum(b); got != h.CRC {
-		return Header{}, h.corrupt("CRC-32C is %08x, the header says %08x", got, h.CRC)
+		return Header{}, h.corrupt("CRC-32C mismatch: computed %08x, header has %08x", got, h.CRC)
 	}
 	return h, nil
 }
 
-// Next splits b behind its first batch, by the length alone: neither CRC nor
-// records are checked. rest is empty after the last batch. A b that does not
-// begin with a whole batch is an error, ParseHeader's, and splits nothing. The
-// slices alias b.
+// Next splits b after its first batch, without checking the CRC or the records. Both slices alias
+// b, and rest is empty after the last batch. If b does not start with a complete batch, Next
+// returns ParseHeader's error and leaves b unsplit.
 func Next(b []byte) (batch, rest []byte, err error) {
 	h, err := ParseHeader(b)
 	if err != nil {
@@ -173,24 +170,24 @@ func Next(b []byte) (batch, rest []byte, err error) {
 	return b[:n:n], b[n:], nil
 }
 
-// SetBaseOffset sets the base offset of the batch b, which lies outside of the
-// CRC. A b shorter than a header is left alone.
+// SetBaseOffset sets the base offset of batch b, which the CRC does not cover. It does nothing if b
+// is shorter than a header.
 func SetBaseOffset(b []byte, o base.Offset) {
 	if len(b) >= HeaderSize {
 		binary.BigEndian.PutUint64(b[posBaseOffset:], uint64(o))
 	}
 }
 
-// SetLeaderEpoch sets the leader epoch of the batch b, which lies outside of
-// the CRC. A b shorter than a header is left alone.
+// SetLeaderEpoch sets the leader epoch of batch b, which the CRC does not cover. It does nothing if
+// b is shorter than a header.
 func SetLeaderEpoch(b []byte, e base.LeaderEpoch) {
 	if len(b) >= HeaderSize {
 		binary.BigEndian.PutUint32(b[posLeaderEpoch:], uint32(e))
 	}
 }
 
-// SetProducer sets who wrote the batch b. The CRC covers it: call Reseal when
-// all is set. A b shorter than a header is left alone.
+// SetProducer sets the producer ID, epoch and base sequence of batch b. The CRC covers them, so
+// call Reseal afterwards. It does nothing if b is shorter than a header.
 func SetProducer(b []byte, id int64, epoch int16, seq int32) {
 	if len(b) >= HeaderSize {
 		binary.BigEndian.PutUint64(b[posProducerID:], uint64(id))
@@ -199,8 +196,8 @@ func SetProducer(b []byte, id int64, epoch int16, seq int32) {
 	}
 }
 
-// SetTransactional makes the batch b one of its producer's transaction. The CRC covers it: call Reseal
-// when all is set. A b shorter than a header is left alone.
+// SetTransactional marks batch b as transactional. The CRC covers the flag, so call Reseal
+// afterwards. It does nothing if b is shorter than a header.
 func SetTransactional(b []byte) {
 	if len(b) >= HeaderSize {
 		a := Attributes(binary.BigEndian.Uint16(b[posAttributes:])) | transactionalBit
@@ -208,10 +205,9 @@ func SetTransactional(b []byte) {
 	}
 }
 
-// SetLogAppendTime gives all records of the batch b the timestamp ms, in
-// milliseconds since 1970: it sets the timestamp type's bit and MaxTimestamp,
-// as Kafka does, and leaves the records alone. The CRC covers it: call Reseal
-// when all is set. A b shorter than a header is left alone.
+// SetLogAppendTime gives all records of batch b the timestamp ms, in Unix milliseconds. As in
+// Kafka, it sets the timestamp type and MaxTimestamp, and does not modify the records. The CRC
+// covers both fields, so call Reseal afterwards. It does nothing if b is shorter than a header.
 func SetLogAppendTime(b []byte, ms int64) {
 	if len(b) >= HeaderSize {
 		a := Attributes(binary.BigEndian.Uint16(b[posAttributes:])) | logAppendTimeBit
@@ -220,8 +216,8 @@ func SetLogAppendTime(b []byte, ms int64) {
 	}
 }
 
-// Reseal computes the CRC of b, which must be one batch exactly, and stores it.
-// A b shorter than a header is left alone.
+// Reseal recomputes the CRC of b, which must be exactly one batch. It does nothing if b is shorter
+// than a header.
 func Reseal(b []byte) {
 	if len(b) >= HeaderSize {
 		binary.BigEndian.PutUint32(b[posCRC:], checksum(b))
@@ -249,8 +245,7 @@ func readHeader(b *[HeaderSize]byte) Header {
 	}
 }
 
-// seal writes h over the first bytes of b, which is one batch exactly, with
-// the length of b and the CRC of what results.
+// seal writes h to the start of b, which is exactly one batch, and fills in the length and CRC.
 func (h *Header) seal(b []byte) {
 	be := binary.BigEndian
 	h.BatchLength = int32(len(b) - prefixSize)

@@ -6,9 +6,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Iterator walks over the records of a batch without allocating. The zero
-// value is an iterator at its end; Reset starts it. It must not be used by
-// several goroutines at once.
+// Iterator iterates over the records of a batch without allocating. The zero value is exhausted;
+// call Reset to start. It is not safe for concurrent use.
 //
 //	var it recordbatch.Iterator
 //	if err := it.Reset(batch, d); err != nil { ... }
@@ -23,7 +22,7 @@ type Iterator struct {
 	last   int32  // last offset delta
 	base   base.Offset
 	baseTS int64
-	// appendTS replaces all timestamps when logAppend.
+	// appendTS replaces all timestamps if logAppend is set.
 	appendTS  int64
 	logAppend bool
 	rec       Record
@@ -31,18 +30,19 @@ type Iterator struct {
 	err       error
 }
 
-// Reset starts the iteration over a batch, which must be one batch exactly; its CRC
-// is not checked (Verify does). A compressed batch is unpacked by d, to which
-// the records then belong: they are valid until d is used again. A nil d unpacks
-// into a buffer of its own, up to DefaultMaxDecompressedBytes. A batch that is
-// not compressed must stay unchanged as long as its records are used.
+// Reset starts iterating over batch, which must be exactly one batch. It does not check the CRC;
+// see Verify.
 //
-// The error is ParseHeader's or Decompress's; Err repeats it.
+// A compressed batch is decompressed by d, and its records are valid until d is used again. If d is
+// nil, Reset allocates a buffer of up to DefaultMaxDecompressedBytes. An uncompressed batch must
+// not be modified while its records are in use.
+//
+// Errors come from ParseHeader or Decompress, and are also returned by Err.
 func (it *Iterator) Reset(batch []byte, d *Decompressor) error {
 	*it = Iterator{}
 	h, err := ParseHeader(batch)
 	if err == nil && h.Size() != len(batch) {
-		err = h.corrupt("%d bytes follow the batch", len(batch)-h.Size())
+		err = h.corrupt("%d trailing bytes after the batch", len(batch)-h.Size())
 	}
 	if err != nil {
 		it.err = err
@@ -62,7 +62,7 @@ func (it *Iterator) Reset(batch []byte, d *Decompressor) error {
 		}
 	}
 	if int64(h.NumRecords)*minRecordSize > int64(len(body)) {
-		it.err = h.corrupt("%d records in %d unpacked bytes", h.NumRecords, len(body))
+		it.err = h.corrupt("%d records in %d decompressed bytes", h.NumRecords, len(body))
 		return it.err
 	}
 	it.hdr = h
@@ -79,35 +79,34 @@ func (it *Iterator) Reset(batch []byte, d *Decompressor) error {
 // Header returns the header of the batch. It is valid until the next Reset.
 func (it *Iterator) Header() *Header { return &it.hdr }
 
-// Record returns the current record. The struct is overwritten by the next
-// Next; its slices live as Reset says.
+// Record returns the current record. The next call to Next overwrites the struct. See Reset for the
+// lifetime of its slices.
 func (it *Iterator) Record() *Record { return &it.rec }
 
 // Bytes returns the size of all records of the batch, decompressed.
 func (it *Iterator) Bytes() int { return len(it.buf) }
 
-// Left returns how many records are behind the current one.
+// Left returns the number of records after the current one.
 func (it *Iterator) Left() int { return int(it.left) }
 
-// Err returns what ended the iteration: nil at the end of an intact batch.
+// Err returns the error that ended the iteration, or nil at the end of an intact batch.
 func (it *Iterator) Err() error { return it.err }
 
-// Next goes to the next record and reports whether there is one. It returns
-// false at the end and at the first malformed record: see Err.
+// Next advances to the next record. It returns false at the end of the batch or at the first
+// malformed record; see Err.
 func (it *Iterator) Next() bool {
 	if it.left <= 0 {
 		return it.end()
 	}
-	// The varints are read in place where they are short, as most are; key and
-	// value are stored with the rest so that the garbage collector's write
-	// barrier is asked for once.
+	// Short varints, the common case, are decoded inline. Key and value are stored together with
+	// the other fields, so that the write barrier is checked only once.
 	b := it.buf
 	n, p := shortVarint(b, it.pos)
 	if p == 0 {
 		n, p = varintSlow(b, it.pos)
 	}
 	if p < 0 || n < minRecordSize-1 || n > int64(len(b)-p) {
-		return it.fail("length is cut off, too small, or over the batch's end")
+		return it.fail("record length is truncated, too small, or beyond the end of the batch")
 	}
 	end := p + int(n)
 	b = b[:end:end]
@@ -155,11 +154,11 @@ func (it *Iterator) Next() bool {
 	n = 0
 	if p+1 != end || b[p] != 0 {
 		if n, p = varintSlow(b, p); p < 0 {
-			return it.fail("header count is cut off")
+			return it.fail("header count is truncated")
 		}
-		// A header has at least two bytes, its lengths.
+		// A header takes at least two bytes, for its lengths.
 		if n < 0 || n > int64(len(b)-p)/2 || (n == 0 && p != end) {
-			return it.fail("header count is not what the record holds")
+			return it.fail("header count does not match the record")
 		}
 		headers = b[p:]
 	}
@@ -178,10 +177,10 @@ func (it *Iterator) Next() bool {
 	return true
 }
 
-// end checks that nothing is behind the last record.
+// end checks that no bytes follow the last record.
 func (it *Iterator) end() bool {
 	if it.err == nil && it.pos != len(it.buf) {
-		it.fail(fmt.Sprintf("%d bytes behind the last record", len(it.buf)-it.pos))
+		it.fail(fmt.Sprintf("%d trailing bytes after the last record", len(it.buf)-it.pos))
 	}
 	return false
 }

@@ -2,7 +2,7 @@ package recordbatch
 
 import "encoding/binary"
 
-// The frame of lz4, little-endian:
+// The lz4 frame format, little-endian:
 //
 //	| magic u32 | flags u8 | block size u8 | content size u64, if flagged | dictionary u32, if flagged | header checksum u8 |
 //	then each block: | size u32, its top bit set for one stored as is | bytes | checksum u32, if flagged |
@@ -18,9 +18,8 @@ const (
 	lz4Dictionary      = 1 << 0
 )
 
-// kafkasLZ4 reports whether b is one frame of lz4 whose blocks do not refer to
-// each other. That is all that Kafka's own clients read (KIP-57), while ours
-// unpacks more. b may be anything.
+// isKafkaLZ4 reports whether b is a single lz4 frame with independent blocks. Kafka's clients read
+// only such frames (KIP-57), although our decoder accepts more. b may be arbitrary input.
 func kafkasLZ4(b []byte) bool {
 	const fixed = 4 + 1 + 1 + 1
 	if len(b) < fixed || binary.LittleEndian.Uint32(b) != lz4Magic {

@@ -14,7 +14,7 @@ import (
 
 // Tests against other implementations of the format.
 
-// kmsgBatch encodes recs as kmsg does, uncompressed.
+// kmsgBatch encodes recs with kmsg, uncompressed.
 func kmsgBatch(recs []testRecord, h Header) []byte {
 	kb := kmsg.NewRecordBatch()
 	for _, r := range recs {
@@ -25,7 +25,7 @@ func kmsgBatch(recs []testRecord, h Header) []byte {
 		for _, rh := range r.headers {
 			kr.Headers = append(kr.Headers, kmsg.Header{Key: rh.Key, Value: rh.Value})
 		}
-		// The length counts what follows it, and one of 0 takes one byte.
+		// The length excludes its own field, which takes one byte while it is 0.
 		kr.Length = int32(len(kr.AppendTo(nil)) - 1)
 		kb.Records = kr.AppendTo(kb.Records)
 	}
@@ -97,7 +97,7 @@ func newKgo(t *testing.T, c *kfake.Cluster, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// What kgo sends passes Validate and reads as what was produced.
+// Batches from kgo pass Validate and decode to the produced records.
 func TestReadsWhatKgoSends(t *testing.T) {
 	for _, codec := range allCodecs {
 		t.Run(codec.String(), func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestReadsWhatKgoSends(t *testing.T) {
 					for _, p := range topic.Partitions {
 						select {
 						case sent <- bytes.Clone(p.Records):
-						default: // the test sees too few
+						default: // the test then fails on the missing batches
 						}
 					}
 				}
@@ -160,7 +160,7 @@ func TestReadsWhatKgoSends(t *testing.T) {
 	}
 }
 
-// What we encode goes through a Kafka-like broker to a kgo consumer.
+// A kgo consumer reads our batches through a fake Kafka broker.
 func TestKgoReadsOurs(t *testing.T) {
 	for _, codec := range allCodecs {
 		t.Run(codec.String(), func(t *testing.T) {
@@ -205,7 +205,7 @@ func TestKgoReadsOurs(t *testing.T) {
 	}
 }
 
-// kgo reads what Filter leaves, gaps and horizon included.
+// kgo reads the output of Filter, including offset gaps and the delete horizon.
 func TestKgoReadsFiltered(t *testing.T) {
 	for _, codec := range allCodecs {
 		recs := variedRecords()

@@ -6,7 +6,8 @@ import "fmt"
 // zero value accepts every key.
 type Placement struct{ Partition, Partitions int32 }
 
-// Holds reports whether a key belongs in the partition. A nil key is no row, and belongs anywhere.
+// Holds reports whether a key belongs in the partition. A nil key is not a row, and belongs in any
+// partition.
 func (p Placement) Holds(key []byte) bool {
 	return p.Partitions <= 1 || key == nil || KeyPartition(key, p.Partitions) == p.Partition
 }
@@ -20,8 +21,8 @@ func (p Placement) Violation(key []byte) string {
 		"(leat.KeyPartitioner; librdkafka: partitioner=murmur2_random)", KeyPartition(key, p.Partitions), p.Partition)
 }
 
-// KeyPartition returns where Kafka's own clients put a key: the positive murmur2 hash modulo
-// the number of partitions; -1, for any, without a key.
+// KeyPartition returns the partition that Kafka's default partitioner chooses for a key: its
+// positive murmur2 hash modulo n. For a nil key it returns -1, which means any partition.
 func KeyPartition(key []byte, n int32) int32 {
 	if key == nil {
 		return -1

@@ -7,7 +7,7 @@ import (
 )
 
 func TestPartitionerIsKafkas(t *testing.T) {
-	// What Kafka's own clients compute for these keys (Utils.murmur2).
+	// The hashes that Kafka's clients compute for these keys (Utils.murmur2).
 	for key, want := range map[string]int32{
 		"21":                         -973932308,
 		"foobar":                     -790332482,

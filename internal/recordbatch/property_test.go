@@ -16,7 +16,7 @@ var genBytes = rapid.Custom(func(t *rapid.T) []byte {
 		return nil
 	case 2:
 		return []byte{}
-	case 3: // around a length that takes a byte more
+	case 3: // near a length whose varint needs another byte
 		return bytes.Repeat([]byte{'x'}, rapid.SampledFrom([]int{62, 63, 64, 65, 8190, 8191, 8192, 8193}).Draw(t, "len"))
 	}
 	return rapid.SliceOfN(rapid.Byte(), 0, 100).Draw(t, "bytes")
@@ -47,7 +47,7 @@ func genRecords(t *rapid.T, contiguous bool) []testRecord {
 	return out
 }
 
-// Whatever is built reads back, is valid, and is what kmsg encodes.
+// Every built batch round-trips, is valid, and matches kmsg's encoding.
 func TestPropertyRoundTrip(t *testing.T) {
 	var c Compressor
 	d := NewDecompressor(0)
@@ -117,7 +117,7 @@ func TestPropertyRoundTrip(t *testing.T) {
 	})
 }
 
-// Filter leaves exactly the chosen records, in one step or in two.
+// Filter keeps exactly the selected records, in one pass or two.
 func TestPropertyFilter(t *testing.T) {
 	var c Compressor
 	d := NewDecompressor(0)
@@ -154,7 +154,7 @@ func TestPropertyFilter(t *testing.T) {
 			out, kept, err := Filter(batch, d, func(r *Record) bool {
 				seen++
 				k := keep[int32(r.Offset-1000)]
-				*r = Record{} // it is keep's
+				*r = Record{} // keep may modify the record
 				return k
 			}, FilterOptions{Compressor: &c, KeepEmpty: true, DeleteHorizon: rapid.Int64Range(0, 1).Draw(t, "horizon") * 1_800_000_000_000})
 			if err != nil || kept != len(want) || seen != len(recs) {
@@ -198,7 +198,7 @@ func must(h Header, err error) Header {
 	return h
 }
 
-// What an ordinary producer builds, Validate accepts.
+// Validate accepts every batch that an ordinary producer builds.
 func TestPropertyValidate(t *testing.T) {
 	var c Compressor
 	rapid.Check(t, func(t *rapid.T) {

@@ -9,24 +9,25 @@ type RecordHeader struct {
 	Value []byte
 }
 
-// DecodedHeaderBytes is the memory of a RecordHeader without its contents. Encoded, it may take 2 bytes.
+// DecodedHeaderBytes is the in-memory size of a RecordHeader, excluding its contents. An encoded
+// header can be as small as 2 bytes.
 const DecodedHeaderBytes = 40
 
-// Record is one record of a batch as an Iterator shows it. Its slices alias
-// the batch or the Decompressor's buffer.
+// Record is a record returned by an Iterator. Its slices alias the batch or the Decompressor's
+// buffer.
 type Record struct {
 	Offset     base.Offset
-	Timestamp  int64  // milliseconds since 1970; -1 for none
-	Attributes int8   // unused by Kafka so far
+	Timestamp  int64  // Unix milliseconds; -1 for none
+	Attributes int8   // currently unused by Kafka
 	Key        []byte // nil for null
 	Value      []byte // nil for null: a tombstone in a compacted topic
 	NumHeaders int    // at most half of len(RawHeaders)
 	RawHeaders []byte // the headers as encoded, without their count; Headers decodes them
 }
 
-// Headers appends the headers to dst, which may be nil, and returns it. Values
-// alias what Key and Value alias; keys are copies. A malformed header is a
-// *CorruptError, with what came before it appended.
+// Headers appends the record's headers to dst, which may be nil, and returns the result. Header
+// keys are copied, and values alias the same buffer as Key and Value. At a malformed header, it
+// returns the preceding headers and a *CorruptError.
 func (r *Record) Headers(dst []RecordHeader) ([]RecordHeader, error) {
 	b := r.RawHeaders
 	p := 0
@@ -59,7 +60,7 @@ func (r *Record) corruptHeaders() error {
 	return &CorruptError{BaseOffset: r.Offset, Record: NoRecord, Reason: "malformed record headers"}
 }
 
-// rawHeader reads the header at b[p:] and returns the index behind it, or -1.
+// rawHeader reads the header at b[p:]. next is the index after it, or -1 if it is malformed.
 func rawHeader(b []byte, p int) (key, value []byte, next int) {
 	n, p := varint(b, p)
 	if p < 0 || n < 0 || n > int64(len(b)-p) {

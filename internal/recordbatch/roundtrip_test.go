@@ -9,7 +9,7 @@ import (
 
 var allCodecs = []Codec{None, Gzip, Snappy, LZ4, Zstd}
 
-// testRecord is what is put into a batch and expected out of it.
+// testRecord is the input and expected output of a round trip.
 type testRecord struct {
 	delta      int32
 	ts         int64
@@ -17,7 +17,7 @@ type testRecord struct {
 	headers    []RecordHeader
 }
 
-// variedRecords has every kind of null, empty, short and long.
+// variedRecords returns records with null, empty, short and long fields.
 func variedRecords() []testRecord {
 	long := bytes.Repeat([]byte("leat carries the stream to the mill. "), 300)
 	return []testRecord{
@@ -169,7 +169,7 @@ func TestNextSplits(t *testing.T) {
 	}
 }
 
-// A single flipped bit behind the leader epoch is seen by Verify.
+// Verify detects any single flipped bit after the leader epoch.
 func TestVerifySeesEveryFlippedBit(t *testing.T) {
 	batch := mustBuild(t, variedRecords()[:4], FinishOptions{})
 	for i := range batch {

@@ -6,23 +6,22 @@ import (
 	"errors"
 )
 
-// Kafka's Java clients wrap snappy in the frame of xerial's snappy-java:
+// Kafka's Java clients wrap snappy in the framing of xerial's snappy-java:
 //
 //	| 0x82 "SNAPPY" 0x00 | version, int32 | compatible with, int32 |
 //	then for each block | length, int32 | snappy block of that many bytes |
 //
-// Big-endian; version and compatible are 1. Several such streams may follow
-// each other.
+// Integers are big-endian, and both version fields are 1. Several streams may be concatenated.
 const (
 	xerialMagic      = "\x82SNAPPY\x00"
 	xerialHeaderSize = len(xerialMagic) + 8
-	// xerialVersion is the newest "compatible with" that is read.
+	// xerialVersion is the highest supported "compatible with" version.
 	xerialVersion = 1
 )
 
-var errXerialCut = errors.New("xerial frame is cut off")
+var errXerialCut = errors.New("truncated xerial frame")
 
-// cutXerial returns what follows a xerial header, if b begins with one.
+// cutXerial strips a leading xerial header from b, and reports whether there was one.
 func cutXerial(b []byte) ([]byte, bool) {
 	if len(b) < xerialHeaderSize || !bytes.HasPrefix(b, []byte(xerialMagic)) {
 		return b, false
@@ -33,7 +32,7 @@ func cutXerial(b []byte) ([]byte, bool) {
 	return b[xerialHeaderSize:], true
 }
 
-// unpackXerial unpacks the blocks of a xerial frame.
+// unpackXerial decompresses the blocks of a xerial frame.
 func (d *Decompressor) unpackXerial(b []byte) ([]byte, error) {
 	out := d.room(0)
 	for len(b) > 0 {
@@ -58,9 +57,9 @@ func (d *Decompressor) unpackXerial(b []byte) ([]byte, error) {
 	return out, nil
 }
 
-// snappyOnly reports whether the snappy block b has no element that only S2
-// knows, an extension that our decoder takes and other clients' do not: a copy
-// of one byte's length with offset 0. b was unpacked before.
+// snappyOnly reports whether the snappy block b is free of the S2 extension (a one-byte-offset copy
+// with offset 0), which our decoder accepts but other clients' decoders do not. b must already have
+// been decompressed successfully.
 func snappyOnly(b []byte) bool {
 	_, n := binary.Uvarint(b)
 	if n <= 0 {
@@ -72,7 +71,7 @@ func snappyOnly(b []byte) bool {
 		case 0: // literal
 			n := int(tag >> 2)
 			if n >= 60 {
-				// The length less one is in the next one to four bytes.
+				// The next one to four bytes hold the length minus one.
 				size += n - 59
 				if len(b) < size {
 					return false
@@ -100,8 +99,8 @@ func snappyOnly(b []byte) bool {
 	return true
 }
 
-// allSnappyOnly is snappyOnly for all blocks of what Decompress took: a bare
-// block or xerial's frame.
+// allSnappyOnly applies snappyOnly to every block of b, a raw block or xerial frame that Decompress
+// has accepted.
 func allSnappyOnly(b []byte) bool {
 	b, framed := cutXerial(b)
 	if !framed {

@@ -8,49 +8,48 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Limits are the rules of Validate that differ from topic to topic. The zero
-// value allows what every topic allows.
+// Limits holds the per-topic rules for Validate. The zero value applies only the rules that all
+// topics share.
 type Limits struct {
-	// MaxBatchBytes is the most that a batch may have, header included, as
-	// it was sent (max.message.bytes); 0 is no limit.
+	// MaxBatchBytes limits the size of a batch as sent, including its header (max.message.bytes).
+	// Zero means no limit.
 	MaxBatchBytes int
-	// MaxDecompressedBytes is the most that it may unpack to; 0 is
-	// DefaultMaxDecompressedBytes. A Decompressor that is given rules instead.
+	// MaxDecompressedBytes limits the decompressed size. Zero selects DefaultMaxDecompressedBytes.
+	// If Decompressor is set, its limit applies instead.
 	MaxDecompressedBytes int
-	// Decompressor unpacks compressed batches; nil makes one for the call.
+	// Decompressor decompresses batches. If it is nil, Validate creates one.
 	Decompressor *Decompressor
-	// RequireKeys refuses records without a key, as a compacted topic does
+	// RequireKeys rejects records without a key, as a compacted topic does
 	// (cleanup.policy=compact).
 	RequireKeys bool
 	// Placement rejects keys that belong in another partition of a table.
 	Placement Placement
-	// HasRow reports whether the partition has a row with such a key, stored by an earlier version.
-	// A tombstone for that row is accepted. Nil means that there is none.
+	// HasRow reports whether the partition has a row for a misplaced key, stored by an earlier
+	// version. A tombstone for such a row is accepted. Nil means that there are no such rows.
 	HasRow func(key []byte) (bool, error)
-	// LogAppendTime says that the log will set the timestamps
-	// (message.timestamp.type): those of the producer do not matter.
+	// LogAppendTime means that the log sets the timestamps (message.timestamp.type), so the
+	// producer's timestamps are ignored.
 	LogAppendTime bool
-	// MinTimestamp and MaxTimestamp, milliseconds since 1970, bound every
-	// timestamp that is not -1, both included
-	// (message.timestamp.before.max.ms, message.timestamp.after.max.ms). 0 is
+	// MinTimestamp and MaxTimestamp are inclusive bounds, in Unix milliseconds, on every timestamp
+	// other than -1 (message.timestamp.before.max.ms, message.timestamp.after.max.ms). Zero means
 	// no bound.
 	MinTimestamp, MaxTimestamp int64
-	// RefusedMax is how many records an error names that break a rule of the topic (KIP-467).
-	// The first is always named.
+	// RefusedMax limits the number of rejected records that an error lists (KIP-467). The first is
+	// always listed.
 	RefusedMax int
 }
 
-// Validate checks what a producer sent: that b is one intact batch (Verify)
-// which obeys Kafka's rules for producers and l, down to the last header of the
-// last record, through its compression. What it accepts may be stored once base
-// offset and leader epoch are set.
+// Validate checks a batch from a producer. b must be exactly one intact batch (see Verify) that
+// satisfies l and Kafka's rules for producers. Validate decompresses the batch and checks every
+// record and header. An accepted batch can be stored once its base offset and leader epoch are set.
+// b is not retained.
 //
-// As Kafka does, and only once all else is found right, it corrects a
-// MaxTimestamp that is not the largest of the records' (and the CRC with it):
-// the index by time relies on it. Nothing else of b is written.
+// Like Kafka, if the batch is otherwise valid, Validate corrects a MaxTimestamp that is not the
+// largest record timestamp, and updates the CRC, because the time index relies on that field. It
+// modifies nothing else in b.
 //
-// The error is one of Verify, Decompressor.Decompress, a *TooLargeError,
-// *InvalidRecordError or *RefusedError. Nothing is retained.
+// The error comes from Verify or Decompressor.Decompress, or is a *TooLargeError,
+// *InvalidRecordError or *RefusedError.
 func Validate(b []byte, l Limits) (Header, error) {
 	h, err := ParseHeader(b)
 	if err != nil {
@@ -82,18 +81,17 @@ func Validate(b []byte, l Limits) (Header, error) {
 	return h, nil
 }
 
-// producerRule returns the rule that the header of a producer's batch breaks,
-// or "".
+// producerRule returns the rule that the header of a producer's batch violates, or "".
 func producerRule(h *Header, l *Limits) string {
 	switch {
 	case h.IsControl():
-		return "a control batch, which producers do not send"
+		return "producers must not send control batches"
 	case h.HasDeleteHorizon():
-		return "a delete horizon, which producers do not send"
+		return "producers must not set a delete horizon"
 	case h.TimestampType() == LogAppendTime && !l.LogAppendTime:
-		return "timestamp type LogAppendTime, which producers do not set"
+		return "producers must not set timestamp type LogAppendTime"
 	case h.BaseOffset != 0:
-		return fmt.Sprintf("base offset %d, a producer sends 0", h.BaseOffset)
+		return fmt.Sprintf("base offset is %d, but producers must send 0", h.BaseOffset)
 	case h.NumRecords == 0:
 		return "no records"
 	case h.LastOffsetDelta != h.NumRecords-1:
@@ -116,11 +114,11 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 	if err := it.Reset(b, d); err != nil {
 		return 0, err
 	}
-	// What we unpack and Kafka's own clients do not must not be stored.
+	// Do not store data that we can decompress but Kafka's clients cannot.
 	switch packed := b[HeaderSize:]; it.hdr.Codec() {
 	case Snappy:
 		if !allSnappyOnly(packed) {
-			return 0, it.hdr.corrupt("snappy data has elements that only S2 knows")
+			return 0, it.hdr.corrupt("snappy data uses S2 extensions")
 		}
 	case LZ4:
 		if !kafkasLZ4(packed) {

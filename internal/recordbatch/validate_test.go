@@ -8,7 +8,7 @@ import (
 	"encoding/binary"
 )
 
-// plainRecords are n records with keys, as a producer sends them.
+// plainRecords returns n records with keys, as a producer sends them.
 func plainRecords(n int) []testRecord {
 	out := make([]testRecord, n)
 	for i := range out {
@@ -114,7 +114,7 @@ func TestValidateRules(t *testing.T) {
 	}
 }
 
-// Bytes behind the last record, inside of the CRC, are no part of any record.
+// Bytes after the last record are rejected, even if the CRC covers them.
 func TestValidateTrailingBytes(t *testing.T) {
 	b := append(mustBuild(t, plainRecords(2), FinishOptions{}), 0)
 	binary.BigEndian.PutUint32(b[posBatchLength:], uint32(len(b)-prefixSize))
@@ -155,7 +155,7 @@ func TestValidateCorrectsMaxTimestamp(t *testing.T) {
 	}
 }
 
-// The headers of the last record are read by nobody else.
+// Validate must parse the headers of the last record, because the Iterator does not.
 func TestValidateReadsHeaders(t *testing.T) {
 	recs := []testRecord{{0, 1, nil, nil, []RecordHeader{{"abc", []byte("def")}}}}
 	b := mustBuild(t, recs, FinishOptions{})
@@ -169,8 +169,7 @@ func TestValidateReadsHeaders(t *testing.T) {
 	}
 }
 
-// Every record that breaks a rule of the topic is named, up to a limit (KIP-467), and those from
-// before 1970 break none.
+// The error lists every invalid record, up to a limit (KIP-467). Timestamps before 1970 are valid.
 func TestValidateNamesTheRefused(t *testing.T) {
 	build := func(times ...int64) []byte {
 		var b Builder

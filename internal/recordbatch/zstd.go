@@ -7,18 +7,18 @@ import (
 )
 
 const (
-	// zstdBlockMax is the most that a zstd block unpacks to.
+	// zstdBlockMax is the maximum decompressed size of a zstd block.
 	zstdBlockMax = 128 << 10
-	// zstdWindowMax is the largest window that is read: 128 MiB, what the
-	// zstd tool itself takes unless told otherwise. No memory is allocated for it.
+	// zstdWindowMax is the largest accepted window: 128 MiB, the default limit of the zstd tool. No
+	// memory is allocated for the window.
 	zstdWindowMax = 128 << 20
-	// zstdSpare is room behind the output with which the decoder is faster.
+	// zstdSpare is extra output capacity that makes the decoder faster.
 	zstdSpare = 16
 )
 
 var (
-	errZstdCut   = errors.New("zstd frame is cut off")
-	errZstdClaim = errors.New("zstd frame claims more than its blocks can hold")
+	errZstdCut   = errors.New("truncated zstd frame")
+	errZstdClaim = errors.New("zstd frame declares more content than its blocks can hold")
 )
 
 func (d *Decompressor) unpackZstd(src []byte) ([]byte, error) {
@@ -28,8 +28,8 @@ func (d *Decompressor) unpackZstd(src []byte) ([]byte, error) {
 		return nil, err
 	}
 	if d.zstd == nil {
-		// Output is bounded by the capacity of the buffer; the other bound
-		// is also one of the window, which may be larger than its contents.
+		// The buffer's capacity bounds the output. The memory limit also applies to the window,
+		// which may be larger than the content.
 		d.zstd, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
 			zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxWindow(zstdWindowMax),
 			zstd.WithDecoderMaxMemory(max(2*uint64(limit)+zstdSpare, zstdWindowMax)))
@@ -39,8 +39,8 @@ func (d *Decompressor) unpackZstd(src []byte) ([]byte, error) {
 	}
 	buf := d.room(min(most, limit) + zstdSpare)
 	out, err := d.zstd.DecodeAll(src, buf)
-	// The decoder has several errors for a block that does not fit. Where one
-	// might not have, that is what failed.
+	// The decoder has several errors for a block that does not fit. If the next block may not have
+	// fit, assume that this was the cause.
 	if len(out) > limit || (err != nil && most > limit && len(out)+zstdBlockMax > limit) {
 		return nil, errOverLimit
 	}
@@ -50,10 +50,10 @@ func (d *Decompressor) unpackZstd(src []byte) ([]byte, error) {
 	return out, nil
 }
 
-// zstdBound walks over the frames and blocks of src and returns what they
-// unpack to at most, or limit+1. A frame that claims more than limit is
-// errOverLimit. One that claims more than its blocks can hold is an error, so
-// that a lie gets no memory.
+// zstdBound scans the frames and blocks of src, and returns an upper bound on their decompressed
+// size, capped at limit+1. It returns errOverLimit if a frame declares more than limit. A frame
+// that declares more than its blocks can hold is also an error, so that a false size causes no
+// allocation.
 func zstdBound(src []byte, limit int) (most int, err error) {
 	for len(src) > 0 {
 		var h zstd.Header
@@ -94,8 +94,8 @@ func zstdBound(src []byte, limit int) (most int, err error) {
 	return most, nil
 }
 
-// zstdBlocks returns what the blocks that src begins with unpack to at most,
-// and what follows them.
+// zstdBlocks returns an upper bound on the decompressed size of the blocks at the start of src, and
+// the bytes after them.
 func zstdBlocks(src []byte) (most uint64, rest []byte, err error) {
 	for {
 		if len(src) < 3 {
