@@ -2,30 +2,29 @@ package base
 
 import "time"
 
-// Clock is where the time comes from. Tests bring their own; a Log uses the
-// system's. Implementations may be called from several goroutines at once.
+// Clock is a source of time. A Log uses the system clock, and tests supply their own.
+// Implementations must be safe for concurrent use.
 type Clock interface {
 	// Now returns the current time.
 	Now() time.Time
-	// NewTimer returns a timer that fires once, d from now. A d of zero or
-	// less fires at once.
+	// NewTimer returns a timer that fires once after d, or immediately if d <= 0.
 	NewTimer(d time.Duration) Timer
 }
 
-// Timer is a timer of a Clock, with the rules of time.Timer since Go 1.23:
-// after Stop or Reset returned, C delivers nothing of the time before.
+// Timer is a timer created by a Clock. It has the semantics of time.Timer since Go 1.23: after Stop
+// or Reset returns, C delivers no stale value.
 type Timer interface {
-	// C delivers the time at which the timer fired.
+	// C returns the channel that receives the time at which the timer fired.
 	C() <-chan time.Time
-	// Stop keeps the timer from firing; it reports whether it did.
+	// Stop prevents the timer from firing, and reports whether the timer was running.
 	Stop() bool
-	// Reset makes the timer fire d from now; it reports whether it was running.
+	// Reset makes the timer fire after d, and reports whether the timer was running.
 	Reset(d time.Duration) bool
 }
 
-// Steady returns a function that tells the time of a clock for measuring how much of it has
-// passed: setting the clock does not show. The system's times have that in them; another clock
-// has a method Elapsed for it, or shows its settings.
+// Steady returns a monotonic version of c.Now, for measuring elapsed time regardless of clock
+// adjustments. The system clock's times already have a monotonic reading. Any other clock must have
+// an Elapsed method, or else its adjustments remain visible.
 func Steady(c Clock) func() time.Time {
 	e, ok := c.(interface{ Elapsed() time.Duration })
 	if !ok {
@@ -35,7 +34,7 @@ func Steady(c Clock) func() time.Time {
 	return func() time.Time { return start.Add(e.Elapsed()) }
 }
 
-// SystemClock is the machine's clock.
+// SystemClock is the Clock of the operating system.
 type SystemClock struct{}
 
 var _ Clock = SystemClock{}
@@ -43,7 +42,7 @@ var _ Clock = SystemClock{}
 // Now returns time.Now().
 func (SystemClock) Now() time.Time { return time.Now() }
 
-// NewTimer returns a timer of package time.
+// NewTimer returns a Timer backed by a time.Timer.
 func (SystemClock) NewTimer(d time.Duration) Timer { return systemTimer{time.NewTimer(d)} }
 
 type systemTimer struct{ *time.Timer }

@@ -1,5 +1,5 @@
-// Package base is the leaf of the module: the distinct integer types that the
-// layers above must never mix up, and the clock they read.
+// Package base defines the distinct integer types for offsets, indexes and IDs, so that higher
+// layers cannot confuse them, and the Clock interface.
 //
-// It imports nothing of this module, and every other package may import it.
+// It imports no other package of this module, and any package may import it.
 package base

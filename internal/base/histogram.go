@@ -5,20 +5,18 @@ import (
 	"sync/atomic"
 )
 
-// HistogramBuckets is the number of buckets of a Histogram, the last of which
-// takes all that is too large for the others.
+// HistogramBuckets is the number of buckets in a Histogram. The last bucket has no upper bound.
 const HistogramBuckets = 24
 
-// Histogram counts how large values were, in buckets of which each reaches twice
-// as far as the one before. Observe costs two atomic additions; it may be called
-// concurrently with itself and with Read.
+// Histogram counts values in exponential buckets, each with twice the upper bound of the previous
+// bucket. It is safe for concurrent use. Observe costs two atomic additions.
 type Histogram struct {
 	counts [HistogramBuckets]atomic.Int64
 	sum    atomic.Int64
 }
 
-// Observe counts a value; unit is where the first bucket ends, at least 1, and
-// the same in all calls. A negative value counts as 0.
+// Observe records a value. unit is the upper bound of the first bucket; it must be at least 1, and
+// the same in every call. A negative value counts as 0.
 func (h *Histogram) Observe(v, unit int64) {
 	v = max(v, 0)
 	i := 0
@@ -29,9 +27,8 @@ func (h *Histogram) Observe(v, unit int64) {
 	h.sum.Add(v)
 }
 
-// Read returns how many values there were in each bucket and the sum of all. It
-// is not a moment's picture: what is counted meanwhile may be in one of them
-// only.
+// Read returns the count of each bucket and the sum of all values. It is not atomic: a concurrent
+// observation may appear in only one of the two results.
 func (h *Histogram) Read() (counts [HistogramBuckets]int64, sum int64) {
 	for i := range h.counts {
 		counts[i] = h.counts[i].Load()
