@@ -26,7 +26,7 @@ type Child struct {
 	out io.Writer
 }
 
-// WriteLine writes a formatted line to the test.
+// Say writes a formatted line to the test.
 func (c *Child) Say(format string, args ...any) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -106,7 +106,7 @@ func orNil(err error) error {
 	return err
 }
 
-// WriteLine writes a formatted line to the child.
+// Say writes a formatted line to the child.
 func (p *Proc) Say(format string, args ...any) error {
 	_, err := fmt.Fprintf(p.stdin, format+"\n", args...)
 	return err
