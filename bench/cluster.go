@@ -12,11 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clusterNodes is how many nodes a cluster has, and its replication factor.
+// clusterNodes is the cluster size and the replication factor.
 const clusterNodes = 3
 
-// ClusterSystems returns the systems that replicate, each three nodes in this
-// process which talk over loopback, with every record on all three.
+// ClusterSystems returns the replicated systems. Each runs three nodes in this process, connected
+// over loopback, and stores every record on all three.
 func ClusterSystems() []System {
 	return []System{
 		leatCluster(),
@@ -25,10 +25,11 @@ func ClusterSystems() []System {
 	}
 }
 
-// freeAddrs returns n loopback addresses that nobody listened on a moment ago.
+// freeAddrs returns n loopback addresses that were unused at the time of the call.
 func freeAddrs(n int) (addrs []string, err error) {
 	for tries := 0; len(addrs) < n; tries++ {
-		// Below the ports of outgoing connections, which could have that of a node that is down.
+		// Stay below the ephemeral ports, so that an outgoing connection cannot take a stopped
+		// node's port.
 		ln, listenErr := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", 20_000+rand.IntN(12_000)))
 		if listenErr != nil {
 			if tries < 100 {
@@ -36,21 +37,20 @@ func freeAddrs(n int) (addrs []string, err error) {
 			}
 			return nil, listenErr
 		}
-		// All are held until all are known, so that none comes twice.
+		// Keep every listener open until the end, so that the ports are distinct.
 		defer func() { err = errors.Join(err, ln.Close()) }()
 		addrs = append(addrs, ln.Addr().String())
 	}
 	return addrs, nil
 }
 
-// nodeDir makes the directory of a node.
+// nodeDir creates a node's directory.
 func nodeDir(parent string, node int) (string, error) {
 	dir := filepath.Join(parent, fmt.Sprintf("node%d", node))
 	return dir, os.MkdirAll(dir, 0o755)
 }
 
-// processorTime returns how long this process has kept processors busy, in its
-// own code and in the kernel's.
+// processorTime returns this process's user and system CPU time.
 func processorTime() (time.Duration, error) {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {

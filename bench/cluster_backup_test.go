@@ -12,12 +12,12 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// envCopyDir names a directory that is not on the disk of the nodes; default: one in memory.
+// envCopyDir names a backup directory that is not on the nodes' disk. The default is /dev/shm.
 const envCopyDir = "LEAT_BENCH_COPY_DIR"
 
-// BenchmarkClusterCheckpoint copies what a cluster has, to the disk of its nodes and elsewhere, while others have a
-// steady load. As many bytes written to a file there and fsynced show what that place can do, and what any writer
-// costs the others.
+// BenchmarkClusterCheckpoint backs up a cluster, to the nodes' disk and to another file system,
+// under a steady foreground load. As a baseline it writes and fsyncs a plain file of the same size,
+// which shows the destination's throughput and how any writer affects the foreground load.
 func BenchmarkClusterCheckpoint(b *testing.B) {
 	mib := envInts(b, envReplicaMiB, 1024)[0]
 	for _, to := range []struct{ name, parent string }{{"same-disk", os.Getenv(envDir)}, {"elsewhere", cmp.Or(os.Getenv(envCopyDir), "/dev/shm")}} {
@@ -46,7 +46,7 @@ func benchCheckpoint(b *testing.B, dir string, total int64) {
 	must(b, writeFile(filepath.Join(dir, "file"), total))
 	disk := time.Since(begin)
 	_, beside, errs := load.take()
-	mustNone(b, "beside a file", errs)
+	mustNone(b, "during the baseline write", errs)
 	b.ReportMetric(float64(beside.Quantile(99))/1e6, "file-p99-ms")
 	b.ReportMetric(float64(n)*float64(total)/(1<<20)/took.Seconds(), "MiB/s")
 	b.ReportMetric(float64(total)/(1<<20)/disk.Seconds(), "disk-MiB/s")

@@ -8,25 +8,25 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// BenchmarkClusterFailover kills the process of a node that leads partitions, under
-// load, once an operation, and starts it again. It reports the median and the
-// longest of the times that some partition went without an acknowledgement.
+// BenchmarkClusterFailover kills and restarts a leader node under load, once per operation. It
+// reports the median and maximum of the longest time that any partition went without an
+// acknowledgement.
 func BenchmarkClusterFailover(b *testing.B) {
 	b.Run("system=leat", func(b *testing.B) {
 		benchPauses(b, func(c *clusterProcs, i int) { must(b, c.procs[i].Kill()) })
 	})
 }
 
-// BenchmarkClusterRestart closes a node that leads partitions in order, once an
-// operation, and starts it again, which gives it its partitions back: a rolling
-// restart with two moves of leaders a node.
+// BenchmarkClusterRestart gracefully closes and restarts a leader node once per operation, after
+// which the node regains its partitions. This is a rolling restart with two leadership transfers
+// per node.
 func BenchmarkClusterRestart(b *testing.B) {
 	b.Run("system=leat", func(b *testing.B) {
 		benchPauses(b, func(c *clusterProcs, i int) { c.end(i) })
 	})
 }
 
-// pausePartitions spreads leaders over all nodes.
+// pausePartitions is enough to spread leaders over all nodes.
 const pausePartitions = 12
 
 func benchPauses(b *testing.B, stop func(c *clusterProcs, i int)) {
@@ -38,10 +38,10 @@ func benchPauses(b *testing.B, stop func(c *clusterProcs, i int)) {
 	var pauses []time.Duration
 	failed, n := 0, 0
 	for b.Loop() {
-		victim := 1 + n%(clusterNodes-1) // node 1 has the producers
+		victim := 1 + n%(clusterNodes-1) // node 1 runs the producers
 		n++
 		if c.shardsLedBy(victim) == 0 {
-			b.Fatalf("node %d leads nothing", victim+1)
+			b.Fatalf("node %d leads no shard", victim+1)
 		}
 		load.take()
 		stop(c, victim)
@@ -52,7 +52,7 @@ func benchPauses(b *testing.B, stop func(c *clusterProcs, i int)) {
 		c.settled()
 		load.flowing()
 		up, _, more := load.take()
-		b.Logf("node %d: %v while it went, %v while it came back", victim+1, down, up)
+		b.Logf("node %d: %v during shutdown, %v during restart", victim+1, down, up)
 		pauses = append(pauses, max(down.length, up.length))
 		errs = append(errs, more...)
 		failed += len(errs)

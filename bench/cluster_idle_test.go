@@ -11,14 +11,14 @@ import (
 
 const (
 	clusterIdleFor = 20 * time.Second
-	// clusterIdleSettle is before the measurement begins: what making the topic has
-	// left behind is over then.
+	// clusterIdleSettle is the delay before measuring, which lets background work from topic
+	// creation finish.
 	clusterIdleSettle = 10 * time.Second
 )
 
-// BenchmarkClusterIdle has many partitions and no load. It reports the share of one
-// core that the three processes take together, and the resident memory of the
-// largest; node 1's has this benchmark in it.
+// BenchmarkClusterIdle measures an idle cluster with many partitions. It reports the combined CPU
+// use of the three processes as a percentage of one core, and the largest resident set size. Node
+// 1's process includes this benchmark.
 func BenchmarkClusterIdle(b *testing.B) {
 	const partitions = 10_000
 	b.Run(fmt.Sprintf("partitions=%d/system=leat", partitions), func(b *testing.B) {

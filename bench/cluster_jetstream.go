@@ -12,8 +12,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// jetStreamCluster is three NATS servers with JetStream inside this process. A
-// partition is a stream of three replicas with one subject.
+// jetStreamCluster runs three NATS JetStream servers in this process. Each partition is a stream
+// with three replicas and one subject.
 func jetStreamCluster(syncAlways bool) System {
 	s := jetStream(syncAlways)
 	s.Open = func(ctx context.Context, cfg Config) (Instance, error) {
@@ -22,7 +22,7 @@ func jetStreamCluster(syncAlways bool) System {
 	return s
 }
 
-// jetStreamClusterInstance uses the first server as jetStreamInstance uses its one.
+// jetStreamClusterInstance embeds a jetStreamInstance for its first server.
 type jetStreamClusterInstance struct {
 	*jetStreamInstance
 	servers []*server.Server
@@ -75,7 +75,7 @@ func openJetStreamCluster(ctx context.Context, cfg Config, syncAlways bool) (_ I
 	defer cancel()
 	for _, s := range in.servers {
 		if !s.ReadyForConnections(jetStreamPatience) {
-			return nil, errors.New("jetstream: the server took no connections in time")
+			return nil, errors.New("jetstream: timed out waiting for the server to accept connections")
 		}
 	}
 	if err := in.awaitPeers(ctx); err != nil {
@@ -94,7 +94,7 @@ func openJetStreamCluster(ctx context.Context, cfg Config, syncAlways bool) (_ I
 	return in, nil
 }
 
-// awaitPeers returns when the servers have a leader that knows them all.
+// awaitPeers waits until the cluster has a leader that knows all servers.
 func (in *jetStreamClusterInstance) awaitPeers(ctx context.Context) error {
 	for {
 		for _, s := range in.servers {
@@ -108,8 +108,8 @@ func (in *jetStreamClusterInstance) awaitPeers(ctx context.Context) error {
 	}
 }
 
-// createReplicated makes a stream of three replicas. Right after the cluster was
-// formed, there may be no room for one yet.
+// createReplicated creates a stream with three replicas. It retries, because placement can fail
+// just after the cluster has formed.
 func createReplicated(ctx context.Context, js jetstream.JetStream, partition int) error {
 	for {
 		_, err := js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
@@ -131,8 +131,8 @@ func createReplicated(ctx context.Context, js jetstream.JetStream, partition int
 	}
 }
 
-// NewSyncProducer gives the writers a connection to each server, in turn; writer i
-// publishes to stream i modulo their number.
+// NewSyncProducer connects to each server and assigns the writers to the connections round-robin.
+// Writer i publishes to stream i modulo the number of streams.
 func (in *jetStreamClusterInstance) NewSyncProducer(context.Context, int) (SyncProducer, error) {
 	p := &jetStreamClusterSyncProducer{}
 	for _, s := range in.servers {

@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// leatCluster is three Logs that form a cluster, with their defaults: an
-// acknowledged record has been fsynced by two of them at least.
+// leatCluster is a cluster of three Logs with default settings: a record is acknowledged after at
+// least two nodes have fsynced it.
 func leatCluster() System {
 	return System{
 		Name:        "leat",
@@ -24,10 +24,10 @@ func leatCluster() System {
 	}
 }
 
-// envLog makes the nodes tell on standard error what they do.
+// envLog enables node logging to stderr.
 const envLog = "LEAT_BENCH_LOG"
 
-// leatNode is the configuration of one node.
+// leatNode returns the configuration of one node.
 func leatNode(dir string, id uint64, raft, client string, seeds map[uint64]string) leat.Config {
 	cfg := leat.Config{Dir: dir, Cluster: &leat.ClusterConfig{
 		NodeID:     id,
@@ -41,8 +41,7 @@ func leatNode(dir string, id uint64, raft, client string, seeds map[uint64]strin
 	return cfg
 }
 
-// leatNodes is the configurations of the nodes that form a cluster, with their
-// directories below one.
+// leatNodes returns the configurations of a cluster of n nodes, with directories below dir.
 func leatNodes(dir string, n int) ([]leat.Config, error) {
 	addrs, err := freeAddrs(2 * n)
 	if err != nil {
@@ -93,8 +92,8 @@ func openLeatCluster(ctx context.Context, cfg Config) (_ Instance, err error) {
 	return in, awaitPreferred(ctx, in.logs[0])
 }
 
-// openAll opens the nodes, which wait for each other: when one cannot be opened,
-// the others give up.
+// openAll opens the nodes concurrently, because they wait for each other. If one fails, the others
+// are canceled.
 func (in *leatClusterInstance) openAll(ctx context.Context, nodes []leat.Config) error {
 	ctx, cancel := context.WithTimeout(ctx, clusterOpenTimeout)
 	defer cancel()
@@ -114,10 +113,10 @@ func (in *leatClusterInstance) openAll(ctx context.Context, nodes []leat.Config)
 // clusterOpenTimeout bounds how long nodes may wait for each other.
 const clusterOpenTimeout = time.Minute
 
-// clusterPoll is the time between two looks at what has no event to wait for.
+// clusterPoll is the polling interval for conditions that have no notification.
 const clusterPoll = 10 * time.Millisecond
 
-// awaitTopic returns when a node knows the topic.
+// awaitTopic waits until a node knows the topic.
 func awaitTopic(ctx context.Context, l *leat.Log) error {
 	for {
 		_, err := l.Topic(ctx, Topic)
@@ -130,8 +129,7 @@ func awaitTopic(ctx context.Context, l *leat.Log) error {
 	}
 }
 
-// awaitPreferred returns when every shard is led by the node that should, and none
-// of them moves.
+// awaitPreferred waits until every data shard has its preferred leader and none is moving.
 func awaitPreferred(ctx context.Context, l *leat.Log) error {
 	for {
 		info, err := l.ClusterInfo(ctx)
@@ -148,7 +146,7 @@ func awaitPreferred(ctx context.Context, l *leat.Log) error {
 			return nil
 		}
 		if err := wait(ctx); err != nil {
-			return fmt.Errorf("the leaders of the cluster did not settle: %w", err)
+			return fmt.Errorf("waiting for preferred leaders: %w", err)
 		}
 	}
 }
@@ -170,8 +168,8 @@ func (in *leatClusterInstance) NewConsumer(ctx context.Context) (Consumer, error
 	return leatInstance{in.logs[0]}.NewConsumer(ctx)
 }
 
-// NewSyncProducer gives each writer a producer of its own, on the nodes in turn,
-// and a partition of its own as far as there are.
+// NewSyncProducer gives each writer its own producer, spread round-robin over the nodes, and its
+// own partition if there are enough.
 func (in *leatClusterInstance) NewSyncProducer(ctx context.Context, writers int) (SyncProducer, error) {
 	t, err := in.logs[0].Topic(ctx, Topic)
 	if err != nil {
@@ -188,8 +186,7 @@ func (in *leatClusterInstance) NewSyncProducer(ctx context.Context, writers int)
 	return p, nil
 }
 
-// storage adds up what the nodes have written: to their write-ahead logs and to
-// tables.
+// storage returns the total bytes that the nodes have written to write-ahead logs and to sstables.
 func (in *leatClusterInstance) storage() (wal, tables int64) {
 	for _, l := range in.logs {
 		m := l.Metrics().Storage

@@ -13,10 +13,10 @@ import (
 	"github.com/leatlog/leat/internal/test/procs"
 )
 
-// clusterChild is the name of the child process that runs one node of leat.
+// clusterChild is the name of the child process that runs one leat node.
 const clusterChild = "cluster-node"
 
-// nodeRequest says which node a child is to be.
+// nodeRequest configures a child's node.
 type nodeRequest struct {
 	Dir          string
 	ID           uint64
@@ -25,7 +25,7 @@ type nodeRequest struct {
 	Join         bool
 }
 
-// runClusterNode is what a child does: it is a node until its input ends.
+// runClusterNode runs a node in a child process until stdin is closed.
 func runClusterNode(c *procs.Child) (err error) {
 	var req nodeRequest
 	if err := json.Unmarshal([]byte(c.Args[0]), &req); err != nil {
@@ -47,16 +47,16 @@ func runClusterNode(c *procs.Child) (err error) {
 	return l.Close()
 }
 
-// clusterProcs is a cluster of leat in which node 1 is in this process, and the
-// others are in one each.
+// clusterProcs is a leat cluster with node 1 in this process and each other node in a child
+// process.
 type clusterProcs struct {
 	b        testing.TB
 	requests []nodeRequest
-	procs    []*procs.Proc // by node; nil for node 1 and those that are down
+	procs    []*procs.Proc // by node; nil for node 1 and stopped nodes
 	log      *leat.Log     // node 1
 }
 
-// startClusterProcs starts three nodes. There is room for a fourth.
+// startClusterProcs starts three nodes and prepares the configuration of a fourth.
 func startClusterProcs(b testing.TB) *clusterProcs {
 	b.Helper()
 	dir := dataDir(b)
@@ -72,7 +72,7 @@ func startClusterProcs(b testing.TB) *clusterProcs {
 		}
 		c.requests = append(c.requests, nodeRequest{Dir: own, ID: uint64(i + 1), Raft: addrs[2*i], Client: addrs[2*i+1], Seeds: seeds, Join: i >= clusterNodes})
 	}
-	// Children are ended by a cleanup of procs', which runs after that of node 1.
+	// The cleanup of package procs kills the children after node 1 is closed.
 	for i := 1; i < clusterNodes; i++ {
 		c.begin(i)
 	}
@@ -92,7 +92,7 @@ func startClusterProcs(b testing.TB) *clusterProcs {
 	return c
 }
 
-// begin starts the process of a node.
+// begin starts a node's process.
 func (c *clusterProcs) begin(i int) {
 	c.b.Helper()
 	req, err := json.Marshal(c.requests[i])
@@ -100,7 +100,7 @@ func (c *clusterProcs) begin(i int) {
 	c.procs[i] = procs.Start(c.b, clusterChild, string(req))
 }
 
-// ready waits until a node is in the cluster.
+// ready waits until a node has joined the cluster.
 func (c *clusterProcs) ready(i int) {
 	c.b.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), clusterPatience)
@@ -108,11 +108,11 @@ func (c *clusterProcs) ready(i int) {
 	line, err := c.procs[i].Line(ctx)
 	must(c.b, err)
 	if line != "ready" {
-		c.b.Fatalf("node %d says %q", i+1, line)
+		c.b.Fatalf("node %d: unexpected output %q", i+1, line)
 	}
 }
 
-// end closes a node in order and waits until its process has ended.
+// end closes a node gracefully and waits for its process to exit.
 func (c *clusterProcs) end(i int) {
 	c.b.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), clusterPatience)
@@ -121,7 +121,7 @@ func (c *clusterProcs) end(i int) {
 	c.procs[i] = nil
 }
 
-// settled waits until each shard is led by the node that should.
+// settled waits until every shard has its preferred leader.
 func (c *clusterProcs) settled() {
 	c.b.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), clusterPatience)
@@ -129,7 +129,7 @@ func (c *clusterProcs) settled() {
 	must(c.b, awaitPreferred(ctx, c.log))
 }
 
-// shardsLedBy counts the shards with partitions that a node leads, as node 1 knows.
+// shardsLedBy counts the non-empty data shards that a node leads, according to node 1.
 func (c *clusterProcs) shardsLedBy(i int) (n int) {
 	c.b.Helper()
 	info, err := c.log.ClusterInfo(context.Background())
@@ -142,7 +142,7 @@ func (c *clusterProcs) shardsLedBy(i int) (n int) {
 	return n
 }
 
-// create makes the topic.
+// create creates the topic.
 func (c *clusterProcs) create(cfg leat.TopicConfig) {
 	c.b.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), clusterPatience)
@@ -152,9 +152,8 @@ func (c *clusterProcs) create(cfg leat.TopicConfig) {
 	c.settled()
 }
 
-// steadyLoad is one writer for each partition, which sends a record every
-// steadyInterval and waits for its acknowledgement. It notes the longest time
-// without one.
+// steadyLoad runs one writer per partition. Each sends a record every steadyInterval, waits for the
+// acknowledgement, and tracks the longest gap between acknowledgements.
 type steadyLoad struct {
 	b       testing.TB
 	cancel  context.CancelFunc
@@ -166,9 +165,9 @@ const steadyInterval = 2 * time.Millisecond
 
 type steadyWriter struct {
 	mu        sync.Mutex
-	last      time.Time     // of an acknowledgement, or of the beginning
-	longest   time.Duration // between two of them, while it was sending
-	longestTo time.Time     // when that ended
+	last      time.Time     // time of the last acknowledgement, or of the start
+	longest   time.Duration // longest gap between acknowledgements
+	longestTo time.Time     // end of that gap
 	latencies *Latencies
 	errors    []error
 }
@@ -217,7 +216,7 @@ func (w *steadyWriter) note(begin time.Time, err error) {
 	w.last = now
 }
 
-// pause is a time without an acknowledgement.
+// pause is an interval without an acknowledgement.
 type pause struct {
 	length    time.Duration
 	partition int
@@ -228,8 +227,8 @@ func (p pause) String() string {
 	return fmt.Sprintf("%v at partition %d until %s", p.length.Round(time.Millisecond), p.partition, p.end.Format("15:04:05.000"))
 }
 
-// take returns what was noted since the last call: the longest time without an
-// acknowledgement at any partition, and the latencies.
+// take returns the longest pause on any partition, the latencies and the errors since the previous
+// call.
 func (l *steadyLoad) take() (longest pause, all *Latencies, errs []error) {
 	all = NewLatencies()
 	for i, w := range l.writers {
@@ -248,7 +247,7 @@ func (l *steadyLoad) take() (longest pause, all *Latencies, errs []error) {
 	return longest, all, errs
 }
 
-// flowing waits until every partition has had an acknowledgement from now on.
+// flowing waits for a new acknowledgement on every partition.
 func (l *steadyLoad) flowing() {
 	l.b.Helper()
 	from, limit := time.Now(), time.After(clusterPatience)
@@ -263,7 +262,7 @@ func (l *steadyLoad) flowing() {
 			select {
 			case <-time.After(steadyInterval):
 			case <-limit:
-				l.b.Fatal("a partition takes no records")
+				l.b.Fatal("timed out waiting for a partition to accept records")
 			}
 		}
 	}
@@ -274,7 +273,7 @@ func (l *steadyLoad) stop() {
 	l.wg.Wait()
 }
 
-// mustNone fails for errors that reached a caller.
+// mustNone fails the benchmark if errs is not empty.
 func mustNone(b testing.TB, what string, errs []error) {
 	b.Helper()
 	if len(errs) > 0 {

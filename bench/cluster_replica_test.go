@@ -9,11 +9,11 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// envReplicaMiB is how much the partition of BenchmarkClusterNewReplica holds.
+// envReplicaMiB sets the size of the partition in BenchmarkClusterNewReplica.
 const envReplicaMiB = "LEAT_BENCH_REPLICA_MIB"
 
-// BenchmarkClusterNewReplica adds a fourth node and drains the third, which makes a
-// new replica of a partition that holds much, while others have a steady load.
+// BenchmarkClusterNewReplica adds a fourth node and drains the third, which builds a new replica of
+// a large partition under a steady foreground load.
 func BenchmarkClusterNewReplica(b *testing.B) {
 	mib := envInts(b, envReplicaMiB, 1024)[0]
 	b.Run(fmt.Sprintf("size=%dMiB/system=leat", mib), func(b *testing.B) { benchNewReplica(b, int64(mib)<<20) })
@@ -32,7 +32,7 @@ func benchNewReplica(b *testing.B, total int64) {
 	var took time.Duration
 	var during *Latencies
 	n := 0
-	for b.Loop() { // it can be done once
+	for b.Loop() { // supports only one iteration
 		if n++; n > 1 {
 			b.Fatal("set -benchtime 1x")
 		}
@@ -48,8 +48,8 @@ func benchNewReplica(b *testing.B, total int64) {
 	b.ReportMetric(float64(during.Quantile(99))/1e6, "during-p99-ms")
 }
 
-// fillUnderLoad fills the topic with so many bytes. Then it puts a steady load on another one, which it returns with the
-// latencies of its first ten seconds.
+// fillUnderLoad fills the topic with total bytes, then starts a steady load on another topic. It
+// returns the load and the latencies of its first ten seconds.
 func (c *clusterProcs) fillUnderLoad(ctx context.Context, total int64) (load *steadyLoad, before *Latencies) {
 	const partitions = 3
 	c.b.Helper()
@@ -62,7 +62,7 @@ func (c *clusterProcs) fillUnderLoad(ctx context.Context, total int64) (load *st
 	c.b.Cleanup(load.stop)
 	load.flowing()
 	load.take()
-	time.Sleep(10 * time.Second) // what is measured is a time
+	time.Sleep(10 * time.Second) // the measurement window
 	_, before, errs := load.take()
 	mustNone(c.b, "before", errs)
 	return load, before

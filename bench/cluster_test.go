@@ -8,13 +8,12 @@ import (
 	"time"
 )
 
-// clusterPatience is how long a cluster may take until it can be used.
+// clusterPatience is the timeout for a cluster to become usable.
 const clusterPatience = 2 * time.Minute
 
-// eachCluster runs f for every replicating system that passes keep, with as many
-// processors as its nodes would have as processes of their own. A thread that waits for
-// the disk keeps its processor until the scheduler has noticed: with those of one process
-// for three nodes, nothing runs at times while two of them wait.
+// eachCluster runs f for every replicated system that passes keep. It raises GOMAXPROCS to the
+// total that the nodes would have as separate processes. A thread blocked on disk I/O keeps its P
+// until the scheduler notices, so with the default, two blocked nodes could stall all three.
 func eachCluster(b *testing.B, keep func(System) bool, f func(b *testing.B, s System)) {
 	for _, s := range ClusterSystems() {
 		if keep == nil || keep(s) {
@@ -29,8 +28,8 @@ func eachCluster(b *testing.B, keep func(System) bool, f func(b *testing.B, s Sy
 
 func onlyLeat(s System) bool { return s.Name == "leat" }
 
-// BenchmarkClusterProduce is BenchmarkProduce on three nodes: one producer, on the
-// first of them, sends as fast as they take records.
+// BenchmarkClusterProduce is BenchmarkProduce on three nodes, with one producer on the first node
+// sending at full speed.
 func BenchmarkClusterProduce(b *testing.B) {
 	b.Run(fmt.Sprintf("size=%s/partitions=6", size1KiB.name), func(b *testing.B) {
 		eachCluster(b, nil, func(b *testing.B, s System) { benchClusterProduce(b, s, size1KiB, 6, 0) })
@@ -65,7 +64,7 @@ func benchClusterProduce(b *testing.B, s System, sz size, partitions, keys int) 
 			b.Fatal(err)
 		}
 	}
-	b.StartTimer() // Loop stopped it with records still on their way
+	b.StartTimer() // Loop stopped the timer with records still in flight
 	must(b, p.Flush(ctx))
 	b.StopTimer()
 
@@ -78,8 +77,8 @@ func benchClusterProduce(b *testing.B, s System, sz size, partitions, keys int) 
 	written.report(b, (touched+records)*sz.bytes)
 }
 
-// BenchmarkClusterProduceSync is BenchmarkProduceSync on three nodes, where each
-// writer has a partition of its own and the writers are spread over the nodes.
+// BenchmarkClusterProduceSync is BenchmarkProduceSync on three nodes. Each writer has its own
+// partition, and the writers are spread over the nodes.
 func BenchmarkClusterProduceSync(b *testing.B) {
 	for _, writers := range []int{1, 128} {
 		b.Run(fmt.Sprintf("size=%s/partitions=%d/producers=%d", size1KiB.name, writers, writers), func(b *testing.B) {
@@ -88,7 +87,7 @@ func BenchmarkClusterProduceSync(b *testing.B) {
 	}
 }
 
-// busy measures processor time.
+// busy measures CPU time.
 type busy struct{ before time.Duration }
 
 func startBusy(b *testing.B) busy {
@@ -98,8 +97,8 @@ func startBusy(b *testing.B) busy {
 	return busy{d}
 }
 
-// report gives cpu-ns/op, of all three nodes and the client together. A busy
-// machine changes it far less than it changes ns/op.
+// report reports cpu-ns/op for all three nodes and the client together. It is much less sensitive
+// to machine load than ns/op.
 func (m busy) report(b *testing.B, operations int64) {
 	b.Helper()
 	d, err := processorTime()
@@ -107,10 +106,10 @@ func (m busy) report(b *testing.B, operations int64) {
 	b.ReportMetric(float64((d-m.before).Nanoseconds())/float64(operations), "cpu-ns/op")
 }
 
-// replicated measures what the nodes write.
+// replicated measures the bytes that the nodes write.
 type replicated struct {
 	disked
-	leat        *leatClusterInstance // nil: another system
+	leat        *leatClusterInstance // nil for other systems
 	wal, tables int64
 }
 
@@ -127,9 +126,9 @@ func startReplicated(b *testing.B, in Instance) replicated {
 	return r
 }
 
-// reportStorage gives wal-B/B and tables-B/B: bytes that leat says it has written
-// to its write-ahead logs and to tables, for each byte of value and replica. What is
-// not in a table when the clock stops is not in the second.
+// reportStorage reports wal-B/B and tables-B/B: the bytes that leat's metrics show written to
+// write-ahead logs and to sstables, per value byte and replica. tables-B/B excludes data not yet
+// flushed when the timer stops.
 func (r replicated) reportStorage(b *testing.B, valueBytes int64) {
 	b.Helper()
 	if r.leat == nil {
@@ -140,14 +139,14 @@ func (r replicated) reportStorage(b *testing.B, valueBytes int64) {
 	b.ReportMetric(float64(tables-r.tables)/float64(clusterNodes*valueBytes), "tables-B/B")
 }
 
-// report gives disk-B/B for each byte of value and replica.
+// report reports disk-B/B per value byte and replica.
 func (r replicated) report(b *testing.B, valueBytes int64) {
 	b.Helper()
 	r.disked.report(b, clusterNodes*valueBytes)
 }
 
-// TestClusterSystems takes a few hundred records through each system, by both kinds
-// of producers, and checks that they come back.
+// TestClusterSystems sends a few hundred records through each system with both producer types and
+// checks that they are consumed.
 func TestClusterSystems(t *testing.T) {
 	for _, s := range ClusterSystems() {
 		t.Run(s.Name, func(t *testing.T) {

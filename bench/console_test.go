@@ -24,13 +24,13 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// consoleFor is how long each page of BenchmarkConsole is open.
+// consoleFor is how long BenchmarkConsoleOpen keeps each page open.
 const consoleFor = 30 * time.Second
 
-// consolePartitions is how many the largest topic has.
+// consolePartitions is the partition count of the largest topic.
 const consolePartitions = 10_000
 
-// buildLeat returns the path of the command line's program.
+// buildLeat builds the leat command and returns its path.
 func buildLeat(b *testing.B) string {
 	b.Helper()
 	program := filepath.Join(b.TempDir(), "leat")
@@ -40,8 +40,8 @@ func buildLeat(b *testing.B) string {
 	return program
 }
 
-// consoleDir returns a directory with 1,000 topics of one record, and the topic "many" with 200,000 in all of its
-// partitions, for each of which a group has committed an offset.
+// consoleDir returns a data directory with 1,000 single-record topics and the topic "many", which
+// has 200,000 records in total and a committed group offset for each partition.
 func consoleDir(b *testing.B, partitions int) string {
 	b.Helper()
 	dir := dataDir(b)
@@ -70,8 +70,9 @@ func consoleDir(b *testing.B, partitions int) string {
 	return dir
 }
 
-// BenchmarkConsoleAnswers reports how long `leat serve` takes for a page, and for the first records of a search: when
-// it is the first request since the start, and later, once what the console knew is too old to be shown again.
+// BenchmarkConsoleAnswers reports how long `leat serve` takes to return a page or the first results
+// of a search. It measures the first request after startup, and later requests once the console's
+// cache has expired.
 func BenchmarkConsoleAnswers(b *testing.B) {
 	const search = "find?topic=many&where=value&text=lamp-42"
 	program := buildLeat(b)
@@ -89,7 +90,7 @@ func BenchmarkConsoleAnswers(b *testing.B) {
 				defer s.stop()
 				first, later := timeUntil(b, s.Console+page.at, page.until), NewLatencies()
 				for b.Loop() {
-					time.Sleep(1100 * time.Millisecond) // for a second the console asks for nothing anew
+					time.Sleep(1100 * time.Millisecond) // the console caches for one second
 					s.tick(b)
 					later.Record(timeUntil(b, s.Console+page.at, page.until))
 				}
@@ -100,7 +101,8 @@ func BenchmarkConsoleAnswers(b *testing.B) {
 	}
 }
 
-// timeUntil returns how long it takes from a request to a line of its answer that has some text.
+// timeUntil returns the time from sending a request to receiving a response line that contains
+// text.
 func timeUntil(b *testing.B, url, text string) time.Duration {
 	b.Helper()
 	begin := time.Now()
@@ -118,12 +120,13 @@ func timeUntil(b *testing.B, url, text string) time.Duration {
 	}
 }
 
-// BenchmarkConsoleOpen runs `leat serve` while a record a second is stored. It reports how much more memory of its own
-// the process takes with a page of the console open than without the console, and the share of one core that this takes.
+// BenchmarkConsoleOpen runs `leat serve` while producing one record per second. It reports the
+// extra anonymous memory and CPU (as a percentage of one core) used with a console page open,
+// compared with no console.
 func BenchmarkConsoleOpen(b *testing.B) {
 	program, dir := buildLeat(b), consoleDir(b, consolePartitions)
 	var plain processCost
-	for range 2 { // the first one tidies up what making the topics has left
+	for range 2 { // the first run absorbs background work left from topic creation
 		plain = consoleCost(b, program, dir, "-")
 	}
 	for _, page := range []struct{ name, at string }{{"overview", ""}, {"topics", "topics"}, {"topic", "topic?name=many"}} {
@@ -139,11 +142,11 @@ func BenchmarkConsoleOpen(b *testing.B) {
 }
 
 type processCost struct {
-	bytes int64         // of its own that are resident, the most that was seen
-	busy  time.Duration // of processors
+	bytes int64         // peak anonymous resident memory
+	busy  time.Duration // CPU time
 }
 
-// served is a `leat serve` that runs.
+// served is a running `leat serve` process.
 type served struct {
 	Listen, Console string
 	pid             int
@@ -151,7 +154,7 @@ type served struct {
 	stop            func()
 }
 
-// tick stores a record.
+// tick produces one record.
 func (s *served) tick(b *testing.B) {
 	b.Helper()
 	must(b, s.client.ProduceSync(b.Context(), &kgo.Record{Topic: "topic-000", Value: []byte("tick")}).FirstErr())
@@ -188,8 +191,8 @@ func serve(b *testing.B, program, dir string, console bool) *served {
 	return s
 }
 
-// consoleCost serves a directory, with a page open that looks again as its script would; "-" is for without
-// the console.
+// consoleCost serves a directory and refreshes page as the page's script would. The page "-"
+// disables the console.
 func consoleCost(b *testing.B, program, dir, page string) (cost processCost) {
 	b.Helper()
 	s := serve(b, program, dir, page != "-")
@@ -219,7 +222,7 @@ func consoleCost(b *testing.B, program, dir, page string) (cost processCost) {
 
 var pageEvery = regexp.MustCompile(`data-every="(\d+)"`)
 
-// seePage gets a page as its script does, and returns when that looks again.
+// seePage fetches a page as its refresh script does and returns the refresh interval.
 func seePage(b *testing.B, url string) time.Duration {
 	b.Helper()
 	req, err := http.NewRequestWithContext(b.Context(), http.MethodGet, url, nil)

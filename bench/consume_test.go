@@ -9,32 +9,29 @@ import (
 )
 
 const (
-	// consumeStoredBytes is how much BenchmarkConsume/from=disk reads in one
-	// pass. It is larger than any system's own cache.
+	// consumeStoredBytes is the amount that BenchmarkConsume/from=disk reads per pass. It exceeds
+	// every system's own cache.
 	consumeStoredBytes = 256 << 20
-	// consumeTailBytes is how much is produced before BenchmarkConsume/from=tail
-	// reads it: little enough to be still in memory for a system that keeps
-	// its newest records there.
+	// consumeTailBytes is the amount produced before BenchmarkConsume/from=tail reads it. It is
+	// small enough to stay in memory in systems that cache their newest records.
 	consumeTailBytes = 24 << 20
 )
 
-// BenchmarkConsume reads as fast as it can.
+// BenchmarkConsume measures read throughput.
 //
-// from=disk: the records were written, the log was closed and opened again, so
-// that none is in the process's memory. Each pass over the data has a new consumer,
-// and includes its start. The kernel's page cache still has the files.
+// from=disk: the log is reopened after writing, so no records are in process memory, but the files
+// are in the page cache. Each pass uses a new consumer and includes its startup.
 //
-// from=cold: the same, with the page cache emptied of them before each pass, off
-// the clock.
+// from=cold: like from=disk, but the files are evicted from the page cache before each pass, with
+// the timer stopped.
 //
-// from=tail: the newest 24 MiB, just acknowledged, again and again; producing them
-// is off the clock.
+// from=tail: repeatedly reads the newest 24 MiB just after they are acknowledged. Producing them is
+// not timed.
 //
-// from=disk/api=records: as from=disk, through the iterator that hands out single
-// records, for leat alone; the others are read in batches.
+// from=disk/api=records: like from=disk, but through the single-record iterator; leat only. All
+// other cases read batches.
 //
-// JetStream with an fsync for each message reads as JetStream without, so it is
-// not measured twice.
+// JetStream with an fsync per message reads just like JetStream without, so it is skipped.
 func BenchmarkConsume(b *testing.B) {
 	for _, sz := range []size{size100B, size1KiB} {
 		for _, from := range []string{"disk", "cold"} {
@@ -96,7 +93,7 @@ func benchConsumeDisk(b *testing.B, s System, sz size, cold bool) {
 		have--
 	}
 	if pass > stored {
-		b.Fatalf("%d records came of the %d stored", pass, stored)
+		b.Fatalf("consumed %d records, but only %d were stored", pass, stored)
 	}
 	reportRate(b, int64(b.N), int64(b.N)*sz.bytes)
 	checkBytes(b, bytes, int64(b.N)+int64(have), sz)
@@ -104,7 +101,7 @@ func benchConsumeDisk(b *testing.B, s System, sz size, cold bool) {
 	must(b, in.Close())
 }
 
-// benchConsumeRecords is benchConsumeDisk with a loop over single records.
+// benchConsumeRecords is benchConsumeDisk with the single-record iterator.
 func benchConsumeRecords(b *testing.B, s System, sz size) {
 	ctx := context.Background()
 	in, _, stored := openStored(b, s, sz)
@@ -115,7 +112,7 @@ func benchConsumeRecords(b *testing.B, s System, sz size) {
 		must(b, err)
 		left := stored
 		for value, err := range c.(leatConsumer).values(ctx) {
-			if err != nil { // must would cost more than the record
+			if err != nil { // calling must would cost more than reading the record
 				b.Fatal(err)
 			}
 			bytes += int64(len(value))
@@ -131,8 +128,7 @@ func benchConsumeRecords(b *testing.B, s System, sz size) {
 	must(b, in.Close())
 }
 
-// openStored fills a log, closes it and opens it again. It returns how many
-// records there are.
+// openStored fills a log and reopens it. It also returns the number of records.
 func openStored(b *testing.B, s System, sz size) (Instance, Config, int64) {
 	b.Helper()
 	cfg := Config{Dir: dataDir(b), Partitions: partitions(b), RecordBytes: int(sz.bytes)}
@@ -191,7 +187,7 @@ func benchConsumeTail(b *testing.B, s System, sz size) {
 		have--
 	}
 	if ahead < 0 {
-		b.Fatalf("%d records more came than were produced", -ahead)
+		b.Fatalf("consumed %d more records than were produced", -ahead)
 	}
 	reportRate(b, int64(b.N), int64(b.N)*sz.bytes)
 	checkBytes(b, bytes, int64(b.N)+int64(have), sz)
@@ -200,7 +196,7 @@ func benchConsumeTail(b *testing.B, s System, sz size) {
 	must(b, in.Close())
 }
 
-// checkBytes fails if the values read were not all there.
+// checkBytes fails if the values read do not have the expected total size.
 func checkBytes(b *testing.B, bytes, records int64, sz size) {
 	b.Helper()
 	if bytes != records*sz.bytes {
@@ -208,7 +204,7 @@ func checkBytes(b *testing.B, bytes, records int64, sz size) {
 	}
 }
 
-// readAll polls until n records came, for callers that know how many there are.
+// readAll polls until it has received exactly n records.
 func readAll(ctx context.Context, c Consumer, n int64, visit func([]byte)) error {
 	for n > 0 {
 		got, err := c.Poll(ctx, visit)

@@ -1,19 +1,17 @@
-// Package bench measures leat beside what a Go program could embed or run
-// instead of it, in Go's benchmark format.
+// Package bench contains Go benchmarks that compare leat with alternatives that a Go program could
+// embed or run.
 //
-// A [System] is one log under test: leat itself, an embedded NATS JetStream, the
-// in-process Kafka of franz-go (kfake), each at its default and with an fsync
-// before the acknowledgement, and a plain file as the floor. It is opened on a
-// directory as an [Instance], which hands out a [Producer], a [SyncProducer] and
-// a [Consumer]. The benchmarks, one file a family, are written against these four
-// and know nothing of any system; what a system is set to stands in its own file
-// and in README.md.
+// A [System] is a log under test: leat, an embedded NATS JetStream, franz-go's in-process Kafka
+// (kfake), or a plain file as the baseline. JetStream and kfake are measured both with their
+// defaults and with an fsync before each acknowledgement. Opening a System on a directory yields an
+// [Instance], which creates a [Producer], a [SyncProducer] and a [Consumer]. The benchmarks, one
+// file per family, use only these four interfaces. Each system's settings are in its own file and
+// in README.md.
 //
-// One operation of a benchmark is one record, so ns/op is per record, and the
-// clock stops only when everything sent has been acknowledged (or, where records
-// are read, received). All sizes are bytes of record values; MB is 10^6 bytes.
+// One benchmark operation is one record, so ns/op is per record. The timer stops only after every
+// record has been acknowledged or, in read benchmarks, received. Sizes count record value bytes; MB
+// is 10^6 bytes.
 //
-// The package is a module of its own, so that the peers never become
-// dependencies of a program that imports leat. It reads /proc and needs Linux for
-// the figures of disk writes and memory.
+// The package is a separate module, so that programs importing leat do not depend on the other
+// systems. It requires Linux, because it reads disk writes and memory use from /proc.
 package bench

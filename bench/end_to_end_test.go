@@ -13,21 +13,19 @@ import (
 	"time"
 )
 
-// endToEndPatience is how long a run waits for the next record before it fails.
+// endToEndPatience is the timeout for receiving the next record.
 const endToEndPatience = time.Minute
 
-// warmUp is how many records go through before the load starts.
+// warmUp is the number of records sent and received before the load starts.
 const warmUp = 6
 
-// BenchmarkEndToEnd offers records at a fixed rate, whether or not the system
-// keeps up, and measures from when each was due to be sent until a consumer has
-// it. A system that stalls is charged for every record that was due meanwhile
-// (no coordinated omission); one that is slower than the rate shows a latency
-// that grows with the duration of the run, and records/s below the rate.
+// BenchmarkEndToEnd offers records at a fixed rate, whether or not the system keeps up, and
+// measures the latency from each record's scheduled send time to its consumption. A stall counts
+// against every record scheduled during it (no coordinated omission). A system slower than the rate
+// shows latency that grows with the run's duration, and records/s below the rate.
 //
-// rate=half first sends through the same producer and consumer as fast as they
-// take it, for a second, and then offers half of that: what each system does
-// with the headroom that a service would leave it.
+// rate=half first measures the maximum throughput of the same producer and consumer for one second,
+// then offers half of it. This shows each system with the headroom that a service would leave.
 func BenchmarkEndToEnd(b *testing.B) {
 	for _, rate := range rates(b) {
 		b.Run(fmt.Sprintf("rate=%s/size=%s", rate, size1KiB.name), func(b *testing.B) {
@@ -47,7 +45,7 @@ func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
 	must(b, err)
 	values := NewValues(int(sz.bytes))
 
-	// Both ends are connected and have moved records before the load starts.
+	// Warm up the producer and the consumer before the load starts.
 	for range warmUp {
 		must(b, p.Send(ctx, nil, values.Next()))
 	}
@@ -64,14 +62,14 @@ func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
 	must(b, err)
 	defer pacer.Close()
 	var (
-		base      = time.Now() // what stamps count from
+		base      = time.Now() // epoch of the timestamps in values
 		latencies = NewLatencies()
 		received  atomic.Int64
-		total     atomic.Int64 // records sent, once that is known
+		total     atomic.Int64 // records sent; -1 until known
 		consumed  = make(chan error, 1)
 	)
 	total.Store(-1)
-	watchdog := time.AfterFunc(endToEndPatience, func() { cancel(errors.New("no record came in time")) })
+	watchdog := time.AfterFunc(endToEndPatience, func() { cancel(errors.New("timed out waiting for a record")) })
 	defer watchdog.Stop()
 	done := func() bool { return received.Load() == total.Load() }
 	go func() {
@@ -103,11 +101,11 @@ func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
 			b.Fatal(err)
 		}
 	}
-	b.StartTimer() // Loop stopped it with records still on their way
+	b.StartTimer() // Loop stopped the timer with records still in flight
 	must(b, p.Flush(ctx))
 	total.Store(int64(b.N))
 	if done() {
-		cancel(nil) // the consumer may be waiting for one more
+		cancel(nil) // the consumer may be blocked in Poll
 	}
 	must(b, <-consumed)
 	b.StopTimer()
@@ -122,7 +120,7 @@ func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
 	must(b, p.Close())
 	must(b, in.Close())
 	if rate == halfLoad {
-		// disk-B/B would show the records of before as well.
+		// Skip disk-B/B, which would include the records sent by maxRate.
 		b.ReportMetric(full, "max-records/s")
 		return
 	}
@@ -132,10 +130,10 @@ func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
 // loadRate is a number of records per second, or halfLoad.
 type loadRate int
 
-// halfLoad is half of what the system takes at most.
+// halfLoad means half of the system's maximum throughput.
 const halfLoad loadRate = 0
 
-// String returns the name in LEAT_BENCH_RATES and in sub-benchmarks.
+// String returns the name used in LEAT_BENCH_RATES and in sub-benchmarks.
 func (r loadRate) String() string {
 	if r == halfLoad {
 		return "half"
@@ -165,16 +163,15 @@ func rates(b testing.TB) []loadRate {
 	return rates
 }
 
-// maxRateTime is for how long a system shows what it takes.
+// maxRateTime is how long the maximum throughput is measured.
 const maxRateTime = time.Second
 
-// maxRate sends for a time as fast as the producer takes records, while the consumer
-// reads them, and returns how many per second came through. All have been read when it
-// returns.
+// maxRate produces at full speed for d while consuming concurrently, and returns the records per
+// second. It returns after all records have been consumed.
 func maxRate(ctx context.Context, p Producer, c Consumer, values *Values, d time.Duration) (perSecond float64, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, endToEndPatience, errors.New("the records did not come in time"))
+	ctx, cancel := context.WithTimeoutCause(ctx, endToEndPatience, errors.New("timed out waiting for records"))
 	defer cancel()
-	var total atomic.Int64 // records sent, once that is known
+	var total atomic.Int64 // records sent; -1 until known
 	total.Store(-1)
 	start := time.Now()
 	sent := make(chan error, 1)
@@ -186,14 +183,14 @@ func maxRate(ctx context.Context, p Producer, c Consumer, values *Values, d time
 					return err
 				}
 			}
-			total.Store(n) // with the last one, which the consumer cannot miss then
+			total.Store(n) // set before sending the last record, so that the consumer cannot miss it
 			if err := sendStamped(ctx, p, values, 0); err != nil {
 				return err
 			}
 			return p.Flush(ctx)
 		}()
 		if err != nil {
-			cancel() // the consumer would wait for what does not come
+			cancel() // unblock the consumer
 		}
 		sent <- err
 	}()
@@ -214,18 +211,18 @@ func maxRate(ctx context.Context, p Producer, c Consumer, values *Values, d time
 	return float64(received) / elapsed.Seconds(), nil
 }
 
-// sendStamped sends a record that says when it was due. It is a slice of its own,
-// as in a program that makes its records.
+// sendStamped sends a record that carries its scheduled time. It allocates each value, as a real
+// program would.
 func sendStamped(ctx context.Context, p Producer, values *Values, due time.Duration) error {
 	value := append([]byte(nil), values.Next()...)
 	stamp(value, due)
 	return p.Send(ctx, nil, value)
 }
 
-// stamp writes into the first eight bytes of a value when it was due.
+// stamp writes the scheduled time into the first eight bytes of value.
 func stamp(value []byte, due time.Duration) { binary.LittleEndian.PutUint64(value, uint64(due)) }
 
-// stamped reads what stamp wrote.
+// stamped returns the time written by stamp.
 func stamped(value []byte) time.Duration {
 	return time.Duration(binary.LittleEndian.Uint64(value))
 }

@@ -5,8 +5,8 @@ import (
 	"errors"
 )
 
-// fill sends records until their values add up to at least total bytes, and waits
-// for them all. It returns how many there were.
+// fill sends records until their values total at least total bytes, waits for the acknowledgements,
+// and returns the number of records.
 func fill(ctx context.Context, in Instance, values *Values, total int64) (n int64, err error) {
 	p, err := in.NewProducer(ctx, Throughput)
 	if err != nil {

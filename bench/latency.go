@@ -7,12 +7,11 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// latencyMax is the longest latency that a histogram tells from longer ones.
+// latencyMax is the upper bound of a histogram.
 const latencyMax = 2 * time.Minute
 
-// Latencies is a histogram of durations from a nanosecond to two minutes, to
-// three significant digits. It is not safe for concurrent use: each goroutine
-// has its own, merged at the end.
+// Latencies is a histogram of durations from a nanosecond to two minutes, with three significant
+// digits. It is not safe for concurrent use; use one per goroutine and merge them.
 type Latencies struct{ h *hdrhistogram.Histogram }
 
 // NewLatencies returns an empty histogram.
@@ -20,19 +19,19 @@ func NewLatencies() *Latencies {
 	return &Latencies{hdrhistogram.New(1, latencyMax.Nanoseconds(), 3)}
 }
 
-// Record adds one duration. What is out of range counts as its end of the range.
+// Record adds a duration, clamped to the histogram's range.
 func (l *Latencies) Record(d time.Duration) {
-	// The value is in range, which is the one thing RecordValue can refuse.
+	// RecordValue fails only for out-of-range values.
 	_ = l.h.RecordValue(min(max(d.Nanoseconds(), 1), latencyMax.Nanoseconds()))
 }
 
-// Merge adds what other holds.
+// Merge adds the durations recorded in other.
 func (l *Latencies) Merge(other *Latencies) { l.h.Merge(other.h) }
 
 // Count returns how many durations were recorded.
 func (l *Latencies) Count() int64 { return l.h.TotalCount() }
 
-// Quantile returns the duration that q percent of those recorded do not exceed.
+// Quantile returns the q-th percentile.
 func (l *Latencies) Quantile(q float64) time.Duration {
 	return time.Duration(l.h.ValueAtQuantile(q))
 }

@@ -10,17 +10,17 @@ import (
 	"testing"
 )
 
-// The environment that steers the benchmarks beyond go test's own flags.
+// Environment variables that configure the benchmarks.
 const (
-	envDir   = "LEAT_BENCH_DIR"   // where data goes; default: the test's temporary directory
-	envBig   = "LEAT_BENCH_BIG"   // "1": also the sizes of 20 GiB
-	envRates = "LEAT_BENCH_RATES" // records/s for BenchmarkEndToEnd or "half", separated by commas
+	envDir   = "LEAT_BENCH_DIR"   // parent of the data directories; default: the test's temporary directory
+	envBig   = "LEAT_BENCH_BIG"   // "1" adds the 20 GiB sizes
+	envRates = "LEAT_BENCH_RATES" // comma-separated records/s or "half", for BenchmarkEndToEnd
 	envKeys  = "LEAT_BENCH_KEYS"  // number of distinct keys in BenchmarkProduce; default: no keys
 
-	envPartitions = "LEAT_BENCH_PARTITIONS" // in all but BenchmarkPartitions; default: 6
+	envPartitions = "LEAT_BENCH_PARTITIONS" // for all but BenchmarkPartitions; default: 6
 )
 
-// size is a size of values or data with the name it has in sub-benchmarks.
+// size is a byte count with its name in sub-benchmarks.
 type size struct {
 	name  string
 	bytes int64
@@ -33,7 +33,7 @@ var (
 	size20GiB = size{"20GiB", 20 << 30}
 )
 
-// stored returns the amounts that benchmarks of a filled log use.
+// stored returns the data sizes for benchmarks of a prefilled log.
 func stored() []size {
 	if os.Getenv(envBig) == "1" {
 		return []size{size1GiB, size20GiB}
@@ -41,7 +41,7 @@ func stored() []size {
 	return []size{size1GiB}
 }
 
-// partitions returns the number of partitions where the benchmark does not vary it.
+// partitions returns the partition count for benchmarks that do not vary it.
 func partitions(b testing.TB) int {
 	b.Helper()
 	return envInts(b, envPartitions, 6)[0]
@@ -56,13 +56,13 @@ func eachSystem(b *testing.B, keep func(System) bool, f func(b *testing.B, s Sys
 	}
 }
 
-// dataDir makes an empty directory that is removed when the benchmark ends.
+// dataDir creates an empty directory that is removed when the benchmark ends.
 func dataDir(b testing.TB) string {
 	b.Helper()
 	return dirIn(b, os.Getenv(envDir))
 }
 
-// dirIn is dataDir below a parent, "" for the temporary directory.
+// dirIn is like dataDir below parent; "" means the temporary directory.
 func dirIn(b testing.TB, parent string) string {
 	b.Helper()
 	if parent == "" {
@@ -80,7 +80,8 @@ func dirIn(b testing.TB, parent string) string {
 	return dir
 }
 
-// open opens a system and closes it, unless the caller did, when the benchmark ends.
+// open opens a system. The instance is closed when the benchmark ends, unless the caller has closed
+// it.
 func open(b testing.TB, s System, cfg Config) Instance {
 	b.Helper()
 	in, err := s.Open(context.Background(), cfg)
@@ -110,7 +111,7 @@ func (o *onceClosed) Close() error {
 	return o.Instance.Close()
 }
 
-// disked measures what a benchmark writes to disk.
+// disked measures the bytes that a benchmark writes to disk.
 type disked struct{ before int64 }
 
 func startDisked(b *testing.B) disked {
@@ -122,8 +123,8 @@ func startDisked(b *testing.B) disked {
 	return disked{n}
 }
 
-// report gives disk-B/B: bytes written to disk per byte of record value. It is
-// called after the instance was closed, so that what was written behind counts.
+// report reports disk-B/B, the bytes written to disk per value byte. Call it after closing the
+// instance, so that background writes are included.
 func (d disked) report(b *testing.B, valueBytes int64) {
 	b.Helper()
 	n, err := WrittenBytes()
@@ -133,7 +134,7 @@ func (d disked) report(b *testing.B, valueBytes int64) {
 	b.ReportMetric(float64(n-d.before)/float64(valueBytes), "disk-B/B")
 }
 
-// reportRate gives records/s and MB/s of what ran while the clock did.
+// reportRate reports records/s and MB/s over the timed interval.
 func reportRate(b *testing.B, records, valueBytes int64) {
 	seconds := b.Elapsed().Seconds()
 	b.ReportMetric(float64(records)/seconds, "records/s")
@@ -158,7 +159,7 @@ func envInts(b testing.TB, name string, def ...int) []int {
 	return numbers
 }
 
-// positive parses a number from 1.
+// positive parses a positive integer.
 func positive(text string) (int, error) {
 	n, err := strconv.Atoi(text)
 	if err == nil && n < 1 {

@@ -16,9 +16,9 @@ import (
 	"github.com/leatlog/leat/internal/test/procs"
 )
 
-// envOpen makes the test binary open a system once and report, instead of running
-// tests: a process of its own has neither the heap nor the warm code of the one
-// that filled the log. Its value is an openRequest as JSON.
+// envOpen makes the test binary open a system once and report the result instead of running tests.
+// A new process has neither the heap nor the warm code of the process that filled the log. The
+// value is an openRequest in JSON.
 const envOpen = "LEAT_BENCH_OPEN_CHILD"
 
 type openRequest struct {
@@ -27,8 +27,8 @@ type openRequest struct {
 }
 
 type openReport struct {
-	Elapsed             time.Duration // of Open
-	BaseBytes, RSSBytes int64         // resident memory before Open and idle after it
+	Elapsed             time.Duration // duration of Open
+	BaseBytes, RSSBytes int64         // idle resident memory before and after Open
 }
 
 func TestMain(m *testing.M) {
@@ -43,7 +43,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// openOnce is what the child process does.
+// openOnce is the main function of the child process.
 func openOnce(request string) (err error) {
 	var req openRequest
 	if err := json.Unmarshal([]byte(request), &req); err != nil {
@@ -72,7 +72,7 @@ func idleBytes() (int64, error) {
 	return ResidentBytes()
 }
 
-// openInChild opens a closed directory in a process of its own.
+// openInChild opens a closed directory in a child process.
 func openInChild(req openRequest) (openReport, error) {
 	var rep openReport
 	self, err := os.Executable()
@@ -93,14 +93,13 @@ func openInChild(req openRequest) (openReport, error) {
 	return rep, json.Unmarshal(stdout.Bytes(), &rep)
 }
 
-// BenchmarkOpen opens a log that was closed in order, in a process of its own.
-// ns/op is the time of Open alone, on average; RSS-MiB is the resident memory of
-// the idle process afterwards, and base-RSS-MiB before (the Go runtime, this
-// binary with every peer in it).
+// BenchmarkOpen opens a cleanly closed log in a new process. ns/op is the mean duration of Open
+// alone. RSS-MiB is the idle resident memory after Open, and base-RSS-MiB before it (the Go runtime
+// and this binary, which links every system).
 func BenchmarkOpen(b *testing.B) {
 	for _, amount := range append([]size{{"empty", 0}}, stored()...) {
 		b.Run("size="+amount.name, func(b *testing.B) {
-			// The largest amount is for leat alone.
+			// Only leat runs the largest size.
 			keep := func(s System) bool {
 				return s.Persistent && s.Partitioned && !s.SlowToFill &&
 					(amount.bytes <= size1GiB.bytes || s.Name == "leat")

@@ -7,14 +7,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pacerNap is the shortest wait of a Pacer. Records that fall due within one go
-// out together, and their latency still counts from when each was due.
+// pacerNap is a Pacer's minimum wait. Records due within that interval are sent together; each
+// one's latency still counts from its own due time.
 const pacerNap = 50 * time.Microsecond
 
-// Pacer says when each operation of an open-loop load is due: evenly spaced at a
-// rate, whether or not the system keeps up. A Go timer may fire a millisecond
-// late on an idle machine, which would hide the latencies to be measured, so
-// this one waits on a timerfd through the network poller.
+// Pacer schedules the operations of an open-loop load at a fixed rate, whether or not the system
+// keeps up. It waits on a timerfd through the network poller, because a Go timer can fire a
+// millisecond late on an idle machine, which would mask the latencies being measured.
 type Pacer struct {
 	timer *os.File
 	start time.Time
@@ -35,8 +34,8 @@ func NewPacer(rate int) (*Pacer, error) {
 	}, nil
 }
 
-// Wait returns when the next operation is due, at once if it is overdue, and says
-// when it was due.
+// Wait blocks until the next operation is due and returns its due time. It returns immediately if
+// the operation is overdue.
 func (p *Pacer) Wait() (due time.Time, err error) {
 	if p.n == 0 {
 		p.start = time.Now()

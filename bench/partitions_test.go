@@ -5,12 +5,12 @@ import (
 	"testing"
 )
 
-// partitionsKeys is how many keys spread the records of BenchmarkPartitions.
+// partitionsKeys is the number of distinct keys in BenchmarkPartitions.
 const partitionsKeys = 100_000
 
-// BenchmarkPartitions produces to few and to many partitions. With keys=0 a
-// producer fills a batch for one partition and goes on to another; with keys the
-// records are spread evenly over all, which is the harder case.
+// BenchmarkPartitions produces to few and to many partitions. With keys=0 the producer fills a
+// batch for one partition before moving to the next. With keys, records are spread evenly over all
+// partitions, which is the harder case.
 func BenchmarkPartitions(b *testing.B) {
 	for _, n := range []int{6, 1000} {
 		for _, keys := range []int{0, partitionsKeys} {

@@ -14,9 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WrittenBytes returns how many bytes this process has caused to be written to
-// storage so far: the kernel counts a page when it becomes dirty, so that data
-// not yet written back is included.
+// WrittenBytes returns the bytes that this process has written to storage. The kernel counts a page
+// when it becomes dirty, so data not yet written back is included.
 func WrittenBytes() (int64, error) {
 	return procField("/proc/self/io", "write_bytes")
 }
@@ -33,20 +32,19 @@ func ResidentBytesOf(pid int) (int64, error) {
 	return kib << 10, err
 }
 
-// clockTicks is how many of the units of /proc/pid/stat make a second, on every
-// architecture that Go runs on.
+// clockTicks is the number of /proc/pid/stat time units per second, on every architecture that Go
+// supports.
 const clockTicks = 100
 
-// ProcessorTime returns how long a process has kept processors busy, in its own
-// code and in the kernel's, to 10 ms.
+// ProcessorTime returns a process's user and system CPU time, with a resolution of 10 ms.
 func ProcessorTime(pid int) (time.Duration, error) {
 	path := fmt.Sprintf("/proc/%d/stat", pid)
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return 0, err
 	}
-	// The second field is the name, in parentheses, and may hold anything; the
-	// 14th and 15th are the times.
+	// Field 2 is the parenthesized command name, which may contain any character. Fields 14 and 15
+	// are the CPU times.
 	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 	if len(fields) < 13 {
 		return 0, fmt.Errorf("%s has %d fields after the name", path, len(fields))
@@ -62,7 +60,7 @@ func ProcessorTime(pid int) (time.Duration, error) {
 	return time.Duration(ticks) * time.Second / clockTicks, nil
 }
 
-// procField returns the number after "name:" in a file of such lines.
+// procField returns the number after "name:" in a /proc file.
 func procField(path, name string) (int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -84,8 +82,8 @@ func procField(path, name string) (int64, error) {
 	return 0, fmt.Errorf("%s has no %s", path, name)
 }
 
-// DropPageCache makes the kernel forget the contents of every file below dir, so
-// that the next read of them goes to the disk.
+// DropPageCache evicts every file below dir from the page cache, so that the next read goes to
+// disk.
 func DropPageCache(dir string) error {
 	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {

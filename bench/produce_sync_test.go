@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// BenchmarkProduceSync has writers that each wait for the acknowledgement of a
-// record before they send the next.
+// BenchmarkProduceSync measures writers that wait for each record's acknowledgement before sending
+// the next.
 func BenchmarkProduceSync(b *testing.B) {
 	for _, writers := range []int{1, 64} {
 		b.Run(fmt.Sprintf("writers=%d/size=%s", writers, size1KiB.name), func(b *testing.B) {
@@ -34,7 +34,7 @@ func benchProduceSyncTo(b *testing.B, s System, sz size, writers, partitions int
 	latencies := make([]*Latencies, writers)
 	shared := NewValues(int(sz.bytes))
 	for i := range writers {
-		// Each writer starts elsewhere in the one pool.
+		// Each writer starts at a different position in the shared pool.
 		v := *shared
 		v.pos = len(v.pool) / writers * i
 		values[i], latencies[i] = &v, NewLatencies()

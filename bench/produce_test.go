@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// BenchmarkProduce sends records without waiting for each, as fast as the system
-// takes them; the clock stops when the last is acknowledged.
+// BenchmarkProduce sends records asynchronously at full speed. The timer stops when the last record
+// is acknowledged.
 func BenchmarkProduce(b *testing.B) {
 	keys := 0
 	if n := envInts(b, envKeys); n != nil {
@@ -26,8 +26,7 @@ func BenchmarkProduce(b *testing.B) {
 	}
 }
 
-// benchProduce measures asynchronous sending into a log that holds before bytes
-// of values already.
+// benchProduce measures asynchronous sends to a log prefilled with before bytes of values.
 func benchProduce(b *testing.B, s System, sz size, partitions, keys int, before int64) {
 	ctx := context.Background()
 	in := open(b, s, Config{Dir: dataDir(b), Partitions: partitions, RecordBytes: int(sz.bytes)})
@@ -48,7 +47,7 @@ func benchProduce(b *testing.B, s System, sz size, partitions, keys int, before 
 			b.Fatal(err)
 		}
 	}
-	b.StartTimer() // Loop stopped it with records still on their way
+	b.StartTimer() // Loop stopped the timer with records still in flight
 	must(b, p.Flush(ctx))
 	b.StopTimer()
 
@@ -63,9 +62,8 @@ func benchProduce(b *testing.B, s System, sz size, partitions, keys int, before 
 // gets a record when keys are spread evenly.
 const touchesPerPartition = 20
 
-// touch sends records with keys until every partition has some: the first ones
-// pay for connections, metadata, streams and what a producer keeps for each
-// partition. It returns how many there were.
+// touch warms up every partition with keyed records, because the first records pay for connections,
+// metadata, streams and per-partition producer state. It returns the number of records sent.
 func touch(ctx context.Context, p Producer, values *Values, partitions int) (int64, error) {
 	n := touchesPerPartition * partitions
 	ks := NewKeys(n)

@@ -2,10 +2,9 @@ package bench
 
 import "testing"
 
-// BenchmarkStored produces into a log that holds much already, to show whether
-// throughput falls as data grows. Filling it is off the clock. It leaves out what
-// keeps its data in memory, and JetStream with an fsync for each message, which
-// would take minutes a GiB to fill. The largest amount is for leat and the disk.
+// BenchmarkStored produces to a prefilled log to show whether throughput falls as data grows.
+// Filling is not timed. It skips in-memory systems, and JetStream with an fsync per message, which
+// takes minutes per GiB to fill. Only leat and the plain file run the largest size.
 func BenchmarkStored(b *testing.B) {
 	for _, amount := range stored() {
 		b.Run("stored="+amount.name+"/size="+size1KiB.name, func(b *testing.B) {

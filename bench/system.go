@@ -5,30 +5,28 @@ import "context"
 // Topic is the name of the one topic that every benchmark uses.
 const Topic = "bench"
 
-// System is one log under test: a name and how to open it.
+// System describes a log under test.
 type System struct {
 	// Name is the value of the sub-benchmark's "system" key.
 	Name string
-	// Persistent says that records survive Close and are there when Open is
-	// called on the same directory again.
+	// Persistent is set if records survive closing and reopening the directory.
 	Persistent bool
-	// SlowToFill says that writing a GiB takes minutes, so that benchmarks of
-	// what is stored leave the system out.
+	// SlowToFill is set if writing a GiB takes minutes. Benchmarks that need a prefilled log skip
+	// such systems.
 	SlowToFill bool
-	// Partitioned says that Config.Partitions means something to the system.
+	// Partitioned is set if the system honors Config.Partitions.
 	Partitioned bool
-	// Tails says that a Consumer sees records while they are produced. A
-	// system that does not is measured on what was written before.
+	// Tails is set if a Consumer sees records as they are produced. Other systems are measured only
+	// on previously written data.
 	Tails bool
 	// Open opens the log in a directory, and creates it with its topic when
 	// the directory is empty.
 	Open func(ctx context.Context, cfg Config) (Instance, error)
 }
 
-// Config is what an instance is opened with.
+// Config configures an Instance.
 type Config struct {
-	// Dir is the directory of the data. It exists; a system that keeps
-	// everything in memory leaves it empty.
+	// Dir is an existing data directory. In-memory systems leave it empty.
 	Dir string
 	// Partitions is the number of partitions of the topic, at least 1. It must
 	// be the same each time a directory is opened.
@@ -38,24 +36,23 @@ type Config struct {
 	RecordBytes int
 }
 
-// Goal is what a Producer is set for, where a system has a setting for it.
+// Goal selects a Producer's tuning, in systems that support it.
 type Goal int
 
 const (
-	// Throughput may hold a record back for a moment, to send it with others.
+	// Throughput may delay a record briefly to batch it with others.
 	Throughput Goal = iota
-	// Latency sends at once what is not behind another request.
+	// Latency sends a record immediately unless it is queued behind another request.
 	Latency
 )
 
-// Instance is an open log with one topic. Its methods are not called
-// concurrently; what they return may be used concurrently with each other.
-// Producers and consumers are closed before their instance.
+// Instance is an open log with one topic. Its methods are not called concurrently, but the
+// producers and consumers that they return may run concurrently. Close those before the instance.
 type Instance interface {
-	// NewProducer returns a producer set for a goal.
+	// NewProducer returns a producer tuned for goal.
 	NewProducer(ctx context.Context, goal Goal) (Producer, error)
-	// NewSyncProducer returns a producer set for latency, to be shared by this
-	// many concurrent writers.
+	// NewSyncProducer returns a producer tuned for latency and shared by the given number of
+	// concurrent writers.
 	NewSyncProducer(ctx context.Context, writers int) (SyncProducer, error)
 	// NewConsumer returns a consumer of all partitions from their first record.
 	NewConsumer(ctx context.Context) (Consumer, error)
@@ -63,15 +60,13 @@ type Instance interface {
 	Close() error
 }
 
-// Producer sends records without waiting for each. It is used by one goroutine.
+// Producer sends records asynchronously. It is used by one goroutine.
 type Producer interface {
-	// Send hands one record over. It blocks while the system's bounded buffer
-	// is full. key may be nil and is then not a key. Neither slice is changed by
-	// the caller until Flush has returned. An error may be that of an earlier
-	// record.
+	// Send queues one record, blocking while the system's bounded buffer is full. A nil key means
+	// no key. The caller must not modify either slice until Flush returns. The error may belong to
+	// an earlier record.
 	Send(ctx context.Context, key, value []byte) error
-	// Flush returns when every record sent has been acknowledged, or with the
-	// first error of any of them.
+	// Flush waits until every sent record is acknowledged, or returns the first error.
 	Flush(ctx context.Context) error
 	// Close releases the producer. It does not flush.
 	Close() error
@@ -80,7 +75,7 @@ type Producer interface {
 // SyncProducer sends records and waits for each acknowledgement. SendSync is
 // called concurrently, each writer in [0, writers) by at most one goroutine.
 type SyncProducer interface {
-	// SendSync returns when the record has been acknowledged.
+	// SendSync sends a record and waits for its acknowledgement.
 	SendSync(ctx context.Context, writer int, value []byte) error
 	// Close releases the producer.
 	Close() error
@@ -89,14 +84,13 @@ type SyncProducer interface {
 // Consumer reads all partitions in order, each from its first record. It is used
 // by one goroutine.
 type Consumer interface {
-	// Poll waits for at least one record and calls visit with the value of each
-	// that it has; the value is valid during the call only. It returns how many
-	// there were. A system that cannot tail returns io.EOF at the end.
+	// Poll waits for at least one record, calls visit with each available value, and returns the
+	// count. A value is valid only during the call. A system that cannot tail returns io.EOF at the
+	// end.
 	Poll(ctx context.Context, visit func(value []byte)) (int, error)
-	// Pause makes the consumer forget what it fetched ahead and fetch nothing
-	// until Resume, which goes on after the last record that Poll visited. It
-	// lets a benchmark produce what is read next without that being read ahead
-	// off the clock.
+	// Pause discards prefetched records and stops fetching until Resume, which continues after the
+	// last record that Poll visited. This prevents prefetching while a benchmark produces with the
+	// timer stopped.
 	Pause(ctx context.Context) error
 	Resume(ctx context.Context) error
 	// Close releases the consumer.

@@ -11,18 +11,16 @@ import (
 )
 
 const (
-	// diskChunkBytes is how much the raw file gets between two fdatasyncs when
-	// nobody waits for single records.
+	// diskChunkBytes is the amount written between fdatasyncs by the asynchronous producer.
 	diskChunkBytes = 8 << 20
-	// diskBlockBytes is what one synchronous append writes at least: the file
-	// system's block.
+	// diskBlockBytes is the minimum size of a synchronous append: one file system block.
 	diskBlockBytes = 4 << 10
 	// diskReadBytes is the size of a sequential read.
 	diskReadBytes = 1 << 20
 )
 
-// disk is the floor under every system: the same bytes appended to one file with
-// fdatasync, without framing, checksums or an index, and read back in sequence.
+// disk is the baseline. It appends the same bytes to one file with fdatasync, without framing,
+// checksums or an index, and reads them back sequentially.
 func disk() System {
 	return System{
 		Name:       "disk",
@@ -73,7 +71,7 @@ func (d diskInstance) NewConsumer(context.Context) (Consumer, error) {
 
 func (diskInstance) Close() error { return nil }
 
-// diskProducer gathers values and writes them a chunk at a time.
+// diskProducer buffers values and writes them in chunks.
 type diskProducer struct {
 	file *os.File
 	buf  []byte
@@ -104,10 +102,10 @@ func (p *diskProducer) Flush(context.Context) error {
 
 func (p *diskProducer) Close() error { return p.file.Close() }
 
-// diskSyncProducer writes each record as a block (or more) of its own, one after
-// the other: a bare file has nothing that would let writers share an fsync.
+// diskSyncProducer writes each record serially, padded to whole blocks. A plain file has no group
+// commit.
 type diskSyncProducer struct {
-	blocks [][]byte // one for each writer
+	blocks [][]byte // one per writer
 
 	mu   sync.Mutex
 	file *os.File
@@ -129,8 +127,8 @@ func (p *diskSyncProducer) SendSync(_ context.Context, writer int, value []byte)
 
 func (p *diskSyncProducer) Close() error { return p.file.Close() }
 
-// diskConsumer reads the file in large pieces and cuts them where the records
-// must be: the file itself says nothing of them.
+// diskConsumer reads the file in large chunks and splits them by the fixed record size, as the file
+// has no framing.
 type diskConsumer struct {
 	file        *os.File
 	buf         []byte // a whole number of records

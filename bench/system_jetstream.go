@@ -15,22 +15,21 @@ import (
 )
 
 const (
-	// jetStreamPending bounds the publishes of a producer that are not yet
-	// acknowledged. It is nats.go's default; four times as many were no faster.
+	// jetStreamPending limits a producer's unacknowledged publishes. It is nats.go's default; four
+	// times as many were no faster.
 	jetStreamPending = 4_000
-	// jetStreamPull is how many messages a consumer asks for at a time.
+	// jetStreamPull is the number of messages per pull request.
 	jetStreamPull = 8_192
 	// jetStreamQueue bounds the messages that a Consumer holds between the
 	// client's handler and Poll.
 	jetStreamQueue = 8_192
-	// jetStreamPatience is how long a server may take until it can be connected
-	// to, and to answer a request: a thousand streams, each with its fsyncs, take
-	// more than the client's 5 s at times.
+	// jetStreamPatience is the timeout for server startup and for requests. With a thousand
+	// streams, each with its own fsyncs, the client's default of 5 s is sometimes too short.
 	jetStreamPatience = 30 * time.Second
 )
 
-// jetStream is a NATS server with JetStream inside this process. A partition is
-// a stream with file storage and one subject.
+// jetStream runs a NATS JetStream server in this process. Each partition is a stream with file
+// storage and one subject.
 func jetStream(syncAlways bool) System {
 	name := "jetstream"
 	if syncAlways {
@@ -75,7 +74,7 @@ func openJetStream(ctx context.Context, cfg Config, syncAlways bool) (_ Instance
 		}
 	}()
 	if !s.ReadyForConnections(jetStreamPatience) {
-		return nil, errors.New("jetstream: the server took no connections in time")
+		return nil, errors.New("jetstream: timed out waiting for the server to accept connections")
 	}
 	nc, js, err := in.connect()
 	if err != nil {
@@ -163,9 +162,9 @@ func (in *jetStreamInstance) Close() error {
 	return nil
 }
 
-// jetStreamProducer publishes asynchronously over one connection, to the streams
-// in turn or, with a key, to the stream that its hash chooses. The key itself is
-// not sent: JetStream has none, and a header would only slow it down.
+// jetStreamProducer publishes asynchronously over one connection, choosing the stream round-robin
+// or by key hash. The key itself is not sent: JetStream has no keys, and a header would only slow
+// it down.
 type jetStreamProducer struct {
 	conn     *nats.Conn
 	js       jetstream.JetStream
@@ -188,8 +187,8 @@ func (p *jetStreamProducer) Send(ctx context.Context, key, value []byte) error {
 	}
 	for {
 		_, err := p.js.PublishAsync(p.subjects[i], value)
-		// The client gives up after 200 ms without room among the pending ones.
-		// Options for a longer wait cost as much as the publish, so try again.
+		// The client gives up after 200 ms at the pending limit. Passing an option for a longer
+		// wait costs as much as the publish, so retry instead.
 		if !errors.Is(err, jetstream.ErrTooManyStalledMsgs) || ctx.Err() != nil {
 			return err
 		}
@@ -213,8 +212,8 @@ func (p *jetStreamProducer) Close() error {
 	return nil
 }
 
-// jetStreamSyncProducer publishes over one connection that the writers share,
-// writer i to stream i modulo their number.
+// jetStreamSyncProducer publishes over one shared connection. Writer i publishes to stream i modulo
+// the number of streams.
 type jetStreamSyncProducer struct {
 	conn     *nats.Conn
 	js       jetstream.JetStream
@@ -231,24 +230,23 @@ func (p *jetStreamSyncProducer) Close() error {
 	return nil
 }
 
-// jetStreamConsumer reads every stream through an ordered consumer of its own
-// over one connection. The client calls a handler for each message; Poll takes
-// what the handlers have gathered.
+// jetStreamConsumer reads each stream through its own ordered consumer, all over one connection.
+// The client's message handlers fill a queue that Poll drains.
 type jetStreamConsumer struct {
 	conn *nats.Conn
 	js   jetstream.JetStream
 	runs []jetstream.ConsumeContext
 	next []uint64 // by stream: the sequence after the last visited one
 
-	more chan struct{} // holds a token once something was queued; never closed
+	more chan struct{} // signaled when a message is queued; never closed
 
 	mu      sync.Mutex
-	room    *sync.Cond // the queue was taken, or the consumer paused
+	room    *sync.Cond // signaled when the queue is drained or the consumer is paused
 	queue   []jetStreamMessage
 	paused  bool
 	failure error
 
-	taken []jetStreamMessage // Poll's
+	taken []jetStreamMessage // owned by Poll
 }
 
 type jetStreamMessage struct {
@@ -272,7 +270,8 @@ func (c *jetStreamConsumer) put(partition int, msg jetstream.Msg) {
 
 func (c *jetStreamConsumer) fail(err error) {
 	if errors.Is(err, nats.ErrNoResponders) {
-		// The first pull overtook the news of a consumer that another server has. The client makes it anew.
+		// The first pull arrived before this server learned of a consumer hosted on another server.
+		// The client recreates the consumer.
 		return
 	}
 	c.mu.Lock()

@@ -9,15 +9,14 @@ import (
 )
 
 const (
-	// kafkaBuffered bounds the records of a producer that are not yet
-	// acknowledged.
+	// kafkaBuffered limits a producer's unacknowledged records.
 	kafkaBuffered = 200_000
 	// kafkaSlab is how many record structs are allocated at a time.
 	kafkaSlab = 256
 )
 
-// kfakeInMemory is franz-go's in-process Kafka, everything in memory, with kgo as
-// its client over loopback TCP.
+// kfakeInMemory is franz-go's in-process Kafka with in-memory storage, used through kgo over
+// loopback TCP.
 func kfakeInMemory() System {
 	return System{
 		Name:        "kfake",
@@ -29,7 +28,7 @@ func kfakeInMemory() System {
 	}
 }
 
-// kfakeSynced is the same with its data on disk and an fsync for each batch.
+// kfakeSynced is like kfakeInMemory but stores data on disk and fsyncs each batch.
 func kfakeSynced() System {
 	return System{
 		Name:        "kfake-fsync",
@@ -54,8 +53,8 @@ func openKfake(cfg Config, opts ...kfake.Opt) (Instance, error) {
 	return kfakeInstance{cluster}, nil
 }
 
-// client connects with what all uses share: no compression, since the values are
-// random bytes, and kgo's defaults else.
+// client creates a client with kgo's defaults, but without compression, since the values are random
+// bytes.
 func (in kfakeInstance) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(opts,
 		kgo.SeedBrokers(in.cluster.ListenAddrs()...),

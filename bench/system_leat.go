@@ -9,12 +9,12 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// leatLinger is how long a record may wait for others under the Throughput goal.
-// It changes little: while one batch is being fsynced the next one collects.
+// leatLinger is the producer's linger for the Throughput goal. It has little effect, because the
+// next batch fills while the previous one is fsynced.
 const leatLinger = time.Millisecond
 
-// leatLog is this library, standalone and with its defaults: idempotent producers,
-// no compression, every acknowledgement after the fsync.
+// leatLog is a standalone Log with default settings: idempotent producers, no compression, and an
+// fsync before every acknowledgement.
 func leatLog() System {
 	return System{
 		Name:        "leat",
@@ -62,7 +62,7 @@ func (in leatInstance) NewSyncProducer(context.Context, int) (SyncProducer, erro
 }
 
 func (in leatInstance) NewConsumer(context.Context) (Consumer, error) {
-	// What a Poll returned has been visited before the next one.
+	// Reuse is safe, because records are visited before the next Poll.
 	c, err := in.log.NewConsumer(leat.Assign(Topic), leat.WithRecordReuse())
 	if err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func (in leatInstance) NewConsumer(context.Context) (Consumer, error) {
 
 func (in leatInstance) Close() error { return in.log.Close() }
 
-// leatProducer gives no callback: Flush returns the first failure then.
+// leatProducer passes no callback, so Flush returns the first failure.
 type leatProducer struct{ producer *leat.Producer }
 
 func (p leatProducer) Send(ctx context.Context, key, value []byte) error {
@@ -100,8 +100,8 @@ func (p leatSyncProducer) SendSync(ctx context.Context, _ int, value []byte) err
 
 func (p leatSyncProducer) Close() error { return p.producer.Close() }
 
-// leatConsumer polls with the default bounds. It reads nothing ahead that a Pause
-// would have to forget.
+// leatConsumer polls with the default limits. It does not prefetch, so Pause has nothing to
+// discard.
 type leatConsumer struct{ consumer *leat.Consumer }
 
 func (c leatConsumer) Poll(ctx context.Context, visit func([]byte)) (int, error) {
@@ -119,8 +119,7 @@ func (c leatConsumer) Pause(context.Context) error  { return c.consumer.Pause() 
 func (c leatConsumer) Resume(context.Context) error { return c.consumer.Resume() }
 func (c leatConsumer) Close() error                 { return c.consumer.Close() }
 
-// values yields records one by one through the consumer's iterator, which ends
-// with its first error.
+// values yields record values from the consumer's iterator and stops after the first error.
 func (c leatConsumer) values(ctx context.Context) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for r, err := range c.consumer.Records(ctx) {

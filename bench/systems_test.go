@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// TestSystems runs each system through what the benchmarks do, with a few hundred
-// records, and checks that every record that went in comes out as it was.
+// TestSystems runs the benchmarks' operations on each system with a few hundred records, and checks
+// that every record is read back unchanged.
 func TestSystems(t *testing.T) {
 	for _, s := range Systems() {
 		t.Run(s.Name, func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestSystems(t *testing.T) {
 				must(t, err)
 				must(t, readAll(ctx, c, 600, got.add))
 				sent.check(t, got)
-				// A paused consumer goes on where it was.
+				// A paused consumer resumes at its position.
 				must(t, c.Pause(ctx))
 				produce(Throughput, 200, nil)
 				must(t, c.Resume(ctx))
@@ -81,7 +81,7 @@ func TestSystems(t *testing.T) {
 	}
 }
 
-// testMaxRate checks that maxRate leaves nothing unread, and adds what it sent.
+// testMaxRate checks that maxRate leaves nothing unread, and adds its records to sent.
 func testMaxRate(ctx context.Context, t *testing.T, in Instance, sent multiset) {
 	t.Helper()
 	c, err := in.NewConsumer(ctx)
@@ -97,7 +97,8 @@ func testMaxRate(ctx context.Context, t *testing.T, in Instance, sent multiset) 
 	}
 	must(t, p.Close())
 	must(t, c.Close())
-	// A new consumer finds these and no more: what was read is all that was sent.
+	// A new consumer must find exactly these records, which shows that maxRate read all that it
+	// sent.
 	for v := range counted.got {
 		sent[v] += counted.got[v]
 	}
@@ -109,7 +110,7 @@ func testMaxRate(ctx context.Context, t *testing.T, in Instance, sent multiset) 
 	must(t, c.Close())
 }
 
-// countingConsumer keeps what was polled.
+// countingConsumer records the polled values.
 type countingConsumer struct {
 	Consumer
 	got multiset
@@ -125,7 +126,7 @@ func (c *countingConsumer) Poll(ctx context.Context, visit func([]byte)) (int, e
 	})
 }
 
-// TestRates checks what LEAT_BENCH_RATES takes.
+// TestRates checks the parsing of LEAT_BENCH_RATES.
 func TestRates(t *testing.T) {
 	t.Setenv(envRates, "250000,half")
 	if got := rates(t); len(got) != 2 || got[0] != 250_000 || got[1] != halfLoad {
@@ -137,13 +138,12 @@ func TestRates(t *testing.T) {
 	}
 }
 
-// TestSyncProducers has several writers send at once, and reads back what each
-// was told is stored.
+// TestSyncProducers sends from concurrent writers and reads back every acknowledged record.
 func TestSyncProducers(t *testing.T) {
 	const (
 		writers = 4
 		each    = 20
-		size    = 4 << 10 // the disk's own block, so that it pads nothing
+		size    = 4 << 10 // equals diskBlockBytes, so that the plain file adds no padding
 	)
 	for _, s := range Systems() {
 		t.Run(s.Name, func(t *testing.T) {
@@ -187,12 +187,12 @@ func TestSyncProducers(t *testing.T) {
 	}
 }
 
-// TestOpenInChild opens a filled log of every system that keeps one in a process
-// of its own, as BenchmarkOpen does.
+// TestOpenInChild opens a filled log of every persistent system in a child process, as
+// BenchmarkOpen does.
 func TestOpenInChild(t *testing.T) {
 	for _, s := range Systems() {
 		if !s.Persistent {
-			continue // there is nothing to find
+			continue // nothing to reopen
 		}
 		t.Run(s.Name, func(t *testing.T) {
 			cfg := Config{Dir: dataDir(t), Partitions: 3, RecordBytes: 100}
@@ -212,8 +212,7 @@ func TestOpenInChild(t *testing.T) {
 	}
 }
 
-// TestPacer checks that a load is spread over its time and that what is overdue is
-// not waited for.
+// TestPacer checks that operations are evenly spaced and never early.
 func TestPacer(t *testing.T) {
 	p, err := NewPacer(1000)
 	must(t, err)
@@ -254,7 +253,7 @@ func TestLatencies(t *testing.T) {
 	}
 }
 
-// TestValues checks that values have their size and do not repeat at once.
+// TestValues checks that values have the right size and do not repeat early.
 func TestValues(t *testing.T) {
 	values := NewValues(1000)
 	seen := map[[32]byte]bool{}

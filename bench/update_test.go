@@ -17,16 +17,16 @@ import (
 const (
 	// envRows is the number of rows in BenchmarkTableGet.
 	envRows = "LEAT_BENCH_ROWS"
-	// accounts is how many rows updates choose from.
+	// accounts is the number of rows that transactions choose from.
 	accounts = 100_000
-	// updateValueBytes is the size of values, and of records to process.
+	// updateValueBytes is the size of row values and of input records.
 	updateValueBytes = 200
-	// rowCacheBytes is what a program gives for each row that it looks up all the time: half of it is for
-	// rows, the rest for blocks.
+	// rowCacheBytes is the cache budget per frequently read row. Half is for rows and half for
+	// blocks.
 	rowCacheBytes = 512
 )
 
-// openTables opens a log with a table and topics of one partition each.
+// openTables opens a log with a table and the given single-partition topics.
 func openTables(b *testing.B, dir, table string, rowsMax, partitions int, topics ...string) (*leat.Log, *leat.Table) {
 	b.Helper()
 	ctx := context.Background()
@@ -48,8 +48,8 @@ func openTables(b *testing.B, dir, table string, rowsMax, partitions int, topics
 
 func accountKey(n int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(n)) }
 
-// BenchmarkUpdate reads and writes a row and produces to three other topics: four batches that are
-// stored together. Each caller waits for its update before the next one.
+// BenchmarkUpdate runs transactions that read and write a row and produce to three other topics,
+// committing four batches atomically. Each caller runs its transactions serially.
 func BenchmarkUpdate(b *testing.B) {
 	for _, callers := range []int{1, 64} {
 		b.Run(fmt.Sprintf("callers=%d/system=leat", callers), func(b *testing.B) { benchUpdate(b, callers) })
@@ -73,7 +73,7 @@ func benchUpdate(b *testing.B, callers int) {
 		latencies[i] = NewLatencies()
 		wg.Go(func() {
 			values, rng := *shared, rand.New(rand.NewPCG(1, uint64(i)))
-			values.pos = len(values.pool) / callers * i // each starts elsewhere
+			values.pos = len(values.pool) / callers * i // each caller starts at a different position
 			for done.Add(1) <= int64(b.N) && failed.Load() == nil {
 				begin := time.Now()
 				err := l.Update(ctx, func(tx *leat.Tx) error {
@@ -109,7 +109,7 @@ func benchUpdate(b *testing.B, callers int) {
 	all.Report(b)
 }
 
-// BenchmarkProcess takes records of 200 B, changes a row for each and produces one.
+// BenchmarkProcess consumes 200 B records. For each, it updates a row and produces a record.
 func BenchmarkProcess(b *testing.B) {
 	b.Run("system=leat", func(b *testing.B) {
 		l, rows := openTables(b, dataDir(b), "accounts", accounts, 1, "orders", "invoices")
@@ -136,7 +136,7 @@ func BenchmarkProcess(b *testing.B) {
 				return err
 			}
 			if n++; n == b.N {
-				cancel() // all are stored when Process returns
+				cancel() // all records are committed before Process returns
 			}
 			return tx.Produce(leat.Record{Topic: "invoices", Key: r.Key, Value: r.Value})
 		})
@@ -149,8 +149,8 @@ func BenchmarkProcess(b *testing.B) {
 	})
 }
 
-// BenchmarkTableGet looks up rows of 100 B, one after the other: from=warm after all were looked up before,
-// from=cold after the page cache was emptied of them.
+// BenchmarkTableGet looks up 100 B rows serially. from=warm reads every row once first; from=cold
+// first evicts the table from the page cache.
 func BenchmarkTableGet(b *testing.B) {
 	n := envInts(b, envRows, 1_000_000)[0]
 	dir := dataDir(b)
@@ -167,7 +167,7 @@ func BenchmarkTableGet(b *testing.B) {
 			ctx := context.Background()
 			_, rows := openTables(b, dir, "accounts", n, 6)
 			rng := rand.New(rand.NewPCG(1, 2))
-			if from == "warm" { // all of them are in memory
+			if from == "warm" { // load all rows into memory
 				var halves sync.WaitGroup
 				for i := range 2 {
 					halves.Go(func() {

@@ -5,13 +5,12 @@ import (
 	"math/rand/v2"
 )
 
-// poolBytes is the size of the random bytes that values are cut from: larger
-// than the caches of a core, small beside what a benchmark writes.
+// poolBytes is the size of the random pool that values are sliced from. It exceeds a core's caches
+// but is small compared with what a benchmark writes.
 const poolBytes = 32 << 20
 
-// Values yields record values that no compressor can shrink, without making
-// random bytes while the clock runs: they are slices of one pool, cut anew at
-// another offset each time around.
+// Values yields incompressible record values without generating random bytes while the timer runs.
+// Values are slices of one pool, and each pass over the pool starts at a different offset.
 type Values struct {
 	pool  []byte
 	size  int
@@ -19,8 +18,8 @@ type Values struct {
 	shift int
 }
 
-// NewValues returns values of size bytes each, at most a MiB. The same sequence
-// comes every time.
+// NewValues returns a deterministic sequence of values of the given size, which must be at most 1
+// MiB.
 func NewValues(size int) *Values {
 	rng := rand.New(rand.NewPCG(1, 2))
 	pool := make([]byte, poolBytes)
@@ -41,8 +40,8 @@ func (v *Values) Next() []byte {
 	return value
 }
 
-// Keys yields 16-byte keys drawn evenly from a fixed number of them, as the ids
-// of users or orders would be. A nil *Keys yields no key.
+// Keys yields 16-byte keys drawn uniformly from a fixed set, like user or order IDs. A nil *Keys
+// yields nil keys.
 type Keys struct {
 	keys [][]byte
 	rng  *rand.Rand

@@ -1,11 +1,11 @@
-// Command clustertable runs the benchmarks of a cluster and prints what came of them
-// as a table in Markdown, beside what is wanted. Run it in the directory bench:
+// Command clustertable runs the cluster benchmarks and prints a Markdown table of the results and
+// their targets. Run it in the bench directory:
 //
 //	go run ./clustertable
 //
-// The lines of the benchmarks go to standard error as they come. It takes about twenty
-// minutes and 25 GiB in the temporary directory, or in LEAT_BENCH_DIR; -short takes two
-// and says less, and -only measures some.
+// Benchmark output is streamed to stderr. A full run takes about twenty minutes and 25 GiB in the
+// temporary directory, or in LEAT_BENCH_DIR. -short takes two minutes and measures less; -only
+// selects benchmarks.
 package main
 
 import (
@@ -24,19 +24,19 @@ import (
 	"strings"
 )
 
-// run is benchmarks that are measured together.
+// run is a set of benchmarks that are measured together.
 type run struct {
 	bench     string
 	benchtime string
-	// rounds count, and one comes before them to warm the disk up, unless there is only
-	// one. In each the systems take turns, in an order that rotates: what the machine or
-	// the disk does meanwhile meets all of them.
+	// rounds is the number of measured rounds. If it exceeds 1, an extra round first warms up the
+	// disk. The systems run in rotating order within each round, so that machine and disk noise
+	// affects all of them.
 	rounds  int
-	systems []string // none: all, in one call
+	systems []string // empty runs all systems in one invocation
 	env     string
 }
 
-// peers are the systems of the benchmarks that compare.
+// peers are the systems in the comparative benchmarks.
 var peers = []string{"leat", "jetstream", "jetstream-fsync"}
 
 func runs(short bool) []run {
@@ -64,17 +64,17 @@ func runs(short bool) []run {
 	}
 }
 
-// results is figures by the benchmark's name and their unit.
+// results holds measurements by benchmark name and unit.
 type results map[string]map[string][]float64
 
-// note takes a line of a benchmark's output.
+// note parses one line of benchmark output.
 func (r results) note(line string) {
 	f := strings.Fields(line)
 	if len(f) < 4 || !strings.HasPrefix(f[0], "Benchmark") {
 		return
 	}
 	name := strings.TrimPrefix(f[0], "Benchmark")
-	if i := strings.LastIndexByte(name, '-'); i > 0 { // the number of processors
+	if i := strings.LastIndexByte(name, '-'); i > 0 { // the GOMAXPROCS suffix
 		if _, err := strconv.Atoi(name[i+1:]); err == nil {
 			name = name[:i]
 		}
@@ -89,7 +89,7 @@ func (r results) note(line string) {
 	}
 }
 
-// median returns the median of a figure, of the first benchmark whose name begins so.
+// median returns the median of a metric for the first benchmark found whose name has the prefix.
 func (r results) median(prefix, unit string) (float64, bool) {
 	for name, units := range r {
 		if v := units[unit]; strings.HasPrefix(name, prefix) && len(v) > 0 {
@@ -100,15 +100,15 @@ func (r results) median(prefix, unit string) (float64, bool) {
 	return 0, false
 }
 
-// row is a line of the table: leat's figure, and what it is compared with.
+// row is a table row: leat's result and its baseline.
 type row struct {
 	workload    string
 	bench, unit string
-	peer        string // another benchmark or the same of another system; empty: none
+	peer        string // the baseline benchmark; empty for none
 	peerUnit    string
 	wanted      string
-	bound       float64 // of the ratio to the peer, or of the figure
-	most        bool    // the bound is the most and not the least
+	bound       float64 // target for the ratio to the peer, or for the value if there is no peer
+	most        bool    // bound is a maximum rather than a minimum
 }
 
 const (
@@ -144,7 +144,7 @@ func rows() []row {
 	}
 }
 
-// table prints the rows for which there are figures.
+// table prints the rows that have results.
 func (r results) table(out io.Writer) {
 	fmt.Fprintln(out, "| workload | leat | peer | ratio | wanted | |\n|---|---:|---|---:|---|---|")
 	for _, w := range rows() {
@@ -158,7 +158,7 @@ func (r results) table(out io.Writer) {
 			if unit == "" {
 				unit = w.unit
 			}
-			// The whole name, for jetstream begins the name of jetstream-fsync too.
+			// Match the full name, because "jetstream" is a prefix of "jetstream-fsync".
 			theirs, ok := r.exact(w.peer, unit)
 			if !ok {
 				continue
@@ -174,7 +174,7 @@ func (r results) table(out io.Writer) {
 	}
 }
 
-// exact is median for a name that is whole, or ends with a slash.
+// exact is like median but prefers an exact match, and requires one if name includes a system.
 func (r results) exact(name, unit string) (float64, bool) {
 	if v := r[name][unit]; len(v) > 0 {
 		v = slices.Sorted(slices.Values(v))
@@ -207,8 +207,8 @@ func number(v float64) string {
 }
 
 func main() {
-	short := flag.Bool("short", false, "a small part of the work, to try it out")
-	only := flag.String("only", "", "measure what has this in its name, such as ProduceSync; default all")
+	short := flag.Bool("short", false, "run a reduced workload as a smoke test")
+	only := flag.String("only", "", "run only benchmarks whose name contains this text, such as ProduceSync (default all)")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -218,7 +218,8 @@ func main() {
 	}
 }
 
-// measure runs everything; what failed leaves its rows out, and is the error.
+// measure runs the selected benchmarks. It omits the rows of failed benchmarks and returns their
+// errors.
 func measure(ctx context.Context, short bool, only string) (err error) {
 	dir, err := os.MkdirTemp(os.Getenv("LEAT_BENCH_DIR"), "leat-clustertable-")
 	if err != nil {
@@ -245,7 +246,7 @@ func measure(ctx context.Context, short bool, only string) (err error) {
 	return errors.Join(errs...)
 }
 
-// do runs the rounds and takes note of those that count.
+// do runs the rounds and records all but the warm-up.
 func (r run) do(ctx context.Context, binary, dir string, all results) error {
 	first := 0
 	if r.rounds > 1 {

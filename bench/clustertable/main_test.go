@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestTable checks that a table is made of what go test prints: ratios of medians,
-// rows only where there are figures, and a mark where one falls short.
+// TestTable checks the table built from go test output: ratios of medians, rows only for available
+// results, and a mark on missed targets.
 func TestTable(t *testing.T) {
 	all := make(results)
 	for _, line := range []string{

@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/bench"
 )
 
-// billing is a program of Kafka Streams that does for each record what BenchmarkProcess does in Go, see
-// Billing.java.
+// billing is the Kafka Streams workload, which does the same work per record as BenchmarkProcess;
+// see Billing.java.
 type billing struct{ records int }
 
 const (
@@ -27,7 +27,8 @@ const (
 
 func (l billing) name() string { return fmt.Sprintf("KafkaStreams/size=%dB", billingBytes) }
 
-// turn has one cluster do it. The clock runs from the first outcome that is committed to the last.
+// turn runs the workload on one cluster. It times from the first committed output record to the
+// last.
 func (l billing) turn(ctx context.Context, on *cluster, topic string, r *results) (err error) {
 	out := topic + "-out"
 	c, err := on.client(kgo.DefaultProduceTopic(topic), kgo.MaxBufferedRecords(bufferedMax),
@@ -74,7 +75,8 @@ func (l billing) turn(ctx context.Context, on *cluster, topic string, r *results
 	return m.end(l.name(), l.records-first, r)
 }
 
-// startBilling runs the program until stop is called, which returns what it had to say if it has failed.
+// startBilling runs Billing.java until stop is called. If the program failed, stop returns an error
+// with its stderr.
 func startBilling(on *cluster, from, to string) (stop func() error, err error) {
 	src, err := source()
 	if err != nil {
@@ -93,7 +95,7 @@ func startBilling(on *cluster, from, to string) (stop func() error, err error) {
 		return nil, err
 	}
 	return func() error {
-		_ = input.Close() // it may have ended
+		_ = input.Close() // the process may have exited
 		if err := cmd.Wait(); err != nil {
 			return fmt.Errorf("running Billing.java: %w\n%s", err, said.String())
 		}

@@ -16,28 +16,28 @@ import (
 	"github.com/leatlog/leat/bench"
 )
 
-// system is what brokers are made of.
+// system describes a broker implementation.
 type system struct {
 	name string
-	// prepare makes a directory what the broker can be started on; nil: nothing to do.
+	// prepare initializes a broker's directory. It may be nil.
 	prepare func(ctx context.Context, w *workshop, at seat) error
-	// command returns the program that serves Kafka's protocol on 127.0.0.1:at.port.
+	// command returns the command line that serves the Kafka protocol on 127.0.0.1:at.port.
 	command func(w *workshop, at seat) []string
-	// begun is called when the brokers of a cluster have been started; nil: nothing to do.
+	// begun is called after a cluster's brokers have been started. It may be nil.
 	begun func(ctx context.Context, c *cluster) error
-	// options are what clients need besides an address.
+	// options are additional client options.
 	options []kgo.Opt
 }
 
-// seat is where a broker runs.
+// seat holds a broker's directory, ports and node ID.
 type seat struct {
 	dir  string
 	port int   // for clients
-	node int   // its number in its cluster, from 1 on
-	raft []int // the ports on which the nodes of the cluster talk to each other, that of node 1 first
+	node int   // node ID, starting at 1
+	raft []int // inter-node ports of all nodes, starting with node 1
 }
 
-// systems returns all, in the order of the table's columns.
+// systems returns all systems, in the order of the table's columns.
 func systems() []system {
 	return []system{leat(), leatRights(), kfake(false), kfake(true), kafka(false), kafka(true)}
 }
@@ -47,19 +47,19 @@ type broker struct {
 	system system
 	at     seat
 	addr   string
-	begun  time.Time // when its process was started
+	begun  time.Time // process start time
 
 	cmd      *exec.Cmd
 	log      *os.File
 	stopping atomic.Bool
-	ended    chan struct{} // closed when the process has ended and err is set
+	ended    chan struct{} // closed when the process has exited and err is set
 	err      error
 }
 
-// stopGrace is how long a broker may take to end in order.
+// stopGrace is the timeout for a graceful shutdown.
 const stopGrace = 20 * time.Second
 
-// start runs a broker on a directory that is prepared.
+// start runs a broker on a prepared directory.
 func (w *workshop) start(s system, at seat) (*broker, error) {
 	args := s.command(w, at)
 	log, err := os.OpenFile(filepath.Join(w.data, fmt.Sprintf("%s-%d.log", s.name, at.node)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
@@ -69,7 +69,7 @@ func (w *workshop) start(s system, at seat) (*broker, error) {
 	b := &broker{system: s, at: at, addr: fmt.Sprintf("127.0.0.1:%d", at.port), log: log, ended: make(chan struct{})}
 	b.cmd = exec.Command(args[0], args[1:]...)
 	b.cmd.Stdout, b.cmd.Stderr = log, log
-	// It does not outlive this process, however that ends.
+	// Kill the broker when this process exits, for any reason.
 	b.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	b.begun = time.Now()
 	if err := b.cmd.Start(); err != nil {
@@ -82,29 +82,29 @@ func (w *workshop) start(s system, at seat) (*broker, error) {
 	return b, nil
 }
 
-// hasEnded returns an error if the process has ended without being told to.
+// hasEnded returns an error if the process has exited unexpectedly.
 func (b *broker) hasEnded() error {
 	select {
 	case <-b.ended:
 		if !b.stopping.Load() {
-			return fmt.Errorf("%s has ended (%v); see %s", b.system.name, b.err, b.log.Name())
+			return fmt.Errorf("%s exited (%v); see %s", b.system.name, b.err, b.log.Name())
 		}
 	default:
 	}
 	return nil
 }
 
-// stop ends the process in order and waits for it. The directory stays.
+// stop shuts the process down gracefully and waits for it. The directory is kept.
 func (b *broker) stop() error { return b.end(syscall.SIGTERM) }
 
-// kill ends the process as a crash does and waits for it.
+// kill simulates a crash with SIGKILL and waits for the process to exit.
 func (b *broker) kill() error { return b.end(syscall.SIGKILL) }
 
 func (b *broker) end(sig syscall.Signal) error {
 	if b.stopping.Swap(true) {
 		return nil
 	}
-	_ = b.cmd.Process.Signal(sig) // it may have ended
+	_ = b.cmd.Process.Signal(sig) // the process may have exited
 	t := time.NewTimer(stopGrace)
 	defer t.Stop()
 	select {
@@ -116,11 +116,11 @@ func (b *broker) end(sig syscall.Signal) error {
 	return b.log.Close()
 }
 
-// residentMiB returns the broker's memory.
+// residentMiB returns the broker's resident memory.
 func (b *broker) residentMiB() (float64, error) {
 	n, err := bench.ResidentBytesOf(b.cmd.Process.Pid)
 	return float64(n) / (1 << 20), err
 }
 
-// busy returns how long the broker has kept processors busy.
+// busy returns the broker's CPU time.
 func (b *broker) busy() (time.Duration, error) { return bench.ProcessorTime(b.cmd.Process.Pid) }

@@ -9,12 +9,12 @@ import (
 	"strings"
 )
 
-// kafkaJVM is what Kafka's own start script (kafka-server-start.sh) sets.
+// kafkaJVM holds the JVM options set by kafka-server-start.sh.
 var kafkaJVM = []string{"-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
 	"-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true"}
 
-// kafka is Apache Kafka's broker in KRaft mode, each node a controller as well, with its
-// defaults or with an fsync for each batch.
+// kafka is Apache Kafka in KRaft mode, with each node both broker and controller. It uses the
+// defaults or, if flush is set, an fsync per batch.
 func kafka(flush bool) system {
 	s := system{name: "kafka"}
 	if flush {
@@ -39,7 +39,7 @@ transaction.state.log.replication.factor=%[6]d
 transaction.state.log.min.isr=%[7]d
 `, at.node, strings.Join(voters, ","), loopback(at.port), loopback(at.raft[at.node-1]), filepath.Join(at.dir, "data"), replicas, (replicas+1)/2)
 		if flush {
-			config += "log.flush.interval.messages=1\n" // flush.messages of every topic
+			config += "log.flush.interval.messages=1\n" // the default flush.messages for all topics
 		}
 		if err := os.WriteFile(filepath.Join(at.dir, "server.properties"), []byte(config), 0o644); err != nil {
 			return err

@@ -8,11 +8,11 @@ import (
 	fake "github.com/twmb/franz-go/pkg/kfake"
 )
 
-// serveKfake is the argument by which this program serves as kfake: a port and,
-// if it is to keep its data, a directory follow.
+// serveKfake is the subcommand that runs this program as a kfake broker. It takes a port and, for
+// persistent storage, a directory.
 const serveKfake = "serve-kfake"
 
-// kfake is franz-go's Kafka for tests, in memory or with an fsync for each batch.
+// kfake is franz-go's fake Kafka broker, either in memory or with an fsync per batch.
 func kfake(fsync bool) system {
 	s := system{name: "kfake"}
 	if fsync {
@@ -28,10 +28,10 @@ func kfake(fsync bool) system {
 	return s
 }
 
-// runKfake serves until ctx ends. args are the port and perhaps a directory.
+// runKfake serves until ctx is done. args are the port and an optional directory.
 func runKfake(ctx context.Context, args []string) error {
 	if len(args) < 1 || len(args) > 2 {
-		return fmt.Errorf("%s takes a port and perhaps a directory", serveKfake)
+		return fmt.Errorf("%s takes a port and an optional directory", serveKfake)
 	}
 	port, err := strconv.Atoi(args[0])
 	if err != nil {

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// leat is `leat serve` of this tree with its defaults: everything is fsynced before it
-// is acknowledged.
+// leat is `leat serve` built from this tree, with default settings: every record is fsynced before
+// it is acknowledged.
 func leat() system { return leatOf("leat", "") }
 
-// leatOf is leat as another build has it; an empty program is that of this tree.
+// leatOf is like leat but runs the given binary. An empty program means this tree's build.
 func leatOf(name, program string) system {
 	return system{
 		name: name,

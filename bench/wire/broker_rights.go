@@ -17,13 +17,13 @@ const (
 	rights        = "leat-rights" // the system's name
 	administrator = "root"
 	benchUser     = "bench"
-	// rulesStored is how many rules there are to decide by, one of which is the bench user's.
+	// rulesStored is the total number of ACLs, including those of the bench user.
 	rulesStored = 10_000
-	// rulesAtOnce is how many a request makes.
+	// rulesAtOnce is the number of ACLs per CreateACLs request.
 	rulesAtOnce = 1_000
 )
 
-// leatRights is leat that has its clients log in and asks for their rights.
+// leatRights is leat with authentication and authorization enabled.
 func leatRights() system {
 	s := leatOf(rights, "")
 	open := s.command
@@ -49,12 +49,12 @@ func leatRights() system {
 	return s
 }
 
-// loginAs logs in; all passwords are the administrator's.
+// loginAs returns the SASL option for user. All users share the administrator's password.
 func loginAs(user string) kgo.Opt {
 	return kgo.SASL(scram.Auth{User: user, Pass: administrator}.AsSha256Mechanism())
 }
 
-// logIn has clients log in, so many a minute, until it is told to end. Each connects anew.
+// logIn authenticates perMinute new connections per minute until end is called.
 func (c *cluster) logIn(ctx context.Context, perMinute int) (end func() error) {
 	if perMinute == 0 {
 		return func() error { return nil }
@@ -92,7 +92,7 @@ func (c *cluster) logInOnce(ctx context.Context) error {
 	return one.Ping(ctx)
 }
 
-// makeRules stores those of other users, and one by which the bench user may do all.
+// makeRules creates ACLs that allow the bench user everything, plus filler ACLs for other users.
 func makeRules(ctx context.Context, addr string) error {
 	admin, err := kgo.NewClient(kgo.SeedBrokers(addr), loginAs(administrator))
 	if err != nil {

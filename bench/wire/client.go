@@ -13,28 +13,28 @@ import (
 )
 
 const (
-	// partitions is how many the topics have.
+	// partitions is the default partition count of topics.
 	partitions = 6
-	// bufferedMax bounds what a producer holds that is not acknowledged yet.
+	// bufferedMax limits a producer's unacknowledged records.
 	bufferedMax = 200_000
 )
 
-// client connects to a cluster. No compression, since the values are random; acks=all
-// and idempotent; kgo's defaults else.
+// client returns an idempotent acks=all client for the cluster. Compression is off, since the
+// values are random.
 func (c *cluster) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(c.addrs()...),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
-		// A topic that was just made is known to all parts of a broker only soon.
+		// Retry quickly, because a new topic takes a moment to propagate within a broker.
 		kgo.MetadataMinAge(20 * time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }),
 		kgo.UnknownTopicRetries(500),
 	}, slices.Concat(c.system.options, opts)...)...)
 }
 
-// createTopic makes a topic with a replica on each node, most of which must be in sync
-// for a record to be acknowledged; one that is there is no error.
+// createTopic creates a topic with a replica on each node and min.insync.replicas set to a
+// majority. An existing topic is not an error.
 func (c *cluster) createTopic(ctx context.Context, admin *kgo.Client, name string, partitions int32) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 10_000
@@ -49,7 +49,7 @@ func (c *cluster) createTopic(ctx context.Context, admin *kgo.Client, name strin
 		return err
 	}
 	if len(resp.Topics) != 1 {
-		return fmt.Errorf("creating topic %s: %d answers", name, len(resp.Topics))
+		return fmt.Errorf("creating topic %s: response has %d topics", name, len(resp.Topics))
 	}
 	err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 	if err == kerr.TopicAlreadyExists {
@@ -71,7 +71,7 @@ func deleteTopic(ctx context.Context, c *kgo.Client, name string) error {
 		return err
 	}
 	if len(resp.Topics) != 1 {
-		return fmt.Errorf("deleting topic %s: %d answers", name, len(resp.Topics))
+		return fmt.Errorf("deleting topic %s: response has %d topics", name, len(resp.Topics))
 	}
 	return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }

@@ -9,18 +9,18 @@ import (
 	"time"
 )
 
-// clusterNodes is how many brokers a cluster of more than one has.
+// clusterNodes is the size of a multi-node cluster.
 const clusterNodes = 3
 
-// cluster is a system that runs: its brokers, often one.
+// cluster is a running system with one or more brokers.
 type cluster struct {
 	system system
 	shop   *workshop
 	nodes  []*broker
 }
 
-// launch prepares directories below the workshop's and starts brokers on them that make
-// one cluster. All are told to begin before any is waited for.
+// launch prepares directories below w.data and starts a cluster on them. It starts all brokers
+// before waiting for any.
 func (w *workshop) launch(ctx context.Context, s system, nodes int) (c *cluster, err error) {
 	ports, err := freePorts(2 * nodes)
 	if err != nil {
@@ -54,21 +54,20 @@ func (w *workshop) launch(ctx context.Context, s system, nodes int) (c *cluster,
 	return c, nil
 }
 
-// freePorts returns ports that were free just now.
+// freePorts returns n ports that were unused at the time of the call.
 func freePorts(n int) (ports []int, err error) {
 	for range n {
 		ln, lerr := net.Listen("tcp", "127.0.0.1:0")
 		if lerr != nil {
 			return nil, errors.Join(err, lerr)
 		}
-		defer func() { err = errors.Join(err, ln.Close()) }() // when there are n, so that they differ
+		defer func() { err = errors.Join(err, ln.Close()) }() // close at the end, so that the ports are distinct
 		ports = append(ports, ln.Addr().(*net.TCPAddr).Port)
 	}
 	return ports, nil
 }
 
-// restart starts the brokers again that have ended, on the directories and ports that
-// they had.
+// restart restarts the stopped brokers on their previous directories and ports.
 func (c *cluster) restart() error {
 	for i, b := range c.nodes {
 		if !b.stopping.Load() {
@@ -83,7 +82,7 @@ func (c *cluster) restart() error {
 	return nil
 }
 
-// addrs returns where clients connect to.
+// addrs returns the brokers' client addresses.
 func (c *cluster) addrs() []string {
 	var all []string
 	for _, b := range c.nodes {
@@ -111,7 +110,7 @@ func (c *cluster) reachable(ctx context.Context) error {
 	return nil
 }
 
-// pause waits, and fails if a broker has ended or ctx has.
+// pause sleeps for d. It fails if ctx is done or a broker has exited unexpectedly.
 func (c *cluster) pause(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -128,7 +127,7 @@ func (c *cluster) pause(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// stop ends all processes. The directories stay.
+// stop stops all brokers. The directories are kept.
 func (c *cluster) stop() error {
 	var err error
 	for _, b := range c.nodes {
@@ -137,7 +136,7 @@ func (c *cluster) stop() error {
 	return err
 }
 
-// residentMiB returns the memory of all brokers together.
+// residentMiB returns the total resident memory of the brokers.
 func (c *cluster) residentMiB() (sum float64, err error) {
 	for _, b := range c.nodes {
 		one, err := b.residentMiB()
@@ -149,7 +148,7 @@ func (c *cluster) residentMiB() (sum float64, err error) {
 	return sum, nil
 }
 
-// busy returns how long the brokers have kept processors busy, all together.
+// busy returns the total CPU time of the brokers.
 func (c *cluster) busy() (sum time.Duration, err error) {
 	for _, b := range c.nodes {
 		one, err := b.busy()
@@ -161,7 +160,7 @@ func (c *cluster) busy() (sum time.Duration, err error) {
 	return sum, nil
 }
 
-// layout names the nodes in the names of results, nothing for one node.
+// layout returns the node-count part of a result name, or "" for one node.
 func layout(nodes int) string {
 	if nodes == 1 {
 		return ""

@@ -1,16 +1,15 @@
-// Command wire measures leat beside Apache Kafka and kfake as brokers: each is a
-// process of its own, and one client process, this one, loads them over loopback
-// TCP with the same Kafka client (kgo).
+// Command wire benchmarks leat, Apache Kafka and kfake as brokers. Each broker is a separate
+// process. This process generates the load over loopback TCP, using the same Kafka client (kgo) for
+// all.
 //
-// The systems take turns in each round, in an order that rotates; the first round is
-// thrown away, every round has the same amounts, and the file systems are synced
-// before each turn. What is told is the median of the other rounds. It prints lines in
-// Go's benchmark format as it goes, for benchstat, and in the end a table in Markdown
-// with what leat is to reach.
+// Within each round the systems run in rotating order, and the file systems are synced before each
+// run. All rounds use the same workload sizes. The first round is discarded, and the result is the
+// median of the rest. The command streams results in Go benchmark format, for benchstat, and
+// finally prints a Markdown table that compares them with leat's targets.
 //
 //	go run ./wire                    # the whole table
 //	go run ./wire -only sync -rounds 3 -systems leat,kafka
 //
-// Kafka comes from Maven Central into a directory beside this file that git ignores;
-// it takes Java and Maven. README.md has what each figure means.
+// Kafka is downloaded from Maven Central into a git-ignored directory next to this file, which
+// requires Java and Maven. README.md explains each figure.
 package main

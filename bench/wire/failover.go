@@ -14,11 +14,11 @@ import (
 	"github.com/leatlog/leat/bench"
 )
 
-// failover is the load of one client for each partition that sends record after record,
-// while the process that leads the first partition is killed and started again.
+// failover is a workload with one synchronous producer per partition, during which the leader of
+// partition 0 is killed and restarted.
 type failover struct {
 	nodes, partitions int
-	calm              time.Duration // before the kill, and after all go on
+	calm              time.Duration // wait before the kill and after recovery
 }
 
 func (l failover) name() string {
@@ -26,18 +26,18 @@ func (l failover) name() string {
 }
 
 const (
-	// failoverPartitions is enough for every node to lead some.
+	// failoverPartitions is enough for every node to lead some partitions.
 	failoverPartitions = 12
-	// flowingAcks is how many acknowledgements show that a partition goes on.
+	// flowingAcks is the number of acknowledgements that show a partition is making progress.
 	flowingAcks = 10
-	// failoverPoll is how often it is looked whether all go on.
+	// failoverPoll is the polling interval for progress checks.
 	failoverPoll = 20 * time.Millisecond
-	// failoverMax is how long a cluster may take to go on, or to be whole again.
+	// failoverMax is the timeout for a cluster to resume or to be fully in sync again.
 	failoverMax = 90 * time.Second
 )
 
-// turn has one cluster do it. The result is the longest time in which some partition
-// acknowledged nothing, as its client saw it.
+// turn runs the workload on one cluster. The result is the longest time that any partition's client
+// went without an acknowledgement.
 func (l failover) turn(ctx context.Context, on *cluster, topic string, r *results) (err error) {
 	admin, err := on.client()
 	if err != nil {
@@ -94,15 +94,14 @@ func (l failover) turn(ctx context.Context, on *cluster, topic string, r *result
 	return err
 }
 
-// whole waits until all nodes have the topic's partitions in sync and returns the number of
-// the node that leads the first.
+// whole waits until all replicas of the topic are in sync and returns the leader of partition 0.
 func (c *cluster) whole(ctx context.Context, admin *kgo.Client, topic string) (leader int, err error) {
 	for due := time.Now().Add(failoverMax); ; {
 		req := kmsg.NewPtrMetadataRequest()
 		t := kmsg.NewMetadataRequestTopic()
 		t.Topic = kmsg.StringPtr(topic)
 		req.Topics = append(req.Topics, t)
-		// While the node comes back, what is asked may fail.
+		// Requests may fail while the node restarts.
 		if resp, err := req.RequestWith(ctx, admin); err == nil && len(resp.Topics) == 1 && c.allInSync(&resp.Topics[0]) {
 			for _, p := range resp.Topics[0].Partitions {
 				if p.Partition == 0 {
@@ -132,7 +131,7 @@ func (c *cluster) allInSync(t *kmsg.MetadataResponseTopic) bool {
 	return true
 }
 
-// flowing waits until every writer had some acknowledgements more.
+// flowing waits until every writer has received flowingAcks more acknowledgements.
 func (c *cluster) flowing(ctx context.Context, writers []*writer) error {
 	due := time.Now().Add(failoverMax)
 	for i, w := range writers {
@@ -148,8 +147,7 @@ func (c *cluster) flowing(ctx context.Context, writers []*writer) error {
 	return nil
 }
 
-// write starts a writer for each partition. stop ends them and returns what went wrong
-// with any.
+// write starts one writer per partition. stop stops the writers and returns their errors.
 func (c *cluster) write(ctx context.Context, topic string, writers []*writer) (stop func() error, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -188,12 +186,12 @@ func (c *cluster) write(ctx context.Context, topic string, writers []*writer) (s
 	return stop, nil
 }
 
-// writer notes when a partition acknowledged.
+// writer tracks the acknowledgements of one partition.
 type writer struct {
 	mu      sync.Mutex
 	acks    int
-	last    time.Time     // of the newest one, or of the start
-	longest time.Duration // between two
+	last    time.Time     // time of the last acknowledgement, or of the start
+	longest time.Duration // longest gap between acknowledgements
 }
 
 func (w *writer) acked() {
@@ -211,8 +209,7 @@ func (w *writer) count() int {
 	return w.acks
 }
 
-// take returns the longest time without an acknowledgement, the time since the newest
-// included, and begins anew.
+// take returns and resets the longest gap without an acknowledgement, including the current one.
 func (w *writer) take() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()

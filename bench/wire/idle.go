@@ -11,17 +11,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// idling is the load of group members that have nothing to consume: each is
-// connected, waits for records and sends heartbeats.
+// idling is a workload of idle group members, which stay connected, wait for records and send
+// heartbeats.
 type idling struct {
 	consumers, groups int
 	settle, watch     time.Duration
 }
 
 const (
-	// idlePartitions is enough for every member of a group to have one.
+	// idlePartitions is enough for every member of a group to be assigned a partition.
 	idlePartitions = 12
-	// joining is how many consumers begin at a time.
+	// joining is the number of consumers started at a time.
 	joining = 50
 )
 
@@ -29,7 +29,7 @@ func (l idling) name() string {
 	return fmt.Sprintf("KafkaIdle/consumers=%d/groups=%d", l.consumers, l.groups)
 }
 
-// run measures what the consumers cost a broker that has nothing else to do.
+// run measures the consumers' CPU and memory cost on an otherwise idle broker.
 func (l idling) run(ctx context.Context, w *workshop, s system, r *results) (err error) {
 	c, err := w.launch(ctx, s, 1)
 	if err != nil {
@@ -85,7 +85,7 @@ func (l idling) run(ctx context.Context, w *workshop, s system, r *results) (err
 			}
 		}
 	}
-	for calm := 0; calm < int(l.settle/time.Second)+1; calm++ { // seconds in which all was assigned
+	for calm := 0; calm < int(l.settle/time.Second)+1; calm++ { // consecutive seconds with all partitions assigned
 		for g := range assigned {
 			if assigned[g].Load() != idlePartitions {
 				calm = 0

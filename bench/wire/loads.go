@@ -11,18 +11,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// load is what clusters do in turns.
+// load is a workload that each cluster runs in turn.
 type load struct {
 	part, name string
-	nodes      int // of the cluster
+	nodes      int // cluster size
 	turn       func(ctx context.Context, on *cluster, topic string, r *results) error
-	without    []string // systems that do not take part
+	without    []string // systems that skip this workload
 }
 
-// loginsPerMinute is how many others come while a client waits for its records.
+// loginsPerMinute is the rate of background authentications in the synchronous produce workload.
 const loginsPerMinute = 1000
 
-// singleLoads are those of one broker.
+// singleLoads returns the single-broker workloads.
 func (s *settings) singleLoads() (loads []load) {
 	for _, of := range []stream{
 		{nodes: 1, size: size1KiB, records: s.scaled(500_000)},
@@ -36,7 +36,7 @@ func (s *settings) singleLoads() (loads []load) {
 		{nodes: 1, clients: 1, partitions: partitions, records: s.scaled(2_000), bytes: size1KiB.bytes, logins: loginsPerMinute},
 	} {
 		loads = append(loads, load{part: "sync", name: fmt.Sprintf("sync-%d-%d", of.clients, of.logins), nodes: of.nodes, turn: of.turn,
-			without: []string{"kfake-fsync"}}) // an fsync for each record: 64 clients would take a minute
+			without: []string{"kfake-fsync"}}) // with an fsync per record, 64 clients would take a minute
 	}
 	of := committing{records: s.scaled(100_000), each: 100}
 	loads = append(loads, load{part: "transactions", name: "transactions", nodes: 1, turn: of.turn})
@@ -44,7 +44,7 @@ func (s *settings) singleLoads() (loads []load) {
 	return append(loads, load{part: "streams", name: "streams", nodes: 1, turn: bills.turn, without: []string{"kfake", "kfake-fsync", rights}})
 }
 
-// clusterLoads are those of a cluster.
+// clusterLoads returns the multi-node workloads.
 func (s *settings) clusterLoads() (loads []load) {
 	flow := stream{nodes: clusterNodes, size: size1KiB, records: s.scaled(200_000)}
 	loads = append(loads, load{part: "cluster", name: "cluster-stream", nodes: flow.nodes, turn: flow.turn})
@@ -58,8 +58,8 @@ func (s *settings) clusterLoads() (loads []load) {
 	return append(loads, load{part: "failover", name: "failover", nodes: crash.nodes, turn: crash.turn})
 }
 
-// takeTurns runs the loads that are chosen, all of which are for as many nodes: the
-// systems' clusters run beside each other and take turns under each load.
+// takeTurns runs the selected workloads, which must all have the same node count. The clusters of
+// all systems stay up together and run each workload in turn.
 func (s *settings) takeTurns(ctx context.Context, w *workshop, systems []system, loads []load, r *results, say func(string)) (err error) {
 	loads = slices.DeleteFunc(loads, func(l load) bool { return !chosen(s.only, l.part) })
 	if len(loads) == 0 {
@@ -107,7 +107,7 @@ func (s *settings) takeTurns(ctx context.Context, w *workshop, systems []system,
 	return nil
 }
 
-// idleMemory measures what all of the clusters take before they have done anything.
+// idleMemory measures each cluster's memory before any workload has run.
 func idleMemory(ctx context.Context, clusters []*cluster, r *results) error {
 	for i, c := range clusters {
 		if i == 0 {
@@ -124,10 +124,10 @@ func idleMemory(ctx context.Context, clusters []*cluster, r *results) error {
 	return nil
 }
 
-// settle has the kernel write what it holds back, so that no system writes at the cost of
-// the one after it, and forget what files had: the memory of a virtual machine may be half as
-// fast beyond some gigabytes, and who fills it first would leave that to the others. To
-// forget takes root, without which the figures are good for the first few gigabytes.
+// settle flushes dirty pages, so that one system's writes do not slow the next, and drops the page
+// cache. On a virtual machine, memory beyond the first few gigabytes can be half as fast, and the
+// system that fills the cache first would leave that memory to the others. Dropping the cache
+// requires root; without it, results are valid only for the first few gigabytes.
 func settle() {
 	unix.Sync()
 	_ = os.WriteFile("/proc/sys/vm/drop_caches", []byte("1"), 0)

@@ -19,18 +19,18 @@ var (
 	size100B = size{"100B", 100}
 )
 
-// settings are what the flags say.
+// settings holds the command-line flags.
 type settings struct {
-	rounds  int      // that count; one more warms up
-	scale   float64  // of all amounts
-	only    []string // parts; empty is all
-	systems []string // by name; empty is all
+	rounds  int      // measured rounds, after one warm-up round
+	scale   float64  // multiplier for all workload sizes
+	only    []string // parts to run; empty means all
+	systems []string // system names; empty means all
 	data    string   // directory for the brokers' data
-	leat    []string // more flags for `leat serve`
-	before  string   // another build of leat to measure beside; empty: none
+	leat    []string // extra flags for `leat serve`
+	before  string   // another leat binary to compare with; may be empty
 }
 
-// parts are what -only chooses from.
+// parts lists the values of -only.
 var parts = []string{"stream", "sync", "transactions", "streams", "start", "idle", "cluster", "failover"}
 
 func main() {
@@ -49,29 +49,29 @@ func run(ctx context.Context, args []string, out, diagnostics io.Writer) error {
 	var s settings
 	f := flag.NewFlagSet("wire", flag.ContinueOnError)
 	f.SetOutput(diagnostics)
-	f.IntVar(&s.rounds, "rounds", 5, "rounds that count; one more comes before them")
-	f.Float64Var(&s.scale, "scale", 1, "of all amounts, for a quick look: 0.1 is a tenth")
-	f.StringVar(&s.data, "data", "", "directory on a disk for the data; default the temporary directory")
-	list(f, &s.only, "only", "parts to run of "+strings.Join(parts, ", "), parts)
+	f.IntVar(&s.rounds, "rounds", 5, "number of measured rounds, after one warm-up round")
+	f.Float64Var(&s.scale, "scale", 1, "multiplier for all workload sizes, such as 0.1 for a quick run")
+	f.StringVar(&s.data, "data", "", "data directory, on a real disk (default the temporary directory)")
+	list(f, &s.only, "only", "parts to run: "+strings.Join(parts, ", "), parts)
 	var names []string
 	for _, sys := range systems() {
 		names = append(names, sys.name)
 	}
-	list(f, &s.systems, "systems", "to run of "+strings.Join(names, ", "), names)
-	f.Func("leat", "a further `flag` for leat serve, such as --memtable-bytes=8MiB; may be repeated", func(v string) error {
+	list(f, &s.systems, "systems", "systems to run: "+strings.Join(names, ", "), names)
+	f.Func("leat", "extra `flag` for leat serve, such as --memtable-bytes=8MiB; may be repeated", func(v string) error {
 		s.leat = append(s.leat, v)
 		return nil
 	})
-	f.StringVar(&s.before, "before", "", "another build of the `program` leat, measured too as leat-before")
+	f.StringVar(&s.before, "before", "", "another leat `binary` to measure as leat-before")
 	switch err := f.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		return nil
 	case err != nil:
 		return err
 	case f.NArg() > 0:
-		return fmt.Errorf("%q is no flag", f.Arg(0))
+		return fmt.Errorf("unexpected argument %q", f.Arg(0))
 	case s.rounds < 1 || s.scale <= 0:
-		return errors.New("-rounds must be at least 1, -scale above 0")
+		return errors.New("-rounds must be at least 1 and -scale must be positive")
 	}
 	r := newResults(out)
 	if err := s.run(ctx, r, diagnostics); err != nil {
@@ -83,12 +83,12 @@ func run(ctx context.Context, args []string, out, diagnostics io.Writer) error {
 	return r.table(out)
 }
 
-// list is a flag whose value is some of what there is, separated by commas.
+// list defines a flag whose value is a comma-separated subset of the allowed values.
 func list(f *flag.FlagSet, into *[]string, name, usage string, of []string) {
-	f.Func(name, usage+", separated by commas; default all", func(v string) error {
+	f.Func(name, usage+" (comma-separated; default all)", func(v string) error {
 		for item := range strings.SplitSeq(v, ",") {
 			if !slices.Contains(of, item) {
-				return fmt.Errorf("%q is none of %s", item, strings.Join(of, ", "))
+				return fmt.Errorf("%q is not one of %s", item, strings.Join(of, ", "))
 			}
 			*into = append(*into, item)
 		}
@@ -98,10 +98,10 @@ func list(f *flag.FlagSet, into *[]string, name, usage string, of []string) {
 
 func chosen(list []string, name string) bool { return len(list) == 0 || slices.Contains(list, name) }
 
-// scaled returns an amount, at least one.
+// scaled returns n times the scale, at least 1.
 func (s *settings) scaled(n int) int { return max(1, int(float64(n)*s.scale)) }
 
-// run does the parts that are chosen, one after the other.
+// run runs the selected parts in order.
 func (s *settings) run(ctx context.Context, r *results, diagnostics io.Writer) (err error) {
 	var all []system
 	for _, sys := range systems() {
@@ -121,12 +121,12 @@ func (s *settings) run(ctx context.Context, r *results, diagnostics io.Writer) (
 	w.leatFlags = s.leat
 	begun := time.Now()
 	say := func(what string) {
-		_, _ = fmt.Fprintf(diagnostics, "%6.1fs %s\n", time.Since(begun).Seconds(), what) // for who watches
+		_, _ = fmt.Fprintf(diagnostics, "%6.1fs %s\n", time.Since(begun).Seconds(), what) // progress output is best effort
 	}
 	if err := s.takeTurns(ctx, w, all, s.singleLoads(), r, say); err != nil {
 		return err
 	}
-	// The rest is not compared with a test double, nor do rights matter there.
+	// The remaining parts skip the test doubles and the ACL variant.
 	all = slices.DeleteFunc(all, func(sys system) bool {
 		return !strings.HasPrefix(sys.name, "leat") && sys.name != "kafka" || sys.name == rights
 	})

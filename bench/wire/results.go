@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// sample is one figure of one round.
+// sample is one measurement from one round.
 type sample struct {
 	bench, system string
 	unit          string
 	value         float64
-	// operations and took are of the samples that are a rate.
+	// operations and took are set for rate samples.
 	operations int
 	took       time.Duration
 }
 
-// series says of what the figures are.
+// series identifies a sequence of measurements.
 type series struct{ bench, system, unit string }
 
-// results has the figures of all rounds that count.
+// results holds the measurements of all rounds except the warm-up.
 type results struct {
-	out     io.Writer // gets a line for each figure, in Go's benchmark format
-	warming bool      // the round does not count
+	out     io.Writer // receives one line per sample, in Go benchmark format
+	warming bool      // the current round is a warm-up
 	series  map[series][]float64
 }
 
@@ -31,7 +31,7 @@ func newResults(out io.Writer) *results {
 	return &results{out: out, series: make(map[series][]float64)}
 }
 
-// add takes a figure.
+// add records a sample.
 func (r *results) add(s sample) {
 	note := ""
 	if r.warming {
@@ -44,12 +44,11 @@ func (r *results) add(s sample) {
 	if s.operations > 0 {
 		line += fmt.Sprintf("%.1f ns/op\t", float64(s.took.Nanoseconds())/float64(s.operations))
 	}
-	// What cannot be written is not measured less for it.
+	// A failed write does not invalidate the measurement.
 	_, _ = fmt.Fprintf(r.out, "%s%.6g %s\n", line, s.value, s.unit)
 }
 
-// median returns the middle of a series, with its least and most; ok is false if there
-// is none.
+// median returns the median, minimum and maximum of a series. ok is false if the series is empty.
 func (r *results) median(bench, system, unit string) (mid, least, most float64, ok bool) {
 	v := slices.Sorted(slices.Values(r.series[series{bench, system, unit}]))
 	if len(v) == 0 {

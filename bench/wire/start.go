@@ -8,12 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// startTopic has the records of the starts.
+// startTopic receives the records that measure startup time.
 const startTopic = "start"
 
-// starting measures from the start of a process until the first record is acknowledged:
-// on a directory that has nothing yet, with the topic to be made, and again
-// on the same directory.
+// starting measures the time from process start to the first acknowledged record: first on an empty
+// directory, including topic creation, then after a restart on the same directory.
 func starting(ctx context.Context, w *workshop, s system, r *results) error {
 	c, err := w.launch(ctx, s, 1)
 	if err != nil {
@@ -35,8 +34,8 @@ func starting(ctx context.Context, w *workshop, s system, r *results) error {
 	return nil
 }
 
-// firstAck tries until a record is acknowledged and returns when that was, counted
-// from the start of the first process.
+// firstAck retries until a record is acknowledged and returns the time since the first broker's
+// process started.
 func (c *cluster) firstAck(ctx context.Context, create bool) (time.Duration, error) {
 	if err := c.reachable(ctx); err != nil {
 		return 0, err

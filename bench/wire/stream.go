@@ -15,22 +15,21 @@ import (
 const (
 	// slab is how many record structs are allocated at a time.
 	slab = 256
-	// touches is how many records are produced before the clock starts: the first
-	// ones pay for connections, metadata and a producer id.
+	// touches is the number of warm-up records, which pay for connections, metadata and a producer
+	// ID before timing starts.
 	touches = 18
-	// memoryEvery is how often the memory of a broker under load is looked at.
+	// memoryEvery is the sampling interval for broker memory under load.
 	memoryEvery = 20 * time.Millisecond
 )
 
-// stream is the load of one turn: records are produced as fast as the brokers take
-// them, then consumed from the first on.
+// stream is a workload that produces records at full speed and then consumes them from the start.
 type stream struct {
 	nodes   int
 	size    size
 	records int
 }
 
-// size is a size of values with its name in the results.
+// size is a value size with its name in the results.
 type size struct {
 	name  string
 	bytes int
@@ -40,7 +39,7 @@ func (l stream) name(verb string) string {
 	return fmt.Sprintf("Kafka%s%s/size=%s/partitions=%d", verb, layout(l.nodes), l.size.name, partitions)
 }
 
-// turn has one cluster do it.
+// turn runs the workload on one cluster.
 func (l stream) turn(ctx context.Context, on *cluster, topic string, r *results) (err error) {
 	admin, err := on.client()
 	if err != nil {
@@ -51,7 +50,7 @@ func (l stream) turn(ctx context.Context, on *cluster, topic string, r *results)
 		return err
 	}
 	defer func() {
-		// What fills the disk or kfake's memory would be the next round's burden.
+		// Leftover data on disk or in kfake's memory would slow the next round.
 		err = errors.Join(err, deleteTopic(ctx, admin, topic))
 	}()
 	memory := watchMemory(ctx, on)
@@ -64,7 +63,7 @@ func (l stream) turn(ctx context.Context, on *cluster, topic string, r *results)
 	return errors.Join(err, merr)
 }
 
-// measured is the time and the processor time that something took.
+// measured holds the wall-clock and CPU time at the start of a measurement.
 type measured struct {
 	on     *cluster
 	begun  time.Time
@@ -76,7 +75,7 @@ func (c *cluster) measure() (measured, error) {
 	return measured{c, time.Now(), busy}, err
 }
 
-// end adds records/s, and what the brokers' processor time is for each.
+// end records records/s and the brokers' CPU time per record.
 func (m measured) end(name string, records int, r *results) error {
 	took := time.Since(m.begun)
 	busy, err := m.on.busy()
@@ -86,7 +85,7 @@ func (m measured) end(name string, records int, r *results) error {
 	return err
 }
 
-// produce returns how many records it produced in all.
+// produce returns the number of records produced, including the warm-up.
 func (l stream) produce(ctx context.Context, on *cluster, topic string, r *results) (int, error) {
 	c, err := on.client(kgo.DefaultProduceTopic(topic), kgo.MaxBufferedRecords(bufferedMax))
 	if err != nil {
@@ -131,7 +130,7 @@ func (l stream) produce(ctx context.Context, on *cluster, topic string, r *resul
 	return l.records + touches, nil
 }
 
-// consume reads all records with a new consumer, whose start is on the clock.
+// consume reads all records with a new consumer, whose startup is included in the timing.
 func (l stream) consume(ctx context.Context, on *cluster, topic string, records int, r *results) error {
 	m, err := on.measure()
 	if err != nil {
@@ -157,12 +156,12 @@ func (l stream) consume(ctx context.Context, on *cluster, topic string, records 
 		return err
 	}
 	if n != records || bytes != records*l.size.bytes {
-		return fmt.Errorf("%d records of %d bytes in all came of the %d of %d each", n, bytes, records, l.size.bytes)
+		return fmt.Errorf("consumed %d records totaling %d bytes, want %d records of %d bytes each", n, bytes, records, l.size.bytes)
 	}
 	return nil
 }
 
-// memoryWatch notes the most memory that a cluster has.
+// memoryWatch tracks a cluster's peak resident memory.
 type memoryWatch struct {
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -194,7 +193,7 @@ func watchMemory(ctx context.Context, on *cluster) *memoryWatch {
 	return w
 }
 
-// stop returns the most that was seen, in MiB.
+// stop returns the peak in MiB.
 func (w *memoryWatch) stop() (float64, error) {
 	w.cancel()
 	<-w.done

@@ -13,16 +13,16 @@ import (
 	"github.com/leatlog/leat/bench"
 )
 
-// waiting is the load of clients that each wait for the acknowledgement of a record
-// before they send the next. Each has connections of its own and no linger.
+// waiting is a workload of synchronous producers, which wait for each acknowledgement before
+// sending the next record. Each has its own connections and no linger.
 type waiting struct {
 	nodes      int
 	clients    int
 	partitions int
-	own        bool // each client has a partition of its own; else they take turns
-	records    int  // of all together
-	bytes      int  // of a value
-	logins     int  // of others, a minute, meanwhile
+	own        bool // pin each client to one partition instead of using the default partitioner
+	records    int  // total over all clients
+	bytes      int  // value size
+	logins     int  // background authentications per minute
 }
 
 func (l waiting) name() string {
@@ -33,7 +33,7 @@ func (l waiting) name() string {
 	return name
 }
 
-// turn has one cluster do it.
+// turn runs the workload on one cluster.
 func (l waiting) turn(ctx context.Context, on *cluster, topic string, r *results) error {
 	admin, err := on.client()
 	if err != nil {
@@ -55,7 +55,7 @@ func (l waiting) turn(ctx context.Context, on *cluster, topic string, r *results
 		}
 		defer clients[i].Close()
 	}
-	// send has each client send until there are so many in all.
+	// send produces the given total number of records across all clients.
 	send := func(records int, latency []*bench.Latencies) error {
 		var (
 			sent   atomic.Int64

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// goal is a row of the table: what leat is to reach, against another system or as it is.
+// goal is a table row: a target for leat, either absolute or relative to another system.
 type goal struct {
 	workload    string
 	bench, unit string
-	against     string  // a system; empty: the bound is for leat's figure itself
-	bound       float64 // of leat's figure divided by the other's, or of leat's
-	most        bool    // the bound is the most and not the least
+	against     string  // the baseline system; empty for an absolute target
+	bound       float64 // target for leat's ratio to the baseline, or for leat's value
+	most        bool    // bound is a maximum rather than a minimum
 }
 
 func goals() []goal {
@@ -59,7 +59,7 @@ func goals() []goal {
 	}
 }
 
-// table writes the goals for which there are figures, as Markdown.
+// table writes the goals that have results, as Markdown.
 func (r *results) table(out io.Writer) error {
 	var t strings.Builder
 	t.WriteString("| workload | unit | leat | peer | ratio | wanted | |\n|---|---|---:|---|---:|---:|---|\n")
@@ -93,7 +93,7 @@ func (r *results) table(out io.Writer) error {
 	return err
 }
 
-// figure writes a number with three digits that count.
+// figure formats a number with about three significant digits.
 func figure(v float64) string {
 	switch {
 	case v >= 999_500:

@@ -10,17 +10,17 @@ import (
 	"github.com/leatlog/leat/bench"
 )
 
-// committing is the load of one producer that stores records in transactions, one after the other.
+// committing is a workload in which one producer commits transactions serially.
 type committing struct {
-	records int // in all
-	each    int // in a transaction
+	records int // total
+	each    int // per transaction
 }
 
 func (l committing) name() string {
 	return fmt.Sprintf("KafkaTransactions/records=%d/size=1KiB/partitions=%d", l.each, partitions)
 }
 
-// turn has one cluster do it.
+// turn runs the workload on one cluster.
 func (l committing) turn(ctx context.Context, on *cluster, topic string, r *results) error {
 	client, err := on.client(kgo.DefaultProduceTopic(topic), kgo.TransactionalID(topic), kgo.ProducerLinger(0))
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestMain lets the test serve as kfake, as the program does.
+// TestMain lets the test binary serve as kfake, like the command.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == serveKfake {
 		main()
@@ -18,8 +18,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// Every load runs, its own checks of what comes back included, and every system has
-// a figure for each row.
+// TestSmallRun runs the single-broker workloads, including their own result checks, and expects
+// output for each.
 func TestSmallRun(t *testing.T) {
 	var out, diagnostics bytes.Buffer
 	err := run(t.Context(), []string{"-systems", "leat,kfake,kfake-fsync", "-only", "stream,sync,transactions,start",
@@ -62,7 +62,7 @@ func TestIdle(t *testing.T) {
 	}
 }
 
-// A cluster of three does each load, and its killed node comes back.
+// TestCluster runs each multi-node workload on three nodes, including the restart of a killed node.
 func TestCluster(t *testing.T) {
 	var out, diagnostics bytes.Buffer
 	err := run(t.Context(), []string{"-systems", "leat", "-only", "cluster,failover",
@@ -85,7 +85,7 @@ func TestCluster(t *testing.T) {
 	}
 }
 
-// A broker that ends is an error that names its log, not a wait without end.
+// TestBrokerEnds checks that a broker's exit yields an error naming its log file instead of a hang.
 func TestBrokerEnds(t *testing.T) {
 	w := &workshop{data: t.TempDir()}
 	c, err := w.launch(t.Context(), system{name: "false", command: func(*workshop, seat) []string { return []string{"false"} }}, 1)

@@ -11,28 +11,27 @@ import (
 	"runtime"
 )
 
-// workshop has what the brokers are made of, and where they run.
+// workshop holds the broker binaries and their working directory.
 type workshop struct {
 	self  string // this program
-	leat  string // the program leat, built from this tree
-	kafka string // the class path of Kafka
-	data  string // of all brokers; removed in the end
+	leat  string // the leat binary, built from this tree
+	kafka string // Kafka's class path
+	data  string // parent directory of all brokers' data; removed by close
 
-	leatFlags []string // more of `leat serve`
+	leatFlags []string // extra flags for `leat serve`
 }
 
-// source returns the directory of this program's source, which is two below the
-// library's.
+// source returns this program's source directory, two levels below the repository root.
 func source() (string, error) {
 	_, file, _, ok := runtime.Caller(0)
 	if !ok || !filepath.IsAbs(file) {
-		return "", errors.New("built without the path of its source: run it by go run ./wire")
+		return "", errors.New("source path unavailable in this build; use go run ./wire")
 	}
 	return filepath.Dir(file), nil
 }
 
-// openWorkshop builds and fetches what the systems need. parent is where the data
-// goes; empty is the temporary directory.
+// openWorkshop builds and downloads the systems. The data directory is created in parent, or in the
+// temporary directory if parent is empty.
 func openWorkshop(ctx context.Context, parent string, needKafka bool) (*workshop, error) {
 	w := new(workshop)
 	var err error
@@ -48,7 +47,7 @@ func openWorkshop(ctx context.Context, parent string, needKafka bool) (*workshop
 	return w, nil
 }
 
-// furnish gets the programs.
+// furnish builds leat and, if needed, downloads Kafka.
 func (w *workshop) furnish(ctx context.Context, needKafka bool) error {
 	src, err := source()
 	if err != nil {
@@ -70,7 +69,7 @@ func (w *workshop) furnish(ctx context.Context, needKafka bool) error {
 	if _, err := os.Stat(lib); err == nil {
 		return nil
 	}
-	fetched := lib + ".part" // until all is there
+	fetched := lib + ".part" // renamed when the download is complete
 	if err := w.do(ctx, "mvn", "-B", "-ntp", "-q", "-f", filepath.Join(src, "pom.xml"),
 		"-DincludeScope=runtime", "-DoutputDirectory="+fetched, "dependency:copy-dependencies"); err != nil {
 		return err
@@ -80,7 +79,7 @@ func (w *workshop) furnish(ctx context.Context, needKafka bool) error {
 
 func (w *workshop) close() error { return os.RemoveAll(w.data) }
 
-// do runs a program to its end.
+// do runs a command to completion.
 func (w *workshop) do(ctx context.Context, args ...string) error {
 	out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput()
 	if err != nil {
