@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	recordsTopic = "records" // of producers, and a group that reads them
-	bankTopic    = "bank"    // of transactions
-	partitions   = 3         // of each
+	recordsTopic = "records" // written by plain producers and read by a group
+	bankTopic    = "bank"    // written in transactions
+	partitions   = 3         // per topic
 	group        = "group"
 
 	deliveryTimeout    = 5 * time.Second
@@ -27,16 +27,16 @@ const (
 	transactionTimeout = 5 * time.Second
 )
 
-// clients are those of a run, by Kafka's protocol.
+// clients manages the Kafka clients of a run.
 type clients struct {
-	ctx   context.Context // ends before the last calls
-	calls context.Context // ends when a run fails
+	ctx   context.Context // canceled to stop starting new calls
+	calls context.Context // canceled when the run fails, to abort calls in flight
 	h     *history.History
 	addrs []string
 
 	running sync.WaitGroup
 	mu      sync.Mutex
-	failed  error // of what cannot fail
+	failed  error // errors from calls that must not fail
 }
 
 func (c *clients) note(err error) {
@@ -51,7 +51,7 @@ func (c *clients) client(more ...kgo.Opt) (*kgo.Client, error) {
 		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }))...)
 }
 
-// lives calls use with one client after the other until the run is over.
+// lives calls use with a series of new clients until the run ends.
 func (c *clients) lives(name string, options []kgo.Opt, rng *rand.Rand, use func(client *kgo.Client, name string, rng *rand.Rand)) {
 	c.running.Go(func() {
 		for life := 1; c.ctx.Err() == nil; life++ {
@@ -60,7 +60,7 @@ func (c *clients) lives(name string, options []kgo.Opt, rng *rand.Rand, use func
 				c.note(err)
 				return
 			}
-			stop := context.AfterFunc(c.calls, client.Close) // which ends what waits for an answer
+			stop := context.AfterFunc(c.calls, client.Close) // Close unblocks calls that wait for a response
 			use(client, fmt.Sprintf("%s.%d", name, life), rng)
 			stop()
 			client.Close()
@@ -94,7 +94,7 @@ func (c *clients) produce(client *kgo.Client, name string, rng *rand.Rand) {
 		to := history.Partition{Topic: recordsTopic, Number: int32(n % partitions)}
 		value := fmt.Sprintf("%s/%d", name, n)
 		call := c.h.Begin(name, history.Send{Partition: to, Producer: name, Sequence: n, Values: []string{value}, Idempotent: true})
-		// Large ones are stored apart from small ones.
+		// Vary the size, because large batches go to the value log.
 		pad := kgo.RecordHeader{Key: "pad", Value: make([]byte, rng.IntN(1<<(4+rng.IntN(12))))}
 		client.Produce(c.calls, &kgo.Record{Topic: to.Topic, Partition: to.Number, Value: []byte(value), Headers: []kgo.RecordHeader{pad}}, func(r *kgo.Record, err error) {
 			if err == nil {
@@ -107,7 +107,7 @@ func (c *clients) produce(client *kgo.Client, name string, rng *rand.Rand) {
 	c.note(client.Flush(c.calls))
 }
 
-// transfer writes transactions until one fails. Each has records in two partitions.
+// transfer runs transactions until one fails. Each writes to two partitions.
 func (c *clients) transfer(client *kgo.Client, name string, rng *rand.Rand) {
 	next := make(map[int32]int64)
 	for n := 0; c.pause(5 * time.Millisecond); n++ {
@@ -145,7 +145,7 @@ func (c *clients) transfer(client *kgo.Client, name string, rng *rand.Rand) {
 	}
 }
 
-// consume reads as a member of the group, and commits what it has read.
+// consume reads as a group member and commits the consumed offsets.
 func (c *clients) consume(client *kgo.Client, name string, _ *rand.Rand) {
 	for c.ctx.Err() == nil {
 		begun := c.h.Since()
@@ -162,7 +162,7 @@ func (c *clients) consume(client *kgo.Client, name string, _ *rand.Rand) {
 			for _, r := range p.Records {
 				read.Result.Records = append(read.Result.Records, history.Record{Offset: r.Offset, Value: string(r.Value)})
 			}
-			c.h.Note(name, history.Seek{Partition: of, Position: history.None}) // its partitions may have moved
+			c.h.Note(name, history.Seek{Partition: of, Position: history.None}) // a rebalance may have moved the position
 			c.h.Add(read)
 			calls = append(calls, c.h.Begin(name, history.Commit{Group: group, Partition: of, Member: name, Generation: history.None, Offset: p.Records[len(p.Records)-1].Offset + 1}))
 		})
@@ -185,7 +185,7 @@ func (c *clients) consume(client *kgo.Client, name string, _ *rand.Rand) {
 	}
 }
 
-// ask asks what the group has committed.
+// ask repeatedly fetches the group's committed offsets.
 func (c *clients) ask(client *kgo.Client, name string, _ *rand.Rand) {
 	for admin := kadm.NewClient(client); c.pause(50 * time.Millisecond); {
 		var calls [partitions]history.Call

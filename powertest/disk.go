@@ -17,18 +17,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrNoFUSE is returned by NewDisk where no file system can be mounted by FUSE.
-var ErrNoFUSE = errors.New("powertest: needs /dev/fuse and the right to mount, as root has it")
+// ErrNoFUSE is returned by NewDisk if a FUSE file system cannot be mounted.
+var ErrNoFUSE = errors.New("powertest: requires /dev/fuse and permission to mount (run as root)")
 
-// Program is what runs on a disk. A *procs.Proc is one.
+// Program is a process that uses a Disk. *procs.Proc implements it.
 type Program interface {
-	// Kill ends it without a chance to do anything more.
+	// Kill terminates the process immediately.
 	Kill() error
-	// Wait returns when it is gone.
+	// Wait waits for the process to exit.
 	Wait(context.Context) error
 }
 
-// Disk is the disk of one machine, mounted on a directory. Its methods are for one goroutine.
+// Disk simulates one machine's disk, mounted on a directory. It is not safe for concurrent use.
 type Disk struct {
 	ctx  context.Context
 	dir  string
@@ -36,42 +36,42 @@ type Disk struct {
 	life *life
 }
 
-// life is the disk from one power-on to the next power loss.
+// life is the disk's state from one power-on to the next power loss.
 type life struct {
-	fuse.RawFileSystem // what is not asked of a disk here
+	fuse.RawFileSystem // default implementation of unused operations
 	server             *fuse.Server
 	served             sync.WaitGroup
 
-	// off is closed when the power goes: then nothing is changed or answered any more.
+	// off is closed at power loss. Requests then block without taking effect.
 	off chan struct{}
-	// over ends when nobody can hear the answers.
+	// over is canceled when the process can no longer observe responses.
 	over context.Context
 	end  context.CancelFunc
 
 	mu     sync.Mutex
-	inodes map[uint64]*inode // those that the kernel knows
-	known  map[uint64]uint64 // how often it was told of each
+	inodes map[uint64]*inode // inodes known to the kernel
+	known  map[uint64]uint64 // FUSE lookup count by inode
 	lists  map[uint64][]fuse.DirEntry
-	last   uint64 // id of an inode or a list
-	left   int    // changes until the power goes; less than 0: it stays
+	last   uint64 // last allocated inode or directory handle ID
+	left   int    // changes until power loss; negative for never
 }
 
-// NewDisk mounts an empty disk on a directory that is there. What power losses keep by chance comes
-// from seed. It returns ErrNoFUSE where that is so. When ctx ends, what waits since the power went gets an
-// error, so that its program can end.
+// NewDisk mounts an empty disk on an existing directory. The seed determines which unsynced data
+// survives a power loss. NewDisk returns ErrNoFUSE if FUSE is unavailable. When ctx is done,
+// requests blocked by a power loss fail, so that their process can exit.
 func NewDisk(ctx context.Context, dir string, seed uint64) (*Disk, error) {
 	d := &Disk{ctx: ctx, dir: dir, rng: rand.New(rand.NewPCG(seed, 0x706f776572))}
 	return d, d.mount(newDirectory(fuse.FUSE_ROOT_ID, syscall.S_IFDIR|0o755))
 }
 
-// mount begins another life with what is below root.
+// mount powers the disk on with the tree at root.
 func (d *Disk) mount(root *inode) error {
 	l := &life{
 		RawFileSystem: fuse.NewDefaultRawFileSystem(), off: make(chan struct{}), left: -1,
 		inodes: map[uint64]*inode{root.id: root}, known: make(map[uint64]uint64), lists: make(map[uint64][]fuse.DirEntry), last: 1 << 32,
 	}
 	l.over, l.end = context.WithCancel(d.ctx)
-	// go-fuse would hand /dev/fuse on to the programs that this one starts.
+	// Open /dev/fuse here, because go-fuse would leak the descriptor to child processes.
 	fd, err := syscall.Open("/dev/fuse", syscall.O_RDWR|syscall.O_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("%w: /dev/fuse: %w", ErrNoFUSE, err)
@@ -84,7 +84,7 @@ func (d *Disk) mount(root *inode) error {
 		}
 		return fmt.Errorf("powertest: mount on %s: %w", d.dir, err)
 	}
-	// The cache in the kernel is as new as what it asked for itself: nobody else changes anything.
+	// The kernel's cache never goes stale, because all changes go through the kernel.
 	l.server, err = fuse.NewServer(l, fmt.Sprintf("/dev/fd/%d", fd), &fuse.MountOptions{DisableXAttrs: true, DisableReadDirPlus: true, ExplicitDataCacheControl: true})
 	if err != nil {
 		return fmt.Errorf("powertest: serve %s: %w", d.dir, errors.Join(err, syscall.Unmount(d.dir, syscall.MNT_DETACH)))
@@ -94,8 +94,9 @@ func (d *Disk) mount(root *inode) error {
 	return d.refusePolls()
 }
 
-// refusePolls lets go-fuse tell the kernel that files here cannot be polled. Go polls each file that it
-// opens, with what may be its last processor, and would wait for itself where it serves the file, too.
+// refusePolls makes go-fuse tell the kernel that its files cannot be polled. The Go runtime polls
+// every file it opens, possibly on its last P, which would deadlock a process that also serves the
+// file.
 func (d *Disk) refusePolls() error {
 	fd, err := unix.Open(filepath.Join(d.dir, ".go-fuse-epoll-hack"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -105,8 +106,8 @@ func (d *Disk) refusePolls() error {
 	return errors.Join(err, unix.Close(fd))
 }
 
-// CutAfter lets the power go after so many more changes of the disk, fsyncs included. What
-// comes then waits, as a machine that is off. The channel is closed when it is.
+// CutAfter schedules a power loss after the given number of further changes, including fsyncs.
+// Later requests block. The returned channel is closed at the power loss.
 func (d *Disk) CutAfter(changes int) <-chan struct{} {
 	d.life.mu.Lock()
 	defer d.life.mu.Unlock()
@@ -114,9 +115,9 @@ func (d *Disk) CutAfter(changes int) <-chan struct{} {
 	return d.life.off
 }
 
-// Lose is a power loss: nothing is changed from now on, p is killed, and the disk is mounted anew with
-// what was synced and the given part of what was not, 0 to 100 percent, chosen by chance. 100 is a process
-// that was killed on a machine that goes on.
+// Lose simulates a power loss. It blocks further changes, kills p, and remounts the disk with all
+// synced data and a random unsyncedPercent (0 to 100) of the unsynced data. 100 simulates a killed
+// process on a machine that stays up.
 func (d *Disk) Lose(ctx context.Context, p Program, unsyncedPercent int) error {
 	l := d.life
 	l.cut()
@@ -124,7 +125,7 @@ func (d *Disk) Lose(ctx context.Context, p Program, unsyncedPercent int) error {
 		return err
 	}
 	l.end()
-	if _ = p.Wait(ctx); ctx.Err() != nil { // its error says that it was killed
+	if _ = p.Wait(ctx); ctx.Err() != nil { // the error only reports the kill
 		return ctx.Err()
 	}
 	if err := d.unmount(); err != nil {
@@ -134,7 +135,7 @@ func (d *Disk) Lose(ctx context.Context, p Program, unsyncedPercent int) error {
 	return d.mount(loss.copy(l.inodes[fuse.FUSE_ROOT_ID]))
 }
 
-// Close unmounts the disk. Nobody may have a file open on it.
+// Close unmounts the disk. No file may be open on it.
 func (d *Disk) Close() error { return d.unmount() }
 
 func (d *Disk) unmount() error {
@@ -146,7 +147,7 @@ func (d *Disk) unmount() error {
 	return nil
 }
 
-// cut takes the power, if it is there.
+// cut turns the power off if it is on.
 func (l *life) cut() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -161,13 +162,14 @@ func (l *life) cutLocked() {
 	}
 }
 
-// begin returns with l locked, or false when the power was gone and nobody hears the answer any more.
+// begin locks l and returns true. After a power loss it blocks until l.over is done and returns
+// false with l unlocked.
 func (l *life) begin() bool {
 	l.mu.Lock()
 	return l.isOn()
 }
 
-// change is begin for what changes the disk.
+// change is like begin for a request that modifies the disk.
 func (l *life) change() bool {
 	l.mu.Lock()
 	switch {
@@ -179,7 +181,8 @@ func (l *life) change() bool {
 	return l.isOn()
 }
 
-// isOn unlocks l where the power is gone, and waits for the end.
+// isOn reports whether the power is on. If it is off, isOn unlocks l and blocks until l.over is
+// done.
 func (l *life) isOn() bool {
 	select {
 	case <-l.off:

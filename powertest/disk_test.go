@@ -20,28 +20,28 @@ import (
 	"github.com/leatlog/leat/internal/test/procs"
 )
 
-// insideEnv is set in the process whose mounts nobody else sees.
+// insideEnv is set in the process that has a private mount namespace.
 const insideEnv = "LEAT_TEST_MOUNTS"
 
-// TestMain runs the tests in a namespace for mounts, where that is allowed: when their process is
-// gone, so are its disks.
+// TestMain runs the tests in a private mount namespace if permitted, so that the mounts disappear
+// when the process exits.
 func TestMain(m *testing.M) {
 	procs.Main(map[string]func(*procs.Child) error{"node": runNode, "map": writeMapped})
 	if os.Getenv(insideEnv) == "" {
-		runtime.LockOSThread() // Pdeathsig is for the end of the thread
+		runtime.LockOSThread() // Pdeathsig fires when the parent thread exits
 		cmd := exec.Command(os.Args[0], os.Args[1:]...)
 		cmd.Env = append(os.Environ(), insideEnv+"=1")
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
 		if err := cmd.Start(); err == nil {
-			_ = cmd.Wait() // the status tells
+			_ = cmd.Wait() // the exit code carries the result
 			os.Exit(cmd.ProcessState.ExitCode())
 		}
 	}
 	os.Exit(m.Run())
 }
 
-// newDisk returns a disk and its directory, or skips the test.
+// newDisk returns a disk and its directory, or skips the test if FUSE is unavailable.
 func newDisk(t *testing.T, seed uint64) (*Disk, string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -54,7 +54,7 @@ func newDisk(t *testing.T, seed uint64) (*Disk, string) {
 	return d, dir
 }
 
-// nobody is a program that has no file open.
+// nobody is a no-op Program.
 type nobody struct{}
 
 func (nobody) Kill() error                { return nil }
@@ -80,7 +80,7 @@ func syncPath(t *testing.T, path string) {
 	require.NoError(t, f.Close())
 }
 
-// tree returns the files below a directory with their contents, directories with "/".
+// tree maps the paths below root to their file contents, or to "/" for directories.
 func tree(t *testing.T, root string) map[string]string {
 	t.Helper()
 	all := make(map[string]string)
@@ -100,8 +100,9 @@ func tree(t *testing.T, root string) map[string]string {
 	return all
 }
 
-// TestLoss says for what POSIX promises, and for what it does not, what a power loss leaves at worst.
-// Before each there is a synced directory with a synced file f that says "old".
+// TestLoss checks the worst-case state after a power loss, for operations that POSIX does and does
+// not make durable. Each case starts with a synced directory holding a synced file f with the
+// content "old".
 func TestLoss(t *testing.T) {
 	for _, test := range []struct {
 		name string
@@ -187,7 +188,7 @@ func TestLoss(t *testing.T) {
 	}
 }
 
-// writeMapped is a child that changes a file through its memory, syncs it, and changes it again.
+// writeMapped is a child that modifies a file through mmap, syncs it, and modifies it again.
 func writeMapped(c *procs.Child) error {
 	f, err := os.OpenFile(c.Args[0], os.O_RDWR, 0)
 	if err != nil {
@@ -206,12 +207,12 @@ func writeMapped(c *procs.Child) error {
 	if err := c.Say("written"); err != nil {
 		return err
 	}
-	for range c.Lines { // until it is killed
+	for range c.Lines { // block until killed
 	}
 	return nil
 }
 
-// TestMapped has a program of its own, since this one serves the file.
+// TestMapped maps the file in a child process, because this process serves it.
 func TestMapped(t *testing.T) {
 	d, dir := newDisk(t, 1)
 	write(t, dir+"/f", "old", os.O_CREATE, true)

@@ -1,15 +1,16 @@
-// Package powertest takes the power from machines that run leat: nodes are processes, each on a
-// file system of its own that forgets what was not synced when the power goes.
+// Package powertest tests leat under simulated power loss. Each node is a process with its own file
+// system, which discards unsynced data when the power fails.
 //
-// [Disk] is that file system, mounted by FUSE. So all that a node stands on runs as ever: the
-// system calls, the lock of the directory, the store and what Raft has beside it. What a power
-// loss may leave follows the rules of internal/faultdisk, which does the same in memory:
+// [Disk] is that file system, mounted through FUSE, so the node's whole stack runs unmodified:
+// system calls, the directory lock, the store and Raft's own files. The state after a power loss
+// follows the rules of internal/faultdisk, its in-memory counterpart:
 //
-//   - Of a file: what was there at its last fsync or fdatasync. Blocks written since are kept or not,
-//     each by chance, and between them are zeros.
-//   - Of a directory: the names at its own last fsync. Each change since, which may be a rename of
-//     two names, is kept or not, as a whole. An fsync of a file does nothing for its name.
+//   - A file keeps its content as of its last fsync or fdatasync. Each block written since is
+//     randomly kept or lost, and gaps are filled with zeros.
+//   - A directory keeps its entries as of its own last fsync. Each later change, including a rename
+//     that affects two entries, is kept or lost atomically. An fsync of a file does not persist its
+//     directory entry.
 //
-// It needs Linux, /dev/fuse and the right to mount. What it asks of a disk is a module of its own,
-// so that nobody else builds it.
+// The package requires Linux, /dev/fuse and permission to mount. It is a separate module, so that
+// users of leat do not build the FUSE dependency.
 package powertest

@@ -7,37 +7,37 @@ import (
 	"time"
 )
 
-// blockBytes is how much of a file is kept or lost together.
+// blockBytes is the unit in which file data is kept or lost.
 const blockBytes = 4096
 
 // inode is a file or a directory.
 type inode struct {
 	id       uint64
-	mode     uint32 // with the type
-	links    uint32 // names that lead here
+	mode     uint32 // includes the file type bits
+	links    uint32 // hard link count
 	modified time.Time
 
-	// Of a file. What lies in the room behind data is zeros.
+	// data is a file's content. Its spare capacity is always zeroed.
 	data []byte
-	// synced is how long the file was at its last fsync, and before are the blocks of that time which
-	// have changed since.
+	// synced is the file's length at its last fsync. before holds the synced content of the blocks
+	// modified since.
 	synced int
 	before map[int][]byte
 
-	// Of a directory; nil for a file.
+	// names holds a directory's entries. It is nil for a file.
 	names map[string]*inode
-	// stable are the names at the last fsync, changes what came since.
+	// stable holds the entries at the last fsync, and changes the modifications since.
 	stable  map[string]*inode
 	changes []*change
 }
 
-// change is a change of names that is kept or lost as a whole.
+// change is a modification of directory entries that is kept or lost atomically.
 type change struct {
-	durable bool // it was synced with one of its directories
+	durable bool // one of its directories has been synced
 	edits   []edit
 }
 
-// edit gives a name in a directory to an inode, or takes it away if that is nil.
+// edit points a directory entry at an inode, or removes the entry if to is nil.
 type edit struct {
 	dir  *inode
 	name string
@@ -48,7 +48,7 @@ func newDirectory(id uint64, mode uint32) *inode {
 	return &inode{id: id, mode: mode, modified: time.Now(), names: make(map[string]*inode)}
 }
 
-// apply changes names.
+// apply applies the change to the live directories.
 func (c *change) apply() {
 	for _, e := range c.edits {
 		if old := e.dir.names[e.name]; old != nil {
@@ -67,7 +67,7 @@ func (c *change) apply() {
 	}
 }
 
-// save keeps the blocks of [from, to) as they are, if they were synced and have not changed since.
+// save preserves the synced content of the blocks in [from, to) before their first modification.
 func (f *inode) save(from, to int) {
 	for b := from / blockBytes; b*blockBytes < min(to, f.synced); b++ {
 		if _, ok := f.before[b]; !ok {
@@ -79,7 +79,7 @@ func (f *inode) save(from, to int) {
 	}
 }
 
-// block returns what data has of a block.
+// block returns the part of data in block b.
 func block(data []byte, b int) []byte {
 	return data[min(b*blockBytes, len(data)):min((b+1)*blockBytes, len(data))]
 }
@@ -93,7 +93,8 @@ func (f *inode) resize(size int) {
 	f.modified = time.Now()
 }
 
-// resized returns data with another length. What lies behind it is zeros, before and after.
+// resized returns data with the given length. The spare capacity must be zeroed on entry and is
+// zeroed on return.
 func resized(data []byte, size int) []byte {
 	if size > cap(data) {
 		data = append(data, make([]byte, size-len(data))...)
@@ -110,7 +111,7 @@ func (f *inode) write(data []byte, at int) {
 	f.modified = time.Now()
 }
 
-// sync makes a file's content or a directory's names last.
+// sync makes a file's content or a directory's entries durable.
 func (f *inode) sync() {
 	if f.names == nil {
 		f.synced, f.before = len(f.data), nil
@@ -122,18 +123,18 @@ func (f *inode) sync() {
 	f.stable, f.changes = maps.Clone(f.names), nil
 }
 
-// loss is a power loss. It copies what is left, each inode once.
+// loss computes the state after a power loss. It copies each surviving inode once.
 type loss struct {
 	rng     *rand.Rand
-	percent int // of what was not synced is kept
+	percent int // probability that unsynced data is kept
 	left    map[*inode]*inode
 	kept    map[*change]bool
-	last    uint64 // id
+	last    uint64 // last allocated inode ID
 }
 
 func (l *loss) chance() bool { return l.rng.IntN(100) < l.percent }
 
-// copy returns what is left of an inode.
+// copy returns the surviving state of an inode.
 func (l *loss) copy(f *inode) *inode {
 	if c := l.left[f]; c != nil {
 		return c
@@ -176,7 +177,7 @@ func (l *loss) copy(f *inode) *inode {
 	return c
 }
 
-// content returns what is left in a file.
+// content returns the surviving content of a file.
 func (l *loss) content(f *inode) []byte {
 	left := make([]byte, f.synced)
 	copy(left, f.data)

@@ -28,15 +28,15 @@ import (
 	"github.com/leatlog/leat/internal/testhooks"
 )
 
-// logEnv names a directory for what nodes log.
+// logEnv names a directory for the nodes' logs.
 const logEnv = "LEAT_TEST_POWER_LOG"
 
-// startWithin is how soon a Log is open, on machines as slow as those that run tests.
+// startWithin is the timeout for opening a Log, allowing for slow test machines.
 const startWithin = time.Minute
 
-// runNode is a child: a Log on a disk, as a node of a cluster or alone. Its arguments are its number, its
-// directory, a number that chooses some of its config, the addresses of clients, and those of Raft, of which
-// there are none where it is alone.
+// runNode is a child that runs a standalone or clustered Log on a Disk. Its arguments are the node
+// ID, the directory, a number that selects config variants, the client addresses, and the Raft
+// addresses (empty if standalone).
 func runNode(c *procs.Child) error {
 	id, err := strconv.Atoi(c.Args[0])
 	if err != nil {
@@ -84,7 +84,7 @@ func runNode(c *procs.Child) error {
 		served <- leat.ErrClosed
 	}
 	err = c.Say("ready")
-	for line := range c.Lines { // until the test is over
+	for line := range c.Lines { // until the test ends
 		if err == nil {
 			err = c.Say("%s", answer(l, opened, line))
 		}
@@ -96,8 +96,8 @@ func runNode(c *procs.Child) error {
 	return err
 }
 
-// answer tells which shards there are, once each has all its replicas, or how far the node's replica of one is and
-// what it has.
+// answer handles a query from the test. For "shards" it returns the data shard IDs once all shards
+// are fully replicated. For a shard ID it returns the local replica's applied index and hash.
 func answer(l *leat.Log, n testhooks.Node, question string) string {
 	if question == "shards" {
 		info, err := l.ClusterInfo(context.Background())
@@ -120,13 +120,13 @@ func answer(l *leat.Log, n testhooks.Node, question string) string {
 		return err.Error()
 	}
 	sum, applied, err := n.ShardHash(base.ShardID(id))
-	if err != nil { // as while a snapshot is installed
+	if err != nil { // for example while a snapshot is being installed
 		return err.Error()
 	}
 	return fmt.Sprintf("%d %x", applied, sum)
 }
 
-// machine is one that runs a node.
+// machine is a simulated machine that runs one node.
 type machine struct {
 	id   int
 	disk *Disk
@@ -135,12 +135,12 @@ type machine struct {
 	proc *procs.Proc
 }
 
-// machines is those of the nodes of a cluster, or one with a Log that is alone.
+// machines holds the machines of a cluster. Only the first is used while the Log is standalone.
 type machines struct {
 	t             *testing.T
-	choice        int // of a config
+	choice        int // selects config variants
 	all           []*machine
-	clients, raft []string // addresses; of Raft none as long as the first node is alone
+	clients, raft []string // addresses; raft is empty while the first node is standalone
 	losses        atomic.Int64
 }
 
@@ -150,11 +150,11 @@ func newMachines(t *testing.T, rng *rand.Rand) *machines {
 		disk, dir := newDisk(t, rng.Uint64())
 		ms.all = append(ms.all, &machine{id: id, disk: disk, dir: dir, rng: rand.New(rand.NewPCG(rng.Uint64(), 1))})
 	}
-	// Before the disks are unmounted, which were mounted first.
+	// Cleanups run in reverse order, so this runs before the disks are unmounted.
 	t.Cleanup(func() {
 		for _, m := range ms.all {
 			if m.proc != nil {
-				_ = m.proc.Kill() // most have ended
+				_ = m.proc.Kill() // most have already exited
 				_ = m.proc.Wait(context.Background())
 			}
 		}
@@ -162,7 +162,7 @@ func newMachines(t *testing.T, rng *rand.Rand) *machines {
 	return ms
 }
 
-// start starts nodes and returns when they are open. The power of some goes while they open.
+// start starts nodes and waits until they are open. Some lose power while opening.
 func (ms *machines) start(of ...*machine) {
 	ms.t.Helper()
 	failed := make(chan error, len(of))
@@ -209,21 +209,21 @@ func (ms *machines) open(m *machine, isCut bool) error {
 	}
 }
 
-// lose takes the power from a machine.
+// lose cuts a machine's power.
 func (ms *machines) lose(ctx context.Context, m *machine) error {
 	ms.losses.Add(1)
 	return m.disk.Lose(ctx, m.proc, []int{0, 0, 50, 100}[m.rng.IntN(4)])
 }
 
-// cut takes the power from machines while clients use them, each after some changes of its disk, and
-// starts them again.
+// cut cuts the power of machines under load, each after a random number of disk changes, and
+// restarts them.
 func (ms *machines) cut(of ...*machine) {
 	ms.t.Helper()
 	var off []<-chan struct{}
 	for _, m := range of {
 		off = append(off, m.disk.CutAfter(m.rng.IntN(200)))
 	}
-	// A node without the others may have nothing more to change.
+	// A node that has lost its peers may stop writing.
 	idle, cancel := context.WithTimeout(ms.t.Context(), time.Second)
 	defer cancel()
 	for _, c := range off {
@@ -238,7 +238,7 @@ func (ms *machines) cut(of ...*machine) {
 	ms.start(of...)
 }
 
-// ask asks a node, see answer.
+// ask sends a query to a node; see answer.
 func (ms *machines) ask(ctx context.Context, m *machine, question string) []string {
 	ms.t.Helper()
 	require.NoError(ms.t, m.proc.Say("%s", question))
@@ -247,7 +247,7 @@ func (ms *machines) ask(ctx context.Context, m *machine, question string) []stri
 	return strings.Fields(answer)
 }
 
-// shards waits until each shard has all its replicas, and returns their numbers but the metadata's.
+// shards waits until every shard is fully replicated and returns the data shard IDs.
 func (ms *machines) shards() []string {
 	ms.t.Helper()
 	ctx, cancel := context.WithTimeout(ms.t.Context(), settleWithin)
@@ -260,12 +260,13 @@ func (ms *machines) shards() []string {
 		select {
 		case <-ctx.Done():
 			ms.t.Fatalf("invariant 19: not all shards have all their replicas after %v: %v", settleWithin, answer)
-		case <-time.After(20 * time.Millisecond): // until they have
+		case <-time.After(20 * time.Millisecond): // poll
 		}
 	}
 }
 
-// compare waits until the replicas of each shard are equally far, and takes note of what they hold.
+// compare waits until the replicas of each shard have the same applied index, and records their
+// hashes in h.
 func (ms *machines) compare(h *history.History) {
 	all := ms.shards()
 	ctx, cancel := context.WithTimeout(ms.t.Context(), settleWithin)
@@ -289,8 +290,8 @@ func (ms *machines) compare(h *history.History) {
 			}
 			select {
 			case <-ctx.Done():
-				ms.t.Fatalf("invariant 19: the replicas of shard %s are not equally far after %v: %v", shard, settleWithin, answers)
-			case <-time.After(20 * time.Millisecond): // until they are
+				ms.t.Fatalf("invariant 19: the replicas of shard %s have different applied indexes after %v: %v", shard, settleWithin, answers)
+			case <-time.After(20 * time.Millisecond): // poll
 			}
 		}
 	}

@@ -11,8 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestModel does the same on a Disk and on a file system of the machine. They hold the same after each piece,
-// also when the power goes after all was synced, whatever came later, or when it takes nothing.
+// TestModel applies the same random operations to a Disk and to a real file system, and compares
+// them after each round. They must also match after a power loss that discards all changes since a
+// full sync, and after one that discards nothing.
 func TestModel(t *testing.T) {
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -39,7 +40,7 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// alter does n things, each to all roots, where it has the same outcome.
+// alter applies n random operations to every root. Each must have the same outcome on all roots.
 func alter(t *testing.T, rng *rand.Rand, n int, roots ...string) {
 	t.Helper()
 	path := func() string { return []string{"/a", "/b", "/c", "/d/a", "/d/b", "/e/a", "/d", "/e"}[rng.IntN(8)] }

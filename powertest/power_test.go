@@ -24,24 +24,24 @@ import (
 )
 
 var (
-	powerSeeds    = flag.Int("leat.power-seeds", 1, "runs of TestPower, each with the next seed")
-	powerSeed     = flag.Uint64("leat.power-seed", 0, "seed of the first run of TestPower; 0 takes a new one")
-	powerDuration = flag.Duration("leat.power-duration", 6*time.Second, "for how long a run of TestPower takes the power from machines")
-	powerHistory  = flag.String("leat.power-history", "", "a file for the calls of a run of TestPower that fails")
+	powerSeeds    = flag.Int("leat.power-seeds", 1, "number of TestPower runs, with consecutive seeds")
+	powerSeed     = flag.Uint64("leat.power-seed", 0, "seed of the first TestPower run; 0 picks a random seed")
+	powerDuration = flag.Duration("leat.power-duration", 6*time.Second, "how long each TestPower run injects power losses")
+	powerHistory  = flag.String("leat.power-history", "", "file to which a failed TestPower run writes its history")
 )
 
 const (
-	// nodes is how many a cluster has.
+	// nodes is the cluster size.
 	nodes = 3
-	// shards is how many topics share.
+	// shards is the number of shards shared by the topics.
 	shards = 3
-	// settleWithin is how soon all can be read after the last power loss, and each shard has its
-	// replicas. It is long because machines that run tests are slow.
+	// settleWithin is the timeout, after the last power loss, for all data to be readable and all
+	// shards to be fully replicated. It allows for slow test machines.
 	settleWithin = 3 * time.Minute
 )
 
-// TestPower takes the power from the machine of a Log and from those of a cluster that it becomes, again and
-// again while clients use them, and sees that nothing is lost of what these were told.
+// TestPower repeatedly cuts the power under client load, first to a standalone Log and then to the
+// cluster that it becomes. It checks that nothing acknowledged is lost.
 func TestPower(t *testing.T) {
 	testenv.SoakOnly(t, "uses the real clock and new seeds")
 	seed := cmp.Or(*powerSeed, rand.Uint64()>>1)
@@ -84,7 +84,7 @@ func runPower(t *testing.T, seed uint64) {
 		}
 	}
 	lose(*powerDuration/3, ms.all[:1])
-	// The Log becomes a node, and its power goes then, too.
+	// Convert the Log to a cluster node, with power losses during the conversion too.
 	ms.raft = addrtest.FreeN(t, nodes)
 	require.NoError(t, ms.lose(ctx, ms.all[0]))
 	ms.start(ms.all...)
@@ -113,7 +113,7 @@ func runPower(t *testing.T, seed uint64) {
 	}
 }
 
-// read reads all that was committed, once no transaction is open.
+// read waits for open transactions to end and reads all committed records.
 func read(t *testing.T, c *clients, h *history.History) {
 	ctx, cancel := context.WithTimeout(t.Context(), settleWithin)
 	defer cancel()
@@ -138,7 +138,7 @@ func read(t *testing.T, c *clients, h *history.History) {
 		fetches.EachRecord(func(r *kgo.Record) {
 			replica := all[history.Partition{Topic: r.Topic, Number: r.Partition}]
 			if !r.Attrs.IsControl() {
-				replica.End = max(replica.End, r.Offset+1) // of one that was on its way
+				replica.End = max(replica.End, r.Offset+1) // the record may have been in flight when the end offsets were listed
 				replica.Records = append(replica.Records, history.Record{Offset: r.Offset, Value: string(r.Value)})
 			}
 			if r.Offset == ends[r.Topic][r.Partition].Offset-1 {

@@ -11,7 +11,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// cached is how long the kernel may take an answer for true: for ever, as nobody else changes anything.
+// cached is the timeout of the kernel's entry and attribute caches. It is effectively infinite,
+// because all changes go through the kernel.
 const cached = 24 * time.Hour
 
 var _ fuse.RawFileSystem = (*life)(nil)
@@ -26,7 +27,7 @@ func (f *inode) attributes(out *fuse.Attr) {
 	out.SetTimes(&f.modified, &f.modified, &f.modified)
 }
 
-// tell tells the kernel of an inode, which it will forget.
+// tell fills in an entry response and increments the inode's lookup count, which Forget decrements.
 func (l *life) tell(f *inode, out *fuse.EntryOut) {
 	l.inodes[f.id] = f
 	l.known[f.id]++
@@ -88,7 +89,7 @@ func (l *life) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut)
 	return fuse.OK
 }
 
-// make gives a name to a new inode.
+// make links a new inode into a directory.
 func (l *life) make(dir uint64, name string, f *inode, out *fuse.EntryOut) fuse.Status {
 	d := l.inodes[dir]
 	if d.names[name] != nil {
@@ -208,7 +209,7 @@ func (l *life) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, 
 	return uint32(len(data)), fuse.OK
 }
 
-// Fallocate is asked for room behind the end of a file, which there is.
+// Fallocate accepts preallocation with FALLOC_FL_KEEP_SIZE as a no-op.
 func (l *life) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 	const keepSize = 1
 	if in.Mode != keepSize {
@@ -230,7 +231,7 @@ func (l *life) FsyncDir(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	return l.Fsync(cancel, in)
 }
 
-// Flush is told that a file is closed: nothing is synced by that.
+// Flush is called when a file is closed. It syncs nothing.
 func (l *life) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse.OK }
 
 func (l *life) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
@@ -268,7 +269,7 @@ func (l *life) ReleaseDir(in *fuse.ReleaseIn) {
 	delete(l.lists, in.Fh)
 }
 
-// StatFs tells of room for all that a test writes.
+// StatFs reports enough free space for any test.
 func (l *life) StatFs(_ <-chan struct{}, _ *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
 	const blocks = 100 << 30 / blockBytes
 	*out = fuse.StatfsOut{Blocks: blocks, Bfree: blocks, Bavail: blocks, Files: blocks, Ffree: blocks, Bsize: blockBytes, Frsize: blockBytes, NameLen: 255}
