@@ -59,22 +59,21 @@ func load(t testing.TB) file {
 	return f
 }
 
-// metricName matches what an expression, without its strings and labels, says of
-// metrics.
+// metricName matches the metric names in a PromQL expression.
 var metricName = regexp.MustCompile(`\b(?:leat|go|process)_[a-z0-9_]+\b`)
 
-// names returns the metrics of an expression.
+// names returns the metric names in an expression.
 func names(expr string) []string {
 	found := metricName.FindAllString(expr, -1)
 	slices.Sort(found)
 	return slices.Compact(found)
 }
 
-// runtimeMetrics are those of the Go and process collectors that the dashboard has.
+// runtimeMetrics are the Go and process collector metrics that the dashboard uses.
 var runtimeMetrics = []string{"go_goroutines", "process_cpu_seconds_total", "process_open_fds", "process_resident_memory_bytes"}
 
-// documented returns what docs/metrics.md lists, as a scrape names it. leatprom checks
-// the list against what it exports.
+// documented returns the metrics listed in docs/metrics.md, under their scraped names. The tests of
+// leatprom check that list against the exported metrics.
 func documented(t testing.TB) []string {
 	t.Helper()
 	b, err := os.ReadFile("../metrics.md")
@@ -91,7 +90,7 @@ func documented(t testing.TB) []string {
 	return all
 }
 
-// alerts returns the expressions that README.md has to be woken by.
+// alerts returns the alert expressions in README.md.
 func alerts(t testing.TB) []string {
 	t.Helper()
 	b, err := os.ReadFile("README.md")
@@ -104,32 +103,32 @@ func alerts(t testing.TB) []string {
 	return all
 }
 
-// TestNames wants every metric of every query to be one that leatprom exports, and no
-// query without one.
+// TestNames checks that every query uses at least one metric, and only metrics that leatprom
+// exports.
 func TestNames(t *testing.T) {
 	known, f := documented(t), load(t)
 	for _, p := range f.Panels {
 		for _, q := range p.Targets {
 			require.NotEmpty(t, names(q.Expr), "panel %q", p.Title)
 			for _, n := range names(q.Expr) {
-				require.True(t, slices.Contains(known, n), "panel %q: nobody exports %s", p.Title, n)
+				require.True(t, slices.Contains(known, n), "panel %q: unknown metric %s", p.Title, n)
 			}
 		}
 	}
 	for _, v := range f.Templating.List {
 		for _, n := range names(v.Definition) {
-			require.True(t, slices.Contains(known, n), "variable %q: nobody exports %s", v.Name, n)
+			require.True(t, slices.Contains(known, n), "variable %q: unknown metric %s", v.Name, n)
 		}
 	}
 	for _, alert := range alerts(t) {
 		require.NotEmpty(t, names(alert))
 		for _, n := range names(alert) {
-			require.True(t, slices.Contains(known, n), "README.md: nobody exports %s", n)
+			require.True(t, slices.Contains(known, n), "README.md: unknown metric %s", n)
 		}
 	}
 }
 
-// TestLayout wants panels that say what they show and do not cover each other.
+// TestLayout checks that panels have descriptions and do not overlap.
 func TestLayout(t *testing.T) {
 	f := load(t)
 	ids, occupied := make(map[int]bool), make(map[[2]int]string)
@@ -154,7 +153,7 @@ func TestLayout(t *testing.T) {
 			require.Empty(t, p.Targets)
 			continue
 		}
-		require.True(t, strings.HasSuffix(p.Description, "."), "panel %q says in a sentence what it shows", p.Title)
+		require.True(t, strings.HasSuffix(p.Description, "."), "the description of panel %q must end with a period", p.Title)
 		require.NotEmpty(t, p.FieldConfig.Defaults.Unit, p.Title)
 		require.NotEmpty(t, p.Targets, p.Title)
 		require.Equal(t, source{"prometheus", "${datasource}"}, p.Datasource, p.Title)

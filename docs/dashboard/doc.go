@@ -1,4 +1,4 @@
-// Package dashboard checks leat.json, a dashboard for Grafana over the metrics of
-// leatprom: its queries name metrics that there are, and give data in a real Prometheus
-// that scrapes nodes under load. It has no code but its tests.
+// Package dashboard tests leat.json, a Grafana dashboard for the metrics of leatprom. Its queries
+// must use existing metrics and return data from a real Prometheus that scrapes nodes under load.
+// The package contains only tests.
 package dashboard

@@ -27,8 +27,8 @@ import (
 	"github.com/leatlog/leat/leatprom"
 )
 
-// startNodes starts what Prometheus scrapes, with load that goes on until the test
-// ends, and returns the addresses by job.
+// startNodes starts the scrape targets, keeps them under load until the test ends, and returns
+// their addresses by job.
 func startNodes(t *testing.T) map[string][]string {
 	t.Helper()
 	return map[string][]string{
@@ -38,8 +38,8 @@ func startNodes(t *testing.T) map[string][]string {
 	}
 }
 
-// begin runs fn again and again until the test ends, with pauses, so that the nodes have time
-// to be scraped. An error of it fails the test.
+// runRepeatedly calls fn until the test ends, pausing between calls so that the nodes have time to
+// serve scrapes. An error from fn fails the test.
 func begin(t *testing.T, fn func(ctx context.Context) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -61,7 +61,7 @@ func begin(t *testing.T, fn func(ctx context.Context) error) {
 	})
 }
 
-// startServe starts `leat serve --metrics` with Kafka's clients at work.
+// startServe starts `leat serve --metrics` with active Kafka clients.
 func startServe(t *testing.T) (metrics string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -81,7 +81,7 @@ func startServe(t *testing.T) (metrics string) {
 	newClient := func(opts ...kgo.Opt) (*kgo.Client, error) {
 		return kgo.NewClient(append(opts, kgo.SeedBrokers(ready.Listen), kgo.AllowAutoTopicCreation())...)
 	}
-	begin(t, func(ctx context.Context) error { // connections that come and go, and a request that is refused
+	begin(t, func(ctx context.Context) error { // connection churn and a rejected request
 		c, err := newClient()
 		if err != nil {
 			return err
@@ -93,7 +93,7 @@ func startServe(t *testing.T) (metrics string) {
 			}
 		}
 		if err := c.ProduceSync(ctx, &kgo.Record{Topic: "not a name", Value: []byte("v")}).FirstErr(); !errors.Is(err, kerr.InvalidTopicException) && ctx.Err() == nil {
-			return fmt.Errorf("a topic of a bad name: %w", err)
+			return fmt.Errorf("produce to an invalid topic name: %w", err)
 		}
 		return nil
 	})
@@ -106,8 +106,8 @@ func startServe(t *testing.T) (metrics string) {
 	return u.Host
 }
 
-// ignoreRetried is for what the client tells and gets over by itself, as when a consumer is
-// quicker than the first producer.
+// ignoreRetried drops errors that the client retries by itself, as when a consumer starts before
+// the first producer.
 func ignoreRetried(err error) error {
 	if kerr.IsRetriable(err) {
 		return nil
@@ -115,11 +115,11 @@ func ignoreRetried(err error) error {
 	return err
 }
 
-// startProgram opens a Log in this process, as a program that embeds one does, and uses
-// it: producers, consumers, a group, retention and compaction.
+// startProgram opens an embedded Log and exercises producers, consumers, a group, retention and
+// compaction.
 func startProgram(t *testing.T) (metrics string) {
 	t.Helper()
-	// Little memory makes it write files, and read them.
+	// Small memory limits force flushes and disk reads.
 	log, err := leat.Open(t.Context(), leat.Config{Dir: t.TempDir(), AutoCreateTopics: true, MemTableBytes: 1 << 20, TailCacheBytes: 1 << 18})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, log.Close()) })
@@ -158,7 +158,7 @@ func startProgram(t *testing.T) (metrics string) {
 		g.Mark(records...)
 		return err
 	})
-	begin(t, func(ctx context.Context) error { // reads it all from the files, again and again
+	begin(t, func(ctx context.Context) error { // repeatedly reads the topic from disk
 		c, err := log.NewConsumer(leat.Assign("state"), leat.StartAt(leat.Earliest))
 		if err != nil {
 			return err
@@ -174,7 +174,7 @@ func startProgram(t *testing.T) (metrics string) {
 	return metrics
 }
 
-// serveMetrics exports a Log as leat serve does.
+// serveMetrics exports a Log's metrics as leat serve does.
 func serveMetrics(t *testing.T, log *leat.Log) (addr string) {
 	t.Helper()
 	registry := client.NewRegistry()
@@ -187,8 +187,8 @@ func serveMetrics(t *testing.T, log *leat.Log) (addr string) {
 	return u.Host
 }
 
-// startCluster opens three nodes of a cluster, with a producer on one and a member of a
-// group on another.
+// startCluster opens a three-node cluster, with a producer on one node and a group member on
+// another.
 func startCluster(t *testing.T) (metrics []string) {
 	t.Helper()
 	seeds := make(map[uint64]string)
@@ -227,7 +227,7 @@ func startCluster(t *testing.T) (metrics []string) {
 	})
 	g, err := logs[1].JoinGroup(t.Context(), "readers", []string{"replicated"}, leat.WithAutoCommit(time.Second))
 	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, g.Close()) }) // while there is a coordinator
+	t.Cleanup(func() { require.NoError(t, g.Close()) }) // while the coordinator is still running
 	begin(t, func(ctx context.Context) error {
 		records, err := g.Poll(ctx, 1000)
 		g.Mark(records...)

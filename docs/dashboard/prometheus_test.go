@@ -24,18 +24,18 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// prometheusProgram returns where Prometheus is.
+// prometheusProgram returns the path of the Prometheus binary.
 func prometheusProgram(t *testing.T) string {
 	t.Helper()
 	path, err := exec.LookPath("prometheus")
 	if err != nil {
-		t.Fatalf("the test needs Prometheus, as in Debian's package prometheus: %v", err)
+		t.Fatalf("this test needs Prometheus (Debian package prometheus): %v", err)
 	}
 	return path
 }
 
-// scrapeInterval is short, so that rates come soon; the window of the rates is what
-// Grafana's $__rate_interval would be at the least.
+// scrapeInterval is short so that rates are available quickly. rateInterval is the minimum value of
+// Grafana's $__rate_interval.
 const (
 	scrapeInterval = time.Second
 	rateInterval   = 4 * scrapeInterval
@@ -58,7 +58,7 @@ func startPrometheus(t *testing.T, program string, targets map[string][]string) 
 	}
 	file := filepath.Join(dir, "prometheus.yml")
 	require.NoError(t, os.WriteFile(file, []byte(config.String()), 0o600))
-	// Prometheus does not tell what port it was given for 0, so it gets one that was free.
+	// Prometheus does not report the port it binds for port 0, so pick a free one.
 	addr := addrtest.Free(t)
 	startProcess(t, exec.Command(program, "--config.file="+file, "--storage.tsdb.path="+filepath.Join(dir, "data"),
 		"--web.listen-address="+addr, "--log.level=warn"))
@@ -76,7 +76,7 @@ func startPrometheus(t *testing.T, program string, targets map[string][]string) 
 	return p
 }
 
-// ask calls Prometheus' API and decodes what it answers.
+// get calls the Prometheus API and decodes the response into data.
 func (p *prometheus) ask(ctx context.Context, path string, form url.Values, data any) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.url+path+"?"+form.Encode(), nil)
 	if err != nil {
@@ -103,13 +103,13 @@ func (p *prometheus) ask(ctx context.Context, path string, form url.Values, data
 	return json.Unmarshal(answer.Data, data)
 }
 
-// sample is an element of the answer to a query.
+// sample is an element of a query result.
 type sample struct {
 	Metric map[string]string
 	Value  [2]any // time, value
 }
 
-// query evaluates an expression now, and returns the samples that are numbers.
+// query evaluates an instant query and returns the finite samples.
 func (p *prometheus) query(ctx context.Context, expr string) ([]sample, error) {
 	var data struct {
 		ResultType string
@@ -135,7 +135,7 @@ func (p *prometheus) query(ctx context.Context, expr string) ([]sample, error) {
 	return numbers, nil
 }
 
-// fill puts values in the place of the dashboard's variables, as Grafana does.
+// fill substitutes values for the dashboard's variables, as Grafana does.
 func fill(expr string, f *file) string {
 	expr = strings.ReplaceAll(expr, "$__rate_interval", rateInterval.String())
 	for _, v := range f.Templating.List {
@@ -146,7 +146,7 @@ func fill(expr string, f *file) string {
 	return expr
 }
 
-// labelValues is what a variable of the dashboard asks for.
+// labelValues parses a variable's label_values query.
 func labelValues(definition string) (selector, label string, ok bool) {
 	inner, ok := strings.CutPrefix(strings.TrimSuffix(definition, ")"), "label_values(")
 	at := strings.LastIndex(inner, ",")
@@ -156,14 +156,14 @@ func labelValues(definition string) (selector, label string, ok bool) {
 	return strings.TrimSpace(inner[:at]), strings.TrimSpace(inner[at+1:]), true
 }
 
-// TestPrometheus lets a real Prometheus scrape nodes under load, and evaluates every
-// query of the dashboard: each gives data.
+// TestPrometheus has a real Prometheus scrape nodes under load, and checks that every dashboard
+// query returns data.
 func TestPrometheus(t *testing.T) {
 	testenv.SoakOnly(t, "takes minutes")
 	program := prometheusProgram(t)
 	f := load(t)
 	p := startPrometheus(t, program, startNodes(t))
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // of which a busy machine takes two
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // a busy machine needs two minutes
 	defer cancel()
 
 	type query struct{ what, expr string }
@@ -175,9 +175,9 @@ func TestPrometheus(t *testing.T) {
 	}
 	for _, alert := range alerts(t) {
 		_, err := p.query(ctx, alert)
-		require.NoError(t, err, alert) // that it has no data is good
+		require.NoError(t, err, alert) // an empty result is fine
 	}
-	// Rates need two scrapes, and histograms what happened between them.
+	// Rates need two scrapes, and histograms need observations between them.
 	for len(open) > 0 {
 		var empty []query
 		for _, q := range open {
@@ -214,7 +214,7 @@ func TestPrometheus(t *testing.T) {
 		require.NoError(t, p.ask(ctx, "/api/v1/label/"+label+"/values", url.Values{"match[]": {fill(selector, &f)}}, &values))
 		require.NotEmpty(t, values, v.Definition)
 	}
-	// One scrape may be late on a busy machine, and the next one is not.
+	// Retry, because a single scrape may time out on a busy machine.
 	for {
 		var targets struct {
 			ActiveTargets []struct{ ScrapeURL, LastError string }
@@ -237,10 +237,10 @@ func TestPrometheus(t *testing.T) {
 	}
 }
 
-// startProcess starts a command that is ended with the test.
+// startProcess starts a command and terminates it when the test ends.
 func startProcess(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
-	var output strings.Builder // read when it has ended
+	var output strings.Builder // read only after the process has exited
 	if cmd.Stderr == nil {
 		cmd.Stderr = &output
 	}
@@ -254,7 +254,7 @@ func startProcess(t *testing.T, cmd *exec.Cmd) {
 		case err = <-ended:
 		case <-time.After(20 * time.Second):
 			_ = cmd.Process.Kill()
-			err = errors.Join(errors.New("it did not end after SIGTERM"), <-ended)
+			err = errors.Join(errors.New("process did not exit after SIGTERM"), <-ended)
 		}
 		if err != nil || t.Failed() {
 			t.Logf("%s: %v\n%s", cmd.Path, err, output.String())
