@@ -13,7 +13,7 @@ func (c *client) Admin(ctx context.Context, topic, group string) (calls []string
 			calls = append(calls, step.call)
 			got, err := step.run(ctx, a, topic, group)
 			if err != nil {
-				return fmt.Errorf("%s: %w (answer %+v)", step.call, err, got)
+				return fmt.Errorf("%s: %w (response %+v)", step.call, err, got)
 			}
 		}
 		return nil
@@ -21,15 +21,15 @@ func (c *client) Admin(ctx context.Context, topic, group string) (calls []string
 	return calls, err
 }
 
-// want makes an unexpected answer an error.
+// want returns err, or an error if the response check ok failed.
 func want(ok bool, err error) error {
 	if err == nil && !ok {
-		return fmt.Errorf("unexpected answer")
+		return fmt.Errorf("unexpected response")
 	}
 	return err
 }
 
-// adminSteps are in the order in which they are called.
+// adminSteps lists the admin calls in the order in which they run.
 var adminSteps = []struct {
 	call string
 	run  func(ctx context.Context, a *kadm.Client, topic, group string) (answer any, err error)

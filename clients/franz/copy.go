@@ -37,7 +37,7 @@ func (c *client) Copy(ctx context.Context, group, from, to string, end func() bo
 		if err := session.ProduceSync(ctx, copies...).FirstErr(); err != nil {
 			return err
 		}
-		// Without a commit it goes back to where the last one was.
+		// After an abort, the session rewinds to the last committed offsets.
 		if _, err := session.End(ctx, kgo.TransactionEndTry(end())); err != nil {
 			return err
 		}

@@ -1,4 +1,4 @@
-// The program of github.com/twmb/franz-go.
+// Command franz runs the client scenarios with github.com/twmb/franz-go.
 package main
 
 import (
@@ -32,7 +32,7 @@ func (c *client) open(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(opts, c.where()...)...)
 }
 
-// where are the brokers, and how to log in.
+// where returns the broker and authentication options.
 func (c *client) where() []kgo.Opt {
 	opts := []kgo.Opt{kgo.SeedBrokers(c.env.Brokers()...)}
 	if l := c.env.Login; l != nil {
@@ -130,7 +130,7 @@ func (c *client) Produce(ctx context.Context, topic string, pc scenario.ProduceC
 type producer struct{ cl *kgo.Client }
 
 func (c *client) NewProducer(context.Context) (scenario.Producer, error) {
-	// No RecordDeliveryTimeout: it counts from the time stamp of the record.
+	// No RecordDeliveryTimeout: it counts from the record's timestamp.
 	cl, err := c.open(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
 	return producer{cl}, err
 }

@@ -20,7 +20,7 @@ type member struct {
 	topic   string
 	records chan scenario.Record
 	cancel  context.CancelFunc
-	done    chan error // of run
+	done    chan error // receives the result of run
 
 	mu         sync.Mutex
 	partitions map[int32]struct{}
@@ -89,8 +89,8 @@ func (c *client) Follow(ctx context.Context, protocol scenario.Protocol, group, 
 	}
 }
 
-// failure is the error of fetches, but for one of the group: the client joins again, which does not
-// help who has no right to it.
+// failure returns the error of fetches. It ignores group session errors, after which the client
+// rejoins, except for authorization failures, which rejoining cannot fix.
 func failure(fetches kgo.Fetches) error {
 	err := fetches.Err()
 	var session *kgo.ErrGroupSession
@@ -103,7 +103,7 @@ func failure(fetches kgo.Fetches) error {
 
 func (m *member) run(ctx context.Context) error {
 	defer close(m.records)
-	defer m.cl.Close() // leaves
+	defer m.cl.Close() // leaves the group
 	for {
 		fetches := m.cl.PollFetches(ctx)
 		if ctx.Err() != nil {

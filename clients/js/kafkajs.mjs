@@ -1,4 +1,4 @@
-// The program of kafkajs.
+// Runs the client scenarios with kafkajs.
 
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 
@@ -47,7 +47,7 @@ class GroupMember extends Member {
   leave () { return this.consumer.disconnect() }
 }
 
-/** What a client needs to log in, if it has to. */
+/** Returns the TLS and SASL options, if authentication is required. */
 function security () {
   if (!login) return {}
   const { mechanism, user: username, password, token, ca } = login
@@ -161,7 +161,7 @@ class Client {
     const consumer = this.kafka.consumer({ groupId, sessionTimeout: 6000, heartbeatInterval: 300, maxWaitTimeInMs: 200, readUncommitted: false })
     const copySome = async (partition, some) => {
       const offset = String(BigInt(some.at(-1).offset) + 1n)
-      for (let committed = false; !committed;) { // what is aborted is done again
+      for (let committed = false; !committed;) { // retry aborted transactions
         const transaction = await producer.transaction()
         await transaction.send({ topic: to, acks: -1, messages: some.map(({ key, value }) => ({ partition, key, value })) })
         await transaction.sendOffsets({ consumerGroupId: groupId, topics: [{ topic: from, partitions: [{ partition, offset }] }] })
@@ -193,7 +193,7 @@ class Client {
   isUnknownTopic (e) { return e.type === 'UNKNOWN_TOPIC_OR_PARTITION' }
   isTooLarge (e) { return e.type === 'MESSAGE_TOO_LARGE' }
   isTopicDenied (e) { return [e.type, e.cause?.type].includes('TOPIC_AUTHORIZATION_FAILED') }
-  isGroupDenied (e) { return e.name === 'KafkaJSGroupCoordinatorNotFound' } // it says no more of why
+  isGroupDenied (e) { return e.name === 'KafkaJSGroupCoordinatorNotFound' } // kafkajs does not report the cause
   isLoginFailed (e) { return e.name === 'KafkaJSSASLAuthenticationError' }
 
   adminSteps (topic, group) {

@@ -1,4 +1,4 @@
-// The program of @platformatic/kafka.
+// Runs the client scenarios with @platformatic/kafka.
 
 import * as kafka from '@platformatic/kafka'
 
@@ -19,7 +19,7 @@ function toRecord (m) {
   }
 }
 
-/** Every code of Kafka in an error and what is below it. */
+/** Returns all Kafka error codes in an error and its nested errors. */
 function codes (e) {
   if (!e) return []
   return [e.apiId, ...(e.errors ?? []).flatMap(codes), ...codes(e.cause)]
@@ -34,7 +34,7 @@ class GroupMember extends Member {
     consumer.on('error', e => { this.error = e })
     consumer.on('consumer:group:join', update)
     consumer.on('consumer:group:rebalance', () => { this.partitions = [] })
-    this.timer = setInterval(update, 20) // KIP-848's changes
+    this.timer = setInterval(update, 20) // poll for KIP-848 assignment changes
   }
 
   assigned () {
@@ -51,7 +51,7 @@ class GroupMember extends Member {
   }
 }
 
-/** What a client needs to log in, if it has to. */
+/** Returns the TLS and SASL options, if authentication is required. */
 function security () {
   if (!login) return {}
   const { mechanism, user: username, password, token, ca } = login
@@ -131,8 +131,8 @@ class Client {
     if (protocol === 'classic') Object.assign(options, { sessionTimeout: 10_000, rebalanceTimeout: 10_000, heartbeatInterval: 300 })
     const consumer = new kafka.Consumer(options)
     const member = new GroupMember(consumer, topic, take)
-    // What was being fetched from another broker during a rebalance is delivered all the
-    // same: of partitions that were taken away, and of others once more afterwards.
+    // Fetches in flight to another broker during a rebalance are still delivered. Their records may belong to
+    // revoked partitions, or be delivered again afterwards.
     const next = new Map()
     const read = async () => {
       const stream = await consumer.consume({ topics: [topic], mode: 'committed', fallbackMode: 'earliest' })
@@ -147,19 +147,19 @@ class Client {
   }
 
   async copy (groupId, from, to, end) {
-    // By default it says that it was producer 0 before, which is refused unless it was.
+    // By default the library claims producer ID 0, which is rejected unless that was its previous ID.
     const producer = new kafka.Producer({ ...this.base, idempotent: true, transactionalId: groupId, producerId: -1n, producerEpoch: -1 })
     const consumer = new kafka.Consumer({ ...this.base, groupId, maxWaitTime: 200, autocommit: false, sessionTimeout: 6000, rebalanceTimeout: 6000, heartbeatInterval: 300, isolationLevel: 1 })
     try {
-      // This aborts what a former one has left open, before offsets are asked for.
+      // Abort any transaction left open by a previous producer before fetching offsets.
       const none = await producer.beginTransaction()
       await none.cancel()
       const stream = await consumer.consume({ topics: [from], mode: 'committed', fallbackMode: 'earliest' })
       let some = []
       for await (const m of stream) {
         some.push(m)
-        if (some.length < 100) continue // of which there is a whole number, also after a transaction
-        for (let committed = false; !committed;) { // what is aborted is done again
+        if (some.length < 100) continue // the remaining records are always a multiple of 100
+        for (let committed = false; !committed;) { // retry aborted transactions
           const transaction = await producer.beginTransaction()
           await transaction.send({ messages: some.map(({ partition, key, value }) => ({ topic: to, partition, key, value })), acks: -1 })
           await transaction.addConsumer(consumer)
@@ -215,7 +215,7 @@ class Client {
   close () { return this.admin.close() }
 }
 
-// The broker hangs up after a login that failed. Where that comes as an error, nobody listens for it.
+// The broker disconnects after failed authentication. The library may raise that as an unhandled error.
 process.on('uncaughtException', e => {
   if (!login || e.code !== 'PLT_KFK_NETWORK') throw e
   console.log(`connection: ${e.message}`)

@@ -1,5 +1,5 @@
-// The scenarios of the JavaScript clients; package scenario has the same in Go, and says
-// how they are reported.
+// Scenarios for the JavaScript clients. They mirror the Go package scenario, which describes the report
+// format.
 
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -17,7 +17,7 @@ export const env = {
   group: process.env.FAILOVER_GROUP
 }
 
-/** How clients that are made from now on log in; null where nobody does. */
+/** Credentials for new clients; null without authentication. */
 export let login = process.env.LOGIN_CA
   ? {
       mechanism: 'SCRAM-SHA-512',
@@ -28,14 +28,14 @@ export let login = process.env.LOGIN_CA
     }
   : null
 
-/** The version of a package. */
+/** Returns the installed version of a package. */
 export function installed (name) {
   return JSON.parse(readFileSync(new URL(`node_modules/${name}/package.json`, import.meta.url))).version
 }
 
 const scenarioMax = 90_000 // milliseconds
 
-/** The library does not have this. */
+/** The library lacks the feature. */
 export class NotApplicable extends Error {}
 
 /** Record i of the series that every client produces. */
@@ -70,7 +70,7 @@ function same (got, want) {
   got.forEach((g, i) => expect(g, want[i], 'record'))
 }
 
-/** Awaits fn, which has to fail with an error that check knows. */
+/** Awaits fn, which must fail with an error that check accepts. */
 async function fails (check, fn) {
   try {
     await fn()
@@ -89,7 +89,7 @@ async function waitFor (cond, what) {
   }
 }
 
-/** What a member of a group has and reads; a client gives each record to take, and awaits that before the next. */
+/** A group member's assignment and records. The client passes each record to take and awaits it before the next. */
 export class Member {
   partitions = []
   records = []
@@ -224,7 +224,7 @@ async function tooLarge (c, topic) {
   same(await c.read(topic, 0, 1), [{ ...small, offset: 0 }])
 }
 
-/** Calls fn with another client, which logs in otherwise. */
+/** Calls fn with a new client that uses different credentials. */
 async function loggedIn (c, otherwise, fn) {
   const usual = login
   login = { ...login, ...otherwise }
@@ -238,7 +238,7 @@ async function loggedIn (c, otherwise, fn) {
   }
 }
 
-/** Produces and consumes as who has logged in by a mechanism. */
+/** Authenticates with a SASL mechanism, then produces and consumes. */
 function logIn (c, topic, mechanism) {
   return loggedIn(c, { mechanism }, async c => {
     await c.produce(topic, samples(0, 0, 5), {})
@@ -262,12 +262,12 @@ async function noGroup (c) {
 }
 
 /**
- * Copies a topic in transactions. The driver kills the program amid one, starts it again, and checks
- * what is copied.
+ * Copies a topic in transactions. The driver kills the program during a transaction, restarts it, and
+ * verifies the copy.
  */
 async function transactions (c, topic) {
   let ended = 0
-  // Whether to commit a transaction, which is about to end.
+  // Returns whether to commit the current transaction.
   const end = async () => {
     if (++ended === 5) {
       console.log(`@ progress ${ended}`)
@@ -275,13 +275,13 @@ async function transactions (c, topic) {
     }
     return ended % 3 !== 0
   }
-  for (;;) { // until the driver ends it: a library that gives up when a node is gone begins anew
+  for (;;) { // until the driver kills the program; restart if the library gives up after a node failure
     await c.copy(topic, topic, `${topic}-out`, end).catch(e => console.log(`copy: ${describe(e)}`))
   }
 }
 
 async function failover (c, topic) {
-  const begun = text(process.stdin) // ends when all clients have
+  const begun = text(process.stdin) // resolves when all clients have started
   const producer = await c.slowProducer()
   let longest = 0
   for (let i = 0; i < env.records; i++) {
@@ -307,8 +307,8 @@ async function failover (c, topic) {
 }
 
 /**
- * Reads what failover sends as a member of a group. The driver checks what it reads and has committed, and ends the program.
- * A member whose library gives up, which these do soon, leaves, and a new one goes on.
+ * Consumes the failover records as a group member. The driver verifies the reads and commits, and terminates
+ * the program. These libraries give up quickly, so a failed member leaves and a new one takes over.
  */
 async function follow (c, protocol) {
   const take = async function (r) {

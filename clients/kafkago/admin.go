@@ -13,21 +13,21 @@ func (c *client) Admin(ctx context.Context, topic, group string) (calls []string
 		calls = append(calls, step.call)
 		got, err := step.run(ctx, c.api, topic, group)
 		if err != nil {
-			return calls, fmt.Errorf("%s: %w (answer %+v)", step.call, err, got)
+			return calls, fmt.Errorf("%s: %w (response %+v)", step.call, err, got)
 		}
 	}
 	return calls, nil
 }
 
-// want makes an unexpected answer an error.
+// want returns err, or an error if the response check ok fails.
 func want(err error, ok func() bool) error {
 	if err == nil && !ok() {
-		return errors.New("unexpected answer")
+		return errors.New("unexpected response")
 	}
 	return err
 }
 
-// adminSteps are in the order in which they are called.
+// adminSteps lists the admin calls in the order in which they run.
 var adminSteps = []struct {
 	call string
 	run  func(ctx context.Context, a *kafka.Client, topic, group string) (answer any, err error)

@@ -1,4 +1,4 @@
-// The program of github.com/segmentio/kafka-go.
+// Command kafkago runs the client scenarios with github.com/segmentio/kafka-go.
 package main
 
 import (
@@ -18,7 +18,7 @@ import (
 type client struct {
 	env       scenario.Env
 	api       *kafka.Client
-	transport kafka.RoundTripper // both are nil where nobody logs in
+	transport kafka.RoundTripper // transport and dialer are nil without authentication
 	dialer    *kafka.Dialer
 }
 
@@ -84,7 +84,7 @@ func (c *client) Simple(ctx context.Context, topic, value string) (offset int64,
 		}}
 	defer func() { err = errors.Join(err, w.Close()) }()
 	err = w.WriteMessages(ctx, kafka.Message{Value: []byte(value)})
-	for range 10 { // its README's loop: the topic is being made
+	for range 10 { // retry while the topic is being created, as kafka-go's README does
 		if !errors.Is(err, kafka.UnknownTopicOrPartition) && !errors.Is(err, kafka.LeaderNotAvailable) {
 			break
 		}
@@ -131,7 +131,7 @@ func (c *client) Produce(ctx context.Context, topic string, pc scenario.ProduceC
 	return w.WriteMessages(ctx, msgs...)
 }
 
-// producer has one writer per topic.
+// producer uses one writer for all topics.
 type producer struct {
 	c *client
 	w *kafka.Writer

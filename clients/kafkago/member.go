@@ -20,11 +20,11 @@ type member struct {
 	topic   string
 	records chan scenario.Record
 	cancel  context.CancelFunc
-	done    chan error // of run
+	done    chan error // receives the result of run
 
 	mu         sync.Mutex
 	generation *kafka.Generation // nil between generations
-	failed     error             // of a reader
+	failed     error             // errors from partition readers
 }
 
 var _ scenario.Member = (*member)(nil)
@@ -60,16 +60,16 @@ func (c *client) Follow(ctx context.Context, protocol scenario.Protocol, group, 
 			return ctx.Err()
 		}
 		if err != nil {
-			fmt.Println("consumer group:", err) // the reader joins again by itself
+			fmt.Println("consumer group:", err) // the reader rejoins automatically
 			continue
 		}
 		if !f.Read(record(m)) {
 			continue
 		}
-		// It tells of no commits: one that waits for the next generation may come when
-		// another member has the partition.
+		// Do not report commits: one that waits for the next generation may arrive after another
+		// member has taken over the partition.
 		if err := r.CommitMessages(ctx, m); err != nil {
-			fmt.Println("commit:", err) // the next generation reads again what was not committed
+			fmt.Println("commit:", err) // the next generation rereads uncommitted records
 		}
 	}
 }
@@ -87,7 +87,7 @@ func (m *member) run(ctx context.Context) error {
 			return errors.Join(err, m.group.Close())
 		}
 		if err != nil {
-			fmt.Println("consumer group:", err) // Next returns what ended the join, and goes on
+			fmt.Println("consumer group:", err) // Next reports a failed join and keeps trying
 			continue
 		}
 		m.setGeneration(gen)

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# The program of kcat, which stands on librdkafka. kcat makes no topics and sets no time
-# stamps: those topics that need more than one partition or a config are there already,
-# and times are those of sending. Package scenario, in Go, says how results are reported.
+# Runs the client scenarios with kcat, which uses librdkafka. kcat cannot create topics or set timestamps, so
+# the driver creates topics that need several partitions or a config, and timestamps are send times. The Go
+# package scenario describes the report format.
 set -euo pipefail
 
 read_all=(-C -b "$BOOTSTRAP" -e -q)
@@ -19,7 +19,7 @@ na() {
 	exit 0
 }
 
-# until_true waits for what no event tells; the processes of a group write to files.
+# until_true polls until a command succeeds. Group members write their state to files.
 until_true() {
 	local end=$((SECONDS + 60))
 	until "$@"; do
@@ -36,7 +36,7 @@ keyed() {
 	done
 }
 
-# listed prints the same as it has to be read, with offsets and headers.
+# listed prints the expected consumer output for the keyed messages, with offsets and headers.
 listed() {
 	local i=$1 line
 	while IFS= read -r line; do
@@ -44,7 +44,7 @@ listed() {
 	done < <(keyed "$1" "$2")
 }
 
-# round_trip sends messages to a topic and reads them, their time stamps too.
+# round_trip sends messages to a topic, reads them back, and checks their timestamps.
 round_trip() {
 	local t=$1 n=$2 before after got
 	shift 2
@@ -89,7 +89,7 @@ scenario_from_offset() {
 scenario_from_time() {
 	local t=$PREFIX-from-time between
 	numbers "$t" 0 41
-	sleep 0.01 # the next message is of a later millisecond
+	sleep 0.01 # give the next message a later timestamp
 	between=$(date +%s%3N)
 	numbers "$t" 42 59
 	equals "$(kcat "${read_all[@]}" -t "$t" -p 0 -o "s@$between")" "$(seq 42 59)"
@@ -97,10 +97,9 @@ scenario_from_time() {
 
 in_group=(kcat -b "$BOOTSTRAP" -u -X auto.offset.reset=earliest -X session.timeout.ms=10000 -X heartbeat.interval.ms=300)
 
-# member starts a member of a group; it writes what it reads to $1 and what it is
-# assigned to $1.log.
+# member starts a group member, which writes its records to $1 and its assignments to $1.log.
 member() { "${in_group[@]}" -f '%p %o %s\n' -G "$2" "$2" >"$1" 2>"$1.log" & }
-# partitions are those that a member has been told last.
+# partitions prints a member's latest assignment.
 partitions() {
 	grep -E 'rebalanced.*assigned' "$1.log" | tail -n 1 | grep -oE '\[[0-9]+\]' | tr -d '[]' | sort -n | tr '\n' ' '
 }
@@ -120,8 +119,8 @@ scenario_group_classic() {
 	one=$! two=
 	trap 'kill $one $two 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
 	until_true has "$dir/one" "0 1 2 3 "
-	# A partition that is taken away while librdkafka 2.0 asks where it begins is read
-	# from there once more when it comes back, wherever it was committed.
+	# If a partition is revoked while librdkafka 2.0 is looking up its start offset, librdkafka reads from that
+	# offset when the partition is reassigned, regardless of the committed offset.
 	until_true ends "$dir/one" 4
 	member "$dir/two" "$t"
 	two=$!
@@ -136,7 +135,7 @@ scenario_group_classic() {
 		equals "$(grep "^$p " "$file" || true)" "$(for i in {0..9}; do echo "$p $i $i"; done)"
 	done
 	equals "$(cat "$dir/one" "$dir/two" | wc -l)" 40
-	kill "$two" # it commits and leaves
+	kill "$two" # the member commits and leaves
 	wait "$two" || true
 	two=
 	until_true has "$dir/one" "0 1 2 3 "
@@ -183,12 +182,12 @@ scenario_too_large() {
 	equals "$(kcat "${read_all[@]}" -t "$t" -p 0 -o beginning -f '%o %s\n')" "0 small"
 }
 
-# login are the options of who logs in by a mechanism and a password.
+# login prints the options to authenticate with a SASL mechanism and a password.
 login() {
 	echo "-b $BOOTSTRAP -X security.protocol=SASL_SSL -X ssl.ca.location=$LOGIN_CA -X sasl.mechanism=$1 -X sasl.username=$LOGIN_USER -X sasl.password=$2"
 }
 
-# log_in produces and consumes as who has logged in by a mechanism.
+# log_in authenticates with a SASL mechanism, then produces and consumes.
 log_in() {
 	local as
 	read -ra as <<<"$(login "$2" "$LOGIN_PASSWORD")"
@@ -200,7 +199,7 @@ scenario_scram() { log_in "$PREFIX-scram" SCRAM-SHA-512; }
 scenario_plain() { log_in "$PREFIX-plain" PLAIN; }
 scenario_token() { na "kcat makes its tokens itself, without a signature"; }
 
-# denied runs kcat as who has logged in by a password, which has to end with an error that it names so.
+# denied runs kcat with password authentication and expects it to fail with the given error text.
 denied() {
 	local want=$1 as out
 	read -ra as <<<"$(login SCRAM-SHA-512 "$2")"
@@ -218,10 +217,10 @@ scenario_failover() {
 	local t=$PREFIX-failover i pause
 	pause=$(printf '%d.%03d' $((FAILOVER_MS / 1000)) $((FAILOVER_MS % 1000)))
 	for ((i = 0; i < FAILOVER_RECORDS; i++)); do
-		printf '%0*d:%d\n' $((126 - ${#i})) 0 "$i" # kcat waits for 128 bytes, so keys fill them
+		printf '%0*d:%d\n' $((126 - ${#i})) 0 "$i" # kcat waits for 128 bytes of input, so pad the key
 		if (((i + 1) % 25 == 0)); then
 			echo "@ progress $((i + 1))" >&5
-			cat >/dev/null # until all clients have begun
+			cat >/dev/null # blocks until all clients have started
 		fi
 		sleep "$pause"
 	done | "${producer[@]}" -t "$t" -p 0 -K : -X enable.idempotence=true -X linger.ms=0 -X delivery.timeout.ms=60000 -X socket.timeout.ms=10000
@@ -229,8 +228,8 @@ scenario_failover() {
 	echo "one partition; progress is what was sent, kcat does not tell of acks" >&3
 }
 
-# failover-classic reads what failover sends, until the driver, which checks that, ends it.
-# librdkafka commits in the background.
+# failover-classic consumes the failover records until the driver, which verifies them, kills it. librdkafka
+# commits in the background.
 scenario_failover_classic() {
 	"${in_group[@]}" -f '@ read %p %o\n' -X auto.commit.interval.ms=250 -G "$FAILOVER_GROUP" "$PREFIX-failover"
 }
@@ -242,7 +241,7 @@ for name in ${SCENARIOS//,/ }; do
 	echo "@ start $name"
 	began=$(date +%s%3N)
 	notes=$(mktemp) reason=$(mktemp) errors=$(mktemp)
-	set +e # errexit has to hold within the scenario, which a condition would prevent
+	set +e # running the scenario as a condition would disable errexit inside it
 	(
 		set -e
 		"scenario_${name//-/_}" 3>"$notes" 4>"$reason" 2>"$errors"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The program of leat's own command line: it runs the tests that the scenarios name, of those
-# that any Kafka has to pass, and turns their results into reports. They share the broker.
+# Runs the leat CLI tests named by the scenarios, which any Kafka broker must pass, and converts their results
+# to report lines. The tests share one broker.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 

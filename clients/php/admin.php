@@ -1,5 +1,5 @@
 <?php
-// librdkafka's administrative calls through FFI.
+// librdkafka's admin API, through FFI.
 
 declare(strict_types=1);
 
@@ -12,7 +12,7 @@ final class Admin extends Handle
         parent::__construct(PRODUCER, []);
     }
 
-    /** Makes a call with one thing and hands its result to read. */
+    /** Makes an admin call with one item and passes the result to read. */
     private function call(string $name, string $type, ?FFI\CData $thing, callable $read): mixed
     {
         $f = self::ffi();
@@ -41,7 +41,7 @@ final class Admin extends Handle
         }
     }
 
-    /** Makes a call whose result is one of a topic. */
+    /** Makes an admin call that returns a topic result. */
     private function topicCall(string $name, string $type, FFI\CData $thing): void
     {
         $this->call($name, $type, $thing, function ($event) use ($name) {
@@ -71,7 +71,7 @@ final class Admin extends Handle
         $this->topicCall('CreatePartitions', 'NewPartitions', self::ffi()->rd_kafka_NewPartitions_new($topic, $total, null, 0));
     }
 
-    /** Deletes the records before an offset and returns the lowest that is left. */
+    /** Deletes the records before an offset and returns the new log start offset. */
     public function deleteRecords(string $topic, int $partition, int $offset): int
     {
         $request = $this->withList($topic, [$partition => $offset], fn ($list) => self::ffi()->rd_kafka_DeleteRecords_new($list));
@@ -132,7 +132,7 @@ final class Admin extends Handle
         return $text;
     }
 
-    /** @return array<string, int> the partitions of each topic */
+    /** @return array<string, int> the partition count of each topic */
     public function topics(): array
     {
         $metadata = self::ffi()->new('const rd_kafka_metadata_t *');

@@ -1,5 +1,5 @@
 <?php
-// librdkafka through FFI: what the scenarios need of it, as a few classes.
+// FFI bindings for the parts of librdkafka that the scenarios use.
 
 declare(strict_types=1);
 
@@ -125,12 +125,12 @@ const UNKNOWN_TOPIC_OR_PART = 3, MSG_SIZE_TOO_LARGE = 10, NOT_COORDINATOR = 16, 
 const TOPIC_AUTHORIZATION_FAILED = 29, GROUP_AUTHORIZATION_FAILED = 30, AUTHENTICATION = -169;
 const CONFIG_OF_TOPIC = 2;
 
-/** An error with librdkafka's code. */
+/** An exception with a librdkafka error code. */
 final class KafkaException extends Exception
 {
 }
 
-/** A partition's record as it is sent and read. */
+/** A record, as produced and consumed. */
 final class Record
 {
     /** @param list<array{string, string}> $headers */
@@ -145,10 +145,10 @@ final class Record
     }
 }
 
-/** A handle of librdkafka: a producer or a consumer. */
+/** A librdkafka handle: a producer or a consumer. */
 class Handle
 {
-    /** @var array<string, string> how those that are made from now on log in, empty where nobody does */
+    /** @var array<string, string> authentication settings for new handles; empty without authentication */
     public static array $login = [];
 
     protected static ?FFI $ffi = null;
@@ -194,7 +194,7 @@ class Handle
         }
     }
 
-    /** Ends the handle; a consumer leaves its group. */
+    /** Closes the handle. A consumer leaves its group. */
     public function close(): void
     {
         if ($this->type === CONSUMER) {
@@ -241,7 +241,7 @@ final class Producer extends Handle
                 array_push($args, VTYPE_KEY, $r->key, strlen($r->key));
             }
             if ($r->headers) {
-                $headers = $f->rd_kafka_headers_new(count($r->headers)); // librdkafka's from here on
+                $headers = $f->rd_kafka_headers_new(count($r->headers)); // librdkafka takes ownership
                 foreach ($r->headers as [$name, $value]) {
                     $f->rd_kafka_header_add($headers, $name, strlen($name), $value, strlen($value));
                 }
@@ -304,7 +304,7 @@ final class Consumer extends Handle
         });
     }
 
-    /** @return list<int> the partitions that it has now, sorted */
+    /** @return list<int> the current assignment, sorted */
     public function partitions(): array
     {
         $f = self::ffi();
@@ -323,7 +323,7 @@ final class Consumer extends Handle
     {
         $commit = fn ($list) => self::ffi()->rd_kafka_commit($this->rk, $list, 0);
         while (($code = $this->withList($topic, [$partition => $offset], $commit)) === NOT_COORDINATOR) {
-            usleep(100_000); // it looks for the new one, and leaves it to us to try again
+            usleep(100_000); // librdkafka finds the new coordinator, but the caller must retry
         }
         self::check($code);
     }
@@ -336,7 +336,7 @@ final class Consumer extends Handle
         });
     }
 
-    /** The next record, or null if there is none for so long. */
+    /** Returns the next record, or null on timeout. */
     public function poll(int $millis): ?Record
     {
         $f = self::ffi();

@@ -1,12 +1,12 @@
 <?php
-// The program of librdkafka in PHP, through FFI; package scenario, in Go, has the same
-// scenarios and says how they are reported.
+// Runs the client scenarios with librdkafka in PHP, through FFI. They mirror the Go package scenario, which
+// describes the report format.
 
 declare(strict_types=1);
 
 require_once __DIR__ . '/admin.php';
 
-/** The library does not have this. */
+/** The library lacks the feature. */
 final class NotApplicable extends Exception
 {
 }
@@ -29,7 +29,7 @@ function samples(int $partition, int $lo, int $hi): array
     return array_map(fn (int $i) => sample($partition, $i), range($lo, $hi - 1));
 }
 
-/** Lets the clients that are made from now on log in. */
+/** Makes new clients authenticate. */
 function logInBy(string $mechanism = 'SCRAM-SHA-512', ?string $password = null): void
 {
     Handle::$login = [
@@ -66,7 +66,7 @@ function fails(int $code, callable $fn): void
     throw new Exception("no error $code");
 }
 
-/** Sends records with a producer of their own. */
+/** Sends records with a new producer. */
 function produce(string $topic, array $records, array $config = []): array
 {
     $producer = new Producer($config + ['acks' => 'all', 'linger.ms' => 200, 'message.max.bytes' => 10 << 20]);
@@ -107,7 +107,7 @@ function joinGroup(string $group, string $topic): Consumer
  * Polls the members in turn until a condition holds.
  *
  * @param list<Consumer> $members
- * @return list<list<Record>> what each has read
+ * @return list<list<Record>> the records read by each member
  */
 function pollUntil(string $what, array $members, callable $cond): array
 {
@@ -126,7 +126,7 @@ function pollUntil(string $what, array $members, callable $cond): array
     return $got;
 }
 
-/** The records [lo, hi) of each partition: each once, in order. */
+/** Checks for the records [lo, hi) of each partition, once and in order. */
 function checkShare(array $records, array $partitions, int $lo, int $hi): void
 {
     $by = array_fill_keys($partitions, []);
@@ -150,7 +150,7 @@ final class Scenarios
         $this->admin = new Admin();
     }
 
-    /** PHP unloads the library when it ends, which threads of a handle that is open do not survive. */
+    /** PHP unloads the library at exit, which crashes the threads of any open handle. */
     public function close(): void
     {
         $this->admin->close();
@@ -332,7 +332,7 @@ final class Scenarios
         return '';
     }
 
-    /** Produces and consumes as who has logged in by a mechanism. */
+    /** Authenticates with a SASL mechanism, then produces and consumes. */
     private function logIn(string $topic, string $mechanism): string
     {
         logInBy($mechanism);
@@ -372,7 +372,7 @@ final class Scenarios
             $longest = max($longest, $took);
             if (($i + 1) % 25 === 0) {
                 echo '@ progress ', $i + 1, "\n";
-                stream_get_contents(STDIN); // until all clients have begun
+                stream_get_contents(STDIN); // blocks until all clients have started
             }
             usleep(1000 * max(0, $pause - $took));
         }
@@ -386,8 +386,8 @@ final class Scenarios
     }
 
     /**
-     * Reads what failover sends as a member of a group. The driver checks what it reads and has
-     * committed, and ends the program.
+     * Consumes the failover records as a group member. The driver verifies the reads and commits, and
+     * terminates the program.
      */
     private function follow(string $topic): never
     {

@@ -1,4 +1,4 @@
-"""The program of confluent-kafka."""
+"""Runs the client scenarios with confluent-kafka."""
 
 import time
 
@@ -12,7 +12,7 @@ from scenarios import BOOTSTRAP, PREFIX, REPLICATION, Record
 
 
 def where():
-    """The brokers, and how to log in."""
+    """Returns the broker and authentication settings."""
     config, login = {"bootstrap.servers": BOOTSTRAP}, scenarios.login
     if login:
         config.update({"security.protocol": "SASL_SSL", "ssl.ca.location": login.ca, "sasl.mechanism": login.mechanism})
@@ -28,7 +28,7 @@ def record(m):
 
 
 def done(futures):
-    """The results of an administrative call, one for each resource; errors are raised."""
+    """Returns the per-resource results of an admin call, raising any error."""
     return {k: f.result(30) for k, f in futures.items()}
 
 
@@ -54,7 +54,7 @@ class Member(scenarios.Member):
             except KafkaException as e:
                 if e.args[0].code() != KafkaError.NOT_COORDINATOR:
                     raise
-            time.sleep(0.1)  # it looks for the new one, and leaves it to us to try again
+            time.sleep(0.1)  # the library finds the new coordinator, but the caller must retry
 
 
 class Client:
@@ -62,7 +62,7 @@ class Client:
         self.admin = AdminClient(where())
 
     def reach(self):
-        """Connects, and raises why that fails, which the library tells a callback alone."""
+        """Connects and raises the cause of a failure, which the library reports only to a callback."""
         errors = []
         consumer = Consumer({**where(), "group.id": PREFIX + "-none", "error_cb": errors.append, "log_level": 0})
         try:
@@ -158,7 +158,7 @@ class Client:
                 if m.error():
                     raise KafkaException(m.error())
             committed = not some
-            while not committed:  # what is aborted is done again
+            while not committed:  # retry aborted transactions
                 producer.begin_transaction()
                 for m in some:
                     producer.produce(to, m.value(), key=m.key(), partition=m.partition())

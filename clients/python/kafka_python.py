@@ -1,4 +1,4 @@
-"""The program of kafka-python."""
+"""Runs the client scenarios with kafka-python."""
 
 import logging
 
@@ -20,7 +20,7 @@ class Token(AbstractTokenProvider):
 
 
 def where():
-    """The brokers, and how to log in."""
+    """Returns the broker and authentication settings."""
     config, login = {"bootstrap_servers": BOOTSTRAP}, scenarios.login
     if login:
         config.update(security_protocol="SASL_SSL", ssl_cafile=login.ca, sasl_mechanism=login.mechanism)
@@ -51,7 +51,7 @@ class Client:
         self.admin = KafkaAdminClient(**where())
 
     def reach(self):
-        """Connects, and raises why that fails, which the library only logs before it gives up."""
+        """Connects and raises the cause of a failure, which the library only logs before giving up."""
         reasons = []
         log = logging.Handler()
         log.emit = lambda record: reasons.extend(a for a in record.args if isinstance(a, Exception))
@@ -129,7 +129,7 @@ class Client:
         while True:
             some = consumer.poll(timeout_ms=100, max_records=100)
             committed = not some
-            while not committed:  # what is aborted is done again
+            while not committed:  # retry aborted transactions
                 producer.begin_transaction()
                 for tp, batch in some.items():
                     for m in batch:

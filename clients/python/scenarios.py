@@ -1,5 +1,5 @@
-"""The scenarios of the Python clients; package scenario has the same in Go, and says how
-they are reported."""
+"""Scenarios for the Python clients. They mirror the Go package scenario, which describes the report
+format."""
 
 import contextlib
 import hashlib
@@ -18,7 +18,7 @@ START_MS = int(os.environ["START_MS"])
 REPLICATION = int(os.environ["REPLICATION"])
 SCENARIO_MAX = 90  # seconds
 
-# How clients that are made from now on log in; None where nobody does.
+# Credentials for new clients; None without authentication.
 Login = namedtuple("Login", "mechanism user password token ca")
 login = None
 if "LOGIN_CA" in os.environ:
@@ -26,7 +26,7 @@ if "LOGIN_CA" in os.environ:
 
 
 class NotApplicable(Exception):
-    """The library does not have this."""
+    """The library lacks the feature."""
 
 
 def sample(partition, i):
@@ -57,7 +57,7 @@ def same(got, want):
 
 
 def fails(check, fn):
-    """Calls fn, which has to raise an error that check knows."""
+    """Calls fn, which must raise an error that check accepts."""
     try:
         fn()
     except NotApplicable:
@@ -70,7 +70,7 @@ def fails(check, fn):
 
 
 class Member(threading.Thread):
-    """A member of a group; one thread uses the consumer, as most libraries want it."""
+    """A group member. Only one thread uses the consumer, as most libraries require."""
 
     def __init__(self, consumer, topic):
         super().__init__(daemon=True)
@@ -116,7 +116,7 @@ class Member(threading.Thread):
             time.sleep(0.02)
 
     def drain(self, partitions, lo, hi):
-        """Takes the records [lo, hi) of each partition: each once, in order."""
+        """Expects the records [lo, hi) of each partition, once and in order."""
         following = {p: lo for p in partitions}
         for _ in range(len(partitions) * (hi - lo)):
             try:
@@ -207,7 +207,7 @@ def group(c, topic, protocol):
 
 
 def group_pattern(c, topic):
-    """The coordinator evaluates a pattern, and sees topics that come later."""
+    """The coordinator evaluates a regex subscription and picks up topics created later."""
     c.create_topic(topic + "-a", 2, {})
     c.create_topic("other-" + topic + "-a", 1, {})
     m = join(c, "consumer", topic + "-group", "^" + topic + "-[a-c]")
@@ -263,7 +263,7 @@ def too_large(c, topic):
 
 
 def log_in(client, topic, mechanism):
-    """Produces and consumes as who has logged in by a mechanism."""
+    """Authenticates with a SASL mechanism, then produces and consumes."""
     with logging_in(mechanism=mechanism):
         c = type(client)()
         c.produce(topic, samples(0, 0, 5))
@@ -277,7 +277,7 @@ def log_in(client, topic, mechanism):
 
 @contextlib.contextmanager
 def logging_in(**otherwise):
-    """Clients that are made meanwhile log in otherwise."""
+    """Clients created in this context use different credentials."""
     global login
     usual = login
     try:
@@ -310,7 +310,7 @@ def failover(c, topic):
         longest = max(longest, took)
         if (i + 1) % 25 == 0:
             print("@ progress %d" % (i + 1), flush=True)
-            sys.stdin.read()  # until all clients have begun
+            sys.stdin.read()  # blocks until all clients have started
         time.sleep(max(0, interval - took))
     close()
     for p in range(3):
@@ -321,12 +321,12 @@ def failover(c, topic):
 
 
 def transactions(c, topic):
-    """Copies a topic in transactions. The driver kills the program amid one, starts it again, and
-    checks what is copied."""
+    """Copies a topic in transactions. The driver kills the program during a transaction, restarts it, and
+    verifies the copy."""
     ended = 0
 
     def end():
-        """Whether to commit a transaction, which is about to end."""
+        """Returns whether to commit the current transaction."""
         nonlocal ended
         ended += 1
         if ended == 5:
@@ -338,8 +338,8 @@ def transactions(c, topic):
 
 
 def follow(c, protocol):
-    """Reads what failover sends as a member of a group. The driver checks what it reads and has
-    committed, and ends the program."""
+    """Consumes the failover records as a group member. The driver verifies the reads and commits, and
+    terminates the program."""
     m = c.join(protocol, os.environ["FAILOVER_GROUP"], PREFIX + "-failover")
     while True:
         for r in m.poll_now():

@@ -5,28 +5,29 @@ import (
 	"slices"
 )
 
-// firstScenarios are run by one program of each client, in this order.
+// firstScenarios run in this order, in one process per client.
 var firstScenarios = []string{
 	"create", "first-use", "none", "gzip", "snappy", "lz4", "zstd", "idempotent",
 	"from-start", "from-offset", "from-time", "group-classic", "group-consumer",
 	"commit-resume", "admin", "unknown-topic", "too-large",
 }
 
-// migrationScenarios are run by clients that have both group protocols and can tell
-// groups' types, patternScenarios by those that can leave a pattern to the coordinator.
+// migrationScenarios are for clients that support both group protocols and can report a group's
+// type. patternScenarios are for clients that support server-side regex subscriptions.
 var (
 	migrationScenarios = []string{"group-mixed"}
 	patternScenarios   = []string{"group-pattern"}
 )
 
-// toolScenarios are those of Kafka's own console tools.
+// toolScenarios test Kafka's console tools.
 var toolScenarios = []string{"topics", "console-producer", "console-consumer", "consumer-groups", "configs"}
 
-// toolLogins are those of an administrator who logs in, and of a user that he makes.
+// toolLogins test the console tools as an authenticated administrator, and as a user that the
+// administrator creates.
 var toolLogins = []string{"users", "acls"}
 
-// commandTests are the tests of leat's command line that run against any Kafka, and one that asks
-// it for the rights that each API takes.
+// commandTests are the leat CLI tests that run against any Kafka broker, plus one that checks which
+// ACLs the broker requires for each API.
 var commandTests = []string{
 	"TestTopics", "TestProduceConsume", "TestReadCommitted", "TestConsumeGroup", "TestGroups", "TestGroupWithMembers",
 	"TestClusterOfOne", "TestClusterDrainElsewhere", "TestClusterReplicateElsewhere", "TestBench",
@@ -38,36 +39,36 @@ const (
 	failoverPartitions = 3
 )
 
-// bothGroups are the scenarios of the groups that read what failover sends, of clients that
-// have both group protocols; the others have the first.
+// bothGroups are the group scenarios that consume the failover records. Clients without KIP-848
+// support run only the first.
 var bothGroups = []string{"failover-classic", "failover-consumer"}
 
-// client is a library for Kafka, or a tool, and the program that uses it.
+// client is a Kafka library or tool, with the program that drives it.
 type client struct {
 	name      string
-	scenarios []string              // but for failover
-	more      []string              // besides those that all have
-	logins    []string              // scenarios where clients log in
-	failover  bool                  // whether it has that too
-	groups    []string              // that read what failover sends
-	copies    []string              // scenarios with transactions
-	at        map[string][]string   // more scenarios, by target
-	prepare   func(*workshop) error // installs and builds it; may be nil
+	scenarios []string              // excluding failover
+	more      []string              // in addition to firstScenarios
+	logins    []string              // scenarios for the target with authentication
+	failover  bool                  // whether it runs the failover scenario
+	groups    []string              // scenarios that consume the failover records
+	copies    []string              // transactional scenarios
+	at        map[string][]string   // additional scenarios by target
+	prepare   func(*workshop) error // installs and builds the client; may be nil
 	command   func(*workshop) []string
-	topics    []topic // made before its programs start
-	ownData   bool    // what it sends are not the samples, and in failover to one partition
-	repeats   bool    // it has no idempotent producer, and may send twice what was not acknowledged
-	ours      bool    // it is leat's, and runs against Apache Kafka instead of leat
+	topics    []topic // created before the client's programs start
+	ownData   bool    // sends its own records instead of the samples, and uses one partition in failover
+	repeats   bool    // has no idempotent producer, so retries may create duplicates
+	ours      bool    // leat's own client, which runs against Apache Kafka instead of leat
 }
 
-// topic is one to be made; its name is that of a scenario behind the client's.
+// topic is a topic that the driver creates, named <client>-<scenario>.
 type topic struct {
 	scenario   string
 	partitions int32
 	config     map[string]*string
 }
 
-// clients are all there are, slowest first.
+// clients returns all clients, slowest first.
 func clients() []*client {
 	all := []*client{
 		{name: "kafka-tools", prepare: consoleTools, command: script("tools", "run.sh"), scenarios: toolScenarios, logins: toolLogins,
@@ -102,7 +103,7 @@ func clients() []*client {
 	return all
 }
 
-// on returns the client as it runs against a target, nil if it has nothing to run there.
+// on returns the client as configured for a target, or nil if it has nothing to run there.
 func (c *client) on(target string) *client {
 	other := *c
 	c = &other
@@ -117,7 +118,7 @@ func (c *client) on(target string) *client {
 	return c
 }
 
-// only keeps those scenarios of a client that are wanted; none given are all.
+// only restricts the client to the wanted scenarios. An empty list keeps all.
 func (c *client) only(wanted []string) {
 	if len(wanted) == 0 {
 		return
@@ -134,8 +135,8 @@ func (c *client) only(wanted []string) {
 
 func (c *client) failoverTopic() string { return c.name + "-" + failover }
 
-// sentInFailover is what the client sends to a partition in failover. Those that are not
-// of a partition end it with a record of their own, to see that there is nothing behind.
+// sentInFailover returns the values that the client sends to a partition during failover. Clients
+// that use all partitions finish each with an "end" record, to show that nothing follows.
 func (c *client) sentInFailover(partition, records int) (values []string) {
 	if c.ownData {
 		for i := range records {

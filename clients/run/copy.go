@@ -15,21 +15,22 @@ import (
 	"github.com/leatlog/leat/clients/scenario"
 )
 
-// A program copies a topic in transactions, as a member of a group, or counts the words in it by
-// Kafka Streams. It is killed amid a transaction and started again.
+// In these scenarios a group member copies a topic in transactions, or Kafka Streams counts its
+// words. The program is killed during a transaction and restarted.
 const (
 	transactions = "transactions"
 	streams      = "streams"
 
 	copyPartitions = 2
-	copyRecords    = 1000 // in each partition
+	copyRecords    = 1000 // per partition
 	copyMax        = 3 * time.Minute
 )
 
-// copyInput is value i of each partition; its key is the partition.
+// copyInput returns the i-th value of each partition. The record's key is the partition number.
 func copyInput(i int) string { return fmt.Sprintf("%d %s", i, []string{"even", "odd"}[i%2]) }
 
-// copyOutput is what has to be there in the end, by key: the same, or each count of each word.
+// copyOutput returns the expected output by key: a copy of the input, or every successive count of
+// each word.
 func copyOutput(name string) map[string][]string {
 	all := make(map[string][]string)
 	for p := range copyPartitions {
@@ -49,7 +50,7 @@ func copyOutput(name string) map[string][]string {
 	return all
 }
 
-// copies runs all of that at once and returns the results of each client.
+// copies runs all transactional scenarios concurrently and returns the results by client.
 func copies(ctx context.Context, w *workshop, o options, chosen []*client, t *target, env func(*client) []string) [][]result {
 	results := make([][]result, len(chosen))
 	inParallel(len(chosen), len(chosen), func(i int) {
@@ -65,13 +66,13 @@ func copies(ctx context.Context, w *workshop, o options, chosen []*client, t *ta
 	return results
 }
 
-// copying is one of these programs, and who looks at what it writes.
+// copying runs one transactional program and verifies its output.
 type copying struct {
 	*workshop
 	verbose  bool
 	client   *client
 	scenario string
-	topic    string // it reads, and writes to the one with -out behind it
+	topic    string // the input topic; the output topic has the suffix -out
 	env      []string
 }
 
@@ -87,7 +88,8 @@ func (k *copying) run(ctx context.Context, bootstrap string) result {
 	return r
 }
 
-// twice runs the program until it is amid a transaction, and again until all is copied.
+// twice runs the program, kills it during a transaction, and reruns it until the output is
+// complete.
 func (k *copying) twice(ctx context.Context, bootstrap string) (result, error) {
 	out := k.topic + "-out"
 	cl, err := newClient(bootstrap, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ConsumeTopics(out), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
@@ -145,18 +147,17 @@ func (k *copying) twice(ctx context.Context, bootstrap string) (result, error) {
 	stop()
 	program.Wait()
 	if byItself {
-		return r, fmt.Errorf("the program ended: %s", r.note)
+		return r, fmt.Errorf("the program exited: %s", r.note)
 	}
 	if err != nil {
-		return r, fmt.Errorf("%d of %d records are there: %w", got.records, left, err)
+		return r, fmt.Errorf("read %d of %d records: %w", got.records, left, err)
 	}
 	r.outcome = held
 	r.note, err = k.check(ctx, bootstrap, got, want)
 	return r, err
 }
 
-// killed runs the program until it waits, amid a transaction, for the end of its input, which does
-// not come.
+// killed runs the program until it blocks on stdin inside a transaction, and then kills it.
 func (k *copying) killed(ctx context.Context) (result, error) {
 	input, open, err := os.Pipe()
 	if err != nil {
@@ -167,12 +168,12 @@ func (k *copying) killed(ctx context.Context) (result, error) {
 	defer kill()
 	r := (&task{client: k.client, scenarios: []string{k.scenario}, env: k.env, input: input, onProgress: kill}).run(first, k.workshop, k.verbose)[0]
 	if first.Err() == nil || ctx.Err() != nil {
-		return r, fmt.Errorf("the program was not amid a transaction: %s", r.note)
+		return r, fmt.Errorf("the program was not inside a transaction: %s", r.note)
 	}
 	return r, nil
 }
 
-// check ends the partitions, and looks at all that is before that.
+// check appends an end marker to each output partition and verifies all records before it.
 func (k *copying) check(ctx context.Context, bootstrap string, got *reader, want map[string][]string) (note string, err error) {
 	out := k.topic + "-out"
 	var ends []*kgo.Record
@@ -209,7 +210,7 @@ func (k *copying) check(ctx context.Context, bootstrap string, got *reader, want
 	return fmt.Sprintf("%d records, and %d aborted", got.records, aborted), nil
 }
 
-// reader reads the topic that is written.
+// reader consumes the output topic.
 type reader struct {
 	cl      *kgo.Client
 	values  map[string][]string // by key
@@ -219,7 +220,7 @@ type reader struct {
 
 func (r *reader) atEnd() bool { return r.ends == copyPartitions }
 
-// read reads until that is enough.
+// read polls until enough returns true.
 func (r *reader) read(ctx context.Context, enough func() bool) error {
 	for !enough() {
 		fetches := r.cl.PollFetches(ctx)

@@ -1,10 +1,10 @@
 package main
 
-// kcat is a package of Debian, with the librdkafka of its time.
+// kcat installs Debian's kcat, with the librdkafka of that Debian release.
 func kcat(w *workshop) error { return w.apt("kcat", "kcat") }
 
-// phpWithLibrdkafka are PHP, whose FFI stands in for the extension that Debian lacks,
-// and the library that it loads.
+// phpWithLibrdkafka installs PHP and librdkafka. PHP's FFI replaces the Kafka extension, which
+// Debian lacks.
 func phpWithLibrdkafka(w *workshop) error {
 	if err := w.apt("php", "php-cli"); err != nil {
 		return err
@@ -12,7 +12,7 @@ func phpWithLibrdkafka(w *workshop) error {
 	if err := w.do(w.dir, "php", "-d", "ffi.enable=1", "-r", `FFI::cdef("", "librdkafka.so.1");`); err == nil {
 		return nil
 	}
-	return w.apt("librdkafka.so.1", "librdkafka1") // no command's name, and so missing
+	return w.apt("librdkafka.so.1", "librdkafka1") // not a command name, so apt always treats it as missing
 }
 
 func php(w *workshop) []string {

@@ -1,16 +1,15 @@
-// The command run runs Kafka's clients in many languages against leat: it builds and starts
-// a node, lets the program of each client go through the scenarios, checks what they
-// stored, and prints a table. It ends with status 1 if anything failed, also if a
-// program did not report a scenario. The other way round, it runs leat's command line
-// against Apache Kafka.
+// Command run tests Kafka clients in many languages against leat. It builds and starts a node, runs
+// each client's program through the scenarios, verifies the stored records, and prints a table. It
+// exits with status 1 if any scenario failed or was not reported. It also runs the leat CLI against
+// Apache Kafka.
 //
 //	go run . -only sarama,kafka-clients -scenarios gzip,admin -v
 //
-// Programs are told what to do by environment variables and report in lines on their
-// standard output; package scenario, beside this one, describes both. What clients
-// need is installed below clients/.cache and kept there.
+// Programs are configured through environment variables and report results as lines on stdout; the
+// sibling package scenario describes both. Client dependencies are installed and cached in
+// clients/.cache.
 //
-// The scenarios run first, each client in a program of its own and a few of them at a
-// time. Last comes failover, with all clients at once: each sends records for several
-// seconds. In a cluster groups of the same clients read them, and a node is killed meanwhile.
+// The regular scenarios run first, with one process per client and a few clients at a time.
+// Failover runs last, with all clients producing concurrently for several seconds. Against a
+// cluster, consumer groups of the same clients read those records while a node is killed.
 package main

@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// failovers lets all clients that have a failover send at once. In a cluster groups read
-// that, and a node is killed meanwhile. It returns the results of each client.
+// failovers runs the failover scenario of all clients concurrently and returns the results by
+// client. Against a cluster, groups consume the records while a node is killed.
 func failovers(ctx context.Context, w *workshop, o options, chosen []*client, t *target, env func(*client) []string) (results [][]result, err error) {
 	results = make([][]result, len(chosen))
 	if !slices.ContainsFunc(chosen, func(c *client) bool { return c.failover }) {
@@ -33,8 +33,8 @@ func failovers(ctx context.Context, w *workshop, o options, chosen []*client, t 
 	return results, <-away
 }
 
-// runFailover runs the program that sends, and those of the groups that read if there is
-// an outage, which has to hit all of them.
+// runFailover runs the client's producer and, if there is an outage, its consumer groups. The
+// outage must affect all of them.
 func (c *client) runFailover(ctx context.Context, w *workshop, o options, t *target, env []string, out *outage) []result {
 	sender := &task{client: c, scenarios: []string{failover}, env: env}
 	if out == nil {

@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	groupMembers = 2                // programs that share the partitions
-	commitMax    = 30 * time.Second // for a group to commit the last records
+	groupMembers = 2                // processes per group
+	commitMax    = 30 * time.Second // timeout for a group to commit the last records
 )
 
-// group reads what a client sends in failover, with the same client.
+// group consumes a client's failover records, using the same client.
 type group struct {
 	client   *client
 	scenario string
@@ -24,8 +24,8 @@ type group struct {
 	events []event
 }
 
-// event is what a member has done with the offset of a partition: read the record there,
-// or committed it as that of the next one to read.
+// event reports that a member read the record at an offset, or committed the offset as the next to
+// read.
 type event struct {
 	member    int
 	partition int32
@@ -33,7 +33,7 @@ type event struct {
 	committed bool
 }
 
-// run reads until the client has sent all, and returns whether that was read as it should.
+// run consumes until the client has sent all records, and returns the verdict on what was read.
 func (g *group) run(ctx context.Context, w *workshop, verbose bool, env []string, out *outage, sent <-chan struct{}) result {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -41,7 +41,7 @@ func (g *group) run(ctx context.Context, w *workshop, verbose bool, env []string
 	env = append(env, "FAILOVER_GROUP="+g.name)
 	var members sync.WaitGroup
 	var first sync.Once
-	var r result // of the member that ended first
+	var r result // result of the first member to exit
 	for m := range groupMembers {
 		members.Go(func() {
 			t := &task{client: g.client, scenarios: []string{g.scenario}, env: env,
@@ -52,7 +52,7 @@ func (g *group) run(ctx context.Context, w *workshop, verbose bool, env []string
 		})
 	}
 	ends, err := g.awaitEnds(ctx, out.admin, sent)
-	byItself := ctx.Err() != nil // which a member does only if it fails
+	byItself := ctx.Err() != nil // a member exits by itself only on failure
 	stop()
 	members.Wait()
 	hitErr := out.end(g.name)
@@ -80,8 +80,8 @@ func (g *group) add(e event) {
 	g.events = append(g.events, e)
 }
 
-// awaitEnds waits until all is sent and the group has committed that, and returns the ends of
-// the partitions.
+// awaitEnds waits until all records are sent and the group has committed them, and returns the end
+// offsets.
 func (g *group) awaitEnds(ctx context.Context, admin *kadm.Client, sent <-chan struct{}) (map[int32]int64, error) {
 	select {
 	case <-sent:
@@ -91,7 +91,7 @@ func (g *group) awaitEnds(ctx context.Context, admin *kadm.Client, sent <-chan s
 	return awaitCommitted(ctx, admin, g.name, g.client.failoverTopic())
 }
 
-// awaitCommitted waits until a group has committed the ends of a topic, and returns them.
+// awaitCommitted waits until a group has committed a topic's end offsets, and returns them.
 func awaitCommitted(ctx context.Context, admin *kadm.Client, group, topic string) (map[int32]int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, commitMax)
 	defer cancel()
@@ -101,15 +101,15 @@ func awaitCommitted(ctx context.Context, admin *kadm.Client, group, topic string
 			return ends, nil
 		}
 		select {
-		case <-time.After(100 * time.Millisecond): // no event tells of commits
+		case <-time.After(100 * time.Millisecond): // commits have no notification, so poll
 		case <-ctx.Done():
 			return nil, err
 		}
 	}
 }
 
-// committedEnds returns the ends of the partitions of a topic, and an error if the group has
-// committed others.
+// committedEnds returns a topic's end offsets, or an error if the group's committed offsets differ
+// from them.
 func committedEnds(ctx context.Context, admin *kadm.Client, group, topic string) (map[int32]int64, error) {
 	listed, err := admin.ListEndOffsets(ctx, topic)
 	if err == nil {
@@ -126,21 +126,21 @@ func committedEnds(ctx context.Context, admin *kadm.Client, group, topic string)
 	for p, o := range listed[topic] {
 		ends[p] = o.Offset
 		if at, _ := committed.Lookup(topic, p); at.At != o.Offset {
-			return nil, fmt.Errorf("partition %d: the committed offset is %d, and the end %d", p, at.At, o.Offset)
+			return nil, fmt.Errorf("partition %d: committed offset is %d, but end offset is %d", p, at.At, o.Offset)
 		}
 	}
 	return ends, nil
 }
 
-// checkRead checks that a group has read each partition to its end, in order. A member that
-// begins to read a partition, also again, may do so at an offset that was read before, but at
-// none below one whose commit was acknowledged. It returns how many records were read again.
+// checkRead checks that a group read each partition in order to its end. A member that starts or
+// restarts on a partition may reread records, but none below an acknowledged commit. It returns the
+// number of records reread.
 func checkRead(events []event, ends map[int32]int64) (again int, err error) {
 	type position struct {
 		member    int
 		partition int32
 	}
-	next := make(map[position]int64)                        // by what each member has read
+	next := make(map[position]int64)                        // each member's next expected offset
 	read, committed := map[int32]int64{}, map[int32]int64{} // by partition
 	for _, e := range events {
 		at := position{e.member, e.partition}

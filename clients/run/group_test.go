@@ -8,7 +8,7 @@ import (
 
 func TestCheckRead(t *testing.T) {
 	t.Parallel()
-	// a3 is offset 3, read by member a; c3 is its commit.
+	// "a3" means that member a read offset 3; "c3" is a commit of offset 3.
 	for name, test := range map[string]struct {
 		events string
 		again  int

@@ -2,11 +2,11 @@ package main
 
 import "path/filepath"
 
-// jvm keeps the processes small and quick to start.
+// jvm is the java command, tuned for low memory use and fast startup.
 var jvm = []string{"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:CICompilerCount=1"}
 
-// maven runs goals of the project in a directory, with the jars that they fetch in the
-// cache. A source that has changed needs no network.
+// maven runs Maven goals in a project directory and caches the downloaded jars, so that a source
+// change needs no network.
 func (w *workshop) maven(dir string, goals ...string) error {
 	if err := w.apt("mvn", "maven", "default-jdk-headless"); err != nil {
 		return err

@@ -12,11 +12,12 @@ import (
 
 const kafka = "kafka"
 
-// kafkaUsers is how many users there are, u0, u1 and so on, who log in by their names.
+// kafkaUsers is the number of users (u0, u1, ...). Each user's password is the user name.
 const kafkaUsers = 64
 
-// newKafka is one broker of Apache Kafka, which is among the jars of its tools. Who does not log in
-// may do everything. At another listener clients log in, who may do nothing before there are ACLs.
+// newKafka returns a single Apache Kafka broker, run from the jars of the console tools. Anonymous
+// clients are superusers. A second listener requires authentication, and its users are denied
+// everything until ACLs exist.
 func newKafka(w *workshop, dir string) (*target, error) {
 	addrs, err := freeAddrs(3)
 	if err != nil {
@@ -49,18 +50,18 @@ transaction.state.log.min.isr=1
 	if err := os.WriteFile(properties, []byte(config), 0o644); err != nil {
 		return nil, err
 	}
-	// Of what it logs only errors are shown, and the line that says that it has started. Of each request
-	// that is refused it would tell, more than a pipe holds that nobody reads.
+	// Log only errors and the startup line. The broker would otherwise log every denied request and
+	// fill the stdout pipe, which is not drained.
 	command := slices.Concat(jvm, []string{"-Dorg.slf4j.simpleLogger.logFile=System.out", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
 		"-Dorg.slf4j.simpleLogger.log.kafka.server=off", "-Dorg.slf4j.simpleLogger.log.kafka.server.KafkaRaftServer=info", "-cp", w.cached("tools", "lib", "*")})
 	id := base64.RawURLEncoding.EncodeToString([]byte("leat-clients-run"))
 	if err := w.do(w.dir, slices.Concat(command, []string{"kafka.tools.StorageTool", "format", "-t", id, "-c", properties})...); err != nil {
 		return nil, err
 	}
-	n := &node{id: 1, log: dir + ".log", args: slices.Concat(command, []string{"kafka.Kafka", properties}), stopped: 143} // of Java, after SIGTERM
+	n := &node{id: 1, log: dir + ".log", args: slices.Concat(command, []string{"kafka.Kafka", properties}), stopped: 143} // the JVM's exit status after SIGTERM
 	n.listens = func(line []byte) (string, error) {
 		if !bytes.Contains(line, []byte("Kafka Server started")) {
-			return "", fmt.Errorf("it said %q", line)
+			return "", fmt.Errorf("unexpected output %q", line)
 		}
 		return addrs[0], nil
 	}

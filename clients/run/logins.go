@@ -24,14 +24,15 @@ import (
 
 const logins = "logins"
 
-// loginScenarios are run where clients have to log in. Each is a user of its own, who may read and
-// write the topics and read the groups that begin with its name. Those in loginTopics use one.
+// loginScenarios run against the target that requires authentication. Each client has its own user,
+// which may read and write the topics, and read the groups, prefixed with its name. The scenarios
+// in loginTopics need a topic.
 var (
 	loginScenarios = []string{"scram", "plain", "token", "no-write", "no-read", "no-group", "wrong-password"}
 	loginTopics    = loginScenarios[:3]
 )
 
-// Everybody may read the one and write the other, and nothing else.
+// All users have only read access to readableTopic and only write access to writableTopic.
 const (
 	readableTopic = "readable"
 	writableTopic = "writable"
@@ -39,15 +40,15 @@ const (
 
 const loginPassword = "of-all-clients"
 
-// door is what a node needs to let clients in, and they to get in.
+// door holds the TLS and authentication material of the node and its clients.
 type door struct {
 	dir string
-	key *ecdsa.PrivateKey // of the node's certificate, and of who signs tokens
+	key *ecdsa.PrivateKey // key of the node's certificate; also signs tokens
 
 	tokens map[string]string // by client
 }
 
-// newLogins is a node of leat that wants TLS and a login.
+// newLogins returns a leat node that requires TLS and authentication.
 func newLogins(w *workshop, dir string) (*target, error) {
 	d := &door{dir: filepath.Join(dir, logins), tokens: make(map[string]string)}
 	if err := d.make(); err != nil {
@@ -63,7 +64,7 @@ func newLogins(w *workshop, dir string) (*target, error) {
 
 func (d *door) file(name string) string { return filepath.Join(d.dir, name) }
 
-// make writes the files that the node and the clients get.
+// make writes the certificate, key and credential files for the node and the clients.
 func (d *door) make() (err error) {
 	if err := os.Mkdir(d.dir, 0o755); err != nil {
 		return err
@@ -82,7 +83,7 @@ func (d *door) make() (err error) {
 	if err != nil {
 		return err
 	}
-	point, err := d.key.PublicKey.Bytes() // 4, x and y
+	point, err := d.key.PublicKey.Bytes() // uncompressed point: 0x04, x, y
 	if err != nil {
 		return err
 	}
@@ -111,7 +112,7 @@ sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule require
 
 func text64(b []byte) string { return base64.RawURLEncoding.EncodeToString(b) }
 
-// token is a JSON Web Token that says who a client is.
+// token returns a JSON Web Token for user.
 func (d *door) token(user string) (string, error) {
 	now := time.Now()
 	claims, err := json.Marshal(map[string]any{"sub": user, "iat": now.Unix(), "exp": now.Add(time.Hour).Unix()})
@@ -130,14 +131,14 @@ func (d *door) token(user string) (string, error) {
 	return signed + "." + text64(signature[:]), nil
 }
 
-// env is what a client's program is told besides: package scenario has it, but for the properties
-// of an administrator.
+// env returns the authentication environment of a client's program. Package scenario documents all
+// variables except LOGIN_ADMIN, the administrator's properties file.
 func (d *door) env(c *client) []string {
 	return []string{"LOGIN_CA=" + d.file("cert.pem"), "LOGIN_USER=" + c.name, "LOGIN_PASSWORD=" + loginPassword, "LOGIN_TOKEN=" + d.tokens[c.name],
 		"LOGIN_ADMIN=" + d.file("admin.properties")}
 }
 
-// letIn makes topics and users, and gives these the rights that they need, by leat's command line.
+// letIn creates the topics, users and ACLs with the leat CLI.
 func (d *door) letIn(ctx context.Context, w *workshop, bootstrap string, chosen []*client) error {
 	leat := func(args string, more ...string) error {
 		command := append([]string{w.cached("bin", "leat"), "--brokers", bootstrap, "--command-config", d.file("admin.properties")}, strings.Fields(args)...)

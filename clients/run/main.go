@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// options are the flags.
+// options holds the command-line flags.
 type options struct {
 	targets   []string
 	only      []string
@@ -30,14 +30,14 @@ type options struct {
 
 func main() {
 	var o options
-	target := flag.String("target", "standalone,logins,cluster,kafka", "`targets` to run against, with commas between them")
-	only := flag.String("only", "", "`clients` to run, with commas between them; all if empty")
-	scenarios := flag.String("scenarios", "", "`scenarios` to run, with commas between them; all if empty")
-	flag.IntVar(&o.parallel, "parallel", 4, "`programs` at a time")
-	flag.BoolVar(&o.verbose, "v", false, "show the reports of the programs too")
-	flag.BoolVar(&o.install, "install", false, "install and build the clients, and end")
+	target := flag.String("target", "standalone,logins,cluster,kafka", "comma-separated `targets` to run against")
+	only := flag.String("only", "", "comma-separated `clients` to run (default all)")
+	scenarios := flag.String("scenarios", "", "comma-separated `scenarios` to run (default all)")
+	flag.IntVar(&o.parallel, "parallel", 4, "number of client `programs` to run concurrently")
+	flag.BoolVar(&o.verbose, "v", false, "also show the programs' report lines")
+	flag.BoolVar(&o.install, "install", false, "install and build the clients, then exit")
 	flag.IntVar(&o.records, "failover-records", 400, "`records` that each client sends in failover")
-	flag.DurationVar(&o.interval, "failover-interval", 25*time.Millisecond, "`time` between two of them")
+	flag.DurationVar(&o.interval, "failover-interval", 25*time.Millisecond, "`interval` between failover records")
 	flag.Parse()
 	o.targets, o.only, o.scenarios = list(*target), list(*only), list(*scenarios)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -75,7 +75,7 @@ func run(ctx context.Context, o options, out io.Writer) (failures int, err error
 		return !slices.ContainsFunc(o.targets, func(target string) bool { return c.on(target) != nil })
 	})
 	if len(chosen) == 0 {
-		return 0, errors.New("no client has such scenarios for these targets")
+		return 0, errors.New("no client runs the selected scenarios on the selected targets")
 	}
 	if err := buildLeat(w); err != nil {
 		return 0, err
@@ -120,11 +120,11 @@ func run(ctx context.Context, o options, out io.Writer) (failures int, err error
 		results = append(results, of...)
 	}
 	failures, err = writeTable(out, results)
-	fmt.Fprintf(out, "== in all: %.1f s\n", time.Since(began).Seconds())
+	fmt.Fprintf(out, "== total: %.1f s\n", time.Since(began).Seconds())
 	return failures, errors.Join(err, ctx.Err())
 }
 
-// against runs the clients against a target, from its start to its end.
+// against starts a target, runs the clients against it, and stops it.
 func against(ctx context.Context, w *workshop, o options, chosen []*client, t *target) (results []result, err error) {
 	defer func() {
 		if err != nil {
@@ -151,7 +151,7 @@ func against(ctx context.Context, w *workshop, o options, chosen []*client, t *t
 	return results, t.stop()
 }
 
-// choose returns the clients that are wanted, each with the scenarios that are.
+// choose returns the selected clients, restricted to the selected scenarios.
 func choose(o options) ([]*client, error) {
 	var chosen []*client
 	known := map[string]bool{failover: true}
@@ -168,16 +168,16 @@ func choose(o options) ([]*client, error) {
 	}
 	for _, name := range o.targets {
 		if !slices.ContainsFunc(targets, func(t targetKind) bool { return t.name == name }) {
-			return nil, fmt.Errorf("there is no target %q", name)
+			return nil, fmt.Errorf("unknown target %q", name)
 		}
 	}
 	for _, s := range o.scenarios {
 		if !known[s] {
-			return nil, fmt.Errorf("there is no scenario %q", s)
+			return nil, fmt.Errorf("unknown scenario %q", s)
 		}
 	}
 	if len(o.only) > 0 && len(chosen) != len(o.only) {
-		return nil, fmt.Errorf("-only %s: %d of these clients are known", strings.Join(o.only, ","), len(chosen))
+		return nil, fmt.Errorf("-only %s: only %d of these clients are known", strings.Join(o.only, ","), len(chosen))
 	}
 	return chosen, nil
 }
@@ -210,9 +210,9 @@ func matrix(ctx context.Context, w *workshop, o options, chosen []*client, t *ta
 	began = time.Now()
 	var copied [][]result
 	var copying sync.WaitGroup
-	copying.Go(func() { copied = copies(ctx, w, o, chosen, t, env) }) // while the others mostly wait
+	copying.Go(func() { copied = copies(ctx, w, o, chosen, t, env) }) // overlaps with failover, which mostly waits
 	if len(t.nodes) > 1 {
-		copying.Wait() // not every library gets over the loss of a node amid a transaction
+		copying.Wait() // not every library survives a node failure during a transaction
 		fmt.Fprintf(w.out, "== transactions: %.1f s\n", time.Since(began).Seconds())
 		began = time.Now()
 	}
@@ -225,7 +225,7 @@ func matrix(ctx context.Context, w *workshop, o options, chosen []*client, t *ta
 	return slices.Concat(perClient...), err
 }
 
-// inParallel calls fn for 0 to n-1, several at a time.
+// inParallel calls fn for 0 to n-1, with at most workers calls at a time.
 func inParallel(n, workers int, fn func(i int)) {
 	var wg sync.WaitGroup
 	free := make(chan struct{}, max(workers, 1))

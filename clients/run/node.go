@@ -14,29 +14,29 @@ import (
 )
 
 const (
-	readyMax = 60 * time.Second // for a node to serve clients
-	stopMax  = 20 * time.Second // and to end
+	readyMax = 60 * time.Second // timeout for a node to start serving
+	stopMax  = 20 * time.Second // timeout for a node to exit
 )
 
-// node is a process of leat, or of Apache Kafka. It can be started again once it has ended.
+// node is a leat or Apache Kafka process. It can be restarted after it has exited.
 type node struct {
-	id      int32                             // as clients know it
-	args    []string                          // of the process
-	log     string                            // path of its diagnostics
-	listens func(line []byte) (string, error) // reads its address in the first line that it prints
-	stopped int                               // its exit status when it was told to end
-	addr    string                            // for clients, once it is ready
+	id      int32                             // broker ID
+	args    []string                          // command line
+	log     string                            // path of the stderr log
+	listens func(line []byte) (string, error) // parses the address from the first line of stdout
+	stopped int                               // expected exit status after SIGTERM
+	addr    string                            // client address, set once the node is ready
 
 	cmd    *exec.Cmd
 	stdout io.ReadCloser
 }
 
-// buildLeat builds the command of the repository that clients/ is in.
+// buildLeat builds the leat command from the enclosing repository.
 func buildLeat(w *workshop) error {
 	return w.do(filepath.Dir(w.dir), "go", "build", "-o", w.cached("bin", "leat"), "./cmd/leat")
 }
 
-// start starts the process, whose diagnostics go on in the same file.
+// start starts the process and appends its stderr to the log file.
 func (n *node) start() error {
 	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -52,7 +52,7 @@ func (n *node) start() error {
 	return n.cmd.Start()
 }
 
-// ready waits until clients can connect. If that fails the process has been ended.
+// ready waits until clients can connect. On failure it kills the process.
 func (n *node) ready() error {
 	timer := time.AfterFunc(readyMax, func() { n.cmd.Process.Kill() })
 	defer timer.Stop()
@@ -61,13 +61,13 @@ func (n *node) ready() error {
 		n.addr, err = n.listens(line)
 	}
 	if err != nil {
-		err = fmt.Errorf("node %d did not say where it listens: %w", n.id, err)
+		err = fmt.Errorf("node %d did not report its address: %w", n.id, err)
 		return errors.Join(err, n.kill(), n.tail())
 	}
 	return nil
 }
 
-// leatListens reads the line that `leat serve --json` prints.
+// leatListens parses the line that `leat serve --json` prints.
 func leatListens(line []byte) (string, error) {
 	var ready struct{ Listen string }
 	err := json.Unmarshal(line, &ready)
@@ -75,11 +75,11 @@ func leatListens(line []byte) (string, error) {
 }
 
 func ownGroup() *syscall.SysProcAttr {
-	// An interrupt from the terminal is for the driver, which ends what it has started.
+	// Only the driver should receive terminal interrupts; it stops its children itself.
 	return &syscall.SysProcAttr{Setpgid: true}
 }
 
-// kill ends the process, if it runs, without a chance to do anything about it.
+// kill sends SIGKILL to the process, if it is running, and waits for it.
 func (n *node) kill() error {
 	if n.cmd == nil || n.cmd.Process == nil {
 		return nil
@@ -87,30 +87,29 @@ func (n *node) kill() error {
 	if err := n.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
-	n.cmd.Wait() // its error is that it was killed
+	n.cmd.Wait() // the error only reports the kill
 	return nil
 }
 
-// stop ends the node as its operator would; that it does so in time and without an
-// error is part of the test.
+// stop shuts the node down with SIGTERM. A timely, clean exit is part of the test.
 func (n *node) stop() error {
 	if err := n.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
 	timer := time.AfterFunc(stopMax, func() { n.cmd.Process.Kill() })
 	defer timer.Stop()
-	n.cmd.Wait() // its error is the status
+	n.cmd.Wait() // the exit status is checked below
 	if n.cmd.ProcessState.ExitCode() != n.stopped {
 		return errors.Join(fmt.Errorf("node %d: %v", n.id, n.cmd.ProcessState), n.tail())
 	}
 	return nil
 }
 
-// tail is the end of the node's diagnostics as an error.
+// tail returns the end of the node's log as an error.
 func (n *node) tail() error {
 	b, err := os.ReadFile(n.log)
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("the diagnostics of node %d end with:\n%s", n.id, b[max(0, len(b)-4000):])
+	return fmt.Errorf("the log of node %d ends with:\n%s", n.id, b[max(0, len(b)-4000):])
 }

@@ -11,28 +11,29 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// downTime is how long a node that was killed is away.
+// downTime is how long a killed node stays down.
 const downTime = 3 * time.Second
 
-// outage kills a node of a cluster while clients send to topics and groups read them, and
-// starts it again. Both are known to it by the names of the topics and groups.
+// outage kills and restarts a cluster node while clients produce and groups consume. It identifies
+// these participants by topic name and group name, respectively.
 type outage struct {
 	target  *target
 	admin   *kadm.Client
 	clients map[string]*client   // by topic
-	groups  map[*client][]*group // which need the victim
+	groups  map[*client][]*group // groups coordinated by the victim
 	victim  *node
 	out     io.Writer
-	begun   chan struct{} // closed when all are at work; the clients wait for that
-	killed  chan struct{} // closed when the node is, or cannot be
+	begun   chan struct{} // closed when all participants are active; producers wait for it
+	killed  chan struct{} // closed when the node has been killed or the attempt has failed
 
 	mu      sync.Mutex
-	changed sync.Cond       // reports have
-	reports map[string]int  // how many of records there were, by those who have not ended
-	hit     map[string]bool // who was at work and needed the node
+	changed sync.Cond       // signaled when reports changes
+	reports map[string]int  // progress report count of each active participant
+	hit     map[string]bool // participants that were active and depended on the victim
 }
 
-// newOutage chooses the node that most of the clients need, and names groups that need it.
+// newOutage picks the node that most clients depend on, and chooses group names that it
+// coordinates.
 func newOutage(ctx context.Context, t *target, chosen []*client, out io.Writer) (*outage, error) {
 	cl, err := newClient(t.bootstrap())
 	if err != nil {
@@ -55,7 +56,8 @@ func (o *outage) prepare(ctx context.Context, chosen []*client) error {
 			o.reports[c.failoverTopic()] = 0
 		}
 	}
-	// Leaders may still be about to change where topics are new, also that of the groups.
+	// Settle leadership first, as leaders of new topics, including the offsets topic, may still
+	// move.
 	if err := o.admin.FindGroupCoordinators(ctx, "any").Error(); err != nil {
 		return err
 	}
@@ -86,8 +88,8 @@ func (o *outage) prepare(ctx context.Context, chosen []*client) error {
 	return nil
 }
 
-// needs returns the nodes that those who are at work need: the leaders of the partitions
-// that a client sends to, and the coordinator of a group.
+// needs returns the nodes that each active participant depends on: the partition leaders for a
+// producer, and the coordinator for a group.
 func (o *outage) needs(ctx context.Context) (map[string][]int32, error) {
 	var topics, groups []string
 	o.mu.Lock()
@@ -138,7 +140,7 @@ func (o *outage) nameGroup(ctx context.Context, prefix string) (string, error) {
 	return names[i], nil
 }
 
-// note takes note of a report that one has sent or read records.
+// note records a participant's progress report.
 func (o *outage) note(name string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -146,8 +148,8 @@ func (o *outage) note(name string) {
 	o.changed.Broadcast()
 }
 
-// end says that one is no longer at work. It waits for the node to be killed, and returns
-// an error if that did not hit this one.
+// end marks a participant as finished. It waits for the node to be killed, and returns an error if
+// the kill did not affect the participant.
 func (o *outage) end(name string) error {
 	o.mu.Lock()
 	delete(o.reports, name)
@@ -162,7 +164,7 @@ func (o *outage) end(name string) error {
 	return nil
 }
 
-// await waits for so many reports of all who have not ended.
+// await waits until every active participant has made the given number of reports.
 func (o *outage) await(reports int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -180,7 +182,7 @@ func (o *outage) missingLocked(reports int) bool {
 	return false
 }
 
-// run returns once the node is back.
+// run kills and restarts the victim, and returns when it is ready again.
 func (o *outage) run(ctx context.Context) error {
 	err := o.kill(ctx)
 	close(o.killed)
@@ -203,7 +205,7 @@ func (o *outage) run(ctx context.Context) error {
 	return nil
 }
 
-// kill kills the node when all are at work, and takes note of who needed it.
+// kill kills the victim once all participants are active, and records which of them depended on it.
 func (o *outage) kill(ctx context.Context) error {
 	o.await(1)
 	close(o.begun)
@@ -219,6 +221,6 @@ func (o *outage) kill(ctx context.Context) error {
 		}
 	}
 	o.mu.Unlock()
-	fmt.Fprintf(o.out, "== node %d is killed, which %d of %d clients and groups need\n", o.victim.id, len(o.hit), len(needs))
+	fmt.Fprintf(o.out, "== killing node %d, which %d of %d clients and groups depend on\n", o.victim.id, len(o.hit), len(needs))
 	return o.victim.kill()
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// programMax is how long the program of a client may run.
+// programMax is the timeout for a client's program.
 const programMax = 8 * time.Minute
 
 // task is one run of a client's program.
@@ -26,7 +26,7 @@ type task struct {
 	onEvent    func(event)
 }
 
-// endsWith is an input that is empty and ends when the channel is closed.
+// endsWith is an empty reader that returns EOF once the channel is closed.
 type endsWith <-chan struct{}
 
 func (e endsWith) Read([]byte) (int, error) {
@@ -34,7 +34,7 @@ func (e endsWith) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
-// sink lets several programs write lines at a time.
+// sink serializes the output of concurrent programs.
 type sink struct {
 	mu  sync.Mutex
 	out io.Writer
@@ -46,7 +46,7 @@ func (s *sink) Write(b []byte) (int, error) {
 	return s.out.Write(b)
 }
 
-// run runs the program to its end and returns a result for each scenario.
+// run runs the program to completion and returns one result per scenario.
 func (t *task) run(ctx context.Context, w *workshop, verbose bool) []result {
 	ctx, cancel := context.WithTimeout(ctx, programMax)
 	defer cancel()
@@ -57,7 +57,7 @@ func (t *task) run(ctx context.Context, w *workshop, verbose bool) []result {
 	cmd.Stdin = t.input
 	cmd.Env = append(append(os.Environ(), t.env...), "SCENARIOS="+strings.Join(t.scenarios, ","), "CACHE="+w.cache)
 	cmd.SysProcAttr = ownGroup()
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // it and its own
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // the whole process group
 	cmd.WaitDelay = 5 * time.Second
 	r, pipe := io.Pipe()
 	cmd.Stdout, cmd.Stderr = pipe, pipe
@@ -74,7 +74,7 @@ func (t *task) run(ctx context.Context, w *workshop, verbose bool) []result {
 	return script.finish(t.scenarios, err)
 }
 
-// follow reads the output to its end.
+// follow reads the program's output until EOF.
 func (t *task) follow(r *io.PipeReader, script *transcript, out io.Writer, verbose bool) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, 1<<20)
@@ -93,6 +93,6 @@ func (t *task) follow(r *io.PipeReader, script *transcript, out io.Writer, verbo
 		}
 	}
 	err := lines.Err()
-	r.CloseWithError(err) // a line that is too long must not block the program
+	r.CloseWithError(err) // an overlong line must not block the program
 	return err
 }

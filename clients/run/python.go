@@ -2,7 +2,7 @@ package main
 
 import "path/filepath"
 
-// pythonPackages installs what the Python programs need into an environment of theirs.
+// pythonPackages installs the Python dependencies into a virtual environment.
 func pythonPackages(w *workshop) error {
 	requirements := w.path("python", "requirements.txt")
 	return w.once("python", []string{requirements}, func() error {

@@ -11,16 +11,16 @@ import (
 	"time"
 )
 
-// outcome of a scenario.
+// outcome is a scenario's verdict.
 type outcome string
 
 const (
 	held   outcome = "ok"
 	failed outcome = "FAIL"
-	absent outcome = "n/a" // the client has no such feature
+	absent outcome = "n/a" // the client lacks the feature
 )
 
-// result is a line of the table.
+// result is a row of the result table.
 type result struct {
 	target   string
 	client   string
@@ -31,17 +31,17 @@ type result struct {
 	note     string
 }
 
-// transcript collects what one program reports.
+// transcript collects one program's reports.
 type transcript struct {
 	client   string
 	version  string
 	results  []result
-	progress int // of failover
+	progress int // latest progress report
 	events   []event
 	wrong    []string
 }
 
-// line takes a line of the program's output and tells whether it was a report.
+// line parses a line of the program's output and reports whether it was a report line.
 func (t *transcript) line(s string) bool {
 	report, ok := strings.CutPrefix(s, "@ ")
 	if !ok {
@@ -65,7 +65,7 @@ func (t *transcript) line(s string) bool {
 	case "na":
 		scenario, reason, _ := strings.Cut(rest, " ")
 		if reason == "" {
-			err = fmt.Errorf("without a reason")
+			err = fmt.Errorf("missing reason")
 		}
 		t.results = append(t.results, result{scenario: scenario, outcome: absent, note: reason})
 	default:
@@ -88,8 +88,8 @@ func (t *transcript) timed(o outcome, rest string) error {
 	return nil
 }
 
-// finish returns the results, one for each scenario that was asked for: what was not
-// reported, or twice, has failed.
+// finish returns one result per requested scenario. A scenario that was not reported exactly once
+// has failed.
 func (t *transcript) finish(asked []string, ended error) []result {
 	var out []result
 	for _, s := range asked {
@@ -130,7 +130,7 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// writeTable prints the results, those that failed last, and tells how many they are.
+// writeTable prints the results, failures last, and returns the number of failures.
 func writeTable(w io.Writer, results []result) (failures int, err error) {
 	rank := map[outcome]int{failed: 1}
 	results = slices.SortedStableFunc(slices.Values(results), func(a, b result) int { return rank[a.outcome] - rank[b.outcome] })

@@ -14,7 +14,7 @@ func TestTranscript(t *testing.T) {
 	for name, test := range map[string]struct {
 		output string
 		ended  error
-		want   string // scenario=outcome of each result
+		want   string // scenario=outcome for each result
 	}{
 		"all reported":      {"@ version 1\n@ start a\n@ ok a 5 note\n@ na b no such thing\n", nil, "a=ok b=n/a"},
 		"one failed":        {"@ ok a 5\n@ fail b 7 because\n", errors.New("status 1"), "a=ok b=FAIL"},
@@ -53,7 +53,7 @@ func TestTranscriptReadsValues(t *testing.T) {
 		s.line(line)
 	}
 	if s.line("@@ not a report") || s.line("nor this") {
-		t.Error("took for a report what is none")
+		t.Error("a plain line was parsed as a report")
 	}
 	want := result{client: "c", version: "v1.2.3", scenario: "a", outcome: held, took: 1500 * time.Millisecond, note: "all of it"}
 	if got := s.finish([]string{"a"}, nil); len(got) != 1 || got[0] != want {
@@ -83,10 +83,10 @@ func TestTableCountsFailures(t *testing.T) {
 func TestChooseRefusesWhatIsUnknown(t *testing.T) {
 	t.Parallel()
 	if _, err := choose(options{only: []string{"no-such-client"}}); err == nil {
-		t.Error("an unknown client was taken")
+		t.Error("an unknown client was accepted")
 	}
 	if _, err := choose(options{scenarios: []string{"no-such-scenario"}}); err == nil {
-		t.Error("an unknown scenario was taken")
+		t.Error("an unknown scenario was accepted")
 	}
 	got, err := choose(options{only: []string{"sarama"}, scenarios: []string{"gzip"}})
 	if err != nil || len(got) != 1 || len(got[0].scenarios) != 1 || got[0].failover {

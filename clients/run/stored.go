@@ -12,16 +12,16 @@ import (
 	"github.com/leatlog/leat/clients/scenario"
 )
 
-var codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"} // by Kafka's numbers
+var codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"} // indexed by Kafka's codec ID
 
-// shrinks is the length from which every codec makes a batch with the value of a sample smaller.
-// Clients send a batch as it is if their codec does not, and no linger keeps them from sending a
-// short record alone.
+// shrinks is the sample value length from which every codec makes a batch smaller. Clients send a
+// batch uncompressed if compression does not help, and no linger setting guarantees that a short
+// record is not sent alone.
 const shrinks = 64
 
-// checkStored looks with another client at what a client has produced: the records are
-// the samples, and the batches are compressed with the codec that the scenario names,
-// or written by an idempotent producer. It turns results that lied into failures.
+// checkStored uses an independent client to verify what a client produced. The records must be the
+// samples, and the batches must use the scenario's codec or come from an idempotent producer. It
+// marks a reported success as failed if they do not.
 func checkStored(ctx context.Context, bootstrap string, startMillis int64, c *client, results []result) {
 	for i := range results {
 		r := &results[i]
@@ -34,12 +34,12 @@ func checkStored(ctx context.Context, bootstrap string, startMillis int64, c *cl
 			err = scenario.SameAll(got, env.Samples(0, 0, len(got)), 0)
 		}
 		if err != nil {
-			r.outcome, r.note = failed, "what is stored: "+err.Error()
+			r.outcome, r.note = failed, "stored records: "+err.Error()
 		}
 	}
 }
 
-// stored reads the records of a topic, all as the scenario wants them to be stored.
+// stored reads a topic's records and checks each with storedAs.
 func stored(ctx context.Context, bootstrap, topic, name string) ([]scenario.Record, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -72,7 +72,8 @@ func stored(ctx context.Context, bootstrap, topic, name string) ([]scenario.Reco
 	return got, nil
 }
 
-// storedAs tells how a record in a batch of that codec is not stored as the scenario wants it.
+// storedAs returns an error if a record, from a batch with the given codec, is not stored as the
+// scenario requires.
 func storedAs(scenario, codec string, k *kgo.Record) error {
 	switch {
 	case scenario == "idempotent" && k.ProducerID < 0:
@@ -83,8 +84,8 @@ func storedAs(scenario, codec string, k *kgo.Record) error {
 	return fmt.Errorf("the codec is %s", codec)
 }
 
-// checkFailover looks at what a client has left in the topic of failover: the records
-// once each and in order. Some may be there twice in a row if the client is not idempotent.
+// checkFailover checks that a client's failover topic holds each record once and in order.
+// Consecutive duplicates are allowed if the client is not idempotent.
 func checkFailover(ctx context.Context, bootstrap string, records int, c *client, results []result) {
 	for i := range results {
 		r := &results[i]
@@ -94,7 +95,7 @@ func checkFailover(ctx context.Context, bootstrap string, records int, c *client
 		repeated, err := afterFailover(ctx, bootstrap, records, c)
 		switch {
 		case err != nil:
-			r.outcome, r.note = failed, "what is stored: "+err.Error()
+			r.outcome, r.note = failed, "stored records: "+err.Error()
 		case repeated > 0:
 			r.note += fmt.Sprintf("; %d repeated (n/a: no idempotent producer)", repeated)
 		}
@@ -120,12 +121,12 @@ func afterFailover(ctx context.Context, bootstrap string, records int, c *client
 	for ended := make(map[int32]bool); len(ended) < len(from); {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			return 0, fmt.Errorf("ends of %d partitions seen: %w", len(ended), err)
+			return 0, fmt.Errorf("reached the end of only %d partitions: %w", len(ended), err)
 		}
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			for _, k := range p.Records {
 				if int64(len(got[p.Partition])) != k.Offset {
-					err = fmt.Errorf("partition %d: offset %d at place %d", p.Partition, k.Offset, len(got[p.Partition]))
+					err = fmt.Errorf("partition %d: offset %d at position %d", p.Partition, k.Offset, len(got[p.Partition]))
 				}
 				got[p.Partition] = append(got[p.Partition], string(k.Value))
 			}

@@ -14,25 +14,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// clusterNodes is how many nodes a cluster has; every topic is on all of them.
+// clusterNodes is the cluster size and the replication factor of every topic.
 const clusterNodes = 3
 
-// quickGroups makes groups rebalance as fast as they can: with Kafka's defaults, half of
-// the time would be spent on waiting for heartbeats and for members that do not come.
+// quickGroups speeds up rebalances. With Kafka's defaults, half of the run would be spent waiting
+// for heartbeats and for the initial rebalance delay.
 var quickGroups = []string{"--group-heartbeat-interval", "500ms", "--group-initial-rebalance-delay", "200ms"}
 
-// target is what clients are run against: a node of leat, a cluster, or Apache Kafka.
+// target is the system that clients run against: a leat node, a leat cluster or Apache Kafka.
 type target struct {
 	name  string
 	nodes []*node
 
-	// Both may be nil: what is done once it has started, and what more the program of a client is
-	// told.
+	// prepare runs after the target has started, and env returns additional environment variables
+	// for a client's program. Both may be nil.
 	prepare func(ctx context.Context, chosen []*client) error
 	env     func(c *client) []string
 }
 
-// targetKind makes targets of a kind, with their data below a directory.
+// targetKind creates targets of one kind, with their data below a directory.
 type targetKind struct {
 	name string
 	make func(w *workshop, dir string) (*target, error)
@@ -45,7 +45,7 @@ var targets = []targetKind{
 	{kafka, newKafka},
 }
 
-// newNode is a process of leat with its log in a directory.
+// newNode returns a leat node with its data in dir.
 func newNode(w *workshop, id int, dir string, flags ...string) *node {
 	args := append([]string{w.cached("bin", "leat"), "serve", "--json", "--dir", dir}, quickGroups...)
 	return &node{id: int32(id), log: dir + ".log", listens: leatListens, args: append(args, flags...)}
@@ -73,8 +73,8 @@ func newCluster(w *workshop, dir string) (*target, error) {
 	return t, nil
 }
 
-// freeAddrs returns loopback addresses that nobody listens on. They are below the ports
-// that connections get, which might take one while its node is down.
+// freeAddrs returns unused loopback addresses. They are below the ephemeral ports, so that an
+// outgoing connection cannot take a stopped node's port.
 func freeAddrs(n int) (addrs []string, err error) {
 	for tries := 0; len(addrs) < n; tries++ {
 		addr := fmt.Sprintf("127.0.0.1:%d", 20_000+rand.IntN(12_000))
@@ -92,7 +92,7 @@ func freeAddrs(n int) (addrs []string, err error) {
 	return addrs, nil
 }
 
-// bootstrap is where clients find the target: addresses with commas between them.
+// bootstrap returns the target's comma-separated broker addresses.
 func (t *target) bootstrap() string {
 	var addrs []string
 	for _, n := range t.nodes {
@@ -108,7 +108,7 @@ func newClient(bootstrap string, opts ...kgo.Opt) (*kgo.Client, error) {
 
 func (t *target) replication() int { return len(t.nodes) }
 
-// start starts the nodes, which wait for each other.
+// start starts the nodes concurrently, because they wait for each other.
 func (t *target) start() error {
 	return t.each(func(n *node) error {
 		if err := n.start(); err != nil {
@@ -118,10 +118,10 @@ func (t *target) start() error {
 	})
 }
 
-// stop ends the nodes at the same time.
+// stop stops all nodes concurrently.
 func (t *target) stop() error { return t.each((*node).stop) }
 
-// kill ends those nodes that run, after a failure.
+// kill kills any running nodes after a failure.
 func (t *target) kill() error { return t.each((*node).kill) }
 
 func (t *target) each(fn func(*node) error) error {

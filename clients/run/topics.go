@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// makeTopics makes the topics that the programs do not make.
+// makeTopics creates the topics that the programs do not create themselves.
 func makeTopics(ctx context.Context, bootstrap string, replication int16, chosen []*client) error {
 	cl, err := newClient(bootstrap)
 	if err != nil {

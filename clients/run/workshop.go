@@ -14,10 +14,10 @@ import (
 	"strings"
 )
 
-// workshop is where clients are installed and built.
+// workshop installs and builds the clients.
 type workshop struct {
 	ctx   context.Context
-	dir   string // clients/ of the repository
+	dir   string // the repository's clients/ directory
 	cache string // clients/.cache
 	out   io.Writer
 }
@@ -35,12 +35,12 @@ func newWorkshop(ctx context.Context, out io.Writer) (*workshop, error) {
 	return w, os.MkdirAll(filepath.Join(w.cache, "bin"), 0o755)
 }
 
-// path is one below clients/.
+// path returns a path below clients/.
 func (w *workshop) path(elem ...string) string {
 	return filepath.Join(append([]string{w.dir}, elem...)...)
 }
 
-// cached is a path below the cache.
+// cached returns a path below the cache.
 func (w *workshop) cached(elem ...string) string {
 	return filepath.Join(append([]string{w.cache}, elem...)...)
 }
@@ -56,8 +56,7 @@ func (w *workshop) do(dir string, args ...string) error {
 	return nil
 }
 
-// once calls install if one of the inputs, files or directories, has changed since it
-// last succeeded.
+// once calls install if any input file or directory has changed since install last succeeded.
 func (w *workshop) once(name string, inputs []string, install func() error) error {
 	sum, err := digest(inputs)
 	if err != nil {
@@ -96,7 +95,7 @@ func digest(inputs []string) (string, error) {
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// apt installs packages of Debian for what is missing, a command or a file.
+// apt installs Debian packages unless missing, a command name or an absolute path, exists.
 func (w *workshop) apt(missing string, packages ...string) error {
 	if filepath.IsAbs(missing) {
 		if _, err := os.Stat(missing); err == nil {
@@ -113,14 +112,14 @@ func (w *workshop) apt(missing string, packages ...string) error {
 	return w.do(w.dir, append(install, packages...)...)
 }
 
-// goProgram builds the module in a directory.
+// goProgram returns a function that builds the Go module in dir.
 func goProgram(dir string) func(*workshop) error {
 	return func(w *workshop) error {
 		return w.do(w.path(dir), "go", "build", "-o", w.cached("bin", dir), ".")
 	}
 }
 
-// binary is the command that goProgram has built.
+// binary returns the command built by goProgram.
 func binary(name string) func(*workshop) []string {
 	return func(w *workshop) []string { return []string{w.cached("bin", name)} }
 }

@@ -14,8 +14,8 @@ import (
 
 var _ scenario.Copier = (*client)(nil)
 
-// copier is the handler of a group whose member copies what it reads. Each partition has a
-// goroutine of its own, and the producer one transaction at a time.
+// copier is a group handler that copies the records it consumes. Each partition has its own
+// goroutine, but the producer runs one transaction at a time.
 type copier struct {
 	group string
 	to    string
@@ -40,7 +40,8 @@ func (c *client) Copy(ctx context.Context, group, from, to string, end func() bo
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	h := &copier{group: group, to: to, end: end, fail: cancel}
-	// It aborts what a former producer has left open, before any offset is asked for.
+	// Create the producer before fetching offsets, as it aborts any transaction left open by its
+	// predecessor.
 	if h.producer, err = sarama.NewSyncProducer(c.env.Brokers(), cfg); err != nil {
 		return err
 	}
@@ -88,7 +89,7 @@ func (h *copier) ConsumeClaim(s sarama.ConsumerGroupSession, claim sarama.Consum
 	return nil
 }
 
-// copy copies records of one partition. What it aborts it does again.
+// copy copies records of one partition, retrying aborted transactions.
 func (h *copier) copy(s sarama.ConsumerGroupSession, some []*sarama.ConsumerMessage) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

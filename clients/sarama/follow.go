@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/clients/scenario"
 )
 
-// follower is the handler of a group whose member only reads and commits.
+// follower is a group handler that only reads and commits.
 type follower struct{ f scenario.Follower }
 
 var _ sarama.ConsumerGroupHandler = follower{}
@@ -42,11 +42,11 @@ func (c *client) Follow(ctx context.Context, protocol scenario.Protocol, group, 
 			continue
 		}
 		fmt.Println("consumer group's session:", err)
-		// Without this it would ask the coordinator that it knows until that is back.
+		// Otherwise sarama keeps contacting the old coordinator until it returns.
 		if err := cl.RefreshCoordinator(group); err != nil {
 			fmt.Println("consumer group's coordinator:", err)
 		}
-		time.Sleep(100 * time.Millisecond) // the new one may not be known yet
+		time.Sleep(100 * time.Millisecond) // the new coordinator may not be known yet
 	}
 	err = g.Close()
 	drained.Wait()
@@ -57,7 +57,7 @@ func (follower) Setup(sarama.ConsumerGroupSession) error { return nil }
 
 func (follower) Cleanup(sarama.ConsumerGroupSession) error { return nil }
 
-// ConsumeClaim tells of no commits: Commit does not say whether it succeeded.
+// ConsumeClaim does not report commits, because Commit does not return whether it succeeded.
 func (h follower) ConsumeClaim(s sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
 	for {
 		select {

@@ -7,7 +7,7 @@ import (
 	"github.com/xdg-go/scram"
 )
 
-// logIn has clients log in if they have to.
+// logIn configures TLS and SASL if authentication is required.
 func (c *client) logIn(cfg *sarama.Config) {
 	l := c.env.Login
 	if l == nil {
@@ -18,7 +18,7 @@ func (c *client) logIn(cfg *sarama.Config) {
 	cfg.Net.SASL.Mechanism = sarama.SASLMechanism(l.Mechanism)
 	cfg.Net.SASL.User, cfg.Net.SASL.Password = l.User, l.Password
 	cfg.Net.SASL.TokenProvider = token(l.Token)
-	cfg.Consumer.Group.Rebalance.Retry.Backoff = 100 * time.Millisecond // it asks again also for what it has no right to
+	cfg.Consumer.Group.Rebalance.Retry.Backoff = 100 * time.Millisecond // sarama retries even after an authorization failure
 	cfg.Net.SASL.SCRAMClientGeneratorFunc = func() sarama.SCRAMClient { return &conversation{} }
 }
 
@@ -28,7 +28,7 @@ func (t token) Token() (*sarama.AccessToken, error) {
 	return &sarama.AccessToken{Token: string(t)}, nil
 }
 
-// conversation is one of SCRAM, which sarama leaves to its programs.
+// conversation implements the SCRAM exchange, which sarama leaves to the application.
 type conversation struct{ *scram.ClientConversation }
 
 func (c *conversation) Begin(user, password, authorization string) error {

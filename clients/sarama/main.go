@@ -1,4 +1,4 @@
-// The program of github.com/IBM/sarama.
+// Command sarama runs the client scenarios with github.com/IBM/sarama.
 package main
 
 import (
@@ -64,7 +64,7 @@ func (c *client) CountPartitions(_ context.Context, topic string) (n int, err er
 	return len(partitions), err
 }
 
-// Simple is the README's program: a synchronous producer with Return.Successes.
+// Simple follows sarama's README: a synchronous producer with Return.Successes.
 func (c *client) Simple(_ context.Context, topic, value string) (offset int64, err error) {
 	config := sarama.NewConfig()
 	config.Producer.Return.Successes = true
@@ -201,7 +201,7 @@ func (c *client) Failure(err error) scenario.Failure {
 		err = topic.Err
 	}
 	for code, kind := range kinds {
-		if errors.Is(err, code) { // some are hidden from errors.As
+		if errors.Is(err, code) { // errors.As does not find all of these codes
 			return kind
 		}
 	}
@@ -216,7 +216,7 @@ func (c *client) Admin(_ context.Context, topic, group string) (calls []string, 
 				return fmt.Errorf("%s: %w", call, err)
 			}
 			if !ok {
-				return fmt.Errorf("%s: unexpected answer %+v", call, got)
+				return fmt.Errorf("%s: unexpected response %+v", call, got)
 			}
 			return nil
 		}

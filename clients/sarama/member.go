@@ -18,7 +18,7 @@ type member struct {
 	group   sarama.ConsumerGroup
 	records chan scenario.Record
 	cancel  context.CancelFunc
-	done    chan error // of run
+	done    chan error // receives the result of run
 
 	mu      sync.Mutex
 	session sarama.ConsumerGroupSession // nil between generations
@@ -58,7 +58,7 @@ func (c *client) groupConfig(protocol scenario.Protocol) (*sarama.Config, error)
 
 func (m *member) run(ctx context.Context) error {
 	var drained sync.WaitGroup
-	var failed error // commits fail here too
+	var failed error // includes commit errors
 	drained.Go(func() {
 		for err := range m.group.Errors() {
 			fmt.Println("consumer group:", err)
@@ -134,7 +134,7 @@ func (m *member) Commit(_ context.Context, partition int, offset int64) error {
 	if s == nil {
 		return errors.New("between generations")
 	}
-	s.ResetOffset(m.topic, int32(partition), offset, "") // also back, unlike MarkOffset
+	s.ResetOffset(m.topic, int32(partition), offset, "") // unlike MarkOffset, this can move backwards
 	s.MarkOffset(m.topic, int32(partition), offset, "")
 	s.Commit()
 	return nil

@@ -6,27 +6,27 @@ import (
 	"fmt"
 )
 
-// Failure is the kind of an error that a scenario wants to see.
+// Failure classifies the errors that scenarios expect.
 type Failure int
 
 const (
-	// Other is any error that has no name here.
+	// Other is any error not listed below.
 	Other Failure = iota
-	// TopicExists is error 36 of Kafka.
+	// TopicExists is TOPIC_ALREADY_EXISTS (36).
 	TopicExists
-	// UnknownTopic is error 3 of Kafka.
+	// UnknownTopic is UNKNOWN_TOPIC_OR_PARTITION (3).
 	UnknownTopic
-	// TooLarge is error 10 of Kafka.
+	// TooLarge is MESSAGE_TOO_LARGE (10).
 	TooLarge
-	// TopicDenied is error 29 of Kafka.
+	// TopicDenied is TOPIC_AUTHORIZATION_FAILED (29).
 	TopicDenied
-	// GroupDenied is error 30 of Kafka.
+	// GroupDenied is GROUP_AUTHORIZATION_FAILED (30).
 	GroupDenied
-	// LoginFailed is error 58 of Kafka.
+	// LoginFailed is SASL_AUTHENTICATION_FAILED (58).
 	LoginFailed
 )
 
-// Protocol is how the members of a group and their coordinator talk.
+// Protocol is a consumer group protocol.
 type Protocol string
 
 const (
@@ -36,14 +36,14 @@ const (
 	Consumer Protocol = "consumer"
 )
 
-// Position is where reading begins: at an offset, or at the first record that is not
-// older than a time if Millis is not 0.
+// Position is the starting point of a read: Offset or, if Millis is not 0, the first record with a
+// timestamp of at least Millis.
 type Position struct {
 	Offset int64
 	Millis int64
 }
 
-// ProduceConfig is how to produce.
+// ProduceConfig holds producer settings.
 type ProduceConfig struct {
 	Codec      string // none, gzip, snappy, lz4, zstd
 	Idempotent bool
@@ -51,64 +51,62 @@ type ProduceConfig struct {
 
 // Producer sends records one at a time.
 type Producer interface {
-	// Send returns when the record is acknowledged by all replicas, after retries.
+	// Send sends a record, with retries, and waits until it is acknowledged with acks=all.
 	Send(ctx context.Context, topic string, r Record) error
-	// Idempotent reports whether a record that is sent again is stored once.
+	// Idempotent reports whether retries are deduplicated.
 	Idempotent() bool
 	Close() error
 }
 
-// Member is a member of a consumer group, at work in the background.
+// Member is a consumer group member that runs in the background.
 type Member interface {
-	// Partitions are those that the member has now, sorted.
+	// Partitions returns the member's current assignment, sorted.
 	Partitions() []int
-	// Records delivers what it reads; a member that is stopped reads no more.
+	// Records delivers the consumed records until the member stops.
 	Records() <-chan Record
-	// Commit commits an offset: of the next record to read.
+	// Commit commits the offset of the next record to read.
 	Commit(ctx context.Context, partition int, offset int64) error
 	// Close leaves the group.
 	Close() error
 }
 
-// Client is a library for Kafka, as the scenarios use it.
+// Client adapts a Kafka library to the scenarios.
 type Client interface {
-	// CreateTopic makes a topic with the replication factor of Env.
+	// CreateTopic creates a topic with the replication factor of Env.
 	CreateTopic(ctx context.Context, topic string, partitions int, config map[string]string) error
-	// CountPartitions asks for a topic without making it.
+	// CountPartitions returns a topic's partition count without auto-creating the topic.
 	CountPartitions(ctx context.Context, topic string) (int, error)
-	// Simple produces as the library's README shows it, without settings, to a topic
-	// that may have to be made, and returns the offset.
+	// Simple produces a record with default settings, as the library's README shows, and returns
+	// its offset. The topic may need to be auto-created.
 	Simple(ctx context.Context, topic string, value string) (int64, error)
-	// Produce sends records as a batch where the library can, with acks=all.
+	// Produce sends records with acks=all, in one batch if the library allows it.
 	Produce(ctx context.Context, topic string, cfg ProduceConfig, recs []Record) error
-	// NewProducer is for failover: acks=all, idempotent if the library can, and it
-	// does not give up for a minute.
+	// NewProducer returns the failover producer. It uses acks=all, is idempotent if the library
+	// supports it, and retries for at least a minute.
 	NewProducer(ctx context.Context) (Producer, error)
 	// Read reads n records of a partition.
 	Read(ctx context.Context, topic string, partition int, from Position, n int) ([]Record, error)
-	// Join makes a member that starts at the earliest offset and commits only what it
-	// is told to.
+	// Join starts a group member that begins at the earliest offset and does not auto-commit.
 	Join(ctx context.Context, protocol Protocol, group, topic string) (Member, error)
-	// Follow is a member of a group, in a loop as the library's documentation shows it:
-	// it passes each record to f and commits where f says so. It does not return
-	// unless it fails.
+	// Follow runs a group consumer loop as the library's documentation shows. It passes each record
+	// to f and commits when f asks for it. It returns only on failure.
 	Follow(ctx context.Context, protocol Protocol, group, topic string, f Follower) error
-	// Unknown uses a topic that does not exist without making it; it returns the error.
+	// Unknown uses a nonexistent topic without auto-creating it and returns the error.
 	Unknown(ctx context.Context, topic string) error
-	// Admin calls what administrative functions the library has, checks the answers,
-	// and names the calls. The topic has 2 partitions with 20 Samples each; the group
-	// has committed offset 7 of partition 0, and no members.
+	// Admin makes the admin calls that the library supports, checks the responses, and returns the
+	// names of the calls. The topic has 2 partitions with 20 Samples each. The group is empty and
+	// has committed offset 7 for partition 0.
 	Admin(ctx context.Context, topic, group string) (calls []string, err error)
-	// Failure tells what an error of the library says.
+	// Failure classifies an error of the library.
 	Failure(err error) Failure
 }
 
-// notApplicable is an error that says that a library lacks something.
+// notApplicable is the error for a feature that a library lacks.
 type notApplicable struct{ reason string }
 
 func (e *notApplicable) Error() string { return e.reason }
 
-// NotApplicable is what a Client returns for what its library does not have.
+// NotApplicable returns the error with which a Client reports a feature that its library lacks.
 func NotApplicable(format string, args ...any) error {
 	return &notApplicable{fmt.Sprintf(format, args...)}
 }

@@ -7,19 +7,20 @@ import (
 	"os"
 )
 
-// killedIn is the transaction in which the driver kills the program.
+// killedIn is the number of the transaction during which the driver kills the program.
 const killedIn = 5
 
-// Copier is a Client whose library has transactions.
+// Copier is a Client whose library supports transactions.
 type Copier interface {
-	// Copy is a member of a classic group, in a loop as the library's documentation shows it: it
-	// sends what it reads of a topic to another one, about a hundred records and their offsets in
-	// a transaction, which it commits if end says so, and else aborts. It does not return unless it
-	// fails. The group's name is also that of the transactions.
+	// Copy runs a consume-transform-produce loop in a classic group, as the library's documentation
+	// shows. Each transaction copies about a hundred records and commits their offsets. Copy
+	// commits the transaction if end returns true and aborts it otherwise. The group name is also
+	// the transactional ID. Copy returns only on failure.
 	Copy(ctx context.Context, group, from, to string, end func() (commit bool)) error
 }
 
-// transactions copies a topic. The driver has made both, checks what is copied, and ends the program.
+// transactions copies a topic. The driver creates both topics, verifies the copy and terminates the
+// program.
 func (r *runner) transactions(ctx context.Context, topic string) error {
 	c, ok := r.client.(Copier)
 	if !ok {

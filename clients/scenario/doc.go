@@ -1,24 +1,23 @@
-// Package scenario is what the programs of the Go clients share: the scenarios that every
-// Kafka client goes through against a running node, and how they are reported.
+// Package scenario defines the scenarios that every Kafka client runs against a node, and their
+// report format. The programs of the Go clients share it.
 //
-// A program implements Client with its library and calls Main. The environment tells it
-// what to do (see Env); on its standard output it says how each scenario ended, in lines
-// that begin with "@ ":
+// A program implements Client with its library and calls Main. It is configured through the
+// environment (see Env) and reports on stdout, in lines that start with "@ ":
 //
-//	@ version v1.61.1                    of the library
-//	@ start gzip                         a scenario begins
-//	@ ok gzip 31 note                    it held, after 31 ms
+//	@ version v1.61.1                    the library's version
+//	@ start gzip                         a scenario has started
+//	@ ok gzip 31 note                    it passed, in 31 ms
 //	@ fail gzip 31 reason
-//	@ na gzip reason                     the library has no such feature
-//	@ progress 250                       records that failover has acknowledged
-//	@ read 2 57                          partition and offset of a record that a group got
-//	@ committed 2 58                     and an offset whose commit was acknowledged
+//	@ na gzip reason                     the library lacks the feature
+//	@ progress 250                       acknowledged failover records
+//	@ read 2 57                          a group read this partition and offset
+//	@ committed 2 58                     the commit of this offset was acknowledged
 //
-// Failover waits for the end of the standard input after its first 25 records: then all
-// clients are at work, and something can happen to the cluster.
+// After its first 25 records, the failover scenario waits for stdin to be closed. This lets the
+// driver inject a fault only once all clients are active.
 //
-// Where LOGIN_CA is set, programs log in: see Login.
+// If LOGIN_CA is set, programs authenticate; see Login.
 //
-// Everything else that it prints is for people. Programs in other languages follow the
-// same rules with the same records.
+// All other output is informational. Programs in other languages follow the same rules and use the
+// same records.
 package scenario

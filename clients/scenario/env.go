@@ -10,31 +10,31 @@ import (
 	"time"
 )
 
-// Env is what the environment tells a program.
+// Env is a program's configuration, read from environment variables.
 type Env struct {
-	Bootstrap   string   // BOOTSTRAP: addresses of brokers, with commas between them
-	Prefix      string   // PREFIX: with which topics and groups of this program begin
-	Scenarios   []string // SCENARIOS: names with commas between them
+	Bootstrap   string   // BOOTSTRAP: comma-separated broker addresses
+	Prefix      string   // PREFIX: prefix of this program's topics and groups
+	Scenarios   []string // SCENARIOS: comma-separated names
 	StartMillis int64    // START_MS: the timestamp of Sample(0)
-	Replication int      // REPLICATION: of new topics
+	Replication int      // REPLICATION: replication factor of new topics
 
-	FailoverRecords  int           // FAILOVER_RECORDS: how many records failover sends
-	FailoverInterval time.Duration // FAILOVER_MS: and how long it waits between them
-	FailoverGroup    string        // FAILOVER_GROUP: of the members that read them, else empty
+	FailoverRecords  int           // FAILOVER_RECORDS: number of records that failover sends
+	FailoverInterval time.Duration // FAILOVER_MS: interval between those records
+	FailoverGroup    string        // FAILOVER_GROUP: group that consumes them; may be empty
 
-	Login *Login // nil where nobody logs in
+	Login *Login // nil without authentication
 }
 
-// Login is who a program is, and how it shows that, over TLS.
+// Login holds a program's TLS settings and SASL credentials.
 type Login struct {
-	TLS       *tls.Config // trusts the authority in the file LOGIN_CA, and no other
+	TLS       *tls.Config // trusts only the CA in the file LOGIN_CA
 	Mechanism string      // SCRAM-SHA-512, PLAIN or OAUTHBEARER
 	User      string      // LOGIN_USER
 	Password  string      // LOGIN_PASSWORD
 	Token     string      // LOGIN_TOKEN: for OAUTHBEARER
 }
 
-// Brokers is Bootstrap as a list.
+// Brokers returns Bootstrap as a list.
 func (e Env) Brokers() []string { return strings.Split(e.Bootstrap, ",") }
 
 // EnvFromOS reads the environment.

@@ -11,9 +11,8 @@ import (
 
 const failoverPartitions = 3
 
-// failover sends numbered records slowly, each acknowledged by all replicas before the
-// next, and reads them: whatever happens to the brokers meanwhile, each is there once
-// and in order. The driver has made the topic.
+// failover slowly sends numbered records with acks=all, one at a time, and reads them back. Each
+// must be stored once and in order, regardless of broker failures. The driver creates the topic.
 func (r *runner) failover(ctx context.Context, topic string) (note string, err error) {
 	p, err := r.client.NewProducer(ctx)
 	if err != nil {
@@ -36,7 +35,7 @@ func (r *runner) failover(ctx context.Context, topic string) (note string, err e
 		longest = max(longest, time.Since(began))
 		if (i+1)%25 == 0 {
 			fmt.Fprintf(r.out, "@ progress %d\n", i+1)
-			if _, err := io.Copy(io.Discard, os.Stdin); err != nil { // until all clients have begun
+			if _, err := io.Copy(io.Discard, os.Stdin); err != nil { // blocks until all clients have started
 				return "", err
 			}
 		}
@@ -54,30 +53,30 @@ func (r *runner) failover(ctx context.Context, topic string) (note string, err e
 	return fmt.Sprintf("longest wait for an ack %d ms", longest.Milliseconds()), nil
 }
 
-// follow reads what failover sends as a member of a group. The driver checks what it reads
-// and has committed, and ends the program.
+// follow consumes the failover records as a group member. The driver verifies the reads and
+// commits, and terminates the program.
 func (r *runner) follow(ctx context.Context, protocol Protocol) error {
 	return r.client.Follow(ctx, protocol, r.env.FailoverGroup, r.env.Prefix+"-failover", Follower{r.out})
 }
 
-// Follower reports what a member of a group reads.
+// Follower reports a group member's reads and commits to the driver.
 type Follower struct{ out io.Writer }
 
-// Read reports a record, and says whether to commit the offset behind it, before the next
-// record is read.
+// Read reports a record and returns whether to commit the offset after it before reading the next
+// record.
 func (f Follower) Read(r Record) (commit bool) {
 	fmt.Fprintf(f.out, "@ read %d %d\n", r.Partition, r.Offset)
 	return r.Offset%10 == 9 || string(r.Value) == "end"
 }
 
-// Committed reports that the commit behind a record was acknowledged.
+// Committed reports that the commit of the offset after r was acknowledged.
 func (f Follower) Committed(r Record) {
 	fmt.Fprintf(f.out, "@ committed %d %d\n", r.Partition, r.Offset+1)
 }
 
-// checkFailover reads one partition. One more record is sent to its end so that reading
-// as many as there should be cannot miss a duplicate behind the last. With repeats a
-// record may be there twice in a row, which a retry leaves behind.
+// checkFailover verifies one partition. It first appends an end marker, so that reading the
+// expected number of records cannot miss a duplicate of the last one. If repeats is set,
+// consecutive duplicates caused by retries are allowed.
 func (r *runner) checkFailover(ctx context.Context, topic string, part int, repeats bool) error {
 	end := Record{Partition: part, Value: []byte("end"), Timestamp: r.env.StartMillis}
 	if err := r.client.Produce(ctx, topic, ProduceConfig{Codec: "none"}, []Record{end}); err != nil {

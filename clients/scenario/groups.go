@@ -7,11 +7,10 @@ import (
 	"time"
 )
 
-// pollInterval is how often a condition of a member is looked at, which tells no one
-// when it changes.
+// pollInterval is the polling interval for a member's state, which has no change notification.
 const pollInterval = 20 * time.Millisecond
 
-// waitFor waits for a condition, and fails with what the members have.
+// waitFor waits for cond. Its error includes the member's assignment.
 func waitFor(ctx context.Context, what string, m Member, cond func() bool) error {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
@@ -27,8 +26,9 @@ func waitFor(ctx context.Context, what string, m Member, cond func() bool) error
 
 const groupPartitions = 4
 
-// group lets one member have all partitions, a second one half of them, and when it
-// has left the first one all again; what is produced meanwhile each reads from its own.
+// group tests rebalancing. The first member is assigned all partitions, shares them equally with a
+// second member, and regains them when that member leaves. Each member must read exactly the
+// records of its own partitions.
 func (r *runner) group(ctx context.Context, topic string, protocol Protocol) (err error) {
 	if err := r.client.CreateTopic(ctx, topic, groupPartitions, nil); err != nil {
 		return err
@@ -82,7 +82,7 @@ func (r *runner) group(ctx context.Context, topic string, protocol Protocol) (er
 	}
 	left = true
 	if err := second.Close(); err != nil {
-		return fmt.Errorf("the second member leaves: %w", err)
+		return fmt.Errorf("close the second member: %w", err)
 	}
 	if err := waitFor(ctx, "all partitions again", first, func() bool { return slices.Equal(first.Partitions(), all) }); err != nil {
 		return err
@@ -102,8 +102,7 @@ func (r *runner) produceToAll(ctx context.Context, topic string, lo, hi int) err
 	return nil
 }
 
-// drain takes the records [lo, hi) of each partition from a member: each once, in
-// order.
+// drain checks that a member receives the records [lo, hi) of each partition, once and in order.
 func (r *runner) drain(ctx context.Context, m Member, partitions []int, lo, hi int) error {
 	next := make(map[int]int, len(partitions))
 	for _, p := range partitions {
@@ -112,11 +111,11 @@ func (r *runner) drain(ctx context.Context, m Member, partitions []int, lo, hi i
 	for missing := len(partitions) * (hi - lo); missing > 0; missing-- {
 		rec, err := receive(ctx, m)
 		if err != nil {
-			return fmt.Errorf("%d records are missing, the next ones are %v: %w", missing, next, err)
+			return fmt.Errorf("%d records are missing, next offsets %v: %w", missing, next, err)
 		}
 		i, mine := next[rec.Partition]
 		if !mine {
-			return fmt.Errorf("a record of partition %d came to the member of %v", rec.Partition, partitions)
+			return fmt.Errorf("got a record of partition %d, but the member is assigned %v", rec.Partition, partitions)
 		}
 		want := r.env.Sample(i)
 		want.Partition = rec.Partition
@@ -135,7 +134,7 @@ func receive(ctx context.Context, m Member) (Record, error) {
 	select {
 	case rec, ok := <-m.Records():
 		if !ok {
-			return Record{}, fmt.Errorf("the member ended")
+			return Record{}, fmt.Errorf("the member stopped")
 		}
 		return rec, nil
 	case <-ctx.Done():
@@ -143,7 +142,8 @@ func receive(ctx context.Context, m Member) (Record, error) {
 	}
 }
 
-// commitAndResume reads a part, commits, leaves, and reads the rest as a new member.
+// commitAndResume reads some records, commits, leaves the group, and reads the rest as a new
+// member.
 func (r *runner) commitAndResume(ctx context.Context, topic string) error {
 	const n, half = 60, 25
 	if err := r.client.CreateTopic(ctx, topic, 1, nil); err != nil {

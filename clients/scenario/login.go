@@ -5,15 +5,17 @@ import (
 	"errors"
 )
 
-// What all may use, and for what. The driver makes these topics and their rules, and lets each
-// client read and write the topics, and read the groups, that begin with its name.
+// Resources shared by all clients, named for the access they allow. The driver creates these topics
+// and their ACLs. It also lets each client read and write the topics, and read the groups, prefixed
+// with its name.
 const (
 	readableTopic = "readable"
 	writableTopic = "writable"
 	closedGroup   = "closed"
 )
 
-// logIn produces and consumes as who has logged in by a mechanism. The driver has made the topic.
+// logIn authenticates with a SASL mechanism, then produces and consumes. The driver creates the
+// topic.
 func (r *runner) logIn(ctx context.Context, topic, mechanism string) error {
 	login := *r.env.Login
 	login.Mechanism = mechanism
@@ -36,7 +38,7 @@ func (r *runner) logIn(ctx context.Context, topic, mechanism string) error {
 	return errors.Join(err, m.Close())
 }
 
-// as is the runner with a client that logs in otherwise.
+// as returns a copy of the runner whose client uses the credentials l.
 func (r *runner) as(l Login) (*runner, error) {
 	other := *r
 	other.env.Login = &l
@@ -45,7 +47,7 @@ func (r *runner) as(l Login) (*runner, error) {
 	return &other, err
 }
 
-// noWrite produces where it may only read, as an idempotent producer if the client has one.
+// noWrite produces to a read-only topic, idempotently if the client supports it.
 func (r *runner) noWrite(ctx context.Context) error {
 	err := r.client.Produce(ctx, readableTopic, ProduceConfig{Codec: "none", Idempotent: true}, r.env.Samples(0, 0, 1))
 	if isNotApplicable(err) {
@@ -54,13 +56,13 @@ func (r *runner) noWrite(ctx context.Context) error {
 	return r.expect(TopicDenied, err)
 }
 
-// noRead reads where it may only write.
+// noRead reads from a write-only topic.
 func (r *runner) noRead(ctx context.Context) error {
 	_, err := r.client.Read(ctx, writableTopic, 0, Position{}, 1)
 	return r.expect(TopicDenied, err)
 }
 
-// noGroup joins a group that it has no right to.
+// noGroup joins a group without authorization.
 func (r *runner) noGroup(ctx context.Context) error {
 	m, err := r.client.Join(ctx, Classic, closedGroup, readableTopic)
 	if err == nil {
@@ -70,7 +72,7 @@ func (r *runner) noGroup(ctx context.Context) error {
 	return r.expect(GroupDenied, err)
 }
 
-// wrongPassword logs in by one.
+// wrongPassword authenticates with a wrong password.
 func (r *runner) wrongPassword(ctx context.Context) error {
 	login := *r.env.Login
 	login.Password += "?"

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	scenarioMax = 90 * time.Second // that one scenario may take
-	failoverMax = 5 * time.Minute  // if it waits for all clients
+	scenarioMax = 90 * time.Second // timeout of one scenario
+	failoverMax = 5 * time.Minute  // timeout of the failover scenarios, which wait for all clients
 )
 
 // runner runs scenarios and reports them.
@@ -23,8 +23,8 @@ type runner struct {
 	out    io.Writer
 }
 
-// Main runs the scenarios that the environment names and ends the program, with status
-// 1 if one failed. The module is the path of the library, whose version is reported.
+// Main runs the scenarios named in the environment and exits with status 1 if any failed. module is
+// the library's module path, used to report its version.
 func Main(module string, open func(Env) (Client, error)) {
 	env, err := EnvFromOS()
 	if err != nil {
@@ -63,7 +63,7 @@ func (r *runner) runAll(ctx context.Context) bool {
 	return ok
 }
 
-// run reports whether the scenario held, or has nothing to hold.
+// run reports whether the scenario passed or was not applicable.
 func (r *runner) run(ctx context.Context, name string) bool {
 	fmt.Fprintf(r.out, "@ start %s\n", name)
 	limit := scenarioMax
@@ -141,5 +141,5 @@ func (r *runner) call(ctx context.Context, name string) (note string, err error)
 	case "failover-consumer":
 		return "", r.follow(ctx, Consumer)
 	}
-	return "", fmt.Errorf("there is no such scenario")
+	return "", fmt.Errorf("unknown scenario")
 }

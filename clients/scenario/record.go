@@ -13,19 +13,19 @@ type Header struct {
 	Value []byte
 }
 
-// Record is a record as any of the clients sends or receives it.
+// Record is a client-independent record.
 type Record struct {
 	Partition int
 	Offset    int64
-	Key       []byte // nil is no key
+	Key       []byte // nil means no key
 	Value     []byte
 	Headers   []Header
-	Timestamp int64 // milliseconds since 1970
+	Timestamp int64 // Unix milliseconds
 }
 
-// Sample is record i of the series that every client in every language produces: keys
-// and none, headers of text and of bytes, values of several lengths in UTF-8, one
-// second between timestamps.
+// Sample returns record i of the series that every client in every language produces. The series
+// has records with and without keys, text and binary headers, UTF-8 values of several lengths, and
+// timestamps one second apart.
 func (e Env) Sample(i int) Record {
 	r := Record{
 		Value: fmt.Appendf(nil, "value-%04d-é✓-%s", i, strings.Repeat("abcdefghij", i%7*10)),
@@ -41,7 +41,7 @@ func (e Env) Sample(i int) Record {
 	return r
 }
 
-// Samples are the records lo to hi-1 of the series, for a partition.
+// Samples returns the records [lo, hi) of the series for a partition.
 func (e Env) Samples(partition, lo, hi int) []Record {
 	recs := make([]Record, 0, hi-lo)
 	for i := lo; i < hi; i++ {
@@ -52,8 +52,7 @@ func (e Env) Samples(partition, lo, hi int) []Record {
 	return recs
 }
 
-// Same tells how a record that was read differs from what was to be expected, but for
-// its offset; nil if it does not.
+// Same returns an error if got differs from want in any field but the offset.
 func Same(got, want Record) error {
 	switch {
 	case got.Partition != want.Partition:
@@ -75,8 +74,8 @@ func Same(got, want Record) error {
 	return nil
 }
 
-// SameAll checks records read from one partition against what was to be expected from
-// an offset on, in order.
+// SameAll checks that the records read from a partition equal want, with consecutive offsets
+// starting at from.
 func SameAll(got, want []Record, from int64) error {
 	if len(got) != len(want) {
 		return fmt.Errorf("%d records, want %d", len(got), len(want))
@@ -92,8 +91,8 @@ func SameAll(got, want []Record, from int64) error {
 	return nil
 }
 
-// SameValues checks the values of a partition after failover, which are different from
-// each other, and tells what is wrong with them.
+// SameValues compares a partition's values with the expected values, which must be distinct. Its
+// error describes duplicates, losses or reordering.
 func SameValues(got, want []string) error {
 	if slices.Equal(got, want) {
 		return nil

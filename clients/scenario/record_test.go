@@ -31,7 +31,7 @@ func TestSameAllSeesEveryDifference(t *testing.T) {
 		"header's value":   func(r []Record) []Record { r[0].Headers[1].Value = nil; return r },
 	} {
 		if SameAll(change(read()), want, 5) == nil {
-			t.Errorf("%s: not seen", name)
+			t.Errorf("%s: difference not detected", name)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// expect checks that an error is of a kind.
+// expect checks that err is of the wanted kind.
 func (r *runner) expect(want Failure, err error) error {
 	if err == nil {
 		return fmt.Errorf("no error")
@@ -21,7 +21,7 @@ func (r *runner) expect(want Failure, err error) error {
 	return fmt.Errorf("unexpected error: %w", err)
 }
 
-// create makes a topic, sees it, and cannot make it again.
+// create creates a topic, checks its metadata, and checks that creating it again fails.
 func (r *runner) create(ctx context.Context, topic string) error {
 	config := map[string]string{"retention.ms": "86400000", "max.message.bytes": "200000"}
 	if err := r.client.CreateTopic(ctx, topic, 3, config); err != nil {
@@ -35,12 +35,12 @@ func (r *runner) create(ctx context.Context, topic string) error {
 		return fmt.Errorf("%d partitions, want 3", n)
 	}
 	if err := r.expect(TopicExists, r.client.CreateTopic(ctx, topic, 3, config)); err != nil {
-		return fmt.Errorf("made twice: %w", err)
+		return fmt.Errorf("create the topic again: %w", err)
 	}
 	return nil
 }
 
-// firstUse produces to a topic that is made by that.
+// firstUse produces to a topic that is auto-created.
 func (r *runner) firstUse(ctx context.Context, topic string) error {
 	offset, err := r.client.Simple(ctx, topic, "FOOBAR")
 	if err != nil {
@@ -54,7 +54,7 @@ func (r *runner) firstUse(ctx context.Context, topic string) error {
 		return err
 	}
 	if n != 1 {
-		return nil // it is in one of several; which one is the client's choice
+		return nil // the client chose the record's partition, so its location is unknown
 	}
 	recs, err := r.client.Read(ctx, topic, 0, Position{}, 1)
 	if err == nil && (len(recs) != 1 || string(recs[0].Value) != "FOOBAR" || recs[0].Key != nil) {
@@ -63,7 +63,7 @@ func (r *runner) firstUse(ctx context.Context, topic string) error {
 	return err
 }
 
-// roundTrip produces samples and reads them.
+// roundTrip produces samples and reads them back.
 func (r *runner) roundTrip(ctx context.Context, topic string, cfg ProduceConfig, n int) error {
 	if err := r.client.CreateTopic(ctx, topic, 1, nil); err != nil {
 		return err
@@ -79,8 +79,8 @@ func (r *runner) roundTrip(ctx context.Context, topic string, cfg ProduceConfig,
 	return SameAll(got, want, 0)
 }
 
-// readFrom reads a partition of 60 samples to its end from a position, which is that of
-// the record first.
+// readFrom reads a partition of 60 samples from a position to the end. first is the expected first
+// offset.
 func (r *runner) readFrom(ctx context.Context, topic string, from Position, first int) error {
 	const n = 60
 	if err := r.client.CreateTopic(ctx, topic, 2, nil); err != nil {
@@ -98,7 +98,7 @@ func (r *runner) readFrom(ctx context.Context, topic string, from Position, firs
 	return SameAll(got, r.env.Samples(1, first, n), int64(first))
 }
 
-// tooLarge is refused a record by its size, and goes on with a smaller one.
+// tooLarge checks that an oversized record is rejected and a smaller one is then accepted.
 func (r *runner) tooLarge(ctx context.Context, topic string) error {
 	if err := r.client.CreateTopic(ctx, topic, 1, map[string]string{"max.message.bytes": "5000"}); err != nil {
 		return err
@@ -129,7 +129,7 @@ func incompressible(n int) []byte {
 	return []byte(b.String())
 }
 
-// admin sets up what Client.Admin finds.
+// admin creates the topic and group that Client.Admin expects, and calls it.
 func (r *runner) admin(ctx context.Context, topic string) (string, error) {
 	if err := r.client.CreateTopic(ctx, topic, 2, nil); err != nil {
 		return "", err

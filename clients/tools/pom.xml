@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Kafka's own console tools, as its distribution has them: the server's jars and all they need. -->
+<!-- Kafka's console tools, as in its distribution: the server's jars and their dependencies. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>leat.clients</groupId>

@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
-# The program of Kafka's own console tools: each scenario runs some of them and checks
-# what they print. Package scenario, in Go, says how results are reported.
+# Runs the client scenarios with Kafka's console tools. Each scenario runs some tools and checks their output.
+# The Go package scenario describes the report format.
 set -euo pipefail
 
 lib=$CACHE/tools/lib
 version=$(basename "$lib"/kafka-tools-[0-9]*.jar .jar)
 
-# tool runs a tool by its class. The first one ever leaves the classes that it has loaded, by which
-# all start in half of the time.
+# tool runs a tool by class name. The first run saves a class data sharing archive, which halves the startup
+# time of later runs.
 classes=$CACHE/tools/$version.jsa
 tool() {
 	local share=-XX:SharedArchiveFile=$classes
 	[[ -e $classes ]] || share=-XX:ArchiveClassesAtExit=$classes
 	${become:-} java "$share" -Xlog:disable -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:CICompilerCount=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=error -cp "$lib/*" "$@"
 }
-# Where clients log in, tools do as an administrator unless a scenario says otherwise.
+# With authentication, tools run as the administrator unless a scenario overrides that.
 at=(--bootstrap-server "$BOOTSTRAP" ${LOGIN_ADMIN:+--command-config "$LOGIN_ADMIN"})
 topics() { tool org.apache.kafka.tools.TopicCommand "${at[@]}" "$@"; }
 producer() { tool org.apache.kafka.tools.ConsoleProducer "${at[@]}" "$@"; }
@@ -24,7 +24,7 @@ configs() { tool kafka.admin.ConfigCommand "${at[@]}" "$@"; }
 transactions() { tool org.apache.kafka.tools.TransactionsCommand "${at[@]}" "$@"; }
 acls() { tool org.apache.kafka.tools.AclCommand "${at[@]}" "$@"; }
 
-# wants fails unless the text has a line that matches.
+# wants fails unless a line of the text matches the pattern.
 wants() {
 	grep -Eq -- "$2" <<<"$1" || fail "no line matches $2 in: $1"
 }
@@ -59,7 +59,7 @@ scenario_topics() {
 
 scenario_console_producer() {
 	local t=$PREFIX-produced codec out
-	# The topic is made on first use, by a producer that is idempotent.
+	# An idempotent producer auto-creates the topic.
 	printf 'plain %d\n' 1 2 3 | producer --topic "$t"
 	for codec in gzip snappy lz4 zstd; do
 		printf 'h1:a,h2:b\t%s\tvalue of %s\n' "$codec" "$codec" |
@@ -83,7 +83,7 @@ scenario_console_consumer() {
 	seq 1 20 | producer --topic "$t"
 	equals "$(consumer --topic "$t" --from-beginning --max-messages 20 --timeout-ms 20000)" "$(seq 1 20)"
 	equals "$(consumer --topic "$t" --partition 0 --offset 15 --max-messages 5 --timeout-ms 20000)" "$(seq 16 20)"
-	# A group goes on where it has committed, in either protocol.
+	# A group resumes at its committed offsets, with either protocol.
 	local protocol
 	for protocol in classic consumer; do
 		equals "$(consumer --topic "$t" --group "$t-$protocol" --max-messages 8 --timeout-ms 30000 \
@@ -130,7 +130,7 @@ scenario_configs() {
 	echo "describe,alter,delete,all" >&3
 }
 
-# transactions looks at one whose producer was killed, and aborts it.
+# transactions inspects and aborts a transaction whose producer was killed.
 scenario_transactions() {
 	local t=$PREFIX-transactions open='[[:space:]]0[[:space:]]*$' producer out
 	topics --create --topic "$t" --partitions 1 --replication-factor "$REPLICATION"
@@ -143,7 +143,7 @@ scenario_transactions() {
 	kill -9 "$producer"
 	wants "$(transactions list)" "^$t[[:space:]].*Ongoing"
 	wants "$(transactions describe --transactional-id "$t")" "$t[[:space:]].*Ongoing.*$t-0"
-	lacks "$(transactions find-hanging --broker-id 1 --max-transaction-timeout 0)" "$t" # its coordinator will end it
+	lacks "$(transactions find-hanging --broker-id 1 --max-transaction-timeout 0)" "$t" # not hanging: its coordinator will end it
 	transactions abort --topic "$t" --partition 0 --start-offset 0
 	lacks "$(transactions describe-producers --topic "$t" --partition 0)" "$open"
 	echo "last" | producer --topic "$t"
@@ -151,9 +151,10 @@ scenario_transactions() {
 	echo "describe-producers,list,describe,find-hanging,abort" >&3
 }
 
-# copier is the program by which Kafka tests its own transactions. It aborts some, and is killed in a loop.
-# It asks for its position before it fences its last life, and gives up after a minute. If that life was killed with
-# offsets in its transaction the answer has to wait for the transaction's timeout, which is also a minute by default.
+# copier runs the program with which Kafka tests its own transactions. It aborts some transactions and is
+# killed repeatedly. On startup it fetches its position before fencing its predecessor, and gives up after a
+# minute. If the predecessor was killed with offsets in its transaction, that fetch must wait for the
+# transaction timeout, which also defaults to a minute.
 scenario_copier() {
 	local t=$PREFIX-copier records=2000 kills=3 life says copier
 	topics --create --topic "$t" --partitions 1 --replication-factor "$REPLICATION"
@@ -165,7 +166,7 @@ scenario_copier() {
 	for life in $(seq "$kills"); do
 		exec {says}< <(become=exec tool "${copy[@]}")
 		copier=$!
-		# It prints a line before each transaction.
+		# The copier prints a line before each transaction.
 		(($(grep -c -m $((4 + life)) ProcessLoop <&"$says") == 4 + life)) || fail "the copier ended by itself in its life $life"
 		kill -9 "$copier"
 		exec {says}<&-
@@ -177,7 +178,7 @@ scenario_copier() {
 	echo "TransactionalMessageCopier, killed $kills times" >&3
 }
 
-# users makes a user, changes, shows and deletes him.
+# users creates, alters, describes and deletes a user.
 scenario_users() {
 	local u=(--entity-type users --entity-name "$PREFIX-ann") out
 	configs --alter "${u[@]}" --add-config 'SCRAM-SHA-256=[password=secret]'
@@ -190,7 +191,7 @@ scenario_users() {
 	echo "alter,describe,delete" >&3
 }
 
-# acls lets a user produce and consume, who does, and learns what he may not do. Then it takes that back.
+# acls grants a user produce and consume access, checks what is allowed and denied, and revokes it.
 scenario_acls() {
 	local t=$PREFIX-acls user="User:$PREFIX-bob" rules out properties
 	topics --create --topic "$t" --partitions 1 --replication-factor 1
@@ -230,7 +231,7 @@ for name in ${SCENARIOS//,/ }; do
 	echo "@ start $name"
 	began=$(date +%s%3N)
 	notes=$(mktemp) errors=$(mktemp)
-	set +e # errexit has to hold within the scenario, which a condition would prevent
+	set +e # running the scenario as a condition would disable errexit inside it
 	(
 		set -e
 		"scenario_${name//-/_}" 3>"$notes" 2>"$errors"

@@ -1,5 +1,5 @@
-// Package watermill has messages go from leat's Pub/Sub for Watermill to Watermill's own for Kafka, and
-// back.
+// Package watermill tests that leat's Watermill Pub/Sub and Watermill's own Kafka Pub/Sub exchange
+// messages in both directions.
 package watermill
 
 import (
@@ -34,7 +34,7 @@ func TestBothWays(t *testing.T) {
 	require.NoError(t, err)
 	defer us.Close()
 	oldest := kafka.DefaultSaramaSubscriberConfig()
-	oldest.Consumer.Offsets.Initial = sarama.OffsetOldest // what was sent before it came
+	oldest.Consumer.Offsets.Initial = sarama.OffsetOldest // include messages sent before subscribing
 	them, err := kafka.NewSubscriber(kafka.SubscriberConfig{Brokers: brokers, OverwriteSaramaConfig: oldest, Unmarshaler: kafka.DefaultMarshaler{}, ConsumerGroup: "them"}, watermill.NopLogger{})
 	require.NoError(t, err)
 	defer them.Close()

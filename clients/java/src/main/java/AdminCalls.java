@@ -17,7 +17,7 @@ import org.apache.kafka.common.GroupState;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 
-/** The calls of Admin, each with what its answer must be. */
+/** The Admin API calls, each with a check of its response. */
 final class AdminCalls {
     private final Admin admin;
     private final String topic;
@@ -42,7 +42,7 @@ final class AdminCalls {
         return got;
     }
 
-    /** Calls all of them and returns their names. */
+    /** Makes all calls and returns their names. */
     List<String> run() throws Exception {
         var zero = new TopicPartition(topic, 0);
         var one = new TopicPartition(topic, 1);

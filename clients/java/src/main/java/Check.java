@@ -4,7 +4,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 
-/** What a scenario expects. */
+/** Assertions for the scenarios. */
 final class Check {
     private static final long MAX_NANOS = 90_000_000_000L;
 
@@ -22,7 +22,7 @@ final class Check {
         }
     }
 
-    /** Waits for what no event tells. */
+    /** Polls until a condition holds. */
     static void await(BooleanSupplier cond, Supplier<String> what) throws InterruptedException {
         long end = System.nanoTime() + MAX_NANOS;
         while (!cond.getAsBoolean()) {
@@ -33,7 +33,7 @@ final class Check {
         }
     }
 
-    /** The call has to fail with an exception of this class. */
+    /** Asserts that the call throws an exception of the given class. */
     static void fails(Class<? extends Exception> want, Callable<?> call) throws Exception {
         try {
             call.call();

@@ -3,7 +3,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Properties;
 
-/** What the environment tells the program; package scenario, in Go, describes it. */
+/** Configuration from environment variables, as described by the Go package scenario. */
 final class Env {
     static final String BOOTSTRAP = System.getenv("BOOTSTRAP");
     static final String PREFIX = System.getenv("PREFIX");
@@ -15,7 +15,7 @@ final class Env {
     static final String FAILOVER_GROUP = System.getenv("FAILOVER_GROUP");
     static final String PASSWORD = System.getenv("LOGIN_PASSWORD");
 
-    /** How clients that are made from now on log in; empty where nobody does. */
+    /** Authentication properties for new clients; empty without authentication. */
     private static Map<String, String> login = Map.of();
 
     static {
@@ -26,7 +26,7 @@ final class Env {
 
     private Env() {}
 
-    /** Lets the clients that are made from now on log in by a mechanism. */
+    /** Makes new clients authenticate with the given SASL mechanism. */
     static void logIn(String mechanism, String password) {
         login = new HashMap<>(Map.of("security.protocol", "SASL_SSL", "sasl.mechanism", mechanism,
             "ssl.truststore.type", "PEM", "ssl.truststore.location", System.getenv("LOGIN_CA")));
@@ -40,7 +40,7 @@ final class Env {
             + " required username=\"" + System.getenv("LOGIN_USER") + "\" password=\"" + password + "\";");
     }
 
-    /** The properties of a client: where the brokers are, and what else it needs. */
+    /** Returns client properties: the connection settings plus the given entries. */
     static Properties client(Map<String, ?> more) {
         Properties p = new Properties();
         p.put("bootstrap.servers", BOOTSTRAP);

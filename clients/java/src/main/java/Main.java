@@ -1,7 +1,7 @@
 import java.io.IOException;
 import java.util.Properties;
 
-/** Runs the scenarios that the environment names and reports them. */
+/** Runs the scenarios named in the environment and reports their results. */
 public final class Main {
     private Main() {}
 

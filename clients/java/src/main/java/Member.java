@@ -11,7 +11,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.common.TopicPartition;
 
-/** A member of a group; its thread is the only one that uses the consumer. */
+/** A group member. Only its own thread uses the consumer. */
 final class Member implements AutoCloseable {
     private record Commit(TopicPartition partition, long offset, CompletableFuture<Void> done) {}
 
@@ -81,7 +81,7 @@ final class Member implements AutoCloseable {
         c.done.get(30, TimeUnit.SECONDS);
     }
 
-    /** Takes the records [lo, hi) of each partition: each once, in order. */
+    /** Expects the records [lo, hi) of each partition, once and in order. */
     void drain(Collection<Integer> partitions, int lo, int hi) throws Exception {
         var next = new HashMap<Integer, Integer>();
         partitions.forEach(p -> next.put(p, lo));

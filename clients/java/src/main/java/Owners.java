@@ -4,12 +4,12 @@ import java.util.Map;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.common.TopicPartition;
 
-/** Who has which partitions of a group, by what the members' callbacks say; two of one partition are wrong. */
+/** Tracks partition ownership through rebalance callbacks, to detect two owners of a partition. */
 final class Owners {
     private final Map<TopicPartition, ConsumerRebalanceListener> owners = new HashMap<>();
     private String wrong;
 
-    /** The callbacks of one more member. */
+    /** Returns the rebalance listener for a new member. */
     ConsumerRebalanceListener listener() {
         return new ConsumerRebalanceListener() {
             @Override

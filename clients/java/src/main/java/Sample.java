@@ -33,7 +33,7 @@ final class Sample {
         return list;
     }
 
-    /** All of a record that is to be compared. */
+    /** Formats the fields of a record for comparison. */
     private static String text(int partition, long offset, long timestamp, byte[] key, byte[] value, Iterable<Header> headers) {
         var s = new StringBuilder("partition " + partition + " offset " + offset + " timestamp " + timestamp);
         s.append(" key ").append(key == null ? "none" : new String(key, StandardCharsets.UTF_8));

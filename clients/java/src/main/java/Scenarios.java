@@ -27,7 +27,7 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** The scenarios; package scenario has the same in Go. */
+/** The scenarios, which mirror the Go package scenario. */
 final class Scenarios implements AutoCloseable {
     private static final List<Integer> ALL = List.of(0, 1, 2, 3);
 
@@ -194,9 +194,9 @@ final class Scenarios implements AutoCloseable {
     }
 
     /**
-     * The members of a group change over from the classic protocol to KIP-848's, one by one, and
-     * back. At no time do two have a partition, and each record is read once: by whoever has its
-     * partition then, from where the one before had committed.
+     * Migrates a group's members one by one from the classic protocol to KIP-848 and back. No partition may
+     * ever have two owners. Each record must be read once, by the partition's current owner, which resumes at
+     * the previous owner's committed offset.
      */
     private void groupMixed(String topic, String assignor) throws Exception {
         createTopic(topic, 4, Map.of());
@@ -233,7 +233,7 @@ final class Scenarios implements AutoCloseable {
         owners.check();
     }
 
-    /** Waits until all partitions are shared, then produces ten records to each, which are read and committed. */
+    /** Waits until all partitions are assigned, then produces, reads and commits ten records on each. */
     private void shareAndRead(List<Member> members, String topic, int lo) throws Exception {
         Supplier<List<List<Integer>>> shares = () -> members.stream().map(Member::partitions).toList();
         Check.await(() -> {
@@ -299,7 +299,7 @@ final class Scenarios implements AutoCloseable {
         Sample.expect(read(topic, 0, 1, 0, -1), small, 0);
     }
 
-    /** Produces and consumes as who has logged in by a mechanism. */
+    /** Authenticates with a SASL mechanism, then produces and consumes. */
     private void logIn(String topic, String mechanism) throws Exception {
         Env.logIn(mechanism, Env.PASSWORD);
         produce(Sample.range(topic, 0, 0, 5), Map.of());
@@ -329,8 +329,8 @@ final class Scenarios implements AutoCloseable {
     }
 
     /**
-     * Reads what failover sends as a member of a group. The driver checks what it reads and has
-     * committed, and ends the program.
+     * Consumes the failover records as a group member. The driver verifies the reads and commits, and
+     * terminates the program.
      */
     private static void follow(String protocol) {
         try (var consumer = consumer(Member.config(protocol, Env.FAILOVER_GROUP))) {
@@ -359,7 +359,7 @@ final class Scenarios implements AutoCloseable {
                 longest = Math.max(longest, took);
                 if ((i + 1) % 25 == 0) {
                     System.out.println("@ progress " + (i + 1));
-                    System.in.readAllBytes(); // until all clients have begun
+                    System.in.readAllBytes(); // blocks until all clients have started
                 }
                 Thread.sleep(Math.max(0, Env.FAILOVER_MS - took));
             }

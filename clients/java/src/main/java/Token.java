@@ -9,7 +9,7 @@ import org.apache.kafka.common.security.auth.SaslExtensionsCallback;
 import org.apache.kafka.common.security.oauthbearer.OAuthBearerToken;
 import org.apache.kafka.common.security.oauthbearer.OAuthBearerTokenCallback;
 
-/** Gives the library the token of the environment, as programs do that get theirs somewhere else. */
+/** Supplies the token from the environment, as an application with an external token source would. */
 public final class Token implements AuthenticateCallbackHandler, OAuthBearerToken {
     @Override
     public void configure(Map<String, ?> configs, String mechanism, List<AppConfigurationEntry> entries) {}

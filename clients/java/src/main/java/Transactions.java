@@ -7,13 +7,13 @@ import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 
-/** The scenarios of transactions. */
+/** The transactional scenarios. */
 final class Transactions {
     private Transactions() {}
 
     /**
-     * Copies a topic, a hundred records at most and their offsets in a transaction. The driver kills
-     * the program amid one, starts it again, and checks what is copied.
+     * Copies a topic, with at most a hundred records and their offsets per transaction. The driver kills the
+     * program during a transaction, restarts it, and verifies the copy.
      */
     static void copy(String from, String to) throws IOException {
         var group = new HashMap<>(Member.config("classic", from));
@@ -23,7 +23,7 @@ final class Transactions {
             consumer.subscribe(List.of(from));
             for (int ended = 0; ; ) {
                 var records = consumer.poll(Duration.ofMillis(100));
-                for (boolean committed = records.isEmpty(); !committed; ) { // what is aborted is done again
+                for (boolean committed = records.isEmpty(); !committed; ) { // retry aborted transactions
                     producer.beginTransaction();
                     var offsets = new HashMap<TopicPartition, OffsetAndMetadata>();
                     for (var r : records) {
@@ -46,7 +46,7 @@ final class Transactions {
         }
     }
 
-    /** Tells the driver that a transaction is open. The first program gets no further. */
+    /** Tells the driver that a transaction is open. The first run blocks here until it is killed. */
     static void amid(int progress) throws IOException {
         System.out.println("@ progress " + progress);
         System.in.readAllBytes();

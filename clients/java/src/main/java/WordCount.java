@@ -11,7 +11,7 @@ import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThr
 import org.apache.kafka.streams.processor.api.ContextualFixedKeyProcessor;
 import org.apache.kafka.streams.processor.api.FixedKeyRecord;
 
-/** Kafka Streams counts words, exactly once. */
+/** An exactly-once word count with Kafka Streams. */
 final class WordCount {
     private static final int AMID = 1500; // of 4,000 words
     private static final int COMMIT = 500;
@@ -19,8 +19,8 @@ final class WordCount {
     private WordCount() {}
 
     /**
-     * Writes each new count of each word. The driver kills the program amid a transaction, starts it
-     * again, and checks the counts.
+     * Emits every updated count of each word. The driver kills the program during a transaction, restarts it,
+     * and verifies the counts.
      */
     static void run(String from, String to) throws Exception {
         var builder = new StreamsBuilder();
@@ -36,7 +36,7 @@ final class WordCount {
                 public void process(FixedKeyRecord<String, String> count) {
                     int n = counted.incrementAndGet();
                     if (n % COMMIT == 0) {
-                        context().commit(); // soon, and not by time: there are some before the one that it is killed in
+                        context().commit(); // commit by count, not time, so that some commits precede the kill
                     }
                     if (n == AMID) {
                         amid();
@@ -50,7 +50,7 @@ final class WordCount {
             Map.entry("processing.guarantee", "exactly_once_v2"),
             Map.entry("default.key.serde", Serdes.StringSerde.class),
             Map.entry("default.value.serde", Serdes.StringSerde.class),
-            Map.entry("statestore.cache.max.bytes", 0), // it would leave counts out
+            Map.entry("statestore.cache.max.bytes", 0), // caching would skip intermediate counts
             Map.entry("commit.interval.ms", 100),
             Map.entry("consumer.max.poll.records", 100),
             Map.entry("state.dir", System.getenv("STATE_DIR")),
