@@ -12,8 +12,8 @@ import org.apache.kafka.streams.state.KeyValueStore;
 import org.apache.kafka.streams.state.Stores;
 
 /**
- * Changes a row for each record of a topic and sends one to another, exactly once: what
- * BenchmarkProcess does in Go. It takes brokers, both topics and a directory, and ends with its input.
+ * For each input record, updates a row and produces an output record, exactly once, like BenchmarkProcess in
+ * Go. The arguments are the brokers, both topics and a directory. Exits when stdin is closed.
  */
 public final class Billing {
     private static final String ACCOUNTS = "accounts";

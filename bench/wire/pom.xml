@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Apache Kafka's broker, as its distribution has it: the server's jars and all they need; and Kafka Streams. -->
+<!-- The Apache Kafka broker's jars and their dependencies, as in its distribution, plus Kafka Streams. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>leat.bench</groupId>
