@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Runs every fuzz target below the working directory, each for FUZZTIME (default 5s).
-# FUZZJOBS of them run at a time (default 1); a single one uses every core, several use
-# one each. FUZZONLY, a regular expression, picks some by package and name.
+# FUZZJOBS targets run concurrently (default 1). A single job uses every core; several use one core each.
+# FUZZONLY is a regular expression that selects targets by package and name.
 set -euo pipefail
 
 export fuzztime=${FUZZTIME:-5s} jobs=${FUZZJOBS:-1}
 
-# go test -list prints the names of a package's targets, then a line of the
-# package: "ok <tab> path <tab> time", or "? <tab> path <tab> [no test files]".
+# go test -list prints a package's target names, then a summary line: "ok <tab> path <tab> time", or "? <tab>
+# path <tab> [no test files]".
 list=$(go test -list '^Fuzz' ./...)
 targets=$(awk -F'\t' '
 	/^Fuzz/ { names[n++] = $1; next }
@@ -22,8 +22,8 @@ fuzz() {
 	run() {
 		go test -run '^$' -fuzz "^$2\$" -fuzztime "$fuzztime" "${flags[@]}" "$1" >"$said" 2>&1
 	}
-	# At the end of its time go test may take the end of an input that is under way for a
-	# failure of the target: it says "context deadline exceeded" and keeps no input.
+	# When the fuzz time expires, go test may misreport an interrupted input as a failure. It then prints
+	# "context deadline exceeded" and saves no input.
 	ran_out() {
 		grep -q 'context deadline exceeded' "$said" && ! grep -q 'Failing input written' "$said"
 	}

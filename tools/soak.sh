@@ -13,7 +13,7 @@ logs="soak-logs"
 seed=${SEED:-0}
 ((seed != 0)) || seed=$((RANDOM << 15 | RANDOM | 1))
 soak="LEAT_SOAK=1 LEAT_SEED=$seed"
-# These tests need both processors, and have parts of their own.
+# These tests need both CPUs and run as separate parts.
 exclusive='^Test(Torture|Years|NetworkNamespaces|Power|Prometheus)$'
 
 part_tests() { go_test tests "$soak go test -count=1 -timeout 40m -skip '$exclusive'"; }
@@ -52,7 +52,7 @@ part_clients() { step clients "make test-clients"; }
 part_console() { step console "make check-console"; }
 part_dashboard() { step dashboard "make check-dashboard"; }
 
-# Each release has a directory of stored data that is named after its commit or tag.
+# Each release has a testdata directory named after its commit or tag.
 part_upgrade() {
 	local release
 	for release in internal/test/compattest/testdata/*/; do
@@ -73,7 +73,7 @@ run() {
 	if ((status != 0)); then
 		result=FAILED
 		tail -n 30 "$log"
-	elif grep -q '^ *--- SKIP' "$log"; then # only the steps of one test are verbose
+	elif grep -q '^ *--- SKIP' "$log"; then # only single-test steps run verbosely
 		result=SKIPPED skipped=$((skipped + 1))
 	fi
 	summary+=("$(printf '%-8s %5d s  %s' "$result" $((SECONDS - began)) "$log")")
@@ -81,10 +81,11 @@ run() {
 	return "$status"
 }
 
-# step NAME COMMAND is replayed by its own command.
+# step NAME COMMAND runs a command that is its own replay command.
 step() { run "$@" || replays+=("$2"); }
 
-# go_test NAME COMMAND [PACKAGE] is replayed test by test, or by package if no test is named, as after a timeout.
+# go_test NAME COMMAND [PACKAGE] records one replay command per failed test, or per package after a timeout or
+# other unnamed failure.
 go_test() {
 	local packages=${3:-./...} failures failure
 	run "$1" "$2 $packages" && return

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Upgrades a cluster of three nodes under load, one node after the other, and takes it
-# back, and checks that nothing is lost, doubled or out of order, and that transactions are refused
-# until all nodes know them, and work then. OLD may know them already.
+# Performs a rolling upgrade, downgrade and second upgrade of a three-node cluster under load. Checks that no
+# record is lost, duplicated or reordered, and that transactions are rejected until all nodes support them and
+# work afterwards. OLD may already support transactions.
 #
 #   tools/upgrade.sh OLD [NEW]
 #
-# OLD and NEW are commits; NEW is by default what is in the working directory. Needs Linux.
+# OLD and NEW are commits; NEW defaults to the working tree. Requires Linux.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -13,7 +13,7 @@ old=${1:?usage: tools/upgrade.sh OLD [NEW]} new=${2:-}
 records=${RECORDS:-6000} rate=${RATE:-200}
 
 work=$(mktemp -d)
-pids=(0 0 0 0) # of the nodes, from 1 on
+pids=(0 0 0 0) # indexed by node ID, starting at 1
 producer=
 finish() {
 	local p
@@ -30,7 +30,7 @@ fail() {
 	exit 1
 }
 
-# build makes the program of a commit, or of the working directory.
+# build builds the binary of a commit, or of the working tree.
 build() {
 	if [[ -z $1 ]]; then
 		go build -o "$2" ./cmd/leat
@@ -44,7 +44,7 @@ build "$old" "$work/old"
 build "$new" "$work/new"
 go test -c -o "$work/transact" ./internal/test/compattest
 
-# free_port prints a port that is not in use, by the kernel's lists, below those of outgoing connections.
+# free_port prints a port below the ephemeral range that the kernel does not list as in use.
 free_port() {
 	local port
 	while port=$((10000 + RANDOM % 22000)); grep -q ":$(printf %04X "$port") " /proc/net/tcp /proc/net/tcp6; do :; done
@@ -58,13 +58,13 @@ brokers=${client[1]},${client[2]},${client[3]}
 seeds=1=${raft[1]},2=${raft[2]},3=${raft[3]}
 leat() { "$work/new" "$@" --brokers "$brokers"; }
 
-start() { # a node, with a program
+start() { # NODE BINARY
 	"$work/$2" serve --dir "$work/data$1" --listen "${client[$1]}" --node-id "$1" \
 		--raft-listen "${raft[$1]}" --seeds "$seeds" >>"$work/node$1.log" 2>&1 &
 	pids[$1]=$!
 }
 
-# whole reports whether all nodes are there and have all replicas.
+# whole reports whether all nodes are up and fully replicated.
 whole() {
 	leat cluster status --json >"$work/status" 2>/dev/null &&
 		[[ $(grep -o '"address"' "$work/status" | wc -l) == 3 ]] &&
@@ -73,12 +73,12 @@ whole() {
 await() {
 	local end=$((SECONDS + 60))
 	until "$@"; do
-		((SECONDS < end)) || fail "waited for a minute: $*"
-		sleep 0.1 # there is no event of another process's health to wait for
+		((SECONDS < end)) || fail "timed out after a minute: $*"
+		sleep 0.1 # cluster health has no notification, so poll
 	done
 }
 
-transact() { # as some nodes know transactions, or all
+transact() { # pass -leat.mixed while the cluster runs two versions
 	"$work/transact" -test.run 'TestTransactionsOfUpgrade$' -leat.brokers "$brokers" "$@" || fail "transactions: $*"
 }
 
@@ -91,18 +91,18 @@ producer=$!
 for program in new old new; do
 	for n in 1 2 3; do
 		kill "${pids[n]}"
-		wait "${pids[n]}" || fail "node $n did not end well"
+		wait "${pids[n]}" || fail "node $n did not exit cleanly"
 		start "$n" "$program"
 		await whole
 		echo "upgrade: node $n runs the $program program"
 		[[ $program == old || $n == 3 ]] || transact -leat.mixed
 	done
 done
-transact # now there is no way back
+transact # a downgrade is no longer possible after this
 
-kill -0 "$producer" 2>/dev/null || fail "there was no load at the end; give more RECORDS"
+kill -0 "$producer" 2>/dev/null || fail "the load ended before the upgrade did; increase RECORDS"
 wait "$producer" || fail "a record was not acknowledged"
 producer=
 leat consume upgrade --exit-at-end >"$work/got"
-seq "$records" | cmp - "$work/got" || fail "what was read is not what was acknowledged"
+seq "$records" | cmp - "$work/got" || fail "the consumed records differ from the acknowledged ones"
 echo "upgrade: produced=$records consumed=$records lost=0 duplicated=0 misordered=0"
