@@ -17,8 +17,9 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// A change of one user, ACL or quota allocates about as much beside 20,000 ACLs as beside none. The ACLs
-// are on one resource, so a cluster also raises its metadata version for their extension segments.
+// Changing one user, ACL or quota allocates about as much with 20,000 ACLs as with none. The ACLs
+// are all on one resource, so a cluster also raises its metadata version for their extension
+// segments.
 func TestAccessChangeCostIsIndependentOfSize(t *testing.T) {
 	testenv.Sequential(t)
 	for name, connect := range map[string]func(t *testing.T) *kgo.Client{
@@ -62,7 +63,7 @@ func TestAccessChangeCostIsIndependentOfSize(t *testing.T) {
 				require.Zero(t, quota.Entries[0].ErrorCode)
 			}
 			change()
-			// Parsing the ACLs once takes more than the margin; a change did so four times.
+			// Parsing the ACLs even once exceeds the margin.
 			bound := alloctest.Of(change) + 2<<20
 
 			var many []access.Rule

@@ -10,46 +10,45 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Clock is a clock for tests. It stands still but for Advance and Jump. Its
-// methods may be called from several goroutines at once.
+// Clock is a fake clock for tests. Only Advance and Jump move it. It is safe for concurrent use.
 type Clock struct {
 	mu      sync.Mutex
 	wall    time.Time
-	elapsed time.Duration // sum of all Advances; what timers are measured by
-	created uint64        // timers armed so far, which orders those of one instant
-	pending []*timer      // sorted by at, then seq; each of them armed
-	waiters []waiter      // of BlockUntil
+	elapsed time.Duration // sum of all Advances; the time base of timers
+	created uint64        // timers armed so far; orders timers with the same deadline
+	pending []*timer      // armed timers, sorted by at, then seq
+	waiters []waiter      // blocked BlockUntil calls
 }
 
 var _ base.Clock = (*Clock)(nil)
 
 type waiter struct {
 	n    int
-	done chan struct{} // closed by whoever arms the n-th timer, under mu
+	done chan struct{} // closed under mu when the n-th timer is armed
 }
 
-// NewClock returns a clock that shows start.
+// NewClock returns a clock set to start.
 func NewClock(start time.Time) *Clock {
 	return &Clock{wall: start.Round(0)}
 }
 
-// Now returns what the clock shows.
+// Now returns the clock's current time.
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.wall
 }
 
-// Elapsed returns how much time has passed since the clock was made: the sum of all Advances,
-// without Jumps. A Log measures by it how long the members of its groups are silent.
+// Elapsed returns the monotonic time since the clock was created: the sum of all Advances, ignoring
+// Jumps. A Log uses it to measure how long group members have been silent.
 func (c *Clock) Elapsed() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.elapsed
 }
 
-// NewTimer returns a timer that fires when the clock has advanced by d, and at
-// once when d is not positive.
+// NewTimer returns a timer that fires when the clock has advanced by d, or immediately if d is not
+// positive.
 func (c *Clock) NewTimer(d time.Duration) base.Timer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -58,15 +57,16 @@ func (c *Clock) NewTimer(d time.Duration) base.Timer {
 	return t
 }
 
-// Advance moves the clock forward and fires the timers that are due, each with
-// the time it was due at: the earlier first, and among those of one instant the
-// one that was set first. It does not wait for what the timers wake. A timer
-// that is set meanwhile counts from the new time. A d that is not positive does
-// nothing.
+// Advance moves the clock forward by d and fires the timers that are due. Each timer delivers its
+// own deadline. Timers fire in deadline order, and in the order they were set if their deadlines
+// are equal. Advance does nothing if d is not positive.
 //
-// Members of consumer groups in this process outlive any d, as they would if the process had
-// been stopped for so long. To have one lose its partitions, for it does not poll, advance by
-// an eighth of its max.poll.interval.ms at a time, and let it notice in between.
+// Advance does not wait for the goroutines that the timers wake. A timer set concurrently counts
+// from the new time.
+//
+// Consumer group members in this process survive any d, as if the process had been paused for that
+// long. To make a member lose its partitions for not polling, advance by an eighth of its
+// max.poll.interval.ms at a time, and let the member observe each step.
 func (c *Clock) Advance(d time.Duration) {
 	if d <= 0 {
 		return
@@ -85,24 +85,23 @@ func (c *Clock) Advance(d time.Duration) {
 	c.pending = slices.Delete(c.pending, 0, due)
 }
 
-// Jump sets the clock forward, or back when d is negative, as an operator or a
-// time server does: Now changes by d, and timers neither fire nor change how
-// long they have left.
+// Jump steps the wall clock by d, backward if d is negative, as an operator or a time server would.
+// Now changes by d. No timer fires, and every timer keeps its remaining duration.
 func (c *Clock) Jump(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.wall = c.wall.Add(d)
 }
 
-// Pending returns how many timers are waiting to fire.
+// Pending returns the number of timers waiting to fire.
 func (c *Clock) Pending() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.pending)
 }
 
-// BlockUntil waits until at least n timers are waiting to fire. It returns
-// ctx's error when ctx ends before.
+// BlockUntil blocks until at least n timers are waiting to fire. It returns ctx's error if ctx is
+// done first.
 func (c *Clock) BlockUntil(ctx context.Context, n int) error {
 	c.mu.Lock()
 	if len(c.pending) >= n {
@@ -124,15 +123,15 @@ func (c *Clock) BlockUntil(ctx context.Context, n int) error {
 	return ctx.Err()
 }
 
-// armLocked makes t, which is not pending and whose channel is empty, fire d
-// from now.
+// armLocked schedules t to fire after d. The timer must not be pending, and its channel must be
+// empty.
 func (c *Clock) armLocked(t *timer, d time.Duration) {
 	if d <= 0 {
 		t.c <- c.wall
 		return
 	}
 	t.at = c.elapsed + d
-	if t.at < c.elapsed { // beyond the end of time: never
+	if t.at < c.elapsed { // overflow: never fire
 		t.at = 1<<63 - 1
 	}
 	c.created++
@@ -148,8 +147,8 @@ func (c *Clock) armLocked(t *timer, d time.Duration) {
 	})
 }
 
-// disarmLocked makes sure that t is not pending and its channel is empty. It
-// reports whether that took anything away.
+// disarmLocked drains t's channel or removes t from the pending list. It reports whether it did
+// either.
 func (c *Clock) disarmLocked(t *timer) bool {
 	select {
 	case <-t.c:
@@ -163,13 +162,13 @@ func (c *Clock) disarmLocked(t *timer) bool {
 	return found
 }
 
-// timer is a timer of a Clock. It is in its clock's pending list, or its
-// channel holds the time it fired at, or neither; never both.
+// timer is a timer of a Clock. It is never both in the clock's pending list and holding a value in
+// its channel.
 type timer struct {
 	clock *Clock
 	c     chan time.Time // never closed
 
-	at  time.Duration // guarded by clock.mu, as seq is; on the scale of Clock.elapsed
+	at  time.Duration // deadline in terms of Clock.elapsed; at and seq are guarded by clock.mu
 	seq uint64
 }
 

@@ -14,7 +14,7 @@ import (
 
 var start = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// fired returns the time that t delivered, and false when it has not fired.
+// fired returns the time that t delivered, or false if t has not fired.
 func fired(t base.Timer) (time.Time, bool) {
 	select {
 	case at := <-t.C():
@@ -67,7 +67,7 @@ func TestClockAdvance(t *testing.T) {
 	}
 }
 
-// TestClockOrder sees the order of firing through timers that share a channel.
+// TestClockOrder observes the firing order through timers that share a channel.
 func TestClockOrder(t *testing.T) {
 	c := NewClock(start)
 	shared := make(chan time.Time, 4)
@@ -100,7 +100,7 @@ func TestClockStop(t *testing.T) {
 	if waiting.Stop() {
 		t.Error("Stop of a stopped timer: true")
 	}
-	if !rung.Stop() { // as time.Timer does: what it held was taken away
+	if !rung.Stop() { // like time.Timer, Stop discards the undelivered value
 		t.Error("Stop of a timer whose time nobody received: false")
 	}
 	wantSilent(t, rung)
@@ -170,7 +170,7 @@ func TestClockBlockUntil(t *testing.T) {
 			t.Fatalf("one timer of two, and BlockUntil returned %v", err)
 		default:
 		}
-		one.Reset(time.Minute) // the same timer: still one
+		one.Reset(time.Minute) // resetting a timer does not add another
 		synctest.Wait()
 		if len(reached) != 0 {
 			t.Fatal("a timer was counted twice")
@@ -193,8 +193,8 @@ func TestClockBlockUntil(t *testing.T) {
 	})
 }
 
-// TestClockConcurrent is for the race detector: every timer fires exactly once
-// while others come and go.
+// TestClockConcurrent checks, under the race detector, that every timer fires exactly once while
+// other timers are created and stopped.
 func TestClockConcurrent(t *testing.T) {
 	c := NewClock(start)
 	const workers, rounds = 8, 100

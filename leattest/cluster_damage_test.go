@@ -10,15 +10,14 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// TestClusterOldDisk starts a node on a copy of its disk that is too old: it has forgotten
-// what it had confirmed, and says so, or is given it again. With an empty disk it comes
-// back.
+// TestClusterStaleDisk starts a node on a stale copy of its disk that lacks entries the node had
+// acknowledged. The node must either report this or catch up. With an empty disk, it rejoins.
 func TestClusterOldDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3)
 		info, err := c.Node(1).ClusterInfo(t.Context())
 		require.NoError(t, err)
-		old := 1 + int(info.Controller)%3 // it hears of the leader what it had confirmed
+		old := 1 + int(info.Controller)%3 // a follower, which learns from the leader what it had acknowledged
 		saved := c.node(old).disk.Save()
 		for _, name := range []string{"t", "u"} {
 			_, err := c.Node(old).CreateTopic(t.Context(), name, leat.TopicConfig{})
@@ -27,10 +26,10 @@ func TestClusterOldDisk(t *testing.T) {
 		c.Crash(100, old)
 		c.node(old).disk.Restore(saved)
 		err = c.start(c.node(old))
-		for n := 0; err == nil && n < 20; n++ { // it may be open before it hears of the leader
+		for n := 0; err == nil && n < 20; n++ { // Open may succeed before the leader is heard from
 			_, err = c.Node(old).CreateTopic(t.Context(), fmt.Sprintf("v%d", n), leat.TopicConfig{})
 		}
-		if err == nil { // it was sent all that it had forgotten before a sign of life could tell
+		if err == nil { // the node caught up before a heartbeat could reveal the loss
 			for _, name := range []string{"t", "u", "v0"} {
 				_, err := c.Node(old).Topic(t.Context(), name)
 				require.NoError(t, err)

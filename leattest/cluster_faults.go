@@ -6,22 +6,21 @@ import (
 	"github.com/leatlog/leat/internal/faultnet"
 )
 
-// Link is how fast a link between nodes is.
+// Link describes the quality of a network link between nodes.
 type Link struct {
-	// Latency is how long a byte is under way, and Jitter what is added to it at
-	// most.
+	// Latency is the one-way delay, and Jitter the maximum random addition to it.
 	Latency, Jitter time.Duration
-	// BytesPerSecond bounds what passes; 0: no bound.
+	// BytesPerSecond limits the bandwidth. Zero means no limit.
 	BytesPerSecond int
-	// BreakChance is the probability, 0 to 1, that a write breaks its connection.
+	// BreakChance is the probability, from 0 to 1, that a write breaks its connection.
 	BreakChance float64
 }
 
-// Cut cuts the network between two nodes, both ways. What is under way waits for
-// Heal, and nobody is told.
+// Cut cuts the link between two nodes in both directions. Data in flight is held until Heal, and
+// neither node is notified.
 func (c *Cluster) Cut(a, b int) { c.t.Helper(); c.net.Cut(c.names(a, b)) }
 
-// CutOneWay cuts what one node sends to another.
+// CutOneWay cuts the link between two nodes in one direction only.
 func (c *Cluster) CutOneWay(from, to int) { c.t.Helper(); c.net.CutOneWay(c.names(from, to)) }
 
 func (c *Cluster) names(a, b int) (string, string) {
@@ -29,7 +28,7 @@ func (c *Cluster) names(a, b int) (string, string) {
 	return name(c.node(a).id), name(c.node(b).id)
 }
 
-// Isolate cuts a node off from all others, and from clients.
+// Isolate cuts a node off from all other nodes and from clients.
 func (c *Cluster) Isolate(id int) {
 	c.t.Helper()
 	n := c.node(id)
@@ -51,7 +50,7 @@ func (c *Cluster) Rejoin(id int) {
 	}
 }
 
-// Partition cuts the network between groups of nodes.
+// Partition cuts all links between nodes in different groups.
 func (c *Cluster) Partition(groups ...[]int) {
 	c.t.Helper()
 	named := make([][]string, len(groups))
@@ -63,12 +62,11 @@ func (c *Cluster) Partition(groups ...[]int) {
 	c.net.Partition(named...)
 }
 
-// Chain leaves of the network between nodes only what joins neighbours in the order
-// given.
+// Chain cuts the links among the given nodes, except those between neighbors in the given order.
 func (c *Cluster) Chain(ids ...int) { c.t.Helper(); c.net.Chain(c.allNames(ids)...) }
 
-// OneWayRing leaves of the network between nodes only what leads from each to the
-// next, and from the last to the first.
+// OneWayRing cuts the links among the given nodes, except the one-way links from each node to the
+// next and from the last to the first.
 func (c *Cluster) OneWayRing(ids ...int) { c.t.Helper(); c.net.OneWayRing(c.allNames(ids)...) }
 
 func (c *Cluster) allNames(ids []int) []string {
@@ -88,35 +86,35 @@ func (c *Cluster) Heal() {
 	for _, n := range c.nodes {
 		n.isolated = false
 		if !n.up {
-			c.net.Isolate(name(n.id)) // nobody answers
+			c.net.Isolate(name(n.id)) // a node that is down stays unreachable
 		}
 	}
 }
 
-// Slow makes the network between two nodes slow, both ways.
+// Slow applies l to the link between two nodes, in both directions.
 func (c *Cluster) Slow(a, b int, l Link) {
 	c.t.Helper()
 	x, y := c.names(a, b)
 	c.net.Slow(x, y, faultnet.Conditions(l))
 }
 
-// SlowAll makes the whole network slow, that of clients too.
+// SlowAll applies l to every link, including the links of clients.
 func (c *Cluster) SlowAll(l Link) { c.net.SlowAll(faultnet.Conditions(l)) }
 
 // Fast undoes Slow and SlowAll.
 func (c *Cluster) Fast() { c.net.Fast() }
 
-// ResetConnections breaks every connection there is.
+// ResetConnections breaks every open connection.
 func (c *Cluster) ResetConnections() { c.net.ResetAll() }
 
-// FillDisk makes every write to a node's disk fail for lack of space, as if its reserve were used up
-// too. The node fails: after RepairDisk it has to be restarted.
+// FillDisk makes every write to a node's disk fail for lack of space, as if the disk reserve were
+// also exhausted. The node fails and must be restarted after RepairDisk.
 func (c *Cluster) FillDisk(id int) { c.t.Helper(); c.node(id).disk.Fill() }
 
-// FailDisk makes every fsync of a node's disk fail.
+// FailDisk makes every fsync on a node's disk fail.
 func (c *Cluster) FailDisk(id int) { c.t.Helper(); c.node(id).disk.FailSync() }
 
-// HangDisk makes every fsync of a node's disk wait, until RepairDisk.
+// HangDisk makes every fsync on a node's disk block until RepairDisk.
 func (c *Cluster) HangDisk(id int) { c.t.Helper(); c.node(id).disk.HangSync() }
 
 // RepairDisk undoes FillDisk, FailDisk and HangDisk.

@@ -9,13 +9,14 @@ import (
 	"github.com/leatlog/leat/internal/peer"
 )
 
-// leaderTimeout bounds how long Leader waits for nodes to agree.
+// leaderTimeout limits how long Leader waits for the nodes to agree.
 const leaderTimeout = 30 * time.Second
 
-// Leader returns the node that leads a partition: the one that says so of itself, with
-// the latest epoch that a running node knows, so that one that is cut off and has not
-// noticed yet is not it once the others have another. It waits for one, and ends the
-// test after half a minute.
+// Leader returns the ID of a partition's leader: the node that claims leadership at the highest
+// leader epoch known to any running node. An isolated former leader is therefore not returned once
+// the other nodes have elected a new one.
+//
+// Leader blocks until there is a leader, and calls t.Fatal after 30 s.
 func (c *Cluster) Leader(topic string, partition int32) int {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), leaderTimeout)
@@ -28,7 +29,7 @@ func (c *Cluster) Leader(topic string, partition int32) int {
 }
 
 func (c *Cluster) awaitLeader(ctx context.Context, topic string, partition int32) (int, error) {
-	// It asks from within each node, whatever the network between them does.
+	// Query each node from its own host, so that network faults have no effect.
 	var last error
 	for {
 		best, self := claim{}, make(map[claim]bool)
@@ -50,19 +51,19 @@ func (c *Cluster) awaitLeader(ctx context.Context, topic string, partition int32
 		}
 		select {
 		case <-ctx.Done():
-			return 0, fmt.Errorf("no node leads partition %d of topic %q: %w; last error: %w", partition, topic, ctx.Err(), last)
-		case <-time.After(5 * time.Millisecond): // until an election is over
+			return 0, fmt.Errorf("no leader for partition %d of topic %q: %w; last error: %w", partition, topic, ctx.Err(), last)
+		case <-time.After(5 * time.Millisecond): // poll until the election ends
 		}
 	}
 }
 
-// claim is who leads a partition, 0 for nobody, and since which epoch.
+// claim is a partition's leader (0 for none) and leader epoch.
 type claim struct {
 	node  int
 	epoch base.LeaderEpoch
 }
 
-// leaderBy returns who leads a partition as one node knows it.
+// leaderBy returns the partition's leader according to node id.
 func (c *Cluster) leaderBy(ctx context.Context, id int, topic string, partition int32) (said claim, err error) {
 	n := c.node(id)
 	c.mu.Lock()

@@ -11,10 +11,10 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// removeTimeout bounds how long RemoveNode may take.
+// removeTimeout limits how long RemoveNode may take.
 const removeTimeout = 2 * time.Minute
 
-// AddNode adds a node to the cluster and returns its number.
+// AddNode adds a node to the cluster and returns its ID.
 func (c *Cluster) AddNode() int {
 	c.t.Helper()
 	id := c.Len() + 1
@@ -23,9 +23,9 @@ func (c *Cluster) AddNode() int {
 	return id
 }
 
-// RemoveNode drains a node, which may be down, and takes it out of the cluster for good:
-// it is down from then on and cannot be started. It ends the test when the cluster has no
-// other node to move a replica to.
+// RemoveNode drains a node, which may be down, and removes it from the cluster permanently. The
+// node is stopped and cannot be started again. RemoveNode calls t.Fatal if there is no other node
+// to move a replica to.
 func (c *Cluster) RemoveNode(id int) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), removeTimeout)
@@ -35,27 +35,27 @@ func (c *Cluster) RemoveNode(id int) {
 	}
 }
 
-// removeNode asks one node after the other, so that those that it asks may go down
-// meanwhile.
+// removeNode sends the request to each other node in turn, so it tolerates nodes going down in the
+// meantime.
 func (c *Cluster) removeNode(ctx context.Context, id int) error {
-	c.node(id) // there is one
+	c.node(id) // validate the ID
 	for next, last := id, error(nil); ; {
 		var by *leat.Log
 		if next, by = c.another(next, id); by == nil {
-			last = errors.Join(last, errors.New("no other node runs"))
+			last = errors.Join(last, errors.New("no other node is running"))
 		} else if last = c.removeBy(ctx, by, id); last == nil {
 			break
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("node %d cannot be removed: %w; %s", id, errors.Join(last, ctx.Err()), c.shardsOn(id))
-		case <-time.After(20 * time.Millisecond): // until one runs that can
+			return fmt.Errorf("removing node %d: %w; %s", id, errors.Join(last, ctx.Err()), c.shardsOn(id))
+		case <-time.After(20 * time.Millisecond): // retry until a running node succeeds
 		}
 	}
 	return c.retire(id)
 }
 
-// retire takes away the machine of a node that is no part of the cluster any more.
+// retire shuts down, isolates and wipes a node that has been removed from the cluster.
 func (c *Cluster) retire(id int) error {
 	n := c.node(id)
 	c.mu.Lock()
@@ -63,7 +63,7 @@ func (c *Cluster) retire(id int) error {
 	c.mu.Unlock()
 	if l := c.take(n); l != nil {
 		if err := closing(l); err != nil {
-			return fmt.Errorf("closing node %d, which was removed: %w", id, err)
+			return fmt.Errorf("closing removed node %d: %w", id, err)
 		}
 	}
 	c.net.Isolate(name(id))
@@ -77,16 +77,16 @@ func (c *Cluster) removeBy(ctx context.Context, by *leat.Log, id int) error {
 		err = by.RemoveNode(ctx, uint64(id))
 	}
 	if errors.Is(err, raftmeta.NodeRemoved) {
-		return nil // by a call whose answer got lost
+		return nil // removed by an earlier call whose response was lost
 	}
 	return err
 }
 
-// shardsOn tells of the shards that have replicas on a node.
+// shardsOn describes the shards that have a replica on a node.
 func (c *Cluster) shardsOn(id int) string {
 	_, by := c.another(id, id)
 	if by == nil {
-		return "no other node runs"
+		return "no other node is running"
 	}
 	info, err := by.ClusterInfo(c.t.Context())
 	if err != nil {
@@ -95,11 +95,11 @@ func (c *Cluster) shardsOn(id int) string {
 	info.Shards = slices.DeleteFunc(info.Shards, func(s leat.ShardInfo) bool {
 		return !slices.ContainsFunc(s.Replicas, func(r leat.ReplicaInfo) bool { return int(r.Node) == id })
 	})
-	return fmt.Sprintf("it is in the shards %+v", info.Shards)
+	return fmt.Sprintf("the node has replicas of shards %+v", info.Shards)
 }
 
-// another returns the node that runs and comes next after one in a circle, but not a
-// certain one; nil when there is none.
+// nextRunning returns the first running node that follows after, wrapping around and skipping node
+// not. The Log is nil if there is no such node.
 func (c *Cluster) another(after, not int) (int, *leat.Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -112,7 +112,7 @@ func (c *Cluster) another(after, not int) (int, *leat.Log) {
 	return after, nil
 }
 
-// presentLocked returns the Raft addresses of the nodes that were not removed.
+// presentLocked returns the Raft addresses of all nodes that have not been removed.
 func (c *Cluster) presentLocked() map[uint64]string {
 	present := make(map[uint64]string)
 	for _, n := range c.nodes {

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// produceAt produces n values by one node, each acknowledged before the next.
+// produceAt synchronously produces the values in [from, to) through one node.
 func produceAt(t *testing.T, l *leat.Log, topic string, from, to int) {
 	t.Helper()
 	p, err := l.NewProducer()
@@ -28,7 +28,7 @@ func produceAt(t *testing.T, l *leat.Log, topic string, from, to int) {
 	}
 }
 
-// consumeAt reads n values of partition 0 from the start, by one node.
+// consumeAt reads the first n values of partition 0 through one node.
 func consumeAt(t *testing.T, l *leat.Log, topic string, n int) []string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -83,10 +83,10 @@ func TestCluster(t *testing.T) {
 	})
 }
 
-// TestClusterExample runs what the documentation shows.
+// TestClusterExample runs the documentation example.
 func TestClusterExample(t *testing.T) { testFailover(t) }
 
-// TestClusterFaults cuts and heals, and sees that each does what it says.
+// TestClusterFaults injects and heals faults, and checks the effect of each.
 func TestClusterFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failed := make(chan error, 10)
@@ -130,8 +130,8 @@ func TestClusterFaults(t *testing.T) {
 	})
 }
 
-// TestClusterGrows adds a node, which serves a topic whose replicas are elsewhere,
-// and replaces one that lost its disk.
+// TestClusterGrows adds a node, checks that it serves a topic whose replicas are on other nodes,
+// and replaces a node that lost its disk.
 func TestClusterGrows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3)
@@ -149,7 +149,7 @@ func TestClusterGrows(t *testing.T) {
 	})
 }
 
-// TestClusterClient reaches it by Kafka's protocol.
+// TestClusterClient connects to the cluster with a Kafka client.
 func TestClusterClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 2, leattest.WithConfig(func(cfg *leat.Config) { cfg.AutoCreateTopics = true }))
@@ -170,8 +170,8 @@ func TestClusterClient(t *testing.T) {
 	})
 }
 
-// TestClusterDrainEnds sees that a drain that cannot end does with UndrainNode, with its Log, and
-// with the disk of its node.
+// TestClusterDrainEnds checks that a drain that cannot complete returns on UndrainNode, when its
+// Log closes, and when its node's disk fails.
 func TestClusterDrainEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3)
@@ -180,7 +180,7 @@ func TestClusterDrainEnds(t *testing.T) {
 		ended := make(chan error)
 		drain := func() {
 			l := c.Node(1)
-			go func() { ended <- l.DrainNode(context.Background(), 3) }() // there is no node to move to
+			go func() { ended <- l.DrainNode(context.Background(), 3) }() // no other node can take the replicas
 			require.Eventually(t, func() bool {
 				info, err := l.ClusterInfo(t.Context())
 				require.NoError(t, err)
@@ -203,8 +203,8 @@ func TestClusterDrainEnds(t *testing.T) {
 	})
 }
 
-// TestClusterCloseCutOff sees that a node that reaches nobody closes soon, and that
-// calls that wait for others end with it.
+// TestClusterCloseCutOff checks that an isolated node closes promptly, and that Close ends calls
+// that are waiting for other nodes.
 func TestClusterCloseCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3)
@@ -218,12 +218,12 @@ func TestClusterCloseCutOff(t *testing.T) {
 		go func() { _, err := l.CreateTopic(context.Background(), "u", leat.TopicConfig{}); ended <- err }()
 		go func() { _, err := l.JoinGroup(context.Background(), "h", []string{"t"}); ended <- err }()
 		go func() { ended <- g.Commit(context.Background()) }()
-		time.Sleep(200 * time.Millisecond) // most of them wait by then; all end in any case
+		time.Sleep(200 * time.Millisecond) // most calls are blocked by now; all must return either way
 		begun := time.Now()
 		c.Stop(2)
 		require.Less(t, time.Since(begun), 25*time.Second)
 		for range 3 {
-			if err := <-ended; err != nil { // a Commit of nothing is done at once
+			if err := <-ended; err != nil { // an empty Commit succeeds immediately
 				require.True(t, errors.Is(err, leat.ErrClosed) || errors.Is(err, leat.ErrGroupNotAvailable), "%v", err)
 			}
 		}

@@ -19,8 +19,8 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// coordinated returns a cluster with a group, the node that coordinates the group, and
-// what commits an offset of it by another node.
+// coordinated returns a cluster with a group, the ID of the group's coordinator, and a function
+// that commits an offset through another node.
 func coordinated(t *testing.T, options ...Option) (c *Cluster, at int, commit func(ctx context.Context, o leat.OffsetAndMetadata) error) {
 	const group = "a"
 	c = NewCluster(t, 3, options...)
@@ -35,11 +35,11 @@ func coordinated(t *testing.T, options ...Option) (c *Cluster, at int, commit fu
 	return c, at, func(ctx context.Context, o leat.OffsetAndMetadata) error { return set(ctx, other, o) }
 }
 
-// coordinatedPartition is the one that the group a is in.
+// coordinatedPartition returns the __consumer_offsets partition of group a.
 func coordinatedPartition(t *testing.T, c *Cluster) int32 {
 	offsets, err := c.Node(1).Topic(t.Context(), "__consumer_offsets")
 	require.NoError(t, err)
-	return int32('a') % int32(offsets.NumPartitions()) // as Kafka finds it
+	return int32('a') % int32(offsets.NumPartitions()) // Kafka's group hash
 }
 
 // preferredCoordinator moves the coordinator of group a to its preferred replica, and returns that node.
@@ -62,8 +62,8 @@ func preferredCoordinator(t *testing.T, c *Cluster) int {
 	return preferred
 }
 
-// holdingNetwork keeps the first write that has a mark, and what follows it on the same
-// connection, from being sent until release is closed.
+// holdingNetwork holds back the first write that contains mark, and all later writes on the same
+// connection, until release is closed.
 type holdingNetwork struct {
 	replication.Network
 	mark    string
@@ -92,8 +92,8 @@ func (c *holdingConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// A commit that was given up may still be on its way. It must not come behind the next one,
-// and take the group back.
+// An abandoned commit may still be in flight. It must not be applied after the next commit and
+// rewind the group.
 func TestClusterLateCommitTakesNothingBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const mark = "held up"
@@ -107,7 +107,7 @@ func TestClusterLateCommitTakesNothingBack(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- commit(t.Context(), leat.OffsetAndMetadata{Offset: 9}) }()
 		select {
-		case err := <-done: // it has overtaken the other
+		case err := <-done: // the second commit overtook the first
 			done <- err
 		case <-time.After(500 * time.Millisecond):
 		}
@@ -120,8 +120,7 @@ func TestClusterLateCommitTakesNothingBack(t *testing.T) {
 	})
 }
 
-// A call to a coordinator that is cut off, and that nobody takes for dead yet, goes on at the
-// next one.
+// A call to a coordinator that is isolated but not yet fenced is retried on the next coordinator.
 func TestClusterCallLeavesAFormerCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, at, commit := coordinated(t, WithConfig(func(cfg *leat.Config) {
@@ -134,8 +133,8 @@ func TestClusterCallLeavesAFormerCoordinator(t *testing.T) {
 	})
 }
 
-// A client commits to a coordinator that it cannot reach, gives up, and goes on with the next
-// one. What the network still has comes to the first when that coordinates again.
+// A client commits to an unreachable coordinator, gives up, and continues with the next
+// coordinator. The delayed requests reach the first node after it has become the coordinator again.
 func TestClusterCommitsThatTheNetworkKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, at, commit := coordinated(t)
@@ -158,16 +157,16 @@ func TestClusterCommitsThatTheNetworkKept(t *testing.T) {
 		require.NoError(t, err)
 		require.Zero(t, resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
 
-		// By a client, and by another node: nothing comes to at.
+		// Commit from a client and through another node. Neither request reaches the coordinator.
 		c.Isolate(at)
 		short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		_, err = client.Broker(at).Request(short, req(5))
 		require.Error(t, err)
-		_ = commit(short, leat.OffsetAndMetadata{Offset: 6}) // perhaps there is a new coordinator already
+		_ = commit(short, leat.OffsetAndMetadata{Offset: 6}) // a new coordinator may already exist
 		require.NoError(t, commit(t.Context(), leat.OffsetAndMetadata{Offset: 9}))
 
-		// The nodes hear each other again, the clients' part of the network comes last.
+		// Heal the links between nodes first, and the client's link last.
 		c.net.Cut(clientName, name(at))
 		c.Rejoin(at)
 		require.Equal(t, at, preferredCoordinator(t, c))
@@ -180,7 +179,7 @@ func TestClusterCommitsThatTheNetworkKept(t *testing.T) {
 			return err != nil || got[tp].Offset != 9
 		}, time.Second, 5*time.Millisecond)
 
-		// Those who are alive go on.
+		// Live committers can continue.
 		require.NoError(t, commit(t.Context(), leat.OffsetAndMetadata{Offset: 10}))
 		resp, err = req(11).RequestWith(t.Context(), client)
 		require.NoError(t, err)

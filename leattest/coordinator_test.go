@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// A coordinator whose disk has failed does not hear that another node coordinates its groups
-// now: it must not go on telling the offsets that it remembers.
+// A coordinator whose disk has failed does not learn that another node has taken over its groups.
+// It must stop serving its cached offsets.
 func TestClusterFailedCoordinatorTellsNoOldOffsets(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -29,7 +29,7 @@ func TestClusterFailedCoordinatorTellsNoOldOffsets(t *testing.T) {
 		commit(l, 5)
 		offsets, err := l.Topic(t.Context(), "__consumer_offsets")
 		require.NoError(t, err)
-		number := int32('a') % int32(offsets.NumPartitions()) // as Kafka finds it
+		number := int32('a') % int32(offsets.NumPartitions()) // Kafka's group hash
 		at := c.Leader("__consumer_offsets", number)
 		old, next := c.Node(at), c.Node(at%3+1)
 		got, err := old.GroupOffsets(t.Context(), group)

@@ -1,54 +1,53 @@
-// Package leattest helps to test programs that use leat.
+// Package leattest provides utilities for testing programs that use leat.
 //
-// New opens a Log in memory that is closed, and checked for goroutines that it
-// or the test left, when the test ends:
+// New opens an in-memory Log. When the test ends, the Log is closed and the test is checked for
+// leaked goroutines:
 //
 //	log := leattest.New(t)
 //
-// Clock is a clock that only moves when the test says so. Give it to a Log as
-// its Config.Clock, and hours of retention, lingering and timeouts pass in no
-// time:
+// Clock is a fake clock that moves only when the test advances it. Set it as a Log's Config.Clock
+// to skip hours of retention, linger and timeouts instantly:
 //
 //	clock := leattest.NewClock(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
-//	... // start what waits for a timer
-//	err := clock.BlockUntil(ctx, 1) // it waits now
-//	clock.Advance(time.Hour)        // and now it does not
+//	... // start the code that waits for a timer
+//	err := clock.BlockUntil(ctx, 1) // wait until the timer is set
+//	clock.Advance(time.Hour)        // fire the timer
 //
-// A goroutine that a timer wakes runs beside the test: the test waits for what
-// that goroutine does, or with BlockUntil for its next timer, before it
-// advances the clock again.
+// A goroutine woken by a timer runs concurrently with the test. Before advancing the clock again,
+// wait for that goroutine's effect, or use BlockUntil to wait for its next timer.
 //
-// ServeKafka and ServeKafkaInMemory let Kafka's clients reach such a Log.
+// ServeKafka and ServeKafkaInMemory serve a test Log to Kafka clients.
 //
 // # Clusters
 //
-// NewCluster opens a cluster whose nodes are in the test's process. Each has a disk
-// in memory, and the network between them is one of the test: no ports are used.
+// NewCluster starts a cluster inside the test process. Each node has an in-memory disk, and the
+// nodes share a simulated network that uses no ports.
 //
 //	c := leattest.NewCluster(t, 3)
 //	topic, err := c.Node(1).CreateTopic(ctx, "orders", leat.TopicConfig{})
 //	...
-//	c.Kill(c.Leader("orders", 0)) // the power of its leader fails
-//	... // the others go on
+//	c.Kill(c.Leader("orders", 0)) // the partition leader loses power
+//	... // the other nodes continue
 //	c.Start(...)
 //
-// Everything can be broken and made whole again: Kill and Crash take the power from
-// nodes, with what was not synced; Cut, Isolate, Partition and others cut the
-// network, Slow slows it, ResetConnections breaks connections; FillDisk, FailDisk
-// and HangDisk break a disk; Wipe empties it. AddNode adds a node, RemoveNode drains one
-// and takes it out. What a program does in such times can so be tested in its own test, in
-// seconds.
+// A test can inject and repair faults, and so check within seconds how a program handles them:
 //
-// A cut network is one that nobody learns of: what is sent waits until it is healed,
-// and calls wait for their timeouts. A killed node is gone as a machine without power
-// is; the Log that the test still has of it returns ErrClosed, after calls that were
-// under way have ended by themselves. Killed tells such a Log.
+//   - Kill and Crash simulate power loss, which discards unsynced data.
+//   - Cut, Isolate, Partition and related methods partition the network. Slow degrades it, and
+//     ResetConnections breaks connections.
+//   - FillDisk, FailDisk and HangDisk inject disk faults. Wipe erases a disk.
+//   - AddNode adds a node. RemoveNode drains and removes a node.
 //
-// Run a cluster inside [testing/synctest.Test]: elections and timeouts then take no real time, and a slow
-// machine cannot cause them. In a bubble, loops must sleep and sockets must not be used; docs/testing.md
-// has the rules.
+// Network partitions are silent: sent data is held until the network heals, and calls block until
+// they time out. A killed node disappears like a machine that lost power. If the test still holds
+// that node's Log, calls in flight end on their own and later calls return ErrClosed. Killed
+// identifies such a Log.
 //
-// Kafka's clients in Go reach the nodes with ClientAddrs and Dial:
+// Run a cluster inside [testing/synctest.Test], so that elections and timeouts take no real time
+// and a slow machine cannot trigger them. In a bubble, loops must sleep and sockets must not be
+// used; see docs/testing.md for the rules.
+//
+// Go Kafka clients connect to the nodes with ClientAddrs and Dial:
 //
 //	kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
 package leattest

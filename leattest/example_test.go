@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// testRetention is what a program's TestRetention may look like: it moves the
-// clock past the retention of a topic.
+// testRetention shows a typical retention test: it advances the clock past a topic's retention
+// period.
 func testRetention(t *testing.T) {
 	clock := leattest.NewClock(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
 	log := leattest.New(t, leattest.WithClock(clock)) // closed when the test ends
@@ -39,8 +39,8 @@ func ExampleNew() {
 	// Output: 1 test
 }
 
-// testFailover is what a program's TestFailover may look like: the leader of its
-// partition loses power, and what was acknowledged is still there.
+// testFailover shows a typical failover test: the partition leader loses power, and the
+// acknowledged record survives.
 func testFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // virtual time: elections and timeouts take no real time
 		c := leattest.NewCluster(t, 3) // closed when the test ends
@@ -65,7 +65,7 @@ func testFailover(t *testing.T) {
 		if err != nil || len(records) != 1 || string(records[0].Value) != "kept" {
 			t.Errorf("got %d records, error %v; want the one that was kept", len(records), err)
 		}
-		c.Start(leader) // it catches up
+		c.Start(leader) // the old leader catches up
 	})
 }
 

@@ -11,11 +11,12 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// TestPowerLossAtTheFirstStart: a node opens again, at whichever of its first 42 fsyncs the power went.
+// TestPowerLossDuringFirstStart checks that a node reopens after losing power at any of its first
+// 42 fsyncs.
 func TestPowerLossAtTheFirstStart(t *testing.T) {
 	quiet := WithConfig(func(cfg *leat.Config) { cfg.Logger = slog.New(slog.DiscardHandler) })
 	for seed := range testenv.Size[uint64](1, 4) {
-		for at := 1; at <= 42; at++ { // the Raft library makes its files some five before
+		for at := 1; at <= 42; at++ { // the Raft library creates its files about five fsyncs before the last
 			t.Run(fmt.Sprintf("seed %d fsync %d", seed, at), func(t *testing.T) {
 				t.Parallel()
 				synctest.Test(t, func(t *testing.T) {

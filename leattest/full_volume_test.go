@@ -27,7 +27,7 @@ import (
 type volumeCluster struct {
 	*Cluster
 	t      *testing.T
-	inside sync.Map // node id to testhooks.Node
+	inside sync.Map // node ID to testhooks.Node
 	kept   int64    // acknowledged records of "kept"
 }
 
@@ -161,7 +161,7 @@ func TestClusterFullVolume(t *testing.T) {
 				update := func() error {
 					return v.Node(other).Update(t.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "big"}) })
 				}
-				if len(nodes) == 1 { // the majority continues, with more than the full node can take
+				if len(nodes) == 1 { // the quorum continues and writes more than the full node can hold
 					for i := range 40 {
 						require.Nil(t, v.produce(1+i%3, []string{"big", "big", "big", "kept"}[i%4], 130<<10))
 					}
@@ -183,7 +183,7 @@ func TestClusterFullVolume(t *testing.T) {
 				v.Start(nodes[0])
 				require.NoError(t, v.Node(other).DeleteTopic(t.Context(), "big"))
 				if len(nodes) == 1 {
-					v.node(nodes[0]).disk.Vacate() // it has no space for what it has missed
+					v.node(nodes[0]).disk.Vacate() // the node has no space for the records it missed
 				}
 				v.verify()
 			})
@@ -205,7 +205,8 @@ func TestClusterFillsItself(t *testing.T) {
 	})
 }
 
-// TestFollowerCatchesUpOnFullVolume restarts a node that has missed more than its volume can take.
+// TestFollowerCatchesUpOnFullVolume restarts a node that has missed more data than its volume can
+// hold.
 func TestFollowerCatchesUpOnFullVolume(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/faultnet"
 )
 
-// ServeKafka serves a Log to Kafka's clients on a free port of the loopback interface
-// until the test ends, and returns the address. The test fails if serving does.
+// ServeKafka serves log to Kafka clients on a free loopback port until the test ends, and returns
+// the address. The test fails if serving fails.
 //
 // A socket stops the clock of a testing/synctest bubble; use ServeKafkaInMemory there.
 func ServeKafka(t testing.TB, log *leat.Log, options ...leat.KafkaOption) (addr string) {

@@ -12,8 +12,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// trial is a test inside of a test: it notes failures, and its cleanups run when
-// end is called.
+// fakeTB is a testing.TB that records failures and runs its cleanups when end is called.
 type trial struct {
 	testing.TB
 	cleanups []func()
@@ -26,7 +25,7 @@ func (t *trial) Errorf(format string, args ...any) {
 	t.failures = append(t.failures, fmt.Sprintf(format, args...))
 }
 
-// fatal is what a trial panics with in place of ending its goroutine.
+// fatal is the value that fakeTB.Fatalf panics with instead of exiting the goroutine.
 type fatal string
 
 func (t *trial) Fatalf(format string, args ...any) { panic(fatal(fmt.Sprintf(format, args...))) }
@@ -102,7 +101,7 @@ func TestNewFindsLeaks(t *testing.T) {
 	}
 }
 
-// TestNewBesideOthers ends a test while one that began later has its Log open.
+// TestNewInParallelTests ends a test while a test that started later still has its Log open.
 func TestNewBesideOthers(t *testing.T) {
 	t.Run("parallel", func(t *testing.T) {
 		t.Parallel()
@@ -128,10 +127,10 @@ func TestNewFails(t *testing.T) {
 	t.Error("a bad config was taken")
 }
 
-// TestExample runs the test that the example shows.
+// TestExample runs the documentation example.
 func TestExample(t *testing.T) { testRetention(t) }
 
-// TestNewOpensAgain uses one directory twice.
+// TestNewReopensDir opens the same directory twice.
 func TestNewOpensAgain(t *testing.T) {
 	dir := t.TempDir()
 	log := leattest.New(t, leattest.WithDir(dir))

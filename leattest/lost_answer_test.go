@@ -15,10 +15,11 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// losingNetwork breaks a connection when the answer comes to the first request that has a mark.
+// losingNetwork breaks the connection when the response to the first request containing mark
+// arrives.
 type losingNetwork struct {
 	replication.Network
-	mark atomic.Pointer[string] // nil once it was met
+	mark atomic.Pointer[string] // nil once matched
 }
 
 // Dial implements replication.Network.
@@ -51,8 +52,8 @@ func (c *losingConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// A change of a topic is made, and the answer is lost. That it is asked for again neither fails
-// nor makes it twice.
+// A topic change is applied, but its response is lost. The retry must neither fail nor apply the
+// change twice.
 func TestClusterChangesOfTopicsWhoseAnswerIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var networks [4]losingNetwork
@@ -69,7 +70,7 @@ func TestClusterChangesOfTopicsWhoseAnswerIsLost(t *testing.T) {
 			t.Helper()
 			networks[id].mark.Store(&mark)
 			require.NoError(t, change())
-			require.Nil(t, networks[id].mark.Load(), "no answer was lost")
+			require.Nil(t, networks[id].mark.Load(), "no response was lost")
 		}
 
 		var topic *leat.Topic

@@ -24,15 +24,15 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// insideEnv is set in the process that has a network of its own.
+// insideEnv is set in the subprocess that has its own network namespace.
 const insideEnv = "LEAT_TEST_NAMESPACES"
 
-// TestNetworkNamespaces runs three nodes as processes, each in a network namespace of its
-// own, on one bridge, and cuts, slows and unplugs what is between them while a client
-// produces. It takes the seed and the duration of TestTorture.
+// TestNetworkNamespaces runs three node processes in separate network namespaces on one bridge, and
+// cuts, slows and unplugs their links while a client produces. It uses TestTorture's seed and
+// duration flags.
 //
-// The test runs itself again in a namespace for networks and one for mounts, and the
-// bridge and the nodes' namespaces are made there: when that process is gone, so are they.
+// The test re-executes itself in new network and mount namespaces and creates the bridge and the
+// nodes' namespaces there, so they disappear when that process exits.
 func TestNetworkNamespaces(t *testing.T) {
 	testenv.SoakOnly(t, "starts processes")
 	if os.Getenv(insideEnv) == "" {
@@ -72,13 +72,13 @@ func TestNetworkNamespaces(t *testing.T) {
 	}
 }
 
-// flagged returns the value of a flag of this package's other tests.
+// flagged returns the value of a flag defined by another test in this package.
 func flagged[T any](name string) T { return flag.Lookup(name).Value.(flag.Getter).Get().(T) }
 
-// runInside runs this test where it may change the network.
+// runInside re-executes this test in namespaces where it can modify the network.
 func runInside(t *testing.T) {
 	if _, err := exec.LookPath("ip"); err != nil {
-		t.Skip("needs the program ip, as in Debian's package iproute2")
+		t.Skip("requires the ip command (Debian package iproute2)")
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], append([]string{"-test.run=^TestNetworkNamespaces$", "-test.v"}, os.Args[1:]...)...)
 	cmd.Env = append(os.Environ(), insideEnv+"=1")
@@ -91,14 +91,14 @@ func runInside(t *testing.T) {
 	case errors.As(err, &exit):
 		t.Fatal(err)
 	default:
-		t.Skipf("needs to make namespaces, as root may: %v", err)
+		t.Skipf("requires permission to create namespaces, such as root's: %v", err)
 	}
 }
 
 // namespaces is three nodes on a bridge.
 type namespaces struct {
 	t       *testing.T
-	ip, tc  string // the programs; tc may be ""
+	ip, tc  string // command paths; tc may be ""
 	rng     *rand.Rand
 	cluster *processCluster
 }
@@ -106,7 +106,7 @@ type namespaces struct {
 func namespace(id int) string { return fmt.Sprintf("node%d", id) }
 func host(id int) string      { return fmt.Sprintf("10.77.0.%d", id) }
 
-// nowhere is an address of Ethernet that nobody has.
+// nowhere is an unused MAC address.
 const nowhere = "02:00:00:00:00:01"
 
 func newNamespaces(t *testing.T) *namespaces {
@@ -114,8 +114,8 @@ func newNamespaces(t *testing.T) *namespaces {
 	var err error
 	n.ip, err = exec.LookPath("ip")
 	require.NoError(t, err)
-	n.tc, _ = exec.LookPath("tc") // without it nothing is slow
-	// Names of namespaces are files here, of which nobody else is to see anything.
+	n.tc, _ = exec.LookPath("tc") // without tc, links are never slowed
+	// Namespace names are files in /run/netns. Hide them from other processes.
 	require.NoError(t, os.MkdirAll("/run/netns", 0o755))
 	require.NoError(t, syscall.Mount("tmpfs", "/run/netns", "tmpfs", 0, ""))
 	for _, command := range []string{
@@ -145,7 +145,7 @@ func newNamespaces(t *testing.T) *namespaces {
 	return n
 }
 
-// port is the bridge's end of a node's cable.
+// port returns the name of the bridge end of a node's veth pair.
 func port(id int) string { return fmt.Sprintf("port%d", id) }
 
 func (n *namespaces) run(program, arguments string) error {
@@ -161,7 +161,7 @@ func (n *namespaces) must(format string, args ...any) {
 	require.NoError(n.t, n.run(n.ip, fmt.Sprintf(format, args...)))
 }
 
-// cut lets what a node sends to another get lost, without a word to either.
+// cut silently drops all packets from one node to another.
 func (n *namespaces) cut(from, to int) {
 	n.must("-n %s neigh replace %s lladdr %s nud permanent dev eth0", namespace(from), host(to), nowhere)
 }
@@ -171,7 +171,7 @@ func (n *namespaces) heal() {
 	for from := 1; from <= 3; from++ {
 		n.must("link set %s up", port(from))
 		for to := 1; to <= 3; to++ {
-			// Deleting what is not there is an error, so it is put there first.
+			// Deleting a missing entry is an error, so add it first.
 			if from != to {
 				n.cut(from, to)
 				n.must("-n %s neigh del %s dev eth0", namespace(from), host(to))
@@ -180,8 +180,8 @@ func (n *namespaces) heal() {
 	}
 }
 
-// slow bounds what a node sends, and queues it for a while. It returns false where the
-// kernel cannot.
+// slow delays or rate-limits a node's outgoing traffic. It returns false if the kernel supports
+// neither.
 func (n *namespaces) slow(id int) bool {
 	if n.tc == "" {
 		return false
@@ -197,7 +197,7 @@ func (n *namespaces) fast(id int) {
 	require.NoError(n.t, n.run(n.tc, fmt.Sprintf("-n %s qdisc del dev eth0 root", namespace(id))))
 }
 
-// leader returns the node that the cluster says leads the partition.
+// leader returns the partition's leader as reported by the cluster.
 func (n *namespaces) leader() int {
 	ctx, cancel := context.WithTimeout(n.t.Context(), 30*time.Second)
 	defer cancel()
@@ -216,12 +216,12 @@ func (n *namespaces) leader() int {
 		select {
 		case <-ctx.Done():
 			require.NoError(n.t, errors.Join(ctx.Err(), err), "no node leads")
-		case <-time.After(20 * time.Millisecond): // until one does
+		case <-time.After(20 * time.Millisecond): // poll until there is a leader
 		}
 	}
 }
 
-// torture breaks things for the duration that the flags say, 8 s by default.
+// torture injects faults for the duration set by the flags, 8 s by default.
 func (n *namespaces) torture(h *history.History) {
 	faults := []struct {
 		name string
@@ -277,7 +277,7 @@ func (n *namespaces) torture(h *history.History) {
 		{"the leader is stopped for a while", func(leader, _, _ int) {
 			p := n.cluster.nodes[leader-1]
 			require.NoError(n.t, p.Stop())
-			n.hold(3 * time.Second) // longer than its session
+			n.hold(3 * time.Second) // longer than the session timeout
 			require.NoError(n.t, p.Continue())
 		}},
 		{"the leader is killed while another is cut off", func(leader, a, b int) {
@@ -318,7 +318,7 @@ func (n *namespaces) torture(h *history.History) {
 	n.hold(time.Second)
 }
 
-// hold lets the client go on for a while.
+// hold lets the client run for d.
 func (n *namespaces) hold(d time.Duration) {
 	select {
 	case <-time.After(d):

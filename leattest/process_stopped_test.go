@@ -20,14 +20,14 @@ import (
 	"github.com/leatlog/leat/internal/test/procs"
 )
 
-var stoppedFor = flag.Duration("leat.stopped", 0, "how long TestStoppedProcesses stops each node, as 30s; 0 skips it")
+var stoppedFor = flag.Duration("leat.stopped", 0, "how long TestStoppedProcesses pauses each node, such as 30s; 0 skips the test")
 
-// TestStoppedProcesses stops each of three nodes for long with SIGSTOP, one after the other,
-// while a client produces to some partitions and a group reads them. A node that goes on
-// knows nothing of that time, and may think that it still leads and coordinates.
+// TestStoppedProcesses pauses each of three nodes in turn with SIGSTOP for a long time, while a
+// client produces to several partitions and a group consumes them. A resumed node is unaware of the
+// pause and may believe it is still a leader and coordinator.
 //
-// A client that begins with the stopped node waits for its answer longer than for those to
-// its records, so that some lives of the producer send nothing.
+// A client that bootstraps from the paused node waits for that response longer than its records'
+// delivery timeout, so some producer instances send nothing.
 func TestStoppedProcesses(t *testing.T) {
 	if *stoppedFor == 0 {
 		t.Skip("takes minutes; make torture-stopped runs it")
@@ -48,12 +48,12 @@ func TestStoppedProcesses(t *testing.T) {
 		group.Go(func() { c.consume(ctx, h, name) })
 	}
 
-	const between = 5 * time.Second // in which the clients work on, as while a node is stopped
+	const between = 5 * time.Second // clients keep running between pauses, as they do during them
 	time.Sleep(between)
 	for i, n := range c.nodes {
 		h.Note("nemesis", history.Fault{What: fmt.Sprintf("node %d is stopped", i+1)})
 		require.NoError(t, n.Stop())
-		h.Note("nemesis", history.Heal{Within: 20 * time.Second}) // the others go on without it
+		h.Note("nemesis", history.Heal{Within: 20 * time.Second}) // the other nodes continue without it
 		time.Sleep(*stoppedFor)
 		h.Note("nemesis", history.Fault{What: fmt.Sprintf("node %d goes on", i+1)})
 		require.NoError(t, n.Continue())
@@ -97,7 +97,7 @@ func (c *processCluster) createTopic() error {
 	return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }
 
-// unread returns how many records were acknowledged that nobody has read.
+// unread returns the number of acknowledged records that have not been consumed.
 func unread(h *history.History) (n int) {
 	seen := make(map[string]bool)
 	for _, o := range h.Ops() {
@@ -113,7 +113,7 @@ func unread(h *history.History) (n int) {
 	return n
 }
 
-// consume reads as a member of a group, and commits what it read, until ctx ends.
+// consume consumes and commits as a group member until ctx is done.
 func (c *processCluster) consume(ctx context.Context, h *history.History, name string) {
 	own := func(_ context.Context, client *kgo.Client, given map[string][]int32) {
 		_, generation := client.GroupMetadata()
@@ -151,8 +151,8 @@ func (c *processCluster) consume(ctx context.Context, h *history.History, name s
 	}
 }
 
-// commit commits in the generation in which it was polled: there is no other before the
-// client allows it.
+// commit commits offsets in the generation in which they were polled. The generation cannot change
+// until the client allows a rebalance.
 func (c *processCluster) commit(ctx context.Context, h *history.History, name string, client *kgo.Client, offsets map[int32]kgo.EpochOffset) {
 	_, generation := client.GroupMetadata()
 	calls := make(map[int32]history.Call)

@@ -25,8 +25,8 @@ import (
 	"github.com/leatlog/leat/internal/testhooks"
 )
 
-// runNode is a child: a node of a cluster on the machine's disk and network. Its
-// arguments are its number, its directory, and the Raft and client addresses of all.
+// runNode is the main function of a child process: a cluster node on the real disk and network. Its
+// arguments are its ID, its directory, and the Raft and client addresses of all nodes.
 func runNode(c *procs.Child) error {
 	id, err := strconv.Atoi(c.Args[0])
 	if err != nil {
@@ -36,7 +36,7 @@ func runNode(c *procs.Child) error {
 	cluster := &leat.ClusterConfig{
 		NodeID: uint64(id), RaftAddr: raft[id-1], ClientAddr: clients[id-1], Seeds: make(map[uint64]string),
 		HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second,
-		Insecure: true, // on loopback, or on a network that nobody else is on
+		Insecure: true, // on loopback or a private network
 	}
 	for i, addr := range raft {
 		cluster.Seeds[uint64(i+1)] = addr
@@ -51,25 +51,25 @@ func runNode(c *procs.Child) error {
 	if err := c.Say("ready"); err != nil {
 		return errors.Join(err, l.Close())
 	}
-	for range c.Lines { // until the test is over
+	for range c.Lines { // until the test ends
 	}
 	return l.Close()
 }
 
-// processCluster is nodes in processes of their own.
+// processCluster is a cluster with one process per node.
 type processCluster struct {
 	t             *testing.T
 	dir           string
-	partitions    int32 // of the topic; 0: it is made by who produces, with one
+	partitions    int32 // partitions of the topic; if 0, the producer auto-creates it with one
 	raft, clients []string
 	nodes         []*procs.Proc
-	// by returns what starts a node, see procs.StartBy; nil: nothing else.
+	// by returns the wrapper command that starts a node; see procs.StartBy. It may be nil.
 	by func(id int) []string
-	// dial connects clients; nil: as the system does.
+	// dial connects clients. If it is nil, the system dialer is used.
 	dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// clientOptions are those of every client.
+// clientOptions returns the options shared by all clients.
 func (c *processCluster) clientOptions(more ...kgo.Opt) []kgo.Opt {
 	if c.dial != nil {
 		more = append(more, kgo.Dialer(c.dial))
@@ -80,7 +80,7 @@ func (c *processCluster) clientOptions(more ...kgo.Opt) []kgo.Opt {
 func (c *processCluster) start(ids ...int) {
 	c.t.Helper()
 	for _, id := range ids {
-		if killed := c.nodes[id-1]; killed != nil { // which has the directory until it is gone
+		if killed := c.nodes[id-1]; killed != nil { // the old process locks the directory until it exits
 			_ = killed.Wait(c.t.Context())
 		}
 		var by []string
@@ -98,7 +98,7 @@ func (c *processCluster) start(ids ...int) {
 	}
 }
 
-// leader returns the node that leads partition 0 of the topic.
+// leader returns the leader of the topic's partition 0.
 func (c *processCluster) leader() int {
 	c.t.Helper()
 	client, err := kgo.NewClient(c.clientOptions()...)
@@ -113,9 +113,9 @@ func (c *processCluster) leader() int {
 	return int(led.Leader)
 }
 
-// TestProcesses kills nodes that are real processes with SIGKILL, the leader and all, and
-// stops the leader with SIGSTOP, while a client of Kafka's protocol produces, and sees that
-// what was acknowledged is there.
+// TestProcesses runs nodes as real processes while a Kafka client produces. It kills the leader and
+// then all nodes with SIGKILL, pauses the leader with SIGSTOP, and checks that acknowledged records
+// survive.
 func TestProcesses(t *testing.T) {
 	testenv.SoakOnly(t, "starts processes")
 	c := &processCluster{t: t, dir: t.TempDir(), raft: addrtest.FreeN(t, 3), clients: addrtest.FreeN(t, 3), nodes: make([]*procs.Proc, 3)}
@@ -125,7 +125,7 @@ func TestProcesses(t *testing.T) {
 	produced := make(chan error, 1)
 	go func() { produced <- c.produce(h, stop) }()
 
-	hold := func() { time.Sleep(time.Second) } // the client works on
+	hold := func() { time.Sleep(time.Second) } // let the client run
 	hold()
 	killed := c.leader()
 	require.NoError(t, c.nodes[killed-1].Kill())
@@ -134,7 +134,7 @@ func TestProcesses(t *testing.T) {
 	hold()
 	stopped := c.nodes[c.leader()-1]
 	require.NoError(t, stopped.Stop())
-	time.Sleep(3 * time.Second) // longer than its session
+	time.Sleep(3 * time.Second) // longer than the session timeout
 	require.NoError(t, stopped.Continue())
 	hold()
 	for _, n := range c.nodes {
@@ -161,7 +161,7 @@ func processPartition(number int32) history.Partition {
 	return history.Partition{Topic: "t", Number: number}
 }
 
-// produce sends values, as idempotent sends of one producer after the other.
+// produce sends values from a succession of idempotent producers.
 func (c *processCluster) produce(h *history.History, stop <-chan struct{}) error {
 	t := c.t
 	for life := 0; ; life++ {
@@ -198,7 +198,7 @@ func (c *processCluster) produce(h *history.History, stop <-chan struct{}) error
 	}
 }
 
-// read reads a partition from its start to its end.
+// read reads a partition from start to end.
 func (c *processCluster) read(h *history.History, number int32) (history.Replica, error) {
 	r := history.Replica{Name: "the cluster", Partition: processPartition(number)}
 	for _, o := range h.Ops() {

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
-// Each node is isolated, whether it led the metadata or not. With one replica for each partition,
-// most leaders are known to a node only from heartbeat responses.
+// Each node is isolated in turn, whether or not it is the controller. With one replica per
+// partition, a node knows most leaders only from heartbeat responses.
 func TestNodeReportsLostQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

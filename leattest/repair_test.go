@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// apartBytes is from how many bytes on batches of these tests go to files of their own at once.
+// valueLogThreshold is the batch size from which these tests write directly to the value log.
 const apartBytes = 2000
 
 func large(i int) []byte { return bytes.Repeat(fmt.Appendf(nil, "value %d of many. ", i), 200) }
@@ -32,7 +32,7 @@ func produceLarge(t *testing.T, l *leat.Log, from, to int) {
 	require.NoError(t, p.Close())
 }
 
-// requireLarge reads the first n values by a node.
+// requireLarge reads and checks the first n values through one node.
 func requireLarge(t *testing.T, l *leat.Log, n int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -50,11 +50,11 @@ func requireLarge(t *testing.T, l *leat.Log, n int) {
 	}
 }
 
-// repairs is what the hooks of a cluster's nodes tell.
+// repairs records the events reported by the hooks of a cluster's nodes.
 type repairs struct {
 	mu    sync.Mutex
 	told  []string
-	again chan struct{} // closed at the next news
+	again chan struct{} // closed on the next event
 }
 
 func (r *repairs) tell(format string, args ...any) {
@@ -65,7 +65,7 @@ func (r *repairs) tell(format string, args ...any) {
 	r.again = make(chan struct{})
 }
 
-// await returns when something was told so many times.
+// await blocks until an event has been reported the given number of times.
 func (r *repairs) await(t *testing.T, times int, what string) {
 	t.Helper()
 	timeout := time.After(time.Minute)
@@ -79,12 +79,12 @@ func (r *repairs) await(t *testing.T, times int, what string) {
 		case <-timeout:
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			t.Fatalf("%q was told %d times, want %d: %q", what, n, times, r.told)
+			t.Fatalf("%q was reported %d times, want %d: %q", what, n, times, r.told)
 		}
 	}
 }
 
-// times returns how often something was told, and what is closed at the next news.
+// times returns how often an event was reported, and a channel that is closed on the next event.
 func (r *repairs) times(what string) (n int, again <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -96,8 +96,9 @@ func (r *repairs) times(what string) (n int, again <-chan struct{}) {
 	return n, r.again
 }
 
-// meet reads the first n records by a node, until it has met damage to each of some partitions. Once may not be
-// enough: while the replicas of a node that has just started are behind, it reads from others.
+// readUntilDetected reads the first n records through a node until it has detected corruption in
+// each of the partitions. One pass may not be enough: a node that has just started reads from other
+// nodes while its replicas lag.
 func (r *repairs) meet(t *testing.T, c *Cluster, id, n int, partitions ...int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -111,7 +112,7 @@ func (r *repairs) meet(t *testing.T, c *Cluster, id, n int, partitions ...int) {
 		require.NoError(t, err)
 		for got := 0; got < n; {
 			rs, err := consumer.Poll(ctx, 100)
-			require.NoError(t, err, "damage to %v was not met", partitions)
+			require.NoError(t, err, "corruption in %v was not detected", partitions)
 			got += len(rs)
 		}
 		require.NoError(t, consumer.Close())
@@ -132,7 +133,7 @@ func (r *repairs) config(change func(cfg *leat.Config)) Option {
 	})
 }
 
-// rot damages what a node has of a value.
+// rot corrupts a node's copy of a value.
 func (c *Cluster) rot(t *testing.T, id, value int) {
 	t.Helper()
 	files, err := c.node(id).disk.Rot(clusterDir, large(value))
@@ -140,7 +141,8 @@ func (c *Cluster) rot(t *testing.T, id, value int) {
 	require.NotEmpty(t, files, "node %d does not have value %d", id, value)
 }
 
-// rotStopped damages what a node has of some values, while it is stopped: what is in its memory shows no damage.
+// rotStopped stops a node and corrupts its copies of the values. A running node could serve intact
+// copies from memory.
 func (c *Cluster) rotStopped(t *testing.T, id int, values ...int) {
 	t.Helper()
 	c.Stop(id)
@@ -150,8 +152,9 @@ func (c *Cluster) rotStopped(t *testing.T, id int, values ...int) {
 	c.Start(id)
 }
 
-// TestDamagedReplicas damages the replicas of a partition on two nodes of three, in different places, while it is
-// written to. A reader at each of them gets everything, and in the end all is whole.
+// TestCorruptReplicas corrupts a partition's replicas on two of three nodes, at different
+// positions, while the partition is being written. A consumer on each node gets every record, and
+// all replicas are eventually repaired.
 func TestDamagedReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r repairs
@@ -179,15 +182,15 @@ func TestDamagedReplicas(t *testing.T) {
 			require.Empty(t, info.Troubles)
 		}
 		require.EqualValues(t, 1, c.Node(other).Metrics().Cluster.ReplicasReplaced)
-		c.Stop(1 + (lead+1)%3) // the one that was whole all the time
+		c.Stop(1 + (lead+1)%3) // the only node that was never corrupted
 		for _, id := range []int{other, lead} {
 			requireLarge(t, c.Node(id), 60)
 		}
 	})
 }
 
-// TestDamagedTable damages a table of the database, which is of several partitions: only the replicas are replaced
-// that something is damaged of.
+// TestCorruptSSTable corrupts an sstable that holds several partitions. Only the affected replicas
+// are rebuilt.
 func TestDamagedTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r repairs
@@ -208,7 +211,7 @@ func TestDamagedTable(t *testing.T) {
 	})
 }
 
-// TestScrubReplaces has damage found by no reader.
+// TestScrubRebuildsReplica checks that a scrub repairs corruption that no reader has hit.
 func TestScrubReplaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r repairs
@@ -222,7 +225,8 @@ func TestScrubReplaces(t *testing.T) {
 	})
 }
 
-// awaitTrouble returns what a node knows of the cluster once that has a trouble.
+// awaitAlert waits until l's ClusterInfo.Troubles has an entry with the given prefix, and returns
+// that ClusterInfo.
 func awaitTrouble(t *testing.T, l *leat.Log, begin string) leat.ClusterInfo {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -236,13 +240,13 @@ func awaitTrouble(t *testing.T, l *leat.Log, begin string) leat.ClusterInfo {
 		select {
 		case <-ctx.Done():
 			t.Fatalf("no trouble begins with %q: %q", begin, info.Troubles)
-		case <-time.After(10 * time.Millisecond): // an image may be on its way
+		case <-time.After(10 * time.Millisecond): // a newer metadata image may be in flight
 		}
 	}
 }
 
-// TestDeadNode has the replicas of a node rebuilt on others, while the controller changes. It comes back, and gets some
-// again.
+// TestDeadNode checks that a dead node's replicas are rebuilt on other nodes across a controller
+// change, and that the node gets replicas again when it returns.
 func TestDeadNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r repairs
@@ -257,7 +261,7 @@ func TestDeadNode(t *testing.T) {
 		r.await(t, 3, "2 is dead")
 		info, err := c.Node(1).ClusterInfo(t.Context())
 		require.NoError(t, err)
-		c.Restart(max(1, int(info.Controller))) // nothing is rebuilt while it is away: that is half of all nodes
+		c.Restart(max(1, int(info.Controller))) // nothing is rebuilt while it is down, because half of the nodes are then down
 		r.await(t, 2, "2 was replaced")
 		info = awaitTrouble(t, c.Node(1), "node 2 has been dead for long and its replicas were rebuilt")
 		for _, s := range info.Shards {
@@ -284,7 +288,8 @@ func TestDeadNode(t *testing.T) {
 	})
 }
 
-// TestFailingDisk damages more replicas of a node than are replaced within an hour: the rest waits, and people are told.
+// TestFailingDisk corrupts more replicas on a node than may be rebuilt within an hour. The
+// remaining replicas wait, and the disk alarm is raised.
 func TestFailingDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r repairs

@@ -10,7 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/test/history"
 )
 
-// admin calls something that changes topics or nodes, on one of them or on none.
+// admin runs and records an operation that changes topics or nodes. l is the node that it runs on,
+// or nil.
 func (r *torture) admin(l *leat.Log, what string, do func() error) error {
 	if *tortureLog {
 		r.t.Log(what)
@@ -21,7 +22,7 @@ func (r *torture) admin(l *leat.Log, what string, do func() error) error {
 	return err
 }
 
-// ended records the end of a call that gives nothing but its success.
+// ended records the outcome of a call that returns only an error.
 func (r *torture) ended(l *leat.Log, call history.Call, err error) {
 	if err = r.unseen(l, err); err != nil {
 		call.Unknown(err)
@@ -30,8 +31,8 @@ func (r *torture) ended(l *leat.Log, call history.Call, err error) {
 	}
 }
 
-// unseen returns the error of a call, which has one too if its node was killed: nobody saw
-// the answer.
+// errOrKilled returns err, or an error if the call succeeded but its node was killed, because a
+// real client would not have seen the result.
 func (r *torture) unseen(l *leat.Log, err error) error {
 	if err == nil && l != nil && r.c.Killed(l) {
 		return errors.New("the node was killed")
@@ -39,8 +40,8 @@ func (r *torture) unseen(l *leat.Log, err error) error {
 	return err
 }
 
-// trim removes some of a partition's oldest records. Most stay, for the replicas to be
-// compared by in the end.
+// trim deletes some of a partition's oldest records. It keeps most of them for the final comparison
+// of replicas.
 func (r *torture) trim(l *leat.Log, rng *rand.Rand) {
 	ctx, cancel := context.WithTimeout(r.ctx, callTimeout)
 	defer cancel()
@@ -55,7 +56,7 @@ func (r *torture) trim(l *leat.Log, rng *rand.Rand) {
 	}
 	before := info.LogStart + leat.Offset(rng.Int64N(int64(info.HighWatermark-info.LogStart)/10+1))
 	if rng.IntN(10) == 0 {
-		before = info.HighWatermark + 1<<30 // nobody has so much: it is refused
+		before = info.HighWatermark + 1<<30 // beyond every replica's end, so the call is rejected
 	}
 	call := r.h.Begin("trimmer", history.Trim{Partition: partition(p), Before: int64(before)})
 	if err = part.DeleteRecords(ctx, before); errors.Is(err, leat.ErrOffsetOutOfRange) && before > info.HighWatermark {
@@ -65,14 +66,14 @@ func (r *torture) trim(l *leat.Log, rng *rand.Rand) {
 	r.ended(l, call, err)
 }
 
-// compact compacts a topic with the last value of each key, or what groups are kept in, so
-// that coordinators begin with what is left of it.
+// compact compacts either the state topic or the offsets topic, so that coordinators have to load
+// from a compacted log.
 func (r *torture) compact(l *leat.Log, rng *rand.Rand) {
 	ctx, cancel := context.WithTimeout(r.ctx, callTimeout)
 	defer cancel()
 	t, err := l.Topic(ctx, []string{"__consumer_offsets", stateTopic}[rng.IntN(2)])
 	if err != nil {
-		return // there is no group yet
+		return // no group exists yet
 	}
 	_ = r.admin(l, "compact "+t.Name(), func() error {
 		res, err := t.Compact(ctx)
@@ -82,23 +83,24 @@ func (r *torture) compact(l *leat.Log, rng *rand.Rand) {
 }
 
 const (
-	// remadeTopic is deleted and made again all the time, and removes old records by itself.
+	// recreatedTopic is repeatedly deleted and recreated, and has size-based retention.
 	remadeTopic = "remade"
 	remadeGroup = "group-of-remade"
-	// remadePad makes its records large enough for remadeBytes to hold a few of them.
+	// recreatedPad pads the topic's records so that only a few fit in recreatedBytes.
 	remadePad   = 500
 	remadeBytes = 4 * remadePad
 )
 
-// remade uses a topic that is deleted and made again. It is the only one to do so: the
-// topic that a node knows by the name before and after a call is the call's.
+// recreator is the workload on recreatedTopic. It is the only client that deletes and creates the
+// topic, so if a node has the same topic under that name before and after a call, the call used
+// that topic.
 type remade struct {
 	r            *torture
-	incarnations map[leat.TopicID]string // names in the history
+	incarnations map[leat.TopicID]string // topic names used in the history
 	next         map[history.Partition]int64
-	unsure       map[string]bool // values of which it is not known where they went
-	// doomed are incarnations that were asked to be deleted. A node that lags knows them on,
-	// while the coordinator has forgotten their offsets.
+	unsure       map[string]bool // values whose destination is unknown
+	// doomed holds the incarnations whose deletion was requested. A lagging node may still know
+	// them after the coordinator has dropped their offsets.
 	doomed map[string]bool
 }
 
@@ -106,7 +108,7 @@ func newRemade(r *torture) *remade {
 	return &remade{r: r, incarnations: make(map[leat.TopicID]string), next: make(map[history.Partition]int64), unsure: make(map[string]bool), doomed: make(map[string]bool)}
 }
 
-// incarnation returns which topic of the name a node knows, "" for none.
+// incarnation returns the incarnation of the topic that a node knows, or "" for none.
 func (m *remade) incarnation(l *leat.Log) string {
 	t, err := l.Topic(m.r.t.Context(), remadeTopic)
 	if err != nil {
@@ -142,7 +144,7 @@ func (m *remade) use(l *leat.Log, rng *rand.Rand) {
 	}
 }
 
-// send sends some records, one after the other.
+// send produces a few records sequentially.
 func (m *remade) send(ctx context.Context, l *leat.Log, rng *rand.Rand) {
 	p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner), leat.WithDeliveryTimeout(deliveryTimeout))
 	if err != nil {
@@ -176,7 +178,7 @@ func (m *remade) send(ctx context.Context, l *leat.Log, rng *rand.Rand) {
 	}
 }
 
-// commit asks for what a group without members has committed, and commits another offset.
+// commit fetches the committed offset of an empty group, then commits a different offset.
 func (m *remade) commit(ctx context.Context, l *leat.Log, rng *rand.Rand) {
 	p := history.Partition{Topic: m.incarnation(l), Number: rng.Int32N(sharedShards)}
 	if p.Topic == "" || m.doomed[p.Topic] {
@@ -195,13 +197,13 @@ func (m *remade) commit(ctx context.Context, l *leat.Log, rng *rand.Rand) {
 	}
 	m.r.h.Add(ask)
 
-	offset := 1 + rng.Int64N(1<<40) // another one each time
+	offset := 1 + rng.Int64N(1<<40) // unique for each commit
 	commit := history.Op{Client: "remade", Start: m.r.h.Since()}
 	err = l.SetGroupOffsets(ctx, remadeGroup, map[leat.TopicPartition]leat.OffsetAndMetadata{tp: {Offset: leat.Offset(offset), LeaderEpoch: -1}})
 	commit.End = m.r.h.Since()
 	to := []string{p.Topic}
 	if now := m.incarnation(l); now != p.Topic {
-		err = errors.Join(err, errors.New("the topic is another one since, or none"))
+		err = errors.Join(err, errors.New("the topic was deleted or recreated during the call"))
 		if now != "" {
 			to = append(to, now)
 		}
@@ -217,7 +219,7 @@ func (m *remade) commit(ctx context.Context, l *leat.Log, rng *rand.Rand) {
 	}
 }
 
-// read reads what there is.
+// read consumes the available records.
 func (m *remade) read(ctx context.Context, l *leat.Log) {
 	from := m.incarnation(l)
 	if from == "" {
@@ -245,9 +247,9 @@ func (m *remade) read(ctx context.Context, l *leat.Log) {
 	d.got(begun, known)
 }
 
-// retain removes what is over the topic's size, where the node leads it, and shortens the
-// Raft logs of all shards of the node that waited for it: replicas that are built from now
-// on are sent what is left, and compaction comes to what it did not touch.
+// retain applies the topic's size-based retention on a node that leads it, which also truncates the
+// Raft logs of the node's shards that were waiting for retention. Replicas built afterward receive
+// only the remaining data, and compaction can reach data that it previously had to skip.
 func (m *remade) retain(ctx context.Context, l *leat.Log) {
 	t, err := l.Topic(ctx, remadeTopic)
 	if err != nil {

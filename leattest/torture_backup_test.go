@@ -12,16 +12,16 @@ import (
 	"github.com/leatlog/leat/internal/testhooks"
 )
 
-// backupWithin is how soon a copy of the cluster is there that something came into.
+// backupWithin is the time limit for a backup that is disturbed by a fault.
 const backupWithin = 90 * time.Second
 
-// backup copies the cluster by a node, while clients use it and something else goes wrong, and compares the copy
-// with what they saw: it has all that was acknowledged before.
+// backup backs up the cluster through one node, under load and during another fault, and checks the
+// backup against the history: it must contain everything acknowledged before it began.
 func (r *torture) backup() {
 	id := r.one()
 	r.copies++
 	dir := fmt.Sprintf("/copy-%d", r.copies)
-	for range 1 + r.rng.IntN(2) { // the second has only what is new since the first
+	for range 1 + r.rng.IntN(2) { // the second backup is incremental
 		if node := r.c.Node(id); r.rng.IntN(2) == 0 {
 			wait := r.disturb(r.powerFailure(id, 100))
 			_ = r.admin(node, "begin to copy the cluster to "+dir, func() error { return node.Checkpoint(r.ctx, dir) })
@@ -43,7 +43,8 @@ func (r *torture) backup() {
 	}
 }
 
-// checkpoint copies until it succeeds, and returns when the call began that did.
+// checkpoint retries Checkpoint until it succeeds, and returns the start time of the successful
+// call.
 func (r *torture) checkpoint(l *leat.Log, dir string) (begun time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), backupWithin)
 	defer cancel()
@@ -57,12 +58,13 @@ func (r *torture) checkpoint(l *leat.Log, dir string) (begun time.Duration, err 
 		select {
 		case <-ctx.Done():
 			return 0, errors.Join(err, ctx.Err())
-		case <-time.After(50 * time.Millisecond): // until what was wrong is over
+		case <-time.After(50 * time.Millisecond): // retry until the fault is over
 		}
 	}
 }
 
-// readCopy reads all of a copy, as a client that read when the copy began.
+// readCopy reads a whole backup, and records it in the history as a read at the time the backup
+// began.
 func (r *torture) readCopy(cfg leat.Config) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), settleWithin)
 	defer cancel()
@@ -105,7 +107,8 @@ func (r *torture) readCopy(cfg leat.Config) {
 		last[string(rec.Key)] = string(rec.Value)
 	}
 	r.compareRows(ctx, "a copy of the cluster", l, last)
-	// No transaction is open there, also if one was when it was copied, and none is there in part.
+	// A backup has no open or partial transactions, even if a transaction was open when it was
+	// taken.
 	var accounts []leat.Record
 	for p := range int32(bankPartitions) {
 		rs, _, err := readToEndOf(ctx, l, leat.TopicPartition{Topic: bankTopic, Partition: p})
@@ -123,7 +126,7 @@ func (r *torture) readCopy(cfg leat.Config) {
 	r.checkBank(ctx, "a copy of the cluster", l, accounts, receipts)
 }
 
-// readToEndOf reads a partition from its start to its end.
+// readToEndOf reads a partition from start to end.
 func readToEndOf(ctx context.Context, l *leat.Log, tp leat.TopicPartition) (rs []leat.Record, end leat.Offset, err error) {
 	c, err := l.NewConsumer(leat.Assign(tp.Topic, tp.Partition), leat.StartAt(leat.Earliest))
 	if err != nil {

@@ -18,9 +18,10 @@ import (
 	"github.com/leatlog/leat/internal/test/history"
 )
 
-// The bank has an account in each partition of a topic. A transfer is a transaction: what one account
-// loses, what another one gets, and a receipt. Clerks transfer as they like. Movers are a group that
-// reads orders; their transactions have the group's offsets too, so that each order has one receipt.
+// The bank workload has one account per partition of a topic. A transfer is a transaction with a
+// debit, a credit and a receipt. Clerks make random transfers. Movers are a consumer group that
+// executes orders; their transactions include the group's offsets, so each order gets exactly one
+// receipt.
 const (
 	bankTopic     = "bank"
 	receiptsTopic = "receipts"
@@ -31,13 +32,13 @@ const (
 	ordersPartitions = 2
 	clerks           = 3
 	movers           = 2
-	// transactionTimeout is after how long the transaction of a producer is aborted that is gone.
+	// transactionTimeout is the time after which a dead producer's transaction is aborted.
 	transactionTimeout = 5 * time.Second
-	// moverSessionTimeout is after how long a mover is missed that is gone.
+	// moverSessionTimeout is the time after which a dead mover is removed from the group.
 	moverSessionTimeout = 6 * time.Second
 )
 
-// openBank makes the topics and starts those who use them.
+// openBank creates the bank's topics and starts its clients.
 func (r *torture) openBank() {
 	for topic, partitions := range map[string]int{bankTopic: bankPartitions, receiptsTopic: 1, ordersTopic: ordersPartitions} {
 		cfg := leat.TopicConfig{Partitions: partitions}
@@ -53,7 +54,7 @@ func (r *torture) openBank() {
 	}
 	r.h.Declare(bankTopic, history.Topic{Transactional: true})
 	r.h.Declare(receiptsTopic, history.Topic{Transactional: true})
-	// One of each is enough where several runs share the processors.
+	// One clerk and one mover are enough when several runs share the CPUs.
 	for n := range clerks {
 		if r.beside && n != int(r.seed%clerks) {
 			continue
@@ -70,7 +71,7 @@ func (r *torture) openBank() {
 	r.roam(15, 100, r.audit)
 }
 
-// order writes some orders.
+// order produces a few orders.
 func (r *torture) order(l *leat.Log, rng *rand.Rand) {
 	p, err := l.NewProducer(leat.WithDeliveryTimeout(deliveryTimeout), leat.WithPartitioner(leat.ManualPartitioner))
 	if err != nil {
@@ -97,7 +98,7 @@ func (r *torture) order(l *leat.Log, rng *rand.Rand) {
 	}
 }
 
-// audit reads accounts from the replicas of one node after the other.
+// audit reads the accounts from each node's replicas in turn.
 func (r *torture) audit(l *leat.Log, rng *rand.Rand) {
 	ctx, cancel := context.WithTimeout(r.ctx, callTimeout)
 	defer cancel()
@@ -123,20 +124,20 @@ func (r *torture) audit(l *leat.Log, rng *rand.Rand) {
 	}
 }
 
-// till is one life of a producer of transactions.
+// txnProducer is one instance of a transactional producer.
 type till struct {
 	r    *torture
 	name string
 	next map[history.Partition]int64
-	n    int // transactions
+	n    int // number of transactions
 }
 
 func (r *torture) newTill(id string) *till {
 	return &till{r: r, name: r.life(id), next: make(map[history.Partition]int64)}
 }
 
-// clientOf returns the options of who has a transactional id. Each second one speaks the first version
-// of transactions.
+// clientOf returns the client options for a transactional ID. Every second client uses transaction
+// version 1.
 func (r *torture) clientOf(n int, id string) []kgo.Opt {
 	versions := kversion.Stable()
 	if n%2 == 1 {
@@ -155,7 +156,7 @@ func (r *torture) clientOf(n int, id string) []kgo.Opt {
 	}
 }
 
-// clientLogger tells what a client logs.
+// clientLogger writes a client's log to the test log.
 type clientLogger struct {
 	r  *torture
 	id string
@@ -169,14 +170,15 @@ func (l clientLogger) Log(_ kgo.LogLevel, msg string, keyvals ...any) {
 	l.r.t.Log(l.r.h.Since(), l.id, msg, keyvals)
 }
 
-// written is what a transaction has sent. Its outcome is told when that is known.
+// txnWrites holds the records that a transaction has sent. Their outcome is recorded once it is
+// known.
 type written struct {
 	name  string
 	calls []history.Call
 	sent  []*kgo.Record
 
 	mu  sync.Mutex
-	err error // the first
+	err error // first error
 }
 
 func (t *till) begin() *written {
@@ -184,7 +186,7 @@ func (t *till) begin() *written {
 	return &written{name: fmt.Sprintf("%s/%d", t.name, t.n)}
 }
 
-// transfer sends the parts of a transfer. The order is what it is for.
+// transfer produces the records of one transfer for the given order.
 func (t *till) transfer(ctx context.Context, w *written, rng *rand.Rand, order string, produce func(context.Context, *kgo.Record, func(*kgo.Record, error))) {
 	amount, from := 1+rng.IntN(100), rng.Int32N(bankPartitions)
 	to := (from + 1 + rng.Int32N(bankPartitions-1)) % bankPartitions
@@ -206,7 +208,7 @@ func (t *till) transfer(ctx context.Context, w *written, rng *rand.Rand, order s
 	}
 }
 
-// note takes note of the first error.
+// note records the first error.
 func (w *written) note(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -215,20 +217,20 @@ func (w *written) note(err error) {
 	}
 }
 
-// isFenced tells whether a newer producer has the transactional id.
+// isFenced reports whether a newer producer has taken over the transactional ID.
 func (w *written) isFenced() bool {
 	err := w.failed()
 	return errors.Is(err, kerr.ProducerFenced) || errors.Is(err, kerr.InvalidProducerEpoch)
 }
 
-// failed returns the first error of what has ended.
+// failed returns the first error of the completed sends.
 func (w *written) failed() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.err
 }
 
-// ended tells what became of the transaction.
+// ended records the transaction's outcome.
 func (w *written) ended(is history.Outcome, err error) {
 	for i, call := range w.calls {
 		switch is {
@@ -242,10 +244,11 @@ func (w *written) ended(is history.Outcome, err error) {
 	}
 }
 
-// endingTimeout bounds a client's call that ends a transaction.
+// endingTimeout limits a client call that ends a transaction.
 const endingTimeout = 2 * callTimeout
 
-// end ends a transaction whose sends have ended. It returns false when the client is to be replaced.
+// end commits or aborts a transaction whose sends have completed. It returns false if the client
+// must be replaced.
 func (w *written) end(ctx context.Context, client *kgo.Client, commit kgo.TransactionEndTry) bool {
 	ctx, cancel := context.WithTimeout(ctx, endingTimeout)
 	defer cancel()
@@ -266,7 +269,7 @@ func (w *written) end(ctx context.Context, client *kgo.Client, commit kgo.Transa
 	return err == nil && failed == nil
 }
 
-// clerk is a transactional id, whose producers follow each other.
+// clerk runs a succession of producers with one transactional ID.
 func (r *torture) clerk(n int, rng *rand.Rand) {
 	id := fmt.Sprint("clerk", n)
 	for r.pause(20 * time.Millisecond) {
@@ -290,7 +293,8 @@ func (r *torture) clerk(n int, rng *rand.Rand) {
 			client.Close()
 			continue
 		}
-		// It is not known to be alive, and goes on: the next one fences it, or is too late for that.
+		// Leave a zombie producer running. Its successor either fences it or starts too late to do
+		// so.
 		w, after := t.write(client, rng), time.Duration(rng.IntN(300))*time.Millisecond
 		r.clients.Go(func() {
 			defer client.Close()
@@ -302,7 +306,8 @@ func (r *torture) clerk(n int, rng *rand.Rand) {
 	}
 }
 
-// write begins a transaction and writes some transfers; nil if it cannot begin.
+// write begins a transaction and writes a few transfers. It returns nil if the transaction cannot
+// begin.
 func (t *till) write(client *kgo.Client, rng *rand.Rand) *written {
 	if client.BeginTransaction() != nil {
 		return nil
@@ -311,14 +316,14 @@ func (t *till) write(client *kgo.Client, rng *rand.Rand) *written {
 	for range 1 + rng.IntN(3) {
 		t.transfer(t.r.t.Context(), w, rng, "-", client.Produce)
 	}
-	_ = client.Flush(t.r.t.Context()) // each record tells its error
+	_ = client.Flush(t.r.t.Context()) // each record's callback reports its error
 	if rng.IntN(20) == 0 {
-		t.r.pause(time.Duration(rng.IntN(1000)) * time.Millisecond) // a long one, for what is built anew meanwhile
+		t.r.pause(time.Duration(rng.IntN(1000)) * time.Millisecond) // a long transaction, to overlap with replica rebuilds
 	}
 	return w
 }
 
-// mover is a member of the group that carries out orders.
+// mover runs a member of the group that executes orders.
 func (r *torture) mover(n int, rng *rand.Rand) {
 	id := fmt.Sprint("mover", n)
 	for r.pause(20 * time.Millisecond) {
@@ -336,7 +341,7 @@ func (r *torture) mover(n int, rng *rand.Rand) {
 	}
 }
 
-// move carries out the next orders, if there are any. It returns false when the session is over.
+// move executes the next orders, if any. It returns false when the session is over.
 func (t *till) move(s *kgo.GroupTransactSession, rng *rand.Rand) bool {
 	ctx, cancel := context.WithTimeout(t.r.ctx, pollTimeout)
 	fetches := s.PollRecords(ctx, 20)
@@ -357,7 +362,7 @@ func (t *till) move(s *kgo.GroupTransactSession, rng *rand.Rand) bool {
 	}
 	ctx, cancel = context.WithTimeout(t.r.t.Context(), endingTimeout)
 	defer cancel()
-	_ = s.Client().Flush(ctx) // each record tells its error
+	_ = s.Client().Flush(ctx) // each record's callback reports its error
 	failed := w.failed()
 	committed, err := s.End(ctx, kgo.TransactionEndTry(failed == nil && (rng.IntN(10) > 0 || t.r.quiet.Load())))
 	if committed {
@@ -365,14 +370,15 @@ func (t *till) move(s *kgo.GroupTransactSession, rng *rand.Rand) bool {
 	} else {
 		w.ended(history.Unknown, errors.Join(err, failed, errors.New("not committed, as far as the client knows")))
 	}
-	return err == nil // else it does not read again what it has not moved
+	return err == nil // after an error, the session would not reread the unexecuted orders
 }
 
 func orderName(partition int32, offset int64) string {
 	return fmt.Sprintf("%d:%d", partition, offset)
 }
 
-// settleTransactions returns when none is open and readers come to the end of what was written in them.
+// settleTransactions waits until no transaction is open and the last stable offsets have reached
+// the high watermarks.
 func (r *torture) settleTransactions() {
 	ctx, cancel := context.WithTimeout(r.t.Context(), transactionTimeout+settleWithin)
 	defer cancel()
@@ -392,12 +398,12 @@ func (r *torture) settleTransactions() {
 		case <-ctx.Done():
 			r.t.Errorf("invariant 12: transactions hang %v after all is whole: %v", transactionTimeout+settleWithin, err)
 			return
-		case <-time.After(50 * time.Millisecond): // until they have timed out
+		case <-time.After(50 * time.Millisecond): // poll until the transactions time out
 		}
 	}
 }
 
-// openTransactions returns an error that tells of one.
+// openTransactions returns an error that describes an open transaction, if there is one.
 func openTransactions(ctx context.Context, admin *kadm.Client) error {
 	all, err := admin.ListTransactions(ctx, nil, nil)
 	if err != nil {
@@ -426,7 +432,7 @@ func openTransactions(ctx context.Context, admin *kadm.Client) error {
 	return err
 }
 
-// closeBank reads the accounts on each node, and compares them with the orders that were carried out.
+// closeBank reads the accounts on each node and compares them with the executed orders.
 func (r *torture) closeBank() {
 	r.settleTransactions()
 	ctx, cancel := context.WithTimeout(r.t.Context(), settleWithin)
@@ -437,8 +443,8 @@ func (r *torture) closeBank() {
 	}
 }
 
-// checkBank compares what a Log has of the accounts and receipts with each other and with what the movers have
-// committed there: each transfer is there as a whole.
+// checkBank checks that a Log's accounts, receipts and committed mover offsets agree, so that every
+// transfer is complete.
 func (r *torture) checkBank(ctx context.Context, on string, l *leat.Log, accounts, receipts []leat.Record) {
 	says := func(rec leat.Record) string {
 		_, what, _ := strings.Cut(string(rec.Value), " ")
@@ -458,7 +464,7 @@ func (r *torture) checkBank(ctx context.Context, on string, l *leat.Log, account
 	for _, rec := range receipts {
 		orders[says(rec)]++
 	}
-	delete(orders, "-") // of clerks
+	delete(orders, "-") // clerks' transfers have no order
 	offsets, err := l.GroupOffsets(ctx, moversGroup)
 	if err != nil {
 		r.t.Errorf("offsets of group %s on %s: %v", moversGroup, on, err)
@@ -478,7 +484,7 @@ func (r *torture) checkBank(ctx context.Context, on string, l *leat.Log, account
 	}
 }
 
-// readCommitted reads all that is committed of a topic from a node's replicas.
+// readCommitted reads all committed records of a topic from a node's replicas.
 func (r *torture) readCommitted(ctx context.Context, id int, topic string) []leat.Record {
 	l := r.c.Node(id)
 	c, err := l.NewConsumer(leat.Assign(topic))

@@ -20,17 +20,17 @@ import (
 )
 
 const (
-	// sendEvery is the pace of a producer, inFlightMax how many of its sends may be
-	// without an answer.
+	// sendEvery is the interval between a producer's sends, and inFlightMax the limit on its
+	// unacknowledged sends.
 	sendEvery   = 3 * time.Millisecond
 	inFlightMax = 200
-	// deliveryTimeout is after how long a producer gives up.
+	// deliveryTimeout is the time after which a producer gives up on a record.
 	deliveryTimeout = 4 * time.Second
 	pollTimeout     = 300 * time.Millisecond
 	callTimeout     = 5 * time.Second
 )
 
-// startClients starts those of every node, and those outside of the cluster.
+// startClients starts the clients of every node and the external clients.
 func (r *torture) startClients() {
 	for _, id := range r.nodes {
 		r.startClientsOf(id)
@@ -48,8 +48,8 @@ func (r *torture) startClients() {
 	r.roam(13, 100, r.writeState)
 }
 
-// roam starts a client that uses one running node after the other, with pauses between them
-// of up to twice the milliseconds given.
+// roam starts a client that uses each running node in turn, and pauses for up to 2*ms milliseconds
+// in between.
 func (r *torture) roam(seed uint64, ms int, use func(*leat.Log, *rand.Rand)) {
 	r.clients.Go(func() {
 		rng := rand.New(rand.NewPCG(r.seed, seed))
@@ -62,7 +62,7 @@ func (r *torture) roam(seed uint64, ms int, use func(*leat.Log, *rand.Rand)) {
 	})
 }
 
-// startClientsOf starts those of a node. They end when it is removed.
+// startClientsOf starts a node's clients, which stop when the node is removed.
 func (r *torture) startClientsOf(id int) {
 	rng := func(n uint64) *rand.Rand { return rand.New(rand.NewPCG(r.seed, uint64(id)<<8|n)) }
 	r.clients.Go(func() { r.produce(id, rng(1)) })
@@ -70,8 +70,8 @@ func (r *torture) startClientsOf(id int) {
 	r.clients.Go(func() { r.join(id, rng(3)) })
 }
 
-// onNode calls use with each life of a node, with a pause between them, until the node
-// is removed or the clients are to end.
+// onNode calls use with each incarnation of a node, pausing in between, until the node is removed
+// or the clients are stopped.
 func (r *torture) onNode(id int, use func(l *leat.Log)) {
 	for r.pause(10*time.Millisecond) && !r.c.isRemoved(id) {
 		if l := r.c.Node(id); l != nil {
@@ -80,14 +80,14 @@ func (r *torture) onNode(id int, use func(l *leat.Log)) {
 	}
 }
 
-// pauseProducers lets producers send no more, and waits for their answers.
+// pauseProducers stops the producers from sending and waits for their sends in flight.
 func (r *torture) pauseProducers() {
 	r.quiet.Store(true)
 	for r.sending.Load() > 0 && r.pause(5*time.Millisecond) {
 	}
 }
 
-// sender numbers the sends of a producer and records them.
+// sender numbers a producer's sends and records them in the history.
 type sender struct {
 	r        *torture
 	producer string
@@ -99,8 +99,8 @@ func (r *torture) newSender(client string) *sender {
 	return &sender{r: r, producer: r.life(client), inFlight: make(chan struct{}, inFlightMax)}
 }
 
-// begin records a send; its call's end must be followed by done. It returns false
-// when there is nothing to send now.
+// begin records the start of a send; call done after the send ends. It returns false if nothing
+// should be sent now.
 func (s *sender) begin(rng *rand.Rand, idempotent bool) (p int32, value string, call history.Call, ok bool) {
 	if s.r.quiet.Load() {
 		return 0, "", call, false
@@ -129,7 +129,7 @@ func (s *sender) done() {
 	s.r.sending.Add(-1)
 }
 
-// produce sends by the library, on one node after the other life of it.
+// produce produces through the Go API on each incarnation of a node.
 func (r *torture) produce(id int, rng *rand.Rand) {
 	r.onNode(id, func(l *leat.Log) {
 		idempotent := rng.IntN(4) > 0
@@ -142,11 +142,11 @@ func (r *torture) produce(id int, rng *rand.Rand) {
 			return
 		}
 		r.produceBy(l, p, r.newSender(fmt.Sprintf("producer%d", id)), idempotent, rng)
-		_ = p.Close() // what became of each record was told
+		_ = p.Close() // each record's outcome is already recorded
 	})
 }
 
-// produceBy sends until the node has closed the producer, or for some time.
+// produceBy sends a limited number of records, and stops early if the node closes the producer.
 func (r *torture) produceBy(l *leat.Log, p *leat.Producer, s *sender, idempotent bool, rng *rand.Rand) {
 	var closed atomic.Bool
 	for n := 3000; n > 0 && !closed.Load() && r.pause(sendEvery); n-- {
@@ -176,7 +176,7 @@ func (r *torture) produceBy(l *leat.Log, p *leat.Producer, s *sender, idempotent
 	}
 }
 
-// produceOutside sends by a client of Kafka's protocol.
+// produceOutside produces through a Kafka client.
 func (r *torture) produceOutside(rng *rand.Rand) {
 	for r.pause(10 * time.Millisecond) {
 		client, err := kgo.NewClient(kgo.SeedBrokers(r.c.ClientAddrs()...), kgo.Dialer(r.c.Dial),
@@ -206,14 +206,14 @@ func (r *torture) produceOutside(rng *rand.Rand) {
 	}
 }
 
-// reader follows the positions of a consumer and records its reads.
+// reader tracks a consumer's positions and records its reads.
 type reader struct {
 	r     *torture
 	name  string
-	topic string // in the history
+	topic string // topic name in the history
 	next  map[int32]int64
-	// moved is when positions were given up last: a poll that began before read on
-	// after it.
+	// moved is when the positions were last discarded. A poll that began earlier is treated as
+	// reading after that time.
 	moved time.Duration
 }
 
@@ -221,7 +221,7 @@ func (r *torture) newReader(name, topic string) *reader {
 	return &reader{r: r, name: name, topic: topic, next: make(map[int32]int64)}
 }
 
-// got records what a poll returned that began at a time.
+// got records the result of a poll that started at begun.
 func (d *reader) got(begun time.Duration, rs []leat.Record) {
 	byPartition := make(map[int32][]history.Record)
 	for _, rec := range rs {
@@ -239,8 +239,8 @@ func (d *reader) got(begun time.Duration, rs []leat.Record) {
 	}
 }
 
-// consume reads by the library, from the replicas of one node after the other life
-// of it, and goes on where it was or begins anew.
+// consume consumes through the Go API on each incarnation of a node. It either resumes from its
+// previous positions or starts over.
 func (r *torture) consume(id int, rng *rand.Rand) {
 	d := r.newReader(r.life(fmt.Sprintf("consumer%d", id)), tortureTopic)
 	r.onNode(id, func(l *leat.Log) {
@@ -268,19 +268,20 @@ func (r *torture) consume(id int, rng *rand.Rand) {
 			d.got(begun, rs)
 			var out *leat.OffsetOutOfRangeError
 			if errors.As(err, &out) {
-				// It was removed, or the replica is behind what was read elsewhere: it will come.
+				// Either the record was deleted, or this replica lags behind the position reached
+				// on another node and will catch up.
 				_ = c.Seek(leat.TopicPartition{Topic: out.Topic, Partition: out.Partition}, max(out.Offset, out.LogStart))
 				r.pause(10 * time.Millisecond)
 			} else if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 				break
 			}
 		}
-		_ = c.Close() // it may have been closed with its node
+		_ = c.Close() // may already be closed with its node
 	})
 }
 
-// readToEnd reads the newest records up to the end, some times: what was acknowledged
-// before it began must be among them, whichever node it reads from.
+// readToEnd reads the newest records up to the end several times. On any node, the result must
+// include the records acknowledged before the read began.
 func (r *torture) readToEnd(l *leat.Log, rng *rand.Rand) {
 	ctx, cancel := context.WithTimeout(r.ctx, callTimeout)
 	defer cancel()
@@ -308,13 +309,13 @@ func (r *torture) readToEnd(l *leat.Log, rng *rand.Rand) {
 			return
 		}
 		d.got(begun, rs)
-		// What it did not find behind that was not there, at some time since it began.
+		// Record that nothing followed this offset at some point during the read.
 		r.h.Add(history.Op{Client: d.name, Action: history.Read{Partition: partition(tp.Partition), Position: int64(at), Current: true},
 			Start: begun, End: r.h.Since(), Outcome: history.OK})
 	}
 }
 
-// join reads as a member of the group, and commits what it read.
+// join consumes and commits as a member of the group.
 func (r *torture) join(id int, rng *rand.Rand) {
 	r.onNode(id, func(l *leat.Log) {
 		m := &member{l: l, reader: *r.newReader(r.life(fmt.Sprintf("member%d", id)), tortureTopic), due: make(map[leat.TopicPartition]leat.OffsetAndMetadata)}
@@ -333,7 +334,7 @@ func (r *torture) join(id int, rng *rand.Rand) {
 				break
 			}
 		}
-		_ = g.Close() // it may have been closed with its node
+		_ = g.Close() // may already be closed with its node
 	})
 }
 
@@ -341,10 +342,10 @@ func (r *torture) join(id int, rng *rand.Rand) {
 type member struct {
 	l *leat.Log
 
-	mu sync.Mutex // a node that closes revokes beside what follows a Poll
+	mu sync.Mutex // a closing node revokes partitions concurrently with the code after Poll
 	reader
-	// due is what was read of the member's partitions and is not known to be committed. It is
-	// committed again: the last records may have been read, and nothing else comes.
+	// due holds the consumed offsets of the member's partitions that are not known to be committed.
+	// Their commit is retried, because there may be no later records to trigger another.
 	due map[leat.TopicPartition]leat.OffsetAndMetadata
 }
 
@@ -371,7 +372,7 @@ func (m *member) revoked(_ context.Context, tps []leat.TopicPartition) {
 	}
 }
 
-// poll reads once and commits. It returns false when the membership is over.
+// poll polls once and commits. It returns false when the membership has ended.
 func (m *member) poll(g *leat.ConsumerGroup) bool {
 	begun := m.r.h.Since()
 	ctx, cancel := context.WithTimeout(m.r.ctx, pollTimeout)
@@ -407,8 +408,7 @@ func (m *member) poll(g *leat.ConsumerGroup) bool {
 	return true
 }
 
-// took takes note of what a poll returned that began at a time, and tells what is to be
-// committed.
+// recordPoll records the result of a poll that started at begun, and returns the offsets to commit.
 func (m *member) took(begun time.Duration, rs []leat.Record) map[leat.TopicPartition]leat.OffsetAndMetadata {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -419,7 +419,7 @@ func (m *member) took(begun time.Duration, rs []leat.Record) map[leat.TopicParti
 	return maps.Clone(m.due)
 }
 
-// ask asks leaders for end offsets and coordinators for committed ones and for members.
+// ask queries leaders for end offsets, and coordinators for committed offsets and members.
 func (r *torture) ask(rng *rand.Rand) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(r.c.ClientAddrs()...), kgo.Dialer(r.c.Dial), kgo.MetadataMinAge(50*time.Millisecond), kgo.RetryTimeout(callTimeout))
 	if err != nil {
@@ -439,7 +439,8 @@ func (r *torture) ask(rng *rand.Rand) {
 	}
 }
 
-// askOwners asks who has which partition in which epoch: a member does not learn its own.
+// askOwners queries the group's assignment with its epochs, because a member is not told its own
+// epoch.
 func (r *torture) askOwners(rng *rand.Rand) {
 	_, l := r.c.another(rng.IntN(r.c.Len()), 0)
 	if l == nil {

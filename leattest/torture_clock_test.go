@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// wallClock is the system's clock with another time of day. As on a machine whose time
-// was set, what passes between two of its times does not change with it.
+// wallClock is the system clock with a wall time offset. As on a machine whose clock was stepped,
+// monotonic time is unaffected.
 type wallClock struct {
 	base.SystemClock
 	ahead atomic.Int64 // seconds
@@ -19,11 +19,11 @@ type wallClock struct {
 
 var _ leat.Clock = (*wallClock)(nil)
 
-// Now returns the time.
+// Now returns the system time plus the offset.
 func (c *wallClock) Now() time.Time { return setWall(time.Now(), c.ahead.Load()) }
 
-// setWall moves the wall clock of a time that has a monotonic one too, which time.Time
-// has no method for: its first word has the seconds since 1885 above 30 bits of
+// setWall shifts the wall clock of t but not its monotonic reading. time.Time has no method for
+// this, so setWall edits its first word, which holds the seconds since 1885 above 30 bits of
 // nanoseconds.
 func setWall(t time.Time, seconds int64) time.Time {
 	*(*uint64)(unsafe.Pointer(&t)) += uint64(seconds) << 30
@@ -44,7 +44,7 @@ func TestWallClock(t *testing.T) {
 	}
 }
 
-// clock returns the clock of a node, which it keeps for all its lives.
+// clock returns a node's clock, which persists across restarts.
 func (r *torture) clock(id int) *wallClock {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -54,8 +54,8 @@ func (r *torture) clock(id int) *wallClock {
 	return r.clocks[id]
 }
 
-// jumpClock sets a node's clock forward by an hour or back, a leader's or another, and
-// then the other way.
+// jumpClock steps the clock of a leader or a random node forward or backward by an hour, and then
+// in the opposite direction.
 func (r *torture) jumpClock() {
 	id := r.leader()
 	if r.rng.IntN(2) == 0 {

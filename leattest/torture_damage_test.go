@@ -11,9 +11,9 @@ import (
 	"go.uber.org/goleak"
 )
 
-// damage changes files of a node between two of its lives. It must not start, or fail
-// when it comes to what is damaged, or get it from the others; the history tells if it
-// returns what was never written. In the end the node is replaced, as an operator does.
+// damage corrupts a node's files while the node is down. The node must refuse to start, fail when
+// it reaches the corruption, or recover the data from its peers. The history check detects any data
+// that was never written. The node is finally replaced, as an operator would do.
 func (r *torture) damage() {
 	id := r.one()
 	r.c.Crash(100, id)
@@ -34,7 +34,7 @@ func (r *torture) damage() {
 	r.startDamaged(id)
 }
 
-// fileKind tells files apart by what they are for.
+// fileKind classifies a file by its purpose.
 func fileKind(name string) string {
 	base := path.Base(name)
 	if ext := path.Ext(base); ext != "" {
@@ -44,7 +44,7 @@ func fileKind(name string) string {
 	return kind
 }
 
-// damageFile flips a bit or two of a file, or cuts it.
+// damageFile flips one or two bits in a file, or truncates it.
 func (r *torture) damageFile(id int, file string) {
 	disk := r.c.node(id).disk
 	size, err := disk.Size(file)
@@ -69,7 +69,7 @@ func (r *torture) damageFile(id int, file string) {
 	}
 }
 
-// oldDisk gives a node back what it had on its disk some time before.
+// rolledBackDisk rolls a node's disk back to an earlier state.
 func (r *torture) oldDisk() {
 	id := r.one()
 	disk := r.c.node(id).disk
@@ -81,8 +81,8 @@ func (r *torture) oldDisk() {
 	r.startDamaged(id)
 }
 
-// oldCopy starts a node on a copy of its directory from before its last start. It finds out, and gets everything
-// anew.
+// staleDir starts a node on a stale data directory, copied before its last start. The node detects
+// this and rebuilds all of its data.
 func (r *torture) oldCopy() {
 	id := r.one()
 	disk := r.c.node(id).disk
@@ -96,8 +96,8 @@ func (r *torture) oldCopy() {
 	r.rebuild(id, r.disturbance(id))
 }
 
-// startDamaged starts a node whose disk is not what it was, lets it do what it can for a
-// while, and replaces it.
+// startDamaged starts a node with a corrupt or stale disk, lets it run for a while, and replaces
+// it.
 func (r *torture) startDamaged(id int) {
 	err := r.c.startAll([]int{id})
 	switch {
@@ -111,8 +111,8 @@ func (r *torture) startDamaged(id int) {
 	default:
 		r.fault("node %d does not start: %v", id, err)
 		if strings.Contains(err.Error(), "outstanding references") {
-			// Pebble panics over some damage with a file in use, and its cache then
-			// never ends this one.
+			// Some corruption makes Pebble panic with a file in use, which leaks this cache
+			// goroutine.
 			r.c.leaks = append(r.c.leaks, goleak.IgnoreAnyFunction("github.com/cockroachdb/pebble/v2/internal/genericcache.(*shard[...]).releaseLoop"))
 		}
 	}

@@ -10,10 +10,11 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// beginAlone is the fault of a cluster that was a Log without one.
+// beginStandalone names the fault that converts a standalone Log into a cluster.
 const beginAlone = "begin-alone"
 
-// startAlone opens the Log of node 1 without a cluster. Clients find it where the node will be.
+// startStandalone opens node 1 as a standalone Log, listening on the client address that the node
+// will later use.
 func (r *torture) startAlone() {
 	r.fault("node 1 is a Log without a cluster")
 	n := r.c.node(1)
@@ -40,8 +41,8 @@ func (r *torture) startAlone() {
 	n.log = l
 }
 
-// found makes the Log, which clients go on to use, the first node of a cluster. It loses power while
-// that happens.
+// convertToCluster makes the standalone Log the first node of a cluster while clients keep using
+// it. The node loses power during the conversion.
 func (r *torture) found() {
 	r.hold(1500)
 	if r.rng.IntN(2) == 0 {
@@ -67,7 +68,7 @@ func (r *torture) found() {
 	if err := errors.Join(errs...); err != nil {
 		r.t.Fatal(err)
 	}
-	r.awaitThreeReplicas() // until then the only ones are those of node 1
+	r.awaitThreeReplicas() // until then, node 1 has the only replicas
 }
 
 func (r *torture) awaitThreeReplicas() {

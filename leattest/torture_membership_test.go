@@ -16,11 +16,10 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// changeWithin is how soon a change of the cluster is complete that a fault came into.
+// changeWithin is the time limit for a cluster change that is disturbed by a fault.
 const changeWithin = 90 * time.Second
 
-// replaceNode adds a fourth node and removes one of the four, with something else going
-// wrong meanwhile or not.
+// replaceNode adds a fourth node and removes one of the four, possibly during another fault.
 func (r *torture) replaceNode() {
 	r.startClientsOf(r.addNode())
 	r.hold(500)
@@ -28,11 +27,11 @@ func (r *torture) replaceNode() {
 		r.reassign(tortureTopic)
 		r.hold(200)
 	}
-	gone := r.one() // the new one too
+	gone := r.one() // may be the new node
 	r.remove(gone, r.disturbance(gone))
 }
 
-// replaceDead replaces a node that is down and does not come back.
+// replaceDead replaces a node that is permanently down.
 func (r *torture) replaceDead() {
 	dead := r.one()
 	r.fault("node %d is down for good", dead)
@@ -42,8 +41,8 @@ func (r *torture) replaceDead() {
 	r.remove(dead, r.disturbance(dead))
 }
 
-// reassign asks for a topic to be on three of the nodes, in an order chosen by chance,
-// as Kafka's tools do. It may be refused, and what comes next may find it under way.
+// reassign requests a reassignment of a topic to three nodes in random order, as Kafka's tools do.
+// The request may be rejected, and the reassignment may still be in progress during the next fault.
 func (r *torture) reassign(name string) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(r.c.ClientAddrs()...), kgo.Dialer(r.c.Dial), kgo.RetryTimeout(callTimeout))
 	if err != nil {
@@ -80,7 +79,7 @@ func (r *torture) reassign(name string) {
 	})
 }
 
-// partitionsOf returns how many partitions a topic has.
+// partitionsOf returns the number of partitions in a topic.
 func (r *torture) partitionsOf(topic string) int32 {
 	_, l := r.c.another(0, 0)
 	if l == nil {
@@ -115,7 +114,8 @@ func (r *torture) remove(id int, disturb func(context.Context) error) {
 		r.t.Fatalf("invariant 19: %v", err)
 	}
 	r.nodes = slices.DeleteFunc(r.nodes, func(n int) bool { return n == id })
-	// Until then no node may lose its disk: two of the metadata's three voters could be gone.
+	// No node may lose its disk before this completes, or two of the three metadata voters could be
+	// gone.
 	r.eventually("its vote on the metadata has passed on", func(ctx context.Context, l *leat.Log) error {
 		info, err := l.ClusterInfo(ctx)
 		if err != nil {
@@ -129,7 +129,7 @@ func (r *torture) remove(id int, disturb func(context.Context) error) {
 	})
 }
 
-// addPartition adds one to the topic, while a leader loses power or not.
+// addPartition adds a partition to the topic, possibly while a leader loses power.
 func (r *torture) addPartition() {
 	n := r.partitions.Load()
 	if n == torturePartitionsMax {
@@ -141,7 +141,7 @@ func (r *torture) addPartition() {
 			return l.AddPartitions(ctx, tortureTopic, int(n)+1)
 		})
 		if t, terr := l.Topic(ctx, tortureTopic); err != nil && terr == nil && t.NumPartitions() == int(n)+1 {
-			return nil // by a call whose answer got lost
+			return nil // added by an earlier call whose response was lost
 		}
 		return err
 	})
@@ -149,10 +149,10 @@ func (r *torture) addPartition() {
 	r.partitions.Store(n + 1)
 }
 
-// replicationFactor takes replicas from the topic and gives them back.
+// replicationFactor lowers the topic's replication factor and restores it.
 func (r *torture) replicationFactor() {
 	if !r.dedicated {
-		return // its shards are shared, and keep their factor
+		return // shared shards keep their replication factor
 	}
 	for _, factor := range []int{1 + r.rng.IntN(2), 3} {
 		wait := r.disturb(r.disturbance(0))
@@ -174,7 +174,7 @@ func (r *torture) replicationFactor() {
 	}
 }
 
-// isSettled returns nil when no replica comes, goes or is lost.
+// isSettled returns nil if no replica is moving or lost.
 func isSettled(info leat.ClusterInfo) error {
 	for _, s := range info.Shards {
 		if s.Moving || slices.ContainsFunc(s.Replicas, func(r leat.ReplicaInfo) bool { return r.State == "lost" }) {
@@ -184,7 +184,7 @@ func isSettled(info leat.ClusterInfo) error {
 	return nil
 }
 
-// eventually calls do on one node after the other until it succeeds.
+// eventually calls do on each node in turn until it succeeds.
 func (r *torture) eventually(what string, do func(context.Context, *leat.Log) error) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), changeWithin)
 	defer cancel()
@@ -203,19 +203,19 @@ func (r *torture) eventually(what string, do func(context.Context, *leat.Log) er
 		select {
 		case <-ctx.Done():
 			r.t.Fatalf("invariant 19: %s: not within %v: %v", what, changeWithin, last)
-		case <-time.After(20 * time.Millisecond): // until it is so
+		case <-time.After(20 * time.Millisecond): // retry
 		}
 	}
 }
 
-// disturb runs what disturbance returned beside what comes, and returns what waits for
-// it.
+// disturb runs a function returned by disturbance in the background, and returns a function that
+// waits for it.
 func (r *torture) disturb(do func(context.Context) error) (wait func()) {
 	done := make(chan error, 1)
 	r.clients.Go(func() {
 		err := do(r.t.Context())
 		if err != nil {
-			r.t.Error(err) // at once: it may be why something else fails first
+			r.t.Error(err) // report now, because this may cause another failure first
 		}
 		done <- err
 	})
@@ -226,8 +226,8 @@ func (r *torture) disturb(do func(context.Context) error) (wait func()) {
 	}
 }
 
-// powerFailure takes the power from a node at one of its next fsyncs. What it returns, for disturb, waits for that and
-// starts the node.
+// powerFailure makes a node lose power at one of its next fsyncs. The returned function, for use
+// with disturb, waits for the power loss and restarts the node.
 func (r *torture) powerFailure(id, fsyncsMax int) func(context.Context) error {
 	unsynced, at := r.unsynced(), 1+r.rng.IntN(fsyncsMax)
 	r.fault("and node %d loses power at fsync %d, with %d%% of what was not synced", id, at, unsynced)
@@ -246,8 +246,8 @@ func (r *torture) powerFailure(id, fsyncsMax int) func(context.Context) error {
 	}
 }
 
-// disturbance chooses something that goes wrong in the course of something else: a crash
-// or a cut of one of the nodes but one, a crash of all but one, or nothing.
+// disturbance picks a fault to run during another operation: a crash or partition of one node, a
+// crash of all nodes, or nothing. It spares the given node.
 func (r *torture) disturbance(but int) func(context.Context) error {
 	rng := rand.New(rand.NewPCG(r.rng.Uint64(), 1))
 	nodes := slices.DeleteFunc(slices.Clone(r.nodes), func(id int) bool { return id == but || r.c.Node(id) == nil })

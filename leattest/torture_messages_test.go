@@ -13,9 +13,9 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// messageNetwork is a node's network that loses, doubles and reorders what Raft says over
-// it while it is told to. No connection of TCP does, but Raft does not count on that. It
-// knows where the frames of package replication end, and what is in one stays together.
+// messageNetwork wraps a node's network to drop, duplicate and reorder Raft messages while enabled.
+// TCP never does this, but Raft must not depend on that. It operates on whole frames of package
+// replication.
 type messageNetwork struct {
 	replication.Network
 	r *torture
@@ -33,7 +33,7 @@ func (n messageNetwork) Dial(ctx context.Context, addr string) (net.Conn, error)
 	return &messageConn{Conn: c, r: n.r, rng: rand.New(rand.NewPCG(n.r.seed, n.r.dialled.Add(1)))}, nil
 }
 
-// What package replication writes: a preamble, then frames with a header each.
+// The wire format of package replication: a preamble, then frames that each have a header.
 const (
 	preambleBytes    = 4
 	frameHeaderBytes = 9
@@ -41,18 +41,18 @@ const (
 	frameMessages    = 3
 )
 
-// messageConn is the side of a connection that dials, which alone sends messages.
+// messageConn is the dialing end of a connection, which is the only end that sends messages.
 type messageConn struct {
 	net.Conn
 	r   *torture
 	rng *rand.Rand
 
-	begun   bool   // the preamble is written
-	partial []byte // of a frame
-	held    []byte // a frame that the next one overtakes
+	begun   bool   // the preamble has been written
+	partial []byte // an incomplete frame
+	held    []byte // a frame held back until after the next one
 }
 
-// Write is called by one goroutine at a time.
+// Write is not called concurrently.
 func (c *messageConn) Write(b []byte) (int, error) {
 	c.partial = append(c.partial, b...)
 	var out []byte
@@ -77,7 +77,7 @@ func (c *messageConn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// pass appends what arrives of a frame now, and of one before it.
+// pass appends to out the data to deliver now: any copies of frame, and possibly a held frame.
 func (c *messageConn) pass(out, frame []byte) []byte {
 	if frame[frameTypeAt] == frameMessages && c.r.mixing.Load() {
 		switch chance := c.rng.IntN(10); {
@@ -97,7 +97,7 @@ func (c *messageConn) pass(out, frame []byte) []byte {
 	return out
 }
 
-// mixMessages lets messages of Raft get lost, arrive twice, and overtake each other.
+// mixMessages drops, duplicates and reorders Raft messages.
 func (r *torture) mixMessages() {
 	r.fault("Raft's messages are lost, doubled and reordered")
 	before := r.overtaken.Load()

@@ -13,16 +13,15 @@ import (
 	"github.com/leatlog/leat/internal/test/history"
 )
 
-// nemesisFault is a way to break a cluster of three. do breaks it, waits, and makes
-// it whole.
+// nemesisFault is a fault for a three-node cluster. do injects the fault, waits, and heals it.
 type nemesisFault struct {
 	name string
 	do   func(r *torture)
 }
 
-// nemesisFaults is all of them.
+// nemesisFaults lists all faults.
 var nemesisFaults = []nemesisFault{
-	{beginAlone, func(*torture) {}}, // it comes before all others
+	{beginAlone, func(*torture) {}}, // runs before all other faults
 	{"kill-leader", (*torture).killLeader},
 	{"kill-all", (*torture).killAll},
 	{"kill-two", (*torture).killTwo},
@@ -58,7 +57,7 @@ var nemesisFaults = []nemesisFault{
 	{"lose-majority", (*torture).loseMajority},
 }
 
-// chosenFaults returns those that the flags name.
+// chosenFaults returns the faults selected by the flags.
 func chosenFaults(t *testing.T) []nemesisFault {
 	if *tortureFaults == "" {
 		return nemesisFaults
@@ -71,12 +70,12 @@ func chosenFaults(t *testing.T) []nemesisFault {
 	return faults
 }
 
-// nemesis breaks the cluster, one fault after the other, until the time is up.
+// nemesis injects one fault after another until the time is up.
 func (r *torture) nemesis() {
 	until := time.Now().Add(r.duration)
 	ended := func() bool { return r.t.Failed() || r.duration > 0 && !time.Now().Before(until) }
 	r.hold(500)
-	// All of them once in some order, then again, while there is time.
+	// Run every fault once in random order, and repeat while time remains.
 	for again := true; again && !ended(); again = r.duration > 0 {
 		for _, i := range r.rng.Perm(len(r.faults)) {
 			if ended() {
@@ -101,13 +100,13 @@ func (r *torture) fault(format string, args ...any) {
 	}
 }
 
-// hold lets the clients go on for a while, up to twice the milliseconds given.
+// hold lets the clients run for between ms and 2*ms milliseconds.
 func (r *torture) hold(ms int) { r.pause(time.Duration(ms+r.rng.IntN(ms)) * time.Millisecond) }
 
-// one returns a node, chosen by chance.
+// randomNode returns a random node.
 func (r *torture) one() int { return r.nodes[r.rng.IntN(len(r.nodes))] }
 
-// others returns the nodes but one of the three, the first chosen by chance.
+// others returns the two nodes other than id, in random order.
 func (r *torture) others(id int) (int, int) {
 	i := slices.Index(r.nodes, id)
 	a, b := r.nodes[(i+1)%3], r.nodes[(i+2)%3]
@@ -146,8 +145,9 @@ func (r *torture) killTwo() {
 	r.c.Start(a, b)
 }
 
-// pauseWritePowerFail leaves what was written to a majority of which one lost power
-// and the other is away, and the node that has missed it.
+// pauseWritePowerFail writes to a quorum of two while the third node is unavailable. One writer
+// then loses power and the other becomes unavailable, which leaves the crashed node and the node
+// that missed the writes.
 func (r *torture) pauseWritePowerFail() {
 	paused := r.one()
 	failed, away := r.others(paused)
@@ -157,7 +157,7 @@ func (r *torture) pauseWritePowerFail() {
 	r.c.Kill(failed)
 	r.c.Isolate(away)
 	r.c.Rejoin(paused)
-	r.c.Start(failed) // with the one that was away: a majority
+	r.c.Start(failed) // forms a quorum with the node that missed the writes
 	r.hold(1000)
 	r.c.Rejoin(away)
 }
@@ -269,11 +269,11 @@ func (r *torture) wipe() {
 	r.rebuild(id, r.disturbance(id))
 }
 
-// rebuild starts a node that was wiped and waits until its replicas are whole again.
+// rebuild starts a wiped node and waits until its replicas are rebuilt.
 func (r *torture) rebuild(id int, disturb func(context.Context) error) {
 	r.c.Start(id)
-	// Until it has replicas again that are whole, no other node may lose its disk: two of
-	// three would be gone.
+	// No other node may lose its disk until the rebuild completes, or two of three replicas would
+	// be gone.
 	wait := r.disturb(disturb)
 	r.eventually("what was lost is replaced", func(ctx context.Context, _ *leat.Log) error {
 		info, err := r.c.Node(id).ClusterInfo(ctx)

@@ -11,8 +11,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// loseMajority loses two nodes for good, and goes on with the third and two new ones. They are lost one after the
-// other: so the third has all that was acknowledged, and the history may miss nothing.
+// loseQuorum permanently loses two nodes, and recovers with the third and two new nodes. The nodes
+// are lost one at a time, so the survivor has every acknowledged write and the history must show no
+// loss.
 func (r *torture) loseMajority() {
 	left := r.one()
 	first, second := r.others(left)
@@ -45,7 +46,8 @@ func (r *torture) loseMajority() {
 	r.awaitThreeReplicas()
 }
 
-// awaitAsFar waits until the replicas of a node have applied what those of another have now.
+// awaitCaughtUp waits until node id's replicas have applied everything that node other's have
+// applied now.
 func (r *torture) awaitAsFar(id, other int) {
 	var want map[base.ShardID]base.RaftIndex
 	r.eventually(fmt.Sprintf("node %d tells how far it is", other), func(ctx context.Context, _ *leat.Log) (err error) {
@@ -63,7 +65,8 @@ func (r *torture) awaitAsFar(id, other int) {
 	})
 }
 
-// recover lets a node that is down go on without two others. Power may fail during the first attempt.
+// recover runs quorum-loss recovery on the stopped node id, giving up nodes a and b. Power may fail
+// during the first attempt.
 func (r *torture) recover(id, a, b int) {
 	n := r.c.node(id)
 	attempt := func() error {

@@ -14,14 +14,15 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// replaceAfter is for how long a node may be away before others get its replicas.
+// replaceAfter is how long a node may be down before its replicas are rebuilt on other nodes.
 const replaceAfter = 3 * sessionTimeout
 
-// rot damages what two of the nodes have, each another record of a partition, while clients use it. Both get
-// replicas that are whole, by themselves, though one loses power meanwhile, and no reader notices.
+// rot corrupts a different record of one partition on each of two nodes, under load. Both nodes
+// rebuild their replicas automatically, even though one loses power meanwhile, and no consumer
+// notices.
 func (r *torture) rot() {
 	if r.apart != 1 || r.rotten {
-		return // where batches are among what a node cannot do without, damage does; and it is once in a while
+		return // only when all batches are in the value log (the damage fault covers the rest), and only once
 	}
 	r.rotten = true
 	a, b := r.others(r.one())
@@ -29,20 +30,21 @@ func (r *torture) rot() {
 	var rs []leat.Record
 	r.eventually("there are records to damage", func(ctx context.Context, _ *leat.Log) (err error) {
 		rs, _, err = readToEndOf(ctx, r.c.Node(a), leat.TopicPartition{Topic: tortureTopic, Partition: p})
-		// Those of Kafka's client may be compressed, and are not found on a disk then.
+		// The Kafka client's records may be compressed, and then cannot be found on disk.
 		rs = slices.DeleteFunc(rs, func(rec leat.Record) bool { return bytes.HasPrefix(rec.Value, []byte("kafka")) })
 		if err == nil && len(rs) < 10 {
 			err = fmt.Errorf("partition %d has %d", p, len(rs))
 		}
-		return err // also that of a reader whose next record is trimmed
+		return err // including the error of a consumer whose next record was trimmed
 	})
 	for _, id := range []int{a, b} {
-		r.c.Restart(id) // what is in memory shows no damage
+		r.c.Restart(id) // drop the intact copies in memory
 	}
 	for i, id := range []int{a, b} {
 		rec := rs[len(rs)*(i+2)/4]
-		logged := r.inWriteAheadLog(id, rec.Value) // first: from there it only moves to other files
-		// With a damaged write-ahead log a node that loses power does not start: that is the fault damage.
+		logged := r.inWriteAheadLog(id, rec.Value) // check first: data only moves from the write-ahead log to other files
+		// Spare the write-ahead log: if it is corrupt, a node cannot start after power loss. The
+		// damage fault covers that.
 		files, err := r.c.node(id).disk.Rot(clusterDir, rec.Value, ".log")
 		if err != nil {
 			r.t.Fatal(err)
@@ -57,7 +59,7 @@ func (r *torture) rot() {
 	wait()
 }
 
-// inWriteAheadLog tells whether that of a node has a value.
+// inWriteAheadLog reports whether a node's write-ahead log contains value.
 func (r *torture) inWriteAheadLog(id int, value []byte) bool {
 	disk := r.c.node(id).disk
 	files, err := disk.Files(clusterDir, ".log")
@@ -67,7 +69,7 @@ func (r *torture) inWriteAheadLog(id int, value []byte) bool {
 	return slices.ContainsFunc(files, func(name string) bool {
 		f, err := disk.FS().Open(name)
 		if errors.Is(err, fs.ErrNotExist) {
-			return false // flushed meanwhile
+			return false // flushed concurrently
 		} else if err != nil {
 			r.t.Fatal(err)
 		}
@@ -79,7 +81,8 @@ func (r *torture) inWriteAheadLog(id int, value []byte) bool {
 	})
 }
 
-// awaitWhole reads a partition by some nodes until all that these have matches its checksums.
+// awaitRepaired reads a partition through the given nodes until all their data matches its
+// checksums.
 func (r *torture) awaitWhole(p int32, nodes ...int) {
 	r.eventually("damaged replicas are replaced", func(ctx context.Context, l *leat.Log) error {
 		var errs []error
@@ -100,7 +103,7 @@ func (r *torture) awaitWhole(p int32, nodes ...int) {
 	})
 }
 
-// applied returns how far the replicas of partitions on a node are, once it has read all that they hold.
+// applied reads all data in a node's partition replicas, then returns their applied indexes.
 func (r *torture) applied(ctx context.Context, id int) (map[base.ShardID]base.RaftIndex, error) {
 	node := r.c.Node(id)
 	if node == nil {
@@ -116,8 +119,9 @@ func (r *torture) applied(ctx context.Context, id int) (map[base.ShardID]base.Ra
 	return all, err
 }
 
-// flapAndDie has one of four nodes come and go, for longer than replaceAfter in all: nothing is rebuilt for that. Then
-// it stays away, and the others get its replicas by themselves.
+// flapAndDie makes one of four nodes flap for a total of more than replaceAfter, which must not
+// trigger a rebuild. The node then stays down, and its replicas are rebuilt on the other nodes
+// automatically.
 func (r *torture) flapAndDie() {
 	id := r.one()
 	other, _ := r.others(id)
@@ -143,7 +147,7 @@ func (r *torture) flapAndDie() {
 		longest = max(longest, time.Since(left))
 	}
 	r.mu.Lock()
-	if r.dead[id] && longest < replaceAfter-sessionTimeout { // a slow machine may have kept it away for longer
+	if r.dead[id] && longest < replaceAfter-sessionTimeout { // a slow machine may have kept the node down for longer
 		r.t.Errorf("the replicas of node %d are rebuilt, though it was away for %v at most", id, longest)
 	}
 	r.mu.Unlock()
@@ -163,7 +167,7 @@ func (r *torture) flapAndDie() {
 func isActive(n leat.NodeInfo) bool { return n.State == "active" }
 func isFenced(n leat.NodeInfo) bool { return n.State == "fenced" }
 
-// awaitNode waits until one node knows something of another.
+// awaitNode waits until node by reports a NodeInfo for node id that satisfies the predicate.
 func (r *torture) awaitNode(by, id int, what string, is func(leat.NodeInfo) bool) {
 	r.eventually(fmt.Sprintf("node %d %s", id, what), func(ctx context.Context, _ *leat.Log) error {
 		info, err := r.c.Node(by).ClusterInfo(ctx)

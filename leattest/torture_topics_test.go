@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/test/history"
 )
 
-// node names a life of a node.
+// node returns the name of a node incarnation.
 func (r *torture) node(l *leat.Log) string {
 	id := 1
 	for id < r.c.Len() && r.c.Node(id) != l {
@@ -26,7 +26,7 @@ func (r *torture) node(l *leat.Log) string {
 	return r.logs[l]
 }
 
-// watermarks asks a node up to where it knows each partition.
+// watermarks queries a node for each partition's high watermark.
 func (r *torture) watermarks(l *leat.Log, _ *rand.Rand) {
 	ctx, cancel := context.WithTimeout(r.ctx, callTimeout)
 	defer cancel()
@@ -43,28 +43,28 @@ func (r *torture) watermarks(l *leat.Log, _ *rand.Rand) {
 }
 
 const (
-	// lostChangesMax is after how many changes of unknown outcome another name is used: each
-	// may happen at any time, and the checker has to try them all. nameUsesMax is after how
-	// many uses in any case.
+	// lostChangesMax is the number of changes with an unknown outcome after which a new topic name
+	// is used. Each such change may take effect at any time, and the checker must try every order.
+	// nameUsesMax limits the total uses of one name.
 	lostChangesMax = 2
 	nameUsesMax    = 500
-	// numberBytes is added to a topic's number to be its RetentionBytes, by which it is known
-	// again on every node.
+	// numberBytes plus a topic's number is the topic's RetentionBytes, which identifies it on every
+	// node.
 	numberBytes = 1 << 30
 )
 
-// named makes, deletes and looks up topics of one name, on several nodes at once.
+// topicChurn concurrently creates, deletes and looks up topics with the same name on several nodes.
 type named struct {
 	r *torture
 
 	mu     sync.Mutex
 	name   int
-	uses   int   // of the name
-	lost   int   // changes of it of unknown outcome
-	number int64 // of the last topic
+	uses   int   // uses of the current name
+	lost   int   // changes to the current name with an unknown outcome
+	number int64 // number of the last topic
 }
 
-// next returns the name to use now, and a number for a new topic.
+// next returns the current name and a number for a new topic.
 func (n *named) next() (name string, number int64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -75,7 +75,7 @@ func (n *named) next() (name string, number int64) {
 	return fmt.Sprint("named", n.name), n.number
 }
 
-// use looks the topic up, and sometimes changes what there is.
+// use looks up the topic, and sometimes creates or deletes it.
 func (n *named) use(l *leat.Log, rng *rand.Rand) {
 	ctx, cancel := context.WithTimeout(n.r.ctx, callTimeout)
 	defer cancel()
@@ -110,18 +110,18 @@ func (n *named) use(l *leat.Log, rng *rand.Rand) {
 	n.r.ended(l, call, err)
 	if n.r.unseen(l, err) != nil {
 		n.mu.Lock()
-		n.lost++ // or of the name before, which does no harm
+		n.lost++ // may count a change to the previous name, which is harmless
 		n.mu.Unlock()
 	}
 }
 
 const (
-	// stateTopic is a table with stateKeys.
+	// stateTopic is a table with stateKeys keys.
 	stateTopic = "state"
 	stateKeys  = 20
 )
 
-// writeState gives some keys another value.
+// writeState writes new values for a few keys.
 func (r *torture) writeState(l *leat.Log, rng *rand.Rand) {
 	p, err := l.NewProducer(leat.WithDeliveryTimeout(deliveryTimeout))
 	if err != nil {
@@ -142,7 +142,7 @@ func (r *torture) writeState(l *leat.Log, rng *rand.Rand) {
 	}
 }
 
-// compareRows compares the table that a Log has with the last value of each key.
+// compareRows compares a Log's table with the last value of each key.
 func (r *torture) compareRows(ctx context.Context, of string, l *leat.Log, want map[string]string) {
 	table, err := l.Table(ctx, stateTopic)
 	if err != nil {

@@ -18,10 +18,11 @@ import (
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
-// judgeID is the transactional id that faults use, one after the other.
+// faultTxnID is the transactional ID that the faults use in turn.
 const judgeID = "judge"
 
-// amidTransaction writes a transaction, breaks something, and ends it. None stays open.
+// duringTransaction writes a transaction and calls do, which injects a fault and ends the
+// transaction. It leaves no transaction open.
 func (r *torture) amidTransaction(do func(client *kgo.Client, w *written, end func())) {
 	version, rng := r.rng.IntN(2), rand.New(rand.NewPCG(r.rng.Uint64(), 1))
 	for until := time.Now().Add(changeWithin); ; {
@@ -49,8 +50,8 @@ func (r *torture) amidTransaction(do func(client *kgo.Client, w *written, end fu
 	}
 }
 
-// killDeciding lets the coordinator of a transaction lose power when its outcome is decided, and the
-// leader of one of its partitions has not heard of it.
+// killDeciding crashes a transaction's coordinator after the outcome is decided, but before the
+// leader of one of its partitions has received the marker.
 func (r *torture) killDeciding() {
 	r.amidTransaction(func(client *kgo.Client, w *written, end func()) {
 		ctx, cancel := context.WithTimeout(r.t.Context(), callTimeout)
@@ -76,7 +77,7 @@ func (r *torture) killDeciding() {
 	})
 }
 
-// moveCoordinators lets other nodes coordinate transactions.
+// moveCoordinators moves the transaction coordinators to other nodes.
 func (r *torture) moveCoordinators() {
 	r.fault("other nodes coordinate transactions")
 	for range 2 {
@@ -85,7 +86,7 @@ func (r *torture) moveCoordinators() {
 	}
 }
 
-// rebuildAmid lets a node lose its disk while a transaction is open.
+// rebuildDuringTransaction wipes a node's disk while a transaction is open.
 func (r *torture) rebuildAmid() {
 	r.amidTransaction(func(_ *kgo.Client, _ *written, end func()) {
 		id := r.one()
@@ -97,8 +98,8 @@ func (r *torture) rebuildAmid() {
 	})
 }
 
-// lateRequests lets requests of transactions arrive again, some time later: as if the client had given
-// the first try up and had made another one, over another connection.
+// lateRequests replays transactional requests after a delay, as if the client had abandoned the
+// first attempt and retried on another connection.
 func (r *torture) lateRequests() {
 	r.fault("requests of transactions arrive twice")
 	before := r.late.Load()
@@ -106,7 +107,7 @@ func (r *torture) lateRequests() {
 	r.c.ResetConnections()
 	r.hold(2000)
 	for until := time.Now().Add(healWithin); r.late.Load() == before && time.Now().Before(until); {
-		r.pause(lateMax) // clients may still be getting over the fault before
+		r.pause(lateMax) // clients may still be recovering from the previous fault
 	}
 	r.repeating.Store(false)
 	r.c.ResetConnections()
@@ -115,14 +116,14 @@ func (r *torture) lateRequests() {
 	}
 }
 
-// lateMax is how much later a request comes again at most.
+// lateMax is the maximum delay of a replayed request.
 const lateMax = 300 * time.Millisecond
 
-// ofTransactions are the APIs whose requests come twice.
+// transactionAPIs lists the APIs whose requests are replayed.
 var ofTransactions = []kmsg.Key{kmsg.Produce, kmsg.InitProducerID, kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.EndTxn, kmsg.TxnOffsetCommit, kmsg.WriteTxnMarkers}
 
-// dialTwice connects like dial. While requests come twice it has an older connection beside the one that
-// it returns.
+// dialTwice calls dial. While requests are being replayed, it first opens a second, older
+// connection for the replays.
 func (r *torture) dialTwice(ctx context.Context, dial func(context.Context) (net.Conn, error), keys []kmsg.Key) (net.Conn, error) {
 	if !r.repeating.Load() {
 		return dial(ctx)
@@ -141,11 +142,12 @@ func (r *torture) dialTwice(ctx context.Context, dial func(context.Context) (net
 	return &repeatedConn{Conn: c, keys: keys, again: again}, nil
 }
 
-// sendLate sends requests until the fault is over, or until it has sent one that needsHangUp.
+// sendLate replays requests until the fault ends or it has sent a request for which needsHangUp is
+// true.
 func (r *torture) sendLate(c net.Conn, requests <-chan []byte, rng *rand.Rand) {
 	defer c.Close()
 	defer context.AfterFunc(r.ctx, func() { _ = c.Close() })()
-	r.clients.Go(func() { _, _ = io.Copy(io.Discard, c) }) // until it is closed
+	r.clients.Go(func() { _, _ = io.Copy(io.Discard, c) }) // until the connection is closed
 	for {
 		select {
 		case request := <-requests:
@@ -153,7 +155,7 @@ func (r *torture) sendLate(c net.Conn, requests <-chan []byte, rng *rand.Rand) {
 				return
 			}
 			if _, err := c.Write(request); err != nil {
-				return // as the network does, too
+				return // a real network also loses requests
 			}
 			r.late.Add(1)
 			if needsHangUp(request) {
@@ -181,7 +183,7 @@ func needsHangUp(request []byte) bool {
 	return !bytes.Contains(request, []byte(access.NodeClient))
 }
 
-// repeatedConn hands some requests on to who sends them again.
+// repeatedConn copies some requests to the goroutine that replays them.
 type repeatedConn struct {
 	net.Conn
 	keys    []kmsg.Key
@@ -189,7 +191,7 @@ type repeatedConn struct {
 	partial []byte
 }
 
-// Write is called by one goroutine at a time.
+// Write is not called concurrently.
 func (c *repeatedConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	c.partial = append(c.partial, b[:n]...)
@@ -201,7 +203,7 @@ func (c *repeatedConn) Write(b []byte) (int, error) {
 		if key := kmsg.Key(binary.BigEndian.Uint16(c.partial[4:])); slices.Contains(c.keys, key) && (key != kmsg.WriteTxnMarkers || areOfSecond(c.partial[4:size])) {
 			select {
 			case c.again <- slices.Clone(c.partial[:size]):
-			default: // there are enough
+			default: // the queue is full
 			}
 		}
 		c.partial = c.partial[size:]
@@ -209,22 +211,22 @@ func (c *repeatedConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// areOfSecond tells whether a request has markers of the second version of transactions only. One of the
-// first that comes so late may end the producer's next transaction, as with Kafka.
+// onlyV2Markers reports whether a request contains only transaction version 2 markers. As in Kafka,
+// a version 1 marker that arrives this late may end the producer's next transaction.
 func areOfSecond(request []byte) bool {
 	const clientIDAt = 8
-	body := request[clientIDAt+2+binary.BigEndian.Uint16(request[clientIDAt:])+1:] // behind an empty list of tags
+	body := request[clientIDAt+2+binary.BigEndian.Uint16(request[clientIDAt:])+1:] // skip the empty tagged fields
 	markers := kmsg.NewPtrWriteTxnMarkersRequest()
 	markers.SetVersion(int16(binary.BigEndian.Uint16(request[2:])))
 	return markers.ReadFrom(body) == nil && !slices.ContainsFunc(markers.Markers, func(m kmsg.WriteTxnMarkersRequestMarker) bool { return m.TransactionVersion < 2 })
 }
 
-// dialClient is Dial of the cluster for clients with transactions.
+// dialClient wraps Cluster.Dial for transactional clients.
 func (r *torture) dialClient(ctx context.Context, network, addr string) (net.Conn, error) {
 	return r.dialTwice(ctx, func(ctx context.Context) (net.Conn, error) { return r.c.Dial(ctx, network, addr) }, ofTransactions)
 }
 
-// isClientAddr tells whether clients, and nodes as such, connect there.
+// isClientAddr reports whether addr is a Kafka listener address, used by clients and by peers.
 func isClientAddr(addr string) bool {
 	_, port, err := net.SplitHostPort(addr)
 	return err == nil && port == fmt.Sprint(clientPort)

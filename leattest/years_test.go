@@ -22,25 +22,25 @@ import (
 )
 
 var (
-	yearsSeed     = flag.Uint64("leat.years-seed", 0, "seed of TestYears; 0 takes a new one")
-	yearsDuration = flag.Duration("leat.years-duration", 6*time.Second, "how long TestYears runs: an hour is a year")
+	yearsSeed     = flag.Uint64("leat.years-seed", 0, "seed of TestYears; 0 picks a new seed")
+	yearsDuration = flag.Duration("leat.years-duration", 6*time.Second, "how long TestYears runs; one hour simulates a year")
 )
 
-// yearsSpeed is by how much the nodes' clocks are too fast.
+// yearsSpeed is the speedup factor of the nodes' clocks.
 const yearsSpeed = 365 * 24
 
 // fastClock is a clock on which a year passes in an hour.
 type fastClock struct {
 	base.SystemClock
-	began time.Time // of the system's clock
+	began time.Time // system time at the start
 	start time.Time
 }
 
-// Now returns the time.
+// Now returns the accelerated time.
 func (c *fastClock) Now() time.Time { return c.start.Add(yearsSpeed * time.Since(c.began)) }
 
-// timerMin is the shortest time for which a timer waits: what is due every moment would
-// take the processors from the rest.
+// timerMin is the minimum real duration of a timer. Without it, frequent timers would starve
+// everything else of CPU.
 const timerMin = 20 * time.Millisecond
 
 func (c *fastClock) real(d time.Duration) time.Duration {
@@ -66,29 +66,29 @@ func (t *fastTimer) Reset(d time.Duration) bool { return t.Timer.Reset(t.clock.r
 type years struct {
 	t   *testing.T
 	c   *Cluster
-	ctx context.Context // of the clients
+	ctx context.Context // the clients' context
 
 	mu     sync.Mutex
 	nodes  map[int]testhooks.Node
-	values map[leat.TopicPartition]map[leat.Offset]string // acknowledged
+	values map[leat.TopicPartition]map[leat.Offset]string // acknowledged values
 
 	sent, read, topics, groups atomic.Int64
 }
 
 const (
-	yearsDays  = "days"  // keeps records for some hours
-	yearsSized = "sized" // keeps some records
-	yearsState = "state" // is compacted
-	// yearsKept is for how long days keeps records, and the offsets of a group without
-	// members are kept: about a second.
+	yearsDays  = "days"  // topic with a retention of a few hours
+	yearsSized = "sized" // topic with size-based retention
+	yearsState = "state" // compacted topic
+	// yearsKept is the retention of yearsDays and of an empty group's offsets. It is about one
+	// second of real time.
 	yearsKept = 3 * time.Hour
 	yearsLogs = 100
 )
 
-// TestYears runs a cluster for a long time, as far as it can tell: its clocks are fast, so that
-// retention, compaction and all that expires have their turn again and again; its Raft logs are
-// short, so that they are always about to be cut; and its numbers are those of a cluster
-// that is old. Nothing fails but that nodes are restarted and replaced in turn.
+// TestYears simulates a long-running cluster. The clocks are accelerated, so retention, compaction
+// and expiry run many times. The Raft logs are short, so they are truncated constantly. Counters
+// start at values typical of an old cluster. The only faults are node restarts and replacements,
+// one at a time.
 func TestYears(t *testing.T) {
 	testenv.SoakOnly(t, "uses the real clock and new seeds")
 	seed, duration := *yearsSeed, *yearsDuration
@@ -97,7 +97,7 @@ func TestYears(t *testing.T) {
 	}
 	t.Logf("replay with: make years SEED=%d DURATION=%v", seed, duration)
 	rng := rand.New(rand.NewPCG(seed, 1))
-	// Some hours before a number of seconds or days is full, or a leap day.
+	// Start a few hours before a count of seconds or days overflows, or before a leap day.
 	start := []time.Time{
 		time.Unix(math.MaxInt32, 0), time.Unix(math.MaxUint32, 0),
 		time.Date(2028, 2, 29, 0, 0, 0, 0, time.UTC), time.Date(2100, 3, 1, 0, 0, 0, 0, time.UTC),
@@ -155,20 +155,20 @@ func TestYears(t *testing.T) {
 		t.Error("the run shows nothing")
 	}
 	y.settle()
-	// What was stored last opens.
+	// Check that the final state can be reopened.
 	y.c.Crash(100, 1, 2, 3)
 	y.c.Start(1, 2, 3)
 	y.settle()
 }
 
-// failed reports an error of a client unless it is for the end of the run.
+// failed reports a client's error, unless the run has ended.
 func (y *years) failed(what string, err error) {
 	if y.ctx.Err() == nil {
 		y.t.Errorf("%s: %v", what, err)
 	}
 }
 
-// pause waits, or tells that the run ends.
+// pause sleeps for d. It returns false if the run has ended.
 func (y *years) pause(d time.Duration) bool {
 	select {
 	case <-y.ctx.Done():
@@ -178,7 +178,7 @@ func (y *years) pause(d time.Duration) bool {
 	}
 }
 
-// produce sends records until the run ends. Now and then it begins as another producer.
+// produce sends records until the run ends, and occasionally switches to a new producer.
 func (y *years) produce(l *leat.Log, topic string) {
 	for n := 0; y.ctx.Err() == nil; {
 		p, err := l.NewProducer(leat.WithDeliveryTimeout(yearsSpeed * time.Minute))
@@ -222,7 +222,7 @@ func (y *years) acknowledged(at leat.RecordMetadata, value string) {
 	y.values[tp][at.Offset] = value
 }
 
-// check compares a record with what was acknowledged.
+// check compares a record with the acknowledged value.
 func (y *years) check(r leat.Record) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
@@ -232,11 +232,11 @@ func (y *years) check(r leat.Record) {
 	}
 }
 
-// follow reads a topic as a member of a group that lives as long as the run.
+// follow consumes a topic as a group member for the whole run.
 func (y *years) follow(l *leat.Log, topic string) {
 	next := make(map[int32]leat.Offset)
 	g, err := l.JoinGroup(y.ctx, "of "+topic, []string{topic}, leat.WithMaxPollInterval(yearsSpeed*time.Minute),
-		leat.OnLost(func(context.Context, []leat.TopicPartition) { clear(next) })) // they come again from what was committed
+		leat.OnLost(func(context.Context, []leat.TopicPartition) { clear(next) })) // consumption restarts from the committed offsets
 	if err != nil {
 		y.failed("join", err)
 		return
@@ -264,7 +264,7 @@ func (y *years) follow(l *leat.Log, topic string) {
 	}
 }
 
-// makeTopics makes topics, changes, uses and deletes them.
+// makeTopics repeatedly creates, alters, uses and deletes topics.
 func (y *years) makeTopics(l *leat.Log) {
 	for n := 0; y.ctx.Err() == nil; n++ {
 		name := fmt.Sprint("topic-", n%3)
@@ -298,7 +298,7 @@ func (y *years) makeTopics(l *leat.Log) {
 	}
 }
 
-// visit joins a group, commits and never comes back.
+// visit repeatedly joins a new group, commits, and abandons the group.
 func (y *years) visit(l *leat.Log) {
 	for n := 0; y.pause(50 * time.Millisecond); n++ {
 		name := fmt.Sprint("visitor ", n)
@@ -311,7 +311,7 @@ func (y *years) visit(l *leat.Log) {
 	}
 }
 
-// maintain restarts and replaces nodes in turn, until the run ends.
+// maintain restarts and replaces nodes in turn until the run ends.
 func (y *years) maintain(rng *rand.Rand) {
 	for y.pause(time.Duration(500+rng.IntN(1000)) * time.Millisecond) {
 		id := 2 + rng.IntN(2)
@@ -328,7 +328,8 @@ func (y *years) maintain(rng *rand.Rand) {
 	}
 }
 
-// whole waits until no replica is lost or made anew: the next node may go then.
+// awaitHealthy waits until no replica is lost or being rebuilt, so that the next node can be taken
+// down.
 func (y *years) whole() bool {
 	ctx, cancel := context.WithTimeout(y.t.Context(), settleWithin)
 	defer cancel()
@@ -349,7 +350,7 @@ func (y *years) whole() bool {
 	}
 }
 
-// settle waits until what has to go is gone and the replicas are equal.
+// settle waits until expired data is gone and the replicas are identical.
 func (y *years) settle() {
 	ctx, cancel := context.WithTimeout(y.t.Context(), settleWithin)
 	defer cancel()
@@ -368,7 +369,7 @@ func (y *years) settle() {
 	}
 }
 
-// expired returns an error as long as something is there that should have gone.
+// expired returns an error while any data that should have expired remains.
 func (y *years) expired(ctx context.Context) error {
 	l := y.c.Node(1)
 	groups, err := l.Groups(ctx)
@@ -392,7 +393,7 @@ func (y *years) expired(ctx context.Context) error {
 	return nil
 }
 
-// equal returns an error as long as replicas differ.
+// equal returns an error while the replicas differ.
 func (y *years) equal(ctx context.Context) error {
 	info, err := y.c.Node(1).ClusterInfo(ctx)
 	if err == nil {
