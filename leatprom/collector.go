@@ -12,36 +12,39 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// DefaultPartitionLimit is how many partitions a Collector shows one by one
-// unless told otherwise.
+// DefaultPartitionLimit is the default number of partitions for which a Collector exports
+// per-partition metrics.
 const DefaultPartitionLimit = 1000
 
-// Option sets something of a Collector.
+// Option configures a Collector.
 type Option func(*Collector)
 
-// WithPartitionLimit bounds the partitions that have metrics of their own, of
-// which each has four time series. A topic of which not all fit has none, and its
-// partitions are counted in leat_partitions_omitted; topics come in the order of
-// their names. 0 shows none, a negative n all. Default DefaultPartitionLimit.
+// WithPartitionLimit limits the number of partitions with per-partition metrics, which are four
+// time series each. Topics are considered in name order. A topic whose partitions do not all fit is
+// skipped, and its partitions are counted in leat_partitions_omitted.
+//
+// Zero disables per-partition metrics, and a negative n removes the limit. The default is
+// DefaultPartitionLimit.
 func WithPartitionLimit(n int) Option { return func(c *Collector) { c.limit = n } }
 
-// WithTopics chooses the topics whose partitions have metrics of their own, by
-// their names; it may be called concurrently. Default are all, internal topics
-// too. The rest counts as not asked for and not as omitted.
+// WithTopics restricts per-partition metrics to the topics for which want returns true. The
+// function may be called concurrently. The default is all topics, including internal ones. Excluded
+// topics do not count toward leat_partitions_omitted.
 func WithTopics(want func(topic string) bool) Option { return func(c *Collector) { c.want = want } }
 
-// WithGroupLag exports how far groups are behind, by group and topic: those for which
-// want, which may be called concurrently, returns true, all if it is nil, and at most
-// limit of them, in the order of their names; the rest is counted in
-// leat_groups_omitted. It reads the offsets of each group at each scrape; in a cluster
-// it asks the other nodes, and what is not answered within 5 s is missing and counts in
-// leat_collect_errors_total. Without this option there is none.
+// WithGroupLag exports consumer lag by group and topic, which is off by default. It covers the
+// groups for which want returns true, or all groups if want is nil. The function may be called
+// concurrently. At most limit groups are exported, in name order; the rest are counted in
+// leat_groups_omitted.
+//
+// Every scrape reads each group's offsets, which in a cluster involves requests to other nodes.
+// Results that do not arrive within 5 s are left out and counted in leat_collect_errors_total.
 func WithGroupLag(limit int, want func(group string) bool) Option {
 	return func(c *Collector) { c.groups, c.groupLimit, c.wantGroup = true, limit, want }
 }
 
-// Collector exports the metrics of a Log. It may be used concurrently. After the
-// Log is closed it exports what is still known.
+// Collector exports the metrics of a Log. It is safe for concurrent use. After the Log is closed,
+// it exports the metrics that are still available.
 type Collector struct {
 	log    *leat.Log
 	limit  int
@@ -55,7 +58,7 @@ type Collector struct {
 
 var _ prometheus.Collector = (*Collector)(nil)
 
-// NewCollector returns a collector to be registered by the caller.
+// NewCollector returns a Collector for log. The caller must register it.
 func NewCollector(log *leat.Log, opts ...Option) *Collector {
 	c := &Collector{log: log, limit: DefaultPartitionLimit}
 	for _, o := range opts {
@@ -66,7 +69,7 @@ func NewCollector(log *leat.Log, opts ...Option) *Collector {
 	return c
 }
 
-// Describe sends the descriptors of all that Collect can send.
+// Describe sends the descriptors of all metrics that Collect can send.
 func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	for i := range logMetrics {
 		out <- logMetrics[i].desc
@@ -90,9 +93,9 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	out <- collectErrors.desc
 }
 
-// Collect looks at the Log and sends what it finds. It takes some microseconds,
-// and some more for each partition that has metrics of its own: in a cluster each node
-// exports those that it stores. Only [WithGroupLag] asks other nodes.
+// Collect sends the Log's current metrics. It takes a few microseconds, plus a few for each
+// partition with per-partition metrics. In a cluster, each node exports only the partitions it
+// stores; only [WithGroupLag] contacts other nodes.
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	m := c.log.Metrics()
 	for i := range logMetrics {
@@ -128,7 +131,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	out <- prometheus.MustNewConstMetric(collectErrors.desc, collectErrors.kind, float64(c.errors.Load()))
 }
 
-// collectCluster sends what a node of a cluster has.
+// collectCluster sends the metrics of a cluster node.
 func collectCluster(m *leat.Metrics, out chan<- prometheus.Metric) {
 	for i := range clusterMetrics {
 		d := &clusterMetrics[i]
@@ -142,7 +145,8 @@ func collectCluster(m *leat.Metrics, out chan<- prometheus.Metric) {
 	}
 }
 
-// collectPartitions returns how many partitions the limit left out.
+// collectPartitions sends the per-partition metrics and returns the number of partitions omitted by
+// the limit.
 func (c *Collector) collectPartitions(out chan<- prometheus.Metric) (left int) {
 	ctx := context.Background()
 	topics, err := c.log.Topics(ctx)
@@ -161,7 +165,7 @@ func (c *Collector) collectPartitions(out chan<- prometheus.Metric) (left int) {
 		}
 		t, err := c.log.Topic(ctx, name)
 		if err != nil {
-			continue // it was deleted meanwhile
+			continue // the topic was deleted concurrently
 		}
 		infos, err := t.StoredPartitionInfos(ctx)
 		if err != nil {
@@ -180,11 +184,10 @@ func (c *Collector) collectPartitions(out chan<- prometheus.Metric) (left int) {
 	return left
 }
 
-// groupsTimeout bounds what a scrape waits for groups, whose offsets are with other
-// nodes in a cluster.
+// groupsTimeout limits how long a scrape waits for group offsets, which may be on other nodes.
 const groupsTimeout = 5 * time.Second
 
-// collectGroups sends the lag of groups.
+// collectGroups sends the consumer lag metrics.
 func (c *Collector) collectGroups(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), groupsTimeout)
 	defer cancel()
@@ -205,12 +208,12 @@ func (c *Collector) collectGroups(out chan<- prometheus.Metric) {
 		shown++
 		lags, err := c.log.GroupLag(ctx, name)
 		if err != nil {
-			if !errors.Is(err, leat.ErrUnknownGroup) { // it was deleted meanwhile
+			if !errors.Is(err, leat.ErrUnknownGroup) { // a concurrently deleted group is not an error
 				c.errors.Add(1)
 			}
 			continue
 		}
-		for len(lags) > 0 { // they are ordered by topic
+		for len(lags) > 0 { // lags is sorted by topic
 			topic, sum := lags[0].Topic, int64(0)
 			for len(lags) > 0 && lags[0].Topic == topic {
 				sum += lags[0].Lag

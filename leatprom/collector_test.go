@@ -20,8 +20,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// newLog has topics a, with two partitions and three records, and b, with three
-// partitions and none.
+// newLog returns a Log with topic a (two partitions, three records) and topic b (three partitions,
+// empty).
 func newLog(t *testing.T) *leat.Log {
 	t.Helper()
 	l := openLog(t, nil)
@@ -49,7 +49,7 @@ func fillLog(t *testing.T, l *leat.Log) {
 	p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 	require.NoError(t, err)
 	r := leat.Record{Topic: "a", Partition: 1, Value: []byte("value")}
-	for range 3 { // a batch each
+	for range 3 { // one batch each
 		_, err = p.ProduceSync(t.Context(), r)
 		require.NoError(t, err)
 	}
@@ -58,7 +58,8 @@ func fillLog(t *testing.T, l *leat.Log) {
 	require.NoError(t, part.DeleteRecords(t.Context(), 2))
 }
 
-// newKafkaLog is newLog with a group that committed, and a listener that was asked.
+// newKafkaLog is newLog plus a group with a committed offset and a listener that has served a
+// request.
 func newKafkaLog(t *testing.T) *leat.Log {
 	t.Helper()
 	l := newLog(t)
@@ -67,7 +68,7 @@ func newKafkaLog(t *testing.T) *leat.Log {
 	return l
 }
 
-// newClusterLog is newKafkaLog as a cluster of one node.
+// newClusterLog is newKafkaLog as a single-node cluster.
 func newClusterLog(t *testing.T) *leat.Log {
 	t.Helper()
 	l := openLog(t, &leat.ClusterConfig{NodeID: 1, RaftAddr: addrtest.Free(t), ClientAddr: addrtest.Free(t)})
@@ -77,7 +78,7 @@ func newClusterLog(t *testing.T) *leat.Log {
 	return l
 }
 
-// joinGroup commits the end of partition 1 of topic a.
+// joinGroup joins a group and commits the end offset of partition 1 of topic a.
 func joinGroup(t *testing.T, l *leat.Log, name string) {
 	t.Helper()
 	g, err := l.JoinGroup(t.Context(), name, []string{"a"})
@@ -90,7 +91,7 @@ func joinGroup(t *testing.T, l *leat.Log, name string) {
 	require.NoError(t, g.Close())
 }
 
-// askKafka lets a client connect, be answered with an error, and go.
+// askKafka connects a client, sends a request that gets an error response, and disconnects.
 func askKafka(t *testing.T, l *leat.Log) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -124,32 +125,32 @@ func TestKafkaMetrics(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	require.NoError(t, registry.Register(c))
 	require.NoError(t, testutil.GatherAndCompare(registry, strings.NewReader(`
-# HELP leat_group_lag_records Records that a group is behind in a topic.
+# HELP leat_group_lag_records Consumer lag of a group on a topic, in records.
 # TYPE leat_group_lag_records gauge
 leat_group_lag_records{group="accounting",topic="a"} 0
 leat_group_lag_records{group="billing",topic="a"} 0
-# HELP leat_groups_omitted Groups without a lag of their own, for there are more than the collector's limit.
+# HELP leat_groups_omitted Groups whose lag is not exported because of the collector's limit.
 # TYPE leat_groups_omitted gauge
 leat_groups_omitted 1
-# HELP leat_kafka_accepted_connections_total Connections of Kafka's clients that came.
+# HELP leat_kafka_accepted_connections_total Kafka client connections accepted.
 # TYPE leat_kafka_accepted_connections_total counter
 leat_kafka_accepted_connections_total 1
-# HELP leat_kafka_connections Open connections of Kafka's clients.
+# HELP leat_kafka_connections Open Kafka client connections.
 # TYPE leat_kafka_connections gauge
 leat_kafka_connections 0
-# HELP leat_kafka_received_bytes_total Bytes received from Kafka's clients.
+# HELP leat_kafka_received_bytes_total Bytes received from Kafka clients.
 # TYPE leat_kafka_received_bytes_total counter
 leat_kafka_received_bytes_total 14
-# HELP leat_kafka_request_errors_total Requests of Kafka's clients whose answers had an error code.
+# HELP leat_kafka_request_errors_total Kafka requests whose response contained an error code.
 # TYPE leat_kafka_request_errors_total counter
 leat_kafka_request_errors_total{api="ApiVersions"} 1
-# HELP leat_kafka_requests_total Requests of Kafka's clients that were answered.
+# HELP leat_kafka_requests_total Kafka requests that received a response.
 # TYPE leat_kafka_requests_total counter
 leat_kafka_requests_total{api="ApiVersions"} 1
 `), "leat_group_lag_records", "leat_groups_omitted", "leat_kafka_accepted_connections_total", "leat_kafka_connections",
 		"leat_kafka_received_bytes_total", "leat_kafka_request_errors_total", "leat_kafka_requests_total"))
 
-	// More of a group's topic than it has read.
+	// Produce more records, so that the group lags.
 	p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 	require.NoError(t, err)
 	for range 5 {
@@ -160,10 +161,10 @@ leat_kafka_requests_total{api="ApiVersions"} 1
 	registry = prometheus.NewPedanticRegistry()
 	require.NoError(t, registry.Register(c))
 	require.NoError(t, testutil.GatherAndCompare(registry, strings.NewReader(`
-# HELP leat_group_lag_records Records that a group is behind in a topic.
+# HELP leat_group_lag_records Consumer lag of a group on a topic, in records.
 # TYPE leat_group_lag_records gauge
 leat_group_lag_records{group="billing",topic="a"} 5
-# HELP leat_groups_omitted Groups without a lag of their own, for there are more than the collector's limit.
+# HELP leat_groups_omitted Groups whose lag is not exported because of the collector's limit.
 # TYPE leat_groups_omitted gauge
 leat_groups_omitted 0
 `), "leat_group_lag_records", "leat_groups_omitted"))
@@ -175,17 +176,17 @@ func TestCollect(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	require.NoError(t, registry.Register(c))
 	require.NoError(t, testutil.GatherAndCompare(registry, strings.NewReader(`
-# HELP leat_collect_errors_total Topics and groups that could not be described at a scrape.
+# HELP leat_collect_errors_total Topics and groups that could not be described during a scrape.
 # TYPE leat_collect_errors_total counter
 leat_collect_errors_total 0
-# HELP leat_partition_high_watermark_offset Offset after the last record that can be read.
+# HELP leat_partition_high_watermark_offset High watermark: the offset after the last readable record.
 # TYPE leat_partition_high_watermark_offset gauge
 leat_partition_high_watermark_offset{partition="0",topic="a"} 0
 leat_partition_high_watermark_offset{partition="1",topic="a"} 3
 leat_partition_high_watermark_offset{partition="0",topic="b"} 0
 leat_partition_high_watermark_offset{partition="1",topic="b"} 0
 leat_partition_high_watermark_offset{partition="2",topic="b"} 0
-# HELP leat_partition_log_start_offset First offset that can be read.
+# HELP leat_partition_log_start_offset Log start offset: the first readable offset.
 # TYPE leat_partition_log_start_offset gauge
 leat_partition_log_start_offset{partition="0",topic="a"} 0
 leat_partition_log_start_offset{partition="1",topic="a"} 2
@@ -199,10 +200,10 @@ leat_partition_records{partition="1",topic="a"} 1
 leat_partition_records{partition="0",topic="b"} 0
 leat_partition_records{partition="1",topic="b"} 0
 leat_partition_records{partition="2",topic="b"} 0
-# HELP leat_partitions Partitions of all topics.
+# HELP leat_partitions Partitions across all topics.
 # TYPE leat_partitions gauge
 leat_partitions 5
-# HELP leat_partitions_omitted Partitions without metrics of their own, for there are more than the collector's limit.
+# HELP leat_partitions_omitted Partitions whose metrics are not exported because of the collector's limit.
 # TYPE leat_partitions_omitted gauge
 leat_partitions_omitted 0
 # HELP leat_produced_batches_total Record batches stored.
@@ -214,7 +215,7 @@ leat_produced_records_total 3
 # HELP leat_producers Open producers.
 # TYPE leat_producers gauge
 leat_producers 1
-# HELP leat_storage_failed 1 once the disk failed and writes are refused, else 0.
+# HELP leat_storage_failed 1 once the disk has failed and writes are rejected, else 0.
 # TYPE leat_storage_failed gauge
 leat_storage_failed 0
 `), "leat_collect_errors_total", "leat_partition_high_watermark_offset", "leat_partition_log_start_offset", "leat_partition_records",
@@ -233,24 +234,24 @@ leat_storage_failed 0
 	require.NoError(t, err)
 }
 
-// TestClusterMetrics of a node that is its cluster, and of a Log without one.
+// TestClusterMetrics checks the cluster metrics of a single-node cluster and of a standalone Log.
 func TestClusterMetrics(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	require.NoError(t, registry.Register(leatprom.NewCollector(newClusterLog(t))))
 	require.NoError(t, testutil.GatherAndCompare(registry, strings.NewReader(`
-# HELP leat_cluster_controller 1 on the node that leads the metadata, else 0.
+# HELP leat_cluster_controller 1 on the controller (the metadata leader), else 0.
 # TYPE leat_cluster_controller gauge
 leat_cluster_controller 1
-# HELP leat_cluster_nodes Nodes of the cluster.
+# HELP leat_cluster_nodes Nodes in the cluster.
 # TYPE leat_cluster_nodes gauge
 leat_cluster_nodes 1
-# HELP leat_cluster_offline_partitions Partitions of the cluster without a leader that the node knows of.
+# HELP leat_cluster_offline_partitions Partitions in the cluster with no leader known to this node.
 # TYPE leat_cluster_offline_partitions gauge
 leat_cluster_offline_partitions 0
-# HELP leat_cluster_partition_leaders Partitions that the node leads.
+# HELP leat_cluster_partition_leaders Partitions led by this node.
 # TYPE leat_cluster_partition_leaders gauge
 leat_cluster_partition_leaders 55
-# HELP leat_cluster_proposal_errors_total Proposals that were refused as too much is waiting (busy), given up by Raft (dropped), or without an answer (timeout).
+# HELP leat_cluster_proposal_errors_total Raft proposals that were rejected because too many were pending (busy), were dropped by Raft (dropped), or timed out (timeout).
 # TYPE leat_cluster_proposal_errors_total counter
 leat_cluster_proposal_errors_total{error="busy"} 0
 leat_cluster_proposal_errors_total{error="dropped"} 0
@@ -266,7 +267,8 @@ leat_cluster_proposal_errors_total{error="timeout"} 0
 	}
 }
 
-// A scrape asks no other node for partitions: it would wait for those that have no leader.
+// A scrape does not query other nodes for partitions, because it would block on leaderless
+// partitions.
 func TestPartitionsOfACluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 2)
@@ -278,7 +280,7 @@ func TestPartitionsOfACluster(t *testing.T) {
 			for node := range 2 {
 				shown += testutil.CollectAndCount(leatprom.NewCollector(c.Node(node+1), onlyA), "leat_partition_size_bytes")
 			}
-			return shown == 4 // none before the replicas are there, 8 if both show all
+			return shown == 4 // 0 until the replicas exist; 8 if both nodes exported every partition
 		}, 10*time.Second, 10*time.Millisecond)
 	})
 }

@@ -1,13 +1,13 @@
-// Package leatprom shows a Log to Prometheus.
+// Package leatprom exports the metrics of a Log to Prometheus.
 //
 //	registry := prometheus.NewRegistry()
 //	registry.MustRegister(leatprom.NewCollector(log))
 //
-// A Collector holds no state of its own and does nothing between scrapes. To tell
-// several Logs of a program apart, register each with a label:
+// A Collector caches nothing and does no work between scrapes. To distinguish several Logs in one
+// program, register each with a label:
 //
 //	prometheus.WrapRegistererWith(prometheus.Labels{"log": "orders"}, registry).MustRegister(...)
 //
-// What is exported is listed in docs/metrics.md. Metrics of single partitions are
-// bounded in number, see WithPartitionLimit.
+// The metrics are listed in docs/metrics.md. The cardinality of per-partition metrics is limited;
+// see WithPartitionLimit.
 package leatprom

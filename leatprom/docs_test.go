@@ -16,19 +16,15 @@ import (
 
 var update = flag.Bool("update", false, "rewrite docs/metrics.md")
 
-const docsHead = `# Metrics
+const docsHead = "# Metrics\n\n" +
+	"Package `leatprom` exports these metrics from `Log.Metrics()`, `Topic.StoredPartitionInfos` and, with\n" +
+	"`WithGroupLag`, `Log.GroupLag`. Counters start at 0 when the Log is opened. Only cluster nodes export\n" +
+	"`leat_cluster_` metrics, and only the nodes that store a partition export its `leat_partition_`\n" +
+	"metrics. A test checks this page, and `go test ./leatprom -update` regenerates it.\n\n" +
+	"| metric | type | labels | description |\n" +
+	"|---|---|---|---|\n"
 
-What package ` + "`leatprom`" + ` exports of a Log, from ` + "`Log.Metrics()`" + `, ` + "`Topic.StoredPartitionInfos`" + ` and, with
-` + "`WithGroupLag`" + `, ` + "`Log.GroupLag`" + `. Counters start at 0 when the Log is opened. What begins with
-` + "`leat_cluster_`" + ` is there on a node of a cluster only, and what begins with ` + "`leat_partition_`" + ` on the
-nodes that store the partition. The list is checked by a test, and rewritten by
-` + "`go test ./leatprom -update`" + `.
-
-| metric | type | labels | what it tells |
-|---|---|---|---|
-`
-
-// TestDocs compares docs/metrics.md with what a registry gathers.
+// TestDocs checks that docs/metrics.md matches the metrics that a registry gathers.
 func TestDocs(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	c := leatprom.NewCollector(newClusterLog(t), leatprom.WithGroupLag(10, nil))
@@ -37,7 +33,7 @@ func TestDocs(t *testing.T) {
 	require.NoError(t, err)
 	descs := make(chan *prometheus.Desc, 1000)
 	c.Describe(descs)
-	require.Len(t, families, len(descs), "what is described is collected")
+	require.Len(t, families, len(descs), "every described metric is collected")
 
 	var b strings.Builder
 	b.WriteString(docsHead)
