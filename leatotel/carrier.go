@@ -8,15 +8,15 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// carrier reads and writes headers for a propagator.
+// carrier adapts record headers to propagation.TextMapCarrier.
 type carrier struct {
 	headers []leat.Header
-	own     bool // the slice is a copy
+	own     bool // headers is a private copy
 }
 
 var _ propagation.TextMapCarrier = (*carrier)(nil)
 
-// Get returns the last header of that name, as Kafka's clients do, or "".
+// Get returns the value of the last header named key, as Kafka clients do, or "" if there is none.
 func (c *carrier) Get(key string) string {
 	for _, h := range slices.Backward(c.headers) {
 		if h.Key == key {
@@ -27,7 +27,7 @@ func (c *carrier) Get(key string) string {
 }
 
 func (c *carrier) Set(key, value string) {
-	if !c.own { // others may have the slice
+	if !c.own { // the slice may be shared
 		c.headers, c.own = slices.Clone(c.headers), true
 	}
 	c.headers = slices.DeleteFunc(c.headers, func(h leat.Header) bool { return h.Key == key })

@@ -16,8 +16,9 @@ type Poller interface {
 	Poll(ctx context.Context, max int) ([]leat.Record, error)
 }
 
-// Poll is from.Poll with a span that has links to where the records come from. It begins with the call,
-// so it shows how long records were waited for. There is none if ctx ended or from was closed.
+// Poll calls from.Poll and records a receive span that links to the send spans of the records. The
+// span starts with the call, so it includes the time spent waiting for records. No span is recorded
+// if the poll fails because ctx is done or from is closed.
 func (t *Tracer) Poll(ctx context.Context, from Poller, max int) ([]leat.Record, error) {
 	began := time.Now()
 	records, err := from.Poll(ctx, max)
@@ -33,7 +34,7 @@ func (t *Tracer) Poll(ctx context.Context, from Poller, max int) ([]leat.Record,
 		if i == 0 {
 			topic = records[i].Topic
 		} else if records[i].Topic != topic {
-			topic = "" // there are several
+			topic = "" // more than one topic
 		}
 	}
 	attributes := append(about(semconv.MessagingOperationTypeReceive, topic), semconv.MessagingBatchMessageCount(len(records)))
@@ -53,11 +54,13 @@ func (t *Tracer) Poll(ctx context.Context, from Poller, max int) ([]leat.Record,
 	return records, err
 }
 
-// Process calls fn for a record, with a span in its context, and returns its error. group is who
-// processes the record, or "". If ctx has a span, that is the parent, and the span of the producer is
-// linked; if it has none, the producer's is the parent. The baggage of the producer is in fn's context.
+// Process calls fn with a context that carries a process span for r and the producer's baggage, and
+// returns fn's error. group is the consumer group that processes the record, or "".
 //
-// It goes with each way to read: Poll, Records, and a function given to Log.Process.
+// If ctx already has a span, that span is the parent and the producer's span is linked. Otherwise
+// the producer's span is the parent.
+//
+// Process works with records from Poll, Records and Log.Process.
 func (t *Tracer) Process(ctx context.Context, group string, r leat.Record, fn func(ctx context.Context) error) error {
 	attributes := append(about(semconv.MessagingOperationTypeProcess, r.Topic), place(r.Partition, r.Offset)...)
 	if group != "" {
@@ -73,7 +76,7 @@ func (t *Tracer) Process(ctx context.Context, group string, r leat.Record, fn fu
 		ctx = trace.ContextWithSpan(ctx, around)
 	}
 	ctx, span := t.tracer.Start(ctx, "process "+r.Topic, opts...)
-	defer span.End() // it notes a panic
+	defer span.End() // also records a panic
 	err := fn(ctx)
 	if err != nil {
 		fail(span, err)

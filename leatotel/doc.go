@@ -1,5 +1,5 @@
-// Package leatotel shows to OpenTelemetry what a program does with a leat Log: a trace goes on from
-// who produced a record to who processes it, and the metrics of a Log go where the others go.
+// Package leatotel provides OpenTelemetry instrumentation for leat. It propagates traces from the
+// producer of a record to its consumers, and exports the metrics of a Log.
 //
 //	tracer := leatotel.NewTracer()
 //	_, err := tracer.ProduceSync(ctx, producer, order)
@@ -14,20 +14,20 @@
 //
 // # Spans
 //
-// They follow the semantic conventions for messaging, version 1.45, which OpenTelemetry may still
-// change:
+// Spans follow version 1.45 of the semantic conventions for messaging, which OpenTelemetry may
+// still change:
 //
-//	span           kind      made by                  ends when
+//	span           kind      created by               ends when
 //	send TOPIC     producer  Produce and ProduceSync  the record is acknowledged
-//	receive TOPIC  client    Poll                     there are records
+//	receive TOPIC  client    Poll                     records are available
 //	process TOPIC  consumer  Process                  the function returns
 //
-// The context of a send is in the record's headers, as W3C's Trace Context unless the program has
-// another propagator, so that Kafka's clients that reach the Log through a listener take part.
-// messaging.system.name is kafka, as it is there.
+// The context of a send span is stored in the record's headers, as W3C Trace Context unless the
+// program sets another propagator. Kafka clients that connect through a listener can therefore take
+// part in the trace. As with those clients, messaging.system.name is kafka.
 //
 // # Metrics
 //
-// [NewMetricProducer] gives the metrics of package leatprom, under the same names, to a reader of
-// OpenTelemetry's SDK. There is no Prometheus to run.
+// [NewMetricProducer] supplies the metrics of package leatprom, under the same names, to an
+// OpenTelemetry SDK reader. No Prometheus server is needed.
 package leatotel

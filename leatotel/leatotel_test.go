@@ -21,7 +21,7 @@ import (
 	"github.com/leatlog/leat/leatprom"
 )
 
-// newTracer returns a tracer, whose spans the recorder has when they end.
+// newTracer returns a tracer and a recorder of its ended spans.
 func newTracer(t *testing.T) (*leatotel.Tracer, trace.Tracer, *tracetest.SpanRecorder) {
 	t.Helper()
 	spans := tracetest.NewSpanRecorder()
@@ -109,18 +109,18 @@ func TestTrace(t *testing.T) {
 		"messaging.destination.name": "orders", "messaging.destination.partition.id": "0", "kafka.offset": "0",
 		"messaging.consumer.group.name": "billing",
 	}, attributes(process))
-	require.Equal(t, send.SpanContext().SpanID(), process.Parent().SpanID(), "nothing else was around it")
+	require.Equal(t, send.SpanContext().SpanID(), process.Parent().SpanID(), "the context had no enclosing span")
 	for _, s := range []sdktrace.ReadOnlySpan{receive, process} {
 		require.Len(t, s.Links(), 1)
 		require.Equal(t, send.SpanContext().SpanID(), s.Links()[0].SpanContext.SpanID())
 	}
 	require.Equal(t, other.SpanContext().SpanID(), last.Parent().SpanID())
-	require.Equal(t, process.SpanContext().SpanID(), last.Links()[0].SpanContext.SpanID(), "Inject was for the invoice")
+	require.Equal(t, process.SpanContext().SpanID(), last.Links()[0].SpanContext.SpanID(), "Inject set the invoice's trace context")
 	require.Equal(t, sdktrace.Status{Code: codes.Error, Description: "no paper"}, last.Status())
 	require.NotEmpty(t, attributes(last)["error.type"])
 }
 
-// TestProduce has callbacks, a failure, and a record that comes from elsewhere.
+// TestProduce covers callbacks, a failure, and a record that already has a trace context.
 func TestProduce(t *testing.T) {
 	tracer, program, spans := newTracer(t)
 	_, p := openLog(t)
@@ -137,7 +137,7 @@ func TestProduce(t *testing.T) {
 	headers[0] = leat.Header{Key: "kind", Value: []byte("gift")}
 	r := leat.Record{Topic: "orders", Headers: headers}
 	tracer.Inject(ctx, &r)
-	require.Empty(t, headers[:2][1].Key, "the slice is the program's")
+	require.Empty(t, headers[:2][1].Key, "the caller's slice is not modified")
 	require.Len(t, r.Headers, 2)
 	results, err := tracer.ProduceSync(t.Context(), p, r, leat.Record{Topic: "none"})
 	require.ErrorIs(t, err, leat.ErrUnknownTopic)
@@ -153,7 +153,8 @@ func TestProduce(t *testing.T) {
 	require.Equal(t, from.SpanContext().SpanID(), ended[3].Links()[0].SpanContext.SpanID())
 }
 
-// TestPoll ends without a span, and has one for records of several topics.
+// TestPoll checks that a canceled Poll records no span, and that records from several topics share
+// one span.
 func TestPoll(t *testing.T) {
 	tracer, _, spans := newTracer(t)
 	log, p := openLog(t)

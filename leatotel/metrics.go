@@ -9,13 +9,14 @@ import (
 	"github.com/leatlog/leat/leatprom"
 )
 
-// NewMetricProducer gives the metrics of a Log to a reader of OpenTelemetry's SDK:
+// NewMetricProducer returns a producer that supplies the metrics of log to an OpenTelemetry SDK
+// reader:
 //
 //	reader := metric.NewPeriodicReader(exporter, metric.WithProducer(leatotel.NewMetricProducer(log)))
 //	provider := metric.NewMeterProvider(metric.WithReader(reader))
 //
-// They are those of leatprom, whose options it takes, and are listed in docs/metrics.md. It does nothing
-// between two readings.
+// The metrics and options are those of leatprom; see docs/metrics.md. The producer does no work
+// between collections.
 func NewMetricProducer(log *leat.Log, opts ...leatprom.Option) metric.Producer {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(leatprom.NewCollector(log, opts...))

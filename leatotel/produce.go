@@ -12,15 +12,15 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// Produce is p.Produce with a span that ends before callback is called. Without a callback it ends when
-// the record is taken, and does not tell what became of it.
+// Produce calls p.Produce within a send span, which ends before callback is called. If callback is
+// nil, the span ends when the producer accepts the record and does not record the outcome.
 //
-// A record with a trace context in its headers keeps that, as the conventions want, and the span has a
-// link to it. If it is another record's, whose headers you pass on, call Inject first.
+// If the record's headers already hold a trace context, it is kept, as the conventions require, and
+// the span links to it. When forwarding another record's headers, call Inject first.
 func (t *Tracer) Produce(ctx context.Context, p *leat.Producer, r leat.Record, callback func(leat.RecordMetadata, error)) {
 	span := t.send(ctx, &r)
 	if callback == nil {
-		p.Produce(ctx, r, nil) // so that Flush and Close tell of a failure
+		p.Produce(ctx, r, nil) // with a nil callback, Flush and Close report failures
 		span.End()
 		return
 	}
@@ -30,7 +30,7 @@ func (t *Tracer) Produce(ctx context.Context, p *leat.Producer, r leat.Record, c
 	})
 }
 
-// ProduceSync is p.ProduceSync with a span for each record, see Produce.
+// ProduceSync calls p.ProduceSync with a send span for each record. See Produce.
 func (t *Tracer) ProduceSync(ctx context.Context, p *leat.Producer, rs ...leat.Record) ([]leat.RecordMetadata, error) {
 	rs = slices.Clone(rs)
 	spans := make([]trace.Span, len(rs))
@@ -39,7 +39,7 @@ func (t *Tracer) ProduceSync(ctx context.Context, p *leat.Producer, rs ...leat.R
 	}
 	results, err := p.ProduceSync(ctx, rs...)
 	for i, span := range spans {
-		if results == nil || results[i].Offset < 0 { // without an error: AcksNone
+		if results == nil || results[i].Offset < 0 { // with AcksNone, the offset is negative and err is nil
 			sent(span, leat.RecordMetadata{Offset: -1}, err)
 		} else {
 			sent(span, results[i], nil)
@@ -48,7 +48,7 @@ func (t *Tracer) ProduceSync(ctx context.Context, p *leat.Producer, rs ...leat.R
 	return results, err
 }
 
-// send begins the span of a record that is produced, and puts its context into the headers.
+// send starts the send span for r and injects the span's context into r's headers.
 func (t *Tracer) send(ctx context.Context, r *leat.Record) trace.Span {
 	attributes := append(about(semconv.MessagingOperationTypeSend, r.Topic), semconv.MessagingMessageBodySize(len(r.Value)))
 	if r.Value == nil && r.Key != nil {
@@ -64,7 +64,7 @@ func (t *Tracer) send(ctx context.Context, r *leat.Record) trace.Span {
 	return span
 }
 
-// sent ends the span of a record.
+// endSend records the outcome of a send and ends its span.
 func sent(span trace.Span, m leat.RecordMetadata, err error) {
 	if err != nil {
 		fail(span, err)
@@ -74,7 +74,8 @@ func sent(span trace.Span, m leat.RecordMetadata, err error) {
 	span.End()
 }
 
-// about returns the attributes of an operation, whose name is its type's.
+// operationAttributes returns the attributes of an operation. The operation's name is the same as
+// its type.
 func about(operation attribute.KeyValue, topic string) []attribute.KeyValue {
 	attributes := []attribute.KeyValue{semconv.MessagingSystemNameKafka, operation, semconv.MessagingOperationName(operation.Value.AsString())}
 	if topic != "" {
@@ -83,7 +84,7 @@ func about(operation attribute.KeyValue, topic string) []attribute.KeyValue {
 	return attributes
 }
 
-// place returns where a record is.
+// positionAttributes returns the partition and offset attributes of a record.
 func place(partition int32, offset leat.Offset) []attribute.KeyValue {
 	return []attribute.KeyValue{semconv.MessagingDestinationPartitionID(strconv.Itoa(int(partition))), semconv.KafkaOffset(int(offset))}
 }

@@ -12,31 +12,34 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// scope is the name of the instrumentation.
+// scope is the instrumentation scope name.
 const scope = "github.com/leatlog/leat/leatotel"
 
-// Option sets something of a Tracer.
+// Option configures a Tracer.
 type Option func(*Tracer)
 
-// WithTracerProvider sets who makes the spans. Default is the program's, see otel.SetTracerProvider.
+// WithTracerProvider sets the provider that creates spans. The default is the global provider; see
+// otel.SetTracerProvider.
 func WithTracerProvider(p trace.TracerProvider) Option {
 	return func(t *Tracer) { t.provider = p }
 }
 
-// WithPropagator sets what is written to headers and read there. Default is what was given to
-// otel.SetTextMapPropagator before NewTracer, and if that is nothing W3C's Trace Context and Baggage.
+// WithPropagator sets the propagator that writes and reads record headers. The default is the
+// propagator passed to otel.SetTextMapPropagator before NewTracer or, if there is none, W3C Trace
+// Context and Baggage.
 func WithPropagator(p propagation.TextMapPropagator) Option {
 	return func(t *Tracer) { t.propagator = p }
 }
 
-// Tracer makes spans of what is done with records. It may be used concurrently.
+// Tracer creates spans for producing, receiving and processing records. It is safe for concurrent
+// use.
 type Tracer struct {
 	provider   trace.TracerProvider
 	propagator propagation.TextMapPropagator
 	tracer     trace.Tracer
 }
 
-// NewTracer returns a tracer. There is nothing to close.
+// NewTracer returns a Tracer. It does not need to be closed.
 func NewTracer(opts ...Option) *Tracer {
 	t := &Tracer{}
 	for _, o := range opts {
@@ -57,22 +60,25 @@ func NewTracer(opts ...Option) *Tracer {
 	return t
 }
 
-// Inject puts the trace context of ctx into the headers of a record, in the place of one that is there.
-// Produce and ProduceSync do it by themselves; this is for records that go another way, such as
-// leat.Tx.Produce. The slice that r.Headers was is not written to.
+// Inject writes the trace context of ctx to r's headers, replacing any existing trace context. It
+// does not modify the original r.Headers slice.
+//
+// Produce and ProduceSync inject automatically. Use Inject for records produced in other ways, such
+// as leat.Tx.Produce.
 func (t *Tracer) Inject(ctx context.Context, r *leat.Record) {
 	c := &carrier{headers: r.Headers}
 	t.propagator.Inject(ctx, c)
 	r.Headers = c.headers
 }
 
-// Extract returns ctx with the trace context and the baggage that are in the headers of a record, if
-// there are any. Process does it by itself.
+// Extract returns ctx with the trace context and baggage found in r's headers, if any. Process
+// extracts automatically.
 func (t *Tracer) Extract(ctx context.Context, r leat.Record) context.Context {
 	return t.propagator.Extract(ctx, &carrier{headers: r.Headers})
 }
 
-// created returns the context in which a record was made, or an invalid one.
+// creationContext returns the span context in r's headers, or an invalid span context if there is
+// none.
 func (t *Tracer) created(r *leat.Record) trace.SpanContext {
 	if len(r.Headers) == 0 {
 		return trace.SpanContext{}
@@ -80,7 +86,7 @@ func (t *Tracer) created(r *leat.Record) trace.SpanContext {
 	return trace.SpanContextFromContext(t.Extract(context.Background(), *r))
 }
 
-// fail notes an error that ended what the span is about.
+// fail records on span that its operation failed with err.
 func fail(span trace.Span, err error) {
 	span.SetStatus(codes.Error, err.Error())
 	span.SetAttributes(semconv.ErrorType(err))

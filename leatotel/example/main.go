@@ -1,10 +1,10 @@
-// Example follows an order from the request that made it to its invoice, in one trace, and reads a
-// metric of the Log.
+// Example traces an order from the request that created it to its invoice, and reads one of the
+// Log's metrics.
 //
 //	cd leatotel && go run ./example
 //
-// A program of yours gives the spans and the metrics to an exporter, such as OTLP's. This one prints
-// them, and exits with status 1 if they are not one trace.
+// A real program would send the spans and metrics to an exporter such as OTLP. This example prints
+// them, and exits with status 1 if the spans do not form a single trace.
 package main
 
 import (
@@ -49,12 +49,12 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	if len(out.traces) != 1 {
-		return fmt.Errorf("there are %d traces, want 1", len(out.traces))
+		return fmt.Errorf("got %d traces, want 1", len(out.traces))
 	}
 	return printFetched(ctx, reader)
 }
 
-// order is what a server does for a request.
+// order simulates a server handling a request.
 func order(ctx context.Context, log *leat.Log, tracer *leatotel.Tracer, spans *sdktrace.TracerProvider) error {
 	ctx, span := spans.Tracer("example").Start(ctx, "POST /orders")
 	defer span.End()
@@ -66,15 +66,15 @@ func order(ctx context.Context, log *leat.Log, tracer *leatotel.Tracer, spans *s
 	return errors.Join(err, p.Close())
 }
 
-// bill makes an invoice of the order.
+// bill creates an invoice for the order.
 func bill(ctx context.Context, log *leat.Log, tracer *leatotel.Tracer) error {
 	ctx, done := context.WithCancel(ctx)
 	defer done()
 	err := log.Process(ctx, "billing", []string{"orders"}, func(tx *leat.Tx, order leat.Record) error {
-		defer done() // it is the only one
+		defer done() // there is only one order
 		return tracer.Process(ctx, "billing", order, func(ctx context.Context) error {
 			invoice := leat.Record{Topic: "invoices", Key: order.Key, Value: order.Value}
-			tracer.Inject(ctx, &invoice) // who processes the invoice goes on with the trace
+			tracer.Inject(ctx, &invoice) // the invoice's consumer continues the trace
 			return tx.Produce(invoice)
 		})
 	})
@@ -100,7 +100,7 @@ func printFetched(ctx context.Context, reader metric.Reader) error {
 	return errors.New("leat_fetched_records_total is missing")
 }
 
-// printer is an exporter that prints spans, and keeps the ids of their traces.
+// printer is an exporter that prints spans and collects their trace IDs.
 type printer struct{ traces map[string]bool }
 
 func (p *printer) ExportSpans(_ context.Context, spans []sdktrace.ReadOnlySpan) error {
