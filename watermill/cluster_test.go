@@ -15,11 +15,11 @@ import (
 	leatwatermill "github.com/leatlog/leat/watermill"
 )
 
-// TestCluster has a router on each of three nodes: together they make one invoice of each order, while
-// the node goes away that one of them is on.
+// TestCluster runs a router on each of three nodes, and checks that each order gets exactly one
+// invoice while one of the nodes goes down.
 func TestCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck()) // of Watermill's router some are left
+		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck()) // Watermill's router leaks goroutines
 		for _, topic := range []string{"orders", "invoices"} {
 			_, err := c.Node(1).CreateTopic(t.Context(), topic, leat.TopicConfig{Partitions: 6})
 			require.NoError(t, err)
@@ -46,7 +46,7 @@ func TestCluster(t *testing.T) {
 				return []*message.Message{message.NewMessage(m.UUID, m.Payload)}, nil
 			}).AddMiddleware(p.Transactional)
 			routers[i] = r
-			go func() { ended <- r.Run(t.Context()) }() // it is waited for below
+			go func() { ended <- r.Run(t.Context()) }() // awaited below
 		}
 		invoices, err := c.Node(2).NewConsumer(leat.Assign("invoices"))
 		require.NoError(t, err)
@@ -80,7 +80,8 @@ func TestCluster(t *testing.T) {
 	})
 }
 
-// TestGroupOnNodes runs Watermill's tests with publishers and subscribers on all nodes of a cluster.
+// TestGroupOnNodes runs Watermill's test suite with publishers and subscribers on all nodes of a
+// cluster.
 func TestGroupOnNodes(t *testing.T) {
 	testenv.SoakOnly(t, "Watermill's suite has subtests, so the cluster uses the real clock")
 	c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())

@@ -7,15 +7,16 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// errAcked is the cause with which the context of a delivery ends when its message is acked.
+// errAcked is the cancellation cause of a delivery's context when its message is acked.
 var errAcked = errors.New("leatwatermill: message acked")
 
-// write calls fn with a context for storing m, or the output of its handler.
+// write calls fn with a context for storing m or the output of its handler.
 //
-// The context of a message bounds the handler, and middlewares end it before the output is stored: Timeout
-// leaves a cancelled context in the message, and the ack of InstantAck cancels it at any moment. A write
-// that failed for either reason would fail on every redelivery too, or lose the output. So a context that
-// has already ended gives way to the context of the delivery, and an ack cancels no write.
+// A message's context limits the handler, and middleware can cancel it before the output is stored:
+// Timeout leaves a canceled context in the message, and InstantAck's ack can cancel it at any
+// moment. A write that failed for either reason would fail on every redelivery too, or lose the
+// output. So a context that is already done is replaced by the delivery's context, and an ack never
+// cancels a write.
 func write(m *message.Message, fn func(ctx context.Context) error) error {
 	bound := m.Context()
 	ctx, cancel := context.WithCancel(context.WithoutCancel(bound))
@@ -31,7 +32,7 @@ func write(m *message.Message, fn func(ctx context.Context) error) error {
 		}
 		defer context.AfterFunc(bound, func() {
 			select {
-			case <-m.Acked(): // the subscribers of other Pub/Subs set no cause
+			case <-m.Acked(): // subscribers of other Pub/Subs do not set a cause
 			default:
 				if errors.Is(bound.Err(), context.Canceled) && !errors.Is(context.Cause(bound), errAcked) {
 					cancel()

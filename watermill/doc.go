@@ -1,5 +1,5 @@
-// Package leatwatermill lets programs that are written for Watermill use a leat Log: a
-// [Publisher] and a [Subscriber] for its routers, processors and whatever else takes them.
+// Package leatwatermill implements a Watermill Pub/Sub backed by a leat Log. Use its [Publisher]
+// and [Subscriber] with Watermill's routers, processors and other components.
 //
 //	pub, err := leatwatermill.NewPublisher(log, leatwatermill.PublisherConfig{})
 //	sub, err := leatwatermill.NewSubscriber(log, leatwatermill.SubscriberConfig{Group: "billing"})
@@ -7,22 +7,23 @@
 //
 // # Groups
 //
-// Subscriptions with the same Group share the partitions of their topic, so that each message has
-// one handler. The next message of a partition comes when the one before is acked, so a topic has
-// as many handlers at work as it has partitions with messages. A message that is nacked
-// comes again, and holds up its partition until it is acked: the middlewares Retry and PoisonQueue
-// of Watermill are for those that never can be.
+// Subscriptions with the same Group share the partitions of their topic, so each message goes to
+// one handler. A partition delivers its next message only after the previous one is acked, so a
+// topic's concurrency equals its number of partitions with messages. A nacked message is
+// redelivered and blocks its partition until it is acked. Use Watermill's Retry and PoisonQueue
+// middleware for messages that can never succeed.
 //
-// Partitions move when subscriptions come and go. One that has to be given up waits for the
-// handler at work, for [SubscriberConfig].GracePeriod at most, and its ack is committed before another
-// subscription reads on. So a message is handled twice only after a crash, or when its handler took
-// longer than that. [Publisher.Transactional] makes also those count once.
+// Partitions are rebalanced when subscriptions start and stop. Revoking a partition waits up to
+// [SubscriberConfig].GracePeriod for the running handler, and commits its ack before another
+// subscription takes over. A message is therefore handled twice only after a crash or if its
+// handler exceeds the grace period. With [Publisher.Transactional], the handler's output is stored
+// exactly once even then.
 //
-// Without a Group each subscription gets every message, from the oldest on.
+// Without a Group, each subscription receives every message, starting with the oldest.
 //
 // # Messages
 //
-// The UUID and the metadata are headers of a record, in the form that Watermill's own Pub/Sub for
-// Kafka has by default: through a listener of the Log, its programs and these understand each
-// other. [RecordOf] returns the record that a message was.
+// A message's UUID and metadata are stored as record headers, in the default format of Watermill's
+// Kafka Pub/Sub. Programs that use that Pub/Sub through the Log's Kafka listener interoperate with
+// this package. [RecordOf] returns a message's underlying record.
 package leatwatermill

@@ -8,8 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestDocs wants what docs/adapters.md shows as Go to be in the examples, line by line. Its blocks are
-// marked as golang, since the root's own test, which compiles those marked as go, has not these modules.
+// TestDocs checks that every Go snippet in docs/adapters.md appears line by line in the examples.
+// The snippets are tagged golang, because the root module's test compiles those tagged go and does
+// not have these modules.
 func TestDocs(t *testing.T) {
 	read := func(path string) string {
 		text, err := os.ReadFile(path)

@@ -16,8 +16,8 @@ import (
 	leatwatermill "github.com/leatlog/leat/watermill"
 )
 
-// TestOneHandler has subscriptions come and go while they handle messages: each message is handled
-// once, after those before it that have its key.
+// TestOneHandler starts and stops subscriptions while they handle messages, and checks that each
+// message is handled exactly once and in order per key.
 func TestOneHandler(t *testing.T) {
 	const keys, each, members = 40, 50, 4
 	log := openTopic(t, "orders", 8)
@@ -34,7 +34,7 @@ func TestOneHandler(t *testing.T) {
 	}
 
 	var mu sync.Mutex
-	next := make(map[string]int) // by key: how many were handled
+	next := make(map[string]int) // messages handled, by key
 	handled := 0
 	all, done := context.WithCancel(t.Context())
 	defer done()
@@ -66,7 +66,7 @@ func TestOneHandler(t *testing.T) {
 				stop := context.AfterFunc(all, leave)
 				for left := 1 + random.IntN(100); ; left-- {
 					if left == 0 {
-						leave() // with messages at work
+						leave() // with messages in flight
 					}
 					m, ok := <-messages
 					if !ok {
@@ -86,12 +86,12 @@ func TestOneHandler(t *testing.T) {
 	require.Equal(t, keys*each, handled)
 }
 
-// TestGracePeriod gives a partition up whose handler does not come to an end.
+// TestGracePeriod revokes a partition whose handler never finishes.
 func TestGracePeriod(t *testing.T) {
 	log := openTopic(t, "orders", 2)
 	pub := newPublisher(t, log, leatwatermill.PublisherConfig{
 		Key: func(_ string, m *message.Message) []byte { return m.Payload }})
-	for i := range 20 { // both partitions have some
+	for i := range 20 { // enough to reach both partitions
 		require.NoError(t, pub.Publish("orders", message.NewMessage(strconv.Itoa(i), []byte(strconv.Itoa(i)))))
 	}
 	cfg := leatwatermill.SubscriberConfig{Group: "billing", GracePeriod: 10 * time.Millisecond}
@@ -103,13 +103,13 @@ func TestGracePeriod(t *testing.T) {
 	}
 	other := <-subscribe(t, newSubscriber(t, log, cfg), "orders")
 	lost := atWork[other.UUID]
-	require.NotNil(t, lost, "it begins with what was not acked")
+	require.NotNil(t, lost, "the new owner starts with the unacked message")
 	<-lost.Context().Done()
 	delete(atWork, other.UUID)
 	for _, kept := range atWork {
 		require.NoError(t, kept.Context().Err())
 		require.True(t, kept.Ack())
 	}
-	require.True(t, lost.Ack(), "which has no effect")
+	require.True(t, lost.Ack(), "a late ack has no effect")
 	require.True(t, other.Ack())
 }

@@ -19,8 +19,8 @@ func openLog(t *testing.T) *leat.Log {
 	return log
 }
 
-// openTopic returns a Log with a topic of n partitions, and wants all goroutines to end with the test.
-// Watermill's own tests leave some behind.
+// openTopic returns a Log with a topic of n partitions, and checks for leaked goroutines when the
+// test ends. Watermill's own test suite leaks goroutines and cannot use it.
 func openTopic(t *testing.T, topic string, n int) *leat.Log {
 	t.Helper()
 	before := goleak.IgnoreCurrent()

@@ -36,7 +36,7 @@ func TestMiddlewarePairs(t *testing.T) {
 		"InstantAck":     middleware.InstantAck,
 		"Retry":          middleware.Retry{MaxRetries: 1}.Middleware,
 		"Transactional":  pub.Transactional,
-		"Others": func(h message.HandlerFunc) message.HandlerFunc { // those that neither ack nor change the context
+		"Others": func(h message.HandlerFunc) message.HandlerFunc { // middleware that neither acks nor changes the context
 			for _, wrap := range []message.HandlerMiddleware{
 				middleware.Recoverer, middleware.CorrelationID, middleware.Duplicator, middleware.RandomFail(-1), middleware.RandomPanic(-1),
 				middleware.NewIgnoreErrors(nil).Middleware, middleware.NewThrottle(1000, time.Second).Middleware,
@@ -85,7 +85,7 @@ func TestMiddlewarePairs(t *testing.T) {
 					select {
 					case m := <-results:
 						seen[m.UUID] = true
-						// Retry gives up on an ended context without running the handler.
+						// If the context is done, Retry gives up without running the handler.
 						if skipped := inner == "Retry" && (outer == "ExpiredTimeout" || outer == "InstantAck"); !skipped && (m.UUID == "good" || m.UUID == "last") {
 							require.Equal(t, "processed", m.Metadata.Get("result"), m.Metadata)
 						}

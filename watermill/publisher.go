@@ -10,16 +10,16 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// PublisherConfig is how a Publisher publishes. The zero value is a good one.
+// PublisherConfig configures a Publisher. The zero value is ready to use.
 type PublisherConfig struct {
-	// Key returns the key of a message's record: messages with the same one are in the same
-	// partition, in order. nil, and a nil key, mean any partition.
+	// Key returns the record key for a message. Messages with the same key go to the same
+	// partition, in order. If Key is nil or returns nil, the message may go to any partition.
 	Key func(topic string, m *message.Message) []byte
-	// Options are those of the leat.Producer.
+	// Options configure the underlying leat.Producer.
 	Options []leat.ProducerOption
 }
 
-// Publisher publishes messages to topics of a Log. It may be used concurrently.
+// Publisher publishes messages to the topics of a Log. It is safe for concurrent use.
 type Publisher struct {
 	log      *leat.Log
 	producer *leat.Producer
@@ -28,8 +28,8 @@ type Publisher struct {
 
 var _ message.Publisher = (*Publisher)(nil)
 
-// NewPublisher returns a publisher; Close ends it, at the latest that of the Log. The error is
-// that of Log.NewProducer.
+// NewPublisher returns a Publisher, which stays open until it or the Log is closed. It returns the
+// errors of Log.NewProducer.
 func NewPublisher(log *leat.Log, cfg PublisherConfig) (*Publisher, error) {
 	producer, err := log.NewProducer(cfg.Options...)
 	if err != nil {
@@ -38,14 +38,14 @@ func NewPublisher(log *leat.Log, cfg PublisherConfig) (*Publisher, error) {
 	return &Publisher{log: log, producer: producer, key: cfg.Key}, nil
 }
 
-// Publish stores messages and returns when they are durable, in the order in which they are given.
-// If the context of the first message ends during the call, other than by an ack, Publish returns the
-// context's error, and the messages may still be stored. A context that ended before the call is ignored,
-// because Watermill's Timeout middleware leaves one in every message; the producer's delivery timeout
-// still applies. After an error some of the messages may be stored.
+// Publish stores the messages in order and blocks until they are durable. The topic must exist,
+// unless the Log has AutoCreateTopics set. In a compacted topic, a nil payload is a tombstone.
 //
-// A topic must exist, unless the Log has AutoCreateTopics. A nil payload is a tombstone in a compacted
-// topic.
+// If the first message's context is canceled during the call, other than by an ack, Publish returns
+// the context's error, and the messages may still be stored. A context that was done before the
+// call is ignored, because Watermill's Timeout middleware leaves one in every message; the
+// producer's delivery timeout still applies. After any error, some of the messages may have been
+// stored.
 func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
 	if len(messages) == 0 {
 		return nil
@@ -75,29 +75,33 @@ func (p *Publisher) records(topic string, messages []*message.Message) ([]leat.R
 	return records, nil
 }
 
-// Close stores what is under way and ends the publisher. It may be called more than once.
+// Close flushes messages in flight and closes the Publisher. It may be called more than once.
 func (p *Publisher) Close() error { return p.producer.Close() }
 
-var errNoMember = errors.New("leatwatermill: Transactional needs messages of a Subscriber of this package that has a Group")
+var errNoMember = errors.New("leatwatermill: Transactional requires messages from a leatwatermill.Subscriber that has a Group")
 
-// Transactional is a middleware for handlers that subscribe with a Group and publish to the same Log:
+// Transactional is a middleware for exactly-once processing. The handler must subscribe with a
+// Group and publish to the same Log:
 //
 //	router.AddHandler("invoices", "orders", sub, "invoices", pub, invoice).AddMiddleware(pub.Transactional)
 //
-// What the handler returns is stored together with the ack of its message, or not at all. So each
-// message counts once, whatever crashes. It publishes by itself, without the decorators of the router's
-// publisher, and as Log.Update does: see there for the limits, and for an error that is
-// leat.ErrOutcomeUnknown. What the handler does besides is no part of it.
+// The messages that the handler returns are stored atomically with the ack of its input message, so
+// each input takes effect once, even across crashes. The handler's other side effects are not part
+// of the transaction.
 //
-// Middlewares that are added after it are inside of it. One that is outside, such as Retry, runs the
-// handler again when the messages could not be stored; once they are, its error changes nothing.
+// Transactional publishes directly, bypassing the router's publisher decorators. It uses
+// Log.Update; see that method for limits and for leat.ErrOutcomeUnknown.
+//
+// Middleware added after Transactional runs inside it. Outer middleware, such as Retry, runs the
+// handler again if the output could not be stored. Once the output is stored, an error from outer
+// middleware has no effect.
 func (p *Publisher) Transactional(next message.HandlerFunc) message.HandlerFunc {
 	return func(m *message.Message) ([]*message.Message, error) {
 		from := deliveryOf(m.Context())
 		if from == nil || from.member == nil {
 			return nil, errNoMember
 		}
-		if from.stored.Load() { // a middleware outside of this one tries again
+		if from.stored.Load() { // an outer middleware is retrying
 			return nil, nil
 		}
 		topic := message.PublishTopicFromCtx(m.Context())
@@ -125,7 +129,7 @@ func (p *Publisher) Transactional(next message.HandlerFunc) message.HandlerFunc 
 			})
 		})
 		if err != nil {
-			return nil, fmt.Errorf("leatwatermill: storing what came of %s/%d@%d: %w", from.record.Topic, from.record.Partition, from.record.Offset, err)
+			return nil, fmt.Errorf("leatwatermill: storing the output of %s/%d@%d: %w", from.record.Topic, from.record.Partition, from.record.Offset, err)
 		}
 		from.stored.Store(true)
 		return nil, nil

@@ -12,7 +12,8 @@ import (
 	leatwatermill "github.com/leatlog/leat/watermill"
 )
 
-// TestTransactional has a handler that fails at first, and a middleware that fails when all is stored.
+// TestTransactional covers a handler that fails at first, and a middleware that fails after the
+// output is stored.
 func TestTransactional(t *testing.T) {
 	log := openTopic(t, "orders", 1)
 	_, err := log.CreateTopic(t.Context(), "invoices", leat.TopicConfig{})
@@ -22,7 +23,7 @@ func TestTransactional(t *testing.T) {
 		require.NoError(t, pub.Publish("orders", message.NewMessage("", []byte(order))))
 	}
 
-	runs := make(map[string]int) // one partition: one handler at a time
+	runs := make(map[string]int) // one partition, so handlers never run concurrently
 	router, err := message.NewRouter(message.RouterConfig{}, nil)
 	require.NoError(t, err)
 	sub := newSubscriber(t, log, leatwatermill.SubscriberConfig{Group: "billing", NackDelay: time.Millisecond})
@@ -79,7 +80,7 @@ func TestTransactionalWithoutGroup(t *testing.T) {
 		return nil, nil
 	})
 	_, err := handler(message.NewMessage("", nil))
-	require.ErrorContains(t, err, "needs messages of a Subscriber")
+	require.ErrorContains(t, err, "requires messages from a leatwatermill.Subscriber")
 }
 
 func TestPublishRefuses(t *testing.T) {

@@ -13,10 +13,11 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// UUIDHeader is the header that has a message's UUID, as with Watermill's Pub/Sub for Kafka.
+// UUIDHeader is the record header that holds a message's UUID. Watermill's Kafka Pub/Sub uses the
+// same header.
 const UUIDHeader = "_watermill_message_uuid"
 
-// newRecord returns the record of a message. They share the payload.
+// newRecord converts a message to a record. The record shares the message's payload.
 func newRecord(topic string, m *message.Message, key []byte) (leat.Record, error) {
 	r := leat.Record{Topic: topic, Key: key, Value: m.Payload}
 	if m.UUID != "" {
@@ -24,14 +25,15 @@ func newRecord(topic string, m *message.Message, key []byte) (leat.Record, error
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.Metadata)) {
 		if name == UUIDHeader {
-			return leat.Record{}, fmt.Errorf("leatwatermill: message %q for topic %s: the metadata %s is where its UUID goes; use another name", m.UUID, topic, name)
+			return leat.Record{}, fmt.Errorf("leatwatermill: message %q for topic %s: metadata key %s is reserved for the UUID; use another name", m.UUID, topic, name)
 		}
 		r.Headers = append(r.Headers, leat.Header{Key: name, Value: []byte(m.Metadata[name])})
 	}
 	return r, nil
 }
 
-// newMessage returns the message of a record. Its payload is a copy: others may read the record.
+// newMessage converts a record to a message. It copies the payload, because other consumers may
+// read the same record.
 func newMessage(r *leat.Record) *message.Message {
 	m := message.NewMessage("", bytes.Clone(r.Value))
 	for _, h := range r.Headers {
@@ -44,12 +46,12 @@ func newMessage(r *leat.Record) *message.Message {
 	return m
 }
 
-// delivery is what the context of a message knows.
+// delivery is the per-delivery state stored in a message's context.
 type delivery struct {
-	ctx    context.Context // of the message as it was delivered, before any middleware
+	ctx    context.Context // the message's original context, before any middleware
 	record leat.Record
 	member *leat.ConsumerGroup // nil without a group
-	stored atomic.Bool         // by Transactional, with all that came of it
+	stored atomic.Bool         // Transactional has committed the ack and the handler's output
 }
 
 type deliveryKey struct{}
@@ -59,9 +61,9 @@ func deliveryOf(ctx context.Context) *delivery {
 	return d
 }
 
-// RecordOf returns the record that a message was: its partition, offset, key and time. It
-// returns false for a message that no [Subscriber] of this package has handed out, or whose context
-// was replaced. The bytes of the record must not be written to.
+// RecordOf returns the record underlying a message, including its partition, offset, key and
+// timestamp. It returns false if the message was not delivered by a [Subscriber] of this package,
+// or if its context was replaced. The caller must not modify the record's bytes.
 func RecordOf(m *message.Message) (leat.Record, bool) {
 	d := deliveryOf(m.Context())
 	if d == nil {

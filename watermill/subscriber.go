@@ -13,30 +13,33 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// The defaults of a SubscriberConfig.
+// Defaults for SubscriberConfig.
 const (
 	DefaultGracePeriod = 30 * time.Second
 	DefaultNackDelay   = 100 * time.Millisecond
 )
 
-// SubscriberConfig is how a Subscriber reads. The zero value gets every message.
+// SubscriberConfig configures a Subscriber. With the zero value, each subscription receives every
+// message.
 type SubscriberConfig struct {
-	// Group is the consumer group that shares the messages and remembers in the Log which are
-	// acked. Without one, each subscription gets all messages, also those of before.
+	// Group is the consumer group that shares the messages and commits acks to the Log. If it is
+	// empty, each subscription receives all messages, including those published before it started.
 	Group string
-	// GracePeriod is how long a handler may go on when its partition has to be given up or the
-	// subscription ends. Its ack counts until then. Later the context of the message ends, and
-	// somebody else gets it. Default DefaultGracePeriod; without a Group there is nothing to wait for.
+	// GracePeriod is how long a handler may keep running, and still ack, after its partition is
+	// revoked or the subscription ends. After that, the message's context is canceled and the
+	// message is redelivered to another subscription. The default is DefaultGracePeriod. It is
+	// ignored without a Group.
 	GracePeriod time.Duration
-	// NackDelay is how long a message that was nacked waits until it comes again. Default
-	// DefaultNackDelay; a negative one is none.
+	// NackDelay is the delay before a nacked message is redelivered. The default is
+	// DefaultNackDelay; a negative value means no delay.
 	NackDelay time.Duration
-	// Topic is how SubscribeInitialize makes a topic.
+	// Topic is the configuration of topics created by SubscribeInitialize.
 	Topic leat.TopicConfig
-	// Options are those of the member of the group, or without one of the consumer, which takes
-	// only a leat.ConsumerOption. OnRevoked and OnLost have no effect: the subscriber needs them.
+	// Options are passed to Log.JoinGroup. Without a Group they are passed to Log.NewConsumer, and
+	// each must be a leat.ConsumerOption. OnRevoked and OnLost have no effect, because the
+	// subscriber sets its own.
 	Options []leat.GroupOption
-	// Logger is told what goes wrong; nil means nobody.
+	// Logger receives errors. If it is nil, nothing is logged.
 	Logger watermill.LoggerAdapter
 }
 
@@ -65,24 +68,24 @@ func (c *SubscriberConfig) validate() error {
 	}
 	for _, o := range c.Options {
 		if _, ok := o.(leat.ConsumerOption); !ok && o != nil {
-			return errors.New("leatwatermill: Options: one of them is for members of a group; set Group too")
+			return errors.New("leatwatermill: Options: an option requires a consumer group; set Group")
 		}
 	}
 	return nil
 }
 
-// Subscriber hands out the messages of topics. It may be used concurrently.
+// Subscriber delivers messages from the topics of a Log. It is safe for concurrent use.
 type Subscriber struct {
 	log *leat.Log
 	cfg SubscriberConfig
 
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 
 	mu      sync.Mutex
 	closed  bool
-	errs    []error        // of subscriptions that Close has ended
-	running sync.WaitGroup // the subscriptions; Add needs mu and not closed
+	errs    []error        // errors of subscriptions ended by Close
+	running sync.WaitGroup // counts subscriptions; call Add only with mu held and closed false
 }
 
 var (
@@ -90,7 +93,8 @@ var (
 	_ message.SubscribeInitializer = (*Subscriber)(nil)
 )
 
-// NewSubscriber returns a subscriber. Close ends it; when the Log is closed its subscriptions end.
+// NewSubscriber returns a Subscriber. Call Close to stop it. Closing the Log also ends its
+// subscriptions.
 func NewSubscriber(log *leat.Log, cfg SubscriberConfig) (*Subscriber, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -100,8 +104,8 @@ func NewSubscriber(log *leat.Log, cfg SubscriberConfig) (*Subscriber, error) {
 	return s, nil
 }
 
-// SubscribeInitialize makes a topic, if there is none of that name. The errors are those of
-// Log.CreateTopic, and after Close leat.ErrClosed.
+// SubscribeInitialize creates the topic if it does not exist. It returns the errors of
+// Log.CreateTopic, or leat.ErrClosed after Close.
 func (s *Subscriber) SubscribeInitialize(topic string) error {
 	_, err := s.log.CreateTopic(s.ctx, topic, s.cfg.Topic)
 	switch {
@@ -113,13 +117,16 @@ func (s *Subscriber) SubscribeInitialize(topic string) error {
 	return err
 }
 
-// Subscribe returns the messages of a topic, until ctx ends, or the subscriber or the Log is closed:
-// then the channel is closed. Each partition's next message comes when the one before is acked.
-// The context of a message has the values of ctx and ends with it, and when the message is acked
-// or nacked, or its partition is lost.
+// Subscribe returns a channel of the topic's messages. The channel is closed when ctx is done or
+// the Subscriber or Log is closed. Each partition delivers its next message only after the previous
+// one is acked.
 //
-// With a Group the topic may come later. Without one it is leat.ErrUnknownTopic if it does not exist.
-// After Close the error is leat.ErrClosed; others are those of Log.JoinGroup and Log.NewConsumer.
+// A message's context derives from ctx. It is also canceled when the message is acked or nacked, or
+// its partition is lost.
+//
+// With a Group, the topic need not exist yet. Without a Group, Subscribe returns
+// leat.ErrUnknownTopic if the topic does not exist. After Close it returns leat.ErrClosed. Other
+// errors come from Log.JoinGroup and Log.NewConsumer.
 func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	s.mu.Lock()
 	if s.closed {
@@ -144,7 +151,8 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	return sub.out, nil
 }
 
-// ended keeps the error of a subscription for Close, or tells it now if nobody has called that.
+// reportError saves a subscription's error for Close to return, or logs it if Close has not been
+// called.
 func (s *Subscriber) ended(topic string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,12 +160,12 @@ func (s *Subscriber) ended(topic string, err error) {
 		s.errs = append(s.errs, err)
 		return
 	}
-	s.cfg.Logger.Error("A subscription did not end well", err, watermill.LogFields{"topic": topic, "group": s.cfg.Group})
+	s.cfg.Logger.Error("Subscription ended with an error", err, watermill.LogFields{"topic": topic, "group": s.cfg.Group})
 }
 
-// Close ends all subscriptions, commits what is acked, and returns when their channels are closed. The
-// contexts of messages end at once, and GracePeriod is how long it waits for acks. It may be called
-// more than once.
+// Close ends all subscriptions, commits acked messages, and blocks until the subscriptions'
+// channels are closed. It cancels message contexts immediately and waits up to GracePeriod for
+// acks. It may be called more than once.
 func (s *Subscriber) Close() error {
 	s.mu.Lock()
 	s.closed = true

@@ -11,7 +11,7 @@ import (
 	leatwatermill "github.com/leatlog/leat/watermill"
 )
 
-// TestRecord reads what others have produced, and what a publisher has.
+// TestRecord reads records written by a plain producer and by a Publisher.
 func TestRecord(t *testing.T) {
 	log := openTopic(t, "orders", 1)
 	producer, err := log.NewProducer()
@@ -49,14 +49,14 @@ func TestRecord(t *testing.T) {
 func TestSubscriberRefuses(t *testing.T) {
 	log := openTopic(t, "orders", 1)
 	_, err := leatwatermill.NewSubscriber(log, leatwatermill.SubscriberConfig{Options: []leat.GroupOption{leat.WithClientID("a")}})
-	require.ErrorContains(t, err, "set Group too")
+	require.ErrorContains(t, err, "requires a consumer group; set Group")
 	_, err = leatwatermill.NewSubscriber(log, leatwatermill.SubscriberConfig{GracePeriod: -1, Group: "billing"})
 	require.ErrorContains(t, err, "GracePeriod")
 
 	sub := newSubscriber(t, log, leatwatermill.SubscriberConfig{Options: []leat.GroupOption{leat.StartAt(leat.Latest), nil}})
 	_, err = sub.Subscribe(t.Context(), "none")
 	require.ErrorIs(t, err, leat.ErrUnknownTopic)
-	require.NoError(t, sub.SubscribeInitialize("orders"), "it is there")
+	require.NoError(t, sub.SubscribeInitialize("orders"), "the topic already exists")
 	require.NoError(t, sub.Close())
 	_, err = sub.Subscribe(t.Context(), "orders")
 	require.ErrorIs(t, err, leat.ErrClosed)
@@ -67,7 +67,7 @@ func TestSubscriberRefuses(t *testing.T) {
 	require.ErrorAs(t, err, new(*leat.ConfigError))
 }
 
-// TestLogCloses while a subscription waits and another's message is at work.
+// TestLogCloses closes the Log while one subscription is idle and another has a message in flight.
 func TestLogCloses(t *testing.T) {
 	log := openTopic(t, "orders", 1)
 	require.NoError(t, newPublisher(t, log, leatwatermill.PublisherConfig{}).Publish("orders", message.NewMessage("1", nil)))

@@ -20,33 +20,33 @@ type source interface {
 	Close() error
 }
 
-// subscription is one call of Subscribe. A goroutine polls, as a member of a group must all the
-// time, and each partition that has records has a lane, which hands them out one by one. Meanwhile the
-// partition is paused, so that a lane has what one Poll returned, and no more.
+// subscription is the state of one Subscribe call. One goroutine polls continuously, as a group
+// member must. Each partition with polled records has a lane, which delivers them one at a time.
+// The partition is paused meanwhile, so a lane holds at most the records of one Poll.
 type subscription struct {
 	cfg    *SubscriberConfig
 	fields watermill.LogFields
 	from   source
-	member *leat.ConsumerGroup // from, or nil without a group
+	member *leat.ConsumerGroup // same as from, or nil without a group
 	out    chan *message.Message
-	ctx    context.Context // of the messages: ends with that of Subscribe, and with Close
+	ctx    context.Context // parent of message contexts; canceled by Subscribe's context or by Close
 	cancel context.CancelFunc
 
-	mu    sync.Mutex // lock order: mu, then what from has
+	mu    sync.Mutex // lock order: mu before the locks inside from
 	lanes map[leat.TopicPartition]*lane
 }
 
-// lane is a partition whose records are handed out.
+// lane delivers the polled records of one partition.
 type lane struct {
 	tp leat.TopicPartition
-	// ending ends when no more messages may be handed out, with the subscription at the latest, and
-	// lost when not even the ack of the last one counts.
+	// ending is canceled when the lane must stop delivering messages, at the latest when the
+	// subscription ends. lost is canceled when the ack of the message in flight no longer counts.
 	ending, lost context.Context
 	end, lose    context.CancelFunc
 	done         chan struct{} // closed by the lane's goroutine
 }
 
-// open joins the group, or makes a consumer.
+// open creates a subscription by joining the group or, without a group, creating a consumer.
 func (s *Subscriber) open(ctx context.Context, topic string) (*subscription, error) {
 	sub := &subscription{
 		cfg: &s.cfg, fields: watermill.LogFields{"topic": topic, "group": s.cfg.Group},
@@ -71,7 +71,7 @@ func (s *subscription) connect(log *leat.Log, topic string) (err error) {
 		opts := []leat.ConsumerOption{leat.Assign(topic)}
 		for _, o := range s.cfg.Options {
 			if o != nil {
-				opts = append(opts, o.(leat.ConsumerOption)) // validate has seen to it
+				opts = append(opts, o.(leat.ConsumerOption)) // checked by validate
 			}
 		}
 		s.from, err = log.NewConsumer(opts...)
@@ -85,16 +85,16 @@ func (s *subscription) connect(log *leat.Log, topic string) (err error) {
 	return err
 }
 
-// run polls until the subscription ends, and leaves nothing behind.
+// run polls until the subscription ends, then stops the lanes and closes the source.
 func (s *subscription) run() error {
 	defer s.cancel()
 	for {
 		records, err := s.from.Poll(s.ctx, 0)
 		if s.ctx.Err() != nil || errors.Is(err, leat.ErrClosed) {
-			break // records that were not handed out come again
+			break // undelivered records will be consumed again
 		}
-		if err != nil { // an error that stays is not returned at once again
-			s.cfg.Logger.Error("Reading failed, and goes on", err, s.fields)
+		if err != nil { // Poll backs off on a persistent error, so this does not spin
+			s.cfg.Logger.Error("Polling failed; retrying", err, s.fields)
 			continue
 		}
 		s.spread(records)
@@ -109,7 +109,7 @@ func (s *subscription) run() error {
 	return s.from.Close()
 }
 
-// spread gives each partition's records to a lane.
+// dispatch starts a lane for each partition in records.
 func (s *subscription) spread(records []leat.Record) {
 	var order []leat.TopicPartition
 	byPartition := make(map[leat.TopicPartition][]leat.Record)
@@ -121,7 +121,7 @@ func (s *subscription) spread(records []leat.Record) {
 		byPartition[tp] = append(byPartition[tp], r)
 	}
 	for _, tp := range order {
-		s.retire(s.cfg.GracePeriod, tp) // one is there only if the topic was deleted and made anew
+		s.retire(s.cfg.GracePeriod, tp) // a lane exists only if the topic was deleted and recreated
 		s.begin(tp, byPartition[tp])
 	}
 }
@@ -133,7 +133,7 @@ func (s *subscription) begin(tp leat.TopicPartition, records []leat.Record) {
 		if !errors.Is(err, leat.ErrNotAssigned) && !errors.Is(err, leat.ErrClosed) {
 			s.cfg.Logger.Error("Pausing a partition failed", err, s.fields)
 		}
-		return // it was lost just now, and who has it gets the records
+		return // the partition was just lost; its new owner gets the records
 	}
 	l := &lane{tp: tp, done: make(chan struct{})}
 	l.lost, l.lose = context.WithCancel(context.Background())
@@ -142,7 +142,7 @@ func (s *subscription) begin(tp leat.TopicPartition, records []leat.Record) {
 	go s.hand(l, records)
 }
 
-// hand is the goroutine of a lane.
+// runLane is the main function of a lane's goroutine.
 func (s *subscription) hand(l *lane, records []leat.Record) {
 	defer close(l.done)
 	defer l.lose()
@@ -153,7 +153,7 @@ func (s *subscription) hand(l *lane, records []leat.Record) {
 			break
 		}
 	}
-	// With mu, or the partition might have been given up and come back between the two.
+	// Hold mu, or the partition could be revoked and reassigned between delete and Resume.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.lanes, l.tp)
@@ -165,7 +165,7 @@ func (s *subscription) hand(l *lane, records []leat.Record) {
 	}
 }
 
-// settle hands out a record until it is acked. It returns false if the lane ends before.
+// deliverUntilAcked redelivers a record until it is acked. It returns false if the lane ends first.
 func (s *subscription) settle(l *lane, r *leat.Record) bool {
 	for {
 		acked, again := s.offer(l, r)
@@ -186,8 +186,8 @@ func (s *subscription) settle(l *lane, r *leat.Record) bool {
 	}
 }
 
-// offer hands out a record once. again says that it was nacked. What Transactional has stored is acked,
-// whatever comes behind it.
+// deliver delivers a record once; again reports a nack. A record whose output Transactional has
+// stored counts as acked even if it is nacked afterward.
 func (s *subscription) offer(l *lane, r *leat.Record) (acked, again bool) {
 	d := &delivery{record: *r, member: s.member}
 	ctx, cancel := context.WithCancelCause(context.WithValue(s.ctx, deliveryKey{}, d))
@@ -195,7 +195,7 @@ func (s *subscription) offer(l *lane, r *leat.Record) (acked, again bool) {
 	d.ctx = ctx
 	m := newMessage(r)
 	m.SetContext(ctx)
-	if l.ending.Err() != nil { // select takes either
+	if l.ending.Err() != nil { // check first, because select chooses randomly among ready cases
 		return false, false
 	}
 	select {
@@ -217,7 +217,8 @@ func (s *subscription) offer(l *lane, r *leat.Record) (acked, again bool) {
 	}
 }
 
-// retire ends the lanes of partitions. Messages that are being handled may be acked for so long.
+// stopLanes stops the lanes of the given partitions, and waits up to grace for messages in flight
+// to be acked.
 func (s *subscription) retire(grace time.Duration, tps ...leat.TopicPartition) {
 	var lanes []*lane
 	s.mu.Lock()

@@ -15,11 +15,11 @@ import (
 	leatwatermill "github.com/leatlog/leat/watermill"
 )
 
-// byPayload makes messages with the same payload keep their order.
+// byPayload uses the payload as the key, so that equal payloads stay in order.
 func byPayload(_ string, m *message.Message) []byte { return m.Payload }
 
-// universal runs Watermill's tests of every Pub/Sub. Each publisher and subscriber gets the next of the
-// logs, which are one, or the nodes of a cluster.
+// universal runs Watermill's standard Pub/Sub test suite. Publishers and subscribers are assigned
+// round-robin to logs, which is either one Log or the nodes of a cluster.
 func universal(t *testing.T, features tests.Features, pub leatwatermill.PublisherConfig, sub leatwatermill.SubscriberConfig, logs ...*leat.Log) {
 	features.ForceShort = features.ForceShort || !testenv.Soak()
 	features.Persistent = true
@@ -31,7 +31,7 @@ func universal(t *testing.T, features tests.Features, pub leatwatermill.Publishe
 		sub := sub
 		sub.Group = group
 		if strings.Contains(t.Name(), "/TestMessageCtx/") {
-			sub.GracePeriod = 10 * time.Millisecond // it closes with a message that nobody acks
+			sub.GracePeriod = 10 * time.Millisecond // the suite closes subscribers with unacked messages
 		}
 		p, err := leatwatermill.NewPublisher(next(), pub)
 		require.NoError(t, err)
@@ -42,13 +42,14 @@ func universal(t *testing.T, features tests.Features, pub leatwatermill.Publishe
 	tests.TestPubSub(t, features, func(t *testing.T) (message.Publisher, message.Subscriber) { return make(t, sub.Group) }, make)
 }
 
-// TestGroup wants one handler for each message, in the order of their keys.
+// TestGroup checks that each message goes to one handler, in order per key.
 func TestGroup(t *testing.T) {
 	universal(t, tests.Features{ConsumerGroups: true, ExactlyOnceDelivery: true, GuaranteedOrder: true},
 		leatwatermill.PublisherConfig{Key: byPayload}, leatwatermill.SubscriberConfig{Group: "test"}, openLog(t))
 }
 
-// TestGroupWithoutKeys has messages in all partitions. ExactlyOnceDelivery would leave out two tests.
+// TestGroupWithoutKeys spreads messages over all partitions. Setting ExactlyOnceDelivery would skip
+// two tests.
 func TestGroupWithoutKeys(t *testing.T) {
 	universal(t, tests.Features{ConsumerGroups: true}, leatwatermill.PublisherConfig{}, leatwatermill.SubscriberConfig{Group: "test"}, openLog(t))
 }

@@ -1,9 +1,9 @@
-// Example is a Watermill router on a leat Log: orders become invoices, each one once, though handlers
-// fail on the way.
+// Example runs a Watermill router on a leat Log. It turns each order into exactly one invoice, even
+// though handlers sometimes fail.
 //
 //	cd watermill && go run ./example
 //
-// In the end there must be one invoice for each order, else the program exits with status 1.
+// The program exits with status 1 unless every order has exactly one invoice.
 package main
 
 import (
@@ -77,14 +77,14 @@ func bill(ctx context.Context, log *leat.Log, pub *leatwatermill.Publisher) erro
 	router.AddHandler("bill", "orders", billing, "invoices", pub,
 		func(order *message.Message) ([]*message.Message, error) {
 			if attempts.Add(1)%50 == 0 {
-				return nil, errors.New("the printer is out of paper") // the order comes again
+				return nil, errors.New("the printer is out of paper") // the order is redelivered
 			}
 			return []*message.Message{message.NewMessage(watermill.NewUUID(), order.Payload)}, nil
 		},
-	).AddMiddleware(pub.Transactional) // the invoice and the ack of the order are stored together
+	).AddMiddleware(pub.Transactional) // store the invoice and the order's ack atomically
 	router.AddConsumerHandler("mail", "invoices", mailing, func(*message.Message) error {
 		if mails.Add(1) == orders {
-			go router.Close() // Run tells how that went
+			go router.Close() // Run returns the result
 		}
 		return nil
 	})
@@ -95,7 +95,7 @@ func bill(ctx context.Context, log *leat.Log, pub *leatwatermill.Publisher) erro
 	return nil
 }
 
-// check reads the invoices.
+// check verifies that every order has exactly one invoice.
 func check(ctx context.Context, log *leat.Log) error {
 	c, err := log.NewConsumer(leat.Assign("invoices"))
 	if err != nil {
