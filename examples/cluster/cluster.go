@@ -9,12 +9,12 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// limit is when all of it has failed.
+// limit is the timeout for the whole run.
 const limit = 110 * time.Second
 
-// run is the whole story.
+// run executes the scenario described in the package comment.
 func run(ctx context.Context, lasting time.Duration, verbose bool) (err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("it was not done in %v", limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %v", limit))
 	defer cancel()
 	c, err := newCluster(verbose)
 	if err != nil {
@@ -26,7 +26,7 @@ func run(ctx context.Context, lasting time.Duration, verbose bool) (err error) {
 	if err != nil {
 		return err
 	}
-	c.tell("starting nodes 1, 2 and 3; the first has the %d records of before", early.Acked)
+	c.tell("starting nodes 1, 2 and 3; node 1 keeps its %d existing records", early.Acked)
 	if err := c.startFirst(ctx); err != nil {
 		return err
 	}
@@ -40,12 +40,12 @@ func run(ctx context.Context, lasting time.Duration, verbose bool) (err error) {
 	}
 	c.tell("partitions 0 to %d of %s are led by nodes %v", len(leaders)-1, topicName, leaders)
 	victim := leaders[0]
-	worker := c.nodes[3] // neither the one to be killed nor the one to be removed
+	worker := c.nodes[3] // a node that is neither killed nor removed
 	if victim == 3 {
 		worker = c.nodes[2]
 	}
 
-	// The worker publishes and consumes all the time.
+	// The worker produces and consumes throughout the run.
 	var published Published
 	var follower, late Consumed
 	work, ctx := errgroup.WithContext(ctx)
@@ -59,7 +59,7 @@ func run(ctx context.Context, lasting time.Duration, verbose bool) (err error) {
 		if err := c.replace(ctx, 1, 4); err != nil {
 			return err
 		}
-		c.tell("node 4 consumes from the start")
+		c.tell("consuming from the start on node 4")
 		return c.nodes[4].call(ctx, "Consume", None{}, &late)
 	})
 	if err := work.Wait(); err != nil {
@@ -76,14 +76,14 @@ func run(ctx context.Context, lasting time.Duration, verbose bool) (err error) {
 		published.Produced, published.Acked, late.Records, lost, duplicated, misordered, failovers, published.UnavailableMax.Round(time.Millisecond))
 	if published.Produced == 0 || published.Acked != published.Produced || late.Records != published.Produced ||
 		lost != 0 || duplicated != 0 || misordered != 0 || failovers == 0 {
-		return errors.New("not all lines were acknowledged and arrived once and in order")
+		return errors.New("not all lines were acknowledged and consumed exactly once and in order")
 	}
 	return nil
 }
 
-// beginAlone has one process publish the first lines, without a cluster.
+// runStandalone produces the first lines from a single standalone process.
 func (c *cluster) beginAlone(ctx context.Context) (early Published, err error) {
-	c.tell("starting one process, without a cluster")
+	c.tell("starting a standalone process")
 	cfg := c.config(1, false)
 	cfg.Alone = true
 	p, err := start(ctx, cfg)
@@ -101,8 +101,8 @@ func (c *cluster) beginAlone(ctx context.Context) (early Published, err error) {
 	return early, p.stop()
 }
 
-// killAndRestart kills a node half way, waits until others lead what it led, which are
-// the failovers that it returns, and starts it again.
+// killAndRestart kills a node halfway through the run, waits for its partitions to fail over, and
+// restarts it. It returns the number of failovers.
 func (c *cluster) killAndRestart(ctx context.Context, worker *process, victim uint64) (failovers int, err error) {
 	if err := worker.call(ctx, "AwaitAcked", 0.5, nil); err != nil {
 		return 0, err
@@ -116,13 +116,13 @@ func (c *cluster) killAndRestart(ctx context.Context, worker *process, victim ui
 			failovers++
 		}
 	}
-	c.tell("killing node %d, which leads %d partitions, half way", victim, failovers)
+	c.tell("halfway: killing node %d, which leads %d partitions", victim, failovers)
 	c.nodes[victim].kill()
 	delete(c.nodes, victim)
 	if err := worker.call(ctx, "Leaders", victim, &after); err != nil {
 		return 0, err
 	}
-	c.tell("they are led by nodes %v now; starting node %d again", after, victim)
+	c.tell("partition leaders are now %v; restarting node %d", after, victim)
 	again, err := c.start(ctx, victim, false)
 	if err != nil {
 		return failovers, err
@@ -131,9 +131,9 @@ func (c *cluster) killAndRestart(ctx context.Context, worker *process, victim ui
 	return failovers, nil
 }
 
-// replace puts one node in another's place.
+// replace adds a new node, then drains and removes the old one.
 func (c *cluster) replace(ctx context.Context, old, by uint64) error {
-	c.tell("starting node %d, which joins", by)
+	c.tell("adding node %d", by)
 	joined, err := c.start(ctx, by, true)
 	if err != nil {
 		return err

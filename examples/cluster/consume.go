@@ -7,16 +7,15 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// Consumed is what a consumer found.
+// Consumed summarizes the records that a consumer received.
 type Consumed struct {
 	Records, Lost, Duplicated, Misordered int
 }
 
-// idleMax is for how long a consumer waits for a record that should come.
+// idleMax is how long a consumer waits for an expected record.
 const idleMax = 30 * time.Second
 
-// consume reads the topic from its start until all lines have come, and all else that
-// is there.
+// consume reads the topic from the start until every line has arrived and the lag is zero.
 func (s *service) consume(ctx context.Context) (Consumed, error) {
 	c, err := s.log.NewConsumer(leat.Assign(topicName), leat.StartAt(leat.Earliest))
 	if err != nil {
@@ -31,7 +30,7 @@ func (s *service) consume(ctx context.Context) (Consumed, error) {
 	l := newLedger(s.files)
 	for r, err := range c.Records(waiting) {
 		if waiting.Err() != nil && ctx.Err() == nil {
-			break // what has not come is lost
+			break // missing lines count as lost
 		}
 		if err != nil {
 			return Consumed{}, err
@@ -45,7 +44,7 @@ func (s *service) consume(ctx context.Context) (Consumed, error) {
 	return l.result(), c.Close()
 }
 
-// lag returns how many records the consumer has not come to yet.
+// lag returns the consumer's total lag in records.
 func lag(c *leat.Consumer) (n int64) {
 	for _, behind := range c.Lag() {
 		n += behind

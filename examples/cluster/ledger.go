@@ -2,18 +2,18 @@ package main
 
 import "github.com/leatlog/leat"
 
-// ledger compares the records that are consumed with the files they came from.
+// verifier compares consumed records with their source files.
 type ledger struct {
 	files map[string]*account
 	total int
 	found Consumed
 }
 
-// account is what has come of a file.
+// fileProgress tracks which lines of a file have been consumed.
 type account struct {
 	lines [][]byte
-	seen  []bool // by line
-	next  int    // the line that is expected
+	seen  []bool // indexed by line
+	next  int    // next expected line
 }
 
 func newLedger(files []sourceFile) *ledger {
@@ -25,13 +25,13 @@ func newLedger(files []sourceFile) *ledger {
 	return l
 }
 
-// enter takes a record into account.
+// add checks and counts a consumed record.
 func (l *ledger) enter(r *leat.Record) {
 	a := l.files[string(r.Key)]
 	n := lineNumber(r)
 	switch {
 	case a == nil || n < 0 || n >= len(a.lines) || string(r.Value) != string(a.lines[n]):
-		l.found.Misordered++ // it is of no file of ours
+		l.found.Misordered++ // matches no source line
 	case a.seen[n]:
 		l.found.Duplicated++
 	default:
@@ -44,10 +44,10 @@ func (l *ledger) enter(r *leat.Record) {
 	}
 }
 
-// complete reports whether every line has come.
+// complete reports whether every line has arrived.
 func (l *ledger) complete() bool { return l.found.Records == l.total }
 
-// result returns what was found. Lines that have not come count as lost.
+// result returns the counts. Lines that have not arrived count as lost.
 func (l *ledger) result() Consumed {
 	c := l.found
 	c.Lost = l.total - c.Records

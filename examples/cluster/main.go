@@ -1,32 +1,31 @@
-// Cluster runs a small service as a cluster of processes, and breaks it while it
-// works.
+// Cluster runs a small service as a multi-process cluster and injects failures while the service is
+// under load.
 //
 //	go run ./examples/cluster
 //	go run ./examples/cluster -for 1m -v
 //
-// The program starts itself once more, as the service of service.go, which has a
-// directory to itself and publishes a tenth of the lines: those of the .go files below
-// $(go env GOROOT)/src/net, keyed by the file's path, to a topic of six partitions. Then
-// it becomes the first of three such processes, each with a directory and two loopback
-// addresses of its own, which are the nodes of one cluster; what it has gets its replicas
-// there. One of them publishes the other lines, and consumes all at the same time. Half
-// way, the process that leads the topic's first partition is killed, as kill -9 does it,
-// and started again; a fourth process joins; another one is drained, removed and stopped.
-// At the end the fourth, which was not there for most of it, consumes everything from the
-// start.
+// The workload is the lines of the .go files under $(go env GOROOT)/src/net, produced to a topic
+// with six partitions and keyed by file path. The program runs the service in service.go as
+// subprocesses of itself:
 //
-// The steps are told on stderr. The last line says what was found:
+//   - A standalone process produces the first tenth of the data.
+//   - That process restarts as the first node of a three-node cluster, which replicates its data.
+//     Each node has its own directory and two loopback addresses.
+//   - One node produces the remaining lines while consuming the whole topic.
+//   - Halfway through, the leader of the first partition is killed as with kill -9, then restarted.
+//   - A fourth node joins, and another node is drained, removed and stopped.
+//   - The fourth node, which missed most of the run, consumes everything from the start.
 //
-//   - produced and acked are the lines handed to the producer, and acknowledged by the
-//     cluster; consumed are different records that the fourth node consumed.
-//   - lost, duplicated and misordered count over both consumers: lines that did not
-//     come, records that came twice, and lines that are not the next of their file.
-//   - failovers counts the partitions that lost their leader to the kill and got
-//     another.
-//   - unavailable_max is the longest time in which a partition had records to
-//     acknowledge and acknowledged none.
+// Each step is logged to stderr. The last line of output summarizes the result:
 //
-// The exit status is 0 only if all of it is right.
+//   - produced and acked count the lines passed to the producer and acknowledged by the cluster;
+//     consumed counts the distinct records read by the fourth node.
+//   - lost, duplicated and misordered are summed over both consumers: lines that never arrived,
+//     records that arrived twice, and lines that were out of file order.
+//   - failovers counts the partitions that elected a new leader after the kill.
+//   - unavailable_max is the longest time a partition had pending records and acknowledged none.
+//
+// The exit status is 0 only if all checks pass.
 package main
 
 import (
@@ -45,9 +44,9 @@ const (
 )
 
 func main() {
-	node := flag.Bool("node", false, "serve the calls on standard input; the program starts itself with this")
-	lasting := flag.Duration("for", 16*time.Second, "how long publishing takes if nothing is in its way")
-	verbose := flag.Bool("v", false, "show what the nodes log")
+	node := flag.Bool("node", false, "run as a node that serves RPCs on standard input (internal use)")
+	lasting := flag.Duration("for", 16*time.Second, "how long to produce for, not counting delays caused by failures")
+	verbose := flag.Bool("v", false, "show the nodes' logs")
 	flag.Parse()
 	var err error
 	if *node {

@@ -9,35 +9,35 @@ import (
 	"time"
 )
 
-// Node is what can be asked of a process: the service's calls, as JSON-RPC on its
-// standard input and output.
+// Node exposes the service as JSON-RPC methods on the process's standard input and output.
 type Node struct {
 	*service
 }
 
-// None stands for no arguments, and no result.
+// None is an empty RPC argument or result.
 type None struct{}
 
-// Open makes the process a node. It is the first call.
+// Open opens the process's Log. It must be the first call.
 func (n *Node) Open(cfg NodeConfig, _ *None) (err error) {
 	n.service, err = open(context.Background(), &cfg)
 	return err
 }
 
-// CreateTopic makes the topic.
+// CreateTopic creates the topic.
 func (n *Node) CreateTopic(None, *None) error { return n.createTopic(context.Background()) }
 
-// Leaders waits until each partition has a leader other than a node, and returns them.
+// Leaders waits until every partition has a leader other than the given node, and returns the
+// leaders.
 func (n *Node) Leaders(not uint64, leaders *[]uint64) (err error) {
 	*leaders, err = n.leaders(context.Background(), not)
 	return err
 }
 
-// AwaitReplicas waits until each partition has all of its replicas.
+// AwaitReplicas waits until every partition is fully replicated.
 func (n *Node) AwaitReplicas(None, *None) error { return n.awaitReplicas(context.Background()) }
 
-// Publishing says which lines to produce, and for how long: the early ones, of a tenth of the
-// files, or the others.
+// Publishing selects which lines to produce and over what duration. Early selects the first tenth
+// of the files; otherwise the remaining files are used.
 type Publishing struct {
 	Early   bool
 	Lasting time.Duration
@@ -54,7 +54,7 @@ func (n *Node) Publish(what Publishing, p *Published) (err error) {
 	return err
 }
 
-// AwaitAcked waits until a share of the lines is acknowledged.
+// AwaitAcked waits until the given fraction of the lines is acknowledged.
 func (n *Node) AwaitAcked(share float64, _ *None) error {
 	total := newLedger(n.files).total
 	return n.acks.await(int(share * float64(total)))
@@ -66,22 +66,22 @@ func (n *Node) Consume(_ None, c *Consumed) (err error) {
 	return err
 }
 
-// Drain moves all that a node has to others.
+// Drain moves all of a node's replicas to other nodes.
 func (n *Node) Drain(node uint64, _ *None) error {
 	return n.log.DrainNode(context.Background(), node)
 }
 
-// Remove takes a drained node out of the cluster.
+// Remove removes a drained node from the cluster.
 func (n *Node) Remove(node uint64, _ *None) error {
 	return n.log.RemoveNode(context.Background(), node)
 }
 
-// Close closes the log.
+// Close closes the Log.
 func (n *Node) Close(None, *None) error { return n.log.Close() }
 
-// serve answers calls until there are no more.
+// serve handles RPCs until standard input is closed.
 func serve() error {
-	signal.Ignore(os.Interrupt) // a terminal sends it to all; the parent decides
+	signal.Ignore(os.Interrupt) // Ctrl-C reaches the whole process group; let the parent handle it
 	server := rpc.NewServer()
 	if err := server.Register(&Node{}); err != nil {
 		return err
@@ -90,11 +90,11 @@ func serve() error {
 	return nil
 }
 
-// stdio is the connection of a process to the one that started it.
+// stdio is a subprocess's connection to its parent.
 type stdio struct{}
 
-// Read ends the process when the input ends: the parent has closed it, or is gone,
-// whatever is under way here.
+// Read exits the process at the end of input, even if calls are in progress: the parent has closed
+// the pipe or died.
 func (stdio) Read(b []byte) (int, error) {
 	n, err := os.Stdin.Read(b)
 	if err != nil {

@@ -14,16 +14,16 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// nodesMax is how many nodes there are in all.
+// nodesMax is the total number of nodes used in a run.
 const nodesMax = 4
 
-// cluster is the processes of the service. It is used by one goroutine at a time.
+// cluster manages the service's processes. It is not safe for concurrent use.
 type cluster struct {
-	dir     string // with a directory for each node
+	dir     string // contains one directory per node
 	verbose bool
-	addrs   []string // two for each node
+	addrs   []string // two per node
 	began   time.Time
-	nodes   map[uint64]*process // that run
+	nodes   map[uint64]*process // running nodes
 }
 
 func newCluster(verbose bool) (*cluster, error) {
@@ -38,8 +38,8 @@ func newCluster(verbose bool) (*cluster, error) {
 	return &cluster{dir: dir, verbose: verbose, addrs: addrs, began: time.Now(), nodes: make(map[uint64]*process)}, nil
 }
 
-// freeAddrs returns loopback addresses that nobody listens on. Their ports are below those that
-// outgoing connections get, one of which could else have that of a node that is down.
+// freeAddrs returns n unused loopback addresses. The ports are below the ephemeral range, so an
+// outgoing connection cannot take the port of a node that is down.
 func freeAddrs(n int) ([]string, error) {
 	const portMin, portMax, tries = 10_000, 32_000, 1000
 	var addrs []string
@@ -51,15 +51,15 @@ func freeAddrs(n int) ([]string, error) {
 		port := portMin + rand.IntN(portMax-portMin)
 		var ln net.Listener
 		if ln, err = net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port)); err != nil {
-			continue // somebody has it
+			continue // port in use
 		}
-		defer ln.Close() // when there are n, so that they differ
+		defer ln.Close() // hold the port until return, so that the addresses are distinct
 		addrs = append(addrs, ln.Addr().String())
 	}
-	return nil, fmt.Errorf("no %d free ports from %d to %d: %w", n, portMin, portMax-1, err)
+	return nil, fmt.Errorf("cannot find %d free ports between %d and %d: %w", n, portMin, portMax-1, err)
 }
 
-// start starts a node, or starts it again in its directory.
+// start starts a node, or restarts it from its existing directory.
 func (c *cluster) start(ctx context.Context, node uint64, join bool) (*process, error) {
 	return start(ctx, c.config(node, join))
 }
@@ -80,10 +80,11 @@ func (c *cluster) config(node uint64, join bool) NodeConfig {
 	return cfg
 }
 
-// startFirst starts the nodes that form the cluster, which wait for each other.
+// startFirst bootstraps the cluster. The initial nodes wait for each other, so it starts them
+// concurrently.
 func (c *cluster) startFirst(ctx context.Context) error {
 	var processes [3]*process
-	starts, ctx := errgroup.WithContext(ctx) // one that fails ends the wait of the others
+	starts, ctx := errgroup.WithContext(ctx) // a failed start cancels the others
 	for i := range processes {
 		starts.Go(func() (err error) {
 			processes[i], err = c.start(ctx, uint64(i+1), false)
@@ -109,7 +110,7 @@ func (c *cluster) close() error {
 	return os.RemoveAll(c.dir)
 }
 
-// tell says on stderr what happens.
+// logf prints a progress message to stderr.
 func (c *cluster) tell(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "%6.2fs %s\n", time.Since(c.began).Seconds(), fmt.Sprintf(format, args...))
 }

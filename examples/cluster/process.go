@@ -12,14 +12,14 @@ import (
 	"time"
 )
 
-// process is a node's process, as its parent has it.
+// process is the parent's handle to a node's subprocess.
 type process struct {
 	cfg    NodeConfig
 	cmd    *exec.Cmd
 	client *rpc.Client
 }
 
-// start starts a process and makes it a node.
+// start starts a subprocess and opens its Log.
 func start(ctx context.Context, cfg NodeConfig) (*process, error) {
 	program, err := os.Executable()
 	if err != nil {
@@ -55,7 +55,7 @@ type pipe struct {
 func (p pipe) Write(b []byte) (int, error) { return p.in.Write(b) }
 func (p pipe) Close() error                { return errors.Join(p.in.Close(), p.ReadCloser.Close()) }
 
-// call asks the process for something, until ctx ends.
+// call makes an RPC to the process and waits until the call completes or ctx is done.
 func (p *process) call(ctx context.Context, method string, args, reply any) error {
 	call := p.client.Go("Node."+method, args, reply, make(chan *rpc.Call, 1))
 	select {
@@ -69,17 +69,17 @@ func (p *process) call(ctx context.Context, method string, args, reply any) erro
 	}
 }
 
-// kill ends the process as kill -9 does. One that has ended already stays so.
+// kill terminates the process like kill -9. It does nothing if the process has already exited.
 func (p *process) kill() {
-	_ = p.cmd.Process.Kill() // it fails only if the process has ended
-	_ = p.client.Close()     // so that nobody reads when Wait closes the pipes
-	_ = p.cmd.Wait()         // the status is that of the kill
+	_ = p.cmd.Process.Kill() // fails only if the process has exited
+	_ = p.client.Close()     // stop reading before Wait closes the pipes
+	_ = p.cmd.Wait()         // the error only reports the kill
 }
 
-// closeMax bounds how long a process takes to close its log.
+// closeMax limits how long a process may take to close its Log.
 const closeMax = 10 * time.Second
 
-// stop closes the log, and ends the process.
+// stop closes the Log and terminates the process.
 func (p *process) stop() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeMax)
 	defer cancel()

@@ -11,13 +11,13 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// Published is what became of the lines.
+// Published summarizes the outcome of producing.
 type Published struct {
 	Produced, Acked int
 	UnavailableMax  time.Duration
 }
 
-// publish produces every line of some files, evenly over a time, and returns when all
+// publish produces every line of files at an even rate over the given duration, and waits until all
 // are acknowledged.
 func (s *service) publish(ctx context.Context, files []sourceFile, lasting time.Duration) (Published, error) {
 	p, err := s.log.NewProducer(leat.WithCompression(leat.Zstd))
@@ -35,7 +35,8 @@ func (s *service) publish(ctx context.Context, files []sourceFile, lasting time.
 	return Published{produced, s.acks.n, s.acks.gapMax}, errors.Join(err, s.acks.err)
 }
 
-// paced yields a record for each line. It ends early with ctx.
+// paced yields a record for each line, spread evenly over the given duration. It stops early if ctx
+// is done.
 func paced(ctx context.Context, files []sourceFile, lasting time.Duration) iter.Seq[leat.Record] {
 	return func(yield func(leat.Record) bool) {
 		total, n := 0, 0
@@ -64,8 +65,8 @@ func paced(ctx context.Context, files []sourceFile, lasting time.Duration) iter.
 	}
 }
 
-// lineHeader tells a record's line, so that a line that comes twice is told from two
-// that are alike.
+// lineHeader holds a record's line number, which distinguishes a duplicate from another line with
+// the same text.
 const lineHeader = "line"
 
 func newRecord(file string, i int, line []byte) leat.Record {
@@ -73,7 +74,7 @@ func newRecord(file string, i int, line []byte) leat.Record {
 		Headers: []leat.Header{{Key: lineHeader, Value: strconv.AppendInt(nil, int64(i), 10)}}}
 }
 
-// lineNumber returns the line of a record, counted from 0, or -1.
+// lineNumber returns a record's zero-based line number, or -1.
 func lineNumber(r *leat.Record) int {
 	for _, h := range r.Headers {
 		if n, err := strconv.Atoi(string(h.Value)); h.Key == lineHeader && err == nil {
@@ -83,14 +84,14 @@ func lineNumber(r *leat.Record) int {
 	return -1
 }
 
-// acks counts what the cluster acknowledged, and measures for how long it did not.
+// acks counts acknowledgements and measures the longest wait for one.
 type acks struct {
 	mu      sync.Mutex
-	changed sync.Cond // n has grown, or err was set
+	changed sync.Cond // signaled when n grows or err is set
 	n       int
-	last    map[int32]time.Time // of each partition
+	last    map[int32]time.Time // time of each partition's last acknowledgement
 	gapMax  time.Duration
-	err     error // of the first record that failed
+	err     error // errors of failed records
 }
 
 func newAcks() *acks {
@@ -99,7 +100,7 @@ func newAcks() *acks {
 	return a
 }
 
-// expect returns the callback of a record that is produced now.
+// expect returns the callback for a record that is about to be produced.
 func (a *acks) expect() func(leat.RecordMetadata, error) {
 	produced := time.Now()
 	return func(m leat.RecordMetadata, err error) {
@@ -111,8 +112,8 @@ func (a *acks) expect() func(leat.RecordMetadata, error) {
 			return
 		}
 		a.n++
-		// The partition had this record to acknowledge since then, and was silent since
-		// its last one.
+		// The gap starts when this record was produced or at the partition's last acknowledgement,
+		// whichever is later.
 		since := produced
 		if last := a.last[m.Partition]; last.After(since) {
 			since = last
@@ -123,7 +124,7 @@ func (a *acks) expect() func(leat.RecordMetadata, error) {
 	}
 }
 
-// await returns when n records are acknowledged, or the error of one that failed.
+// await blocks until n records are acknowledged or a record fails.
 func (a *acks) await(n int) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

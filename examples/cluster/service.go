@@ -9,27 +9,27 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// NodeConfig is what a process of the service is told when it starts.
+// NodeConfig is the startup configuration of a service process.
 type NodeConfig struct {
 	Dir     string
 	Node    uint64
-	Raft    string            // where its peers reach it
-	Client  string            // where Kafka's clients do, and requests of its peers
-	Seeds   map[uint64]string // Raft addresses of the first nodes
-	Join    bool              // the cluster is there already
-	Alone   bool              // there is none yet
+	Raft    string            // address for Raft traffic
+	Client  string            // address for Kafka clients and requests from peers
+	Seeds   map[uint64]string // Raft addresses of the initial nodes
+	Join    bool              // join an existing cluster
+	Alone   bool              // run standalone
 	Verbose bool
 }
 
-// service is what each process does. Its Log is a node of the cluster; beyond open,
-// nothing here knows of it.
+// service is the application that each process runs. Its Log is a cluster node, but only open needs
+// to know that.
 type service struct {
 	log   *leat.Log
 	files []sourceFile
 	acks  *acks
 }
 
-// open makes the process a node of the cluster, and returns when it is.
+// open opens the Log and, unless it is standalone, blocks until the node has joined the cluster.
 func open(ctx context.Context, cfg *NodeConfig) (*service, error) {
 	files, err := loadSource()
 	if err != nil {
@@ -43,7 +43,7 @@ func open(ctx context.Context, cfg *NodeConfig) (*service, error) {
 		Dir:    cfg.Dir,
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})).With("node", cfg.Node),
 	}
-	if !cfg.Alone { // in the directory of one that was it becomes the first node, with all that is there
+	if !cfg.Alone { // a formerly standalone directory becomes the first node and keeps its data
 		config.Cluster = &leat.ClusterConfig{
 			NodeID:     cfg.Node,
 			RaftAddr:   cfg.Raft,
@@ -59,13 +59,14 @@ func open(ctx context.Context, cfg *NodeConfig) (*service, error) {
 	return &service{log: log, files: files, acks: newAcks()}, nil
 }
 
-// createTopic makes the topic.
+// createTopic creates the topic.
 func (s *service) createTopic(ctx context.Context) error {
 	_, err := s.log.CreateTopic(ctx, topicName, leat.TopicConfig{Partitions: partitions})
 	return err
 }
 
-// awaitReplicas returns when each partition has three replicas, which come by themselves.
+// awaitReplicas blocks until every partition has three replicas. The cluster adds them
+// automatically.
 func (s *service) awaitReplicas(ctx context.Context) error {
 	look := time.NewTicker(20 * time.Millisecond)
 	defer look.Stop()
@@ -89,8 +90,8 @@ func (s *service) awaitReplicas(ctx context.Context) error {
 	}
 }
 
-// leaders returns the node that leads each partition, once all have one other than
-// node not.
+// leaders waits until every partition has a leader other than the given node, and returns the
+// leaders.
 func (s *service) leaders(ctx context.Context, not uint64) ([]uint64, error) {
 	look := time.NewTicker(20 * time.Millisecond)
 	defer look.Stop()

@@ -14,16 +14,16 @@ import (
 
 const (
 	accounts  = 30
-	deposit   = 100_00 // cents that each account begins with
+	deposit   = 100_00 // opening balance of each account, in cents
 	transfers = 4000
 	workers   = 8
 )
 
-// bank is the tables.
+// bank holds the Log and its two tables.
 type bank struct {
 	log      *leat.Log
-	accounts *leat.Table // cents by name
-	receipts *leat.Table // transfers by their numbers
+	accounts *leat.Table // balance in cents, by account name
+	receipts *leat.Table // transfer, by transfer number
 }
 
 func openBank(ctx context.Context, log *leat.Log) (*bank, error) {
@@ -35,7 +35,7 @@ func openBank(ctx context.Context, log *leat.Log) (*bank, error) {
 	return &bank{log, accounts, receipts}, err
 }
 
-// openAccounts makes the tables, and gives each account its deposit.
+// openAccounts creates the tables and gives each account its opening balance.
 func openAccounts(ctx context.Context, dir string) error {
 	log, err := leat.Open(ctx, leat.Config{Dir: dir})
 	if err != nil {
@@ -64,16 +64,17 @@ func openAccounts(ctx context.Context, dir string) error {
 
 func account(i int) string { return fmt.Sprintf("account-%02d", i) }
 
-// transfer is what is asked for, and its receipt.
+// transfer is a transfer request, which is also stored as its receipt.
 type transfer struct {
 	From, To string
 	Cents    int64
-	Declined bool // the account had less
+	Declined bool // insufficient funds
 }
 
 func (t *transfer) decode(value []byte) error { return json.Unmarshal(value, t) }
 
-// work makes all transfers that have no receipt, and prints the number of each that is done.
+// work executes every transfer that has no receipt yet, and prints the number of each one it
+// commits.
 func work(ctx context.Context, dir string) error {
 	log, err := leat.Open(ctx, leat.Config{Dir: dir})
 	if err != nil {
@@ -97,13 +98,14 @@ func work(ctx context.Context, dir string) error {
 	return errors.Join(append(errs, log.Close())...)
 }
 
-// transfer moves money, once, however often it is called with the same number.
+// transfer moves money between two accounts. It is idempotent: repeated calls with the same number
+// have no further effect.
 func (b *bank) transfer(ctx context.Context, number int) error {
 	id := []byte(strconv.Itoa(number))
 	if _, done, err := b.receipts.Get(ctx, id); err != nil || done {
 		return err
 	}
-	rnd := rand.New(rand.NewPCG(1, uint64(number))) // the same transfer each time
+	rnd := rand.New(rand.NewPCG(1, uint64(number))) // the number determines the transfer
 	from := rnd.IntN(accounts)
 	t := transfer{From: account(from), To: account((from + 1 + rnd.IntN(accounts-1)) % accounts), Cents: 1 + rnd.Int64N(deposit)}
 	err := b.log.Update(ctx, func(tx *leat.Tx) error {
@@ -141,7 +143,7 @@ func (b *bank) balance(tx *leat.Tx, name string) (int64, error) {
 		return 0, err
 	}
 	if !ok {
-		return 0, fmt.Errorf("there is no account %s", name)
+		return 0, fmt.Errorf("unknown account %s", name)
 	}
 	return parseCents(value)
 }

@@ -1,17 +1,15 @@
-// Ledger keeps the balances of accounts in a table and moves money between them, with a
-// receipt for each transfer, so that nothing is lost, made or moved twice, whenever the
-// program is stopped.
+// Ledger keeps account balances in a table and transfers money between them in transactions. No
+// money is lost, created or moved twice, no matter when the program is killed.
 //
 //	go run ./examples/ledger
 //
-// A transfer reads two balances, changes them and writes its receipt, in one Log.Update:
-// all of that is stored, or nothing. If another transfer has changed one of the balances
-// meanwhile, the function runs again. The receipts are a table too, by the number of the
-// transfer: who asks for a transfer again, because it does not know what became of it,
-// finds the receipt.
+// A transfer reads two balances, updates them and writes a receipt in one atomic Log.Update
+// transaction. If another transfer changes either balance concurrently, the transaction is retried.
+// Receipts are stored in a second table, keyed by transfer number, so a caller that retries a
+// transfer with an unknown outcome finds the existing receipt.
 //
-// The program shows it by starting itself again as a worker and killing that at random
-// moments. In the end every sum must be right to the cent, else it exits with status 1.
+// To demonstrate this, the program runs itself as a worker subprocess and kills the worker at
+// random points. It exits with status 1 unless every balance is correct to the cent.
 package main
 
 import (
@@ -30,7 +28,7 @@ import (
 const kills = 10
 
 func main() {
-	dir := flag.String("work", "", "run as the worker in this `directory` (used by the program itself)")
+	dir := flag.String("work", "", "run as the worker in this `directory` (internal use)")
 	flag.Parse()
 	err := error(nil)
 	if *dir != "" {
@@ -44,7 +42,7 @@ func main() {
 	}
 }
 
-// run opens the accounts, has the worker killed, lets it finish, and checks what is there.
+// run opens the accounts, kills the worker repeatedly, lets it finish, and checks the result.
 func run(ctx context.Context) error {
 	dir, err := os.MkdirTemp("", "leat-ledger")
 	if err != nil {
@@ -54,20 +52,20 @@ func run(ctx context.Context) error {
 	if err := openAccounts(ctx, dir); err != nil {
 		return fmt.Errorf("opening accounts: %w", err)
 	}
-	told := make(map[string]bool) // transfers that the worker has said to be done
+	told := make(map[string]bool) // transfers that the worker reported as committed
 	for range kills {
 		if err := workAndKill(ctx, dir, 1+rand.IntN(transfers/kills/2), told); err != nil {
-			return fmt.Errorf("working until killed: %w", err)
+			return fmt.Errorf("running the worker until killed: %w", err)
 		}
 	}
 	if err := workAndKill(ctx, dir, 0, told); err != nil {
-		return fmt.Errorf("working: %w", err)
+		return fmt.Errorf("running the worker to completion: %w", err)
 	}
 	return check(ctx, dir, told)
 }
 
-// workAndKill runs the worker as a process of its own, and kills it when it has told of so
-// many transfers; with 0 it waits for it to finish.
+// workAndKill runs the worker as a subprocess and kills it once it has reported the number of
+// transfers given by after. If after is 0, the worker runs to completion.
 func workAndKill(ctx context.Context, dir string, after int, told map[string]bool) error {
 	program, err := os.Executable()
 	if err != nil {
@@ -84,7 +82,7 @@ func workAndKill(ctx context.Context, dir string, after int, told map[string]boo
 	}
 	killed := false
 	lines := bufio.NewScanner(out)
-	for n := 1; lines.Scan(); n++ { // also what it has told of before it died
+	for n := 1; lines.Scan(); n++ { // includes output still buffered after the kill
 		told[lines.Text()] = true
 		if n == after {
 			killed = true
@@ -94,19 +92,19 @@ func workAndKill(ctx context.Context, dir string, after int, told map[string]boo
 		}
 	}
 	if killed {
-		_ = cmd.Wait() // says that it was killed
+		_ = cmd.Wait() // the error only reports the kill
 		return nil
 	}
 	if err := errors.Join(lines.Err(), cmd.Wait()); err != nil {
 		return err
 	}
 	if after > 0 {
-		return fmt.Errorf("it ended before it had made %d transfers", after)
+		return fmt.Errorf("worker exited before completing %d transfers", after)
 	}
 	return nil
 }
 
-// check adds everything up.
+// check reconciles the balances with the receipts.
 func check(ctx context.Context, dir string, told map[string]bool) error {
 	log, err := leat.Open(ctx, leat.Config{Dir: dir})
 	if err != nil {
@@ -117,7 +115,7 @@ func check(ctx context.Context, dir string, told map[string]bool) error {
 	if err != nil {
 		return err
 	}
-	want := make(map[string]int64) // by the receipts
+	want := make(map[string]int64) // net change per account, according to the receipts
 	receipts, declined := 0, 0
 	for r, err := range b.receipts.Range(ctx, nil, nil) {
 		if err != nil {
@@ -146,18 +144,18 @@ func check(ctx context.Context, dir string, told map[string]bool) error {
 			return err
 		}
 		if name := string(r.Key); cents != deposit+want[name] || cents < 0 {
-			return fmt.Errorf("account %s has %d cents, want %d by its receipts", name, cents, deposit+want[name])
+			return fmt.Errorf("account %s has %d cents, want %d according to the receipts", name, cents, deposit+want[name])
 		}
 		sum += cents
 	}
-	fmt.Printf("ledger: %d transfers, %d of them declined, %d cents in %d accounts after %d kills\n", receipts, declined, sum, accounts, kills)
+	fmt.Printf("ledger: %d transfers, %d declined, %d cents in %d accounts after %d kills\n", receipts, declined, sum, accounts, kills)
 	switch {
 	case receipts != transfers:
-		return fmt.Errorf("there are %d receipts, want %d", receipts, transfers)
+		return fmt.Errorf("got %d receipts, want %d", receipts, transfers)
 	case len(told) > 0:
-		return fmt.Errorf("%d transfers were said to be done and have no receipt", len(told))
+		return fmt.Errorf("%d transfers were reported as committed but have no receipt", len(told))
 	case sum != accounts*deposit:
-		return fmt.Errorf("there are %d cents, want %d", sum, accounts*deposit)
+		return fmt.Errorf("total is %d cents, want %d", sum, accounts*deposit)
 	}
 	return log.Close()
 }

@@ -1,20 +1,20 @@
-// Outbox keeps a consumer's offsets together with the output of the consumer, so
-// that each record counts exactly once, whenever the program is stopped.
+// Outbox stores a consumer's offsets atomically with its output, so that each record is applied
+// exactly once, no matter when the program is killed.
 //
 //	go run ./examples/outbox
 //
-// A group commits offsets to the log. A program that fails between writing its
-// output and committing does some records again. Here the output, balances of
-// accounts, and the offsets that it was made from are one file that is replaced
-// as a whole: after a crash both are from the same moment. In a program with a
-// database they would be two tables and one transaction.
+// A consumer group commits its offsets to the Log, so a program that crashes between writing its
+// output and committing processes some records again. In this example, the output (account
+// balances) and the offsets it reflects share one file that is replaced atomically, so they are
+// consistent after a crash. With a database, they would be two tables updated in one transaction.
 //
-// That is needed only where the output is outside of the Log: a database, a file, another service that
-// can keep offsets. For output in topics and tables, Log.Process does it all, see examples/ledger.
+// This pattern is needed only for output outside the Log: a database, a file, or another service
+// that can store offsets. For output to topics and tables, use Log.Process; examples/ledger shows
+// transactions on tables.
 //
-// The program shows it by starting itself again as a consumer, and killing that
-// some times between its reading and its writing. In the end the balances must be
-// right to the cent, else it exits with status 1.
+// To demonstrate this, the program runs itself as a consumer subprocess and repeatedly kills the
+// consumer between reading and writing. It exits with status 1 unless every balance is correct to
+// the cent.
 package main
 
 import (
@@ -42,7 +42,7 @@ const (
 )
 
 func main() {
-	dir := flag.String("consume", "", "run as the consumer in this `directory` (used by the program itself)")
+	dir := flag.String("consume", "", "run as the consumer in this `directory` (internal use)")
 	flag.Parse()
 	err := error(nil)
 	if *dir != "" {
@@ -56,7 +56,7 @@ func main() {
 	}
 }
 
-// run produces, has the consumer killed, lets it finish, and checks the output.
+// run produces the payments, kills the consumer repeatedly, lets it finish, and checks the output.
 func run(ctx context.Context) error {
 	dir, err := os.MkdirTemp("", "leat-outbox")
 	if err != nil {
@@ -92,7 +92,7 @@ func run(ctx context.Context) error {
 	return nil
 }
 
-// produce stores payments and returns what the balances must be.
+// produce stores the payments and returns the expected balances.
 func produce(ctx context.Context, dir string) (map[string]int64, error) {
 	log, err := leat.Open(ctx, leat.Config{Dir: logDir(dir)})
 	if err != nil {
@@ -119,9 +119,9 @@ func produce(ctx context.Context, dir string) (map[string]int64, error) {
 	return want, log.Close()
 }
 
-// consumeAndKill runs the consumer as a process of its own and kills it when it
-// has applied that many batches and is about to store the last of them; with 0 it
-// waits for it to finish.
+// consumeAndKill runs the consumer as a subprocess and kills it after it has applied the given
+// number of batches, just before it saves the last one. If batches is 0, the consumer runs to
+// completion.
 func consumeAndKill(ctx context.Context, dir string, batches int) error {
 	program, err := os.Executable()
 	if err != nil {
@@ -133,7 +133,7 @@ func consumeAndKill(ctx context.Context, dir string, batches int) error {
 	if err != nil {
 		return err
 	}
-	stdin, err := cmd.StdinPipe() // each line lets the consumer go on
+	stdin, err := cmd.StdinPipe() // each line lets the consumer continue
 	if err != nil {
 		return err
 	}
@@ -151,25 +151,24 @@ func consumeAndKill(ctx context.Context, dir string, batches int) error {
 			break
 		}
 		if _, err := fmt.Fprintln(stdin); err != nil {
-			break // it ended; Wait tells how
+			break // the consumer exited; Wait returns its status
 		}
 	}
 	if killed {
-		_ = cmd.Wait() // says that it was killed
+		_ = cmd.Wait() // the error only reports the kill
 		return nil
 	}
 	if err := errors.Join(lines.Err(), cmd.Wait()); err != nil {
 		return err
 	}
 	if batches > 0 {
-		return fmt.Errorf("it ended before it had applied %d batches", batches)
+		return fmt.Errorf("consumer exited before applying %d batches", batches)
 	}
 	return nil
 }
 
-// consume applies payments to the balances until it has caught up. Before it
-// stores what it has applied it says so, and waits for a line: the moment at
-// which it is killed.
+// consume applies payments to the balances until it has caught up. Before saving each batch, it
+// prints a line and waits for a reply, which gives the parent a chance to kill it.
 func consume(ctx context.Context, dir string) error {
 	log, err := leat.Open(ctx, leat.Config{Dir: logDir(dir)})
 	if err != nil {
@@ -181,7 +180,7 @@ func consume(ctx context.Context, dir string) error {
 		return err
 	}
 	c, err := log.NewConsumer(leat.Assign(topic), leat.StartAt(func(p *leat.Partition) (leat.Offset, error) {
-		return out.Offsets[partitionName(p.Topic().Name(), p.Number())], nil // 0 at first
+		return out.Offsets[partitionName(p.Topic().Name(), p.Number())], nil // 0 on the first run
 	}))
 	if err != nil {
 		return err
@@ -210,7 +209,7 @@ func consume(ctx context.Context, dir string) error {
 	return log.Close()
 }
 
-// behind reports whether the consumer has something to read.
+// behind reports whether the consumer has any lag.
 func behind(c *leat.Consumer) bool {
 	for _, lag := range c.Lag() {
 		if lag > 0 {

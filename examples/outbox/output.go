@@ -12,15 +12,15 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// output is what the consumer makes, and what it was made from.
+// output holds the consumer's results and the offsets they reflect.
 type output struct {
 	Balances map[string]int64 `json:"balances"` // in cents
-	Applied  int              `json:"applied"`  // payments
-	// Offsets are where to go on in each partition.
+	Applied  int              `json:"applied"`  // number of payments
+	// Offsets holds the next offset to consume in each partition.
 	Offsets map[string]leat.Offset `json:"offsets"`
 }
 
-// apply takes a payment into the balances, and moves the offset past it.
+// apply adds a payment to the balances and advances the partition's offset.
 func (o *output) apply(r *leat.Record) error {
 	name := partitionName(r.Topic, r.Partition)
 	if r.Offset != o.Offsets[name] {
@@ -36,7 +36,7 @@ func (o *output) apply(r *leat.Record) error {
 	return nil
 }
 
-// load reads the output; without a file it is empty.
+// load reads the output from file. If the file does not exist, the output is empty.
 func load(file string) (*output, error) {
 	o := &output{Balances: make(map[string]int64), Offsets: make(map[string]leat.Offset)}
 	text, err := os.ReadFile(file)
@@ -52,7 +52,7 @@ func load(file string) (*output, error) {
 	return o, nil
 }
 
-// save replaces the file as a whole: after a crash it is the old one or the new.
+// save replaces the file atomically: after a crash, it holds either the old or the new output.
 func (o *output) save(file string) error {
 	text, err := json.Marshal(o)
 	if err != nil {
@@ -70,7 +70,7 @@ func (o *output) save(file string) error {
 	if err := os.Rename(f.Name(), file); err != nil {
 		return err
 	}
-	// The name is durable when the directory is. Not every system can sync one.
+	// Sync the directory to make the rename durable. Not every system supports this.
 	d, err := os.Open(filepath.Dir(file))
 	if err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// group is the members that consume the topic.
+// group is the consumer group that reads the topic.
 type group struct {
 	ledger *ledger
 	cancel context.CancelFunc
@@ -18,12 +18,12 @@ type group struct {
 	failed chan struct{} // closed by the first member that fails
 	once   sync.Once
 
-	counts [members]int // records of each member; read after stop
+	counts [members]int // records consumed per member; read only after stop
 	errs   [members]error
 }
 
-// startGroup starts the members and returns when each has partitions. The last of
-// them leaves when half is closed.
+// startGroup starts the members and waits until each has been assigned partitions. The last member
+// leaves the group when half is closed.
 func startGroup(ctx context.Context, log *leat.Log, l *ledger, half <-chan struct{}) (*group, error) {
 	running, cancel := context.WithCancel(ctx)
 	g := &group{ledger: l, cancel: cancel, failed: make(chan struct{})}
@@ -60,7 +60,7 @@ func startGroup(ctx context.Context, log *leat.Log, l *ledger, half <-chan struc
 	return g, nil
 }
 
-// consume is a member's life until ctx ends. started is closed when it has
+// consume runs one group member until ctx is done. It closes started when the member is assigned
 // partitions.
 func (g *group) consume(ctx context.Context, log *leat.Log, i int, started chan struct{}) (err error) {
 	var once sync.Once
@@ -73,13 +73,13 @@ func (g *group) consume(ctx context.Context, log *leat.Log, i int, started chan 
 	if err != nil {
 		return err
 	}
-	// Close commits what is marked before it leaves, so that who gets the
-	// partitions goes on behind it. When a partition is given up to a new member
-	// while this one stays, the same happens within Records.
+	// Close commits the marked offsets before leaving the group, so the next owner of each
+	// partition resumes after them. Records does the same when a rebalance moves a partition to a
+	// new member.
 	defer func() { err = errors.Join(err, m.Close()) }()
 	for r, err := range m.Records(ctx) {
 		if ctx.Err() != nil {
-			return nil // this one was not entered and is not marked
+			return nil // this record was neither counted nor marked
 		}
 		if err != nil {
 			return err
@@ -91,7 +91,7 @@ func (g *group) consume(ctx context.Context, log *leat.Log, i int, started chan 
 	return nil
 }
 
-// stop makes all members leave and returns what went wrong with them.
+// stop makes all members leave the group and returns their errors.
 func (g *group) stop() error {
 	g.cancel()
 	g.wg.Wait()

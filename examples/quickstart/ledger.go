@@ -11,25 +11,24 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// ledger compares the records that are consumed with the files they came from.
-// It may be used by several goroutines.
+// verifier compares consumed records with their source files. It is safe for concurrent use.
 type ledger struct {
 	mu    sync.Mutex
 	files map[string]*account
-	seen  map[int32][]bool      // by partition and offset
-	marks map[int]chan struct{} // closed when consumed gets there
+	seen  map[int32][]bool      // indexed by partition and offset
+	marks map[int]chan struct{} // closed when consumed reaches the key
 
-	consumed   int // different records
-	duplicated int // records that came once more
+	consumed   int // distinct records
+	duplicated int // records delivered more than once
 	misordered int // records that are not the next line of their file
 	words      map[string]int
 }
 
-// account is how far a file has come.
+// fileProgress tracks how much of a file has been consumed.
 type account struct {
 	source *sourceFile
-	next   int         // index of the line that is expected
-	last   leat.Offset // of the record before
+	next   int         // index of the next expected line
+	last   leat.Offset // offset of the previous record
 }
 
 func newLedger(files []sourceFile) *ledger {
@@ -45,8 +44,7 @@ func newLedger(files []sourceFile) *ledger {
 	return l
 }
 
-// enter takes a record into account. The words of its line are counted only the
-// first time that it comes.
+// add checks and counts a consumed record. Its words are counted only on the first delivery.
 func (l *ledger) enter(r *leat.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -67,7 +65,7 @@ func (l *ledger) enter(r *leat.Record) {
 
 	a := l.files[string(r.Key)]
 	if a == nil {
-		l.misordered++ // of no file of ours
+		l.misordered++ // unknown file
 		return
 	}
 	if r.Offset <= a.last || a.next >= len(a.source.lines) || !bytes.Equal(a.source.lines[a.next], r.Value) {
@@ -80,11 +78,11 @@ func (l *ledger) enter(r *leat.Record) {
 	}
 }
 
-// outsideWord reports whether a character ends a word.
+// outsideWord reports whether c separates words.
 func outsideWord(c rune) bool { return c != '_' && !unicode.IsLetter(c) && !unicode.IsDigit(c) }
 
-// reached returns a channel that is closed when n different records have come. It
-// is called before the first record comes, once for each n above 0.
+// reached returns a channel that is closed once n distinct records have arrived. It must be called
+// before the first record arrives, at most once for each n > 0.
 func (l *ledger) reached(n int) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -92,14 +90,14 @@ func (l *ledger) reached(n int) <-chan struct{} {
 	return l.marks[n]
 }
 
-// count returns how many different records have come.
+// count returns the number of distinct records consumed.
 func (l *ledger) count() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.consumed
 }
 
-// commonest returns the n words that came most often.
+// commonest returns the n most frequent words.
 func (l *ledger) commonest(n int) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

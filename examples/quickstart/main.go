@@ -1,17 +1,17 @@
-// Quickstart sends the source of Go's net packages through a log, and checks that
-// all of it arrives.
+// Quickstart streams the source code of Go's net packages through a Log and verifies that all of it
+// arrives.
 //
 //	go run ./examples/quickstart
 //	go run ./examples/quickstart -dir /var/tmp/quickstart
 //
-// It opens a Log in a temporary directory, or in the one that -dir names, and
-// publishes every line of every .go file below $(go env GOROOT)/src/net as a
-// record, keyed by the file's path, to a topic of six partitions. A group of three
-// members counts the words meanwhile; half way one of them leaves, and the others
-// take over what it had. Then the Log is opened again and read from the start.
+// It opens a Log in a temporary directory, or in the directory given by -dir. It produces every
+// line of every .go file under $(go env GOROOT)/src/net to a topic with six partitions, keyed by
+// file path. Meanwhile, a consumer group of three members counts the words. Halfway through, one
+// member leaves and the others take over its partitions. Finally, the program reopens the Log and
+// reads it from the start.
 //
-// Each time every line must come once, and the lines of a file in their order. The
-// last line says what was found; the exit status is 0 only if all of it is right.
+// In both passes, every line must arrive exactly once and in file order. The last line of output
+// summarizes the result, and the exit status is 0 only if all checks pass.
 package main
 
 import (
@@ -36,7 +36,7 @@ const (
 )
 
 func main() {
-	dir := flag.String("dir", "", "`directory` of the Log; a temporary one if empty")
+	dir := flag.String("dir", "", "data `directory` of the Log; a temporary directory if empty")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -46,7 +46,7 @@ func main() {
 	}
 }
 
-// result is what the last line says.
+// result holds the counts printed in the summary line.
 type result struct {
 	files, produced, consumed    int
 	lost, duplicated, misordered int
@@ -90,13 +90,13 @@ func run(ctx context.Context, dir string) error {
 	}
 	again := newLedger(files)
 	if err := readAgain(ctx, dir, again); err != nil {
-		return fmt.Errorf("reading again: %w", err)
+		return fmt.Errorf("reading after reopening: %w", err)
 	}
 
 	res.consumed = grouped.count()
 	res.add(grouped)
 	res.add(again)
-	fmt.Printf("commonest words: %s\n", strings.Join(grouped.commonest(8), " "))
+	fmt.Printf("most common words: %s\n", strings.Join(grouped.commonest(8), " "))
 	fmt.Printf("quickstart: files=%d produced=%d consumed=%d lost=%d duplicated=%d misordered=%d elapsed=%v\n",
 		res.files, res.produced, res.consumed, res.lost, res.duplicated, res.misordered, time.Since(began).Round(time.Millisecond))
 	if !res.right() || res.produced != total {
@@ -105,9 +105,8 @@ func run(ctx context.Context, dir string) error {
 	return nil
 }
 
-// through opens the Log, starts the group, publishes, and returns when the group
-// has consumed everything. It notes in produced how many records were
-// acknowledged.
+// produceAndConsume opens the Log, starts the group, produces all lines, and waits until the group
+// has consumed them. It stores the number of acknowledged records in produced.
 func through(ctx context.Context, dir string, files []sourceFile, l *ledger, total int, produced *int) (err error) {
 	log, err := leat.Open(ctx, leat.Config{Dir: dir})
 	if err != nil {
@@ -121,7 +120,7 @@ func through(ctx context.Context, dir string, files []sourceFile, l *ledger, tot
 	var acknowledged atomic.Int64
 	show := showProgress(func() string {
 		n := l.count()
-		return fmt.Sprintf("%s published %d, consumed %d of %d lines", bar(n, total, 30), acknowledged.Load(), n, total)
+		return fmt.Sprintf("%s produced %d, consumed %d of %d lines", bar(n, total, 30), acknowledged.Load(), n, total)
 	})
 	defer show.end()
 
@@ -131,22 +130,22 @@ func through(ctx context.Context, dir string, files []sourceFile, l *ledger, tot
 		return fmt.Errorf("starting the group: %w", err)
 	}
 	if err := publish(ctx, log, files, &acknowledged); err != nil {
-		return errors.Join(fmt.Errorf("publishing: %w", err), g.stop())
+		return errors.Join(fmt.Errorf("producing: %w", err), g.stop())
 	}
 	*produced = int(acknowledged.Load())
 	select {
 	case <-all:
-	case <-g.failed: // stop returns why
+	case <-g.failed: // stop returns the error
 	case <-ctx.Done():
-	case <-time.After(time.Minute): // what is missing shows as lost
+	case <-time.After(time.Minute): // missing records are reported as lost
 	}
 	err = errors.Join(ctx.Err(), g.stop())
 	show.end()
-	fmt.Printf("lines by member: %v\n", g.counts)
+	fmt.Printf("lines per member: %v\n", g.counts)
 	return err
 }
 
-// freshTopic makes the topic, in place of one that an earlier run left in -dir.
+// freshTopic creates the topic, replacing any that an earlier run left in -dir.
 func freshTopic(ctx context.Context, log *leat.Log) error {
 	if err := log.DeleteTopic(ctx, topicName); err != nil && !errors.Is(err, leat.ErrUnknownTopic) {
 		return err
@@ -155,13 +154,13 @@ func freshTopic(ctx context.Context, log *leat.Log) error {
 	return err
 }
 
-// publish produces every line and returns when all are acknowledged.
+// publish produces every line and waits until all are acknowledged.
 func publish(ctx context.Context, log *leat.Log, files []sourceFile, acknowledged *atomic.Int64) error {
 	p, err := log.NewProducer(leat.WithCompression(leat.Zstd))
 	if err != nil {
 		return err
 	}
-	var failure error // belongs to the callbacks, which come one at a time, until Close returns
+	var failure error // needs no lock: callbacks run one at a time and finish before Close returns
 	acknowledge := func(_ leat.RecordMetadata, err error) {
 		if err == nil {
 			acknowledged.Add(1)
@@ -178,8 +177,8 @@ func publish(ctx context.Context, log *leat.Log, files []sourceFile, acknowledge
 	return errors.Join(p.Close(), failure)
 }
 
-// readAgain opens the Log anew and enters all its records into a ledger, in the
-// order in which a consumer gets them. What the group committed must be there too.
+// readAgain reopens the Log and passes all its records to l in consumption order. It also checks
+// that the group's committed offsets were persisted.
 func readAgain(ctx context.Context, dir string, l *ledger) (err error) {
 	log, err := leat.Open(ctx, leat.Config{Dir: dir})
 	if err != nil {

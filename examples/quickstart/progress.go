@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// progress tells on stderr how far the work is: on a terminal in one line that
-// it writes over, elsewhere in a line every now and then.
+// progress prints progress to stderr. On a terminal it overwrites a single line; otherwise it
+// prints a new line periodically.
 type progress struct {
 	terminal bool
 	stop     chan struct{} // closed by end
@@ -17,7 +17,7 @@ type progress struct {
 	once     sync.Once
 }
 
-// showProgress shows what status returns until end is called.
+// showProgress prints the result of status periodically until end is called.
 func showProgress(status func() string) *progress {
 	p := &progress{stop: make(chan struct{})}
 	if info, err := os.Stderr.Stat(); err == nil {
@@ -51,8 +51,7 @@ func (p *progress) show(status string) {
 	fmt.Fprintln(os.Stderr, status)
 }
 
-// end shows the last state and returns when nothing is shown any more. The second
-// call does nothing.
+// end prints the final status and waits for printing to stop. Later calls do nothing.
 func (p *progress) end() {
 	p.once.Do(func() {
 		close(p.stop)
@@ -63,7 +62,7 @@ func (p *progress) end() {
 	})
 }
 
-// bar draws a share of width characters.
+// bar draws a progress bar that is width characters wide.
 func bar(n, of, width int) string {
 	full := width
 	if n < of {

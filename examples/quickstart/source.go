@@ -11,13 +11,13 @@ import (
 	"strings"
 )
 
-// sourceFile is a file whose lines are published.
+// sourceFile is a file whose lines are produced as records.
 type sourceFile struct {
-	name  string // relative, with slashes: the key of its records
+	name  string // slash-separated relative path; used as the record key
 	lines [][]byte
 }
 
-// loadSource reads every .go file below src/net of the Go installation.
+// loadSource reads every .go file under src/net in the Go installation.
 func loadSource() ([]sourceFile, error) {
 	out, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
@@ -37,13 +37,13 @@ func loadSource() ([]sourceFile, error) {
 		return nil
 	})
 	if err == nil && len(files) == 0 {
-		err = fmt.Errorf("no .go file below %s", root)
+		err = fmt.Errorf("no .go files under %s", root)
 	}
 	return files, err
 }
 
-// splitLines returns the lines without their ends. No line is nil, so that an
-// empty one is a record with an empty value and not a tombstone.
+// splitLines splits text into lines without their newlines. Lines are never nil, so an empty line
+// becomes an empty value rather than a tombstone.
 func splitLines(text []byte) [][]byte {
 	var lines [][]byte
 	for line := range bytes.Lines(text) {

@@ -1,15 +1,15 @@
-// State keeps a program's state in a compacted topic and rebuilds it from there.
+// State keeps application state in a compacted topic and rebuilds it on startup.
 //
 //	go run ./examples/state
 //
-// A store of users' settings lives in a map. Each change goes to a topic first,
-// keyed by the user, and into the map once it is durable; a user who leaves is a
-// record without a value, a tombstone. When the program starts it reads the topic
-// and has the map again. Compaction keeps the last record of each key, so that
-// starting takes as long as the state is large, and not as long as its history is.
+// User settings are held in a map. Each change is first produced to a topic, keyed by user, and
+// applied to the map once it is durable. Deleting a user produces a tombstone, a record with a nil
+// value. On startup, the program rebuilds the map by reading the topic. Compaction keeps only the
+// latest record for each key, so startup time depends on the size of the state rather than the
+// length of its history.
 //
-// The program makes many changes, compacts, starts anew, and compares. It exits
-// with status 1 if the state is not the same, or if compaction kept too much.
+// The program makes many changes, compacts the topic, restarts and compares the state. It exits
+// with status 1 if the state differs or compaction kept too many records.
 package main
 
 import (
@@ -49,14 +49,14 @@ func run(ctx context.Context) error {
 	}
 	after, read, err := restart(ctx, dir)
 	if err != nil {
-		return fmt.Errorf("starting anew: %w", err)
+		return fmt.Errorf("restarting: %w", err)
 	}
-	fmt.Printf("state: %d changes, %d users; read %d records to have them again\n", changes, len(after), read)
+	fmt.Printf("state: %d changes, %d users; rebuilt from %d records\n", changes, len(after), read)
 	if !maps.Equal(before, after) {
-		return errors.New("the state after the restart is not the one before")
+		return errors.New("state differs after the restart")
 	}
-	if read > users { // one for each, also for who left, for a day
-		return fmt.Errorf("%d records are left after compaction, want at most %d", read, users)
+	if read > users { // one record per user; tombstones are retained for a day
+		return fmt.Errorf("%d records remain after compaction, want at most %d", read, users)
 	}
 	return nil
 }
@@ -91,15 +91,14 @@ func change(ctx context.Context, dir string) (map[string]string, error) {
 	if err := s.close(); err != nil {
 		return nil, err
 	}
-	// A Log compacts by itself when enough has changed. Here it shall be now.
+	// A Log compacts automatically once enough has changed. Force a compaction now.
 	if _, err := t.Compact(ctx); err != nil {
 		return nil, err
 	}
 	return s.byUser, log.Close()
 }
 
-// restart opens the store again and returns the state, and how many records it
-// was read from.
+// restart reopens the store, and returns the rebuilt state and the number of records read.
 func restart(ctx context.Context, dir string) (map[string]string, int, error) {
 	log, err := leat.Open(ctx, leat.Config{Dir: dir})
 	if err != nil {

@@ -7,18 +7,18 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// settings is a map whose changes go through a topic. Changes of one user come
-// into effect in the order in which they were made.
+// settings is a map backed by a topic. Changes to the same user are applied in the order they were
+// made.
 type settings struct {
 	producer *leat.Producer
-	read     int // records that openSettings read
+	read     int // records read by openSettings
 
 	mu     sync.Mutex
 	byUser map[string]string
-	err    error // the first failure
+	err    error // first error
 }
 
-// openSettings reads the topic up to its end.
+// openSettings rebuilds the map by reading the topic to its end.
 func openSettings(ctx context.Context, log *leat.Log) (*settings, error) {
 	s := &settings{byUser: make(map[string]string)}
 	c, err := log.NewConsumer(leat.Assign(topic), leat.StartAt(leat.Earliest))
@@ -55,8 +55,8 @@ func (s *settings) remove(ctx context.Context, user string) {
 	s.produce(ctx, user, nil)
 }
 
-// produce stores a change and applies it when it is durable. The callbacks of a
-// partition come in the order of its offsets, and a key is in one partition.
+// produce stores a change and applies it once it is durable. Order is preserved because a key maps
+// to one partition, and a partition's callbacks run in offset order.
 func (s *settings) produce(ctx context.Context, user string, value []byte) {
 	s.producer.Produce(ctx, leat.Record{Topic: topic, Key: []byte(user), Value: value},
 		func(_ leat.RecordMetadata, err error) {
@@ -76,7 +76,7 @@ func (s *settings) fail(err error) {
 	}
 }
 
-// close waits until every change is in effect and returns the first failure.
+// close waits until every change is applied, and returns the first error.
 func (s *settings) close() error {
 	if err := s.producer.Close(); err != nil {
 		return err

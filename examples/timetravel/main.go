@@ -1,12 +1,12 @@
-// Timetravel reads a topic from a moment on: what did the sensors say at half
-// past two, and what came in the half hour after?
+// Timetravel reads a topic by timestamp: what did the sensors report at 14:30, and in the half hour
+// that followed?
 //
 //	go run ./examples/timetravel
 //
-// It stores a day of readings, one a minute from each of three sensors, and
-// looks at pieces of that day: by asking a partition for the offset that belongs
-// to a time, by starting a consumer there, and by taking a consumer back. It
-// checks what it finds and exits with status 1 if that is not what was stored.
+// It stores a day of readings, one per minute from each of three sensors. It then reads parts of
+// that day in three ways: looking up a partition's offset for a timestamp, starting a consumer at a
+// timestamp, and seeking a consumer backward. It exits with status 1 if the results differ from the
+// stored readings.
 package main
 
 import (
@@ -45,19 +45,19 @@ func run(ctx context.Context) error {
 
 	midnight := time.Now().UTC().Truncate(24 * time.Hour).Add(-48 * time.Hour)
 	if err := store(ctx, log, midnight); err != nil {
-		return fmt.Errorf("storing a day: %w", err)
+		return fmt.Errorf("storing readings: %w", err)
 	}
 	if err := lookUp(ctx, log, midnight); err != nil {
-		return fmt.Errorf("looking one reading up: %w", err)
+		return fmt.Errorf("looking up a reading: %w", err)
 	}
 	if err := replay(ctx, log, midnight); err != nil {
-		return fmt.Errorf("reading a part of the day: %w", err)
+		return fmt.Errorf("replaying readings: %w", err)
 	}
 	return log.Close()
 }
 
-// store stores the readings of a day. The value is the minute of the day, so
-// that it can be checked later. One reading comes an hour late.
+// store produces a day of readings. Each value is the minute of the day, so that it can be verified
+// later. One reading arrives an hour late.
 func store(ctx context.Context, log *leat.Log, midnight time.Time) error {
 	if _, err := log.CreateTopic(ctx, topic, leat.TopicConfig{Partitions: sensors, Retention: leat.Forever}); err != nil {
 		return err
@@ -74,7 +74,7 @@ func store(ctx context.Context, log *leat.Log, midnight time.Time) error {
 			Value:     strconv.AppendInt(nil, int64(minute), 10),
 		}, nil)
 	}
-	const late = 14*60 + 10 // of the first sensor
+	const late = 14*60 + 10 // minute of the first sensor's late reading
 	for minute := range 24 * 60 {
 		for sensor := range sensors {
 			if sensor != 0 || minute != late {
@@ -85,10 +85,10 @@ func store(ctx context.Context, log *leat.Log, midnight time.Time) error {
 			produce(0, late)
 		}
 	}
-	return p.Close() // stores what is left, and returns the first failure
+	return p.Close() // flushes buffered records and returns the first error
 }
 
-// lookUp finds a single reading.
+// lookUp finds a single reading by timestamp.
 func lookUp(ctx context.Context, log *leat.Log, midnight time.Time) error {
 	t, err := log.Topic(ctx, topic)
 	if err != nil {
@@ -105,12 +105,12 @@ func lookUp(ctx context.Context, log *leat.Log, midnight time.Time) error {
 	}
 	fmt.Printf("sensor 1 at %s: offset %d\n", at.UTC().Format(time.TimeOnly), offset)
 	if offset != 14*60+30 || !at.Equal(halfPastTwo) {
-		return fmt.Errorf("offset %d of %v, want %d of %v", offset, at, 14*60+30, halfPastTwo)
+		return fmt.Errorf("got offset %d at %v, want %d at %v", offset, at, 14*60+30, halfPastTwo)
 	}
 	return nil
 }
 
-// replay reads half an hour of all sensors, then goes back to the morning.
+// replay reads half an hour from all sensors, then seeks back to the morning.
 func replay(ctx context.Context, log *leat.Log, midnight time.Time) error {
 	from := midnight.Add(14*time.Hour + 30*time.Minute)
 	c, err := log.NewConsumer(leat.Assign(topic), leat.StartAt(leat.AtTime(from)))
@@ -128,8 +128,8 @@ func replay(ctx context.Context, log *leat.Log, midnight time.Time) error {
 	return readHalfHour(ctx, c, from)
 }
 
-// readHalfHour reads from the consumer's position until every sensor is past the
-// half hour that begins at from.
+// readHalfHour consumes from the current position until every sensor is past the half hour that
+// starts at from.
 func readHalfHour(ctx context.Context, c *leat.Consumer, from time.Time) error {
 	to := from.Add(30 * time.Minute)
 	past := make(map[int32]bool)
@@ -140,10 +140,10 @@ func readHalfHour(ctx context.Context, c *leat.Consumer, from time.Time) error {
 		}
 		switch {
 		case r.Timestamp.Before(from):
-			late++ // a time is where to begin, not a filter: it was stored later
+			late++ // arrived late: a timestamp sets the start offset but does not filter records
 		case r.Timestamp.Before(to):
 			if want := strconv.Itoa(r.Timestamp.UTC().Hour()*60 + r.Timestamp.UTC().Minute()); string(r.Value) != want {
-				return fmt.Errorf("%s/%d@%d of %v is %q, want %q", r.Topic, r.Partition, r.Offset, r.Timestamp, r.Value, want)
+				return fmt.Errorf("%s/%d@%d at %v is %q, want %q", r.Topic, r.Partition, r.Offset, r.Timestamp, r.Value, want)
 			}
 			readings++
 		default:
@@ -155,7 +155,7 @@ func readHalfHour(ctx context.Context, c *leat.Consumer, from time.Time) error {
 	}
 	fmt.Printf("%s to %s: %d readings\n", from.Format(time.TimeOnly), to.Format(time.TimeOnly), readings)
 	if readings != 30*sensors {
-		return fmt.Errorf("%d readings (and %d late), want %d", readings, late, 30*sensors)
+		return fmt.Errorf("got %d readings (and %d late), want %d", readings, late, 30*sensors)
 	}
 	return nil
 }

@@ -1,19 +1,16 @@
-// Workqueue hands jobs to workers that form a group.
+// Workqueue distributes jobs to workers in a consumer group, with retries and a dead-letter topic.
 //
 //	go run ./examples/workqueue
 //
-// Jobs are records of a topic; the partitions are shared among the workers. A
-// worker marks a job when its outcome is durable. A job that fails is put at the
-// end of the queue again with the number of its attempts; after the third it goes
-// to a topic of dead letters with the reason.
+// Jobs are records in a topic whose partitions the workers share. A worker marks a job once its
+// outcome is durable. A failed job is appended to the queue again with its attempt count. After the
+// third attempt, it goes to the dead-letter topic with the reason for the failure.
 //
-// When the program is told to stop, each worker finishes the job in its hands,
-// commits what it has marked and leaves, so that nothing is done twice. Here that
-// happens by itself half way, as a deployment would do it: all workers stop, and
-// new ones go on. Ctrl-C does it for good.
+// On graceful shutdown, each worker finishes its current job, commits its marked offsets and leaves
+// the group, so no job runs twice. The example does this halfway through to simulate a deployment:
+// all workers stop and new ones take over. Ctrl-C shuts down the same way and exits.
 //
-// In the end every job must be done once or be among the dead letters, else the
-// program exits with status 1.
+// The program exits with status 1 unless every job either completed once or was dead-lettered.
 package main
 
 import (
@@ -61,11 +58,11 @@ func run(ctx context.Context) (err error) {
 
 	w := newWork()
 	if err := w.until(ctx, log, jobs/2); err != nil {
-		return fmt.Errorf("first workers: %w", err)
+		return fmt.Errorf("first set of workers: %w", err)
 	}
-	fmt.Printf("workers left with %d of %d jobs settled\n", w.settled(), jobs)
+	fmt.Printf("workers stopped with %d of %d jobs finished\n", w.settled(), jobs)
 	if err := w.until(ctx, log, jobs); err != nil {
-		return fmt.Errorf("second workers: %w", err)
+		return fmt.Errorf("second set of workers: %w", err)
 	}
 
 	dead, err := deadLetters(ctx, log)
@@ -76,7 +73,7 @@ func run(ctx context.Context) (err error) {
 	return w.check(dead)
 }
 
-// enqueue makes the topics and puts the jobs into the queue.
+// enqueue creates the topics and produces the jobs.
 func enqueue(ctx context.Context, log *leat.Log) error {
 	if _, err := log.CreateTopic(ctx, jobsTopic, leat.TopicConfig{Partitions: 8}); err != nil {
 		return err
@@ -94,7 +91,7 @@ func enqueue(ctx context.Context, log *leat.Log) error {
 	return p.Close()
 }
 
-// deadLetters returns how often each job is among the dead letters.
+// deadLetters returns how many times each job appears in the dead-letter topic.
 func deadLetters(ctx context.Context, log *leat.Log) (map[string]int, error) {
 	c, err := log.NewConsumer(leat.Assign(deadTopic))
 	if err != nil {

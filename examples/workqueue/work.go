@@ -12,23 +12,23 @@ import (
 
 const (
 	maxAttempts   = 3
-	attemptHeader = "attempt" // of this job before, in digits
+	attemptHeader = "attempt" // number of previous attempts, in decimal
 	reasonHeader  = "reason"
 )
 
-// work counts what becomes of the jobs.
+// work tracks the outcomes of jobs.
 type work struct {
 	mu      sync.Mutex
-	done    map[string]int // by job: how often it succeeded
+	done    map[string]int // number of successes per job
 	dead    int
 	retried int
 	enough  int
-	stop    context.CancelFunc // called when so many jobs are settled
+	stop    context.CancelFunc // called when enough jobs are finished
 }
 
 func newWork() *work { return &work{done: make(map[string]int)} }
 
-// until runs workers until n jobs are settled in all, or ctx ends.
+// until runs workers until a total of n jobs are finished or ctx is done.
 func (w *work) until(ctx context.Context, log *leat.Log, n int) error {
 	running, stop := context.WithCancel(ctx)
 	defer stop()
@@ -40,7 +40,7 @@ func (w *work) until(ctx context.Context, log *leat.Log, n int) error {
 	var wg sync.WaitGroup
 	for i := range errs {
 		wg.Go(func() {
-			defer stop() // one that fails ends the others
+			defer stop() // a failing worker stops the others
 			errs[i] = w.worker(running, log)
 		})
 	}
@@ -48,7 +48,7 @@ func (w *work) until(ctx context.Context, log *leat.Log, n int) error {
 	return errors.Join(append(errs, ctx.Err())...)
 }
 
-// worker does jobs until ctx ends.
+// worker processes jobs until ctx is done.
 func (w *work) worker(ctx context.Context, log *leat.Log) (err error) {
 	p, err := log.NewProducer()
 	if err != nil {
@@ -58,15 +58,15 @@ func (w *work) worker(ctx context.Context, log *leat.Log) (err error) {
 	g, err := log.JoinGroup(ctx, groupName, []string{jobsTopic})
 	if err != nil {
 		if ctx.Err() != nil {
-			return nil // stopped before it began
+			return nil // stopped before joining
 		}
 		return err
 	}
-	// Close commits what is marked, then leaves.
+	// Close commits the marked offsets, then leaves the group.
 	defer func() { err = errors.Join(err, g.Close()) }()
 	for job, err := range g.Records(ctx) {
 		if ctx.Err() != nil {
-			return nil // the job was not begun and is not marked
+			return nil // this job was neither started nor marked
 		}
 		if err != nil {
 			return err
@@ -79,8 +79,7 @@ func (w *work) worker(ctx context.Context, log *leat.Log) (err error) {
 	return nil
 }
 
-// settle does a job and returns when its outcome is durable. It does not stop in
-// the middle.
+// process runs a job and waits until its outcome is durable. It cannot be interrupted.
 func (w *work) settle(p *leat.Producer, job *leat.Record) error {
 	attempt := 1
 	for _, h := range job.Headers {
@@ -116,21 +115,21 @@ func (w *work) settle(p *leat.Producer, job *leat.Record) error {
 	return nil
 }
 
-// do is the work: some jobs fail at first, some always.
+// do simulates the work. Some jobs fail on the first attempt, and some always fail.
 func do(job *leat.Record, attempt int) error {
 	id, err := strconv.Atoi(string(job.Key))
 	switch {
 	case err != nil:
 		return err
 	case id%50 == 7:
-		return errors.New("nobody can do this")
+		return errors.New("permanent failure")
 	case id%10 == 3 && attempt == 1:
-		return errors.New("not at the first attempt")
+		return errors.New("transient failure")
 	}
 	return nil
 }
 
-// note counts, and stops the workers when enough is settled.
+// update calls count under the lock, and stops the workers once enough jobs are finished.
 func (w *work) note(count func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -140,14 +139,14 @@ func (w *work) note(count func()) {
 	}
 }
 
-// settled returns how many jobs are done or dead.
+// finished returns the number of jobs that completed or were dead-lettered.
 func (w *work) settled() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.done) + w.dead
 }
 
-// check compares the outcome with what must come of the jobs.
+// check verifies that every job had the expected outcome.
 func (w *work) check(dead map[string]int) error {
 	for id := range jobs {
 		key := strconv.Itoa(id)
@@ -156,7 +155,7 @@ func (w *work) check(dead map[string]int) error {
 			done, died = 0, 1
 		}
 		if w.done[key] != done || dead[key] != died {
-			return fmt.Errorf("job %s was done %d times and died %d times, want %d and %d", key, w.done[key], dead[key], done, died)
+			return fmt.Errorf("job %s completed %d times and was dead-lettered %d times, want %d and %d", key, w.done[key], dead[key], done, died)
 		}
 	}
 	return nil
