@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// pair is a connection: its two ends and what is under way between them.
+// pair is a connection: its two ends and the data in flight between them.
 type pair struct {
 	net  *Network
-	ends [2]*conn // the dialer's, the listener's
+	ends [2]*conn // the dialer's end, then the listener's
 
-	// mu guards all below and the ends' fields.
+	// mu guards the fields below and the fields of both ends.
 	mu sync.Mutex
-	// changed is closed and replaced when an end that waits should look again.
+	// changed is closed and replaced to wake blocked calls.
 	changed chan struct{}
-	waiting int // ends' calls that wait for changed
+	waiting int // number of calls blocked on changed
 }
 
 // conn is one end of a connection.
@@ -29,34 +29,34 @@ type conn struct {
 	local, remote Addr
 
 	// Guarded by pair.mu.
-	in            stream // what the peer wrote
-	closed        bool   // by Close
-	broken        bool   // by a fault, and this end knows
-	wroteAll      bool   // by CloseWrite or Close
+	in            stream // data written by the peer
+	closed        bool   // set by Close
+	broken        bool   // this end has observed a reset
+	wroteAll      bool   // set by CloseWrite or Close
 	readDeadline  time.Time
 	writeDeadline time.Time
 }
 
 var _ net.Conn = (*conn)(nil)
 
-// stream is one direction of a connection. What has arrived is the prefix of
-// pieces whose time has come, while the link is not cut.
+// stream is one direction of a connection. Unless the link is cut, the pieces whose arrival time
+// has passed are readable.
 type stream struct {
 	pieces []piece
-	bytes  int // in pieces, at most bufferBytes
+	bytes  int // total size of pieces, at most bufferBytes
 	ended  bool
-	// endsAt is when the end arrives, after all pieces, once ended.
+	// endsAt is when EOF arrives, after all pieces. It is valid once ended is set.
 	endsAt time.Time
-	// refused tells that this end broke off, so that the reader's connection is
-	// broken from refusedAt on, whatever is under way.
+	// reset is set when the writer resets the connection. The reader observes the reset at resetAt,
+	// regardless of data in flight.
 	refused   bool
 	refusedAt time.Time
-	lastAt    time.Time // no piece arrives before this: bytes do not overtake
+	lastAt    time.Time // earliest arrival time of the next piece, which preserves order
 }
 
 type piece struct {
 	data      []byte
-	arrivesAt time.Time // the zero time: at once
+	arrivesAt time.Time // zero means immediately
 }
 
 func newPair(from, to *Node, local, remote Addr) *pair {
@@ -81,8 +81,8 @@ func (p *pair) wakeLocked() {
 	}
 }
 
-// waitLocked gives mu up until something changed or until a time that is not
-// zero has come.
+// waitLocked releases mu until the connection changes or, if until is not zero, that time is
+// reached.
 func (p *pair) waitLocked(until time.Time) {
 	p.waiting++
 	changed := p.changed
@@ -105,11 +105,11 @@ func (c *conn) errorOf(op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: c.local, Addr: c.remote, Err: err}
 }
 
-// hears tells whether what the peer sends can arrive.
+// canReceive reports whether the link from the peer is up.
 func (c *conn) hears() bool { return !c.pair.net.cut(c.peer.node.name, c.node.name) }
 
-// noticeLocked lets the end know that its peer broke off, once that has arrived.
-// When it has not but will, it returns the time to look again.
+// noticeLocked marks this end as broken if the peer's reset has arrived. If the reset is still in
+// flight, it returns the arrival time.
 func (c *conn) noticeLocked(hears bool) (again time.Time) {
 	if c.broken || !c.in.refused || !hears {
 		return time.Time{}
@@ -126,7 +126,7 @@ func arrived(at time.Time) bool { return at.IsZero() || !time.Now().Before(at) }
 
 func expired(deadline time.Time) bool { return !deadline.IsZero() && arrived(deadline) }
 
-// earlier returns the earlier of two times, of which the zero ones do not count.
+// earlier returns the earlier of two times, ignoring zero values.
 func earlier(a, b time.Time) time.Time {
 	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
@@ -134,7 +134,7 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// Read reads what has arrived, at least a byte, or waits for it.
+// Read reads the data that has arrived, and blocks until there is at least one byte.
 func (c *conn) Read(b []byte) (int, error) {
 	p := c.pair
 	p.mu.Lock()
@@ -154,7 +154,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		}
 		if hears {
 			if n := c.takeLocked(b); n > 0 {
-				p.wakeLocked() // there is room to write
+				p.wakeLocked() // buffer space is free for the writer
 				return n, nil
 			}
 			switch {
@@ -170,7 +170,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	}
 }
 
-// takeLocked moves what has arrived into b.
+// takeLocked moves data that has arrived into b.
 func (c *conn) takeLocked(b []byte) int {
 	n := 0
 	for n < len(b) && len(c.in.pieces) > 0 && arrived(c.in.pieces[0].arrivesAt) {
@@ -186,7 +186,7 @@ func (c *conn) takeLocked(b []byte) int {
 	return n
 }
 
-// Write hands bytes to the link, and waits while the buffer is full.
+// Write sends b over the link, and blocks while the buffer is full.
 func (c *conn) Write(b []byte) (int, error) {
 	p, out := c.pair, &c.peer.in
 	p.mu.Lock()
@@ -227,10 +227,10 @@ func (c *conn) Write(b []byte) (int, error) {
 	}
 }
 
-// reaches tells whether what this end sends can arrive.
+// canSend reports whether the link to the peer is up.
 func (c *conn) reaches() bool { return c.peer.hears() }
 
-// push adds a copy of data that arrives at a time, not before what was pushed.
+// push appends a copy of data that arrives at the given time, but not before earlier data.
 func (s *stream) push(data []byte, at time.Time) {
 	s.bytes += len(data)
 	at = s.notBefore(at)
@@ -241,8 +241,7 @@ func (s *stream) push(data []byte, at time.Time) {
 	s.pieces = append(s.pieces, piece{append(make([]byte, 0, len(data)), data...), at})
 }
 
-// notBefore returns when something arrives that was sent last and would arrive
-// at a time by itself.
+// notBefore delays the arrival time at, if necessary, so that it does not precede earlier data.
 func (s *stream) notBefore(at time.Time) time.Time {
 	if at.Before(s.lastAt) {
 		return s.lastAt
@@ -251,7 +250,7 @@ func (s *stream) notBefore(at time.Time) time.Time {
 	return at
 }
 
-// CloseWrite ends what the peer can read. Reading goes on.
+// CloseWrite sends EOF to the peer. This end can still read.
 func (c *conn) CloseWrite() error {
 	p := c.pair
 	p.mu.Lock()
@@ -273,8 +272,7 @@ func (c *conn) endLocked() {
 	c.peer.in.ended, c.peer.in.endsAt = true, c.peer.in.notBefore(at)
 }
 
-// refuseLocked tells the peer that the connection is broken. What was written and
-// has not arrived is lost.
+// sendResetLocked sends a reset to the peer. Data still in flight is lost.
 func (c *conn) refuseLocked() {
 	if c.peer.in.refused {
 		return
@@ -283,8 +281,8 @@ func (c *conn) refuseLocked() {
 	c.peer.in.refusedAt, _ = c.pair.net.send(c.node.name, c.peer.node.name, 0)
 }
 
-// Close ends both directions. What was written still arrives, unless the peer
-// sent something that was not read: then the connection breaks, as TCP's does.
+// Close closes both directions. Written data is still delivered, unless there is unread data from
+// the peer: then the connection is reset, as in TCP.
 func (c *conn) Close() error {
 	p := c.pair
 	p.mu.Lock()
@@ -300,7 +298,7 @@ func (c *conn) Close() error {
 	case !c.wroteAll:
 		c.endLocked()
 	}
-	c.in.pieces = nil // in.bytes stays: nobody makes room any more
+	c.in.pieces = nil // keep in.bytes: no reader will free buffer space
 	gone := c.peer.closed
 	p.wakeLocked()
 	p.mu.Unlock()
@@ -312,8 +310,8 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// breakOff breaks the connection at this end, for instance because its process
-// is gone. The peer learns it when the link lets it.
+// abort resets the connection from this end, for example because its process died. The peer
+// observes the reset once the link delivers it.
 func (c *conn) breakOff() {
 	p := c.pair
 	p.mu.Lock()
@@ -327,7 +325,7 @@ func (c *conn) breakOff() {
 	p.wakeLocked()
 }
 
-// breakBoth breaks the connection for both ends, each as soon as it can hear.
+// breakBoth resets both ends. Each end observes the reset as soon as its incoming link is up.
 func (p *pair) breakBoth() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -348,10 +346,10 @@ func (c *conn) SetDeadline(t time.Time) error {
 	return c.set(func() { c.readDeadline, c.writeDeadline = t, t })
 }
 
-// SetReadDeadline sets until when Read waits; the zero time: for good.
+// SetReadDeadline sets the deadline for Read. The zero time means no deadline.
 func (c *conn) SetReadDeadline(t time.Time) error { return c.set(func() { c.readDeadline = t }) }
 
-// SetWriteDeadline sets until when Write waits; the zero time: for good.
+// SetWriteDeadline sets the deadline for Write. The zero time means no deadline.
 func (c *conn) SetWriteDeadline(t time.Time) error { return c.set(func() { c.writeDeadline = t }) }
 
 func (c *conn) set(f func()) error {

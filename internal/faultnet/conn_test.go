@@ -27,7 +27,7 @@ func connect(t *testing.T, n *Network) (a, b *conn) {
 	x, y, _, err := pipe(n)
 	require.NoError(t, err)
 	t.Cleanup(func() {
-		_, _ = x.Close(), y.Close() // of which a test may have done either
+		_, _ = x.Close(), y.Close() // the test may already have closed either
 	})
 	return x, y
 }
@@ -50,7 +50,7 @@ func pipe(n *Network) (a, b *conn, stop func(), err error) {
 	return a, b, func() { _, _ = a.Close(), b.Close() }, nil
 }
 
-// TestConn is the test of the net package for connections.
+// TestConn runs the standard net.Conn conformance tests.
 func TestConn(t *testing.T) {
 	for name, c := range map[string]Conditions{
 		"perfect": {},
@@ -85,7 +85,7 @@ func read(t *testing.T, c net.Conn, want string) {
 	require.Equal(t, want, string(b))
 }
 
-// readsNothing sees that c has nothing to read for a while.
+// readsNothing checks that nothing arrives on c within d.
 func readsNothing(t *testing.T, c net.Conn, d time.Duration) {
 	t.Helper()
 	require.NoError(t, c.SetReadDeadline(time.Now().Add(d)))
@@ -138,8 +138,8 @@ func TestClosedPeer(t *testing.T) {
 	})
 }
 
-// TestBackPressure sees that a writer waits for its reader, and how much is
-// under way meanwhile.
+// TestBackPressure checks that a writer blocks on a slow reader, and how much data is buffered
+// meanwhile.
 func TestBackPressure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := connect(t, New(1))
@@ -161,7 +161,7 @@ func TestBackPressure(t *testing.T) {
 		require.True(t, bytes.Equal(sent, got))
 	})
 	t.Run("a deadline tells how much was taken", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) { // else the deadline may pass before the write begins
+		synctest.Test(t, func(t *testing.T) { // otherwise the deadline could pass before the write starts
 			a, _ := connect(t, New(1))
 			require.NoError(t, a.SetWriteDeadline(time.Now().Add(5*time.Millisecond)))
 			k, err := a.Write(make([]byte, bufferBytes+1))
@@ -171,8 +171,8 @@ func TestBackPressure(t *testing.T) {
 	})
 }
 
-// TestCut sees that what is written on a cut link arrives after it is healed,
-// and that the other way is not touched.
+// TestCut checks that data written to a cut link arrives after the link heals, and that the other
+// direction is unaffected.
 func TestCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
@@ -197,8 +197,8 @@ func TestCut(t *testing.T) {
 	})
 }
 
-// TestCutHidesTheEnd sees that neither a close nor a break is learned over a cut
-// link, and that both are once it is healed.
+// TestCutHidesCloseAndReset checks that neither a close nor a reset crosses a cut link until the
+// link heals.
 func TestCutHidesTheEnd(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -218,7 +218,7 @@ func TestCutHidesTheEnd(t *testing.T) {
 				tt.end(n, a)
 				readsNothing(t, b, time.Minute)
 				full := make(chan error, 1)
-				go func() { // fills the buffer, waits
+				go func() { // fills the buffer, then blocks
 					_, err := b.Write(make([]byte, 2*bufferBytes))
 					full <- err
 				}()

@@ -1,44 +1,39 @@
-// Package faultnet is a network inside of one process, for tests: its
-// connections can be cut, slowed and broken while the test runs.
+// Package faultnet is an in-process network for tests, with fault injection: links can be cut or
+// slowed, and connections broken, while a test runs.
 //
 //	n := faultnet.New(seed)
 //	l, err := n.Node("node1").Listen("node1:9001")
 //	c, err := n.Node("node2").Dial(ctx, "node1:9001")
-//	n.CutOneWay("node1", "node2") // what node1 writes no longer arrives
-//	n.Heal()                      // now it does
+//	n.CutOneWay("node1", "node2") // node1's writes are held
+//	n.Heal()                      // the held writes arrive
 //
-// A Node is one machine. Its name is the host part of its addresses; no port of
-// the operating system is used. Every connection leads from one Node to another,
-// and its two directions pass two links, each with Conditions of its own:
-// latency, jitter, bandwidth, and the chance that a write breaks the connection.
-// A link may also be cut.
+// A Node simulates a machine. Its name is the host part of its addresses; no operating system ports
+// are used. Each direction of a connection uses a separate link with its own Conditions: latency,
+// jitter, bandwidth, and the probability that a write breaks the connection. A link can also be
+// cut.
 //
-// # What a connection does
+// # Connection semantics
 //
-// A connection is like one of TCP. What is written arrives once, in order, or
-// the connection ends. Each direction has a bounded buffer: a writer whose
-// reader does not read waits. Deadlines, half close (CloseWrite) and Close beside
-// Read and Write work as the net package says. An error is a *net.OpError around
-// net.ErrClosed, os.ErrDeadlineExceeded, syscall.ECONNRESET or syscall.EPIPE.
+// Connections behave like TCP. Written data arrives once and in order, or the connection ends. Each
+// direction has a bounded buffer, so a writer blocks if the reader does not read. Deadlines, half
+// close (CloseWrite), and Close concurrent with Read and Write work as in package net. Errors are a
+// *net.OpError wrapping net.ErrClosed, os.ErrDeadlineExceeded, syscall.ECONNRESET or syscall.EPIPE.
 //
-// A cut link is a black hole, as a network that lost its way: nobody is told.
-// Writers fill the buffer and wait; readers wait; a close or a break on one side
-// is not learned on the other; a Dial waits for its context. When the link is
-// healed, what was under way arrives, as TCP's retransmissions would. To have
-// connections end too, call Reset. Messages are not lost out of the middle of a
-// connection, doubled or reordered: no TCP connection does that either.
+// A cut link is a black hole: neither end is notified. Writers fill the buffer and block, readers
+// block, a close or reset does not reach the peer, and Dial blocks until its context is done. When
+// the link heals, the data in flight arrives, as it would through TCP retransmission. Call Reset to
+// also break the connections. As with TCP, data within a connection is never dropped, duplicated or
+// reordered.
 //
-// A program under test takes a Process of its Node for its network. Node.Crash is
-// what peers see of a process that is killed. A machine that loses
-// its power answers nobody: isolate it before the crash, and rejoin it when it
-// is back, and its peers will learn of it only then.
+// A program under test uses a Process of its Node as its network. Node.Crash simulates what peers
+// see when a process is killed. To simulate power loss, isolate the node before the crash and
+// rejoin it when it restarts; only then do its peers notice.
 //
-// # Time and chance
+// # Time and randomness
 //
-// Delays are measured with the time package, so that a bubble of
-// testing/synctest covers them. The package starts no goroutine. What it draws
-// (jitter, breaks) comes from the seed in the order of the writes; goroutines
-// that race for the network make runs with one seed similar, not equal.
+// Delays use package time, so they work in a testing/synctest bubble. The package starts no
+// goroutines. Jitter and breaks are drawn from the seed in write order, so with racing goroutines,
+// runs with the same seed are similar but not identical.
 //
-// Everything may be called from several goroutines at once.
+// All methods are safe for concurrent use.
 package faultnet

@@ -6,11 +6,11 @@ import (
 	"sync"
 )
 
-// listener is a net.Listener of a Node.
+// listener is a net.Listener on a Node.
 type listener struct {
 	node *Node
 	addr Addr
-	// arrived has an element when there may be something in waiting.
+	// arrived is signaled when waiting may be non-empty.
 	arrived chan struct{}
 	// closed is closed by the first Close.
 	closed chan struct{}
@@ -22,8 +22,8 @@ type listener struct {
 
 var _ net.Listener = (*listener)(nil)
 
-// push hands over the far end of a connection, unless the backlog is full or the
-// listener closed. The Network's lock is held.
+// push queues the server end of a connection. It returns false if the backlog is full or the
+// listener is closed. The caller must hold the Network's lock.
 func (l *listener) push(c *conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -42,7 +42,7 @@ func (l *listener) signal() {
 	}
 }
 
-// Accept waits for a connection, or for Close.
+// Accept blocks until a connection arrives or the listener is closed.
 func (l *listener) Accept() (net.Conn, error) {
 	for {
 		l.mu.Lock()
@@ -50,7 +50,7 @@ func (l *listener) Accept() (net.Conn, error) {
 			c := l.waiting[0]
 			l.waiting = slices.Delete(l.waiting, 0, 1)
 			if len(l.waiting) > 0 {
-				l.signal() // another Accept may wait
+				l.signal() // another Accept may be blocked
 			}
 			full := len(l.waiting) == backlog-1
 			l.mu.Unlock()
@@ -70,8 +70,8 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close stops listening. Connections that nobody accepted break. A second Close
-// says net.ErrClosed.
+// Close stops listening and resets connections that were not accepted. A second Close returns
+// net.ErrClosed.
 func (l *listener) Close() error {
 	if !l.shut() {
 		return &net.OpError{Op: "close", Net: "tcp", Addr: l.addr, Err: net.ErrClosed}
@@ -94,14 +94,14 @@ func (l *listener) shut() bool {
 	l.waiting = nil
 	l.mu.Unlock()
 	delete(n.listeners, string(l.addr))
-	n.wakeDialsLocked() // they are refused now
+	n.wakeDialsLocked() // blocked Dials now fail with ECONNREFUSED
 	n.mu.Unlock()
 	for _, c := range waiting {
 		c.breakOff()
-		_ = c.Close() // nobody else will; it was not closed before
+		_ = c.Close() // never accepted, so this is the only Close
 	}
 	return true
 }
 
-// Addr returns the address that is listened on.
+// Addr returns the listener's address.
 func (l *listener) Addr() net.Addr { return l.addr.standard() }

@@ -7,55 +7,54 @@ import (
 	"time"
 )
 
-// Bounds of the network.
+// Network limits.
 const (
-	bufferBytes = 256 << 10 // of each direction of a connection
-	pieceBytes  = 16 << 10  // what arrives at once, at most
-	backlog     = 128       // connections a listener has not accepted yet
+	bufferBytes = 256 << 10 // buffer size per connection direction
+	pieceBytes  = 16 << 10  // maximum bytes that arrive at once
+	backlog     = 128       // maximum unaccepted connections per listener
 )
 
-// Conditions are how a link is. The zero value is a perfect one.
+// Conditions describe the quality of a link. The zero value is a perfect link.
 type Conditions struct {
-	// Latency is how long a byte is under way. Connecting takes one both ways.
+	// Latency is the one-way delay. Connecting takes one round trip.
 	Latency time.Duration
-	// Jitter is added to the latency of each write, at most, evenly spread.
-	// Bytes do not overtake each other.
+	// Jitter is the maximum uniformly distributed delay added to each write. It never reorders
+	// bytes.
 	Jitter time.Duration
-	// BytesPerSecond bounds what passes, over all connections of the link.
-	// 0: no bound.
+	// BytesPerSecond limits the bandwidth shared by all connections on the link. Zero means no
+	// limit.
 	BytesPerSecond int
-	// BreakChance is the probability, 0 to 1, that a write breaks its connection
-	// in place of being sent.
+	// BreakChance is the probability, from 0 to 1, that a write breaks its connection instead of
+	// being sent.
 	BreakChance float64
 }
 
-// Network is machines, named Nodes, and the links between them.
+// Network is a set of named Nodes and the links between them.
 type Network struct {
-	// mu guards all below. A pair's lock may be held when it is taken, never the
-	// other way round.
+	// mu guards the fields below. Lock order: pair.mu before mu.
 	mu        sync.Mutex
 	rng       *rand.Rand
 	nodes     map[string]*Node
 	listeners map[string]*listener // by address
-	pairs     map[*pair]struct{}   // connections that are open at one end at least
+	pairs     map[*pair]struct{}   // connections with at least one open end
 	links     map[route]*link
-	usual     Conditions      // of links that Slow did not name
-	isolated  map[string]bool // nodes without any link
-	// changed is closed, and replaced, whenever a Dial that waits should look
-	// again: a link was healed, a listener came or accepted.
+	usual     Conditions      // default for links not configured by Slow
+	isolated  map[string]bool // nodes with all links cut
+	// changed is closed and replaced to wake blocked Dials when a link heals or a listener opens or
+	// accepts.
 	changed chan struct{}
 }
 
-// route is a link: what goes from one node to another, not back.
+// route identifies a one-way link between two nodes.
 type route struct{ from, to string }
 
 type link struct {
 	cut        bool
-	conditions *Conditions // nil: the usual ones
-	freeAt     time.Time   // when what is under way has passed the bandwidth
+	conditions *Conditions // nil means the network's default
+	freeAt     time.Time   // when the queued data has been transmitted at the bandwidth limit
 }
 
-// New returns a Network without faults. What it draws by chance comes from seed.
+// New returns a Network without faults. Its random behavior is derived from seed.
 func New(seed uint64) *Network {
 	return &Network{
 		rng:       rand.New(rand.NewPCG(seed, 0x6661756c746e6574)),
@@ -68,8 +67,8 @@ func New(seed uint64) *Network {
 	}
 }
 
-// Node returns the machine of a name, which is made when first asked for. The
-// name is the host part of its addresses.
+// Node returns the node with the given name, creating it on first use. The name is the host part of
+// the node's addresses.
 func (n *Network) Node(name string) *Node {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -81,7 +80,7 @@ func (n *Network) Node(name string) *Node {
 	return node
 }
 
-// Open returns how many connections are open at one end at least.
+// Open returns the number of connections with at least one open end.
 func (n *Network) Open() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -93,7 +92,7 @@ func (n *Network) Cut(a, b string) {
 	n.change(func() { n.cutLocked(a, b, true); n.cutLocked(b, a, true) })
 }
 
-// CutOneWay cuts what goes from one node to another; the other way stays.
+// CutOneWay cuts the link between two nodes in one direction only.
 func (n *Network) CutOneWay(from, to string) { n.change(func() { n.cutLocked(from, to, true) }) }
 
 // Join undoes Cut and CutOneWay between two nodes.
@@ -101,14 +100,14 @@ func (n *Network) Join(a, b string) {
 	n.change(func() { n.cutLocked(a, b, false); n.cutLocked(b, a, false) })
 }
 
-// Isolate cuts a node off from every other, those that come later too.
+// Isolate cuts a node off from all other nodes, including nodes created later.
 func (n *Network) Isolate(node string) { n.change(func() { n.isolated[node] = true }) }
 
 // Rejoin undoes Isolate.
 func (n *Network) Rejoin(node string) { n.change(func() { delete(n.isolated, node) }) }
 
-// Partition cuts all links between nodes of different groups. Nodes in no group
-// keep theirs.
+// Partition cuts all links between nodes in different groups. Nodes that are in no group are
+// unaffected.
 func (n *Network) Partition(groups ...[]string) {
 	n.change(func() {
 		for i, group := range groups {
@@ -126,15 +125,14 @@ func (n *Network) Partition(groups ...[]string) {
 	})
 }
 
-// Chain leaves of the links between nodes only those of neighbours in the order
-// given: with three, the first and the last do not hear each other, and each
-// hears the one between.
+// Chain cuts the links among the given nodes, except those between neighbors in the given order.
+// With three nodes, the first and the last can reach only the middle node.
 func (n *Network) Chain(nodes ...string) {
 	n.keep(nodes, func(from, to int) bool { return from-to == 1 || to-from == 1 })
 }
 
-// Ring leaves of the links between nodes only those of neighbours in a circle.
-// With fewer than four that is all of them.
+// Ring cuts the links among the given nodes, except those between neighbors in a ring. With fewer
+// than four nodes, it cuts nothing.
 func (n *Network) Ring(nodes ...string) {
 	n.keep(nodes, func(from, to int) bool {
 		distance := (to - from + len(nodes)) % len(nodes)
@@ -142,8 +140,8 @@ func (n *Network) Ring(nodes ...string) {
 	})
 }
 
-// OneWayRing leaves of the links between nodes only those from each to the next
-// in a circle: each is heard by one, and hears another.
+// OneWayRing cuts the links among the given nodes, except the one-way link from each node to the
+// next in a ring.
 func (n *Network) OneWayRing(nodes ...string) {
 	n.keep(nodes, func(from, to int) bool { return (from+1)%len(nodes) == to })
 }
@@ -161,7 +159,7 @@ func (n *Network) keep(nodes []string, kept func(from, to int) bool) {
 	})
 }
 
-// Heal undoes everything that cuts, not what slows.
+// Heal undoes all cuts. It does not change link conditions.
 func (n *Network) Heal() {
 	n.change(func() {
 		clear(n.isolated)
@@ -171,19 +169,19 @@ func (n *Network) Heal() {
 	})
 }
 
-// Slow sets the conditions of both directions between two nodes. What is under
-// way keeps those it was written under.
+// Slow sets the conditions of both directions between two nodes. Data already in flight is
+// unaffected.
 func (n *Network) Slow(a, b string, c Conditions) {
 	n.change(func() { n.linkLocked(a, b).conditions = &c; n.linkLocked(b, a).conditions = &c })
 }
 
-// SlowOneWay sets the conditions of what goes from one node to another.
+// SlowOneWay sets the conditions of one direction between two nodes.
 func (n *Network) SlowOneWay(from, to string, c Conditions) {
 	n.change(func() { n.linkLocked(from, to).conditions = &c })
 }
 
-// SlowAll sets the conditions of all links between different nodes, also of
-// those that Slow named before. Slow after it goes before it.
+// SlowAll sets the conditions of all links between different nodes, overriding earlier calls to
+// Slow. Later calls to Slow take precedence.
 func (n *Network) SlowAll(c Conditions) {
 	n.change(func() {
 		n.usual = c
@@ -196,8 +194,8 @@ func (n *Network) SlowAll(c Conditions) {
 // Fast undoes Slow, SlowOneWay and SlowAll.
 func (n *Network) Fast() { n.SlowAll(Conditions{}) }
 
-// Reset breaks every connection between two nodes. An end that a cut link keeps
-// from learning it learns it when the link is healed.
+// Reset breaks every connection between two nodes. An end behind a cut link observes the reset when
+// the link heals.
 func (n *Network) Reset(a, b string) {
 	n.breakWhere(func(p *pair) bool {
 		x, y := p.ends[0].node.name, p.ends[1].node.name
@@ -226,7 +224,7 @@ func (n *Network) snapshot() []*pair {
 	return pairs
 }
 
-// change runs f with mu held, then wakes all that may go on by it.
+// change runs f with mu held, then wakes all blocked calls.
 func (n *Network) change(f func()) {
 	n.mu.Lock()
 	f()
@@ -254,7 +252,7 @@ func (n *Network) linkLocked(from, to string) *link {
 	return l
 }
 
-// cut tells whether nothing passes from one node to another now.
+// cut reports whether the link from one node to another is cut.
 func (n *Network) cut(from, to string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -280,8 +278,8 @@ func (n *Network) conditionsLocked(from, to string) Conditions {
 	return n.usual
 }
 
-// send says when bytes that are written now arrive, or that they break the
-// connection. No bytes, which is an end, break nothing.
+// send returns when bytes written now will arrive, or reports that the write breaks the connection.
+// Zero bytes stand for an EOF or reset and never break it.
 func (n *Network) send(from, to string, bytes int) (arrives time.Time, broken bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -290,7 +288,7 @@ func (n *Network) send(from, to string, bytes int) (arrives time.Time, broken bo
 		return time.Time{}, true
 	}
 	if c == (Conditions{}) {
-		return time.Time{}, false // at once, without asking the clock
+		return time.Time{}, false // arrives immediately; no need to read the clock
 	}
 	now := time.Now()
 	arrives = now

@@ -21,7 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// hears returns which of nodes hear which, as "ab" for what goes from a to b.
+// liveLinks returns the uncut links among nodes, with "ab" for the link from a to b.
 func hears(n *Network, nodes ...string) []string {
 	var pairs []string
 	for _, from := range nodes {
@@ -156,7 +156,7 @@ func TestDial(t *testing.T) {
 	})
 }
 
-// TestBacklog sees that a listener that does not accept makes dialers wait.
+// TestBacklog checks that Dial blocks when the listener does not accept.
 func TestBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
@@ -182,7 +182,7 @@ func TestBacklog(t *testing.T) {
 		require.NoError(t, <-connected)
 		require.NoError(t, c.Close())
 
-		go func() { // waits again, until the listener is gone
+		go func() { // blocks again until the listener closes
 			c, err := n.Node("a").Dial(t.Context(), "b:1")
 			if err == nil {
 				c.Close()
@@ -245,8 +245,8 @@ func connect2(t *testing.T, n *Network, from, to string) (net.Conn, net.Conn) {
 	return a, b
 }
 
-// TestProcess sees that a program that was killed reaches nobody, and that the
-// next one on its machine does.
+// TestProcess checks that a crashed Process cannot reach any peer, and that the next Process on the
+// same node can.
 func TestProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
@@ -281,7 +281,7 @@ func TestProcess(t *testing.T) {
 	})
 }
 
-// TestTLS runs a protocol that needs both directions at once over a slow link.
+// TestTLS runs a full-duplex protocol over a slow link.
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -311,9 +311,8 @@ func TestTLS(t *testing.T) {
 	require.NoError(t, <-done)
 }
 
-// TestFaultsBesideTraffic changes everything while nodes talk, for the race
-// detector, and sees that what arrives is what was sent and that nobody waits
-// once all is healed.
+// TestFaultsDuringTraffic injects every kind of fault during traffic, for the race detector. It
+// checks that data arrives intact and that no call stays blocked after healing.
 func TestFaultsBesideTraffic(t *testing.T) {
 	t.Parallel()
 	const seed = 42
@@ -335,7 +334,7 @@ func TestFaultsBesideTraffic(t *testing.T) {
 				}
 				conns.Go(func() {
 					defer c.Close()
-					_, _ = io.Copy(c, c) // ends with the connection, however that ends
+					_, _ = io.Copy(c, c) // returns when the connection ends for any reason
 				})
 			}
 		})
@@ -396,7 +395,7 @@ func TestFaultsBesideTraffic(t *testing.T) {
 		default:
 			n.Heal()
 		}
-		time.Sleep(500 * time.Microsecond) // the pace of the faults
+		time.Sleep(500 * time.Microsecond) // interval between faults
 	}
 	n.Fast()
 	n.Heal()

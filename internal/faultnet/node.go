@@ -11,11 +11,10 @@ import (
 	"time"
 )
 
-// firstPort is the first of the ports that a Node gives out itself.
+// firstPort is the start of a Node's ephemeral port range.
 const firstPort = 32768
 
-// Node is a machine of a Network. Its Listen and Dial are what a program takes
-// for its network.
+// Node is a machine in a Network. A program uses its Listen and Dial in place of package net.
 type Node struct {
 	net  *Network
 	name string
@@ -25,16 +24,15 @@ type Node struct {
 	crashes  int
 }
 
-// Process is a program on a Node. Its Listen and Dial are the Node's, until the
-// Node crashes: then they fail with net.ErrClosed, also those that wait, so that
-// what is left of the program in the test's process reaches nobody.
+// Process is a program running on a Node. Its Listen and Dial behave like the Node's until the Node
+// crashes. After that, they fail with net.ErrClosed, including blocked calls, so the program's
+// leftover goroutines cannot reach any peer.
 type Process struct {
 	node  *Node
-	birth int // the node's crashes before it
+	birth int // the node's crash count when the process started
 }
 
-// Addr is an address of a Network, host:port. Its Network is "tcp", for what
-// asks.
+// Addr is a host:port address in a Network. It reports its network as "tcp".
 type Addr string
 
 var _ net.Addr = Addr("")
@@ -56,28 +54,28 @@ func (a Addr) standard() net.Addr {
 // Name returns the node's name, the host part of its addresses.
 func (n *Node) Name() string { return n.name }
 
-// Process returns a new program on the node.
+// Process returns a new process on the node.
 func (n *Node) Process() *Process {
 	n.net.mu.Lock()
 	defer n.net.mu.Unlock()
 	return &Process{n, n.crashes}
 }
 
-// deadLocked tells whether the program has ended; net.mu is held. A nil Process is
-// the Node itself and lives for ever.
+// deadLocked reports whether the process has crashed. A nil Process stands for the Node itself and
+// never dies. The caller must hold net.mu.
 func (p *Process) deadLocked() bool { return p != nil && p.birth != p.node.crashes }
 
-// Listen is the Node's.
+// Listen is like Node.Listen, but fails after a crash.
 func (p *Process) Listen(addr string) (net.Listener, error) { return p.node.listen(p, addr) }
 
-// Dial is the Node's.
+// Dial is like Node.Dial, but fails after a crash.
 func (p *Process) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return p.node.dial(ctx, p, addr)
 }
 
-// Listen listens on an address whose host is the node's name or empty. Port 0
-// takes a free one. An address in use is refused with syscall.EADDRINUSE,
-// another node's with syscall.EADDRNOTAVAIL.
+// Listen listens on an address whose host is the node's name or empty. Port 0 selects a free port.
+// Listen fails with syscall.EADDRINUSE if the address is in use, and with syscall.EADDRNOTAVAIL if
+// it belongs to another node.
 func (n *Node) Listen(addr string) (net.Listener, error) { return n.listen(nil, addr) }
 
 func (n *Node) listen(p *Process, addr string) (net.Listener, error) {
@@ -117,7 +115,7 @@ func (n *Node) listen(p *Process, addr string) (net.Listener, error) {
 
 func (n *Node) address(port int) string { return net.JoinHostPort(n.name, strconv.Itoa(port)) }
 
-// takePortLocked returns the next port; net.mu is held.
+// takePortLocked returns the next ephemeral port. The caller must hold net.mu.
 func (n *Node) takePortLocked() int {
 	port := n.nextPort
 	if n.nextPort++; n.nextPort > 65535 {
@@ -126,10 +124,9 @@ func (n *Node) takePortLocked() int {
 	return port
 }
 
-// Dial connects to an address. It waits while a link either way is cut or the
-// listener does not accept, until ctx ends. An address without a listener is
-// refused with syscall.ECONNREFUSED, a host that is no Node of the Network with
-// a *net.DNSError.
+// Dial connects to addr. It blocks, until ctx is done, while the link is cut in either direction or
+// the listener's backlog is full. It fails with syscall.ECONNREFUSED if addr has no listener, and
+// with a *net.DNSError if the host is not a Node of the Network.
 func (n *Node) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return n.dial(ctx, nil, addr)
 }
@@ -164,7 +161,7 @@ func (n *Node) dial(ctx context.Context, p *Process, addr string) (net.Conn, err
 		l := n.net.listeners[addr]
 		switch {
 		case n.net.isCutLocked(n.name, host) || n.net.isCutLocked(host, n.name):
-			left = -1 // nobody answers
+			left = -1 // no response
 		case left > 0:
 		case l == nil:
 			n.net.mu.Unlock()
@@ -176,7 +173,7 @@ func (n *Node) dial(ctx context.Context, p *Process, addr string) (net.Conn, err
 				n.net.mu.Unlock()
 				return p.ends[0], nil
 			}
-			left = -1 // its backlog is full
+			left = -1 // the backlog is full
 		}
 		n.net.mu.Unlock()
 		if err := await(ctx, changed, left); err != nil {
@@ -185,8 +182,8 @@ func (n *Node) dial(ctx context.Context, p *Process, addr string) (net.Conn, err
 	}
 }
 
-// await waits for changed, for a time when it is not negative, or for the end of
-// ctx, which is its error.
+// await blocks until changed is closed, d has passed (if d is not negative), or ctx is done. In the
+// last case it returns ctx's error.
 func await(ctx context.Context, changed <-chan struct{}, d time.Duration) error {
 	var passed <-chan time.Time
 	if d >= 0 {
@@ -203,9 +200,9 @@ func await(ctx context.Context, changed <-chan struct{}, d time.Duration) error 
 	return nil
 }
 
-// Crash closes what the node has open, as a kernel does for a process that was
-// killed: listeners are gone, connections break, and a Process of it is of no use
-// any more. The node itself may be used on: it is the machine.
+// Crash closes everything the node has open, as the kernel does for a killed process: listeners
+// close, connections are reset, and existing Processes stop working. The Node itself remains
+// usable.
 func (n *Node) Crash() {
 	n.net.mu.Lock()
 	n.crashes++
