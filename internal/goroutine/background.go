@@ -2,21 +2,22 @@ package goroutine
 
 import "runtime"
 
-// InBackground runs f on a thread of its own, which where processors are short leaves
-// them to the others, and returns what f returns. It is for what keeps one busy for
-// minutes beside calls that are waited for.
+// InBackground runs f on a dedicated low-priority thread and returns its error. Use it for work
+// that is CPU-bound for minutes and must not delay foreground calls.
 func InBackground(f func() error) (err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		runtime.LockOSThread()
 		if onMainThread() {
-			// That one never ends, and its priority is shown as the process's. While it is held, another is taken.
+			// The main thread never exits, and its priority is reported as the process's. Keep it
+			// locked so that the nested call gets another thread.
 			defer runtime.UnlockOSThread()
 			err = InBackground(f)
 			return
 		}
-		// Never unlocked: the thread ends with the goroutine, as its priority cannot be raised again.
+		// Never unlock: the thread's priority cannot be raised again, so it must exit with the
+		// goroutine.
 		yieldThread()
 		err = f()
 	}()

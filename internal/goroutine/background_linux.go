@@ -2,12 +2,12 @@ package goroutine
 
 import "syscall"
 
-// backgroundNice is added to the thread's nice value: it gets about a tenth of the time
-// of another that is as busy.
+// backgroundNice is the nice value of a background thread, which gets about a tenth of the CPU time
+// of an equally busy normal thread.
 const backgroundNice = 10
 
-// yieldThread lowers the priority of the calling thread. Where that is not allowed it
-// stays what it is, which costs others some time.
+// yieldThread lowers the priority of the calling thread. A failure is ignored, because it only
+// costs other threads some CPU time.
 func yieldThread() {
 	_ = syscall.Setpriority(syscall.PRIO_PROCESS, syscall.Gettid(), backgroundNice)
 }

@@ -11,7 +11,7 @@ import (
 func TestInBackgroundLeavesThePriorityOfTheProcess(t *testing.T) {
 	before, err := syscall.Getpriority(syscall.PRIO_PROCESS, syscall.Getpid())
 	require.NoError(t, err)
-	for range 1000 { // some begin on the main thread
+	for range 1000 { // some calls start on the main thread
 		require.ErrorIs(t, InBackground(func() error { return io.EOF }), io.EOF)
 	}
 	after, err := syscall.Getpriority(syscall.PRIO_PROCESS, syscall.Getpid())

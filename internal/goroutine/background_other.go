@@ -2,8 +2,8 @@
 
 package goroutine
 
-// yieldThread does nothing: threads have no priority of their own.
+// yieldThread does nothing: this platform has no per-thread nice value.
 func yieldThread() {}
 
-// onMainThread does not matter where yieldThread does nothing.
+// onMainThread returns false; the result is irrelevant where yieldThread does nothing.
 func onMainThread() bool { return false }

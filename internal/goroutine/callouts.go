@@ -8,28 +8,29 @@ import (
 	"sync"
 )
 
-// ErrInCallback is returned by calls that would wait for the function that they are made in.
-var ErrInCallback = errors.New("leat: called in a callback that the call would wait for; call it from another goroutine")
+// ErrInCallback is returned by a call that would deadlock by waiting for the callback it is made
+// from.
+var ErrInCallback = errors.New("leat: call from inside a callback would deadlock; call it from another goroutine")
 
-// Callouts knows which goroutines are inside of a function of the program's that the
-// Log waits for: produce callbacks, hooks, and what a group member calls. A call that
-// would wait for the function that it is made in returns ErrInCallback instead.
+// Callouts tracks which goroutines are running a user callback that the Log waits for: a produce
+// callback, a hook or a group member's callback. A call that would wait for the callback it is made
+// from returns ErrInCallback instead of deadlocking.
 type Callouts struct {
 	mu sync.Mutex
-	// inside has for each goroutine whose functions it runs: a *Producer, a
-	// *ConsumerGroup, a *Topic for AlterTopic, a *Partition for a Start, or nil for a hook,
-	// innermost last.
+	// inside maps each goroutine to the owners of the callbacks it is running, innermost last. An
+	// owner is a *Producer, a *ConsumerGroup, a *Topic for AlterTopic, a *Partition for a Start, or
+	// nil for a hook.
 	inside map[id][]any
 }
 
-// Enter notes that functions of owner run on this goroutine until leave is called.
+// Enter records that this goroutine runs callbacks of owner until leave is called.
 func (c *Callouts) Enter(owner any) (leave func()) {
 	_, leave = c.EnterNested(owner)
 	return leave
 }
 
-// EnterNested is Enter that also returns the owners whose functions this goroutine is in already, innermost
-// last. The caller must not change the slice.
+// EnterNested is like Enter, but also returns the owners of the callbacks that this goroutine is
+// already running, innermost last. The caller must not modify the slice.
 func (c *Callouts) EnterNested(owner any) (enclosing []any, leave func()) {
 	at := current()
 	if at == 0 {
@@ -53,21 +54,21 @@ func (c *Callouts) EnterNested(owner any) (enclosing []any, leave func()) {
 	}
 }
 
-// Inside returns how many goroutines are inside of a function.
+// Inside returns the number of goroutines that are running a callback.
 func (c *Callouts) Inside() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.inside)
 }
 
-// Refuse returns ErrInCallback inside of a function that a wait for owner is a wait
-// for: one of owner's, or a hook; with nil as the owner, any of the Log's.
+// CheckWait returns ErrInCallback if waiting for owner would deadlock because this goroutine is
+// running a hook or one of owner's callbacks. A nil owner matches every callback of the Log.
 func (c *Callouts) Refuse(owner any) error {
 	c.mu.Lock()
 	none := len(c.inside) == 0
 	c.mu.Unlock()
 	if none {
-		return nil // the usual case, without asking for the goroutine
+		return nil // fast path: skip the goroutine ID lookup
 	}
 	at := current()
 	c.mu.Lock()
@@ -80,12 +81,12 @@ func (c *Callouts) Refuse(owner any) error {
 	return nil
 }
 
-// id tells goroutines apart. 0 is none.
+// id is a goroutine ID. Zero means unknown.
 type id uint64
 
-// current returns the id of the calling goroutine, from the first line of its
-// stack trace, "goroutine 18 [running]:", since nothing else tells it. It takes about a
-// microsecond. Should a later Go write that line differently, it returns 0, and such a call waits.
+// current returns the calling goroutine's ID. Go has no API for it, so it is parsed from the first
+// line of the stack trace, "goroutine 18 [running]:", which takes about a microsecond. If a future
+// Go version changes that line, current returns 0 and deadlocks go undetected.
 func current() id {
 	var buf [40]byte
 	line, ok := bytes.CutPrefix(buf[:runtime.Stack(buf[:], false)], []byte("goroutine "))

@@ -1,3 +1,3 @@
-// Package goroutine is what the library knows of goroutines: the labels of its own in profiles,
-// which are inside of a function of the program's, and threads that leave the processors to others.
+// Package goroutine provides pprof labels for leat's goroutines, deadlock detection for calls made
+// from user callbacks, and low-priority background threads.
 package goroutine

@@ -5,22 +5,22 @@ import (
 	"runtime/pprof"
 )
 
-// The labels of the library's goroutines in profiles and goroutine dumps.
+// Label keys for leat's goroutines in profiles and goroutine dumps.
 const (
 	logLabel  = "leat.log"  // Config.Dir
-	roleLabel = "leat.role" // a name of roleNames
+	roleLabel = "leat.role" // one of roleNames
 )
 
-// Role is what a goroutine of the library is there for.
+// Role identifies the job of one of leat's goroutines.
 type Role int
 
 const (
-	Append     Role = iota // stores what producers collected
+	Append     Role = iota // appends producer batches
 	Callback               // runs produce callbacks
 	Linger                 // waits for linger.ms
 	Retention              // removes old records
 	Compaction             // compacts by key
-	Scrub                  // looks for damage
+	Scrub                  // checks for corruption
 	Member                 // sends a group member's heartbeats and commits
 	roles
 )
@@ -28,11 +28,11 @@ const (
 // roleNames is indexed by role.
 var roleNames = [roles]string{"append", "callback", "linger", "retention", "compaction", "scrub", "member"}
 
-// Labels holds, by role, contexts that do nothing but carry a goroutine's labels.
-// They are made once, so that to label a goroutine costs no allocation.
+// Labels holds one context per role that carries only pprof labels. The contexts are created once,
+// so labeling a goroutine does not allocate.
 type Labels [roles]context.Context
 
-// NewLabels returns those of the Log in a directory.
+// NewLabels returns the labels for the Log in dir.
 func NewLabels(dir string) (out Labels) {
 	for r := range out {
 		out[r] = pprof.WithLabels(context.Background(), pprof.Labels(logLabel, dir, roleLabel, roleNames[r]))
@@ -40,6 +40,7 @@ func NewLabels(dir string) (out Labels) {
 	return out
 }
 
-// Set labels the calling goroutine, which must be the library's own: it would else lose the
-// labels that it has. A new goroutine has those of whoever started it, a program's mostly.
+// Set replaces the labels of the calling goroutine, so it must be called only on leat's own
+// goroutines. A new goroutine otherwise inherits the labels of its creator, usually an application
+// goroutine.
 func (l *Labels) Set(r Role) { pprof.SetGoroutineLabels(l[r]) }

@@ -1,12 +1,11 @@
-// Package openfiles lets storage live through a time in which the process, or the
-// machine, has too many files open.
+// Package openfiles lets storage survive temporary file descriptor exhaustion in the process or the
+// system.
 //
-// A process may have so many files and connections open at a time (RLIMIT_NOFILE,
-// ulimit -n). Go raises its own limit to what the system allows when the program starts;
-// so there is nothing to raise here, and [Limit] is what there is. It is shared out:
+// A process can have a limited number of files and connections open (RLIMIT_NOFILE, ulimit -n). Go
+// raises the soft limit to the hard limit at startup, so this package only divides up the [Limit]:
 //
-//   - [Tables] is how many tables of the database are kept open.
-//   - [Reserved] is how many files listeners leave alone, for storage and the rest of
-//     the program. [Room] tells whether a new connection does.
-//   - A [Waiter] waits where files run out all the same, and has some in reserve.
+//   - [Tables] is the number of sstables that the database keeps open.
+//   - [Reserved] is the number of descriptors that listeners leave for storage and the rest of the
+//     program. [HasCapacity] reports whether a new connection respects that reserve.
+//   - A [Waiter] holds spare descriptors, and retries operations if descriptors run out anyway.
 package openfiles

@@ -1,18 +1,18 @@
 package openfiles
 
-// unlimited is what Limit returns where there is no limit, or a higher one.
+// unlimited is the value of Limit when the system has no limit or a higher one.
 const unlimited = 1 << 20
 
-// maxTables is how many tables are kept open where the limit allows it.
+// maxTables is the number of sstables kept open if the limit allows.
 const maxTables = 4096
 
-// Tables returns how many tables of a database may be kept open.
+// Tables returns the number of sstables that a database may keep open.
 func Tables() int { return tables(Limit()) }
 
 func tables(limit int) int { return min(limit/4, maxTables) }
 
-// Reserved returns how many files listeners leave to the rest of the process: half of
-// a low limit.
+// Reserved returns the number of descriptors that listeners leave to the rest of the process. With
+// a low limit, that is half of the limit.
 func Reserved() int { return reserved(Limit()) }
 
 func reserved(limit int) int { return tables(limit) + min(limit/4, 256) }

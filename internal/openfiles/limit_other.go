@@ -2,8 +2,9 @@
 
 package openfiles
 
-// Limit returns how many files and connections this process may have open at a time.
+// Limit returns the maximum number of files and connections that this process may have open.
 func Limit() int { return unlimited }
 
-// Room tells whether there is room for a connection that was just accepted: always, here.
+// HasCapacity reports whether a newly accepted connection can be kept. On this platform it always
+// returns true.
 func Room(any, int) bool { return true }

@@ -4,7 +4,7 @@ package openfiles
 
 import "syscall"
 
-// Limit returns how many files and connections this process may have open at a time.
+// Limit returns the maximum number of files and connections that this process may have open.
 func Limit() int {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil || uint64(l.Cur) > unlimited {
@@ -13,10 +13,9 @@ func Limit() int {
 	return int(l.Cur)
 }
 
-// Room tells whether there is room for a connection that was just accepted, with
-// reserved files left free beside it. A new descriptor is the lowest that is free, so its
-// number says how many are in use, whoever uses them. A connection that does not tell its
-// descriptor has room.
+// HasCapacity reports whether the newly accepted connection c leaves reserved descriptors free. The
+// kernel assigns the lowest free descriptor, so its number indicates how many the whole process
+// uses. HasCapacity returns true if c does not expose its descriptor.
 func Room(c any, reserved int) bool {
 	sc, ok := c.(syscall.Conn)
 	if !ok {

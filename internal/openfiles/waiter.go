@@ -11,43 +11,44 @@ import (
 )
 
 const (
-	// MaxWait is for how long an operation is tried again before its error counts.
+	// MaxWait is how long an operation is retried before its error is returned.
 	MaxWait = 2 * time.Minute
-	// hurriedWait is that once Hurry was called.
+	// hurriedWait replaces MaxWait after Hurry is called.
 	hurriedWait = 2 * time.Second
 
-	// maxPause is the longest pause between two tries.
+	// maxPause is the maximum backoff between attempts.
 	maxPause = 250 * time.Millisecond
-	// interruptions is how often an operation may be interrupted by a signal before
-	// there are pauses between the tries.
+	// interruptions is the number of EINTR failures that are retried without backoff.
 	interruptions = 100
 )
 
-// Waiter tries operations on files again that fail for a reason that passes: too many open
-// files, in the process or on the machine, memory that the kernel lacks, a signal. All
-// methods may be called concurrently.
+// Waiter retries file operations that fail with a transient error: too many open files in the
+// process or the system, insufficient kernel memory, or interruption by a signal. It is safe for
+// concurrent use.
 type Waiter struct {
 	logger *slog.Logger
 
-	// short says that an operation has failed, and not all spares are back since.
+	// short is set from a failed operation until all spares have been reopened.
 	short   atomic.Bool
 	waits   atomic.Bool
 	hurried chan struct{} // closed by Hurry
 
 	mu     sync.Mutex
-	since  time.Time // of short
-	wanted int       // of spares; 0 once Hurry was called
+	since  time.Time // when short was set
+	wanted int       // target number of spares; 0 after Hurry
 	spares []*os.File
 }
 
-// NewWaiter returns a Waiter that does not wait yet.
+// NewWaiter returns a Waiter that does not wait until Start is called.
 func NewWaiter(logger *slog.Logger) *Waiter {
 	return &Waiter{logger: logger, hurried: make(chan struct{})}
 }
 
-// Start begins the waiting. Before, what fails fails at once, but for signals. The Waiter
-// keeps some files open, and closes them one by one where files run out: what storage needs
-// to go on is little, for it closes about as many files as it opens.
+// Start enables retries. Before Start, only EINTR is retried and other errors are returned
+// immediately.
+//
+// The Waiter opens the given number of spare descriptors and releases them one at a time when
+// descriptors run out. A few are enough, because storage closes about as many files as it opens.
 func (w *Waiter) Start(spares int) {
 	w.mu.Lock()
 	w.wanted = spares
@@ -56,8 +57,8 @@ func (w *Waiter) Start(spares int) {
 	w.waits.Store(true)
 }
 
-// Hurry makes everything that waits, and all that will, end soon. It closes the files that
-// were in reserve. It may be called twice.
+// Hurry shortens all current and future waits and closes the spare descriptors. It may be called
+// more than once.
 func (w *Waiter) Hurry() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -72,7 +73,8 @@ func (w *Waiter) Hurry() {
 	}
 }
 
-// fillLocked opens spares as far as that is possible, and tells whether all are there.
+// fillLocked opens as many of the missing spares as it can, and reports whether the reserve is
+// full.
 func (w *Waiter) fillLocked() bool {
 	for len(w.spares) < w.wanted {
 		f, err := os.Open(os.DevNull)
@@ -84,7 +86,7 @@ func (w *Waiter) fillLocked() bool {
 	return true
 }
 
-// giveLocked closes a spare.
+// releaseSpareLocked closes one spare and reports whether there was one.
 func (w *Waiter) giveLocked() bool {
 	n := len(w.spares)
 	if n == 0 {
@@ -95,8 +97,8 @@ func (w *Waiter) giveLocked() bool {
 	return true
 }
 
-// Do calls try until its error is nil, or one that stays, or has come for MaxWait. The name
-// is that of the file, for the log.
+// Do calls try until it succeeds, fails with a permanent error, or has been failing for MaxWait.
+// name is the file name to log.
 func (w *Waiter) Do(name string, try func() error) error {
 	err := try()
 	if err == nil {
@@ -111,8 +113,8 @@ func (w *Waiter) Do(name string, try func() error) error {
 	return w.again(name, err, try)
 }
 
-// passes tells whether the same operation may succeed later, without any doubt about what
-// the failed one did.
+// isTransient reports whether the operation may succeed on retry and its failure left no doubt
+// about its effect.
 func passes(err error) bool {
 	for _, e := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EINTR} {
 		if errors.Is(err, e) {
@@ -159,20 +161,20 @@ func (w *Waiter) again(name string, err error, try func() error) error {
 	return err
 }
 
-// lack notes that a file could not be opened, and tells whether there may be room for it
-// now.
+// noteShortage records that a file could not be opened, and reports whether it released a spare for
+// the next attempt.
 func (w *Waiter) lack(name string, err error) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.short.Swap(true) {
 		w.since = time.Now()
-		w.logger.Warn("storage cannot open a file; it goes on with those it has in reserve, and then waits",
+		w.logger.Warn("storage cannot open a file; using reserved file descriptors, then waiting",
 			"file", name, "err", err, "limit", Limit(), "reserve", len(w.spares), "waits_at_most", MaxWait)
 	}
 	return w.giveLocked()
 }
 
-// settle ends a time in which files were lacking, once the reserve is full again.
+// noteRecovery ends a descriptor shortage once the reserve is full again.
 func (w *Waiter) settle() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

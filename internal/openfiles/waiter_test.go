@@ -24,8 +24,8 @@ func newTestWaiter() (*Waiter, *bytes.Buffer) {
 	return NewWaiter(slog.New(slog.NewTextHandler(&log, nil))), &log
 }
 
-// What passes is tried again until it has passed, and the log says once that it began and
-// once that it is over.
+// A transient error is retried until it clears. The start and the end of the shortage are each
+// logged once.
 func TestWait(t *testing.T) {
 	for _, cause := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM} {
 		t.Run(cause.Error(), func(t *testing.T) {
@@ -33,7 +33,7 @@ func TestWait(t *testing.T) {
 				w, log := newTestWaiter()
 				w.Start(0)
 				began := time.Now()
-				for range 3 { // each waits a while
+				for range 3 { // each call waits for a while
 					until := time.Now().Add(20 * time.Second)
 					require.NoError(t, w.Do("a-file", func() error {
 						if time.Now().Before(until) {
@@ -75,7 +75,7 @@ func TestWaitEnds(t *testing.T) {
 	})
 }
 
-// A signal is no reason to wait, nor to say anything; errors that stay are told at once.
+// EINTR is retried without waiting or logging. Permanent errors are returned immediately.
 func TestNoWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, log := newTestWaiter()
@@ -97,7 +97,7 @@ func TestNoWait(t *testing.T) {
 	})
 }
 
-// The spares are given one for one, and taken back when there are files again.
+// Spares are released one per failure, and reopened when descriptors are available again.
 func TestSpares(t *testing.T) {
 	w, log := newTestWaiter()
 	w.Start(4)

@@ -7,7 +7,8 @@ import (
 	"sync"
 )
 
-// Listener owns a net.Listener. Connections that arrive between two servers wait for the next.
+// Listener owns a net.Listener. Connections that arrive while no server is running wait for the
+// next server.
 type Listener struct {
 	ln       net.Listener
 	accepted chan accepted // unbuffered, never closed
@@ -20,7 +21,7 @@ type accepted struct {
 	err  error
 }
 
-// New takes over ln. The caller must call Close, once.
+// New takes ownership of ln. The caller must call Close exactly once.
 func New(ln net.Listener) *Listener {
 	l := &Listener{ln: ln, accepted: make(chan accepted), closed: make(chan struct{})}
 	l.wg.Go(func() {
@@ -42,18 +43,18 @@ func New(ln net.Listener) *Listener {
 // Next returns a listener for one server. Closing it leaves l open.
 func (l *Listener) Next() net.Listener { return &turn{of: l, closed: make(chan struct{})} }
 
-// Close closes the underlying listener. The servers must have ended.
+// Close closes the underlying listener. All servers must have stopped.
 func (l *Listener) Close() error {
 	close(l.closed)
 	err := l.ln.Close()
 	l.wg.Wait()
-	if errors.Is(err, net.ErrClosed) { // Accept has reported that
+	if errors.Is(err, net.ErrClosed) { // already reported by Accept
 		return nil
 	}
 	return err
 }
 
-// turn is one server's view of a Listener.
+// serverListener is one server's view of a Listener.
 type turn struct {
 	of     *Listener
 	once   sync.Once
