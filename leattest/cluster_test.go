@@ -189,7 +189,7 @@ func TestClusterDrainEnds(t *testing.T) {
 		}
 		drain()
 		require.NoError(t, c.Node(2).UndrainNode(t.Context(), 3))
-		require.ErrorContains(t, <-ended, "it is not drained any more")
+		require.ErrorContains(t, <-ended, "drain was canceled")
 		drain()
 		c.Stop(1)
 		require.ErrorIs(t, <-ended, leat.ErrClosed)

@@ -263,7 +263,7 @@ func TestDeadNode(t *testing.T) {
 		require.NoError(t, err)
 		c.Restart(max(1, int(info.Controller))) // nothing is rebuilt while it is down, because half of the nodes are then down
 		r.await(t, 2, "2 was replaced")
-		info = awaitTrouble(t, c.Node(1), "node 2 has been dead for long and its replicas were rebuilt")
+		info = awaitTrouble(t, c.Node(1), "node 2 has been down for a long time and its replicas were rebuilt")
 		for _, s := range info.Shards {
 			for _, r := range s.Replicas {
 				require.True(t, s.Kind == "metadata" || r.Node != 2, "%+v", s)
@@ -314,7 +314,7 @@ func TestFailingDisk(t *testing.T) {
 			case <-time.After(10 * time.Millisecond):
 			}
 		}
-		awaitTrouble(t, c.Node(2), "the disk of node 2 is failing")
+		awaitTrouble(t, c.Node(2), "disk of node 2 is failing")
 		require.EqualValues(t, 3, c.Node(2).Metrics().Cluster.ReplicasReplaced)
 	})
 }

@@ -86,7 +86,7 @@ func (r *torture) recover(id, a, b int) {
 	err := attempt()
 	if !lost.Load() {
 		n.disk.Crash(unsynced)
-	} else if err = attempt(); err != nil && strings.Contains(err.Error(), "goes on already") {
+	} else if err = attempt(); err != nil && strings.Contains(err.Error(), "has already been recovered") {
 		err = nil
 	}
 	if err != nil {
