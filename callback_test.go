@@ -18,7 +18,7 @@ import (
 )
 
 // Calls that wait for a produce callback fail inside it, and work from other goroutines.
-func TestWaitsInProduceCallback(t *testing.T) {
+func TestBlockingCallsFailInProduceCallback(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
 	p, err := l.NewProducer()
@@ -43,7 +43,7 @@ func TestWaitsInProduceCallback(t *testing.T) {
 }
 
 // Calls that wait for a rebalance callback fail inside it.
-func TestWaitsInGroupCallback(t *testing.T) {
+func TestBlockingCallsFailInGroupCallback(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
 	produceTo(t, l, "t", 0, "a")
@@ -66,7 +66,7 @@ func TestWaitsInGroupCallback(t *testing.T) {
 }
 
 // Hooks may panic or call Close, on any goroutine.
-func TestHooksThatMisbehave(t *testing.T) {
+func TestHooksPanicOrCloseLog(t *testing.T) {
 	var full atomic.Bool
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if full.Load() && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
@@ -161,7 +161,7 @@ func BenchmarkProduceSyncContext(b *testing.B) {
 
 // A callback that calls runtime.Goexit, as t.FailNow does, blocks neither later callbacks nor
 // Close.
-func TestCallbackThatEndsItsGoroutine(t *testing.T) {
+func TestProduceCallbackGoexit(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
 	p, err := l.NewProducer()

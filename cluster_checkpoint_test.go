@@ -20,7 +20,7 @@ import (
 
 // An unfinished backup does not open as a Log, and the next Checkpoint resumes it. A backup that
 // fails on a full disk is discarded. The node is unaffected.
-func TestCheckpointOfANodeBreaksOff(t *testing.T) {
+func TestClusterCheckpointInterrupted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var fails atomic.Pointer[syscall.Errno] // error injected into writes to the backup

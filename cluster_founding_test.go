@@ -19,7 +19,7 @@ import (
 
 // After a power loss during bootstrap, the directory is intact, as either a standalone Log or the
 // cluster's first node.
-func TestPowerLossWhileALogBecomesANode(t *testing.T) {
+func TestBootstrapFromStandaloneSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultdisk.New(1)

@@ -122,7 +122,7 @@ func TestCompactionInTheBackground(t *testing.T) {
 }
 
 // A reopened Log compacts partitions that it has not opened.
-func TestCompactionReachesWhatNobodyTouches(t *testing.T) {
+func TestCompactionCoversUnopenedPartitions(t *testing.T) {
 	clock := leattest.NewClock(start)
 	cfg := leat.Config{Dir: t.TempDir(), Clock: clock, RetentionCheckInterval: -1}
 	l, err := leat.Open(t.Context(), cfg)
@@ -162,7 +162,7 @@ func TestCompactOnDemand(t *testing.T) {
 }
 
 // Disabling compaction mid-run preserves the partitions not yet compacted.
-func TestCompactionGoesByTheConfigThatThereIs(t *testing.T) {
+func TestCompactionUsesCurrentConfig(t *testing.T) {
 	clock := leattest.NewClock(start)
 	var l *leat.Log
 	l = open(t, leat.Config{Clock: clock, RetentionCheckInterval: -1, Hooks: leat.Hooks{
@@ -220,7 +220,7 @@ func TestCompactErrors(t *testing.T) {
 // Background compaction skips the active segment defined by segment.ms and segment.bytes, so a
 // caught-up consumer sees every value. Topic.Compact includes it, and max.compaction.lag.ms caps
 // its age.
-func TestCompactionLeavesTheNewestPart(t *testing.T) {
+func TestCompactionSkipsActiveSegment(t *testing.T) {
 	clock := leattest.NewClock(start)
 	l := open(t, leat.Config{Clock: clock, RetentionCheckInterval: -1})
 	compact := leat.TopicConfig{CleanupPolicy: leat.Compact}
@@ -254,7 +254,7 @@ func TestCompactionLeavesTheNewestPart(t *testing.T) {
 
 // This test updates 500 keys for 15 minutes, at a slow and a fast rate. The partition must stay
 // within twice the live data plus the active segment.
-func TestCompactionSpaceOfTheNewestPart(t *testing.T) {
+func TestCompactionBoundsActiveSegmentSize(t *testing.T) {
 	for _, pace := range []struct {
 		name            string
 		recordsPerRound int // a round is 15 s

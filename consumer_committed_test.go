@@ -92,7 +92,7 @@ func TestConsumersReadCommitted(t *testing.T) {
 }
 
 // This test seeks back and forth within a single fetch.
-func TestReadCommittedPiecemeal(t *testing.T) {
+func TestReadCommittedSeekWithinFetch(t *testing.T) {
 	l := openTest(t, Config{})
 	topic := mustTopic(t, l, "t", TopicConfig{})
 	var want []string

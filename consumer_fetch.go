@@ -12,7 +12,7 @@ import (
 
 // fetchBuffer holds the batches fetched from one partition while they are being delivered. A
 // consumer has only one, so its memory does not grow with the number of partitions.
-type piece struct {
+type fetchBuffer struct {
 	p       *assignedPartition // nil if the buffer is empty
 	fetch   store.Fetch
 	from    Offset // offset of the fetch
@@ -36,18 +36,18 @@ type run struct {
 }
 
 // reset empties the buffer.
-func (pc *piece) reset() {
+func (pc *fetchBuffer) reset() {
 	clear(pc.fetch.Batches)
-	*pc = piece{fetch: store.Fetch{Batches: pc.fetch.Batches[:0]}}
+	*pc = fetchBuffer{fetch: store.Fetch{Batches: pc.fetch.Batches[:0]}}
 }
 
 // exhausted reports whether the buffer has no records and no error left.
-func (pc *piece) exhausted() bool {
+func (pc *fetchBuffer) exhausted() bool {
 	return !pc.open && pc.batch == len(pc.fetch.Batches) && pc.failure == nil
 }
 
 // goTo repositions the buffer and reports whether it covers the position.
-func (pc *piece) goTo(p *assignedPartition, at Offset) bool {
+func (pc *fetchBuffer) goTo(p *assignedPartition, at Offset) bool {
 	switch {
 	case pc.p != p || at < pc.from || at > pc.next && pc.exhausted():
 		return false
@@ -70,36 +70,36 @@ func (c *Consumer) takeLocked(dst []Record, limit int) ([]Record, run, error) {
 	if out, r := c.takeLeftLocked(dst, limit); r.p != nil {
 		return out, r, nil
 	}
-	c.rest = 0
-	if len(c.unsaid) > 0 && len(dst) == 0 {
-		err := c.unsaid[0]
-		c.unsaid = c.unsaid[1:]
+	c.retryIn = 0
+	if len(c.pendingErrs) > 0 && len(dst) == 0 {
+		err := c.pendingErrs[0]
+		c.pendingErrs = c.pendingErrs[1:]
 		return dst, run{}, err
 	}
 	for range c.turns {
 		p := c.turns[c.turn]
-		if p.trouble != nil && !p.paused && c.restsLocked(p.trouble) {
+		if p.failure != nil && !p.paused && c.inBackoffLocked(p.failure) {
 			c.nextTurnLocked()
 			continue
 		}
-		out, r, err := c.takeOfLocked(p, dst, limit)
+		out, r, err := c.takeFromLocked(p, dst, limit)
 		if err != nil {
 			if len(dst) > 0 {
 				return dst, run{}, nil // the next call starts with this partition
 			}
 			c.nextTurnLocked()
-			if c.tellLocked(p, err) {
+			if c.noteErrorLocked(p, err) {
 				return dst, run{}, err
 			}
 			continue
 		}
 		if !p.paused {
-			p.trouble = nil
+			p.failure = nil
 		}
-		if c.piece.p == p && c.piece.exhausted() {
-			c.piece.reset()
+		if c.buffered.p == p && c.buffered.exhausted() {
+			c.buffered.reset()
 		}
-		if c.piece.p != p {
+		if c.buffered.p != p {
 			c.nextTurnLocked()
 		}
 		if len(out) > len(dst) {
@@ -110,14 +110,14 @@ func (c *Consumer) takeLocked(dst []Record, limit int) ([]Record, run, error) {
 }
 
 // takeFromLocked is takeLocked for one partition.
-func (c *Consumer) takeOfLocked(p *assignedPartition, dst []Record, limit int) ([]Record, run, error) {
+func (c *Consumer) takeFromLocked(p *assignedPartition, dst []Record, limit int) ([]Record, run, error) {
 	n := len(dst)
 	for !p.paused {
 		if p.part.topic.deleted.Load() {
 			return dst, run{}, topicError(p.tp.Topic, ErrTopicDeleted)
 		}
 		at := Offset(p.position.Load())
-		if at < p.r.LogStart() || !c.piece.goTo(p, at) {
+		if at < p.r.LogStart() || !c.buffered.goTo(p, at) {
 			if p.r.AtEnd(at) || c.waitsForTransaction(p, at) {
 				break
 			}
@@ -130,20 +130,20 @@ func (c *Consumer) takeOfLocked(p *assignedPartition, dst []Record, limit int) (
 			}
 		}
 		var err error
-		if dst, err = c.piece.decode(c, dst, limit); err != nil {
+		if dst, err = c.buffered.decode(c, dst, limit); err != nil {
 			return dst[:n], run{}, err
 		}
 		if len(dst) > n {
-			return dst, run{p: p, at: at, next: c.piece.next}, nil
+			return dst, run{p: p, at: at, next: c.buffered.next}, nil
 		}
 		// The buffer held only control batches or skipped records.
-		p.position.CompareAndSwap(int64(at), int64(c.piece.next))
-		if c.piece.exhausted() {
-			c.piece.reset()
+		p.position.CompareAndSwap(int64(at), int64(c.buffered.next))
+		if c.buffered.exhausted() {
+			c.buffered.reset()
 		}
 	}
-	if c.piece.p == p {
-		c.piece.reset()
+	if c.buffered.p == p {
+		c.buffered.reset()
 	}
 	return dst, run{}, nil
 }
@@ -158,7 +158,7 @@ func (c *Consumer) waitsForTransaction(p *assignedPartition, at Offset) bool {
 // readLocked fetches from a partition into the buffer. moved reports that nothing was fetched and
 // the position changed instead.
 func (c *Consumer) readLocked(p *assignedPartition, at Offset) (moved bool, err error) {
-	pc := &c.piece
+	pc := &c.buffered
 	pc.reset()
 	pc.fetch.Committed = !c.cfg.uncommitted
 	err = p.r.Read(&pc.fetch, at, c.cfg.fetchBytes)
@@ -220,7 +220,7 @@ func (c *Consumer) corrupt(p *assignedPartition, at, next Offset, err error) err
 
 // decode appends records until dst has limit records or the buffer is exhausted. It returns an
 // error only after all records before the error have been returned.
-func (pc *piece) decode(c *Consumer, dst []Record, limit int) ([]Record, error) {
+func (pc *fetchBuffer) decode(c *Consumer, dst []Record, limit int) ([]Record, error) {
 	n := len(dst)
 	for len(dst) < limit && pc.failure == nil {
 		if !pc.open {
@@ -243,7 +243,7 @@ func (pc *piece) decode(c *Consumer, dst []Record, limit int) ([]Record, error) 
 
 // ahead returns the number of records left according to the batch headers, capped at limit; n of
 // them are in the open batch. It is used to size the result exactly.
-func (pc *piece) ahead(n, limit int) int {
+func (pc *fetchBuffer) ahead(n, limit int) int {
 	for _, b := range pc.fetch.Batches[pc.batch:] {
 		if n >= limit {
 			return limit
@@ -256,7 +256,7 @@ func (pc *piece) ahead(n, limit int) int {
 }
 
 // openBatch starts iterating over a batch, or skips it.
-func (pc *piece) openBatch(c *Consumer, batch []byte) {
+func (pc *fetchBuffer) openBatch(c *Consumer, batch []byte) {
 	h, err := recordbatch.ParseHeader(batch)
 	if err != nil {
 		pc.failure = c.corrupt(pc.p, pc.next, pc.next+1, err)
@@ -269,19 +269,19 @@ func (pc *piece) openBatch(c *Consumer, batch []byte) {
 		pc.next = h.NextOffset()
 		return
 	}
-	if err := pc.it.Reset(batch, c.unpacker); err != nil {
+	if err := pc.it.Reset(batch, c.decompressor); err != nil {
 		pc.failure = c.corrupt(pc.p, pc.next, h.NextOffset(), err)
 		return
 	}
 	if h.Codec() != recordbatch.None {
-		c.unpacker.Detach() // the caller will own the records
+		c.decompressor.Detach() // the caller will own the records
 		c.decompressed += pc.it.Bytes()
 	}
 	pc.open = true
 }
 
 // decodeBatch appends records of the open batch.
-func (pc *piece) decodeBatch(c *Consumer, dst []Record, limit int) []Record {
+func (pc *fetchBuffer) decodeBatch(c *Consumer, dst []Record, limit int) []Record {
 	// Copy the iterator to the stack to avoid GC write barriers.
 	it := pc.it
 	h := it.Header()
@@ -339,11 +339,11 @@ func timestamp(ms int64) time.Time {
 }
 
 // headersChunk is the number of headers allocated at once.
-const headersRoom = 64
+const headersChunk = 64
 
 func (c *Consumer) decodeHeaders(r *recordbatch.Record) ([]Header, error) {
 	if cap(c.headers)-len(c.headers) < r.NumHeaders {
-		c.headers = make([]Header, 0, max(headersRoom, r.NumHeaders))
+		c.headers = make([]Header, 0, max(headersChunk, r.NumHeaders))
 	}
 	n := len(c.headers)
 	hs, err := r.Headers(c.headers)
@@ -356,30 +356,30 @@ func (c *Consumer) decodeHeaders(r *recordbatch.Record) ([]Header, error) {
 
 // inBackoffLocked reports whether a failed partition is still in backoff, and schedules a wakeup
 // for its retry.
-func (c *Consumer) restsLocked(r *statelog.Pace) bool {
-	left := r.Rests()
-	if left > 0 && (c.rest == 0 || left < c.rest) {
-		c.rest = left
+func (c *Consumer) inBackoffLocked(r *statelog.Pace) bool {
+	left := r.Delay()
+	if left > 0 && (c.retryIn == 0 || left < c.retryIn) {
+		c.retryIn = left
 	}
 	return left > 0
 }
 
 // noteErrorLocked records a partition's error and reports whether Poll should return it. A topic's
 // deletion is reported once, not once per partition.
-func (c *Consumer) tellLocked(p *assignedPartition, err error) bool {
-	if p.trouble == nil {
-		p.trouble = &statelog.Pace{}
+func (c *Consumer) noteErrorLocked(p *assignedPartition, err error) bool {
+	if p.failure == nil {
+		p.failure = &statelog.Pace{}
 	}
 	if errors.Is(err, ErrTopicDeleted) {
 		for _, q := range c.turns {
 			if q.part.topic == p.part.topic {
-				q.trouble = p.trouble
+				q.failure = p.failure
 			}
 		}
 	}
-	tell := p.trouble.Failed(err, ErrTopicDeleted)
+	tell := p.failure.Failed(err, ErrTopicDeleted)
 	if !tell {
-		c.restsLocked(p.trouble)
+		c.inBackoffLocked(p.failure)
 	}
 	return tell
 }

@@ -22,7 +22,7 @@ func toEnd(t *testing.T, c *Consumer) (got []string, errs []error) {
 }
 
 // A consumer of a whole topic reads new partitions from their start.
-func TestConsumerFollowsItsTopic(t *testing.T) {
+func TestConsumerDiscoversNewPartitions(t *testing.T) {
 	for name, start := range map[string]Start{
 		"earliest": Earliest, "latest": Latest, "offset": AtOffset(1), "time": AtTime(time.Now().Add(time.Hour)),
 	} {
@@ -48,7 +48,7 @@ func TestConsumerFollowsItsTopic(t *testing.T) {
 }
 
 // Methods that apply to all partitions include those just added to the topic.
-func TestConsumerCallsKnowNewPartitions(t *testing.T) {
+func TestConsumerMethodsSeeNewPartitions(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 1})
 	c := mustConsumer(t, l, Assign("t"))
@@ -111,7 +111,7 @@ func TestPollWakesForANewPartition(t *testing.T) {
 
 // A consumer follows a deleted and recreated topic after exactly one error, whenever it notices the
 // deletion, unless all the topic's partitions were removed from it.
-func TestConsumerFollowsATopicMadeAnew(t *testing.T) {
+func TestConsumerFollowsRecreatedTopic(t *testing.T) {
 	l := openTest(t, Config{})
 	anew := func(value string) {
 		require.NoError(t, l.DeleteTopic(t.Context(), "t"))
@@ -143,7 +143,7 @@ func TestConsumerFollowsATopicMadeAnew(t *testing.T) {
 
 // A group that starts at Latest misses no later records, whether they are in new partitions or
 // arrive while the group is empty.
-func TestGroupAtTheLatestMissesNothing(t *testing.T) {
+func TestGroupStartAtLatestMissesNoLaterRecords(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 1})
 	produceTo(t, l, "t", 0, "old")

@@ -30,7 +30,7 @@ func (s Start) in(p *Partition) (at Offset, err error) {
 // Earliest starts at the log start offset. A cluster node without a replica of the partition
 // queries the leader, as [Latest] does.
 func Earliest(p *Partition) (Offset, error) {
-	low, _, err := p.bounds(p.asked())
+	low, _, err := p.bounds(p.startContext())
 	return low, err
 }
 
@@ -41,7 +41,7 @@ func Earliest(p *Partition) (Offset, error) {
 // 5 s in calls without a context, such as NewConsumer, AddPartitions and SeekToEnd. If no leader
 // responds in time, it returns a [*LeaderError].
 func Latest(p *Partition) (Offset, error) {
-	return p.end(p.asked(), p.committed)
+	return p.end(p.startContext(), p.committed)
 }
 
 // AtOffset starts at offset o, which must not be negative. If o is out of range, the consumer's
@@ -55,7 +55,7 @@ func AtOffset(o Offset) Start {
 // there is no such record.
 func AtTime(t time.Time) Start {
 	return func(p *Partition) (Offset, error) {
-		o, _, err := p.offsetForTime(p.asked(), t)
+		o, _, err := p.offsetForTime(p.startContext(), t)
 		return o, err
 	}
 }

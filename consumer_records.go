@@ -123,7 +123,7 @@ func (c *Consumer) yieldRun(ctx context.Context, rest *run, changes uint64, yiel
 	done := ctx.Done()
 	p, at, records := rest.p, rest.at, rest.records
 	defer func() {
-		c.log.metrics.handedOut(len(rest.records) - len(records))
+		c.log.metrics.delivered(len(rest.records) - len(records))
 		rest.at, rest.records = at, records
 	}()
 	for len(records) > 0 {

@@ -21,7 +21,7 @@ func trim(t *testing.T, topic *Topic, before Offset) {
 
 // A loop that logs errors and continues sees any persistent error a few times a minute, keeps
 // getting other partitions' records, and resumes as soon as the error clears.
-func TestErrorsThatStayAreToldAtAPace(t *testing.T) {
+func TestConsumerRepeatsPersistentErrorsWithBackoff(t *testing.T) {
 	tp := TopicPartition{"t", 0}
 	for name, tt := range map[string]struct {
 		spoil func(t *testing.T, l *Log, c *Consumer)
@@ -35,12 +35,12 @@ func TestErrorsThatStayAreToldAtAPace(t *testing.T) {
 		},
 		"damage that is repaired": {
 			func(_ *testing.T, _ *Log, c *Consumer) {
-				c.assigned[tp].r = &damaged{Reader: c.assigned[tp].r, from: 0, to: 2}
+				c.assigned[tp].r = &corruptReader{Reader: c.assigned[tp].r, from: 0, to: 2}
 			},
 			func(_ *testing.T, _ *Log, c *Consumer) {
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				c.assigned[tp].r = c.assigned[tp].r.(*damaged).Reader
+				c.assigned[tp].r = c.assigned[tp].r.(*corruptReader).Reader
 			},
 			ErrCorrupt,
 		},
@@ -117,7 +117,7 @@ func TestErrorsThatStayAreToldAtAPace(t *testing.T) {
 }
 
 // A Poll in error backoff ends when its context is done or the consumer closes.
-func TestPollEndsBesideAnErrorThatStays(t *testing.T) {
+func TestPollEndsDuringErrorBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := openTest(t, Config{})
 		topic := mustTopic(t, l, "t", TopicConfig{Partitions: 1})
@@ -144,7 +144,7 @@ func TestPollEndsBesideAnErrorThatStays(t *testing.T) {
 
 // A member that cannot start reading reports the error with the same backoff, and stops when
 // closed.
-func TestGroupTellsWhatStaysAtAPace(t *testing.T) {
+func TestGroupRepeatsPersistentErrorsWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := openTest(t, Config{})
 		mustTopic(t, l, "t", TopicConfig{Partitions: 1})

@@ -26,7 +26,7 @@ type groups struct {
 	// opening identifies this Open of the Log.
 	opening string
 
-	made atomic.Pointer[coordinator.Coordinator] // written with mu held
+	instance atomic.Pointer[coordinator.Coordinator] // written with mu held
 
 	mu sync.Mutex
 	// swept is the set of groups whose members from earlier Opens have been removed.
@@ -66,7 +66,7 @@ func (g *groups) service(ctx context.Context, create bool) (engine.Groups, error
 
 // get returns this node's coordinator, or nil if there are no groups yet and create is false.
 func (g *groups) get(ctx context.Context, create bool) (*coordinator.Coordinator, error) {
-	if c := g.made.Load(); c != nil {
+	if c := g.instance.Load(); c != nil {
 		return c, nil
 	}
 	t, err := g.log.internalTopic(ctx, offsetsTopic, g.log.cfg.Groups.OffsetsPartitions, create)
@@ -75,14 +75,14 @@ func (g *groups) get(ctx context.Context, create bool) (*coordinator.Coordinator
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if c := g.made.Load(); c != nil {
+	if c := g.instance.Load(); c != nil {
 		return c, nil
 	}
 	c, err := coordinator.New(g.log.cfg.Groups.options(g.log, t))
 	if err != nil {
 		return nil, err
 	}
-	g.made.Store(c)
+	g.instance.Store(c)
 	return c, nil
 }
 
@@ -117,7 +117,7 @@ func (c GroupsConfig) options(l *Log, t *Topic) coordinator.Options {
 
 // close closes the coordinator. No calls may be in flight.
 func (g *groups) close() error {
-	if c := g.made.Load(); c != nil {
+	if c := g.instance.Load(); c != nil {
 		return c.Close()
 	}
 	return nil
@@ -233,14 +233,14 @@ const transactionsPartitions = 50
 
 // transactions holds a Log's transaction coordinator, which is created on first use.
 type transactions struct {
-	log  *Log
-	made atomic.Pointer[txn.Coordinator] // written with mu held
-	mu   sync.Mutex
+	log      *Log
+	instance atomic.Pointer[txn.Coordinator] // written with mu held
+	mu       sync.Mutex
 }
 
 // get returns this node's coordinator, or nil if there are no transactions yet and create is false.
 func (t *transactions) get(ctx context.Context, create bool) (*txn.Coordinator, error) {
-	if c := t.made.Load(); c != nil {
+	if c := t.instance.Load(); c != nil {
 		return c, nil
 	}
 	topic, err := t.log.internalTopic(ctx, transactionsTopic, transactionsPartitions, create)
@@ -249,7 +249,7 @@ func (t *transactions) get(ctx context.Context, create bool) (*txn.Coordinator, 
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if c := t.made.Load(); c != nil {
+	if c := t.instance.Load(); c != nil {
 		return c, nil
 	}
 	c, err := txn.New(txn.Options{
@@ -263,7 +263,7 @@ func (t *transactions) get(ctx context.Context, create bool) (*txn.Coordinator, 
 	if err != nil {
 		return nil, err
 	}
-	t.made.Store(c)
+	t.instance.Store(c)
 	return c, nil
 }
 
@@ -282,7 +282,7 @@ func (t *transactions) resume(ctx context.Context) {
 
 // close closes the coordinator. No calls may be in flight.
 func (t *transactions) close() error {
-	if c := t.made.Load(); c != nil {
+	if c := t.instance.Load(); c != nil {
 		return c.Close()
 	}
 	return nil

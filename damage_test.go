@@ -13,7 +13,7 @@ import (
 
 // This test flips a bit in each file of a closed Log. At most one topic is affected, and it is
 // reported. That topic can be deleted and recreated.
-func TestDamagedTopic(t *testing.T) {
+func TestCorruptionAffectsOneTopic(t *testing.T) {
 	disk := faultdisk.New(7)
 	names := []string{"a", "b", "c"}
 	old := slices.Repeat([]string{string(make([]byte, 400))}, 3)

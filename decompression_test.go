@@ -24,7 +24,7 @@ func produceCopies(t *testing.T, c *kafkatest.Conn, topic string, n int, value [
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Records: batch})
 	}
 	codes := make(map[int16]int)
-	for _, p := range c.Ask(req).(*kmsg.ProduceResponse).Topics[0].Partitions {
+	for _, p := range c.RoundTrip(req).(*kmsg.ProduceResponse).Topics[0].Partitions {
 		codes[p.ErrorCode]++
 	}
 	return codes

@@ -10,7 +10,7 @@ import (
 
 // A Log without groups has no offsets topic and no coordinator goroutine, and read-only calls do
 // not create them.
-func TestGroupsWithoutAny(t *testing.T) {
+func TestGroupCoordinatorIsCreatedLazily(t *testing.T) {
 	l := openTest(t, Config{})
 	ctx := t.Context()
 	groups, err := l.Groups(ctx)
@@ -243,7 +243,7 @@ func TestGroupSeekAndMarks(t *testing.T) {
 
 // The deletion takes several requests, and the first removes the group's last offset. As in Kafka,
 // the group remains until it is deleted.
-func TestGroupOffsetsAreDeletedToTheLast(t *testing.T) {
+func TestDeleteGroupOffsetsAcrossRequests(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 100})
 	group := strings.Repeat("g", 30_000)

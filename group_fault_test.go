@@ -83,7 +83,7 @@ func collectUnmarked(t *testing.T, g *ConsumerGroup) []Record {
 
 // Members keep working when the group's offsets partition is unloaded and reloaded, interrupting a
 // request in flight.
-func TestGroupLosesTheCoordinator(t *testing.T) {
+func TestGroupSurvivesCoordinatorReload(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 4})
 	ledger, owners := newLedger(t, 4, 4*300), newOwners()
@@ -107,7 +107,7 @@ func TestGroupLosesTheCoordinator(t *testing.T) {
 			}
 		}()
 	}
-	c := l.groups.made.Load()
+	c := l.groups.instance.Load()
 	for range 10 {
 		unloaded := make(chan struct{})
 		go func() {
@@ -139,7 +139,7 @@ func TestOffsetsAreCompacted(t *testing.T) {
 	offsets, err := l.Topic(t.Context(), offsetsTopic)
 	require.NoError(t, err)
 	require.True(t, offsets.Info().Internal)
-	part, err := offsets.Partition(l.groups.made.Load().PartitionFor("g"))
+	part, err := offsets.Partition(l.groups.instance.Load().PartitionFor("g"))
 	require.NoError(t, err)
 	r, err := part.local()
 	require.NoError(t, err)
@@ -189,7 +189,7 @@ func TestGroupLostWhileClosing(t *testing.T) {
 }
 
 // The first group creates the offsets topic, which calls a hook.
-func TestHooksMayAskForGroups(t *testing.T) {
+func TestHooksMayListGroups(t *testing.T) {
 	var l *Log
 	told := make(chan string, 10)
 	l = openTest(t, Config{Hooks: Hooks{TopicCreated: func(name string) {
@@ -274,7 +274,7 @@ func commitAndCrash(t *testing.T, opts ...GroupOption) {
 
 // Whatever made the coordinator unavailable, the code makes members on other nodes look it up
 // again.
-func TestKafkaCodesOfACoordinatorThatIsNone(t *testing.T) {
+func TestKafkaCodeCoordinatorNotAvailable(t *testing.T) {
 	t.Parallel()
 	l := openTest(t, Config{})
 	b := newKafkaBackend(l)

@@ -46,7 +46,7 @@ func (g *ConsumerGroup) run() {
 		select {
 		case <-g.ctx.Done():
 			return
-		case <-g.news:
+		case <-g.groupChanged:
 			if retry > 0 {
 				// The notification may result from the failure itself, so still wait between
 				// attempts.
@@ -68,14 +68,14 @@ func (g *ConsumerGroup) run() {
 			if s := g.steps.Load(); s != steps || g.polls() {
 				steps, idle = s, 0
 			} else if idle++; idle >= pollChecks {
-				g.giveUp()
+				g.leaveOnPollTimeout()
 				idle = 0
 			}
 			polls.Reset(check)
 			continue
 		}
 		hastened = false
-		if err := g.heartbeatSoon(); err != nil && g.ctx.Err() == nil {
+		if err := g.backgroundHeartbeat(); err != nil && g.ctx.Err() == nil {
 			retry = min(max(2*retry, retryMin), interval)
 			beat.Reset(retry)
 			g.report(err)
@@ -93,7 +93,7 @@ const groupCallTimeout = 5 * time.Second
 
 // backgroundHeartbeat sends a heartbeat with a timeout. A response that takes longer than the
 // session timeout is useless, because its partitions may have been reassigned.
-func (g *ConsumerGroup) heartbeatSoon() error {
+func (g *ConsumerGroup) backgroundHeartbeat() error {
 	limit := min(groupCallTimeout, g.session())
 	ctx, cancel := context.WithTimeout(g.ctx, limit)
 	defer cancel()
@@ -131,23 +131,23 @@ func (g *ConsumerGroup) report(err error) {
 	g.mu.Lock()
 	tell := g.reported.Failed(err, ErrTopicDeleted)
 	if tell {
-		g.trouble = err
+		g.pendingErr = err
 	}
 	g.mu.Unlock()
 	if tell {
 		g.log.cfg.Logger.Warn("group member request failed", "group", g.group, "member", g.id, "err", err)
-		g.rouse()
+		g.triggerReconcile()
 	}
 }
 
 // triggerReconcile makes a blocked Poll, or the next one, run reconcile.
-func (g *ConsumerGroup) rouse() {
+func (g *ConsumerGroup) triggerReconcile() {
 	g.pending.Store(true)
 	g.consumer.interrupt()
 }
 
 // triggerHeartbeat makes the goroutine send a heartbeat.
-func (g *ConsumerGroup) beatSoon() {
+func (g *ConsumerGroup) triggerHeartbeat() {
 	select {
 	case g.kick <- struct{}{}:
 	default:
@@ -155,28 +155,28 @@ func (g *ConsumerGroup) beatSoon() {
 }
 
 // lockRequests acquires g.requestLock; unlockRequests releases it.
-func (g *ConsumerGroup) speak(ctx context.Context) error {
+func (g *ConsumerGroup) lockRequests(ctx context.Context) error {
 	select {
-	case g.talk <- struct{}{}:
+	case g.requestLock <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (g *ConsumerGroup) hush() { <-g.talk }
+func (g *ConsumerGroup) unlockRequests() { <-g.requestLock }
 
 // heartbeat sends a heartbeat if the member is joining or has joined. It returns only errors that
 // are worth retrying.
 func (g *ConsumerGroup) heartbeat(ctx context.Context) error {
-	if err := g.speak(ctx); err != nil {
+	if err := g.lockRequests(ctx); err != nil {
 		return err
 	}
-	defer g.hush()
-	return g.heartbeatTalking(ctx)
+	defer g.unlockRequests()
+	return g.sendHeartbeat(ctx)
 }
 
-func (g *ConsumerGroup) heartbeatTalking(ctx context.Context) error {
+func (g *ConsumerGroup) sendHeartbeat(ctx context.Context) error {
 	g.mu.Lock()
 	req := coordinator.HeartbeatRequest{Group: g.group, Member: g.id, SessionTimeout: g.cfg.sessionTimeout}
 	joins := g.state == memberJoining
@@ -212,16 +212,16 @@ func (g *ConsumerGroup) heartbeatTalking(ctx context.Context) error {
 		g.mu.Unlock()
 		return err
 	}
-	g.state, g.epoch, g.full, g.trouble = memberJoined, resp.Epoch, false, nil
+	g.state, g.epoch, g.full, g.pendingErr = memberJoined, resp.Epoch, false, nil
 	g.reported = statelog.Pace{}
 	g.log.groups.working.Store(memberKey{g.group, g.id}, nil)
 	if joins {
 		g.lost = nil
 	}
-	news := resp.Assignment != nil && g.aimLocked(resp.Assignment.Topics)
+	news := resp.Assignment != nil && g.setTargetLocked(resp.Assignment.Topics)
 	g.mu.Unlock()
 	if news || g.unstable.Load() {
-		g.rouse()
+		g.triggerReconcile()
 	}
 	return nil
 }
@@ -234,7 +234,7 @@ func isLoss(err error) bool {
 
 // setTargetLocked records a new target assignment and reports whether it differs from the owned
 // partitions.
-func (g *ConsumerGroup) aimLocked(given []coordinator.TopicPartitions) bool {
+func (g *ConsumerGroup) setTargetLocked(given []coordinator.TopicPartitions) bool {
 	before := g.target
 	g.given = given
 	g.target = make(map[TopicPartition]grant)
@@ -258,7 +258,7 @@ func (g *ConsumerGroup) aimLocked(given []coordinator.TopicPartitions) bool {
 		if o := g.owned[tp]; !g.targetsLocked(tp, had.topicID) && (o == nil || o.topicID != had.topicID) {
 			// The partition was revoked before any Poll started reading it, so a heartbeat can
 			// acknowledge the revocation immediately.
-			g.beatSoon()
+			g.triggerHeartbeat()
 			break
 		}
 	}
@@ -309,25 +309,25 @@ func (g *ConsumerGroup) lose(why error) {
 	}
 	g.log.groups.working.Delete(memberKey{g.group, g.id})
 	lost := sortedPartitions(g.owned, func(*ownedPartition) bool { return true })
-	g.untold = sortedPartitions(g.owned, func(o *ownedPartition) bool { return !o.revoking })
+	g.unreportedLost = sortedPartitions(g.owned, func(o *ownedPartition) bool { return !o.revoking })
 	g.state = memberLost
 	g.lost = &MemberLostError{Group: g.group, Member: g.id, Partitions: lost, Err: why}
 	clear(g.owned)
-	g.given, g.target, g.marked, g.full, g.trouble = nil, nil, nil, false, nil
+	g.given, g.target, g.marked, g.full, g.pendingErr = nil, nil, nil, false, nil
 	g.mu.Unlock()
 	g.consumer.unassign(g.consumer.Assignment()...)
 	g.log.groups.lost.Add(int64(len(lost)))
 	g.log.cfg.Logger.Warn("group member lost its partitions", "group", g.group, "member", g.id, "partitions", len(lost), "err", why)
-	g.rouse()
+	g.triggerReconcile()
 }
 
 // leaveOnPollTimeout commits the marks and leaves the group, because the max poll interval has
 // expired.
-func (g *ConsumerGroup) giveUp() {
-	if err := g.speak(g.ctx); err != nil {
+func (g *ConsumerGroup) leaveOnPollTimeout() {
+	if err := g.lockRequests(g.ctx); err != nil {
 		return // closing
 	}
-	defer g.hush()
+	defer g.unlockRequests()
 	g.mu.Lock()
 	joined := g.state == memberJoined && !g.closing
 	g.mu.Unlock()
@@ -338,17 +338,17 @@ func (g *ConsumerGroup) giveUp() {
 	g.lose(ErrMaxPollInterval)
 	ctx, cancel := context.WithTimeout(g.ctx, groupCallTimeout)
 	defer cancel()
-	if err := g.commitTalking(ctx, marked); err != nil {
+	if err := g.sendCommit(ctx, marked); err != nil {
 		g.log.cfg.Logger.Warn("committing marked offsets failed", "group", g.group, "member", g.id, "err", err)
 	}
-	if err := g.leaveTalking(ctx); err != nil {
+	if err := g.sendLeave(ctx); err != nil {
 		// The member sends no more heartbeats, so its session will expire.
 		g.log.cfg.Logger.Warn("leaving group failed", "group", g.group, "member", g.id, "err", err)
 	}
 }
 
 // sendLeave leaves the group, temporarily for a static member.
-func (g *ConsumerGroup) leaveTalking(ctx context.Context) error {
+func (g *ConsumerGroup) sendLeave(ctx context.Context) error {
 	g.log.groups.working.Delete(memberKey{g.group, g.id})
 	req := coordinator.HeartbeatRequest{Group: g.group, Member: g.id, Epoch: coordinator.LeaveEpoch, InstanceID: g.cfg.instanceID}
 	if req.InstanceID != "" {

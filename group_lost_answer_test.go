@@ -17,12 +17,12 @@ import (
 
 // unknownOutcomeLog stores every append but reports an unknown outcome once, as when the shard's
 // leadership is lost before Raft returns the result.
-type unsureLog struct {
+type unknownOutcomeLog struct {
 	coordinator.Log
 	unsure *atomic.Bool
 }
 
-func (u unsureLog) Append(ctx context.Context, records []coordinator.KV) error {
+func (u unknownOutcomeLog) Append(ctx context.Context, records []coordinator.KV) error {
 	err := u.Log.Append(ctx, records)
 	if err == nil && u.unsure.CompareAndSwap(true, false) {
 		err = errors.New("leadership lost, the outcome is not known")
@@ -32,7 +32,7 @@ func (u unsureLog) Append(ctx context.Context, records []coordinator.KV) error {
 
 // unknownOutcomeCluster returns a single-node cluster, and a flag that makes its coordinator's next
 // append report an unknown outcome.
-func unsureCluster(t *testing.T) (*Log, *atomic.Bool) {
+func unknownOutcomeCluster(t *testing.T) (*Log, *atomic.Bool) {
 	l, err := Open(t.Context(), Config{Dir: t.TempDir(), Machine: testhooks.Machine{Network: faultnet.New(1).Node("127.0.0.1")},
 		Cluster: nodeConfig("127.0.0.1:7001", "127.0.0.1:9092")})
 	require.NoError(t, err)
@@ -45,27 +45,27 @@ func unsureCluster(t *testing.T) (*Log, *atomic.Bool) {
 	logs := o.Logs
 	o.Logs = func(ctx context.Context, n int32) (coordinator.Log, error) {
 		log, err := logs(ctx, n)
-		return unsureLog{log, unsure}, err
+		return unknownOutcomeLog{log, unsure}, err
 	}
 	c, err := coordinator.New(o)
 	require.NoError(t, err)
-	l.groups.made.Store(c)
+	l.groups.instance.Store(c)
 	require.NoError(t, first.Close())
 	return l, unsure
 }
 
 // A member waits for a partition that another member owns. The response that assigns it, in the
 // same epoch, is lost inside the node.
-func TestClusterGroupAnswerWithAnAssignmentIsLost(t *testing.T) {
+func TestClusterGroupAssignmentResponseLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l, unsure := unsureCluster(t)
+		l, unsure := unknownOutcomeCluster(t)
 		a := memberOf(t, l, l.engine.Groups(nil))
-		require.NoError(t, a.settle(t.Context()))
+		require.NoError(t, a.reconcile(t.Context()))
 		require.Equal(t, parts("t", 0, 1), a.Assignment())
 		b := memberOf(t, l, l.engine.Groups(nil))
 		require.NoError(t, a.heartbeat(t.Context())) // a must revoke one partition
-		require.NoError(t, a.settle(t.Context()))
+		require.NoError(t, a.reconcile(t.Context()))
 		require.Len(t, a.Assignment(), 1)
 		require.NoError(t, a.heartbeat(t.Context())) // a has revoked it
 		unsure.Store(true)
@@ -74,36 +74,36 @@ func TestClusterGroupAnswerWithAnAssignmentIsLost(t *testing.T) {
 		for range 20 {
 			require.NoError(t, a.heartbeat(t.Context()))
 			require.NoError(t, b.heartbeat(t.Context()))
-			require.NoError(t, b.settle(t.Context()))
+			require.NoError(t, b.reconcile(t.Context()))
 		}
 		require.Len(t, b.Assignment(), 1, "nobody reads the partition")
 	})
 }
 
 // Retrying a heartbeat whose lost response carried a new epoch must not fence the member.
-func TestClusterGroupRepeatedHeartbeatFencesNobody(t *testing.T) {
+func TestClusterGroupRetriedHeartbeatDoesNotFence(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l, unsure := unsureCluster(t)
+		l, unsure := unknownOutcomeCluster(t)
 		a := memberOf(t, l, l.engine.Groups(nil))
-		require.NoError(t, a.settle(t.Context()))
+		require.NoError(t, a.reconcile(t.Context()))
 		b := memberOf(t, l, l.engine.Groups(nil))
-		require.NoError(t, b.leaveTalking(t.Context()))
+		require.NoError(t, b.sendLeave(t.Context()))
 		unsure.Store(true)
 		require.NoError(t, a.heartbeat(t.Context())) // a new epoch, nothing else
 		require.False(t, unsure.Load())
-		require.NoError(t, a.settle(t.Context()))
+		require.NoError(t, a.reconcile(t.Context()))
 		require.Equal(t, parts("t", 0, 1), a.Assignment())
 	})
 }
 
 // lossyCoordinator handles a heartbeat and drops the response.
-type deafCoordinator struct {
+type lossyCoordinator struct {
 	engine.Groups
 	deaf bool
 }
 
-func (d *deafCoordinator) Heartbeat(ctx context.Context, req coordinator.HeartbeatRequest) (coordinator.HeartbeatResponse, error) {
+func (d *lossyCoordinator) Heartbeat(ctx context.Context, req coordinator.HeartbeatRequest) (coordinator.HeartbeatResponse, error) {
 	resp, err := d.Groups.Heartbeat(ctx, req)
 	if d.deaf {
 		d.deaf = false
@@ -114,37 +114,37 @@ func (d *deafCoordinator) Heartbeat(ctx context.Context, req coordinator.Heartbe
 
 // A partition is assigned in a lost response and revoked before the next heartbeat. The member
 // never saw it, so it never explicitly acknowledges the revocation.
-func TestGroupLostAnswerIsTakenBack(t *testing.T) {
+func TestGroupRevokesAssignmentFromLostResponse(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 2})
 	service, err := l.groups.service(t.Context(), true)
 	require.NoError(t, err)
-	d := &deafCoordinator{Groups: service}
+	d := &lossyCoordinator{Groups: service}
 	a := memberOf(t, l, d)
-	require.NoError(t, a.settle(t.Context()))
+	require.NoError(t, a.reconcile(t.Context()))
 	b := memberOf(t, l, service)
 	require.NoError(t, a.heartbeat(t.Context()))
-	require.NoError(t, a.settle(t.Context()))
+	require.NoError(t, a.reconcile(t.Context()))
 	require.NoError(t, a.heartbeat(t.Context()))
 	require.Len(t, a.Assignment(), 1)
-	require.NoError(t, b.leaveTalking(t.Context()))
+	require.NoError(t, b.sendLeave(t.Context()))
 	d.deaf = true
 	require.Error(t, a.heartbeat(t.Context())) // assigns the other partition; the response is lost
 	c := memberOf(t, l, service)               // the partition's new target
 	for range 20 {
 		require.NoError(t, a.heartbeat(t.Context()))
-		require.NoError(t, a.settle(t.Context()))
+		require.NoError(t, a.reconcile(t.Context()))
 		require.NoError(t, c.heartbeat(t.Context()))
-		require.NoError(t, c.settle(t.Context()))
+		require.NoError(t, c.reconcile(t.Context()))
 	}
 	require.Len(t, c.Assignment(), 1, "nobody reads the partition until a's rebalance timeout")
 }
 
 // If the response to DeleteGroup is lost, the retry must not fail because the group is gone.
-func TestClusterDeletesAGroupWhoseAnswerIsLost(t *testing.T) {
+func TestClusterDeleteGroupResponseLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l, unsure := unsureCluster(t)
+		l, unsure := unknownOutcomeCluster(t)
 		at := map[TopicPartition]OffsetAndMetadata{{Topic: "t"}: {Offset: 0}}
 		require.NoError(t, l.SetGroupOffsets(t.Context(), "g", at))
 		unsure.Store(true)

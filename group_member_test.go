@@ -198,7 +198,7 @@ func TestGroupStaticMembers(t *testing.T) {
 
 // A member whose instance ID is taken over stops, and cannot rejoin until the other member has
 // left.
-func TestGroupTwins(t *testing.T) {
+func TestGroupDuplicateInstanceID(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
 	produceTo(t, l, "t", 0, "a", "b", "c")
@@ -353,7 +353,7 @@ func TestGroupAfterACrash(t *testing.T) {
 }
 
 // Work started in a callback can keep using its context, which is the context of Poll.
-func TestContextOfAGroupCallback(t *testing.T) {
+func TestGroupCallbackContextOutlivesCallback(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
 	produceTo(t, l, "t", 0, "a")
@@ -367,7 +367,7 @@ func TestContextOfAGroupCallback(t *testing.T) {
 
 // A member whose committed offset is beyond the partition's end is reset, and then commits its
 // actual progress.
-func TestGroupMarksAfterItsOffsetWasBehindTheEnd(t *testing.T) {
+func TestGroupMarksAfterOffsetBeyondEnd(t *testing.T) {
 	t.Parallel()
 	l := openTest(t, Config{})
 	_, err := l.CreateTopic(t.Context(), "t", TopicConfig{Partitions: 1})

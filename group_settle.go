@@ -14,24 +14,24 @@ import (
 // reconcile does the work pending between records: it reports errors, revokes partitions and takes
 // over new ones. The caller holds g.pollLock, so reconcile and the callbacks never run
 // concurrently.
-func (g *ConsumerGroup) settle(ctx context.Context) error {
+func (g *ConsumerGroup) reconcile(ctx context.Context) error {
 	g.mu.Lock()
 	if g.state == memberOut {
 		g.state = memberJoining
-		g.beatSoon()
+		g.triggerHeartbeat()
 	}
 	g.mu.Unlock()
 	for g.pending.Swap(false) {
-		again, err := g.settleOnce(ctx)
+		again, err := g.reconcileOnce(ctx)
 		if err == nil {
-			g.stuck = statelog.Pace{}
+			g.reconcileFailure = statelog.Pace{}
 			continue
 		}
 		g.pending.Store(true) // there may be more to do
-		if panicked := (*panicError)(nil); !again || ctx.Err() != nil || errors.As(err, &panicked) || g.stuck.Failed(err, ErrTopicDeleted) {
+		if panicked := (*panicError)(nil); !again || ctx.Err() != nil || errors.As(err, &panicked) || g.reconcileFailure.Failed(err, ErrTopicDeleted) {
 			return err
 		}
-		if err := g.rest(ctx); err != nil {
+		if err := g.awaitRetry(ctx); err != nil {
 			return err
 		}
 	}
@@ -39,9 +39,9 @@ func (g *ConsumerGroup) settle(ctx context.Context) error {
 }
 
 // awaitRetry waits out the backoff of an error that has already been reported.
-func (g *ConsumerGroup) rest(ctx context.Context) error {
+func (g *ConsumerGroup) awaitRetry(ctx context.Context) error {
 	for {
-		left := g.stuck.Rests()
+		left := g.reconcileFailure.Delay()
 		if left == 0 {
 			return nil
 		}
@@ -59,23 +59,23 @@ func (g *ConsumerGroup) rest(ctx context.Context) error {
 
 // reconcileOnce runs one round of reconcile. again reports that an immediate retry may fail with
 // the same error.
-func (g *ConsumerGroup) settleOnce(ctx context.Context) (again bool, _ error) {
+func (g *ConsumerGroup) reconcileOnce(ctx context.Context) (again bool, _ error) {
 	g.mu.Lock()
 	switch {
 	case g.closing:
 		g.mu.Unlock()
 		return false, ErrClosed
 	case g.state == memberLost:
-		lost, untold := g.lost, g.untold
-		g.state, g.untold = memberOut, nil
+		lost, untold := g.lost, g.unreportedLost
+		g.state, g.unreportedLost = memberOut, nil
 		g.mu.Unlock()
 		if err := g.call(ctx, "OnLost", g.cfg.onLost, untold); err != nil {
 			return false, errors.Join(lost, err)
 		}
 		return false, lost
-	case g.trouble != nil:
-		err := g.trouble
-		g.trouble = nil
+	case g.pendingErr != nil:
+		err := g.pendingErr
+		g.pendingErr = nil
 		g.mu.Unlock()
 		return false, err
 	}
@@ -137,10 +137,10 @@ func (g *ConsumerGroup) revoke(ctx context.Context, tps []TopicPartition) error 
 
 	// Callbacks get the caller's context, which outlives them; only the requests are bounded.
 	bounded, done := g.whileOpen(ctx)
-	err := g.speak(bounded)
+	err := g.lockRequests(bounded)
 	if err == nil {
-		defer g.hush()
-		err = g.commitTalking(bounded, g.dirty(tps))
+		defer g.unlockRequests()
+		err = g.sendCommit(bounded, g.dirty(tps))
 	}
 	if err = done(err); err != nil && !errors.Is(err, ErrMemberLost) {
 		return errors.Join(panicked, err)
@@ -153,7 +153,7 @@ func (g *ConsumerGroup) revoke(ctx context.Context, tps []TopicPartition) error 
 	g.marked = nil
 	g.mu.Unlock()
 	g.log.groups.revoked.Add(int64(len(tps)))
-	g.beatSoon()
+	g.triggerHeartbeat()
 	return panicked
 }
 
@@ -235,7 +235,7 @@ func (g *ConsumerGroup) takeOne(ctx context.Context, o *ownedPartition, at Offse
 	}
 	o.next, o.committed = at, at
 	if start != nil {
-		if at, err = start.in(part.within(ctx, !g.cfg.consumer.uncommitted)); err != nil {
+		if at, err = start.in(part.forStart(ctx, !g.cfg.consumer.uncommitted)); err != nil {
 			return err
 		}
 		o.next, o.committed = 0, 0
@@ -264,15 +264,15 @@ func (g *ConsumerGroup) depart(ctx context.Context) error {
 	g.mu.Unlock()
 	err := g.call(ctx, "OnRevoked", g.cfg.onRevoked, told)
 
-	g.talk <- struct{}{} // released by its holder within groupCallTimeout; see whileOpen
-	defer g.hush()
+	g.requestLock <- struct{}{} // released by its holder within groupCallTimeout; see whileOpen
+	defer g.unlockRequests()
 	bounded, cancel := context.WithTimeout(ctx, groupCallTimeout)
 	defer cancel()
-	err = errors.Join(err, g.commitTalking(bounded, g.dirty(nil)))
+	err = errors.Join(err, g.sendCommit(bounded, g.dirty(nil)))
 	g.consumer.unassign(g.consumer.Assignment()...)
 	g.mu.Lock()
-	state, lost, untold := g.state, g.lost, g.untold
-	g.state, g.marked, g.trouble, g.untold = memberLeft, nil, nil, nil
+	state, lost, untold := g.state, g.lost, g.unreportedLost
+	g.state, g.marked, g.pendingErr, g.unreportedLost = memberLeft, nil, nil, nil
 	g.log.groups.revoked.Add(int64(len(g.owned)))
 	clear(g.owned)
 	g.mu.Unlock()
@@ -283,7 +283,7 @@ func (g *ConsumerGroup) depart(ctx context.Context) error {
 			err = errors.Join(lost, err)
 		}
 	case memberJoining, memberJoined:
-		if left := g.leaveTalking(bounded); left != nil && (errors.Is(left, ErrGroupNotAvailable) || bounded.Err() != nil) {
+		if left := g.sendLeave(bounded); left != nil && (errors.Is(left, ErrGroupNotAvailable) || bounded.Err() != nil) {
 			// The coordinator removes the member when its session expires.
 			g.log.cfg.Logger.Warn("leaving group failed", "group", g.group, "member", g.id, "err", left)
 		} else {

@@ -41,7 +41,7 @@ func collect(t testing.TB, g *ConsumerGroup, n int) []Record {
 	return out
 }
 
-func TestGroupOfOne(t *testing.T) {
+func TestGroupSingleMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := openTest(t, Config{})
 		mustTopic(t, l, "t", TopicConfig{Partitions: 2})
@@ -89,7 +89,7 @@ func TestGroupResumesAfterReopen(t *testing.T) {
 
 // Several members read a topic while it is written, and one leaves halfway. Records arrive in
 // order, with no loss or duplicates.
-func TestGroupMembersComeAndGo(t *testing.T) {
+func TestGroupMembersJoinAndLeave(t *testing.T) {
 	const partitions, perPartition, members = 6, 500, 3
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: partitions})

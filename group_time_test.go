@@ -30,7 +30,7 @@ func advanceUntil[T any](t *testing.T, clock *leattest.Clock, step time.Duration
 
 // startMember joins a group and polls in a goroutine until ctx is done. It sends each assignment on
 // the returned channel.
-func sit(ctx context.Context, t *testing.T, l *leat.Log, group string, opts ...leat.GroupOption) (<-chan []leat.TopicPartition, func()) {
+func startMember(ctx context.Context, t *testing.T, l *leat.Log, group string, opts ...leat.GroupOption) (<-chan []leat.TopicPartition, func()) {
 	assigned := make(chan []leat.TopicPartition, 100)
 	opts = append(opts, leat.OnAssigned(func(_ context.Context, tps []leat.TopicPartition) { assigned <- tps }))
 	g, err := l.JoinGroup(t.Context(), group, []string{"t"}, opts...)
@@ -57,7 +57,7 @@ func sit(ctx context.Context, t *testing.T, l *leat.Log, group string, opts ...l
 
 // A member that stops polling loses its partitions to one that polls, reports the cause, and
 // rejoins. Its marks are committed.
-func TestMemberThatDoesNotPoll(t *testing.T) {
+func TestMemberExceedsMaxPollInterval(t *testing.T) {
 	clock := leattest.NewClock(start)
 	l := open(t, leat.Config{Clock: clock, Groups: leat.GroupsConfig{SessionTimeout: 24 * time.Hour}})
 	create(t, l, "t", leat.TopicConfig{Partitions: 2})
@@ -74,7 +74,7 @@ func TestMemberThatDoesNotPoll(t *testing.T) {
 	g.Mark(rs...)
 
 	ctx, cancel := context.WithCancel(t.Context())
-	assigned, wait := sit(ctx, t, l, "g")
+	assigned, wait := startMember(ctx, t, l, "g")
 	joined := clock.Now()
 	tps := map[leat.TopicPartition]bool{}
 	for len(tps) < 2 {
@@ -113,12 +113,12 @@ func TestMemberThatDoesNotPoll(t *testing.T) {
 
 // A member stays in its group as long as it polls or is blocked in Poll, and its heartbeats are
 // sent.
-func TestMemberThatPollsStays(t *testing.T) {
+func TestPollingMemberStaysInGroup(t *testing.T) {
 	clock := leattest.NewClock(start)
 	l := open(t, leat.Config{Clock: clock})
 	create(t, l, "t", leat.TopicConfig{})
 	ctx, cancel := context.WithCancel(t.Context())
-	assigned, wait := sit(ctx, t, l, "g", leat.WithMaxPollInterval(time.Minute))
+	assigned, wait := startMember(ctx, t, l, "g", leat.WithMaxPollInterval(time.Minute))
 	<-assigned
 	for range 100 { // 300 s: more than five session timeouts
 		clock.Advance(3 * time.Second)
@@ -135,7 +135,7 @@ func TestMemberThatPollsStays(t *testing.T) {
 }
 
 // Neither setting the clock nor advancing it by a day removes a member, even during a revocation.
-func TestMembersOutliveTheClock(t *testing.T) {
+func TestMembersSurviveClockJumps(t *testing.T) {
 	for name, pass := range map[string]func(*leattest.Clock, time.Duration){
 		"a day passes": (*leattest.Clock).Advance, "the clock is set": (*leattest.Clock).Jump,
 	} {

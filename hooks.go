@@ -131,11 +131,11 @@ func (l *Log) repaired(r engine.Repair) {
 }
 
 // damageReporter tracks which corruptions have been reported, so that each is reported once.
-type damageTeller struct {
+type damageReporter struct {
 	ready atomic.Bool // the Log is open
 
-	mu   sync.Mutex // held while reporting
-	told int
+	mu       sync.Mutex // held while reporting
+	reported int
 }
 
 // damageFound reports corruption on a new goroutine, because the store calls it while it may hold
@@ -143,25 +143,25 @@ type damageTeller struct {
 func (l *Log) damageFound() {
 	if l.damages.ready.Load() {
 		l.failedHook.Go(func() {
-			l.tellDamage()
+			l.reportDamage()
 			l.engine.DataDamaged()
 		})
 	}
 }
 
 // startDamageReports enables corruption reports and reports any corruption found during Open.
-func (l *Log) beginToTell() {
+func (l *Log) startDamageReports() {
 	l.damages.ready.Store(true)
 	if len(l.store.Damages()) > 0 {
 		l.damageFound()
 	}
 }
 
-func (l *Log) tellDamage() {
+func (l *Log) reportDamage() {
 	l.damages.mu.Lock()
 	defer l.damages.mu.Unlock()
 	found := l.store.Damages()
-	for _, f := range found[l.damages.told:] {
+	for _, f := range found[l.damages.reported:] {
 		d := Damage{File: f.File, Err: f.Err}
 		for _, t := range l.catalog.all() {
 			for _, p := range t.state.Load().partitions {
@@ -176,5 +176,5 @@ func (l *Log) tellDamage() {
 			l.hook(func() { h(d) })
 		}
 	}
-	l.damages.told = len(found)
+	l.damages.reported = len(found)
 }

@@ -257,7 +257,7 @@ func (a *KafkaAccess) policy() (*access.Policy, error) {
 		p.SuperUsers = append(p.SuperUsers, a.Admin.Name)
 	}
 	for _, name := range p.SuperUsers {
-		if name == "" || name == access.Everybody || strings.HasPrefix(name, access.Principal("")) {
+		if name == "" || name == access.AnyUser || strings.HasPrefix(name, access.Principal("")) {
 			return bad("SuperUsers: %q must be a user name without the prefix %q", name, access.Principal(""))
 		}
 	}
@@ -363,7 +363,7 @@ func kafkaAction(a access.Action) KafkaAction {
 var errNoAdmin = fmt.Errorf("leat: WithKafkaAccess: %w: set KafkaAccess.Admin to a user name and password", access.ErrNoAdmin)
 
 // ensureAdmin stores the initial admin user and checks that an administrator can authenticate.
-func (l *Log) admitAdmin(ctx context.Context, o *kafka.Options) error {
+func (l *Log) ensureAdmin(ctx context.Context, o *kafka.Options) error {
 	p := o.Access
 	if p == nil {
 		return nil
@@ -371,11 +371,11 @@ func (l *Log) admitAdmin(ctx context.Context, o *kafka.Options) error {
 	if p.Err != nil {
 		return p.Err
 	}
-	if err := l.book.MakeSecret(ctx); err != nil {
+	if err := l.accessCache.MakeSecret(ctx); err != nil {
 		return fmt.Errorf("leat: creating the inter-node secret: %w", l.mapError(err))
 	}
 	if p.Admin != "" && p.Users == nil {
-		err := l.book.AlterUser(ctx, p.Admin, func(now access.UserKeys) (access.UserKeys, error) {
+		err := l.accessCache.AlterUser(ctx, p.Admin, func(now access.UserKeys) (access.UserKeys, error) {
 			if len(now) > 0 {
 				return now, nil
 			}
@@ -392,7 +392,7 @@ func (l *Log) admitAdmin(ctx context.Context, o *kafka.Options) error {
 	}
 	users := p.Users
 	if users == nil {
-		users = l.book.Users()
+		users = l.accessCache.Users()
 	}
 	exists := func(name string) bool {
 		_, plain := p.PlainUsers[name]
@@ -408,7 +408,7 @@ func (l *Log) admitAdmin(ctx context.Context, o *kafka.Options) error {
 // warnOfUnenforcedAccess logs, once, that a listener ignores stored users or ACLs, as can happen
 // after restoring a backup of a secured cluster.
 func (l *Log) warnOfUnenforcedAccess(addr net.Addr) {
-	if len(l.book.Users()) == 0 && len(l.book.Rules().All()) == 0 {
+	if len(l.accessCache.Users()) == 0 && len(l.accessCache.Rules().All()) == 0 {
 		return
 	}
 	l.unenforcedWarning.Do(func() {

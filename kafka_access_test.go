@@ -34,7 +34,7 @@ func scramOf(user, password string) sasl.Mechanism {
 }
 
 // Users and ACLs come from KafkaAccess fields.
-func TestKafkaAccessByValues(t *testing.T) {
+func TestKafkaAccessStaticUsersAndRules(t *testing.T) {
 	t.Parallel()
 	log := leattest.New(t)
 	ctx := kafkatest.Context(t)
@@ -65,7 +65,7 @@ func TestKafkaAccessByValues(t *testing.T) {
 }
 
 // Callbacks implement authentication and authorization.
-func TestKafkaAccessByFunctions(t *testing.T) {
+func TestKafkaAccessCallbacks(t *testing.T) {
 	t.Parallel()
 	log := leattest.New(t)
 	ctx := kafkatest.Context(t)
@@ -114,7 +114,7 @@ func TestKafkaAccessByFunctions(t *testing.T) {
 }
 
 // An unusable access config is rejected with advice.
-func TestKafkaAccessRefused(t *testing.T) {
+func TestKafkaAccessInvalidConfig(t *testing.T) {
 	t.Parallel()
 	log := leattest.New(t)
 	for want, access := range map[string]leat.KafkaAccess{

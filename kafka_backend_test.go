@@ -13,7 +13,7 @@ import (
 
 // This test requests the sizes and offsets of unopened partitions, and compares them with the
 // results once the partitions are open.
-func TestMonitoringOpensNothing(t *testing.T) {
+func TestMonitoringOpensNoPartitions(t *testing.T) {
 	cfg := Config{fs: vfs.NewMem()}
 	l, err := Open(t.Context(), cfg)
 	require.NoError(t, err)
@@ -66,7 +66,7 @@ func TestMonitoringOpensNothing(t *testing.T) {
 				rt.Partitions = append(rt.Partitions, rp)
 			}
 			req.Topics = append(req.Topics, rt)
-			for _, p := range c.Ask(req).(*kmsg.ListOffsetsResponse).Topics[0].Partitions {
+			for _, p := range c.RoundTrip(req).(*kmsg.ListOffsetsResponse).Topics[0].Partitions {
 				o := &out[p.Partition]
 				switch timestamp {
 				case -2:
@@ -80,7 +80,7 @@ func TestMonitoringOpensNothing(t *testing.T) {
 		}
 		dirs := kmsg.NewPtrDescribeLogDirsRequest()
 		dirs.Version = 4
-		for _, p := range c.Ask(dirs).(*kmsg.DescribeLogDirsResponse).Dirs[0].Topics[0].Partitions {
+		for _, p := range c.RoundTrip(dirs).(*kmsg.DescribeLogDirsResponse).Dirs[0].Topics[0].Partitions {
 			out[p.Partition].Bytes = p.Size
 		}
 		return out

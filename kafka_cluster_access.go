@@ -102,7 +102,7 @@ func checkInheritance(own, required cluster.Authentication) error {
 // initNodeAccess prepares the client listener of a cluster node. It stores the initial admin user,
 // records the node's settings, and fails if they are weaker than the cluster's and those cannot be
 // inherited.
-func (l *Log) admitNodesAdmin(ctx context.Context, n *cluster.Node) error {
+func (l *Log) initNodeAccess(ctx context.Context, n *cluster.Node) error {
 	opts, err := l.cfg.Cluster.withDefaults().listenerOptions()
 	if err != nil {
 		return err
@@ -111,12 +111,12 @@ func (l *Log) admitNodesAdmin(ctx context.Context, n *cluster.Node) error {
 	if o.Access != nil && o.NoAuthentication {
 		return &ConfigError{Property: "Cluster.Kafka", Value: "WithKafkaNoAuthentication", Rule: "must not be combined with WithKafkaAccess"}
 	}
-	if o.Access != nil && l.book.Secret() == "" {
+	if o.Access != nil && l.accessCache.Secret() == "" {
 		if err := n.AwaitFounders(ctx); err != nil {
 			return err
 		}
 	}
-	if err := l.admitAdmin(ctx, &o); err != nil {
+	if err := l.ensureAdmin(ctx, &o); err != nil {
 		return err
 	}
 	own, err := declaredAuthentication(&o)

@@ -24,7 +24,7 @@ func TestKafkaClose(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- log.ServeKafka(context.Background(), ln) }()
 	c := kafkatest.Dial(t, ln.Addr().String())
-	c.Ask(kmsg.NewPtrApiVersionsRequest())
+	c.RoundTrip(kmsg.NewPtrApiVersionsRequest())
 	wait := kmsg.NewPtrFetchRequest()
 	wait.Version, wait.MaxBytes, wait.MinBytes, wait.MaxWaitMillis = 4, 1<<20, 1, 100_000
 	wt := kmsg.NewFetchRequestTopic()
@@ -78,7 +78,7 @@ func TestKafkaInsecure(t *testing.T) {
 	go func() { ended <- log.ServeKafka(ctx, ln, leat.WithKafkaInsecure(), nil) }()
 	port := ln.Addr().(*net.TCPAddr).Port
 	c := kafkatest.Dial(t, (&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port}).String())
-	meta := c.Ask(kmsg.NewPtrMetadataRequest()).(*kmsg.MetadataResponse)
+	meta := c.RoundTrip(kmsg.NewPtrMetadataRequest()).(*kmsg.MetadataResponse)
 	require.Equal(t, "127.0.0.1", meta.Brokers[0].Host) // the address that the client connected to
 	require.EqualValues(t, port, meta.Brokers[0].Port)
 	cancel()
@@ -92,7 +92,7 @@ func TestKafkaMetricsOfListeners(t *testing.T) {
 	for i := range 2 {
 		addr := leattest.ServeKafka(t, log)
 		c := kafkatest.Dial(t, addr)
-		c.Ask(kmsg.NewPtrApiVersionsRequest())
+		c.RoundTrip(kmsg.NewPtrApiVersionsRequest())
 		require.Eventually(t, func() bool {
 			m := log.Metrics().Kafka
 			return len(m.APIs) == 1 && m.APIs[0].Requests == int64(i+1)

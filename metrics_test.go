@@ -111,7 +111,7 @@ func BenchmarkMetrics(b *testing.B) {
 	}
 }
 
-func TestMetricsWithoutACluster(t *testing.T) {
+func TestMetricsStandalone(t *testing.T) {
 	l, err := Open(t.Context(), Config{InMemory: true})
 	require.NoError(t, err)
 	require.Zero(t, l.Metrics().Cluster)

@@ -15,7 +15,7 @@ import (
 // A nil or panicking function fails the call that it was passed to, and does not affect later
 // calls.
 
-func TestAlterTopicSurvivesItsFunction(t *testing.T) {
+func TestAlterTopicNilOrPanickingFunction(t *testing.T) {
 	l := open(t, leat.Config{InMemory: true})
 	topic := create(t, l, "orders", leat.TopicConfig{})
 	before := topic.Config()
@@ -61,14 +61,14 @@ func TestAlterTopicConcurrently(t *testing.T) {
 	require.EqualValues(t, 21, topic.Config().RetentionBytes)
 }
 
-func TestAlterTopicTellsARuleOnce(t *testing.T) {
+func TestAlterTopicReportsRuleOnce(t *testing.T) {
 	l := open(t, leat.Config{InMemory: true})
 	create(t, l, "orders", leat.TopicConfig{})
 	err := l.AlterTopic(t.Context(), "orders", func(c *leat.TopicConfig) { c.MaxMessageBytes = -3 })
 	require.EqualError(t, err, `topic "orders": leat: invalid config: "max.message.bytes" = "-3": must be an integer from 1 to 268435456`)
 }
 
-func TestPartitionerThatPanicsCostsNoRoom(t *testing.T) {
+func TestPartitionerPanicReleasesBuffer(t *testing.T) {
 	l := open(t, leat.Config{InMemory: true})
 	create(t, l, "orders", leat.TopicConfig{})
 	panics := true
@@ -114,7 +114,7 @@ func TestDeleteRecordsBelowZero(t *testing.T) {
 }
 
 // Writing to __consumer_offsets or changing its config would lose the groups.
-func TestInternalTopicsAreLeftAlone(t *testing.T) {
+func TestInternalTopicsRejectChanges(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, leat.Config{Dir: dir})
 	create(t, l, "orders", leat.TopicConfig{})
@@ -153,7 +153,7 @@ func TestInternalTopicsAreLeftAlone(t *testing.T) {
 	require.NoError(t, g.Close())
 }
 
-func TestResetOfAGroupWithMembersThatCommittedNothing(t *testing.T) {
+func TestResetGroupOffsetsNonEmptyGroupWithoutOffsets(t *testing.T) {
 	l := open(t, leat.Config{InMemory: true})
 	create(t, l, "orders", leat.TopicConfig{})
 	g, err := l.JoinGroup(t.Context(), "billing", []string{"orders"})
@@ -167,7 +167,7 @@ func TestResetOfAGroupWithMembersThatCommittedNothing(t *testing.T) {
 }
 
 // A Start may panic, or call Close on the Log that is waiting for it.
-func TestStartThatMisbehaves(t *testing.T) {
+func TestStartPanicsOrClosesLog(t *testing.T) {
 	l := open(t, leat.Config{InMemory: true})
 	create(t, l, "orders", leat.TopicConfig{})
 	start := func(p *leat.Partition) (leat.Offset, error) {

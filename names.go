@@ -72,7 +72,7 @@ func isInternalTopic(name string) bool { return slices.Contains(internalTopics, 
 
 // rejectInternal returns an *InvalidNameError if name is an internal topic. rule describes the
 // restriction.
-func refuseInternal(name, rule string) error {
+func rejectInternal(name, rule string) error {
 	if !isInternalTopic(name) {
 		return nil
 	}

@@ -41,7 +41,7 @@ import (
 // The options are those of [Log.JoinGroup], except that [WithAutoCommit] has no effect. Process
 // waits for topics that do not exist yet.
 func (l *Log) Process(ctx context.Context, group string, topics []string, fn func(tx *Tx, r Record) error, opts ...GroupOption) error {
-	if err := l.callouts.Refuse(nil); err != nil {
+	if err := l.callouts.CheckWait(nil); err != nil {
 		return err
 	}
 	if err := l.begin(ctx); err != nil {
@@ -58,7 +58,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	defer stop(nil)
 	p := &processing{log: l, fn: fn, stopping: ctx, stop: stop, ended: make(chan struct{})}
 	defer close(p.ended)
-	p.steps = produce.NewSteps(&l.updates, p.commit, func() { p.member.rouse() })
+	p.steps = produce.NewSteps(&l.updates, p.commit, func() { p.member.triggerReconcile() })
 	for i := range p.rounds {
 		do := l.updates.New()
 		do.BeforeReads = p.steps.Settle
@@ -270,7 +270,7 @@ func (p *processing) hold(ctx context.Context, h heldRecord) error {
 	case p.member.pending.Load():
 		return p.flush(ctx)
 	case p.do.Bytes() >= roundBytes || now.Sub(p.since) >= roundTime && p.storing.stored():
-		return p.launch(ctx)
+		return p.startCommit(ctx)
 	}
 	return nil
 }
@@ -289,8 +289,8 @@ func (r *round) stored() bool {
 }
 
 // startCommit waits for the previous round, starts committing the current one, and begins the next.
-func (p *processing) launch(ctx context.Context) error {
-	if err := p.land(ctx); err != nil || len(p.held) == 0 {
+func (p *processing) startCommit(ctx context.Context) error {
+	if err := p.awaitCommit(ctx); err != nil || len(p.held) == 0 {
 		return err
 	}
 	r := p.round
@@ -305,7 +305,7 @@ func (p *processing) launch(ctx context.Context) error {
 	p.round = &p.rounds[p.turn]
 	p.reset()
 	if p.ranges {
-		return p.land(ctx)
+		return p.awaitCommit(ctx)
 	}
 	p.do.Behind = r.do
 	return nil
@@ -313,7 +313,7 @@ func (p *processing) launch(ctx context.Context) error {
 
 // awaitCommit waits for the committing round. On a conflict, it reruns fn for that round's records
 // and for the held ones.
-func (p *processing) land(ctx context.Context) error {
+func (p *processing) awaitCommit(ctx context.Context) error {
 	r := p.storing
 	if r == nil {
 		return nil
@@ -335,10 +335,10 @@ func (p *processing) land(ctx context.Context) error {
 
 // flush commits all held records.
 func (p *processing) flush(ctx context.Context) error {
-	if err := p.launch(ctx); err != nil {
+	if err := p.startCommit(ctx); err != nil {
 		return err
 	}
-	if err := p.land(ctx); err != nil {
+	if err := p.awaitCommit(ctx); err != nil {
 		return err
 	}
 	return p.drop(nil)

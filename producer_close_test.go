@@ -12,7 +12,7 @@ import (
 )
 
 // Every record produced during or after Close gets exactly one callback.
-func TestProduceBesideClose(t *testing.T) {
+func TestProduceConcurrentWithClose(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(30, 300) {
 		l := openTest(t, Config{})

@@ -71,7 +71,7 @@ var _ vfs.File = (*failingFile)(nil)
 // This test uses every kind of producer through every method until the producer or the Log is
 // closed, or the disk fails. Each record must complete exactly once, no call may hang, and no
 // buffer accounting may leak.
-func TestProducersInEveryWay(t *testing.T) {
+func TestProducerStress(t *testing.T) {
 	for i, end := range []string{"producer", "log", "disk"} {
 		for j, acks := range []Acks{AcksAll, AcksLeader, AcksNone} {
 			for k, linger := range []time.Duration{0, 3 * time.Millisecond} {
@@ -80,14 +80,14 @@ func TestProducersInEveryWay(t *testing.T) {
 				}
 				t.Run(fmt.Sprintf("%s/acks=%d/linger=%v", end, acks, linger), func(t *testing.T) {
 					t.Parallel()
-					produceInEveryWay(t, end, WithAcks(acks), WithLinger(linger))
+					stressProducer(t, end, WithAcks(acks), WithLinger(linger))
 				})
 			}
 		}
 	}
 }
 
-func produceInEveryWay(t *testing.T, end string, opts ...ProducerOption) {
+func stressProducer(t *testing.T, end string, opts ...ProducerOption) {
 	disk := &failingFS{FS: vfs.NewMem()}
 	l, err := Open(t.Context(), Config{fs: disk, AutoCreateTopics: true})
 	require.NoError(t, err)

@@ -16,7 +16,7 @@ import (
 
 // A blocked callback stalls the producer, but not a call whose context is done or a call from the
 // callback itself.
-func TestProduceBehindASlowCallback(t *testing.T) {
+func TestProduceWithBlockedCallback(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
 	p, err := l.NewProducer(WithBufferBytes(bufferBytesMin))
@@ -62,7 +62,7 @@ func TestProduceBehindASlowCallback(t *testing.T) {
 
 // Rejected records queue callbacks only up to the buffer size. A record rejected inside a callback
 // does not wait.
-func TestRefusedRecordsWaitForCallbacks(t *testing.T) {
+func TestRejectedRecordsWaitForCallbacks(t *testing.T) {
 	l := openTest(t, Config{})
 	p, err := l.NewProducer(WithBufferBytes(bufferBytesMin))
 	require.NoError(t, err)
@@ -99,7 +99,7 @@ func TestRefusedRecordsWaitForCallbacks(t *testing.T) {
 }
 
 // ProduceSync returns when its context is done, even during a hung fsync.
-func TestProduceSyncLeavesAHangingDisk(t *testing.T) {
+func TestProduceSyncCancelsDuringHungFsync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
 		l := openTest(t, Config{fs: disk})

@@ -106,7 +106,7 @@ func TestRetentionByTimeInTheBackground(t *testing.T) {
 }
 
 // A reopened Log applies retention to a topic that it never uses.
-func TestRetentionReachesWhatNobodyTouches(t *testing.T) {
+func TestRetentionCoversUnopenedPartitions(t *testing.T) {
 	dir := t.TempDir()
 	clock := leattest.NewClock(start)
 	cfg := leat.Config{Dir: dir, Clock: clock, CompactionInterval: -1}
@@ -173,7 +173,7 @@ func TestApplyRetentionBySize(t *testing.T) {
 }
 
 // A config change during a retention pass applies to the remaining partitions.
-func TestRetentionGoesByTheConfigThatThereIs(t *testing.T) {
+func TestRetentionUsesCurrentConfig(t *testing.T) {
 	clock := leattest.NewClock(start)
 	var l *leat.Log
 	l = open(t, leat.Config{Clock: clock, RetentionCheckInterval: -1, CompactionInterval: -1, Hooks: leat.Hooks{
@@ -193,7 +193,7 @@ func TestRetentionGoesByTheConfigThatThereIs(t *testing.T) {
 }
 
 // An expired batch follows one that has not expired.
-func TestRetentionByTimeGoesByTheLatestTimestamp(t *testing.T) {
+func TestRetentionByTimeUsesMaxTimestamp(t *testing.T) {
 	clock := leattest.NewClock(start)
 	l := open(t, leat.Config{Clock: clock, RetentionCheckInterval: -1, CompactionInterval: -1})
 	topic := create(t, l, "t", leat.TopicConfig{Retention: day})
@@ -238,7 +238,7 @@ func at(t testing.TB, l *leat.Log, topic, key string, ts time.Time) {
 
 // A future timestamp does not block retention. Deleted records affect neither retention nor lookups
 // by timestamp or maximum timestamp.
-func TestRetentionPastTheFuture(t *testing.T) {
+func TestRetentionIgnoresFutureTimestamps(t *testing.T) {
 	clock := leattest.NewClock(start)
 	l := open(t, leat.Config{Clock: clock, RetentionCheckInterval: -1, CompactionInterval: -1})
 	adm := kadm.NewClient(kafkatest.Client(t, leattest.ServeKafka(t, l)))

@@ -11,7 +11,7 @@ import (
 )
 
 // This test writes 200 MB, applies retention, and checks that the files are deleted.
-func TestRetentionGivesSpaceBack(t *testing.T) {
+func TestRetentionFreesSpace(t *testing.T) {
 	testenv.SoakOnly(t, "writes 200 MB")
 	t.Parallel()
 	l := openTest(t, Config{Dir: t.TempDir(), MemTableBytes: 2 << 20, TailCacheBytes: 1 << 20,

@@ -116,7 +116,7 @@ func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err err
 	if err != nil {
 		return Record{}, false, err
 	}
-	if err := p.gone(); err != nil {
+	if err := p.checkDeleted(); err != nil {
 		return Record{}, false, err
 	}
 	row, ok, err := p.at.Row(ctx, key)
@@ -136,7 +136,7 @@ func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err err
 // local replica is fetched in pages, each from a separate snapshot.
 func (t *Table) Range(ctx context.Context, from, to []byte) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		s, err := t.look(ctx, from, to)
+		s, err := t.newScan(ctx, from, to)
 		if err != nil {
 			yield(Record{}, err)
 			return
@@ -146,14 +146,14 @@ func (t *Table) Range(ctx context.Context, from, to []byte) iter.Seq2[Record, er
 }
 
 // tableScan iterates over a snapshot of a table's rows.
-type tableLook struct {
+type tableScan struct {
 	t    *Table
 	view engine.Rows
 	rows *produce.Rows
 	ends []Offset // last offset of each partition in the snapshot, or -1
 }
 
-func (t *Table) look(ctx context.Context, from, to []byte) (*tableLook, error) {
+func (t *Table) newScan(ctx context.Context, from, to []byte) (*tableScan, error) {
 	l := t.topic.log
 	if err := l.begin(ctx); err != nil {
 		return nil, err
@@ -167,7 +167,7 @@ func (t *Table) look(ctx context.Context, from, to []byte) (*tableLook, error) {
 	if err != nil {
 		return nil, t.mapError(err)
 	}
-	s := &tableLook{t: t, view: view, ends: make([]Offset, len(parts))}
+	s := &tableScan{t: t, view: view, ends: make([]Offset, len(parts))}
 	for i, p := range parts {
 		if s.ends[i], err = view.Newest(p); err != nil {
 			return nil, t.mapError(errors.Join(err, view.Close()))
@@ -178,7 +178,7 @@ func (t *Table) look(ctx context.Context, from, to []byte) (*tableLook, error) {
 }
 
 // each yields the rows and reports whether iteration should continue after them.
-func (s *tableLook) each(ctx context.Context, yield func(Record, error) bool) bool {
+func (s *tableScan) each(ctx context.Context, yield func(Record, error) bool) bool {
 	end := sync.OnceValue(func() error {
 		s.rows.Close()
 		return s.view.Close()
@@ -202,7 +202,7 @@ func (s *tableLook) each(ctx context.Context, yield func(Record, error) bool) bo
 	}
 }
 
-func (s *tableLook) next(ctx context.Context) (produce.Row, bool, error) {
+func (s *tableScan) next(ctx context.Context) (produce.Row, bool, error) {
 	if err := s.t.topic.log.begin(ctx); err != nil {
 		return produce.Row{}, false, err
 	}
@@ -222,7 +222,7 @@ func (tx *Tx) Get(t *Table, key []byte) (value []byte, ok bool, err error) {
 		return nil, false, err
 	}
 	defer tx.use.Unlock()
-	if err := tx.has(t); err != nil {
+	if err := tx.checkTable(t); err != nil {
 		return nil, false, err
 	}
 	p, err := t.partition(key)
@@ -234,7 +234,7 @@ func (tx *Tx) Get(t *Table, key []byte) (value []byte, ok bool, err error) {
 }
 
 // checkTable returns an error unless t belongs to the transaction's Log.
-func (tx *Tx) has(t *Table) error {
+func (tx *Tx) checkTable(t *Table) error {
 	if t == nil || t.topic == nil {
 		return &ConfigError{Property: "t", Value: "nil", Rule: "must be a table returned by Log.Table"}
 	}
@@ -280,7 +280,7 @@ func (tx *Tx) next(t *Table, rows **produce.Rows, from, to []byte) (r produce.Ro
 	}
 	defer tx.use.Unlock()
 	if *rows == nil {
-		if err := tx.has(t); err != nil {
+		if err := tx.checkTable(t); err != nil {
 			return r, false, err
 		}
 		parts, err := t.partitions()
@@ -305,7 +305,7 @@ func (tx *Tx) Put(t *Table, key, value []byte) error {
 	if value == nil {
 		value = []byte{}
 	}
-	if err := tx.has(t); err != nil {
+	if err := tx.checkTable(t); err != nil {
 		return err
 	}
 	if _, err := t.partition(key); err != nil {
@@ -324,7 +324,7 @@ func (tx *Tx) Delete(t *Table, key []byte) error {
 		return err
 	}
 	defer tx.use.Unlock()
-	if err := tx.has(t); err != nil {
+	if err := tx.checkTable(t); err != nil {
 		return err
 	}
 	home, err := t.partition(key)

@@ -73,7 +73,7 @@ func count(tx *Tx, table *Table, key []byte) error {
 
 // Records that read rows share a commit, and each sees the writes of earlier ones. A failure to
 // store one record does not change the result of any.
-func TestProcessTogether(t *testing.T) {
+func TestProcessBatchesCommits(t *testing.T) {
 	const records = 50
 	failure := errors.New("failure")
 	for name, c := range map[string]struct {
@@ -146,7 +146,7 @@ func TestProcessTogether(t *testing.T) {
 
 // This test counts records in rows with several Process calls, concurrent writers, removed members
 // and power losses. Each record must count once.
-func TestProcessTablesAmongPowerLosses(t *testing.T) {
+func TestProcessTablesSurvivePowerLoss(t *testing.T) {
 	const records = 150
 	disk := faultdisk.NewMem()
 	l, err := Open(t.Context(), Config{fs: disk})

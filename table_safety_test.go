@@ -476,7 +476,7 @@ func TestWatchBehindCompaction(t *testing.T) {
 	}
 }
 
-func TestTableReadsOwnTheirBytes(t *testing.T) {
+func TestTableReadsReturnCopies(t *testing.T) {
 	l := openTest(t, Config{})
 	ctx := kafkatest.Context(t)
 	table := mustTable(t, l, "t", 1)

@@ -170,7 +170,7 @@ func TestTxRange(t *testing.T) {
 }
 
 // The function runs again if and only if something that it read has changed.
-func TestUpdateAgain(t *testing.T) {
+func TestUpdateRetriesOnConflict(t *testing.T) {
 	get := func(key string) func(*Tx, *Table) {
 		return func(tx *Tx, table *Table) {
 			_, _, err := tx.Get(table, []byte(key))
@@ -216,7 +216,7 @@ func TestUpdateAgain(t *testing.T) {
 }
 
 // An Update that always conflicts ends with its context.
-func TestUpdateAgainEnds(t *testing.T) {
+func TestUpdateRetriesEndWithContext(t *testing.T) {
 	l := openTest(t, Config{})
 	table := mustTable(t, l, "t", 1)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -235,7 +235,7 @@ func TestUpdateAgainEnds(t *testing.T) {
 }
 
 // The transaction reads more rows than it tracks individually.
-func TestUpdateReadsMuch(t *testing.T) {
+func TestUpdateLargeReadSet(t *testing.T) {
 	l := openTest(t, Config{})
 	table := mustTable(t, l, "t", 1)
 	runs := 0
@@ -317,7 +317,7 @@ func transfer(tx *Tx, table *Table, from, to, amount int) error {
 }
 
 // After a power loss, the rows match the topic's records and no transfer is partial.
-func TestTableAmongPowerLosses(t *testing.T) {
+func TestTableSurvivesPowerLoss(t *testing.T) {
 	const accounts = 5
 	disk := faultdisk.NewMem()
 	l, err := Open(t.Context(), Config{fs: disk})
@@ -415,7 +415,7 @@ func TestTableAltered(t *testing.T) {
 }
 
 // Invalid table configs and operations are rejected.
-func TestTableRefuses(t *testing.T) {
+func TestTableRejectsInvalidUse(t *testing.T) {
 	l := openTest(t, Config{})
 	ctx := t.Context()
 	table := mustTable(t, l, "t", 1)

@@ -46,7 +46,7 @@ func (t *Table) Watch(ctx context.Context, from, to []byte) iter.Seq2[Record, er
 			yield(Record{}, err)
 			return
 		}
-		rows, err := t.look(ctx, from, to)
+		rows, err := t.newScan(ctx, from, to)
 		if err != nil {
 			yield(Record{}, err)
 			return

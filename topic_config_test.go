@@ -204,7 +204,7 @@ func TestTopicConfigSetProperty(t *testing.T) {
 	}
 }
 
-func TestTopicConfigSetPropertyRefuses(t *testing.T) {
+func TestTopicConfigSetPropertyRejects(t *testing.T) {
 	for _, tt := range []struct {
 		name, value string
 		unused      bool
@@ -267,7 +267,7 @@ func TestTopicConfigSetPropertyRefuses(t *testing.T) {
 	}
 }
 
-func TestTopicConfigResetPropertyRefuses(t *testing.T) {
+func TestTopicConfigResetPropertyRejects(t *testing.T) {
 	c := fullTopicConfig()
 	if err := c.ResetProperty("segment.jitter.ms"); !errors.Is(err, ErrUnusedProperty) {
 		t.Errorf("segment.jitter.ms: got %v, want ErrUnusedProperty", err)
@@ -398,7 +398,7 @@ func TestConfigErrorIsShort(t *testing.T) {
 }
 
 // The error must not suggest 0, which in a field selects the default.
-func TestConfigErrorNamesNoZero(t *testing.T) {
+func TestConfigErrorDoesNotSuggestZero(t *testing.T) {
 	err := TopicConfig{Retention: time.Microsecond}.validate()
 	if want := `leat: invalid config: "retention.ms" = "1µs": must be a whole number of milliseconds, at least 1, or -1 for no limit`; err == nil || err.Error() != want {
 		t.Errorf("got  %v\nwant %s", err, want)

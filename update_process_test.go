@@ -98,7 +98,7 @@ func TestProcess(t *testing.T) {
 
 // A function that exceeds the max poll interval fails Process, instead of getting the same record
 // forever.
-func TestProcessSlowly(t *testing.T) {
+func TestProcessExceedsMaxPollInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := openTest(t, Config{})
 		mustTopic(t, l, "in", TopicConfig{Partitions: 1})
@@ -160,7 +160,7 @@ func (l *Log) groupMember() *ConsumerGroup {
 
 // Process calls start, stop and are removed from their group, with occasional power losses. Each
 // input record must be processed exactly once.
-func TestProcessAmongPowerLosses(t *testing.T) {
+func TestProcessSurvivesPowerLoss(t *testing.T) {
 	const records = 1500
 	disk := faultdisk.NewMem()
 	l, err := Open(t.Context(), Config{fs: disk})

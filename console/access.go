@@ -63,7 +63,7 @@ func isDenied(err error) bool {
 
 // explainDenied turns an authorization failure into a pageError that names the missing ACL. It
 // returns other errors unchanged.
-func (c *Console) lacks(err error, a access.Action) error {
+func (c *Console) explainDenied(err error, a access.Action) error {
 	if !isDenied(err) {
 		return err
 	}
@@ -77,7 +77,7 @@ func (c *Console) lacks(err error, a access.Action) error {
 	if strings.HasPrefix(name, access.Principal("")) { // the command strips the prefix once
 		name = access.Principal(name)
 	}
-	if name != access.Everybody && a.Name != access.AnyName { // the command would read a wildcard
+	if name != access.AnyUser && a.Name != access.AnyName { // the command would read a wildcard
 		p.command = shellCommand("leat acl allow", []string{name, op, on.String()})
 	}
 	return p
@@ -85,17 +85,17 @@ func (c *Console) lacks(err error, a access.Action) error {
 
 // listError turns a broker's error about a list into a message, for a page that has more to show.
 // Authentication failures, and errors that are not from a broker, are returned as errors.
-func (c *Console) told(err error, a access.Action) (string, error) {
-	err = c.lacks(err, a)
+func (c *Console) listError(err error, a access.Action) (string, error) {
+	err = c.explainDenied(err, a)
 	var refused *kerr.Error
 	if err != nil && (!errors.As(err, &refused) || errors.Is(err, kerr.SaslAuthenticationFailed)) {
 		return "", err
 	}
-	return sentence(err), nil
+	return errorSentence(err), nil
 }
 
 // errorSentence formats err for display inside a page.
-func sentence(err error) string {
+func errorSentence(err error) string {
 	if err == nil {
 		return ""
 	}

@@ -51,7 +51,7 @@ func TestUsers(t *testing.T) {
 	require.NotContains(t, visit(t, "/", newConsole(t, log, console.ReadOnly())).see("users"), `method="post"`)
 }
 
-func TestRights(t *testing.T) {
+func TestACLs(t *testing.T) {
 	log := leattest.New(t)
 	v := visit(t, "/", newConsole(t, log))
 	require.Contains(t, words(v.see("rights")), "No ACLs yet.")

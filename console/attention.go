@@ -13,11 +13,11 @@ const (
 	// behindSpan is how long a group's lag must grow before it raises an alert.
 	behindSpan = 30 * time.Second
 	// alertsMax bounds how many items of one kind are listed individually.
-	troublesMax = 5
+	alertsMax = 5
 )
 
 // alert is a problem shown on the overview page.
-type trouble struct {
+type alert struct {
 	Bad  bool   // data is unavailable or at risk; otherwise a warning
 	Text string // the problem
 	Todo string // the advice
@@ -25,15 +25,15 @@ type trouble struct {
 }
 
 // alerts returns the current alerts, the most severe first.
-func (c *Console) troubles(s *snapshot, samples []sample) (out []trouble) {
+func (c *Console) alerts(s *snapshot, samples []sample) (out []alert) {
 	if c.log != nil && c.log.Metrics().Storage.Failed {
-		out = append(out, trouble{true, "Storage has failed, and writes are rejected.", "Free disk space or replace the disk, then restart the process. Acknowledged records are not lost.", link("cluster")})
+		out = append(out, alert{true, "Storage has failed, and writes are rejected.", "Free disk space or replace the disk, then restart the process. Acknowledged records are not lost.", link("cluster")})
 	}
 	for i, gap := range s.Gaps {
 		if i == 0 && s.NoQuorum() {
-			out = append(out, trouble{true, gap, "Start a majority of the nodes, and check the network between them.", link("cluster")})
+			out = append(out, alert{true, gap, "Start a majority of the nodes, and check the network between them.", link("cluster")})
 		} else {
-			out = append(out, trouble{false, gap, "Check that all nodes are running and reachable.", link("cluster")})
+			out = append(out, alert{false, gap, "Check that all nodes are running and reachable.", link("cluster")})
 		}
 	}
 	var offline, behind []string
@@ -55,31 +55,31 @@ func (c *Console) troubles(s *snapshot, samples []sample) (out []trouble) {
 		}
 	}
 	if len(offline) > 0 {
-		out = append(out, trouble{true, "Partitions without a leader cannot be read or written: " + some(offline) + ".", "Start the nodes that are down; the Cluster page lists them.", link("cluster")})
+		out = append(out, alert{true, "Partitions without a leader cannot be read or written: " + abbreviateList(offline) + ".", "Start the nodes that are down; the Cluster page lists them.", link("cluster")})
 	}
 	for _, n := range s.Nodes {
 		if n.Down {
-			out = append(out, trouble{true, fmt.Sprintf("Node %d at %s is down.", n.ID, n.Addr), "Restart it. If it is lost permanently, drain it on the Cluster page to move its replicas to other nodes.", link("cluster")})
+			out = append(out, alert{true, fmt.Sprintf("Node %d at %s is down.", n.ID, n.Addr), "Restart it. If it is lost permanently, drain it on the Cluster page to move its replicas to other nodes.", link("cluster")})
 		}
 		if n.Silent {
-			out = append(out, trouble{true, fmt.Sprintf("Node %d at %s is unreachable.", n.ID, n.Addr), "Check that it is running, and reachable from this machine.", link("cluster")})
+			out = append(out, alert{true, fmt.Sprintf("Node %d at %s is unreachable.", n.ID, n.Addr), "Check that it is running, and reachable from this machine.", link("cluster")})
 		}
 		if n.DirErr != nil {
-			out = append(out, trouble{true, fmt.Sprintf("The disk of node %d failed.", n.ID), "Check its log, repair or replace the disk, and restart the node.", link("cluster")})
+			out = append(out, alert{true, fmt.Sprintf("The disk of node %d failed.", n.ID), "Check its log, repair or replace the disk, and restart the node.", link("cluster")})
 		}
 		if n.Total > 0 && 100*(n.Total-n.Usable)/n.Total >= fullPercent {
-			out = append(out, trouble{n.Usable < n.Total/20, fmt.Sprintf("The disk of node %d is %d %% full: %s free.", n.ID, 100*(n.Total-n.Usable)/n.Total, formatBytes(n.Usable)),
+			out = append(out, alert{n.Usable < n.Total/20, fmt.Sprintf("The disk of node %d is %d %% full: %s free.", n.ID, 100*(n.Total-n.Usable)/n.Total, formatBytes(n.Usable)),
 				"Free disk space, or lower retention.ms or retention.bytes of the largest topics.", link("topics", "sort", "size")})
 		}
 		if n.Obstacle != "" {
-			out = append(out, trouble{false, fmt.Sprintf("The drain of node %d is blocked.", n.ID), n.Obstacle, link("cluster")})
+			out = append(out, alert{false, fmt.Sprintf("The drain of node %d is blocked.", n.ID), n.Obstacle, link("cluster")})
 		}
 	}
 	if len(behind) > 0 {
-		out = append(out, trouble{false, "Some partitions are under-replicated: " + some(behind) + ".", "Wait if a node has just started. Otherwise, check whether a node is down or slow.", link("cluster")})
+		out = append(out, alert{false, "Some partitions are under-replicated: " + abbreviateList(behind) + ".", "Wait if a node has just started. Otherwise, check whether a node is down or slow.", link("cluster")})
 	}
-	out = append(out, groupTroubles(s, samples)...)
-	slices.SortStableFunc(out, func(a, b trouble) int {
+	out = append(out, groupAlerts(s, samples)...)
+	slices.SortStableFunc(out, func(a, b alert) int {
 		switch {
 		case a.Bad == b.Bad:
 			return 0
@@ -91,25 +91,25 @@ func (c *Console) troubles(s *snapshot, samples []sample) (out []trouble) {
 	return out
 }
 
-func groupTroubles(s *snapshot, samples []sample) (out []trouble) {
+func groupAlerts(s *snapshot, samples []sample) (out []alert) {
 	var idle, slow int
 	for _, g := range s.Groups {
 		switch {
 		case g.Lag <= 0:
 		case g.Idle():
-			if idle++; idle <= troublesMax {
-				out = append(out, trouble{false, fmt.Sprintf("Group %s has no active members; its lag is %s.", g.Name, plural(g.Lag, "record", "records")),
+			if idle++; idle <= alertsMax {
+				out = append(out, alert{false, fmt.Sprintf("Group %s has no active members; its lag is %s.", g.Name, plural(g.Lag, "record", "records")),
 					"Start its consumers, or delete the group if it is no longer needed.", link("group", "name", g.Name)})
 			}
 		case fallsBehind(samples, g.Name):
-			if slow++; slow <= troublesMax {
-				out = append(out, trouble{false, fmt.Sprintf("Group %s is falling behind: its lag is %s and growing.", g.Name, plural(g.Lag, "record", "records")),
+			if slow++; slow <= alertsMax {
+				out = append(out, alert{false, fmt.Sprintf("Group %s is falling behind: its lag is %s and growing.", g.Name, plural(g.Lag, "record", "records")),
 					"Add consumers, up to one per partition, or find out why they are slow.", link("group", "name", g.Name)})
 			}
 		}
 	}
-	if more := max(idle-troublesMax, 0) + max(slow-troublesMax, 0); more > 0 {
-		out = append(out, trouble{false, plural(more, "more group has", "more groups have") + " lag.", "See the Groups page.", link("groups")})
+	if more := max(idle-alertsMax, 0) + max(slow-alertsMax, 0); more > 0 {
+		out = append(out, alert{false, plural(more, "more group has", "more groups have") + " lag.", "See the Groups page.", link("groups")})
 	}
 	return out
 }
@@ -140,9 +140,9 @@ func fallsBehind(samples []sample, group string) bool {
 }
 
 // abbreviateList joins the first few items of list, and counts the rest.
-func some(list []string) string {
-	if len(list) > troublesMax {
-		return strings.Join(list[:troublesMax], ", ") + fmt.Sprintf(" and %d more", len(list)-troublesMax)
+func abbreviateList(list []string) string {
+	if len(list) > alertsMax {
+		return strings.Join(list[:alertsMax], ", ") + fmt.Sprintf(" and %d more", len(list)-alertsMax)
 	}
 	return strings.Join(list, ", ")
 }

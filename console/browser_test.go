@@ -88,7 +88,7 @@ func TestBrowser(t *testing.T) {
 	b := startBrowser(t)
 	fine := func(doing string) {
 		t.Helper()
-		require.Empty(t, b.complaints(), doing)
+		require.Empty(t, b.takeErrors(), doing)
 	}
 
 	for _, window := range []struct {
@@ -113,12 +113,12 @@ func TestBrowser(t *testing.T) {
 	store(t, log, "clicks", 3, strings.Split(strings.Repeat("click ", 40), " ")...)
 	b.until(`document.querySelector("#summary").innerText.includes("32,841 records")`)
 	b.until(`document.querySelectorAll("#charts .l1").length === 2`)
-	b.picture(filepath.Join(pictures, "overview.png"))
+	b.screenshot(filepath.Join(pictures, "overview.png"))
 	fine("the overview")
 
 	// Produce, find and read a record.
 	b.open(base + "records?topic=orders")
-	b.leaving(func() {
+	b.navigating(func() {
 		b.eval(`(() => {
 			const form = document.querySelector("#produce form");
 			form.elements.key.value = "eve";
@@ -128,7 +128,7 @@ func TestBrowser(t *testing.T) {
 		})()`)
 	})
 	require.Contains(t, b.text(".done"), "The record was produced to partition")
-	b.leaving(func() {
+	b.navigating(func() {
 		b.eval(`(() => {
 			const form = document.querySelector("form.query");
 			form.elements.text.value = "window.hit";
@@ -157,7 +157,7 @@ func TestBrowser(t *testing.T) {
 
 	// Preview and reset offsets.
 	b.open(base + "group?name=shipping")
-	b.leaving(func() {
+	b.navigating(func() {
 		b.eval(`(() => {
 			const form = document.querySelector("#reset form");
 			form.elements.to.value = "newest";
@@ -165,7 +165,7 @@ func TestBrowser(t *testing.T) {
 		})()`)
 	})
 	require.Contains(t, b.text(".lead"), "Nothing has been changed yet.")
-	b.leaving(func() { b.eval(`document.querySelector(".decide button").click()`) })
+	b.navigating(func() { b.eval(`document.querySelector(".decide button").click()`) })
 	require.Contains(t, b.text("#sums"), "lag of 0 records")
 	fine("the reset")
 
@@ -173,12 +173,12 @@ func TestBrowser(t *testing.T) {
 	b.until(`document.querySelector("#stop").hidden`)
 	b.eval(`document.querySelector("#rows a").click()`)
 	b.until(`document.querySelector("#rows .record")`)
-	b.picture(filepath.Join(pictures, "records.png"))
+	b.screenshot(filepath.Join(pictures, "records.png"))
 	fine("the search")
 
 	// Create an ACL in the form, which hides the name field for the cluster. Then check access.
 	b.open(base + "rights")
-	b.leaving(func() {
+	b.navigating(func() {
 		b.eval(`(() => {
 			const form = document.querySelector("#rule form");
 			form.elements.kind.value = "cluster";
@@ -192,7 +192,7 @@ func TestBrowser(t *testing.T) {
 	require.Contains(t, b.text(".done"), "The ACL was stored.")
 	b.open(base + "rights?do=read&kind=topic&name=orders")
 	require.Contains(t, b.text(".answer"), "billing may read topic:orders")
-	b.picture(filepath.Join(pictures, "rights.png"))
+	b.screenshot(filepath.Join(pictures, "rights.png"))
 	fine("the rights")
 	require.NoError(t, member.Close())
 
@@ -200,7 +200,7 @@ func TestBrowser(t *testing.T) {
 	access := leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "secret"}})
 	b.open(visit(t, "/shop/log/", newConsole(t, log, console.Login(access))).base + "topics?search=ord")
 	require.Equal(t, "", b.eval(nameless))
-	b.leaving(func() {
+	b.navigating(func() {
 		b.eval(`(() => {
 			const form = document.querySelector("main form");
 			form.elements.user.value = "root";
@@ -210,7 +210,7 @@ func TestBrowser(t *testing.T) {
 	})
 	require.Contains(t, b.text("#list"), "orders")
 	require.Contains(t, b.text("header"), "root")
-	b.leaving(func() { b.eval(`document.querySelector("header button").click()`) })
+	b.navigating(func() { b.eval(`document.querySelector("header button").click()`) })
 	require.Contains(t, b.text("h1"), "Log in")
 	fine("the login")
 }

@@ -66,7 +66,7 @@ func TestSmallBatchesCostBoundedMemory(t *testing.T) {
 func produceBatch(t *testing.T, conn *kafkatest.Conn, topic string, batch []byte) {
 	req := &kmsg.ProduceRequest{Version: 7, Acks: -1, TimeoutMillis: 60_000,
 		Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}}
-	require.Zero(t, conn.Ask(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
+	require.Zero(t, conn.RoundTrip(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
 }
 
 // TestSearchWithMoreMatchesThanItKeeps finds a dense run of matches that one step of the scan covers.

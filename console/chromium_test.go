@@ -20,7 +20,7 @@ import (
 )
 
 // browserTimeout bounds each response of the browser, generously for a busy machine.
-const browserPatience = time.Minute
+const browserTimeout = time.Minute
 
 // browser is a headless Chromium with one page, controlled over pipes with the DevTools protocol:
 // https://chromedevtools.github.io/devtools-protocol/
@@ -140,7 +140,7 @@ func (b *browser) note(err string) {
 }
 
 // takeErrors returns the errors on the browser's console since the last call.
-func (b *browser) complaints() []string {
+func (b *browser) takeErrors() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	errs := b.errors
@@ -171,7 +171,7 @@ func (b *browser) call(method string, params, result any) {
 	require.NoError(b.t, err, method)
 	select {
 	case m = <-answer:
-	case <-time.After(browserPatience):
+	case <-time.After(browserTimeout):
 		require.FailNow(b.t, "the browser did not respond", method)
 	}
 	if m.Error != nil {
@@ -185,11 +185,11 @@ func (b *browser) call(method string, params, result any) {
 // open navigates to url, and waits for the page to load.
 func (b *browser) open(url string) {
 	b.t.Helper()
-	b.leaving(func() { b.call("Page.navigate", map[string]any{"url": url}, nil) })
+	b.navigating(func() { b.call("Page.navigate", map[string]any{"url": url}, nil) })
 }
 
 // navigating calls do, which must cause a navigation, and waits for the page to load.
-func (b *browser) leaving(do func()) {
+func (b *browser) navigating(do func()) {
 	b.t.Helper()
 	for len(b.loaded) > 0 {
 		<-b.loaded
@@ -197,7 +197,7 @@ func (b *browser) leaving(do func()) {
 	do()
 	select {
 	case <-b.loaded:
-	case <-time.After(browserPatience):
+	case <-time.After(browserTimeout):
 		require.FailNow(b.t, "the page did not load")
 	}
 }
@@ -241,7 +241,7 @@ func (b *browser) size(width, height int, scheme string) {
 }
 
 // screenshot writes a PNG screenshot to file.
-func (b *browser) picture(file string) {
+func (b *browser) screenshot(file string) {
 	b.t.Helper()
 	var r struct{ Data string }
 	b.call("Page.captureScreenshot", map[string]any{"format": "png"}, &r)

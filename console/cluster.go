@@ -47,9 +47,9 @@ type clusterData struct {
 }
 
 func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := within(r)
+	ctx, cancel := requestContext(r)
 	defer cancel()
-	s, err := c.look(ctx)
+	s, err := c.loadSnapshot(ctx)
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 	d := clusterData{Now: s, Nodes: s.Nodes}
 	var wg sync.WaitGroup
 	found, errs := make([][]transfer, len(d.Nodes)), make([]error, len(d.Nodes))
-	asking, cancel := context.WithTimeout(ctx, nodePatience)
+	asking, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	for i, n := range d.Nodes {
 		if !n.Down && n.Drains {
@@ -80,7 +80,7 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 		}
 		d.Drains = d.Drains || n.Drains && len(d.Nodes) > 1
 	}
-	return c.render(w, r, "cluster", http.StatusOK, page{Title: "Cluster", Section: "cluster", Live: s.pace(), Data: &d, Gaps: gaps})
+	return c.render(w, r, "cluster", http.StatusOK, page{Title: "Cluster", Section: "cluster", Live: s.refreshSeconds(), Data: &d, Gaps: gaps})
 }
 
 // askNodes sends req to each live node in turn until one responds. The node that req concerns may
@@ -185,14 +185,14 @@ func (c *Console) drain(ctx context.Context, w http.ResponseWriter, r *http.Requ
 	id, err := strconv.ParseInt(r.PostForm.Get("node"), 10, 32)
 	at := slices.IndexFunc(s.Nodes, func(n *node) bool { return int64(n.ID) == id })
 	if err != nil || at < 0 {
-		return wrongInput("Node %q does not exist.", r.PostForm.Get("node"))
+		return badRequest("Node %q does not exist.", r.PostForm.Get("node"))
 	}
 	n := s.Nodes[at]
 	if !n.Drains && s.NodesErr != nil {
 		return unavailable(s.NodesErr, "The state of node %d is unknown. Nothing was changed.", n.ID)
 	}
 	if !n.Drains {
-		return wrongInput("These brokers do not support draining. Only leat nodes do.")
+		return badRequest("These brokers do not support draining. Only leat nodes do.")
 	}
 	value := strconv.FormatBool(r.PostForm.Get("action") == "drain")
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -204,17 +204,17 @@ func (c *Console) drain(ctx context.Context, w http.ResponseWriter, r *http.Requ
 	req.Resources = append(req.Resources, one)
 	answer, err := askNodes(ctx, client, s.Nodes, req)
 	if err != nil || len(answer.(*kmsg.IncrementalAlterConfigsResponse).Resources) == 0 {
-		return refusal(fmt.Sprintf("Draining node %d", n.ID), cmp.Or(err, errIncomplete), "")
+		return changeError(fmt.Sprintf("Draining node %d", n.ID), cmp.Or(err, errIncomplete), "")
 	}
 	for _, o := range answer.(*kmsg.IncrementalAlterConfigsResponse).Resources {
 		text := ""
 		if o.ErrorMessage != nil {
 			text = *o.ErrorMessage
 		}
-		if err := refusal(fmt.Sprintf("Draining node %d", n.ID), c.lacks(kerr.ErrorForCode(o.ErrorCode), access.OnCluster(kmsg.ACLOperationAlter)), text); err != nil {
+		if err := changeError(fmt.Sprintf("Draining node %d", n.ID), c.explainDenied(kerr.ErrorForCode(o.ErrorCode), access.OnCluster(kmsg.ACLOperationAlter)), text); err != nil {
 			return err
 		}
 	}
-	c.forget()
-	return done(w, r, "cluster")
+	c.invalidate()
+	return redirect(w, r, "cluster")
 }

@@ -24,7 +24,7 @@ import (
 
 const (
 	// requestTimeout bounds the broker requests of one page.
-	patience = 15 * time.Second
+	requestTimeout = 15 * time.Second
 	// readersMax bounds concurrent reads and searches of records. Each holds one Fetch response and
 	// batchBytes.
 	readersMax = 8
@@ -143,7 +143,7 @@ func (c *Console) allPages() map[string]handler {
 	return map[string]handler{
 		"": c.overview, "topics": c.topics, "topic": c.topic, "records": c.records, "find": c.find, "record": c.record,
 		"download": c.download, "groups": c.groups, "group": c.group, "cluster": c.cluster,
-		"users": c.accessPage(c.users, c.changeUser), "rights": c.accessPage(c.rights, c.changeRights),
+		"users": c.accessPage(c.users, c.changeUser), "rights": c.accessPage(c.acls, c.changeACLs),
 		"quotas":    c.accessPage(c.quotas, c.changeQuotas),
 		"style.css": asset("style.css", "text/css; charset=utf-8"), "script.js": asset("script.js", "text/javascript; charset=utf-8"),
 		"icon.svg": asset("icon.svg", "image/svg+xml"),
@@ -156,14 +156,14 @@ func (c *Console) clientOptions() []kgo.Opt {
 	own := []kgo.Opt{
 		kgo.MaxVersions(versions),
 		kgo.ClientID("leat-console"),
-		kgo.RetryTimeout(patience),
+		kgo.RetryTimeout(requestTimeout),
 		kgo.MetadataMinAge(changePause), // pages read metadata right after changing it
 		kgo.MetadataMaxAge(time.Hour),   // kgo's maximum; an idle console needs no metadata
 		kgo.RecordPartitioner(partitioner.ByChoice(kgo.StickyKeyPartitioner(nil))),
 		kgo.ProducerBatchMaxBytes(formBytesMax),
 		kgo.BrokerMaxWriteBytes(2 * formBytesMax),
 		kgo.ProducerLinger(0),
-		kgo.RecordDeliveryTimeout(patience),
+		kgo.RecordDeliveryTimeout(requestTimeout),
 		kgo.UnknownTopicRetries(2),
 	}
 	return append(own, c.options...)
@@ -287,10 +287,10 @@ var errNoPage = &pageError{status: http.StatusNotFound, text: "Page not found.",
 type refreshing struct{}
 
 // requestContext returns the context for a page's broker requests, bounded by requestTimeout.
-func within(r *http.Request) (context.Context, context.CancelFunc) {
+func requestContext(r *http.Request) (context.Context, context.CancelFunc) {
 	ctx := r.Context()
 	if r.Header.Get("Leat-Refresh") != "" { // set by script.js
 		ctx = context.WithValue(ctx, refreshing{}, true)
 	}
-	return context.WithTimeoutCause(ctx, patience, fmt.Errorf("the brokers did not respond within %s", patience))
+	return context.WithTimeoutCause(ctx, requestTimeout, fmt.Errorf("the brokers did not respond within %s", requestTimeout))
 }

@@ -200,7 +200,7 @@ func TestPages(t *testing.T) {
 }
 
 // TestLinksStayInConsole follows every link of every page. None is broken or leaves the console.
-func TestLinksStay(t *testing.T) {
+func TestLinksStayInConsole(t *testing.T) {
 	log := leattest.New(t)
 	makeTopic(t, log, "a.b_c-d", 2)
 	store(t, log, "a.b_c-d", 0, `{"a":[1]}`, "")
@@ -446,7 +446,7 @@ func TestReset(t *testing.T) {
 }
 
 // TestPagesEscapeHTML checks that HTML in records and names is escaped.
-func TestTextStaysText(t *testing.T) {
+func TestPagesEscapeHTML(t *testing.T) {
 	log := leattest.New(t)
 	makeTopic(t, log, "t", 1)
 	evil := `"><script>alert(1)</script><img src=x onerror=alert(2)>` + "\u202e\x00\x1b[2J"

@@ -12,7 +12,7 @@ func WithSharedTemplates() Option { return func(c *Console) { c.pages = &sharedP
 
 // PinSnapshot takes a snapshot that pages use until the next change, however slow the test is.
 func (c *Console) PinSnapshot(ctx context.Context) error {
-	s, err := c.look(ctx)
+	s, err := c.loadSnapshot(ctx)
 	if err == nil {
 		s.At = s.At.Add(time.Hour)
 	}

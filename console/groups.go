@@ -27,9 +27,9 @@ type groupsData struct {
 }
 
 func (c *Console) groups(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := within(r)
+	ctx, cancel := requestContext(r)
 	defer cancel()
-	s, err := c.look(ctx)
+	s, err := c.loadSnapshot(ctx)
 	if err != nil {
 		return err
 	}
@@ -40,12 +40,12 @@ func (c *Console) groups(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	slices.SortStableFunc(d.Groups, byLag)
-	d.Groups, d.Paging = part(r, d.Groups)
+	d.Groups, d.Paging = paginate(r, d.Groups)
 	said := ""
 	if name := r.URL.Query().Get("deleted"); name != "" && s.groups[name] == nil && s.GroupsErr == nil {
 		said = fmt.Sprintf("Group %s was deleted.", name)
 	}
-	return c.render(w, r, "groups", http.StatusOK, page{Title: "Groups", Section: "groups", Live: max(s.pace(), 5), Data: &d, Done: said, Gaps: s.Gaps})
+	return c.render(w, r, "groups", http.StatusOK, page{Title: "Groups", Section: "groups", Live: max(s.refreshSeconds(), 5), Data: &d, Done: said, Gaps: s.Gaps})
 }
 
 // byLag sorts groups with an unknown lag first, then by descending lag.
@@ -84,7 +84,7 @@ func (c *Console) describe(ctx context.Context, g *group) (state, assignor strin
 	}
 	name := g.Name
 	failed := func(err error) error {
-		return c.lacks(fmt.Errorf("describing group %q: %w", name, err), access.OnGroup(kmsg.ACLOperationDescribe, name))
+		return c.explainDenied(fmt.Errorf("describing group %q: %w", name, err), access.OnGroup(kmsg.ACLOperationDescribe, name))
 	}
 	described, err := adm.DescribeConsumerGroups(ctx, name)
 	if err = cmp.Or(err, described[name].Err); err == nil && described[name].Group != "" {
@@ -120,13 +120,13 @@ func (c *Console) describe(ctx context.Context, g *group) (state, assignor strin
 }
 
 func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := within(r)
+	ctx, cancel := requestContext(r)
 	defer cancel()
 	name := r.URL.Query().Get("name")
 	if r.Method == http.MethodPost {
 		name = r.PostForm.Get("name")
 	}
-	s, err := c.look(ctx)
+	s, err := c.loadSnapshot(ctx)
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 	if r.Method == http.MethodPost {
 		return c.changeGroup(ctx, w, r, s, g)
 	}
-	d := groupData{Group: g, Topics: g.Topics, Chart: lagChart(c.seen(), name, s.At)}
+	d := groupData{Group: g, Topics: g.Topics, Chart: lagChart(c.samples(), name, s.At)}
 	if d.State, d.Assignor, d.Members, err = c.describe(ctx, g); err != nil {
 		return err
 	}
@@ -168,12 +168,12 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 		d.Lines = append(d.Lines, l)
 	}
 	slices.SortFunc(d.Lines, func(a, b groupLine) int { return a.compare(b.topicPartition) })
-	d.Lines, d.Paging = part(r, d.Lines)
+	d.Lines, d.Paging = paginate(r, d.Lines)
 	said := ""
 	if r.URL.Query().Get("did") == "reset" {
 		said = "The offsets were reset."
 	}
-	return c.render(w, r, "group", http.StatusOK, page{Title: name, Section: "groups", Live: s.pace(), Data: &d, Done: said, Gaps: s.Gaps})
+	return c.render(w, r, "group", http.StatusOK, page{Title: name, Section: "groups", Live: s.refreshSeconds(), Data: &d, Done: said, Gaps: s.Gaps})
 }
 
 // move is the planned offset reset of one partition.
@@ -229,7 +229,7 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 	case "reset":
 		var moves []move
 		if err := json.Unmarshal([]byte(f.Get("plan")), &moves); err != nil || len(moves) == 0 {
-			return wrongInput("The reset plan is missing or invalid.")
+			return badRequest("The reset plan is missing or invalid.")
 		}
 		var offsets kadm.Offsets
 		for _, m := range moves {
@@ -237,27 +237,27 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 				return unavailable(t.Err, "The partitions of %s are unknown. Nothing was changed.", t.Name)
 			}
 			if s.find(topicPartition{m.Topic, m.Partition}) == nil || m.To < 0 {
-				return wrongInput("Partition %d of %s no longer exists. Nothing was changed.", m.Partition, m.Topic)
+				return badRequest("Partition %d of %s no longer exists. Nothing was changed.", m.Partition, m.Topic)
 			}
 			offsets.AddOffset(m.Topic, m.Partition, m.To, -1)
 		}
 		if err := adm.CommitAllOffsets(ctx, g.Name, offsets); err != nil {
-			return refusal("Resetting the offsets of group "+g.Name, c.lacks(err, access.OnGroup(kmsg.ACLOperationRead, g.Name)), "")
+			return changeError("Resetting the offsets of group "+g.Name, c.explainDenied(err, access.OnGroup(kmsg.ACLOperationRead, g.Name)), "")
 		}
-		c.forget()
-		return done(w, r, "group", "name", g.Name, "did", "reset")
+		c.invalidate()
+		return redirect(w, r, "group", "name", g.Name, "did", "reset")
 	case "delete":
 		if typed := f.Get("confirm"); typed != g.Name && typed != oneLine(g.Name) {
-			return wrongInput("Nothing was deleted: the confirmation does not match %s.", g.Name)
+			return badRequest("Nothing was deleted: the confirmation does not match %s.", g.Name)
 		}
 		answer, err := adm.DeleteGroup(ctx, g.Name)
 		if err = cmp.Or(err, answer.Err); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-			return refusal("Deleting group "+g.Name, c.lacks(err, access.OnGroup(kmsg.ACLOperationDelete, g.Name)), "")
+			return changeError("Deleting group "+g.Name, c.explainDenied(err, access.OnGroup(kmsg.ACLOperationDelete, g.Name)), "")
 		}
-		c.forget()
-		return done(w, r, "groups", "deleted", g.Name)
+		c.invalidate()
+		return redirect(w, r, "groups", "deleted", g.Name)
 	}
-	return wrongInput("Unknown action.")
+	return badRequest("Unknown action.")
 }
 
 // previewReset renders the effect of a reset, with a form that commits exactly those offsets.
@@ -282,7 +282,7 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 	case "oldest", "newest":
 	case "offset", "shift":
 		if number, err = strconv.ParseInt(strings.TrimSpace(f.Get("number")), 10, 64); err != nil {
-			return wrongInput("%q is not an integer.", f.Get("number"))
+			return badRequest("%q is not an integer.", f.Get("number"))
 		}
 	case "time":
 		at, err := parseTime(f.Get("time"))
@@ -299,7 +299,7 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 			return unavailable(err, "The offsets at that time are unknown, so no reset can be planned.")
 		}
 	default:
-		return wrongInput("Choose a position to reset to.")
+		return badRequest("Choose a position to reset to.")
 	}
 	d := resetData{Group: g, Moves: []move{}}
 	for _, t := range topics {

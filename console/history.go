@@ -246,7 +246,7 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 }
 
 // samples returns a copy of the samples.
-func (c *Console) seen() []sample {
+func (c *Console) samples() []sample {
 	c.state.mu.Lock()
 	defer c.state.mu.Unlock()
 	return slices.Clone(c.state.history.samples)

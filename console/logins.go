@@ -169,7 +169,7 @@ func (c *Console) checkLogin() error {
 }
 
 // forUser returns a console that authenticates as user, whose browser is at address from.
-func (c *Console) as(user, password string, from net.Addr) *Console {
+func (c *Console) forUser(user, password string, from net.Addr) *Console {
 	one := &Console{readOnly: c.readOnly, logger: c.logger, secret: c.secret, readers: c.readers, large: c.large, pages: c.pages, user: user}
 	one.ctx, one.cancel = context.WithCancel(c.ctx)
 	auth := scram.Auth{User: user, Pass: password}
@@ -183,7 +183,7 @@ func (c *Console) as(user, password string, from net.Addr) *Console {
 
 // authenticate authenticates with a seed broker. It tries the next broker only if one is
 // unreachable, so that a wrong password counts as a single failure.
-func (c *Console) enter(ctx context.Context) error {
+func (c *Console) authenticate(ctx context.Context) error {
 	client, err := c.connect()
 	if err != nil {
 		return err
@@ -216,14 +216,14 @@ func (c *Console) serveVisitor(w http.ResponseWriter, r *http.Request, name stri
 		if r.URL.RawQuery != "" {
 			name += "?" + r.URL.RawQuery
 		}
-		return done(w, r, "login", "to", name)
+		return redirect(w, r, "login", "to", name)
 	case name == "logout" && r.Method == http.MethodPost:
 		if err := c.checkForm(w, r); err != nil {
 			return err
 		}
 		one.expire()
 		c.setSession(w, r, "")
-		return done(w, r, "login")
+		return redirect(w, r, "login")
 	}
 	one.ServeHTTP(w, r)
 	return nil
@@ -244,7 +244,7 @@ func overTLS(r *http.Request) bool {
 }
 
 // isConfidential reports whether the request arrived over TLS, loopback or a Unix socket.
-func isHidden(r *http.Request) bool {
+func isConfidential(r *http.Request) bool {
 	if overTLS(r) {
 		return true
 	}
@@ -265,7 +265,7 @@ type loginData struct {
 
 // login serves the login form and handles its submission.
 func (c *Console) login(w http.ResponseWriter, r *http.Request) error {
-	if !isHidden(r) {
+	if !isConfidential(r) {
 		return &pageError{status: http.StatusForbidden, text: "Logging in requires TLS.", todo: "Open this page over HTTPS or on localhost. A proxy that terminates TLS must set X-Forwarded-Proto: https."}
 	}
 	if r.Method != http.MethodPost {
@@ -300,7 +300,7 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) error {
 
 // admitUser verifies a user's password, and returns a console for the user.
 func (c *Console) admitUser(r *http.Request, user, password string) (*Console, error) {
-	ctx, cancel := within(r)
+	ctx, cancel := requestContext(r)
 	defer cancel()
 	select {
 	case c.logins.entering <- struct{}{}:
@@ -324,8 +324,8 @@ func (c *Console) admitUser(r *http.Request, user, password string) (*Console, e
 	if at, err := netip.ParseAddrPort(r.RemoteAddr); err == nil {
 		from = net.TCPAddrFromAddrPort(at)
 	}
-	one := c.as(user, password, from)
-	if err := one.enter(ctx); err != nil {
+	one := c.forUser(user, password, from)
+	if err := one.authenticate(ctx); err != nil {
 		one.end()
 		return nil, err
 	}

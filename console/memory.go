@@ -15,7 +15,7 @@ const memoryAddr = "leat.internal:9092"
 
 // dialTimeout bounds connecting to another node, so that a dead node does not delay the responses
 // of the others.
-const dialPatience = time.Second
+const dialTimeout = time.Second
 
 // memoryListener is a net.Listener for in-memory connections.
 type memoryListener struct {
@@ -33,7 +33,7 @@ func newMemoryListener(log *leat.Log) *memoryListener {
 // dial connects to the listener, or to a node of the Log's cluster.
 func (l *memoryListener) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	if addr != memoryAddr {
-		ctx, cancel := context.WithTimeout(ctx, dialPatience)
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
 		return l.log.DialNode(ctx, addr)
 	}
@@ -45,7 +45,7 @@ func (l *memoryListener) dial(ctx context.Context, _, addr string) (net.Conn, er
 func (l *memoryListener) dialFor(from net.Addr) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, _, addr string) (net.Conn, error) {
 		if addr != memoryAddr {
-			ctx, cancel := context.WithTimeout(ctx, dialPatience)
+			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
 			return l.log.DialClient(ctx, addr)
 		}

@@ -12,7 +12,7 @@ const listedMax = 8
 // overviewData is the data of the overview page.
 type overviewData struct {
 	Now      *snapshot
-	Troubles []trouble
+	Troubles []alert
 	Charts   []chart
 	Topics   []*topic // with the most records
 	Groups   []*group // with the highest lag
@@ -24,14 +24,14 @@ type overviewData struct {
 }
 
 func (c *Console) overview(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := within(r)
+	ctx, cancel := requestContext(r)
 	defer cancel()
-	s, err := c.look(ctx)
+	s, err := c.loadSnapshot(ctx)
 	if err != nil {
 		return err
 	}
-	samples := c.seen()
-	d := overviewData{Now: s, Troubles: c.troubles(s, samples), Charts: charts(samples, s.At)}
+	samples := c.samples()
+	d := overviewData{Now: s, Troubles: c.alerts(s, samples), Charts: charts(samples, s.At)}
 	for _, t := range s.Topics {
 		if !t.Internal {
 			d.Topics = append(d.Topics, t)
@@ -46,5 +46,5 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) error {
 	slices.SortStableFunc(d.Groups, byLag)
 	d.Groups = d.Groups[:min(len(d.Groups), listedMax)]
 	d.Nodes = s.Nodes[:min(len(s.Nodes), listedMax)]
-	return c.render(w, r, "overview", http.StatusOK, page{Title: "Overview", Section: "overview", Live: s.pace(), Data: &d})
+	return c.render(w, r, "overview", http.StatusOK, page{Title: "Overview", Section: "overview", Live: s.refreshSeconds(), Data: &d})
 }

@@ -159,7 +159,7 @@ func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
 }
 
 // redirect redirects to a page after a POST, so that reloading does not repeat the change.
-func done(w http.ResponseWriter, r *http.Request, page string, query ...string) error {
+func redirect(w http.ResponseWriter, r *http.Request, page string, query ...string) error {
 	// Location is relative to the page, as all links are.
 	w.Header().Set("Location", link(page, query...))
 	w.WriteHeader(http.StatusSeeOther)
@@ -196,7 +196,7 @@ var functions = template.FuncMap{
 	"count":      formatCount,
 	"rate":       formatRate,
 	"plural":     plural,
-	"mechanisms": tellMechanisms,
+	"mechanisms": formatMechanisms,
 	"ago":        func(t time.Time) string { return formatAgo(time.Since(t)) },
 	"stamp":      func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000") },
 	"iso":        func(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) },

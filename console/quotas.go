@@ -41,7 +41,7 @@ type quotaLine struct {
 }
 
 func newQuotaLine(q *kadm.DescribedClientQuota) quotaLine {
-	l := quotaLine{For: accessadmin.TellEntity(q.Entity), Limits: slices.Clone(quotaLimits)}
+	l := quotaLine{For: accessadmin.FormatEntity(q.Entity), Limits: slices.Clone(quotaLimits)}
 	for _, c := range q.Entity {
 		name := "*"
 		if c.Name != nil {
@@ -87,7 +87,7 @@ func quotaEntity(f url.Values) (e kadm.ClientQuotaEntity, err error) {
 		}
 	}
 	if len(e) == 0 {
-		return nil, wrongInput("Enter a user, a client id or an address.")
+		return nil, badRequest("Enter a user, a client id or an address.")
 	}
 	return e, nil
 }
@@ -104,7 +104,7 @@ func (c *Console) quotas(ctx context.Context, client *kgo.Client, w http.Respons
 	q := r.URL.Query()
 	d := quotasData{Change: quotaLine{User: q.Get("user"), Client: q.Get("client"), Address: q.Get("address"), Limits: quotaLimits}}
 	all, err := accessadmin.Quotas(ctx, client)
-	if d.Err, err = c.told(err, access.OnCluster(kmsg.ACLOperationDescribeConfigs)); err != nil {
+	if d.Err, err = c.listError(err, access.OnCluster(kmsg.ACLOperationDescribeConfigs)); err != nil {
 		return err
 	}
 	for i := range all {
@@ -114,7 +114,7 @@ func (c *Console) quotas(ctx context.Context, client *kgo.Client, w http.Respons
 		}
 		d.Quotas = append(d.Quotas, l)
 	}
-	d.Quotas, d.Paging = part(r, d.Quotas)
+	d.Quotas, d.Paging = paginate(r, d.Quotas)
 	said := map[string]string{"set": "The quota was set.", "deleted": "The quota was deleted."}[q.Get("did")]
 	return c.render(w, r, "quotas", http.StatusOK, page{Title: "Quotas", Section: "quotas", Data: &d, Done: said})
 }
@@ -128,9 +128,9 @@ func (c *Console) changeQuotas(ctx context.Context, client *kgo.Client, w http.R
 	alter := access.OnCluster(kmsg.ACLOperationAlterConfigs)
 	if f.Get("action") == "delete" {
 		if _, err := accessadmin.DeleteQuotas(ctx, client, e); err != nil {
-			return refusal("Deleting the quota", c.lacks(err, alter), "")
+			return changeError("Deleting the quota", c.explainDenied(err, alter), "")
 		}
-		return done(w, r, "quotas", "did", "deleted")
+		return redirect(w, r, "quotas", "did", "deleted")
 	}
 	// Brokers reject a limit that does not apply to the entity, such as connections for a user,
 	// even when it is being removed. Send only the limits that the form sets or that existed
@@ -147,17 +147,17 @@ func (c *Console) changeQuotas(ctx context.Context, client *kgo.Client, w http.R
 		}
 		op, err := accessadmin.QuotaOp(l.Key, text)
 		if err != nil {
-			return wrongInput("%s: %v.", l.Label, err)
+			return badRequest("%s: %v.", l.Label, err)
 		}
 		ops = append(ops, op)
 	}
 	if len(ops) == 0 {
-		return wrongInput("Enter at least one limit.")
+		return badRequest("Enter at least one limit.")
 	}
 	if err := accessadmin.AlterQuotas(ctx, client, e, ops); err != nil {
-		return refusal("Setting the quota", c.lacks(err, alter), "")
+		return changeError("Setting the quota", c.explainDenied(err, alter), "")
 	}
-	return done(w, r, "quotas", "did", "set")
+	return redirect(w, r, "quotas", "did", "set")
 }
 
 // Had returns the keys of the limits that are set.

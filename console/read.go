@@ -93,8 +93,8 @@ func (c *Console) followLeaders(ctx context.Context, topic string, spans []*span
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	c.forget()
-	now, err := c.look(ctx)
+	c.invalidate()
+	now, err := c.loadSnapshot(ctx)
 	if err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leade
 				err = d.partition(ctx, s, rp)
 			}
 			if err != nil {
-				return c.lacks(fmt.Errorf("topic %q partition %d at offset %d: %w", t.Name, rp.Partition, s.from, err), access.OnTopic(kmsg.ACLOperationRead, t.Name))
+				return c.explainDenied(fmt.Errorf("topic %q partition %d at offset %d: %w", t.Name, rp.Partition, s.from, err), access.OnTopic(kmsg.ACLOperationRead, t.Name))
 			}
 			if d.ended {
 				return nil

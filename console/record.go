@@ -105,7 +105,7 @@ func newRecordData(t *topic, partition int32, rec *recordbatch.Record, view stri
 }
 
 func (c *Console) record(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := within(r)
+	ctx, cancel := requestContext(r)
 	defer cancel()
 	q := r.URL.Query()
 	var d *recordData
@@ -147,7 +147,7 @@ func mostlyText(b []byte) bool {
 
 // download serves the bytes of a key or value as an attachment, which browsers do not render.
 func (c *Console) download(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := within(r)
+	ctx, cancel := requestContext(r)
 	defer cancel()
 	q := r.URL.Query()
 	return c.withRecord(ctx, q, func(t *topic, partition int32, rec *recordbatch.Record) {
@@ -169,7 +169,7 @@ func (c *Console) download(w http.ResponseWriter, r *http.Request) error {
 func writePieces(w http.ResponseWriter, b []byte) error {
 	out := http.NewResponseController(w)
 	for piece := range slices.Chunk(b, downloadPieceBytes) {
-		if err := out.SetWriteDeadline(time.Now().Add(patience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		if err := out.SetWriteDeadline(time.Now().Add(requestTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 			return err
 		}
 		if _, err := w.Write(piece); err != nil {

@@ -74,13 +74,13 @@ func (q *recordsQuery) partitionsMax() int {
 	return math.MaxInt
 }
 
-func wrongInput(format string, args ...any) error {
+func badRequest(format string, args ...any) error {
 	return &pageError{status: http.StatusBadRequest, text: fmt.Sprintf(format, args...), todo: "Go back and correct it."}
 }
 
 // topicOf returns the current snapshot and the named topic, or a pageError.
 func (c *Console) topicOf(ctx context.Context, name string) (*snapshot, *topic, error) {
-	s, err := c.look(ctx)
+	s, err := c.loadSnapshot(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -108,12 +108,12 @@ func (c *Console) scanOf(ctx context.Context, t *topic, q *recordsQuery) (*scan,
 		n, err := strconv.ParseInt(q.Partition, 10, 32)
 		at := slices.IndexFunc(partitions, func(p *partition) bool { return int64(p.Number) == n })
 		if err != nil || at < 0 {
-			return nil, wrongInput("Topic %s has no partition %q.", t.Name, q.Partition)
+			return nil, badRequest("Topic %s has no partition %q.", t.Name, q.Partition)
 		}
 		partitions = partitions[at : at+1]
 	}
 	s := &scan{console: c, topic: t, filter: q.filter, back: q.From == "newest"}
-	places := parsePlaces(q.At)
+	places := parseCursors(q.At)
 	var starts, ends map[int32]int64
 	switch {
 	case places != nil && q.From == "newest":
@@ -123,7 +123,7 @@ func (c *Console) scanOf(ctx context.Context, t *topic, q *recordsQuery) (*scan,
 	case q.From == "offset":
 		from, err := strconv.ParseInt(q.Offset, 10, 64)
 		if err != nil || from < 0 {
-			return nil, wrongInput("%q is not a valid offset. Enter a non-negative integer.", q.Offset)
+			return nil, badRequest("%q is not a valid offset. Enter a non-negative integer.", q.Offset)
 		}
 		starts = make(map[int32]int64)
 		for _, p := range partitions {
@@ -163,11 +163,11 @@ func parseTime(s string) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, wrongInput("%q is not a valid time. Use UTC, for example 2026-05-04 13:30.", s)
+	return time.Time{}, badRequest("%q is not a valid time. Use UTC, for example 2026-05-04 13:30.", s)
 }
 
 // acquireReader waits for one of the readersMax slots. The caller must call back to release it.
-func (c *Console) borrow(ctx context.Context) (back func(), err error) {
+func (c *Console) acquireReader(ctx context.Context) (back func(), err error) {
 	select {
 	case c.readers <- struct{}{}:
 		return func() { <-c.readers }, nil
@@ -189,7 +189,7 @@ type recordsData struct {
 }
 
 func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := within(r)
+	ctx, cancel := requestContext(r)
 	defer cancel()
 	if r.Method == http.MethodPost {
 		return c.produce(ctx, w, r)
@@ -206,7 +206,7 @@ func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
 	if q.Streams() {
 		d.Stream = q.Link("find", "")
 	} else {
-		back, err := c.borrow(ctx)
+		back, err := c.acquireReader(ctx)
 		if err != nil {
 			return err
 		}
@@ -253,14 +253,14 @@ type event struct {
 
 // find streams matching records and search progress as JSON lines.
 func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
-	asked, cancel := within(r)
+	asked, cancel := requestContext(r)
 	defer cancel()
 	q := parseRecordsQuery(r.URL.Query())
 	_, t, err := c.topicOf(asked, q.Topic)
 	if err != nil {
 		return err
 	}
-	back, err := c.borrow(asked)
+	back, err := c.acquireReader(asked)
 	if err != nil {
 		return err
 	}
@@ -293,7 +293,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 			e.Rows = b.String()
 		}
 		told = time.Now()
-		if err := out.SetWriteDeadline(told.Add(patience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		if err := out.SetWriteDeadline(told.Add(requestTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 			return err
 		}
 		if err := json.NewEncoder(w).Encode(&e); err != nil {
@@ -340,11 +340,11 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 
 // follow passes new records to each as they arrive, until each returns false.
 func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) error {
-	if err := s.locate(ctx, s.places); err != nil {
+	if err := s.locate(ctx, s.cursors); err != nil {
 		return err
 	}
 	var spans []*span
-	for _, p := range s.places {
+	for _, p := range s.cursors {
 		if p.err != nil {
 			continue
 		}
@@ -384,7 +384,7 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 		if err != nil {
 			return err
 		}
-		if failed != nil && time.Since(failingSince) > patience { // longer than an election takes
+		if failed != nil && time.Since(failingSince) > requestTimeout { // longer than an election takes
 			return failed
 		}
 	}
@@ -443,7 +443,7 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 	if p := f.Get("partition"); p != "" {
 		n, err := strconv.ParseInt(p, 10, 32)
 		if err != nil || n < 0 || int(n) >= len(t.Partitions) {
-			return wrongInput("Topic %s has no partition %q.", t.Name, p)
+			return badRequest("Topic %s has no partition %q.", t.Name, p)
 		}
 		rec.Partition = int32(n)
 	}
@@ -453,19 +453,19 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 		}
 		name, value, ok := strings.Cut(line, "=")
 		if !ok {
-			return wrongInput("The header %q must have the form name=value.", line)
+			return badRequest("The header %q must have the form name=value.", line)
 		}
 		rec.Headers = append(rec.Headers, kgo.RecordHeader{Key: strings.TrimSpace(name), Value: []byte(value)})
 	}
 	stored, err := client.ProduceSync(ctx, rec).First()
 	if err != nil && !isRejection(err) {
-		return refusal("Producing the record", err, "")
+		return changeError("Producing the record", err, "")
 	}
 	if err != nil {
-		return c.lacks(fmt.Errorf("the record was not stored in topic %q: %w", t.Name, err), access.OnTopic(kmsg.ACLOperationWrite, t.Name))
+		return c.explainDenied(fmt.Errorf("the record was not stored in topic %q: %w", t.Name, err), access.OnTopic(kmsg.ACLOperationWrite, t.Name))
 	}
-	c.forget()
-	return done(w, r, "records", "topic", t.Name, "stored", strconv.Itoa(int(stored.Partition)), "as", strconv.FormatInt(stored.Offset, 10))
+	c.invalidate()
+	return redirect(w, r, "records", "topic", t.Name, "stored", strconv.Itoa(int(stored.Partition)), "as", strconv.FormatInt(stored.Offset, 10))
 }
 
 // withRecord calls use with the record that a query names. The record is valid until use returns, and
@@ -479,13 +479,13 @@ func (c *Console) withRecord(ctx context.Context, q url.Values, use func(t *topi
 	n, err := strconv.ParseInt(number, 10, 32)
 	at, err2 := strconv.ParseInt(offset, 10, 64)
 	if err != nil || err2 != nil || at < 0 {
-		return wrongInput("Partition %q and offset %q must be numbers.", number, offset)
+		return badRequest("Partition %q and offset %q must be numbers.", number, offset)
 	}
 	i := slices.IndexFunc(t.Partitions, func(p *partition) bool { return int64(p.Number) == n })
 	if i < 0 {
-		return wrongInput("Topic %s has no partition %d.", t.Name, n)
+		return badRequest("Topic %s has no partition %d.", t.Name, n)
 	}
-	back, err := c.borrow(ctx)
+	back, err := c.acquireReader(ctx)
 	if err != nil {
 		return err
 	}

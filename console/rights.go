@@ -58,7 +58,7 @@ func parseRuleKey(key string) (access.Rule, error) {
 		r.Operation, err = access.ParseOperation(operation)
 	}
 	if err != nil || r.ValidateStorable() != nil {
-		return access.Rule{}, wrongInput("No valid ACL was specified.")
+		return access.Rule{}, badRequest("No valid ACL was specified.")
 	}
 	return r, nil
 }
@@ -75,7 +75,7 @@ func (l ruleLine) rule() (r access.Rule, err error) {
 		}
 	}
 	if err != nil {
-		return r, wrongInput("Invalid ACL: %v.", err)
+		return r, badRequest("Invalid ACL: %v.", err)
 	}
 	return r, nil
 }
@@ -96,29 +96,29 @@ type verdict struct {
 }
 
 // accessCheck is an authorization query, for one user or for all, with its results.
-type question struct {
+type accessCheck struct {
 	User, Operation, Kind, Name, Host string
 	Verdicts                          []verdict
 	More                              int // users that are not shown
 }
 
 // aclsData is the data of the ACLs page.
-type rightsData struct {
+type aclsData struct {
 	Search            string
 	Rules             []ruleLine
 	Paging            paging
-	Question          question
+	Question          accessCheck
 	Change            ruleLine // prefills the form
 	Operations, Kinds []string
 	Err               string // why the ACLs cannot be listed
 	Warning           string // set if ACLs are not enforced
 }
 
-func (c *Console) rights(ctx context.Context, client *kgo.Client, w http.ResponseWriter, r *http.Request) error {
+func (c *Console) acls(ctx context.Context, client *kgo.Client, w http.ResponseWriter, r *http.Request) error {
 	q := r.URL.Query()
-	d := rightsData{Search: strings.TrimSpace(q.Get("search")), Operations: ruleOperations, Kinds: ruleKinds}
+	d := aclsData{Search: strings.TrimSpace(q.Get("search")), Operations: ruleOperations, Kinds: ruleKinds}
 	rules, err := storedRules(ctx, client)
-	if d.Err, err = c.told(err, access.OnCluster(kmsg.ACLOperationDescribe)); err != nil {
+	if d.Err, err = c.listError(err, access.OnCluster(kmsg.ACLOperationDescribe)); err != nil {
 		return err
 	}
 	if d.Err == "" {
@@ -131,7 +131,7 @@ func (c *Console) rights(ctx context.Context, client *kgo.Client, w http.Respons
 			d.Rules = append(d.Rules, l)
 		}
 	}
-	d.Rules, d.Paging = part(r, d.Rules)
+	d.Rules, d.Paging = paginate(r, d.Rules)
 	if key := q.Get("change"); key != "" {
 		rule, err := parseRuleKey(key)
 		if err != nil {
@@ -139,7 +139,7 @@ func (c *Console) rights(ctx context.Context, client *kgo.Client, w http.Respons
 		}
 		d.Change = newRuleLine(&rule)
 	}
-	if d.Question, err = answer(q, rules); err != nil {
+	if d.Question, err = checkAccess(q, rules); err != nil {
 		return err
 	}
 	said := map[string]string{"added": "The ACL was added.", "changed": "The ACL was changed.", "deleted": "The ACL was deleted."}[q.Get("did")]
@@ -163,21 +163,21 @@ func storedRules(ctx context.Context, client *kgo.Client) ([]access.Rule, error)
 }
 
 // checkAccess evaluates the authorization query in q against rules.
-func answer(q url.Values, rules []access.Rule) (a question, err error) {
-	a = question{User: strings.TrimSpace(q.Get("user")), Operation: q.Get("do"), Kind: q.Get("kind"), Name: strings.TrimSpace(q.Get("name")), Host: strings.TrimSpace(q.Get("from"))}
+func checkAccess(q url.Values, rules []access.Rule) (a accessCheck, err error) {
+	a = accessCheck{User: strings.TrimSpace(q.Get("user")), Operation: q.Get("do"), Kind: q.Get("kind"), Name: strings.TrimSpace(q.Get("name")), Host: strings.TrimSpace(q.Get("from"))}
 	if a.Operation == "" {
 		return a, nil
 	}
 	op, err := access.ParseOperation(a.Operation)
 	if err != nil {
-		return a, wrongInput("%v.", err)
+		return a, badRequest("%v.", err)
 	}
 	on, err := access.ParseResource(resourceText(a.Kind, a.Name))
 	if err == nil && (on.Name == access.AnyName || on.Pattern != kmsg.ACLResourcePatternTypeLiteral) {
 		err = errors.New("specify one " + a.Kind + ", without *")
 	}
 	if err != nil {
-		return a, wrongInput("%v.", err)
+		return a, badRequest("%v.", err)
 	}
 	set := access.NewRules(rules)
 	users := []string{a.User}
@@ -198,12 +198,12 @@ func answer(q url.Values, rules []access.Rule) (a question, err error) {
 			a.More++
 			continue
 		}
-		a.Verdicts = append(a.Verdicts, verdict{user, decided.Allowed, accessadmin.Why(decided)})
+		a.Verdicts = append(a.Verdicts, verdict{user, decided.Allowed, accessadmin.Explain(decided)})
 	}
 	return a, nil
 }
 
-func (c *Console) changeRights(ctx context.Context, client *kgo.Client, w http.ResponseWriter, r *http.Request) error {
+func (c *Console) changeACLs(ctx context.Context, client *kgo.Client, w http.ResponseWriter, r *http.Request) error {
 	f := r.PostForm
 	alter := access.OnCluster(kmsg.ACLOperationAlter)
 	var old *access.Rule
@@ -221,8 +221,8 @@ func (c *Console) changeRights(ctx context.Context, client *kgo.Client, w http.R
 			return err
 		}
 		errs, err := accessadmin.AddRules(ctx, client, rule)
-		if err = c.lacks(errors.Join(append(errs, err)...), alter); err != nil {
-			return refusal("Adding the ACL", err, "")
+		if err = c.explainDenied(errors.Join(append(errs, err)...), alter); err != nil {
+			return changeError("Adding the ACL", err, "")
 		}
 		did = "added"
 		if old != nil && *old == rule {
@@ -232,13 +232,13 @@ func (c *Console) changeRights(ctx context.Context, client *kgo.Client, w http.R
 			did = "changed"
 		}
 	} else if old == nil {
-		return wrongInput("No valid ACL was specified.")
+		return badRequest("No valid ACL was specified.")
 	}
 	if old != nil {
 		_, err := accessadmin.DeleteRules(ctx, client, accessadmin.OneRule(old))
-		if err = c.lacks(err, alter); err != nil {
-			return refusal("Deleting the ACL", err, "")
+		if err = c.explainDenied(err, alter); err != nil {
+			return changeError("Deleting the ACL", err, "")
 		}
 	}
-	return done(w, r, "rights", "did", did, "search", f.Get("search"))
+	return redirect(w, r, "rights", "did", did, "search", f.Get("search"))
 }

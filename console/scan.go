@@ -62,14 +62,14 @@ type scan struct {
 	filter    filter
 	back      bool
 	since     time.Time // start time; zero for none
-	places    []*place
+	cursors   []*cursor
 	scanned   int64 // offsets scanned so far
 	total     int64 // estimated offsets to scan
 	unordered bool  // it is unknown whether the cursors cover the partitions with the newest records
 }
 
 // cursor is a scan's position in one partition: [low, high) remains.
-type place struct {
+type cursor struct {
 	partition *partition
 	low, high int64
 	located   bool  // if false, low and high are only the requested bounds
@@ -78,16 +78,16 @@ type place struct {
 	rows      []row // read but not yet returned; the next row is last
 }
 
-func (p *place) left() bool { return p.err == nil && p.low < p.high }
+func (p *cursor) left() bool { return p.err == nil && p.low < p.high }
 
 // guess estimates the number of offsets of a cursor that is not located.
-func (p *place) guess() int64 { return max(min(p.high, p.partition.End)-p.low, 0) }
+func (p *cursor) guess() int64 { return max(min(p.high, p.partition.End)-p.low, 0) }
 
 // add adds partitions to the scan, bounded by starts and ends, or else by each partition's own
 // range.
 func (s *scan) add(partitions []*partition, starts, ends map[int32]int64) {
 	for _, p := range partitions {
-		at := &place{partition: p, low: max(p.Start, starts[p.Number]), high: forever, step: rowsMax}
+		at := &cursor{partition: p, low: max(p.Start, starts[p.Number]), high: forever, step: rowsMax}
 		if to, ok := ends[p.Number]; ok {
 			at.high = to
 		}
@@ -98,14 +98,14 @@ func (s *scan) add(partitions []*partition, starts, ends map[int32]int64) {
 			at.located, at.err = true, cmp.Or(s.topic.offsetsErr, errIncomplete)
 		}
 		s.total += at.guess()
-		s.places = append(s.places, at)
+		s.cursors = append(s.cursors, at)
 	}
 }
 
 // locate lists the offsets that bound the cursors. A search does this lazily, because for thousands
 // of partitions it takes longer than finding the first records.
-func (s *scan) locate(ctx context.Context, places []*place) error {
-	places = slices.DeleteFunc(slices.Clone(places), func(p *place) bool { return p.located })
+func (s *scan) locate(ctx context.Context, places []*cursor) error {
+	places = slices.DeleteFunc(slices.Clone(places), func(p *cursor) bool { return p.located })
 	client, err := s.console.connect()
 	if err != nil || len(places) == 0 {
 		return err
@@ -114,7 +114,7 @@ func (s *scan) locate(ctx context.Context, places []*place) error {
 	for _, p := range places {
 		asked.Partitions = append(asked.Partitions, p.partition)
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	stable := listOffsets(ctx, client, []*topic{asked}, latest, true)
 	var began offsets
@@ -145,7 +145,7 @@ func (s *scan) locate(ctx context.Context, places []*place) error {
 func (s *scan) unread() string {
 	var numbers []string
 	var err error
-	for _, p := range s.places {
+	for _, p := range s.cursors {
 		if p.err != nil {
 			numbers, err = append(numbers, strconv.Itoa(int(p.partition.Number))), p.err
 		}
@@ -153,12 +153,12 @@ func (s *scan) unread() string {
 	if err == nil {
 		return ""
 	}
-	return oneLine(fmt.Sprintf("The result is incomplete. These partitions were not read, because their offsets are unknown: %s (%v)", some(numbers), err))
+	return oneLine(fmt.Sprintf("The result is incomplete. These partitions were not read, because their offsets are unknown: %s (%v)", abbreviateList(numbers), err))
 }
 
 // advance reads the next chunk of each cursor into its rows. A small batch can hold millions of
 // matches, so a cursor keeps a bounded number and leaves the rest for its next chunk.
-func (s *scan) advance(ctx context.Context, places []*place) error {
+func (s *scan) advance(ctx context.Context, places []*cursor) error {
 	spans := make([]*span, len(places))
 	byNumber := make(map[int32]int, len(places))
 	for i, p := range places {
@@ -209,13 +209,13 @@ func (s *scan) advance(ctx context.Context, places []*place) error {
 // page returns the next records, merged by timestamp as far as offset order allows. Each partition
 // is read without gaps, so that the next page continues where this one ends.
 func (s *scan) page(ctx context.Context, limit int) (rows []row, err error) {
-	if err := s.locate(ctx, s.places); err != nil {
+	if err := s.locate(ctx, s.cursors); err != nil {
 		return nil, err
 	}
 	for len(rows) < limit {
-		var empty []*place
-		var next *place
-		for _, p := range s.places {
+		var empty []*cursor
+		var next *cursor
+		for _, p := range s.cursors {
 			switch {
 			case len(p.rows) == 0 && p.left():
 				empty = append(empty, p)
@@ -250,8 +250,8 @@ func (s *scan) before(a, b *row) bool {
 // false.
 func (s *scan) search(ctx context.Context, each func(found []row) bool) error {
 	for {
-		var some []*place
-		for _, p := range s.places {
+		var some []*cursor
+		for _, p := range s.cursors {
 			if p.left() && len(some) < partitionsMax {
 				some = append(some, p)
 			}
@@ -262,7 +262,7 @@ func (s *scan) search(ctx context.Context, each func(found []row) bool) error {
 		if err := s.locate(ctx, some); err != nil {
 			return err
 		}
-		some = slices.DeleteFunc(some, func(p *place) bool { return !p.left() })
+		some = slices.DeleteFunc(some, func(p *cursor) bool { return !p.left() })
 		err := s.advance(ctx, some)
 		var found []row
 		for _, p := range some {
@@ -289,7 +289,7 @@ func (s *scan) search(ctx context.Context, each func(found []row) bool) error {
 func (s *scan) rest() string {
 	var b strings.Builder
 	more := false
-	for _, p := range s.places {
+	for _, p := range s.cursors {
 		at := p.low
 		if s.back {
 			at = p.high
@@ -312,7 +312,7 @@ func (s *scan) rest() string {
 }
 
 // parseCursors parses partition:offset,partition:offset, and skips invalid entries.
-func parsePlaces(s string) map[int32]int64 {
+func parseCursors(s string) map[int32]int64 {
 	if s == "" {
 		return nil
 	}

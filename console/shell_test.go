@@ -41,7 +41,7 @@ func TestCommandsPassNamesAsText(t *testing.T) {
 		}
 		add(produceCommand(&kgo.Record{Topic: name, Key: []byte("-k"), Value: []byte("v")}), "produce", []string{"--key=-k"}, name)
 		add(produceCommand(&kgo.Record{Topic: name}), "produce", []string{"--input", "json"}, name)
-		command := (&Console{user: name}).lacks(kerr.GroupAuthorizationFailed, access.OnGroup(kmsg.ACLOperationRead, name)).(*pageError).command
+		command := (&Console{user: name}).explainDenied(kerr.GroupAuthorizationFailed, access.OnGroup(kmsg.ACLOperationRead, name)).(*pageError).command
 		if name == "*" {
 			require.Empty(t, command, "it would allow everybody every group")
 			continue

@@ -27,13 +27,13 @@ const (
 const slowFreshness = 10 * time.Second
 
 // nodeTimeout bounds the wait for all nodes, once one node has responded.
-const nodePatience = 4 * time.Second
+const nodeTimeout = 4 * time.Second
 
 // changeTimeout bounds the wait for a change to appear in the metadata, which is polled every
 // changePause.
 const (
-	changePatience = 3 * time.Second
-	changePause    = 20 * time.Millisecond
+	changeTimeout = 3 * time.Second
+	changePause   = 20 * time.Millisecond
 )
 
 // state caches the state of the brokers. Only page requests refresh it.
@@ -69,7 +69,7 @@ type snapshot struct {
 func (s *snapshot) NoQuorum() bool { return s.Controller < 0 }
 
 // renewed returns a copy of s with the current time, for when nothing has changed.
-func (s *snapshot) again() *snapshot {
+func (s *snapshot) renewed() *snapshot {
 	now := *s
 	now.At = time.Now()
 	now.Topics, now.topics = make([]*topic, len(s.Topics)), make(map[string]*topic, len(s.Topics))
@@ -81,7 +81,7 @@ func (s *snapshot) again() *snapshot {
 }
 
 // refreshSeconds returns the refresh interval of a page.
-func (s *snapshot) pace() int { return min(max(int(s.took/(20*time.Millisecond)), 2), 5) }
+func (s *snapshot) refreshSeconds() int { return min(max(int(s.took/(20*time.Millisecond)), 2), 5) }
 
 type node struct {
 	ID                int32
@@ -189,7 +189,7 @@ func (a topicPartition) compare(b topicPartition) int {
 }
 
 // loadSnapshot returns a recent snapshot, from the cache if possible.
-func (c *Console) look(ctx context.Context) (*snapshot, error) {
+func (c *Console) loadSnapshot(ctx context.Context) (*snapshot, error) {
 	client, err := c.connect()
 	if err != nil {
 		return nil, err
@@ -204,7 +204,7 @@ func (c *Console) look(ctx context.Context) (*snapshot, error) {
 	if s.now != nil && ctx.Value(refreshing{}) != nil {
 		age := time.Since(s.now.asked)
 		if age < restFreshness && commits >= 0 && commits == s.commits && len(s.now.Gaps) == 0 {
-			s.now = s.now.again()
+			s.now = s.now.renewed()
 			s.history.add(s.now, c.traffic())
 			return s.now, nil
 		}
@@ -215,7 +215,7 @@ func (c *Console) look(ctx context.Context) (*snapshot, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, context.Cause(ctx)
 	}
-	now, err := ask(ctx, client, s.now)
+	now, err := fetchSnapshot(ctx, client, s.now)
 	if err != nil {
 		return nil, unreachable(ctx, err)
 	}
@@ -232,7 +232,7 @@ func (c *Console) look(ctx context.Context) (*snapshot, error) {
 }
 
 // invalidate drops the cached snapshot after a change.
-func (c *Console) forget() {
+func (c *Console) invalidate() {
 	c.state.mu.Lock()
 	defer c.state.mu.Unlock()
 	c.state.now = nil
@@ -241,13 +241,13 @@ func (c *Console) forget() {
 // await polls until made reports that a change is visible, because metadata may propagate after the
 // response. It gives up after changeTimeout; the next page then shows the current state.
 func (c *Console) await(ctx context.Context, made func(s *snapshot) bool) {
-	ctx, cancel := context.WithTimeout(ctx, changePatience)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	pause := time.NewTicker(changePause)
 	defer pause.Stop()
 	for {
-		c.forget()
-		if s, err := c.look(ctx); err != nil || made(s) {
+		c.invalidate()
+		if s, err := c.loadSnapshot(ctx); err != nil || made(s) {
 			return
 		}
 		select {

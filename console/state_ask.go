@@ -18,7 +18,7 @@ import (
 
 // fetchSnapshot queries the brokers for a new snapshot. It reuses the slowly changing values of
 // before while they are fresh.
-func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, error) {
+func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, error) {
 	at := time.Now()
 	s := &snapshot{At: at, asked: at, topics: make(map[string]*topic), groups: make(map[string]*group)}
 	m, err := kadm.NewClient(client).BrokerMetadata(ctx)
@@ -48,7 +48,7 @@ func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, 
 
 	// A dead node does not respond, but the responses of the other nodes are still shown.
 	whole := ctx
-	ctx, cancel := context.WithTimeout(whole, nodePatience)
+	ctx, cancel := context.WithTimeout(whole, nodeTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	var starts, ends offsets
@@ -73,7 +73,7 @@ func ask(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, 
 	s.Nodes = append(s.Nodes, down...)
 	slices.SortFunc(s.Nodes, func(a, b *node) int { return cmp.Compare(a.ID, b.ID) })
 	if len(s.Nodes) > 1 {
-		ctx, cancel := context.WithTimeout(whole, nodePatience) // a dead node may have used up the first timeout
+		ctx, cancel := context.WithTimeout(whole, nodeTimeout) // a dead node may have used up the first timeout
 		defer cancel()
 		s.NodesErr = cmp.Or(s.NodesErr, drainStates(ctx, client, s.Nodes))
 	}

@@ -13,7 +13,7 @@ import (
 
 // TestAutoRefreshQueriesOnlyAfterWrites checks that an automatic refresh queries the brokers only
 // after a write, and within its share of the time.
-func TestPagesThatLookAgain(t *testing.T) {
+func TestAutoRefreshQueriesOnlyAfterWrites(t *testing.T) {
 	log := leattest.New(t)
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1})
 	require.NoError(t, err)
@@ -35,7 +35,7 @@ func TestPagesThatLookAgain(t *testing.T) {
 			old.At, old.took = old.At.Add(-2*freshness), took
 			c.state.now = &old
 		}
-		s, err := c.look(ctx)
+		s, err := c.loadSnapshot(ctx)
 		require.NoError(t, err)
 		return s
 	}

@@ -27,7 +27,7 @@ type paging struct {
 }
 
 // paginate returns the page of list that the start parameter selects.
-func part[T any](r *http.Request, list []T) ([]T, paging) {
+func paginate[T any](r *http.Request, list []T) ([]T, paging) {
 	from, err := strconv.Atoi(r.URL.Query().Get("start"))
 	if err != nil || from < 0 || from >= len(list) {
 		from = 0
@@ -59,12 +59,12 @@ type topicsData struct {
 }
 
 func (c *Console) topics(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := within(r)
+	ctx, cancel := requestContext(r)
 	defer cancel()
 	if r.Method == http.MethodPost {
 		return c.createTopic(ctx, w, r)
 	}
-	s, err := c.look(ctx)
+	s, err := c.loadSnapshot(ctx)
 	if err != nil {
 		return err
 	}
@@ -90,17 +90,17 @@ func (c *Console) topics(w http.ResponseWriter, r *http.Request) error {
 	} else {
 		d.Sort = ""
 	}
-	d.Topics, d.Paging = part(r, d.Topics)
+	d.Topics, d.Paging = paginate(r, d.Topics)
 	said := ""
 	if name := q.Get("deleted"); name != "" && s.topics[name] == nil {
 		said = fmt.Sprintf("Topic %s was deleted.", name)
 	}
-	return c.render(w, r, "topics", http.StatusOK, page{Title: "Topics", Section: "topics", Live: max(s.pace(), 5), Data: &d, Done: said, Gaps: s.Gaps})
+	return c.render(w, r, "topics", http.StatusOK, page{Title: "Topics", Section: "topics", Live: max(s.refreshSeconds(), 5), Data: &d, Done: said, Gaps: s.Gaps})
 }
 
 // changeError returns a pageError for a change that was rejected or whose outcome is unknown, or
 // nil if err is nil.
-func refusal(what string, err error, message string) error {
+func changeError(what string, err error, message string) error {
 	if err == nil {
 		return nil
 	}
@@ -126,21 +126,21 @@ func (c *Console) createTopic(ctx context.Context, w http.ResponseWriter, r *htt
 	partitions, replicas := int64(-1), int64(-1)
 	if v := f.Get("partitions"); v != "" {
 		if partitions, err = strconv.ParseInt(v, 10, 32); err != nil || partitions < 1 {
-			return wrongInput("%q is not a valid number of partitions.", v)
+			return badRequest("%q is not a valid number of partitions.", v)
 		}
 	}
 	if v := f.Get("replicas"); v != "" {
 		if replicas, err = strconv.ParseInt(v, 10, 16); err != nil || replicas < 1 {
-			return wrongInput("%q is not a valid replication factor.", v)
+			return badRequest("%q is not a valid replication factor.", v)
 		}
 	}
 	answer, err := adm.CreateTopic(ctx, int32(partitions), int16(replicas), nil, name)
 	may := access.OnTopic(kmsg.ACLOperationCreate, name)
-	if err := refusal(fmt.Sprintf("Creating topic %q", name), c.lacks(err, may), answer.ErrMessage); err != nil {
+	if err := changeError(fmt.Sprintf("Creating topic %q", name), c.explainDenied(err, may), answer.ErrMessage); err != nil {
 		return err
 	}
 	c.await(ctx, func(s *snapshot) bool { return s.topics[name] != nil })
-	return done(w, r, "topic", "name", name, "did", "created")
+	return redirect(w, r, "topic", "name", name, "did", "created")
 }
 
 // setting is a topic config.
@@ -171,7 +171,7 @@ type topicGroup struct {
 }
 
 func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := within(r)
+	ctx, cancel := requestContext(r)
 	defer cancel()
 	if r.Method == http.MethodPost {
 		return c.changeTopic(ctx, w, r)
@@ -181,7 +181,7 @@ func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	d := topicData{Topic: t}
-	d.Partitions, d.Paging = part(r, t.Partitions)
+	d.Partitions, d.Paging = paginate(r, t.Partitions)
 	for _, p := range t.Partitions {
 		d.Troubled = d.Troubled || p.Leader < 0 || p.Behind()
 	}
@@ -191,8 +191,8 @@ func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	d.Settings, err = c.settings(ctx, t.Name)
-	if err = c.lacks(err, access.OnTopic(kmsg.ACLOperationDescribeConfigs, t.Name)); isDenied(err) {
-		d.SettingsErr = sentence(err)
+	if err = c.explainDenied(err, access.OnTopic(kmsg.ACLOperationDescribeConfigs, t.Name)); isDenied(err) {
+		d.SettingsErr = errorSentence(err)
 	} else if err != nil {
 		return err
 	}
@@ -202,7 +202,7 @@ func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	said := map[string]string{"created": "The topic was created.", "set": "The config was changed.", "inherited": "The config was reset to its default.", "partitions": "The partitions were added."}
-	return c.render(w, r, "topic", http.StatusOK, page{Title: t.Name, Section: "topics", Live: max(s.pace(), 5), Data: &d, Done: said[r.URL.Query().Get("did")], Gaps: s.Gaps})
+	return c.render(w, r, "topic", http.StatusOK, page{Title: t.Name, Section: "topics", Live: max(s.refreshSeconds(), 5), Data: &d, Done: said[r.URL.Query().Get("did")], Gaps: s.Gaps})
 }
 
 // settings returns the configs of a topic, overrides first.
@@ -297,14 +297,14 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		if len(answers) > 0 {
 			one = answers[0]
 		}
-		if err := refusal("Changing "+a.Name, c.lacks(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
+		if err := changeError("Changing "+a.Name, c.explainDenied(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
 			return err
 		}
-		return done(w, r, "topic", "name", t.Name, "did", did)
+		return redirect(w, r, "topic", "name", t.Name, "did", did)
 	case "partitions":
 		n, err := strconv.ParseInt(f.Get("partitions"), 10, 32)
 		if err != nil || int(n) <= len(t.Partitions) {
-			return wrongInput("The topic has %s, and the count can only be increased; got %q.", plural(len(t.Partitions), "partition", "partitions"), f.Get("partitions"))
+			return badRequest("The topic has %s, and the count can only be increased; got %q.", plural(len(t.Partitions), "partition", "partitions"), f.Get("partitions"))
 		}
 		answers, err := adm.UpdatePartitions(ctx, int(n), t.Name)
 		may := access.OnTopic(kmsg.ACLOperationAlter, t.Name)
@@ -312,22 +312,22 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		if !ok {
 			one.Err = errIncomplete
 		}
-		if err := refusal("Increasing the topic to "+plural(n, "partition", "partitions"), c.lacks(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
+		if err := changeError("Increasing the topic to "+plural(n, "partition", "partitions"), c.explainDenied(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
 			return err
 		}
 		c.await(ctx, func(s *snapshot) bool { now := s.topics[t.Name]; return now != nil && len(now.Partitions) >= int(n) })
-		return done(w, r, "topic", "name", t.Name, "did", "partitions")
+		return redirect(w, r, "topic", "name", t.Name, "did", "partitions")
 	case "delete":
 		if f.Get("confirm") != t.Name {
-			return wrongInput("Nothing was deleted: the confirmation does not match %s.", t.Name)
+			return badRequest("Nothing was deleted: the confirmation does not match %s.", t.Name)
 		}
 		answer, err := adm.DeleteTopic(ctx, t.Name)
 		may := access.OnTopic(kmsg.ACLOperationDelete, t.Name)
-		if err := refusal("Deleting "+t.Name, c.lacks(err, may), answer.ErrMessage); err != nil {
+		if err := changeError("Deleting "+t.Name, c.explainDenied(err, may), answer.ErrMessage); err != nil {
 			return err
 		}
 		c.await(ctx, func(s *snapshot) bool { return s.topics[t.Name] == nil })
-		return done(w, r, "topics", "deleted", t.Name)
+		return redirect(w, r, "topics", "deleted", t.Name)
 	}
-	return wrongInput("Unknown action.")
+	return badRequest("Unknown action.")
 }

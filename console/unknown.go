@@ -58,9 +58,9 @@ func (s *snapshot) gaps() (out []string) {
 			groups, groupErr = append(groups, g.Name), g.Err
 		}
 	}
-	note(topicErr, "Partitions or offsets of these topics are unknown: %s", some(topics))
+	note(topicErr, "Partitions or offsets of these topics are unknown: %s", abbreviateList(topics))
 	note(s.GroupsErr, "Some groups may be unknown")
-	note(groupErr, "The committed offsets of these groups are unknown: %s", some(groups))
+	note(groupErr, "The committed offsets of these groups are unknown: %s", abbreviateList(groups))
 	note(s.NodesErr, "It is unknown whether nodes are down or draining")
 	for _, n := range s.Nodes {
 		if !isDenied(n.DirsErr) { // a denied request is not a fault

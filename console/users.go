@@ -16,7 +16,7 @@ import (
 )
 
 // formatMechanisms abbreviates a list of mechanisms: SCRAM-SHA-256, -512.
-func tellMechanisms(list []string) string {
+func formatMechanisms(list []string) string {
 	const same = "SCRAM-SHA"
 	s := strings.Join(list, ", ")
 	return strings.ReplaceAll(s, ", "+same, ", ")
@@ -37,12 +37,12 @@ type accessHandler func(ctx context.Context, client *kgo.Client, w http.Response
 // accessPage returns a handler that calls change for POST requests and show for all others.
 func (c *Console) accessPage(show, change accessHandler) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		ctx, cancel := within(r)
+		ctx, cancel := requestContext(r)
 		defer cancel()
 		serve := change
 		if r.Method != http.MethodPost {
 			serve = show
-			if _, err := c.look(ctx); err != nil {
+			if _, err := c.loadSnapshot(ctx); err != nil {
 				return err
 			}
 		}
@@ -58,7 +58,7 @@ func (c *Console) users(ctx context.Context, client *kgo.Client, w http.Response
 	q := r.URL.Query()
 	d := usersData{Search: strings.TrimSpace(q.Get("search")), Set: q.Get("set")}
 	all, err := accessadmin.Users(ctx, client)
-	if d.Err, err = c.told(err, access.OnCluster(kmsg.ACLOperationDescribe)); err != nil {
+	if d.Err, err = c.listError(err, access.OnCluster(kmsg.ACLOperationDescribe)); err != nil {
 		return err
 	}
 	for _, u := range all {
@@ -66,7 +66,7 @@ func (c *Console) users(ctx context.Context, client *kgo.Client, w http.Response
 			d.Users = append(d.Users, u)
 		}
 	}
-	d.Users, d.Paging = part(r, d.Users)
+	d.Users, d.Paging = paginate(r, d.Users)
 	said := ""
 	if name := q.Get("name"); name != "" {
 		said = map[string]string{"set": "%s can log in with the new password.", "deleted": "%s was deleted. The user's ACLs were kept."}[q.Get("did")]
@@ -81,22 +81,22 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 	f := r.PostForm
 	name := strings.TrimSpace(f.Get("name"))
 	if name == "" {
-		return wrongInput("Enter a user name.")
+		return badRequest("Enter a user name.")
 	}
 	switch f.Get("action") {
 	case "set":
 		password := f.Get("password")
 		switch {
 		case password == "":
-			return wrongInput("The password of %s is empty.", name)
+			return badRequest("The password of %s is empty.", name)
 		case password != f.Get("again"):
-			return wrongInput("The passwords do not match. Nothing was changed.")
+			return badRequest("The passwords do not match. Nothing was changed.")
 		}
 		err := accessadmin.SetPassword(ctx, client, name, password)
-		if err = c.lacks(err, access.OnCluster(kmsg.ACLOperationAlter)); err != nil {
-			return refusal("Setting the password of "+name, err, "")
+		if err = c.explainDenied(err, access.OnCluster(kmsg.ACLOperationAlter)); err != nil {
+			return changeError("Setting the password of "+name, err, "")
 		}
-		return done(w, r, "users", "did", "set", "name", name)
+		return redirect(w, r, "users", "did", "set", "name", name)
 	case "delete":
 		name, err := typedUser(ctx, client, name)
 		if err != nil {
@@ -106,12 +106,12 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 		if errors.Is(err, kerr.ResourceNotFound) {
 			return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("User %q does not exist.", name), todo: "See the Users page."}
 		}
-		if err = c.lacks(err, access.OnCluster(kmsg.ACLOperationAlter)); err != nil {
-			return refusal("Deleting "+name, err, "")
+		if err = c.explainDenied(err, access.OnCluster(kmsg.ACLOperationAlter)); err != nil {
+			return changeError("Deleting "+name, err, "")
 		}
-		return done(w, r, "users", "did", "deleted", "name", name)
+		return redirect(w, r, "users", "did", "deleted", "name", name)
 	}
-	return wrongInput("Unknown action.")
+	return badRequest("Unknown action.")
 }
 
 // typedUser returns the user that a typed name stands for: the list shows control characters escaped.

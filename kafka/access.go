@@ -13,7 +13,7 @@ import (
 )
 
 // currentIdentity returns the client's identity, or access.Anonymous before it has authenticated.
-func (c *conn) who() access.Identity {
+func (c *conn) currentIdentity() access.Identity {
 	if id := c.identity.Load(); id != nil {
 		return *id
 	}
@@ -29,7 +29,7 @@ func (s *Server) rules() *access.Rules {
 }
 
 // isSuperuser reports whether an identity bypasses the ACLs: a cluster node or a superuser.
-func (s *Server) mayAll(who access.Identity) bool {
+func (s *Server) isSuperuser(who access.Identity) bool {
 	p := s.opts.Access
 	return who.Node || slices.Contains(p.SuperUsers, who.User) || p.Admin != "" && who.User == p.Admin
 }
@@ -42,12 +42,12 @@ func (c *conn) decide(ctx context.Context, n int, action func(i int) access.Acti
 	if p == nil {
 		return
 	}
-	who := c.who()
-	if c.server.mayAll(who) {
+	who := c.currentIdentity()
+	if c.server.isSuperuser(who) {
 		return
 	}
 	if p.Allow != nil {
-		c.askProgram(ctx, who, n, action, refused)
+		c.decideByCallback(ctx, who, n, action, refused)
 		return
 	}
 	rules := c.server.rules()
@@ -60,7 +60,7 @@ func (c *conn) decide(ctx context.Context, n int, action func(i int) access.Acti
 
 // decideByCallback implements decide with Policy.Allow. It denies all actions unless the callback
 // returns one result per action.
-func (c *conn) askProgram(ctx context.Context, who access.Identity, n int, action func(i int) access.Action, refused func(i int, by *access.Rule)) {
+func (c *conn) decideByCallback(ctx context.Context, who access.Identity, n int, action func(i int) access.Action, refused func(i int, by *access.Rule)) {
 	if n == 0 {
 		return
 	}
@@ -70,7 +70,7 @@ func (c *conn) askProgram(ctx context.Context, who access.Identity, n int, actio
 		list[i].Name = strings.Clone(list[i].Name) // the callback may retain the name, which may alias the request frame
 	}
 	var allowed []bool
-	c.callProgram("Allow", func() { allowed = c.server.opts.Access.Allow(ctx, who, c.client.Host, list) })
+	c.runCallback("Allow", func() { allowed = c.server.opts.Access.Allow(ctx, who, c.client.Host, list) })
 	if len(allowed) != n {
 		c.server.opts.Logger.Error("kafka: Allow callback returned the wrong number of results; denying all actions", "actions", n, "answers", len(allowed))
 		allowed = make([]bool, n)
@@ -84,7 +84,7 @@ func (c *conn) askProgram(ctx context.Context, who access.Identity, n int, actio
 
 // runCallback calls an application callback and recovers from its panic, so that the connection
 // survives.
-func (c *conn) callProgram(what string, fn func()) {
+func (c *conn) runCallback(what string, fn func()) {
 	defer func() {
 		if r := recover(); r != nil {
 			c.server.opts.Logger.Error("kafka: "+what+" callback panicked", "panic", r, "stack", string(debug.Stack()))
@@ -94,7 +94,9 @@ func (c *conn) callProgram(what string, fn func()) {
 }
 
 // isAllowed reports whether the client is authorized for an action. A denial is reported.
-func (c *conn) may(ctx context.Context, a access.Action) bool { return c.authorize(ctx, a) == nil }
+func (c *conn) isAllowed(ctx context.Context, a access.Action) bool {
+	return c.authorize(ctx, a) == nil
+}
 
 // authorize returns an error with Kafka's error code if the client is not authorized for an action.
 func (c *conn) authorize(ctx context.Context, a access.Action) (err error) {
@@ -104,7 +106,7 @@ func (c *conn) authorize(ctx context.Context, a access.Action) (err error) {
 
 // isAllowedQuietly is like isAllowed but does not report a denial. Use it when another permission
 // would also suffice, or when the client did not name the resource.
-func (c *conn) sees(ctx context.Context, a access.Action) bool {
+func (c *conn) isAllowedQuietly(ctx context.Context, a access.Action) bool {
 	ok := true
 	c.decide(ctx, 1, func(int) access.Action { return a }, func(int, *access.Rule) { ok = false })
 	return ok
@@ -174,8 +176,8 @@ func (c *conn) authorizeTopics(ctx context.Context, op kmsg.ACLOperation, n int,
 }
 
 // authorizeCreate returns an error if the client is not authorized to create the topic.
-func (c *conn) mayCreate(ctx context.Context, topic string) error {
-	if c.sees(ctx, access.OnCluster(kmsg.ACLOperationCreate)) {
+func (c *conn) authorizeCreate(ctx context.Context, topic string) error {
+	if c.isAllowedQuietly(ctx, access.OnCluster(kmsg.ACLOperationCreate)) {
 		return nil
 	}
 	return c.authorize(ctx, access.OnTopic(kmsg.ACLOperationCreate, topic))
@@ -183,9 +185,9 @@ func (c *conn) mayCreate(ctx context.Context, topic string) error {
 
 // authorizeProduce returns an error if the client cannot write to any topic and therefore needs no
 // producer ID (KIP-679).
-func (c *conn) mayProduce(ctx context.Context) error {
+func (c *conn) authorizeProduce(ctx context.Context) error {
 	p, idempotent := c.server.opts.Access, access.OnCluster(kmsg.ACLOperationIdempotentWrite)
-	if p == nil || c.sees(ctx, idempotent) {
+	if p == nil || c.isAllowedQuietly(ctx, idempotent) {
 		return nil
 	}
 	const write = kmsg.ACLOperationWrite
@@ -194,7 +196,7 @@ func (c *conn) mayProduce(ctx context.Context) error {
 		if len(visible(ctx, c, topics, func(t *Topic) access.Action { return access.OnTopic(write, (*t).Name()) })) > 0 {
 			return nil
 		}
-	} else if d := c.server.rules().DecideAny(c.who().User, c.client.Host, write, kmsg.ACLResourceTypeTopic); d.Allowed || d.Unnamed && p.AllowWithoutRule {
+	} else if d := c.server.rules().DecideAny(c.currentIdentity().User, c.client.Host, write, kmsg.ACLResourceTypeTopic); d.Allowed || d.Unnamed && p.AllowWithoutRule {
 		return nil
 	}
 	return c.authorize(ctx, idempotent)
@@ -238,8 +240,8 @@ func (c *conn) operations(ctx context.Context, wanted bool, all int32, kind kmsg
 
 // authorizedClusterOperations calls operations for the cluster resource. A client without Describe
 // on the cluster gets an empty set.
-func (c *conn) clusterRights(ctx context.Context, wanted bool) int32 {
-	if wanted && !c.sees(ctx, access.OnCluster(kmsg.ACLOperationDescribe)) {
+func (c *conn) authorizedClusterOperations(ctx context.Context, wanted bool) int32 {
+	if wanted && !c.isAllowedQuietly(ctx, access.OnCluster(kmsg.ACLOperationDescribe)) {
 		return 0
 	}
 	return c.operations(ctx, wanted, clusterOperations, kmsg.ACLResourceTypeCluster, access.ClusterName)
@@ -247,28 +249,28 @@ func (c *conn) clusterRights(ctx context.Context, wanted bool) int32 {
 
 // authzState holds the inputs of authorization decisions for a client. Cached decisions are valid
 // while it is unchanged.
-type grounds struct {
+type authzState struct {
 	identity *access.Identity
 	rules    *access.Rules
 	until    time.Time // expiry with Policy.Allow, which does not signal changes
 }
 
 // allowCacheTTL is how long a result of Policy.Allow is reused for a client that keeps fetching.
-const allowKept = 5 * time.Second
+const allowCacheTTL = 5 * time.Second
 
 // currentAuthz returns the current authzState. The pointer stays the same until the state changes.
 // Only the connection's reader may call it.
-func (c *conn) ground() *grounds {
-	now := grounds{identity: c.identity.Load()}
+func (c *conn) currentAuthz() *authzState {
+	now := authzState{identity: c.identity.Load()}
 	if c.server.opts.Access.Allow == nil {
 		now.rules = c.server.rules()
-	} else if at := c.server.backend.Clock().Now(); c.grounds != nil && at.Before(c.grounds.until) {
-		now.until = c.grounds.until
+	} else if at := c.server.backend.Clock().Now(); c.authz != nil && at.Before(c.authz.until) {
+		now.until = c.authz.until
 	} else {
-		now.until = at.Add(allowKept)
+		now.until = at.Add(allowCacheTTL)
 	}
-	if c.grounds == nil || *c.grounds != now {
-		c.grounds = &now
+	if c.authz == nil || *c.authz != now {
+		c.authz = &now
 	}
-	return c.grounds
+	return c.authz
 }

@@ -97,7 +97,7 @@ func (n *guardedNode) UseTopic(_ context.Context, name string, create bool) (Top
 	if create {
 		n.do("make %s by itself", name)
 	}
-	return nil, refuse(UnknownTopicOrPartition, "there is none")
+	return nil, errorf(UnknownTopicOrPartition, "there is none")
 }
 
 func (n *guardedNode) CreateTopic(_ context.Context, t NewTopic, _ bool) (CreatedTopic, error) {
@@ -202,9 +202,9 @@ func (n *guardedNode) ServeGroup(_ context.Context, _ Client, req kmsg.Request) 
 }
 
 // parsePermission parses a permission such as "read on topic:t" into an ACL for all users.
-func rightOf(t testing.TB, text string) access.Rule {
+func parsePermission(t testing.TB, text string) access.Rule {
 	op, resource, _ := strings.Cut(text, " on ")
-	r := access.Rule{User: access.Everybody, Host: access.AnyHost}
+	r := access.Rule{User: access.AnyUser, Host: access.AnyHost}
 	var err error
 	r.Operation, err = access.ParseOperation(op)
 	require.NoError(t, err)
@@ -246,15 +246,15 @@ func (g *guarded) enough(right string) bool {
 // wrong describes how the response to a client with a permission, plus those in with, differs from
 // the expectation. It returns "" if it matches.
 func (g *guarded) wrong(t testing.TB, right string, resp kmsg.Response) string {
-	codes := refusalCodes(resp)
+	codes := authzErrorCodes(resp)
 	first, _, _ := strings.Cut(g.rights, ", ")
 	switch {
 	case g.enough(right) && len(codes) > 0:
 		return fmt.Sprintf("is refused: %v", codes)
-	case g.enough(right) && g.code == None && g.rights != "" && !tells(t, resp, first):
+	case g.enough(right) && g.code == None && g.rights != "" && !reveals(t, resp, first):
 		return "is not told"
 	case g.enough(right):
-	case g.code == None && (len(codes) > 0 || tells(t, resp, first)):
+	case g.code == None && (len(codes) > 0 || reveals(t, resp, first)):
 		return fmt.Sprintf("is told, or refused: %v", codes)
 	case g.code != None && (len(codes) == 0 || slices.ContainsFunc(codes, func(c Code) bool { return c != g.code })):
 		return fmt.Sprintf("gets %v, want %d", codes, g.code)
@@ -551,7 +551,7 @@ func alterConfig(kind kmsg.ConfigResourceType, name, property, value string) fun
 }
 
 // authzErrorCodes returns the authorization error codes in a response.
-func refusalCodes(resp kmsg.Response) (codes []Code) {
+func authzErrorCodes(resp kmsg.Response) (codes []Code) {
 	var look func(v reflect.Value)
 	look = func(v reflect.Value) {
 		switch v.Kind() {
@@ -573,7 +573,7 @@ func refusalCodes(resp kmsg.Response) (codes []Code) {
 }
 
 // reveals reports whether a response contains a permission's resource: topic t or group g.
-func tells(t testing.TB, resp kmsg.Response, right string) bool {
+func reveals(t testing.TB, resp kmsg.Response, right string) bool {
 	text, err := json.Marshal(resp)
 	require.NoError(t, err)
 	name := right[strings.LastIndex(right, ":")+1:]
@@ -582,7 +582,7 @@ func tells(t testing.TB, resp kmsg.Response, right string) bool {
 
 // allPermissions returns "" (no permission), followed by every permission on the resources in
 // guardedAPIs.
-func singleRights() []string {
+func allPermissions() []string {
 	rights := []string{""}
 	for op := kmsg.ACLOperationRead; op <= kmsg.ACLOperationIdempotentWrite; op++ {
 		for _, resource := range []string{"topic:t", "topic:new", "group:g", "transactional-id:x", "cluster"} {
@@ -594,7 +594,7 @@ func singleRights() []string {
 
 // Each API requires exactly the permissions listed in Kafka's documentation. The test sends each
 // request with every single permission. An unauthorized client learns nothing and changes nothing.
-func TestEachAPIAsksForRights(t *testing.T) {
+func TestAuthorizationOfEachAPI(t *testing.T) {
 	var now atomic.Pointer[access.Rules]
 	program := newGuarded(t, &access.Policy{Allow: func(_ context.Context, who access.Identity, host string, actions []access.Action) (all []bool) {
 		for _, a := range actions {
@@ -613,13 +613,13 @@ func TestEachAPIAsksForRights(t *testing.T) {
 			var with []access.Rule
 			if one.with != "" {
 				for _, right := range strings.Split(one.with, ", ") {
-					with = append(with, rightOf(t, right))
+					with = append(with, parsePermission(t, right))
 				}
 			}
-			for _, right := range singleRights() {
+			for _, right := range allPermissions() {
 				list := slices.Clone(with)
 				if right != "" {
-					list = append(list, rightOf(t, right))
+					list = append(list, parsePermission(t, right))
 				}
 				now.Store(access.NewRules(list))
 				stored.storeRules(t, list)
@@ -629,7 +629,7 @@ func TestEachAPIAsksForRights(t *testing.T) {
 					}
 					req := one.req(n)
 					req.SetVersion(max(req.GetVersion(), apis[i].Min))
-					resp, done := c.Ask(req), n.did()
+					resp, done := c.RoundTrip(req), n.did()
 					require.Empty(t, one.wrong(t, right, resp), "%s with %q: %+v", about, right, resp)
 					if !one.enough(right) && one.code != None {
 						require.Empty(t, done, "%s with %q", about, right)
@@ -650,7 +650,7 @@ func (n *guardedNode) storeRules(t testing.TB, rules []access.Rule) {
 }
 
 // A client without Describe on a topic cannot learn whether it exists.
-func TestHiddenTopicsAreAsMissing(t *testing.T) {
+func TestAuthorizationHidesTopicExistence(t *testing.T) {
 	n := newGuarded(t, &access.Policy{Rules: access.NewRules(nil)})
 	c := n.dial(t)
 	missing := &guardedNode{fakeNode: n.fakeNode, topic: &fakeTopic{name: "missing", id: n.topic.id}}
@@ -666,9 +666,9 @@ func TestHiddenTopicsAreAsMissing(t *testing.T) {
 			other := one.req(missing)
 			other.SetVersion(req.GetVersion())
 			require.NoError(t, json.Unmarshal(bytes.ReplaceAll(text, []byte(`"t"`), []byte(`"missing"`)), other))
-			there, err := json.Marshal(c.Ask(req))
+			there, err := json.Marshal(c.RoundTrip(req))
 			require.NoError(t, err)
-			not, err := json.Marshal(c.Ask(other))
+			not, err := json.Marshal(c.RoundTrip(other))
 			require.NoError(t, err)
 			clean := strings.NewReplacer(`"missing"`, `"t"`, "topic:missing", "topic:t")
 			require.Equal(t, string(there), clean.Replace(string(not)), key.Name())

@@ -16,18 +16,18 @@ func (c *conn) securityDisabled(tags *kmsg.Tags) error {
 	if c.server.opts.Access != nil || wire.AsksStoredACLs(tags) {
 		return nil
 	}
-	return refuse(SecurityDisabled, "no authorizer is configured: ACLs are not enforced, and every client has full access")
+	return errorf(SecurityDisabled, "no authorizer is configured: ACLs are not enforced, and every client has full access")
 }
 
 // checkACLsMutable returns an error if a request cannot change the listener's ACLs.
-func (c *conn) fixedRules(tags *kmsg.Tags) error {
+func (c *conn) checkACLsMutable(tags *kmsg.Tags) error {
 	switch p := c.server.opts.Access; {
 	case p == nil:
 		return c.securityDisabled(tags)
 	case p.Allow != nil:
-		return refuse(PolicyViolation, "ACLs cannot be changed: this listener is authorized by an application callback")
+		return errorf(PolicyViolation, "ACLs cannot be changed: this listener is authorized by an application callback")
 	case p.Rules != nil:
-		return refuse(PolicyViolation, "ACLs cannot be changed by clients: they are fixed in this listener's configuration")
+		return errorf(PolicyViolation, "ACLs cannot be changed by clients: they are fixed in this listener's configuration")
 	}
 	return nil
 }
@@ -35,13 +35,13 @@ func (c *conn) fixedRules(tags *kmsg.Tags) error {
 // ruleOf converts and validates an ACL of a CreateACLs request.
 func ruleOf(a *kmsg.CreateACLsRequestCreation) (access.Rule, error) {
 	if a.PermissionType != kmsg.ACLPermissionTypeAllow && a.PermissionType != kmsg.ACLPermissionTypeDeny {
-		return access.Rule{}, refuse(InvalidRequest, "invalid permission type %d: an ACL must allow or deny", a.PermissionType)
+		return access.Rule{}, errorf(InvalidRequest, "invalid permission type %d: an ACL must allow or deny", a.PermissionType)
 	}
 	r := access.Rule{Resource: access.Resource{Type: a.ResourceType, Pattern: a.ResourcePatternType, Name: a.ResourceName},
 		Host: a.Host, Operation: a.Operation, Deny: a.PermissionType == kmsg.ACLPermissionTypeDeny}
 	r.SetPrincipal(a.Principal)
 	if err := r.ValidateStorable(); err != nil {
-		return r, refuse(InvalidRequest, "%v", err)
+		return r, errorf(InvalidRequest, "%v", err)
 	}
 	return r, nil
 }
@@ -49,7 +49,7 @@ func ruleOf(a *kmsg.CreateACLsRequestCreation) (access.Rule, error) {
 // ruleError attaches a Kafka error code to an error from access.Book.
 func ruleError(err error) error {
 	if full := (*access.TooManyRulesError)(nil); errors.As(err, &full) {
-		return refuse(PolicyViolation, "%v", err)
+		return errorf(PolicyViolation, "%v", err)
 	}
 	return err
 }
@@ -58,13 +58,13 @@ func ruleError(err error) error {
 func checkFilter(f *access.Filter) error {
 	switch {
 	case f.Type != kmsg.ACLResourceTypeAny && access.TypeText(f.Type) == "":
-		return refuse(InvalidRequest, "unsupported ACL resource type %d", f.Type)
+		return errorf(InvalidRequest, "unsupported ACL resource type %d", f.Type)
 	case f.Pattern < kmsg.ACLResourcePatternTypeAny || f.Pattern > kmsg.ACLResourcePatternTypePrefixed:
-		return refuse(InvalidRequest, "unknown pattern type %d", f.Pattern)
+		return errorf(InvalidRequest, "unknown pattern type %d", f.Pattern)
 	case f.Operation != kmsg.ACLOperationAny && !access.IsOperation(f.Operation):
-		return refuse(InvalidRequest, "unknown operation %d", f.Operation)
+		return errorf(InvalidRequest, "unknown operation %d", f.Operation)
 	case f.Permission < kmsg.ACLPermissionTypeAny || f.Permission > kmsg.ACLPermissionTypeAllow:
-		return refuse(InvalidRequest, "unknown permission type %d", f.Permission)
+		return errorf(InvalidRequest, "unknown permission type %d", f.Permission)
 	}
 	return nil
 }

@@ -94,7 +94,7 @@ func TestACLsInAllVersions(t *testing.T) {
 	}
 }
 
-func TestCreateACLsRefuses(t *testing.T) {
+func TestCreateACLsRejectsInvalid(t *testing.T) {
 	c := newGuarded(t, &access.Policy{SuperUsers: []string{access.Anonymous.User}}).dial(t)
 	create := kmsg.NewPtrCreateACLsRequest()
 	create.Version = 3
@@ -122,9 +122,9 @@ func TestCreateACLsRefuses(t *testing.T) {
 
 // If the policy overrides the stored ACLs, they cannot be changed, and DescribeACLs returns the
 // ACLs in effect.
-func TestACLsThatAreFixed(t *testing.T) {
+func TestACLsReadOnlyWithFixedPolicy(t *testing.T) {
 	for name, p := range map[string]*access.Policy{
-		"rules":      {Rules: access.NewRules([]access.Rule{rightOf(t, "all on cluster"), rightOf(t, "read on topic:orders-*")})},
+		"rules":      {Rules: access.NewRules([]access.Rule{parsePermission(t, "all on cluster"), parsePermission(t, "read on topic:orders-*")})},
 		"a function": {Allow: allowEach(func(access.Action) bool { return true })},
 	} {
 		c := newGuarded(t, p).dial(t)
@@ -145,7 +145,7 @@ func TestACLsThatAreFixed(t *testing.T) {
 }
 
 // ACLs that Kafka accepts are stored, described and deleted unchanged.
-func TestACLsThatKafkaStores(t *testing.T) {
+func TestACLsRoundTripLikeKafka(t *testing.T) {
 	c := newGuarded(t, &access.Policy{SuperUsers: []string{access.Anonymous.User}}).dial(t)
 	for _, change := range []func(a *kmsg.CreateACLsRequestCreation){
 		func(a *kmsg.CreateACLsRequestCreation) {

@@ -28,7 +28,7 @@ func alterClientQuotas(ctx context.Context, c *conn, req *kmsg.AlterClientQuotas
 		case times[e] == 0:
 			continue // duplicate, already in the response
 		case times[e] > 1:
-			err, times[e] = refuse(InvalidRequest, "duplicate entity %s in request", e), 0
+			err, times[e] = errorf(InvalidRequest, "duplicate entity %s in request", e), 0
 		default:
 			err = c.alterQuotas(ctx, e, r.Ops, req.ValidateOnly)
 		}
@@ -47,11 +47,11 @@ func alterClientQuotas(ctx context.Context, c *conn, req *kmsg.AlterClientQuotas
 func quotaEntity(r *kmsg.AlterClientQuotasRequestEntry) (e access.QuotaEntity, err error) {
 	for _, part := range r.Entity {
 		if err := e.Add(part.Type, part.Name); err != nil {
-			return e, refuse(InvalidRequest, "%v", err)
+			return e, errorf(InvalidRequest, "%v", err)
 		}
 	}
 	if err := e.Validate(); err != nil {
-		return e, refuse(InvalidRequest, "%v", err)
+		return e, errorf(InvalidRequest, "%v", err)
 	}
 	return e, nil
 }
@@ -65,10 +65,10 @@ func (c *conn) alterQuotas(ctx context.Context, e access.QuotaEntity, ops []kmsg
 		}
 		k, err := e.ParseQuota(ops[i].Key, limit)
 		if err != nil {
-			return refuse(InvalidRequest, "%v", err)
+			return errorf(InvalidRequest, "%v", err)
 		}
 		if _, again := changes[k]; again {
-			return refuse(InvalidRequest, "duplicate quota key %s for %s", k, e)
+			return errorf(InvalidRequest, "duplicate quota key %s for %s", k, e)
 		}
 		changes[k] = limit
 	}

@@ -27,7 +27,7 @@ func (c *conn) replaceConfigs(ctx context.Context, r *kmsg.AlterConfigsRequestRe
 	a := ConfigAlteration{Replace: true, ValidateOnly: validateOnly}
 	for _, p := range r.Configs {
 		if p.Value == nil {
-			return refuse(InvalidRequest, "property %q has a null value", p.Name)
+			return errorf(InvalidRequest, "property %q has a null value", p.Name)
 		}
 		a.Changes = append(a.Changes, ConfigChange{Name: p.Name, Op: ConfigSet, Value: *p.Value})
 	}

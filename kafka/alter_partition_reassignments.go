@@ -37,7 +37,7 @@ func alterPartitionReassignments(ctx context.Context, c *conn, req *kmsg.AlterPa
 			var err error
 			switch {
 			case times[p] > 1:
-				err = refuse(InvalidRequest, "topic %q partition %d appears %d times in the request", p.Topic, p.Partition, times[p])
+				err = errorf(InvalidRequest, "topic %q partition %d appears %d times in the request", p.Topic, p.Partition, times[p])
 			case replicas != nil:
 				err = checkReplicas(replicas)
 			}

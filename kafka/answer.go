@@ -9,7 +9,7 @@ import (
 )
 
 // response is a response that is queued to be written in request order.
-type answer struct {
+type response struct {
 	pending atomic.Bool // build must not be called yet; call flush after clearing it
 	build   func() net.Buffers
 	held    int64  // bytes of conn.responses, released after the write
@@ -22,7 +22,7 @@ type answer struct {
 
 // send queues a response and writes the queued responses that are ready. It blocks while the queue
 // is full.
-func (c *conn) send(r *request, a *answer) error {
+func (c *conn) send(r *request, a *response) error {
 	a.api, a.begun = &c.server.meter.apis[r.api.Key], r.begun
 	if err := c.pipeline.push(c.ctx, a); err != nil {
 		c.release(a)
@@ -41,7 +41,7 @@ func (c *conn) flush() {
 }
 
 // write writes one response. On error it closes the connection, and later responses are dropped.
-func (c *conn) write(a *answer) {
+func (c *conn) write(a *response) {
 	defer c.release(a)
 	if c.ctx.Err() != nil {
 		return
@@ -59,11 +59,11 @@ func (c *conn) write(a *answer) {
 }
 
 // release frees the resources of a response that was written or dropped.
-func (c *conn) release(a *answer) {
+func (c *conn) release(a *response) {
 	if a.done != nil {
 		a.done()
 	}
-	c.answers.release(a.held)
+	c.responses.release(a.held)
 }
 
 // writeBuffers writes bufs in chunks, with a deadline for each chunk and for the whole write.
@@ -72,21 +72,21 @@ func (c *conn) writeBuffers(bufs net.Buffers) error {
 	for _, b := range bufs {
 		total += int64(len(b))
 	}
-	end := c.transferEnd(total, answerPieceTime)
+	end := c.transferDeadline(total, responseChunkTime)
 	for len(bufs) > 0 {
 		n, size := 0, 0
-		for n < len(bufs) && (n == 0 || size+len(bufs[n]) <= pieceBytes) {
+		for n < len(bufs) && (n == 0 || size+len(bufs[n]) <= chunkBytes) {
 			size += len(bufs[n])
 			n++
 		}
 		piece := bufs[:n:n]
 		bufs = bufs[n:]
-		if size > pieceBytes { // a single oversized buffer
-			rest := piece[0][pieceBytes:]
-			piece = net.Buffers{piece[0][:pieceBytes]}
+		if size > chunkBytes { // a single oversized buffer
+			rest := piece[0][chunkBytes:]
+			piece = net.Buffers{piece[0][:chunkBytes]}
 			bufs = append(net.Buffers{rest}, bufs...)
 		}
-		if err := c.net.SetWriteDeadline(c.pieceEnd(end)); err != nil {
+		if err := c.net.SetWriteDeadline(c.chunkDeadline(end)); err != nil {
 			return err
 		}
 		n64, err := piece.WriteTo(c.net)

@@ -59,7 +59,7 @@ func TestFeatures(t *testing.T) {
 
 // An offset is returned with its record's leader epoch, and the log end with the current epoch. A
 // future epoch has no end offset.
-func TestOffsetsWithTheirEpochs(t *testing.T) {
+func TestOffsetsIncludeLeaderEpoch(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 1)
 	c := fc.nodes[0].dial(t)

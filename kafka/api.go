@@ -49,9 +49,9 @@ func typed[Req kmsg.Request](handle func(ctx context.Context, c *conn, req Req) 
 // immutable.
 var apis []api
 
-func init() { apis = makeAPIs() } // avoids an initialization cycle through apiVersions
+func init() { apis = buildAPIs() } // avoids an initialization cycle through apiVersions
 
-func makeAPIs() []api {
+func buildAPIs() []api {
 	return []api{
 		newAPI(kmsg.Produce, nil),
 		newAPI(kmsg.Fetch, nil),
@@ -120,7 +120,7 @@ func findAPI(key int16) *api {
 // served reports whether the server's backend and options support the API.
 func (a *api) served(s *Server) bool {
 	if a.Key == kmsg.SASLAuthenticate {
-		return s.door != nil
+		return s.auth != nil
 	}
 	return (!a.clustered || s.backend.Membership() != nil) && (!a.transactional || s.backend.Transactions() != nil)
 }

@@ -42,7 +42,7 @@ func TestPipelinedRequestsOverOlderConnection(t *testing.T) {
 		c := newPooledClient(t, 0)
 		older, newer := c.dial(), c.dial()
 		time.Sleep(time.Second)
-		c.check(newer.Ask(commitRequest(0, 9)))
+		c.check(newer.RoundTrip(commitRequest(0, 9)))
 		for offset := range int64(5) {
 			older.Send(commitRequest(0, offset))
 			time.Sleep(time.Millisecond)
@@ -116,15 +116,15 @@ func newPooledClient(t *testing.T, seed uint64) *pooledClient {
 		if clientTLS != nil {
 			raw = tls.Client(raw, clientTLS)
 		}
-		conn := kafkatest.Over(t, raw)
+		conn := kafkatest.Wrap(t, raw)
 		require.NoError(t, conn.SetDeadline(time.Now().Add(24*time.Hour)))
-		conn.Ask(kmsg.NewPtrApiVersionsRequest())
+		conn.RoundTrip(kmsg.NewPtrApiVersionsRequest())
 		return conn
 	}
 	c.observer = c.dial()
-	c.check(c.observer.Ask(commitRequest(0, 0)))
-	c.check(c.observer.Ask(commitRequest(1, 0)))
-	c.check(c.observer.Ask(initRequest()))
+	c.check(c.observer.RoundTrip(commitRequest(0, 0)))
+	c.check(c.observer.RoundTrip(commitRequest(1, 0)))
+	c.check(c.observer.RoundTrip(initRequest()))
 	c.want = c.state()
 	return c
 }
@@ -188,7 +188,7 @@ func (c *pooledClient) send(next func() kmsg.Request) {
 		i := c.rng.IntN(len(c.pool))
 		conn := c.pool[i]
 		if c.rng.IntN(5) > 0 {
-			c.check(conn.Ask(next()))
+			c.check(conn.RoundTrip(next()))
 			return
 		}
 		var frames []byte
@@ -235,7 +235,7 @@ func (c *pooledClient) state() (s coordinatorState) {
 	for tp, o := range offsets {
 		s.offsets[tp.Partition] = int64(o.Offset)
 	}
-	txn := c.observer.Ask(&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{"id"}}).(*kmsg.DescribeTransactionsResponse).TransactionStates[0]
+	txn := c.observer.RoundTrip(&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{"id"}}).(*kmsg.DescribeTransactionsResponse).TransactionStates[0]
 	s.txn, s.epoch = txn.State, txn.ProducerEpoch
 	return s
 }

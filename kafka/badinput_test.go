@@ -51,11 +51,11 @@ func TestBadFrames(t *testing.T) {
 		"array of max in an array": append(size(24), 0, 9, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 'g', 0, 0, 0, 1, 0, 1, 't', 0x7f, 0xff, 0xff, 0xff),
 		"nothing":                  nil,
 	}
-	kafkatest.WithGoodClient(t, addr, "t", kafkatest.HeldMax, func() {
+	kafkatest.WithGoodClient(t, addr, "t", kafkatest.MaxHeapGrowth, func() {
 		zeros := kafkatest.Dial(t, addr) // an empty Produce with acks=0; trailing bytes are ignored
 		_, err := zeros.Write(append(size(64), make([]byte, 64)...))
 		require.NoError(t, err)
-		require.NotEmpty(t, zeros.Ask(kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse).ApiKeys)
+		require.NotEmpty(t, zeros.RoundTrip(kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse).ApiKeys)
 
 		var wg sync.WaitGroup
 		for name, in := range closes {
@@ -107,7 +107,7 @@ func TestUnknownApiVersions(t *testing.T) {
 	require.Len(t, resp.ApiKeys, 1)
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version = resp.ApiKeys[0].MaxVersion
-	require.Zero(t, c.Ask(req).(*kmsg.ApiVersionsResponse).ErrorCode)
+	require.Zero(t, c.RoundTrip(req).(*kmsg.ApiVersionsResponse).ErrorCode)
 }
 
 // In every API, an invalid name gets Kafka's error and creates nothing.
@@ -117,34 +117,34 @@ func TestBadNames(t *testing.T) {
 	require.NoError(t, err)
 	addr := leattest.ServeKafka(t, log)
 	c := kafkatest.Dial(t, addr)
-	kafkatest.WithGoodClient(t, addr, "t", kafkatest.HeldMax, func() {
+	kafkatest.WithGoodClient(t, addr, "t", kafkatest.MaxHeapGrowth, func() {
 		for _, name := range []string{"\xff\xfe", "a\x00b", "../t", "..", "a/b", "", "t ", strings.Repeat("x", 250), strings.Repeat("x", 32_000)} {
 			create := kmsg.NewPtrCreateTopicsRequest()
 			topic := kmsg.NewCreateTopicsRequestTopic()
 			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 1, 1
 			create.Version, create.Topics = 4, append(create.Topics, topic)
-			code := c.Ask(create).(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode
+			code := c.RoundTrip(create).(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode
 			require.ErrorIs(t, kerr.ErrorForCode(code), kerr.InvalidTopicException, "CreateTopics of %.20q", name)
 
 			for _, create := range []bool{true, false} {
 				meta := kmsg.NewPtrMetadataRequest()
 				meta.Version, meta.AllowAutoTopicCreation = 8, create
 				meta.Topics = append(meta.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-				code = c.Ask(meta).(*kmsg.MetadataResponse).Topics[0].ErrorCode
+				code = c.RoundTrip(meta).(*kmsg.MetadataResponse).Topics[0].ErrorCode
 				require.ErrorIs(t, kerr.ErrorForCode(code), kerr.InvalidTopicException, "Metadata of %.20q", name)
 			}
 
 			fetch := kmsg.NewPtrListOffsetsRequest()
 			fetch.Version = 5
 			fetch.Topics = append(fetch.Topics, kmsg.ListOffsetsRequestTopic{Topic: name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1}}})
-			code = c.Ask(fetch).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode
+			code = c.RoundTrip(fetch).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode
 			require.ErrorIs(t, kerr.ErrorForCode(code), kerr.UnknownTopicOrPartition, "ListOffsets of %.20q", name)
 		}
 		commit := func(group, metadata string) error {
 			req := kmsg.NewPtrOffsetCommitRequest()
 			req.Version, req.Group, req.Generation = 7, group, -1
 			req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1, Metadata: &metadata}}})
-			return kerr.ErrorForCode(c.Ask(req).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
+			return kerr.ErrorForCode(c.RoundTrip(req).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
 		}
 		for _, group := range []string{"\xff\xfe", "a\x00b"} {
 			require.ErrorIs(t, commit(group, ""), kerr.InvalidGroupID, "%q", group)
@@ -189,12 +189,12 @@ func TestRepeatedNames(t *testing.T) {
 		configs.Resources = append(configs.Resources, cr)
 	}
 	fetch.Topics = append(fetch.Topics, ft)
-	require.Len(t, c.Ask(meta).(*kmsg.MetadataResponse).Topics, 1)
-	require.Len(t, c.Ask(configs).(*kmsg.DescribeConfigsResponse).Resources, 1)
-	made := c.Ask(create).(*kmsg.CreateTopicsResponse).Topics
+	require.Len(t, c.RoundTrip(meta).(*kmsg.MetadataResponse).Topics, 1)
+	require.Len(t, c.RoundTrip(configs).(*kmsg.DescribeConfigsResponse).Resources, 1)
+	made := c.RoundTrip(create).(*kmsg.CreateTopicsResponse).Topics
 	require.Len(t, made, 1)
 	require.EqualValues(t, 42, made[0].ErrorCode)
-	parts := c.Ask(fetch).(*kmsg.FetchResponse).Topics[0].Partitions
+	parts := c.RoundTrip(fetch).(*kmsg.FetchResponse).Topics[0].Partitions
 	require.Len(t, parts, 1)
 	require.Zero(t, parts[0].ErrorCode)
 }

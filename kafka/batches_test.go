@@ -112,23 +112,23 @@ func TestBadBatches(t *testing.T) {
 	}
 	// A decompression bomb expands up to the limit, in one buffer per processor.
 	unpacked := int64(runtime.GOMAXPROCS(0)) * recordbatch.DefaultMaxDecompressedBytes
-	kafkatest.WithGoodClient(t, addr, "t", unpacked+kafkatest.HeldMax, func() {
+	kafkatest.WithGoodClient(t, addr, "t", unpacked+kafkatest.MaxHeapGrowth, func() {
 		for _, tt := range cases {
-			resp := c.Ask(produce(-1, 1, tt.batch)).(*kmsg.ProduceResponse)
+			resp := c.RoundTrip(produce(-1, 1, tt.batch)).(*kmsg.ProduceResponse)
 			ps := resp.Topics[0].Partitions
 			require.ErrorIs(t, kerr.ErrorForCode(ps[1].ErrorCode), tt.want, tt.name)
 			require.Zero(t, ps[0].ErrorCode, "%s: the other partition failed too", tt.name)
 			require.NotNil(t, ps[1].ErrorMessage)
 		}
 		for partition, want := range map[int32]error{-1: kerr.UnknownTopicOrPartition, 2: kerr.UnknownTopicOrPartition, 1 << 30: kerr.UnknownTopicOrPartition} {
-			resp := c.Ask(produce(-1, partition, good)).(*kmsg.ProduceResponse)
+			resp := c.RoundTrip(produce(-1, partition, good)).(*kmsg.ProduceResponse)
 			require.ErrorIs(t, kerr.ErrorForCode(resp.Topics[0].Partitions[1].ErrorCode), want)
 		}
-		resp := c.Ask(produce(7, 1, good)).(*kmsg.ProduceResponse)
+		resp := c.RoundTrip(produce(7, 1, good)).(*kmsg.ProduceResponse)
 		require.ErrorIs(t, kerr.ErrorForCode(resp.Topics[0].Partitions[1].ErrorCode), kerr.InvalidRequiredAcks)
 		old := produce(-1, 1, good)
 		old.Version = 2
-		resp = c.Ask(old).(*kmsg.ProduceResponse)
+		resp = c.RoundTrip(old).(*kmsg.ProduceResponse)
 		require.ErrorIs(t, kerr.ErrorForCode(resp.Topics[0].Partitions[1].ErrorCode), kerr.UnsupportedVersion)
 
 		// With acks=0 there is no response, so the connection is closed.
@@ -152,13 +152,13 @@ func TestSequences(t *testing.T) {
 	c := kafkatest.Dial(t, leattest.ServeKafka(t, log))
 	init := kmsg.NewPtrInitProducerIDRequest()
 	init.Version = 4
-	id := c.Ask(init).(*kmsg.InitProducerIDResponse)
+	id := c.RoundTrip(init).(*kmsg.InitProducerIDResponse)
 	require.Zero(t, id.ErrorCode)
-	other := c.Ask(init).(*kmsg.InitProducerIDResponse)
+	other := c.RoundTrip(init).(*kmsg.InitProducerIDResponse)
 	require.NotEqual(t, id.ProducerID, other.ProducerID)
 	name := "tx"
 	init.TransactionalID = &name
-	require.NotZero(t, c.Ask(init).(*kmsg.InitProducerIDResponse).ErrorCode)
+	require.NotZero(t, c.RoundTrip(init).(*kmsg.InitProducerIDResponse).ErrorCode)
 	for i, tt := range []struct {
 		epoch  int16
 		seq    int32
@@ -176,7 +176,7 @@ func TestSequences(t *testing.T) {
 		rp.Records = sealed(t, recordbatch.None, 2, func(b []byte) { recordbatch.SetProducer(b, id.ProducerID, tt.epoch, tt.seq) })
 		rt.Partitions = append(rt.Partitions, rp)
 		req.Topics = append(req.Topics, rt)
-		got := c.Ask(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+		got := c.RoundTrip(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 		if tt.want == nil {
 			require.Zero(t, got.ErrorCode, "step %d", i)
 		} else {
@@ -211,7 +211,7 @@ func TestTimestamps(t *testing.T) {
 		rt.Topic, rp.Records = topic, batch
 		rt.Partitions = append(rt.Partitions, rp)
 		req.Topics = append(req.Topics, rt)
-		return c.Ask(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+		return c.RoundTrip(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 	}
 	now := time.Now().UnixMilli()
 	p := produce("recent", now, 5, now, -6, -1)
@@ -286,7 +286,7 @@ func TestTopicRules(t *testing.T) {
 
 // A lookup by timestamp works in a batch that was written in-process and exceeds the listener's
 // decompression limit.
-func TestTimeOfLargeBatch(t *testing.T) {
+func TestListOffsetsByTimeInLargeBatch(t *testing.T) {
 	ctx := kafkatest.Context(t)
 	log := leattest.New(t)
 	_, err := log.CreateTopic(ctx, "t", leat.TopicConfig{MaxMessageBytes: 100 << 20})

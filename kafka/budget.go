@@ -7,10 +7,10 @@ import (
 
 // budget is a FIFO semaphore over a number of bytes.
 type budget struct {
-	mu    sync.Mutex
-	free  int64
-	total int64
-	line  []*waiter // oldest first; at most one per connection goroutine
+	mu      sync.Mutex
+	free    int64
+	total   int64
+	waiters []*waiter // oldest first; at most one per connection goroutine
 }
 
 type waiter struct {
@@ -67,7 +67,7 @@ func newBudget(total int64) *budget { return &budget{free: total, total: total} 
 func (b *budget) try(n int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.line) > 0 || b.free < n {
+	if len(b.waiters) > 0 || b.free < n {
 		return false
 	}
 	b.free -= n
@@ -79,13 +79,13 @@ func (b *budget) try(n int64) bool {
 func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 	n = min(n, b.total)
 	b.mu.Lock()
-	if len(b.line) == 0 && b.free >= n {
+	if len(b.waiters) == 0 && b.free >= n {
 		b.free -= n
 		b.mu.Unlock()
 		return n, nil
 	}
 	w := &waiter{n: n, ready: make(chan struct{})}
-	b.line = append(b.line, w)
+	b.waiters = append(b.waiters, w)
 	b.mu.Unlock()
 	select {
 	case <-w.ready:
@@ -98,14 +98,14 @@ func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 	case <-w.ready: // the grant raced with the cancellation
 		b.free += n
 	default:
-		for i := range b.line {
-			if b.line[i] == w {
-				b.line = append(b.line[:i], b.line[i+1:]...)
+		for i := range b.waiters {
+			if b.waiters[i] == w {
+				b.waiters = append(b.waiters[:i], b.waiters[i+1:]...)
 				break
 			}
 		}
 	}
-	b.serveLocked()
+	b.grantLocked()
 	return 0, context.Cause(ctx)
 }
 
@@ -115,19 +115,19 @@ func (b *budget) release(n int64) {
 	}
 	b.mu.Lock()
 	b.free += n
-	b.serveLocked()
+	b.grantLocked()
 	b.mu.Unlock()
 }
 
 // grantLocked wakes waiters from the head of the queue while their requests fit.
-func (b *budget) serveLocked() {
+func (b *budget) grantLocked() {
 	n := 0
-	for n < len(b.line) && b.line[n].n <= b.free {
-		b.free -= b.line[n].n
-		close(b.line[n].ready)
+	for n < len(b.waiters) && b.waiters[n].n <= b.free {
+		b.free -= b.waiters[n].n
+		close(b.waiters[n].ready)
 		n++
 	}
-	rest := copy(b.line, b.line[n:])
-	clear(b.line[rest:])
-	b.line = b.line[:rest]
+	rest := copy(b.waiters, b.waiters[n:])
+	clear(b.waiters[rest:])
+	b.waiters = b.waiters[:rest]
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestBudgetInLine(t *testing.T) {
+func TestBudgetIsFIFO(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBudget(10)
 		require.True(t, b.try(8))
@@ -55,7 +55,7 @@ func TestBudgetInLine(t *testing.T) {
 	})
 }
 
-func TestBudgetGivenUp(t *testing.T) {
+func TestBudgetCanceledWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBudget(10)
 		require.True(t, b.try(6))

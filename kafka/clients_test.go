@@ -200,6 +200,6 @@ func TestGroupOperations(t *testing.T) {
 	for wanted, want := range map[bool]int32{false: -1 << 31, true: 3400} {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.Version, req.Groups, req.IncludeAuthorizedOperations = 5, []string{"g"}, wanted
-		require.Equal(t, want, c.Ask(req).(*kmsg.DescribeGroupsResponse).Groups[0].AuthorizedOperations)
+		require.Equal(t, want, c.RoundTrip(req).(*kmsg.DescribeGroupsResponse).Groups[0].AuthorizedOperations)
 	}
 }

@@ -27,7 +27,7 @@ func (c *conn) alterResources(resources []configResource, alter func(i int) erro
 		case n == 0:
 			continue // duplicate, already in the response
 		case n > 1:
-			err = refuse(InvalidRequest, "duplicate resource %q in request", r.name)
+			err = errorf(InvalidRequest, "duplicate resource %q in request", r.name)
 			times[r] = 0
 		default:
 			err = alter(i)
@@ -63,7 +63,7 @@ func (c *conn) alterConfig(ctx context.Context, kind kmsg.ConfigResourceType, na
 	case kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeGroupConfig:
 		return c.server.backend.AlterConfigs(ctx, kind, name, a)
 	}
-	return refuse(InvalidRequest, "unsupported resource type %d: only topic, group and node configs can be altered", kind)
+	return errorf(InvalidRequest, "unsupported resource type %d: only topic, group and node configs can be altered", kind)
 }
 
 // checkNames rejects two changes to the same property, because their order is undefined.
@@ -71,7 +71,7 @@ func (a *ConfigAlteration) checkNames() error {
 	seen := make(map[string]struct{}, len(a.Changes))
 	for i := range a.Changes {
 		if !first(seen, a.Changes[i].Name) {
-			return refuse(InvalidRequest, "duplicate property %q", a.Changes[i].Name)
+			return errorf(InvalidRequest, "duplicate property %q", a.Changes[i].Name)
 		}
 	}
 	return nil

@@ -238,7 +238,7 @@ func testNodeConfigs(c *configClient) {
 
 // TestConfigsSurviveRestart sets configs like Spring's KafkaAdmin, Terraform and Kafka's own tools,
 // which compare the values they set with those they read back, also after a restart.
-func TestConfigsAreKept(t *testing.T) {
+func TestConfigsSurviveRestart(t *testing.T) {
 	t.Parallel()
 	cfg := leat.Config{Dir: t.TempDir()}
 	for restarted := range 2 {
@@ -267,7 +267,7 @@ func TestConfigsAreKept(t *testing.T) {
 }
 
 // The same in a cluster, where every node describes the configs.
-func TestConfigsOfCluster(t *testing.T) {
+func TestConfigsInCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		cluster := leattest.NewCluster(t, 2, leattest.WithoutLeakCheck())
@@ -289,7 +289,7 @@ func TestConfigsOfCluster(t *testing.T) {
 }
 
 // A Log's topic defaults appear as node properties to Kafka's tools.
-func TestConfigsOfDefaults(t *testing.T) {
+func TestConfigsTopicDefaults(t *testing.T) {
 	log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.TopicDefaults.Retention = time.Hour }))
 	c := &configClient{t, kafkatest.Client(t, leattest.ServeKafka(t, log)), kafkatest.Context(t)}
 	_, err := log.CreateTopic(c.ctx, "t", leat.TopicConfig{})
@@ -319,7 +319,7 @@ func TestAlterConfigs(t *testing.T) {
 		r := kmsg.NewIncrementalAlterConfigsRequestResource()
 		r.ResourceType, r.ResourceName, r.Configs = kmsg.ConfigResourceTypeTopic, "t", changes
 		req.Resources = append(req.Resources, r)
-		return &c.Ask(req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
+		return &c.RoundTrip(req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
 	}
 	change := func(op kmsg.IncrementalAlterConfigOp, name, value string) kmsg.IncrementalAlterConfigsRequestResourceConfig {
 		return kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Op: op, Value: &value}
@@ -374,10 +374,10 @@ func TestAlterConfigs(t *testing.T) {
 		replace.Resources = append(replace.Resources, r, broker, gone)
 		replace.ValidateOnly = true
 		before := topic.Config()
-		require.Zero(t, c.Ask(replace).(*kmsg.AlterConfigsResponse).Resources[0].ErrorCode)
+		require.Zero(t, c.RoundTrip(replace).(*kmsg.AlterConfigsResponse).Resources[0].ErrorCode)
 		require.Equal(t, before, topic.Config())
 		replace.ValidateOnly = false
-		answers := c.Ask(replace).(*kmsg.AlterConfigsResponse).Resources
+		answers := c.RoundTrip(replace).(*kmsg.AlterConfigsResponse).Resources
 		require.Zero(t, answers[0].ErrorCode)
 		require.Zero(t, answers[1].ErrorCode)
 		require.Equal(t, kerr.UnknownTopicOrPartition.Code, answers[2].ErrorCode)
@@ -386,13 +386,13 @@ func TestAlterConfigs(t *testing.T) {
 		require.Equal(t, "delete", policy())
 
 		replace.Resources = append(replace.Resources, r)
-		answers = c.Ask(replace).(*kmsg.AlterConfigsResponse).Resources
+		answers = c.RoundTrip(replace).(*kmsg.AlterConfigsResponse).Resources
 		require.Len(t, answers, 3, "each once")
 		require.Equal(t, kerr.InvalidRequest.Code, answers[0].ErrorCode)
 		replace.Resources = []kmsg.AlterConfigsRequestResource{r}
 		replace.Resources[0].Configs[0].Value = nil
 		if version == 2 {
-			require.Equal(t, kerr.InvalidRequest.Code, c.Ask(replace).(*kmsg.AlterConfigsResponse).Resources[0].ErrorCode)
+			require.Equal(t, kerr.InvalidRequest.Code, c.RoundTrip(replace).(*kmsg.AlterConfigsResponse).Resources[0].ErrorCode)
 		}
 	}
 }

@@ -28,14 +28,14 @@ type conn struct {
 	confirmed, drained time.Time
 	// identity is nil until the client has authenticated.
 	identity atomic.Pointer[access.Identity]
-	serving  *api     // API of the request that the reader is handling
-	grounds  *grounds // see currentAuthz
+	serving  *api        // API of the request that the reader is handling
+	authz    *authzState // see currentAuthz
 	// account is the stored credential that the client authenticated with, or nil.
 	account atomic.Pointer[account]
-	login   login
+	login   authState
 
-	requests, answers share // shares of the server's memory budgets
-	frameBytesMax     int64 // size of the largest complete frame so far
+	requests, responses share // shares of the server's memory budgets
+	frameBytesMax       int64 // size of the largest complete frame so far
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -51,7 +51,7 @@ type conn struct {
 
 func newConn(s *Server, nc net.Conn, host string) *conn {
 	c := &conn{server: s, raw: nc, net: nc, client: Client{Host: host, Connected: time.Now()},
-		pipeline: newPipeline(s.limits.InFlight), login: login{due: time.Now().Add(s.limits.RequestTimeout)}}
+		pipeline: newPipeline(s.limits.InFlight), login: authState{due: time.Now().Add(s.limits.RequestTimeout)}}
 	c.client.conn, c.confirmed, c.drained = c, c.client.Connected, c.client.Connected
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	return c
@@ -113,7 +113,7 @@ func (c *conn) reason(err error) Reason {
 		return ClosedNoMemory
 	case errors.Is(err, errIdle):
 		return ClosedIdle
-	case errors.Is(err, errNotLoggedIn), errors.Is(err, errLoginFailed), errors.Is(err, errSessionEnded):
+	case errors.Is(err, errNotAuthenticated), errors.Is(err, errAuthFailed), errors.Is(err, errSessionExpired):
 		return ClosedLogin
 	case errors.Is(err, errLate):
 		return ClosedLate
@@ -168,10 +168,10 @@ func (c *conn) read() (err error) {
 			}
 			return err
 		}
-		if err := c.rest(); err != nil {
+		if err := c.waitThrottle(); err != nil {
 			return err
 		}
-		wait = c.patience()
+		wait = c.readTimeout()
 	}
 }
 

@@ -18,12 +18,12 @@ import (
 )
 
 // slowConn is the client end of a connection that reads perSecond bytes per second.
-type dripping struct {
+type slowConn struct {
 	net.Conn
 	perSecond int
 }
 
-func (d dripping) Read(b []byte) (int, error) {
+func (d slowConn) Read(b []byte) (int, error) {
 	n, err := d.Conn.Read(b[:min(len(b), 4<<10)])
 	time.Sleep(time.Duration(n) * time.Second / time.Duration(d.perSecond))
 	return n, err
@@ -51,7 +51,7 @@ func TestSlowReaders(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					ours, theirs := net.Pipe()
 					s := &Server{ctx: context.Background(), meter: new(Meter), limits: Limits{}.withDefaults()}
-					client := net.Conn(dripping{theirs, tt.perSecond})
+					client := net.Conn(slowConn{theirs, tt.perSecond})
 					if secure {
 						cert, _, _ := certtest.New(t).Sign(t)
 						s.opts.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
@@ -99,8 +99,8 @@ func TestOneRequestAtATime(t *testing.T) {
 				require.NoError(t, err)
 				c := newConn(s, sink{}, "client")
 				defer c.close(ClosedByClient)
-				c.requests, c.answers = share{newBudget(1 << 20), s.requests}, share{newBudget(1 << 20), s.answers}
-				stored := &answer{build: func() net.Buffers { return net.Buffers{[]byte("stored")} }}
+				c.requests, c.responses = share{newBudget(1 << 20), s.requests}, share{newBudget(1 << 20), s.responses}
+				stored := &response{build: func() net.Buffers { return net.Buffers{[]byte("stored")} }}
 				stored.pending.Store(true)
 				require.NoError(t, c.send(&request{api: findAPI(int16(kmsg.Produce))}, stored))
 
@@ -109,13 +109,13 @@ func TestOneRequestAtATime(t *testing.T) {
 				ended := make(chan error, 1)
 				go func() { ended <- c.handle(f) }()
 				synctest.Wait()
-				require.Len(t, c.pipeline.answers, tt.inLine)
+				require.Len(t, c.pipeline.responses, tt.inLine)
 				require.GreaterOrEqual(t, s.requests.used(), f.held)
-				require.Zero(t, s.answers.used())
+				require.Zero(t, s.responses.used())
 				stored.pending.Store(false)
 				c.flush()
 				require.NoError(t, <-ended)
-				require.Empty(t, c.pipeline.answers)
+				require.Empty(t, c.pipeline.responses)
 				require.Zero(t, s.requests.used())
 			})
 		})

@@ -63,7 +63,7 @@ func TestManyIdleConnections(t *testing.T) {
 
 // If a client does not read its responses, its requests do not pile up and its connection is
 // closed.
-func TestUnreadAnswers(t *testing.T) {
+func TestUnreadResponsesCloseConnection(t *testing.T) {
 	log := leattest.New(t)
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
 	require.NoError(t, err)
@@ -75,7 +75,7 @@ func TestUnreadAnswers(t *testing.T) {
 	all := kmsg.NewPtrMetadataRequest()
 	all.Version, all.Topics = 1, nil
 	one := kafkatest.Frame(all)
-	kafkatest.WithGoodClient(t, addr, "t", kafkatest.HeldMax, func() {
+	kafkatest.WithGoodClient(t, addr, "t", kafkatest.MaxHeapGrowth, func() {
 		c := kafkatest.Dial(t, addr)
 		var sent int
 		for sent < 1_000_000 {
@@ -90,12 +90,12 @@ func TestUnreadAnswers(t *testing.T) {
 }
 
 // A length prefix without the frame's bytes allocates no memory.
-func TestAnnouncedFrames(t *testing.T) {
+func TestFrameLengthAloneAllocatesNothing(t *testing.T) {
 	log := leattest.New(t)
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
 	require.NoError(t, err)
 	addr := leattest.ServeKafka(t, log, leat.WithKafkaLimits(leat.KafkaLimits{RequestTimeout: 5 * time.Second}))
-	kafkatest.WithGoodClient(t, addr, "t", kafkatest.HeldMax, func() {
+	kafkatest.WithGoodClient(t, addr, "t", kafkatest.MaxHeapGrowth, func() {
 		for range 200 {
 			_, err := kafkatest.Dial(t, addr).Write([]byte{0x06, 0, 0, 0, 0, 0, 0, 13}) // 96 MiB
 			require.NoError(t, err)
@@ -113,7 +113,7 @@ func TestConnectionLimits(t *testing.T) {
 	var conns []*kafkatest.Conn
 	for range 10 {
 		c := kafkatest.Dial(t, addr)
-		c.Ask(versions)
+		c.RoundTrip(versions)
 		conns = append(conns, c)
 	}
 	kafkatest.Dial(t, addr).AwaitClosed()

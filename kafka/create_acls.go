@@ -14,7 +14,7 @@ func createACLs(ctx context.Context, c *conn, req *kmsg.CreateACLsRequest) kmsg.
 	errs := make([]error, len(req.Creations))
 	refused := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter))
 	if refused == nil {
-		refused = c.fixedRules(&req.UnknownTags)
+		refused = c.checkACLsMutable(&req.UnknownTags)
 	}
 	var rules []access.Rule
 	var of []int // request index of each element of rules
@@ -36,7 +36,7 @@ func createACLs(ctx context.Context, c *conn, req *kmsg.CreateACLsRequest) kmsg.
 			}
 		}
 		if doubt != nil {
-			c.server.opts.Logger.Warn("kafka: stored an ACL that may never match a client", "user", clip(c.who().User), "reason", doubt)
+			c.server.opts.Logger.Warn("kafka: stored an ACL that may never match a client", "user", clip(c.currentIdentity().User), "reason", doubt)
 		}
 	}
 	for _, err := range errs {

@@ -33,13 +33,13 @@ func createPartitions(ctx context.Context, c *conn, req *kmsg.CreatePartitionsRe
 func (c *conn) newPartitions(t *kmsg.CreatePartitionsRequestTopic) (assignment [][]int32, err error) {
 	topic := c.server.backend.Topic(t.Topic)
 	if topic == nil {
-		return nil, refuse(UnknownTopicOrPartition, noSuchTopic)
+		return nil, errorf(UnknownTopicOrPartition, noSuchTopic)
 	}
 	switch n := topic.NumPartitions(); {
 	case int(t.Count) == n:
-		return nil, refuse(InvalidPartitions, "Topic already has %d partition(s).", n)
+		return nil, errorf(InvalidPartitions, "Topic already has %d partition(s).", n)
 	case int(t.Count) < n:
-		return nil, refuse(InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", t.Topic, n, t.Count)
+		return nil, errorf(InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", t.Topic, n, t.Count)
 	}
 	for _, a := range t.Assignment {
 		if err := checkReplicas(a.Replicas); err != nil {

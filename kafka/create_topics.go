@@ -16,7 +16,7 @@ func createTopics(ctx context.Context, c *conn, req *kmsg.CreateTopicsRequest) k
 		times[req.Topics[i].Topic]++
 	}
 	var denied denials
-	if !c.sees(ctx, access.OnCluster(kmsg.ACLOperationCreate)) {
+	if !c.isAllowedQuietly(ctx, access.OnCluster(kmsg.ACLOperationCreate)) {
 		denied = c.authorizeTopics(ctx, kmsg.ACLOperationCreate, len(req.Topics), func(i int) string { return req.Topics[i].Topic })
 	}
 	for i := range req.Topics {
@@ -29,13 +29,13 @@ func createTopics(ctx context.Context, c *conn, req *kmsg.CreateTopicsRequest) k
 		var made CreatedTopic
 		var err error
 		if times[want.Topic] > 1 {
-			err = refuse(InvalidRequest, "Duplicate topic name.")
+			err = errorf(InvalidRequest, "Duplicate topic name.")
 			times[want.Topic] = 0
 		} else if err = denied.of(i); err == nil {
 			made, err = c.createTopic(ctx, want, req.ValidateOnly)
 		}
 		o.ErrorCode, o.ErrorMessage = c.describe(err)
-		if err == nil && !c.sees(ctx, access.OnTopic(kmsg.ACLOperationDescribeConfigs, want.Topic)) {
+		if err == nil && !c.isAllowedQuietly(ctx, access.OnTopic(kmsg.ACLOperationDescribeConfigs, want.Topic)) {
 			o.TopicID, o.ConfigErrorCode = made.ID, int16(TopicAuthorizationFailed)
 		} else if err == nil {
 			o.TopicID, o.NumPartitions, o.ReplicationFactor = made.ID, int32(made.Partitions), int16(made.ReplicationFactor)
@@ -57,13 +57,13 @@ func (c *conn) createTopic(ctx context.Context, want *kmsg.CreateTopicsRequestTo
 	t := NewTopic{Name: want.Topic, Partitions: want.NumPartitions, ReplicationFactor: want.ReplicationFactor}
 	if len(want.ReplicaAssignment) > 0 {
 		if t.Partitions != -1 || t.ReplicationFactor != -1 {
-			return made, refuse(InvalidRequest, "A manual partition assignment was specified, but the number of partitions or the replication factor was not set to -1.")
+			return made, errorf(InvalidRequest, "A manual partition assignment was specified, but the number of partitions or the replication factor was not set to -1.")
 		}
 		n := len(want.ReplicaAssignment)
 		t.Assignment = make([][]int32, n)
 		for _, a := range want.ReplicaAssignment {
 			if a.Partition < 0 || int(a.Partition) >= n || t.Assignment[a.Partition] != nil {
-				return made, refuse(InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence: the assignment must name 0 to %d once each", n-1)
+				return made, errorf(InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence: the assignment must name 0 to %d once each", n-1)
 			}
 			if err := checkReplicas(a.Replicas); err != nil {
 				return made, err
@@ -71,34 +71,34 @@ func (c *conn) createTopic(ctx context.Context, want *kmsg.CreateTopicsRequestTo
 			t.Assignment[a.Partition] = a.Replicas
 		}
 	} else if t.ReplicationFactor != -1 && t.ReplicationFactor < 1 {
-		return made, refuse(InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
+		return made, errorf(InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
 	}
 	if t.Partitions != -1 && t.Partitions < 1 {
-		return made, refuse(InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
+		return made, errorf(InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
 	}
 	for _, p := range want.Configs {
 		t.Configs = append(t.Configs, Config{p.Name, p.Value})
 	}
-	return c.makeTopic(ctx, t, validateOnly)
+	return c.createTopicWithQuota(ctx, t, validateOnly)
 }
 
 // unknownBrokerError returns the error for a replica assigned to an unknown node.
-func refuseBroker(id int32) error {
-	return refuse(InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but no such broker is registered.", id)
+func unknownBrokerError(id int32) error {
+	return errorf(InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but no such broker is registered.", id)
 }
 
 // checkReplicas validates a replica list without consulting the cluster.
 func checkReplicas(replicas []int32) error {
 	if len(replicas) == 0 {
-		return refuse(InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
+		return errorf(InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
 	}
 	seen := make(map[int32]struct{}, len(replicas))
 	for _, id := range replicas {
 		if id < 0 {
-			return refuseBroker(id)
+			return unknownBrokerError(id)
 		}
 		if !first(seen, id) {
-			return refuse(InvalidReplicaAssignment, "The manual partition assignment includes the broker %d more than once.", id)
+			return errorf(InvalidReplicaAssignment, "The manual partition assignment includes the broker %d more than once.", id)
 		}
 	}
 	return nil

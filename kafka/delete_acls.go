@@ -14,7 +14,7 @@ func deleteACLs(ctx context.Context, c *conn, req *kmsg.DeleteACLsRequest) kmsg.
 	resp.Results = make([]kmsg.DeleteACLsResponseResult, len(req.Filters))
 	refused := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter))
 	if refused == nil {
-		refused = c.fixedRules(&req.UnknownTags)
+		refused = c.checkACLsMutable(&req.UnknownTags)
 	}
 	var filters []access.Filter
 	var of []int // request index of each element of filters

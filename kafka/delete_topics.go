@@ -17,7 +17,7 @@ func deleteTopics(ctx context.Context, c *conn, req *kmsg.DeleteTopicsRequest) k
 		req.Topics = append(req.Topics, t)
 	}
 	var denied denials
-	if !c.sees(ctx, access.OnCluster(kmsg.ACLOperationDelete)) {
+	if !c.isAllowedQuietly(ctx, access.OnCluster(kmsg.ACLOperationDelete)) {
 		denied = c.authorizeTopics(ctx, kmsg.ACLOperationDelete, len(req.Topics), func(i int) string {
 			if name := req.Topics[i].Topic; name != nil {
 				return *name
@@ -53,13 +53,13 @@ func (c *conn) deleteTopic(ctx context.Context, name *string, id [16]byte) kmsg.
 	var err error
 	switch byID := id != [16]byte{}; {
 	case name != nil && byID:
-		err = refuse(InvalidRequest, "You may not specify both topic name and topic id.")
+		err = errorf(InvalidRequest, "You may not specify both topic name and topic id.")
 	case name != nil:
-		t, err = b.Topic(*name), refuse(UnknownTopicOrPartition, noSuchTopic)
+		t, err = b.Topic(*name), errorf(UnknownTopicOrPartition, noSuchTopic)
 	case byID:
-		t, err = b.TopicByID(id), refuse(UnknownTopicID, noSuchTopicID)
+		t, err = b.TopicByID(id), errorf(UnknownTopicID, noSuchTopicID)
 	default:
-		err = refuse(InvalidRequest, "Neither topic name nor id were specified.")
+		err = errorf(InvalidRequest, "Neither topic name nor id were specified.")
 	}
 	if t != nil {
 		found := t.Name()

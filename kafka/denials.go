@@ -22,7 +22,7 @@ var notAuthorized = map[kmsg.ACLResourceType]Error{
 // denied reports an authorization failure to the metrics, the logger and Policy.Denied, and returns
 // the error for the client.
 func (c *conn) denied(a access.Action, by *access.Rule) error {
-	s, who := c.server, c.who()
+	s, who := c.server, c.currentIdentity()
 	a.Name = strings.Clone(a.Name) // may alias the request frame
 	s.meter.denied.Add(1)
 	d := access.Denial{Who: who, Host: c.client.Host, Action: a, Rule: by, Reason: "no ACL allows it"}
@@ -42,7 +42,7 @@ func (c *conn) denied(a access.Action, by *access.Rule) error {
 			"needs", text, "api", api, "rule", clip(d.Reason), "others_since_last_line", others)
 	}
 	if s.opts.Access.Denied != nil {
-		c.callProgram("Denied", func() { s.opts.Access.Denied(d) })
+		c.runCallback("Denied", func() { s.opts.Access.Denied(d) })
 	}
 	e := notAuthorized[a.Type]
 	return &Error{e.Code, fmt.Sprintf("%s %s needs %s", e.Text, access.Principal(who.User), text)}
@@ -59,31 +59,31 @@ func clip(s string) string {
 
 const (
 	// denialLogInterval is the window in which a repeated denial is logged only once.
-	denialPause = time.Minute
+	denialLogInterval = time.Minute
 	// denialsMax is the number of distinct denials logged per window.
 	denialsMax = 100
 )
 
 // denialLog rate-limits the logging of denials, which clients retry constantly.
 type denialLog struct {
-	mu     sync.Mutex
-	begun  time.Time
-	said   map[string]struct{} // since begun
-	unsaid int                 // since the last log message
+	mu         sync.Mutex
+	begun      time.Time
+	logged     map[string]struct{} // since begun
+	suppressed int                 // since the last log message
 }
 
 // add reports whether to log a denial and, if so, how many were suppressed before it.
 func (l *denialLog) add(now time.Time, denial string) (tell bool, others int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.said == nil || now.Sub(l.begun) >= denialPause {
-		l.begun, l.said = now, make(map[string]struct{})
+	if l.logged == nil || now.Sub(l.begun) >= denialLogInterval {
+		l.begun, l.logged = now, make(map[string]struct{})
 	}
-	if _, again := l.said[denial]; again || len(l.said) >= denialsMax {
-		l.unsaid++
+	if _, again := l.logged[denial]; again || len(l.logged) >= denialsMax {
+		l.suppressed++
 		return false, 0
 	}
-	l.said[denial] = struct{}{}
-	others, l.unsaid = l.unsaid, 0
+	l.logged[denial] = struct{}{}
+	others, l.suppressed = l.suppressed, 0
 	return true, others
 }

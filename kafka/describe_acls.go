@@ -17,7 +17,7 @@ func describeACLs(ctx context.Context, c *conn, req *kmsg.DescribeACLsRequest) k
 	rules := c.server.rules()
 	err := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationDescribe))
 	if err == nil {
-		err = c.noRules(&req.UnknownTags)
+		err = c.checkACLsReadable(&req.UnknownTags)
 	}
 	if err == nil {
 		err = checkFilter(&f)
@@ -43,9 +43,9 @@ func describeACLs(ctx context.Context, c *conn, req *kmsg.DescribeACLsRequest) k
 }
 
 // checkACLsReadable returns SECURITY_DISABLED if there are no ACLs to describe to a request.
-func (c *conn) noRules(tags *kmsg.Tags) error {
+func (c *conn) checkACLsReadable(tags *kmsg.Tags) error {
 	if p := c.server.opts.Access; p != nil && p.Allow != nil {
-		return refuse(SecurityDisabled, "ACLs are not in use: this listener is authorized by an application callback")
+		return errorf(SecurityDisabled, "ACLs are not in use: this listener is authorized by an application callback")
 	}
 	return c.securityDisabled(tags)
 }

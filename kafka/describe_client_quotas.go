@@ -57,26 +57,26 @@ func newQuotaFilter(req *kmsg.DescribeClientQuotasRequest) (f quotaFilter, err e
 		name := part.Match
 		switch {
 		case part.MatchType == kmsg.QuotasMatchTypeExact && name == nil:
-			return f, refuse(InvalidRequest, "exact-match filter on %s has no name", part.EntityType)
+			return f, errorf(InvalidRequest, "exact-match filter on %s has no name", part.EntityType)
 		case part.MatchType != kmsg.QuotasMatchTypeExact && name != nil:
-			return f, refuse(InvalidRequest, "filter on %s has the name %q, but only an exact match takes a name", part.EntityType, *name)
+			return f, errorf(InvalidRequest, "filter on %s has the name %q, but only an exact match takes a name", part.EntityType, *name)
 		case part.MatchType == kmsg.QuotasMatchTypeAny:
 			f.some[part.EntityType] = true
 		case part.MatchType == kmsg.QuotasMatchTypeExact, part.MatchType == kmsg.QuotasMatchTypeDefault:
 			err = f.parts.Add(part.EntityType, name)
 		default:
-			return f, refuse(InvalidRequest, "unknown match type %d", part.MatchType)
+			return f, errorf(InvalidRequest, "unknown match type %d", part.MatchType)
 		}
 		if err == nil {
 			err = seen.Add(part.EntityType, name)
 		}
 		if err != nil {
-			return f, refuse(InvalidRequest, "%v", err)
+			return f, errorf(InvalidRequest, "%v", err)
 		}
 	}
 	if len(req.Components) > 0 {
 		if err := seen.Validate(); err != nil {
-			return f, refuse(InvalidRequest, "%v", err)
+			return f, errorf(InvalidRequest, "%v", err)
 		}
 	}
 	return f, nil

@@ -18,13 +18,13 @@ func describeCluster(ctx context.Context, c *conn, req *kmsg.DescribeClusterRequ
 	cluster := c.server.backend.Cluster()
 	resp.ClusterID, resp.ControllerID = cluster.ID, cluster.Controller
 	resp.EndpointType = endpointBrokers
-	resp.ClusterAuthorizedOperations = c.clusterRights(ctx, req.IncludeClusterAuthorizedOperations)
+	resp.ClusterAuthorizedOperations = c.authorizedClusterOperations(ctx, req.IncludeClusterAuthorizedOperations)
 	if req.Version >= 1 && req.EndpointType != endpointBrokers {
 		code := UnsupportedEndpointType
 		if req.EndpointType == endpointControllers {
 			code = MismatchedEndpointType
 		}
-		resp.ErrorCode, resp.ErrorMessage = c.describe(refuse(code, "only broker endpoints are supported, not controller endpoints"))
+		resp.ErrorCode, resp.ErrorMessage = c.describe(errorf(code, "only broker endpoints are supported, not controller endpoints"))
 		return resp
 	}
 	add := func(nodes []Node, fenced bool) {

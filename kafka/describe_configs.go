@@ -79,7 +79,7 @@ func (c *conn) resourceConfigs(kind kmsg.ConfigResourceType, name string, wanted
 	case kmsg.ConfigResourceTypeTopic:
 		t := c.server.backend.Topic(name)
 		if t == nil {
-			return nil, nil, refuse(UnknownTopicOrPartition, "topic %q does not exist", name)
+			return nil, nil, errorf(UnknownTopicOrPartition, "topic %q does not exist", name)
 		}
 		all = t.Configs()
 		if slices.Contains(wanted, partitionShardsProperty) {
@@ -97,5 +97,5 @@ func (c *conn) resourceConfigs(kind kmsg.ConfigResourceType, name string, wanted
 		all, err = c.server.backend.Configs(kind, name)
 		return all, properties.Group, err
 	}
-	return nil, nil, refuse(InvalidRequest, "unsupported resource type %d: only topics, groups and nodes have configs", kind)
+	return nil, nil, errorf(InvalidRequest, "unsupported resource type %d: only topics, groups and nodes have configs", kind)
 }

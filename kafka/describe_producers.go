@@ -43,7 +43,7 @@ func describeProducers(ctx context.Context, c *conn, req *kmsg.DescribeProducers
 
 func (c *conn) producers(ctx context.Context, t Topic, partition int32) ([]ProducerState, error) {
 	if t == nil {
-		return nil, refuse(UnknownTopicOrPartition, "topic does not exist")
+		return nil, errorf(UnknownTopicOrPartition, "topic does not exist")
 	}
 	at, err := c.leading(t, partition, noEpoch)
 	if err != nil {

@@ -17,13 +17,13 @@ import (
 
 // failedAuthDelay delays the response to a failed authentication
 // (connection.failed.authentication.delay.ms).
-const failedLoginDelay = 100 * time.Millisecond
+const failedAuthDelay = 100 * time.Millisecond
 
 // hangUpTime is the value of authenticator.hangUp outside tests.
 const hangUpTime = 200 * time.Millisecond
 
 // authenticator verifies client credentials for a listener with Options.Access.
-type door struct {
+type authenticator struct {
 	server *Server
 	policy *access.Policy
 	names  *access.Names
@@ -32,33 +32,33 @@ type door struct {
 	// address.
 	private bool
 
-	hashing chan struct{} // semaphore for concurrent password checks
-	guesses *guesses
-	seed    string // derives the salts of unknown users if the Log has no secret
+	hashing  chan struct{} // semaphore for concurrent password checks
+	throttle *authThrottle
+	seed     string // derives the salts of unknown users if the Log has no secret
 
 	hangUp time.Duration // how long a rejected client may stay connected
 
-	refused denialLog
+	failureLog denialLog
 
-	mu        sync.Mutex
-	secret    string // the secret that cachedNodeKeys was derived from
-	nodesKeys access.Keys
+	mu             sync.Mutex
+	secret         string // the secret that cachedNodeKeys was derived from
+	cachedNodeKeys access.Keys
 }
 
-func newDoor(s *Server) (*door, error) {
+func newAuthenticator(s *Server) (*authenticator, error) {
 	names, err := access.ParseNames(s.opts.Access.CertificateNames)
 	if err != nil {
 		return nil, fmt.Errorf("kafka: %w", err)
 	}
-	return &door{server: s, policy: s.opts.Access, names: names, now: s.now, private: s.opts.TLS != nil,
-		hashing: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), guesses: newGuesses(), seed: rand.Text(), hangUp: hangUpTime}, nil
+	return &authenticator{server: s, policy: s.opts.Access, names: names, now: s.now, private: s.opts.TLS != nil,
+		hashing: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), throttle: newAuthThrottle(), seed: rand.Text(), hangUp: hangUpTime}, nil
 }
 
 // listen records the listener's address. It is called before any connection is accepted.
-func (d *door) listen(at net.Addr) { d.private = d.private || isLoopback(at) }
+func (d *authenticator) listen(at net.Addr) { d.private = d.private || isLoopback(at) }
 
 // mechanisms returns the SASL mechanisms offered to clients.
-func (d *door) mechanisms() (names []string) {
+func (d *authenticator) mechanisms() (names []string) {
 	cleartext := d.private || d.policy.Mechanisms != nil // or explicitly enabled
 	if cleartext {
 		names = append(names, sasl.Plain)
@@ -74,23 +74,23 @@ func (d *door) mechanisms() (names []string) {
 
 // accepts reports whether the connection may use a mechanism. Cluster nodes use SCRAM-SHA-256 even
 // if it is disabled for clients.
-func (d *door) takes(c *conn, mechanism string) bool {
+func (d *authenticator) accepts(c *conn, mechanism string) bool {
 	// The client id proves nothing: challenge accepts only nodes for a disabled mechanism.
 	forNodes := d.policy.Enables(mechanism) || strings.HasPrefix(c.client.ID, access.NodeClient)
 	return mechanism == sasl.ScramSHA256 && forNodes || slices.Contains(d.mechanisms(), mechanism)
 }
 
 // storesUsers reports whether password credentials are stored in the Log.
-func (d *door) storesUsers() bool {
+func (d *authenticator) storesUsers() bool {
 	return d.policy.Login == nil && d.policy.Keys == nil && d.policy.Users == nil
 }
 
 // keys returns a user's SCRAM keys for a mechanism, and whether they exist.
-func (d *door) keys(c *conn, user, mechanism string) (k access.Keys, ok bool, err error) {
+func (d *authenticator) keys(c *conn, user, mechanism string) (k access.Keys, ok bool, err error) {
 	switch {
 	case d.policy.Keys != nil:
-		err = errProgram
-		c.callProgram("ScramKeys", func() { k, err = d.policy.Keys(c.ctx, user, mechanism) })
+		err = errCallbackPanicked
+		c.runCallback("ScramKeys", func() { k, err = d.policy.Keys(c.ctx, user, mechanism) })
 		if err != nil {
 			return k, false, fmt.Errorf("%w: %w", access.ErrUnverified, err)
 		}
@@ -107,7 +107,7 @@ func (d *door) keys(c *conn, user, mechanism string) (k access.Keys, ok bool, er
 
 // lastKeys returns the keys of a user's most recently set password; each mechanism's keys can be
 // changed separately. If the user has no keys, ok is false and mechanism is a plausible default.
-func (d *door) lastKeys(c *conn, user string) (mechanism string, k access.Keys, ok bool, err error) {
+func (d *authenticator) lastKeys(c *conn, user string) (mechanism string, k access.Keys, ok bool, err error) {
 	mechanism = sasl.ScramSHA256
 	if k, ok := d.policy.PlainUsers[user]; ok || d.policy.PlainUsers != nil && user != d.policy.Admin {
 		return mechanism, k, ok, nil
@@ -129,7 +129,7 @@ func (d *door) lastKeys(c *conn, user string) (mechanism string, k access.Keys, 
 
 // nodeKeys returns the keys that cluster nodes authenticate with. ok is false if there is no
 // cluster secret.
-func (d *door) keysOfNodes() (k access.Keys, ok bool, err error) {
+func (d *authenticator) nodeKeys() (k access.Keys, ok bool, err error) {
 	secret := d.server.backend.Book().Secret()
 	if secret == "" {
 		return k, false, nil
@@ -137,34 +137,34 @@ func (d *door) keysOfNodes() (k access.Keys, ok bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.secret != secret {
-		if d.nodesKeys, err = sasl.NewKeys(sasl.ScramSHA256, secret); err != nil {
+		if d.cachedNodeKeys, err = sasl.NewKeys(sasl.ScramSHA256, secret); err != nil {
 			return k, false, err
 		}
 		d.secret = secret
 	}
-	return d.nodesKeys, true, nil
+	return d.cachedNodeKeys, true, nil
 }
 
 // decoyKeys returns fake keys for an unknown user.
-func (d *door) noKeys(user, mechanism string) access.Keys {
+func (d *authenticator) decoyKeys(user, mechanism string) access.Keys {
 	seed := d.server.backend.Book().Secret()
 	if seed == "" {
 		seed = d.seed
 	}
-	return sasl.NoKeys(mechanism, user, seed)
+	return sasl.DecoyKeys(mechanism, user, seed)
 }
 
 // errUnknownUser is only logged. The client receives the same error as for a wrong password.
-var errNobody = errors.New("unknown user")
+var errUnknownUser = errors.New("unknown user")
 
 // errCallbackPanicked is the result of an application callback that did not return.
-var errProgram = errors.New("callback panicked")
+var errCallbackPanicked = errors.New("callback panicked")
 
 // callLogin authenticates a client with Policy.Login.
-func (d *door) ask(c *conn, l access.Login) (who access.Identity, err error) {
-	err = errProgram
-	c.callProgram("Login", func() { who, err = d.policy.Login(c.ctx, l) })
-	if errors.Is(err, errProgram) {
+func (d *authenticator) callLogin(c *conn, l access.Login) (who access.Identity, err error) {
+	err = errCallbackPanicked
+	c.runCallback("Login", func() { who, err = d.policy.Login(c.ctx, l) })
+	if errors.Is(err, errCallbackPanicked) {
 		err = fmt.Errorf("%w: %w", access.ErrUnverified, err)
 	}
 	return who, err
@@ -172,9 +172,9 @@ func (d *door) ask(c *conn, l access.Login) (who access.Identity, err error) {
 
 // checkPassword verifies a password and returns the identity. The account is set if the password
 // was checked against keys.
-func (d *door) checkPassword(c *conn, l access.Login) (who access.Identity, a *account, err error) {
+func (d *authenticator) checkPassword(c *conn, l access.Login) (who access.Identity, a *account, err error) {
 	if d.policy.Login != nil {
-		who, err = d.ask(c, l)
+		who, err = d.callLogin(c, l)
 		return who, nil, err
 	}
 	mechanism, k, ok, err := d.lastKeys(c, l.User)
@@ -182,7 +182,7 @@ func (d *door) checkPassword(c *conn, l access.Login) (who access.Identity, a *a
 		return who, nil, err
 	}
 	if !ok {
-		k = d.noKeys(l.User, mechanism)
+		k = d.decoyKeys(l.User, mechanism)
 	}
 	select {
 	case d.hashing <- struct{}{}:
@@ -193,7 +193,7 @@ func (d *door) checkPassword(c *conn, l access.Login) (who access.Identity, a *a
 	<-d.hashing
 	switch {
 	case !ok:
-		return who, nil, errNobody
+		return who, nil, errUnknownUser
 	case !right:
 		return who, nil, errors.New("wrong password")
 	}
@@ -201,21 +201,21 @@ func (d *door) checkPassword(c *conn, l access.Login) (who access.Identity, a *a
 }
 
 // checkToken verifies a bearer token and returns its identity.
-func (d *door) checkToken(c *conn, l access.Login) (who access.Identity, err error) {
+func (d *authenticator) checkToken(c *conn, l access.Login) (who access.Identity, err error) {
 	if d.policy.Login != nil {
-		return d.ask(c, l)
+		return d.callLogin(c, l)
 	}
 	who, err = d.policy.Tokens.Verify(c.ctx, l.Token)
 	if err == nil && l.User != "" && l.User != who.User {
-		err = sasl.OtherAuthorization
+		err = sasl.ErrAuthzIDMismatch
 	}
 	return who, err
 }
 
 // checkCertificate returns the identity of an already verified client certificate.
-func (d *door) checkCertificate(c *conn, l access.Login) (who access.Identity, err error) {
+func (d *authenticator) checkCertificate(c *conn, l access.Login) (who access.Identity, err error) {
 	if d.policy.Login != nil {
-		return d.ask(c, l)
+		return d.callLogin(c, l)
 	}
 	subject, err := access.SubjectName(l.Certificate.RawSubject)
 	if err == nil {
@@ -228,14 +228,14 @@ func (d *door) checkCertificate(c *conn, l access.Login) (who access.Identity, e
 }
 
 // reportFailure reports a failed authentication to the logger and Policy.Denied.
-func (d *door) tell(c *conn, user, mechanism string, err error) {
+func (d *authenticator) reportFailure(c *conn, user, mechanism string, err error) {
 	s := d.server
-	if say, others := d.refused.add(s.backend.Clock().Now(), user+"@"+c.client.Host); say {
+	if say, others := d.failureLog.add(s.backend.Clock().Now(), user+"@"+c.client.Host); say {
 		s.opts.Logger.Warn("kafka: authentication failed", "host", c.client.Host, "client_id", clip(c.client.ID),
 			"user", clip(user), "mechanism", mechanism, "err", err, "others_since_last_line", others)
 	}
 	if s.opts.Access.Denied != nil {
-		c.callProgram("Denied", func() {
+		c.runCallback("Denied", func() {
 			s.opts.Access.Denied(access.Denial{Who: access.Identity{User: user}, Host: c.client.Host, Reason: err.Error()})
 		})
 	}
@@ -254,7 +254,7 @@ type passwordCheck struct{ password, storedKey string }
 // isCurrent reports whether a connection's credential may still be valid. It is invalid if the
 // user's keys were deleted or are known to derive from another password. checked caches password
 // checks and may be nil.
-func (d *door) isCurrent(c *conn, checked map[passwordCheck]bool) bool {
+func (d *authenticator) isCurrent(c *conn, checked map[passwordCheck]bool) bool {
 	a := c.account.Load()
 	if a == nil {
 		return true
@@ -284,7 +284,7 @@ func (d *door) isCurrent(c *conn, checked map[passwordCheck]bool) bool {
 
 // watch closes the connections of users that were deleted or whose password changed. It runs until
 // the server stops.
-func (d *door) watch() {
+func (d *authenticator) watch() {
 	s := d.server
 	for {
 		changed := s.backend.Book().Changed() // subscribe before checking, to miss no change

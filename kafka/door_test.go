@@ -17,12 +17,12 @@ import (
 )
 
 // serveWithAccess serves a node of the cluster on another listener, which requires authentication.
-func (fc *fakeCluster) serveWithAccess(t *testing.T, p access.Policy, changes ...func(*door)) (addr string) {
+func (fc *fakeCluster) serveWithAccess(t *testing.T, p access.Policy, changes ...func(*authenticator)) (addr string) {
 	t.Helper()
 	s, err := NewServer(fc.nodes[0], Options{Access: &p})
 	require.NoError(t, err)
 	for _, change := range changes {
-		change(s.door)
+		change(s.auth)
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -37,7 +37,7 @@ func (fc *fakeCluster) serveWithAccess(t *testing.T, p access.Policy, changes ..
 
 // Cluster nodes authenticate with their shared secret and bypass the ACLs, even if SCRAM is
 // unavailable to clients.
-func TestNodesLogIn(t *testing.T) {
+func TestNodesAuthenticateWithSecret(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	who := make(chan access.Identity, 10)
 	addr := fc.serveWithAccess(t, access.Policy{Login: func(context.Context, access.Login) (access.Identity, error) { return access.Identity{User: "x"}, nil },
@@ -46,14 +46,14 @@ func TestNodesLogIn(t *testing.T) {
 		c := kafkatest.Dial(t, addr)
 		choice := kmsg.NewPtrSASLHandshakeRequest()
 		choice.Version, choice.Mechanism = 1, sasl.ScramSHA256
-		require.Zero(t, c.Ask(choice).(*kmsg.SASLHandshakeResponse).ErrorCode)
+		require.Zero(t, c.RoundTrip(choice).(*kmsg.SASLHandshakeResponse).ErrorCode)
 		client, err := sasl.NewNodeClient(secret)
 		require.NoError(t, err)
 		message, done, err := client.Next(nil)
 		for !done && err == nil {
 			shown := kmsg.NewPtrSASLAuthenticateRequest()
 			shown.Version, shown.SASLAuthBytes = 1, message
-			answer := c.Ask(shown).(*kmsg.SASLAuthenticateResponse)
+			answer := c.RoundTrip(shown).(*kmsg.SASLAuthenticateResponse)
 			if answer.ErrorCode != 0 {
 				require.Equal(t, access.NodesUser, (<-who).User)
 				return answer.ErrorCode
@@ -61,7 +61,7 @@ func TestNodesLogIn(t *testing.T) {
 			message, done, err = client.Next(answer.SASLAuthBytes)
 		}
 		require.NoError(t, err)
-		require.Zero(t, c.Ask(kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse).ErrorCode)
+		require.Zero(t, c.RoundTrip(kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse).ErrorCode)
 		return 0
 	}
 	require.EqualValues(t, SASLAuthenticationFailed, enter(""), "there is no secret")
@@ -72,15 +72,15 @@ func TestNodesLogIn(t *testing.T) {
 
 // After a failed authentication the client disconnects first, because some clients ignore a
 // response that is followed by a disconnect.
-func TestFailedLoginIsRead(t *testing.T) {
+func TestAuthFailureWaitsForDisconnect(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
-	c := kafkatest.Dial(t, fc.serveWithAccess(t, access.Policy{}, func(d *door) { d.hangUp = time.Minute }))
+	c := kafkatest.Dial(t, fc.serveWithAccess(t, access.Policy{}, func(d *authenticator) { d.hangUp = time.Minute }))
 	choice := kmsg.NewPtrSASLHandshakeRequest()
 	choice.Version, choice.Mechanism = 1, sasl.Plain
-	require.Zero(t, c.Ask(choice).(*kmsg.SASLHandshakeResponse).ErrorCode)
+	require.Zero(t, c.RoundTrip(choice).(*kmsg.SASLHandshakeResponse).ErrorCode)
 	shown := kmsg.NewPtrSASLAuthenticateRequest()
 	shown.SASLAuthBytes = []byte("\x00ann\x00wrong")
-	require.EqualValues(t, SASLAuthenticationFailed, c.Ask(shown).(*kmsg.SASLAuthenticateResponse).ErrorCode)
+	require.EqualValues(t, SASLAuthenticationFailed, c.RoundTrip(shown).(*kmsg.SASLAuthenticateResponse).ErrorCode)
 	require.NoError(t, c.SetReadDeadline(time.Now().Add(10*time.Millisecond)))
 	_, err := c.Read(make([]byte, 1))
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded, "the connection is still open")
@@ -91,37 +91,37 @@ func TestFailedLoginIsRead(t *testing.T) {
 
 // shareBuckets reports whether any two of the addresses, or of the users at them, hash to the same
 // bucket.
-func shareLines(g *guesses, logins [][2]string) bool {
-	lines, hosts := make(map[*guessLine]bool), make(map[string]bool)
+func shareBuckets(g *authThrottle, logins [][2]string) bool {
+	lines, hosts := make(map[*throttleBucket]bool), make(map[string]bool)
 	for _, l := range logins {
-		ofAddr, ofUser := g.lines(l[0], l[1])
+		ofAddr, ofUser := g.buckets(l[0], l[1])
 		lines[ofAddr], lines[ofUser], hosts[l[0]] = true, true, true
 	}
 	return len(lines) < len(hosts)+len(logins)
 }
 
 // Guessing is throttled for one user at one address before other clients are affected.
-func TestGuesses(t *testing.T) {
-	g := newGuesses()
-	for shareLines(g, [][2]string{{"10.0.0.1", "alice"}, {"10.0.0.1", "bob"}, {"10.0.0.2", "alice"}, {"2001:db8::2", "x"}, {"2001:db8:0:1::2", "x"}}) {
-		g = newGuesses()
+func TestAuthThrottle(t *testing.T) {
+	g := newAuthThrottle()
+	for shareBuckets(g, [][2]string{{"10.0.0.1", "alice"}, {"10.0.0.1", "bob"}, {"10.0.0.2", "alice"}, {"2001:db8::2", "x"}, {"2001:db8:0:1::2", "x"}}) {
+		g = newAuthThrottle()
 	}
 	now := time.Unix(1, 0)
 	free := func(host, user string) time.Duration {
-		wait, ok := g.turn(now, host, user)
+		wait, ok := g.reserve(now, host, user)
 		require.True(t, ok)
 		return wait
 	}
-	for range int(guessesOfUser.free) {
+	for range int(userThrottle.free) {
 		require.Zero(t, free("10.0.0.1", "alice"))
 		g.failed(now, "10.0.0.1", "alice", rand.Text())
 	}
 	require.Zero(t, free("10.0.0.1", "alice"))
 	g.failed(now, "10.0.0.1", "alice", rand.Text())
 	for i := range 40 { // valid attempts are throttled too
-		require.Equal(t, time.Duration(i+1)*guessesOfUser.apart, free("10.0.0.1", "alice"))
+		require.Equal(t, time.Duration(i+1)*userThrottle.interval, free("10.0.0.1", "alice"))
 	}
-	_, ok := g.turn(now, "10.0.0.1", "alice")
+	_, ok := g.reserve(now, "10.0.0.1", "alice")
 	require.False(t, ok, "waits longer than authDelayMax")
 	require.Zero(t, free("10.0.0.1", "bob"))
 	require.Zero(t, free("10.0.0.2", "alice"))

@@ -24,7 +24,7 @@ func electLeaders(ctx context.Context, c *conn, req *kmsg.ElectLeadersRequest) k
 	switch {
 	case err != nil:
 	case kind != PreferredElection && kind != UncleanElection:
-		err = refuse(InvalidRequest, "unknown election type %d", kind)
+		err = errorf(InvalidRequest, "unknown election type %d", kind)
 	default:
 		results, err = c.server.backend.ElectLeaders(ctx, kind, wanted.list, requestTimeout(req.TimeoutMillis))
 	}

@@ -27,7 +27,7 @@ const (
 type fetched struct {
 	key      topicKey
 	topic    Topic // nil if code is set for the topic
-	right    right
+	authz    readAuthz
 	number   int32
 	from     base.Offset
 	maxBytes int
@@ -56,19 +56,19 @@ type fetcher struct {
 	conn    *conn
 	version int16
 	parts   []fetched
-	limit   int    // in bytes; only the first batch may exceed it
-	lent    []loan // buffers for batches read from disk, one lease per concurrent reader
+	limit   int     // in bytes; only the first batch may exceed it
+	leases  []lease // buffers for batches read from disk, one lease per concurrent reader
 	// near holds the nodes in the client's rack, unless this node is in that rack (KIP-392).
 	near map[int32]struct{}
 	// authz is the state that all parts were authorized against; nil without Options.Access.
-	grounds *grounds
+	authz *authzState
 }
 
 // fetch serves a Fetch request, waiting until enough data is available.
 func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 	session, incremental, code := c.server.sessions.begin(c, req)
 	if code != None {
-		return c.send(r, &answer{failed: true, build: func() net.Buffers { return encodeFetch(c, r, code, 0, nil) }})
+		return c.send(r, &response{failed: true, build: func() net.Buffers { return encodeFetch(c, r, code, 0, nil) }})
 	}
 	id := int32(0)
 	if session != nil {
@@ -77,12 +77,12 @@ func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 	}
 	limit := c.fetchable(r, c.server.limits.FetchBytes)
 	if limit == 0 {
-		return c.send(r, &answer{build: func() net.Buffers { return encodeFetch(c, r, None, id, nil) }})
+		return c.send(r, &response{build: func() net.Buffers { return encodeFetch(c, r, None, id, nil) }})
 	}
 	f := &fetcher{conn: c, version: req.Version, limit: limit, near: c.nearNodes(req.Rack)}
-	f.lent = make([]loan, c.readers())
-	for i := range f.lent {
-		f.lent[i].from = &c.server.memory
+	f.leases = make([]lease, c.readers())
+	for i := range f.leases {
+		f.leases[i].from = &c.server.memory
 	}
 	if req.MaxBytes >= 0 {
 		f.limit = min(f.limit, int(req.MaxBytes))
@@ -107,12 +107,12 @@ func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 		return err
 	}
 	c.endFetch(r, f.parts)
-	c.fetchedFromDisk = f.bytesLent()
+	c.fetchedFromDisk = f.leasedBytes()
 	if session != nil {
-		session.tell(f.parts, incremental)
+		session.recordResponse(f.parts, incremental)
 	}
 	bad := slices.ContainsFunc(f.parts, func(one fetched) bool { return one.code != None })
-	return c.send(r, &answer{build: func() net.Buffers { return encodeFetch(c, r, None, id, f.parts) }, held: held, done: f.release, failed: bad})
+	return c.send(r, &response{build: func() net.Buffers { return encodeFetch(c, r, None, id, f.parts) }, held: held, done: f.release, failed: bad})
 }
 
 // await reads until there are minBytes, a result must be returned immediately, or wait has elapsed.
@@ -125,37 +125,37 @@ func (f *fetcher) await(minBytes int, wait time.Duration) (held int64, err error
 	need := int64(f.limit) / 3 * 4 // a pooled buffer is up to a third larger than its content
 	for {
 		// Disk reads allocate, so reserve the memory first.
-		if held, err = c.acquire(c.answers, need); err != nil {
+		if held, err = c.acquire(c.responses, need); err != nil {
 			return 0, err
 		}
 		total, urgent := f.readAll()
 		if f.confirm() {
-			c.answers.release(held)
+			c.responses.release(held)
 			continue
 		}
 		// An oversized first batch is returned whole and needs more than was reserved. A batch
 		// larger than the entire budget is served once it has the budget to itself.
-		takes := int64(max(total, f.bytesLent()))
-		if more := min(takes-need, c.answers.addr.total-held); more > 0 {
-			if !c.answers.try(more) { // waiting while holding memory could deadlock
-				f.forget()
-				c.answers.release(held)
+		takes := int64(max(total, f.leasedBytes()))
+		if more := min(takes-need, c.responses.addr.total-held); more > 0 {
+			if !c.responses.try(more) { // waiting while holding memory could deadlock
+				f.discard()
+				c.responses.release(held)
 				need = takes
 				continue
 			}
 			held += more
 		}
-		c.answers.release(max(0, held-takes))
+		c.responses.release(max(0, held-takes))
 		held = min(held, takes)
 		if urgent || total >= minBytes {
 			return held, nil
 		}
 		if wait == 0 {
-			f.refuseAhead()
+			f.rejectAhead()
 			return held, nil
 		}
-		f.forget() // reread when data arrives or the wait ends
-		c.answers.release(held)
+		f.discard() // reread when data arrives or the wait ends
+		c.responses.release(held)
 		if timer == nil {
 			timer = c.server.backend.Clock().NewTimer(wait)
 			defer timer.Stop()
@@ -233,7 +233,7 @@ const confirmMax = 5 * time.Second
 
 // rejectAhead returns OFFSET_OUT_OF_RANGE for offsets that a follower does not have yet. The client
 // then asks the leader, which knows whether the offset exists.
-func (f *fetcher) refuseAhead() {
+func (f *fetcher) rejectAhead() {
 	for i := range f.parts {
 		if f.parts[i].ahead {
 			f.parts[i].code = OffsetOutOfRange

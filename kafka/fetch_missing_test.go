@@ -33,7 +33,7 @@ func awaitWatched(t testing.TB, r *fakeReplica) {
 // Deleting a topic completes a Fetch that waits for it. The client keeps requesting the topic until
 // it refreshes its metadata; those Fetches must wait for the other topics, or the client would
 // spin.
-func TestFetchBesideADeletedTopic(t *testing.T) {
+func TestFetchWithDeletedTopic(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	stays := fc.addTopic(t, "stays", 1, 1)
 	p, c := fc.nodes[0].dial(t), fc.nodes[0].dial(t)
@@ -115,7 +115,7 @@ func TestFetchBesideADeletedTopic(t *testing.T) {
 
 // An unknown partition does not complete a Fetch early either. For a duplicated partition the last
 // entry wins.
-func TestFetchBesideAMissingPartition(t *testing.T) {
+func TestFetchWithMissingPartition(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 1)
 	p, c := fc.nodes[0].dial(t), fc.nodes[0].dial(t)

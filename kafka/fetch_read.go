@@ -10,7 +10,7 @@ import (
 // whether to respond immediately, because of a new error or a redirect.
 func (f *fetcher) readAll() (total int, urgent bool) {
 	f.release() // buffers of the previous pass
-	sure := f.readTogether()
+	sure := f.readParallel()
 	for i := range f.parts {
 		one := &f.parts[i]
 		if one.replica == nil {
@@ -21,12 +21,12 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 		room, before := f.limit-total, -1
 		if i >= sure {
 			one.clear()
-			one.look()
+			one.loadBounds()
 			if total > 0 && room <= 0 {
 				continue
 			}
-			before = len(f.lent[0].pieces)
-			one.read(&f.lent[0], room)
+			before = len(f.leases[0].buffers)
+			one.read(&f.leases[0], room)
 		}
 		if one.failed != nil && len(one.fetch.Batches) == 0 {
 			one.code = f.conn.code(one.failed)
@@ -35,7 +35,7 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 		if total > 0 && one.fetch.Bytes > room { // only the first batch may exceed the limit
 			one.fetch.Batches, one.fetch.Bytes, one.fetch.Aborted = one.fetch.Batches[:0], 0, one.fetch.Aborted[:0]
 			if before >= 0 {
-				f.lent[0].cut(before)
+				f.leases[0].cut(before)
 			}
 		}
 		total += one.fetch.Bytes
@@ -45,7 +45,7 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 
 // loadBounds records the replica's log start offset, high watermark and last stable offset without
 // reading batches.
-func (one *fetched) look() {
+func (one *fetched) loadBounds() {
 	f := &one.fetch
 	f.HighWatermark, f.LogStart = one.replica.HighWatermark(), one.replica.LogStart()
 	f.LastStable = min(one.replica.LastStable(), f.HighWatermark)
@@ -58,10 +58,10 @@ func (one *fetched) clear() {
 }
 
 // read reads up to about room bytes from the partition's replica.
-func (one *fetched) read(lent *loan, room int) {
+func (one *fetched) read(lent *lease, room int) {
 	one.clear()
 	one.fetch.Alloc = lent.alloc
-	one.look()
+	one.loadBounds()
 	if one.from > one.fetch.HighWatermark && (one.follows || !one.confirmed) {
 		one.ahead = true
 		return
@@ -89,8 +89,8 @@ func (c *conn) readers() int {
 
 // readParallel concurrently reads the leading partitions whose byte limits together fit f.limit. It
 // reads fewer if their first batches exceed those limits. It returns the number of partitions read.
-func (f *fetcher) readTogether() (n int) {
-	if len(f.lent) == 1 {
+func (f *fetcher) readParallel() (n int) {
+	if len(f.leases) == 1 {
 		return 0
 	}
 	for most := 0; n < len(f.parts); n++ {
@@ -102,7 +102,7 @@ func (f *fetcher) readTogether() (n int) {
 		return 0
 	}
 	var next, bytes atomic.Int64
-	work := func(lent *loan) {
+	work := func(lent *lease) {
 		for bytes.Load() <= int64(f.limit) {
 			i := int(next.Add(1)) - 1
 			if i >= n {
@@ -115,16 +115,16 @@ func (f *fetcher) readTogether() (n int) {
 		}
 	}
 	var wg sync.WaitGroup
-	for i := 1; i < min(len(f.lent), n); i++ {
-		wg.Go(func() { work(&f.lent[i]) })
+	for i := 1; i < min(len(f.leases), n); i++ {
+		wg.Go(func() { work(&f.leases[i]) })
 	}
-	work(&f.lent[0])
+	work(&f.leases[0])
 	wg.Wait()
 	return min(n, int(next.Load()))
 }
 
 // discard drops all batches that were read, including references to the store's memory.
-func (f *fetcher) forget() {
+func (f *fetcher) discard() {
 	for i := range f.parts {
 		f.parts[i].clear()
 		f.parts[i].fetch.Batches = nil
@@ -134,15 +134,15 @@ func (f *fetcher) forget() {
 
 // release returns the read buffers to the pool.
 func (f *fetcher) release() {
-	for i := range f.lent {
-		f.lent[i].release()
+	for i := range f.leases {
+		f.leases[i].release()
 	}
 }
 
 // leasedBytes returns the size of the read buffers, which approximates the bytes read from disk.
-func (f *fetcher) bytesLent() (n int) {
-	for i := range f.lent {
-		n += f.lent[i].bytes
+func (f *fetcher) leasedBytes() (n int) {
+	for i := range f.leases {
+		n += f.leases[i].bytes
 	}
 	return n
 }

@@ -8,9 +8,9 @@ import (
 
 // readAuthz is the decision whether a client may read a topic. A fetch session caches it while the
 // authzState is unchanged.
-type right struct {
-	grounds *grounds // nil if not yet decided
-	refused bool
+type readAuthz struct {
+	state  *authzState // nil if not yet decided
+	denied bool
 }
 
 // authorize checks Read permission on the topics whose decision is missing or stale. A waiting
@@ -20,15 +20,15 @@ func (f *fetcher) authorize() {
 	if c.server.opts.Access == nil {
 		return
 	}
-	now := c.ground()
-	if now == f.grounds {
+	now := c.currentAuthz()
+	if now == f.authz {
 		return
 	}
-	f.grounds = now
+	f.authz = now
 	var asked []int // index of the first part of each topic
 	for i := range f.parts {
 		one := &f.parts[i]
-		if one.right.grounds != now && one.name() != "" && (i == 0 || f.parts[i-1].key != one.key) {
+		if one.authz.state != now && one.name() != "" && (i == 0 || f.parts[i-1].key != one.key) {
 			asked = append(asked, i)
 		}
 	}
@@ -36,7 +36,7 @@ func (f *fetcher) authorize() {
 		return access.OnTopic(kmsg.ACLOperationRead, f.parts[asked[j]].name())
 	})
 	for j, i := range asked {
-		f.parts[i].right = right{now, denied.of(j) != nil}
+		f.parts[i].authz = readAuthz{now, denied.of(j) != nil}
 	}
 	for i := range f.parts {
 		one := &f.parts[i]
@@ -44,9 +44,9 @@ func (f *fetcher) authorize() {
 			continue // unknown topic ID
 		}
 		if i > 0 && f.parts[i-1].key == one.key {
-			one.right = f.parts[i-1].right
+			one.authz = f.parts[i-1].authz
 		}
-		if one.right.refused {
+		if one.authz.denied {
 			one.topic, one.replica, one.preferred = nil, nil, NoNode
 			one.code, one.missing = TopicAuthorizationFailed, true
 		}

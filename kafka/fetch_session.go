@@ -56,7 +56,7 @@ type topicKey struct {
 // sessionTopic is a topic of a session.
 type sessionTopic struct {
 	key   topicKey // the name does not alias a request frame
-	right right
+	authz readAuthz
 	parts map[int32]*sessionPart
 }
 
@@ -112,7 +112,7 @@ func (ss *sessions) begin(c *conn, req *kmsg.FetchRequest) (s *fetchSession, inc
 		if req.SessionEpoch == sessionEpochNone {
 			return nil, false, None
 		}
-		return ss.makeLocked(c, req), false, None
+		return ss.createLocked(c, req), false, None
 	}
 	s = ss.byID[req.SessionID]
 	if s == nil {
@@ -146,7 +146,7 @@ func (ss *sessions) begin(c *conn, req *kmsg.FetchRequest) (s *fetchSession, inc
 }
 
 // createLocked returns a new session, or nil if the cache is full or the request has no partitions.
-func (ss *sessions) makeLocked(c *conn, req *kmsg.FetchRequest) *fetchSession {
+func (ss *sessions) createLocked(c *conn, req *kmsg.FetchRequest) *fetchSession {
 	n := 0
 	for i := range req.Topics {
 		n += len(req.Topics[i].Partitions)
@@ -335,21 +335,21 @@ func (s *fetchSession) wanted() []fetched {
 	defer s.mu.Unlock()
 	parts := make([]fetched, 0, s.size)
 	for p := s.list.next; p != &s.list; p = p.next {
-		parts = append(parts, fetched{key: p.topic.key, right: p.topic.right, number: p.number, from: p.from, maxBytes: int(p.maxBytes), epoch: p.epoch, preferred: NoNode})
+		parts = append(parts, fetched{key: p.topic.key, authz: p.topic.authz, number: p.number, from: p.from, maxBytes: int(p.maxBytes), epoch: p.epoch, preferred: NoNode})
 	}
 	return parts
 }
 
 // recordResponse marks the unchanged parts of an incremental response as silent, and records the
 // offsets sent to the client.
-func (s *fetchSession) tell(parts []fetched, incremental bool) {
+func (s *fetchSession) recordResponse(parts []fetched, incremental bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range parts {
 		f := &parts[i]
 		var p *sessionPart
 		if topic := s.topics[f.key]; topic != nil {
-			p, topic.right = topic.parts[f.number], f.right
+			p, topic.authz = topic.parts[f.number], f.authz
 		}
 		if p == nil {
 			continue // removed by a concurrent request

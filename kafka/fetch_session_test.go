@@ -13,7 +13,7 @@ import (
 )
 
 // responsePartitions returns the partitions in a response, in order.
-func toldParts(resp *kmsg.FetchResponse) (parts []int32) {
+func responsePartitions(resp *kmsg.FetchResponse) (parts []int32) {
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
 			parts = append(parts, resp.Topics[i].Partitions[j].Partition)
@@ -51,27 +51,27 @@ func TestFetchSession(t *testing.T) {
 		first := ask[*kmsg.FetchResponse](c, inSession(at(fetchRequest(version, topic, 0, 1, 2, 3)), 0, 0))
 		require.Zero(t, first.ErrorCode)
 		require.Positive(t, first.SessionID, "version %d", version)
-		require.Equal(t, []int32{0, 1, 2, 3}, toldParts(first))
+		require.Equal(t, []int32{0, 1, 2, 3}, responsePartitions(first))
 		id := first.SessionID
 
 		resp := ask[*kmsg.FetchResponse](c, nothing(version, id, 1))
 		require.Equal(t, id, resp.SessionID)
-		require.Empty(t, toldParts(resp), "nothing is new")
+		require.Empty(t, responsePartitions(resp), "nothing is new")
 
 		p.produce(topic, 0, 2)
 		p.produce(topic, 2, 3)
 		resp = ask[*kmsg.FetchResponse](c, nothing(version, id, 2))
-		require.Equal(t, []int32{0, 2}, toldParts(resp))
+		require.Equal(t, []int32{0, 2}, responsePartitions(resp))
 		require.NotEmpty(t, resp.Topics[0].Partitions[0].RecordBatches)
 		require.Equal(t, version < 13, resp.Topics[0].Topic == "t")
 		resp = ask[*kmsg.FetchResponse](c, nothing(version, id, 3))
-		require.Equal(t, []int32{0, 2}, toldParts(resp), "the offset did not move, so it comes again")
+		require.Equal(t, []int32{0, 2}, responsePartitions(resp), "the offset did not move, so it comes again")
 
 		// The client advances past the fetched records. One partition reports only a new high
 		// watermark, because the other's records fill the response.
 		next := at(fetchRequest(version, topic, 0, 2))
 		resp = ask[*kmsg.FetchResponse](c, inSession(next, id, 4))
-		require.Empty(t, toldParts(resp))
+		require.Empty(t, responsePartitions(resp))
 		p.produce(topic, 0, 1)
 		p.produce(topic, 1, 1)
 		small := nothing(version, id, 5)
@@ -96,16 +96,16 @@ func TestFetchSession(t *testing.T) {
 		unknown.Topic, unknown.TopicID, unknown.Partitions = "unknown", [16]byte{1}, []int32{0}
 		change.ForgottenTopics = append(change.ForgottenTopics, gone, unknown)
 		resp = ask[*kmsg.FetchResponse](c, change)
-		require.Equal(t, []int32{0}, toldParts(resp))
+		require.Equal(t, []int32{0}, responsePartitions(resp))
 		require.Equal(t, version < 13, resp.Topics[0].Topic == "other")
 		p.produce(topic, 0, 1) // no longer in the session
-		require.Empty(t, toldParts(ask[*kmsg.FetchResponse](c, nothing(version, id, 8))))
+		require.Empty(t, responsePartitions(ask[*kmsg.FetchResponse](c, nothing(version, id, 8))))
 
 		// An unknown partition appears in every response, and the others are unaffected.
 		resp = ask[*kmsg.FetchResponse](c, inSession(fetchRequest(version, topic, 99), id, 9))
-		require.Equal(t, []int32{99}, toldParts(resp))
+		require.Equal(t, []int32{99}, responsePartitions(resp))
 		require.EqualValues(t, UnknownTopicOrPartition, resp.Topics[0].Partitions[0].ErrorCode)
-		require.Equal(t, []int32{99}, toldParts(ask[*kmsg.FetchResponse](c, nothing(version, id, 10))))
+		require.Equal(t, []int32{99}, responsePartitions(ask[*kmsg.FetchResponse](c, nothing(version, id, 10))))
 
 		// Invalid session epochs.
 		for _, epoch := range []int32{10, 12, math.MaxInt32, math.MinInt32} {
@@ -133,7 +133,7 @@ func TestFetchSession(t *testing.T) {
 		id = resp.SessionID
 		resp = ask[*kmsg.FetchResponse](c, inSession(fetchRequest(version, topic, 3), id, -1))
 		require.Zero(t, resp.SessionID)
-		require.Equal(t, []int32{3}, toldParts(resp))
+		require.Equal(t, []int32{3}, responsePartitions(resp))
 		require.EqualValues(t, FetchSessionIDNotFound, ask[*kmsg.FetchResponse](c, nothing(version, id, 1)).ErrorCode)
 
 		// A session whose last partition is removed, and one that never has any.
@@ -162,7 +162,7 @@ func TestFetchSessionWaits(t *testing.T) {
 	wait.MaxWaitMillis = 20_000
 	c.Send(wait)
 	p.produce(topic, 1, 1)
-	require.Equal(t, []int32{1}, toldParts(c.Receive(wait).(*kmsg.FetchResponse)))
+	require.Equal(t, []int32{1}, responsePartitions(c.Receive(wait).(*kmsg.FetchResponse)))
 
 	// The wait ends when the session's connection closes.
 	wait.SessionEpoch, wait.MaxWaitMillis = 2, 300
@@ -178,7 +178,7 @@ func TestFetchSessionWaits(t *testing.T) {
 }
 
 // A Fetch without partitions returns immediately and ends the client's session.
-func TestFetchOfNothing(t *testing.T) {
+func TestFetchWithoutPartitions(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 1)
 	c := fc.nodes[0].dial(t)

@@ -56,7 +56,7 @@ func TestFetchEdges(t *testing.T) {
 		}
 		return n
 	}
-	kafkatest.WithGoodClient(t, addr, "good", kafkatest.HeldMax, func() {
+	kafkatest.WithGoodClient(t, addr, "good", kafkatest.MaxHeapGrowth, func() {
 		for version := int16(4); version <= 18; version++ {
 			for _, tt := range []struct {
 				name              string
@@ -77,7 +77,7 @@ func TestFetchEdges(t *testing.T) {
 				{"before the start", -1, 1 << 20, 1 << 20, 0, 0, 1},
 				{"offset max", 1<<63 - 1, 1 << 20, 1 << 20, 0, 0, 1},
 			} {
-				resp := c.Ask(fetch(version, tt.offset, tt.maxBytes, tt.perPart)).(*kmsg.FetchResponse)
+				resp := c.RoundTrip(fetch(version, tt.offset, tt.maxBytes, tt.perPart)).(*kmsg.FetchResponse)
 				require.Zero(t, resp.ErrorCode)
 				require.Zero(t, resp.SessionID)
 				require.Equal(t, tt.code, resp.Topics[0].Partitions[0].ErrorCode, "%s, version %d", tt.name, version)
@@ -87,7 +87,7 @@ func TestFetchEdges(t *testing.T) {
 		}
 		session := fetch(12, 0, 1, 1)
 		session.SessionID, session.SessionEpoch = 5, 1
-		require.EqualValues(t, kerr.FetchSessionIDNotFound.Code, c.Ask(session).(*kmsg.FetchResponse).ErrorCode)
+		require.EqualValues(t, kerr.FetchSessionIDNotFound.Code, c.RoundTrip(session).(*kmsg.FetchResponse).ErrorCode)
 
 		// A waiting Fetch completes immediately when its topic is deleted or a record arrives.
 		for _, tt := range []struct {
@@ -137,7 +137,7 @@ func TestSessionTopicDeleted(t *testing.T) {
 			rt.Partitions = append(rt.Partitions, rp)
 			req.Topics = append(req.Topics, rt)
 		}
-		return c.Ask(req).(*kmsg.FetchResponse)
+		return c.RoundTrip(req).(*kmsg.FetchResponse)
 	}
 	resp := fetch(0, 0, 0, "t")
 	id := resp.SessionID

@@ -62,7 +62,7 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string, denied er
 	case kind == coordinatorGroup:
 		id, err = c.server.backend.Coordinator(ctx, key)
 	case kind != coordinatorTransaction:
-		err = refuse(InvalidRequest, "unsupported coordinator type: only groups and transactions are supported, not share groups")
+		err = errorf(InvalidRequest, "unsupported coordinator type: only groups and transactions are supported, not share groups")
 	case transactions == nil:
 		err = errNoTransactions
 	default:

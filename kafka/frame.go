@@ -19,25 +19,25 @@ const (
 
 // frame is an undecoded request.
 type frame struct {
-	bytes []byte
-	piece *piece // backs bytes if pooled; return it only when bytes is known to be unreferenced
-	held  int64  // bytes of the request budget
+	bytes  []byte
+	pooled *pooledBuffer // backs bytes if pooled; return it only when bytes is known to be unreferenced
+	held   int64         // bytes of the request budget
 }
 
 // grow increases the frame's capacity.
-func (f *frame) grow(from *lender, capacity int64) {
+func (f *frame) grow(from *bufferPool, capacity int64) {
 	var to frame
-	if capacity < lentBytesMin {
+	if capacity < pooledBytesMin {
 		to.bytes = make([]byte, len(f.bytes), capacity)
 	} else {
-		to.piece = from.get(int(capacity))
-		to.bytes = to.piece.b[:len(f.bytes):capacity]
+		to.pooled = from.get(int(capacity))
+		to.bytes = to.pooled.b[:len(f.bytes):capacity]
 	}
 	copy(to.bytes, f.bytes)
-	if f.piece != nil {
-		from.put(f.piece)
+	if f.pooled != nil {
+		from.put(f.pooled)
 	}
-	f.bytes, f.piece = to.bytes, to.piece
+	f.bytes, f.pooled = to.bytes, to.pooled
 }
 
 // readFrame reads the next request. The caller must release f.held, even on error.
@@ -62,7 +62,7 @@ func (c *conn) readFrame(wait time.Duration) (f frame, err error) {
 	if smallest, largest := c.frameSizes(); n < smallest || n > largest {
 		return f, fmt.Errorf("%w: frame size %d is outside the range %d to %d (Limits.RequestBytes; lower before authentication)", errMalformed, n, smallest, largest)
 	}
-	end := c.transferEnd(n, framePieceTime)
+	end := c.transferDeadline(n, frameChunkTime)
 	for size := min(n, max(frameBytesFirst, c.frameBytesMax)); int64(len(f.bytes)) < n; size = min(n, frameGrowth*size) {
 		more, err := c.acquire(c.requests, size-int64(cap(f.bytes)))
 		if err != nil {
@@ -71,8 +71,8 @@ func (c *conn) readFrame(wait time.Duration) (f frame, err error) {
 		f.held += more
 		f.grow(&c.server.memory, size)
 		for len(f.bytes) < cap(f.bytes) {
-			piece := f.bytes[len(f.bytes):min(cap(f.bytes), len(f.bytes)+pieceBytes)]
-			if err := c.net.SetReadDeadline(c.pieceEnd(end)); err != nil {
+			piece := f.bytes[len(f.bytes):min(cap(f.bytes), len(f.bytes)+chunkBytes)]
+			if err := c.net.SetReadDeadline(c.chunkDeadline(end)); err != nil {
 				return f, err
 			}
 			if err := c.in.full(piece); err != nil {

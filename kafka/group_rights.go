@@ -35,12 +35,12 @@ func serveGroup(ctx context.Context, c *conn, req kmsg.Request) kmsg.Response {
 	case *kmsg.OffsetDeleteRequest:
 		return c.deleteOffsets(ctx, req)
 	}
-	if resp := c.refuseMember(ctx, req); resp != nil {
+	if resp := c.authorizeMember(ctx, req); resp != nil {
 		return resp
 	}
 	client := c.client
 	if req.Key() == int16(kmsg.ConsumerGroupHeartbeat) {
-		client.Sight = c.sight()
+		client.Sight = c.topicFilter()
 	}
 	return c.server.backend.ServeGroup(ctx, client, req)
 }
@@ -48,9 +48,9 @@ func serveGroup(ctx context.Context, c *conn, req kmsg.Request) kmsg.Response {
 // topicFilter returns the filter for the topics that the client may describe, or nil for all
 // topics. Policy.Allow may block and cannot be called during partition assignment, so it is
 // enforced at fetch time instead.
-func (c *conn) sight() *access.Sight {
-	p, who := c.server.opts.Access, c.who()
-	if p.Allow != nil || c.server.mayAll(who) {
+func (c *conn) topicFilter() *access.Sight {
+	p, who := c.server.opts.Access, c.currentIdentity()
+	if p.Allow != nil || c.server.isSuperuser(who) {
 		return nil
 	}
 	return &access.Sight{Rules: c.server.rules(), User: who.User, Host: c.client.Host, AllowWithoutRule: p.AllowWithoutRule}
@@ -58,7 +58,7 @@ func (c *conn) sight() *access.Sight {
 
 // authorizeMember authorizes a group membership request. It returns an error response if the client
 // is denied, and nil otherwise.
-func (c *conn) refuseMember(ctx context.Context, req kmsg.Request) kmsg.Response {
+func (c *conn) authorizeMember(ctx context.Context, req kmsg.Request) kmsg.Response {
 	mayRead := func(group string) (code int16, text *string) {
 		return c.describe(c.authorize(ctx, access.OnGroup(kmsg.ACLOperationRead, group)))
 	}
@@ -164,7 +164,7 @@ func (c *conn) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGro
 		if g.ErrorCode == 0 && c.hidesTopics(ctx, g) {
 			hidden := kmsg.NewConsumerGroupDescribeResponseGroup()
 			hidden.Group = g.Group
-			hidden.ErrorCode, hidden.ErrorMessage = c.describe(refuse(TopicAuthorizationFailed, "Topic authorization failed. Members of the group use topics that %s may not describe", access.Principal(c.who().User)))
+			hidden.ErrorCode, hidden.ErrorMessage = c.describe(errorf(TopicAuthorizationFailed, "Topic authorization failed. Members of the group use topics that %s may not describe", access.Principal(c.currentIdentity().User)))
 			*g = hidden
 		}
 		g.AuthorizedOperations = c.operations(ctx, req.IncludeAuthorizedOperations && g.ErrorCode == 0, groupOperations, kmsg.ACLResourceTypeGroup, g.Group)
@@ -204,7 +204,7 @@ func describesTopic(name *string) access.Action {
 
 func (c *conn) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) kmsg.Response {
 	resp := c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.ListGroupsResponse)
-	if !c.sees(ctx, access.OnCluster(kmsg.ACLOperationDescribe)) {
+	if !c.isAllowedQuietly(ctx, access.OnCluster(kmsg.ACLOperationDescribe)) {
 		resp.Groups = visible(ctx, c, resp.Groups, func(g *kmsg.ListGroupsResponseGroup) access.Action {
 			return access.OnGroup(kmsg.ACLOperationDescribe, g.Group)
 		})
@@ -241,7 +241,7 @@ func (c *conn) commitOffsets(ctx context.Context, req *kmsg.OffsetCommitRequest)
 			refused.Topics = append(refused.Topics, t)
 		}
 	}
-	if !c.may(ctx, access.OnGroup(kmsg.ACLOperationRead, req.Group)) {
+	if !c.isAllowed(ctx, access.OnGroup(kmsg.ACLOperationRead, req.Group)) {
 		refuse(req.Topics, GroupAuthorizationFailed)
 		return refused
 	}
@@ -278,11 +278,11 @@ func (c *conn) commitInTransaction(ctx context.Context, req *kmsg.TxnOffsetCommi
 			refused.Topics = append(refused.Topics, t)
 		}
 	}
-	if err := c.mayTransact(ctx, &req.TransactionalID); err != nil {
+	if err := c.authorizeTransaction(ctx, &req.TransactionalID); err != nil {
 		refuse(req.Topics, c.code(err))
 		return refused
 	}
-	if !c.may(ctx, access.OnGroup(kmsg.ACLOperationRead, req.Group)) {
+	if !c.isAllowed(ctx, access.OnGroup(kmsg.ACLOperationRead, req.Group)) {
 		refuse(req.Topics, GroupAuthorizationFailed)
 		return refused
 	}
@@ -378,7 +378,7 @@ func (c *conn) fetchOffsetsOfOne(ctx context.Context, req *kmsg.OffsetFetchReque
 			resp.Topics = append(resp.Topics, o)
 		}
 	}
-	if !c.may(ctx, access.OnGroup(kmsg.ACLOperationDescribe, req.Group)) {
+	if !c.isAllowed(ctx, access.OnGroup(kmsg.ACLOperationDescribe, req.Group)) {
 		resp := kmsg.NewPtrOffsetFetchResponse()
 		if resp.ErrorCode = int16(GroupAuthorizationFailed); req.Version < 2 { // only per-partition error codes exist
 			refuse(resp, req.Topics, GroupAuthorizationFailed)
@@ -399,7 +399,7 @@ func (c *conn) fetchOffsetsOfOne(ctx context.Context, req *kmsg.OffsetFetchReque
 }
 
 func (c *conn) deleteOffsets(ctx context.Context, req *kmsg.OffsetDeleteRequest) kmsg.Response {
-	if !c.may(ctx, access.OnGroup(kmsg.ACLOperationDelete, req.Group)) {
+	if !c.isAllowed(ctx, access.OnGroup(kmsg.ACLOperationDelete, req.Group)) {
 		resp := kmsg.NewPtrOffsetDeleteResponse()
 		resp.ErrorCode = int16(GroupAuthorizationFailed)
 		return resp

@@ -51,7 +51,7 @@ func (systemClockNode) Clock() base.Clock { return base.SystemClock{} }
 
 // newAuthAttempt serves a listener on a simulated network, where user shop has the password
 // "right". It returns a function that authenticates once, always from the same address.
-func authenticator(t *testing.T, node Backend) func(mechanism, secret string) authOutcome {
+func newAuthAttempt(t *testing.T, node Backend) func(mechanism, secret string) authOutcome {
 	const addr = "broker:9092"
 	keys := make(access.UserKeys)
 	for _, m := range scramMechanisms {
@@ -62,7 +62,7 @@ func authenticator(t *testing.T, node Backend) func(mechanism, secret string) au
 	s, err := NewServer(node, Options{Insecure: true, Advertised: addr, Access: &access.Policy{
 		Users: map[string]access.UserKeys{"shop": keys}, Tokens: signedTokens{}}})
 	require.NoError(t, err)
-	s.door.private = true
+	s.auth.private = true
 	network := faultnet.New(1)
 	ln, err := network.Node("broker").Listen(addr)
 	require.NoError(t, err)
@@ -139,13 +139,13 @@ var allMechanisms = []string{sasl.Plain, sasl.ScramSHA256, sasl.ScramSHA512, sas
 
 // While 60 clients at an address keep failing, correct credentials of every mechanism from that address
 // are never rejected, and passwords are checked no faster than the throttle allows.
-func TestCorrectCredentialsBesideFailingClients(t *testing.T) {
+func TestAuthThrottleNeverRejectsValidCredentials(t *testing.T) {
 	const duration = 15 * time.Second
 	for _, failing := range allMechanisms {
 		t.Run(failing, func(t *testing.T) {
 			node := systemClockNode{newFakeCluster(t, Limits{}).nodes[0]}
 			synctest.Test(t, func(t *testing.T) {
-				try := authenticator(t, node)
+				try := newAuthAttempt(t, node)
 				end := time.Now().Add(duration)
 				var wg sync.WaitGroup
 				var checked, disconnected atomic.Int32
@@ -177,7 +177,7 @@ func TestCorrectCredentialsBesideFailingClients(t *testing.T) {
 				wg.Wait()
 				if failing != sasl.OAuthBearer {
 					require.Positive(t, disconnected.Load(), "the throttle was saturated")
-					require.LessOrEqual(t, int(checked.Load()), 60+int((duration+guessWaitMax)/guessesOfUser.apart))
+					require.LessOrEqual(t, int(checked.Load()), 60+int((duration+authDelayMax)/userThrottle.interval))
 				}
 			})
 		})
@@ -186,11 +186,11 @@ func TestCorrectCredentialsBesideFailingClients(t *testing.T) {
 
 // A repeated stale password and bad signatures do not count as guesses, and do not delay the user's
 // other clients.
-func TestStaleCredentialsDelayNobody(t *testing.T) {
+func TestAuthThrottleIgnoresStaleCredentials(t *testing.T) {
 	node := systemClockNode{newFakeCluster(t, Limits{}).nodes[0]}
 	synctest.Test(t, func(t *testing.T) {
-		try := authenticator(t, node)
-		for i := range 3 * int(guessesOfUser.free) {
+		try := newAuthAttempt(t, node)
+		for i := range 3 * int(userThrottle.free) {
 			require.Equal(t, authRejected, try(sasl.Plain, "stale"))
 			require.Equal(t, authRejected, try(sasl.OAuthBearer, fmt.Sprint("expired-", i)))
 		}

@@ -19,7 +19,7 @@ func (c *conn) handle(f frame) (err error) {
 			c.requests.release(f.held)
 		}
 	}()
-	if c.login.stage == proving && c.login.bare {
+	if c.login.stage == stageAuthenticating && c.login.bare {
 		return c.handleBare(f.bytes)
 	}
 	begun := time.Now()
@@ -35,20 +35,20 @@ func (c *conn) handle(f frame) (err error) {
 	}
 	r.begun, c.serving = begun, r.api
 	if r.api.Key != kmsg.Produce { // otherwise requests would pile up behind a slow append
-		if err := c.pipeline.awaitAnswers(c.ctx); err != nil {
+		if err := c.pipeline.awaitResponses(c.ctx); err != nil {
 			return err
 		}
 	}
 	if !r.supported {
 		if r.api.Key == kmsg.ApiVersions {
 			r.version = 0 // every client can parse version 0
-			return c.send(&r, &answer{failed: true, build: func() net.Buffers { return net.Buffers{r.encode(unsupportedVersions())} }})
+			return c.send(&r, &response{failed: true, build: func() net.Buffers { return net.Buffers{r.encode(unsupportedVersions())} }})
 		}
 		return fmt.Errorf("%w: %s supports versions %d to %d, got %d", errMalformed, r.api.Key.Name(), r.api.Min, r.api.Max, r.version)
 	}
 	if refusal, err := c.admit(&r); err != nil {
 		if refusal != nil {
-			err = errors.Join(err, c.send(&r, &answer{failed: true, build: func() net.Buffers { return net.Buffers{r.encode(refusal)} }}))
+			err = errors.Join(err, c.send(&r, &response{failed: true, build: func() net.Buffers { return net.Buffers{r.encode(refusal)} }}))
 		}
 		return err
 	}
@@ -83,47 +83,47 @@ func (c *conn) handle(f frame) (err error) {
 
 // repeatableAPIs are the read-only APIs with potentially large responses, which are safe to
 // rebuild.
-var remade = []kmsg.Key{kmsg.Metadata, kmsg.OffsetFetch, kmsg.DescribeGroups, kmsg.ListGroups, kmsg.DescribeACLs, kmsg.DescribeConfigs,
+var repeatableAPIs = []kmsg.Key{kmsg.Metadata, kmsg.OffsetFetch, kmsg.DescribeGroups, kmsg.ListGroups, kmsg.DescribeACLs, kmsg.DescribeConfigs,
 	kmsg.DescribeLogDirs, kmsg.DescribeProducers, kmsg.DescribeClientQuotas, kmsg.ConsumerGroupDescribe, kmsg.DescribeTopicPartitions, kmsg.DescribeUserSCRAMCredentials}
 
 // respond handles a request and returns the response, with memory reserved for it. The size is
 // known only after encoding. If the response of a repeatable API must wait for memory, it is
 // dropped and rebuilt afterwards, so that any number of waiters hold no memory.
-func (c *conn) respond(r *request, req kmsg.Request) (*answer, error) {
+func (c *conn) respond(r *request, req kmsg.Request) (*response, error) {
 	held := int64(0)
 	for {
 		resp := r.api.handle(c.ctx, c, req)
 		if c.ctx.Err() != nil {
-			c.answers.release(held)
+			c.responses.release(held)
 			return nil, c.ctx.Err() // the response would only reflect the cancellation
 		}
 		if resp == nil {
-			c.answers.release(held)
+			c.responses.release(held)
 			return nil, errLate
 		}
 		c.endUse(r)
-		a := &answer{failed: failed(r.api.Key, resp)}
+		a := &response{failed: failed(r.api.Key, resp)}
 		encoded := r.encode(resp)
 		a.build = func() net.Buffers { return net.Buffers{encoded} }
-		a.held = min(int64(len(encoded)), c.answers.addr.total)
+		a.held = min(int64(len(encoded)), c.responses.addr.total)
 		if held >= a.held {
-			c.answers.release(held - a.held)
+			c.responses.release(held - a.held)
 			return a, nil
 		}
-		c.answers.release(held)
+		c.responses.release(held)
 		var err error
-		if !slices.Contains(remade, r.api.Key) {
-			a.held, err = c.acquire(c.answers, a.held)
+		if !slices.Contains(repeatableAPIs, r.api.Key) {
+			a.held, err = c.acquire(c.responses, a.held)
 			return a, err
 		}
-		if c.answers.try(a.held) {
+		if c.responses.try(a.held) {
 			return a, nil
 		}
-		if held, err = c.acquire(c.answers, a.held); err != nil {
+		if held, err = c.acquire(c.responses, a.held); err != nil {
 			return nil, err
 		}
 		if req, err = r.decode(); err != nil { // the handler may have modified req
-			c.answers.release(held)
+			c.responses.release(held)
 			return nil, err
 		}
 	}

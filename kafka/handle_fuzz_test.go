@@ -29,14 +29,14 @@ func (sink) SetReadDeadline(time.Time) error  { return nil }
 func (sink) SetWriteDeadline(time.Time) error { return nil }
 
 // instantClock's timers fire immediately, so that no request waits.
-type hastyClock struct{ base.SystemClock }
+type instantClock struct{ base.SystemClock }
 
-func (c hastyClock) NewTimer(time.Duration) base.Timer { return c.SystemClock.NewTimer(0) }
+func (c instantClock) NewTimer(time.Duration) base.Timer { return c.SystemClock.NewTimer(0) }
 
 // fuzzNode is a node that returns empty responses to the group APIs.
 type fuzzNode struct{ *fakeNode }
 
-func (fuzzNode) Clock() base.Clock { return hastyClock{} }
+func (fuzzNode) Clock() base.Clock { return instantClock{} }
 
 // Book returns an empty cache each time, so that inputs are independent.
 func (fuzzNode) Book() *access.Book { return access.NewBook(new(accesstest.Store)) }
@@ -68,7 +68,7 @@ func FuzzHandle(f *testing.F) {
 		fc.addTopic(f, name, 3, 1)
 	}
 	// The second server's client is authorized for only some of the resources.
-	rights := []access.Rule{rightOf(f, "all on topic:n"), rightOf(f, "describe on cluster"), rightOf(f, "all on group:n*")}
+	rights := []access.Rule{parsePermission(f, "all on topic:n"), parsePermission(f, "describe on cluster"), parsePermission(f, "all on group:n*")}
 	var servers []*Server
 	for _, p := range []*access.Policy{nil, {Anonymous: true, Rules: access.NewRules(rights)}} {
 		server, err := NewServer(fuzzNode{node}, Options{Limits: Limits{FetchBytes: 1 << 20, FetchSessions: 10}, Access: p})
@@ -90,7 +90,7 @@ func handleAny(t *testing.T, fc *fakeCluster, server *Server, input []byte) {
 	}
 	c := newConn(server, sink{}, "fuzz")
 	c.requests = share{newBudget(server.limits.MemoryBytesPerAddr), server.requests}
-	c.answers = share{newBudget(server.limits.MemoryBytesPerAddr), server.answers}
+	c.responses = share{newBudget(server.limits.MemoryBytesPerAddr), server.responses}
 	fc.mu.Lock()
 	fc.moving = nil
 	fc.mu.Unlock()
@@ -106,8 +106,8 @@ func handleAny(t *testing.T, fc *fakeCluster, server *Server, input []byte) {
 		t.Errorf("%s %d: %d bytes with estimated cost %d allocated %d bytes, more than %d", parsed.api.Key.Name(), parsed.version, len(input), parsed.cost, got, bound)
 	}
 	require.Zero(t, c.requests.addr.used())
-	require.Zero(t, c.answers.addr.used())
-	require.Empty(t, c.pipeline.answers)
+	require.Zero(t, c.responses.addr.used())
+	require.Empty(t, c.pipeline.responses)
 	for _, topic := range fc.topics {
 		for _, p := range topic.parts {
 			require.Empty(t, p.replicas[1].watchers)

@@ -26,12 +26,12 @@ func (c *conn) changeConfigs(ctx context.Context, r *kmsg.IncrementalAlterConfig
 	a := ConfigAlteration{ValidateOnly: validateOnly}
 	for _, p := range r.Configs {
 		if p.Op < kmsg.IncrementalAlterConfigOpSet || p.Op > kmsg.IncrementalAlterConfigOpSubtract {
-			return refuse(InvalidRequest, "property %q: unknown operation %d", p.Name, p.Op)
+			return errorf(InvalidRequest, "property %q: unknown operation %d", p.Name, p.Op)
 		}
 		change := ConfigChange{Name: p.Name, Op: ConfigOp(p.Op)}
 		if change.Op != ConfigDelete {
 			if p.Value == nil {
-				return refuse(InvalidRequest, "property %q has a null value", p.Name)
+				return errorf(InvalidRequest, "property %q has a null value", p.Name)
 			}
 			change.Value = *p.Value
 		}

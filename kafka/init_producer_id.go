@@ -13,13 +13,13 @@ func initProducerID(ctx context.Context, c *conn, req *kmsg.InitProducerIDReques
 	resp := kmsg.NewPtrInitProducerIDResponse()
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	if req.TransactionalID != nil {
-		if err := c.mayTransact(ctx, req.TransactionalID); err != nil {
+		if err := c.authorizeTransaction(ctx, req.TransactionalID); err != nil {
 			resp.ErrorCode = int16(c.code(err))
 			return resp
 		}
-		return c.askTransactions(ctx, req)
+		return c.forwardToTxnCoordinator(ctx, req)
 	}
-	id, err := int64(-1), c.mayProduce(ctx)
+	id, err := int64(-1), c.authorizeProduce(ctx)
 	if err == nil {
 		id, err = c.server.backend.NewProducerID(ctx)
 	}

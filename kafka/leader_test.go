@@ -66,7 +66,7 @@ func TestClusterMetadata(t *testing.T) {
 
 // A node that does not know the leader sends no leader hint, because clients would mistake an epoch
 // without a leader for a hint.
-func TestNoLeaderIsNoHint(t *testing.T) {
+func TestLeaderHintOmittedWithoutLeader(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 2, 3)
 	fc.lead(topic, 0, NoNode)
@@ -323,7 +323,7 @@ func TestFetchFromANewLeader(t *testing.T) {
 
 // An out-of-range offset is reported together with another partition's error. That error may be in
 // every response, and would otherwise hide it forever.
-func TestFetchOutOfRangeBesideAnError(t *testing.T) {
+func TestFetchOutOfRangeWithOtherError(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 1)
 	c := fc.nodes[0].dial(t)

@@ -52,10 +52,10 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 			case denied.of(i) != nil:
 				err = denied.of(i)
 			case n > 1:
-				err = refuse(InvalidRequest, "topic %q partition %d appears %d times in the request", t.Topic, p.Partition, n)
+				err = errorf(InvalidRequest, "topic %q partition %d appears %d times in the request", t.Topic, p.Partition, n)
 			case topic == nil:
-				err = refuse(UnknownTopicOrPartition, "topic does not exist")
-			case tellResting(topic, p, req.IsolationLevel, &out.Partitions[j]):
+				err = errorf(UnknownTopicOrPartition, "topic does not exist")
+			case listUnopened(topic, p, req.IsolationLevel, &out.Partitions[j]):
 				continue
 			default:
 				at, err = c.leading(topic, p.Partition, p.CurrentLeaderEpoch)
@@ -70,7 +70,7 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 		err := one.err
 		timestamp := req.Topics[one.topic].Partitions[one.partition].Timestamp
 		if since := listOffsetsSince[timestamp]; err == nil && req.Version < since {
-			err = refuse(UnsupportedVersion, "timestamp %d requires version %d or later", timestamp, since)
+			err = errorf(UnsupportedVersion, "timestamp %d requires version %d or later", timestamp, since)
 		}
 		if err == nil {
 			err = c.listOffset(ctx, one.at.Replica, timestamp, one.at.Epoch, o)
@@ -86,7 +86,7 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 // listUnopened serves the earliest or latest offset of an unopened partition, or a timestamp lookup
 // in an empty one, and reports whether it did. This avoids opening partitions for monitoring tools
 // and timestamp searches, which query them all.
-func tellResting(t Topic, p *kmsg.ListOffsetsRequestTopicPartition, isolation int8, o *kmsg.ListOffsetsResponseTopicPartition) bool {
+func listUnopened(t Topic, p *kmsg.ListOffsetsRequestTopicPartition, isolation int8, o *kmsg.ListOffsetsResponseTopicPartition) bool {
 	if p.Timestamp < 0 && p.Timestamp != offsetEarliest && (p.Timestamp != offsetLatest || isolation == isolationCommitted) {
 		return false
 	}
@@ -111,7 +111,7 @@ func (c *conn) listOffset(ctx context.Context, r Replica, timestamp int64, epoch
 	case offsetLatest:
 		o.Offset, o.LeaderEpoch = int64(r.HighWatermark()), int32(epoch)
 	case offsetEarliest, offsetEarliestLocal:
-		return tell(r, r.LogStart(), epoch, o)
+		return setOffset(r, r.LogStart(), epoch, o)
 	case offsetLatestTiered:
 	case offsetMaxTimestamp:
 		if ms := r.MaxTimestamp(); ms != -1 {
@@ -119,7 +119,7 @@ func (c *conn) listOffset(ctx context.Context, r Replica, timestamp int64, epoch
 		}
 	default:
 		if timestamp < 0 {
-			return refuse(UnsupportedVersion, "unknown special timestamp %d", timestamp)
+			return errorf(UnsupportedVersion, "unknown special timestamp %d", timestamp)
 		}
 		return c.offsetForTime(ctx, r, timestamp, o)
 	}
@@ -139,7 +139,7 @@ func onlyStable(r Replica, timestamp int64, o *kmsg.ListOffsetsResponseTopicPart
 
 // setOffset fills in an offset and its record's leader epoch, or now if there is no record at the
 // offset.
-func tell(r Replica, at base.Offset, now base.LeaderEpoch, o *kmsg.ListOffsetsResponseTopicPartition) error {
+func setOffset(r Replica, at base.Offset, now base.LeaderEpoch, o *kmsg.ListOffsetsResponseTopicPartition) error {
 	epoch := now
 	if at < r.HighWatermark() {
 		var err error
@@ -154,15 +154,15 @@ func tell(r Replica, at base.Offset, now base.LeaderEpoch, o *kmsg.ListOffsetsRe
 // offsetForTime looks up the first offset at or after ms. It waits for a decompressor to search the
 // batch.
 func (c *conn) offsetForTime(ctx context.Context, r Replica, ms int64, o *kmsg.ListOffsetsResponseTopicPartition) error {
-	d, err := c.server.borrowUnpacker(ctx)
+	d, err := c.server.acquireDecompressor(ctx)
 	if err != nil {
 		return err
 	}
-	defer c.server.returnUnpacker(d)
+	defer c.server.releaseDecompressor(d)
 	at, timestamp, found, err := r.RecordForTime(d, ms)
 	if err == nil && found {
 		o.Timestamp = timestamp
-		return tell(r, at, base.LeaderEpoch(noEpoch), o)
+		return setOffset(r, at, base.LeaderEpoch(noEpoch), o)
 	}
 	return err
 }

@@ -31,7 +31,7 @@ func (fc *fakeCluster) whenLookedUp(fn func()) {
 }
 
 // A duplicated partition is never looked up, wherever it appears in the request.
-func TestListOffsetsOnceEach(t *testing.T) {
+func TestListOffsetsRejectsDuplicates(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 2, 1)
 	c := fc.nodes[0].dial(t)
@@ -51,7 +51,7 @@ func TestListOffsetsOnceEach(t *testing.T) {
 }
 
 // A special timestamp from a later Kafka version is rejected with UNSUPPORTED_VERSION.
-func TestListOffsetsOfTheFuture(t *testing.T) {
+func TestListOffsetsUnknownSpecialTimestamp(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	req := listRequest(1, 1, fc.addTopic(t, "t", 1, 1), 0)
 	req.Topics[0].Partitions[0].Timestamp = -6 // KIP-1023
@@ -61,18 +61,18 @@ func TestListOffsetsOfTheFuture(t *testing.T) {
 
 // A lookup holds one of the decompressors, and no further lookup starts once the listener is
 // closed.
-func TestListOffsetsUnpacks(t *testing.T) {
+func TestListOffsetsHoldsDecompressor(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 3, 1)
 	c, server := fc.nodes[0].dial(t), fc.nodes[0].server
 	free, lookups := make(chan int, 1), 0
 	fc.whenLookedUp(func() {
 		lookups++
-		free <- len(server.unpack)
+		free <- len(server.decompressors)
 	})
 	ask[*kmsg.ListOffsetsResponse](c, listRequest(1, 1, topic, 0))
-	require.Equal(t, cap(server.unpack)-1, <-free)
-	require.Len(t, server.unpack, cap(server.unpack))
+	require.Equal(t, cap(server.decompressors)-1, <-free)
+	require.Len(t, server.decompressors, cap(server.decompressors))
 
 	ended := make(chan struct{})
 	fc.whenLookedUp(func() {

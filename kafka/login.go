@@ -18,15 +18,15 @@ import (
 )
 
 // preAuthBytesMax limits the request size before authentication (sasl.server.max.receive.size).
-const loginBytesMax = 512 << 10
+const preAuthBytesMax = 512 << 10
 
 // authStage is a connection's stage of authentication.
-type stage uint8
+type authStage uint8
 
 const (
-	arriving stage = iota // the client may only choose a mechanism
-	proving               // the SASL exchange is in progress
-	entered               // the client may send any request, subject to authorization
+	stageInitial        authStage = iota // the client may only choose a mechanism
+	stageAuthenticating                  // the SASL exchange is in progress
+	stageAuthenticated                   // the client may send any request, subject to authorization
 )
 
 // authState is a connection's authentication state machine. Only the connection's reader uses it.
@@ -36,8 +36,8 @@ const (
 //	                                 ▲──SaslHandshake (re-authenticate)──┘
 //
 // A failure or an out-of-sequence request closes the connection.
-type login struct {
-	stage    stage
+type authState struct {
+	stage    authStage
 	versions bool      // ApiVersions was already served
 	due      time.Time // deadline for completing authentication
 	ended    error     // if set, close the connection after the current response
@@ -53,25 +53,25 @@ type login struct {
 
 	// former and formerMechanism are the previous identity and mechanism during re-authentication
 	// (KIP-368).
-	former *access.Identity
-	by     string
-	again  time.Time // start of the last re-authentication
-	until  time.Time // session expiry; zero means never
+	former          *access.Identity
+	formerMechanism string
+	lastReauth      time.Time // start of the last re-authentication
+	until           time.Time // session expiry; zero means never
 }
 
 // Authentication errors that close a connection.
 var (
-	errNotLoggedIn  = errors.New("client did not authenticate, but this listener requires authentication")
-	errLoginFailed  = errors.New("authentication failed")
-	errSessionEnded = errors.New("session expired without re-authentication")
+	errNotAuthenticated = errors.New("client did not authenticate, but this listener requires authentication")
+	errAuthFailed       = errors.New("authentication failed")
+	errSessionExpired   = errors.New("session expired without re-authentication")
 )
 
 // frameSizes returns the size limits for the next frame.
 func (c *conn) frameSizes() (smallest, largest int64) {
 	smallest, largest = 8, int64(c.server.limits.RequestBytes)
-	if c.server.door != nil && c.login.stage != entered {
-		largest = min(largest, loginBytesMax)
-		if c.login.stage == proving && c.login.bare {
+	if c.server.auth != nil && c.login.stage != stageAuthenticated {
+		largest = min(largest, preAuthBytesMax)
+		if c.login.stage == stageAuthenticating && c.login.bare {
 			smallest = 0
 		}
 	}
@@ -79,8 +79,8 @@ func (c *conn) frameSizes() (smallest, largest int64) {
 }
 
 // readTimeout returns how long to wait for the next request.
-func (c *conn) patience() time.Duration {
-	if c.server.door != nil && c.login.stage != entered {
+func (c *conn) readTimeout() time.Duration {
+	if c.server.auth != nil && c.login.stage != stageAuthenticated {
 		return max(time.Until(c.login.due), 0)
 	}
 	return c.server.limits.IdleTimeout
@@ -90,17 +90,17 @@ func (c *conn) patience() time.Duration {
 // the caller sends refusal, if it is not nil, and closes the connection.
 func (c *conn) admit(r *request) (refusal kmsg.Response, err error) {
 	l := &c.login
-	if c.server.door == nil {
+	if c.server.auth == nil {
 		return nil, nil
 	}
 	key := r.api.Key
 	switch l.stage {
-	case entered:
-		if !l.until.IsZero() && !c.server.door.now().Before(l.until) && key != kmsg.SASLHandshake && key != kmsg.SASLAuthenticate {
-			return nil, errSessionEnded
+	case stageAuthenticated:
+		if !l.until.IsZero() && !c.server.auth.now().Before(l.until) && key != kmsg.SASLHandshake && key != kmsg.SASLAuthenticate {
+			return nil, errSessionExpired
 		}
 		return nil, nil
-	case proving:
+	case stageAuthenticating:
 		if key == kmsg.SASLAuthenticate {
 			return nil, nil
 		}
@@ -108,32 +108,32 @@ func (c *conn) admit(r *request) (refusal kmsg.Response, err error) {
 		if !setError(resp, IllegalSASLState) {
 			resp = nil
 		}
-		return resp, fmt.Errorf("%w: unexpected %s request during the SASL exchange", errNotLoggedIn, key.Name())
+		return resp, fmt.Errorf("%w: unexpected %s request during the SASL exchange", errNotAuthenticated, key.Name())
 	}
 	if key == kmsg.SASLHandshake || key == kmsg.ApiVersions && !l.versions {
 		l.versions = true
 		return nil, nil
 	}
-	return nil, c.enterWithoutSASL()
+	return nil, c.authenticateWithoutSASL()
 }
 
 // authenticateWithoutSASL authenticates a client by its verified certificate, or as anonymous if
 // the policy allows it.
-func (c *conn) enterWithoutSASL() error {
-	d := c.server.door
+func (c *conn) authenticateWithoutSASL() error {
+	d := c.server.auth
 	var who access.Identity
-	err := errNotLoggedIn
+	err := errNotAuthenticated
 	if cert := c.certificate(); cert != nil && !d.policy.RequireSASL {
 		if who, err = d.checkCertificate(c, access.Login{Certificate: cert, Host: c.client.Host}); err == nil {
-			err = c.enter(who, nil)
+			err = c.setIdentity(who, nil)
 		}
 	} else if d.policy.Anonymous {
-		c.login.stage = entered
+		c.login.stage = stageAuthenticated
 		return nil
 	}
 	if err != nil {
-		d.tell(c, who.User, "", err)
-		return errNotLoggedIn
+		d.reportFailure(c, who.User, "", err)
+		return errNotAuthenticated
 	}
 	return nil
 }
@@ -147,8 +147,8 @@ func (c *conn) certificate() *x509.Certificate {
 }
 
 // setIdentity completes authentication as who. a is the stored credential that was used, or nil.
-func (c *conn) enter(who access.Identity, a *account) error {
-	d, l := c.server.door, &c.login
+func (c *conn) setIdentity(who access.Identity, a *account) error {
+	d, l := c.server.auth, &c.login
 	if who.User == "" {
 		return errors.New("identity has no user name")
 	}
@@ -176,30 +176,30 @@ func (c *conn) enter(who access.Identity, a *account) error {
 		return fmt.Errorf("%w: the user's keys changed during authentication", access.ErrUnverified)
 	}
 	c.identity.Store(&who)
-	l.stage, l.former, l.scram, l.keys = entered, nil, nil, nil
+	l.stage, l.former, l.scram, l.keys = stageAuthenticated, nil, nil, nil
 	return nil
 }
 
 // selectMechanism handles SaslHandshake and returns its error code.
-func (c *conn) choose(mechanism string, version int16) Code {
-	d, l := c.server.door, &c.login
-	if l.stage == entered {
+func (c *conn) selectMechanism(mechanism string, version int16) Code {
+	d, l := c.server.auth, &c.login
+	if l.stage == stageAuthenticated {
 		// As in Kafka, a client can re-authenticate only if its session expires, and at most once
 		// per second.
 		now := d.now()
-		if l.until.IsZero() || l.mechanism == "" || !l.again.IsZero() && now.Sub(l.again) < time.Second {
+		if l.until.IsZero() || l.mechanism == "" || !l.lastReauth.IsZero() && now.Sub(l.lastReauth) < time.Second {
 			return IllegalSASLState
 		}
-		l.again = now
+		l.lastReauth = now
 	}
-	if !d.takes(c, mechanism) {
+	if !d.accepts(c, mechanism) {
 		return UnsupportedSASLMechanism // some clients now try another mechanism
 	}
-	if l.stage == entered {
-		l.former, l.by = c.identity.Load(), l.mechanism
+	if l.stage == stageAuthenticated {
+		l.former, l.formerMechanism = c.identity.Load(), l.mechanism
 		l.due = time.Now().Add(c.server.limits.RequestTimeout)
 	}
-	l.stage, l.mechanism, l.bare = proving, mechanism, version == 0
+	l.stage, l.mechanism, l.bare = stageAuthenticating, mechanism, version == 0
 	l.scram, l.token, l.isNode = nil, nil, false
 	return None
 }
@@ -207,10 +207,10 @@ func (c *conn) choose(mechanism string, version int16) Code {
 // authenticate processes one SASL message and returns the reply. After the last message the client
 // is authenticated. An error is meant for the client, is returned after failedAuthDelay, and closes
 // the connection.
-func (c *conn) prove(message []byte) (answer []byte, err error) {
-	d, l := c.server.door, &c.login
+func (c *conn) authenticate(message []byte) (answer []byte, err error) {
+	d, l := c.server.auth, &c.login
 	told := l.token != nil
-	user, answer, err := c.next(message)
+	user, answer, err := c.saslStep(message)
 	guess := l.guess
 	l.guess = ""
 	why := err
@@ -220,15 +220,15 @@ func (c *conn) prove(message []byte) (answer []byte, err error) {
 	unverified := errors.Is(why, access.ErrUnverified)
 	if why != nil && !told {
 		if !unverified {
-			d.guesses.failed(d.now(), c.client.Host, user, guess)
+			d.throttle.failed(d.now(), c.client.Host, user, guess)
 		}
-		d.tell(c, user, l.mechanism, why)
+		d.reportFailure(c, user, l.mechanism, why)
 	}
 	if err == nil {
 		return answer, nil
 	}
-	l.ended = errLoginFailed
-	if err := c.pause(failedLoginDelay); err != nil {
+	l.ended = errAuthFailed
+	if err := c.pause(failedAuthDelay); err != nil {
 		return nil, err
 	}
 	var refusal sasl.Refusal
@@ -251,10 +251,10 @@ const invalidToken = `{"status":"invalid_token"}`
 
 // saslStep runs one step of the mechanism; authenticate adds the common failure handling. user is
 // the authenticating user, if known.
-func (c *conn) next(message []byte) (user string, answer []byte, err error) {
-	d, l := c.server.door, &c.login
-	if l.former != nil && l.mechanism != l.by {
-		return l.former.User, nil, sasl.Refusal(fmt.Sprintf("SASL mechanism '%s' requested by client is not supported for re-authentication of mechanism '%s'", l.mechanism, l.by))
+func (c *conn) saslStep(message []byte) (user string, answer []byte, err error) {
+	d, l := c.server.auth, &c.login
+	if l.former != nil && l.mechanism != l.formerMechanism {
+		return l.former.User, nil, sasl.Refusal(fmt.Sprintf("SASL mechanism '%s' requested by client is not supported for re-authentication of mechanism '%s'", l.mechanism, l.formerMechanism))
 	}
 	shown := access.Login{Mechanism: l.mechanism, Host: c.client.Host}
 	switch l.mechanism {
@@ -265,13 +265,13 @@ func (c *conn) next(message []byte) (user string, answer []byte, err error) {
 		if err != nil {
 			return "", nil, err
 		}
-		if err = c.awaitTurn(shown.User); err != nil {
+		if err = c.awaitAuthThrottle(shown.User); err != nil {
 			return shown.User, nil, err
 		}
 		l.guess = shown.Password
 		who, a, err := d.checkPassword(c, shown)
 		if err == nil {
-			err = c.enter(who, a)
+			err = c.setIdentity(who, a)
 		}
 		return shown.User, nil, err
 	case sasl.OAuthBearer:
@@ -281,7 +281,7 @@ func (c *conn) next(message []byte) (user string, answer []byte, err error) {
 		if shown.User, shown.Token, err = sasl.ParseBearer(message); err != nil {
 			return "", nil, err
 		}
-		if err = c.awaitTurn(""); err != nil {
+		if err = c.awaitAuthThrottle(""); err != nil {
 			return "", nil, err
 		}
 		if d.policy.Login != nil { // a signed token cannot be guessed
@@ -289,7 +289,7 @@ func (c *conn) next(message []byte) (user string, answer []byte, err error) {
 		}
 		who, err := d.checkToken(c, shown)
 		if err == nil {
-			err = c.enter(who, nil)
+			err = c.setIdentity(who, nil)
 		}
 		if err != nil && !errors.As(err, new(sasl.Refusal)) && !errors.Is(err, access.ErrUnverified) {
 			l.token = err
@@ -301,19 +301,19 @@ func (c *conn) next(message []byte) (user string, answer []byte, err error) {
 		answer, err = c.challenge(message)
 		return l.user, answer, err
 	}
-	if err = c.awaitTurn(l.user); err != nil {
+	if err = c.awaitAuthThrottle(l.user); err != nil {
 		return l.user, nil, err
 	}
 	l.guess = rand.Text() // a proof does not reveal whether its password was tried before
 	if answer, err = l.scram.Finish(message); err != nil {
 		return l.user, nil, err
 	}
-	return l.user, answer, c.enter(access.Identity{User: l.user, Node: l.isNode}, l.keys)
+	return l.user, answer, c.setIdentity(access.Identity{User: l.user, Node: l.isNode}, l.keys)
 }
 
 // challenge returns the reply to the first SCRAM message.
 func (c *conn) challenge(message []byte) ([]byte, error) {
-	d, l := c.server.door, &c.login
+	d, l := c.server.auth, &c.login
 	l.user, l.keys = "", nil
 	scram := sasl.NewServer(l.mechanism)
 	user, token, err := scram.Begin(message)
@@ -330,7 +330,7 @@ func (c *conn) challenge(message []byte) ([]byte, error) {
 	switch {
 	case token: // delegation tokens are not supported
 	case user == access.NodesUser && l.mechanism == sasl.ScramSHA256:
-		k, ok, err = d.keysOfNodes()
+		k, ok, err = d.nodeKeys()
 		l.isNode = ok
 	case !d.policy.Enables(l.mechanism): // only for nodes
 	default:
@@ -341,7 +341,7 @@ func (c *conn) challenge(message []byte) ([]byte, error) {
 	}
 	l.user, l.scram = user, scram
 	if !ok {
-		return scram.Challenge(d.noKeys(user, l.mechanism)), nil
+		return scram.Challenge(d.decoyKeys(user, l.mechanism)), nil
 	}
 	if !l.isNode && d.storesUsers() {
 		l.keys = &account{user: user, mechanism: l.mechanism, keys: k}
@@ -350,9 +350,9 @@ func (c *conn) challenge(message []byte) ([]byte, error) {
 }
 
 // awaitAuthThrottle waits out the delay that the authentication throttle imposes.
-func (c *conn) awaitTurn(user string) error {
-	d := c.server.door
-	wait, ok := d.guesses.turn(d.now(), c.client.Host, user)
+func (c *conn) awaitAuthThrottle(user string) error {
+	d := c.server.auth
+	wait, ok := d.throttle.reserve(d.now(), c.client.Host, user)
 	if !ok {
 		return fmt.Errorf("%w: too many failed authentication attempts for this user or address", access.ErrUnverified)
 	}
@@ -377,7 +377,7 @@ func (c *conn) pause(d time.Duration) error {
 // awaitHangUp waits for the client to disconnect first. Some clients ignore a response that is
 // followed by a disconnect, and reconnect in a loop.
 func (c *conn) awaitHangUp() error {
-	if err := c.net.SetReadDeadline(time.Now().Add(c.server.door.hangUp)); err != nil {
+	if err := c.net.SetReadDeadline(time.Now().Add(c.server.auth.hangUp)); err != nil {
 		return err
 	}
 	if err := c.in.wait(); !errors.Is(err, io.EOF) && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -390,19 +390,19 @@ func (c *conn) awaitHangUp() error {
 // connection if authentication fails.
 func (c *conn) handleBare(message []byte) error {
 	r := &request{api: findAPI(int16(kmsg.SASLAuthenticate)), begun: time.Now()}
-	reply, err := c.prove(message)
+	reply, err := c.authenticate(message)
 	if err != nil {
-		return errLoginFailed
+		return errAuthFailed
 	}
 	frame := append(binary.BigEndian.AppendUint32(nil, uint32(len(reply))), reply...)
-	return c.send(r, &answer{build: func() net.Buffers { return net.Buffers{frame} }})
+	return c.send(r, &response{build: func() net.Buffers { return net.Buffers{frame} }})
 }
 
 // sessionLeft returns the time until the client must re-authenticate, or 0 if the session does not
 // expire.
 func (c *conn) sessionLeft() time.Duration {
-	if c.login.stage != entered || c.login.until.IsZero() {
+	if c.login.stage != stageAuthenticated || c.login.until.IsZero() {
 		return 0
 	}
-	return max(c.login.until.Sub(c.server.door.now()), time.Millisecond)
+	return max(c.login.until.Sub(c.server.auth.now()), time.Millisecond)
 }

@@ -46,12 +46,12 @@ func FuzzLogin(f *testing.F) {
 	require.NoError(f, err)
 	server, err := NewServer(fuzzNode{fc.nodes[0]}, Options{Access: &access.Policy{Users: map[string]access.UserKeys{"alice": {sasl.ScramSHA256: k}}}})
 	require.NoError(f, err)
-	server.door.private = true
+	server.auth.private = true
 	f.Cleanup(server.Close)
 	f.Fuzz(func(t *testing.T, input []byte) {
 		c := newConn(server, sink{}, "fuzz")
 		c.requests = share{newBudget(server.limits.MemoryBytesPerAddr), server.requests}
-		c.answers = share{newBudget(server.limits.MemoryBytesPerAddr), server.answers}
+		c.responses = share{newBudget(server.limits.MemoryBytesPerAddr), server.responses}
 		for len(input) >= 4 {
 			n := int64(binary.BigEndian.Uint32(input))
 			if smallest, largest := c.frameSizes(); n < smallest || n > largest || n > int64(len(input)-4) {
@@ -62,12 +62,12 @@ func FuzzLogin(f *testing.F) {
 			if c.handle(one) != nil {
 				break
 			}
-			require.NotEqual(t, entered, c.login.stage)
+			require.NotEqual(t, stageAuthenticated, c.login.stage)
 			require.Contains(t, []kmsg.Key{kmsg.ApiVersions, kmsg.SASLHandshake, kmsg.SASLAuthenticate}, c.serving.Key)
 		}
 		c.close(ClosedByClient)
 		require.Nil(t, c.identity.Load())
 		require.Zero(t, c.requests.addr.used())
-		require.Zero(t, c.answers.addr.used())
+		require.Zero(t, c.responses.addr.used())
 	})
 }

@@ -72,7 +72,7 @@ func ping(t *testing.T, addr string, m ...kgosasl.Mechanism) error {
 	return c.Ping(kafkatest.Context(t))
 }
 
-func TestLogin(t *testing.T) {
+func TestAuthenticationWithPassword(t *testing.T) {
 	log := leattest.New(t)
 	open := leattest.ServeKafka(t, log)
 	addr := leattest.ServeKafka(t, log, withAccess(access.Policy{}))
@@ -127,7 +127,7 @@ func TestLastPassword(t *testing.T) {
 }
 
 // Fixed users and application callbacks replace the stored users.
-func TestLoginByProgram(t *testing.T) {
+func TestAuthenticationByCallback(t *testing.T) {
 	log := leattest.New(t)
 	store(t, leattest.ServeKafka(t, log), "alice", "wonder", kadm.ScramSha256)
 	keys := make(access.UserKeys)
@@ -196,18 +196,18 @@ type connection struct {
 
 func dial(t *testing.T, addr string) connection { return connection{kafkatest.Dial(t, addr), t} }
 
-func (c connection) choose(version int16, mechanism string) *kmsg.SASLHandshakeResponse {
+func (c connection) handshake(version int16, mechanism string) *kmsg.SASLHandshakeResponse {
 	c.t.Helper()
 	req := kmsg.NewPtrSASLHandshakeRequest()
 	req.Version, req.Mechanism = version, mechanism
-	return c.Ask(req).(*kmsg.SASLHandshakeResponse)
+	return c.RoundTrip(req).(*kmsg.SASLHandshakeResponse)
 }
 
-func (c connection) show(message string) *kmsg.SASLAuthenticateResponse {
+func (c connection) sendAuth(message string) *kmsg.SASLAuthenticateResponse {
 	c.t.Helper()
 	req := kmsg.NewPtrSASLAuthenticateRequest()
 	req.Version, req.SASLAuthBytes = 2, []byte(message)
-	return c.Ask(req).(*kmsg.SASLAuthenticateResponse)
+	return c.RoundTrip(req).(*kmsg.SASLAuthenticateResponse)
 }
 
 // bare sends a message as a raw frame and returns the reply.
@@ -226,14 +226,14 @@ func (c connection) bare(message string) string {
 
 func (c connection) versions() *kmsg.ApiVersionsResponse {
 	c.t.Helper()
-	return c.Ask(kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse)
+	return c.RoundTrip(kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse)
 }
 
 func (c connection) metadata() *kmsg.MetadataResponse {
 	c.t.Helper()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version = 9
-	return c.Ask(req).(*kmsg.MetadataResponse)
+	return c.RoundTrip(req).(*kmsg.MetadataResponse)
 }
 
 const plainAlice = "\x00alice\x00wonder"
@@ -248,7 +248,7 @@ func served(t *testing.T, p access.Policy, options ...leattest.Option) (addr, op
 }
 
 // Requests at each stage of authentication are served or rejected as in Kafka.
-func TestLoginInOrder(t *testing.T) {
+func TestAuthenticationRequestOrder(t *testing.T) {
 	addr, open := served(t, access.Policy{})
 	advertised := func(r *kmsg.ApiVersionsResponse) (yes bool) {
 		for _, k := range r.ApiKeys {
@@ -264,17 +264,17 @@ func TestLoginInOrder(t *testing.T) {
 	c.Send(unknown)
 	require.Equal(t, int16(35), int16(binary.BigEndian.Uint16(c.ReceiveBody())))
 	require.True(t, advertised(c.versions()))
-	h := c.choose(1, "GSSAPI")
+	h := c.handshake(1, "GSSAPI")
 	require.EqualValues(t, 33, h.ErrorCode)
 	require.Equal(t, []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"}, h.SupportedMechanisms)
-	require.Zero(t, c.choose(1, "PLAIN").ErrorCode)
-	a := c.show(plainAlice)
+	require.Zero(t, c.handshake(1, "PLAIN").ErrorCode)
+	a := c.sendAuth(plainAlice)
 	require.Zero(t, a.ErrorCode)
 	require.Empty(t, a.SASLAuthBytes)
 	require.Zero(t, a.SessionLifetimeMillis)
 	require.NotEmpty(t, c.metadata().Brokers)
-	require.EqualValues(t, 34, c.choose(1, "PLAIN").ErrorCode)
-	require.EqualValues(t, 34, c.show(plainAlice).ErrorCode)
+	require.EqualValues(t, 34, c.handshake(1, "PLAIN").ErrorCode)
+	require.EqualValues(t, 34, c.sendAuth(plainAlice).ErrorCode)
 	require.True(t, advertised(c.versions()))
 	require.NotEmpty(t, c.metadata().Brokers, "the connection stays open")
 
@@ -293,12 +293,12 @@ func TestLoginInOrder(t *testing.T) {
 	}
 
 	c = dial(t, addr) // no other request is allowed during the SASL exchange
-	require.Zero(t, c.choose(1, "SCRAM-SHA-256").ErrorCode)
+	require.Zero(t, c.handshake(1, "SCRAM-SHA-256").ErrorCode)
 	require.EqualValues(t, 34, c.versions().ErrorCode)
 	c.AwaitClosed()
 	c = dial(t, addr)
-	require.Zero(t, c.choose(1, "SCRAM-SHA-256").ErrorCode)
-	require.EqualValues(t, 34, c.choose(1, "PLAIN").ErrorCode)
+	require.Zero(t, c.handshake(1, "SCRAM-SHA-256").ErrorCode)
+	require.EqualValues(t, 34, c.handshake(1, "PLAIN").ErrorCode)
 	c.AwaitClosed()
 
 	for message, text := range map[string]string{
@@ -308,40 +308,40 @@ func TestLoginInOrder(t *testing.T) {
 		"":                  "Invalid SASL/PLAIN response: expected 3 tokens, got 1",
 	} {
 		c = dial(t, addr)
-		require.Zero(t, c.choose(1, "PLAIN").ErrorCode)
-		a = c.show(message)
+		require.Zero(t, c.handshake(1, "PLAIN").ErrorCode)
+		a = c.sendAuth(message)
 		require.EqualValues(t, 58, a.ErrorCode)
 		require.Equal(t, text, *a.ErrorMessage)
 		c.AwaitClosed()
 	}
 	c = dial(t, addr)
-	require.Zero(t, c.choose(1, "SCRAM-SHA-512").ErrorCode)
-	require.Regexp(t, "^r=xyz.+,s=.+,i=4096$", string(c.show("n,,n=bob,r=xyz").SASLAuthBytes))
-	a = c.show("c=biws,r=xyz,p=AAAA")
+	require.Zero(t, c.handshake(1, "SCRAM-SHA-512").ErrorCode)
+	require.Regexp(t, "^r=xyz.+,s=.+,i=4096$", string(c.sendAuth("n,,n=bob,r=xyz").SASLAuthBytes))
+	a = c.sendAuth("c=biws,r=xyz,p=AAAA")
 	require.EqualValues(t, 58, a.ErrorCode)
 	require.Equal(t, "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-512", *a.ErrorMessage)
 	c.AwaitClosed()
 	c = dial(t, addr) // delegation tokens are not supported
-	require.Zero(t, c.choose(1, "SCRAM-SHA-256").ErrorCode)
+	require.Zero(t, c.handshake(1, "SCRAM-SHA-256").ErrorCode)
 	client, err := sasl.NewClient(sasl.ScramSHA256, "alice", "wonder")
 	require.NoError(t, err)
 	first, _, err := client.Next(nil)
 	require.NoError(t, err)
-	last, _, err := client.Next(c.show(string(first) + ",tokenauth=true").SASLAuthBytes)
+	last, _, err := client.Next(c.sendAuth(string(first) + ",tokenauth=true").SASLAuthBytes)
 	require.NoError(t, err)
-	require.EqualValues(t, 58, c.show(string(last)).ErrorCode)
+	require.EqualValues(t, 58, c.sendAuth(string(last)).ErrorCode)
 }
 
 // Old clients send SASL messages as raw frames, without SaslAuthenticate.
-func TestBareLogin(t *testing.T) {
+func TestAuthenticationWithRawFrames(t *testing.T) {
 	addr, _ := served(t, access.Policy{})
 	c := dial(t, addr)
-	require.Zero(t, c.choose(0, "PLAIN").ErrorCode)
+	require.Zero(t, c.handshake(0, "PLAIN").ErrorCode)
 	require.Empty(t, c.bare(plainAlice))
 	require.NotEmpty(t, c.metadata().Brokers)
 
 	c = dial(t, addr)
-	require.Zero(t, c.choose(0, "SCRAM-SHA-256").ErrorCode)
+	require.Zero(t, c.handshake(0, "SCRAM-SHA-256").ErrorCode)
 	client, err := sasl.NewClient(sasl.ScramSHA256, "alice", "wonder")
 	require.NoError(t, err)
 	message, done, err := client.Next(nil)
@@ -353,7 +353,7 @@ func TestBareLogin(t *testing.T) {
 
 	for _, message := range []string{"\x00alice\x00x", "", strings.Repeat("x", 512<<10)} {
 		c = dial(t, addr)
-		require.Zero(t, c.choose(0, "PLAIN").ErrorCode)
+		require.Zero(t, c.handshake(0, "PLAIN").ErrorCode)
 		_, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...))
 		require.NoError(t, err)
 		n, _ := io.Copy(io.Discard, c)
@@ -373,23 +373,23 @@ func TestSession(t *testing.T) {
 	store(t, open, "bob", "builder", kadm.ScramSha256)
 	enter := func(version int16) connection {
 		c := dial(t, addr)
-		require.Zero(t, c.choose(version, "PLAIN").ErrorCode)
+		require.Zero(t, c.handshake(version, "PLAIN").ErrorCode)
 		if version == 0 {
 			require.Empty(t, c.bare(plainAlice))
 		} else {
-			require.EqualValues(t, 60_000, c.show(plainAlice).SessionLifetimeMillis)
+			require.EqualValues(t, 60_000, c.sendAuth(plainAlice).SessionLifetimeMillis)
 		}
 		return c
 	}
 	old, again, other, changed := enter(0), enter(1), enter(1), enter(1)
 	clock.Advance(30 * time.Second)
-	require.Zero(t, again.choose(1, "PLAIN").ErrorCode)
-	require.EqualValues(t, 60_000, again.show(plainAlice).SessionLifetimeMillis)
-	require.EqualValues(t, 34, again.choose(1, "PLAIN").ErrorCode, "a second time within a second")
+	require.Zero(t, again.handshake(1, "PLAIN").ErrorCode)
+	require.EqualValues(t, 60_000, again.sendAuth(plainAlice).SessionLifetimeMillis)
+	require.EqualValues(t, 34, again.handshake(1, "PLAIN").ErrorCode, "a second time within a second")
 	require.NotEmpty(t, again.metadata().Brokers)
 
 	fail := func(c connection, mechanism, message, want string) {
-		require.Zero(t, c.choose(1, mechanism).ErrorCode)
+		require.Zero(t, c.handshake(1, mechanism).ErrorCode)
 		req := kmsg.NewPtrSASLAuthenticateRequest()
 		req.SASLAuthBytes = []byte(message)
 		c.Send(req)
@@ -410,7 +410,7 @@ func TestSession(t *testing.T) {
 }
 
 // A client library re-authenticates its connections whenever their sessions expire.
-func TestClientInSessions(t *testing.T) {
+func TestClientReauthenticates(t *testing.T) {
 	clock := leattest.NewClock(time.Now())
 	log := leattest.New(t, leattest.WithClock(clock))
 	store(t, leattest.ServeKafka(t, log), "alice", "wonder", kadm.ScramSha256)
@@ -436,8 +436,8 @@ func TestChangedUserIsDisconnected(t *testing.T) {
 	store(t, open, "bob", "builder", kadm.ScramSha256)
 	enter := func(message string) connection {
 		c := dial(t, addr)
-		require.Zero(t, c.choose(1, "PLAIN").ErrorCode)
-		require.Zero(t, c.show(message).ErrorCode)
+		require.Zero(t, c.handshake(1, "PLAIN").ErrorCode)
+		require.Zero(t, c.sendAuth(message).ErrorCode)
 		return c
 	}
 	alice, bob := enter(plainAlice), enter("\x00bob\x00builder")
@@ -452,7 +452,7 @@ func TestChangedUserIsDisconnected(t *testing.T) {
 	alice.AwaitClosed()
 }
 
-func TestCertificateLogin(t *testing.T) {
+func TestAuthenticationWithCertificate(t *testing.T) {
 	log := leattest.New(t)
 	store(t, leattest.ServeKafka(t, log), "alice", "wonder", kadm.ScramSha256)
 	authority, strangers := certtest.New(t), certtest.New(t)
@@ -495,7 +495,7 @@ func TestCertificateLogin(t *testing.T) {
 
 // Mechanisms that send a cleartext password or token are offered only with TLS or on a loopback
 // address.
-func TestPlainTextNeedsPrivacy(t *testing.T) {
+func TestCleartextMechanismsRequireTLSOrLoopback(t *testing.T) {
 	log := leattest.New(t)
 	anyone := func(context.Context, access.Login) (access.Identity, error) { return access.Identity{User: "x"}, nil }
 	for _, tt := range []struct {
@@ -554,24 +554,24 @@ func (l listener) Addr() net.Addr { return l.at }
 func TestBadToken(t *testing.T) {
 	addr, _ := served(t, access.Policy{Tokens: tokens{}})
 	c := dial(t, addr)
-	require.Zero(t, c.choose(1, "OAUTHBEARER").ErrorCode)
-	require.Zero(t, c.show("n,,\x01auth=Bearer good\x01\x01").ErrorCode)
+	require.Zero(t, c.handshake(1, "OAUTHBEARER").ErrorCode)
+	require.Zero(t, c.sendAuth("n,,\x01auth=Bearer good\x01\x01").ErrorCode)
 	require.NotEmpty(t, c.metadata().Brokers)
 	c = dial(t, addr)
-	require.Zero(t, c.choose(1, "OAUTHBEARER").ErrorCode)
-	a := c.show("n,,\x01auth=Bearer bad\x01\x01")
+	require.Zero(t, c.handshake(1, "OAUTHBEARER").ErrorCode)
+	a := c.sendAuth("n,,\x01auth=Bearer bad\x01\x01")
 	require.Zero(t, a.ErrorCode)
 	require.Equal(t, `{"status":"invalid_token"}`, string(a.SASLAuthBytes))
-	a = c.show("\x01")
+	a = c.sendAuth("\x01")
 	require.EqualValues(t, 58, a.ErrorCode)
 	require.Equal(t, `{"status":"invalid_token"}`, *a.ErrorMessage)
 	c.AwaitClosed()
 	c = dial(t, addr)
-	require.Zero(t, c.choose(1, "OAUTHBEARER").ErrorCode)
-	require.EqualValues(t, 58, c.show("n,a=root,\x01auth=Bearer good\x01\x01").ErrorCode)
+	require.Zero(t, c.handshake(1, "OAUTHBEARER").ErrorCode)
+	require.EqualValues(t, 58, c.sendAuth("n,a=root,\x01auth=Bearer good\x01\x01").ErrorCode)
 	c = dial(t, addr)
-	require.Zero(t, c.choose(1, "OAUTHBEARER").ErrorCode)
-	require.Equal(t, `{"status":"invalid_token"}`, string(c.show("n,,\x01auth=Bearer old\x01\x01").SASLAuthBytes))
+	require.Zero(t, c.handshake(1, "OAUTHBEARER").ErrorCode)
+	require.Equal(t, `{"status":"invalid_token"}`, string(c.sendAuth("n,,\x01auth=Bearer old\x01\x01").SASLAuthBytes))
 }
 
 // tokens accepts "good", and "old", which has expired.

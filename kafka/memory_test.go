@@ -71,7 +71,7 @@ func TestFetchMemory(t *testing.T) {
 		s := newSlowSink()
 		sinks = append(sinks, s)
 		c := newConn(server, s, "slow")
-		c.requests, c.answers = share{newBudget(limit), server.requests}, share{addr, server.answers}
+		c.requests, c.responses = share{newBudget(limit), server.requests}, share{addr, server.responses}
 		req := fetchRequest(12, topic, partition)
 		req.MaxBytes = 0
 		ended := make(chan error, 1)
@@ -82,22 +82,22 @@ func TestFetchMemory(t *testing.T) {
 	waits := func() bool {
 		addr.mu.Lock()
 		defer addr.mu.Unlock()
-		return len(addr.line) == 1
+		return len(addr.waiters) == 1
 	}
 	first := fetch(0)
 	<-first.writes
-	require.Equal(t, size, server.answers.used())
+	require.Equal(t, size, server.responses.used())
 	second := fetch(0)
 	require.Eventually(t, waits, 20*time.Second, time.Millisecond, "no memory for a second response")
-	require.Equal(t, size, server.answers.used())
+	require.Equal(t, size, server.responses.used())
 	first.take()
 	<-second.writes
-	require.Equal(t, size, server.answers.used())
+	require.Equal(t, size, server.responses.used())
 	large := fetch(1)
 	require.Eventually(t, waits, 20*time.Second, time.Millisecond, "the oversized batch is served alone")
 	second.take()
 	<-large.writes
-	require.EqualValues(t, limit, server.answers.used())
+	require.EqualValues(t, limit, server.responses.used())
 	large.take()
 }
 
@@ -109,7 +109,7 @@ func TestProduceMemory(t *testing.T) {
 	s := newSlowSink()
 	defer s.take()
 	c := newConn(server, s, "slow")
-	c.requests, c.answers = share{newBudget(1 << 20), server.requests}, share{newBudget(1 << 20), server.answers}
+	c.requests, c.responses = share{newBudget(1 << 20), server.requests}, share{newBudget(1 << 20), server.responses}
 	f := frame{bytes: kafkatest.Frame(produceRequest(12, topic, 0, testBatch(t, 1, 100)))[4:], held: 1000}
 	require.True(t, c.requests.try(f.held))
 	require.NoError(t, c.handle(f))
@@ -121,7 +121,7 @@ func TestProduceMemory(t *testing.T) {
 }
 
 // Responses that wait for memory hold none, regardless of their number.
-func TestAnswersWaitWithoutMemory(t *testing.T) {
+func TestResponsesWaitWithoutMemory(t *testing.T) {
 	const limit, clients = 3 << 19, 40
 	fc := newFakeCluster(t, Limits{RequestBytes: limit, FetchBytes: limit, MemoryBytes: limit})
 	fc.addTopic(t, "t", 1, 1).props["large"] = strings.Repeat("x", 1<<20)
@@ -142,13 +142,13 @@ func TestAnswersWaitWithoutMemory(t *testing.T) {
 	before := heap()
 	for range clients {
 		c := newConn(server, s, "slow")
-		c.requests, c.answers = share{newBudget(limit), server.requests}, share{addr, server.answers}
+		c.requests, c.responses = share{newBudget(limit), server.requests}, share{addr, server.responses}
 		go func() { ended <- c.handle(frame{bytes: kafkatest.Frame(req)[4:]}) }()
 	}
 	require.Eventually(t, func() bool {
 		addr.mu.Lock()
 		defer addr.mu.Unlock()
-		return len(addr.line) == clients-1
+		return len(addr.waiters) == clients-1
 	}, 20*time.Second, time.Millisecond)
 	require.Less(t, heap(), before+clients<<20/2)
 	s.take()
@@ -175,13 +175,13 @@ func TestFetchWaitsWithoutMemory(t *testing.T) {
 	node := fc.nodes[0]
 	node.storeBatch(t, topic, 0, 100<<10)
 	c := newConn(node.server, sink{}, "waits")
-	c.answers = share{newBudget(node.server.limits.MemoryBytesPerAddr), node.server.answers}
-	f := &fetcher{conn: c, version: 12, limit: 1 << 20, lent: []loan{{from: &node.server.memory}}}
+	c.responses = share{newBudget(node.server.limits.MemoryBytesPerAddr), node.server.responses}
+	f := &fetcher{conn: c, version: 12, limit: 1 << 20, leases: []lease{{from: &node.server.memory}}}
 	looks := 0
 	f.parts = []fetched{{number: 0, maxBytes: 1 << 20, epoch: noEpoch, topic: locateHook{nodeTopic{node, topic}, func() {
 		// Locate is called before the first read, when the wait starts, and after the wakeup.
-		if looks++; looks > 1 && (f.parts[0].fetch.Batches != nil || f.bytesLent() > 0) {
-			t.Errorf("lookup %d: waited with %d batches and %d leased bytes", looks, len(f.parts[0].fetch.Batches), f.bytesLent())
+		if looks++; looks > 1 && (f.parts[0].fetch.Batches != nil || f.leasedBytes() > 0) {
+			t.Errorf("lookup %d: waited with %d batches and %d leased bytes", looks, len(f.parts[0].fetch.Batches), f.leasedBytes())
 		}
 		if looks == 3 {
 			node.storeBatch(t, topic, 0, 100<<10)
@@ -204,5 +204,5 @@ func TestFetchWaitsWithoutMemory(t *testing.T) {
 	require.NoError(t, <-ended)
 	require.GreaterOrEqual(t, looks, 3)
 	require.Len(t, f.parts[0].fetch.Batches, 3)
-	c.answers.release(held)
+	c.responses.release(held)
 }

@@ -35,7 +35,7 @@ func metadata(ctx context.Context, c *conn, req *kmsg.MetadataRequest) kmsg.Resp
 		resp.Brokers = append(resp.Brokers, broker)
 	}
 	resp.ClusterID, resp.ControllerID = &cluster.ID, cluster.Controller
-	resp.AuthorizedOperations = c.clusterRights(ctx, req.IncludeClusterAuthorizedOperations)
+	resp.AuthorizedOperations = c.authorizedClusterOperations(ctx, req.IncludeClusterAuthorizedOperations)
 	if req.IncludeTopicAuthorizedOperations {
 		defer func() {
 			for i := range resp.Topics {
@@ -102,7 +102,7 @@ func (c *conn) findForMetadata(ctx context.Context, want *kmsg.MetadataRequestTo
 	if t == nil {
 		var err error
 		if create && b.MakesTopics() {
-			err = c.mayCreate(ctx, *want.Topic)
+			err = c.authorizeCreate(ctx, *want.Topic)
 		}
 		if err == nil {
 			t, err = b.UseTopic(ctx, *want.Topic, create)

@@ -39,11 +39,11 @@ var clusterProperties = []string{drainingProperty, shardsProperty, obstaclePrope
 func (c *conn) member(members Membership, name string) (node int32, m Member, err error) {
 	n, err := strconv.ParseInt(name, 10, 32)
 	if err != nil || strconv.FormatInt(n, 10) != name {
-		return 0, Member{}, refuse(InvalidRequest, "invalid node ID %q", name)
+		return 0, Member{}, errorf(InvalidRequest, "invalid node ID %q", name)
 	}
 	m, ok := members.Member(int32(n))
 	if !ok {
-		return 0, Member{}, refuse(BrokerIDNotRegistered, "node %d is not in the cluster", n)
+		return 0, Member{}, errorf(BrokerIDNotRegistered, "node %d is not in the cluster", n)
 	}
 	return int32(n), m, nil
 }
@@ -111,7 +111,7 @@ func (c *conn) nodeConfigs(name string, wanted []string) ([]ConfigEntry, error) 
 		return !slices.Contains(clusterProperties, p) && properties.Node(p) == nil
 	})
 	if !self && !known {
-		return nil, refuse(InvalidRequest, "node %d cannot describe the config of node %q: send the request to that node", c.server.self, name)
+		return nil, errorf(InvalidRequest, "node %d cannot describe the config of node %q: send the request to that node", c.server.self, name)
 	}
 	if self {
 		set = append(set, c.ownConfigs()...)
@@ -150,7 +150,7 @@ func (m *Member) configs() []ConfigEntry {
 func alterNodes(ctx context.Context, members Membership, p ConfigChange, validateOnly bool) error {
 	factor, err := strconv.ParseInt(p.Value, 10, 16)
 	if p.Op != ConfigSet || err != nil || factor < 1 {
-		return refuse(InvalidConfig, "%s can only be set to a positive integer, got %q", factorProperty, p.Value)
+		return errorf(InvalidConfig, "%s can only be set to a positive integer, got %q", factorProperty, p.Value)
 	}
 	if validateOnly {
 		return nil
@@ -162,9 +162,9 @@ func alterNodes(ctx context.Context, members Membership, p ConfigChange, validat
 func drainNode(ctx context.Context, members Membership, node int32, p ConfigChange, validateOnly bool) error {
 	switch {
 	case p.Op != ConfigSet && p.Op != ConfigDelete:
-		return refuse(InvalidConfig, "%s is not a list: APPEND and SUBTRACT are not supported", drainingProperty)
+		return errorf(InvalidConfig, "%s is not a list: APPEND and SUBTRACT are not supported", drainingProperty)
 	case p.Op == ConfigSet && p.Value != "true" && p.Value != "false":
-		return refuse(InvalidConfig, "%s must be true or false, not %q", drainingProperty, p.Value)
+		return errorf(InvalidConfig, "%s must be true or false, not %q", drainingProperty, p.Value)
 	case validateOnly:
 		return nil
 	}
@@ -176,11 +176,11 @@ func (c *conn) holdCommits(ctx context.Context, name string, a ConfigAlteration)
 	transactions := c.server.backend.Transactions()
 	switch p := a.Changes[0]; {
 	case len(a.Changes) > 1 || a.Replace:
-		return refuse(InvalidRequest, "%s is not stored: alter it on its own, with IncrementalAlterConfigs", holdProperty)
+		return errorf(InvalidRequest, "%s is not stored: alter it on its own, with IncrementalAlterConfigs", holdProperty)
 	case name != strconv.Itoa(int(c.server.self)):
-		return refuse(InvalidRequest, "node %d cannot alter %s of node %q: send the request to that node", c.server.self, holdProperty, name)
+		return errorf(InvalidRequest, "node %d cannot alter %s of node %q: send the request to that node", c.server.self, holdProperty, name)
 	case p.Op != ConfigSet || p.Value != "true" && p.Value != "false":
-		return refuse(InvalidConfig, "%s can only be set to true or false, got %q", holdProperty, p.Value)
+		return errorf(InvalidConfig, "%s can only be set to true or false, got %q", holdProperty, p.Value)
 	case a.ValidateOnly || transactions == nil:
 		return nil
 	}
@@ -210,7 +210,7 @@ func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) e
 			return err
 		}
 	case name != strconv.Itoa(int(c.server.self)):
-		return refuse(InvalidRequest, "this Log is standalone: its only node is %d, not %q", c.server.self, name)
+		return errorf(InvalidRequest, "this Log is standalone: its only node is %d, not %q", c.server.self, name)
 	}
 	if len(a.Changes) == 0 && !a.Replace {
 		return nil
@@ -232,9 +232,9 @@ func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) e
 		}
 		switch {
 		case members == nil:
-			return refuse(InvalidRequest, "%s cannot be altered: this Log is standalone and has no other node to move partitions to", p.Name)
+			return errorf(InvalidRequest, "%s cannot be altered: this Log is standalone and has no other node to move partitions to", p.Name)
 		case len(a.Changes) > 1:
-			return refuse(InvalidRequest, "%s moves replicas and must be altered on its own", p.Name)
+			return errorf(InvalidRequest, "%s moves replicas and must be altered on its own", p.Name)
 		case name == "":
 			return alterNodes(ctx, members, p, a.ValidateOnly)
 		}

@@ -191,7 +191,7 @@ func serves(c *testClient, key kmsg.Key) bool {
 // nothing else.
 func TestNodesNeedAuthorization(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
-	fc.refusal = refuse(ClusterAuthorizationFailed, "not you")
+	fc.refusal = errorf(ClusterAuthorizationFailed, "not you")
 	c := fc.nodes[1].dial(t)
 	const set, remove = kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete
 	for i, tt := range []struct {

@@ -27,16 +27,16 @@ func TestPasswordChangeAndSessions(t *testing.T) {
 	}
 	enter := func(mechanism, user string) connection {
 		c := dial(t, addr)
-		require.Zero(t, c.choose(1, mechanism).ErrorCode)
+		require.Zero(t, c.handshake(1, mechanism).ErrorCode)
 		if mechanism == sasl.Plain {
-			require.Zero(t, c.show("\x00"+user+"\x00secret").ErrorCode)
+			require.Zero(t, c.sendAuth("\x00"+user+"\x00secret").ErrorCode)
 			return c
 		}
 		client, err := sasl.NewClient(mechanism, user, "secret")
 		require.NoError(t, err)
 		message, done, err := client.Next(nil)
 		for !done && err == nil {
-			message, done, err = client.Next(c.show(string(message)).SASLAuthBytes)
+			message, done, err = client.Next(c.sendAuth(string(message)).SASLAuthBytes)
 		}
 		require.NoError(t, err)
 		return c

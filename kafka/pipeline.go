@@ -14,28 +14,28 @@ const appendingBytesMax = 12 << 20
 // Responses are written one at a time by whichever goroutine finds the head ready. There is no
 // dedicated writer goroutine, because most connections are idle.
 type pipeline struct {
-	slots chan struct{} // one per unwritten response
-	less  chan struct{} // capacity 1; signaled when responses or appending shrinks
+	slots    chan struct{} // one per unwritten response
+	progress chan struct{} // capacity 1; signaled when responses or appending shrinks
 
 	mu        sync.Mutex
-	answers   []*answer
+	responses []*response
 	writing   bool  // a dequeued response is being written
 	appending int64 // memory of Produce requests whose append or response is outstanding
 }
 
 func newPipeline(inFlight int) *pipeline {
-	return &pipeline{slots: make(chan struct{}, inFlight), less: make(chan struct{}, 1)}
+	return &pipeline{slots: make(chan struct{}, inFlight), progress: make(chan struct{}, 1)}
 }
 
 // push queues a response. It blocks while the queue is full.
-func (l *pipeline) push(ctx context.Context, a *answer) error {
+func (l *pipeline) push(ctx context.Context, a *response) error {
 	select {
 	case l.slots <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	l.mu.Lock()
-	l.answers = append(l.answers, a)
+	l.responses = append(l.responses, a)
 	l.mu.Unlock()
 	return nil
 }
@@ -43,16 +43,16 @@ func (l *pipeline) push(ctx context.Context, a *answer) error {
 // next dequeues the first response if it is ready and no write is in progress, and returns nil
 // otherwise. A caller that receives a response must call written and then next again, so that no
 // ready response is left behind.
-func (l *pipeline) next() *answer {
+func (l *pipeline) next() *response {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.writing || len(l.answers) == 0 || l.answers[0].pending.Load() {
+	if l.writing || len(l.responses) == 0 || l.responses[0].pending.Load() {
 		return nil
 	}
-	a := l.answers[0]
-	l.answers[0] = nil
-	if l.answers = l.answers[1:]; len(l.answers) == 0 {
-		l.answers = nil // an idle connection retains no backing array
+	a := l.responses[0]
+	l.responses[0] = nil
+	if l.responses = l.responses[1:]; len(l.responses) == 0 {
+		l.responses = nil // an idle connection retains no backing array
 	}
 	l.writing = true
 	return a
@@ -63,7 +63,7 @@ func (l *pipeline) written() {
 	l.mu.Lock()
 	l.writing = false
 	l.mu.Unlock()
-	l.tellLess()
+	l.signalProgress()
 }
 
 // appendBegins and appendEnds account for the memory of in-flight appends.
@@ -77,21 +77,21 @@ func (l *pipeline) appendEnds(n int64) {
 	l.mu.Lock()
 	l.appending -= n
 	l.mu.Unlock()
-	l.tellLess()
+	l.signalProgress()
 }
 
 // signalProgress wakes the reader if it is waiting.
-func (l *pipeline) tellLess() {
+func (l *pipeline) signalProgress() {
 	select {
-	case l.less <- struct{}{}:
+	case l.progress <- struct{}{}:
 	default: // a signal is already pending
 	}
 }
 
 // awaitResponses blocks until all queued responses are written. Only the connection's reader may
 // call it or awaitAppends.
-func (l *pipeline) awaitAnswers(ctx context.Context) error {
-	return l.await(ctx, func() bool { return len(l.answers) == 0 && !l.writing })
+func (l *pipeline) awaitResponses(ctx context.Context) error {
+	return l.await(ctx, func() bool { return len(l.responses) == 0 && !l.writing })
 }
 
 // awaitAppends blocks while the in-flight appends exceed appendingBytesMax.
@@ -109,7 +109,7 @@ func (l *pipeline) await(ctx context.Context, ok func() bool) error {
 			return nil
 		}
 		select {
-		case <-l.less:
+		case <-l.progress:
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -31,7 +31,7 @@ const (
 	frameKeptNum, frameKeptDen = 3, 4
 	// recordErrorsMax caps the record errors in a Produce response. Otherwise a few request bytes
 	// could expand to a hundred response bytes.
-	refusedRecordsMax = 10_000
+	recordErrorsMax = 10_000
 )
 
 // produced is the state and result of one partition in a Produce request.
@@ -62,7 +62,7 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 	c.admitTransactions(c.ctx, req, all)
 	appends, memory := c.appendsOf(req, all, f)
 	c.endProduce(r, req.Acks, &f)
-	a := &answer{done: memory.Release} // the response has strings that alias the frame
+	a := &response{done: memory.Release} // the response has strings that alias the frame
 	var failed error
 	a.build = func() net.Buffers {
 		ok := c.finishProduce(req.Version, all, failed)
@@ -80,7 +80,7 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 		if err := c.send(r, a); err != nil {
 			return err
 		}
-		return c.pipeline.awaitAnswers(c.ctx) // the frame counts against the budget until then
+		return c.pipeline.awaitResponses(c.ctx) // the frame counts against the budget until then
 	}
 	var users atomic.Int32 // references to the frame, which hold its budget: the append and the response
 	users.Store(2)
@@ -163,10 +163,10 @@ func growStack() {
 // frameMemory returns a reference-counted handle that returns the frame's buffer to the pool, or
 // nil if the buffer is not pooled.
 func (c *conn) frameMemory(f frame) *store.Memory {
-	if f.piece == nil {
+	if f.pooled == nil {
 		return nil
 	}
-	return store.NewMemory(func() { c.server.memory.put(f.piece) })
+	return store.NewMemory(func() { c.server.memory.put(f.pooled) })
 }
 
 // addEndpoints adds the endpoints of the leaders named in the response (KIP-951).
@@ -200,7 +200,7 @@ func (c *conn) finishProduce(version int16, all []produced, failed error) bool {
 				err = a.Err
 			}
 			if err != nil {
-				c.refuse(version, p, fmt.Errorf("partition %d: %w", p.Partition, err))
+				c.rejectBatch(version, p, fmt.Errorf("partition %d: %w", p.Partition, err))
 			} else {
 				p.BaseOffset = int64(a.BaseOffset)
 				p.LogStartOffset = int64(a.Replica.LogStart())

@@ -14,8 +14,8 @@ import (
 func (c *conn) prepareProduce(req *kmsg.ProduceRequest) (*kmsg.ProduceResponse, []produced) {
 	resp := kmsg.NewPtrProduceResponse()
 	var all []produced
-	refused := c.mayTransact(c.ctx, req.TransactionID)
-	room := refusedRecordsMax
+	refused := c.authorizeTransaction(c.ctx, req.TransactionID)
+	room := recordErrorsMax
 	resp.Topics = make([]kmsg.ProduceResponseTopic, len(req.Topics))
 	denied := c.authorizeTopics(c.ctx, kmsg.ACLOperationWrite, len(req.Topics), func(i int) string {
 		if req.Version >= produceVersionIDs {
@@ -47,7 +47,7 @@ func (c *conn) prepareProduce(req *kmsg.ProduceRequest) (*kmsg.ProduceResponse, 
 			if code != None {
 				p.ErrorCode = int16(code)
 			} else if err := c.prepare(&one, req, topic, &t.Partitions[j], room); err != nil {
-				c.refuse(req.Version, p, err)
+				c.rejectBatch(req.Version, p, err)
 				room = max(0, room-len(p.ErrorRecords))
 			}
 			all = append(all, one)
@@ -111,7 +111,7 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	case err != nil:
 		return err
 	case h.IsTransactional() && req.TransactionID == nil:
-		return refuse(TransactionalIDAuthorization, "a transactional batch requires a transactional ID in the request")
+		return errorf(TransactionalIDAuthorization, "a transactional batch requires a transactional ID in the request")
 	case h.Codec() == recordbatch.Zstd && req.Version < produceVersionZstd:
 		return &recordbatch.CodecError{Codec: h.Codec()}
 	}
@@ -127,11 +127,11 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	}
 	recode := rules.Recompress && rules.Codec != h.Codec()
 	if h.Codec() != recordbatch.None || recode {
-		d, err := c.server.borrowUnpacker(c.ctx)
+		d, err := c.server.acquireDecompressor(c.ctx)
 		if err != nil {
 			return err
 		}
-		defer c.server.returnUnpacker(d)
+		defer c.server.releaseDecompressor(d)
 		rules.Limits.Decompressor = d
 	}
 	if h, err = recordbatch.Validate(batch, rules.Limits); err != nil {
@@ -148,7 +148,7 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 		batch = bytes.Clone(batch) // its buffer was sized for the decompressed records
 		grown := min(int64(max(0, len(batch)-received)), c.server.recompressed.total)
 		if !c.server.recompressed.try(grown) {
-			return refuse(RequestTimedOut, "not enough memory to recompress the batch to the topic's compression.type; retry")
+			return errorf(RequestTimedOut, "not enough memory to recompress the batch to the topic's compression.type; retry")
 		}
 		one.grown = grown
 	}
@@ -190,7 +190,7 @@ func recompress(batch []byte, h *recordbatch.Header, d *recordbatch.Decompressor
 }
 
 // rejectBatch records a batch's error in the partition's response.
-func (c *conn) refuse(version int16, p *kmsg.ProduceResponseTopicPartition, err error) {
+func (c *conn) rejectBatch(version int16, p *kmsg.ProduceResponseTopicPartition, err error) {
 	p.ErrorCode = int16(c.batchCode(err))
 	text := err.Error()
 	p.ErrorMessage = &text

@@ -160,14 +160,14 @@ func (c *throttled) produce(bytes int) *kmsg.ProduceResponse {
 	p.Records = batchtest.OfValues(c.t, recordbatch.FinishOptions{ProducerID: recordbatch.NoProducerID}, c.clock.Now().UnixMilli(), string(make([]byte, bytes)))
 	topic.Partitions = append(topic.Partitions, p)
 	req.Topics = append(req.Topics, topic)
-	resp := c.Ask(req).(*kmsg.ProduceResponse)
+	resp := c.RoundTrip(req).(*kmsg.ProduceResponse)
 	require.Zero(c.t, resp.Topics[0].Partitions[0].ErrorCode)
 	return resp
 }
 
 func (c *throttled) fetch(from int64) *kmsg.FetchResponse {
 	c.t.Helper()
-	return c.Ask(fetchFrom(from)).(*kmsg.FetchResponse)
+	return c.RoundTrip(fetchFrom(from)).(*kmsg.FetchResponse)
 }
 
 func fetchFrom(from int64) *kmsg.FetchRequest {
@@ -228,14 +228,14 @@ func TestConsumerQuotaInSession(t *testing.T) {
 	other.Conn = kafkatest.Dial(t, c.addr)
 	req := fetchFrom(0)
 	req.SessionEpoch = 0
-	none := other.Ask(req).(*kmsg.FetchResponse)
+	none := other.RoundTrip(req).(*kmsg.FetchResponse)
 	require.Positive(t, none.SessionID)
 	require.Positive(t, none.ThrottleMillis)
 	require.Empty(t, none.Topics)
 	require.NoError(t, c.clock.BlockUntil(t.Context(), 2))
 	c.clock.Advance(time.Minute)
 	req.SessionID, req.SessionEpoch, req.Topics = none.SessionID, 1, nil
-	resp := other.Ask(req).(*kmsg.FetchResponse)
+	resp := other.RoundTrip(req).(*kmsg.FetchResponse)
 	require.Greater(t, len(resp.Topics[0].Partitions[0].RecordBatches), 4_000)
 }
 
@@ -257,7 +257,7 @@ func TestRequestQuota(t *testing.T) {
 	c.clock.Advance(time.Second)
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version = 12
-	require.EqualValues(t, 1000, c.Ask(req).(*kmsg.MetadataResponse).ThrottleMillis)
+	require.EqualValues(t, 1000, c.RoundTrip(req).(*kmsg.MetadataResponse).ThrottleMillis)
 }
 
 // A request over the mutation quota is rejected if its version supports that, and throttled
@@ -269,7 +269,7 @@ func TestMutationQuota(t *testing.T) {
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, partitions, -1
 		req.Version, req.Topics = version, append(req.Topics, topic)
-		return c.Ask(req).(*kmsg.CreateTopicsResponse)
+		return c.RoundTrip(req).(*kmsg.CreateTopicsResponse)
 	}
 	made := create(6, "a", 15) // the bucket holds 11 tokens and can be overdrawn once
 	require.Zero(t, made.Topics[0].ErrorCode)
@@ -288,10 +288,10 @@ func TestMutationQuota(t *testing.T) {
 	topic := kmsg.NewCreatePartitionsRequestTopic()
 	topic.Topic, topic.Count = "a", 20
 	more.Version, more.Topics = 3, append(more.Topics, topic)
-	require.Zero(t, c.Ask(more).(*kmsg.CreatePartitionsResponse).Topics[0].ErrorCode)
+	require.Zero(t, c.RoundTrip(more).(*kmsg.CreatePartitionsResponse).Topics[0].ErrorCode)
 	remove := kmsg.NewPtrDeleteTopicsRequest()
 	remove.Version, remove.TopicNames = 5, []string{"a"}
-	resp := c.Ask(remove).(*kmsg.DeleteTopicsResponse)
+	resp := c.RoundTrip(remove).(*kmsg.DeleteTopicsResponse)
 	require.Equal(t, kerr.ThrottlingQuotaExceeded.Code, resp.Topics[0].ErrorCode)
 	require.EqualValues(t, 5_000, resp.ThrottleMillis)
 	found, err := c.log.Topic(t.Context(), "a")
@@ -306,11 +306,11 @@ func TestConnectionQuota(t *testing.T) {
 	adm := kadm.NewClient(kafkatest.Client(t, addr))
 	require.NoError(t, setQuota(t, adm, quotaEntity("ip", "*"), "connection_creation_rate", 1))
 	for range 11 { // the last connection exceeds ten seconds of quota
-		kafkatest.Dial(t, addr).Ask(kmsg.NewPtrApiVersionsRequest())
+		kafkatest.Dial(t, addr).RoundTrip(kmsg.NewPtrApiVersionsRequest())
 	}
 	kafkatest.Dial(t, addr).AwaitClosed()
 	clock.Advance(11 * time.Second)
-	kafkatest.Dial(t, addr).Ask(kmsg.NewPtrApiVersionsRequest())
+	kafkatest.Dial(t, addr).RoundTrip(kmsg.NewPtrApiVersionsRequest())
 }
 
 // A client that disconnects while throttled leaks no connection, and a client that stays is served
@@ -324,7 +324,7 @@ func TestThrottledConnectionEnds(t *testing.T) {
 			if opts != nil {
 				conn, err := tls.Dial("tcp", c.addr, &tls.Config{RootCAs: authority.Pool})
 				require.NoError(t, err)
-				c.Conn = kafkatest.Over(t, conn)
+				c.Conn = kafkatest.Wrap(t, conn)
 			}
 			c.wait(c.produce(100).ThrottleMillis)
 			require.Positive(t, c.produce(100).ThrottleMillis)

@@ -140,7 +140,7 @@ func TestDescribeTransactionalProducers(t *testing.T) {
 }
 
 // A producer with an open transaction gets an error for a non-transactional batch.
-func TestProduceBesideATransaction(t *testing.T) {
+func TestProduceOutsideOpenTransaction(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 1, 1)
 	fc.transactional(t, topic, 7, 0, 1)

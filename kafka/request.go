@@ -88,7 +88,7 @@ func first[K comparable](seen map[K]struct{}, k K) bool {
 func (r *request) appendHeader(dst []byte) []byte {
 	dst = append(dst, 0, 0, 0, 0)
 	dst = binary.BigEndian.AppendUint32(dst, uint32(r.correlationID))
-	if r.api.AnswerTags(r.version) {
+	if r.api.ResponseHeaderHasTags(r.version) {
 		dst = append(dst, 0) // no tagged fields
 	}
 	return dst

@@ -62,7 +62,7 @@ func TestRequests(t *testing.T) {
 }
 
 // Input that would make kmsg spin or over-allocate is rejected before decoding.
-func TestRequestsRefuse(t *testing.T) {
+func TestRequestsRejectMalformed(t *testing.T) {
 	header := func(key kmsg.Key, version int16) []byte {
 		b := []byte{0, byte(key), 0, byte(version), 0, 0, 0, 1, 0, 0}
 		if findAPI(int16(key)).Flexible(version) {

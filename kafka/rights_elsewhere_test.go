@@ -32,12 +32,12 @@ func TestRightsElsewhere(t *testing.T) {
 		t.Skipf("%s names no Kafka", kafkaLoginEnv)
 	}
 	t.Run("kafka", func(t *testing.T) {
-		k := newElsewhere(t)
+		k := newExternalKafka(t)
 		byWith := make(map[string][]func())
 		for i := range apis {
 			key := apis[i].Key
 			for _, one := range guardedAPIs[key] {
-				if slices.Contains(notElsewhere, key.Name()+" "+one.name) {
+				if slices.Contains(skippedOnKafka, key.Name()+" "+one.name) {
 					continue
 				}
 				byWith[one.with] = append(byWith[one.with], func() { k.askAsEach(key, max(apis[i].Min, k.least[int16(key)]), &one) })
@@ -55,7 +55,7 @@ func TestRightsElsewhere(t *testing.T) {
 				ask()
 			}
 			for _, right := range rights {
-				k.forbid(strings.TrimSpace(right))
+				k.revoke(strings.TrimSpace(right))
 			}
 			k.awaitRules("*", 0)
 		}
@@ -63,17 +63,17 @@ func TestRightsElsewhere(t *testing.T) {
 }
 
 // skippedOnKafka lists requests that need a transaction or a leat-specific feature.
-var notElsewhere = []string{"Produce in a transaction", "DescribeTransactions its topics", "ListTransactions ", "AddPartitionsToTxn by a node", "IncrementalAlterConfigs node's replicas"}
+var skippedOnKafka = []string{"Produce in a transaction", "DescribeTransactions its topics", "ListTransactions ", "AddPartitionsToTxn by a node", "IncrementalAlterConfigs node's replicas"}
 
 // kafkaDifferences lists the cases in which Apache Kafka differs.
-var otherRights = map[string]string{
+var kafkaDifferences = map[string]string{
 	// Kafka brokers send this request to each other. leat's nodes bypass the ACLs, and no other
 	// client should have this permission.
 	`OffsetForLeaderEpoch  with "cluster-action on cluster"`: "gets [], want 29",
 }
 
 // externalKafka is an external Kafka broker with a topic t and a group g that has one member.
-type elsewhere struct {
+type externalKafka struct {
 	t      *testing.T
 	admin  *testClient
 	node   *guardedNode    // holds the topic
@@ -83,10 +83,10 @@ type elsewhere struct {
 	asked  string        // the last request
 }
 
-func newElsewhere(t *testing.T) *elsewhere {
-	k := &elsewhere{t: t, admin: &testClient{kafkatest.Dial(t, os.Getenv(kafkaEnv)), t}, rights: singleRights()}
+func newExternalKafka(t *testing.T) *externalKafka {
+	k := &externalKafka{t: t, admin: &testClient{kafkatest.Dial(t, os.Getenv(kafkaEnv)), t}, rights: allPermissions()}
 	k.node = &guardedNode{topic: &fakeTopic{name: "t"}}
-	k.patience(k.admin)
+	k.extendDeadline(k.admin)
 	k.least = make(map[int16]int16)
 	for _, a := range ask[*kmsg.ApiVersionsResponse](k.admin, kmsg.NewPtrApiVersionsRequest()).ApiKeys {
 		k.least[a.ApiKey] = a.MinVersion
@@ -98,7 +98,7 @@ func newElsewhere(t *testing.T) *elsewhere {
 			k.allow(user, right)
 			k.awaitRules(user, 1)
 		}
-		k.users = append(k.users, k.logIn(user))
+		k.users = append(k.users, k.authenticateAs(user))
 	}
 	k.join()
 	t.Cleanup(func() {
@@ -110,13 +110,13 @@ func newElsewhere(t *testing.T) *elsewhere {
 }
 
 // extendDeadline gives a connection a longer deadline than in other tests.
-func (k *elsewhere) patience(c *testClient) {
+func (k *externalKafka) extendDeadline(c *testClient) {
 	require.NoError(k.t, c.SetDeadline(time.Now().Add(5*time.Minute)))
 }
 
-func (k *elsewhere) logIn(user string) *testClient {
+func (k *externalKafka) authenticateAs(user string) *testClient {
 	c := &testClient{kafkatest.Dial(k.t, os.Getenv(kafkaLoginEnv)), k.t}
-	k.patience(c)
+	k.extendDeadline(c)
 	choice := kmsg.NewPtrSASLHandshakeRequest()
 	choice.Version, choice.Mechanism = 1, "PLAIN"
 	require.Zero(k.t, ask[*kmsg.SASLHandshakeResponse](c, choice).ErrorCode)
@@ -127,8 +127,8 @@ func (k *elsewhere) logIn(user string) *testClient {
 }
 
 // allow grants a user a permission, which is in effect once awaitRules has seen it.
-func (k *elsewhere) allow(user, right string) {
-	r := rightOf(k.t, right)
+func (k *externalKafka) allow(user, right string) {
+	r := parsePermission(k.t, right)
 	a := kmsg.NewCreateACLsRequestCreation()
 	a.ResourceType, a.ResourcePatternType, a.ResourceName = r.Type, r.Pattern, r.Name
 	a.Principal, a.Host, a.Operation, a.PermissionType = access.Principal(user), r.Host, r.Operation, kmsg.ACLPermissionTypeAllow
@@ -138,8 +138,8 @@ func (k *elsewhere) allow(user, right string) {
 }
 
 // revoke removes a permission from all users.
-func (k *elsewhere) forbid(right string) {
-	r := rightOf(k.t, right)
+func (k *externalKafka) revoke(right string) {
+	r := parsePermission(k.t, right)
 	f := kmsg.NewDeleteACLsRequestFilter()
 	f.ResourceType, f.ResourcePatternType, f.ResourceName = r.Type, r.Pattern, &r.Name
 	f.Principal, f.Operation, f.PermissionType = new(access.Principal("*")), r.Operation, kmsg.ACLPermissionTypeAllow
@@ -149,14 +149,14 @@ func (k *elsewhere) forbid(right string) {
 }
 
 // awaitRules waits until a user has ACLs on n resources.
-func (k *elsewhere) awaitRules(user string, n int) {
+func (k *externalKafka) awaitRules(user string, n int) {
 	req := describeAll(3)
 	req.Principal = new(access.Principal(user))
 	k.await(func() bool { return len(ask[*kmsg.DescribeACLsResponse](k.admin, req).Resources) == n })
 }
 
 // await polls for a change that the broker applies shortly after acknowledging it.
-func (k *elsewhere) await(cond func() bool) {
+func (k *externalKafka) await(cond func() bool) {
 	k.t.Helper()
 	for end := time.Now().Add(20 * time.Second); !cond(); time.Sleep(5 * time.Millisecond) {
 		require.True(k.t, time.Now().Before(end), "timed out")
@@ -164,7 +164,7 @@ func (k *elsewhere) await(cond func() bool) {
 }
 
 // makeTopic creates topic t if it does not exist.
-func (k *elsewhere) makeTopic() {
+func (k *externalKafka) makeTopic() {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version, req.TimeoutMillis = 5, 10_000
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: 1, ReplicationFactor: 1}}
@@ -179,7 +179,7 @@ func (k *elsewhere) makeTopic() {
 }
 
 // removeNew deletes the topic "new", which a request may have created.
-func (k *elsewhere) removeNew() {
+func (k *externalKafka) removeNew() {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version, req.TimeoutMillis, req.TopicNames = 5, 10_000, []string{"new"}
 	k.await(func() bool { return ask[*kmsg.DeleteTopicsResponse](k.admin, req).Topics[0].ErrorCode == 0 })
@@ -192,7 +192,7 @@ func (k *elsewhere) removeNew() {
 
 // join adds a member to group g and commits an offset, so that neither the group nor the offset can
 // be deleted.
-func (k *elsewhere) join() {
+func (k *externalKafka) join() {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis = 1, "g", "member", 60_000
 	req.SubscribedTopicNames, req.Topics = []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
@@ -213,7 +213,7 @@ func (k *elsewhere) join() {
 }
 
 // askAsEach sends a request as each of the users.
-func (k *elsewhere) askAsEach(key kmsg.Key, least int16, one *guarded) {
+func (k *externalKafka) askAsEach(key kmsg.Key, least int16, one *guarded) {
 	for i, right := range k.rights {
 		req := one.req(k.node)
 		req.SetVersion(max(req.GetVersion(), least))
@@ -222,8 +222,8 @@ func (k *elsewhere) askAsEach(key kmsg.Key, least int16, one *guarded) {
 		}
 		about := fmt.Sprintf("%s %s with %q", key.Name(), one.name, right)
 		k.asked = about
-		resp := k.users[i].Ask(req)
-		assert.Equal(k.t, otherRights[about], one.wrong(k.t, right, resp), "%s: %+v", about, resp)
+		resp := k.users[i].RoundTrip(req)
+		assert.Equal(k.t, kafkaDifferences[about], one.wrong(k.t, right, resp), "%s: %+v", about, resp)
 		switch {
 		case !one.enough(right):
 		case key == kmsg.DeleteTopics:

@@ -29,7 +29,7 @@ func allow(t *testing.T, admin *kadm.Client, b *kadm.ACLBuilder) {
 
 // With the ACLs that kafka-acls grants for --producer and --consumer, an authenticated producer and
 // consumer group work, and can access nothing else.
-func TestRightsOfClients(t *testing.T) {
+func TestACLsForProducerAndConsumer(t *testing.T) {
 	log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.AutoCreateTopics = true }))
 	open := leattest.ServeKafka(t, log)
 	for _, user := range []string{"ann", "bob", "root"} {

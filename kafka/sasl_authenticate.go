@@ -10,8 +10,8 @@ import (
 func saslAuthenticate(_ context.Context, c *conn, req *kmsg.SASLAuthenticateRequest) kmsg.Response {
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	var err error = &Error{IllegalSASLState, "SaslAuthenticate request received after successful authentication"}
-	if c.login.stage == proving {
-		resp.SASLAuthBytes, err = c.prove(req.SASLAuthBytes)
+	if c.login.stage == stageAuthenticating {
+		resp.SASLAuthBytes, err = c.authenticate(req.SASLAuthBytes)
 	}
 	if err != nil {
 		text := err.Error()

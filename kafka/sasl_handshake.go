@@ -11,11 +11,11 @@ import (
 // reconnecting in a loop.
 func saslHandshake(_ context.Context, c *conn, req *kmsg.SASLHandshakeRequest) kmsg.Response {
 	resp := kmsg.NewPtrSASLHandshakeResponse()
-	if c.server.door == nil {
+	if c.server.auth == nil {
 		resp.ErrorCode = int16(IllegalSASLState)
 		return resp
 	}
-	resp.ErrorCode = int16(c.choose(req.Mechanism, req.Version))
-	resp.SupportedMechanisms = c.server.door.mechanisms()
+	resp.ErrorCode = int16(c.selectMechanism(req.Mechanism, req.Version))
+	resp.SupportedMechanisms = c.server.auth.mechanisms()
 	return resp
 }

@@ -57,22 +57,22 @@ type Server struct {
 	host    string // advertised host; if empty, the connection's local address is used
 	port    int32
 
-	now      func() time.Time // monotonic, for measuring durations
-	door     *door            // nil without Options.Access
-	meter    *Meter
-	requests *budget // memory for frames and their decoded form
-	sessions *sessions
-	answers  *budget // memory for responses that clients have not read yet
+	now       func() time.Time // monotonic, for measuring durations
+	auth      *authenticator   // nil without Options.Access
+	meter     *Meter
+	requests  *budget // memory for frames and their decoded form
+	sessions  *sessions
+	responses *budget // memory for responses that clients have not read yet
 	// decompressors holds the Decompressors for validating and searching batches, and so bounds
 	// concurrent decompression. Each retains a buffer of up to
 	// recordbatch.DefaultMaxDecompressedBytes.
-	unpack chan *recordbatch.Decompressor
+	decompressors chan *recordbatch.Decompressor
 	// recompressed bounds the bytes by which compression.type enlarges batches that wait to be
 	// stored.
 	recompressed *budget
 
 	buffers sync.Pool       // read buffers of connections
-	memory  lender          // buffers for frames and for batches read from disk
+	memory  bufferPool      // buffers for frames and for batches read from disk
 	labels  context.Context // pprof labels
 	ctx     context.Context // parent of all connection contexts
 	cancel  context.CancelCauseFunc
@@ -80,31 +80,31 @@ type Server struct {
 
 	// reservedFiles is the number of file descriptors that connections leave to the rest of the
 	// process.
-	leave int
+	reservedFiles int
 
-	mu      sync.Mutex
-	closing bool
-	ln      net.Listener
-	conns   map[*conn]struct{}
-	perAddr map[string]*addrState
-	refused refusals
+	mu       sync.Mutex
+	closing  bool
+	ln       net.Listener
+	conns    map[*conn]struct{}
+	perAddr  map[string]*addrState
+	rejected rejectionLog
 
 	denials denialLog
 }
 
 // rejectionLog rate-limits the logging of rejected connections.
-type refusals struct {
-	told  time.Time
-	since int // rejections since lastLogged
+type rejectionLog struct {
+	lastLogged time.Time
+	suppressed int // rejections since lastLogged
 }
 
 // rejectionLogInterval is the minimum time between log messages about rejected connections.
-const refusalPause = time.Minute
+const rejectionLogInterval = time.Minute
 
 // addrState is the state shared by the connections from one address.
 type addrState struct {
-	conns             int // guarded by Server.mu
-	requests, answers *budget
+	conns               int // guarded by Server.mu
+	requests, responses *budget
 }
 
 // errServerClosed is the cancellation cause for the requests of a closed server.
@@ -138,19 +138,19 @@ func NewServer(b Backend, o Options) (*Server, error) {
 	s.now = base.Steady(b.Clock())
 	if o.Access != nil {
 		var err error
-		if s.door, err = newDoor(s); err != nil {
+		if s.auth, err = newAuthenticator(s); err != nil {
 			return nil, err
 		}
 	}
 	s.fitOpenFiles()
-	s.requests, s.answers = newBudget(s.limits.MemoryBytes), newBudget(s.limits.MemoryBytes)
+	s.requests, s.responses = newBudget(s.limits.MemoryBytes), newBudget(s.limits.MemoryBytes)
 	s.recompressed = newBudget(s.limits.MemoryBytes)
 	s.sessions = newSessions(b.Clock(), &s.limits)
 	s.buffers.New = func() any { return new([readBufferBytes]byte) }
 	n := runtime.GOMAXPROCS(0)
-	s.unpack = make(chan *recordbatch.Decompressor, n)
+	s.decompressors = make(chan *recordbatch.Decompressor, n)
 	for range n {
-		s.unpack <- recordbatch.NewDecompressor(0)
+		s.decompressors <- recordbatch.NewDecompressor(0)
 	}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	return s, nil
@@ -161,32 +161,32 @@ func NewServer(b Backend, o Options) (*Server, error) {
 // the rest for other clients and cluster nodes.
 func (s *Server) fitOpenFiles() {
 	limit := openfiles.Limit()
-	s.leave = openfiles.Reserved()
-	most := max(limit-s.leave, 1)
+	s.reservedFiles = openfiles.Reserved()
+	most := max(limit-s.reservedFiles, 1)
 	if s.limits.Connections <= most {
 		return
 	}
 	s.opts.Logger.Warn("kafka: connection limit lowered below Limits.Connections to fit the open file limit (ulimit -n)",
-		"connections", most, "limits_connections", s.limits.Connections, "open_files", limit, "left_to_storage", s.leave)
+		"connections", most, "limits_connections", s.limits.Connections, "open_files", limit, "left_to_storage", s.reservedFiles)
 	s.limits.Connections = most
 	s.limits.ConnectionsPerAddr = min(s.limits.ConnectionsPerAddr, max(most/2, 1))
 }
 
 // acquireDecompressor waits for a Decompressor. There is only one per processor, because each can
 // use a lot of memory. The caller must return it with releaseDecompressor.
-func (s *Server) borrowUnpacker(ctx context.Context) (*recordbatch.Decompressor, error) {
+func (s *Server) acquireDecompressor(ctx context.Context) (*recordbatch.Decompressor, error) {
 	if err := ctx.Err(); err != nil { // the select would pick randomly if both cases were ready
 		return nil, err
 	}
 	select {
-	case d := <-s.unpack:
+	case d := <-s.decompressors:
 		return d, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-func (s *Server) returnUnpacker(d *recordbatch.Decompressor) { s.unpack <- d }
+func (s *Server) releaseDecompressor(d *recordbatch.Decompressor) { s.decompressors <- d }
 
 func splitAddr(addr string) (host string, port int32, err error) {
 	h, p, err := net.SplitHostPort(addr)
@@ -210,8 +210,8 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	}
 	stop := context.AfterFunc(ctx, s.stop)
 	defer stop()
-	if s.door != nil && s.door.storesUsers() {
-		s.wg.Go(s.door.watch)
+	if s.auth != nil && s.auth.storesUsers() {
+		s.wg.Go(s.auth.watch)
 	}
 	err := s.accept(ln)
 	s.stop()
@@ -236,8 +236,8 @@ func (s *Server) begin(ln net.Listener) error {
 		return errors.New("kafka: Serve was already called")
 	}
 	s.ln = ln
-	if s.door != nil {
-		s.door.listen(ln.Addr())
+	if s.auth != nil {
+		s.auth.listen(ln.Addr())
 	}
 	s.labels = pprof.WithLabels(context.Background(), pprof.Labels("leat", "kafka connection", "listener", ln.Addr().String()))
 	if s.host == "" {
@@ -321,7 +321,7 @@ func (s *Server) start(nc net.Conn) {
 	}
 	c := newConn(s, nc, host)
 	s.meter.accepted.Add(1)
-	room, inTime := openfiles.Room(nc, s.leave), s.mayConnect(host)
+	room, inTime := openfiles.HasCapacity(nc, s.reservedFiles), s.mayConnect(host)
 	s.mu.Lock()
 	a := s.perAddr[host]
 	full, why := "", ClosedLimit
@@ -338,17 +338,17 @@ func (s *Server) start(nc net.Conn) {
 		full = "Limits.ConnectionsPerAddr"
 	default:
 		if a == nil {
-			a = &addrState{requests: newBudget(s.limits.MemoryBytesPerAddr), answers: newBudget(s.limits.MemoryBytesPerAddr)}
+			a = &addrState{requests: newBudget(s.limits.MemoryBytesPerAddr), responses: newBudget(s.limits.MemoryBytesPerAddr)}
 			s.perAddr[host] = a
 		}
 		a.conns++
-		c.requests, c.answers = share{a.requests, s.requests}, share{a.answers, s.answers}
+		c.requests, c.responses = share{a.requests, s.requests}, share{a.responses, s.responses}
 		s.conns[c] = struct{}{}
 		s.wg.Add(1)
 	}
 	tell, others := false, 0
 	if full != "" && why == ClosedLimit {
-		tell, others = s.refused.add(s.backend.Clock().Now())
+		tell, others = s.rejected.add(s.backend.Clock().Now())
 	}
 	s.mu.Unlock()
 	if full != "" {
@@ -373,11 +373,11 @@ func (s *Server) start(nc net.Conn) {
 
 // add counts a rejected connection. It reports whether to log it and, if so, how many were
 // suppressed before it.
-func (r *refusals) add(now time.Time) (tell bool, others int) {
-	if !r.told.IsZero() && now.Sub(r.told) < refusalPause {
-		r.since++
+func (r *rejectionLog) add(now time.Time) (tell bool, others int) {
+	if !r.lastLogged.IsZero() && now.Sub(r.lastLogged) < rejectionLogInterval {
+		r.suppressed++
 		return false, 0
 	}
-	others, r.since, r.told = r.since, 0, now
+	others, r.suppressed, r.lastLogged = r.suppressed, 0, now
 	return true, others
 }

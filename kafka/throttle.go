@@ -53,13 +53,13 @@ func (c *conn) beginUse(r *request) {
 // authentication, nodes are identified by their client ID, like other clients.
 func (c *conn) isNode() bool {
 	if c.server.opts.Access != nil {
-		return c.who().Node
+		return c.currentIdentity().Node
 	}
 	return c.server.backend.Membership() != nil && strings.HasPrefix(c.client.ID, access.NodeClient)
 }
 
 func (c *conn) quota(k access.QuotaKey) (access.Quota, bool) {
-	return c.use.quotas.Of(k, c.who().User, c.client.ID)
+	return c.use.quotas.Of(k, c.currentIdentity().User, c.client.ID)
 }
 
 // charge charges amount to a quota and updates the throttle time.
@@ -182,7 +182,7 @@ func (c *conn) mutate(partitions int) error {
 
 // createTopicWithQuota calls Backend.CreateTopic subject to the mutation quota. Only a request that
 // passes validation is charged.
-func (c *conn) makeTopic(ctx context.Context, t NewTopic, validateOnly bool) (CreatedTopic, error) {
+func (c *conn) createTopicWithQuota(ctx context.Context, t NewTopic, validateOnly bool) (CreatedTopic, error) {
 	if _, bounded := c.quota(access.Mutations); bounded && !validateOnly {
 		would, err := c.server.backend.CreateTopic(ctx, t, true)
 		if err == nil {
@@ -219,7 +219,7 @@ func (c *conn) removeTopic(ctx context.Context, t Topic) error {
 
 // waitThrottle pauses the connection for the last request's throttle time. Meanwhile it reads at
 // most one buffer, to detect a disconnect.
-func (c *conn) rest() error {
+func (c *conn) waitThrottle() error {
 	wait := c.use.wait
 	if c.use.wait = 0; wait <= 0 {
 		return nil

@@ -26,13 +26,13 @@ func TestNodesHaveNoQuotas(t *testing.T) {
 }
 
 // Quota accounting has no overhead if no quotas are set.
-func TestNoQuotasTakeNothing(t *testing.T) {
+func TestNoQuotasNoOverhead(t *testing.T) {
 	c := &conn{server: &Server{backend: newFakeCluster(t, Limits{}).nodes[0]}}
 	r := &request{api: findAPI(int16(kmsg.Produce)), version: 9}
 	require.Zero(t, testing.AllocsPerRun(100, func() {
 		c.beginUse(r)
 		c.endProduce(r, -1, &frame{})
-		require.NoError(t, c.rest())
+		require.NoError(t, c.waitThrottle())
 	}))
 	require.Nil(t, c.use.quotas)
 }

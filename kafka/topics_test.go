@@ -17,7 +17,7 @@ import (
 
 // Scripts match Kafka's error messages, and expect TOPIC_ALREADY_EXISTS to take precedence over
 // other errors.
-func TestErrorsInKafkasWords(t *testing.T) {
+func TestErrorMessagesMatchKafka(t *testing.T) {
 	log := leattest.New(t)
 	c := kafkatest.Dial(t, leattest.ServeKafka(t, log))
 	value := "x"
@@ -28,7 +28,7 @@ func TestErrorsInKafkasWords(t *testing.T) {
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 1, 1
 		change(&topic)
 		req.Topics = append(req.Topics, topic)
-		o := c.Ask(req).(*kmsg.CreateTopicsResponse).Topics[0]
+		o := c.RoundTrip(req).(*kmsg.CreateTopicsResponse).Topics[0]
 		if o.ErrorMessage == nil {
 			return o.ErrorCode, ""
 		}
@@ -93,7 +93,7 @@ func TestErrorsInKafkasWords(t *testing.T) {
 		topic := kmsg.NewCreatePartitionsRequestTopic()
 		topic.Topic, topic.Count = name, total
 		req.Topics = append(req.Topics, topic)
-		o := c.Ask(req).(*kmsg.CreatePartitionsResponse).Topics[0]
+		o := c.RoundTrip(req).(*kmsg.CreatePartitionsResponse).Topics[0]
 		return o.ErrorCode, *o.ErrorMessage
 	}
 	remove := func(name string, id [16]byte) (int16, string) {
@@ -105,7 +105,7 @@ func TestErrorsInKafkasWords(t *testing.T) {
 			topic.Topic = &name
 		}
 		req.Topics = append(req.Topics, topic)
-		o := c.Ask(req).(*kmsg.DeleteTopicsResponse).Topics[0]
+		o := c.RoundTrip(req).(*kmsg.DeleteTopicsResponse).Topics[0]
 		return o.ErrorCode, *o.ErrorMessage
 	}
 	alter := func(name string) (int16, string) {
@@ -117,7 +117,7 @@ func TestErrorsInKafkasWords(t *testing.T) {
 		o.Name, o.Value = "retention.ms", &value
 		r.Configs = append(r.Configs, o)
 		req.Resources = append(req.Resources, r)
-		got := c.Ask(req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
+		got := c.RoundTrip(req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
 		return got.ErrorCode, *got.ErrorMessage
 	}
 	for _, tt := range []struct {
@@ -240,7 +240,7 @@ func TestOneNode(t *testing.T) {
 			rt.ReplicaAssignment = append(rt.ReplicaAssignment, ra)
 		}
 		create.Topics = append(create.Topics, rt)
-		o := c.Ask(create).(*kmsg.CreateTopicsResponse).Topics[0]
+		o := c.RoundTrip(create).(*kmsg.CreateTopicsResponse).Topics[0]
 		require.ErrorIs(t, kerr.ErrorForCode(o.ErrorCode), want)
 		if want == nil {
 			require.EqualValues(t, 2, o.NumPartitions)
@@ -262,7 +262,7 @@ func TestOneNode(t *testing.T) {
 			rt.Assignment = append(rt.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: replicas})
 		}
 		grow.Topics = append(grow.Topics, rt)
-		o := c.Ask(grow).(*kmsg.CreatePartitionsResponse).Topics[0]
+		o := c.RoundTrip(grow).(*kmsg.CreatePartitionsResponse).Topics[0]
 		require.ErrorIs(t, kerr.ErrorForCode(o.ErrorCode), tt.want, "case %d", i)
 	}
 }
@@ -290,7 +290,7 @@ func TestDescribeOneNode(t *testing.T) {
 	require.Zero(t, empty.Size)
 	logdirs := kmsg.NewPtrDescribeLogDirsRequest()
 	logdirs.Version = 4
-	dir := kafkatest.Dial(t, addr).Ask(logdirs).(*kmsg.DescribeLogDirsResponse).Dirs[0]
+	dir := kafkatest.Dial(t, addr).RoundTrip(logdirs).(*kmsg.DescribeLogDirsResponse).Dirs[0]
 	require.Positive(t, dir.UsableBytes)
 	require.Greater(t, dir.TotalBytes, dir.UsableBytes)
 
@@ -305,7 +305,7 @@ func TestDescribeOneNode(t *testing.T) {
 
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	req.ResponsePartitionLimit = 2
-	described := kafkatest.Dial(t, addr).Ask(req).(*kmsg.DescribeTopicPartitionsResponse)
+	described := kafkatest.Dial(t, addr).RoundTrip(req).(*kmsg.DescribeTopicPartitionsResponse)
 	require.Len(t, described.Topics[0].Partitions, 2)
 	require.Equal(t, []int32{1}, described.Topics[0].Partitions[0].ISR)
 	require.NotNil(t, described.Topics[0].Partitions[0].EligibleLeaderReplicas)
@@ -325,10 +325,10 @@ func TestDescribeOneNode(t *testing.T) {
 }
 
 // A standalone Log has no nodes to drain and does not serve UnregisterBroker.
-func TestDrainsNothingAlone(t *testing.T) {
+func TestStandaloneRejectsDrain(t *testing.T) {
 	addr := leattest.ServeKafka(t, leattest.New(t))
 	c := kafkatest.Dial(t, addr)
-	versions := c.Ask(kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse)
+	versions := c.RoundTrip(kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse)
 	for _, k := range versions.ApiKeys {
 		require.NotEqual(t, int16(kmsg.UnregisterBroker), k.ApiKey)
 	}
@@ -339,7 +339,7 @@ func TestDrainsNothingAlone(t *testing.T) {
 		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, node
 		r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: "leat.node.draining", Value: &value})
 		req.Resources = append(req.Resources, r)
-		o := c.Ask(req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
+		o := c.RoundTrip(req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
 		require.Equal(t, kerr.InvalidRequest.Code, o.ErrorCode)
 		require.Contains(t, *o.ErrorMessage, "standalone")
 	}

@@ -47,7 +47,7 @@ func serveTransaction(ctx context.Context, c *conn, req kmsg.Request) kmsg.Respo
 	case *kmsg.DescribeTransactionsRequest:
 		return c.describeTransactions(ctx, req)
 	case *kmsg.ListTransactionsRequest:
-		resp := c.askTransactions(ctx, req).(*kmsg.ListTransactionsResponse)
+		resp := c.forwardToTxnCoordinator(ctx, req).(*kmsg.ListTransactionsResponse)
 		resp.TransactionStates = visible(ctx, c, resp.TransactionStates, func(t *kmsg.ListTransactionsResponseTransactionState) access.Action {
 			return access.OnTransactionalID(kmsg.ACLOperationDescribe, t.TransactionalID)
 		})
@@ -69,22 +69,22 @@ func serveTransaction(ctx context.Context, c *conn, req kmsg.Request) kmsg.Respo
 			return resp
 		}
 	case *kmsg.WriteTxnMarkersRequest:
-		if !c.sees(ctx, access.OnCluster(kmsg.ACLOperationAlter)) {
+		if !c.isAllowedQuietly(ctx, access.OnCluster(kmsg.ACLOperationAlter)) {
 			err = c.authorize(ctx, access.OnCluster(kmsg.ACLOperationClusterAction))
 		}
 		if err != nil {
-			return refusedMarkers(req, c.code(err))
+			return rejectedMarkers(req, c.code(err))
 		}
 	}
-	return c.askTransactions(ctx, req)
+	return c.forwardToTxnCoordinator(ctx, req)
 }
 
-func (c *conn) askTransactions(ctx context.Context, req kmsg.Request) kmsg.Response {
+func (c *conn) forwardToTxnCoordinator(ctx context.Context, req kmsg.Request) kmsg.Response {
 	return c.server.backend.Transactions().Serve(ctx, c.client, req)
 }
 
 // rejectedMarkers returns a response with the same error code for all markers of a request.
-func refusedMarkers(req *kmsg.WriteTxnMarkersRequest, code Code) kmsg.Response {
+func rejectedMarkers(req *kmsg.WriteTxnMarkersRequest, code Code) kmsg.Response {
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	for i := range req.Markers {
 		m := kmsg.NewWriteTxnMarkersResponseMarker()
@@ -132,7 +132,7 @@ func (c *conn) addPartitionsToTxn(ctx context.Context, req *kmsg.AddPartitionsTo
 		return resp
 	}
 	if byNode {
-		return c.askTransactions(ctx, req) // the sending node has checked the topics
+		return c.forwardToTxnCoordinator(ctx, req) // the sending node has checked the topics
 	}
 	denied := c.authorizeTopics(ctx, kmsg.ACLOperationWrite, len(req.Topics), func(i int) string { return req.Topics[i].Topic })
 	for i := range req.Topics {
@@ -148,7 +148,7 @@ func (c *conn) addPartitionsToTxn(ctx context.Context, req *kmsg.AddPartitionsTo
 		})
 	}
 	if !failed {
-		return c.askTransactions(ctx, req)
+		return c.forwardToTxnCoordinator(ctx, req)
 	}
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
@@ -166,7 +166,7 @@ func (c *conn) describeTransactions(ctx context.Context, req *kmsg.DescribeTrans
 	})
 	use, not := split(req.TransactionalIDs, denied)
 	req.TransactionalIDs = use
-	resp := c.askTransactions(ctx, req).(*kmsg.DescribeTransactionsResponse)
+	resp := c.forwardToTxnCoordinator(ctx, req).(*kmsg.DescribeTransactionsResponse)
 	for i := range resp.TransactionStates {
 		t := &resp.TransactionStates[i]
 		t.Topics = visible(ctx, c, t.Topics, func(t *kmsg.DescribeTransactionsResponseTransactionStateTopic) access.Action {
@@ -182,11 +182,11 @@ func (c *conn) describeTransactions(ctx context.Context, req *kmsg.DescribeTrans
 }
 
 // errNoTransactions uses a code that every client treats as fatal.
-var errNoTransactions = refuse(TransactionalIDAuthorization, "transactions are not supported by this server: unset transactional.id")
+var errNoTransactions = errorf(TransactionalIDAuthorization, "transactions are not supported by this server: unset transactional.id")
 
 // authorizeTransaction returns an error if the client cannot write with a transactional ID. A nil
 // id is always allowed.
-func (c *conn) mayTransact(ctx context.Context, id *string) error {
+func (c *conn) authorizeTransaction(ctx context.Context, id *string) error {
 	switch {
 	case id == nil:
 		return nil
@@ -268,7 +268,7 @@ func (c *conn) admitTransactions(ctx context.Context, req *kmsg.ProduceRequest, 
 		err = &Error{admissionCode(req.Version, c.code(err)), err.Error()}
 		for _, one := range list {
 			one.append = nil
-			c.refuse(req.Version, one.partition, err)
+			c.rejectBatch(req.Version, one.partition, err)
 		}
 	}
 }
@@ -287,7 +287,7 @@ func (c *conn) admitUpdate(ctx context.Context, req *kmsg.ProduceRequest, condit
 		case a == nil:
 		case err != nil:
 			all[i].append = nil
-			c.refuse(req.Version, all[i].partition, err)
+			c.rejectBatch(req.Version, all[i].partition, err)
 		case a.Header.IsTransactional():
 			a.NewEpoch, a.Update = true, update
 			_, a.Ended = a.Replica.Transaction(a.Header.ProducerID)

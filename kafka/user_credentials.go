@@ -17,7 +17,7 @@ var scramMechanisms = []string{sasl.ScramSHA256, sasl.ScramSHA512}
 
 func scramMechanism(number int8) (string, error) {
 	if number < 1 || int(number) > len(scramMechanisms) {
-		return "", refuse(UnsupportedSASLMechanism, "Unknown SCRAM mechanism")
+		return "", errorf(UnsupportedSASLMechanism, "Unknown SCRAM mechanism")
 	}
 	return scramMechanisms[number-1], nil
 }
@@ -25,19 +25,19 @@ func scramMechanism(number int8) (string, error) {
 // storesCredentials reports whether this listener's users are stored in the Log and can therefore
 // be altered. It returns an error if the listener cannot list its users.
 func (c *conn) storesCredentials() (bool, error) {
-	switch d := c.server.door; {
+	switch d := c.server.auth; {
 	case d == nil || d.storesUsers():
 		return true, nil
 	case d.policy.Users != nil && d.policy.Keys == nil && d.policy.Login == nil:
 		return false, nil
 	}
-	return false, refuse(PolicyViolation, "the users of this listener are managed by an application callback")
+	return false, errorf(PolicyViolation, "the users of this listener are managed by an application callback")
 }
 
 // credentials returns the keys of the named users, or of all users if there are no names.
 func (c *conn) credentials(stored bool, names []string) map[string]access.UserKeys {
 	if !stored {
-		return c.server.door.policy.Users
+		return c.server.auth.policy.Users
 	}
 	book := c.server.backend.Book()
 	if len(names) == 0 {
@@ -85,9 +85,9 @@ func describeUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.Descri
 		switch {
 		case times[name] > 1:
 			r.CredentialInfos = nil
-			r.ErrorCode, r.ErrorMessage = c.describe(refuse(DuplicateResource, "Cannot describe SCRAM credentials for the same user twice in a single request: %s", name))
+			r.ErrorCode, r.ErrorMessage = c.describe(errorf(DuplicateResource, "Cannot describe SCRAM credentials for the same user twice in a single request: %s", name))
 		case len(r.CredentialInfos) == 0:
-			r.ErrorCode, r.ErrorMessage = c.describe(refuse(ResourceNotFound, "Attempt to describe a user credential that does not exist: %s", name))
+			r.ErrorCode, r.ErrorMessage = c.describe(errorf(ResourceNotFound, "Attempt to describe a user credential that does not exist: %s", name))
 		}
 		resp.Results = append(resp.Results, r)
 	}
@@ -101,7 +101,7 @@ func alterUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.AlterUser
 	resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
 	stored, all := c.storesCredentials()
 	if all == nil && !stored {
-		all = refuse(PolicyViolation, "the users of this listener are fixed in its configuration")
+		all = errorf(PolicyViolation, "the users of this listener are fixed in its configuration")
 	}
 	if denied := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter)); denied != nil {
 		all = denied
@@ -122,7 +122,7 @@ func alterUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.AlterUser
 		switch {
 		case err != nil:
 		case n > 1:
-			err = refuse(DuplicateResource, "A user credential cannot be altered twice in the same request")
+			err = errorf(DuplicateResource, "A user credential cannot be altered twice in the same request")
 		default:
 			err = fn()
 		}
@@ -147,7 +147,7 @@ func (c *conn) deleteCredential(ctx context.Context, d *kmsg.AlterUserSCRAMCrede
 	}
 	return c.server.backend.Book().AlterUser(ctx, d.Name, func(now access.UserKeys) (access.UserKeys, error) {
 		if _, ok := now[mechanism]; !ok {
-			return nil, refuse(ResourceNotFound, "Attempt to delete a user credential that does not exist")
+			return nil, errorf(ResourceNotFound, "Attempt to delete a user credential that does not exist")
 		}
 		next := maps.Clone(now)
 		delete(next, mechanism)
@@ -162,16 +162,16 @@ func (c *conn) storeCredential(ctx context.Context, u *kmsg.AlterUserSCRAMCreden
 	}
 	switch {
 	case u.Name == "":
-		return refuse(UnacceptableCredential, "Username must not be empty")
+		return errorf(UnacceptableCredential, "Username must not be empty")
 	case u.Iterations < sasl.IterationsMin:
-		return refuse(UnacceptableCredential, "Too few iterations")
+		return errorf(UnacceptableCredential, "Too few iterations")
 	case u.Iterations > sasl.IterationsMax:
-		return refuse(UnacceptableCredential, "Too many iterations")
+		return errorf(UnacceptableCredential, "Too many iterations")
 	case len(u.Salt) == 0 || len(u.SaltedPassword) == 0 || len(u.Salt)+len(u.SaltedPassword) > credentialBytesMax:
-		return refuse(UnacceptableCredential, "salt and salted password must be non-empty and at most %d bytes in total", credentialBytesMax)
+		return errorf(UnacceptableCredential, "salt and salted password must be non-empty and at most %d bytes in total", credentialBytesMax)
 	}
 	if err := access.ValidateUser(u.Name); err != nil {
-		return refuse(UnacceptableCredential, "%s", err)
+		return errorf(UnacceptableCredential, "%s", err)
 	}
 	k, err := sasl.KeysOfSalted(mechanism, u.SaltedPassword, u.Salt, int(u.Iterations))
 	if err != nil {

@@ -33,7 +33,7 @@ func TestUserCredentials(t *testing.T) {
 			req.Upsertions = append(req.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: u.name, Mechanism: u.mechanism, Iterations: u.iterations, Salt: []byte("salt"), SaltedPassword: make([]byte, 32)})
 		}
 		codes := make(map[string]int16)
-		for _, r := range c.Ask(req).(*kmsg.AlterUserSCRAMCredentialsResponse).Results {
+		for _, r := range c.RoundTrip(req).(*kmsg.AlterUserSCRAMCredentialsResponse).Results {
 			require.NotContains(t, codes, r.User)
 			require.Equal(t, r.ErrorCode == 0, r.ErrorMessage == nil)
 			codes[r.User] = r.ErrorCode
@@ -46,7 +46,7 @@ func TestUserCredentials(t *testing.T) {
 		for _, name := range names {
 			req.Users = append(req.Users, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: name})
 		}
-		resp := c.Ask(req).(*kmsg.DescribeUserSCRAMCredentialsResponse)
+		resp := c.RoundTrip(req).(*kmsg.DescribeUserSCRAMCredentialsResponse)
 		require.Zero(t, resp.ErrorCode)
 		for _, r := range resp.Results {
 			codes = append(codes, r.ErrorCode)

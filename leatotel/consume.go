@@ -28,7 +28,7 @@ func (t *Tracer) Poll(ctx context.Context, from Poller, max int) ([]leat.Record,
 	topic := ""
 	links := make([]trace.Link, 0, len(records))
 	for i := range records {
-		if created := t.created(&records[i]); created.IsValid() {
+		if created := t.creationContext(&records[i]); created.IsValid() {
 			links = append(links, trace.Link{SpanContext: created})
 		}
 		if i == 0 {
@@ -37,7 +37,7 @@ func (t *Tracer) Poll(ctx context.Context, from Poller, max int) ([]leat.Record,
 			topic = "" // more than one topic
 		}
 	}
-	attributes := append(about(semconv.MessagingOperationTypeReceive, topic), semconv.MessagingBatchMessageCount(len(records)))
+	attributes := append(operationAttributes(semconv.MessagingOperationTypeReceive, topic), semconv.MessagingBatchMessageCount(len(records)))
 	if g, ok := from.(*leat.ConsumerGroup); ok {
 		attributes = append(attributes, semconv.MessagingConsumerGroupName(g.Group()))
 	}
@@ -62,12 +62,12 @@ func (t *Tracer) Poll(ctx context.Context, from Poller, max int) ([]leat.Record,
 //
 // Process works with records from Poll, Records and Log.Process.
 func (t *Tracer) Process(ctx context.Context, group string, r leat.Record, fn func(ctx context.Context) error) error {
-	attributes := append(about(semconv.MessagingOperationTypeProcess, r.Topic), place(r.Partition, r.Offset)...)
+	attributes := append(operationAttributes(semconv.MessagingOperationTypeProcess, r.Topic), positionAttributes(r.Partition, r.Offset)...)
 	if group != "" {
 		attributes = append(attributes, semconv.MessagingConsumerGroupName(group))
 	}
 	opts := []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindConsumer), trace.WithAttributes(attributes...)}
-	if created := t.created(&r); created.IsValid() {
+	if created := t.creationContext(&r); created.IsValid() {
 		opts = append(opts, trace.WithLinks(trace.Link{SpanContext: created}))
 	}
 	around := trace.SpanFromContext(ctx)

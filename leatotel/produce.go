@@ -25,7 +25,7 @@ func (t *Tracer) Produce(ctx context.Context, p *leat.Producer, r leat.Record, c
 		return
 	}
 	p.Produce(ctx, r, func(m leat.RecordMetadata, err error) {
-		sent(span, m, err)
+		endSend(span, m, err)
 		callback(m, err)
 	})
 }
@@ -40,9 +40,9 @@ func (t *Tracer) ProduceSync(ctx context.Context, p *leat.Producer, rs ...leat.R
 	results, err := p.ProduceSync(ctx, rs...)
 	for i, span := range spans {
 		if results == nil || results[i].Offset < 0 { // with AcksNone, the offset is negative and err is nil
-			sent(span, leat.RecordMetadata{Offset: -1}, err)
+			endSend(span, leat.RecordMetadata{Offset: -1}, err)
 		} else {
-			sent(span, results[i], nil)
+			endSend(span, results[i], nil)
 		}
 	}
 	return results, err
@@ -50,12 +50,12 @@ func (t *Tracer) ProduceSync(ctx context.Context, p *leat.Producer, rs ...leat.R
 
 // send starts the send span for r and injects the span's context into r's headers.
 func (t *Tracer) send(ctx context.Context, r *leat.Record) trace.Span {
-	attributes := append(about(semconv.MessagingOperationTypeSend, r.Topic), semconv.MessagingMessageBodySize(len(r.Value)))
+	attributes := append(operationAttributes(semconv.MessagingOperationTypeSend, r.Topic), semconv.MessagingMessageBodySize(len(r.Value)))
 	if r.Value == nil && r.Key != nil {
 		attributes = append(attributes, semconv.KafkaMessageTombstone(true))
 	}
 	opts := []trace.SpanStartOption{trace.WithAttributes(attributes...)}
-	if created := t.created(r); created.IsValid() {
+	if created := t.creationContext(r); created.IsValid() {
 		_, span := t.tracer.Start(ctx, "send "+r.Topic, append(opts, trace.WithSpanKind(trace.SpanKindClient), trace.WithLinks(trace.Link{SpanContext: created}))...)
 		return span
 	}
@@ -65,18 +65,18 @@ func (t *Tracer) send(ctx context.Context, r *leat.Record) trace.Span {
 }
 
 // endSend records the outcome of a send and ends its span.
-func sent(span trace.Span, m leat.RecordMetadata, err error) {
+func endSend(span trace.Span, m leat.RecordMetadata, err error) {
 	if err != nil {
 		fail(span, err)
 	} else if m.Offset >= 0 {
-		span.SetAttributes(place(m.Partition, m.Offset)...)
+		span.SetAttributes(positionAttributes(m.Partition, m.Offset)...)
 	}
 	span.End()
 }
 
 // operationAttributes returns the attributes of an operation. The operation's name is the same as
 // its type.
-func about(operation attribute.KeyValue, topic string) []attribute.KeyValue {
+func operationAttributes(operation attribute.KeyValue, topic string) []attribute.KeyValue {
 	attributes := []attribute.KeyValue{semconv.MessagingSystemNameKafka, operation, semconv.MessagingOperationName(operation.Value.AsString())}
 	if topic != "" {
 		attributes = append(attributes, semconv.MessagingDestinationName(topic))
@@ -85,6 +85,6 @@ func about(operation attribute.KeyValue, topic string) []attribute.KeyValue {
 }
 
 // positionAttributes returns the partition and offset attributes of a record.
-func place(partition int32, offset leat.Offset) []attribute.KeyValue {
+func positionAttributes(partition int32, offset leat.Offset) []attribute.KeyValue {
 	return []attribute.KeyValue{semconv.MessagingDestinationPartitionID(strconv.Itoa(int(partition))), semconv.KafkaOffset(int(offset))}
 }

@@ -79,7 +79,7 @@ func (t *Tracer) Extract(ctx context.Context, r leat.Record) context.Context {
 
 // creationContext returns the span context in r's headers, or an invalid span context if there is
 // none.
-func (t *Tracer) created(r *leat.Record) trace.SpanContext {
+func (t *Tracer) creationContext(r *leat.Record) trace.SpanContext {
 	if len(r.Headers) == 0 {
 		return trace.SpanContext{}
 	}

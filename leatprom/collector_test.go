@@ -269,7 +269,7 @@ leat_cluster_proposal_errors_total{error="timeout"} 0
 
 // A scrape does not query other nodes for partitions, because it would block on leaderless
 // partitions.
-func TestPartitionsOfACluster(t *testing.T) {
+func TestClusterPartitionMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 2)
 		_, err := c.Node(1).CreateTopic(t.Context(), "a", leat.TopicConfig{Partitions: 4, ReplicationFactor: 1})

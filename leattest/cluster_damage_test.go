@@ -12,7 +12,7 @@ import (
 
 // TestClusterStaleDisk starts a node on a stale copy of its disk that lacks entries the node had
 // acknowledged. The node must either report this or catch up. With an empty disk, it rejoins.
-func TestClusterOldDisk(t *testing.T) {
+func TestClusterStaleDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3)
 		info, err := c.Node(1).ClusterInfo(t.Context())

@@ -41,7 +41,7 @@ func (c *Cluster) removeNode(ctx context.Context, id int) error {
 	c.node(id) // validate the ID
 	for next, last := id, error(nil); ; {
 		var by *leat.Log
-		if next, by = c.another(next, id); by == nil {
+		if next, by = c.nextRunning(next, id); by == nil {
 			last = errors.Join(last, errors.New("no other node is running"))
 		} else if last = c.removeBy(ctx, by, id); last == nil {
 			break
@@ -62,7 +62,7 @@ func (c *Cluster) retire(id int) error {
 	n.removed = true
 	c.mu.Unlock()
 	if l := c.take(n); l != nil {
-		if err := closing(l); err != nil {
+		if err := closeLog(l); err != nil {
 			return fmt.Errorf("closing removed node %d: %w", id, err)
 		}
 	}
@@ -84,7 +84,7 @@ func (c *Cluster) removeBy(ctx context.Context, by *leat.Log, id int) error {
 
 // shardsOn describes the shards that have a replica on a node.
 func (c *Cluster) shardsOn(id int) string {
-	_, by := c.another(id, id)
+	_, by := c.nextRunning(id, id)
 	if by == nil {
 		return "no other node is running"
 	}
@@ -100,7 +100,7 @@ func (c *Cluster) shardsOn(id int) string {
 
 // nextRunning returns the first running node that follows after, wrapping around and skipping node
 // not. The Log is nil if there is no such node.
-func (c *Cluster) another(after, not int) (int, *leat.Log) {
+func (c *Cluster) nextRunning(after, not int) (int, *leat.Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range c.nodes {

@@ -94,7 +94,7 @@ func (c *holdingConn) Write(b []byte) (int, error) {
 
 // An abandoned commit may still be in flight. It must not be applied after the next commit and
 // rewind the group.
-func TestClusterLateCommitTakesNothingBack(t *testing.T) {
+func TestClusterLateCommitDoesNotRewindGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const mark = "held up"
 		once, release := new(base.WaitOnce), make(chan struct{})
@@ -121,7 +121,7 @@ func TestClusterLateCommitTakesNothingBack(t *testing.T) {
 }
 
 // A call to a coordinator that is isolated but not yet fenced is retried on the next coordinator.
-func TestClusterCallLeavesAFormerCoordinator(t *testing.T) {
+func TestClusterCallRetriesOnNewCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, at, commit := coordinated(t, WithConfig(func(cfg *leat.Config) {
 			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: time.Minute}
@@ -135,7 +135,7 @@ func TestClusterCallLeavesAFormerCoordinator(t *testing.T) {
 
 // A client commits to an unreachable coordinator, gives up, and continues with the next
 // coordinator. The delayed requests reach the first node after it has become the coordinator again.
-func TestClusterCommitsThatTheNetworkKept(t *testing.T) {
+func TestClusterCommitsDelayedByNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, at, commit := coordinated(t)
 		tp := leat.TopicPartition{Topic: "t"}
@@ -198,9 +198,9 @@ func TestClusterCommitOverConnectionOlderThanCoordinator(t *testing.T) {
 		dial := func() *kafkatest.Conn {
 			raw, err := c.Dial(t.Context(), "tcp", c.ClientAddrs()[at-1])
 			require.NoError(t, err)
-			conn := kafkatest.Over(t, raw)
+			conn := kafkatest.Wrap(t, raw)
 			require.NoError(t, conn.SetDeadline(time.Now().Add(3*time.Minute)))
-			conn.Ask(kmsg.NewPtrApiVersionsRequest())
+			conn.RoundTrip(kmsg.NewPtrApiVersionsRequest())
 			return conn
 		}
 		first, second, third := dial(), dial(), dial()
@@ -214,12 +214,12 @@ func TestClusterCommitOverConnectionOlderThanCoordinator(t *testing.T) {
 		commitOver := func(conn *kafkatest.Conn, offset int64) int16 {
 			req := &kmsg.OffsetCommitRequest{Version: 2, Group: "a", Generation: -1,
 				Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}}}
-			return conn.Ask(req).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
+			return conn.RoundTrip(req).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 		}
 		require.Equal(t, kerr.CoordinatorNotAvailable.Code, commitOver(first, 3))
 		require.Zero(t, commitOver(first, 3))
 		require.Zero(t, commitOver(second, 2))
-		deleted := third.Ask(&kmsg.DeleteGroupsRequest{Groups: []string{"a"}}).(*kmsg.DeleteGroupsResponse)
+		deleted := third.RoundTrip(&kmsg.DeleteGroupsRequest{Groups: []string{"a"}}).(*kmsg.DeleteGroupsResponse)
 		require.Zero(t, deleted.Groups[0].ErrorCode)
 	})
 }

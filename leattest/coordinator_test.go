@@ -13,7 +13,7 @@ import (
 
 // A coordinator whose disk has failed does not learn that another node has taken over its groups.
 // It must stop serving its cached offsets.
-func TestClusterFailedCoordinatorTellsNoOldOffsets(t *testing.T) {
+func TestClusterFailedCoordinatorServesNoStaleOffsets(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const group = "a"

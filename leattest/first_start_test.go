@@ -13,7 +13,7 @@ import (
 
 // TestPowerLossDuringFirstStart checks that a node reopens after losing power at any of its first
 // 42 fsyncs.
-func TestPowerLossAtTheFirstStart(t *testing.T) {
+func TestPowerLossDuringFirstStart(t *testing.T) {
 	quiet := WithConfig(func(cfg *leat.Config) { cfg.Logger = slog.New(slog.DiscardHandler) })
 	for seed := range testenv.Size[uint64](1, 4) {
 		for at := 1; at <= 42; at++ { // the Raft library creates its files about five fsyncs before the last

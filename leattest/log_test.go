@@ -13,24 +13,24 @@ import (
 )
 
 // fakeTB is a testing.TB that records failures and runs its cleanups when end is called.
-type trial struct {
+type fakeTB struct {
 	testing.TB
 	cleanups []func()
 	failures []string
 }
 
-func (t *trial) Helper()          {}
-func (t *trial) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
-func (t *trial) Errorf(format string, args ...any) {
+func (t *fakeTB) Helper()          {}
+func (t *fakeTB) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
+func (t *fakeTB) Errorf(format string, args ...any) {
 	t.failures = append(t.failures, fmt.Sprintf(format, args...))
 }
 
 // fatal is the value that fakeTB.Fatalf panics with instead of exiting the goroutine.
 type fatal string
 
-func (t *trial) Fatalf(format string, args ...any) { panic(fatal(fmt.Sprintf(format, args...))) }
+func (t *fakeTB) Fatalf(format string, args ...any) { panic(fatal(fmt.Sprintf(format, args...))) }
 
-func (t *trial) end() {
+func (t *fakeTB) end() {
 	for i := len(t.cleanups) - 1; i >= 0; i-- {
 		t.cleanups[i]()
 	}
@@ -65,7 +65,7 @@ func TestNewClosesTheLog(t *testing.T) {
 		"as usual":  leattest.WithConfig(func(c *leat.Config) { c.RetentionCheckInterval, c.CompactionInterval = 0, 0 }),
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := &trial{TB: t}
+			in := &fakeTB{TB: t}
 			log := leattest.New(in, option)
 			useLog(t, log)
 			in.end()
@@ -81,7 +81,7 @@ func TestNewClosesTheLog(t *testing.T) {
 
 func TestNewFindsLeaks(t *testing.T) {
 	for _, check := range []bool{true, false} {
-		in := &trial{TB: t}
+		in := &fakeTB{TB: t}
 		var options []leattest.Option
 		if !check {
 			options = append(options, leattest.WithoutLeakCheck())
@@ -102,11 +102,11 @@ func TestNewFindsLeaks(t *testing.T) {
 }
 
 // TestNewInParallelTests ends a test while a test that started later still has its Log open.
-func TestNewBesideOthers(t *testing.T) {
+func TestNewInParallelTests(t *testing.T) {
 	t.Run("parallel", func(t *testing.T) {
 		t.Parallel()
 		t.Run("part of it", func(t *testing.T) {
-			in := &trial{TB: t}
+			in := &fakeTB{TB: t}
 			useLog(t, leattest.New(in))
 			useLog(t, leattest.New(t))
 			in.end()
@@ -123,7 +123,7 @@ func TestNewFails(t *testing.T) {
 			t.Errorf("ended with %v", m)
 		}
 	}()
-	leattest.New(&trial{TB: t}, leattest.WithConfig(func(c *leat.Config) { c.CacheBytes = -1 }))
+	leattest.New(&fakeTB{TB: t}, leattest.WithConfig(func(c *leat.Config) { c.CacheBytes = -1 }))
 	t.Error("a bad config was taken")
 }
 
@@ -131,7 +131,7 @@ func TestNewFails(t *testing.T) {
 func TestExample(t *testing.T) { testRetention(t) }
 
 // TestNewReopensDir opens the same directory twice.
-func TestNewOpensAgain(t *testing.T) {
+func TestNewReopensDir(t *testing.T) {
 	dir := t.TempDir()
 	log := leattest.New(t, leattest.WithDir(dir))
 	useLog(t, log)

@@ -54,7 +54,7 @@ func (c *losingConn) Read(b []byte) (int, error) {
 
 // A topic change is applied, but its response is lost. The retry must neither fail nor apply the
 // change twice.
-func TestClusterChangesOfTopicsWhoseAnswerIsLost(t *testing.T) {
+func TestClusterTopicChangeWithLostResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var networks [4]losingNetwork
 		c := NewCluster(t, 3, WithNodeConfig(func(id int, cfg *leat.Config) {

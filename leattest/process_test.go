@@ -87,7 +87,7 @@ func (c *processCluster) start(ids ...int) {
 		if c.by != nil {
 			by = c.by(id)
 		}
-		c.nodes[id-1] = procs.StartBy(c.t, by, "node", strconv.Itoa(id), filepath.Join(c.dir, strconv.Itoa(id)), strings.Join(c.raft, ","), strings.Join(c.clients, ","))
+		c.nodes[id-1] = procs.StartVia(c.t, by, "node", strconv.Itoa(id), filepath.Join(c.dir, strconv.Itoa(id)), strings.Join(c.raft, ","), strings.Join(c.clients, ","))
 	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()

@@ -17,7 +17,7 @@ import (
 )
 
 // valueLogThreshold is the batch size from which these tests write directly to the value log.
-const apartBytes = 2000
+const valueLogThreshold = 2000
 
 func large(i int) []byte { return bytes.Repeat(fmt.Appendf(nil, "value %d of many. ", i), 200) }
 
@@ -52,17 +52,17 @@ func requireLarge(t *testing.T, l *leat.Log, n int) {
 
 // repairs records the events reported by the hooks of a cluster's nodes.
 type repairs struct {
-	mu    sync.Mutex
-	told  []string
-	again chan struct{} // closed on the next event
+	mu      sync.Mutex
+	events  []string
+	changed chan struct{} // closed on the next event
 }
 
-func (r *repairs) tell(format string, args ...any) {
+func (r *repairs) record(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.told = append(r.told, fmt.Sprintf(format, args...))
-	close(r.again)
-	r.again = make(chan struct{})
+	r.events = append(r.events, fmt.Sprintf(format, args...))
+	close(r.changed)
+	r.changed = make(chan struct{})
 }
 
 // await blocks until an event has been reported the given number of times.
@@ -79,7 +79,7 @@ func (r *repairs) await(t *testing.T, times int, what string) {
 		case <-timeout:
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			t.Fatalf("%q was reported %d times, want %d: %q", what, n, times, r.told)
+			t.Fatalf("%q was reported %d times, want %d: %q", what, n, times, r.events)
 		}
 	}
 }
@@ -88,18 +88,18 @@ func (r *repairs) await(t *testing.T, times int, what string) {
 func (r *repairs) times(what string) (n int, again <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, told := range r.told {
+	for _, told := range r.events {
 		if told == what {
 			n++
 		}
 	}
-	return n, r.again
+	return n, r.changed
 }
 
 // readUntilDetected reads the first n records through a node until it has detected corruption in
 // each of the partitions. One pass may not be enough: a node that has just started reads from other
 // nodes while its replicas lag.
-func (r *repairs) meet(t *testing.T, c *Cluster, id, n int, partitions ...int) {
+func (r *repairs) readUntilDetected(t *testing.T, c *Cluster, id, n int, partitions ...int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -120,13 +120,13 @@ func (r *repairs) meet(t *testing.T, c *Cluster, id, n int, partitions ...int) {
 }
 
 func (r *repairs) config(change func(cfg *leat.Config)) Option {
-	r.again = make(chan struct{})
+	r.changed = make(chan struct{})
 	return WithNodeConfig(func(_ int, cfg *leat.Config) {
-		cfg.Machine.ApartBytes = apartBytes
-		cfg.Hooks.ReplicaDamaged = func(d leat.DamagedReplica) { r.tell("damaged on %d: %v", d.Node, d.Partitions) }
-		cfg.Hooks.ReplicaReplaced = func(d leat.DamagedReplica) { r.tell("replaced on %d: %v", d.Node, d.Partitions) }
-		cfg.Hooks.NodeDead = func(node uint64) { r.tell("%d is dead", node) }
-		cfg.Hooks.NodeReplaced = func(node uint64) { r.tell("%d was replaced", node) }
+		cfg.Machine.ApartBytes = valueLogThreshold
+		cfg.Hooks.ReplicaDamaged = func(d leat.DamagedReplica) { r.record("damaged on %d: %v", d.Node, d.Partitions) }
+		cfg.Hooks.ReplicaReplaced = func(d leat.DamagedReplica) { r.record("replaced on %d: %v", d.Node, d.Partitions) }
+		cfg.Hooks.NodeDead = func(node uint64) { r.record("%d is dead", node) }
+		cfg.Hooks.NodeReplaced = func(node uint64) { r.record("%d was replaced", node) }
 		if change != nil {
 			change(cfg)
 		}
@@ -155,7 +155,7 @@ func (c *Cluster) rotStopped(t *testing.T, id int, values ...int) {
 // TestCorruptReplicas corrupts a partition's replicas on two of three nodes, at different
 // positions, while the partition is being written. A consumer on each node gets every record, and
 // all replicas are eventually repaired.
-func TestDamagedReplicas(t *testing.T) {
+func TestCorruptReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r repairs
 		c := NewCluster(t, 3, r.config(nil))
@@ -171,7 +171,7 @@ func TestDamagedReplicas(t *testing.T) {
 		requireLarge(t, c.Node(other), 30)
 		requireLarge(t, c.Node(lead), 30)
 		for _, id := range []int{other, lead} {
-			r.meet(t, c, id, 30, 0)
+			r.readUntilDetected(t, c, id, 30, 0)
 			r.await(t, 1, fmt.Sprintf("replaced on %d: [t/0]", id))
 		}
 		load.Wait()
@@ -191,7 +191,7 @@ func TestDamagedReplicas(t *testing.T) {
 
 // TestCorruptSSTable corrupts an sstable that holds several partitions. Only the affected replicas
 // are rebuilt.
-func TestDamagedTable(t *testing.T) {
+func TestCorruptSSTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r repairs
 		c := NewCluster(t, 3, r.config(func(cfg *leat.Config) { cfg.Machine.ApartBytes = 0 }))
@@ -205,14 +205,14 @@ func TestDamagedTable(t *testing.T) {
 		}
 		require.NoError(t, p.Close())
 		c.rotStopped(t, 2, 31)
-		r.meet(t, c, 2, 60, 1)
+		r.readUntilDetected(t, c, 2, 60, 1)
 		r.await(t, 1, "replaced on 2: [t/1]")
 		require.EqualValues(t, 1, c.Node(2).Metrics().Cluster.ReplicasReplaced)
 	})
 }
 
 // TestScrubRebuildsReplica checks that a scrub repairs corruption that no reader has hit.
-func TestScrubReplaces(t *testing.T) {
+func TestScrubRebuildsReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r repairs
 		c := NewCluster(t, 3, r.config(func(cfg *leat.Config) { cfg.Machine.ScrubDelay = 2 * time.Second }))
@@ -227,7 +227,7 @@ func TestScrubReplaces(t *testing.T) {
 
 // awaitAlert waits until l's ClusterInfo.Troubles has an entry with the given prefix, and returns
 // that ClusterInfo.
-func awaitTrouble(t *testing.T, l *leat.Log, begin string) leat.ClusterInfo {
+func awaitAlert(t *testing.T, l *leat.Log, begin string) leat.ClusterInfo {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -263,7 +263,7 @@ func TestDeadNode(t *testing.T) {
 		require.NoError(t, err)
 		c.Restart(max(1, int(info.Controller))) // nothing is rebuilt while it is down, because half of the nodes are then down
 		r.await(t, 2, "2 was replaced")
-		info = awaitTrouble(t, c.Node(1), "node 2 has been down for a long time and its replicas were rebuilt")
+		info = awaitAlert(t, c.Node(1), "node 2 has been down for a long time and its replicas were rebuilt")
 		for _, s := range info.Shards {
 			for _, r := range s.Replicas {
 				require.True(t, s.Kind == "metadata" || r.Node != 2, "%+v", s)
@@ -304,7 +304,7 @@ func TestFailingDisk(t *testing.T) {
 		}
 		require.NoError(t, p.Close())
 		c.rotStopped(t, 2, 0, 1, 2, 3)
-		r.meet(t, c, 2, 4, 0, 1, 2, 3)
+		r.readUntilDetected(t, c, 2, 4, 0, 1, 2, 3)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		for m := c.Node(2).Metrics().Cluster; !m.DiskAlarm || m.ReplicasReplaced < 3; m = c.Node(2).Metrics().Cluster {
@@ -314,7 +314,7 @@ func TestFailingDisk(t *testing.T) {
 			case <-time.After(10 * time.Millisecond):
 			}
 		}
-		awaitTrouble(t, c.Node(2), "disk of node 2 is failing")
+		awaitAlert(t, c.Node(2), "disk of node 2 is failing")
 		require.EqualValues(t, 3, c.Node(2).Metrics().Cluster.ReplicasReplaced)
 	})
 }

@@ -24,7 +24,7 @@ func (r *torture) admin(l *leat.Log, what string, do func() error) error {
 
 // ended records the outcome of a call that returns only an error.
 func (r *torture) ended(l *leat.Log, call history.Call, err error) {
-	if err = r.unseen(l, err); err != nil {
+	if err = r.errOrKilled(l, err); err != nil {
 		call.Unknown(err)
 	} else {
 		call.OK(history.Result{})
@@ -33,7 +33,7 @@ func (r *torture) ended(l *leat.Log, call history.Call, err error) {
 
 // errOrKilled returns err, or an error if the call succeeded but its node was killed, because a
 // real client would not have seen the result.
-func (r *torture) unseen(l *leat.Log, err error) error {
+func (r *torture) errOrKilled(l *leat.Log, err error) error {
 	if err == nil && l != nil && r.c.Killed(l) {
 		return errors.New("the node was killed")
 	}
@@ -84,17 +84,17 @@ func (r *torture) compact(l *leat.Log, rng *rand.Rand) {
 
 const (
 	// recreatedTopic is repeatedly deleted and recreated, and has size-based retention.
-	remadeTopic = "remade"
-	remadeGroup = "group-of-remade"
+	recreatedTopic = "remade"
+	recreatedGroup = "group-of-remade"
 	// recreatedPad pads the topic's records so that only a few fit in recreatedBytes.
-	remadePad   = 500
-	remadeBytes = 4 * remadePad
+	recreatedPad   = 500
+	recreatedBytes = 4 * recreatedPad
 )
 
 // recreator is the workload on recreatedTopic. It is the only client that deletes and creates the
 // topic, so if a node has the same topic under that name before and after a call, the call used
 // that topic.
-type remade struct {
+type recreator struct {
 	r            *torture
 	incarnations map[leat.TopicID]string // topic names used in the history
 	next         map[history.Partition]int64
@@ -104,31 +104,31 @@ type remade struct {
 	doomed map[string]bool
 }
 
-func newRemade(r *torture) *remade {
-	return &remade{r: r, incarnations: make(map[leat.TopicID]string), next: make(map[history.Partition]int64), unsure: make(map[string]bool), doomed: make(map[string]bool)}
+func newRecreator(r *torture) *recreator {
+	return &recreator{r: r, incarnations: make(map[leat.TopicID]string), next: make(map[history.Partition]int64), unsure: make(map[string]bool), doomed: make(map[string]bool)}
 }
 
 // incarnation returns the incarnation of the topic that a node knows, or "" for none.
-func (m *remade) incarnation(l *leat.Log) string {
-	t, err := l.Topic(m.r.t.Context(), remadeTopic)
+func (m *recreator) incarnation(l *leat.Log) string {
+	t, err := l.Topic(m.r.t.Context(), recreatedTopic)
 	if err != nil {
 		return ""
 	}
 	name, ok := m.incarnations[t.ID()]
 	if !ok {
-		name = history.Incarnation(remadeTopic, len(m.incarnations))
+		name = history.Incarnation(recreatedTopic, len(m.incarnations))
 		m.incarnations[t.ID()] = name
 		m.r.h.Declare(name, history.Topic{Retained: true})
 	}
 	return name
 }
 
-func (m *remade) use(l *leat.Log, rng *rand.Rand) {
+func (m *recreator) use(l *leat.Log, rng *rand.Rand) {
 	ctx, cancel := context.WithTimeout(m.r.ctx, callTimeout)
 	defer cancel()
 	if m.incarnation(l) == "" {
-		_ = m.r.admin(l, "make topic "+remadeTopic, func() error {
-			_, err := l.CreateTopic(ctx, remadeTopic, leat.TopicConfig{Partitions: sharedShards, RetentionBytes: remadeBytes})
+		_ = m.r.admin(l, "make topic "+recreatedTopic, func() error {
+			_, err := l.CreateTopic(ctx, recreatedTopic, leat.TopicConfig{Partitions: sharedShards, RetentionBytes: recreatedBytes})
 			return err
 		})
 	}
@@ -140,18 +140,18 @@ func (m *remade) use(l *leat.Log, rng *rand.Rand) {
 		for _, name := range m.incarnations {
 			m.doomed[name] = true
 		}
-		_ = m.r.admin(l, "delete topic "+remadeTopic, func() error { return l.DeleteTopic(ctx, remadeTopic) })
+		_ = m.r.admin(l, "delete topic "+recreatedTopic, func() error { return l.DeleteTopic(ctx, recreatedTopic) })
 	}
 }
 
 // send produces a few records sequentially.
-func (m *remade) send(ctx context.Context, l *leat.Log, rng *rand.Rand) {
+func (m *recreator) send(ctx context.Context, l *leat.Log, rng *rand.Rand) {
 	p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner), leat.WithDeliveryTimeout(deliveryTimeout))
 	if err != nil {
 		return
 	}
 	defer p.Close()
-	name := m.r.life("remade-producer")
+	name := m.r.incarnationName("remade-producer")
 	for n := 1 + rng.IntN(20); n > 0 && err == nil; n-- {
 		to := history.Partition{Topic: m.incarnation(l), Number: rng.Int32N(sharedShards)}
 		if to.Topic == "" {
@@ -162,14 +162,14 @@ func (m *remade) send(ctx context.Context, l *leat.Log, rng *rand.Rand) {
 			Partition: to, Producer: name, Sequence: m.next[to], Values: []string{value}, Idempotent: true}}
 		m.next[to]++
 		var got []leat.RecordMetadata
-		got, err = p.ProduceSync(ctx, leat.Record{Topic: remadeTopic, Partition: to.Number, Value: []byte(value),
-			Headers: []leat.Header{{Key: "pad", Value: make([]byte, remadePad)}}})
+		got, err = p.ProduceSync(ctx, leat.Record{Topic: recreatedTopic, Partition: to.Number, Value: []byte(value),
+			Headers: []leat.Header{{Key: "pad", Value: make([]byte, recreatedPad)}}})
 		send.End = m.r.h.Since()
 		if m.incarnation(l) != to.Topic {
 			m.unsure[value] = true
 			return
 		}
-		if err = m.r.unseen(l, err); err != nil {
+		if err = m.r.errOrKilled(l, err); err != nil {
 			send.Err = err.Error()
 		} else {
 			send.Outcome, send.Result.Offset = history.OK, int64(got[0].Offset)
@@ -179,14 +179,14 @@ func (m *remade) send(ctx context.Context, l *leat.Log, rng *rand.Rand) {
 }
 
 // commit fetches the committed offset of an empty group, then commits a different offset.
-func (m *remade) commit(ctx context.Context, l *leat.Log, rng *rand.Rand) {
+func (m *recreator) commit(ctx context.Context, l *leat.Log, rng *rand.Rand) {
 	p := history.Partition{Topic: m.incarnation(l), Number: rng.Int32N(sharedShards)}
 	if p.Topic == "" || m.doomed[p.Topic] {
 		return
 	}
-	tp := leat.TopicPartition{Topic: remadeTopic, Partition: p.Number}
-	ask := history.Op{Client: "remade", Start: m.r.h.Since(), Action: history.Committed{Group: remadeGroup, Partition: p}, Outcome: history.OK}
-	offsets, err := l.GroupOffsets(ctx, remadeGroup)
+	tp := leat.TopicPartition{Topic: recreatedTopic, Partition: p.Number}
+	ask := history.Op{Client: "remade", Start: m.r.h.Since(), Action: history.Committed{Group: recreatedGroup, Partition: p}, Outcome: history.OK}
+	offsets, err := l.GroupOffsets(ctx, recreatedGroup)
 	ask.End = m.r.h.Since()
 	if err != nil || m.r.c.Killed(l) || m.incarnation(l) != p.Topic {
 		return
@@ -199,7 +199,7 @@ func (m *remade) commit(ctx context.Context, l *leat.Log, rng *rand.Rand) {
 
 	offset := 1 + rng.Int64N(1<<40) // unique for each commit
 	commit := history.Op{Client: "remade", Start: m.r.h.Since()}
-	err = l.SetGroupOffsets(ctx, remadeGroup, map[leat.TopicPartition]leat.OffsetAndMetadata{tp: {Offset: leat.Offset(offset), LeaderEpoch: -1}})
+	err = l.SetGroupOffsets(ctx, recreatedGroup, map[leat.TopicPartition]leat.OffsetAndMetadata{tp: {Offset: leat.Offset(offset), LeaderEpoch: -1}})
 	commit.End = m.r.h.Since()
 	to := []string{p.Topic}
 	if now := m.incarnation(l); now != p.Topic {
@@ -208,24 +208,24 @@ func (m *remade) commit(ctx context.Context, l *leat.Log, rng *rand.Rand) {
 			to = append(to, now)
 		}
 	}
-	if err = m.r.unseen(l, err); err != nil {
+	if err = m.r.errOrKilled(l, err); err != nil {
 		commit.Err = err.Error()
 	} else {
 		commit.Outcome = history.OK
 	}
 	for _, p.Topic = range to {
-		commit.Action = history.Commit{Group: remadeGroup, Partition: p, Generation: history.None, Offset: offset}
+		commit.Action = history.Commit{Group: recreatedGroup, Partition: p, Generation: history.None, Offset: offset}
 		m.r.h.Add(commit)
 	}
 }
 
 // read consumes the available records.
-func (m *remade) read(ctx context.Context, l *leat.Log) {
+func (m *recreator) read(ctx context.Context, l *leat.Log) {
 	from := m.incarnation(l)
 	if from == "" {
 		return
 	}
-	c, err := l.NewConsumer(leat.Assign(remadeTopic), leat.WithResetPolicy(leat.ResetEarliest))
+	c, err := l.NewConsumer(leat.Assign(recreatedTopic), leat.WithResetPolicy(leat.ResetEarliest))
 	if err != nil {
 		return
 	}
@@ -237,7 +237,7 @@ func (m *remade) read(ctx context.Context, l *leat.Log) {
 	if err != nil || m.r.c.Killed(l) || m.incarnation(l) != from {
 		return
 	}
-	d := m.r.newReader(m.r.life("remade-consumer"), from)
+	d := m.r.newReader(m.r.incarnationName("remade-consumer"), from)
 	known := rs[:0]
 	for _, rec := range rs {
 		if !m.unsure[string(rec.Value)] {
@@ -250,12 +250,12 @@ func (m *remade) read(ctx context.Context, l *leat.Log) {
 // retain applies the topic's size-based retention on a node that leads it, which also truncates the
 // Raft logs of the node's shards that were waiting for retention. Replicas built afterward receive
 // only the remaining data, and compaction can reach data that it previously had to skip.
-func (m *remade) retain(ctx context.Context, l *leat.Log) {
-	t, err := l.Topic(ctx, remadeTopic)
+func (m *recreator) retain(ctx context.Context, l *leat.Log) {
+	t, err := l.Topic(ctx, recreatedTopic)
 	if err != nil {
 		return
 	}
-	_ = m.r.admin(l, "apply the retention of topic "+remadeTopic, func() error {
+	_ = m.r.admin(l, "apply the retention of topic "+recreatedTopic, func() error {
 		res, err := t.ApplyRetention(ctx)
 		m.r.retained.Add(int64(res.Partitions))
 		return err

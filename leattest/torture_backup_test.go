@@ -18,7 +18,7 @@ const backupWithin = 90 * time.Second
 // backup backs up the cluster through one node, under load and during another fault, and checks the
 // backup against the history: it must contain everything acknowledged before it began.
 func (r *torture) backup() {
-	id := r.one()
+	id := r.randomNode()
 	r.copies++
 	dir := fmt.Sprintf("/copy-%d", r.copies)
 	for range 1 + r.rng.IntN(2) { // the second backup is incremental
@@ -82,7 +82,7 @@ func (r *torture) readCopy(cfg leat.Config) {
 	if err != nil {
 		r.t.Errorf("offsets of group %s in a copy of the cluster: %v", tortureGroup, err)
 	}
-	d := r.newReader(r.life("copy"), tortureTopic)
+	d := r.newReader(r.incarnationName("copy"), tortureTopic)
 	for p := range r.partitions.Load() {
 		tp := leat.TopicPartition{Topic: tortureTopic, Partition: p}
 		rs, end, err := readToEndOf(ctx, l, tp)

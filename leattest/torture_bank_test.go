@@ -56,13 +56,13 @@ func (r *torture) openBank() {
 	r.h.Declare(receiptsTopic, history.Topic{Transactional: true})
 	// One clerk and one mover are enough when several runs share the CPUs.
 	for n := range clerks {
-		if r.beside && n != int(r.seed%clerks) {
+		if r.concurrent && n != int(r.seed%clerks) {
 			continue
 		}
 		r.clients.Go(func() { r.clerk(n, rand.New(rand.NewPCG(r.seed, uint64(20+n)))) })
 	}
 	for n := range movers {
-		if r.beside && n != int(r.seed%movers) {
+		if r.concurrent && n != int(r.seed%movers) {
 			continue
 		}
 		r.clients.Go(func() { r.mover(n, rand.New(rand.NewPCG(r.seed, uint64(30+n)))) })
@@ -90,7 +90,7 @@ func (r *torture) order(l *leat.Log, rng *rand.Rand) {
 		s.next[to.Number]++
 		got, err := p.ProduceSync(r.ctx, leat.Record{Topic: ordersTopic, Partition: to.Number, Value: []byte(value)})
 		r.sending.Add(-1)
-		if err = r.unseen(l, err); err != nil {
+		if err = r.errOrKilled(l, err); err != nil {
 			call.Unknown(err)
 			return
 		}
@@ -111,7 +111,7 @@ func (r *torture) audit(l *leat.Log, rng *rand.Rand) {
 		return
 	}
 	defer c.Close()
-	d := r.newReader(r.life("auditor"), topic)
+	d := r.newReader(r.incarnationName("auditor"), topic)
 	for range 5 {
 		begun := r.h.Since()
 		ctx, cancel := context.WithTimeout(ctx, pollTimeout)
@@ -125,15 +125,15 @@ func (r *torture) audit(l *leat.Log, rng *rand.Rand) {
 }
 
 // txnProducer is one instance of a transactional producer.
-type till struct {
+type txnProducer struct {
 	r    *torture
 	name string
 	next map[history.Partition]int64
 	n    int // number of transactions
 }
 
-func (r *torture) newTill(id string) *till {
-	return &till{r: r, name: r.life(id), next: make(map[history.Partition]int64)}
+func (r *torture) newTxnProducer(id string) *txnProducer {
+	return &txnProducer{r: r, name: r.incarnationName(id), next: make(map[history.Partition]int64)}
 }
 
 // clientOf returns the client options for a transactional ID. Every second client uses transaction
@@ -172,7 +172,7 @@ func (l clientLogger) Log(_ kgo.LogLevel, msg string, keyvals ...any) {
 
 // txnWrites holds the records that a transaction has sent. Their outcome is recorded once it is
 // known.
-type written struct {
+type txnWrites struct {
 	name  string
 	calls []history.Call
 	sent  []*kgo.Record
@@ -181,13 +181,13 @@ type written struct {
 	err error // first error
 }
 
-func (t *till) begin() *written {
+func (t *txnProducer) begin() *txnWrites {
 	t.n++
-	return &written{name: fmt.Sprintf("%s/%d", t.name, t.n)}
+	return &txnWrites{name: fmt.Sprintf("%s/%d", t.name, t.n)}
 }
 
 // transfer produces the records of one transfer for the given order.
-func (t *till) transfer(ctx context.Context, w *written, rng *rand.Rand, order string, produce func(context.Context, *kgo.Record, func(*kgo.Record, error))) {
+func (t *txnProducer) transfer(ctx context.Context, w *txnWrites, rng *rand.Rand, order string, produce func(context.Context, *kgo.Record, func(*kgo.Record, error))) {
 	amount, from := 1+rng.IntN(100), rng.Int32N(bankPartitions)
 	to := (from + 1 + rng.Int32N(bankPartitions-1)) % bankPartitions
 	for _, part := range []struct {
@@ -209,7 +209,7 @@ func (t *till) transfer(ctx context.Context, w *written, rng *rand.Rand, order s
 }
 
 // note records the first error.
-func (w *written) note(err error) {
+func (w *txnWrites) note(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.err == nil {
@@ -218,20 +218,20 @@ func (w *written) note(err error) {
 }
 
 // isFenced reports whether a newer producer has taken over the transactional ID.
-func (w *written) isFenced() bool {
+func (w *txnWrites) isFenced() bool {
 	err := w.failed()
 	return errors.Is(err, kerr.ProducerFenced) || errors.Is(err, kerr.InvalidProducerEpoch)
 }
 
 // failed returns the first error of the completed sends.
-func (w *written) failed() error {
+func (w *txnWrites) failed() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.err
 }
 
 // ended records the transaction's outcome.
-func (w *written) ended(is history.Outcome, err error) {
+func (w *txnWrites) ended(is history.Outcome, err error) {
 	for i, call := range w.calls {
 		switch is {
 		case history.OK:
@@ -249,7 +249,7 @@ const endingTimeout = 2 * callTimeout
 
 // end commits or aborts a transaction whose sends have completed. It returns false if the client
 // must be replaced.
-func (w *written) end(ctx context.Context, client *kgo.Client, commit kgo.TransactionEndTry) bool {
+func (w *txnWrites) end(ctx context.Context, client *kgo.Client, commit kgo.TransactionEndTry) bool {
 	ctx, cancel := context.WithTimeout(ctx, endingTimeout)
 	defer cancel()
 	failed := w.failed()
@@ -278,7 +278,7 @@ func (r *torture) clerk(n int, rng *rand.Rand) {
 			r.t.Error(err)
 			return
 		}
-		t := r.newTill(id)
+		t := r.newTxnProducer(id)
 		for i := 5 + rng.IntN(100); i > 0 && r.pause(time.Duration(5+rng.IntN(20))*time.Millisecond); i-- {
 			begun := time.Now()
 			w := t.write(client, rng)
@@ -308,7 +308,7 @@ func (r *torture) clerk(n int, rng *rand.Rand) {
 
 // write begins a transaction and writes a few transfers. It returns nil if the transaction cannot
 // begin.
-func (t *till) write(client *kgo.Client, rng *rand.Rand) *written {
+func (t *txnProducer) write(client *kgo.Client, rng *rand.Rand) *txnWrites {
 	if client.BeginTransaction() != nil {
 		return nil
 	}
@@ -334,7 +334,7 @@ func (r *torture) mover(n int, rng *rand.Rand) {
 			r.t.Error(err)
 			return
 		}
-		t := r.newTill(id)
+		t := r.newTxnProducer(id)
 		for i := 50 + rng.IntN(200); (i > 0 || r.quiet.Load()) && t.move(s, rng); i-- {
 		}
 		s.Close()
@@ -342,7 +342,7 @@ func (r *torture) mover(n int, rng *rand.Rand) {
 }
 
 // move executes the next orders, if any. It returns false when the session is over.
-func (t *till) move(s *kgo.GroupTransactSession, rng *rand.Rand) bool {
+func (t *txnProducer) move(s *kgo.GroupTransactSession, rng *rand.Rand) bool {
 	ctx, cancel := context.WithTimeout(t.r.ctx, pollTimeout)
 	fetches := s.PollRecords(ctx, 20)
 	cancel()

@@ -40,8 +40,8 @@ func (r *torture) startClients() {
 	r.roam(6, 50, r.readToEnd)
 	r.roam(7, 50, r.trim)
 	r.roam(8, 300, r.compact)
-	r.roam(9, 50, newRemade(r).use)
-	names := &named{r: r}
+	r.roam(9, 50, newRecreator(r).use)
+	names := &topicChurn{r: r}
 	r.roam(10, 100, names.use)
 	r.roam(11, 100, names.use)
 	r.roam(12, 50, r.watermarks)
@@ -55,7 +55,7 @@ func (r *torture) roam(seed uint64, ms int, use func(*leat.Log, *rand.Rand)) {
 		rng := rand.New(rand.NewPCG(r.seed, seed))
 		for id := 0; r.pause(time.Duration(ms+rng.IntN(ms)) * time.Millisecond); {
 			var l *leat.Log
-			if id, l = r.c.another(id, 0); l != nil {
+			if id, l = r.c.nextRunning(id, 0); l != nil {
 				use(l, rng)
 			}
 		}
@@ -96,7 +96,7 @@ type sender struct {
 }
 
 func (r *torture) newSender(client string) *sender {
-	return &sender{r: r, producer: r.life(client), inFlight: make(chan struct{}, inFlightMax)}
+	return &sender{r: r, producer: r.incarnationName(client), inFlight: make(chan struct{}, inFlightMax)}
 }
 
 // begin records the start of a send; call done after the send ends. It returns false if nothing
@@ -242,10 +242,10 @@ func (d *reader) got(begun time.Duration, rs []leat.Record) {
 // consume consumes through the Go API on each incarnation of a node. It either resumes from its
 // previous positions or starts over.
 func (r *torture) consume(id int, rng *rand.Rand) {
-	d := r.newReader(r.life(fmt.Sprintf("consumer%d", id)), tortureTopic)
+	d := r.newReader(r.incarnationName(fmt.Sprintf("consumer%d", id)), tortureTopic)
 	r.onNode(id, func(l *leat.Log) {
 		if rng.IntN(4) == 0 {
-			d = r.newReader(r.life(fmt.Sprintf("consumer%d", id)), tortureTopic)
+			d = r.newReader(r.incarnationName(fmt.Sprintf("consumer%d", id)), tortureTopic)
 		}
 		c, err := l.NewConsumer(leat.Assign(tortureTopic), leat.StartAt(func(p *leat.Partition) (leat.Offset, error) {
 			at, ok := d.next[p.Number()]
@@ -294,7 +294,7 @@ func (r *torture) readToEnd(l *leat.Log, rng *rand.Rand) {
 		return
 	}
 	defer c.Close()
-	d := r.newReader(r.life("to-end"), tortureTopic)
+	d := r.newReader(r.incarnationName("to-end"), tortureTopic)
 	for range 5 {
 		begun := r.h.Since()
 		var rs []leat.Record
@@ -318,7 +318,7 @@ func (r *torture) readToEnd(l *leat.Log, rng *rand.Rand) {
 // join consumes and commits as a member of the group.
 func (r *torture) join(id int, rng *rand.Rand) {
 	r.onNode(id, func(l *leat.Log) {
-		m := &member{l: l, reader: *r.newReader(r.life(fmt.Sprintf("member%d", id)), tortureTopic), due: make(map[leat.TopicPartition]leat.OffsetAndMetadata)}
+		m := &member{l: l, reader: *r.newReader(r.incarnationName(fmt.Sprintf("member%d", id)), tortureTopic), due: make(map[leat.TopicPartition]leat.OffsetAndMetadata)}
 		r.mu.Lock()
 		r.members = append(r.members, m.name)
 		r.mu.Unlock()
@@ -381,7 +381,7 @@ func (m *member) poll(g *leat.ConsumerGroup) bool {
 	if m.r.c.Killed(m.l) || m.r.ctx.Err() != nil {
 		return false
 	}
-	due := m.took(begun, rs)
+	due := m.recordPoll(begun, rs)
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		return !errors.Is(err, leat.ErrClosed) && m.r.pause(20*time.Millisecond)
 	}
@@ -409,7 +409,7 @@ func (m *member) poll(g *leat.ConsumerGroup) bool {
 }
 
 // recordPoll records the result of a poll that started at begun, and returns the offsets to commit.
-func (m *member) took(begun time.Duration, rs []leat.Record) map[leat.TopicPartition]leat.OffsetAndMetadata {
+func (m *member) recordPoll(begun time.Duration, rs []leat.Record) map[leat.TopicPartition]leat.OffsetAndMetadata {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.got(begun, rs)
@@ -442,7 +442,7 @@ func (r *torture) ask(rng *rand.Rand) {
 // askOwners queries the group's assignment with its epochs, because a member is not told its own
 // epoch.
 func (r *torture) askOwners(rng *rand.Rand) {
-	_, l := r.c.another(rng.IntN(r.c.Len()), 0)
+	_, l := r.c.nextRunning(rng.IntN(r.c.Len()), 0)
 	if l == nil {
 		return
 	}

@@ -15,7 +15,7 @@ import (
 // it reaches the corruption, or recover the data from its peers. The history check detects any data
 // that was never written. The node is finally replaced, as an operator would do.
 func (r *torture) damage() {
-	id := r.one()
+	id := r.randomNode()
 	r.c.Crash(100, id)
 	disk := r.c.node(id).disk
 	files, err := disk.Files(clusterDir, "")
@@ -70,8 +70,8 @@ func (r *torture) damageFile(id int, file string) {
 }
 
 // rolledBackDisk rolls a node's disk back to an earlier state.
-func (r *torture) oldDisk() {
-	id := r.one()
+func (r *torture) rolledBackDisk() {
+	id := r.randomNode()
 	disk := r.c.node(id).disk
 	saved := disk.Save()
 	r.hold(1000)
@@ -83,8 +83,8 @@ func (r *torture) oldDisk() {
 
 // staleDir starts a node on a stale data directory, copied before its last start. The node detects
 // this and rebuilds all of its data.
-func (r *torture) oldCopy() {
-	id := r.one()
+func (r *torture) staleDir() {
+	id := r.randomNode()
 	disk := r.c.node(id).disk
 	r.c.Stop(id)
 	saved := disk.Save()

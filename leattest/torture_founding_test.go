@@ -11,11 +11,11 @@ import (
 )
 
 // beginStandalone names the fault that converts a standalone Log into a cluster.
-const beginAlone = "begin-alone"
+const beginStandalone = "begin-alone"
 
 // startStandalone opens node 1 as a standalone Log, listening on the client address that the node
 // will later use.
-func (r *torture) startAlone() {
+func (r *torture) startStandalone() {
 	r.fault("node 1 is a Log without a cluster")
 	n := r.c.node(1)
 	r.c.mu.Lock()
@@ -43,7 +43,7 @@ func (r *torture) startAlone() {
 
 // convertToCluster makes the standalone Log the first node of a cluster while clients keep using
 // it. The node loses power during the conversion.
-func (r *torture) found() {
+func (r *torture) convertToCluster() {
 	r.hold(1500)
 	if r.rng.IntN(2) == 0 {
 		r.c.Stop(1)

@@ -27,13 +27,13 @@ func (r *torture) replaceNode() {
 		r.reassign(tortureTopic)
 		r.hold(200)
 	}
-	gone := r.one() // may be the new node
+	gone := r.randomNode() // may be the new node
 	r.remove(gone, r.disturbance(gone))
 }
 
 // replaceDead replaces a node that is permanently down.
 func (r *torture) replaceDead() {
-	dead := r.one()
+	dead := r.randomNode()
 	r.fault("node %d is down for good", dead)
 	r.c.Kill(dead)
 	r.hold(500)
@@ -81,7 +81,7 @@ func (r *torture) reassign(name string) {
 
 // partitionsOf returns the number of partitions in a topic.
 func (r *torture) partitionsOf(topic string) int32 {
-	_, l := r.c.another(0, 0)
+	_, l := r.c.nextRunning(0, 0)
 	if l == nil {
 		return 0
 	}
@@ -190,7 +190,7 @@ func (r *torture) eventually(what string, do func(context.Context, *leat.Log) er
 	defer cancel()
 	for id, last := 0, error(nil); ; {
 		var l *leat.Log
-		if id, l = r.c.another(id, 0); l == nil {
+		if id, l = r.c.nextRunning(id, 0); l == nil {
 			last = errors.Join(last, errors.New("no node runs"))
 		} else {
 			once, cancel := context.WithTimeout(ctx, callTimeout)

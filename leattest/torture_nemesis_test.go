@@ -21,7 +21,7 @@ type nemesisFault struct {
 
 // nemesisFaults lists all faults.
 var nemesisFaults = []nemesisFault{
-	{beginAlone, func(*torture) {}}, // runs before all other faults
+	{beginStandalone, func(*torture) {}}, // runs before all other faults
 	{"kill-leader", (*torture).killLeader},
 	{"kill-all", (*torture).killAll},
 	{"kill-two", (*torture).killTwo},
@@ -44,17 +44,17 @@ var nemesisFaults = []nemesisFault{
 	{"add-partition", (*torture).addPartition},
 	{"replication-factor", (*torture).replicationFactor},
 	{"damage", (*torture).damage},
-	{"old-disk", (*torture).oldDisk},
-	{"old-copy", (*torture).oldCopy},
+	{"old-disk", (*torture).rolledBackDisk},
+	{"old-copy", (*torture).staleDir},
 	{"clock", (*torture).jumpClock},
 	{"kill-deciding", (*torture).killDeciding},
 	{"move-coordinators", (*torture).moveCoordinators},
-	{"rebuild-amid-transaction", (*torture).rebuildAmid},
+	{"rebuild-amid-transaction", (*torture).rebuildDuringTransaction},
 	{"late-requests", (*torture).lateRequests},
 	{"backup", (*torture).backup},
 	{"rot", (*torture).rot},
 	{"flap-and-die", (*torture).flapAndDie},
-	{"lose-majority", (*torture).loseMajority},
+	{"lose-majority", (*torture).loseQuorum},
 }
 
 // chosenFaults returns the faults selected by the flags.
@@ -104,7 +104,7 @@ func (r *torture) fault(format string, args ...any) {
 func (r *torture) hold(ms int) { r.pause(time.Duration(ms+r.rng.IntN(ms)) * time.Millisecond) }
 
 // randomNode returns a random node.
-func (r *torture) one() int { return r.nodes[r.rng.IntN(len(r.nodes))] }
+func (r *torture) randomNode() int { return r.nodes[r.rng.IntN(len(r.nodes))] }
 
 // others returns the two nodes other than id, in random order.
 func (r *torture) others(id int) (int, int) {
@@ -137,7 +137,7 @@ func (r *torture) killAll() {
 }
 
 func (r *torture) killTwo() {
-	a, b := r.others(r.one())
+	a, b := r.others(r.randomNode())
 	unsynced := r.unsynced()
 	r.fault("crash nodes %d and %d, with %d%% of what was not synced", a, b, unsynced)
 	r.c.Crash(unsynced, a, b)
@@ -149,7 +149,7 @@ func (r *torture) killTwo() {
 // then loses power and the other becomes unavailable, which leaves the crashed node and the node
 // that missed the writes.
 func (r *torture) pauseWritePowerFail() {
-	paused := r.one()
+	paused := r.randomNode()
 	failed, away := r.others(paused)
 	r.fault("node %d is away; then node %d loses power and node %d is away instead", paused, failed, away)
 	r.c.Isolate(paused)
@@ -163,13 +163,13 @@ func (r *torture) pauseWritePowerFail() {
 }
 
 func (r *torture) restartOne() {
-	id := r.one()
+	id := r.randomNode()
 	r.fault("restart node %d", id)
 	r.c.Restart(id)
 }
 
 func (r *torture) isolateOne() {
-	id := r.one()
+	id := r.randomNode()
 	r.fault("isolate node %d", id)
 	r.c.Isolate(id)
 	r.hold(2000)
@@ -186,7 +186,7 @@ func (r *torture) isolateLeader() {
 }
 
 func (r *torture) cutOneWay() {
-	from := r.one()
+	from := r.randomNode()
 	to, other := r.others(from)
 	r.fault("cut what node %d sends to node %d", from, to)
 	r.c.CutOneWay(from, to)
@@ -199,7 +199,7 @@ func (r *torture) cutOneWay() {
 }
 
 func (r *torture) chain() {
-	id := r.one()
+	id := r.randomNode()
 	a, b := r.others(id)
 	r.fault("nodes %d and %d hear only node %d", a, b, id)
 	r.c.Chain(a, id, b)
@@ -208,7 +208,7 @@ func (r *torture) chain() {
 }
 
 func (r *torture) ring() {
-	id := r.one()
+	id := r.randomNode()
 	a, b := r.others(id)
 	r.fault("each of nodes %d, %d and %d is heard by the next only", id, a, b)
 	r.c.OneWayRing(id, a, b)
@@ -236,7 +236,7 @@ func (r *torture) breakConnections() {
 }
 
 func (r *torture) fullDisk() {
-	id := r.one()
+	id := r.randomNode()
 	r.fault("the disk of node %d is full", id)
 	r.c.FillDisk(id)
 	r.hold(1500)
@@ -245,7 +245,7 @@ func (r *torture) fullDisk() {
 }
 
 func (r *torture) failingFsync() {
-	id := r.one()
+	id := r.randomNode()
 	r.fault("fsyncs of node %d fail", id)
 	r.c.FailDisk(id)
 	r.hold(1500)
@@ -254,7 +254,7 @@ func (r *torture) failingFsync() {
 }
 
 func (r *torture) hangingFsync() {
-	id := r.one()
+	id := r.randomNode()
 	r.fault("fsyncs of node %d hang", id)
 	r.c.HangDisk(id)
 	r.hold(2000)
@@ -262,7 +262,7 @@ func (r *torture) hangingFsync() {
 }
 
 func (r *torture) wipe() {
-	id := r.one()
+	id := r.randomNode()
 	r.fault("node %d loses its disk", id)
 	r.c.Wipe(id)
 	r.hold(500)

@@ -14,16 +14,16 @@ import (
 // loseQuorum permanently loses two nodes, and recovers with the third and two new nodes. The nodes
 // are lost one at a time, so the survivor has every acknowledged write and the history must show no
 // loss.
-func (r *torture) loseMajority() {
-	left := r.one()
+func (r *torture) loseQuorum() {
+	left := r.randomNode()
 	first, second := r.others(left)
 	r.awaitThreeReplicas()
 	r.awaitNode(left, first, "is active", isActive)
 	r.fault("node %d is lost", first)
 	r.c.Isolate(first)
 	r.awaitNode(left, first, "is fenced", isFenced)
-	r.awaitAsFar(left, first)
-	r.awaitAsFar(left, second)
+	r.awaitCaughtUp(left, first)
+	r.awaitCaughtUp(left, second)
 	unsynced := r.unsynced()
 	r.fault("node %d is lost too, and node %d loses power, with %d%% of what was not synced", second, left, unsynced)
 	r.c.Crash(unsynced, r.nodes...)
@@ -48,7 +48,7 @@ func (r *torture) loseMajority() {
 
 // awaitCaughtUp waits until node id's replicas have applied everything that node other's have
 // applied now.
-func (r *torture) awaitAsFar(id, other int) {
+func (r *torture) awaitCaughtUp(id, other int) {
 	var want map[base.ShardID]base.RaftIndex
 	r.eventually(fmt.Sprintf("node %d tells how far it is", other), func(ctx context.Context, _ *leat.Log) (err error) {
 		want, err = r.applied(ctx, other)

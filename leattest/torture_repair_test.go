@@ -21,11 +21,11 @@ const replaceAfter = 3 * sessionTimeout
 // rebuild their replicas automatically, even though one loses power meanwhile, and no consumer
 // notices.
 func (r *torture) rot() {
-	if r.apart != 1 || r.rotten {
+	if r.valueLogBytes != 1 || r.rotten {
 		return // only when all batches are in the value log (the damage fault covers the rest), and only once
 	}
 	r.rotten = true
-	a, b := r.others(r.one())
+	a, b := r.others(r.randomNode())
 	p := r.rng.Int32N(r.partitions.Load())
 	var rs []leat.Record
 	r.eventually("there are records to damage", func(ctx context.Context, _ *leat.Log) (err error) {
@@ -55,7 +55,7 @@ func (r *torture) rot() {
 		}
 	}
 	wait := r.disturb(r.powerFailure(a, 500))
-	r.awaitWhole(p, a, b)
+	r.awaitRepaired(p, a, b)
 	wait()
 }
 
@@ -83,7 +83,7 @@ func (r *torture) inWriteAheadLog(id int, value []byte) bool {
 
 // awaitRepaired reads a partition through the given nodes until all their data matches its
 // checksums.
-func (r *torture) awaitWhole(p int32, nodes ...int) {
+func (r *torture) awaitRepaired(p int32, nodes ...int) {
 	r.eventually("damaged replicas are replaced", func(ctx context.Context, l *leat.Log) error {
 		var errs []error
 		for _, id := range nodes {
@@ -123,7 +123,7 @@ func (r *torture) applied(ctx context.Context, id int) (map[base.ShardID]base.Ra
 // trigger a rebuild. The node then stays down, and its replicas are rebuilt on the other nodes
 // automatically.
 func (r *torture) flapAndDie() {
-	id := r.one()
+	id := r.randomNode()
 	other, _ := r.others(id)
 	r.startClientsOf(r.addNode())
 	r.awaitNode(other, id, "is active", isActive)
@@ -159,7 +159,7 @@ func (r *torture) flapAndDie() {
 	wait()
 	if r.rng.IntN(2) == 0 {
 		r.c.Start(id)
-		id = r.one()
+		id = r.randomNode()
 	}
 	r.remove(id, r.disturbance(id))
 }

@@ -54,7 +54,7 @@ const (
 )
 
 // topicChurn concurrently creates, deletes and looks up topics with the same name on several nodes.
-type named struct {
+type topicChurn struct {
 	r *torture
 
 	mu     sync.Mutex
@@ -65,7 +65,7 @@ type named struct {
 }
 
 // next returns the current name and a number for a new topic.
-func (n *named) next() (name string, number int64) {
+func (n *topicChurn) next() (name string, number int64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.uses++; n.uses > nameUsesMax || n.lost >= lostChangesMax {
@@ -76,7 +76,7 @@ func (n *named) next() (name string, number int64) {
 }
 
 // use looks up the topic, and sometimes creates or deletes it.
-func (n *named) use(l *leat.Log, rng *rand.Rand) {
+func (n *topicChurn) use(l *leat.Log, rng *rand.Rand) {
 	ctx, cancel := context.WithTimeout(n.r.ctx, callTimeout)
 	defer cancel()
 	name, number := n.next()
@@ -108,7 +108,7 @@ func (n *named) use(l *leat.Log, rng *rand.Rand) {
 		_, err = l.CreateTopic(ctx, name, leat.TopicConfig{Partitions: 1, RetentionBytes: numberBytes + number})
 	}
 	n.r.ended(l, call, err)
-	if n.r.unseen(l, err) != nil {
+	if n.r.errOrKilled(l, err) != nil {
 		n.mu.Lock()
 		n.lost++ // may count a change to the previous name, which is harmless
 		n.mu.Unlock()
@@ -128,13 +128,13 @@ func (r *torture) writeState(l *leat.Log, rng *rand.Rand) {
 		return
 	}
 	defer p.Close()
-	name := r.life("state-producer")
+	name := r.incarnationName("state-producer")
 	for i := range int64(1 + rng.IntN(10)) {
 		key := fmt.Sprint("key", rng.IntN(stateKeys))
 		value := fmt.Sprintf("%s/%s/%d", name, key, i)
 		call := r.h.Begin(name, history.Send{Partition: history.Partition{Topic: stateTopic}, Producer: name, Sequence: i, Key: key, Values: []string{value}, Idempotent: true})
 		got, err := p.ProduceSync(r.ctx, leat.Record{Topic: stateTopic, Key: []byte(key), Value: []byte(value)})
-		if err = r.unseen(l, err); err != nil {
+		if err = r.errOrKilled(l, err); err != nil {
 			call.Unknown(err)
 			return
 		}

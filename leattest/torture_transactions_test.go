@@ -19,19 +19,19 @@ import (
 )
 
 // faultTxnID is the transactional ID that the faults use in turn.
-const judgeID = "judge"
+const faultTxnID = "judge"
 
 // duringTransaction writes a transaction and calls do, which injects a fault and ends the
 // transaction. It leaves no transaction open.
-func (r *torture) amidTransaction(do func(client *kgo.Client, w *written, end func())) {
+func (r *torture) duringTransaction(do func(client *kgo.Client, w *txnWrites, end func())) {
 	version, rng := r.rng.IntN(2), rand.New(rand.NewPCG(r.rng.Uint64(), 1))
 	for until := time.Now().Add(changeWithin); ; {
-		client, err := kgo.NewClient(append(r.clientOf(version, judgeID), kgo.TransactionTimeout(changeWithin))...)
+		client, err := kgo.NewClient(append(r.clientOf(version, faultTxnID), kgo.TransactionTimeout(changeWithin))...)
 		if err != nil {
 			r.t.Fatal(err)
 		}
 		done := false
-		if w := r.newTill(judgeID).write(client, rng); w != nil {
+		if w := r.newTxnProducer(faultTxnID).write(client, rng); w != nil {
 			end := func() { done = w.end(r.t.Context(), client, kgo.TryCommit) }
 			if do != nil {
 				do(client, w, end)
@@ -45,7 +45,7 @@ func (r *torture) amidTransaction(do func(client *kgo.Client, w *written, end fu
 			return
 		}
 		if time.Now().After(until) {
-			r.t.Fatalf("invariant 19: no transaction of %s is committed within %v", judgeID, changeWithin)
+			r.t.Fatalf("invariant 19: no transaction of %s is committed within %v", faultTxnID, changeWithin)
 		}
 	}
 }
@@ -53,10 +53,10 @@ func (r *torture) amidTransaction(do func(client *kgo.Client, w *written, end fu
 // killDeciding crashes a transaction's coordinator after the outcome is decided, but before the
 // leader of one of its partitions has received the marker.
 func (r *torture) killDeciding() {
-	r.amidTransaction(func(client *kgo.Client, w *written, end func()) {
+	r.duringTransaction(func(client *kgo.Client, w *txnWrites, end func()) {
 		ctx, cancel := context.WithTimeout(r.t.Context(), callTimeout)
 		defer cancel()
-		found := kadm.NewClient(client).FindTxnCoordinators(ctx, judgeID)[judgeID]
+		found := kadm.NewClient(client).FindTxnCoordinators(ctx, faultTxnID)[faultTxnID]
 		id := int(found.NodeID)
 		if found.Err != nil || r.c.Node(id) == nil {
 			end()
@@ -87,9 +87,9 @@ func (r *torture) moveCoordinators() {
 }
 
 // rebuildDuringTransaction wipes a node's disk while a transaction is open.
-func (r *torture) rebuildAmid() {
-	r.amidTransaction(func(_ *kgo.Client, _ *written, end func()) {
-		id := r.one()
+func (r *torture) rebuildDuringTransaction() {
+	r.duringTransaction(func(_ *kgo.Client, _ *txnWrites, end func()) {
+		id := r.randomNode()
 		r.fault("node %d loses its disk, and a transaction is open", id)
 		r.c.Wipe(id)
 		r.hold(300)
@@ -120,7 +120,7 @@ func (r *torture) lateRequests() {
 const lateMax = 300 * time.Millisecond
 
 // transactionAPIs lists the APIs whose requests are replayed.
-var ofTransactions = []kmsg.Key{kmsg.Produce, kmsg.InitProducerID, kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.EndTxn, kmsg.TxnOffsetCommit, kmsg.WriteTxnMarkers}
+var transactionAPIs = []kmsg.Key{kmsg.Produce, kmsg.InitProducerID, kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.EndTxn, kmsg.TxnOffsetCommit, kmsg.WriteTxnMarkers}
 
 // dialTwice calls dial. While requests are being replayed, it first opens a second, older
 // connection for the replays.
@@ -200,7 +200,7 @@ func (c *repeatedConn) Write(b []byte) (int, error) {
 		if len(c.partial) < size {
 			break
 		}
-		if key := kmsg.Key(binary.BigEndian.Uint16(c.partial[4:])); slices.Contains(c.keys, key) && (key != kmsg.WriteTxnMarkers || areOfSecond(c.partial[4:size])) {
+		if key := kmsg.Key(binary.BigEndian.Uint16(c.partial[4:])); slices.Contains(c.keys, key) && (key != kmsg.WriteTxnMarkers || onlyV2Markers(c.partial[4:size])) {
 			select {
 			case c.again <- slices.Clone(c.partial[:size]):
 			default: // the queue is full
@@ -213,7 +213,7 @@ func (c *repeatedConn) Write(b []byte) (int, error) {
 
 // onlyV2Markers reports whether a request contains only transaction version 2 markers. As in Kafka,
 // a version 1 marker that arrives this late may end the producer's next transaction.
-func areOfSecond(request []byte) bool {
+func onlyV2Markers(request []byte) bool {
 	const clientIDAt = 8
 	body := request[clientIDAt+2+binary.BigEndian.Uint16(request[clientIDAt:])+1:] // skip the empty tagged fields
 	markers := kmsg.NewPtrWriteTxnMarkersRequest()
@@ -223,7 +223,7 @@ func areOfSecond(request []byte) bool {
 
 // dialClient wraps Cluster.Dial for transactional clients.
 func (r *torture) dialClient(ctx context.Context, network, addr string) (net.Conn, error) {
-	return r.dialTwice(ctx, func(ctx context.Context) (net.Conn, error) { return r.c.Dial(ctx, network, addr) }, ofTransactions)
+	return r.dialTwice(ctx, func(ctx context.Context) (net.Conn, error) { return r.c.Dial(ctx, network, addr) }, transactionAPIs)
 }
 
 // isClientAddr reports whether addr is a Kafka listener address, used by clients and by peers.

@@ -322,7 +322,7 @@ func (y *years) maintain(rng *rand.Rand) {
 		}
 		y.pause(time.Duration(rng.IntN(500)) * time.Millisecond)
 		y.c.Start(id)
-		if !y.whole() {
+		if !y.awaitHealthy() {
 			return
 		}
 	}
@@ -330,7 +330,7 @@ func (y *years) maintain(rng *rand.Rand) {
 
 // awaitHealthy waits until no replica is lost or being rebuilt, so that the next node can be taken
 // down.
-func (y *years) whole() bool {
+func (y *years) awaitHealthy() bool {
 	ctx, cancel := context.WithTimeout(y.t.Context(), settleWithin)
 	defer cancel()
 	for {

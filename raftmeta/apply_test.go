@@ -11,7 +11,7 @@ import (
 
 // TestApplyRejectsInvalidCommands checks that rejected commands change nothing. Each runs on its
 // own cluster of three live nodes, with a topic "orders" in shard 16.
-func TestRefusals(t *testing.T) {
+func TestApplyRejectsInvalidCommands(t *testing.T) {
 	t.Parallel()
 	orders := TopicID{'o', 'r', 'd', 'e', 'r', 's'}
 	with := func(change func(*RegisterBroker)) *RegisterBroker {
@@ -104,7 +104,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-func TestBytesRefused(t *testing.T) {
+func TestApplyRejectsMalformedBytes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	for _, tt := range []struct {

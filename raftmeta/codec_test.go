@@ -136,7 +136,7 @@ func TestGoldenSnapshot(t *testing.T) {
 	}
 }
 
-func TestDamagedSnapshot(t *testing.T) {
+func TestCorruptSnapshot(t *testing.T) {
 	t.Parallel()
 	c := rich(t)
 	whole := c.snapshot()

@@ -132,13 +132,13 @@ func decodeCommand(b []byte) (Command, *Error) {
 	d := &decoder{b: b}
 	kind, version := Kind(d.byte()), d.byte()
 	if d.err != nil {
-		return nil, refuse(Malformed, "command of %s is too short", plural(len(b), "byte"))
+		return nil, reject(Malformed, "command of %s is too short", plural(len(b), "byte"))
 	}
 	if kind == KindUser || kind == KindACL {
-		return nil, refuse(Reserved, "command kind %v is reserved", kind)
+		return nil, reject(Reserved, "command kind %v is reserved", kind)
 	}
 	if version != 1 {
-		return nil, refuse(Unsupported, "version %d of command %v is not known", version, kind)
+		return nil, reject(Unsupported, "version %d of command %v is not known", version, kind)
 	}
 	var c Command
 	switch kind {
@@ -189,10 +189,10 @@ func decodeCommand(b []byte) (Command, *Error) {
 	case KindSetConfigs:
 		c = decodeSetConfigs(d)
 	default:
-		return nil, refuse(Unsupported, "kind %d of commands is not known", uint8(kind))
+		return nil, reject(Unsupported, "kind %d of commands is not known", uint8(kind))
 	}
 	if err := d.finish(); err != nil {
-		return nil, refuse(Malformed, "command %v: %v", kind, err)
+		return nil, reject(Malformed, "command %v: %v", kind, err)
 	}
 	return c, nil
 }

@@ -81,35 +81,35 @@ func (c *RegisterBroker) apply(img *Image, result *Result) *Error {
 // check rejects a registration that is invalid or conflicts with the cluster.
 func (c *RegisterBroker) check(img *Image) *Error {
 	if c.ClusterID != "" && c.ClusterID != img.clusterID {
-		return refuse(ClusterMismatch, "node %d belongs to cluster %q, but this is cluster %q", c.Node, c.ClusterID, img.clusterID)
+		return reject(ClusterMismatch, "node %d belongs to cluster %q, but this is cluster %q", c.Node, c.ClusterID, img.clusterID)
 	}
 	if c.Node == 0 || c.Node > NodeIDMax {
-		return refuse(InvalidRequest, "node id %d must be between 1 and %d", c.Node, NodeIDMax)
+		return reject(InvalidRequest, "node id %d must be between 1 and %d", c.Node, NodeIDMax)
 	}
 	if c.RaftAddr == "" || c.ClientAddr == "" {
-		return refuse(InvalidRequest, "node %d must register with both a Raft address and a client address", c.Node)
+		return reject(InvalidRequest, "node %d must register with both a Raft address and a client address", c.Node)
 	}
 	if v := img.settings.MetadataVersion; v < c.MinVersion || v > c.MaxVersion {
-		return refuse(UnsupportedVersion, "node %d (%s) supports metadata versions %d to %d, but the cluster uses %d", c.Node, c.Software, c.MinVersion, c.MaxVersion, v)
+		return reject(UnsupportedVersion, "node %d (%s) supports metadata versions %d to %d, but the cluster uses %d", c.Node, c.Software, c.MinVersion, c.MaxVersion, v)
 	}
 	old := img.Broker(c.Node)
 	if old != nil {
 		switch {
 		case old.Removed:
-			return refuse(NodeRemoved, "node %d was removed from the cluster; it can rejoin only with a new id and an empty directory", c.Node)
+			return reject(NodeRemoved, "node %d was removed from the cluster; it can rejoin only with a new id and an empty directory", c.Node)
 		case old.Directory != c.Directory && !old.Fenced:
-			return refuse(NodeIDInUse, "node id %d is in use by a live node at %s", c.Node, old.RaftAddr)
+			return reject(NodeIDInUse, "node id %d is in use by a live node at %s", c.Node, old.RaftAddr)
 		case old.Directory == c.Directory && old.RaftAddr != c.RaftAddr:
-			return refuse(InvalidRequest, "node %d cannot change its Raft address from %s to %s: remove the node and add it with a new id", c.Node, old.RaftAddr, c.RaftAddr)
+			return reject(InvalidRequest, "node %d cannot change its Raft address from %s to %s: remove the node and add it with a new id", c.Node, old.RaftAddr, c.RaftAddr)
 		}
 	}
 	for b := range img.Brokers() {
 		switch {
 		case b.ID == c.Node:
 		case b.RaftAddr == c.RaftAddr:
-			return refuse(AddressInUse, "Raft address %s of node %d is in use by node %d", c.RaftAddr, c.Node, b.ID)
+			return reject(AddressInUse, "Raft address %s of node %d is in use by node %d", c.RaftAddr, c.Node, b.ID)
 		case b.ClientAddr == c.ClientAddr:
-			return refuse(AddressInUse, "client address %s of node %d is in use by node %d", c.ClientAddr, c.Node, b.ID)
+			return reject(AddressInUse, "client address %s of node %d is in use by node %d", c.ClientAddr, c.Node, b.ID)
 		}
 	}
 	return nil
@@ -123,7 +123,7 @@ func (*RebuildBroker) header() (Kind, byte, MetadataVersion) { return KindRebuil
 
 func (c *RebuildBroker) apply(img *Image, result *Result) *Error {
 	if old := img.Broker(c.Node); old != nil && old.Directory != c.Directory {
-		if err := img.sparesDirectory(c.Node, nil); err != nil {
+		if err := img.checkDirectoryLoss(c.Node, nil); err != nil {
 			return err
 		}
 	}
@@ -176,7 +176,7 @@ func (c *BrokerEpoch) broker(img *Image) (*Broker, *Error) {
 		return nil, err
 	}
 	if b.Epoch != c.Epoch {
-		return nil, refuse(StaleEpoch, "node %d has broker epoch %d, not %d", c.Node, b.Epoch, c.Epoch)
+		return nil, reject(StaleEpoch, "node %d has broker epoch %d, not %d", c.Node, b.Epoch, c.Epoch)
 	}
 	return b, nil
 }
@@ -186,9 +186,9 @@ func (img *Image) present(node NodeID) (*Broker, *Error) {
 	b := img.Broker(node)
 	switch {
 	case b == nil:
-		return nil, refuse(UnknownNode, "unknown node %d", node)
+		return nil, reject(UnknownNode, "unknown node %d", node)
 	case b.Removed:
-		return nil, refuse(NodeRemoved, "node %d was removed from the cluster", node)
+		return nil, reject(NodeRemoved, "node %d was removed from the cluster", node)
 	}
 	return b, nil
 }
@@ -266,7 +266,7 @@ func (c *RemoveBroker) apply(img *Image, _ *Result) *Error {
 		}
 	}
 	if len(shards) > 0 {
-		return refuse(HasReplicas, "node %d has replicas of %s (%s); drain it first", c.Node, plural(len(shards), "shard"), join10(shards))
+		return reject(HasReplicas, "node %d has replicas of %s (%s); drain it first", c.Node, plural(len(shards), "shard"), join10(shards))
 	}
 	changed := *b
 	changed.Removed, changed.Fenced, changed.Draining, changed.Replaced = true, true, false, false
@@ -299,7 +299,7 @@ func (c *ReplaceBroker) apply(img *Image, _ *Result) *Error {
 	case err != nil || b.Replaced != c.Cancel:
 		return err
 	case b.Live() && !c.Cancel:
-		return refuse(Stale, "node %d is alive", c.Node)
+		return reject(Stale, "node %d is alive", c.Node)
 	}
 	changed := *b
 	changed.Replaced = !c.Cancel

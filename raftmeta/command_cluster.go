@@ -44,13 +44,13 @@ func decodeBootstrap(d *decoder) *Bootstrap {
 
 func (c *Bootstrap) apply(img *Image, _ *Result) *Error {
 	if c.ClusterID == "" || len(c.ClusterID) > clusterIDBytesMax {
-		return refuse(InvalidRequest, "cluster id %q must have 1 to %d bytes", c.ClusterID, clusterIDBytesMax)
+		return reject(InvalidRequest, "cluster id %q must have 1 to %d bytes", c.ClusterID, clusterIDBytesMax)
 	}
 	if img.clusterID == c.ClusterID {
 		return nil
 	}
 	if img.clusterID != "" {
-		return refuse(AlreadyBootstrapped, "cluster already has id %q, not %q", img.clusterID, c.ClusterID)
+		return reject(AlreadyBootstrapped, "cluster already has id %q, not %q", img.clusterID, c.ClusterID)
 	}
 	if err := checkNodes(c.Founders); err != nil {
 		return err
@@ -86,7 +86,7 @@ func newShard(id ShardID, kind ShardKind, topic TopicID, nodes []NodeID) *Shard 
 // checkNodes rejects a node list that is empty or too long, or has a duplicate or invalid ID.
 func checkNodes(nodes []NodeID) *Error {
 	if len(nodes) == 0 || len(nodes) > replicationFactorMax {
-		return refuse(InvalidRequest, "%s: the count must be between 1 and %d", plural(len(nodes), "replica"), replicationFactorMax)
+		return reject(InvalidRequest, "%s: the count must be between 1 and %d", plural(len(nodes), "replica"), replicationFactorMax)
 	}
 	return checkDistinct(nodes)
 }
@@ -95,10 +95,10 @@ func checkDistinct(nodes []NodeID) *Error {
 	sorted := slices.Sorted(slices.Values(nodes))
 	for i, node := range sorted {
 		if node == 0 || node > NodeIDMax {
-			return refuse(InvalidRequest, "node id %d must be between 1 and %d", node, NodeIDMax)
+			return reject(InvalidRequest, "node id %d must be between 1 and %d", node, NodeIDMax)
 		}
 		if i > 0 && sorted[i-1] == node {
-			return refuse(InvalidRequest, "node %d is listed twice", node)
+			return reject(InvalidRequest, "node %d is listed twice", node)
 		}
 	}
 	return nil
@@ -124,10 +124,10 @@ func (c *SetClusterSetting) apply(img *Image, _ *Result) *Error { return c.set(i
 
 func (c *SetClusterSetting) set(img *Image) *Error {
 	if c.Setting.highest() == 0 {
-		return refuse(Unsupported, "unknown setting %d", uint8(c.Setting))
+		return reject(Unsupported, "unknown setting %d", uint8(c.Setting))
 	}
 	if c.Value == 0 || c.Value > c.Setting.highest() {
-		return refuse(InvalidRequest, "%v is %d, but must be between 1 and %d", c.Setting, c.Value, c.Setting.highest())
+		return reject(InvalidRequest, "%v is %d, but must be between 1 and %d", c.Setting, c.Value, c.Setting.highest())
 	}
 	switch c.Setting {
 	case SettingShardsPerFactor:
@@ -146,11 +146,11 @@ func (c *SetClusterSetting) set(img *Image) *Error {
 	case SettingMetadataVersion:
 		v := MetadataVersion(c.Value)
 		if v < img.settings.MetadataVersion {
-			return refuse(UnsupportedVersion, "cannot downgrade metadata version from %d to %d", img.settings.MetadataVersion, v)
+			return reject(UnsupportedVersion, "cannot downgrade metadata version from %d to %d", img.settings.MetadataVersion, v)
 		}
 		for b := range img.Brokers() {
 			if v < b.MinVersion || v > b.MaxVersion {
-				return refuse(UnsupportedVersion, "node %d (%s) supports metadata versions %d to %d, not %d", b.ID, b.Software, b.MinVersion, b.MaxVersion, v)
+				return reject(UnsupportedVersion, "node %d (%s) supports metadata versions %d to %d, not %d", b.ID, b.Software, b.MinVersion, b.MaxVersion, v)
 			}
 		}
 		img.settings.MetadataVersion = v
@@ -173,7 +173,7 @@ func (c *AllocateProducerIDs) apply(img *Image, result *Result) *Error {
 		return err
 	}
 	if img.nextProducerID > math.MaxInt64-ProducerIDBlock {
-		return refuse(Exhausted, "producer ids exhausted")
+		return reject(Exhausted, "producer ids exhausted")
 	}
 	result.FirstProducerID = img.nextProducerID
 	img.nextProducerID += ProducerIDBlock

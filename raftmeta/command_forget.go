@@ -71,7 +71,7 @@ func (c *Forget) Done(img *Image) bool {
 
 func (c *Forget) apply(img *Image, _ *Result) *Error {
 	if len(c.Nodes) == 0 {
-		return refuse(InvalidRequest, "no lost nodes specified")
+		return reject(InvalidRequest, "no lost nodes specified")
 	}
 	if err := checkDistinct(c.Nodes); err != nil {
 		return err
@@ -87,14 +87,14 @@ func (c *Forget) apply(img *Image, _ *Result) *Error {
 			k := c.Kept[i]
 			r, known := s.Replica(k.Replica)
 			if !known || !r.State.Runs() || slices.Contains(c.Nodes, r.Node) {
-				return refuse(InvalidRequest, "shard %d has no replica %d on a surviving node", s.ID, k.Replica)
+				return reject(InvalidRequest, "shard %d has no replica %d on a surviving node", s.ID, k.Replica)
 			}
 			n.Replicas = []Replica{{Node: r.Node, ID: r.ID, State: ReplicaVoter}}
 			n.Preferred = []NodeID{r.Node}
 			n.NextReplica = max(n.NextReplica, k.NextReplica)
 		} else {
 			if s.Kind == ShardMetadata {
-				return refuse(InvalidRequest, "no surviving metadata replica")
+				return reject(InvalidRequest, "no surviving metadata replica")
 			}
 			n.abandon()
 		}

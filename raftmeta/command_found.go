@@ -62,11 +62,11 @@ func (c *Found) apply(img *Image, result *Result) *Error {
 	}
 	switch {
 	case len(c.Founders) != 1:
-		return refuse(InvalidRequest, "bootstrap from a standalone log requires exactly one initial member, not %d", len(c.Founders))
+		return reject(InvalidRequest, "bootstrap from a standalone log requires exactly one initial member, not %d", len(c.Founders))
 	case c.MetadataVersion < MetadataV3:
-		return refuse(InvalidRequest, "bootstrap from a standalone log requires metadata version %d or later, not %d", MetadataV3, c.MetadataVersion)
+		return reject(InvalidRequest, "bootstrap from a standalone log requires metadata version %d or later, not %d", MetadataV3, c.MetadataVersion)
 	case c.FirstShard != img.nextShard:
-		return refuse(InvalidRequest, "first shard id must be %d, not %d", img.nextShard, c.FirstShard)
+		return reject(InvalidRequest, "first shard id must be %d, not %d", img.nextShard, c.FirstShard)
 	}
 	img.settings.MetadataVersion = c.MetadataVersion
 	img.settings.GrowTo, img.settings.DefaultReplicationFactor = img.settings.DefaultReplicationFactor, 1
@@ -85,16 +85,16 @@ func (c *Found) apply(img *Image, result *Result) *Error {
 	img.nextProducerID = max(img.nextProducerID, c.NextProducerID)
 	seen := make(map[PartitionID]struct{})
 	for _, t := range c.Topics {
-		if err := img.bring(t, seen); err != nil {
+		if err := img.importTopic(t, seen); err != nil {
 			return err
 		}
 	}
 	for _, r := range c.Configured {
 		switch {
 		case img.Configured(r.Resource) != nil || len(r.Configs) == 0:
-			return refuse(InvalidRequest, "configs of %q are duplicated or empty", r.Name)
+			return reject(InvalidRequest, "configs of %q are duplicated or empty", r.Name)
 		case img.configured.len() >= configuredMax:
-			return refuse(Exhausted, "limit of %d groups, users and other resources with their own configs reached", configuredMax)
+			return reject(Exhausted, "limit of %d groups, users and other resources with their own configs reached", configuredMax)
 		}
 		if err := checkConfigs(r.Name, r.Configs); err != nil {
 			return err
@@ -105,14 +105,14 @@ func (c *Found) apply(img *Image, result *Result) *Error {
 }
 
 // importTopic adds a topic whose partitions are already assigned, and records their IDs in seen.
-func (img *Image) bring(t *Topic, seen map[PartitionID]struct{}) *Error {
+func (img *Image) importTopic(t *Topic, seen map[PartitionID]struct{}) *Error {
 	switch {
 	case t.Name == "" || len(t.Name) > topicNameBytesMax:
-		return refuse(InvalidRequest, "topic name %q must have 1 to %d bytes", t.Name, topicNameBytesMax)
+		return reject(InvalidRequest, "topic name %q must have 1 to %d bytes", t.Name, topicNameBytesMax)
 	case t.ID == TopicID{} || img.Topic(t.Name) != nil || img.TopicByID(t.ID) != nil:
-		return refuse(InvalidRequest, "topic %q is duplicated or has no id", t.Name)
+		return reject(InvalidRequest, "topic %q is duplicated or has no id", t.Name)
 	case len(t.Partitions) == 0 || len(t.Partitions) > TopicPartitionsMax:
-		return refuse(InvalidRequest, "topic %q has %d partitions, but must have between 1 and %d", t.Name, len(t.Partitions), TopicPartitionsMax)
+		return reject(InvalidRequest, "topic %q has %d partitions, but must have between 1 and %d", t.Name, len(t.Partitions), TopicPartitionsMax)
 	}
 	if err := checkConfigs(t.Name, t.Configs); err != nil {
 		return err
@@ -121,7 +121,7 @@ func (img *Image) bring(t *Topic, seen map[PartitionID]struct{}) *Error {
 		s := img.Shard(p.Shard)
 		if _, twice := seen[p.ID]; twice || p.ID >= img.nextPartition ||
 			s == nil || s.Kind == ShardMetadata || s.Kind == ShardDedicated && s.Topic != t.ID {
-			return refuse(InvalidRequest, "topic %q: partition %d in shard %d is duplicated or invalid, or the shard is not available to the topic", t.Name, p.ID, p.Shard)
+			return reject(InvalidRequest, "topic %q: partition %d in shard %d is duplicated or invalid, or the shard is not available to the topic", t.Name, p.ID, p.Shard)
 		}
 		seen[p.ID] = struct{}{}
 	}

@@ -52,19 +52,19 @@ func (c *KeepReplicas) apply(img *Image, _ *Result) *Error {
 	lost := nodesOf(c.Lost)
 	for _, k := range c.Kept {
 		s := img.Shard(k.Shard)
-		if s == nil || !img.lastOf(s, lost, k.Replica) {
-			return refuse(Stale, "replica %d is not the sole survivor of shard %d", k.Replica, k.Shard)
+		if s == nil || !img.isSoleSurvivor(s, lost, k.Replica) {
+			return reject(Stale, "replica %d is not the sole survivor of shard %d", k.Replica, k.Shard)
 		}
 		r, _ := s.Replica(k.Replica)
 		if !slices.Contains(k.Voters, r.Node) {
-			return refuse(InvalidRequest, "shard %d: node %d has the surviving replica but is not among the voters", k.Shard, r.Node)
+			return reject(InvalidRequest, "shard %d: node %d has the surviving replica but is not among the voters", k.Shard, r.Node)
 		}
 		if err := checkNodes(k.Voters); err != nil {
 			return err
 		}
 		for _, n := range k.Voters {
 			if _, err := img.present(n); err != nil || slices.Contains(lost, n) {
-				return refuse(Stale, "node %d cannot host a replica of shard %d", n, k.Shard)
+				return reject(Stale, "node %d cannot host a replica of shard %d", n, k.Shard)
 			}
 		}
 		n := s.clone()
@@ -72,14 +72,14 @@ func (c *KeepReplicas) apply(img *Image, _ *Result) *Error {
 		n.Preferred, n.Target, n.Observers, n.Before = []NodeID{r.Node}, nil, nil, nil
 		n.NextReplica = max(n.NextReplica, k.NextReplica)
 		if len(k.Voters) > 1 {
-			n.aim(k.Voters, nil)
+			n.setTarget(k.Voters, nil)
 		} else {
 			n.Factor = 1
 		}
 		img.putShard(n)
 	}
 	for _, id := range lost {
-		img.giveUp(id)
+		img.removeLost(id)
 	}
 	img.settings.MetadataVersion = max(img.settings.MetadataVersion, MetadataV3)
 	return nil
@@ -88,7 +88,7 @@ func (c *KeepReplicas) apply(img *Image, _ *Result) *Error {
 // checkLost returns an error unless all of the nodes can be declared lost.
 func checkLost(img *Image, lost []BrokerEpoch) *Error {
 	if len(lost) == 0 {
-		return refuse(InvalidRequest, "no lost nodes specified")
+		return reject(InvalidRequest, "no lost nodes specified")
 	}
 	nodes := nodesOf(lost)
 	if err := checkDistinct(nodes); err != nil {
@@ -97,17 +97,17 @@ func checkLost(img *Image, lost []BrokerEpoch) *Error {
 	for _, l := range lost {
 		switch b := img.Broker(l.Node); {
 		case b == nil:
-			return refuse(UnknownNode, "unknown node %d", l.Node)
+			return reject(UnknownNode, "unknown node %d", l.Node)
 		case b.Removed:
 		case b.Epoch != l.Epoch:
-			return refuse(StaleEpoch, "node %d has restarted since it was declared lost", l.Node)
+			return reject(StaleEpoch, "node %d has restarted since it was declared lost", l.Node)
 		case b.Live():
-			return refuse(InvalidRequest, "node %d is not lost: it is alive", l.Node)
+			return reject(InvalidRequest, "node %d is not lost: it is alive", l.Node)
 		}
 	}
 	for b := range img.Brokers() {
 		if b.MaxVersion < MetadataV3 && !slices.Contains(nodes, b.ID) {
-			return refuse(UnsupportedVersion, "node %d runs %s, which is too old for this operation: upgrade it first", b.ID, b.Software)
+			return reject(UnsupportedVersion, "node %d runs %s, which is too old for this operation: upgrade it first", b.ID, b.Software)
 		}
 	}
 	return nil
@@ -124,7 +124,7 @@ func nodesOf(all []BrokerEpoch) []NodeID {
 // removeLost removes a node whose disk is lost. Shards that still have a quorum get replacement
 // replicas on other nodes; see PlanReplaceLost. The node's metadata replica is removed like that of
 // any removed node.
-func (img *Image) giveUp(node NodeID) {
+func (img *Image) removeLost(node NodeID) {
 	b := *img.Broker(node)
 	if b.Removed {
 		return
@@ -168,7 +168,7 @@ func (img *Image) Remaining(s *Shard, lost []NodeID) (left []Replica, stands boo
 
 // isSoleSurvivor reports whether a replica is the only remaining voter of a data shard that has
 // lost its quorum.
-func (img *Image) lastOf(s *Shard, lost []NodeID, id ReplicaID) bool {
+func (img *Image) isSoleSurvivor(s *Shard, lost []NodeID, id ReplicaID) bool {
 	left, stands := img.Remaining(s, lost)
 	return s.Kind != ShardMetadata && stands && len(left) == 1 && left[0].ID == id
 }
@@ -198,7 +198,7 @@ func PlanKeepReplicas(img *Image, lost []BrokerEpoch, kept []KeptReplica) (*Keep
 	l := newLoad(img)
 	for _, k := range kept {
 		s := img.Shard(k.Shard)
-		if s == nil || !img.lastOf(s, nodesOf(lost), k.Replica) {
+		if s == nil || !img.isSoleSurvivor(s, nodesOf(lost), k.Replica) {
 			continue
 		}
 		r, _ := s.Replica(k.Replica)

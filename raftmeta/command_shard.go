@@ -48,9 +48,9 @@ func (c *MoveShard) apply(img *Image, _ *Result) *Error {
 		}
 	}
 	s = s.clone()
-	s.aim(c.Voters, c.Observers)
+	s.setTarget(c.Voters, c.Observers)
 	if len(s.Replicas) > shardReplicasMax {
-		return refuse(InvalidRequest, "shard %d has %d replicas, including pending additions and removals; wait until some are removed", s.ID, len(s.Replicas))
+		return reject(InvalidRequest, "shard %d has %d replicas, including pending additions and removals; wait until some are removed", s.ID, len(s.Replicas))
 	}
 	img.putShard(s)
 	return nil
@@ -61,15 +61,15 @@ func (img *Image) versioned(id ShardID, version uint64) (*Shard, *Error) {
 	s := img.Shard(id)
 	switch {
 	case s == nil:
-		return nil, refuse(UnknownShard, "unknown shard %d", id)
+		return nil, reject(UnknownShard, "unknown shard %d", id)
 	case s.Version != version:
-		return nil, refuse(Stale, "shard %d was modified concurrently: it has version %d, not %d", id, s.Version, version)
+		return nil, reject(Stale, "shard %d was modified concurrently: it has version %d, not %d", id, s.Version, version)
 	}
 	return s, nil
 }
 
 // setTarget sets the target of a move and updates the replica states accordingly.
-func (s *Shard) aim(voters, observers []NodeID) {
+func (s *Shard) setTarget(voters, observers []NodeID) {
 	if !s.Moving() {
 		s.Before = s.Preferred
 	}
@@ -78,7 +78,7 @@ func (s *Shard) aim(voters, observers []NodeID) {
 	s.Observers = slices.Sorted(slices.Values(observers))
 	stays := make(map[NodeID]bool)
 	for i, r := range s.Replicas {
-		state := r.State.aimed(slices.Contains(voters, r.Node), slices.Contains(observers, r.Node))
+		state := r.State.forTarget(slices.Contains(voters, r.Node), slices.Contains(observers, r.Node))
 		if state.Stays() && stays[r.Node] { // keep at most one replica per node
 			state = ReplicaRemoving
 		}
@@ -102,7 +102,7 @@ func (s *Shard) aim(voters, observers []NodeID) {
 // forTarget returns a replica's new state, given whether the target has a voter, an observer or
 // neither on its node. A replica that may be in the Raft group and cannot stay is marked for
 // removal. A voter cannot become an observer.
-func (s ReplicaState) aimed(voter, observer bool) ReplicaState {
+func (s ReplicaState) forTarget(voter, observer bool) ReplicaState {
 	switch s {
 	case ReplicaVoter:
 		if !voter {
@@ -165,7 +165,7 @@ func (c *AdvanceMove) apply(img *Image, _ *Result) *Error {
 	for i, r := range s.Replicas {
 		if r.ID == c.Replica {
 			if !r.State.advances(c.State) {
-				return refuse(InvalidRequest, "replica %d of shard %d is %v and cannot become %v", c.Replica, c.Shard, r.State, c.State)
+				return reject(InvalidRequest, "replica %d of shard %d is %v and cannot become %v", c.Replica, c.Shard, r.State, c.State)
 			}
 			if c.State == ReplicaGone {
 				s.Replicas = slices.Delete(s.Replicas, i, i+1)
@@ -176,7 +176,7 @@ func (c *AdvanceMove) apply(img *Image, _ *Result) *Error {
 			return nil
 		}
 	}
-	return refuse(InvalidRequest, "shard %d has no replica %d", c.Shard, c.Replica)
+	return reject(InvalidRequest, "shard %d has no replica %d", c.Shard, c.Replica)
 }
 
 // advances reports whether AdvanceMove allows the transition from s to the given state.
@@ -196,7 +196,7 @@ func (s ReplicaState) advances(to ReplicaState) bool {
 func (img *Image) moving(id ShardID, version uint64) (*Shard, *Error) {
 	s, err := img.versioned(id, version)
 	if err == nil && !s.Moving() {
-		return nil, refuse(NotMoving, "shard %d is not moving", id)
+		return nil, reject(NotMoving, "shard %d is not moving", id)
 	}
 	return s, err
 }
@@ -227,7 +227,7 @@ func (c *CompleteMove) apply(img *Image, _ *Result) *Error {
 			s.Replicas[i].State = ReplicaObserver
 		case ReplicaVoter, ReplicaObserver:
 		default:
-			return refuse(InvalidRequest, "move of shard %d is incomplete: replica %d on node %d is %v", s.ID, r.ID, r.Node, r.State)
+			return reject(InvalidRequest, "move of shard %d is incomplete: replica %d on node %d is %v", s.ID, r.ID, r.Node, r.State)
 		}
 	}
 	s.Factor = len(s.Target)
@@ -263,7 +263,7 @@ func (c *SetPreferredLeaders) apply(img *Image, _ *Result) *Error {
 		return err
 	}
 	if !slices.Equal(slices.Sorted(slices.Values(c.Preferred)), slices.Sorted(slices.Values(s.Preferred))) {
-		return refuse(InvalidRequest, "shard %d has its voters on nodes %s, not on %s", s.ID, join10(s.Preferred), join10(c.Preferred))
+		return reject(InvalidRequest, "shard %d has its voters on nodes %s, not on %s", s.ID, join10(s.Preferred), join10(c.Preferred))
 	}
 	if slices.Equal(c.Preferred, s.Preferred) {
 		return nil
@@ -297,15 +297,15 @@ func (c *LoseReplica) apply(img *Image, _ *Result) *Error {
 	s := img.Shard(c.Shard)
 	switch {
 	case s == nil:
-		return refuse(UnknownShard, "unknown shard %d", c.Shard)
+		return reject(UnknownShard, "unknown shard %d", c.Shard)
 	case s.Kind == ShardMetadata:
-		return refuse(InvalidRequest, "shard %d is the metadata shard: restart a node that cannot read it with an empty directory", c.Shard)
+		return reject(InvalidRequest, "shard %d is the metadata shard: restart a node that cannot read it with an empty directory", c.Shard)
 	}
 	i := slices.IndexFunc(s.Replicas, func(r Replica) bool { return r.ID == c.Replica })
 	if i < 0 || s.Replicas[i].State == ReplicaLeaving || s.Replicas[i].State == ReplicaLost || s.Replicas[i].State == ReplicaDamaged {
 		return nil
 	}
-	if err := img.spares(s, s.Replicas[i]); err != nil {
+	if err := img.checkReplaceable(s, s.Replicas[i]); err != nil {
 		return err
 	}
 	s = s.clone()

@@ -82,17 +82,17 @@ func decodeCreateTopic(d *decoder) *CreateTopic {
 func (c *CreateTopic) apply(img *Image, result *Result) *Error {
 	switch {
 	case c.Name == "" || len(c.Name) > topicNameBytesMax:
-		return refuse(InvalidRequest, "topic name %q must have 1 to %d bytes", c.Name, topicNameBytesMax)
+		return reject(InvalidRequest, "topic name %q must have 1 to %d bytes", c.Name, topicNameBytesMax)
 	case c.ID == TopicID{}:
-		return refuse(InvalidRequest, "topic %q has no id", c.Name)
+		return reject(InvalidRequest, "topic %q has no id", c.Name)
 	case c.Factor < 1 || c.Factor > replicationFactorMax:
-		return refuse(InvalidRequest, "topic %q: replication factor %d must be between 1 and %d", c.Name, c.Factor, replicationFactorMax)
+		return reject(InvalidRequest, "topic %q: replication factor %d must be between 1 and %d", c.Name, c.Factor, replicationFactorMax)
 	case img.Topic(c.Name) != nil:
-		return refuse(TopicExists, "topic %q already exists", c.Name)
+		return reject(TopicExists, "topic %q already exists", c.Name)
 	case img.TopicByID(c.ID) != nil:
-		return refuse(TopicExists, "topic id %v is in use by topic %q", c.ID, img.TopicByID(c.ID).Name)
+		return reject(TopicExists, "topic id %v is in use by topic %q", c.ID, img.TopicByID(c.ID).Name)
 	case img.wasDeleted(c.ID):
-		return refuse(UnknownTopic, "topic %q was already created with this id and has been deleted", c.Name)
+		return reject(UnknownTopic, "topic %q was already created with this id and has been deleted", c.Name)
 	}
 	if err := checkConfigs(c.Name, c.Configs); err != nil {
 		return err
@@ -105,11 +105,11 @@ func (c *CreateTopic) apply(img *Image, result *Result) *Error {
 // not be published yet.
 func (img *Image) extend(t *Topic, firstShard ShardID, made []NewShard, shards []ShardID, result *Result) *Error {
 	if n := len(t.Partitions) + len(shards); len(shards) == 0 || n > TopicPartitionsMax {
-		return refuse(InvalidRequest, "topic %q with %d partitions cannot add %d: at least one must be added, and the total must not exceed %d", t.Name, len(t.Partitions), len(shards), TopicPartitionsMax)
+		return reject(InvalidRequest, "topic %q with %d partitions cannot add %d: at least one must be added, and the total must not exceed %d", t.Name, len(t.Partitions), len(shards), TopicPartitionsMax)
 	}
 	if len(made) > 0 {
 		if firstShard != img.nextShard {
-			return refuse(Stale, "topic %q: other shards were created concurrently", t.Name)
+			return reject(Stale, "topic %q: other shards were created concurrently", t.Name)
 		}
 		result.FirstShard = firstShard
 	}
@@ -119,7 +119,7 @@ func (img *Image) extend(t *Topic, firstShard ShardID, made []NewShard, shards [
 		}
 		for _, node := range n.Nodes {
 			if _, err := img.present(node); err != nil {
-				return refuse(Stale, "topic %q: %s", t.Name, err.Message)
+				return reject(Stale, "topic %q: %s", t.Name, err.Message)
 			}
 		}
 		kind, owner := ShardShared, TopicID{}
@@ -134,7 +134,7 @@ func (img *Image) extend(t *Topic, firstShard ShardID, made []NewShard, shards [
 	t.Partitions = slices.Grow(slices.Clip(t.Partitions), len(shards))
 	for _, id := range shards {
 		if s := img.Shard(id); s == nil || s.Kind == ShardMetadata || (s.Kind == ShardDedicated && s.Topic != t.ID) {
-			return refuse(Stale, "topic %q: shard %d is not available to the topic", t.Name, id)
+			return reject(Stale, "topic %q: shard %d is not available to the topic", t.Name, id)
 		}
 		t.Partitions = append(t.Partitions, Partition{ID: img.nextPartition, Shard: id})
 		img.nextPartition++
@@ -177,7 +177,7 @@ func (c *DeleteTopic) apply(img *Image, _ *Result) *Error {
 func (img *Image) known(id TopicID) (*Topic, *Error) {
 	t := img.TopicByID(id)
 	if t == nil {
-		return nil, refuse(UnknownTopic, "unknown topic id %v", id)
+		return nil, reject(UnknownTopic, "unknown topic id %v", id)
 	}
 	return t, nil
 }
@@ -219,7 +219,7 @@ func (c *AddPartitions) apply(img *Image, result *Result) *Error {
 		return err
 	}
 	if len(t.Partitions) != c.Count {
-		return refuse(Stale, "topic %q has %s now, not %d", t.Name, plural(len(t.Partitions), "partition"), c.Count)
+		return reject(Stale, "topic %q has %s now, not %d", t.Name, plural(len(t.Partitions), "partition"), c.Count)
 	}
 	changed := *t
 	return img.extend(&changed, c.FirstShard, c.NewShards, c.Shards, result)
@@ -256,7 +256,7 @@ func (c *SetTopicConfigs) apply(img *Image, _ *Result) *Error {
 		return err
 	}
 	if c.Version != 0 && c.Version != t.Version {
-		return refuse(Stale, "topic %q was modified concurrently: it has version %d, not %d", t.Name, t.Version, c.Version)
+		return reject(Stale, "topic %q was modified concurrently: it has version %d, not %d", t.Name, t.Version, c.Version)
 	}
 	changed := *t
 	changed.Configs = c.change(t.Configs)
@@ -298,7 +298,7 @@ func checkConfigs(topic string, configs map[string]string) *Error {
 		bytes += len(name) + len(value)
 	}
 	if len(configs) > topicConfigsMax || bytes > topicConfigsBytesMax {
-		return refuse(InvalidRequest, "topic %q would have %s of %d bytes; the limits are %d configs and %d bytes", topic, plural(len(configs), "config"), bytes, topicConfigsMax, topicConfigsBytesMax)
+		return reject(InvalidRequest, "topic %q would have %s of %d bytes; the limits are %d configs and %d bytes", topic, plural(len(configs), "config"), bytes, topicConfigsMax, topicConfigsBytesMax)
 	}
 	return nil
 }

@@ -131,14 +131,14 @@ func (c *SetConfigs) apply(img *Image, _ *Result) *Error {
 	}
 	switch {
 	case changed != c.Changed:
-		return refuse(Stale, "configs of %q were modified concurrently at index %d", c.Name, changed)
+		return reject(Stale, "configs of %q were modified concurrently at index %d", c.Name, changed)
 	case maps.Equal(had, c.Configs):
 		return nil
 	case len(c.Configs) == 0:
 		img.configured = without(img.configured, Resource.compare, c.Resource)
 		return nil
 	case old == nil && img.configured.len() >= configuredMax:
-		return refuse(Exhausted, "limit of %d groups, users and other resources with their own configs reached", configuredMax)
+		return reject(Exhausted, "limit of %d groups, users and other resources with their own configs reached", configuredMax)
 	}
 	if err := checkConfigs(strconv.Quote(c.Name), c.Configs); err != nil {
 		return err
@@ -162,12 +162,12 @@ func PlanVersion(img *Image, v MetadataVersion) (*SetClusterSetting, error) {
 	}
 	for b := range img.Brokers() {
 		if b.MaxVersion < v {
-			return nil, refuse(UnsupportedVersion, "node %d runs %s, which is too old for this operation: upgrade it first", b.ID, b.Software)
+			return nil, reject(UnsupportedVersion, "node %d runs %s, which is too old for this operation: upgrade it first", b.ID, b.Software)
 		}
 	}
 	if meta := img.Shard(MetadataShard); meta != nil {
 		if i := slices.IndexFunc(meta.Replicas, func(r Replica) bool { return img.Broker(r.Node) == nil }); i >= 0 {
-			return nil, refuse(UnsupportedVersion, "node %d has not registered yet and may be too old for this operation", meta.Replicas[i].Node)
+			return nil, reject(UnsupportedVersion, "node %d has not registered yet and may be too old for this operation", meta.Replicas[i].Node)
 		}
 	}
 	return &SetClusterSetting{Setting: SettingMetadataVersion, Value: uint64(v)}, nil

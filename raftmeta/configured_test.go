@@ -42,7 +42,7 @@ func atVersion(t interface {
 
 // TestTransactsRequiresSupportOnAllNodes checks that transactions stay disabled while any node,
 // even one that is down, does not support them, and that no such node can join later.
-func TestTransactsOnceAllNodesKnow(t *testing.T) {
+func TestTransactsRequiresSupportOnAllNodes(t *testing.T) {
 	t.Parallel()
 	c := atVersion(t, MetadataV2)
 	for node := NodeID(1); node <= 3; node++ {

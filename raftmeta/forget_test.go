@@ -12,7 +12,7 @@ func TestForget(t *testing.T) {
 	c := &cluster{t: t, m: NewMachine()}
 	c.must(&Bootstrap{ClusterID: "test", Founders: []NodeID{1, 2, 3}})
 	for node := range NodeID(5) {
-		c.joinNow(node + 1)
+		c.joinCurrent(node + 1)
 	}
 	g := newGroups(c)
 	g.upkeep(0)
@@ -49,7 +49,7 @@ func TestForget(t *testing.T) {
 	if r := c.apply(register(2, "", 2, 2)); r.Code != NodeRemoved && r.Code != UnsupportedVersion {
 		t.Errorf("a lost node is taken again: %v", r.Err())
 	}
-	c.joinNow(6)
+	c.joinCurrent(6)
 	g.losing = true
 	g.upkeep(0)
 	if f := c.img().Settings().DefaultReplicationFactor; f != 3 {

@@ -10,7 +10,7 @@ import (
 
 // standaloneFound returns the Found command of node 1: one topic in two shared shards, and one in a
 // dedicated shard.
-func founding() *Found {
+func standaloneFound() *Found {
 	orders, own := TopicID{1}, TopicID{2}
 	return &Found{
 		Bootstrap:       Bootstrap{ClusterID: "test", Founders: []NodeID{1}, ShardsPerFactor: 2},
@@ -25,7 +25,7 @@ func founding() *Found {
 }
 
 // joinCurrent registers a node that runs the current build.
-func (c *cluster) joinNow(node NodeID) {
+func (c *cluster) joinCurrent(node NodeID) {
 	c.t.Helper()
 	r := register(node, "", 1, 1)
 	r.MaxVersion = MetadataVersionMax
@@ -37,9 +37,9 @@ func (c *cluster) joinNow(node NodeID) {
 func TestFoundGrows(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, m: NewMachine()}
-	c.must(founding())
-	c.must(founding()) // repeating the command is a no-op
-	c.joinNow(1)
+	c.must(standaloneFound())
+	c.must(standaloneFound()) // repeating the command is a no-op
+	c.joinCurrent(1)
 	img := c.img()
 	if s := img.Settings(); s != (Settings{2, 1, 1, MetadataV3, 3}) || !img.Transacts() || img.NextProducerID() != 3000 || img.NextPartition() != 9 {
 		t.Errorf("%+v, next producer %d, next partition %d", s, img.NextProducerID(), img.NextPartition())
@@ -58,7 +58,7 @@ func TestFoundGrows(t *testing.T) {
 	}
 	g := newGroups(c)
 	g.upkeep(2)
-	c.joinNow(2)
+	c.joinCurrent(2)
 	g.upkeep(2)
 	factors := func(want int) {
 		t.Helper()
@@ -78,7 +78,7 @@ func TestFoundGrows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.joinNow(3)
+	c.joinCurrent(3)
 	for c.img().Settings().DefaultReplicationFactor == 1 {
 		next, err := PlanUpkeep(c.img(), 1, nil)
 		if err != nil {
@@ -113,9 +113,9 @@ func TestFoundStaysSmall(t *testing.T) {
 	t.Parallel()
 	for _, want := range []int{1, 2} {
 		c := &cluster{t: t, m: NewMachine()}
-		c.must(founding())
+		c.must(standaloneFound())
 		for n := range want {
-			c.joinNow(NodeID(n + 1))
+			c.joinCurrent(NodeID(n + 1))
 		}
 		for {
 			cmd, err := PlanDefaultReplicationFactor(c.img(), 1, want)
@@ -127,8 +127,8 @@ func TestFoundStaysSmall(t *testing.T) {
 			}
 			c.must(cmd)
 		}
-		c.joinNow(3)
-		c.joinNow(4)
+		c.joinCurrent(3)
+		c.joinCurrent(4)
 		newGroups(c).upkeep(0)
 		for s := range c.img().Shards() {
 			if s.Kind != ShardMetadata && s.Factor != want {
@@ -138,7 +138,7 @@ func TestFoundStaysSmall(t *testing.T) {
 	}
 }
 
-func TestFoundIsRefused(t *testing.T) {
+func TestFoundRejectsInvalidState(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(c *Found){
 		"one initial member, not 2": func(c *Found) { c.Founders = []NodeID{1, 2} },
@@ -162,7 +162,7 @@ func TestFoundIsRefused(t *testing.T) {
 		`configs of "ann" are duplicated`: func(c *Found) { c.Configured = append(c.Configured, c.Configured[0]) },
 	} {
 		c := &cluster{t: t, m: NewMachine()}
-		f := founding()
+		f := standaloneFound()
 		change(f)
 		r := c.apply(f)
 		if !errors.Is(r.Err(), InvalidRequest) || !strings.Contains(r.Message, want) || c.img().ClusterID() != "" {
@@ -170,7 +170,7 @@ func TestFoundIsRefused(t *testing.T) {
 		}
 	}
 	c := newCluster(t, 1)
-	other := founding()
+	other := standaloneFound()
 	other.ClusterID = "other"
 	if r := c.apply(other); r.Code != AlreadyBootstrapped {
 		t.Errorf("of another cluster: %v", r.Err())

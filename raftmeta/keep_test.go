@@ -56,7 +56,7 @@ func TestKeepReplicas(t *testing.T) {
 	c := &cluster{t: t, m: NewMachine()}
 	c.must(&Bootstrap{ClusterID: "test", Founders: []NodeID{1, 2, 3, 4, 5}})
 	for node := range NodeID(5) {
-		c.joinNow(node + 1)
+		c.joinCurrent(node + 1)
 	}
 	g := newGroups(c)
 	g.dead, g.losing = make(map[NodeID]bool), true
@@ -98,12 +98,12 @@ func TestKeepReplicas(t *testing.T) {
 
 // KeepReplicas does not remove a node that is not lost, and does not recover a shard that has moved
 // since.
-func TestKeepReplicasRefuses(t *testing.T) {
+func TestKeepReplicasRejectsInvalidRequests(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, m: NewMachine()}
 	c.must(&Bootstrap{ClusterID: "test", Founders: []NodeID{1, 2, 3, 4, 5}})
 	for node := range NodeID(5) {
-		c.joinNow(node + 1)
+		c.joinCurrent(node + 1)
 	}
 	c.create("t", 24, 0, nil)
 	img := c.img()

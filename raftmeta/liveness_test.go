@@ -74,7 +74,7 @@ func TestLiveness(t *testing.T) {
 
 // A new or restarted node that has registered, but not yet sent a heartbeat, does not count as
 // silent since the controller's election.
-func TestWhoRegistersIsNotDead(t *testing.T) {
+func TestLivenessNewlyRegisteredNodeIsNotDead(t *testing.T) {
 	t.Parallel()
 	const after = 30 * time.Minute
 	c, now := newCluster(t, 3), time.UnixMilli(0)

@@ -145,7 +145,7 @@ func (l *load) tooFew(what string, factor int) *Error {
 			parts = append(parts, fmt.Sprintf("%d %v", n, BrokerState(state)))
 		}
 	}
-	return refuse(NotEnoughBrokers, "%s: not enough active brokers for replication factor %d (the cluster has %s: %s)",
+	return reject(NotEnoughBrokers, "%s: not enough active brokers for replication factor %d (the cluster has %s: %s)",
 		what, factor, plural(brokers, "broker"), strings.Join(parts, ", "))
 }
 
@@ -213,7 +213,7 @@ func lead(nodes []NodeID, node NodeID) {
 
 // balanceLeaders chooses the leaders of the moved shards so that overall leadership is as even as
 // possible. It does not change the leaders of other shards.
-func (l *load) settle(moves []*MoveShard) {
+func (l *load) balanceLeaders(moves []*MoveShard) {
 	leads := make([][]NodeID, len(moves))
 	for i, m := range moves {
 		leads[i] = m.Voters

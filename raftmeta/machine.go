@@ -74,7 +74,7 @@ func (m *Machine) ApplyCommand(index RaftIndex, command []byte) Result {
 	}
 	old := m.image.Load()
 	if index <= old.index {
-		return m.halt(index, refuse(Halted, "index %d was applied again, after %d", index, old.index))
+		return m.halt(index, reject(Halted, "index %d was applied again, after %d", index, old.index))
 	}
 	next := *old
 	next.index = index
@@ -86,7 +86,7 @@ func (m *Machine) ApplyCommand(index RaftIndex, command []byte) Result {
 	} else if v := next.settings.MetadataVersion; v > MetadataVersionMax {
 		// The other nodes continue with this version, and this build cannot interpret later
 		// commands.
-		return m.halt(index, refuse(Halted, "the cluster uses metadata version %d, but this build supports only up to %d: upgrade this node", v, MetadataVersionMax))
+		return m.halt(index, reject(Halted, "the cluster uses metadata version %d, but this build supports only up to %d: upgrade this node", v, MetadataVersionMax))
 	}
 	m.publish(&next)
 	return result
@@ -100,10 +100,10 @@ func apply(img *Image, command []byte, result *Result) *Error {
 	kind, version, since := c.header()
 	if img.settings.MetadataVersion < since {
 		// Return the same result as an older build that does not know the command.
-		return refuse(Unsupported, "version %d of command %v is not known", version, kind)
+		return reject(Unsupported, "version %d of command %v is not known", version, kind)
 	}
 	if img.clusterID == "" && kind != KindBootstrap && kind != KindFound {
-		return refuse(NotBootstrapped, "cluster is not bootstrapped")
+		return reject(NotBootstrapped, "cluster is not bootstrapped")
 	}
 	return c.apply(img, result)
 }

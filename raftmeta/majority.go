@@ -4,15 +4,15 @@ import "slices"
 
 // quorumState is the state of a shard's quorum according to an image. Without a quorum, a shard
 // accepts neither writes nor membership changes.
-type majority uint8
+type quorumState uint8
 
 const (
-	majorityLive majority = iota
+	quorumLive quorumState = iota
 	// quorumDown means that too many voters are on nodes that are down.
-	majorityDown
+	quorumDown
 	// quorumLost means that too many voters were lost with their directories. The loss is
 	// permanent.
-	majorityLost
+	quorumLost
 )
 
 // quorum returns the state of the shard's quorum. During a move, the image does not know the exact
@@ -20,18 +20,18 @@ const (
 // if its node is live or had a replica before the move. Lost and leaving replicas always count,
 // because they are removed promptly if there is a quorum. The metadata shard necessarily has a
 // quorum whenever the metadata changes.
-func (img *Image) majority(s *Shard) majority {
+func (img *Image) quorum(s *Shard) quorumState {
 	if s.Kind == ShardMetadata {
-		return majorityLive
+		return quorumLive
 	}
 	voters, left, live := img.voters(s, nil)
 	switch {
 	case live > voters/2:
-		return majorityLive
+		return quorumLive
 	case left > voters/2:
-		return majorityDown
+		return quorumDown
 	}
-	return majorityLost
+	return quorumLost
 }
 
 // voters counts the shard's voters by the rules of quorum: all of them, those that are not lost,
@@ -71,7 +71,7 @@ func (img *Image) voters(s *Shard, gone []NodeID) (all, left, live int) {
 
 // checkDirectoryLoss returns an Unrecoverable error if a shard would lose its quorum without the
 // replicas on node. others lists further nodes whose directories are unusable.
-func (img *Image) sparesDirectory(node NodeID, others []NodeID) *Error {
+func (img *Image) checkDirectoryLoss(node NodeID, others []NodeID) *Error {
 	others = slices.DeleteFunc(slices.Clone(others), func(n NodeID) bool { return n == node })
 	gone := append(slices.Clone(others), node)
 	var lost []ShardID
@@ -85,13 +85,13 @@ func (img *Image) sparesDirectory(node NodeID, others []NodeID) *Error {
 	if len(lost) == 0 {
 		return nil
 	}
-	return refuse(Unrecoverable, "%s (%s) would lose quorum without the data directory of node %d", plural(len(lost), "shard"), join10(lost), node)
+	return reject(Unrecoverable, "%s (%s) would lose quorum without the data directory of node %d", plural(len(lost), "shard"), join10(lost), node)
 }
 
 // checkReplaceable returns an Unrecoverable error unless a corrupt replica can be replaced. The
 // other voters must have a live quorum, and at least one live voter must not be known to be
 // corrupt.
-func (img *Image) spares(s *Shard, damaged Replica) *Error {
+func (img *Image) checkReplaceable(s *Shard, damaged Replica) *Error {
 	others, live, whole := 0, 0, 0
 	for _, r := range s.Replicas {
 		if r.Node == damaged.Node {
@@ -112,12 +112,12 @@ func (img *Image) spares(s *Shard, damaged Replica) *Error {
 	}
 	switch {
 	case others == 0:
-		return refuse(Unrecoverable, "shard %d has a corrupt replica on node %d and no other replica: its unreadable data is lost", s.ID, damaged.Node)
+		return reject(Unrecoverable, "shard %d has a corrupt replica on node %d and no other replica: its unreadable data is lost", s.ID, damaged.Node)
 	case live <= others/2:
-		return refuse(Unrecoverable, "shard %d has a corrupt replica on node %d, which cannot be replaced without a quorum of the other "+
+		return reject(Unrecoverable, "shard %d has a corrupt replica on node %d, which cannot be replaced without a quorum of the other "+
 			"replicas: start the nodes that are down (%s)", s.ID, damaged.Node, join10(img.down([]ShardID{s.ID})))
 	case whole == 0:
-		return refuse(Unrecoverable, "shard %d has a corrupt replica on node %d and no live, intact replica to rebuild it from", s.ID, damaged.Node)
+		return reject(Unrecoverable, "shard %d has a corrupt replica on node %d and no live, intact replica to rebuild it from", s.ID, damaged.Node)
 	}
 	return nil
 }

@@ -23,10 +23,10 @@ type groups struct {
 	dead map[NodeID]bool
 	// losing allows groups to lose their quorum. upkeep then stores the error from PlanUpkeep in
 	// planErr.
-	losing bool
-	told   error
+	losing  bool
+	planErr error
 	// corrupt lists the corrupt replicas, from which no intact replica can be built.
-	rotten map[ShardID][]ReplicaID
+	corrupt map[ShardID][]ReplicaID
 }
 
 func newGroups(c *cluster) *groups {
@@ -55,7 +55,7 @@ func (g *groups) alive(s *Shard, gr *group, id ReplicaID) bool {
 }
 
 // hasQuorum reports whether the running voters form a quorum.
-func (g *groups) majority(s *Shard, gr *group) bool {
+func (g *groups) hasQuorum(s *Shard, gr *group) bool {
 	n := 0
 	for _, id := range gr.members.Voters {
 		if g.alive(s, gr, id) {
@@ -69,7 +69,7 @@ func (g *groups) majority(s *Shard, gr *group) bool {
 func (g *groups) kill(node NodeID) bool {
 	g.dead[node] = true
 	for s := range g.c.img().Shards() {
-		if !g.majority(s, g.group(s)) {
+		if !g.hasQuorum(s, g.group(s)) {
 			delete(g.dead, node)
 			return false
 		}
@@ -83,7 +83,7 @@ func (g *groups) step(id ShardID) bool {
 	c := g.c
 	s := c.img().Shard(id)
 	gr := g.group(s)
-	if !g.majority(s, gr) {
+	if !g.hasQuorum(s, gr) {
 		if g.losing {
 			return false
 		}
@@ -122,7 +122,7 @@ func (g *groups) step(id ShardID) bool {
 		if !slices.Contains(gr.members.Observers, r.ID) {
 			c.t.Fatalf("shard %d: replica %d is promoted and no observer", id, r.ID)
 		}
-		if !g.alive(s, gr, r.ID) || slices.Contains(g.rotten[id], gr.members.Leader) {
+		if !g.alive(s, gr, r.ID) || slices.Contains(g.corrupt[id], gr.members.Leader) {
 			return false // never catches up
 		}
 		gr.members.Observers = slices.DeleteFunc(gr.members.Observers, func(o ReplicaID) bool { return o == r.ID })
@@ -137,7 +137,7 @@ func (g *groups) step(id ShardID) bool {
 		gr.members.Observers = slices.DeleteFunc(gr.members.Observers, func(o ReplicaID) bool { return o == r.ID })
 		gr.members.Voters = slices.DeleteFunc(gr.members.Voters, func(o ReplicaID) bool { return o == r.ID })
 		gr.removed[r.ID] = true
-		if g.rotten != nil && !slices.ContainsFunc(gr.members.Voters, func(v ReplicaID) bool { return !slices.Contains(g.rotten[id], v) }) {
+		if g.corrupt != nil && !slices.ContainsFunc(gr.members.Voters, func(v ReplicaID) bool { return !slices.Contains(g.corrupt[id], v) }) {
 			c.t.Fatalf("shard %d has no whole replica left without %d: %+v", id, r.ID, gr.members)
 		}
 	case StepTransfer:
@@ -151,7 +151,7 @@ func (g *groups) step(id ShardID) bool {
 	case StepPropose:
 		c.must(step.Command)
 	}
-	if !g.majority(c.img().Shard(id), gr) {
+	if !g.hasQuorum(c.img().Shard(id), gr) {
 		c.t.Fatalf("shard %d has lost its majority by %v of %+v: %+v, dead %v", id, step.Kind, r, gr.members, g.dead)
 	}
 	return true
@@ -394,7 +394,7 @@ func TestLeastMovement(t *testing.T) {
 	g.finish()
 }
 
-func TestDrainWithoutPlace(t *testing.T) {
+func TestDrainWithoutTargetNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.create("orders", 2, 3, nil)

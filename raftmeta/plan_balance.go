@@ -19,7 +19,7 @@ func PlanBalance(img *Image) []*MoveShard {
 	var shards []*Shard
 	nodes := make(map[ShardID][]NodeID)
 	for s := range img.Shards() {
-		if s.Kind != ShardMetadata && !s.Moving() && !s.Lost() && !s.Damaged() && img.majority(s) == majorityLive {
+		if s.Kind != ShardMetadata && !s.Moving() && !s.Lost() && !s.Damaged() && img.quorum(s) == quorumLive {
 			shards = append(shards, s)
 			nodes[s.ID] = slices.Clone(s.Preferred)
 		}
@@ -43,7 +43,7 @@ func PlanBalance(img *Image) []*MoveShard {
 			moves = append(moves, s.to(nodes[s.ID]))
 		}
 	}
-	l.settle(moves)
+	l.balanceLeaders(moves)
 	return moves
 }
 

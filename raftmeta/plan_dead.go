@@ -26,10 +26,10 @@ func PlanReplaceDead(img *Image, dead []NodeID) (*ReplaceBroker, []*MoveShard, e
 		if b == nil || b.Live() || b.Draining || b.Removed || !img.hasData(node) {
 			continue
 		}
-		if err := img.calm(); err != nil {
+		if err := img.checkMassOutage(); err != nil {
 			return nil, nil, err
 		}
-		moves, err := img.leave(node)
+		moves, err := img.evacuate(node)
 		if len(moves) > 0 {
 			return &ReplaceBroker{BrokerEpoch: BrokerEpoch{node, b.Epoch}}, moves, nil
 		}
@@ -42,7 +42,7 @@ func PlanReplaceDead(img *Image, dead []NodeID) (*ReplaceBroker, []*MoveShard, e
 
 // checkMassOutage returns an Unrecoverable *Error if the nodes that are down are more likely
 // unreachable than dead.
-func (img *Image) calm() error {
+func (img *Image) checkMassOutage() error {
 	type rack struct{ nodes, live int }
 	racks := make(map[string]*rack)
 	var names []string
@@ -62,11 +62,11 @@ func (img *Image) calm() error {
 		}
 	}
 	if live <= all/2 {
-		return refuse(Unrecoverable, "only %d of %s alive, which suggests a network partition; not rebuilding replicas", live, plural(all, "node"))
+		return reject(Unrecoverable, "only %d of %s alive, which suggests a network partition; not rebuilding replicas", live, plural(all, "node"))
 	}
 	for _, name := range names {
 		if r := racks[name]; r.nodes > 1 && r.live == 0 {
-			return refuse(Unrecoverable, "all %d nodes of rack %q are down, which suggests a network or power outage; not rebuilding replicas", r.nodes, name)
+			return reject(Unrecoverable, "all %d nodes of rack %q are down, which suggests a network or power outage; not rebuilding replicas", r.nodes, name)
 		}
 	}
 	return nil
@@ -90,14 +90,14 @@ func replaceDead(img *Image) (moves []*MoveShard, err error) {
 		case !b.Replaced || b.Draining: // a draining node loses its replicas anyway
 		case b.Live():
 			for s := range img.ShardsOn(b.ID) {
-				if m := s.stay(img, b.ID); m != nil {
+				if m := s.cancelMoveFrom(img, b.ID); m != nil {
 					moves = append(moves, m)
 				}
 			}
 		case img.hasData(b.ID):
-			if err = img.calm(); err == nil {
+			if err = img.checkMassOutage(); err == nil {
 				var off []*MoveShard
-				off, err = img.leave(b.ID)
+				off, err = img.evacuate(b.ID)
 				moves = append(moves, off...)
 			}
 		}
@@ -107,7 +107,7 @@ func replaceDead(img *Image) (moves []*MoveShard, err error) {
 
 // cancelMoveFrom returns the command that cancels a move whose only change is to take the replica
 // off node. It returns nil if there is no such move or the replica cannot stay.
-func (s *Shard) stay(img *Image, node NodeID) *MoveShard {
+func (s *Shard) cancelMoveFrom(img *Image, node NodeID) *MoveShard {
 	if s.Kind == ShardMetadata || !s.Moving() || slices.Contains(s.Target, node) || !slices.Contains(s.Before, node) {
 		return nil
 	}

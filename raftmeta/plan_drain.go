@@ -20,22 +20,22 @@ func PlanDrain(img *Image, node NodeID) ([]*MoveShard, error) {
 		return nil, refusal
 	}
 	if !b.Draining {
-		return nil, refuse(InvalidRequest, "node %d is not draining", node)
+		return nil, reject(InvalidRequest, "node %d is not draining", node)
 	}
-	moves, err := img.leave(node)
+	moves, err := img.evacuate(node)
 	unable, _ := img.stranded(node)
 	return moves, errors.Join(err, unable)
 }
 
 // evacuate returns the moves that take all data shards off a node that is not eligible for new
 // replicas. The error is a NotEnoughBrokers *Error if a shard has no other node to move to.
-func (img *Image) leave(node NodeID) ([]*MoveShard, error) {
+func (img *Image) evacuate(node NodeID) ([]*MoveShard, error) {
 	l := newLoad(img)
 	var moves []*MoveShard
 	var stuck []*Shard
 	for s := range img.ShardsOn(node) {
 		old := s.Voters()
-		if s.Kind == ShardMetadata || !slices.Contains(old, node) || img.majority(s) != majorityLive {
+		if s.Kind == ShardMetadata || !slices.Contains(old, node) || img.quorum(s) != quorumLive {
 			continue
 		}
 		rest := slices.DeleteFunc(slices.Clone(old), func(n NodeID) bool { return n == node })
@@ -49,7 +49,7 @@ func (img *Image) leave(node NodeID) ([]*MoveShard, error) {
 		l.add(nodes, nodes)
 		moves = append(moves, s.to(nodes))
 	}
-	l.settle(moves)
+	l.balanceLeaders(moves)
 	if len(stuck) == 0 {
 		return moves, nil
 	}
@@ -57,7 +57,7 @@ func (img *Image) leave(node NodeID) ([]*MoveShard, error) {
 	for i, s := range stuck {
 		ids[i] = s.ID
 	}
-	return moves, l.tooFew(cannotHandOver(node, ids), stuck[0].class())
+	return moves, l.tooFew(cannotHandOver(node, ids), stuck[0].targetFactor())
 }
 
 func cannotHandOver(node NodeID, shards []ShardID) string {
@@ -80,10 +80,10 @@ func Stranded(img *Image, node NodeID) error {
 func (img *Image) stranded(node NodeID) (err error, others bool) {
 	var down, lost []ShardID
 	for s := range img.ShardsOn(node) {
-		switch img.majority(s) {
-		case majorityDown:
+		switch img.quorum(s) {
+		case quorumDown:
 			down = append(down, s.ID)
-		case majorityLost:
+		case quorumLost:
 			lost = append(lost, s.ID)
 		default:
 			others = others || s.Kind != ShardMetadata
@@ -91,10 +91,10 @@ func (img *Image) stranded(node NodeID) (err error, others bool) {
 	}
 	var errs []error
 	if len(down) > 0 {
-		errs = append(errs, refuse(Unrecoverable, "%s without a quorum: start the nodes that are down (%s), with an empty directory if theirs is lost", cannotHandOver(node, down), join10(img.down(down))))
+		errs = append(errs, reject(Unrecoverable, "%s without a quorum: start the nodes that are down (%s), with an empty directory if theirs is lost", cannotHandOver(node, down), join10(img.down(down))))
 	}
 	if len(lost) > 0 {
-		errs = append(errs, refuse(Unrecoverable, "%s whose quorum was lost with the data directories of other nodes: the node cannot be removed; "+
+		errs = append(errs, reject(Unrecoverable, "%s whose quorum was lost with the data directories of other nodes: the node cannot be removed; "+
 			"cancel the drain and keep using it", cannotHandOver(node, lost)))
 	}
 	return errors.Join(errs...), others

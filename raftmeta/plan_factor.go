@@ -15,11 +15,11 @@ func PlanReplicationFactor(img *Image, shard ShardID, factor int) (*MoveShard, e
 	s := img.Shard(shard)
 	switch {
 	case s == nil:
-		return nil, refuse(UnknownShard, "unknown shard %d", shard)
+		return nil, reject(UnknownShard, "unknown shard %d", shard)
 	case s.Kind == ShardMetadata:
-		return nil, refuse(InvalidRequest, "shard %d is the metadata shard, which is replicated to every node", shard)
+		return nil, reject(InvalidRequest, "shard %d is the metadata shard, which is replicated to every node", shard)
 	case factor < 1 || factor > replicationFactorMax:
-		return nil, refuse(InvalidRequest, "shard %d: replication factor %d must be between 1 and %d", shard, factor, replicationFactorMax)
+		return nil, reject(InvalidRequest, "shard %d: replication factor %d must be between 1 and %d", shard, factor, replicationFactorMax)
 	}
 	if factor == len(s.Preferred) {
 		return nil, nil
@@ -48,13 +48,13 @@ func PlanReplicationFactor(img *Image, shard ShardID, factor int) (*MoveShard, e
 // The error is an *Error with code InvalidRequest or NotEnoughBrokers.
 func PlanDefaultReplicationFactor(img *Image, old, factor int) (Command, error) {
 	if factor < 1 || factor > replicationFactorMax {
-		return nil, refuse(InvalidRequest, "default replication factor %d must be between 1 and %d", factor, replicationFactorMax)
+		return nil, reject(InvalidRequest, "default replication factor %d must be between 1 and %d", factor, replicationFactorMax)
 	}
 	if l := newLoad(img); len(l.eligible) < factor {
 		return nil, l.tooFew("new topics", factor)
 	}
 	for s := range img.Shards() {
-		if s.Kind != ShardMetadata && s.class() == old && old != factor {
+		if s.Kind != ShardMetadata && s.targetFactor() == old && old != factor {
 			m, err := PlanReplicationFactor(img, s.ID, factor)
 			if err != nil {
 				return nil, err

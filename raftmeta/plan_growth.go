@@ -13,11 +13,11 @@ func PlanGrowth(img *Image) Command {
 	}
 	left := false
 	for s := range img.Shards() {
-		if s.Kind == ShardMetadata || s.class() != 1 || img.majority(s) == majorityLost {
+		if s.Kind == ShardMetadata || s.targetFactor() != 1 || img.quorum(s) == quorumLost {
 			continue
 		}
 		left = true
-		if img.majority(s) != majorityLive {
+		if img.quorum(s) != quorumLive {
 			continue
 		}
 		if m, err := PlanReplicationFactor(img, s.ID, to); err == nil && m != nil {

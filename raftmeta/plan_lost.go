@@ -20,16 +20,16 @@ func PlanReplaceLost(img *Image) ([]*MoveShard, error) {
 	var down, lost, stuck []ShardID
 	l := newLoad(img)
 	for s := range img.Shards() {
-		if s.Moving() || !s.Lost() && !img.mendable(s) {
+		if s.Moving() || !s.Lost() && !img.repairable(s) {
 			continue
 		}
-		switch majority := img.majority(s); {
-		case majority != majorityLive && s.Partitions == 0:
+		switch majority := img.quorum(s); {
+		case majority != quorumLive && s.Partitions == 0:
 			continue
-		case majority == majorityDown:
+		case majority == quorumDown:
 			down = append(down, s.ID)
 			continue
-		case majority == majorityLost:
+		case majority == quorumLost:
 			lost = append(lost, s.ID)
 			continue
 		}
@@ -50,11 +50,11 @@ func PlanReplaceLost(img *Image) ([]*MoveShard, error) {
 	}
 	var errs []error
 	if len(down) > 0 {
-		errs = append(errs, refuse(Unrecoverable, "%s (%s) lost replicas with a node's data directory and cannot replace them without a quorum: start "+
+		errs = append(errs, reject(Unrecoverable, "%s (%s) lost replicas with a node's data directory and cannot replace them without a quorum: start "+
 			"the nodes that are down (%s)", plural(len(down), "shard"), join10(down), join10(img.down(down))))
 	}
 	if len(lost) > 0 {
-		errs = append(errs, refuse(Unrecoverable, "%s (%s) lost quorum permanently because data directories were lost; if a node has the last replica, "+
+		errs = append(errs, reject(Unrecoverable, "%s (%s) lost quorum permanently because data directories were lost; if a node has the last replica, "+
 			"\"leat cluster recover\" continues from it; other partitions are unavailable until their topics are deleted", plural(len(lost), "shard"), join10(lost)))
 	}
 	if len(stuck) > 0 {
@@ -88,8 +88,8 @@ func (l *load) without(nodes []NodeID, gone func(NodeID) bool) ([]NodeID, bool) 
 }
 
 // repairable reports whether the shard has a corrupt replica that can be replaced.
-func (img *Image) mendable(s *Shard) bool {
-	return slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.State == ReplicaDamaged && img.spares(s, r) == nil })
+func (img *Image) repairable(s *Shard) bool {
+	return slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.State == ReplicaDamaged && img.checkReplaceable(s, r) == nil })
 }
 
 // PlanLoseReplica returns the command that the node of a corrupt replica should propose: a
@@ -106,7 +106,7 @@ func PlanLoseReplica(img *Image, shard ShardID, replica ReplicaID) (Command, err
 	if !ok || !r.State.Stays() && r.State != ReplicaRemoving {
 		return nil, nil
 	}
-	if err := img.spares(s, r); err != nil {
+	if err := img.checkReplaceable(s, r); err != nil {
 		return nil, err
 	}
 	raise, err := PlanVersion(img, MetadataV3)
@@ -126,7 +126,7 @@ func PlanLoseReplica(img *Image, shard ShardID, replica ReplicaID) (Command, err
 // The error is an *Error: Unrecoverable if a shard would lose its quorum, or an error from
 // [PlanVersion].
 func PlanRebuild(img *Image, r RegisterBroker, others []NodeID) (Command, error) {
-	if err := img.sparesDirectory(r.Node, others); err != nil {
+	if err := img.checkDirectoryLoss(r.Node, others); err != nil {
 		return nil, err
 	}
 	raise, err := PlanVersion(img, MetadataV3)

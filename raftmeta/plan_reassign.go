@@ -29,14 +29,14 @@ func PlanReassignment(img *Image, requests []Reassignment) ([]*MoveShard, []erro
 	for i, r := range requests {
 		p, ok := img.Partition(r.Topic, r.Partition)
 		if !ok {
-			errs[i] = refuse(UnknownTopic, "unknown partition %d of topic %q", r.Partition, r.Topic)
+			errs[i] = reject(UnknownTopic, "unknown partition %d of topic %q", r.Partition, r.Topic)
 			continue
 		}
 		if asked[r.Topic] == nil {
 			asked[r.Topic] = make(map[int32]int)
 		}
 		if _, twice := asked[r.Topic][r.Partition]; twice {
-			errs[i] = refuse(InvalidRequest, "partition %d of topic %q is listed twice", r.Partition, r.Topic)
+			errs[i] = reject(InvalidRequest, "partition %d of topic %q is listed twice", r.Partition, r.Topic)
 		}
 		asked[r.Topic][r.Partition] = i
 		if byShard[p.Shard] == nil {
@@ -69,7 +69,7 @@ func reassign(img *Image, s *Shard, requests []Reassignment, indexes []int, aske
 	first := requests[indexes[0]]
 	for _, i := range indexes {
 		if r := requests[i]; !slices.Equal(r.Replicas, first.Replicas) || (r.Replicas == nil) != (first.Replicas == nil) {
-			return nil, refuse(InvalidRequest, "partitions %s-%d and %s-%d share shard %d and always have the same replicas; they cannot be "+
+			return nil, reject(InvalidRequest, "partitions %s-%d and %s-%d share shard %d and always have the same replicas; they cannot be "+
 				"assigned to different nodes (%s and %s)",
 				first.Topic, first.Partition, r.Topic, r.Partition, s.ID, join10(first.Replicas), join10(r.Replicas))
 		}
@@ -83,7 +83,7 @@ func reassign(img *Image, s *Shard, requests []Reassignment, indexes []int, aske
 	}
 	if len(missing) > 0 {
 		slices.Sort(missing)
-		return nil, refuse(PartialShard, "the partitions of shard %d move together, but the request omits %s: %s", s.ID, plural(len(missing), "partition"), join10(missing))
+		return nil, reject(PartialShard, "the partitions of shard %d move together, but the request omits %s: %s", s.ID, plural(len(missing), "partition"), join10(missing))
 	}
 	if first.Replicas == nil {
 		return cancel(img, s)
@@ -97,7 +97,7 @@ func reassign(img *Image, s *Shard, requests []Reassignment, indexes []int, aske
 			return nil, err
 		}
 		if b.Draining && !slices.Contains(s.Voters(), node) {
-			return nil, refuse(InvalidRequest, "node %d is draining and cannot be assigned replicas", node)
+			return nil, reject(InvalidRequest, "node %d is draining and cannot be assigned replicas", node)
 		}
 	}
 	if slices.Equal(first.Replicas, s.Preferred) && !s.Lost() && !s.Damaged() {
@@ -110,11 +110,11 @@ func reassign(img *Image, s *Shard, requests []Reassignment, indexes []int, aske
 // removed are recreated with new IDs.
 func cancel(img *Image, s *Shard) (*MoveShard, error) {
 	if !s.Moving() {
-		return nil, refuse(NotMoving, "shard %d is not moving", s.ID)
+		return nil, reject(NotMoving, "shard %d is not moving", s.ID)
 	}
 	for _, node := range s.Before {
 		if _, err := img.present(node); err != nil {
-			return nil, refuse(err.Code, "cannot cancel the move of shard %d: %s", s.ID, err.Message)
+			return nil, reject(err.Code, "cannot cancel the move of shard %d: %s", s.ID, err.Message)
 		}
 	}
 	return s.to(slices.Clone(s.Before)), nil

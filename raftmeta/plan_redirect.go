@@ -21,8 +21,8 @@ func redirect(img *Image, gone []NodeID) (moves []*MoveShard, waiting []ShardID,
 		if s.Kind == ShardMetadata || !s.Moving() || !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return isGone(r.Node) }) {
 			continue
 		}
-		if majority := img.majority(s); majority != majorityLive {
-			if majority == majorityDown {
+		if majority := img.quorum(s); majority != quorumLive {
+			if majority == quorumDown {
 				down = append(down, s.ID)
 			}
 			continue
@@ -33,7 +33,7 @@ func redirect(img *Image, gone []NodeID) (moves []*MoveShard, waiting []ShardID,
 			if !isGone(n) || slices.Contains(s.Before, n) && !img.gone(n) {
 				continue
 			}
-			if to, ok := l.instead(s, nodes); ok {
+			if to, ok := l.substitute(s, nodes); ok {
 				nodes[i] = to
 			} else {
 				stuck = true
@@ -50,13 +50,13 @@ func redirect(img *Image, gone []NodeID) (moves []*MoveShard, waiting []ShardID,
 			waiting = append(waiting, s.ID)
 		}
 	}
-	l.settle(moves)
+	l.balanceLeaders(moves)
 	var errs []error
 	if len(waiting) > 0 {
-		errs = append(errs, refuse(NotEnoughBrokers, "%s for nodes that are down (%s): start those nodes, or drain them if other nodes can take their place", movesWait(waiting), join10(img.down(waiting))))
+		errs = append(errs, reject(NotEnoughBrokers, "%s for nodes that are down (%s): start those nodes, or drain them if other nodes can take their place", movesWait(waiting), join10(img.down(waiting))))
 	}
 	if len(down) > 0 {
-		errs = append(errs, refuse(Unrecoverable, "%s for a quorum: start the nodes that are down (%s)", movesWait(down), join10(img.down(down))))
+		errs = append(errs, reject(Unrecoverable, "%s for a quorum: start the nodes that are down (%s)", movesWait(down), join10(img.down(down))))
 	}
 	return moves, waiting, errors.Join(errs...)
 }
@@ -67,7 +67,7 @@ func movesWait(shards []ShardID) string {
 
 // substitute returns a replacement destination for a replica of a moving shard whose target is
 // nodes. It prefers a node that still has a replica.
-func (l *load) instead(s *Shard, nodes []NodeID) (NodeID, bool) {
+func (l *load) substitute(s *Shard, nodes []NodeID) (NodeID, bool) {
 	for _, r := range s.Replicas {
 		if r.State == ReplicaRemoving && slices.Contains(l.eligible, r.Node) && !slices.Contains(nodes, r.Node) {
 			return r.Node, true

@@ -47,8 +47,8 @@ func TestRedirect(t *testing.T) {
 			if got := slices.Sorted(slices.Values(s.Preferred)); !slices.Equal(got, tt.want) || s.Moving() != (tt.err != "") {
 				t.Errorf("got %+v, want it on %v", s, tt.want)
 			}
-			if tt.err == "" && g.told != nil || tt.err != "" && (!errors.Is(g.told, NotEnoughBrokers) || g.told.Error() != tt.err) {
-				t.Errorf("got %v, want %q", g.told, tt.err)
+			if tt.err == "" && g.planErr != nil || tt.err != "" && (!errors.Is(g.planErr, NotEnoughBrokers) || g.planErr.Error() != tt.err) {
+				t.Errorf("got %v, want %q", g.planErr, tt.err)
 			}
 		})
 	}

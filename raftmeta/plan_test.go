@@ -67,7 +67,7 @@ func TestPlacement(t *testing.T) {
 	})
 }
 
-func TestCreateRefused(t *testing.T) {
+func TestPlanCreateTopicRejectsInvalidRequests(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 4)
 	c.create("orders", 1, 2, nil)
@@ -163,7 +163,7 @@ func TestPlacementBesideDeadShards(t *testing.T) {
 		c.must(cmd)
 		c.create("new", rapid.IntRange(1, 15).Draw(t, "partitions"), factor, configs)
 		for _, p := range slices.Concat(c.img().Topic("old").Partitions[old:], c.img().Topic("new").Partitions) {
-			if s := c.img().Shard(p.Shard); c.img().majority(s) != majorityLive {
+			if s := c.img().Shard(p.Shard); c.img().quorum(s) != quorumLive {
 				t.Fatalf("partition %d is in shard %+v", p.ID, s)
 			}
 		}
@@ -399,7 +399,7 @@ func TestMetadataVoters(t *testing.T) {
 }
 
 // TestLateInitialMemberKeepsVote checks that an initial member that registers late keeps its vote.
-func TestFoundersFirst(t *testing.T) {
+func TestLateInitialMemberKeepsVote(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, m: NewMachine()}
 	c.must(&Bootstrap{ClusterID: "test", Founders: []NodeID{1, 2, 3}})

@@ -45,17 +45,17 @@ func PlanCreateTopic(img *Image, req CreateTopicRequest) (*CreateTopic, error) {
 	what := fmt.Sprintf("topic %q", req.Name)
 	switch {
 	case img.clusterID == "":
-		return nil, refuse(NotBootstrapped, "%s: cluster is not bootstrapped", what)
+		return nil, reject(NotBootstrapped, "%s: cluster is not bootstrapped", what)
 	case req.Name == "" || len(req.Name) > topicNameBytesMax:
-		return nil, refuse(InvalidRequest, "topic name %q must have 1 to %d bytes", req.Name, topicNameBytesMax)
+		return nil, reject(InvalidRequest, "topic name %q must have 1 to %d bytes", req.Name, topicNameBytesMax)
 	case req.ID == TopicID{}:
-		return nil, refuse(InvalidRequest, "%s has no id", what)
+		return nil, reject(InvalidRequest, "%s has no id", what)
 	case img.Topic(req.Name) != nil:
-		return nil, refuse(TopicExists, "%s already exists", what)
+		return nil, reject(TopicExists, "%s already exists", what)
 	case req.Partitions < 1 || req.Partitions > TopicPartitionsMax:
-		return nil, refuse(InvalidRequest, "%s: partition count %d must be between 1 and %d", what, req.Partitions, TopicPartitionsMax)
+		return nil, reject(InvalidRequest, "%s: partition count %d must be between 1 and %d", what, req.Partitions, TopicPartitionsMax)
 	case factor < 1 || factor > replicationFactorMax:
-		return nil, refuse(InvalidRequest, "%s: replication factor %d must be between 1 and %d", what, factor, replicationFactorMax)
+		return nil, reject(InvalidRequest, "%s: replication factor %d must be between 1 and %d", what, factor, replicationFactorMax)
 	}
 	if err := checkConfigs(req.Name, req.Configs); err != nil {
 		return nil, err
@@ -81,11 +81,11 @@ func PlanAddPartitions(img *Image, topic string, count int) (*AddPartitions, err
 	t := img.Topic(topic)
 	switch {
 	case t == nil:
-		return nil, refuse(UnknownTopic, "unknown topic %q", topic)
+		return nil, reject(UnknownTopic, "unknown topic %q", topic)
 	case count <= len(t.Partitions):
-		return nil, refuse(InvalidRequest, "topic %q has %s; the new count must be greater, not %d", topic, plural(len(t.Partitions), "partition"), count)
+		return nil, reject(InvalidRequest, "topic %q has %s; the new count must be greater, not %d", topic, plural(len(t.Partitions), "partition"), count)
 	case count > TopicPartitionsMax:
-		return nil, refuse(InvalidRequest, "topic %q: partition count %d exceeds the maximum of %d", topic, count, TopicPartitionsMax)
+		return nil, reject(InvalidRequest, "topic %q: partition count %d exceeds the maximum of %d", topic, count, TopicPartitionsMax)
 	}
 	made, shards, err := assign(img, fmt.Sprintf("topic %q", topic), t.ID, t.Configs, img.ReplicationFactor(t), count-len(t.Partitions))
 	if err != nil {
@@ -99,14 +99,14 @@ func PlanAddPartitions(img *Image, topic string, count int) (*AddPartitions, err
 func (img *Image) ReplicationFactor(t *Topic) int {
 	if n := len(t.Partitions); n > 0 {
 		if s := img.Shard(t.Partitions[n-1].Shard); s != nil {
-			return s.class()
+			return s.targetFactor()
 		}
 	}
 	return t.Factor
 }
 
 // targetFactor returns the shard's replication factor or, during a move, its target factor.
-func (s *Shard) class() int {
+func (s *Shard) targetFactor() int {
 	if s.Moving() {
 		return len(s.Target)
 	}
@@ -114,18 +114,18 @@ func (s *Shard) class() int {
 }
 
 // candidateShard is a shard that can accept partitions.
-type open struct {
+type candidateShard struct {
 	id         ShardID
 	partitions int
 }
 
 // emptiest returns the index of the first shard with the fewest partitions, so that the lowest ID
 // wins ties. It returns -1 if shards is empty.
-func emptiest(shards []open) int {
+func emptiest(shards []candidateShard) int {
 	if len(shards) == 0 {
 		return -1
 	}
-	return slices.Index(shards, slices.MinFunc(shards, func(a, b open) int { return cmp.Compare(a.partitions, b.partitions) }))
+	return slices.Index(shards, slices.MinFunc(shards, func(a, b candidateShard) int { return cmp.Compare(a.partitions, b.partitions) }))
 }
 
 // assign assigns partitions to shards, and plans new shards as needed.
@@ -134,22 +134,22 @@ func assign(img *Image, what string, topic TopicID, configs map[string]string, f
 	if value, ok := configs[ConfigDedicatedShards]; ok {
 		n, err := strconv.Atoi(value)
 		if err != nil || n < 0 || n > shardsPerFactorMax {
-			return nil, nil, refuse(InvalidRequest, "%s: %s is %q, but must be between 0 and %d", what, ConfigDedicatedShards, value, shardsPerFactorMax)
+			return nil, nil, reject(InvalidRequest, "%s: %s is %q, but must be between 0 and %d", what, ConfigDedicatedShards, value, shardsPerFactorMax)
 		}
 		if n > 0 {
 			limit, dedicated = n, true
 		}
 	}
-	var shards, down []open
+	var shards, down []candidateShard
 	for s := range img.Shards() {
 		switch {
-		case s.Kind == ShardShared && !dedicated && s.class() == factor,
+		case s.Kind == ShardShared && !dedicated && s.targetFactor() == factor,
 			s.Kind == ShardDedicated && dedicated && s.Topic == topic:
-			switch img.majority(s) {
-			case majorityLive:
-				shards = append(shards, open{s.ID, s.Partitions})
-			case majorityDown:
-				down = append(down, open{s.ID, s.Partitions})
+			switch img.quorum(s) {
+			case quorumLive:
+				shards = append(shards, candidateShard{s.ID, s.Partitions})
+			case quorumDown:
+				down = append(down, candidateShard{s.ID, s.Partitions})
 			}
 		}
 	}
@@ -162,7 +162,7 @@ func assign(img *Image, what string, topic TopicID, configs map[string]string, f
 			nodes, ok := l.place(factor, len(shards))
 			switch {
 			case ok:
-				shards = append(shards, open{id: img.nextShard + ShardID(len(made))})
+				shards = append(shards, candidateShard{id: img.nextShard + ShardID(len(made))})
 				made = append(made, NewShard{Dedicated: dedicated, Nodes: nodes})
 				i = len(shards) - 1
 			case i < 0 && len(down) == 0:

@@ -22,12 +22,12 @@ import (
 // The error describes the work that cannot be done, with *Error values like those of [PlanDrain]
 // and [PlanReplaceLost]. The commands for the remaining work are returned along with it.
 func PlanUpkeep(img *Image, movesMax int, gone []NodeID) ([]Command, error) {
-	u := upkeep{img: img, left: movesMax, limited: movesMax > 0, planned: make(map[ShardID]bool)}
+	u := maintenancePlan{img: img, left: movesMax, limited: movesMax > 0, planned: make(map[ShardID]bool)}
 	moves, waiting, err := redirect(img, gone)
 	u.add(moves)
 	errs := []error{err}
 	for s := range img.Shards() {
-		if s.Moving() && img.majority(s) == majorityLive && !slices.Contains(waiting, s.ID) {
+		if s.Moving() && img.quorum(s) == quorumLive && !slices.Contains(waiting, s.ID) {
 			u.busy = true
 			if s.Kind != ShardMetadata {
 				u.left--
@@ -69,7 +69,7 @@ func PlanUpkeep(img *Image, movesMax int, gone []NodeID) ([]Command, error) {
 }
 
 // maintenancePlan collects the commands of PlanUpkeep.
-type upkeep struct {
+type maintenancePlan struct {
 	img      *Image
 	commands []Command
 	planned  map[ShardID]bool
@@ -78,7 +78,7 @@ type upkeep struct {
 	limited  bool
 }
 
-func (u *upkeep) add(moves []*MoveShard) {
+func (u *maintenancePlan) add(moves []*MoveShard) {
 	for _, m := range moves {
 		u.busy = true
 		s := u.img.Shard(m.Shard)

@@ -22,9 +22,9 @@ func (g *groups) upkeep(movesMax int) {
 		if err != nil && !g.losing {
 			c.t.Fatalf("%v", err)
 		}
-		g.told = err
+		g.planErr = err
 		for _, cmd := range commands {
-			if m, ok := cmd.(*MoveShard); ok && !g.majority(c.img().Shard(m.Shard), g.group(c.img().Shard(m.Shard))) {
+			if m, ok := cmd.(*MoveShard); ok && !g.hasQuorum(c.img().Shard(m.Shard), g.group(c.img().Shard(m.Shard))) {
 				c.t.Fatalf("shard %d is to move without a majority: %+v", m.Shard, c.img().Shard(m.Shard))
 			}
 		}
@@ -97,7 +97,7 @@ func TestUpkeep(t *testing.T) {
 
 // membershipDiverged reports whether a shard's Raft group has more or fewer voters than the image
 // records. The image may then be wrong about its quorum.
-func (g *groups) unnoted(id ShardID) bool {
+func (g *groups) membershipDiverged(id ShardID) bool {
 	s := g.c.img().Shard(id)
 	return slices.ContainsFunc(s.Replicas, func(r Replica) bool {
 		votes := slices.Contains(g.group(s).members.Voters, r.ID)
@@ -107,7 +107,7 @@ func (g *groups) unnoted(id ShardID) bool {
 
 // TestUpkeepWithQuorumLoss kills nodes so that some shards lose their quorum while others are
 // moving. The others must still converge.
-func TestUpkeepWithoutMajorities(t *testing.T) {
+func TestUpkeepWithQuorumLoss(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := rapid.IntRange(6, 8).Draw(t, "nodes")
@@ -133,7 +133,7 @@ func TestUpkeepWithoutMajorities(t *testing.T) {
 				for range rapid.IntRange(0, 8).Draw(t, "steps") {
 					g.step(s.ID)
 				}
-				for g.unnoted(s.ID) {
+				for g.membershipDiverged(s.ID) {
 					g.step(s.ID)
 				}
 			}
@@ -149,20 +149,20 @@ func TestUpkeepWithoutMajorities(t *testing.T) {
 		for _, n := range drained {
 			c.must(&DrainBroker{Node: n})
 		}
-		check := func(may majority) {
+		check := func(may quorumState) {
 			t.Helper()
 			g.upkeep(movesMax)
-			if errors.Is(g.told, NotEnoughBrokers) { // a move is waiting for the node that is down, which can be drained
+			if errors.Is(g.planErr, NotEnoughBrokers) { // a move is waiting for the node that is down, which can be drained
 				c.must(&DrainBroker{Node: down})
 				drained = append(drained, down)
 				g.upkeep(movesMax)
 			}
-			if errors.Is(g.told, NotEnoughBrokers) {
-				t.Fatal(g.told)
+			if errors.Is(g.planErr, NotEnoughBrokers) {
+				t.Fatal(g.planErr)
 			}
 			for s := range c.img().Shards() {
-				if !g.majority(s, g.group(s)) {
-					if m := c.img().majority(s); m == majorityLive || m < may {
+				if !g.hasQuorum(s, g.group(s)) {
+					if m := c.img().quorum(s); m == quorumLive || m < may {
 						t.Fatalf("%d is said of the majority of %+v, group %+v", m, s, g.group(s).members)
 					}
 				} else if s.Moving() || s.Lost() || s.Kind != ShardMetadata && slices.ContainsFunc(s.Voters(), func(n NodeID) bool { return slices.Contains(drained, n) }) {
@@ -170,15 +170,15 @@ func TestUpkeepWithoutMajorities(t *testing.T) {
 				}
 			}
 		}
-		check(majorityDown)
+		check(quorumDown)
 		delete(g.dead, down)
 		c.must(&UnfenceBroker{BrokerEpoch{down, c.img().Broker(down).Epoch}})
-		check(majorityLost)
+		check(quorumLost)
 	})
 }
 
 // TestUpkeepContinuesPastStuckShard checks that one stuck shard does not block the others.
-func TestUpkeepSaysWhatItCannot(t *testing.T) {
+func TestUpkeepContinuesPastStuckShard(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 4)
 	c.create("three", 1, 3, nil)

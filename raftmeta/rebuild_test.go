@@ -11,7 +11,7 @@ func TestRebuildBroker(t *testing.T) {
 	c := &cluster{t: t, m: NewMachine()}
 	c.must(&Bootstrap{ClusterID: "test", Founders: []NodeID{1, 2, 3}})
 	for node := range NodeID(3) {
-		c.joinNow(node + 1)
+		c.joinCurrent(node + 1)
 	}
 	c.create("t", 3, 3, nil)
 	again := func(node NodeID) RegisterBroker {

@@ -12,14 +12,14 @@ import (
 )
 
 // newCurrentCluster is like newCluster, at the latest metadata version that this build supports.
-func newClusterNow(t interface {
+func newCurrentCluster(t interface {
 	Helper()
 	Fatalf(string, ...any)
 }, n int, racks ...string) *cluster {
 	t.Helper()
 	c := newCluster(t, n, racks...)
 	for b := range c.img().Brokers() {
-		c.must(registerNow(b.ID, b.Rack, 1))
+		c.must(registerCurrent(b.ID, b.Rack, 1))
 	}
 	raise, err := PlanVersion(c.img(), MetadataVersionMax)
 	if err != nil {
@@ -29,7 +29,7 @@ func newClusterNow(t interface {
 	return c
 }
 
-func registerNow(node NodeID, rack string, life byte) *RegisterBroker {
+func registerCurrent(node NodeID, rack string, life byte) *RegisterBroker {
 	r := register(node, rack, life, 1)
 	r.MaxVersion = MetadataVersionMax
 	return r
@@ -46,25 +46,25 @@ func (c *cluster) unfence(node NodeID) {
 }
 
 // corruptReplica corrupts a shard's replica on a node, and has the node report it.
-func (g *groups) rot(id ShardID, node NodeID) Result {
+func (g *groups) corruptReplica(id ShardID, node NodeID) Result {
 	r, ok := g.c.img().Shard(id).On(node)
 	if !ok {
 		return Result{}
 	}
-	g.rotten[id] = append(g.rotten[id], r.ID)
+	g.corrupt[id] = append(g.corrupt[id], r.ID)
 	return g.c.apply(&LoseReplica{Shard: id, Replica: r.ID})
 }
 
 // TestCorruptReplicasAreReplaced corrupts replicas on two nodes at random times, including replicas
 // of the same shard and while a node is down. Each shard must always have an intact replica, and
 // all replicas must be intact at the end.
-func TestDamagedReplicas(t *testing.T) {
+func TestCorruptReplicasAreReplaced(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := rapid.IntRange(3, 6).Draw(t, "nodes")
-		c := newClusterNow(t, nodes)
+		c := newCurrentCluster(t, nodes)
 		g := newGroups(c)
-		g.rotten = make(map[ShardID][]ReplicaID)
+		g.corrupt = make(map[ShardID][]ReplicaID)
 		for i := range rapid.IntRange(1, 3).Draw(t, "topics") {
 			c.create(fmt.Sprint("t", i), rapid.IntRange(1, 8).Draw(t, "partitions"), 3, nil)
 		}
@@ -90,14 +90,14 @@ func TestDamagedReplicas(t *testing.T) {
 		for range rapid.IntRange(1, 8).Draw(t, "damages") {
 			d := damage{rapid.SampledFrom(shards).Draw(t, "shard"), NodeID(rapid.SampledFrom(two).Draw(t, "node"))}
 			s := c.img().Shard(d.shard)
-			if r, ok := s.On(d.node); !ok || d.node == away || slices.Contains(g.rotten[d.shard], r.ID) {
+			if r, ok := s.On(d.node); !ok || d.node == away || slices.Contains(g.corrupt[d.shard], r.ID) {
 				continue
 			}
 			// Data that is corrupt on every replica is lost and cannot be repaired.
 			if slices.ContainsFunc(s.Replicas, func(r Replica) bool {
-				return r.Node != d.node && (r.State == ReplicaVoter || r.State == ReplicaRemoving) && slices.Contains(g.group(s).members.Voters, r.ID) && !slices.Contains(g.rotten[d.shard], r.ID)
+				return r.Node != d.node && (r.State == ReplicaVoter || r.State == ReplicaRemoving) && slices.Contains(g.group(s).members.Voters, r.ID) && !slices.Contains(g.corrupt[d.shard], r.ID)
 			}) {
-				if r := g.rot(d.shard, d.node); r.Code == Unrecoverable {
+				if r := g.corruptReplica(d.shard, d.node); r.Code == Unrecoverable {
 					refused = append(refused, d)
 				} else if r.Code != OK {
 					t.Fatal(r.Err())
@@ -112,28 +112,28 @@ func TestDamagedReplicas(t *testing.T) {
 			c.unfence(away)
 		}
 		for _, d := range refused { // the node reports the corruption again
-			if r, ok := c.img().Shard(d.shard).On(d.node); ok && slices.Contains(g.rotten[d.shard], r.ID) {
+			if r, ok := c.img().Shard(d.shard).On(d.node); ok && slices.Contains(g.corrupt[d.shard], r.ID) {
 				c.must(&LoseReplica{Shard: d.shard, Replica: r.ID})
 			}
 		}
 		g.upkeep(movesMax)
 		for s := range c.img().Shards() {
 			for _, v := range g.group(s).members.Voters {
-				if s.Moving() || s.Damaged() || slices.Contains(g.rotten[s.ID], v) {
-					t.Fatalf("shard %+v, group %+v, damaged %v", s, g.group(s).members, g.rotten[s.ID])
+				if s.Moving() || s.Damaged() || slices.Contains(g.corrupt[s.ID], v) {
+					t.Fatalf("shard %+v, group %+v, damaged %v", s, g.group(s).members, g.corrupt[s.ID])
 				}
 			}
 		}
 	})
 }
 
-func TestLoseReplicaRefused(t *testing.T) {
+func TestLoseReplicaRejections(t *testing.T) {
 	t.Parallel()
 	old := newCluster(t, 3)
 	if r := old.apply(&LoseReplica{Shard: MetadataShard, Replica: 1}); r.Code != Unsupported {
 		t.Errorf("a cluster that may have old nodes takes it: %v", r.Err())
 	}
-	c := newClusterNow(t, 3)
+	c := newCurrentCluster(t, 3)
 	one, three := c.create("one", 1, 1, nil).Partitions[0].Shard, c.create("three", 1, 3, nil).Partitions[0].Shard
 	refused := func(shard ShardID, code Code, text string) {
 		t.Helper()
@@ -166,7 +166,7 @@ func TestReplaceDead(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := rapid.IntRange(4, 7).Draw(t, "nodes")
-		c := newClusterNow(t, nodes)
+		c := newCurrentCluster(t, nodes)
 		g := newGroups(c)
 		for i := range rapid.IntRange(1, 3).Draw(t, "topics") {
 			c.create(fmt.Sprint("t", i), rapid.IntRange(1, 12).Draw(t, "partitions"), rapid.IntRange(2, 3).Draw(t, "factor"), nil)
@@ -214,7 +214,7 @@ func TestReplaceDead(t *testing.T) {
 		}
 		delete(g.dead, dead)
 		if rapid.Bool().Draw(t, "restarted") {
-			c.must(registerNow(dead, "", 2))
+			c.must(registerCurrent(dead, "", 2))
 		}
 		c.unfence(dead)
 		before := newLoad(c.img()).replicas[dead]
@@ -235,7 +235,7 @@ func TestReplaceDead(t *testing.T) {
 // TestReturnKeepsReplicas checks that nothing is copied when a node returns immediately.
 func TestReturnKeepsReplicas(t *testing.T) {
 	t.Parallel()
-	c := newClusterNow(t, 4)
+	c := newCurrentCluster(t, 4)
 	g := newGroups(c)
 	c.create("t", 12, 3, nil)
 	g.upkeep(0)
@@ -265,7 +265,7 @@ func TestReturnKeepsReplicas(t *testing.T) {
 	}
 }
 
-func TestNetworkIsNotDeath(t *testing.T) {
+func TestReplaceDeadSkipsMassOutage(t *testing.T) {
 	t.Parallel()
 	refused := func(c *cluster, code Code, text string, dead ...NodeID) {
 		t.Helper()
@@ -277,7 +277,7 @@ func TestNetworkIsNotDeath(t *testing.T) {
 		}
 	}
 	with := func(nodes int, racks ...string) *cluster {
-		c := newClusterNow(t, nodes, racks...)
+		c := newCurrentCluster(t, nodes, racks...)
 		c.create("t", 6, 3, nil)
 		return c
 	}
@@ -316,7 +316,7 @@ func TestFlappingNode(t *testing.T) {
 		{time.Minute, time.Minute, 0},
 		{4 * time.Minute, 40 * time.Minute, 9},
 	} {
-		c := newClusterNow(t, 4)
+		c := newCurrentCluster(t, 4)
 		g := newGroups(c)
 		c.create("t", 12, 3, nil) // 9 replicas on each node
 		g.upkeep(0)

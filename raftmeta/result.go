@@ -51,7 +51,7 @@ func (r Result) Encode() []byte {
 func DecodeResult(b []byte) (Result, error) {
 	d := decoder{b: b}
 	if v := d.byte(); d.err == nil && v != resultVersion {
-		return Result{}, refuse(Unsupported, "unsupported result version %d", v)
+		return Result{}, reject(Unsupported, "unsupported result version %d", v)
 	}
 	r := Result{
 		Code:            Code(d.byte()),
@@ -63,7 +63,7 @@ func DecodeResult(b []byte) (Result, error) {
 		FirstShard:      takeNumber[ShardID](&d),
 	}
 	if err := d.finish(); err != nil {
-		return Result{}, refuse(Malformed, "result: %v", err)
+		return Result{}, reject(Malformed, "result: %v", err)
 	}
 	return r, nil
 }

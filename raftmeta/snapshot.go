@@ -34,7 +34,7 @@ const (
 )
 
 // recordOrder maps each record kind to its position in a snapshot.
-var recordTurn = [...]int{recordCluster: 1, recordBroker: 2, recordShard: 3, recordTopic: 4, recordConfigs: 5, recordDeleted: 6, recordEnd: 7}
+var recordOrder = [...]int{recordCluster: 1, recordBroker: 2, recordShard: 3, recordTopic: 4, recordConfigs: 5, recordDeleted: 6, recordEnd: 7}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -178,7 +178,7 @@ func (s *snapshotReader) image() (*Image, error) {
 			return nil, err
 		}
 		// The cluster record appears exactly once, first. The other kinds follow in order.
-		if int(kind) >= len(recordTurn) || recordTurn[kind] < recordTurn[last] || (last == 0) != (kind == recordCluster) {
+		if int(kind) >= len(recordOrder) || recordOrder[kind] < recordOrder[last] || (last == 0) != (kind == recordCluster) {
 			return nil, fmt.Errorf("%w: unexpected record of kind %d after kind %d", errMalformed, kind, last)
 		}
 		last = kind

@@ -22,7 +22,7 @@ func (m Membership) Has(id ReplicaID) bool {
 
 // hasQuorumWithout reports whether the responsive voters still form a quorum after the replica is
 // removed.
-func (m Membership) spares(s *Shard, id ReplicaID) bool {
+func (m Membership) hasQuorumWithout(s *Shard, id ReplicaID) bool {
 	if !slices.Contains(m.Voters, id) {
 		return true
 	}
@@ -101,12 +101,12 @@ func NextStep(s *Shard, m Membership) Step {
 		return Step{Kind: StepPropose, Replica: r, Command: &AdvanceMove{Shard: s.ID, Version: s.Version, Replica: r.ID, State: state}}
 	}
 	blocked := false
-	for _, r := range slices.Concat(s.forgotten(m), s.Replicas) {
+	for _, r := range slices.Concat(s.orphans(m), s.Replicas) {
 		if r.State == ReplicaLost || r.State == ReplicaLeaving {
 			if !m.Has(r.ID) {
 				return propose(r, ReplicaGone)
 			}
-			if !m.spares(s, r.ID) {
+			if !m.hasQuorumWithout(s, r.ID) {
 				blocked = true
 				continue
 			}
@@ -152,8 +152,8 @@ func NextStep(s *Shard, m Membership) Step {
 	if promote != nil && len(m.Voters) <= len(s.Target) {
 		return Step{Kind: StepPromote, Replica: *promote}
 	}
-	r, ok := s.dispensable(m, promote == nil && wait != nil)
-	if ok && m.spares(s, r.ID) {
+	r, ok := s.nextToRemove(m, promote == nil && wait != nil)
+	if ok && m.hasQuorumWithout(s, r.ID) {
 		if r.ID == m.Leader {
 			if to, ok := s.successor(m); ok {
 				return Step{Kind: StepTransfer, Replica: to}
@@ -174,7 +174,7 @@ func NextStep(s *Shard, m Membership) Step {
 // replica was dropped before it had joined the group, and was then added anyway by a leader with a
 // stale image or by a delayed request. It prevents its node from getting another replica. Members
 // whose IDs the image has not allocated yet are ignored.
-func (s *Shard) forgotten(m Membership) []Replica {
+func (s *Shard) orphans(m Membership) []Replica {
 	var all []Replica
 	for _, id := range slices.Concat(m.Voters, m.Observers) {
 		if _, known := s.Replica(id); !known && id < s.NextReplica {
@@ -192,10 +192,10 @@ func (s *Shard) occupied(node NodeID, id ReplicaID, m Membership) bool {
 // nextToRemove chooses among the replicas that are marked for removal. It prefers an observer or an
 // unresponsive voter, then, if waiting is set, a replica that blocks its replacement on the same
 // node. The leader goes last.
-func (s *Shard) dispensable(m Membership, waiting bool) (Replica, bool) {
+func (s *Shard) nextToRemove(m Membership, waiting bool) (Replica, bool) {
 	best, bestRank := Replica{}, 0
 	for _, r := range s.Replicas {
-		if r.State != ReplicaRemoving && (r.State != ReplicaDamaged || !s.whole(m, r.ID)) {
+		if r.State != ReplicaRemoving && (r.State != ReplicaDamaged || !s.hasIntactVoter(m, r.ID)) {
 			continue
 		}
 		rank := 1
@@ -217,7 +217,7 @@ func (s *Shard) dispensable(m Membership, waiting bool) (Replica, bool) {
 
 // hasIntactVoter reports whether a responsive voter other than the given replica is not known to be
 // corrupt.
-func (s *Shard) whole(m Membership, than ReplicaID) bool {
+func (s *Shard) hasIntactVoter(m Membership, than ReplicaID) bool {
 	return slices.ContainsFunc(s.Replicas, func(r Replica) bool {
 		return r.ID != than && (r.State == ReplicaVoter || r.State == ReplicaRemoving) && slices.Contains(m.Voters, r.ID) && !slices.Contains(m.Down, r.ID)
 	})

@@ -38,7 +38,7 @@ func TestSteps(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			s := newShard(FirstShard, ShardShared, TopicID{}, []NodeID{1, 2, 3}[:tt.factor])
-			s.aim(tt.voters, tt.observers)
+			s.setTarget(tt.voters, tt.observers)
 			m := Membership{Leader: 1}
 			for _, r := range s.Replicas {
 				if r.ID <= ReplicaID(tt.factor) {

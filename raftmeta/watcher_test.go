@@ -45,7 +45,7 @@ func TestWatcherMerges(t *testing.T) {
 	}
 }
 
-func TestWatcherEnds(t *testing.T) {
+func TestWatcherStopsOnCancelOrClose(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	w := c.m.Watch(c.img())

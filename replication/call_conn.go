@@ -44,7 +44,7 @@ func (t *Transport) callConn(ctx context.Context, to callPeer) (*conn, error) {
 				return nil, d.err
 			}
 		case <-ctx.Done():
-			t.leaveDial(d)
+			t.parkDial(d)
 			return nil, fmt.Errorf("connect to %s: %w", to.addr, ctx.Err())
 		}
 	}
@@ -58,8 +58,8 @@ func (t *Transport) dialForCall(to callPeer) (*callDial, error) {
 		return nil, ErrClosed
 	}
 	to.cluster = t.ClusterID()
-	if left := t.left[to]; len(left) > 0 {
-		t.setLeft(to, left[1:])
+	if left := t.idleDials[to]; len(left) > 0 {
+		t.setIdleDials(to, left[1:])
 		return left[0], nil
 	}
 	d := newCallDial(to)
@@ -68,22 +68,22 @@ func (t *Transport) dialForCall(to callPeer) (*callDial, error) {
 }
 
 // parkDial leaves a dial to the next call.
-func (t *Transport) leaveDial(d *callDial) {
+func (t *Transport) parkDial(d *callDial) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	select {
 	case <-d.ended:
 	default:
-		t.left[d.to] = append(t.left[d.to], d)
+		t.idleDials[d.to] = append(t.idleDials[d.to], d)
 	}
 }
 
 // setIdleDials requires t.mu.
-func (t *Transport) setLeft(to callPeer, left []*callDial) {
+func (t *Transport) setIdleDials(to callPeer, left []*callDial) {
 	if len(left) > 0 {
-		t.left[to] = left
+		t.idleDials[to] = left
 	} else {
-		delete(t.left, to)
+		delete(t.idleDials, to)
 	}
 }
 
@@ -97,7 +97,7 @@ func (t *Transport) keepConn(c *conn) bool {
 	}
 	c.called = true
 	d := newCallDial(c.to)
-	t.left[d.to] = append(t.left[d.to], d)
+	t.idleDials[d.to] = append(t.idleDials[d.to], d)
 	t.wg.Go(func() { t.endDial(d, t.offer(d, c)) })
 	return true
 }
@@ -139,5 +139,5 @@ func (t *Transport) endDial(d *callDial, err error) {
 	defer t.mu.Unlock()
 	d.err = err
 	close(d.ended)
-	t.setLeft(d.to, slices.DeleteFunc(t.left[d.to], func(x *callDial) bool { return x == d }))
+	t.setIdleDials(d.to, slices.DeleteFunc(t.idleDials[d.to], func(x *callDial) bool { return x == d }))
 }

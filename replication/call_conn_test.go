@@ -29,7 +29,7 @@ func (n *slowNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // Without reuse, calls with a timeout shorter than the connect time would never succeed.
-func TestCallTakesOverAConnectionThatCameTooLate(t *testing.T) {
+func TestCallReusesDialOfTimedOutCall(t *testing.T) {
 	t.Parallel()
 	b := startTransport(t, TransportConfig{NodeID: 2, ClusterID: "c",
 		Call: func(context.Context, Peer, uint8, []byte) ([]byte, error) { return nil, nil }})
@@ -53,7 +53,7 @@ func TestCallTakesOverAConnectionThatCameTooLate(t *testing.T) {
 }
 
 // A node that has joined a cluster since the dial must present its new cluster id.
-func TestCallLeavesAConnectionFromBeforeTheCluster(t *testing.T) {
+func TestCallSkipsDialWithStaleClusterID(t *testing.T) {
 	t.Parallel()
 	b := startTransport(t, TransportConfig{NodeID: 2, ClusterID: "c",
 		Call: func(_ context.Context, from Peer, _ uint8, _ []byte) ([]byte, error) {
@@ -64,7 +64,7 @@ func TestCallLeavesAConnectionFromBeforeTheCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.leaveDial(d)
+	a.parkDial(d)
 	waitFor(t, "the greeting", func() bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -78,7 +78,7 @@ func TestCallLeavesAConnectionFromBeforeTheCluster(t *testing.T) {
 	}
 }
 
-func TestConnectionThatNoCallComesForIsClosed(t *testing.T) {
+func TestUnclaimedCallConnectionIsClosed(t *testing.T) {
 	t.Parallel()
 	b := startTransport(t, TransportConfig{NodeID: 2, ClusterID: "c"})
 	a := startTransport(t, TransportConfig{NodeID: 1, ClusterID: "c"})
@@ -87,17 +87,17 @@ func TestConnectionThatNoCallComesForIsClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.leaveDial(d)
+	a.parkDial(d)
 	<-d.ended
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if len(a.conns) > 0 || len(a.left) > 0 || d.err != nil {
-		t.Errorf("%d connections and %d that are left, error %v", len(a.conns), len(a.left), d.err)
+	if len(a.conns) > 0 || len(a.idleDials) > 0 || d.err != nil {
+		t.Errorf("%d connections and %d that are left, error %v", len(a.conns), len(a.idleDials), d.err)
 	}
 }
 
 // Successive Asks share one connection, and succeed even if the peer has closed it.
-func TestAskKeepsItsConnection(t *testing.T) {
+func TestAskReusesConnection(t *testing.T) {
 	t.Parallel()
 	b := startTransport(t, TransportConfig{NodeID: 2, ClusterID: "c",
 		Call: func(_ context.Context, _ Peer, _ uint8, body []byte) ([]byte, error) {

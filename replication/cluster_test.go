@@ -236,7 +236,7 @@ func (c *cluster) requireSum(want uint64) {
 	}
 }
 
-func TestMetaSurvivesLeaders(t *testing.T) {
+func TestMetaShardSurvivesLeaderChanges(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(c *Config) { c.SnapshotEntries, c.LogTailEntries = 20, 5 })

@@ -119,11 +119,11 @@ func (c *conn) header(idle time.Duration, limit int, types ...frameType) (frameH
 
 // serve serves an accepted connection until it closes.
 func (c *conn) serve() error {
-	h, err := c.welcome()
+	h, err := c.serverHandshake()
 	if err != nil {
 		return err
 	}
-	if err := c.t.greeted(c, h.purpose); err != nil {
+	if err := c.t.finishHandshake(c, h.purpose); err != nil {
 		return err
 	}
 	switch h.purpose {

@@ -37,7 +37,7 @@ func (n *Node) StartData(c ShardConfig) (*DataShard, error) {
 			return nil, fmt.Errorf("replication: start shard %d, replica %d: %w", c.Shard, c.Replica, ErrOtherReplica)
 		}
 	}
-	machine := &dataMachine{store: n.cfg.Store, shard: c.Shard, opened: applied, fault: n.fault, outgoing: n.outgoing, partitions: n.cfg.OnPartitions, rowsAtOnce: applyRowBytes, log: n.newLogCut(c.Shard, applied)}
+	machine := &dataMachine{store: n.cfg.Store, shard: c.Shard, opened: applied, fault: n.fault, outgoing: n.outgoing, partitions: n.cfg.OnPartitions, rowsAtOnce: applyRowBytes, log: n.newLogCompactor(c.Shard, applied)}
 	s, err := n.start(c, partitionShard, func(members map[uint64]dragonboat.Target, rc config.Config) error {
 		rc.SnapshotEntries = 0 // see logCompactor
 		return n.host.StartOnDiskReplica(members, c.Join, func(uint64, uint64) statemachine.IOnDiskStateMachine { return machine }, rc)
@@ -209,7 +209,7 @@ func (s *DataShard) Barrier(ctx context.Context) error {
 // entry, unthrottled and through the write-ahead logs. Replicas that have data still catch up from
 // the log. The entry is kept if the shard has applied nothing else.
 func (s *DataShard) ForgetFirst(ctx context.Context) error {
-	ctx, cancel := s.node.bound(ctx)
+	ctx, cancel := s.node.withTimeout(ctx)
 	defer cancel()
 	for {
 		first, last, err := s.node.cfg.Store.LogBounds(s.id, s.replica)

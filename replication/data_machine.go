@@ -29,7 +29,7 @@ type dataMachine struct {
 	// partitions, if not nil, is called when partitions are added or removed.
 	partitions func(base.ShardID)
 	rowsAtOnce int // applyRowBytes, except in tests
-	log        *logCut
+	log        *logCompactor
 }
 
 // applyRowBytes is the size of pending rows at which the store batch is committed before more
@@ -161,7 +161,7 @@ func (m *dataMachine) applyOne(a *store.Apply, e *statemachine.Entry) (statemach
 
 func (m *dataMachine) append(a *store.Apply, c *command, index base.RaftIndex) (base.Offset, bool, error) {
 	if c.kind == kindUpdate && len(c.batch) == 0 {
-		return m.holdRows(a, c, index)
+		return m.lockRows(a, c, index)
 	}
 	if c.epoch < m.fence {
 		return a.Append(store.AppendCommand{Partition: c.partition, Position: index, Refuse: errFenced})
@@ -198,7 +198,7 @@ func (m *dataMachine) append(a *store.Apply, c *command, index base.RaftIndex) (
 
 // lockRows applies an append without a batch, which only validates and locks the rows that a
 // transaction read.
-func (m *dataMachine) holdRows(a *store.Apply, c *command, index base.RaftIndex) (base.Offset, bool, error) {
+func (m *dataMachine) lockRows(a *store.Apply, c *command, index base.RaftIndex) (base.Offset, bool, error) {
 	if c.epoch < m.fence {
 		return 0, false, errFenced
 	}
@@ -262,7 +262,7 @@ func (m *dataMachine) SaveSnapshot(prepared any, w io.Writer, _ <-chan struct{})
 }
 
 // maxSnapshotRefFileBytes limits how much of a Raft snapshot file is read.
-const maxTicketFileBytes = 64 << 10
+const maxSnapshotRefFileBytes = 64 << 10
 
 // RecoverFromSnapshot replaces all partitions with the staged ones.
 func (m *dataMachine) RecoverFromSnapshot(r io.Reader, _ <-chan struct{}) error {
@@ -279,11 +279,11 @@ func (m *dataMachine) RecoverFromSnapshot(r io.Reader, _ <-chan struct{}) error 
 }
 
 func (m *dataMachine) install(r io.Reader) error {
-	b, err := io.ReadAll(io.LimitReader(r, maxTicketFileBytes))
+	b, err := io.ReadAll(io.LimitReader(r, maxSnapshotRefFileBytes))
 	if err != nil {
 		return err
 	}
-	t, err := decodeTicket(b)
+	t, err := decodeSnapshotRef(b)
 	if err != nil {
 		return err
 	}

@@ -163,7 +163,7 @@ func (c *cluster) requireEqual() {
 	}
 }
 
-func TestDataSurvivesLeaders(t *testing.T) {
+func TestDataShardSurvivesLeaderChanges(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newDataCluster(t, 3, func(c *Config) { c.SnapshotEntries = 32 })
@@ -270,7 +270,7 @@ func TestDataResults(t *testing.T) {
 }
 
 // Pipelined appends keep their order.
-func TestAppendsKeepTheirOrder(t *testing.T) {
+func TestPipelinedAppendsKeepOrder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newDataCluster(t, 3, nil)
@@ -479,7 +479,7 @@ func TestCompactLog(t *testing.T) {
 
 // dragonboat announces a leader from its own goroutine, possibly before GetLeaderID returns that
 // leader. A callback that checks Leader first must not see the old state.
-func TestALeaderIsKnownWhenItIsTold(t *testing.T) {
+func TestLeaderIsCurrentInOnLeaderChange(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const shards = 40

@@ -30,7 +30,7 @@ func (n *Node) Exclude(nodes []base.NodeID) {
 	}
 	n.mu.Unlock()
 	if r := n.cfg.Transport.raft.Load(); news && r != nil {
-		r.settle()
+		r.waitForHandlers()
 	}
 }
 

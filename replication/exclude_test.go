@@ -10,7 +10,7 @@ import (
 )
 
 // Messages from a removed node reach only the metadata shard.
-func TestExcluded(t *testing.T) {
+func TestExcludedNodeReachesOnlyMetadataShard(t *testing.T) {
 	t.Parallel()
 	n := &Node{logs: newLogDB(nil, nil, ""), cfg: Config{Transport: startTransport(t, TransportConfig{NodeID: 2, ClusterID: "c"})}}
 	if err := n.logs.begin(1, machineShard); err != nil {

@@ -28,18 +28,18 @@ import (
 // directory after a removal fails; if failDirOpen is set too, opening it fails.
 type fullFS struct {
 	vfs.FS
-	full, forgetful, blind, removed atomic.Bool
+	full, failDirSync, failDirOpen, removed atomic.Bool
 }
 
 func (f *fullFS) RemoveAll(name string) error {
-	if f.forgetful.Load() {
+	if f.failDirSync.Load() {
 		f.removed.Store(true)
 	}
 	return f.FS.RemoveAll(name)
 }
 
 func (f *fullFS) OpenDir(name string) (vfs.File, error) {
-	if f.removed.Load() && f.blind.Load() {
+	if f.removed.Load() && f.failDirOpen.Load() {
 		return nil, syscall.EIO
 	}
 	dir, err := f.FS.OpenDir(name)
@@ -62,16 +62,16 @@ func (f *fullFS) Create(name string) (vfs.File, error) {
 
 // A disk failure does not terminate the process. The node leaves the cluster and reports the cause,
 // and the other nodes continue.
-func TestFailedDiskTakesItsNodeOut(t *testing.T) {
+func TestDiskFailureFailsOnlyItsNode(t *testing.T) {
 	t.Parallel()
 	for name, fail := range map[string]func(m *member, files *fullFS){
 		"fsync fails":               func(m *member, _ *fullFS) { m.disk.FailSync() },
 		"disk is full":              func(m *member, _ *fullFS) { m.disk.Fill() },
 		"dragonboat's disk is full": func(_ *member, files *fullFS) { files.full.Store(true) },
-		"an old Raft snapshot's removal is not synced": func(_ *member, files *fullFS) { files.forgetful.Store(true) },
+		"an old Raft snapshot's removal is not synced": func(_ *member, files *fullFS) { files.failDirSync.Store(true) },
 		"an old Raft snapshot's directory cannot be opened": func(_ *member, files *fullFS) {
-			files.blind.Store(true)
-			files.forgetful.Store(true)
+			files.failDirOpen.Store(true)
+			files.failDirSync.Store(true)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -131,7 +131,7 @@ func TestFailedDiskTakesItsNodeOut(t *testing.T) {
 				// After a restart on a healthy disk, the node catches up.
 				broken.disk.Repair()
 				files[broken.id-1].full.Store(false)
-				files[broken.id-1].forgetful.Store(false)
+				files[broken.id-1].failDirSync.Store(false)
 				files[broken.id-1].removed.Store(false)
 				broken.disk.Crash(0)
 				broken.open()
@@ -190,7 +190,7 @@ func TestPowerLoss(t *testing.T) {
 }
 
 // Memory is bounded: proposals that cannot be replicated are rejected, not buffered.
-func TestOverloadIsRefused(t *testing.T) {
+func TestAppendReturnsErrBusyOnOverload(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		// The leader must not detect the lost quorum during the test.
@@ -246,7 +246,7 @@ func TestOverloadIsRefused(t *testing.T) {
 }
 
 // A replica that restarts without its log must not vote. It fails its node, not the process.
-func TestWipedReplicaIsNoticed(t *testing.T) {
+func TestWipedReplicaFailsNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		told := make(chan error, 10)
@@ -292,7 +292,7 @@ func TestStepWorkersMayChange(t *testing.T) {
 }
 
 // A corrupt dragonboat file makes Open fail instead of returning a Node without a host.
-func TestDamagedHostFile(t *testing.T) {
+func TestOpenFailsOnCorruptHostFile(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
@@ -330,7 +330,7 @@ func TestDamagedHostFile(t *testing.T) {
 
 // A lost log is detected from the first message, which may arrive while dragonboat is still
 // starting the replica.
-func TestLostLogIsNoticedAtTheStart(t *testing.T) {
+func TestLostLogIsDetectedDuringStartup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
@@ -353,7 +353,7 @@ func TestLostLogIsNoticedAtTheStart(t *testing.T) {
 }
 
 // A directory belongs to one Raft address.
-func TestDirectoryOfAnotherNode(t *testing.T) {
+func TestOpenRejectsDirectoryOfAnotherNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, nil)
@@ -375,7 +375,7 @@ func TestDirectoryOfAnotherNode(t *testing.T) {
 
 // A dragonboat step that is running when a node fails and closes keeps reading. It panics on its
 // own goroutine if it gets only part of the requested entries.
-func TestEntriesOfANodeThatIsClosed(t *testing.T) {
+func TestIterateEntriesOnClosedNodeReturnsFullRange(t *testing.T) {
 	t.Parallel()
 	s, err := store.Open(store.Options{Dir: "store", FS: faultdisk.New(1).FS()})
 	if err != nil {

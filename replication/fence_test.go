@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-func TestFencedEpochIsRefused(t *testing.T) {
+func TestFencedEpochIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newDataCluster(t, 3, nil)
 		if err := c.lead(func(ctx context.Context, s *DataShard) error { return s.CreatePartition(ctx, 1) }); err != nil {

@@ -26,14 +26,14 @@ func (s Standing) Ahead(other Standing) bool {
 }
 
 // replicaLog is the part of a replica's Raft state that Stand and Force need.
-type pastOf struct {
+type replicaLog struct {
 	Standing
 	state    pb.State
 	snapshot pb.Snapshot // empty if the log starts at the shard's creation
 	changes  []pb.Entry  // membership changes
 }
 
-func readPast(s *store.Store, r store.LogReplica) (p pastOf, err error) {
+func readReplicaLog(s *store.Store, r store.LogReplica) (p replicaLog, err error) {
 	v, ok, err := s.LogState(r.Shard, r.Replica)
 	if err == nil && ok {
 		p.state, err = decodeRaftState(v)
@@ -81,7 +81,7 @@ func readPast(s *store.Store, r store.LogReplica) (p pastOf, err error) {
 
 // Stand returns the end position of a replica's Raft log.
 func Stand(s *store.Store, r store.LogReplica) (Standing, error) {
-	p, err := readPast(s, r)
+	p, err := readReplicaLog(s, r)
 	if err != nil {
 		err = fmt.Errorf("shard %d, replica %d: %w", r.Shard, r.Replica, err)
 	}
@@ -90,7 +90,7 @@ func Stand(s *store.Store, r store.LogReplica) (Standing, error) {
 
 // forcedTermIncrement exceeds the number of elections that the best surviving replica can have
 // missed.
-const termsUnknown = 1 << 16
+const forcedTermIncrement = 1 << 16
 
 // Force returns the records that make a replica the only member of its shard, at the Raft address
 // addr, for recovery from quorum loss. The replica must be stopped; store the records, then start
@@ -110,7 +110,7 @@ func Force(s *store.Store, r store.LogReplica, addr string, partitions bool) (f 
 		}
 	}()
 	f.LogReplica = r
-	p, err := readPast(s, r)
+	p, err := readReplicaLog(s, r)
 	if err != nil {
 		return f, err
 	}
@@ -160,7 +160,7 @@ func Force(s *store.Store, r store.LogReplica, addr string, partitions bool) (f 
 	if f.Snapshot == nil && !f.Votes {
 		return f, errors.New("Raft log has no entry that adds the replica to its shard")
 	}
-	f.State = encodeRaftState(pb.State{Term: max(p.state.Term, p.Term) + termsUnknown, Commit: uint64(p.Index)})
+	f.State = encodeRaftState(pb.State{Term: max(p.state.Term, p.Term) + forcedTermIncrement, Commit: uint64(p.Index)})
 	return f, nil
 }
 
@@ -170,7 +170,7 @@ func ReadMeta(s *store.Store, r store.LogReplica, fs *FS, dir string, m MetaMach
 	if fs == nil {
 		fs = osFS()
 	}
-	p, err := readPast(s, r)
+	p, err := readReplicaLog(s, r)
 	if err == nil && p.snapshot.Index > 0 {
 		err = restoreMeta(fs.fs, dir, &p.snapshot, m)
 	}

@@ -91,7 +91,7 @@ const receiving = ".receiving"
 // Incoming snapshots are written by a Transport goroutine inside dragonboat's handler, which panics
 // on every error. That goroutine is therefore terminated with Goexit, which runs its deferred
 // calls; its connection is useless by then.
-func (r *raftFS) settle(name string, err error) error {
+func (r *raftFS) failOnError(name string, err error) error {
 	if err == nil || errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrExist) {
 		return err
 	}
@@ -106,7 +106,7 @@ func (r *raftFS) settle(name string, err error) error {
 // once it has removed a file. It is used for removals, whose leftovers the next start cleans up,
 // and for directory syncs. A snapshot whose directory may be lost never becomes valid, because a
 // failed node records no more snapshots.
-func (r *raftFS) unheard(err error) error {
+func (r *raftFS) failSilently(err error) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		r.fault.fail(err)
 		return nil
@@ -123,59 +123,59 @@ type raftFile struct {
 
 func (f *raftFile) Write(b []byte) (int, error) {
 	n, err := f.File.Write(b)
-	return n, f.fs.settle(f.name, err)
+	return n, f.fs.failOnError(f.name, err)
 }
 
 func (f *raftFile) WriteAt(b []byte, at int64) (int, error) {
 	n, err := f.File.WriteAt(b, at)
-	return n, f.fs.settle(f.name, err)
+	return n, f.fs.failOnError(f.name, err)
 }
 
-func (f *raftFile) Sync() error  { return f.fs.settle(f.name, f.File.Sync()) }
-func (f *raftFile) Close() error { return f.fs.settle(f.name, f.File.Close()) }
+func (f *raftFile) Sync() error  { return f.fs.failOnError(f.name, f.File.Sync()) }
+func (f *raftFile) Close() error { return f.fs.failOnError(f.name, f.File.Close()) }
 
 func (r *raftFS) written(name string, f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
-		return nil, r.settle(name, err)
+		return nil, r.failOnError(name, err)
 	}
 	return &raftFile{f, r, name}, nil
 }
 
 func (r *raftFS) Create(name string) (vfs.File, error) {
 	if base := r.PathBase(name); base == flagFile || base == idFile {
-		f, err := r.Create(name + wholeSuffix)
+		f, err := r.Create(name + atomicFileSuffix)
 		if err != nil {
 			return nil, err
 		}
-		return &wholeFile{File: f, fs: r, name: name}, nil
+		return &atomicFile{File: f, fs: r, name: name}, nil
 	}
 	f, err := r.FS.Create(r.name(name))
 	return r.written(name, f, err)
 }
 
 // atomicFileSuffix is appended to the name of an atomicFile until the file is durable.
-const wholeSuffix = ".new"
+const atomicFileSuffix = ".new"
 
 // atomicFile is renamed into place on Close if it was synced. dragonboat writes two files in place
 // at its first start, and could never start again if a crash left either incomplete.
-type wholeFile struct {
+type atomicFile struct {
 	vfs.File
 	fs     *raftFS
 	name   string
 	synced bool
 }
 
-func (f *wholeFile) Sync() error {
+func (f *atomicFile) Sync() error {
 	err := f.File.Sync()
 	f.synced = err == nil
 	return err
 }
 
-func (f *wholeFile) Close() error {
+func (f *atomicFile) Close() error {
 	if err := f.File.Close(); err != nil || !f.synced {
 		return err
 	}
-	return f.fs.Rename(f.name+wholeSuffix, f.name) // dragonboat syncs the directory
+	return f.fs.Rename(f.name+atomicFileSuffix, f.name) // dragonboat syncs the directory
 }
 
 func (r *raftFS) OpenForAppend(name string) (vfs.File, error) {
@@ -189,7 +189,7 @@ func (r *raftFS) ReuseForWrite(oldname, newname string) (vfs.File, error) {
 }
 
 func (r *raftFS) Link(oldname, newname string) error {
-	return r.settle(newname, r.FS.Link(r.name(oldname), r.name(newname)))
+	return r.failOnError(newname, r.FS.Link(r.name(oldname), r.name(newname)))
 }
 
 func (r *raftFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
@@ -202,7 +202,7 @@ func (r *raftFS) OpenDir(name string) (vfs.File, error) {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
-	return &raftDir{f, r}, r.unheard(err)
+	return &raftDir{f, r}, r.failSilently(err)
 }
 
 // raftDir is an open directory. File is nil if opening failed.
@@ -215,14 +215,14 @@ func (d *raftDir) Sync() error {
 	if d.File == nil {
 		return nil
 	}
-	return d.fs.unheard(d.File.Sync())
+	return d.fs.failSilently(d.File.Sync())
 }
 
 func (d *raftDir) Close() error {
 	if d.File == nil {
 		return nil
 	}
-	return d.fs.unheard(d.File.Close())
+	return d.fs.failSilently(d.File.Close())
 }
 
 // Stat reports only that this is a directory, which is all that dragonboat checks.
@@ -232,15 +232,15 @@ type isDir struct{ os.FileInfo }
 
 func (isDir) IsDir() bool { return true }
 
-func (r *raftFS) Remove(name string) error    { return r.unheard(r.FS.Remove(r.name(name))) }
-func (r *raftFS) RemoveAll(name string) error { return r.unheard(r.FS.RemoveAll(r.name(name))) }
+func (r *raftFS) Remove(name string) error    { return r.failSilently(r.FS.Remove(r.name(name))) }
+func (r *raftFS) RemoveAll(name string) error { return r.failSilently(r.FS.RemoveAll(r.name(name))) }
 
 func (r *raftFS) Rename(oldname, newname string) error {
-	return r.settle(oldname, r.FS.Rename(r.name(oldname), r.name(newname)))
+	return r.failOnError(oldname, r.FS.Rename(r.name(oldname), r.name(newname)))
 }
 
 func (r *raftFS) MkdirAll(dir string, perm os.FileMode) error {
-	return r.settle(dir, r.FS.MkdirAll(r.name(dir), perm))
+	return r.failOnError(dir, r.FS.MkdirAll(r.name(dir), perm))
 }
 
 func (r *raftFS) Lock(name string) (io.Closer, error)          { return r.FS.Lock(r.name(name)) }

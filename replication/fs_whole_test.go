@@ -9,7 +9,7 @@ import (
 )
 
 // After a crash at any point, the files of dragonboat's first start are either complete or missing.
-func TestFirstFilesAreWholeOrMissing(t *testing.T) {
+func TestHostFilesAreWrittenAtomically(t *testing.T) {
 	t.Parallel()
 	fs, err := newRaftFS(vfs.NewMem(), "/", nil)
 	require.NoError(t, err)

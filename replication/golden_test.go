@@ -56,7 +56,7 @@ func TestFormatsDoNotChange(t *testing.T) {
 }
 
 // A command from a newer version stops a replica, whereas a malformed command is only rejected.
-func TestCommandsOfLaterVersions(t *testing.T) {
+func TestDecodeCommandOfNewerVersion(t *testing.T) {
 	t.Parallel()
 	for _, b := range [][]byte{{10, 1}, {0, 1}, {1, 2, 0}, {99, 99}, append(append([]byte{7, 1}, make([]byte, 28)...), 2, 0)} {
 		if _, err := decodeCommand(b); !errors.Is(err, ErrUnknownCommand) {
@@ -72,7 +72,7 @@ func TestCommandsOfLaterVersions(t *testing.T) {
 
 // For rolling upgrades, this build must understand a newer build's hello, and negotiate its own
 // version if the newer build still supports it.
-func TestHelloOfLaterBuilds(t *testing.T) {
+func TestHandshakeWithNewerBuilds(t *testing.T) {
 	t.Parallel()
 	if v := (versions{2, 4}).common(versions{3, 5}); v != 4 {
 		t.Errorf("2 to 4 and 3 to 5 speak %d", v)

@@ -39,12 +39,12 @@ func (t *Transport) dial(ctx context.Context, addr string, p purpose) (*conn, er
 		return nil, ErrClosed
 	}
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
-	err = c.greet(ctx, addr, p)
+	err = c.clientHandshake(ctx, addr, p)
 	if !stop() && err == nil { // ctx just closed the connection
 		err = ctx.Err()
 	}
 	if err == nil {
-		err = t.greeted(c, p)
+		err = t.finishHandshake(c, p)
 	}
 	if err != nil {
 		if t.ctx.Err() != nil {
@@ -58,7 +58,7 @@ func (t *Transport) dial(ctx context.Context, addr string, p purpose) (*conn, er
 	return c, nil
 }
 
-func (c *conn) greet(ctx context.Context, addr string, p purpose) error {
+func (c *conn) clientHandshake(ctx context.Context, addr string, p purpose) error {
 	err := c.secure(ctx, func() (*tls.Config, error) { return clientTLS(c.t.cfg.TLS, addr) }, tls.Client)
 	if err != nil {
 		return err
@@ -79,7 +79,7 @@ func (c *conn) greet(ctx context.Context, addr string, p purpose) error {
 	}
 	c.peer, err = decodeWelcome(body, addr)
 	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Reason == RefusedCluster {
-		c.t.tellOther(refused.ClusterID)
+		c.t.reportOtherCluster(refused.ClusterID)
 	}
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func (c *conn) greet(ctx context.Context, addr string, p purpose) error {
 }
 
 // serverHandshake performs the accepting side of the handshake.
-func (c *conn) welcome() (hello, error) {
+func (c *conn) serverHandshake() (hello, error) {
 	ctx, cancel := context.WithTimeout(c.t.ctx, c.t.timeouts.dial)
 	defer cancel()
 	if err := c.raw.SetDeadline(time.Now().Add(c.t.timeouts.dial)); err != nil {
@@ -116,7 +116,7 @@ func (c *conn) welcome() (hello, error) {
 	if _, err := io.WriteString(c.c, preamble); err != nil {
 		return hello{}, err
 	}
-	if err := c.send(frameWelcome, appendWelcome(nil, spoken.common(h.versions), refused, c.t.self())); err != nil {
+	if err := c.send(frameWelcome, appendWelcome(nil, supportedVersions.common(h.versions), refused, c.t.self())); err != nil {
 		return hello{}, err
 	}
 	if refused != nil {
@@ -127,7 +127,7 @@ func (c *conn) welcome() (hello, error) {
 
 // finishHandshake marks c's handshake as complete. It fails if the transport was sealed during the
 // handshake, because seal selects connections by their purpose.
-func (t *Transport) greeted(c *conn, p purpose) error {
+func (t *Transport) finishHandshake(c *conn, p purpose) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if c.handshaking {
@@ -145,9 +145,9 @@ func (t *Transport) greeted(c *conn, p purpose) error {
 func (t *Transport) admit(h *hello) *RefusedError {
 	self := t.self()
 	switch {
-	case spoken.common(h.versions) == 0:
+	case supportedVersions.common(h.versions) == 0:
 		return &RefusedError{Reason: RefusedVersion,
-			Detail: fmt.Sprintf("this node speaks versions %v of the nodes' protocol, not %v", spoken, h.versions)}
+			Detail: fmt.Sprintf("this node speaks versions %v of the nodes' protocol, not %v", supportedVersions, h.versions)}
 	case h.raftTypes != raftio.TransportBinVersion:
 		return &RefusedError{Reason: RefusedVersion,
 			Detail: fmt.Sprintf("this node uses Raft message format version %d, not %d", raftio.TransportBinVersion, h.raftTypes)}
@@ -157,7 +157,7 @@ func (t *Transport) admit(h *hello) *RefusedError {
 		return &RefusedError{Reason: RefusedNode,
 			Detail: fmt.Sprintf("node id %d is in use by %s", self.Node, self.Addr)}
 	case !t.sameCluster(h.purpose, h.peer.ClusterID, self.ClusterID):
-		t.tellOther(h.peer.ClusterID)
+		t.reportOtherCluster(h.peer.ClusterID)
 		return &RefusedError{Reason: RefusedCluster,
 			Detail: fmt.Sprintf("this node belongs to cluster %q, not to %q", self.ClusterID, h.peer.ClusterID)}
 	case h.purpose != purposeCalls && t.raft.Load() == nil:
@@ -169,7 +169,7 @@ func (t *Transport) admit(h *hello) *RefusedError {
 	return nil
 }
 
-func (t *Transport) tellOther(clusterID string) {
+func (t *Transport) reportOtherCluster(clusterID string) {
 	if f := t.cfg.OnOther; f != nil && clusterID != "" && clusterID != t.ClusterID() {
 		f(clusterID)
 	}

@@ -28,7 +28,7 @@ type versions struct{ oldest, newest uint16 }
 
 // supportedVersions gains a version whenever the protocol after the handshake changes, and keeps
 // the versions of all builds from which a rolling upgrade is supported.
-var spoken = versions{oldest: 2, newest: 2}
+var supportedVersions = versions{oldest: 2, newest: 2}
 
 // common returns the newest version in both ranges, or 0 if there is none.
 func (v versions) common(other versions) uint16 {
@@ -108,7 +108,7 @@ type hello struct {
 }
 
 func newHello(p purpose, self Peer) hello {
-	return hello{versions: spoken, purpose: p, raftTypes: raftio.TransportBinVersion, peer: self}
+	return hello{versions: supportedVersions, purpose: p, raftTypes: raftio.TransportBinVersion, peer: self}
 }
 
 func (h *hello) append(b []byte) []byte {
@@ -179,8 +179,8 @@ func decodeWelcome(body []byte, addr string) (Peer, error) {
 		}
 		return Peer{}, refused
 	}
-	if spoken.common(versions{version, version}) == 0 {
-		return Peer{}, fmt.Errorf("%w: peer chose version %d, but this node supports %v", ErrBadFrame, version, spoken)
+	if supportedVersions.common(versions{version, version}) == 0 {
+		return Peer{}, fmt.Errorf("%w: peer chose version %d, but this node supports %v", ErrBadFrame, version, supportedVersions)
 	}
 	p := Peer{Addr: addr, Node: base.NodeID(d.uint64()), ClusterID: d.string(maxClusterIDBytes)}
 	if err := d.finish(); err != nil {

@@ -42,7 +42,7 @@ func note(c chan struct{}) {
 
 // A learner that missed a message catches up even though the leader, the only voter, sends it no
 // heartbeats because a read is waiting for a removed voter.
-func TestHeard(t *testing.T) {
+func TestHeardUnblocksLearner(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()

@@ -57,23 +57,23 @@ const (
 // errHostCorrupt stands in for an error that NewNodeHost swallows. NewNodeHost recovers from
 // panics, for example on an unreadable file, and returns nil, nil if the panic value is not an
 // error.
-var errHostDamaged = errors.New("dragonboat's files, such as " + flagFile + ", are corrupt")
+var errHostCorrupt = errors.New("dragonboat's files, such as " + flagFile + ", are corrupt")
 
 // newHost opens a NodeHost.
 func newHost(c config.NodeHostConfig) (host *dragonboat.NodeHost, err error) {
-	err = caught(func() error {
+	err = catchPanic(func() error {
 		var err error
 		host, err = dragonboat.NewNodeHost(c)
 		return err
 	})
 	if host == nil && err == nil {
-		err = errHostDamaged
+		err = errHostCorrupt
 	}
 	return host, err
 }
 
 // catchPanic calls f and converts a dragonboat panic into an error.
-func caught(f func() error) (err error) {
+func catchPanic(f func() error) (err error) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
@@ -115,7 +115,7 @@ var _ raftio.IRaftEventListener = listener{}
 func (l listener) LeaderUpdated(i raftio.LeaderInfo) {
 	l.n.mu.Lock()
 	if l.n.replicas[base.ShardID(i.ShardID)] == base.ReplicaID(i.ReplicaID) {
-		l.n.told[base.ShardID(i.ShardID)] = i
+		l.n.notifiedLeaders[base.ShardID(i.ShardID)] = i
 	}
 	l.n.mu.Unlock()
 	if f := l.n.cfg.OnLeaderChange; f != nil {

@@ -24,39 +24,39 @@ const (
 	catchUpTimes = 2
 	// catchUpTailFactor limits a log retained for catch-up to this multiple of
 	// Config.LogTailEntries.
-	keptMax = 64
+	catchUpTailFactor = 64
 	// compactedTail is the number of entries that CompactLog keeps.
 	compactedTail = 64
 )
 
 // logCompactor triggers compaction of a Raft log at a fixed interval of applied entries.
-type logCut struct {
-	every base.RaftIndex
-	next  base.RaftIndex // used only by the apply goroutine
-	cut   func()
+type logCompactor struct {
+	every   base.RaftIndex
+	next    base.RaftIndex // used only by the apply goroutine
+	compact func()
 	// running is true while compact runs in a goroutine of wg.
-	going atomic.Bool
-	wg    interface{ Go(func()) }
+	running atomic.Bool
+	wg      interface{ Go(func()) }
 }
 
-func (c *logCut) applied(index base.RaftIndex) {
-	if index < c.next || !c.going.CompareAndSwap(false, true) {
+func (c *logCompactor) applied(index base.RaftIndex) {
+	if index < c.next || !c.running.CompareAndSwap(false, true) {
 		return
 	}
 	c.next = index + c.every
 	c.wg.Go(func() {
-		defer c.going.Store(false)
-		c.cut()
+		defer c.running.Store(false)
+		c.compact()
 	})
 }
 
 // newLogCompactor returns the log compactor for a shard that is about to start.
-func (n *Node) newLogCut(id base.ShardID, applied base.RaftIndex) *logCut {
+func (n *Node) newLogCompactor(id base.ShardID, applied base.RaftIndex) *logCompactor {
 	every := base.RaftIndex(n.cfg.SnapshotEntries)
-	return &logCut{every: every, next: applied + every, wg: &n.wg, cut: func() {
+	return &logCompactor{every: every, next: applied + every, wg: &n.wg, compact: func() {
 		s, err := n.Shard(id)
 		if err == nil {
-			err = s.shorten(context.Background(), n.cfg.LogTailEntries)
+			err = s.compactLog(context.Background(), n.cfg.LogTailEntries)
 		}
 		if err != nil { // retried at the next interval
 			n.cfg.Logger.Debug("Raft log compaction failed", "shard", id, "err", err)
@@ -70,7 +70,7 @@ func (n *Node) newLogCut(id base.ShardID, applied base.RaftIndex) *logCut {
 //
 // CompactLog removes nothing if a snapshot is being recorded, if nothing was applied since the last
 // snapshot, or if a replica that is being rebuilt needs the log.
-func (s *Shard) CompactLog(ctx context.Context) error { return s.shorten(ctx, compactedTail) }
+func (s *Shard) CompactLog(ctx context.Context) error { return s.compactLog(ctx, compactedTail) }
 
 // CompactLogTo is like CompactLog, but keeps fewer entries if necessary to remove the entry at
 // index.
@@ -82,11 +82,11 @@ func (s *DataShard) CompactLogTo(ctx context.Context, index base.RaftIndex) erro
 	if index == 0 {
 		return s.CompactLog(ctx)
 	}
-	return s.shorten(ctx, int(min(compactedTail, applied-min(applied, index))))
+	return s.compactLog(ctx, int(min(compactedTail, applied-min(applied, index))))
 }
 
 // compactLog is like CompactLog but keeps the given number of entries.
-func (s *Shard) shorten(ctx context.Context, keep int) error {
+func (s *Shard) compactLog(ctx context.Context, keep int) error {
 	o := dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: uint64(keep)}
 	needed, err := s.logNeeded()
 	if err != nil {
@@ -107,9 +107,9 @@ func (s *Shard) shorten(ctx context.Context, keep int) error {
 // logNeeded reports whether a replica is catching up after a snapshot from this node, and the log
 // is still short enough to retain for it.
 func (s *Shard) logNeeded() (bool, error) {
-	if !s.node.cfg.Transport.transfers.feeds(s.id) {
+	if !s.node.cfg.Transport.transfers.catchingUp(s.id) {
 		return false, nil
 	}
 	first, last, err := s.node.cfg.Store.LogBounds(s.id, s.replica)
-	return last-first < base.RaftIndex(keptMax*s.node.cfg.LogTailEntries), err
+	return last-first < base.RaftIndex(catchUpTailFactor*s.node.cfg.LogTailEntries), err
 }

@@ -13,7 +13,7 @@ import (
 
 // A replica catches up even if many times the retained log tail is appended during its snapshot
 // transfer.
-func TestReplicaIsBuiltWhileMuchComes(t *testing.T) {
+func TestReplicaCatchesUpAfterSnapshotUnderLoad(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const tail = 500

@@ -111,7 +111,7 @@ func (l *logDB) SaveBootstrapInfo(shard, replica uint64, b pb.Bootstrap) error {
 	if err == nil {
 		err = l.store.SetBootstrap(base.ShardID(shard), base.ReplicaID(replica), v)
 	}
-	return l.refuse("write bootstrap record", shard, err)
+	return l.failAndReturn("write bootstrap record", shard, err)
 }
 
 func (l *logDB) GetBootstrapInfo(shard, replica uint64) (pb.Bootstrap, error) {
@@ -123,12 +123,12 @@ func (l *logDB) GetBootstrapInfo(shard, replica uint64) (pb.Bootstrap, error) {
 	if err == nil {
 		err = b.Unmarshal(v)
 	}
-	return b, l.refuse("read bootstrap record", shard, err)
+	return b, l.failAndReturn("read bootstrap record", shard, err)
 }
 
 // failAndReturn fails the node on an error and returns the error. It is for code that runs within a
 // call to a Node method, where dragonboat's panic is recovered.
-func (l *logDB) refuse(what string, shard uint64, err error) error {
+func (l *logDB) failAndReturn(what string, shard uint64, err error) error {
 	if err != nil {
 		err = fmt.Errorf("shard %d: %s: %w", shard, what, err)
 		l.fault.fail(err)
@@ -138,7 +138,7 @@ func (l *logDB) refuse(what string, shard uint64, err error) error {
 
 // failAndWait fails the node on an error and blocks until the node is closing. It always returns
 // nil.
-func (l *logDB) settle(what string, shard uint64, err error) error {
+func (l *logDB) failAndWait(what string, shard uint64, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -169,7 +169,7 @@ func (l *logDB) SaveRaftState(updates []pb.Update, _ uint64) error {
 	if len(updates) > 0 {
 		shard = updates[0].ShardID
 	}
-	return l.settle("write Raft log", shard, err)
+	return l.failAndWait("write Raft log", shard, err)
 }
 
 // collect converts dragonboat's updates into store updates. The payloads alias the entries.
@@ -198,7 +198,7 @@ func (l *logDB) collect(updates []pb.Update) (*saveScratch, error) {
 			Sync:    len(u.EntriesToSave) > 0,
 		}
 		if !pb.IsEmptyState(u.State) {
-			if changed, voted := l.remember(u); changed {
+			if changed, voted := l.recordState(u); changed {
 				out.State = encodeRaftState(u.State)
 				out.Sync = out.Sync || voted
 			}
@@ -235,7 +235,7 @@ func (l *logDB) collect(updates []pb.Update) (*saveScratch, error) {
 // recordState records a replica's state and reports whether it changed since the last save, and
 // whether its term or vote did. Term and vote must be durable before they are sent to a peer; the
 // commit index can be recovered.
-func (l *logDB) remember(u *pb.Update) (changed, voted bool) {
+func (l *logDB) recordState(u *pb.Update) (changed, voted bool) {
 	id := raftio.GetNodeInfo(u.ShardID, u.ReplicaID)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -323,9 +323,9 @@ func (l *logDB) IterateEntries(entries []pb.Entry, size, shard, replica, low, hi
 		return entries, size, nil // compacted concurrently; dragonboat falls back to a snapshot
 	}
 	if err != nil {
-		if err = l.settle("read Raft log", shard, err); err == nil {
+		if err = l.failAndWait("read Raft log", shard, err); err == nil {
 			// The node is closing, so the placeholders are never used.
-			return inventEntries(low, high, l.term(shard, replica)), size, nil
+			return placeholderEntries(low, high, l.term(shard, replica)), size, nil
 		}
 	}
 	return entries, size, err
@@ -340,7 +340,7 @@ func (l *logDB) term(shard, replica uint64) uint64 {
 // placeholderEntries returns empty entries for all of [low, high). dragonboat limits the range to
 // what fits in memory, and would mistake a partial result below its size limit for a gap in the
 // log.
-func inventEntries(low, high, term uint64) []pb.Entry {
+func placeholderEntries(low, high, term uint64) []pb.Entry {
 	entries := make([]pb.Entry, 0, high-low)
 	for i := low; i < high; i++ {
 		entries = append(entries, pb.Entry{Index: i, Term: term})
@@ -369,7 +369,7 @@ func (l *logDB) ReadRaftState(shard, replica, snapshot uint64) (raftio.RaftState
 		}
 	}
 	if err != nil {
-		return raftio.RaftState{}, l.refuse("read Raft state", shard, err)
+		return raftio.RaftState{}, l.failAndReturn("read Raft state", shard, err)
 	}
 	l.mu.Lock()
 	l.states[raftio.GetNodeInfo(shard, replica)] = out.State
@@ -386,7 +386,7 @@ func (l *logDB) RemoveEntriesTo(shard, replica, index uint64) error {
 	default: // only dragonboat knows the machine's applied index
 		err = l.store.DropLogTo(base.ShardID(shard), base.ReplicaID(replica), base.RaftIndex(index))
 	}
-	return l.settle("truncate Raft log", shard, err)
+	return l.failAndWait("truncate Raft log", shard, err)
 }
 
 // CompactEntriesTo does nothing; the store reclaims space by itself.
@@ -421,7 +421,7 @@ func (l *logDB) SaveSnapshots(updates []pb.Update) error {
 	if l.fault.err() != nil { // the snapshot's files may not be durable
 		return statemachine.ErrSnapshotStopped
 	}
-	if l.refuse("record Raft snapshot", shard, l.store.SaveLog(out)) != nil {
+	if l.failAndReturn("record Raft snapshot", shard, l.store.SaveLog(out)) != nil {
 		return statemachine.ErrSnapshotStopped // dragonboat does not panic on this error
 	}
 	return nil
@@ -433,7 +433,7 @@ func (l *logDB) GetSnapshot(shard, replica uint64) (pb.Snapshot, error) {
 	if err == nil && ok {
 		out, err = l.decodeSnapshot(v)
 	}
-	return out, l.refuse("read Raft snapshot record", shard, err)
+	return out, l.failAndReturn("read Raft snapshot record", shard, err)
 }
 
 func (l *logDB) RemoveNodeData(shard, replica uint64) error {
@@ -441,7 +441,7 @@ func (l *logDB) RemoveNodeData(shard, replica uint64) error {
 	l.mu.Lock()
 	delete(l.states, raftio.GetNodeInfo(shard, replica))
 	l.mu.Unlock()
-	return l.refuse("remove replica", shard, err)
+	return l.failAndReturn("remove replica", shard, err)
 }
 
 // ImportSnapshot is unsupported. Only dragonboat's quorum-loss repair tool calls it, and leat does

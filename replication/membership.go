@@ -28,7 +28,7 @@ func (s *Shard) Membership(ctx context.Context) (Membership, error) {
 		return Membership{}, err
 	}
 	defer s.node.leave()
-	ctx, cancel := s.node.bound(ctx)
+	ctx, cancel := s.node.withTimeout(ctx)
 	defer cancel()
 	m, err := s.node.host.SyncGetShardMembership(ctx, uint64(s.id))
 	if err != nil {

@@ -46,9 +46,9 @@ type Node struct {
 	replicas map[base.ShardID]base.ReplicaID
 	// notifiedLeaders holds the last OnLeaderChange event of each running shard. dragonboat
 	// announces a leader slightly before GetLeaderID returns it.
-	told    map[base.ShardID]raftio.LeaderInfo
-	closing bool
-	closed  chan struct{} // closed when Close has finished
+	notifiedLeaders map[base.ShardID]raftio.LeaderInfo
+	closing         bool
+	closed          chan struct{} // closed when Close has finished
 }
 
 func osFS() *FS { return &FS{vfs.Default} }
@@ -73,18 +73,18 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		c.Dir = "/" + strings.TrimPrefix(c.Dir, "/")
 	}
 	n := &Node{
-		cfg:      c,
-		fault:    newFault(c.Transport.seal),
-		outgoing: newOutgoing(c.Transport.cfg.Clock),
-		done:     make(chan struct{}),
-		shards:   make(map[base.ShardID]*Shard),
-		replicas: make(map[base.ShardID]base.ReplicaID),
-		told:     make(map[base.ShardID]raftio.LeaderInfo),
-		closed:   make(chan struct{}),
+		cfg:             c,
+		fault:           newFault(c.Transport.seal),
+		outgoing:        newOutgoing(c.Transport.cfg.Clock),
+		done:            make(chan struct{}),
+		shards:          make(map[base.ShardID]*Shard),
+		replicas:        make(map[base.ShardID]base.ReplicaID),
+		notifiedLeaders: make(map[base.ShardID]raftio.LeaderInfo),
+		closed:          make(chan struct{}),
 	}
 	n.commands.New = func() any { return new([]byte) }
 	n.files = openfiles.NewWaiter(c.Logger)
-	fs, err := newRaftFS(reserveFS{patientFS{c.FS.fs, n.files}, c.Store}, c.Dir, n.fault)
+	fs, err := newRaftFS(reserveFS{retryFS{c.FS.fs, n.files}, c.Store}, c.Dir, n.fault)
 	if err != nil {
 		return nil, fmt.Errorf("replication: %w", err)
 	}
@@ -230,6 +230,6 @@ func (n *Node) pause(ctx context.Context) error {
 }
 
 // withTimeout limits ctx to ProposeTimeout, because dragonboat requires a deadline.
-func (n *Node) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+func (n *Node) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, n.cfg.ProposeTimeout)
 }

@@ -74,10 +74,10 @@ func (n *Node) start(c ShardConfig, kind shardKind, do func(members map[uint64]d
 	before, ran := n.replicas[c.Shard]
 	n.replicas[c.Shard] = c.Replica // the replica receives messages before dragonboat returns
 	if !ran {
-		delete(n.told, c.Shard)
+		delete(n.notifiedLeaders, c.Shard)
 	}
 	n.mu.Unlock()
-	err = caught(func() error {
+	err = catchPanic(func() error {
 		return do(members, config.Config{
 			ShardID:             uint64(c.Shard),
 			ReplicaID:           uint64(c.Replica),
@@ -167,7 +167,7 @@ func (n *Node) StopShard(id base.ShardID) error {
 	n.mu.Lock()
 	delete(n.shards, id)
 	delete(n.replicas, id)
-	delete(n.told, id)
+	delete(n.notifiedLeaders, id)
 	n.mu.Unlock()
 	return nil
 }
@@ -182,10 +182,10 @@ func (n *Node) RemoveReplicaData(ctx context.Context, shard base.ShardID, replic
 		return err
 	}
 	defer n.leave()
-	ctx, cancel := n.bound(ctx)
+	ctx, cancel := n.withTimeout(ctx)
 	defer cancel()
 	for {
-		err := caught(func() error { return n.host.RemoveData(uint64(shard), uint64(replica)) })
+		err := catchPanic(func() error { return n.host.RemoveData(uint64(shard), uint64(replica)) })
 		if !errors.Is(err, dragonboat.ErrShardNotStopped) {
 			if err != nil {
 				err = fmt.Errorf("replication: remove shard %d, replica %d: %w", shard, replica, hostError(err, shard))

@@ -37,14 +37,14 @@ func newOutgoing(clock base.Clock) *outgoing {
 
 // add takes ownership of v and returns its snapshot reference. The caller of claim must close the
 // View; an unclaimed View is closed after claimTimeout.
-func (o *outgoing) add(v *store.View) (ticket, error) {
+func (o *outgoing) add(v *store.View) (snapshotRef, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.closed {
-		return ticket{}, errors.Join(ErrClosed, v.Close())
+		return snapshotRef{}, errors.Join(ErrClosed, v.Close())
 	}
 	o.numbers++
-	t := ticket{shard: v.Shard(), applied: v.Applied(), number: o.numbers}
+	t := snapshotRef{shard: v.Shard(), applied: v.Applied(), number: o.numbers}
 	w := &waitingView{view: v, claimed: make(chan struct{})}
 	o.waiting[t.number] = w
 	timer := o.clock.NewTimer(claimTimeout)
@@ -62,7 +62,7 @@ func (o *outgoing) add(v *store.View) (ticket, error) {
 }
 
 // claim removes and returns the View for a snapshot reference, or nil if there is none.
-func (o *outgoing) claim(t ticket) *store.View {
+func (o *outgoing) claim(t snapshotRef) *store.View {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	w := o.waiting[t.number]
@@ -89,11 +89,11 @@ func (o *outgoing) close() {
 
 // findSnapshotRef finds the snapshot reference in the first chunk of a Raft snapshot, after
 // dragonboat's own header.
-func findTicket(data []byte) (ticket, bool) {
-	at := bytes.Index(data, []byte(ticketMagic))
+func findSnapshotRef(data []byte) (snapshotRef, bool) {
+	at := bytes.Index(data, []byte(snapshotRefMagic))
 	if at < 0 {
-		return ticket{}, false
+		return snapshotRef{}, false
 	}
-	t, err := decodeTicket(data[at:])
+	t, err := decodeSnapshotRef(data[at:])
 	return t, err == nil
 }

@@ -52,7 +52,7 @@ func (l *logLines) with(text string) (found []string) {
 
 // dragonboat redials a peer continually. The outage is logged once, with the node id, and so is the
 // recovery.
-func TestAPeerThatIsGoneIsToldOnce(t *testing.T) {
+func TestUnreachablePeerIsLoggedOnce(t *testing.T) {
 	var logged logLines
 	network := &cutNetwork{}
 	a := startRaft(t, startTransport(t, TransportConfig{
@@ -87,7 +87,7 @@ func TestAPeerThatIsGoneIsToldOnce(t *testing.T) {
 
 // dragonboat's transport errors are debug messages, and its other errors are logged once while they
 // repeat.
-func TestRaftSaysThingsOnce(t *testing.T) {
+func TestRaftLoggerSuppressesRepeats(t *testing.T) {
 	var logged logLines
 	logger := slog.New(slog.NewTextHandler(&logged, nil))
 	var all loggers

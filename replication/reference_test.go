@@ -332,7 +332,7 @@ func (p *pair) compare() {
 }
 
 // After any sequence of operations, the store's Raft log reads the same as dragonboat's own.
-func TestLogReadsBackLikeTan(t *testing.T) {
+func TestLogDBMatchesTan(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
 	for seed := range testenv.Size[uint64](1, 10) {

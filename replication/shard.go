@@ -24,7 +24,7 @@ type Shard struct {
 	backlog backlog
 	// transferring counts the leadership transfers in progress. Proposals are rejected while it is
 	// nonzero.
-	passing atomic.Int32
+	transferring atomic.Int32
 }
 
 func newShard(n *Node, c ShardConfig) (*Shard, error) {
@@ -68,7 +68,7 @@ func (s *Shard) leader() (base.ReplicaID, uint64, bool) {
 		id = 0
 	}
 	s.node.mu.Lock()
-	told := s.node.told[s.id]
+	told := s.node.notifiedLeaders[s.id]
 	s.node.mu.Unlock()
 	if told.Term > term || told.Term == term && id == 0 {
 		id, term = told.LeaderID, told.Term
@@ -95,7 +95,7 @@ func (s *Shard) propose(cmd []byte) (*pending, error) {
 	if leader, _, ok := s.leader(); !ok || leader != s.replica {
 		return nil, &NotLeaderError{Shard: s.id, Leader: leader}
 	}
-	if s.passing.Load() > 0 {
+	if s.transferring.Load() > 0 {
 		err := fmt.Errorf("shard %d: leadership transfer in progress: %w", s.id, ErrDropped)
 		s.node.counters.proposed(err)
 		return nil, err
@@ -125,7 +125,7 @@ const entryOverheadBytes = 256
 // that a subsequent local read is linearizable. While there is no leader it retries, until ctx ends
 // or ProposeTimeout elapses.
 func (s *Shard) ReadIndex(ctx context.Context) error {
-	ctx, cancel := s.node.bound(ctx)
+	ctx, cancel := s.node.withTimeout(ctx)
 	defer cancel()
 	// A request lost on the way to the leader gets no response and is retried. The timeout doubles
 	// each time, because responses are slow on a loaded machine.
@@ -172,11 +172,11 @@ func (s *Shard) request(ctx context.Context, begin func(timeout time.Duration) (
 // would block the shard for an election timeout. If the target is not ready soon, Transfer keeps
 // leadership and returns ErrNotReady.
 func (s *Shard) Transfer(ctx context.Context, to base.ReplicaID, ready func(context.Context) (bool, error)) error {
-	ctx, cancel := s.node.bound(ctx)
+	ctx, cancel := s.node.withTimeout(ctx)
 	defer cancel()
 	if s.IsLeader() && to != s.replica {
-		s.passing.Add(1)
-		defer s.passing.Add(-1)
+		s.transferring.Add(1)
+		defer s.transferring.Add(-1)
 		s.settleProposals(ctx)
 		if ready != nil {
 			if err := s.awaitReady(ctx, to, ready); err != nil {

@@ -12,7 +12,7 @@ import (
 
 // If the transfer target is lost just as it is asked to lead, proposals must not stay blocked for a
 // whole proposal timeout.
-func TestTransferToAReplicaThatIsLostIsGivenUp(t *testing.T) {
+func TestTransferToUnreachableReplicaTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newDataCluster(t, 3, nil)
 		c.createPartition(1)

@@ -21,7 +21,7 @@ func TestSnapshotLimits(t *testing.T) {
 			b := startShards(t, TransportConfig{NodeID: 2, ClusterID: "c"})
 			set(a.t, b.t)
 			a.fill(t, 16, 40, 200_000)
-			_, chunk := a.ticket(t, 16)
+			_, chunk := a.prepareSnapshot(t, 16)
 			c, err := a.GetSnapshotConnection(t.Context(), b.t.Addr())
 			if err != nil {
 				t.Fatal(err)

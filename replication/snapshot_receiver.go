@@ -74,7 +74,7 @@ func (r *snapshotReceiver) stage(head []byte) error {
 		return fmt.Errorf("shard %d: %w", t.Shard, errExcluded)
 	}
 	r.begin(t)
-	if err := r.checkRoom(); err != nil {
+	if err := r.checkSpace(); err != nil {
 		if r.t.transfers.refuse(r.transfer, err.Error()) {
 			r.t.logger.Warn("incoming replica snapshot rejected", "shard", t.Shard, "replica", t.Replica, "err", err)
 		}
@@ -84,7 +84,7 @@ func (r *snapshotReceiver) stage(head []byte) error {
 		return fmt.Errorf("%w: shard %d", store.ErrShardStaging, t.Shard)
 	}
 	r.staging, r.shard = true, t.Shard
-	pieces := &pieceReader{r: r, room: make([]byte, pieceBytes)}
+	pieces := &pieceReader{r: r, buf: make([]byte, pieceBytes)}
 	var index base.RaftIndex
 	var fresh bool
 	err := goroutine.InBackground(func() (err error) {
@@ -108,16 +108,16 @@ func (n *Node) Room() int64 {
 	if err != nil {
 		return -1
 	}
-	return max(0, int64(free)-int64(min(roomReserve, total/10))-n.cfg.Transport.transfers.expected(nil))
+	return max(0, int64(free)-int64(min(snapshotDiskReserve, total/10))-n.cfg.Transport.transfers.expected(nil))
 }
 
 // checkSpace returns an error if the incoming shard does not fit on the disk.
-func (r *snapshotReceiver) checkRoom() error {
+func (r *snapshotReceiver) checkSpace() error {
 	total, free, err := r.raft.store.DiskUsage()
 	if err != nil {
 		return nil // unknown, for example in memory
 	}
-	reserve := int64(min(roomReserve, total/10))
+	reserve := int64(min(snapshotDiskReserve, total/10))
 	expected := r.t.transfers.expected(r.transfer)
 	if r.transfer.Total <= int64(free)-reserve-expected {
 		return nil
@@ -129,7 +129,7 @@ func (r *snapshotReceiver) checkRoom() error {
 		}
 	}
 	return fmt.Errorf("%w: replica needs %d bytes, other incoming replicas need %d, %d are reserved, and %d are free",
-		errNoRoom, r.transfer.Total, expected, reserve, free)
+		errNoSpace, r.transfer.Total, expected, reserve, free)
 }
 
 // chunk passes a chunk to dragonboat.
@@ -186,7 +186,7 @@ func (r *snapshotReceiver) end() {
 // pieceReader reads a shard's data from piece frames.
 type pieceReader struct {
 	r    *snapshotReceiver
-	room []byte // pieceBytes long; holds the current piece
+	buf  []byte // pieceBytes long; holds the current piece
 	rest []byte // unread part of the current piece
 }
 
@@ -196,7 +196,7 @@ func (p *pieceReader) Read(b []byte) (int, error) {
 		if err != nil {
 			return 0, noEOF(err)
 		}
-		if p.rest, err = h.readBodyTo(p.r.r, p.room); err != nil {
+		if p.rest, err = h.readBodyTo(p.r.r, p.buf); err != nil {
 			return 0, err
 		}
 		p.r.t.transfers.add(p.r.transfer, len(p.rest))

@@ -150,14 +150,14 @@ func TestTables(t *testing.T) {
 
 // Entries that arrive together and write many rows are applied in several commits, with the same
 // result.
-func TestManyRowsAtOnce(t *testing.T) {
+func TestApplySplitsLargeRowBatches(t *testing.T) {
 	t.Parallel()
 	s, err := store.Open(store.Options{Dir: "log", FS: store.NewMemFS()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	m := &dataMachine{store: s, shard: 16, fault: new(fault), rowsAtOnce: 1000, log: &logCut{next: math.MaxUint64}}
+	m := &dataMachine{store: s, shard: 16, fault: new(fault), rowsAtOnce: 1000, log: &logCompactor{next: math.MaxUint64}}
 	value := make([]byte, 600)
 	entries := []statemachine.Entry{{Index: 1, Cmd: (&command{kind: kindCreateTable, partition: 7}).appendTo(nil)}}
 	for i := range 3 {

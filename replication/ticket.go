@@ -15,34 +15,34 @@ import (
 //	| "leat shard ticket" | version u8 | shard u64 | applied index u64 | number u64 |
 //
 // number identifies the View within the sending process.
-type ticket struct {
+type snapshotRef struct {
 	shard   base.ShardID
 	applied base.RaftIndex
 	number  uint64
 }
 
 const (
-	ticketMagic   = "leat shard ticket"
-	ticketVersion = 1
-	ticketBytes   = len(ticketMagic) + 1 + 3*8
+	snapshotRefMagic   = "leat shard ticket"
+	snapshotRefVersion = 1
+	snapshotRefBytes   = len(snapshotRefMagic) + 1 + 3*8
 )
 
-func (t *ticket) append(b []byte) []byte {
-	b = append(b, ticketMagic...)
-	b = append(b, ticketVersion)
+func (t *snapshotRef) append(b []byte) []byte {
+	b = append(b, snapshotRefMagic...)
+	b = append(b, snapshotRefVersion)
 	b = binary.BigEndian.AppendUint64(b, uint64(t.shard))
 	b = binary.BigEndian.AppendUint64(b, uint64(t.applied))
 	return binary.BigEndian.AppendUint64(b, t.number)
 }
 
 // decodeSnapshotRef decodes the snapshot reference at the start of b.
-func decodeTicket(b []byte) (t ticket, err error) {
-	if len(b) < ticketBytes || string(b[:len(ticketMagic)]) != ticketMagic {
+func decodeSnapshotRef(b []byte) (t snapshotRef, err error) {
+	if len(b) < snapshotRefBytes || string(b[:len(snapshotRefMagic)]) != snapshotRefMagic {
 		return t, fmt.Errorf("%w: data shard's Raft snapshot is not a snapshot reference", ErrBadFrame)
 	}
-	d := decoder{buf: b[len(ticketMagic):ticketBytes]}
-	if v := d.uint8(); v != ticketVersion {
-		return t, fmt.Errorf("%w: snapshot reference has version %d, want %d", ErrBadFrame, v, ticketVersion)
+	d := decoder{buf: b[len(snapshotRefMagic):snapshotRefBytes]}
+	if v := d.uint8(); v != snapshotRefVersion {
+		return t, fmt.Errorf("%w: snapshot reference has version %d, want %d", ErrBadFrame, v, snapshotRefVersion)
 	}
 	t.shard = base.ShardID(d.uint64())
 	t.applied = base.RaftIndex(d.uint64())

@@ -149,7 +149,7 @@ func (s *transfers) expected(before *Transfer) (bytes int64) {
 
 // catchingUp reports whether this node is sending a Raft snapshot of the shard, or sent one so
 // recently that the receiver may still be catching up.
-func (s *transfers) feeds(shard base.ShardID) bool {
+func (s *transfers) catchingUp(shard base.ShardID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.clock.Now()

@@ -39,7 +39,7 @@ type Transport struct {
 	cfg       TransportConfig
 	timeouts  timeouts
 	logger    *slog.Logger
-	troubles  *statelog.Log // unreachable peers, by address
+	stateLog  *statelog.Log // unreachable peers, by address
 	clusterID atomic.Pointer[string]
 	addr      atomic.Pointer[string] // RaftAddr, once known
 	sealed    atomic.Bool
@@ -58,7 +58,7 @@ type Transport struct {
 	conns       map[*conn]struct{} // both accepted and dialed
 	accepted    int
 	handshaking int                      // accepted connections still in their handshake
-	left        map[callPeer][]*callDial // dials and connections left by finished calls
+	idleDials   map[callPeer][]*callDial // dials and connections left by finished calls
 	closed      bool
 }
 
@@ -72,13 +72,13 @@ func NewTransport(c TransportConfig) (*Transport, error) {
 		cfg:       c,
 		timeouts:  timeouts{dial: 5 * time.Second, idle: 5 * time.Minute, frame: 10 * time.Second},
 		logger:    c.Logger,
-		troubles:  statelog.New(c.Logger, c.Clock),
+		stateLog:  statelog.New(c.Logger, c.Clock),
 		limiter:   newLimiter(c.Clock, c.SnapshotBytesPerSecond),
 		incoming:  newLimiter(c.Clock, 0),
 		transfers: transfers{clock: c.Clock},
 		calls:     make(chan struct{}, maxCalls),
 		conns:     make(map[*conn]struct{}),
-		left:      make(map[callPeer][]*callDial),
+		idleDials: make(map[callPeer][]*callDial),
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.clusterID.Store(&c.ClusterID)
@@ -223,9 +223,9 @@ func (t *Transport) accept(l net.Listener) {
 		}
 		go func() {
 			defer t.untrack(c)
-			if err := c.serve(); err != nil && !isEnd(err) {
+			if err := c.serve(); err != nil && !isExpectedClose(err) {
 				host, _, _ := net.SplitHostPort(raw.RemoteAddr().String()) // "" if the network has no ports
-				t.troubles.Repeated(slog.LevelInfo, from{host, c.peer.Node}, err, "peer connection closed", "peer", c.peer.Node, "remote", host)
+				t.stateLog.Repeated(slog.LevelInfo, from{host, c.peer.Node}, err, "peer connection closed", "peer", c.peer.Node, "remote", host)
 			}
 		}()
 	}
@@ -238,8 +238,8 @@ type from struct {
 }
 
 // isExpectedClose reports whether err is a normal end of a connection or has already been logged.
-func isEnd(err error) bool {
-	return errors.Is(err, errNoRoom) || errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, ErrClosed)
+func isExpectedClose(err error) bool {
+	return errors.Is(err, errNoSpace) || errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, ErrClosed)
 }
 
 // track registers a connection and its goroutine. It returns false if the Transport is closed or

@@ -78,7 +78,7 @@ func (r *raftTransport) Close() error {
 }
 
 // waitForHandlers waits for running handlers to return.
-func (r *raftTransport) settle() {
+func (r *raftTransport) waitForHandlers() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 }
@@ -121,11 +121,11 @@ func (r *raftTransport) connect(ctx context.Context, addr string, p purpose) (*s
 	c, err := r.t.dial(ctx, addr, p)
 	if err != nil {
 		if ctx.Err() == nil && !errors.Is(err, ErrClosed) { // otherwise this node is closing
-			r.t.troubles.Begin(slog.LevelWarn, addr, "", err, "node unreachable", "peer", r.t.cfg.NodeAt(addr), "addr", addr)
+			r.t.stateLog.Begin(slog.LevelWarn, addr, "", err, "node unreachable", "peer", r.t.cfg.NodeAt(addr), "addr", addr)
 		}
 		return nil, err
 	}
-	r.t.troubles.End(addr)
+	r.t.stateLog.End(addr)
 	s := &sender{conn: c, ended: make(chan struct{})}
 	// Interrupt a blocked write when ctx ends.
 	s.forget = context.AfterFunc(ctx, func() { c.raw.Close() })

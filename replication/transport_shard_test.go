@@ -83,7 +83,7 @@ func (e *shardEnd) fill(t *testing.T, shard base.ShardID, batches, size int) {
 
 // prepareSnapshot registers a View of a shard for sending. It returns the snapshot reference and
 // the chunk that dragonboat would send.
-func (e *shardEnd) ticket(t *testing.T, shard base.ShardID) (ticket, pb.Chunk) {
+func (e *shardEnd) prepareSnapshot(t *testing.T, shard base.ShardID) (snapshotRef, pb.Chunk) {
 	t.Helper()
 	v, err := e.store.View(shard)
 	if err != nil {
@@ -108,13 +108,13 @@ func (e *shardEnd) stagedNames(t *testing.T) []string {
 
 // A shard's data precedes its snapshot reference, is sent at the rate limit, and is staged when the
 // reference arrives.
-func TestShardsGoWithTheirTickets(t *testing.T) {
+func TestShardDataPrecedesSnapshotRef(t *testing.T) {
 	t.Parallel()
 	const limit = 16 << 20
 	a := startShards(t, TransportConfig{NodeID: 1, ClusterID: "c", SnapshotBytesPerSecond: limit})
 	b := startShards(t, TransportConfig{NodeID: 2, ClusterID: "c"})
 	a.fill(t, 16, 40, 200_000)
-	tk, chunk := a.ticket(t, 16)
+	tk, chunk := a.prepareSnapshot(t, 16)
 	c, err := a.GetSnapshotConnection(t.Context(), b.t.Addr())
 	if err != nil {
 		t.Fatal(err)
@@ -170,7 +170,7 @@ func TestShardIsStagedByOneConnection(t *testing.T) {
 	b := startShards(t, TransportConfig{NodeID: 2, ClusterID: "c"})
 	a.fill(t, 16, 3, 100)
 	send := func() (*snapshotConn, pb.Chunk, error) {
-		_, chunk := a.ticket(t, 16)
+		_, chunk := a.prepareSnapshot(t, 16)
 		c, err := a.GetSnapshotConnection(t.Context(), b.t.Addr())
 		if err != nil {
 			t.Fatal(err)
@@ -208,12 +208,12 @@ func TestShardIsStagedByOneConnection(t *testing.T) {
 }
 
 // Staged data is removed if its snapshot reference never arrives.
-func TestStagedWithoutTicketGoes(t *testing.T) {
+func TestStagedShardWithoutSnapshotRefIsRemoved(t *testing.T) {
 	t.Parallel()
 	a := startShards(t, TransportConfig{NodeID: 1, ClusterID: "c"})
 	b := startShards(t, TransportConfig{NodeID: 2, ClusterID: "c"})
 	a.fill(t, 16, 3, 100)
-	_, chunk := a.ticket(t, 16)
+	_, chunk := a.prepareSnapshot(t, 16)
 	c, err := a.GetSnapshotConnection(t.Context(), b.t.Addr())
 	if err != nil {
 		t.Fatal(err)
@@ -297,7 +297,7 @@ func (l lines) Write(b []byte) (int, error) {
 
 // A shard larger than the free disk space is rejected before it is sent. The rejection is logged
 // once, regardless of retries.
-func TestShardWithoutRoom(t *testing.T) {
+func TestShardIsRejectedWithoutDiskSpace(t *testing.T) {
 	t.Parallel()
 	logged := make(lines, 100)
 	s, err := store.Open(store.Options{Dir: t.TempDir()}) // a real disk, which reports its usage
@@ -343,7 +343,7 @@ func TestShardWithoutRoom(t *testing.T) {
 }
 
 // Of two concurrent incoming shards, the first has priority for disk space.
-func TestShardsShareRoom(t *testing.T) {
+func TestEarlierTransferReservesDiskSpace(t *testing.T) {
 	t.Parallel()
 	s := transfers{clock: base.SystemClock{}}
 	one := s.begin(Transfer{Shard: 1, Incoming: true, Total: 100})

@@ -68,7 +68,7 @@ func (s *snapshotConn) SendChunk(c pb.Chunk) error {
 		return ErrClosed
 	}
 	if c.ChunkId == 0 && s.outgoing != nil {
-		if t, ok := findTicket(c.Data); ok {
+		if t, ok := findSnapshotRef(c.Data); ok {
 			if err := s.sendShard(&c, t); err != nil {
 				return err
 			}
@@ -124,7 +124,7 @@ type sending struct {
 }
 
 // sendShard sends the partitions that a snapshot reference refers to.
-func (s *snapshotConn) sendShard(c *pb.Chunk, t ticket) (err error) {
+func (s *snapshotConn) sendShard(c *pb.Chunk, t snapshotRef) (err error) {
 	v := s.outgoing.claim(t)
 	if v == nil {
 		return fmt.Errorf("shard %d: outgoing snapshot at index %d has expired", t.shard, t.applied)
@@ -150,11 +150,11 @@ func (s *snapshotConn) sendShard(c *pb.Chunk, t ticket) (err error) {
 	if err != nil {
 		if s.broken() == nil && !s.t.sealed.Load() {
 			// The receiver requests the snapshot again, possibly from another node.
-			s.t.troubles.Begin(slog.LevelError, sending{t.shard, s.peer.Node}, "", err, "sending shard snapshot failed", "peer", s.peer.Node, "shard", t.shard)
+			s.t.stateLog.Begin(slog.LevelError, sending{t.shard, s.peer.Node}, "", err, "sending shard snapshot failed", "peer", s.peer.Node, "shard", t.shard)
 		}
 		return err
 	}
-	s.t.troubles.End(sending{t.shard, s.peer.Node})
+	s.t.stateLog.End(sending{t.shard, s.peer.Node})
 	return nil
 }
 
@@ -192,7 +192,7 @@ func isLastChunk(c *pb.Chunk) bool {
 
 // snapshotDiskReserve is the disk space that must remain free after receiving a shard, capped at a
 // tenth of the disk. A full disk would stop the node and all its other replicas.
-const roomReserve = 256 << 20
+const snapshotDiskReserve = 256 << 20
 
 // errNoSpace means that an incoming shard does not fit on the disk.
-var errNoRoom = errors.New("not enough disk space")
+var errNoSpace = errors.New("not enough disk space")

@@ -160,7 +160,7 @@ func waitFor(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-func TestTransportNoticesAPeerThatWentAway(t *testing.T) {
+func TestTransportDetectsClosedPeer(t *testing.T) {
 	t.Parallel()
 	a := startRaft(t, startTransport(t, TransportConfig{NodeID: 1, ClusterID: "c"}))
 	bt := startTransport(t, TransportConfig{NodeID: 2, ClusterID: "c"})
@@ -193,7 +193,7 @@ func TestTransportNoticesAPeerThatWentAway(t *testing.T) {
 	}
 }
 
-func TestTransportRefuses(t *testing.T) {
+func TestTransportRejectsHandshakes(t *testing.T) {
 	t.Parallel()
 	b := startTransport(t, TransportConfig{NodeID: 2, ClusterID: "c"})
 	startRaft(t, b)
@@ -289,7 +289,7 @@ func TestTransportCalls(t *testing.T) {
 	}
 }
 
-func TestPlainTextIsForLoopback(t *testing.T) {
+func TestPlaintextRequiresLoopback(t *testing.T) {
 	t.Parallel()
 	for _, addr := range []string{"0.0.0.0:0", "192.0.2.1:7001", ":7001", "example.org:7001", "[::]:1"} {
 		if _, err := NewTransport(TransportConfig{NodeID: 1, ListenAddr: addr}); err == nil {
@@ -431,7 +431,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	}
 }
 
-func TestStrangersAreNotLetIn(t *testing.T) {
+func TestTLSRejectsUntrustedPeers(t *testing.T) {
 	t.Parallel()
 	ours, theirs := certtest.New(t), certtest.New(t)
 	shared := ours.Config(t) // shared with a listener that accepts more clients
@@ -475,7 +475,7 @@ func TestStrangersAreNotLetIn(t *testing.T) {
 }
 
 // Certificates and CAs can be rotated while a transport runs.
-func TestCertificatesAreReplaced(t *testing.T) {
+func TestTLSCertificateRotation(t *testing.T) {
 	t.Parallel()
 	first, second := certtest.New(t), certtest.New(t)
 	dir := t.TempDir()

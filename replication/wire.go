@@ -76,7 +76,7 @@ func (d *decoder) entryHead(e *pb.Entry) {
 // isWireMessage reports whether messages of type t are sent between nodes. The other types are
 // local to a node (Raft snapshots are sent as chunks), and dragonboat panics on receiving some of
 // them.
-func travels(t pb.MessageType) bool {
+func isWireMessage(t pb.MessageType) bool {
 	switch t {
 	case pb.NoOP, pb.Ping, pb.Pong, pb.Propose,
 		pb.Replicate, pb.ReplicateResp, pb.RequestVote, pb.RequestVoteResp,
@@ -96,7 +96,7 @@ func decodeMessages(body []byte) ([]pb.Message, error) {
 	for range cap(messages) {
 		var m pb.Message
 		t := d.uvarint()
-		if t > uint64(pb.LogQuery) || !travels(pb.MessageType(t)) {
+		if t > uint64(pb.LogQuery) || !isWireMessage(pb.MessageType(t)) {
 			d.fail(fmt.Sprintf("message type %d is not valid between nodes", t))
 		}
 		m.Type = pb.MessageType(t)
@@ -177,7 +177,7 @@ func (f *messageFrames) each(messages []pb.Message, emit func(parts [][]byte) er
 		if m.Type == pb.Replicate {
 			m.Entries = readable(m.Entries)
 		}
-		if !travels(m.Type) || m.Snapshot.Index != 0 {
+		if !isWireMessage(m.Type) || m.Snapshot.Index != 0 {
 			return fmt.Errorf("replication: %s message cannot be sent in a messages frame", m.Type)
 		}
 		for first := true; first || len(m.Entries) > 0; first = false {

@@ -66,7 +66,7 @@ func frames(t *testing.T, limit int, messages []pb.Message) [][]byte {
 	return bodies
 }
 
-func TestMessagesComeBack(t *testing.T) {
+func TestMessagesRoundTrip(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 1))
 	for range 200 {
@@ -86,7 +86,7 @@ func TestMessagesComeBack(t *testing.T) {
 }
 
 // A Replicate message that does not fit in a frame arrives as several consecutive messages.
-func TestMessagesAreCut(t *testing.T) {
+func TestReplicateMessageIsSplitAcrossFrames(t *testing.T) {
 	t.Parallel()
 	const limit = 64 << 10
 	var m pb.Message
@@ -132,16 +132,16 @@ func TestMessagesAreCut(t *testing.T) {
 	}
 }
 
-func TestMessagesOfANodeDoNotTravel(t *testing.T) {
+func TestLocalMessageTypesAreRejected(t *testing.T) {
 	t.Parallel()
 	for typ := range pb.LogQuery + 3 {
 		m := pb.Message{Type: typ, To: 1}
 		f := messageFrames{limit: 1 << 20}
-		if err := f.each([]pb.Message{m}, func([][]byte) error { return nil }); (err == nil) != travels(typ) {
+		if err := f.each([]pb.Message{m}, func([][]byte) error { return nil }); (err == nil) != isWireMessage(typ) {
 			t.Errorf("%v: sent: %v", typ, err)
 		}
 		body := appendMessageHead([]byte{1}, &m, 0)
-		if _, err := decodeMessages(body); (err == nil) != travels(typ) {
+		if _, err := decodeMessages(body); (err == nil) != isWireMessage(typ) {
 			t.Errorf("%v: received: %v", typ, err)
 		}
 	}

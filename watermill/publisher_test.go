@@ -83,7 +83,7 @@ func TestTransactionalWithoutGroup(t *testing.T) {
 	require.ErrorContains(t, err, "requires messages from a leatwatermill.Subscriber")
 }
 
-func TestPublishRefuses(t *testing.T) {
+func TestPublishRejectsInvalidInput(t *testing.T) {
 	log := openTopic(t, "orders", 1)
 	pub := newPublisher(t, log, leatwatermill.PublisherConfig{})
 	require.ErrorIs(t, pub.Publish("none", message.NewMessage("1", nil)), leat.ErrUnknownTopic)

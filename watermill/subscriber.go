@@ -145,7 +145,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 		defer s.running.Done()
 		defer close(sub.out)
 		if err := sub.run(); err != nil {
-			s.ended(topic, err)
+			s.reportError(topic, err)
 		}
 	}()
 	return sub.out, nil
@@ -153,7 +153,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 
 // reportError saves a subscription's error for Close to return, or logs it if Close has not been
 // called.
-func (s *Subscriber) ended(topic string, err error) {
+func (s *Subscriber) reportError(topic string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {

@@ -46,7 +46,7 @@ func TestRecord(t *testing.T) {
 	require.False(t, ok)
 }
 
-func TestSubscriberRefuses(t *testing.T) {
+func TestSubscriberRejectsInvalidInput(t *testing.T) {
 	log := openTopic(t, "orders", 1)
 	_, err := leatwatermill.NewSubscriber(log, leatwatermill.SubscriberConfig{Options: []leat.GroupOption{leat.WithClientID("a")}})
 	require.ErrorContains(t, err, "requires a consumer group; set Group")

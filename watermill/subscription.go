@@ -78,8 +78,8 @@ func (s *subscription) connect(log *leat.Log, topic string) (err error) {
 		return err
 	}
 	opts := append(s.cfg.Options[:len(s.cfg.Options):len(s.cfg.Options)],
-		leat.OnRevoked(func(_ context.Context, tps []leat.TopicPartition) { s.retire(s.cfg.GracePeriod, tps...) }),
-		leat.OnLost(func(_ context.Context, tps []leat.TopicPartition) { s.retire(0, tps...) }))
+		leat.OnRevoked(func(_ context.Context, tps []leat.TopicPartition) { s.stopLanes(s.cfg.GracePeriod, tps...) }),
+		leat.OnLost(func(_ context.Context, tps []leat.TopicPartition) { s.stopLanes(0, tps...) }))
 	s.member, err = log.JoinGroup(s.ctx, s.cfg.Group, []string{topic}, opts...)
 	s.from = s.member
 	return err
@@ -97,7 +97,7 @@ func (s *subscription) run() error {
 			s.cfg.Logger.Error("Polling failed; retrying", err, s.fields)
 			continue
 		}
-		s.spread(records)
+		s.dispatch(records)
 	}
 	s.mu.Lock()
 	tps := make([]leat.TopicPartition, 0, len(s.lanes))
@@ -105,12 +105,12 @@ func (s *subscription) run() error {
 		tps = append(tps, tp)
 	}
 	s.mu.Unlock()
-	s.retire(s.cfg.GracePeriod, tps...)
+	s.stopLanes(s.cfg.GracePeriod, tps...)
 	return s.from.Close()
 }
 
 // dispatch starts a lane for each partition in records.
-func (s *subscription) spread(records []leat.Record) {
+func (s *subscription) dispatch(records []leat.Record) {
 	var order []leat.TopicPartition
 	byPartition := make(map[leat.TopicPartition][]leat.Record)
 	for _, r := range records {
@@ -121,12 +121,12 @@ func (s *subscription) spread(records []leat.Record) {
 		byPartition[tp] = append(byPartition[tp], r)
 	}
 	for _, tp := range order {
-		s.retire(s.cfg.GracePeriod, tp) // a lane exists only if the topic was deleted and recreated
-		s.begin(tp, byPartition[tp])
+		s.stopLanes(s.cfg.GracePeriod, tp) // a lane exists only if the topic was deleted and recreated
+		s.startLane(tp, byPartition[tp])
 	}
 }
 
-func (s *subscription) begin(tp leat.TopicPartition, records []leat.Record) {
+func (s *subscription) startLane(tp leat.TopicPartition, records []leat.Record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.from.Pause(tp); err != nil {
@@ -139,17 +139,17 @@ func (s *subscription) begin(tp leat.TopicPartition, records []leat.Record) {
 	l.lost, l.lose = context.WithCancel(context.Background())
 	l.ending, l.end = context.WithCancel(s.ctx)
 	s.lanes[tp] = l
-	go s.hand(l, records)
+	go s.runLane(l, records)
 }
 
 // runLane is the main function of a lane's goroutine.
-func (s *subscription) hand(l *lane, records []leat.Record) {
+func (s *subscription) runLane(l *lane, records []leat.Record) {
 	defer close(l.done)
 	defer l.lose()
 	defer l.end()
 	finished := true
 	for i := range records {
-		if finished = s.settle(l, &records[i]); !finished {
+		if finished = s.deliverUntilAcked(l, &records[i]); !finished {
 			break
 		}
 	}
@@ -166,9 +166,9 @@ func (s *subscription) hand(l *lane, records []leat.Record) {
 }
 
 // deliverUntilAcked redelivers a record until it is acked. It returns false if the lane ends first.
-func (s *subscription) settle(l *lane, r *leat.Record) bool {
+func (s *subscription) deliverUntilAcked(l *lane, r *leat.Record) bool {
 	for {
-		acked, again := s.offer(l, r)
+		acked, again := s.deliver(l, r)
 		if acked || !again {
 			return acked
 		}
@@ -188,7 +188,7 @@ func (s *subscription) settle(l *lane, r *leat.Record) bool {
 
 // deliver delivers a record once; again reports a nack. A record whose output Transactional has
 // stored counts as acked even if it is nacked afterward.
-func (s *subscription) offer(l *lane, r *leat.Record) (acked, again bool) {
+func (s *subscription) deliver(l *lane, r *leat.Record) (acked, again bool) {
 	d := &delivery{record: *r, member: s.member}
 	ctx, cancel := context.WithCancelCause(context.WithValue(s.ctx, deliveryKey{}, d))
 	defer cancel(nil)
@@ -219,7 +219,7 @@ func (s *subscription) offer(l *lane, r *leat.Record) (acked, again bool) {
 
 // stopLanes stops the lanes of the given partitions, and waits up to grace for messages in flight
 // to be acked.
-func (s *subscription) retire(grace time.Duration, tps ...leat.TopicPartition) {
+func (s *subscription) stopLanes(grace time.Duration, tps ...leat.TopicPartition) {
 	var lanes []*lane
 	s.mu.Lock()
 	for _, tp := range tps {

@@ -29,8 +29,8 @@ func (a *app) aclCommand() *cobra.Command {
 
 // withACLClient is withClient for ACL commands. After a success it warns if the brokers do not
 // enforce ACLs.
-func (a *app) asksACLs(run func(ctx context.Context, c *kgo.Client, args []string) error) func(*cobra.Command, []string) error {
-	return a.asks(func(ctx context.Context, c *kgo.Client, args []string) error {
+func (a *app) withACLClient(run func(ctx context.Context, c *kgo.Client, args []string) error) func(*cobra.Command, []string) error {
+	return a.withClient(func(ctx context.Context, c *kgo.Client, args []string) error {
 		if err := run(ctx, c, args); err != nil {
 			return err
 		}

@@ -60,7 +60,7 @@ func (a *app) aclAddCommand(verb string, deny bool) *cobra.Command {
 		rules, err = parseRules(args, host, deny)
 		return err
 	}
-	cmd.RunE = a.asksACLs(func(ctx context.Context, c *kgo.Client, _ []string) error {
+	cmd.RunE = a.withACLClient(func(ctx context.Context, c *kgo.Client, _ []string) error {
 		for i := range rules { // brokers would store an ACL that matches no client
 			if err := rules[i].Validate(); err != nil {
 				return err
@@ -74,24 +74,24 @@ func (a *app) aclAddCommand(verb string, deny bool) *cobra.Command {
 		var done []access.Rule
 		for i, err := range answers {
 			if err != nil {
-				errs = append(errs, fmt.Errorf("%s: %w", accessadmin.Sentence(&rules[i]), err))
+				errs = append(errs, fmt.Errorf("%s: %w", accessadmin.FormatRule(&rules[i]), err))
 				continue
 			}
 			done = append(done, rules[i])
 		}
-		return errors.Join(append(errs, a.tellRules(done, ""))...)
+		return errors.Join(append(errs, a.printRules(done, ""))...)
 	})
 	return cmd
 }
 
-func (a *app) tellRules(rules []access.Rule, before string) error {
+func (a *app) printRules(rules []access.Rule, before string) error {
 	out := []listedRule{}
 	for i := range rules {
 		out = append(out, listed(&rules[i]))
 	}
 	return a.print(out, func(w io.Writer) {
 		for i := range rules {
-			row(w, before+accessadmin.Sentence(&rules[i]))
+			row(w, before+accessadmin.FormatRule(&rules[i]))
 		}
 	})
 }
@@ -129,7 +129,7 @@ func (a *app) aclDeleteCommand() *cobra.Command {
 		}
 		return err
 	}
-	cmd.RunE = a.asksACLs(func(ctx context.Context, c *kgo.Client, args []string) error {
+	cmd.RunE = a.withACLClient(func(ctx context.Context, c *kgo.Client, args []string) error {
 		if name := args[0]; strings.Contains(name, ":") && !strings.HasPrefix(name, access.Principal("")) {
 			for _, f := range filters { // "acl list" shows a principal such as Group:ops like a user
 				f.Principal = &name
@@ -140,7 +140,7 @@ func (a *app) aclDeleteCommand() *cobra.Command {
 		if err == nil && len(deleted) == 0 {
 			return hintf(errors.New("no matching ACL"), "\"leat acl list\" shows the ACLs")
 		}
-		return errors.Join(err, a.tellRules(deleted, "deleted: "))
+		return errors.Join(err, a.printRules(deleted, "deleted: "))
 	})
 	return cmd
 }

@@ -37,14 +37,14 @@ func (a *app) aclExplainCommand() *cobra.Command {
 			return err
 		case len(rules) > 1:
 			return usagef("specify exactly one operation")
-		case rules[0].Pattern != kmsg.ACLResourcePatternTypeLiteral || rules[0].Name == access.Everybody:
+		case rules[0].Pattern != kmsg.ACLResourcePatternTypeLiteral || rules[0].Name == access.AnyUser:
 			return usagef("specify one resource, without *")
-		case rules[0].Operation == kmsg.ACLOperationAll || rules[0].User == access.Everybody:
+		case rules[0].Operation == kmsg.ACLOperationAll || rules[0].User == access.AnyUser:
 			return usagef("specify one user and one operation")
 		}
 		return nil
 	}
-	cmd.RunE = a.asksACLs(func(ctx context.Context, c *kgo.Client, _ []string) error {
+	cmd.RunE = a.withACLClient(func(ctx context.Context, c *kgo.Client, _ []string) error {
 		want := &rules[0]
 		stored, err := accessadmin.Rules(ctx, c, accessadmin.RulesFor(want.Type, want.Name))
 		if err != nil {
@@ -61,7 +61,7 @@ func (a *app) aclExplainCommand() *cobra.Command {
 			if d.Allowed {
 				word = "yes"
 			}
-			row(w, word+": "+accessadmin.Why(d))
+			row(w, word+": "+accessadmin.Explain(d))
 		})
 	})
 	return cmd

@@ -22,7 +22,7 @@ func (a *app) aclListCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&user, "for", "", "list only the ACLs of this `user`")
 	cmd.Flags().StringVar(&on, "on", "", "list only the ACLs that apply to this `resource`, such as topic:orders")
-	cmd.RunE = a.asksACLs(func(ctx context.Context, c *kgo.Client, _ []string) error {
+	cmd.RunE = a.withACLClient(func(ctx context.Context, c *kgo.Client, _ []string) error {
 		filter := accessadmin.AnyRule()
 		if user != "" {
 			filter.Principal = kmsg.StringPtr(access.Principal(user))
@@ -33,7 +33,7 @@ func (a *app) aclListCommand() *cobra.Command {
 				return usagef("--on: %w", err)
 			}
 			filter.ResourceType, filter.ResourceName, filter.ResourcePatternType = r.Type, &r.Name, r.Pattern
-			if r.Pattern == kmsg.ACLResourcePatternTypeLiteral && r.Name != access.Everybody {
+			if r.Pattern == kmsg.ACLResourcePatternTypeLiteral && r.Name != access.AnyUser {
 				filter.ResourcePatternType = kmsg.ACLResourcePatternTypeMatch
 			}
 		}

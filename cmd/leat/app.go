@@ -94,7 +94,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 
 // runE adapts f to cobra's RunE. It removes duplicate arguments, because brokers reject a request
 // that repeats a name.
-func (a *app) does(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
+func (a *app) runE(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		a.running = true
 		return f(cmd.Context(), distinct(args))

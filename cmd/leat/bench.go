@@ -39,7 +39,7 @@ func (c *benchConfig) validate() error {
 }
 
 // withDuration returns a context that is done after --duration.
-func (c *benchConfig) within(ctx context.Context) (context.Context, context.CancelFunc) {
+func (c *benchConfig) withDuration(ctx context.Context) (context.Context, context.CancelFunc) {
 	if c.duration == 0 {
 		return context.WithCancel(ctx)
 	}
@@ -104,14 +104,14 @@ func (a *app) benchCommand() *cobra.Command {
 
 // benchTopic creates the topic if it is missing, and reports whether it did.
 func (a *app) benchTopic(ctx context.Context, client *kgo.Client, topic string, partitions int32, replicationFactor int16) (made bool, err error) {
-	within, cancel := a.within(ctx)
+	within, cancel := a.withTimeout(ctx)
 	defer cancel()
 	r, err := kadm.NewClient(client).CreateTopic(within, partitions, replicationFactor, nil, topic)
 	switch {
 	case err == nil:
 		made = true
 	case r.Err != kerr.TopicAlreadyExists:
-		return false, about(err, r.ErrMessage, "creating topic %q", topic)
+		return false, annotate(err, r.ErrMessage, "creating topic %q", topic)
 	}
 	_, err = a.ensureTopic(ctx, client, topic, true) // waits for the metadata to propagate
 	return made, err

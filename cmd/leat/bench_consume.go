@@ -23,7 +23,7 @@ func (a *app) benchConsumeCommand() *cobra.Command {
 	c.addFlags(cmd)
 	addBatchBytesFlag(cmd.Flags(), &batchBytesMax)
 	cmd.PreRunE = func(*cobra.Command, []string) error { return c.validate() }
-	cmd.RunE = a.does(func(ctx context.Context, _ []string) error {
+	cmd.RunE = a.runE(func(ctx context.Context, _ []string) error {
 		return a.benchConsume(ctx, &c, newDecodeBudget(batchBytesMax))
 	})
 	return cmd
@@ -47,7 +47,7 @@ func (a *app) remaining(ctx context.Context, topic string) (spans, error) {
 		return nil, err
 	}
 	defer admin.Close()
-	within, cancel := a.within(ctx)
+	within, cancel := a.withTimeout(ctx)
 	defer cancel()
 	adm := kadm.NewClient(admin)
 	chosen, err := choosePartitions(within, adm, []string{topic}, nil)
@@ -76,7 +76,7 @@ func (a *app) benchConsume(ctx context.Context, c *benchConfig, budget *decodeBu
 		return err
 	}
 	defer client.Close()
-	consuming, cancel := c.within(ctx)
+	consuming, cancel := c.withDuration(ctx)
 	defer cancel()
 	bar := a.progress(c.total(), "records")
 	defer bar.end()

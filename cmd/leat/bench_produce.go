@@ -57,7 +57,7 @@ func (a *app) benchProduceCommand() *cobra.Command {
 		}
 		return c.validate()
 	}
-	cmd.RunE = a.does(func(ctx context.Context, _ []string) error { return a.benchProduce(ctx, &c) })
+	cmd.RunE = a.runE(func(ctx context.Context, _ []string) error { return a.benchProduce(ctx, &c) })
 	return cmd
 }
 
@@ -85,14 +85,14 @@ func (a *app) benchProduce(ctx context.Context, c *benchProduceConfig) (err erro
 	}
 	if made && c.deleteTopic {
 		defer func() {
-			within, cancel := a.within(context.WithoutCancel(ctx))
+			within, cancel := a.withTimeout(context.WithoutCancel(ctx))
 			defer cancel()
 			adm := kadm.NewClient(client)
 			r, derr := adm.DeleteTopic(within, c.topic)
 			if derr == nil {
 				awaitTopics(within, adm, []string{c.topic}, func(d kadm.TopicDetail) bool { return d.Err != nil })
 			}
-			err = errors.Join(err, about(derr, r.ErrMessage, "deleting topic %q", c.topic))
+			err = errors.Join(err, annotate(derr, r.ErrMessage, "deleting topic %q", c.topic))
 		}()
 	}
 	value := make([]byte, c.size)
@@ -116,7 +116,7 @@ func (a *app) benchProduce(ctx context.Context, c *benchProduceConfig) (err erro
 // produceLoad produces until the duration or record count is reached or a record fails, and then
 // waits for all acknowledgements. If interrupted, it returns the count so far.
 func (a *app) produceLoad(ctx context.Context, client *kgo.Client, c *benchProduceConfig, value []byte, l *latencies, bar *progress) (n int64, err error) {
-	producing, stop := c.within(ctx)
+	producing, stop := c.withDuration(ctx)
 	defer stop()
 	var mu sync.Mutex // guards n and err
 	pace := newPace(c.rate)

@@ -14,7 +14,7 @@ import (
 )
 
 // backupResult is the JSON output of cluster backup.
-type backedUp struct {
+type backupResult struct {
 	Dir string `json:"dir"`
 	backup.Result
 	Seconds float64 `json:"seconds"`
@@ -36,7 +36,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		Example: "  leat cluster backup /backups/leat",
 		Args:    cobra.ExactArgs(1),
 	}
-	cmd.RunE = a.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
 		out, err := a.backUp(ctx, store.Disk(), args[0])
 		if err != nil {
 			return err
@@ -56,15 +56,15 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 }
 
 // backUp backs up the cluster to dir.
-func (a *app) backUp(ctx context.Context, fsys store.FS, dir string) (backedUp, error) {
+func (a *app) backUp(ctx context.Context, fsys store.FS, dir string) (backupResult, error) {
 	client, err := a.connect(ctx)
 	if err != nil {
-		return backedUp{}, err
+		return backupResult{}, err
 	}
 	defer client.Close()
 	src := newBackupSource(a, client)
 	if err := src.watchUpdates(ctx); err != nil {
-		return backedUp{}, err
+		return backupResult{}, err
 	}
 	bar, began := &progress{end: func() {}}, time.Now()
 	result, err := backup.Run(ctx, src, backup.Options{
@@ -80,11 +80,11 @@ func (a *app) backUp(ctx context.Context, fsys store.FS, dir string) (backedUp, 
 	})
 	bar.end()
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
-		return backedUp{}, hintf(err, "run \"leat cluster backup %s\" again to resume", dir)
+		return backupResult{}, hintf(err, "run \"leat cluster backup %s\" again to resume", dir)
 	}
 	if err != nil {
-		return backedUp{}, err
+		return backupResult{}, err
 	}
-	result.Warnings = some(append(result.Warnings, src.warnings...))
-	return backedUp{Dir: dir, Result: result, Seconds: time.Since(began).Seconds(), LeftOut: some(src.leftOut)}, nil
+	result.Warnings = nonNil(append(result.Warnings, src.warnings...))
+	return backupResult{Dir: dir, Result: result, Seconds: time.Since(began).Seconds(), LeftOut: nonNil(src.leftOut)}, nil
 }

@@ -55,7 +55,7 @@ func (s *backupSource) readTopicConfigs(ctx context.Context, names []string) (ma
 	all := make(map[string]topicConfigs, len(names))
 	for _, rc := range described {
 		if rc.Err != nil {
-			err = about(rc.Err, rc.ErrMessage, "topic %q", rc.Name)
+			err = annotate(rc.Err, rc.ErrMessage, "topic %q", rc.Name)
 			break
 		}
 		c := topicConfigs{own: make(map[string]string), inherited: make(map[string]string)}
@@ -78,7 +78,7 @@ func (s *backupSource) readTopicConfigs(ctx context.Context, names []string) (ma
 	for _, name := range names {
 		for _, property := range slices.Sorted(maps.Keys(keepAll)) {
 			if _, ok := all[name].value(property); !ok {
-				return nil, fmt.Errorf("%s of topic %q: %w", property, name, errNoAnswer)
+				return nil, fmt.Errorf("%s of topic %q: %w", property, name, errNoResult)
 			}
 		}
 	}

@@ -94,7 +94,7 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 
 // noteUsers records in leftOut that SCRAM users, if there are any, are not backed up.
 func (s *backupSource) noteUsers(ctx context.Context) {
-	ctx, cancel := s.a.within(ctx)
+	ctx, cancel := s.a.withTimeout(ctx)
 	defer cancel()
 	if users, err := s.adm.DescribeUserSCRAMs(ctx); err != nil && !s.lacks(ctx, kmsg.DescribeUserSCRAMCredentials, err) {
 		s.leftOut = append(s.leftOut, fmt.Sprintf("users: %v", err))
@@ -171,14 +171,14 @@ func (s *backupSource) addGroups(ctx context.Context, set configuredSet) error {
 		return err
 	}
 	if missing := len(names) - len(resp.Resources); missing > 0 {
-		return fmt.Errorf("%d of %d groups: %w", missing, len(names), errNoAnswer)
+		return fmt.Errorf("%d of %d groups: %w", missing, len(names), errNoResult)
 	}
 	slices.SortFunc(resp.Resources, func(a, b kmsg.DescribeConfigsResponseResource) int {
 		return cmp.Compare(a.ResourceName, b.ResourceName)
 	})
 	var leftOut []error
 	for _, r := range resp.Resources {
-		switch err := about(kerr.ErrorForCode(r.ErrorCode), text(r.ErrorMessage), "group %q", r.ResourceName); {
+		switch err := annotate(kerr.ErrorForCode(r.ErrorCode), text(r.ErrorMessage), "group %q", r.ResourceName); {
 		case denied(err):
 			leftOut = append(leftOut, err)
 		case errors.Is(err, kerr.InvalidRequest): // groups have no configs before Kafka 4

@@ -28,7 +28,7 @@ import (
 )
 
 // backUpTo runs the backup command against addr, into the directory "copy" of a file system.
-func backUpTo(t *testing.T, fsys store.FS, addr string, timeout time.Duration) (backedUp, error) {
+func backUpTo(t *testing.T, fsys store.FS, addr string, timeout time.Duration) (backupResult, error) {
 	a := newApp(nil, io.Discard, io.Discard, func(string) string { return "" })
 	a.client.addFlags(new(pflag.FlagSet), a.getenv)
 	a.client.brokers, a.client.timeout = []string{addr}, timeout
@@ -223,7 +223,7 @@ func TestClusterBackupKeepsInheritedConfigs(t *testing.T) {
 				}
 			})
 			dir := filepath.Join(t.TempDir(), "copy")
-			out := parse[backedUp](t, in("", "cluster", "backup", dir, "--json"))
+			out := parse[backupResult](t, in("", "cluster", "backup", dir, "--json"))
 			require.Equal(t, row.policy != nil, len(out.Warnings) > 0, out.Warnings)
 
 			copied, err := leat.Open(t.Context(), leat.Config{Dir: dir})
@@ -264,7 +264,7 @@ func TestClusterBackupWithDocumentedACLs(t *testing.T) {
 	run("", "acl", "allow", "bob", "describe", "cluster")
 	require.Contains(t, failLeat(t, exitFailed, args...), "leat acl allow USER describe-configs 'topic:*'")
 	run("", "acl", "allow", "bob", "describe-configs", "topic:*")
-	require.Len(t, parse[backedUp](t, mustLeat(t, "", args...)).LeftOut, 4) // group configs, quotas, offset retention, users
+	require.Len(t, parse[backupResult](t, mustLeat(t, "", args...)).LeftOut, 4) // group configs, quotas, offset retention, users
 	defaults, err := backup.ReadDefaults(store.Disk(), dir)
 	require.NoError(t, err)
 	require.Greater(t, defaults.OffsetsRetentionMinutes, int64(100*365*24*60), "an unknown retention must not expire offsets")
@@ -272,7 +272,7 @@ func TestClusterBackupWithDocumentedACLs(t *testing.T) {
 	require.Contains(t, help, "describe-configs on the cluster and on all groups")
 	run("", "acl", "allow", "bob", "describe-configs", "cluster")
 	run("", "acl", "allow", "bob", "describe-configs", "group:*")
-	out := parse[backedUp](t, mustLeat(t, "", args...))
+	out := parse[backupResult](t, mustLeat(t, "", args...))
 	require.Empty(t, out.Warnings)
 	require.Len(t, out.LeftOut, 1)
 	require.Contains(t, out.LeftOut[0], "2 users")

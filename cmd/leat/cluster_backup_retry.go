@@ -15,10 +15,10 @@ import (
 
 // retry calls try until it succeeds, fails permanently, or --timeout has passed.
 func (s *backupSource) retry(ctx context.Context, try func(context.Context) error) error {
-	ctx, cancel := s.a.within(ctx)
+	ctx, cancel := s.a.withTimeout(ctx)
 	defer cancel()
 	err := try(ctx)
-	for pause := newRetryPause(); err != nil && mayPass(err); {
+	for pause := newRetryPause(); err != nil && isRetriable(err); {
 		if ended := pause.Wait(ctx, nil); ended != nil {
 			return errors.Join(ended, err)
 		}
@@ -30,7 +30,7 @@ func (s *backupSource) retry(ctx context.Context, try func(context.Context) erro
 }
 
 // isRetriable reports whether a failed request may succeed later.
-func mayPass(err error) bool {
+func isRetriable(err error) bool {
 	var code *kerr.Error
 	if errors.As(err, &code) {
 		return code.Retriable || errors.Is(err, kerr.UnknownTopicID)

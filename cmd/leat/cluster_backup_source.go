@@ -112,18 +112,18 @@ func (s *backupSource) Hold(ctx context.Context, on bool) error {
 			if _, err := ownProperty(ctx, s.client, node, holdProperty); err != nil {
 				return fmt.Errorf("node %d does not report %s: %w", node, holdProperty, err)
 			}
-			resp, err := s.client.Broker(int(node)).Request(ctx, nodeSwitch(node, holdProperty, on))
+			resp, err := s.client.Broker(int(node)).Request(ctx, setNodePropertyRequest(node, holdProperty, on))
 			if err != nil {
 				return fmt.Errorf("node %d: %w", node, err)
 			}
-			return switched(node, resp)
+			return setNodePropertyError(node, resp)
 		})
 	}
 	return all.Wait()
 }
 
 // setLeaders records the partition leaders of a topic.
-func (s *backupSource) lead(d *kadm.TopicDetail) {
+func (s *backupSource) setLeaders(d *kadm.TopicDetail) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range d.Partitions {
@@ -200,7 +200,7 @@ func (s *backupSource) addBounds(ctx context.Context, topics []*backup.Topic) er
 func listedOffset(all kadm.ListedOffsets, topic string, partition int32) (base.Offset, error) {
 	o, ok := all.Lookup(topic, partition)
 	if o.Err == nil && (!ok || o.Offset < 0) {
-		return 0, errNoAnswer
+		return 0, errNoResult
 	}
 	return base.Offset(o.Offset), o.Err
 }
@@ -208,7 +208,7 @@ func listedOffset(all kadm.ListedOffsets, topic string, partition int32) (base.O
 // Fetch implements backup.Source. Transient errors, such as a leader change, are retried until
 // --timeout.
 func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int, _ *backup.Memory) ([][]byte, error) {
-	within, cancel := s.a.within(ctx)
+	within, cancel := s.a.withTimeout(ctx)
 	defer cancel()
 	for pause := newRetryPause(); ; {
 		batches, err := s.fetch(within, t, number, from, maxBytes)
@@ -226,7 +226,7 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 			}
 			return nil, err
 		}
-		if !mayPass(err) {
+		if !isRetriable(err) {
 			return nil, err
 		}
 		if ended := pause.Wait(within, nil); ended != nil {
@@ -237,7 +237,7 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 			continue
 		}
 		if d := found[t.Name]; d.Err == nil && engine.TopicID(d.ID) == t.ID {
-			s.lead(&d)
+			s.setLeaders(&d)
 		} else if now, err := s.list(within, nil); err == nil && !now.has(t) { // a single broker's metadata may be stale
 			return nil, backup.ErrGone
 		}
@@ -268,7 +268,7 @@ func (s *backupSource) fetch(ctx context.Context, t *backup.Topic, number int32,
 		return nil, err
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return nil, fmt.Errorf("broker %d: %w", leader, errNoAnswer)
+		return nil, fmt.Errorf("broker %d: %w", leader, errNoResult)
 	}
 	got := &resp.Topics[0].Partitions[0]
 	if err := kerr.ErrorForCode(got.ErrorCode); err != nil {

@@ -22,7 +22,7 @@ import (
 
 // TestClusterBackupRequiresACLs checks that only a user who sees all topics can back up, and that
 // the backup includes ACLs and quotas.
-func TestClusterBackupRights(t *testing.T) {
+func TestClusterBackupRequiresACLs(t *testing.T) {
 	t.Parallel()
 	access := leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "r00t"}})
 	addr := leattest.ServeKafka(t, newLog(t), access)
@@ -43,13 +43,13 @@ func TestClusterBackupRights(t *testing.T) {
 	for _, operation := range []string{"read", "describe-configs"} {
 		run("", "acl", "allow", "bob", operation, "topic:*")
 	}
-	warnings := parse[backedUp](t, mustLeat(t, "", append(backup, "--json")...)).Warnings
+	warnings := parse[backupResult](t, mustLeat(t, "", append(backup, "--json")...)).Warnings
 	require.Len(t, warnings, 1)
 	require.Contains(t, warnings[0], "describe-configs ACL on the cluster")
 	run("", "acl", "allow", "bob", "describe-configs", "cluster")
-	require.Empty(t, parse[backedUp](t, mustLeat(t, "", append(backup, "--json")...)).Warnings)
+	require.Empty(t, parse[backupResult](t, mustLeat(t, "", append(backup, "--json")...)).Warnings)
 
-	out := parse[backedUp](t, run("", "cluster", "backup", dir, "--json"))
+	out := parse[backupResult](t, run("", "cluster", "backup", dir, "--json"))
 	require.Len(t, out.LeftOut, 1)
 	require.Contains(t, out.LeftOut[0], "2 users")
 	rules, quotas := run("", "acl", "list"), run("", "quota", "list")
@@ -77,10 +77,10 @@ func TestClusterBackup(t *testing.T) {
 	offsets := in("", "group", "describe", "g", "--json")
 
 	dir := filepath.Join(t.TempDir(), "copy")
-	first := parse[backedUp](t, in("", "cluster", "backup", dir, "--json"))
+	first := parse[backupResult](t, in("", "cluster", "backup", dir, "--json"))
 	require.Greater(t, first.Bytes, int64(900_000))
 	in("new\tnew\n", "produce", "t", "-K", `\t`)
-	second := parse[backedUp](t, in("", "cluster", "backup", dir, "--json"))
+	second := parse[backupResult](t, in("", "cluster", "backup", dir, "--json"))
 	require.Less(t, second.Bytes, int64(1000))
 	require.Positive(t, second.Bytes)
 	require.Zero(t, second.Anew)
@@ -99,7 +99,7 @@ func TestClusterBackup(t *testing.T) {
 
 // TestClusterBackupDuringTransactions checks that continuous commits are paused briefly, so that
 // each transaction is complete in the backup.
-func TestClusterBackupAmidTransactions(t *testing.T) {
+func TestClusterBackupDuringTransactions(t *testing.T) {
 	testenv.SoakOnly(t, "runs three processes under load")
 	const partitions, writers = 3, 24
 	addrs := addrtest.FreeN(t, 6)
@@ -130,7 +130,7 @@ func TestClusterBackupAmidTransactions(t *testing.T) {
 	}
 	begun.Wait()
 	dir := filepath.Join(t.TempDir(), "copy")
-	require.Empty(t, parse[backedUp](t, in("", "cluster", "backup", dir, "--json")).Warnings)
+	require.Empty(t, parse[backupResult](t, in("", "cluster", "backup", dir, "--json")).Warnings)
 	stop()
 	all.Wait()
 	for _, p := range nodes {
@@ -174,7 +174,7 @@ func TestClusterBackupWaitsForLeaders(t *testing.T) {
 
 // A standalone Log commits the offsets and output of Process without a Kafka transaction. Here each
 // record produces the next, so in a consistent backup the group's lag is exactly 1.
-func TestClusterBackupAmidUpdates(t *testing.T) {
+func TestClusterBackupDuringUpdates(t *testing.T) {
 	t.Parallel()
 	l := newLog(t)
 	in, _ := leatOn(t, leattest.ServeKafka(t, l))
@@ -199,7 +199,7 @@ func TestClusterBackupAmidUpdates(t *testing.T) {
 	<-begun
 	for range testenv.Size(2, 5) {
 		dir := filepath.Join(t.TempDir(), "copy")
-		require.Empty(t, parse[backedUp](t, in("", "cluster", "backup", dir, "--json")).Warnings)
+		require.Empty(t, parse[backupResult](t, in("", "cluster", "backup", dir, "--json")).Warnings)
 		copied, err := leat.Open(t.Context(), leat.Config{Dir: dir})
 		require.NoError(t, err)
 		lags, err := copied.GroupLag(t.Context(), "g")

@@ -104,12 +104,12 @@ func (s *backupSource) askBrokers(ctx context.Context, l *topicListing, nodes []
 			}
 			resp, err := req.RequestWith(ctx, s.client.Broker(int(node)))
 			if err == nil && len(resp.Topics) < len(names) {
-				err = fmt.Errorf("%d of %d topics: %w", len(names)-len(resp.Topics), len(names), errNoAnswer)
+				err = fmt.Errorf("%d of %d topics: %w", len(names)-len(resp.Topics), len(names), errNoResult)
 			}
 			if err == nil {
 				err = l.add(resp)
 			}
-			return about(err, "", "metadata of broker %d", node)
+			return annotate(err, "", "metadata of broker %d", node)
 		})
 	}
 	return all.Wait()

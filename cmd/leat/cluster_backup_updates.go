@@ -17,8 +17,8 @@ func (s *backupSource) watchUpdates(ctx context.Context) error {
 	err := s.retry(ctx, func(ctx context.Context) (err error) {
 		s.updates, err = readTwice("brokers", func() (bool, error) {
 			m, err := s.adm.BrokerMetadata(ctx)
-			if err != nil || !slices.Equal(m.Brokers.NodeIDs(), []int32{engine.AloneID}) {
-				return false, about(err, "", "listing brokers")
+			if err != nil || !slices.Equal(m.Brokers.NodeIDs(), []int32{engine.StandaloneID}) {
+				return false, annotate(err, "", "listing brokers")
 			}
 			if _, err = s.lastUpdate(ctx); errors.Is(err, errors.ErrUnsupported) {
 				return false, nil
@@ -52,8 +52,8 @@ func (s *backupSource) updatedDuring(ctx context.Context, fn func() error) (bool
 }
 
 func (s *backupSource) lastUpdate(ctx context.Context) (mark string, err error) {
-	if mark, err = ownProperty(ctx, s.client, engine.AloneID, lastUpdateProperty); err != nil {
-		return "", fmt.Errorf("node %d does not report %s: %w", engine.AloneID, lastUpdateProperty, err)
+	if mark, err = ownProperty(ctx, s.client, engine.StandaloneID, lastUpdateProperty); err != nil {
+		return "", fmt.Errorf("node %d does not report %s: %w", engine.StandaloneID, lastUpdateProperty, err)
 	}
 	return mark, nil
 }

@@ -34,7 +34,7 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the drain: the node keeps its replicas and is assigned new ones")
 	cmd.Flags().BoolVar(&wait, "wait", true, "wait until the node is empty")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "wait")
-	cmd.RunE = a.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
 		client, err := a.connect(ctx)
 		if err != nil {
 			return err
@@ -77,13 +77,13 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 
 // setDraining starts or cancels the drain of a node.
 func (a *app) setDraining(ctx context.Context, client *kgo.Client, node int32, draining bool) error {
-	ctx, cancel := a.within(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
-	resp, err := askAny(ctx, client, node, nodeSwitch(node, drainingProperty, draining))
+	resp, err := askAny(ctx, client, node, setNodePropertyRequest(node, drainingProperty, draining))
 	if err != nil {
 		return err
 	}
-	return switched(node, resp)
+	return setNodePropertyError(node, resp)
 }
 
 // awaitDrained waits until no shard has a replica on the draining node.

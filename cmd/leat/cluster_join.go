@@ -27,7 +27,7 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 	cmd.Flags().SortFlags = false
 	c.addFlags(cmd.Flags())
 	hideInherited(cmd, "json", "brokers", "timeout")
-	join := a.does(func(ctx context.Context, _ []string) error {
+	join := a.runE(func(ctx context.Context, _ []string) error {
 		if len(c.cluster.seeds) == 0 {
 			if err := a.findCluster(ctx, &c); err != nil {
 				return err
@@ -57,7 +57,7 @@ func (a *app) findCluster(ctx context.Context, c *serveConfig) error {
 		return err
 	}
 	defer client.Close()
-	ctx, cancel := a.within(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	m, err := kadm.NewClient(client).BrokerMetadata(ctx)
 	if err != nil {

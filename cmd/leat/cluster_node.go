@@ -98,7 +98,7 @@ func askAny(ctx context.Context, client *kgo.Client, last int32, req kmsg.Reques
 }
 
 // setNodePropertyRequest returns a request that sets a boolean property of a node.
-func nodeSwitch(node int32, property string, on bool) kmsg.Request {
+func setNodePropertyRequest(node int32, property string, on bool) kmsg.Request {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(node))
@@ -110,11 +110,11 @@ func nodeSwitch(node int32, property string, on bool) kmsg.Request {
 }
 
 // setNodePropertyError returns the error in the response to a setNodePropertyRequest.
-func switched(node int32, resp kmsg.Response) error {
+func setNodePropertyError(node int32, resp kmsg.Response) error {
 	for _, o := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
-		return about(kerr.ErrorForCode(o.ErrorCode), text(o.ErrorMessage), "node %d", node)
+		return annotate(kerr.ErrorForCode(o.ErrorCode), text(o.ErrorMessage), "node %d", node)
 	}
-	return fmt.Errorf("node %d: %w", node, errNoAnswer)
+	return fmt.Errorf("node %d: %w", node, errNoResult)
 }
 
 // nodeProperties describes leat-specific properties of nodes. The map holds the reported properties
@@ -139,7 +139,7 @@ func nodeProperties(ctx context.Context, client *kgo.Client, names []string, ids
 	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
 		id, err := strconv.ParseInt(r.ResourceName, 10, 32)
 		if err == nil {
-			err = about(kerr.ErrorForCode(r.ErrorCode), text(r.ErrorMessage), "node %s", r.ResourceName)
+			err = annotate(kerr.ErrorForCode(r.ErrorCode), text(r.ErrorMessage), "node %s", r.ResourceName)
 		}
 		if err != nil {
 			untold = append(untold, err)
@@ -189,12 +189,12 @@ func stateOf(properties map[string]string) (s nodeState, err error) {
 
 // nodeStateOf returns the drain state of one node.
 func (a *app) nodeStateOf(ctx context.Context, client *kgo.Client, node int32) (nodeState, error) {
-	ctx, cancel := a.within(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	states, err := nodeStates(ctx, client, node)
 	s, ok := states[node]
 	if !ok && err == nil {
-		err = fmt.Errorf("node %d: %w", node, errNoAnswer)
+		err = fmt.Errorf("node %d: %w", node, errNoResult)
 	}
 	return s, err
 }

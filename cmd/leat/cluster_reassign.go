@@ -52,7 +52,7 @@ func (a *app) clusterReassignCommand() *cobra.Command {
 		}
 		return nil
 	}
-	cmd.RunE = a.does(func(ctx context.Context, topics []string) error {
+	cmd.RunE = a.runE(func(ctx context.Context, topics []string) error {
 		client, err := a.connect(ctx)
 		if err != nil {
 			return err
@@ -102,7 +102,7 @@ func (a *app) clusterReassignCommand() *cobra.Command {
 
 // planReassignment returns the moves that place topics on the brokers in to.
 func (a *app) planReassignment(ctx context.Context, client *kgo.Client, topics []string, to []int32) ([]reassignment, error) {
-	ctx, cancel := a.within(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	adm := kadm.NewClient(client)
 	m, err := adm.Metadata(ctx, topics...)
@@ -133,7 +133,7 @@ func (a *app) planReassignment(ctx context.Context, client *kgo.Client, topics [
 
 // reassign requests the moves.
 func (a *app) reassign(ctx context.Context, client *kgo.Client, moves []reassignment) error {
-	ctx, cancel := a.within(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	req := make(kadm.AlterPartitionAssignmentsReq)
 	for i := range moves {
@@ -148,9 +148,9 @@ func (a *app) reassign(ctx context.Context, client *kgo.Client, moves []reassign
 	for _, m := range moves {
 		r, ok := answers[m.Topic][m.Partition]
 		if !ok {
-			r.Err = errNoAnswer
+			r.Err = errNoResult
 		}
-		errs = append(errs, about(r.Err, r.ErrMessage, "topic %q partition %d", m.Topic, m.Partition))
+		errs = append(errs, annotate(r.Err, r.ErrMessage, "topic %q partition %d", m.Topic, m.Partition))
 	}
 	return errors.Join(errs...)
 }
@@ -189,7 +189,7 @@ func planMoves(topics, others []kadm.TopicDetail, shards partitionShards, broker
 				}
 			}
 			if !slices.Equal(after, p.Replicas) {
-				moves = append(moves, reassignment{d.Topic, p.Partition, some(p.Replicas), after, along, false})
+				moves = append(moves, reassignment{d.Topic, p.Partition, nonNil(p.Replicas), after, along, false})
 			}
 		}
 	}
@@ -205,7 +205,7 @@ func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moves []reassign
 	bar := a.progress(int64(len(moves)), "partitions")
 	defer bar.end()
 	for left := len(moves); left > 0; {
-		within, cancel := a.within(ctx)
+		within, cancel := a.withTimeout(ctx)
 		under, err := adm.ListPartitionReassignments(within, set)
 		cancel()
 		if err != nil {

@@ -49,7 +49,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 		}
 		return nil
 	}
-	cmd.RunE = a.does(func(ctx context.Context, _ []string) error {
+	cmd.RunE = a.runE(func(ctx context.Context, _ []string) error {
 		for _, n := range lost {
 			cfg.Lost = append(cfg.Lost, uint64(n))
 		}
@@ -113,7 +113,7 @@ func writeRecovery(w io.Writer, r *cluster.Recovery, now time.Time) {
 		for _, p := range s.Partitions {
 			records, newest = records+p.Records, max(newest, p.NewestMs)
 		}
-		row(w, s.Shard, records, when(newest, now), partitionNames(s.Partitions))
+		row(w, s.Shard, records, formatTimestamp(newest, now), partitionNames(s.Partitions))
 	}
 	fmt.Fprintf(w, "\nRecords acknowledged after these times may have been lost with %s.\n", cluster.NodeList(r.Lost))
 	if len(r.Gone) > 0 {
@@ -140,7 +140,7 @@ func writeRecovery(w io.Writer, r *cluster.Recovery, now time.Time) {
 }
 
 // formatTimestamp formats a Unix time in milliseconds with its age. A negative time means none.
-func when(ms int64, now time.Time) string {
+func formatTimestamp(ms int64, now time.Time) string {
 	if ms < 0 {
 		return "-"
 	}

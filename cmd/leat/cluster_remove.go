@@ -30,7 +30,7 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 		Args:              nodeArgument,
 		ValidArgsFunction: a.completeNode,
 	}
-	cmd.RunE = a.asks(func(ctx context.Context, client *kgo.Client, args []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, args []string) error {
 		node := nodeID(args[0])
 		if err := removeNode(ctx, client, node); err != nil {
 			return err
@@ -56,7 +56,7 @@ func removeNode(ctx context.Context, client *kgo.Client, node int32) error {
 		return err
 	}
 	resp := answer.(*kmsg.UnregisterBrokerResponse)
-	err = about(kerr.ErrorForCode(resp.ErrorCode), text(resp.ErrorMessage), "node %d", node)
+	err = annotate(kerr.ErrorForCode(resp.ErrorCode), text(resp.ErrorMessage), "node %d", node)
 	if errors.Is(err, kerr.InvalidRequest) {
 		err = hintf(err, "run \"leat cluster drain %d\" first", node)
 	}
@@ -77,7 +77,7 @@ func mayBeRemoved(ctx context.Context, client *kgo.Client, node int32) error {
 			"move its partitions with \"leat cluster reassign\", stop the broker, and then remove it")
 	}
 	if _, ok := states[node]; !ok {
-		return fmt.Errorf("broker %d is running, and whether it holds replicas is unknown: %w", node, cmp.Or(err, errNoAnswer))
+		return fmt.Errorf("broker %d is running, and whether it holds replicas is unknown: %w", node, cmp.Or(err, errNoResult))
 	}
 	return nil
 }

@@ -42,13 +42,13 @@ func (a *app) clusterReplicateCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&wait, "wait", true, "wait for the new replicas")
-	cmd.RunE = a.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
 		client, err := a.connect(ctx)
 		if err != nil {
 			return err
 		}
 		defer client.Close()
-		if err := a.replicates(ctx, client); err != nil {
+		if err := a.checkLeatCluster(ctx, client); err != nil {
 			return err
 		}
 		adm := kadm.NewClient(client)
@@ -70,8 +70,8 @@ func (a *app) clusterReplicateCommand() *cobra.Command {
 
 // checkLeatCluster returns an error unless the brokers are a leat cluster. Kafka might accept the
 // property without changing existing partitions.
-func (a *app) replicates(ctx context.Context, client *kgo.Client) error {
-	ctx, cancel := a.within(ctx)
+func (a *app) checkLeatCluster(ctx context.Context, client *kgo.Client) error {
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	brokers, err := kadm.NewClient(client).ListBrokers(ctx)
 	if err != nil {
@@ -89,7 +89,7 @@ func (a *app) replicates(ctx context.Context, client *kgo.Client) error {
 
 // setFactor sets the default replication factor. It returns once the reassignments have started.
 func (a *app) setFactor(ctx context.Context, adm *kadm.Client, factor string) (r replication, err error) {
-	ctx, cancel := a.within(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	told, err := adm.DescribeBrokerConfigs(ctx)
 	if err != nil {
@@ -97,7 +97,7 @@ func (a *app) setFactor(ctx context.Context, adm *kadm.Client, factor string) (r
 	}
 	for _, c := range told {
 		if c.Err != nil {
-			return r, about(c.Err, c.ErrMessage, "%s", factorProperty)
+			return r, annotate(c.Err, c.ErrMessage, "%s", factorProperty)
 		}
 		for _, p := range c.Configs {
 			if p.Key == factorProperty {
@@ -106,23 +106,23 @@ func (a *app) setFactor(ctx context.Context, adm *kadm.Client, factor string) (r
 		}
 	}
 	if r.Before == 0 {
-		return r, about(errNoAnswer, "", "%s", factorProperty)
+		return r, annotate(errNoResult, "", "%s", factorProperty)
 	}
 	r.After, _ = strconv.Atoi(factor)
 	altered, err := adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: factorProperty, Value: kadm.StringPtr(factor)}})
 	if err == nil && len(altered) == 0 {
-		err = about(errNoAnswer, "", "%s", factorProperty)
+		err = annotate(errNoResult, "", "%s", factorProperty)
 	}
 	errs := []error{err}
 	for _, o := range altered {
-		errs = append(errs, about(o.Err, o.ErrMessage, "%s", factorProperty))
+		errs = append(errs, annotate(o.Err, o.ErrMessage, "%s", factorProperty))
 	}
 	return r, errors.Join(errs...)
 }
 
 // awaitReplicas waits until no partition is being reassigned.
 func (a *app) awaitReplicas(ctx context.Context, adm *kadm.Client) error {
-	within, cancel := a.within(ctx)
+	within, cancel := a.withTimeout(ctx)
 	defer cancel()
 	topics, err := allTopics(within, adm)
 	if err != nil {

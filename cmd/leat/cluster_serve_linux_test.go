@@ -10,7 +10,7 @@ import (
 )
 
 // A node exits with an explanation when writes to its disk fail.
-func TestServeClusterEndsWithItsDisk(t *testing.T) {
+func TestServeClusterExitsOnDiskFailure(t *testing.T) {
 	t.Parallel()
 	addrs := addrtest.FreeN(t, 2)
 	p := startProcess(t, "serve", "--dir", t.TempDir(), "--listen", addrs[0], "--node-id", "1", "--raft-listen", addrs[1], "--seeds", "1="+addrs[1])

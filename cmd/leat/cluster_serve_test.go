@@ -75,7 +75,7 @@ func startNodes(t *testing.T, addrs []string) []*process {
 	return nodes
 }
 
-func TestServeClusterRefusals(t *testing.T) {
+func TestServeClusterRejectsInvalidFlags(t *testing.T) {
 	t.Parallel()
 	certFile, keyFile, _, _ := certificateFiles(t)
 	for _, tt := range []struct{ args, want string }{

@@ -45,12 +45,12 @@ func askPartitionShards(ctx context.Context, client *kgo.Client, topics []string
 	for _, r := range resp.Resources {
 		answered[r.ResourceName] = true
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil && !errors.Is(err, kerr.TopicAuthorizationFailed) {
-			return nil, about(err, text(r.ErrorMessage), "shards of topic %q", r.ResourceName)
+			return nil, annotate(err, text(r.ErrorMessage), "shards of topic %q", r.ResourceName)
 		}
 		i := slices.IndexFunc(r.Configs, func(p kmsg.DescribeConfigsResponseResourceConfig) bool { return p.Name == partitionShardsProperty })
 		if i >= 0 {
 			shards[r.ResourceName] = strings.Split(text(r.Configs[i].Value), ",")
 		}
 	}
-	return shards, unanswered("shards of topic", topics, answered)
+	return shards, missingResults("shards of topic", topics, answered)
 }

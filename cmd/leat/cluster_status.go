@@ -19,18 +19,18 @@ import (
 
 // clusterStatus is the JSON output of cluster status.
 type clusterStatus struct {
-	Cluster         string              `json:"cluster"`    // "" if the brokers do not report it
-	Controller      int32               `json:"controller"` // -1 if there is none
-	Quorum          bool                `json:"quorum"`     // if false, the other fields are the last known state
-	Brokers         []brokerStatus      `json:"brokers"`
-	Topics          int                 `json:"topics"` // including internal topics
-	Partitions      int                 `json:"partitions"`
-	UnderReplicated []troubledPartition `json:"under_replicated"`
-	WithoutLeader   []troubledPartition `json:"without_leader"`
-	OneReplica      int                 `json:"one_replica"` // partitions with a single replica
-	Transfers       []transfer          `json:"transfers"`
-	Troubles        []string            `json:"troubles"` // alerts: corruption, dead nodes and their repair
-	Unknown         []string            `json:"unknown"`  // what could not be determined, and why
+	Cluster         string               `json:"cluster"`    // "" if the brokers do not report it
+	Controller      int32                `json:"controller"` // -1 if there is none
+	Quorum          bool                 `json:"quorum"`     // if false, the other fields are the last known state
+	Brokers         []brokerStatus       `json:"brokers"`
+	Topics          int                  `json:"topics"` // including internal topics
+	Partitions      int                  `json:"partitions"`
+	UnderReplicated []unhealthyPartition `json:"under_replicated"`
+	WithoutLeader   []unhealthyPartition `json:"without_leader"`
+	OneReplica      int                  `json:"one_replica"` // partitions with a single replica
+	Transfers       []transfer           `json:"transfers"`
+	Troubles        []string             `json:"troubles"` // alerts: corruption, dead nodes and their repair
+	Unknown         []string             `json:"unknown"`  // what could not be determined, and why
 
 	replicas map[int32]int // replica count by broker, including dead brokers
 }
@@ -46,7 +46,7 @@ type brokerStatus struct {
 	Unreachable bool    `json:"unreachable"` // not fenced, but it did not respond to this command
 }
 
-type troubledPartition struct {
+type unhealthyPartition struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
 	Leader    int32   `json:"leader"` // -1 if there is none
@@ -60,7 +60,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 		Short: "Show brokers, unhealthy partitions and replica transfers",
 		Args:  cobra.NoArgs,
 	}
-	cmd.RunE = a.asks(func(ctx context.Context, client *kgo.Client, _ []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
 		step := a.client.timeout / statusSteps
 		v, err := viewCluster(ctx, client, step)
 		if err != nil {
@@ -84,7 +84,7 @@ const statusSteps = 5
 
 func newClusterStatus(v clusterView) *clusterStatus {
 	s := &clusterStatus{Cluster: text(v.ClusterID), Controller: v.ControllerID, Quorum: v.ControllerID >= 0, Topics: len(v.Topics),
-		UnderReplicated: []troubledPartition{}, WithoutLeader: []troubledPartition{}, Transfers: []transfer{}, Troubles: []string{}, Unknown: []string{},
+		UnderReplicated: []unhealthyPartition{}, WithoutLeader: []unhealthyPartition{}, Transfers: []transfer{}, Troubles: []string{}, Unknown: []string{},
 		replicas: make(map[int32]int)}
 	// Without a quorum no controller fences a dead node, so the metadata still lists its replicas.
 	isDown := func(id int32) bool { return !s.Quorum && v.unreachable[id] != nil }
@@ -92,7 +92,7 @@ func newClusterStatus(v clusterView) *clusterStatus {
 	for _, t := range v.Topics {
 		name := text(t.Topic)
 		if t.ErrorCode != 0 || len(t.Partitions) == 0 {
-			s.addUnknown(cmp.Or(kerr.ErrorForCode(t.ErrorCode), errNoAnswer), "partitions of topic %q", name)
+			s.addUnknown(cmp.Or(kerr.ErrorForCode(t.ErrorCode), errNoResult), "partitions of topic %q", name)
 		}
 		for _, p := range t.Partitions {
 			if isDown(p.Leader) {
@@ -101,11 +101,11 @@ func newClusterStatus(v clusterView) *clusterStatus {
 			if p.ErrorCode != 0 && len(p.Replicas) == 0 {
 				s.addUnknown(kerr.ErrorForCode(p.ErrorCode), "replicas of topic %q partition %d", name, p.Partition)
 			}
-			s.count(troubledPartition{name, p.Partition, p.Leader, some(p.Replicas), some(slices.DeleteFunc(p.ISR, isDown))}, leaders)
+			s.count(unhealthyPartition{name, p.Partition, p.Leader, nonNil(p.Replicas), nonNil(slices.DeleteFunc(p.ISR, isDown))}, leaders)
 		}
 	}
-	for _, list := range [][]troubledPartition{s.UnderReplicated, s.WithoutLeader} {
-		slices.SortFunc(list, func(a, b troubledPartition) int {
+	for _, list := range [][]unhealthyPartition{s.UnderReplicated, s.WithoutLeader} {
+		slices.SortFunc(list, func(a, b unhealthyPartition) int {
 			return topicPartition{a.Topic, a.Partition}.compare(topicPartition{b.Topic, b.Partition})
 		})
 	}
@@ -127,7 +127,7 @@ func newClusterStatus(v clusterView) *clusterStatus {
 // addUnknown records that err prevented something from being determined. It ignores a nil err.
 func (s *clusterStatus) addUnknown(err error, format string, args ...any) {
 	if err != nil {
-		s.Unknown = append(s.Unknown, about(err, "", format, args...).Error())
+		s.Unknown = append(s.Unknown, annotate(err, "", format, args...).Error())
 	}
 }
 
@@ -195,7 +195,7 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 	s.Troubles = slices.Compact(s.Troubles)
 }
 
-func (s *clusterStatus) count(p troubledPartition, leaders map[int32]int) {
+func (s *clusterStatus) count(p unhealthyPartition, leaders map[int32]int) {
 	s.Partitions++
 	for _, id := range p.Replicas {
 		s.replicas[id]++
@@ -254,9 +254,9 @@ func (s *clusterStatus) write(w io.Writer) {
 	if s.OneReplica > 0 {
 		fmt.Fprintf(w, "%d partitions have only one replica and would not survive a disk failure\n", s.OneReplica)
 	}
-	for _, list := range [][]troubledPartition{s.WithoutLeader, s.UnderReplicated} {
+	for _, list := range [][]unhealthyPartition{s.WithoutLeader, s.UnderReplicated} {
 		for _, p := range list {
-			fmt.Fprintf(w, "%s partition %d: leader %s, replicas %s, in sync %s\n", printable(p.Topic), p.Partition, known(int64(p.Leader)), brokerIDs(p.Replicas), brokerIDs(p.InSync))
+			fmt.Fprintf(w, "%s partition %d: leader %s, replicas %s, in sync %s\n", printable(p.Topic), p.Partition, formatOffset(int64(p.Leader)), brokerIDs(p.Replicas), brokerIDs(p.InSync))
 		}
 	}
 	for _, t := range s.Troubles {

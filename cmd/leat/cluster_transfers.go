@@ -92,7 +92,7 @@ func ownProperties(ctx context.Context, client *kgo.Client, id int32, names ...s
 		return nil, err
 	}
 	if len(resp.Resources) == 0 {
-		return nil, errNoAnswer
+		return nil, errNoResult
 	}
 	properties := make(map[string]string)
 	for _, p := range resp.Resources[0].Configs {

@@ -36,33 +36,33 @@ func (b *kafkaBroker) readAccess(a *serveAccess, certificates bool) (on bool, er
 			return false, authorizer.problem(b.file, "only Kafka's StandardAuthorizer is supported, and ignoring this authorizer could grant access to "+
 				"everyone; a program that embeds leat can use KafkaAccess.Allow")
 		}
-		b.give(authorizer.setting, "authorize", "true")
+		b.setFlag(authorizer.setting, "authorize", "true")
 	}
 	anonymousSuperUser := false
 	for user := range strings.SplitSeq(superUsers.value, ";") {
 		if user = strings.TrimPrefix(strings.TrimSpace(user), "User:"); user != "" {
-			b.give(superUsers.setting, "super-user", user)
+			b.setFlag(superUsers.setting, "super-user", user)
 			anonymousSuperUser = anonymousSuperUser || user == "ANONYMOUS"
 		}
 	}
 	// Unlike in Kafka, these settings enable authentication regardless of the listener's protocol.
 	expectsLogins := slices.ContainsFunc(accessFlags, func(f string) bool { return b.own[f] }) ||
-		b.gives("super-user") || b.lookup(l.name, "oauthbearer", jwksProperty).value != ""
+		b.hasFlag("super-user") || b.lookup(l.name, "oauthbearer", jwksProperty).value != ""
 	if !expectsLogins && !l.sasl && authorizer.value == "" {
 		return false, nil
 	}
 	switch {
 	case l.sasl && !b.own["require-sasl"]:
-		b.give(*b.protocolSetting(), "require-sasl", "true")
+		b.setFlag(*b.protocolSetting(), "require-sasl", "true")
 	case l.sasl, certificates, !l.stated, b.own["allow-anonymous"]:
 	case anonymousSuperUser || !expectsLogins:
-		b.give(*b.protocolSetting(), "allow-anonymous", "true")
+		b.setFlag(*b.protocolSetting(), "allow-anonymous", "true")
 	default:
 		b.notes = append(b.notes, "the listener has no SASL, but other settings require authentication; --allow-anonymous admits "+
 			"unauthenticated clients, as Kafka would")
 	}
 	if l.sasl && authorizer.value == "" && !b.own["allow-without-rule"] && !b.own["authorize"] {
-		b.give(*b.protocolSetting(), "allow-without-rule", "true") // authenticated users have full access
+		b.setFlag(*b.protocolSetting(), "allow-without-rule", "true") // authenticated users have full access
 	} else {
 		b.pass("", "allow.everyone.if.no.acl.found", "allow-without-rule")
 	}
@@ -101,12 +101,12 @@ func (b *kafkaBroker) readSASL(a *serveAccess) error {
 		if len(missing) > 0 {
 			b.notes = append(b.notes, s.name+": "+problem)
 		}
-		b.give(s.setting, "sasl-enabled-mechanisms", strings.Join(enabled, ","))
+		b.setFlag(s.setting, "sasl-enabled-mechanisms", strings.Join(enabled, ","))
 	}
 	sessions = slices.DeleteFunc(sessions, func(at scope) bool { return b.security[at] == nil || between(0, 0)(b.security[at].value) }) // 0 is no limit
 	shortest, _, err := b.least("connections.max.reauth.ms", sessions...)
 	if shortest != nil {
-		b.give(shortest.setting, "session-lifetime", shortest.value+"ms")
+		b.setFlag(shortest.setting, "session-lifetime", shortest.value+"ms")
 	}
 	if err != nil || !slices.Contains(enabled, "OAUTHBEARER") {
 		return err

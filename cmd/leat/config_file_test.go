@@ -28,7 +28,7 @@ func configIn(t testing.TB, name, text string, args ...string) (*serveConfig, er
 	return &c, c.applyFile(f)
 }
 
-const brokersOwn = `# The id of the broker.
+const sampleServerProperties = `# The id of the broker.
 broker.id=1
 listeners=PLAINTEXT://localhost:9092
 log.dirs=/tmp/kafka-logs
@@ -41,20 +41,20 @@ group.initial.rebalance.delay.ms=0
 `
 
 // TestConfigFileKafkaProperties reads Kafka server.properties files.
-func TestConfigFileOfKafka(t *testing.T) {
+func TestConfigFileKafkaProperties(t *testing.T) {
 	t.Parallel()
-	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(brokersOwn)
+	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(sampleServerProperties)
 	require.NoError(t, err)
 	for name, text := range map[string]string{
-		"as it is":           brokersOwn,
-		"CRLF":               strings.ReplaceAll(brokersOwn, "\n", "\r\n"),
-		"byte-order mark":    "\ufeff" + brokersOwn,
+		"as it is":           sampleServerProperties,
+		"CRLF":               strings.ReplaceAll(sampleServerProperties, "\n", "\r\n"),
+		"byte-order mark":    "\ufeff" + sampleServerProperties,
 		"UTF-16":             utf16,
-		"Latin-1 in comment": "# f\xfcr uns\n" + brokersOwn,
-		"blanks":             strings.ReplaceAll(brokersOwn, "=", " = "),
-		"colons":             strings.ReplaceAll(brokersOwn, "=", ": "),
-		"set twice":          "num.partitions=9\n" + brokersOwn, // the last setting wins
-		"continued":          strings.ReplaceAll(brokersOwn, "localhost:9092", "\\\n   localhost:9092"),
+		"Latin-1 in comment": "# f\xfcr uns\n" + sampleServerProperties,
+		"blanks":             strings.ReplaceAll(sampleServerProperties, "=", " = "),
+		"colons":             strings.ReplaceAll(sampleServerProperties, "=", ": "),
+		"set twice":          "num.partitions=9\n" + sampleServerProperties, // the last setting wins
+		"continued":          strings.ReplaceAll(sampleServerProperties, "localhost:9092", "\\\n   localhost:9092"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -235,7 +235,7 @@ func TestDecimalFlags(t *testing.T) {
 }
 
 // TestServeRejectsKafkaDirectory checks that no log is created in a Kafka broker's log directory.
-func TestServeRefusesKafkasDirectory(t *testing.T) {
+func TestServeRejectsKafkaDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "meta.properties"), []byte("version=1\n"), 0o600))

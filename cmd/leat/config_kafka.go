@@ -120,9 +120,9 @@ func fromKafka(c *serveConfig, in []setting, flags *pflag.FlagSet) ([]setting, e
 		case k.cluster && !b.isNode, isNoLimit(s.values[0]):
 			b.unused = append(b.unused, s.name)
 		case k.unit != "":
-			b.give(s, k.flag, strings.TrimSpace(s.values[0])+k.unit)
+			b.setFlag(s, k.flag, strings.TrimSpace(s.values[0])+k.unit)
 		default:
-			b.give(s, k.flag, s.values[0])
+			b.setFlag(s, k.flag, s.values[0])
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(defaults)) {
@@ -205,13 +205,13 @@ func (b *kafkaBroker) list(name string) []string {
 }
 
 // setFlag adds a setting for a flag. Errors about the value point to s.
-func (b *kafkaBroker) give(s setting, flag, value string) {
+func (b *kafkaBroker) setFlag(s setting, flag, value string) {
 	s.flag, s.form, s.values = flag, scalarSetting, []string{value}
 	b.out = append(b.out, s)
 }
 
 // hasFlag reports whether setFlag has set a flag.
-func (b *kafkaBroker) gives(flag string) bool {
+func (b *kafkaBroker) hasFlag(flag string) bool {
 	return slices.ContainsFunc(b.out, func(s setting) bool { return s.flag == flag })
 }
 
@@ -239,7 +239,7 @@ func (b *kafkaBroker) directory() error {
 			return b.problem(name, "lists %d directories; leat supports only one", len(dirs))
 		}
 		if len(dirs) == 1 {
-			b.give(b.settings[name], "dir", dirs[0])
+			b.setFlag(b.settings[name], "dir", dirs[0])
 			break
 		}
 	}
@@ -262,9 +262,9 @@ func (b *kafkaBroker) node() error {
 	if !b.isNode || len(node) != 1 {
 		return nil
 	}
-	b.give(b.settings[id], "node-id", node[0])
+	b.setFlag(b.settings[id], "node-id", node[0])
 	if b.controller.addr != "" {
-		b.give(b.settings["listeners"], "raft-listen", b.controller.addr)
+		b.setFlag(b.settings["listeners"], "raft-listen", b.controller.addr)
 	}
 	const voters = "controller.quorum.voters"
 	var seeds []string
@@ -274,12 +274,12 @@ func (b *kafkaBroker) node() error {
 			return b.problem(voters, "%q must have the form node@host:port", v)
 		}
 		if n == node[0] {
-			b.give(b.settings[voters], "raft-advertise", addr)
+			b.setFlag(b.settings[voters], "raft-advertise", addr)
 		}
 		seeds = append(seeds, n+"="+addr)
 	}
 	if len(seeds) > 0 {
-		b.give(b.settings[voters], "seeds", strings.Join(seeds, ","))
+		b.setFlag(b.settings[voters], "seeds", strings.Join(seeds, ","))
 	}
 	return nil
 }

@@ -98,7 +98,7 @@ func (b *kafkaBroker) listen() error {
 	if err != nil || b.clients.addr == "" {
 		return err
 	}
-	b.give(b.settings["listeners"], "listen", b.clients.addr)
+	b.setFlag(b.settings["listeners"], "listen", b.clients.addr)
 	for _, a := range advertised {
 		if a.name != b.clients.name {
 			continue
@@ -112,7 +112,7 @@ func (b *kafkaBroker) listen() error {
 				}
 			}
 		}
-		b.give(b.settings["advertised.listeners"], "advertise", net.JoinHostPort(host, port))
+		b.setFlag(b.settings["advertised.listeners"], "advertise", net.JoinHostPort(host, port))
 	}
 	return nil
 }
@@ -130,7 +130,7 @@ func (b *kafkaBroker) limitConnections() error {
 		case n == 0:
 			return least.problem(b.file, "0 would reject all clients and is not supported")
 		default:
-			b.give(least.setting, flag, least.value)
+			b.setFlag(least.setting, flag, least.value)
 		}
 	}
 	return nil

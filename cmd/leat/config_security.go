@@ -246,7 +246,7 @@ func (b *kafkaBroker) take(mechanism, property string) *securitySetting {
 // pass sets a flag to the value of a property, if the property is set.
 func (b *kafkaBroker) pass(mechanism, property, flag string) {
 	if s := b.take(mechanism, property); s.value != "" {
-		b.give(s.setting, flag, s.value)
+		b.setFlag(s.setting, flag, s.value)
 	}
 }
 

@@ -42,7 +42,7 @@ func serveProperties(t *testing.T, text string) string {
 }
 
 // Each file is tried with every kind of client: exactly those that Kafka admits can create a topic.
-func TestServePropertiesAdmitWhomKafkaAdmits(t *testing.T) {
+func TestServePropertiesAdmitSameClientsAsKafka(t *testing.T) {
 	t.Parallel()
 	authority := certtest.New(t)
 	cert, certPEM, keyPEM := authority.Sign(t)

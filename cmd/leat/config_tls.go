@@ -15,7 +15,7 @@ func (b *kafkaBroker) readTLS(t *serveTLS) (certificates bool, err error) {
 			return false, err
 		}
 	}
-	return !t.optionalClientCert && (b.own["tls-client-ca"] || b.gives("tls-client-ca")), nil
+	return !t.optionalClientCert && (b.own["tls-client-ca"] || b.hasFlag("tls-client-ca")), nil
 }
 
 // pemStore returns the location of a keystore or truststore. Java's own formats are not supported.
@@ -53,8 +53,8 @@ func (b *kafkaBroker) keystore(t *serveTLS) error {
 	if file.value == "" {
 		return b.protocolSetting().problem(b.file, "the listener uses TLS, but has no certificate: set ssl.keystore.location, or tls-cert and tls-key")
 	}
-	b.give(file.setting, "tls-cert", file.value) // contains certificate and key
-	b.give(file.setting, "tls-key", file.value)
+	b.setFlag(file.setting, "tls-cert", file.value) // contains certificate and key
+	b.setFlag(file.setting, "tls-key", file.value)
 	return nil
 }
 
@@ -93,7 +93,7 @@ func (b *kafkaBroker) clientAuth(t *serveTLS) error {
 		return auth.problem(b.file, "requires a CA for client certificates: set ssl.truststore.location, ssl.truststore.certificates or "+
 			"tls-client-ca")
 	}
-	b.give(file.setting, "tls-client-ca", file.value)
+	b.setFlag(file.setting, "tls-client-ca", file.value)
 	return nil
 }
 
@@ -113,7 +113,7 @@ func (b *kafkaBroker) inlinePEM(s *securitySetting, flag string) (string, error)
 	if text.Len() == 0 {
 		return "", s.problem(b.file, "must contain PEM text")
 	}
-	b.give(s.setting, flag, s.name)
+	b.setFlag(s.setting, flag, s.name)
 	return text.String(), nil
 }
 

@@ -118,7 +118,7 @@ func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error)
 	if err != nil {
 		return nil, usagef("%w", err)
 	}
-	within, cancel := a.within(ctx)
+	within, cancel := a.withTimeout(ctx)
 	defer cancel()
 	if err := c.Ping(within); err != nil {
 		c.Close()
@@ -128,7 +128,7 @@ func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error)
 }
 
 // withTimeout returns a context that is done after --timeout.
-func (a *app) within(ctx context.Context) (context.Context, context.CancelFunc) {
+func (a *app) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, a.client.timeout,
 		fmt.Errorf("%s %w within %v", strings.Join(a.client.brokers, ", "), errTimedOut, a.client.timeout))
 }
@@ -161,19 +161,19 @@ func (a *app) unreachable(ctx context.Context, err error) error {
 
 // withAdmin returns a RunE that connects and calls f with an admin client. All of f must finish
 // within --timeout.
-func (a *app) administers(f func(ctx context.Context, adm *kadm.Client, args []string) error) func(*cobra.Command, []string) error {
-	return a.asks(func(ctx context.Context, c *kgo.Client, args []string) error { return f(ctx, kadm.NewClient(c), args) })
+func (a *app) withAdmin(f func(ctx context.Context, adm *kadm.Client, args []string) error) func(*cobra.Command, []string) error {
+	return a.withClient(func(ctx context.Context, c *kgo.Client, args []string) error { return f(ctx, kadm.NewClient(c), args) })
 }
 
 // withClient is withAdmin with a kgo client, for requests that kadm does not cover.
-func (a *app) asks(f func(ctx context.Context, c *kgo.Client, args []string) error) func(*cobra.Command, []string) error {
-	return a.does(func(ctx context.Context, args []string) error {
+func (a *app) withClient(f func(ctx context.Context, c *kgo.Client, args []string) error) func(*cobra.Command, []string) error {
+	return a.runE(func(ctx context.Context, args []string) error {
 		c, err := a.connect(ctx)
 		if err != nil {
 			return err
 		}
 		defer c.Close()
-		within, cancel := a.within(ctx)
+		within, cancel := a.withTimeout(ctx)
 		defer cancel()
 		err = f(within, c, args)
 		if errors.Is(err, context.DeadlineExceeded) && context.Cause(within) != nil && ctx.Err() == nil {

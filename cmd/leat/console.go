@@ -63,7 +63,7 @@ func (a *app) consoleCommand() *cobra.Command {
 	f.StringVar(&t.cert, "listen-tls-cert", "", "PEM `file` with the console's certificate; enables HTTPS")
 	f.StringVar(&t.key, "listen-tls-key", "", "PEM `file` with the key of --listen-tls-cert")
 	f.BoolVar(&insecure, "insecure", false, "allow a non-loopback address without TLS")
-	cmd.RunE = a.does(func(ctx context.Context, _ []string) error {
+	cmd.RunE = a.runE(func(ctx context.Context, _ []string) error {
 		client, err := a.client.options()
 		if err != nil {
 			return err
@@ -89,7 +89,7 @@ func (a *app) consoleCommand() *cobra.Command {
 		if err != nil {
 			return errors.Join(err, pages.Close())
 		}
-		told := a.tellConsole(s.url)
+		told := a.printConsoleReady(s.url)
 		if told == nil {
 			select {
 			case <-ctx.Done():
@@ -101,7 +101,7 @@ func (a *app) consoleCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) tellConsole(url string) error {
+func (a *app) printConsoleReady(url string) error {
 	if a.json {
 		return json.NewEncoder(a.stdout).Encode(ready{Console: url})
 	}

@@ -53,7 +53,7 @@ func TestConsole(t *testing.T) {
 	require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
 }
 
-func TestConsoleAsksForAPassword(t *testing.T) {
+func TestConsoleRequiresPassword(t *testing.T) {
 	t.Parallel()
 	secret := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(secret, []byte("open sesame\n"), 0o600))

@@ -61,7 +61,7 @@ func (a *app) consumeCommand() *cobra.Command {
 	addBatchBytesFlag(f, &c.batchBytesMax)
 	completeWords(cmd, "offset", "earliest", "latest")
 	completeWords(cmd, "output", "raw", "json")
-	cmd.RunE = a.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
 		c.topics = args
 		return a.consume(ctx, &c)
 	})
@@ -113,7 +113,7 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 	if c.count > 0 {
 		total = c.count
 	}
-	p := &printing{config: c, write: write, out: bufio.NewWriterSize(a.stdout, 64<<10), bar: a.progress(total, "records", a.stdout), isRead: watchReader(a.stdout),
+	p := &recordPrinter{config: c, write: write, out: bufio.NewWriterSize(a.stdout, 64<<10), bar: a.progress(total, "records", a.stdout), isRead: watchReader(a.stdout),
 		budget: newDecodeBudget(c.batchBytesMax), timeout: a.client.timeout}
 	defer p.bar.end()
 	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
@@ -128,7 +128,7 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 	}()
 	err = p.run(ctx, client)
 	if c.group != "" {
-		within, cancel := a.within(context.WithoutCancel(ctx))
+		within, cancel := a.withTimeout(context.WithoutCancel(ctx))
 		defer cancel()
 		if cerr := client.CommitMarkedOffsets(within); cerr != nil {
 			err = errors.Join(err, fmt.Errorf("committing offsets of group %q: %w", c.group, cerr))
@@ -139,13 +139,13 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 
 // consumeClient returns a client configured by c, or nil if there is nothing to consume. With
 // --exit-at-end it sets the end offsets in p.
-func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, p *printing, opts ...kgo.Opt) (*kgo.Client, error) {
+func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, p *recordPrinter, opts ...kgo.Opt) (*kgo.Client, error) {
 	admin, err := a.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer admin.Close()
-	within, cancel := a.within(ctx)
+	within, cancel := a.withTimeout(ctx)
 	defer cancel()
 	adm := kadm.NewClient(admin)
 	chosen, err := choosePartitions(within, adm, c.topics, c.partitions)

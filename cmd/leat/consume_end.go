@@ -20,7 +20,7 @@ const endCheckInterval = 500 * time.Millisecond
 // isAtEnd drops remaining offsets that this client will never receive, and reports whether it is
 // done. kgo delivers records but does not report skipping a gap, and in a group it delivers only
 // this member's partitions. Failed requests are retried on the next call.
-func (p *printing) isAtEnd(ctx context.Context, client *kgo.Client) (bool, error) {
+func (p *recordPrinter) isAtEnd(ctx context.Context, client *kgo.Client) (bool, error) {
 	adm := kadm.NewClient(client)
 	if group := p.config.group; group != "" {
 		if commits, err := adm.FetchOffsets(ctx, group); err == nil {
@@ -37,7 +37,7 @@ func (p *printing) isAtEnd(ctx context.Context, client *kgo.Client) (bool, error
 			return false, err
 		}
 	}
-	return len(p.left) == 0 || p.config.group != "" && p.left.areOfOthers(ctx, adm, client, p.config.group), nil
+	return len(p.left) == 0 || p.config.group != "" && p.left.assignedToOthers(ctx, adm, client, p.config.group), nil
 }
 
 // skipTo advances the start of each span to the given offset, if that is larger.
@@ -54,7 +54,7 @@ func (s spans) skipTo(offset func(topic string, partition int32) int64) {
 // because retention or compaction may have removed records. An empty response does not prove that,
 // as brokers also send one while their storage is slow. Empty responses for longer than the timeout
 // are an error.
-func (p *printing) skipRemoved(ctx context.Context, client *kgo.Client) error {
+func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) error {
 	s, adm := p.left, kadm.NewClient(client)
 	names := slices.Collect(maps.Keys(s))
 	starts, err := adm.ListStartOffsets(ctx, names...)
@@ -91,7 +91,7 @@ func (p *printing) skipRemoved(ctx context.Context, client *kgo.Client) error {
 // nextRecord returns the offset of the first record in sp, or the end of sp if there is none. If a
 // fetch fails, it returns the offset reached. empty is true if the leader returned no batch at that
 // offset.
-func (p *printing) nextRecord(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, partition int32, sp span) (offset int64, empty bool) {
+func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, partition int32, sp span) (offset int64, empty bool) {
 	of := kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, Topic: topic.Topic, Partition: partition}
 	req := kmsg.NewPtrFetchRequest()
 	if p.config.committed {
@@ -127,7 +127,7 @@ func (p *printing) nextRecord(ctx context.Context, client *kgo.Client, topic kad
 
 // assignedToOthers reports whether all partitions in s are assigned to other group members, with no
 // rebalance in progress.
-func (s spans) areOfOthers(ctx context.Context, adm *kadm.Client, client *kgo.Client, group string) bool {
+func (s spans) assignedToOthers(ctx context.Context, adm *kadm.Client, client *kgo.Client, group string) bool {
 	g, err := describeMembers(ctx, adm, group)
 	if err != nil || g.State != "Stable" {
 		return false

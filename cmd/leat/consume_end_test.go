@@ -15,7 +15,7 @@ import (
 )
 
 // kgo does not report skipping removed records, so consume must not wait for them forever.
-func TestConsumeEndsBehindRemovedRecords(t *testing.T) {
+func TestConsumeExitsAfterRemovedRecords(t *testing.T) {
 	t.Parallel()
 	log := newLog(t)
 	brokers := leattest.ServeKafka(t, log)
@@ -38,7 +38,7 @@ func TestConsumeEndsBehindRemovedRecords(t *testing.T) {
 }
 
 // Another group member keeps its partition and never commits.
-func TestConsumeEndsWithoutWhatOthersRead(t *testing.T) {
+func TestConsumeExitsWithoutOtherMembersPartitions(t *testing.T) {
 	t.Parallel()
 	onBrokers(t, func(t *testing.T, brokers string) {
 		mustLeat(t, "", "topic", "create", "t", "-p", "2", "--brokers", brokers)
@@ -58,7 +58,7 @@ func TestConsumeEndsWithoutWhatOthersRead(t *testing.T) {
 }
 
 // Records past the end are neither printed nor committed, so the next consumer gets them.
-func TestConsumeCommitsWhatItPrinted(t *testing.T) {
+func TestConsumeCommitsOnlyPrintedRecords(t *testing.T) {
 	t.Parallel()
 	brokers := leattest.ServeKafka(t, newLog(t))
 	mustLeat(t, "", "topic", "create", "t", "-p", "2", "--brokers", brokers)
@@ -73,7 +73,7 @@ func TestConsumeCommitsWhatItPrinted(t *testing.T) {
 	ctx, stop := context.WithCancel(testContext(t))
 	defer stop()
 	writeAndStop := func(w *bufio.Writer, r *kgo.Record) error { stop(); return write(w, r) } // the rest of the poll is still handled
-	p := printing{config: c, write: writeAndStop, out: bufio.NewWriter(&out), bar: &progress{}, budget: newDecodeBudget(0), timeout: time.Minute,
+	p := recordPrinter{config: c, write: writeAndStop, out: bufio.NewWriter(&out), bar: &progress{}, budget: newDecodeBudget(0), timeout: time.Minute,
 		left: spans{"t": {0: {from: 0, to: 1}, 1: {from: 0, to: 1}}}} // the end offsets before b was produced
 	require.NoError(t, p.run(ctx, client))
 	require.NoError(t, client.CommitMarkedOffsets(testContext(t)))

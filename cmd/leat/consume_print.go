@@ -13,7 +13,7 @@ import (
 )
 
 // recordPrinter prints the records that a client consumes. It is not safe for concurrent use.
-type printing struct {
+type recordPrinter struct {
 	config  *consumeConfig
 	write   func(*bufio.Writer, *kgo.Record) error
 	out     *bufio.Writer
@@ -29,7 +29,7 @@ type printing struct {
 }
 
 // run prints until the requested records are printed or ctx is done. Cancellation is not an error.
-func (p *printing) run(ctx context.Context, client *kgo.Client) error {
+func (p *recordPrinter) run(ctx context.Context, client *kgo.Client) error {
 	checked := time.Now()
 	for {
 		fetches := p.poll(ctx, client)
@@ -42,7 +42,7 @@ func (p *printing) run(ctx context.Context, client *kgo.Client) error {
 		var printed []*kgo.Record
 		for records := fetches.RecordIter(); !records.Done() && !done && err == nil; {
 			r := records.Next()
-			if p.left.isBehind(r) {
+			if p.left.isPastEnd(r) {
 				continue // neither printed nor committed
 			}
 			if !r.Attrs.IsControl() {
@@ -80,7 +80,7 @@ func (p *printing) run(ctx context.Context, client *kgo.Client) error {
 
 // poll waits for records, or until the next check of the remaining offsets and the output pipe is
 // due.
-func (p *printing) poll(ctx context.Context, client *kgo.Client) kgo.Fetches {
+func (p *recordPrinter) poll(ctx context.Context, client *kgo.Client) kgo.Fetches {
 	if p.left == nil && p.isRead == nil {
 		return client.PollFetches(ctx)
 	}
@@ -116,7 +116,7 @@ func fetchError(fetches kgo.Fetches) error {
 }
 
 // isPastEnd reports whether a record lies beyond its partition's span.
-func (s spans) isBehind(r *kgo.Record) bool {
+func (s spans) isPastEnd(r *kgo.Record) bool {
 	if s == nil {
 		return false
 	}

@@ -68,7 +68,7 @@ func describeMembers(ctx context.Context, adm *kadm.Client, group string) (*desc
 		return g, err
 	}
 	if !errors.Is(err, kerr.GroupIDNotFound) && !errors.Is(err, kerr.UnsupportedVersion) && !someBrokerLacks(ctx, adm, kmsg.ConsumerGroupDescribe) {
-		return nil, about(err, "", "group %q", group) // DescribeGroups would not find a KIP-848 group
+		return nil, annotate(err, "", "group %q", group) // DescribeGroups would not find a KIP-848 group
 	}
 	// The group is classic, or the broker does not support KIP-848.
 	all, err := adm.DescribeGroups(ctx, group)
@@ -76,14 +76,14 @@ func describeMembers(ctx context.Context, adm *kadm.Client, group string) (*desc
 	switch {
 	case err != nil:
 	case !ok:
-		err = errNoAnswer
+		err = errNoResult
 	case d.Err == nil && d.State == "Dead":
 		err = kerr.GroupIDNotFound
 	default:
 		err = d.Err
 	}
 	if err != nil {
-		return nil, about(err, d.ErrMessage, "group %q", group)
+		return nil, annotate(err, d.ErrMessage, "group %q", group)
 	}
 	g = &describedGroup{Group: group, State: d.State, Type: "classic", Assignor: d.Protocol, Coordinator: d.Coordinator.NodeID}
 	for _, m := range d.Members {
@@ -117,7 +117,7 @@ func describeConsumer(ctx context.Context, adm *kadm.Client, group string) (*des
 	d, ok := all[group]
 	switch {
 	case !ok:
-		return nil, errNoAnswer
+		return nil, errNoResult
 	case d.Err != nil:
 		return nil, d.Err
 	}
@@ -144,7 +144,7 @@ func committed(ctx context.Context, client *kgo.Client, group string) (kadm.Offs
 		switch {
 		case err == nil, errors.Is(err, kerr.GroupIDNotFound): // an unknown group has no offsets
 			return commits, nil
-		case !kerr.IsRetriable(err) && !errors.Is(err, errNoAnswer) || again.wait(ctx) != nil:
+		case !kerr.IsRetriable(err) && !errors.Is(err, errNoResult) || again.wait(ctx) != nil:
 			return nil, fmt.Errorf("offsets of group %q: %w", group, err)
 		}
 	}
@@ -155,7 +155,7 @@ func committed(ctx context.Context, client *kgo.Client, group string) (kadm.Offs
 func confirmNoCommits(ctx context.Context, client *kgo.Client, group string) error {
 	coordinator, ok := kadm.NewClient(client).FindGroupCoordinators(ctx, group)[group]
 	if !ok || coordinator.Err != nil {
-		return cmp.Or(coordinator.Err, errNoAnswer)
+		return cmp.Or(coordinator.Err, errNoResult)
 	}
 	req := kmsg.NewPtrOffsetFetchRequest()
 	g := kmsg.NewOffsetFetchRequestGroup()
@@ -166,7 +166,7 @@ func confirmNoCommits(ctx context.Context, client *kgo.Client, group string) err
 	case err != nil || resp.Version < 8: // older versions have no list of groups
 		return err
 	case len(resp.Groups) == 0 || slices.ContainsFunc(resp.Groups[0].Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool { return len(t.Partitions) > 0 }):
-		return errNoAnswer
+		return errNoResult
 	}
 	return kerr.ErrorForCode(resp.Groups[0].ErrorCode)
 }
@@ -230,7 +230,7 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 	slices.SortFunc(g.Partitions, func(a, b groupPartition) int {
 		return topicPartition{a.Topic, a.Partition}.compare(topicPartition{b.Topic, b.Partition})
 	})
-	g.Members, g.Partitions = some(g.Members), some(g.Partitions)
+	g.Members, g.Partitions = nonNil(g.Members), nonNil(g.Partitions)
 	return g, nil
 }
 
@@ -249,7 +249,7 @@ func offsetPointer(l kadm.ListedOffsets, tp topicPartition) *int64 {
 }
 
 // formatOptional formats *n, or "-" if n is nil.
-func maybe(n *int64) string {
+func formatOptional(n *int64) string {
 	if n == nil {
 		return "-"
 	}

@@ -23,16 +23,16 @@ func (a *app) groupDeleteCommand() *cobra.Command {
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: a.completeGroups,
 	}
-	cmd.RunE = a.administers(func(ctx context.Context, adm *kadm.Client, groups []string) error {
+	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, groups []string) error {
 		answers, err := adm.DeleteGroups(ctx, groups...)
 		if err != nil {
 			return err
 		}
 		done := []deletedGroup{}
-		errs := []error{unanswered("group", groups, answers)}
+		errs := []error{missingResults("group", groups, answers)}
 		for _, r := range answers.Sorted() {
 			if r.Err != nil {
-				errs = append(errs, about(r.Err, "", "group %q", r.Group))
+				errs = append(errs, annotate(r.Err, "", "group %q", r.Group))
 				continue
 			}
 			done = append(done, deletedGroup{r.Group, true})

@@ -17,7 +17,7 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: a.completeGroups,
 	}
-	cmd.RunE = a.asks(func(ctx context.Context, client *kgo.Client, names []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, names []string) error {
 		var groups []*describedGroup
 		var errs []error
 		for _, name := range names {
@@ -59,7 +59,7 @@ func (g *describedGroup) write(w io.Writer) {
 		if member == "" {
 			member = "-"
 		}
-		row(w, p.Topic, p.Partition, maybe(p.Committed), maybe(p.End), maybe(p.Lag), member)
+		row(w, p.Topic, p.Partition, formatOptional(p.Committed), formatOptional(p.End), formatOptional(p.Lag), member)
 	}
 	if len(g.Members) > 0 {
 		fmt.Fprintln(w)

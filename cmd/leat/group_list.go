@@ -31,7 +31,7 @@ func (a *app) groupListCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().StringSliceVar(&states, "state", nil, "list only groups in these `states`: Stable, Empty, ...")
-	cmd.RunE = a.asks(func(ctx context.Context, client *kgo.Client, _ []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
 		groups, err := listGroups(ctx, client, states)
 		for again := newPace(5); kerr.IsRetriable(err) && again.wait(ctx) == nil; { // a coordinator is loading or moving
 			next, nextErr := listGroups(ctx, client, states)
@@ -90,14 +90,14 @@ func checkCoordinators(ctx context.Context, client *kgo.Client, asked map[int32]
 		return err
 	}
 	if len(m.Topics) == 0 {
-		return about(errNoAnswer, "", "topic %q", offsetsTopic)
+		return annotate(errNoResult, "", "topic %q", offsetsTopic)
 	}
 	if err := kerr.ErrorForCode(m.Topics[0].ErrorCode); !errors.Is(err, kerr.UnknownTopicOrPartition) && !errors.Is(err, kerr.TopicAuthorizationFailed) && err != nil {
-		return about(err, "", "topic %q", offsetsTopic)
+		return annotate(err, "", "topic %q", offsetsTopic)
 	}
 	for _, p := range m.Topics[0].Partitions {
 		if !asked[p.Leader] {
-			return about(kerr.LeaderNotAvailable, "", "topic %q partition %d", offsetsTopic, p.Partition)
+			return annotate(kerr.LeaderNotAvailable, "", "topic %q partition %d", offsetsTopic, p.Partition)
 		}
 	}
 	return nil

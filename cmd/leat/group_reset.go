@@ -86,7 +86,7 @@ func (a *app) groupResetCommand() *cobra.Command {
 		_, err = c.chosen()
 		return err
 	}
-	cmd.RunE = a.asks(func(ctx context.Context, client *kgo.Client, args []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, args []string) error {
 		return a.groupReset(ctx, client, args[0], &c)
 	})
 	return cmd
@@ -149,7 +149,7 @@ func (a *app) groupReset(ctx context.Context, client *kgo.Client, group string, 
 	return a.print(r, func(w io.Writer) {
 		row(w, "TOPIC", "PARTITION", "BEFORE", "AFTER")
 		for _, p := range r.Partitions {
-			row(w, p.Topic, p.Partition, maybe(p.Before), p.After)
+			row(w, p.Topic, p.Partition, formatOptional(p.Before), p.After)
 		}
 		if !c.execute {
 			fmt.Fprintln(w, "\nnothing was committed; use --execute to commit these offsets")

@@ -102,7 +102,7 @@ func TestGroupWithMembers(t *testing.T) {
 }
 
 // TestGroupDescribeKIP848 describes an in-process member of a KIP-848 group.
-func TestGroupOfTheNewProtocol(t *testing.T) {
+func TestGroupDescribeKIP848(t *testing.T) {
 	t.Parallel()
 	log := newLog(t)
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 2})
@@ -167,7 +167,7 @@ func TestClusterOfOne(t *testing.T) {
 }
 
 // A broker's first group has no coordinator for a while.
-func TestConsumeAsTheFirstGroup(t *testing.T) {
+func TestConsumeWaitsForFirstCoordinator(t *testing.T) {
 	t.Parallel()
 	c, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	asked := 0
@@ -190,7 +190,7 @@ func TestConsumeAsTheFirstGroup(t *testing.T) {
 
 // A group may lack a coordinator for longer than kgo retries. kgo reports the error and rejoins by
 // itself.
-func TestConsumeJoinsAgain(t *testing.T) {
+func TestConsumeRejoinsGroup(t *testing.T) {
 	t.Parallel()
 	c, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	mustLeat(t, "a\n", "produce", "t", "--brokers", brokers)

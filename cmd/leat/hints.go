@@ -52,7 +52,7 @@ func hintOf(err error) string {
 
 // annotate prefixes err with its formatted subject, and appends the broker's message if there is
 // one. It returns nil if err is nil.
-func about(err error, message, format string, args ...any) error {
+func annotate(err error, message, format string, args ...any) error {
 	switch {
 	case err == nil:
 		return nil

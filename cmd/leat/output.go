@@ -46,7 +46,7 @@ func brokerIDs(ids []int32) string {
 }
 
 // nonNil returns s, or an empty slice if s is nil, so that it encodes as [] in JSON.
-func some[S ~[]E, E any](s S) S {
+func nonNil[S ~[]E, E any](s S) S {
 	if s == nil {
 		return S{}
 	}

@@ -91,7 +91,7 @@ func TestCommandsEscapeNames(t *testing.T) {
 							parent.FieldByName("ErrorCode").SetInt(int64(kerr.InvalidRequest.Code))
 						}
 					})
-					ctx, flags := impatient(t)
+					ctx, flags := shortTimeout(t)
 					r := s.run(t, ctx, g, p, newName(), append(flags, format)...)
 					if assertEscaped(t, r, chosen+" "+format); r.status != exitOK {
 						break // errors are text in either format

@@ -84,7 +84,7 @@ func (a *app) produceCommand() *cobra.Command {
 	f.BoolVar(&c.offsets, "offsets", false, "print partition and offset of each record")
 	c.producerFlags.add(cmd)
 	completeWords(cmd, "input", "lines", "json")
-	cmd.RunE = a.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
 		c.hasKey, c.hasDelimiter = f.Changed("key"), f.Changed("delimiter")
 		return a.produce(ctx, args[0], &c)
 	})
@@ -134,7 +134,7 @@ func (c *produceConfig) reader(r io.Reader) (*recordReader, error) {
 // retryOption bounds how long a record is retried. kgo measures the delivery timeout from the
 // record's timestamp, which JSON input supplies. JSON records therefore get a retry count instead,
 // large enough for a broker to restart.
-func (c *produceConfig) patience(timeout time.Duration) kgo.Opt {
+func (c *produceConfig) retryOption(timeout time.Duration) kgo.Opt {
 	if c.input == "json" {
 		return kgo.RecordRetries(deliveryRetries)
 	}
@@ -174,7 +174,7 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 		kgo.ProducerBatchMaxBytesFn(func(string) int32 { return batchBytes.Load() }),
 		kgo.BrokerMaxWriteBytes(max(100<<20, int32(c.maxRecordBytes)+1<<20)),
 		kgo.MaxBufferedBytes(producerBufferBytes+int(c.maxRecordBytes)),
-		c.patience(a.client.timeout),
+		c.retryOption(a.client.timeout),
 	)...)
 	if err != nil {
 		return err
@@ -192,7 +192,7 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 
 	p, others := production{topic: topic, reader: reader}, []any{a.stdin}
 	if c.offsets {
-		p.tell, others = a.tellStored, append(others, a.stdout)
+		p.report, others = a.printStored, append(others, a.stdout)
 	}
 	p.bar = a.progress(-1, "records", others...)
 	defer p.bar.end()
@@ -210,8 +210,8 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 		return rules.check(r, time.Now())
 	}, newPace(c.rate))
 	p.bar.end()
-	if p.odd != "" {
-		fmt.Fprintf(a.stderr, "hint: %s\n", p.odd)
+	if p.warning != "" {
+		fmt.Fprintf(a.stderr, "hint: %s\n", p.warning)
 	}
 	if _, stalled := errors.AsType[*stallError](err); stalled || errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kgo.ErrRecordRetries) || errors.Is(err, kerr.KafkaStorageError) {
 		err = withFullDisks(ctx, client, topic, partitions, err)

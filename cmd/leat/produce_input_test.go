@@ -85,7 +85,7 @@ func TestProduceBytes(t *testing.T) {
 
 // TestProduceRejectsInvalidInput checks that the error names the line, and that only the records
 // before it are stored.
-func TestProduceRefusesInput(t *testing.T) {
+func TestProduceRejectsInvalidInput(t *testing.T) {
 	t.Parallel()
 	log := newLog(t)
 	brokers := leattest.ServeKafka(t, log)

@@ -22,11 +22,11 @@ type stored struct {
 
 // production tracks the outcome of the records of one produce command.
 type production struct {
-	topic  string
-	reader *recordReader
-	bar    *progress
-	tell   func(*kgo.Record) error // prints an acknowledged record; may be nil
-	odd    string                  // warning about the input
+	topic   string
+	reader  *recordReader
+	bar     *progress
+	report  func(*kgo.Record) error // prints an acknowledged record; may be nil
+	warning string                  // warning about the input
 
 	mu      sync.Mutex
 	records int64 // acknowledged
@@ -77,7 +77,7 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 		for {
 			r, at, err := reader.next()
 			select {
-			case inputs <- input{r, at, reader.odd, err}:
+			case inputs <- input{r, at, reader.warning, err}:
 			case <-reading.Done():
 				return
 			}
@@ -99,7 +99,7 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 			case <-reading.Done():
 				return context.Cause(reading)
 			}
-			p.odd = in.odd
+			p.warning = in.odd
 			if errors.Is(in.err, io.EOF) {
 				return nil
 			}
@@ -107,7 +107,7 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 				return in.err
 			}
 			if err := prepare(in.r); err != nil {
-				return fmt.Errorf("%s: %w", reader.place(in.at), err)
+				return fmt.Errorf("%s: %w", reader.position(in.at), err)
 			}
 			if err := pace.wait(reading); err != nil {
 				return context.Cause(reading)
@@ -145,7 +145,7 @@ func (a *app) flush(ctx, limit context.Context, client *kgo.Client) error {
 	if err := client.Flush(interruptible); err == nil || ctx.Err() == nil {
 		return err
 	}
-	grace, cancel := a.within(limit)
+	grace, cancel := a.withTimeout(limit)
 	defer cancel()
 	return client.Flush(grace)
 }
@@ -157,7 +157,7 @@ func (p *production) done(r *kgo.Record, n, at int64, err error) error {
 	defer p.mu.Unlock()
 	defer func() { p.pending, p.progress = p.pending-1, time.Now() }() // after report, which can block
 	if err != nil {
-		err = fmt.Errorf("%s: topic %q partition %d: %w", p.reader.place(at), p.topic, r.Partition, err)
+		err = fmt.Errorf("%s: topic %q partition %d: %w", p.reader.position(at), p.topic, r.Partition, err)
 		if p.failed == 0 || n < p.failed {
 			p.failed, p.err = n, err
 		}
@@ -166,8 +166,8 @@ func (p *production) done(r *kgo.Record, n, at int64, err error) error {
 	p.records++
 	p.bytes += payloadBytes(r)
 	p.bar.add(1)
-	if p.tell != nil {
-		err = p.tell(r)
+	if p.report != nil {
+		err = p.report(r)
 	}
 	if p.err == nil {
 		p.err = err
@@ -184,7 +184,7 @@ func payloadBytes(r *kgo.Record) int64 {
 	return int64(n)
 }
 
-func (a *app) tellStored(r *kgo.Record) error {
+func (a *app) printStored(r *kgo.Record) error {
 	if a.json {
 		return json.NewEncoder(a.stdout).Encode(stored{r.Topic, r.Partition, r.Offset})
 	}

@@ -77,7 +77,7 @@ type listedQuota struct {
 
 func (a *app) quotaListCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List quotas", Args: cobra.NoArgs}
-	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, _ []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, c *kgo.Client, _ []string) error {
 		all, err := accessadmin.Quotas(ctx, c)
 		if err != nil {
 			return err
@@ -98,7 +98,7 @@ func (a *app) quotaListCommand() *cobra.Command {
 			for i, q := range all {
 				for _, k := range quotaKeys {
 					if v, ok := out[i].Quotas[k.key]; ok {
-						row(w, accessadmin.TellEntity(q.Entity), k.key, strconv.FormatFloat(v, 'f', -1, 64))
+						row(w, accessadmin.FormatEntity(q.Entity), k.key, strconv.FormatFloat(v, 'f', -1, 64))
 					}
 				}
 			}
@@ -138,11 +138,11 @@ func (a *app) quotaSetCommand() *cobra.Command {
 		}
 		return nil
 	}
-	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, _ []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, c *kgo.Client, _ []string) error {
 		if err := accessadmin.AlterQuotas(ctx, c, e.entity(), ops); err != nil {
 			return err
 		}
-		return a.tellQuotas(e.entity(), "set the quotas of ")
+		return a.printQuotaChange(e.entity(), "set the quotas of ")
 	})
 	return cmd
 }
@@ -151,19 +151,19 @@ func (a *app) quotaDeleteCommand() *cobra.Command {
 	var e quotaEntity
 	cmd := &cobra.Command{Use: "delete", Aliases: []string{"rm"}, Short: "Delete the quotas of a user or client", Args: cobra.NoArgs}
 	e.addFlags(cmd)
-	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, _ []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, c *kgo.Client, _ []string) error {
 		found, err := accessadmin.DeleteQuotas(ctx, c, e.entity())
 		switch {
 		case err != nil:
 			return err
 		case !found:
-			return hintf(fmt.Errorf("%s has no quota", accessadmin.TellEntity(e.entity())), "\"leat quota list\" shows the quotas")
+			return hintf(fmt.Errorf("%s has no quota", accessadmin.FormatEntity(e.entity())), "\"leat quota list\" shows the quotas")
 		}
-		return a.tellQuotas(e.entity(), "deleted the quotas of ")
+		return a.printQuotaChange(e.entity(), "deleted the quotas of ")
 	})
 	return cmd
 }
 
-func (a *app) tellQuotas(e kadm.ClientQuotaEntity, done string) error {
-	return a.print(map[string]any{"altered": true}, func(w io.Writer) { row(w, done+accessadmin.TellEntity(e)) })
+func (a *app) printQuotaChange(e kadm.ClientQuotaEntity, done string) error {
+	return a.print(map[string]any{"altered": true}, func(w io.Writer) { row(w, done+accessadmin.FormatEntity(e)) })
 }

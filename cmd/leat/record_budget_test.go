@@ -31,7 +31,7 @@ func produceBatch(t *testing.T, addr, topic string, partition int32, batch []byt
 	req := kmsg.NewPtrProduceRequest()
 	req.Version, req.Acks = 9, -1
 	req.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}}}}
-	require.Zero(t, kafkatest.Dial(t, addr).Ask(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
+	require.Zero(t, kafkatest.Dial(t, addr).RoundTrip(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
 }
 
 // A batch whose decoded size exceeds the limit is an error, for every codec and record shape.

@@ -24,7 +24,7 @@ type recordReader struct {
 	emptyNull bool   // an empty value is null
 	unit      string // "line" or "record", for messages
 	read      int64  // items read so far
-	odd       string // warning about the first suspicious item
+	warning   string // warning about the first suspicious item
 }
 
 // newRecordReader returns a reader that splits r at delimiter. An empty delimiter means \n or \r\n.
@@ -54,7 +54,7 @@ func newRecordReader(r io.Reader, delimiter string, bytesMax int) *recordReader 
 }
 
 // position describes the nth item of the input, counted from 1.
-func (r *recordReader) place(n int64) string { return fmt.Sprintf("%s %d of the input", r.unit, n) }
+func (r *recordReader) position(n int64) string { return fmt.Sprintf("%s %d of the input", r.unit, n) }
 
 // next returns the next record and its input position, or io.EOF. The caller owns the record's
 // bytes. The partition is -1 unless the input specifies one.
@@ -81,20 +81,20 @@ func (r *recordReader) next() (rec *kgo.Record, at int64, err error) {
 		}
 		rec, err := r.parse(piece)
 		if err != nil {
-			return nil, r.read, fmt.Errorf("%s %w", r.place(r.read), err)
+			return nil, r.read, fmt.Errorf("%s %w", r.position(r.read), err)
 		}
 		return rec, r.read, nil
 	}
 }
 
 func (r *recordReader) tooLong() error {
-	return hintf(fmt.Errorf("%s is longer than %d bytes", r.place(r.read+1), r.bytesMax),
+	return hintf(fmt.Errorf("%s is longer than %d bytes", r.position(r.read+1), r.bytesMax),
 		"raise --max-record-bytes, or set --delimiter")
 }
 
 func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
 	if r.isText {
-		if err := r.look(piece); err != nil {
+		if err := r.checkEncoding(piece); err != nil {
 			return nil, err
 		}
 	}
@@ -120,19 +120,19 @@ func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
 
 // checkEncoding returns an error if piece is clearly in the wrong encoding, and records a warning
 // if it may be.
-func (r *recordReader) look(piece []byte) error {
+func (r *recordReader) checkEncoding(piece []byte) error {
 	if name := utf16Like(piece); name != "" && r.read == 1 {
 		return hintf(errors.New("looks like UTF-16 without a byte-order mark"), "use --encoding %s to decode it, or --encoding binary to keep the raw bytes", name)
 	}
 	switch {
-	case r.odd != "" || utf8.Valid(piece):
-		if r.read == 1 && r.odd == "" && r.lines && bytes.IndexByte(piece, '\r') >= 0 {
-			r.odd = r.place(1) + ` contains carriage returns; if they are line endings, use --delimiter '\r'`
+	case r.warning != "" || utf8.Valid(piece):
+		if r.read == 1 && r.warning == "" && r.lines && bytes.IndexByte(piece, '\r') >= 0 {
+			r.warning = r.position(1) + ` contains carriage returns; if they are line endings, use --delimiter '\r'`
 		}
 	case r.json:
 		return hintf(errors.New("is not UTF-8, which JSON requires"), "set --encoding, for example to latin1 or windows-1252")
 	default:
-		r.odd = r.place(r.read) + " is not UTF-8 and was stored unchanged; use --encoding latin1, windows-1252 or similar to convert " +
+		r.warning = r.position(r.read) + " is not UTF-8 and was stored unchanged; use --encoding latin1, windows-1252 or similar to convert " +
 			"it, or --encoding binary for binary data"
 	}
 	return nil

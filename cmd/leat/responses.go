@@ -17,11 +17,11 @@ import (
 var errNoBrokers = errors.New("the Metadata response lists no brokers")
 
 // missingResults returns an error for each of names that has no entry in results.
-func unanswered[V any](kind string, names []string, results map[string]V) error {
+func missingResults[V any](kind string, names []string, results map[string]V) error {
 	var errs []error
 	for _, name := range names {
 		if _, ok := results[name]; !ok {
-			errs = append(errs, about(errNoAnswer, "", "%s %q", kind, name))
+			errs = append(errs, annotate(errNoResult, "", "%s %q", kind, name))
 		}
 	}
 	return errors.Join(errs...)
@@ -32,14 +32,14 @@ func unanswered[V any](kind string, names []string, results map[string]V) error 
 func topicError(d *kadm.TopicDetail) error {
 	err := d.Err
 	if err == nil && len(d.Partitions) == 0 {
-		err = errNoAnswer
+		err = errNoResult
 	}
 	for _, p := range d.Partitions {
 		if err == nil && p.Err != nil && len(p.Replicas) == 0 {
 			err = fmt.Errorf("partition %d: %w", p.Partition, p.Err)
 		}
 	}
-	return about(err, "", "topic %q", d.Topic)
+	return annotate(err, "", "topic %q", d.Topic)
 }
 
 // allTopics returns the metadata of all topics, internal ones included. If some are not
@@ -78,17 +78,17 @@ func listOffsets(ctx context.Context, partitions map[string][]int32, list func(c
 	offsets, listErr := list(ctx, topics...)
 	for _, topic := range topics {
 		if o, ok := offsets.Lookup(topic, -1); ok { // kadm reports a topic error as partition -1
-			return nil, about(o.Err, "", "topic %q", topic)
+			return nil, annotate(o.Err, "", "topic %q", topic)
 		}
 		for _, n := range partitions[topic] {
 			o, ok := offsets.Lookup(topic, n)
 			if o.Err == nil && (!ok || o.Offset < 0) {
 				if o.Err = listErr; o.Err == nil {
-					o.Err = errNoAnswer
+					o.Err = errNoResult
 				}
 			}
 			if o.Err != nil {
-				return nil, about(o.Err, "", "topic %q partition %d", topic, n)
+				return nil, annotate(o.Err, "", "topic %q partition %d", topic, n)
 			}
 		}
 	}

@@ -23,7 +23,7 @@ const concurrentRuns = 24
 
 // shortTimeout returns the context and flags for a run in which retries cannot succeed. The run may
 // end at any point, so a slow machine only makes it check less.
-func impatient(t *testing.T) (context.Context, []string) {
+func shortTimeout(t *testing.T) (context.Context, []string) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	t.Cleanup(cancel)
 	return ctx, []string{"--timeout", "600ms"}
@@ -70,7 +70,7 @@ func TestCommandsWithFaultyResponses(t *testing.T) {
 			p.Rewrite(paceFetches)
 			ctx, flags := testContext(t), []string{"--timeout", "4s"}
 			if f.Repeat {
-				ctx, flags = impatient(t)
+				ctx, flags = shortTimeout(t)
 			}
 			got := s.run(t, ctx, g, p, newName(), flags...)
 			switch {

@@ -38,7 +38,7 @@ func (a *app) serveCommand() *cobra.Command {
 	cmd.Flags().SortFlags = false
 	c.addFlags(cmd.Flags())
 	hideInherited(cmd, "json")
-	serve := a.does(func(ctx context.Context, _ []string) error { return a.serve(ctx, &c) })
+	serve := a.runE(func(ctx context.Context, _ []string) error { return a.serve(ctx, &c) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, name := range []string{"brokers", "tls", "tls-ca", "timeout", "user", "password-file", "sasl-mechanism", "token-file", "command-config"} {
 			if cmd.Flags().Changed(name) {
@@ -69,7 +69,7 @@ func hideInherited(cmd *cobra.Command, keep ...string) {
 
 // rejectKafkaDirectory prevents creating a log in a Kafka broker's log directory, whose topics
 // would appear to be lost.
-func refuseKafkasDirectory(dir string) error {
+func rejectKafkaDirectory(dir string) error {
 	if dir == "" {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	for _, note := range c.notes {
 		logger.Warn("config file: behaviour differs from Kafka", "file", c.file, "difference", abridge(note, messageRunesMax))
 	}
-	if err := refuseKafkasDirectory(c.dir); err != nil {
+	if err := rejectKafkaDirectory(c.dir); err != nil {
 		return err
 	}
 	tlsConfig, err := c.tls.load()
@@ -188,7 +188,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	}
 	var told error
 	err = serveClients(serving, log, func() {
-		if told = a.tellReady(r); told != nil {
+		if told = a.printReady(r); told != nil {
 			cancel()
 		}
 	})
@@ -212,7 +212,7 @@ func (l *announced) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-func (a *app) tellReady(r ready) error {
+func (a *app) printReady(r ready) error {
 	if a.json {
 		return json.NewEncoder(a.stdout).Encode(r)
 	}

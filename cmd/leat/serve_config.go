@@ -31,7 +31,7 @@ type serveConfig struct {
 	defaultPartitions  int
 	topicDefaults      []string // name=value
 	groups             leat.GroupsConfig
-	upkeep             serveUpkeep
+	maintenance        serveMaintenance
 
 	cacheBytes, tailCacheBytes, memTableBytes byteSize
 	limits                                    leat.KafkaLimits
@@ -50,13 +50,13 @@ type serveConfig struct {
 }
 
 // serveMaintenance holds the flags for background maintenance.
-type serveUpkeep struct {
+type serveMaintenance struct {
 	retentionInterval, compactionInterval time.Duration
 	compactionRate, scrubRate             byteSize
 	producerIDExpiration                  time.Duration
 }
 
-func (u *serveUpkeep) addFlags(f *pflag.FlagSet) {
+func (u *serveMaintenance) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&u.retentionInterval, "retention-check-interval", 0, "`interval` between retention checks (log.retention.check.interval.ms, default 5m)")
 	f.DurationVar(&u.compactionInterval, "compaction-interval", 0, "`interval` between compaction checks (log.cleaner.backoff.ms, default 15s)")
 	f.Var(&u.compactionRate, "compaction-bytes-per-second", "rate limit for compaction reads and writes (log.cleaner.io.max.bytes.per.second, default 64MiB)")
@@ -92,7 +92,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 		"(offsets.topic.num.partitions, default 50)")
 	f.DurationVar(&c.groups.OffsetsRetention, "offsets-retention", 0, "`time` for which the offsets of an empty group are kept (offsets.retention.minutes, default 168h)")
 	f.DurationVar(&c.transactionTimeout, "max-transaction-timeout", 0, "longest transaction timeout that a producer may request (transaction.max.timeout.ms, default 1h)")
-	c.upkeep.addFlags(f)
+	c.maintenance.addFlags(f)
 	f.Var(&c.cacheBytes, "cache-bytes", "size of the block cache (default 32MiB)")
 	f.Var(&c.tailCacheBytes, "tail-cache-bytes", "size of the cache of the newest batches, for consumers that keep up (default 16MiB)")
 	f.Var(&c.memTableBytes, "memtable-bytes", "size of a memtable, of which up to four exist (default 16MiB)")
@@ -120,8 +120,8 @@ func (c *serveConfig) logConfig(logger *slog.Logger) (leat.Config, error) {
 		Dir: c.dir, InMemory: c.inMemory, AutoCreateTopics: c.autoCreateTopics, Logger: logger, Groups: c.groups,
 		DisableTopicDeletion: !c.deleteTopics, MaxTransactionTimeout: c.transactionTimeout,
 		CacheBytes: int64(c.cacheBytes), TailCacheBytes: int64(cmp.Or(c.tailCacheBytes, serveTailCacheBytes)), MemTableBytes: int64(c.memTableBytes),
-		RetentionCheckInterval: c.upkeep.retentionInterval, CompactionInterval: c.upkeep.compactionInterval,
-		CompactionBytesPerSecond: int64(c.upkeep.compactionRate), ScrubBytesPerSecond: int64(c.upkeep.scrubRate), ProducerIDExpiration: c.upkeep.producerIDExpiration,
+		RetentionCheckInterval: c.maintenance.retentionInterval, CompactionInterval: c.maintenance.compactionInterval,
+		CompactionBytesPerSecond: int64(c.maintenance.compactionRate), ScrubBytesPerSecond: int64(c.maintenance.scrubRate), ProducerIDExpiration: c.maintenance.producerIDExpiration,
 	}
 	switch {
 	case c.dir == "" && !c.inMemory:

@@ -72,7 +72,7 @@ func TestServeKeepsRecords(t *testing.T) {
 	}
 }
 
-func TestServeTellsPeopleWhereItIs(t *testing.T) {
+func TestServePrintsReadyLine(t *testing.T) {
 	t.Parallel()
 	p := startProcess(t, "serve", "--in-memory", "--listen", "127.0.0.1:0", "--metrics", "127.0.0.1:0", "--advertise", "example.org:1234")
 	require.Regexp(t, `^ready: Kafka clients can connect to 127\.0\.0\.1:\d+, which is advertised as example\.org:1234; the log is in memory; metrics at http://127\.0\.0\.1:\d+/metrics\n$`, p.ready)
@@ -220,7 +220,7 @@ func TestServeConfigFile(t *testing.T) {
 	}
 }
 
-func TestServeRefusals(t *testing.T) {
+func TestServeRejectsInvalidFlags(t *testing.T) {
 	t.Parallel()
 	certFile, keyFile, _, _ := certificateFiles(t)
 	taken, err := net.Listen("tcp", "127.0.0.1:0")

@@ -50,7 +50,7 @@ func (a *app) topicAlterCommand() *cobra.Command {
 		}
 		return nil
 	}
-	cmd.RunE = a.administers(func(ctx context.Context, adm *kadm.Client, topics []string) error {
+	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, topics []string) error {
 		var failed error
 		if len(changes) > 0 {
 			if topics, failed = alterConfigs(ctx, adm, changes, dryRun, topics); len(topics) == 0 {
@@ -96,10 +96,10 @@ func alterConfigs(ctx context.Context, adm *kadm.Client, changes []kadm.AlterCon
 		if r.Err == nil {
 			altered = append(altered, r.Name)
 		}
-		errs = append(errs, about(r.Err, r.ErrMessage, "configs of topic %q", r.Name))
+		errs = append(errs, annotate(r.Err, r.ErrMessage, "configs of topic %q", r.Name))
 	}
 	if err == nil {
-		errs = append(errs, unanswered("configs of topic", topics, answered))
+		errs = append(errs, missingResults("configs of topic", topics, answered))
 	}
 	return altered, errors.Join(errs...)
 }
@@ -140,9 +140,9 @@ func partitionErrors(answers kadm.CreatePartitionsResponses, err error, topics .
 	if err != nil {
 		return err
 	}
-	errs := []error{unanswered("partitions of topic", topics, answers)}
+	errs := []error{missingResults("partitions of topic", topics, answers)}
 	for _, r := range answers.Sorted() {
-		errs = append(errs, about(r.Err, r.ErrMessage, "partitions of topic %q", r.Topic))
+		errs = append(errs, annotate(r.Err, r.ErrMessage, "partitions of topic %q", r.Topic))
 	}
 	return errors.Join(errs...)
 }

@@ -52,7 +52,7 @@ func (a *app) topicCreateCommand() *cobra.Command {
 		}
 		return nil
 	}
-	cmd.RunE = a.administers(func(ctx context.Context, adm *kadm.Client, topics []string) error {
+	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, topics []string) error {
 		create := adm.CreateTopics
 		if dryRun {
 			create = adm.ValidateCreateTopics
@@ -62,11 +62,11 @@ func (a *app) topicCreateCommand() *cobra.Command {
 			return err
 		}
 		done := []createdTopic{}
-		errs := []error{unanswered("topic", topics, answers)}
+		errs := []error{missingResults("topic", topics, answers)}
 		for _, r := range answers.Sorted() {
 			exists := errors.Is(r.Err, kerr.TopicAlreadyExists)
 			if r.Err != nil && (!exists || !ifNotExists) {
-				errs = append(errs, about(r.Err, r.ErrMessage, "topic %q", r.Topic))
+				errs = append(errs, annotate(r.Err, r.ErrMessage, "topic %q", r.Topic))
 				continue
 			}
 			t := createdTopic{r.Topic, -1, -1, !exists && !dryRun}
@@ -98,7 +98,7 @@ func (a *app) topicCreateCommand() *cobra.Command {
 // ensureTopic returns the number of partitions of a topic. If create is set, it creates a missing
 // topic.
 func (a *app) ensureTopic(ctx context.Context, client *kgo.Client, topic string, create bool) (int, error) {
-	ctx, cancel := a.within(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	adm := kadm.NewClient(client)
 	details, err := adm.ListTopicsWithInternal(ctx, topic)
@@ -112,7 +112,7 @@ func (a *app) ensureTopic(ctx context.Context, client *kgo.Client, topic string,
 	}
 	r, err := adm.CreateTopic(ctx, -1, -1, nil, topic)
 	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-		return 0, about(err, r.ErrMessage, "creating topic %q", topic)
+		return 0, annotate(err, r.ErrMessage, "creating topic %q", topic)
 	}
 	for again := newPace(20); ; { // wait for the metadata to propagate
 		details, err := adm.ListTopicsWithInternal(ctx, topic)

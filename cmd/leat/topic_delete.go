@@ -26,17 +26,17 @@ func (a *app) topicDeleteCommand() *cobra.Command {
 		ValidArgsFunction: a.completeTopics,
 	}
 	cmd.Flags().BoolVar(&ifExists, "if-exists", false, "succeed if a topic does not exist")
-	cmd.RunE = a.administers(func(ctx context.Context, adm *kadm.Client, topics []string) error {
+	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, topics []string) error {
 		answers, err := adm.DeleteTopics(ctx, topics...)
 		if err != nil {
 			return err
 		}
 		done := []deletedTopic{}
-		errs := []error{unanswered("topic", topics, answers)}
+		errs := []error{missingResults("topic", topics, answers)}
 		for _, r := range answers.Sorted() {
 			missing := errors.Is(r.Err, kerr.UnknownTopicOrPartition)
 			if r.Err != nil && (!missing || !ifExists) {
-				errs = append(errs, about(r.Err, r.ErrMessage, "topic %q", r.Topic))
+				errs = append(errs, annotate(r.Err, r.ErrMessage, "topic %q", r.Topic))
 				continue
 			}
 			done = append(done, deletedTopic{r.Topic, !missing})

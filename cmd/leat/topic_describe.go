@@ -16,7 +16,7 @@ import (
 )
 
 // errNoResult is returned when a response omits something that the request named.
-var errNoAnswer = errors.New("missing from the broker's response")
+var errNoResult = errors.New("missing from the broker's response")
 
 // describedTopic is a topic in the JSON output of topic describe.
 type describedTopic struct {
@@ -54,7 +54,7 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 		ValidArgsFunction: a.completeTopics,
 	}
 	cmd.Flags().BoolVar(&allConfigs, "all-configs", false, "also show properties with default values; --json always does")
-	cmd.RunE = a.administers(func(ctx context.Context, adm *kadm.Client, names []string) error {
+	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, names []string) error {
 		topics, failed := describeTopics(ctx, adm, names)
 		if topics == nil {
 			return failed
@@ -104,16 +104,16 @@ func describeTopics(ctx context.Context, adm *kadm.Client, names []string) ([]de
 		for _, p := range d.Partitions.Sorted() {
 			t.Partitions = append(t.Partitions, describedPartition{
 				Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
-				Replicas: some(p.Replicas), InSync: some(p.ISR), Offline: some(p.OfflineReplicas),
+				Replicas: nonNil(p.Replicas), InSync: nonNil(p.ISR), Offline: nonNil(p.OfflineReplicas),
 				LogStartOffset: offsetOr(starts, d.Topic, p.Partition, -1), HighWatermark: offsetOr(ends, d.Topic, p.Partition, -1),
 			})
 		}
 		rc, err := configs.On(d.Topic, nil)
 		if err != nil { // kadm reports a missing result as an unknown topic
-			rc.Err = errNoAnswer
+			rc.Err = errNoResult
 		}
 		if err := rc.Err; err != nil {
-			errs = append(errs, about(err, rc.ErrMessage, "configs of topic %q", d.Topic))
+			errs = append(errs, annotate(err, rc.ErrMessage, "configs of topic %q", d.Topic))
 			continue
 		}
 		for _, c := range rc.Configs {
@@ -142,7 +142,7 @@ func (t *describedTopic) write(w io.Writer, allConfigs bool) {
 		if p.Leader < 0 {
 			leader = "none"
 		}
-		row(w, p.Partition, leader, brokerIDs(p.Replicas), brokerIDs(p.InSync), known(p.LogStartOffset), known(p.HighWatermark))
+		row(w, p.Partition, leader, brokerIDs(p.Replicas), brokerIDs(p.InSync), formatOffset(p.LogStartOffset), formatOffset(p.HighWatermark))
 	}
 	shown := 0
 	for _, c := range t.Configs {
@@ -162,7 +162,7 @@ func (t *describedTopic) write(w io.Writer, allConfigs bool) {
 }
 
 // formatOffset formats an offset, or "-" if it is unknown (negative).
-func known(offset int64) string {
+func formatOffset(offset int64) string {
 	if offset < 0 {
 		return "-"
 	}

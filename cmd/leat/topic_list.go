@@ -26,7 +26,7 @@ func (a *app) topicListCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
-	cmd.RunE = a.administers(func(ctx context.Context, adm *kadm.Client, _ []string) error {
+	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, _ []string) error {
 		details, failed := allTopics(ctx, adm)
 		if details == nil {
 			return failed

@@ -29,7 +29,7 @@ type topicRules struct {
 // topicRules fetches the constraints of a topic. If the user may not describe its configs, there
 // are none.
 func (a *app) topicRules(ctx context.Context, client *kgo.Client, topic string) topicRules {
-	ctx, cancel := a.within(ctx)
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	rules := topicRules{topic: topic, before: math.MaxInt64, after: math.MaxInt64}
 	configs, _ := kadm.NewClient(client).DescribeTopicConfigs(ctx, topic)

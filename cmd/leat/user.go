@@ -33,7 +33,7 @@ type listedUser struct {
 
 func (a *app) userListCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List users", Args: cobra.NoArgs}
-	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, _ []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, c *kgo.Client, _ []string) error {
 		all, err := accessadmin.Users(ctx, c)
 		if err != nil {
 			return err
@@ -70,11 +70,11 @@ func (a *app) userSetCommand() *cobra.Command {
 		password, err = a.newPassword(file)
 		return err
 	}
-	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, args []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, c *kgo.Client, args []string) error {
 		if err := accessadmin.SetPassword(ctx, c, args[0], password); err != nil {
 			return fmt.Errorf("user %q: %w", args[0], err)
 		}
-		return a.tellUser(args[0], "set")
+		return a.printUserChange(args[0], "set")
 	})
 	return cmd
 }
@@ -86,7 +86,7 @@ func (a *app) userDeleteCommand() *cobra.Command {
 		Short:   "Delete a user and disconnect the user's clients; ACLs are kept",
 		Args:    cobra.ExactArgs(1),
 	}
-	cmd.RunE = a.asks(func(ctx context.Context, c *kgo.Client, args []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, c *kgo.Client, args []string) error {
 		err := accessadmin.DeleteUser(ctx, c, args[0])
 		if errors.Is(err, kerr.ResourceNotFound) {
 			err = hintf(err, "\"leat user list\" shows the users")
@@ -94,11 +94,11 @@ func (a *app) userDeleteCommand() *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("user %q: %w", args[0], err)
 		}
-		return a.tellUser(args[0], "deleted")
+		return a.printUserChange(args[0], "deleted")
 	})
 	return cmd
 }
 
-func (a *app) tellUser(user, done string) error {
+func (a *app) printUserChange(user, done string) error {
 	return a.print(map[string]any{"user": user, done: true}, func(w io.Writer) { row(w, done+" "+user) })
 }

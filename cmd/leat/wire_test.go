@@ -140,9 +140,9 @@ func TestTopics(t *testing.T) {
 	})
 }
 
-// TestSomeFail names an existing and a missing object. The first is reported on stdout, the second
+// TestCommandsReportPartialFailure names an existing and a missing object. The first is reported on stdout, the second
 // on stderr.
-func TestSomeFail(t *testing.T) {
+func TestCommandsReportPartialFailure(t *testing.T) {
 	t.Parallel()
 	onBrokers(t, func(t *testing.T, brokers string) {
 		mustLeat(t, "", "topic", "create", "a", "--brokers", brokers)
@@ -231,7 +231,7 @@ func TestProduceMoreThanABatch(t *testing.T) {
 	})
 }
 
-func TestNamesGivenTwice(t *testing.T) {
+func TestCommandsIgnoreDuplicateNames(t *testing.T) {
 	t.Parallel()
 	onBrokers(t, func(t *testing.T, brokers string) {
 		in, _ := leatOn(t, brokers)

@@ -40,7 +40,7 @@ func startNodes(t *testing.T) map[string][]string {
 
 // runRepeatedly calls fn until the test ends, pausing between calls so that the nodes have time to
 // serve scrapes. An error from fn fails the test.
-func begin(t *testing.T, fn func(ctx context.Context) error) {
+func runRepeatedly(t *testing.T, fn func(ctx context.Context) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -81,7 +81,7 @@ func startServe(t *testing.T) (metrics string) {
 	newClient := func(opts ...kgo.Opt) (*kgo.Client, error) {
 		return kgo.NewClient(append(opts, kgo.SeedBrokers(ready.Listen), kgo.AllowAutoTopicCreation())...)
 	}
-	begin(t, func(ctx context.Context) error { // connection churn and a rejected request
+	runRepeatedly(t, func(ctx context.Context) error { // connection churn and a rejected request
 		c, err := newClient()
 		if err != nil {
 			return err
@@ -100,7 +100,7 @@ func startServe(t *testing.T) (metrics string) {
 	group, err := newClient(kgo.ConsumeTopics("orders"), kgo.ConsumerGroup("billing"), kgo.AutoCommitInterval(time.Second))
 	require.NoError(t, err)
 	t.Cleanup(group.Close)
-	begin(t, func(ctx context.Context) error { return ignoreRetried(group.PollFetches(ctx).Err()) })
+	runRepeatedly(t, func(ctx context.Context) error { return ignoreRetried(group.PollFetches(ctx).Err()) })
 	u, err := url.Parse(ready.Metrics)
 	require.NoError(t, err)
 	return u.Host
@@ -142,23 +142,23 @@ func startProgram(t *testing.T) (metrics string) {
 		return err
 	}
 	require.NoError(t, produce(t.Context()))
-	begin(t, produce)
-	begin(t, func(ctx context.Context) error {
+	runRepeatedly(t, produce)
+	runRepeatedly(t, func(ctx context.Context) error {
 		_, err := topic.Compact(ctx)
 		return err
 	})
-	begin(t, func(ctx context.Context) error {
+	runRepeatedly(t, func(ctx context.Context) error {
 		_, err := logs.ApplyRetention(ctx)
 		return err
 	})
 	g, err := log.JoinGroup(t.Context(), "audit", []string{"logs", "state"}, leat.WithAutoCommit(time.Second))
 	require.NoError(t, err)
-	begin(t, func(ctx context.Context) error {
+	runRepeatedly(t, func(ctx context.Context) error {
 		records, err := g.Poll(ctx, 1000)
 		g.Mark(records...)
 		return err
 	})
-	begin(t, func(ctx context.Context) error { // repeatedly reads the topic from disk
+	runRepeatedly(t, func(ctx context.Context) error { // repeatedly reads the topic from disk
 		c, err := log.NewConsumer(leat.Assign("state"), leat.StartAt(leat.Earliest))
 		if err != nil {
 			return err
@@ -221,14 +221,14 @@ func startCluster(t *testing.T) (metrics []string) {
 	require.NoError(t, err)
 	_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "replicated", Value: make([]byte, 1000)})
 	require.NoError(t, err)
-	begin(t, func(ctx context.Context) error {
+	runRepeatedly(t, func(ctx context.Context) error {
 		_, err := p.ProduceSync(ctx, leat.Record{Topic: "replicated", Value: make([]byte, 1000)})
 		return err
 	})
 	g, err := logs[1].JoinGroup(t.Context(), "readers", []string{"replicated"}, leat.WithAutoCommit(time.Second))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, g.Close()) }) // while the coordinator is still running
-	begin(t, func(ctx context.Context) error {
+	runRepeatedly(t, func(ctx context.Context) error {
 		records, err := g.Poll(ctx, 1000)
 		g.Mark(records...)
 		return err

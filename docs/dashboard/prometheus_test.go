@@ -77,7 +77,7 @@ func startPrometheus(t *testing.T, program string, targets map[string][]string) 
 }
 
 // get calls the Prometheus API and decodes the response into data.
-func (p *prometheus) ask(ctx context.Context, path string, form url.Values, data any) error {
+func (p *prometheus) get(ctx context.Context, path string, form url.Values, data any) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.url+path+"?"+form.Encode(), nil)
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ func (p *prometheus) query(ctx context.Context, expr string) ([]sample, error) {
 		ResultType string
 		Result     []sample
 	}
-	if err := p.ask(ctx, "/api/v1/query", url.Values{"query": {expr}}, &data); err != nil {
+	if err := p.get(ctx, "/api/v1/query", url.Values{"query": {expr}}, &data); err != nil {
 		return nil, err
 	}
 	if data.ResultType != "vector" {
@@ -196,7 +196,7 @@ func TestPrometheus(t *testing.T) {
 	}
 
 	var scraped []string
-	require.NoError(t, p.ask(ctx, "/api/v1/label/__name__/values", nil, &scraped))
+	require.NoError(t, p.get(ctx, "/api/v1/label/__name__/values", nil, &scraped))
 	for _, panel := range f.Panels {
 		for _, q := range panel.Targets {
 			for _, n := range names(q.Expr) {
@@ -211,7 +211,7 @@ func TestPrometheus(t *testing.T) {
 		selector, label, ok := labelValues(v.Definition)
 		require.True(t, ok, v.Definition)
 		var values []string
-		require.NoError(t, p.ask(ctx, "/api/v1/label/"+label+"/values", url.Values{"match[]": {fill(selector, &f)}}, &values))
+		require.NoError(t, p.get(ctx, "/api/v1/label/"+label+"/values", url.Values{"match[]": {fill(selector, &f)}}, &values))
 		require.NotEmpty(t, values, v.Definition)
 	}
 	// Retry, because a single scrape may time out on a busy machine.
@@ -219,7 +219,7 @@ func TestPrometheus(t *testing.T) {
 		var targets struct {
 			ActiveTargets []struct{ ScrapeURL, LastError string }
 		}
-		require.NoError(t, p.ask(ctx, "/api/v1/targets", nil, &targets))
+		require.NoError(t, p.get(ctx, "/api/v1/targets", nil, &targets))
 		var failed []string
 		for _, target := range targets.ActiveTargets {
 			if target.LastError != "" {

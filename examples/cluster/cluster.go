@@ -22,23 +22,23 @@ func run(ctx context.Context, lasting time.Duration, verbose bool) (err error) {
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
 
-	early, err := c.beginAlone(ctx)
+	early, err := c.runStandalone(ctx)
 	if err != nil {
 		return err
 	}
-	c.tell("starting nodes 1, 2 and 3; node 1 keeps its %d existing records", early.Acked)
+	c.logf("starting nodes 1, 2 and 3; node 1 keeps its %d existing records", early.Acked)
 	if err := c.startFirst(ctx); err != nil {
 		return err
 	}
 	if err := c.nodes[1].call(ctx, "AwaitReplicas", None{}, nil); err != nil {
 		return err
 	}
-	c.tell("all partitions have %d replicas", replicas)
+	c.logf("all partitions have %d replicas", replicas)
 	var leaders []uint64
 	if err := c.nodes[1].call(ctx, "Leaders", uint64(0), &leaders); err != nil {
 		return err
 	}
-	c.tell("partitions 0 to %d of %s are led by nodes %v", len(leaders)-1, topicName, leaders)
+	c.logf("partitions 0 to %d of %s are led by nodes %v", len(leaders)-1, topicName, leaders)
 	victim := leaders[0]
 	worker := c.nodes[3] // a node that is neither killed nor removed
 	if victim == 3 {
@@ -59,13 +59,13 @@ func run(ctx context.Context, lasting time.Duration, verbose bool) (err error) {
 		if err := c.replace(ctx, 1, 4); err != nil {
 			return err
 		}
-		c.tell("consuming from the start on node 4")
+		c.logf("consuming from the start on node 4")
 		return c.nodes[4].call(ctx, "Consume", None{}, &late)
 	})
 	if err := work.Wait(); err != nil {
 		return err
 	}
-	c.tell("done")
+	c.logf("done")
 	published.Produced += early.Produced
 	published.Acked += early.Acked
 
@@ -82,8 +82,8 @@ func run(ctx context.Context, lasting time.Duration, verbose bool) (err error) {
 }
 
 // runStandalone produces the first lines from a single standalone process.
-func (c *cluster) beginAlone(ctx context.Context) (early Published, err error) {
-	c.tell("starting a standalone process")
+func (c *cluster) runStandalone(ctx context.Context) (early Published, err error) {
+	c.logf("starting a standalone process")
 	cfg := c.config(1, false)
 	cfg.Alone = true
 	p, err := start(ctx, cfg)
@@ -116,13 +116,13 @@ func (c *cluster) killAndRestart(ctx context.Context, worker *process, victim ui
 			failovers++
 		}
 	}
-	c.tell("halfway: killing node %d, which leads %d partitions", victim, failovers)
+	c.logf("halfway: killing node %d, which leads %d partitions", victim, failovers)
 	c.nodes[victim].kill()
 	delete(c.nodes, victim)
 	if err := worker.call(ctx, "Leaders", victim, &after); err != nil {
 		return 0, err
 	}
-	c.tell("partition leaders are now %v; restarting node %d", after, victim)
+	c.logf("partition leaders are now %v; restarting node %d", after, victim)
 	again, err := c.start(ctx, victim, false)
 	if err != nil {
 		return failovers, err
@@ -133,17 +133,17 @@ func (c *cluster) killAndRestart(ctx context.Context, worker *process, victim ui
 
 // replace adds a new node, then drains and removes the old one.
 func (c *cluster) replace(ctx context.Context, old, by uint64) error {
-	c.tell("adding node %d", by)
+	c.logf("adding node %d", by)
 	joined, err := c.start(ctx, by, true)
 	if err != nil {
 		return err
 	}
 	c.nodes[by] = joined
-	c.tell("draining node %d", old)
+	c.logf("draining node %d", old)
 	if err := joined.call(ctx, "Drain", old, nil); err != nil {
 		return err
 	}
-	c.tell("removing node %d", old)
+	c.logf("removing node %d", old)
 	if err := joined.call(ctx, "Remove", old, nil); err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ func (s *service) consume(ctx context.Context) (Consumed, error) {
 	idle := time.AfterFunc(idleMax, cancel)
 	defer idle.Stop()
 
-	l := newLedger(s.files)
+	l := newVerifier(s.files)
 	for r, err := range c.Records(waiting) {
 		if waiting.Err() != nil && ctx.Err() == nil {
 			break // missing lines count as lost
@@ -36,7 +36,7 @@ func (s *service) consume(ctx context.Context) (Consumed, error) {
 			return Consumed{}, err
 		}
 		idle.Reset(idleMax)
-		l.enter(&r)
+		l.add(&r)
 		if l.complete() && lag(c) == 0 {
 			break
 		}

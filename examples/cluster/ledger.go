@@ -3,30 +3,30 @@ package main
 import "github.com/leatlog/leat"
 
 // verifier compares consumed records with their source files.
-type ledger struct {
-	files map[string]*account
+type verifier struct {
+	files map[string]*fileProgress
 	total int
 	found Consumed
 }
 
 // fileProgress tracks which lines of a file have been consumed.
-type account struct {
+type fileProgress struct {
 	lines [][]byte
 	seen  []bool // indexed by line
 	next  int    // next expected line
 }
 
-func newLedger(files []sourceFile) *ledger {
-	l := &ledger{files: make(map[string]*account)}
+func newVerifier(files []sourceFile) *verifier {
+	l := &verifier{files: make(map[string]*fileProgress)}
 	for _, f := range files {
-		l.files[f.name] = &account{lines: f.lines, seen: make([]bool, len(f.lines))}
+		l.files[f.name] = &fileProgress{lines: f.lines, seen: make([]bool, len(f.lines))}
 		l.total += len(f.lines)
 	}
 	return l
 }
 
 // add checks and counts a consumed record.
-func (l *ledger) enter(r *leat.Record) {
+func (l *verifier) add(r *leat.Record) {
 	a := l.files[string(r.Key)]
 	n := lineNumber(r)
 	switch {
@@ -45,10 +45,10 @@ func (l *ledger) enter(r *leat.Record) {
 }
 
 // complete reports whether every line has arrived.
-func (l *ledger) complete() bool { return l.found.Records == l.total }
+func (l *verifier) complete() bool { return l.found.Records == l.total }
 
 // result returns the counts. Lines that have not arrived count as lost.
-func (l *ledger) result() Consumed {
+func (l *verifier) result() Consumed {
 	c := l.found
 	c.Lost = l.total - c.Records
 	return c

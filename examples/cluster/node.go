@@ -56,7 +56,7 @@ func (n *Node) Publish(what Publishing, p *Published) (err error) {
 
 // AwaitAcked waits until the given fraction of the lines is acknowledged.
 func (n *Node) AwaitAcked(share float64, _ *None) error {
-	total := newLedger(n.files).total
+	total := newVerifier(n.files).total
 	return n.acks.await(int(share * float64(total)))
 }
 

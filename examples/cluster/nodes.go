@@ -111,6 +111,6 @@ func (c *cluster) close() error {
 }
 
 // logf prints a progress message to stderr.
-func (c *cluster) tell(format string, args ...any) {
+func (c *cluster) logf(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "%6.2fs %s\n", time.Since(c.began).Seconds(), fmt.Sprintf(format, args...))
 }

@@ -11,9 +11,9 @@ import (
 
 // group is the consumer group that reads the topic.
 type group struct {
-	ledger *ledger
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
+	verifier *verifier
+	cancel   context.CancelFunc
+	wg       sync.WaitGroup
 
 	failed chan struct{} // closed by the first member that fails
 	once   sync.Once
@@ -24,9 +24,9 @@ type group struct {
 
 // startGroup starts the members and waits until each has been assigned partitions. The last member
 // leaves the group when half is closed.
-func startGroup(ctx context.Context, log *leat.Log, l *ledger, half <-chan struct{}) (*group, error) {
+func startGroup(ctx context.Context, log *leat.Log, l *verifier, half <-chan struct{}) (*group, error) {
 	running, cancel := context.WithCancel(ctx)
-	g := &group{ledger: l, cancel: cancel, failed: make(chan struct{})}
+	g := &group{verifier: l, cancel: cancel, failed: make(chan struct{})}
 	var started [members]chan struct{}
 	for i := range started {
 		started[i] = make(chan struct{})
@@ -84,7 +84,7 @@ func (g *group) consume(ctx context.Context, log *leat.Log, i int, started chan 
 		if err != nil {
 			return err
 		}
-		g.ledger.enter(&r)
+		g.verifier.add(&r)
 		g.counts[i]++
 		m.Mark(r)
 	}

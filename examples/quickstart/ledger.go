@@ -12,9 +12,9 @@ import (
 )
 
 // verifier compares consumed records with their source files. It is safe for concurrent use.
-type ledger struct {
+type verifier struct {
 	mu    sync.Mutex
-	files map[string]*account
+	files map[string]*fileProgress
 	seen  map[int32][]bool      // indexed by partition and offset
 	marks map[int]chan struct{} // closed when consumed reaches the key
 
@@ -25,27 +25,27 @@ type ledger struct {
 }
 
 // fileProgress tracks how much of a file has been consumed.
-type account struct {
+type fileProgress struct {
 	source *sourceFile
 	next   int         // index of the next expected line
 	last   leat.Offset // offset of the previous record
 }
 
-func newLedger(files []sourceFile) *ledger {
-	l := &ledger{
-		files: make(map[string]*account),
+func newVerifier(files []sourceFile) *verifier {
+	l := &verifier{
+		files: make(map[string]*fileProgress),
 		seen:  make(map[int32][]bool),
 		marks: make(map[int]chan struct{}),
 		words: make(map[string]int),
 	}
 	for i := range files {
-		l.files[files[i].name] = &account{source: &files[i], last: -1}
+		l.files[files[i].name] = &fileProgress{source: &files[i], last: -1}
 	}
 	return l
 }
 
 // add checks and counts a consumed record. Its words are counted only on the first delivery.
-func (l *ledger) enter(r *leat.Record) {
+func (l *verifier) add(r *leat.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	seen := l.seen[r.Partition]
@@ -83,7 +83,7 @@ func outsideWord(c rune) bool { return c != '_' && !unicode.IsLetter(c) && !unic
 
 // reached returns a channel that is closed once n distinct records have arrived. It must be called
 // before the first record arrives, at most once for each n > 0.
-func (l *ledger) reached(n int) <-chan struct{} {
+func (l *verifier) reached(n int) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.marks[n] = make(chan struct{})
@@ -91,14 +91,14 @@ func (l *ledger) reached(n int) <-chan struct{} {
 }
 
 // count returns the number of distinct records consumed.
-func (l *ledger) count() int {
+func (l *verifier) count() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.consumed
 }
 
 // commonest returns the n most frequent words.
-func (l *ledger) commonest(n int) []string {
+func (l *verifier) commonest(n int) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	words := slices.SortedFunc(maps.Keys(l.words), func(a, b string) int {

@@ -52,7 +52,7 @@ type result struct {
 	lost, duplicated, misordered int
 }
 
-func (r *result) add(l *ledger) {
+func (r *result) add(l *verifier) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r.lost += r.produced - l.consumed
@@ -60,7 +60,7 @@ func (r *result) add(l *ledger) {
 	r.misordered += l.misordered
 }
 
-func (r *result) right() bool {
+func (r *result) ok() bool {
 	return r.produced > 0 && r.consumed == r.produced && r.lost == 0 && r.duplicated == 0 && r.misordered == 0
 }
 
@@ -84,11 +84,11 @@ func run(ctx context.Context, dir string) error {
 	}
 	res := result{files: len(files)}
 
-	grouped := newLedger(files)
-	if err := through(ctx, dir, files, grouped, total, &res.produced); err != nil {
+	grouped := newVerifier(files)
+	if err := produceAndConsume(ctx, dir, files, grouped, total, &res.produced); err != nil {
 		return err
 	}
-	again := newLedger(files)
+	again := newVerifier(files)
 	if err := readAgain(ctx, dir, again); err != nil {
 		return fmt.Errorf("reading after reopening: %w", err)
 	}
@@ -99,7 +99,7 @@ func run(ctx context.Context, dir string) error {
 	fmt.Printf("most common words: %s\n", strings.Join(grouped.commonest(8), " "))
 	fmt.Printf("quickstart: files=%d produced=%d consumed=%d lost=%d duplicated=%d misordered=%d elapsed=%v\n",
 		res.files, res.produced, res.consumed, res.lost, res.duplicated, res.misordered, time.Since(began).Round(time.Millisecond))
-	if !res.right() || res.produced != total {
+	if !res.ok() || res.produced != total {
 		return fmt.Errorf("%d lines in %d files did not all arrive once and in order", total, res.files)
 	}
 	return nil
@@ -107,7 +107,7 @@ func run(ctx context.Context, dir string) error {
 
 // produceAndConsume opens the Log, starts the group, produces all lines, and waits until the group
 // has consumed them. It stores the number of acknowledged records in produced.
-func through(ctx context.Context, dir string, files []sourceFile, l *ledger, total int, produced *int) (err error) {
+func produceAndConsume(ctx context.Context, dir string, files []sourceFile, l *verifier, total int, produced *int) (err error) {
 	log, err := leat.Open(ctx, leat.Config{Dir: dir})
 	if err != nil {
 		return err
@@ -179,7 +179,7 @@ func publish(ctx context.Context, log *leat.Log, files []sourceFile, acknowledge
 
 // readAgain reopens the Log and passes all its records to l in consumption order. It also checks
 // that the group's committed offsets were persisted.
-func readAgain(ctx context.Context, dir string, l *ledger) (err error) {
+func readAgain(ctx context.Context, dir string, l *verifier) (err error) {
 	log, err := leat.Open(ctx, leat.Config{Dir: dir})
 	if err != nil {
 		return err
@@ -193,7 +193,7 @@ func readAgain(ctx context.Context, dir string, l *ledger) (err error) {
 		if err != nil {
 			return err
 		}
-		l.enter(&r)
+		l.add(&r)
 	}
 	lags, err := log.GroupLag(ctx, groupName)
 	if err != nil {

@@ -60,7 +60,7 @@ func run(ctx context.Context) (err error) {
 	if err := w.until(ctx, log, jobs/2); err != nil {
 		return fmt.Errorf("first set of workers: %w", err)
 	}
-	fmt.Printf("workers stopped with %d of %d jobs finished\n", w.settled(), jobs)
+	fmt.Printf("workers stopped with %d of %d jobs finished\n", w.finished(), jobs)
 	if err := w.until(ctx, log, jobs); err != nil {
 		return fmt.Errorf("second set of workers: %w", err)
 	}

@@ -71,7 +71,7 @@ func (w *work) worker(ctx context.Context, log *leat.Log) (err error) {
 		if err != nil {
 			return err
 		}
-		if err := w.settle(p, &job); err != nil {
+		if err := w.process(p, &job); err != nil {
 			return err
 		}
 		g.Mark(job)
@@ -80,7 +80,7 @@ func (w *work) worker(ctx context.Context, log *leat.Log) (err error) {
 }
 
 // process runs a job and waits until its outcome is durable. It cannot be interrupted.
-func (w *work) settle(p *leat.Producer, job *leat.Record) error {
+func (w *work) process(p *leat.Producer, job *leat.Record) error {
 	attempt := 1
 	for _, h := range job.Headers {
 		if h.Key == attemptHeader {
@@ -93,7 +93,7 @@ func (w *work) settle(p *leat.Producer, job *leat.Record) error {
 	}
 	failure := do(job, attempt)
 	if failure == nil {
-		w.note(func() { w.done[string(job.Key)]++ })
+		w.update(func() { w.done[string(job.Key)]++ })
 		return nil
 	}
 	next := leat.Record{Topic: jobsTopic, Key: job.Key, Value: job.Value,
@@ -105,7 +105,7 @@ func (w *work) settle(p *leat.Producer, job *leat.Record) error {
 	if _, err := p.ProduceSync(context.Background(), next); err != nil {
 		return fmt.Errorf("job %s to %s: %w", job.Key, next.Topic, err)
 	}
-	w.note(func() {
+	w.update(func() {
 		if next.Topic == deadTopic {
 			w.dead++
 		} else {
@@ -130,7 +130,7 @@ func do(job *leat.Record, attempt int) error {
 }
 
 // update calls count under the lock, and stops the workers once enough jobs are finished.
-func (w *work) note(count func()) {
+func (w *work) update(count func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	count()
@@ -140,7 +140,7 @@ func (w *work) note(count func()) {
 }
 
 // finished returns the number of jobs that completed or were dead-lettered.
-func (w *work) settled() int {
+func (w *work) finished() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.done) + w.dead

@@ -176,7 +176,7 @@ func (d *disk) records(t testing.TB) map[string][]string {
 
 // TestRunIncremental changes the source between backups. Data that still matches is not copied
 // again.
-func TestRunAgain(t *testing.T) {
+func TestRunIncremental(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), new(cluster)
 	long := strings.Repeat("large", 4<<10) // goes to the value log
@@ -258,7 +258,7 @@ func TestRunAgain(t *testing.T) {
 	require.Equal(t, want, d.records(t))
 
 	var dir *engine.DirectoryError
-	_, err := backup.Run(t.Context(), elsewhere{c}, backup.Options{Dir: "copy", FS: d.FS})
+	_, err := backup.Run(t.Context(), otherCluster{c}, backup.Options{Dir: "copy", FS: d.FS})
 	require.ErrorAs(t, err, &dir)
 	require.Equal(t, want, d.records(t))
 
@@ -282,9 +282,9 @@ func TestRunAgain(t *testing.T) {
 }
 
 // otherCluster is a Source with a different cluster ID.
-type elsewhere struct{ *cluster }
+type otherCluster struct{ *cluster }
 
-func (e elsewhere) Contents(ctx context.Context) (*backup.Contents, error) {
+func (e otherCluster) Contents(ctx context.Context) (*backup.Contents, error) {
 	all, err := e.cluster.Contents(ctx)
 	all.Cluster = "another"
 	return all, err
@@ -292,7 +292,7 @@ func (e elsewhere) Contents(ctx context.Context) (*backup.Contents, error) {
 
 // TestRunResumesAfterInterruption checks that the next Run copies only the remainder, and that the
 // previous backup stays complete throughout.
-func TestRunBreaksOff(t *testing.T) {
+func TestRunResumesAfterInterruption(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), new(cluster)
 	a, b := c.add("a", 1), c.add("b", 1)
@@ -324,7 +324,7 @@ func TestRunBreaksOff(t *testing.T) {
 
 // TestRunOmitsTopicDeletedDuringBackup checks that a topic deleted during a Run is not in the
 // backup.
-func TestRunWithoutWhatGoes(t *testing.T) {
+func TestRunOmitsTopicDeletedDuringBackup(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), new(cluster)
 	for _, name := range []string{"stays", "goes"} {
@@ -395,7 +395,7 @@ func sortedByOffset(records []string) []string {
 
 // TestRunDuringCompaction checks that when a record is superseded by one beyond the listed end
 // offset, the backup contains the newer record.
-func TestRunWhileCompacted(t *testing.T) {
+func TestRunDuringCompaction(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), new(cluster)
 	rows := c.add("rows", 1)
@@ -434,7 +434,7 @@ func TestRunWhileCompacted(t *testing.T) {
 
 // TestRunDuringTransactionCommits checks that a transaction that commits while end offsets are
 // listed is backed up completely.
-func TestRunWhileCommitted(t *testing.T) {
+func TestRunDuringTransactionCommits(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
 		commits int // number of commits before they stop

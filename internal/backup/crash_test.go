@@ -79,7 +79,7 @@ func TestRunKilledAtEveryWrite(t *testing.T) {
 }
 
 // TestRunWithMissingValueFile checks that a backup that lacks a value log file is not reused.
-func TestRunAfterAFileIsLost(t *testing.T) {
+func TestRunWithMissingValueFile(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), new(cluster)
 	c.add("t", 1).logs[0].grow(t)
@@ -92,7 +92,7 @@ func TestRunAfterAFileIsLost(t *testing.T) {
 
 // TestRunPreservesOpenedBackup checks that a backup that was opened as a Log is neither replaced
 // nor removed, under any of its names.
-func TestRunLeavesLogsAlone(t *testing.T) {
+func TestRunPreservesOpenedBackup(t *testing.T) {
 	t.Parallel()
 	machine, d, c := faultdisk.New(1), newDisk(), new(cluster)
 	d.FS = machine.FS()
@@ -119,7 +119,7 @@ func TestRunLeavesLogsAlone(t *testing.T) {
 
 // TestRunRejectsForeignPathWithoutSideEffects checks that the error describes a path that is not a
 // backup, and that no file is created next to it.
-func TestRunLeavesNothingWhereItRefuses(t *testing.T) {
+func TestRunRejectsForeignPathWithoutSideEffects(t *testing.T) {
 	t.Parallel()
 	for file, says := range map[string]string{"copy": "path is a file", "copy/notes": "is not empty and is not a backup"} {
 		d := newDisk()
@@ -138,7 +138,7 @@ func TestRunLeavesNothingWhereItRefuses(t *testing.T) {
 
 // TestRunRejectsConcurrentRun checks that a second Run is rejected from the first Run's first
 // change to the directory until its last.
-func TestRunsTakeTurns(t *testing.T) {
+func TestRunRejectsConcurrentRun(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), new(cluster)
 	c.add("t", 1).logs[0].grow(t)

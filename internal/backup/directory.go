@@ -30,7 +30,7 @@ type directory struct {
 	clock  base.Clock
 	logger *slog.Logger
 
-	made bool // this Run created the unfinished directory
+	created bool // this Run created the unfinished directory
 }
 
 func (d *directory) unfinished() string { return d.dir + unfinishedSuffix }
@@ -42,7 +42,7 @@ func (d *directory) scratch() string { return d.dir + scratchSuffix }
 
 // lock excludes other Runs from all of the backup's paths.
 func (d *directory) lock() (io.Closer, error) {
-	if err := d.foreign(); err != nil {
+	if err := d.checkOwnership(); err != nil {
 		return nil, err
 	}
 	lock, err := store.LockFile(d.fs, d.dir+lockSuffix)
@@ -54,7 +54,7 @@ func (d *directory) lock() (io.Closer, error) {
 
 // checkOwnership rejects a path that no Run has used and that holds other data. It runs before lock
 // creates the lock file next to that path.
-func (d *directory) foreign() error {
+func (d *directory) checkOwnership() error {
 	info, err := d.fs.Stat(d.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -63,7 +63,7 @@ func (d *directory) foreign() error {
 		return fmt.Errorf("backup to %s: %w", d.dir, err)
 	}
 	if !info.IsDir() {
-		return d.refuse("path is a file; specify a directory")
+		return d.reject("path is a file; specify a directory")
 	}
 	if locked, err := d.has(d.dir + lockSuffix); locked || err != nil {
 		return err // a Run may be renaming it; recoverDir checks under the lock
@@ -102,7 +102,7 @@ func (d *directory) has(path string) (bool, error) {
 	return err == nil, err
 }
 
-func (d *directory) refuse(format string, args ...any) error {
+func (d *directory) reject(format string, args ...any) error {
 	return &engine.DirectoryError{Dir: d.dir, Rule: fmt.Sprintf(format, args...)}
 }
 
@@ -111,7 +111,7 @@ func (d *directory) open() (*store.Store, error) {
 	if err := d.fs.RemoveAll(d.scratch()); err != nil {
 		return nil, err
 	}
-	whole, err := d.settle()
+	whole, err := d.recoverDir()
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (d *directory) open() (*store.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.made = !begun
+	d.created = !begun
 	if !begun && whole {
 		if err := store.LinkDir(d.fs, d.dir, d.scratch()); err != nil {
 			return nil, errors.Join(err, d.fs.RemoveAll(d.scratch()))
@@ -152,7 +152,7 @@ func (d *directory) openStore() (*store.Store, error) {
 
 // recoverDir recovers from an interrupted finish and reports whether the destination holds a
 // backup. It does not modify a directory with other contents.
-func (d *directory) settle() (whole bool, err error) {
+func (d *directory) recoverDir() (whole bool, err error) {
 	there, err := d.has(d.dir)
 	if err != nil {
 		return false, err
@@ -178,7 +178,7 @@ func (d *directory) settle() (whole bool, err error) {
 	}
 	if len(names) == 0 {
 		if err := d.fs.Remove(d.dir); err != nil { // probably a mount point
-			return false, d.refuse("directory is empty but cannot be replaced (%v); specify a subdirectory", err)
+			return false, d.reject("directory is empty but cannot be replaced (%v); specify a subdirectory", err)
 		}
 		return false, nil
 	}
@@ -230,7 +230,7 @@ func (d *directory) finish() error {
 // failed adds recovery advice to err. If the disk is full, it removes the unfinished backup.
 func (d *directory) failed(err error) error {
 	if refused := new(engine.DirectoryError); errors.As(err, &refused) {
-		if d.made {
+		if d.created {
 			err = errors.Join(err, d.remove(d.unfinished()))
 		}
 		return err

@@ -10,8 +10,8 @@ import (
 const (
 	// holdRenewInterval is both the renewal interval and the request timeout for a commit pause,
 	// which the Source keeps for txn.HoldMax. holdsMax limits the renewals.
-	holdAgain = txn.HoldMax / 4
-	holdsMax  = 20
+	holdRenewInterval = txn.HoldMax / 4
+	holdsMax          = 20
 )
 
 // hold pauses transaction commits at the Source until release is called, for a few seconds at most.
@@ -19,7 +19,7 @@ const (
 // err only explains a failure in the warning.
 func (r *run) hold(ctx context.Context) (release func(), err error) {
 	ask := func(ctx context.Context, on bool) error {
-		ctx, cancel := context.WithTimeout(ctx, holdAgain)
+		ctx, cancel := context.WithTimeout(ctx, holdRenewInterval)
 		defer cancel()
 		err := r.src.Hold(ctx, on)
 		if err != nil {
@@ -31,7 +31,7 @@ func (r *run) hold(ctx context.Context) (release func(), err error) {
 	held, end := context.WithCancel(ctx)
 	var again sync.WaitGroup
 	again.Go(func() {
-		timer := r.Clock.NewTimer(holdAgain)
+		timer := r.Clock.NewTimer(holdRenewInterval)
 		defer timer.Stop()
 		for range holdsMax {
 			select {
@@ -40,7 +40,7 @@ func (r *run) hold(ctx context.Context) (release func(), err error) {
 				return
 			}
 			_ = ask(held, true) // logged
-			timer.Reset(holdAgain)
+			timer.Reset(holdRenewInterval)
 		}
 	})
 	return func() {

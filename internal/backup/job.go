@@ -30,11 +30,11 @@ const (
 
 // job is the copy of one partition in one round.
 type job struct {
-	topic  *Topic
-	of     *RecordTopic
-	number int32
-	id     base.PartitionID
-	was    *copied // state after the previous round; nil in the first
+	topic       *Topic
+	recordTopic *RecordTopic
+	number      int32
+	id          base.PartitionID
+	prev        *copied // state after the previous round; nil in the first
 
 	// ready is closed once the existing backup data has been examined; have is nil if that failed.
 	// batches is closed after the last batch is sent or err is set.
@@ -50,7 +50,7 @@ type job struct {
 	err     error
 
 	// gap reports that some offset between the resume point and the end offset has no record.
-	hole      bool
+	gap       bool
 	stalled   bool // the Source did not deliver up to the end offset
 	gone      bool // the topic was deleted during the round
 	committed bool // a transaction committed while end offsets were listed
@@ -85,11 +85,11 @@ func (r *run) fetch(ctx context.Context, j *job) {
 				return
 			}
 			if h.BaseOffset >= end { // appended after the end offset was listed
-				j.hole = j.hole || from < end
+				j.gap = j.gap || from < end
 				from = end
 				break
 			}
-			j.hole = j.hole || h.BaseOffset > from || h.NumRecords != h.LastOffsetDelta+1
+			j.gap = j.gap || h.BaseOffset > from || h.NumRecords != h.LastOffsetDelta+1
 			from = h.NextOffset()
 		}
 		if n > 0 {
@@ -110,7 +110,7 @@ func (r *run) fetch(ctx context.Context, j *job) {
 			return
 		}
 		if len(first.batches) == 0 {
-			j.hole, j.stalled = true, true
+			j.gap, j.stalled = true, true
 			return
 		}
 	}
@@ -144,16 +144,16 @@ func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first fetch
 		return 0, fetched{}, err
 	}
 	j.had, j.since = damaged || j.have.Last != nil, r.record.AsOf
-	if j.was != nil {
-		j.had, j.since = j.was.had, j.was.asked
+	if j.prev != nil {
+		j.had, j.since = j.prev.had, j.prev.listedAt
 	}
 	if j.have.End == 0 && j.have.Last == nil && !damaged {
-		j.scratch, j.since = true, r.asked
+		j.scratch, j.since = true, r.listedAt
 		return b.LogStart, fetched{}, nil
 	}
 	fits := j.have.Last != nil && j.have.LogStart <= b.LogStart && b.LogStart < j.have.End && j.have.End <= b.End
-	if j.was != nil {
-		fits = fits && !j.was.anew
+	if j.prev != nil {
+		fits = fits && !j.prev.recopy
 	} else if fits { // check that the source's log has not diverged
 		last, err := recordbatch.ParseHeader(j.have.Last)
 		if err != nil {
@@ -167,7 +167,7 @@ func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first fetch
 		}
 	}
 	if !fits {
-		j.scratch, j.stale, j.since = true, true, r.asked
+		j.scratch, j.stale, j.since = true, true, r.listedAt
 		if err := r.s.DropCopied(j.id); err != nil {
 			return 0, fetched{}, err
 		}
@@ -215,7 +215,7 @@ func (r *run) write(ctx context.Context, j *job) error {
 			if err := r.copier.Add(batch); err != nil {
 				return err
 			}
-			if err := r.lookForCommits(j, batch); err != nil {
+			if err := r.detectCommits(j, batch); err != nil {
 				return err
 			}
 			n += int64(len(batch))
@@ -238,28 +238,28 @@ func (r *run) write(ctx context.Context, j *job) error {
 	r.record.HighestProducerID = max(r.record.HighestProducerID, end.HighestProducerID)
 	r.record.LeaderEpoch = max(r.record.LeaderEpoch, end.LeaderEpoch)
 	tell(left)
-	return r.note(j, end.Open)
+	return r.recordCopied(j, end.Open)
 }
 
 // recordCopied records the partition's state in the backup after a job.
-func (r *run) note(j *job, open bool) error {
+func (r *run) recordCopied(j *job, open bool) error {
 	r.stale = r.stale || j.stale
-	now := &copied{Bounds: *j.bounds(), asked: r.asked, had: j.had, scratch: j.scratch, open: open}
-	if j.was != nil {
-		now.scratch = now.scratch || j.was.scratch
+	now := &copied{Bounds: *j.bounds(), listedAt: r.listedAt, had: j.had, scratch: j.scratch, open: open}
+	if j.prev != nil {
+		now.scratch = now.scratch || j.prev.scratch
 	}
 	if j.stalled {
 		now.stalls = 1
-		if j.was != nil && j.was.End == now.End && j.was.LogStart == now.LogStart {
-			now.stalls += j.was.stalls
+		if j.prev != nil && j.prev.End == now.End && j.prev.LogStart == now.LogStart {
+			now.stalls += j.prev.stalls
 		}
 		if now.stalls == stallsMax {
 			return fmt.Errorf("end offset is %d, but the source does not return the last records", now.End)
 		}
 	}
 	// If a tombstone expired before it was copied, the backup would keep the deleted key.
-	if took := r.Clock.Now().Sub(j.since); j.hole && j.topic.Compacts && took >= j.topic.TombstonesKept {
-		if now.anew = !j.scratch; j.scratch {
+	if took := r.Clock.Now().Sub(j.since); j.gap && j.topic.Compacts && took >= j.topic.TombstonesKept {
+		if now.recopy = !j.scratch; j.scratch {
 			r.warn("topic %q partition %d: copying took %v, but delete.retention.ms is %v; the backup may contain keys "+
 				"that were deleted during the copy",
 				j.topic.Name, j.number, took.Round(time.Millisecond), j.topic.TombstonesKept)
@@ -280,7 +280,7 @@ func (j *job) failed() error {
 
 // detectCommits sets j.committed if the batch shows that a transaction committed while end offsets
 // were listed.
-func (r *run) lookForCommits(j *job, batch []byte) error {
+func (r *run) detectCommits(j *job, batch []byte) error {
 	if j.topic.Name != engine.TransactionsTopic || j.committed {
 		return nil
 	}

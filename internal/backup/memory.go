@@ -26,16 +26,16 @@ func (m *Memory) Alloc(n int) []byte {
 }
 
 // memoryPool holds unused Memory buffers.
-type memories struct{ pool sync.Pool }
+type memoryPool struct{ pool sync.Pool }
 
-func (ms *memories) get() *Memory {
+func (ms *memoryPool) get() *Memory {
 	if m, ok := ms.pool.Get().(*Memory); ok {
 		return m
 	}
 	return new(Memory)
 }
 
-func (ms *memories) put(m *Memory) {
+func (ms *memoryPool) put(m *Memory) {
 	m.buf = m.buf[:0]
 	ms.pool.Put(m)
 }

@@ -24,8 +24,8 @@ const (
 	// triesMax is the number of rounds with concurrent transaction commits after which the backup
 	// is accepted with a warning. After triesBeforeHold such rounds, the Source is asked to pause
 	// commits.
-	triesMax  = 20
-	triesFree = 2
+	triesMax        = 20
+	triesBeforeHold = 2
 )
 
 // Options configure a Run.
@@ -74,10 +74,10 @@ type run struct {
 	s        *store.Store
 	copier   *store.Copier
 	unpack   *recordbatch.Decompressor
-	memories memories
+	memories memoryPool
 	record   *Record
 	contents *Contents
-	asked    time.Time // just before contents was listed
+	listedAt time.Time // just before contents was listed
 	round    int       // 0 is the first
 	copied   map[base.PartitionID]*copied
 	stale    bool // data of the previous backup was removed
@@ -87,12 +87,12 @@ type run struct {
 // copied is the state of a partition after the rounds so far.
 type copied struct {
 	Bounds
-	asked   time.Time // when the Source reported the end offset
-	had     bool      // the previous backup had data for the partition
-	scratch bool      // the partition was copied from the beginning
-	open    bool      // a transaction is open
-	anew    bool      // the next round must copy from the beginning
-	stalls  int       // consecutive rounds that did not reach the end offset
+	listedAt time.Time // when the Source reported the end offset
+	had      bool      // the previous backup had data for the partition
+	scratch  bool      // the partition was copied from the beginning
+	open     bool      // a transaction is open
+	recopy   bool      // the next round must copy from the beginning
+	stalls   int       // consecutive rounds that did not reach the end offset
 }
 
 // Run creates a backup of src, or updates the existing backup. It returns an *engine.DirectoryError
@@ -105,7 +105,7 @@ func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 		return Result{}, err
 	}
 	r := &run{Options: o, src: src, unpack: recordbatch.NewDecompressor(engine.MaxDecompressedBytes), copied: make(map[base.PartitionID]*copied)}
-	if err := r.ask(ctx); err != nil {
+	if err := r.listContents(ctx); err != nil {
 		return Result{}, err
 	}
 	d := &directory{fs: o.FS, dir: dir, clock: o.Clock, logger: o.Logger}
@@ -128,8 +128,8 @@ func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 }
 
 // listContents fetches the Source's current contents.
-func (r *run) ask(ctx context.Context) (err error) {
-	r.asked = r.Clock.Now().UTC()
+func (r *run) listContents(ctx context.Context) (err error) {
+	r.listedAt = r.Clock.Now().UTC()
 	r.contents, err = r.src.Contents(ctx)
 	return err
 }
@@ -139,10 +139,10 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 		return err
 	}
 	if r.record == nil {
-		r.record = &Record{Cluster: r.contents.Cluster, AsOf: r.asked, NextPartition: 1}
+		r.record = &Record{Cluster: r.contents.Cluster, AsOf: r.listedAt, NextPartition: 1}
 	}
 	if is := r.contents.Cluster; r.record.Cluster != is {
-		return d.refuse("directory is a backup of cluster %q, but the source is cluster %q; specify another directory", r.record.Cluster, is)
+		return d.reject("directory is a backup of cluster %q, but the source is cluster %q; specify another directory", r.record.Cluster, is)
 	}
 	if r.copier, err = r.s.NewCopier(); err != nil {
 		return err
@@ -155,7 +155,7 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 			return err
 		}
 	}
-	r.record.Whole, r.record.AsOf = true, r.asked
+	r.record.Whole, r.record.AsOf = true, r.listedAt
 	r.result.Cluster, r.result.Topics = r.record.Cluster, len(r.record.Topics)
 	for _, t := range r.record.Topics {
 		r.result.Partitions += len(t.PartitionIDs)
@@ -170,7 +170,7 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 		}
 	}
 	defaults := r.contents.Defaults
-	defaults.AsOf = r.asked
+	defaults.AsOf = r.listedAt
 	if err := WriteDefaults(r.FS, d.unfinished(), defaults); err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func (r *run) rounds(ctx context.Context) error {
 		var hole *job // a job with an offset gap
 		committed := r.contents.Updated
 		for _, j := range jobs {
-			if j.hole && !j.gone {
+			if j.gap && !j.gone {
 				hole = j
 			}
 			committed = committed || j.committed
@@ -228,10 +228,10 @@ func (r *run) rounds(ctx context.Context) error {
 				"rounds; increase the topic's min.compaction.lag.ms",
 				hole.topic.Name, hole.number, r.round+1)
 		}
-		if tries >= triesFree && release == nil {
+		if tries >= triesBeforeHold && release == nil {
 			release, unheld = r.hold(ctx)
 		}
-		if err := r.ask(ctx); err != nil {
+		if err := r.listContents(ctx); err != nil {
 			return err
 		}
 	}
@@ -278,10 +278,10 @@ func (r *run) plan() (jobs []*job, err error) {
 		r.record.Topics = append(r.record.Topics, now)
 		for i, id := range now.PartitionIDs {
 			was, b := r.copied[id], &t.Partitions[i]
-			if was != nil && was.LogStart == b.LogStart && was.End == b.End && !was.anew && was.stalls == 0 {
+			if was != nil && was.LogStart == b.LogStart && was.End == b.End && !was.recopy && was.stalls == 0 {
 				continue
 			}
-			jobs = append(jobs, &job{topic: t, of: now, number: int32(i), id: id, was: was, ready: make(chan struct{}), batches: make(chan fetched, 1)})
+			jobs = append(jobs, &job{topic: t, recordTopic: now, number: int32(i), id: id, prev: was, ready: make(chan struct{}), batches: make(chan fetched, 1)})
 		}
 	}
 	slices.SortFunc(jobs, func(a, b *job) int { return cmp.Compare(a.id, b.id) })
@@ -347,9 +347,9 @@ func (r *run) copyAll(ctx context.Context, jobs []*job) error {
 func (r *run) dropGone(jobs []*job) error {
 	gone := make(map[*RecordTopic]bool)
 	for _, j := range jobs {
-		if j.gone && !gone[j.of] {
-			gone[j.of] = true
-			if err := r.drop(j.of); err != nil {
+		if j.gone && !gone[j.recordTopic] {
+			gone[j.recordTopic] = true
+			if err := r.drop(j.recordTopic); err != nil {
 				return err
 			}
 		}

@@ -32,12 +32,12 @@ const (
 	// ageInterval is the time between age increments.
 	ageInterval = time.Minute
 	// ageFanout is how many peers each increment is announced to, round-robin if there are more.
-	ageTold = raftmeta.MetadataVotersMax - 1
+	ageFanout = raftmeta.MetadataVotersMax - 1
 	// ageTimeout bounds the wait for those peers.
 	ageTimeout = 2 * time.Second
 	// newDirectoryAgeGap is the minimum by which a node's new directory exceeds the age of its
 	// previous one, whose last increments may not have reached every peer.
-	ageOfNext = 1 << 20
+	newDirectoryAgeGap = 1 << 20
 )
 
 // age identifies a node's directory and its age.
@@ -62,7 +62,7 @@ type ageRequest struct {
 }
 
 // ageTable holds the known directory ages.
-type ageBook struct {
+type ageTable struct {
 	saving sync.Mutex // acquired before mu, which is never held during I/O
 	mu     sync.Mutex
 	by     map[base.NodeID]age // latest directory of each node, including this one
@@ -71,18 +71,18 @@ type ageBook struct {
 	turn  int // round-robin position for announcements
 	// contacts holds the addresses of nodes that contacted this node before it started Raft,
 	// because all peers that it knows may have been replaced. It is nil once Raft has started.
-	met     map[base.NodeID]string
-	changed engine.Broadcast // fires when contacts changes
+	contacts map[base.NodeID]string
+	changed  engine.Broadcast // fires when contacts changes
 	// staleDirs maps each peer with a stale directory to the directory id that the metadata has for
 	// it.
-	old map[base.NodeID]raftmeta.Directory
+	staleDirs map[base.NodeID]raftmeta.Directory
 }
 
 // contactsMax bounds ageTable.contacts.
-const metMax = 16
+const contactsMax = 16
 
 func (c *Node) loadAges() error {
-	c.ages.by, c.ages.met = make(map[base.NodeID]age), make(map[base.NodeID]string)
+	c.ages.by, c.ages.contacts = make(map[base.NodeID]age), make(map[base.NodeID]string)
 	v, ok, err := c.store.Get(agesSetting)
 	if err != nil || !ok {
 		return err
@@ -90,13 +90,13 @@ func (c *Node) loadAges() error {
 	if err := json.Unmarshal(v, &c.ages.by); err != nil {
 		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, agesSetting, err)
 	}
-	c.ages.hear(c.ages.knownAge(c.self)) // may be the age of the directory that this one replaced
+	c.ages.observeOwn(c.ages.knownAge(c.self)) // may be the age of the directory that this one replaced
 	return nil
 }
 
 // save persists the table with a new age for node. The in-memory table changes only once that is
 // durable.
-func (b *ageBook) save(s *store.Store, node base.NodeID, a age) error {
+func (b *ageTable) save(s *store.Store, node base.NodeID, a age) error {
 	b.saving.Lock()
 	defer b.saving.Unlock()
 	b.mu.Lock()
@@ -114,7 +114,7 @@ func (b *ageBook) save(s *store.Store, node base.NodeID, a age) error {
 }
 
 // learn merges a into the table and returns the resulting age of node's directory.
-func (b *ageBook) learn(node base.NodeID, a age) age {
+func (b *ageTable) learn(node base.NodeID, a age) age {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.by[node].Age < a.Age {
@@ -137,14 +137,14 @@ func (c *Node) ownAge() age {
 }
 
 // knownAge returns the known age of node's latest directory.
-func (b *ageBook) knownAge(node base.NodeID) age {
+func (b *ageTable) knownAge(node base.NodeID) age {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.by[node]
 }
 
 // observeOwn records the age that a peer reported for this node.
-func (b *ageBook) hear(a age) {
+func (b *ageTable) observeOwn(a age) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.heard = max(b.heard, a.Age)
@@ -165,31 +165,31 @@ func (c *Node) serveAge(_ context.Context, req ageRequest) (age, error) {
 
 // advanceAge increments the directory's age and announces it once it is durable. A peer that misses
 // the announcement receives a later one.
-func (c *Node) grow(ctx context.Context, opened bool) error {
+func (c *Node) advanceAge(ctx context.Context, opened bool) error {
 	for {
 		own := c.ownAge()
 		heard := c.ages.highest()
 		if next := heard + 1; own.Age == 0 && heard > 0 {
-			own.Age = next + ageOfNext
+			own.Age = next + newDirectoryAgeGap
 		} else {
 			own.Age = max(own.Age+1, next)
 		}
 		if err := c.ages.save(c.store, c.self, own); err != nil {
 			return err
 		}
-		c.tellAge(ctx, ageRequest{Node: c.self, age: own, Opened: opened})
+		c.announceAge(ctx, ageRequest{Node: c.self, age: own, Opened: opened})
 		if c.ages.highest() <= own.Age { // otherwise a peer has just revealed the previous directory's age
 			return nil
 		}
 	}
 }
 
-func (c *Node) tellAge(ctx context.Context, req ageRequest) {
+func (c *Node) announceAge(ctx context.Context, req ageRequest) {
 	ctx, cancel := context.WithTimeout(ctx, ageTimeout)
 	defer cancel()
 	others := c.otherSeeds()
 	var wg sync.WaitGroup
-	for range min(len(others), ageTold) {
+	for range min(len(others), ageFanout) {
 		c.ages.turn++
 		m := others[c.ages.turn%len(others)]
 		wg.Go(func() {
@@ -198,14 +198,14 @@ func (c *Node) tellAge(ctx context.Context, req ageRequest) {
 				c.logger.Debug("announcing directory age failed", "peer", m.Node, "err", err)
 				return
 			}
-			c.ages.hear(known)
+			c.ages.observeOwn(known)
 		})
 	}
 	wg.Wait()
 }
 
 // highest returns the highest age that peers have reported for this node.
-func (b *ageBook) highest() uint64 {
+func (b *ageTable) highest() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.heard
@@ -213,18 +213,18 @@ func (b *ageBook) highest() uint64 {
 
 // noteStale records nodes with stale directories and returns all such nodes known. A node whose
 // rebuild was rejected because of the others still counts after it stops.
-func (b *ageBook) noteOld(img *raftmeta.Image, nodes []base.NodeID) (all []base.NodeID) {
+func (b *ageTable) noteStale(img *raftmeta.Image, nodes []base.NodeID) (all []base.NodeID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.old == nil {
-		b.old = make(map[base.NodeID]raftmeta.Directory)
+	if b.staleDirs == nil {
+		b.staleDirs = make(map[base.NodeID]raftmeta.Directory)
 	}
 	for _, n := range nodes {
 		if known := img.Broker(n); known != nil {
-			b.old[n] = known.Directory
+			b.staleDirs[n] = known.Directory
 		}
 	}
-	for n, directory := range b.old {
+	for n, directory := range b.staleDirs {
 		if known := img.Broker(n); known != nil && known.Directory == directory { // otherwise the node has been rebuilt
 			all = append(all, n)
 		}
@@ -233,14 +233,14 @@ func (b *ageBook) noteOld(img *raftmeta.Image, nodes []base.NodeID) (all []base.
 }
 
 // forgetStale is called for a node that may be starting with a different directory.
-func (b *ageBook) forgetOld(node base.NodeID) {
+func (b *ageTable) forgetStale(node base.NodeID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	delete(b.old, node)
+	delete(b.staleDirs, node)
 }
 
 // advanceAgeLoop calls advanceAge periodically until the node closes.
-func (c *Node) growSteadily() {
+func (c *Node) advanceAgeLoop() {
 	timer := c.clock.NewTimer(ageInterval)
 	defer timer.Stop()
 	for {
@@ -251,7 +251,7 @@ func (c *Node) growSteadily() {
 		case <-c.ctx.Done():
 			return
 		}
-		if err := c.grow(c.ctx, false); err != nil && c.ctx.Err() == nil {
+		if err := c.advanceAge(c.ctx, false); err != nil && c.ctx.Err() == nil {
 			c.logger.Debug("storing directory age failed", "err", err) // the disk has failed
 		}
 		timer.Reset(ageInterval)
@@ -259,29 +259,29 @@ func (c *Node) growSteadily() {
 }
 
 // noteContact records a node of this cluster that has contacted this node.
-func (c *Node) meet(node base.NodeID, addr string) {
+func (c *Node) noteContact(node base.NodeID, addr string) {
 	b := &c.ages
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if _, known := b.met[node]; b.met == nil || known || len(b.met) == metMax || node == c.self {
+	if _, known := b.contacts[node]; b.contacts == nil || known || len(b.contacts) == contactsMax || node == c.self {
 		return
 	}
-	b.met[node] = addr
+	b.contacts[node] = addr
 	b.changed.Fire()
 }
 
 // contactAddrs returns the nodes recorded by noteContact.
-func (b *ageBook) metNodes() map[base.NodeID]string {
+func (b *ageTable) contactAddrs() map[base.NodeID]string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return maps.Clone(b.met)
+	return maps.Clone(b.contacts)
 }
 
 // stopContacts disables noteContact.
-func (b *ageBook) takePart() {
+func (b *ageTable) stopContacts() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.met = nil
+	b.contacts = nil
 }
 
 // othersNeeded returns how many peers a node needs to form a metadata quorum in a cluster of the
@@ -307,11 +307,11 @@ func (c *Node) nodesKnown() int {
 // checkNotStale replaces the directory if it is stale, and returns an error if the node cannot use
 // it. It retries until enough peers have responded to form a quorum with this node, which the node
 // needs anyway. The responses do not involve Raft, so all nodes can check at the same time.
-func (c *Node) checkCurrent(ctx context.Context) error {
+func (c *Node) checkNotStale(ctx context.Context) error {
 	pause := engine.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
 	for {
 		met := c.ages.changed.Next()
-		there, err := c.askOthers(ctx)
+		there, err := c.queryPeers(ctx)
 		switch {
 		case err != nil:
 			return err
@@ -332,7 +332,7 @@ func (c *Node) checkCurrent(ctx context.Context) error {
 // rebuild rejoins this node, whose directory is stale, as if the directory were empty. Nothing
 // changes locally until the cluster accepts the request, which it rejects if a shard would lose its
 // quorum. The old data is then removed like that of any replica that has left the node.
-func (c *Node) rebuild(ctx context.Context, there present) error {
+func (c *Node) rebuild(ctx context.Context, there startupCheck) error {
 	c.logger.Warn("stale data directory; rebuilding all replicas from other nodes")
 	c.outdated.Store(true)
 	defer c.outdated.Store(false)
@@ -354,7 +354,7 @@ func (c *Node) rebuild(ctx context.Context, there present) error {
 		if err := pause.Wait(ctx, nil); err != nil {
 			return fmt.Errorf("leat: node %d has a stale data directory and could not rejoin: %s: %w", c.self, cmp.Or(waiting, "no known peers"), err)
 		}
-		if there, err = c.askOthers(ctx); err != nil {
+		if there, err = c.queryPeers(ctx); err != nil {
 			return err
 		}
 	}

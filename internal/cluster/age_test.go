@@ -16,10 +16,10 @@ import (
 
 // A node that starts on a stale directory rebuilds all replicas, whichever of its directories was
 // copied. A power failure does not make a directory stale.
-func TestOldCopies(t *testing.T) {
+func TestStaleDirectoryIsRebuilt(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newIsland(t, 3, nil)
+		c := newDiskCluster(t, 3, nil)
 		fillTopic(t, c.logs[1], "t", 1, 100)
 		c.stop(3)
 		first := c.disks[3].Save()
@@ -55,7 +55,7 @@ func TestOldCopies(t *testing.T) {
 }
 
 // forgetCluster resets a stopped node's identity to its state before the node joined the cluster.
-func (i *island) forgetCluster(id int) {
+func (i *diskCluster) forgetCluster(id int) {
 	i.t.Helper()
 	var identity map[string]any
 	require.NoError(i.t, json.Unmarshal([]byte(i.setting(id, "cluster-identity")), &identity))
@@ -65,7 +65,7 @@ func (i *island) forgetCluster(id int) {
 	before, err := json.Marshal(identity)
 	require.NoError(i.t, err)
 	i.disks[id].Wipe()
-	s, err := store.Open(store.Options{Dir: islandDir, FS: i.disks[id].FS()})
+	s, err := store.Open(store.Options{Dir: diskClusterDir, FS: i.disks[id].FS()})
 	require.NoError(i.t, err)
 	require.NoError(i.t, s.Update(func(tx *store.Tx) error { return tx.Set("cluster-identity", before) }))
 	require.NoError(i.t, s.Close())
@@ -73,10 +73,10 @@ func (i *island) forgetCluster(id int) {
 
 // Records on two of three nodes survive when one of the two reverts to a stale directory while the
 // other is down.
-func TestOldCopyWhileTheLeaderIsDown(t *testing.T) {
+func TestStaleDirectoryWhileLeaderIsDown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newIsland(t, 3, nil)
+		c := newDiskCluster(t, 3, nil)
 		fillTopic(t, c.logs[1], "t", 1, 100)
 		c.stop(3)
 		old := c.disks[3].Save()
@@ -86,12 +86,12 @@ func TestOldCopyWhileTheLeaderIsDown(t *testing.T) {
 		c.stop(1, 3)
 
 		c.disks[3].Restore(old)
-		found := &heard{message: "stale data directory; rebuilding all replicas from other nodes", said: make(chan struct{})}
+		found := &logWaiter{message: "stale data directory; rebuilding all replicas from other nodes", logged: make(chan struct{})}
 		c.tune = func(cfg *leat.Config) { cfg.Logger = slog.New(found) }
 		opened := make(chan error, 1)
 		go func() { opened <- c.start(2, 3) }()
 		select {
-		case <-found.said:
+		case <-found.logged:
 		case err := <-opened:
 			t.Fatalf("nodes 2 and 3 have opened without node 1: %v", err)
 		}
@@ -105,9 +105,9 @@ func TestOldCopyWhileTheLeaderIsDown(t *testing.T) {
 }
 
 // setting reads a store setting from a stopped node's directory.
-func (i *island) setting(id int, name string) string {
+func (i *diskCluster) setting(id int, name string) string {
 	i.t.Helper()
-	s, err := store.Open(store.Options{Dir: islandDir, FS: i.disks[id].FS()})
+	s, err := store.Open(store.Options{Dir: diskClusterDir, FS: i.disks[id].FS()})
 	require.NoError(i.t, err)
 	v, _, err := s.Get(name)
 	require.NoError(i.t, err)
@@ -117,10 +117,10 @@ func (i *island) setting(id int, name string) string {
 
 // If the other nodes have no quorum without the stale directory, the rebuild is rejected and the
 // directory is unchanged.
-func TestOldCopyIsRefused(t *testing.T) {
+func TestStaleDirectoryRejectedWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newIsland(t, 2, nil)
+		c := newDiskCluster(t, 2, nil)
 		fillTopic(t, c.logs[1], "t", 1, 100)
 		c.stop(2)
 		old := c.disks[2].Save()
@@ -144,10 +144,10 @@ func TestOldCopyIsRefused(t *testing.T) {
 }
 
 // Nodes restored from copies of different ages do not deadlock: all but the newest are rejected.
-func TestAllPutBack(t *testing.T) {
+func TestStaleDirectoriesOnAllNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newIsland(t, 3, nil)
+		c := newDiskCluster(t, 3, nil)
 		fillTopic(t, c.logs[1], "t", 1, 100)
 		old := make(map[int]faultdisk.Saved)
 		for _, id := range []int{2, 3} {
@@ -162,14 +162,14 @@ func TestAllPutBack(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		opened := make(chan error, 1)
-		waits := &heard{message: "waiting for peers to confirm that the data directory is not stale", said: make(chan struct{})}
+		waits := &logWaiter{message: "waiting for peers to confirm that the data directory is not stale", logged: make(chan struct{})}
 		cfg := c.config(1)
 		cfg.Logger = slog.New(waits)
 		go func() {
 			_, err := leat.Open(ctx, cfg)
 			opened <- err
 		}()
-		<-waits.said // otherwise the other two might ask only each other, and miss that they are stale
+		<-waits.logged // otherwise the other two might ask only each other, and miss that they are stale
 		err := c.start(2, 3)
 		require.ErrorContains(t, err, "with the directory of node 2")
 		require.ErrorContains(t, err, "with the directory of node 3")

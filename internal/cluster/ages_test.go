@@ -14,15 +14,15 @@ import (
 )
 
 // manualClock is a clock whose only timer is fired by the test.
-type minutes struct {
+type manualClock struct {
 	base.SystemClock
 	fire, set chan time.Time
 }
 
-func (m minutes) NewTimer(d time.Duration) base.Timer { m.Reset(d); return m }
-func (m minutes) C() <-chan time.Time                 { return m.fire }
-func (m minutes) Stop() bool                          { return true }
-func (m minutes) Reset(d time.Duration) bool          { m.set <- time.Time{}.Add(d); return true }
+func (m manualClock) NewTimer(d time.Duration) base.Timer { m.Reset(d); return m }
+func (m manualClock) C() <-chan time.Time                 { return m.fire }
+func (m manualClock) Stop() bool                          { return true }
+func (m manualClock) Reset(d time.Duration) bool          { m.set <- time.Time{}.Add(d); return true }
 
 // A directory's age is incremented and announced every minute.
 func TestAgeGrowsEachMinute(t *testing.T) {
@@ -30,12 +30,12 @@ func TestAgeGrowsEachMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 2)
 		one, two := c.nodes[0], c.nodes[1]
-		clock := minutes{fire: make(chan time.Time), set: make(chan time.Time)}
+		clock := manualClock{fire: make(chan time.Time), set: make(chan time.Time)}
 		n := &Node{self: 1, store: one.store, transport: one.transport, logger: one.logger, cfg: one.cfg, clock: clock, identity: one.identity}
 		require.NoError(t, n.loadAges())
 		n.failing = t.Context()
 		n.ctx, n.cancel = context.WithCancel(t.Context())
-		n.wg.Go(n.growSteadily)
+		n.wg.Go(n.advanceAgeLoop)
 		before := n.ownAge().Age
 		for i := range uint64(3) {
 			require.Equal(t, ageInterval, (<-clock.set).Sub(time.Time{}))
@@ -51,15 +51,15 @@ func TestAgeGrowsEachMinute(t *testing.T) {
 }
 
 // Every increment is announced to the peers, which persist it with their own next increment.
-func TestAges(t *testing.T) {
+func TestAgeIsAnnouncedAndPersisted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 2)
 		one, two := c.nodes[0], c.nodes[1]
-		require.NoError(t, one.grow(t.Context(), false))
+		require.NoError(t, one.advanceAge(t.Context(), false))
 		own := one.ownAge()
 		require.Equal(t, own, two.ages.knownAge(1))
-		require.NoError(t, two.grow(t.Context(), false))
+		require.NoError(t, two.advanceAge(t.Context(), false))
 		again := &Node{self: 2, store: two.store}
 		require.NoError(t, again.loadAges())
 		require.Equal(t, own, again.ages.knownAge(1))
@@ -72,15 +72,15 @@ func TestAges(t *testing.T) {
 		fresh := one.ownAge()
 		require.Zero(t, fresh.Age)
 		require.False(t, own.outdates(fresh))
-		require.NoError(t, one.grow(t.Context(), false))
+		require.NoError(t, one.advanceAge(t.Context(), false))
 		require.True(t, two.ages.knownAge(1).outdates(own))
-		require.Greater(t, one.ownAge().Age, own.Age+ageOfNext)
+		require.Greater(t, one.ownAge().Age, own.Age+newDirectoryAgeGap)
 	})
 }
 
 // A node rejoins although all peers that it knows were replaced while it was down, because the new
 // peers contact it.
-func TestNodeIsFoundByTheOthers(t *testing.T) {
+func TestRestartAfterAllKnownPeersReplaced(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 1)

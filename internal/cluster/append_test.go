@@ -17,7 +17,7 @@ import (
 
 // One Append sends a batch to a node with a stalled disk and another to a healthy node. The second
 // is acknowledged at once, and the first when the disk resumes.
-func TestAppendLeavesWhoDoesNotAnswer(t *testing.T) {
+func TestAppendDoesNotWaitForStalledLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {

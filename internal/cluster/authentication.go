@@ -131,14 +131,14 @@ func (d *declarer) run(ctx context.Context, follow bool) error {
 		err := d.step(ctx)
 		if err != nil {
 			if ctx.Err() == nil {
-				d.c.troubles.Begin(slog.LevelWarn, authenticationPrefix, "", err, "leat: cannot determine yet whether the cluster requires authentication; retrying")
+				d.c.faults.Begin(slog.LevelWarn, authenticationPrefix, "", err, "leat: cannot determine yet whether the cluster requires authentication; retrying")
 			}
 			if ended := retry.Wait(ctx, nil); ended != nil {
 				return fmt.Errorf("%w (last attempt: %v)", ended, err)
 			}
 			continue
 		}
-		d.c.troubles.End(authenticationPrefix)
+		d.c.faults.End(authenticationPrefix)
 		retry.Reset()
 		if !follow {
 			return nil

@@ -34,12 +34,12 @@ func usable(t *testing.T, cfg leat.Config) {
 
 // Misconfigured nodes are rejected while the cluster keeps working. The network is in memory, so a
 // node admitted by mistake reaches nothing else.
-func TestRefusesIntruders(t *testing.T) {
+func TestJoinRejectsMisconfiguredNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var s strangers
-		c := leattest.NewCluster(t, 3, s.beside())
-		s.meet(t, c.Node(1))
+		var s outsiders
+		c := leattest.NewCluster(t, 3, s.option())
+		s.discover(t, c.Node(1))
 		clients := c.ClientAddrs()
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
@@ -184,7 +184,7 @@ func founders(network *faultnet.Network, n, seeds int) []leat.Config {
 }
 
 // Nodes with different seed lists try to bootstrap a cluster.
-func TestSeedsThatDiffer(t *testing.T) {
+func TestBootstrapWithDifferentSeeds(t *testing.T) {
 	t.Parallel()
 	cfgs := founders(faultnet.New(1), 3, 3)
 	a, b, x := cfgs[0], cfgs[1], cfgs[2]
@@ -257,7 +257,7 @@ func TestOpenCancelled(t *testing.T) {
 }
 
 // Both ports of a running node survive malformed input.
-func TestGarbage(t *testing.T) {
+func TestListenersSurviveMalformedInput(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3)

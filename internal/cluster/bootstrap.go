@@ -37,18 +37,18 @@ type bootstrapper struct {
 	join bool
 	// hasTopics is set if the directory has the topics of a standalone Log. otherHolder is another
 	// node with such topics.
-	holds bool
-	rival base.NodeID
+	hasTopics   bool
+	otherHolder base.NodeID
 }
 
 // helloResult is a peer's response to a helloRequest.
-type greeting struct {
+type helloResult struct {
 	member
 	reply helloReply
 	err   error
 }
 
-func (g *greeting) String() string { return fmt.Sprintf("node %d at %s", g.Node, g.RaftAddr) }
+func (g *helloResult) String() string { return fmt.Sprintf("node %d at %s", g.Node, g.RaftAddr) }
 
 type bootstrapAction int
 
@@ -76,12 +76,12 @@ func waitFor(format string, args ...any) bootstrapPlan {
 }
 
 // decide returns the next step, given the responses of all other seeds. An error is permanent.
-func (b *bootstrapper) decide(peers []greeting) (bootstrapPlan, error) {
-	var formed, fresh, silent []greeting
+func (b *bootstrapper) decide(peers []helloResult) (bootstrapPlan, error) {
+	var formed, fresh, silent []helloResult
 	var misconfigured error
 	for _, g := range peers {
 		switch {
-		case isRefusedForGood(g.err):
+		case isPermanentRejection(g.err):
 			misconfigured = cmp.Or(misconfigured, g.err)
 		case g.err != nil:
 			silent = append(silent, g)
@@ -97,14 +97,14 @@ func (b *bootstrapper) decide(peers []greeting) (bootstrapPlan, error) {
 	if len(formed) == 0 && misconfigured != nil { // an existing cluster may outlive its configured seeds
 		return bootstrapPlan{}, misconfigured
 	}
-	if len(silent) > 0 && len(silent) == len(peers) && !slices.ContainsFunc(silent, func(g greeting) bool { return !isStranger(g.err) }) {
+	if len(silent) > 0 && len(silent) == len(peers) && !slices.ContainsFunc(silent, func(g helloResult) bool { return !isHandshakeMismatch(g.err) }) {
 		var errs []error // every seed failed; one mismatch among several would not show which side is wrong
 		for _, g := range silent {
 			errs = append(errs, fmt.Errorf("%v: %w", &g, g.err))
 		}
 		return bootstrapPlan{}, fmt.Errorf("leat: node %d: handshake failed with every seed; check Config.Cluster.TLS and Seeds: %w", b.self.Node, errors.Join(errs...))
 	}
-	if b.holds {
+	if b.hasTopics {
 		if err := b.checkFounding(formed, fresh); err != nil {
 			return bootstrapPlan{}, err
 		}
@@ -122,7 +122,7 @@ func (b *bootstrapper) decide(peers []greeting) (bootstrapPlan, error) {
 
 // formCluster handles the case that every other seed belongs to no cluster. All seeds see the same
 // proposed cluster ids and choose the one from the lowest node id.
-func (b *bootstrapper) formCluster(fresh []greeting) (bootstrapPlan, error) {
+func (b *bootstrapper) formCluster(fresh []helloResult) (bootstrapPlan, error) {
 	plan := bootstrapPlan{action: bootstrapFound, clusterID: b.proposal, founders: []member{b.self},
 		incarnations: map[base.NodeID][]byte{b.self.Node: b.incarnation}}
 	lowest := b.self.Node
@@ -138,10 +138,10 @@ func (b *bootstrapper) formCluster(fresh []greeting) (bootstrapPlan, error) {
 		}
 		plan.founders, plan.incarnations[g.Node] = append(plan.founders, g.member), g.reply.Incarnation
 	}
-	if b.holds {
+	if b.hasTopics {
 		return bootstrapPlan{action: bootstrapAdopt}, nil
 	}
-	if i := slices.IndexFunc(fresh, func(g greeting) bool { return g.reply.Holds }); i >= 0 {
+	if i := slices.IndexFunc(fresh, func(g helloResult) bool { return g.reply.Holds }); i >= 0 {
 		return waitFor("node %d, which has topics, to form the cluster", fresh[i].Node), nil
 	}
 	slices.SortFunc(plan.founders, func(a, b member) int { return cmp.Compare(a.Node, b.Node) })
@@ -152,7 +152,7 @@ func (b *bootstrapper) formCluster(fresh []greeting) (bootstrapPlan, error) {
 }
 
 // enterCluster handles the case that at least one seed belongs to a cluster.
-func (b *bootstrapper) enterCluster(formed, fresh []greeting) (bootstrapPlan, error) {
+func (b *bootstrapper) enterCluster(formed, fresh []helloResult) (bootstrapPlan, error) {
 	members := b.chooseCluster(formed)
 	switch {
 	case len(members) == 0 && b.clusterID != "":
@@ -189,7 +189,7 @@ func (b *bootstrapper) enterCluster(formed, fresh []greeting) (bootstrapPlan, er
 	// The node was restarted or replaced since the bootstrap. It takes all other founders to prove
 	// that no leader was elected.
 	for _, f := range first.Founders {
-		is := func(g greeting) bool { return g.member == f }
+		is := func(g helloResult) bool { return g.member == f }
 		if f != b.self && !slices.ContainsFunc(members, is) && !slices.ContainsFunc(fresh, is) {
 			return waitFor("node %d at %s, to learn whether cluster %q has been in use", f.Node, f.RaftAddr, first.ClusterID), nil
 		}
@@ -200,13 +200,13 @@ func (b *bootstrapper) enterCluster(formed, fresh []greeting) (bootstrapPlan, er
 // chooseCluster returns the seeds that belong to the configured cluster, or else to the cluster of
 // a majority of formed, or nil. It omits nodes left behind by a quorum-loss recovery, which still
 // consider themselves the cluster.
-func (b *bootstrapper) chooseCluster(formed []greeting) []greeting {
+func (b *bootstrapper) chooseCluster(formed []helloResult) []helloResult {
 	for _, candidate := range formed {
 		id := candidate.reply.ClusterID
-		members := slices.DeleteFunc(slices.Clone(formed), func(g greeting) bool { return g.reply.ClusterID != id })
+		members := slices.DeleteFunc(slices.Clone(formed), func(g helloResult) bool { return g.reply.ClusterID != id })
 		if id == b.clusterID || b.clusterID == "" && 2*len(members) > len(formed) {
-			newest := slices.MaxFunc(members, func(a, b greeting) int { return cmp.Compare(a.reply.Generation, b.reply.Generation) })
-			return slices.DeleteFunc(members, func(g greeting) bool { return g.reply.lineage != newest.reply.lineage })
+			newest := slices.MaxFunc(members, func(a, b helloResult) int { return cmp.Compare(a.reply.Generation, b.reply.Generation) })
+			return slices.DeleteFunc(members, func(g helloResult) bool { return g.reply.lineage != newest.reply.lineage })
 		}
 	}
 	return nil

@@ -42,11 +42,11 @@ type peerState struct {
 }
 
 // hello returns the peer's response. The cluster's id is "ours", and other processes formed it.
-func (p peerState) greeting(m member, founders []member, seeds map[uint64]string) greeting {
-	g := greeting{member: m, reply: helloReply{Node: m.Node, ClusterID: "ours", Founders: founders, Used: p.dir != dirUnused}}
+func (p peerState) hello(m member, founders []member, seeds map[uint64]string) helloResult {
+	g := helloResult{member: m, reply: helloReply{Node: m.Node, ClusterID: "ours", Founders: founders, Used: p.dir != dirUnused}}
 	switch {
 	case p.phase == "down":
-		return greeting{member: m, err: errNotStarted}
+		return helloResult{member: m, err: errNotStarted}
 	case p.dir == dirEmpty:
 		g.reply = helloReply{Node: m.Node, Proposal: "new", Seeds: seeds}
 	case p.dir == dirForeign:
@@ -71,11 +71,11 @@ func TestBootstrapWithEmptyDirectory(t *testing.T) {
 		founders, seeds := seedList(n, "node")
 		outcomes := make(map[bootstrapAction]int)
 		for _, self := range founders {
-			var walk func(found []peerState, peers []greeting, next []member)
-			walk = func(found []peerState, peers []greeting, next []member) {
+			var walk func(found []peerState, peers []helloResult, next []member)
+			walk = func(found []peerState, peers []helloResult, next []member) {
 				if len(next) > 0 {
 					for _, s := range states {
-						walk(append(found, s), append(peers, s.greeting(next[0], founders, seeds)), next[1:])
+						walk(append(found, s), append(peers, s.hello(next[0], founders, seeds)), next[1:])
 					}
 					return
 				}
@@ -164,10 +164,10 @@ func TestBootstrapUnderRestarts(t *testing.T) {
 			if !n.up || n.plan != nil {
 				return
 			}
-			var peers []greeting
+			var peers []helloResult
 			for i := range nodes {
 				p := &nodes[i]
-				g := greeting{member: members[i], reply: helloReply{Node: members[i].Node, Seeds: seeds, Proposal: p.proposal, Incarnation: p.incarnation}}
+				g := helloResult{member: members[i], reply: helloReply{Node: members[i].Node, Seeds: seeds, Proposal: p.proposal, Incarnation: p.incarnation}}
 				if !p.up {
 					g.err = errNotStarted
 				} else if p.plan != nil {
@@ -225,7 +225,7 @@ func TestBootstrapUnderRestarts(t *testing.T) {
 func TestBootstrapKeepsToConfiguredCluster(t *testing.T) {
 	t.Parallel()
 	founders, seeds := seedList(3, "node")
-	peers := []greeting{peerState{dirForeign, "ready"}.greeting(founders[1], founders, seeds), peerState{dirIntact, "ready"}.greeting(founders[2], founders, seeds)}
+	peers := []helloResult{peerState{dirForeign, "ready"}.hello(founders[1], founders, seeds), peerState{dirIntact, "ready"}.hello(founders[2], founders, seeds)}
 	b := bootstrapper{self: founders[0], seeds: seeds, incarnation: []byte("now")}
 	plan, err := b.decide(peers)
 	require.NoError(t, err)

@@ -21,7 +21,7 @@ type partitionBounds struct {
 // allBounds fetches the bounds of partitions from their leaders, batched by node. It retries
 // transient errors until ctx ends.
 func (c *Node) allBounds(ctx context.Context, all []*partitionBounds) error {
-	ctx, cancel := c.asking(ctx)
+	ctx, cancel := c.requestContext(ctx)
 	defer cancel()
 	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
 	for {
@@ -79,7 +79,7 @@ func (c *Node) boundsOnce(ctx context.Context, all []*partitionBounds) (left []*
 			}
 		case c.self:
 			for _, at := range led {
-				asked.Go(func() { failed(by[at], c.boundsHere(ctx, at.Shard, by[at])) })
+				asked.Go(func() { failed(by[at], c.localBounds(ctx, at.Shard, by[at])) })
 			}
 		default:
 			asked.Go(func() {
@@ -88,14 +88,14 @@ func (c *Node) boundsOnce(ctx context.Context, all []*partitionBounds) (left []*
 				defer gone()
 				for _, at := range led {
 					there = append(there, by[at]...)
-					defer c.leaders.attend(at, gone)()
+					defer c.leaders.onLeaderChange(at, gone)()
 				}
-				errs, err := c.boundsThere(attempt, node, there)
+				errs, err := c.remoteBounds(attempt, node, there)
 				for i, p := range there {
 					if err != nil {
 						errs[i] = err
 					}
-					c.leaderRefused(c.leaderOf(p.Partition), errs[i])
+					c.noteLeaderError(c.leaderOf(p.Partition), errs[i])
 					failed(there[i:i+1], errs[i])
 				}
 			})
@@ -106,7 +106,7 @@ func (c *Node) boundsOnce(ctx context.Context, all []*partitionBounds) (left []*
 }
 
 // localBounds reads the bounds of partitions in a shard that this node leads.
-func (c *Node) boundsHere(ctx context.Context, shard base.ShardID, all []*partitionBounds) error {
+func (c *Node) localBounds(ctx context.Context, shard base.ShardID, all []*partitionBounds) error {
 	if err := c.barrier(ctx, shard); err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (c *Node) boundsHere(ctx context.Context, shard base.ShardID, all []*partit
 }
 
 // remoteBounds fetches bounds from another node. It returns one error per partition.
-func (c *Node) boundsThere(ctx context.Context, node base.NodeID, all []*partitionBounds) ([]error, error) {
+func (c *Node) remoteBounds(ctx context.Context, node base.NodeID, all []*partitionBounds) ([]error, error) {
 	errs, parts := make([]error, len(all)), make([]peer.ListOffsetsPartition, len(all))
 	for _, what := range []int64{peer.OffsetEarliest, peer.OffsetLatest} { // this order keeps end >= start
 		for i, p := range all {

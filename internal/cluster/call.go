@@ -30,7 +30,7 @@ const (
 	callCompact   uint8 = 9  // compactRequest, to a node with replicas
 	callRows      uint8 = 10 // rowsRequest, to a partition leader
 	callLock      uint8 = 11 // lockRequest, to a partition leader
-	callRoom      uint8 = 20 // spaceRequest: a node's free space
+	callSpace     uint8 = 20 // spaceRequest: a node's free space
 	callAge       uint8 = 21 // ageRequest: the sender's directory age
 	callRebuild   uint8 = 22 // callJoin for a stale directory; earlier versions would skip the safety check
 	callHold      uint8 = 23 // holdRequest: briefly pause transaction commits
@@ -45,10 +45,10 @@ const (
 	// callRetry means that the leader cannot serve the request now, for example because it has lost
 	// its quorum without noticing yet, its disk has failed, or it is closing. The request may still
 	// have taken effect. callJoin never returns it.
-	callAgain uint16 = 2
+	callRetry uint16 = 2
 	// callRejected is a permanent rejection of callJoin or callRebuild. Nodes recognize it by this
 	// number, which must have no other meaning for those two calls.
-	callRefused uint16 = 2
+	callRejected uint16 = 2
 	// callChanged is store.ErrRowChanged, from callLock.
 	callChanged uint16 = 3
 	// callRemoved is the response to callHeartbeat from a removed node.
@@ -62,13 +62,13 @@ const callTimeout = 5 * time.Second
 // cluster are open to any peer; the rest are for members only.
 func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8, body []byte) ([]byte, error) {
 	if own := c.transport.ClusterID(); own != "" && own == from.ClusterID {
-		c.meet(from.Node, from.Addr)
+		c.noteContact(from.Node, from.Addr)
 	}
 	switch kind {
 	case callHello:
-		return answerJSON(ctx, body, c.serveHello)
+		return serveJSON(ctx, body, c.serveHello)
 	case callJoin:
-		return answerJSON(ctx, body, c.serveJoin)
+		return serveJSON(ctx, body, c.serveJoin)
 	}
 	switch own := c.transport.ClusterID(); {
 	case own == "" && kind == callRebuild:
@@ -80,42 +80,42 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 	}
 	c.heard(from.Node)
 	switch kind {
-	case callRetain, callElect, callCompact, callRows, callLock, callRoom, callHold: // these need state that Open sets last
+	case callRetain, callElect, callCompact, callRows, callLock, callSpace, callHold: // these need state that Open sets last
 		if !c.serving.Load() {
 			return nil, c.starting()
 		}
 	}
 	switch kind {
 	case callRebuild:
-		return answerJSON(ctx, body, c.serveJoin)
+		return serveJSON(ctx, body, c.serveJoin)
 	case callAge:
-		return answerJSON(ctx, body, c.serveAge)
+		return serveJSON(ctx, body, c.serveAge)
 	case callProgress:
-		return answerJSON(ctx, body, c.serveProgress)
+		return serveJSON(ctx, body, c.serveProgress)
 	case callAwait:
-		return answerJSON(ctx, body, c.serveAwait)
+		return serveJSON(ctx, body, c.serveAwait)
 	case callRetain:
-		return answerJSON(ctx, body, c.serveRetain)
+		return serveJSON(ctx, body, c.serveRetain)
 	case callElect:
-		return answerJSON(ctx, body, c.serveElect)
+		return serveJSON(ctx, body, c.serveElect)
 	case callCompact:
-		return answerJSON(ctx, body, c.serveCompact)
+		return serveJSON(ctx, body, c.serveCompact)
 	case callRows:
-		return answerJSON(ctx, body, c.serveRows)
+		return serveJSON(ctx, body, c.serveRows)
 	case callLock:
-		return answerJSON(ctx, body, c.serveLock)
-	case callRoom:
-		return answerJSON(ctx, body, c.serveRoom)
+		return serveJSON(ctx, body, c.serveLock)
+	case callSpace:
+		return serveJSON(ctx, body, c.serveSpace)
 	case callDisk:
-		return answerJSON(ctx, body, c.serveDisk)
+		return serveJSON(ctx, body, c.serveDisk)
 	case callHold:
-		return answerJSON(ctx, body, c.serveHold)
+		return serveJSON(ctx, body, c.serveHold)
 	case callHeartbeat:
-		return answerJSON(ctx, body, c.serveHeartbeat)
+		return serveJSON(ctx, body, c.serveHeartbeat)
 	case callPropose:
 		res, err := c.proposeHere(ctx, body)
 		if err != nil {
-			return nil, c.tellLeader(err)
+			return nil, c.toCallError(err)
 		}
 		return res.Encode(), nil
 	}
@@ -124,7 +124,7 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 
 // starting returns the error for a call that the node cannot serve yet.
 func (c *Node) starting() error {
-	return &replication.CallError{Code: callAgain, Message: fmt.Sprintf("node %d is starting", c.self)}
+	return &replication.CallError{Code: callRetry, Message: fmt.Sprintf("node %d is starting", c.self)}
 }
 
 // heard resumes metadata replication to a learner, such as a joining node, that has missed entries.
@@ -139,7 +139,7 @@ func (c *Node) heard(node base.NodeID) {
 	}
 }
 
-func answerJSON[Q, A any](ctx context.Context, body []byte, serve func(context.Context, Q) (A, error)) ([]byte, error) {
+func serveJSON[Q, A any](ctx context.Context, body []byte, serve func(context.Context, Q) (A, error)) ([]byte, error) {
 	var req Q
 	if err := json.Unmarshal(body, &req); err != nil {
 		return nil, err
@@ -177,7 +177,7 @@ func exchangeJSON[A any](ctx context.Context, call func(ctx context.Context, add
 
 // toCallError converts a local error to a CallError that redirects the caller to the controller or
 // asks it to retry. Other errors are returned unchanged.
-func (c *Node) tellLeader(err error) error {
+func (c *Node) toCallError(err error) error {
 	if errors.Is(err, replication.ErrNotLeader) {
 		addr := ""
 		if node := c.leaders.get(raftmeta.MetadataShard).Node; node != c.self {
@@ -187,7 +187,7 @@ func (c *Node) tellLeader(err error) error {
 	}
 	// A leader whose disk has failed will be replaced.
 	if replication.Retriable(err) || errors.Is(err, replication.ErrClosed) || errors.Is(err, store.ErrFailed) {
-		return &replication.CallError{Code: callAgain, Message: err.Error()}
+		return &replication.CallError{Code: callRetry, Message: err.Error()}
 	}
 	return err
 }
@@ -232,9 +232,9 @@ func (c *Node) askLeader(ctx context.Context, ask func(addr string) error) error
 			if remote.Message != "" && remote.Message != addr && remote.Message != c.cfg.RaftAddr {
 				hint = remote.Message
 			}
-		case remote != nil && remote.Code != callAgain:
+		case remote != nil && remote.Code != callRetry:
 			return err // the controller's own response
-		case isRefusedForGood(err), !passes(err):
+		case isPermanentRejection(err), !isTransient(err):
 			return err
 		}
 		if last = err; hint != "" && pause.First() {
@@ -251,13 +251,13 @@ func (c *Node) askLeader(ctx context.Context, ask func(addr string) error) error
 
 // isPermanentRejection reports whether err is a rejection that a retry cannot fix. A peer that is
 // starting or has a failed disk is no reason to give up on the other peers.
-func isRefusedForGood(err error) bool {
+func isPermanentRejection(err error) bool {
 	var refused *replication.RefusedError
 	return errors.As(err, &refused) && refused.Reason != replication.RefusedNotReady && refused.Reason != replication.RefusedFailed
 }
 
 // isTransient reports whether err is a node or network error that a retry may fix.
-func passes(err error) bool {
+func isTransient(err error) bool {
 	return !errors.Is(err, engine.ErrClosed) && !errors.Is(err, replication.ErrClosed) && !errors.Is(err, store.ErrFailed) && !errors.Is(err, replication.ErrTooLarge)
 }
 

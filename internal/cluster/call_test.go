@@ -19,7 +19,7 @@ import (
 
 // A controller that has lost its quorum responds that the outcome is unknown. A starting node must
 // retry instead of treating that as final.
-func TestAskingALeaderThatHasLostItsMajority(t *testing.T) {
+func TestAskLeaderRetriesAfterQuorumLoss(t *testing.T) {
 	t.Parallel()
 	other := &Node{self: 2, machine: raftmeta.NewMachine()}
 	c := &Node{self: 1, machine: raftmeta.NewMachine(), clock: base.SystemClock{}, ctx: t.Context(),
@@ -27,7 +27,7 @@ func TestAskingALeaderThatHasLostItsMajority(t *testing.T) {
 	c.leaders.learn(leadership{Shard: raftmeta.MetadataShard, Node: 2, Term: 7})
 	remote := func(err error) error { // as received from another node
 		var e *replication.CallError
-		require.ErrorAs(t, other.tellLeader(err), &e)
+		require.ErrorAs(t, other.toCallError(err), &e)
 		return &replication.RemoteError{Addr: "two", Code: e.Code, Message: e.Message}
 	}
 	for _, cause := range []error{replication.ErrTimeout, replication.ErrDropped, replication.ErrBusy, replication.ErrClosed, store.ErrFailed, &replication.NotLeaderError{Shard: raftmeta.MetadataShard}} {
@@ -43,12 +43,12 @@ func TestAskingALeaderThatHasLostItsMajority(t *testing.T) {
 	final := &replication.RemoteError{Addr: "two", Message: "no"}
 	require.ErrorIs(t, c.askLeader(t.Context(), func(string) error { return final }), final, "the controller's own error is final")
 	plain := errors.New("no")
-	require.Equal(t, plain, other.tellLeader(plain))
+	require.Equal(t, plain, other.toCallError(plain))
 }
 
 // A starting node may already lead its shards before the Log knows that it is in a cluster.
 // Retention would then delete records from the local replica only.
-func TestStartingNodeTakesNoWork(t *testing.T) {
+func TestRPCRejectedWhileNodeStarts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNode(t)
@@ -67,7 +67,7 @@ func TestStartingNodeTakesNoWork(t *testing.T) {
 			c.serving.Store(false)
 			var refused *replication.CallError
 			require.ErrorAs(t, call(kind, req), &refused, "kind %d", kind)
-			require.Equal(t, callAgain, refused.Code)
+			require.Equal(t, callRetry, refused.Code)
 			c.serving.Store(true)
 			require.NoError(t, call(kind, req), "kind %d", kind)
 		}
@@ -76,7 +76,7 @@ func TestStartingNodeTakesNoWork(t *testing.T) {
 
 // Without TLS, or with a CA shared by another cluster, any peer can call a node. A peer that claims
 // no cluster could otherwise fence the members.
-func TestServesStrangersOnlyWhatTheyNeedToEnter(t *testing.T) {
+func TestRPCAllowsNonMembersOnlyHelloAndJoin(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNode(t)

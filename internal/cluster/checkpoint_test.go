@@ -56,7 +56,7 @@ func TestCheckpointOfACluster(t *testing.T) {
 			alone.Cluster = nil
 			l, err := leat.Open(ctx, alone)
 			require.NoError(t, err)
-			retry = fillAlone(ctx, t, l)
+			retry = fillStandalone(ctx, t, l)
 			require.NoError(t, l.Close())
 		}))
 		l := c.Node(1)
@@ -70,8 +70,8 @@ func TestCheckpointOfACluster(t *testing.T) {
 			_, err := p.ProduceSync(ctx, leat.Record{Topic: "far", Key: fmt.Append(nil, i), Value: make([]byte, 20<<10)})
 			require.NoError(t, err)
 		}
-		quiet := func(l *leat.Log) had { // without the topics that change
-			h := hadBy(ctx, t, l)
+		quiet := func(l *leat.Log) logContents { // without the topics that change
+			h := contentsOf(ctx, t, l)
 			delete(h.records, "load")
 			delete(h.records, "passing")
 			var topics []leat.TopicInfo
@@ -138,7 +138,7 @@ func TestCheckpointOfACluster(t *testing.T) {
 		l, err = leat.Open(ctx, alone)
 		require.NoError(t, err)
 		require.Equal(t, before, quiet(l))
-		require.GreaterOrEqual(t, len(hadBy(ctx, t, l).records["load"]), least)
+		require.GreaterOrEqual(t, len(contentsOf(ctx, t, l).records["load"]), least)
 		addr, dial := leattest.ServeKafkaInMemory(t, l)
 		conn, err := dial(ctx, "", addr)
 		require.NoError(t, err)
@@ -150,7 +150,7 @@ func TestCheckpointOfACluster(t *testing.T) {
 		_, err = p.ProduceSync(ctx, leat.Record{Topic: "empty", Value: []byte("x")})
 		require.NoError(t, err)
 		require.NoError(t, p.Close())
-		before = hadBy(ctx, t, l)
+		before = contentsOf(ctx, t, l)
 		require.NoError(t, l.Close())
 		var used *leat.DirectoryError
 		require.ErrorAs(t, c.Node(1).Checkpoint(ctx, "copies/one"), &used)
@@ -160,7 +160,7 @@ func TestCheckpointOfACluster(t *testing.T) {
 		l, err = leat.Open(ctx, leat.Config{Dir: "copies/one", Machine: testhooks.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: faultnet.New(1).Node("node7").Process()},
 			Cluster: &leat.ClusterConfig{NodeID: 7, RaftAddr: seed, ClientAddr: "node7:9092", Insecure: true, Seeds: map[uint64]string{7: seed}}})
 		require.NoError(t, err)
-		require.Equal(t, before, hadBy(ctx, t, l))
+		require.Equal(t, before, contentsOf(ctx, t, l))
 		require.NoError(t, l.Close())
 	})
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // A topic in an existing shard is ready as soon as its partition is created.
-func TestTopicIsReadyAtOnce(t *testing.T) {
+func TestTopicInExistingShardIsReadyImmediately(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 3)
@@ -33,7 +33,7 @@ func TestTopicIsReadyAtOnce(t *testing.T) {
 
 // A starting node knows the leaders before it accepts requests, and is not made leader before it
 // has heard from the current leaders.
-func TestNodeThatStartsKnowsTheLeaders(t *testing.T) {
+func TestStartingNodeKnowsLeaders(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 3)
@@ -49,7 +49,7 @@ func TestNodeThatStartsKnowsTheLeaders(t *testing.T) {
 			}
 			img := node.machine.Image()
 			for s := range img.Shards() {
-				at, _ := node.toldLeader(img, s.ID)
+				at, _ := node.advertisedLeader(img, s.ID)
 				require.NotZero(t, at.Node, "shard %d", s.ID)
 			}
 		}
@@ -58,7 +58,7 @@ func TestNodeThatStartsKnowsTheLeaders(t *testing.T) {
 
 // Every node advertises a leader for every visible partition: from the topic's creation, during the
 // first election, and during leadership transfers.
-func TestClientsAreAlwaysToldALeader(t *testing.T) {
+func TestMetadataAlwaysAdvertisesLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 3)
@@ -139,7 +139,7 @@ func (c *testCluster) leaderOf(topic *Topic) *Node {
 
 // While a node that has just died is still the known leader, a client's leader lookup waits for a
 // new leader or a timeout.
-func TestClientsAreNotSentToALostNode(t *testing.T) {
+func TestLeaderLookupWaitsForSuspectedNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 3)
@@ -175,7 +175,7 @@ func TestClientsAreNotSentToALostNode(t *testing.T) {
 
 // Leadership is transferred only to a replica that follows the leader, on a node that serves
 // clients.
-func TestHandsOverToWhoServes(t *testing.T) {
+func TestLeadershipTransferRequiresServingFollower(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 3)

@@ -16,7 +16,7 @@ import (
 )
 
 // All nodes close concurrently while group members have marked records. The marks are committed.
-func TestClosesAtOnce(t *testing.T) {
+func TestConcurrentCloseCommitsMarks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3)
@@ -83,7 +83,7 @@ func (h logHost) ServeKafka(ctx context.Context, ln net.Listener) error {
 }
 
 // Closing a node before its listener starts serving returns no error.
-func TestClosesBeforeItServes(t *testing.T) {
+func TestCloseBeforeServing(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

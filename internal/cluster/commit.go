@@ -29,7 +29,7 @@ import (
 
 // updateRetryTimeout is how long an Update is retried while nodes that it needs are unreachable
 // (delivery.timeout.ms).
-const updatePatience = 2 * time.Minute
+const updateRetryTimeout = 2 * time.Minute
 
 // Commits implements engine.Committer.
 func (c *Node) Commits(ctx context.Context) error { return c.allowUpdates(ctx) }
@@ -39,7 +39,7 @@ func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine
 	if len(batches) == 0 && offsets == nil && len(seen.Rows) == 0 && len(seen.Ranges) == 0 {
 		return nil, nil
 	}
-	trying, cancel := context.WithTimeout(ctx, updatePatience)
+	trying, cancel := context.WithTimeout(ctx, updateRetryTimeout)
 	defer cancel()
 	defer context.AfterFunc(c.host.Draining(), cancel)()
 	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
@@ -56,7 +56,7 @@ func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine
 		if errors.Is(err, engine.ErrOutcomeUnknown) && c.host.Draining().Err() != nil {
 			return nil, fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, engine.ErrClosed)
 		}
-		if err == nil || errors.Is(err, engine.ErrOutcomeUnknown) || !mayPass(err) {
+		if err == nil || errors.Is(err, engine.ErrOutcomeUnknown) || !isTransientUpdateError(err) {
 			return results, err
 		}
 		if failed := c.store.Failure(); failed != nil { // a failed node leads nothing and can reach no peer
@@ -89,13 +89,13 @@ func (c *Node) tryCommit(ctx context.Context, batches []*engine.Append, only map
 	}
 	results, err := c.storeAll(ctx, u, p, batches, only, offsets)
 	if err != nil {
-		c.undo(ctx, u, p)
+		c.abortUpdate(ctx, u, p)
 		return nil, err
 	}
 	err = c.end(ctx, u, p, true)
 	c.updaters.put(u)
 	switch {
-	case isOver(err): // the transaction timed out before the commit
+	case isAborted(err): // the transaction timed out before the commit
 		return nil, fmt.Errorf("transaction timed out after %v: %w", updateTimeout, err)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, err)
@@ -136,8 +136,8 @@ func conditionsOf(batches []*engine.Append, seen engine.Seen) (only map[*Partiti
 }
 
 // isTransientUpdateError reports whether a failed update may succeed in a new transaction.
-func mayPass(err error) bool {
-	return isOver(err) || isFenced(err) || engine.IsRetriable(err) || isInterruption(err) ||
+func isTransientUpdateError(err error) bool {
+	return isAborted(err) || isFenced(err) || engine.IsRetriable(err) || isInterruption(err) ||
 		errors.Is(err, txn.ErrNotAvailable) || errors.Is(err, txn.ErrNotCoordinator) ||
 		errors.Is(err, coordinator.ErrNotAvailable) || errors.Is(err, coordinator.ErrNotCoordinator)
 }
@@ -180,7 +180,7 @@ func (c *Node) storeAll(ctx context.Context, u *updater, p txn.Producer, batches
 	errs := make([]error, 1+len(batches)+len(only))
 	var all sync.WaitGroup
 	work := func(i int, do func() error) {
-		if errs[i] = do(); errs[i] != nil && !mayPass(errs[i]) {
+		if errs[i] = do(); errs[i] != nil && !isTransientUpdateError(errs[i]) {
 			cancel() // permanent, so the other results do not matter
 		}
 	}
@@ -205,7 +205,7 @@ func (c *Node) storeAll(ctx context.Context, u *updater, p txn.Producer, batches
 	}
 	all.Wait()
 	for _, e := range errs {
-		if e != nil && (err == nil || mayPass(err)) { // permanent errors take precedence
+		if e != nil && (err == nil || isTransientUpdateError(err)) { // permanent errors take precedence
 			err = e
 		}
 	}
@@ -257,7 +257,7 @@ func (c *Node) storeBatch(ctx context.Context, id string, p txn.Producer, a *eng
 
 // awaitUpdate waits up to settleTimeout until a committed update is visible in the local replicas.
 func (c *Node) awaitUpdate(ctx context.Context, producer int64, batches []*engine.Append) {
-	ctx, cancel := context.WithTimeout(ctx, settlePatience)
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	news := make(chan struct{}, 1)
 	for _, a := range batches {

@@ -11,7 +11,7 @@ import (
 )
 
 // Updates are unavailable until the last node without transaction support is upgraded.
-func TestUpdatesNeedAllNodesToKnowThem(t *testing.T) {
+func TestUpdateRequiresSupportOnAllNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNode(t)

@@ -34,7 +34,7 @@ type compactReply struct {
 
 const (
 	// compactPollTimeout is how long a node waits before it responds with Running.
-	compactAnswerMax = callTimeout / 2
+	compactPollTimeout = callTimeout / 2
 	// compactLease is how long a node keeps compacting without being polled.
 	compactLease = 3 * callTimeout
 	// compactSilenceMax is how long an unfenced node may fail to respond.
@@ -111,7 +111,7 @@ func (c *Node) compactAt(ctx context.Context, node base.NodeID, t *Topic, partit
 			return reply.Result, errors.New(reply.Failure)
 		case err == nil:
 			return reply.Result, nil
-		case errors.As(err, &remote) && remote.Code != callAgain, isRefusedForGood(err), clock.Now().Sub(heard) > compactSilenceMax, t.deleted.Load():
+		case errors.As(err, &remote) && remote.Code != callRetry, isPermanentRejection(err), clock.Now().Sub(heard) > compactSilenceMax, t.deleted.Load():
 			return engine.Compacted{}, fmt.Errorf("partitions %v: %w", req.Partitions, err)
 		}
 		if ended := pause.Wait(ctx, nil); ended != nil {
@@ -145,11 +145,11 @@ func (r *remoteCompactions) forget(id string, job *remoteCompaction) {
 
 // serveCompact starts or polls the compaction of local replicas.
 func (c *Node) serveCompact(ctx context.Context, req compactRequest) (compactReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, compactAnswerMax)
+	ctx, cancel := context.WithTimeout(ctx, compactPollTimeout)
 	defer cancel()
 	job, err := c.compactFor(ctx, req)
 	if err != nil {
-		return compactReply{}, &replication.CallError{Code: callAgain, Message: err.Error()}
+		return compactReply{}, &replication.CallError{Code: callRetry, Message: err.Error()}
 	}
 	select {
 	case <-job.done:
@@ -158,7 +158,7 @@ func (c *Node) serveCompact(ctx context.Context, req compactRequest) (compactRep
 	}
 	c.compactions.forget(req.ID, job)
 	if errors.Is(job.err, engine.ErrClosed) {
-		return compactReply{}, c.tellLeader(replication.ErrClosed)
+		return compactReply{}, c.toCallError(replication.ErrClosed)
 	}
 	reply := compactReply{Result: job.res}
 	if job.err != nil {

@@ -17,11 +17,11 @@ type livenessState struct {
 	tracker *raftmeta.Liveness
 	// nextSpaceCheck is the earliest time to check again whether the live nodes have space for a
 	// dead node's replicas. It is owned by control.
-	askRoom time.Time
+	nextSpaceCheck time.Time
 }
 
 // recordHeartbeat records a node's heartbeat. ready is false if the node is about to close.
-func (c *Node) alive(node base.NodeID, epoch base.RaftIndex, ready bool) {
+func (c *Node) recordHeartbeat(node base.NodeID, epoch base.RaftIndex, ready bool) {
 	b := c.machine.Image().Broker(node)
 	if b == nil || b.Epoch != epoch {
 		return
@@ -95,8 +95,8 @@ func (c *Node) controlOnce(ctx context.Context) error {
 		return nil
 	}
 	due, err := raftmeta.PlanUpkeep(img, movesMax, gone)
-	c.cannot("cannot move replicas", err)
-	c.cannot("default replication factor is low for the cluster size", checkDefaultFactor(img))
+	c.reportBlocked("cannot move replicas", err)
+	c.reportBlocked("default replication factor is low for the cluster size", checkDefaultFactor(img))
 	cmds = append(cmds, due...)
 	var errs []error
 	for _, cmd := range cmds {
@@ -127,9 +127,9 @@ func checkDefaultFactor(img *raftmeta.Image) error {
 			nodes++
 		}
 	}
-	if s := img.Settings(); s.DefaultReplicationFactor < usualFactor && nodes >= usualFactor && s.GrowTo == 0 {
+	if s := img.Settings(); s.DefaultReplicationFactor < recommendedFactor && nodes >= recommendedFactor && s.GrowTo == 0 {
 		return fmt.Errorf("default.replication.factor is %d, but there are enough nodes for %d; raise it with "+
-			"Log.SetDefaultReplicationFactor", s.DefaultReplicationFactor, usualFactor)
+			"Log.SetDefaultReplicationFactor", s.DefaultReplicationFactor, recommendedFactor)
 	}
 	return nil
 }
@@ -142,13 +142,13 @@ const movesMax = 4
 
 // reportBlocked logs that an operation is blocked, once per distinct error. A nil error marks it as
 // resolved.
-func (c *Node) cannot(what string, err error) {
+func (c *Node) reportBlocked(what string, err error) {
 	if err == nil {
-		c.troubles.End(what)
+		c.faults.End(what)
 		return
 	}
-	c.troubles.Begin(slog.LevelWarn, what, err.Error(), err, what)
+	c.faults.Begin(slog.LevelWarn, what, err.Error(), err, what)
 }
 
 // recommendedFactor is the customary replication factor in Kafka.
-const usualFactor = 3
+const recommendedFactor = 3

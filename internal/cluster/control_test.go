@@ -13,17 +13,17 @@ import (
 )
 
 // A blocked operation is logged once, and again only after it has succeeded in between.
-func TestTellsWhatItCannotDo(t *testing.T) {
+func TestReportBlockedLogsOnce(t *testing.T) {
 	t.Parallel()
 	var logged bytes.Buffer // written only by this goroutine
-	c := &Node{troubles: statelog.New(slog.New(slog.NewTextHandler(&logged, nil)), base.SystemClock{})}
+	c := &Node{faults: statelog.New(slog.New(slog.NewTextHandler(&logged, nil)), base.SystemClock{})}
 	full, dead := errors.New("full"), errors.New("dead")
 	for i, tt := range []struct {
 		err  error
 		told int
 	}{{nil, 0}, {full, 1}, {full, 1}, {dead, 2}, {dead, 2}, {nil, 2}, {dead, 3}, {dead, 3}} {
-		c.cannot("move", tt.err)
-		c.cannot("another", nil)
+		c.reportBlocked("move", tt.err)
+		c.reportBlocked("another", nil)
 		require.Equal(t, tt.told, bytes.Count(logged.Bytes(), []byte("msg=move")), "step %d", i)
 	}
 }

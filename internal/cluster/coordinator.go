@@ -18,15 +18,15 @@ import (
 
 // loadedPartitions records the leadership under which this node's coordinators loaded each
 // partition of __consumer_offsets and __transaction_state.
-type loadedBooks struct {
+type loadedPartitions struct {
 	mu sync.Mutex
-	by map[book]leadership
+	by map[coordinatorPartition]leadership
 	// failed (capacity 1) signals that a __transaction_state partition must be reloaded.
 	failed chan struct{}
 }
 
 // coordinatorPartition names a partition that stores coordinator state.
-type book struct {
+type coordinatorPartition struct {
 	topic  string
 	number int32
 }
@@ -46,7 +46,7 @@ type ledLog struct {
 // GroupLog returns the log of a __consumer_offsets partition, which this node must lead, for the
 // local coordinator. The log includes all previously acknowledged writes.
 func (c *Node) GroupLog(ctx context.Context, number int32) (coordinator.Log, error) {
-	l, err := c.leadLog(ctx, book{engine.OffsetsTopic, number}, coordinator.ErrNotCoordinator)
+	l, err := c.leadLog(ctx, coordinatorPartition{engine.OffsetsTopic, number}, coordinator.ErrNotCoordinator)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func (c *Node) GroupLog(ctx context.Context, number int32) (coordinator.Log, err
 
 // leadLog returns the log of a coordinator partition, including all previously acknowledged writes.
 // If this node is not the leader, the error wraps elsewhere.
-func (c *Node) leadLog(ctx context.Context, b book, elsewhere error) (*ledLog, error) {
+func (c *Node) leadLog(ctx context.Context, b coordinatorPartition, elsewhere error) (*ledLog, error) {
 	t := c.topic(b.topic)
 	if t == nil || t.partition(b.number) == nil {
 		return nil, engine.TopicError(b.topic, engine.ErrUnknownTopic)
@@ -89,7 +89,7 @@ func (c *Node) leadLog(ctx context.Context, b book, elsewhere error) (*ledLog, e
 	// Record the leadership before rechecking it, so that takeOutdated catches a change in between.
 	c.loaded.mu.Lock()
 	if c.loaded.by == nil {
-		c.loaded.by = make(map[book]leadership)
+		c.loaded.by = make(map[coordinatorPartition]leadership)
 	}
 	c.loaded.by[b] = at
 	c.loaded.mu.Unlock()
@@ -210,11 +210,11 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 
 // unloadGroupsLoop unloads __consumer_offsets partitions whose leadership this node has lost, or
 // lost and regained, until the node closes.
-func (c *Node) keepGroups() {
+func (c *Node) unloadGroupsLoop() {
 	for {
 		changed := c.leaders.Next()
 		if coord := c.host.MadeCoordinator(); coord != nil {
-			for _, n := range c.outdatedBooks(engine.OffsetsTopic) {
+			for _, n := range c.takeOutdated(engine.OffsetsTopic) {
 				coord.Unload(n)
 			}
 		}
@@ -228,7 +228,7 @@ func (c *Node) keepGroups() {
 
 // takeOutdated returns and forgets the partitions of topic that were loaded under a leadership that
 // has ended.
-func (c *Node) outdatedBooks(topic string) (numbers []int32) {
+func (c *Node) takeOutdated(topic string) (numbers []int32) {
 	c.loaded.mu.Lock()
 	defer c.loaded.mu.Unlock()
 	for b, at := range c.loaded.by {
@@ -264,7 +264,7 @@ func (c *Node) CoordinatorOf(ctx context.Context, group string) (int32, error) {
 		return 0, errors.Join(kafka.ErrCoordinatorNotAvailable, err)
 	}
 	c.SettleLeaders(ctx)
-	at := c.awaitTold(ctx, p.shard)
+	at := c.awaitAdvertisedLeader(ctx, p.shard)
 	if at.Node == 0 {
 		return 0, kafka.ErrCoordinatorNotAvailable
 	}

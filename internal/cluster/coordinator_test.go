@@ -24,7 +24,7 @@ func groupPartition(t *testing.T, c *Node) *Partition {
 
 // A node loses the leadership of a __consumer_offsets partition just as its coordinator starts
 // loading it. If it missed that, it would coordinate groups that have another coordinator.
-func TestGroupsAreNotLoadedInALeadershipThatEnded(t *testing.T) {
+func TestGroupLogRejectsEndedLeadership(t *testing.T) {
 	t.Parallel()
 	// On the real clock: the test holds a sync.Mutex.
 	c := openNode(t)
@@ -47,7 +47,7 @@ func TestGroupsAreNotLoadedInALeadershipThatEnded(t *testing.T) {
 
 // A member's first heartbeat, and the changes that follow it, may precede the Watch on the local
 // coordinator.
-func TestNewsBeforeTheWatchAreTold(t *testing.T) {
+func TestGroupWatchReportsEarlierChanges(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNode(t)
@@ -77,7 +77,7 @@ func TestNewsBeforeTheWatchAreTold(t *testing.T) {
 
 // A node with stale metadata becomes a group's coordinator. The group keeps its offsets for a topic
 // that the node does not know yet.
-func TestCoordinatorThatLagsKeepsOffsets(t *testing.T) {
+func TestCoordinatorWithStaleMetadataKeepsOffsets(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		nodes := openNodes(t, 3).nodes

@@ -15,7 +15,7 @@ import (
 
 const (
 	// spaceCheckRetry is the longest wait before a failed free space check is repeated.
-	roomRetry = time.Minute
+	spaceCheckRetry = time.Minute
 	// steadyMax caps how long a returning node must stay up before it gets replicas to replace
 	// those moved off it. Without that wait, a flapping node would cause a copy on every return.
 	steadyMax = 5 * time.Minute
@@ -24,22 +24,22 @@ const (
 // replaceDead rebuilds on other nodes the replicas of a node that has been silent for ReplaceAfter.
 func (c *Node) replaceDead(ctx context.Context, img *raftmeta.Image, l *livenessState, dead []base.NodeID, now time.Time) error {
 	cmd, moves, err := raftmeta.PlanReplaceDead(img, dead)
-	if cmd != nil && now.Before(l.askRoom) {
+	if cmd != nil && now.Before(l.nextSpaceCheck) {
 		return nil
 	}
 	if cmd != nil {
-		if err = c.checkRoom(ctx, img, moves); err != nil {
-			l.askRoom = now.Add(min(roomRetry, c.cfg.ReplaceAfter))
+		if err = c.checkSpace(ctx, img, moves); err != nil {
+			l.nextSpaceCheck = now.Add(min(spaceCheckRetry, c.cfg.ReplaceAfter))
 		}
 	}
-	c.cannot("cannot rebuild the replicas of a dead node", err)
+	c.reportBlocked("cannot rebuild the replicas of a dead node", err)
 	if cmd == nil || err != nil {
 		return nil
 	}
 	raise, err := raftmeta.PlanVersion(img, raftmeta.MetadataV3)
 	switch {
 	case err != nil:
-		c.cannot("cannot rebuild the replicas of a dead node", err)
+		c.reportBlocked("cannot rebuild the replicas of a dead node", err)
 		return nil
 	case raise != nil:
 		return c.proposeOnce(ctx, raise) // cmd is proposed in the next round
@@ -64,17 +64,17 @@ func (c *Node) proposeOnce(ctx context.Context, cmd raftmeta.Command) error {
 }
 
 // spaceRequest asks a node for its free space and the sizes of its replicas of Shards.
-type roomRequest struct {
+type spaceRequest struct {
 	Shards []base.ShardID `json:"shards"`
 }
 
-type roomReply struct {
+type spaceReply struct {
 	Free  int64                  `json:"free"` // -1 if unknown
 	Bytes map[base.ShardID]int64 `json:"bytes"`
 }
 
-func (c *Node) serveRoom(_ context.Context, req roomRequest) (roomReply, error) {
-	reply := roomReply{Free: c.node.Room(), Bytes: make(map[base.ShardID]int64)}
+func (c *Node) serveSpace(_ context.Context, req spaceRequest) (spaceReply, error) {
+	reply := spaceReply{Free: c.node.Room(), Bytes: make(map[base.ShardID]int64)}
 	for _, id := range req.Shards {
 		if c.shards.get(id) == nil {
 			continue
@@ -108,8 +108,8 @@ func (c *Node) shardBytes(id base.ShardID) (bytes int64, err error) {
 }
 
 // checkSpace verifies that the live nodes have disk space for the replicas that moves would add.
-func (c *Node) checkRoom(ctx context.Context, img *raftmeta.Image, moves []*raftmeta.MoveShard) error {
-	var req roomRequest
+func (c *Node) checkSpace(ctx context.Context, img *raftmeta.Image, moves []*raftmeta.MoveShard) error {
+	var req spaceRequest
 	for _, m := range moves {
 		req.Shards = append(req.Shards, m.Shard)
 	}
@@ -119,14 +119,14 @@ func (c *Node) checkRoom(ctx context.Context, img *raftmeta.Image, moves []*raft
 			live = append(live, b)
 		}
 	}
-	replies := make([]roomReply, len(live))
+	replies := make([]spaceReply, len(live))
 	var all errgroup.Group
 	for i, b := range live {
 		all.Go(func() (err error) {
 			if b.ID == c.self {
-				replies[i], err = c.serveRoom(ctx, req)
+				replies[i], err = c.serveSpace(ctx, req)
 			} else {
-				replies[i], err = callJSON[roomReply](ctx, c.transport, b.RaftAddr, callRoom, req)
+				replies[i], err = callJSON[spaceReply](ctx, c.transport, b.RaftAddr, callSpace, req)
 			}
 			if err != nil {
 				return fmt.Errorf("node %d did not report its free space: %w", b.ID, err)
@@ -137,7 +137,7 @@ func (c *Node) checkRoom(ctx context.Context, img *raftmeta.Image, moves []*raft
 	if err := all.Wait(); err != nil {
 		return err
 	}
-	by := make(map[base.NodeID]roomReply)
+	by := make(map[base.NodeID]spaceReply)
 	for i, b := range live {
 		by[b.ID] = replies[i]
 	}
@@ -145,7 +145,7 @@ func (c *Node) checkRoom(ctx context.Context, img *raftmeta.Image, moves []*raft
 }
 
 // fits returns an error if a node lacks the space for the replicas that moves would add to it.
-func fits(img *raftmeta.Image, moves []*raftmeta.MoveShard, rooms map[base.NodeID]roomReply) error {
+func fits(img *raftmeta.Image, moves []*raftmeta.MoveShard, rooms map[base.NodeID]spaceReply) error {
 	sizes := make(map[base.ShardID]int64)
 	for _, r := range rooms {
 		for id, n := range r.Bytes {

@@ -31,7 +31,7 @@ func awaitSettled(t *testing.T, n *Node) *raftmeta.Image {
 
 // A node is given what its Raft log replays on a restart: metadata from before its replicas moved
 // away. Those replicas had votes, and must not restart empty.
-func TestOldReplicas(t *testing.T) {
+func TestOldImageDoesNotRestartRemovedReplicas(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 3)
@@ -70,7 +70,7 @@ func TestOldReplicas(t *testing.T) {
 			}
 		}
 		had := len(replicas())
-		node.adopt(old)
+		node.applyImage(old)
 		require.Len(t, replicas(), had)
 		for _, sh := range node.shards.all() {
 			r, ok := c.nodes[1].machine.Image().Shard(sh.id).On(1)

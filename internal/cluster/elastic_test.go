@@ -42,9 +42,9 @@ func produceSome(t testing.TB, p *leat.Producer, topic string, sent *int, n int)
 func TestJoinDrainRemove(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var again strangers
-		c := leattest.NewCluster(t, 3, again.beside())
-		again.meet(t, c.Node(1))
+		var again outsiders
+		c := leattest.NewCluster(t, 3, again.option())
+		again.discover(t, c.Node(1))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6})
 		require.NoError(t, err)
 		p, err := c.Node(2).NewProducer()

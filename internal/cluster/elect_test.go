@@ -52,7 +52,7 @@ func (c *testCluster) placed(t *testing.T, node int, topic string) (leader, pref
 
 // moveOffPreferred makes a non-preferred replica lead a topic's partition 0, and stops it from
 // transferring the leadership back.
-func (c *testCluster) usurp(t *testing.T, topic string) {
+func (c *testCluster) moveOffPreferred(t *testing.T, topic string) {
 	t.Helper()
 	v, err := c.at(1).View()
 	require.NoError(t, err)
@@ -62,9 +62,9 @@ func (c *testCluster) usurp(t *testing.T, topic string) {
 	from := c.partition(int(preferred[0]), topic, 0)
 	require.Eventually(t, func() bool { return from.Leadership().Node == preferred[0] }, 20*time.Second, time.Millisecond)
 	for id := 1; id <= c.Len(); id++ {
-		c.partition(id, topic, 0).EndDuties()
+		c.partition(id, topic, 0).StopReconciling()
 	}
-	require.NoError(t, from.PassLead(t.Context(), preferred[1]))
+	require.NoError(t, from.TransferLeadership(t.Context(), preferred[1]))
 	for id := 1; id <= c.Len(); id++ {
 		require.Eventually(t, func() bool { leader, _ := c.placed(t, id, topic); return leader == int32(preferred[1]) }, 20*time.Second, time.Millisecond)
 	}
@@ -91,8 +91,8 @@ func TestElectsPreferredLeaders(t *testing.T) {
 				}, 20*time.Second, time.Millisecond)
 			}
 			require.Equal(t, needless, elect(t, client, node, 0, "two", "three", "none"))
-			c.usurp(t, "two")
-			c.usurp(t, "three")
+			c.moveOffPreferred(t, "two")
+			c.moveOffPreferred(t, "three")
 			asked := []string{"two", "three"}
 			if node == 3 {
 				asked = nil // all topics

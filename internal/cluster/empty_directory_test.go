@@ -40,7 +40,7 @@ func (w *logWatcher) Write(line []byte) (int, error) {
 func TestEmptyDirectoryWaitsForQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newIsland(t, 3, nil)
+		c := newDiskCluster(t, 3, nil)
 		fillTopic(t, c.logs[2], "t", 1, 100)
 		c.stop(1)
 		fillTopic(t, c.logs[2], "late", 1, 50)
@@ -70,7 +70,7 @@ func TestEmptyDirectoryWaitsForQuorum(t *testing.T) {
 // replica id.
 func TestUnregisteredFounderGetsNewReplica(t *testing.T) {
 	t.Parallel()
-	c := &island{t: t, net: faultnet.New(1), disks: make(map[int]*faultdisk.Disk), seeds: make(map[uint64]string), logs: make(map[int]*leat.Log)}
+	c := &diskCluster{t: t, net: faultnet.New(1), disks: make(map[int]*faultdisk.Disk), seeds: make(map[uint64]string), logs: make(map[int]*leat.Log)}
 	for id := range uint64(3) {
 		c.seeds[id+1] = fmt.Sprintf("node%d:7001", id+1)
 	}
@@ -106,14 +106,14 @@ type listenOnly struct{ replication.Network }
 func (listenOnly) Dial(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
 
 // A node of another cluster has one wrong seed, and the id of a member that is down.
-func TestWrongSeedTakesNoNodeID(t *testing.T) {
+func TestWrongSeedCannotClaimNodeID(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newIsland(t, 3, nil)
+		c := newDiskCluster(t, 3, nil)
 		c.fill(1, "t", 1, 100)
 		c.stop(1)
 		fs := faultdisk.New(9).FS()
-		err := openRefused(t, leat.Config{Dir: islandDir,
+		err := openRefused(t, leat.Config{Dir: diskClusterDir,
 			Machine: testhooks.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: c.net.Node("other1")},
 			Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: "other1:7001", ClientAddr: "other1:9092", Insecure: true,
 				Seeds: map[uint64]string{1: "other1:7001", 2: "other2:7001", 3: c.seeds[3]}}})

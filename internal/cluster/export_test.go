@@ -32,7 +32,7 @@ func (p *Partition) Leadership() Leadership { return p.c.leaderOf(p) }
 func (c *Node) Learn(l Leadership) { c.leaders.learn(l) }
 
 // KnownLeader returns a shard's entry in the node's leader table.
-func (c *Node) Knows(shard base.ShardID) Leadership { return c.leaders.get(shard) }
+func (c *Node) KnownLeader(shard base.ShardID) Leadership { return c.leaders.get(shard) }
 
 // GroupPartition returns a group's __consumer_offsets partition.
 func (c *Node) GroupPartition(ctx context.Context, group string) (*Partition, error) {

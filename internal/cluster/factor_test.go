@@ -32,10 +32,10 @@ func awaitFactor(t testing.TB, ctx context.Context, l *leat.Log, factor int) {
 
 // A single-node cluster gets two more nodes and a higher replication factor. The first node can
 // then die without data loss.
-func TestGrowsFromOne(t *testing.T) {
+func TestClusterGrowsFromSingleNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		warning := &heard{message: "default replication factor is low for the cluster size", said: make(chan struct{})}
+		warning := &logWaiter{message: "default replication factor is low for the cluster size", logged: make(chan struct{})}
 		c := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) { cfg.Logger = slog.New(warning) }))
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
@@ -80,7 +80,7 @@ func TestGrowsFromOne(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 1, info.ReplicationFactor)
 		select {
-		case <-warning.said:
+		case <-warning.logged:
 		case <-ctx.Done():
 			t.Fatal("no notification arrived")
 		}
@@ -110,31 +110,31 @@ func TestGrowsFromOne(t *testing.T) {
 }
 
 // logWaiter is a slog.Handler that waits for one message.
-type heard struct {
+type logWaiter struct {
 	message string
 	once    sync.Once
-	said    chan struct{}
+	logged  chan struct{}
 }
 
-func (h *heard) Enabled(context.Context, slog.Level) bool { return true }
-func (h *heard) WithAttrs([]slog.Attr) slog.Handler       { return h }
-func (h *heard) WithGroup(string) slog.Handler            { return h }
+func (h *logWaiter) Enabled(context.Context, slog.Level) bool { return true }
+func (h *logWaiter) WithAttrs([]slog.Attr) slog.Handler       { return h }
+func (h *logWaiter) WithGroup(string) slog.Handler            { return h }
 
 // Handle implements slog.Handler.
-func (h *heard) Handle(_ context.Context, r slog.Record) error {
+func (h *logWaiter) Handle(_ context.Context, r slog.Record) error {
 	if r.Message == h.message {
-		h.once.Do(func() { close(h.said) })
+		h.once.Do(func() { close(h.logged) })
 	}
 	return nil
 }
 
 // listen installs h as a node's log handler.
-func (h *heard) listen(cfg *leat.Config) { cfg.Logger = slog.New(h) }
+func (h *logWaiter) listen(cfg *leat.Config) { cfg.Logger = slog.New(h) }
 
 // wasLogged reports whether the message has been logged.
-func (h *heard) was() bool {
+func (h *logWaiter) wasLogged() bool {
 	select {
-	case <-h.said:
+	case <-h.logged:
 		return true
 	default:
 		return false

@@ -11,12 +11,12 @@ import (
 )
 
 // A row with arbitrary bytes survives the wire encoding.
-func TestFarRow(t *testing.T) {
+func TestWireRowRoundTrip(t *testing.T) {
 	row := store.Row{Key: []byte{0xff}, Value: []byte{}, Offset: 7, Timestamp: 9,
 		Headers: []recordbatch.RecordHeader{{Key: "\xfe", Value: []byte{0xff}}, {Key: "", Value: nil}, {Key: "h", Value: []byte{}}}}
-	b, err := json.Marshal(newFarRow(&row))
+	b, err := json.Marshal(newWireRow(&row))
 	require.NoError(t, err)
-	var far farRow
+	var far wireRow
 	require.NoError(t, json.Unmarshal(b, &far))
 	require.Equal(t, row, far.row())
 }

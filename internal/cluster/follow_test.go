@@ -26,7 +26,7 @@ func onePartition(t *testing.T, c *Node) (sh *shard, p *Partition, gone func() b
 
 // A previous leader's in-flight proposal may create a partition after its topic was deleted and the
 // new leader has reconciled.
-func TestDropsAPartitionThatComesTooLate(t *testing.T) {
+func TestReconcileDropsLateCreatedPartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNode(t)
@@ -42,7 +42,7 @@ func TestDropsAPartitionThatComesTooLate(t *testing.T) {
 
 // A leader that has not seen a topic's deletion does not recreate the partitions that the previous
 // leader dropped.
-func TestLeaderThatLagsMakesNoDeletedPartition(t *testing.T) {
+func TestReconcileDoesNotRecreateDeletedPartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNode(t)
@@ -53,7 +53,7 @@ func TestLeaderThatLagsMakesNoDeletedPartition(t *testing.T) {
 		require.NoError(t, sh.raft.ReadIndex(t.Context())) // the applied index trails the stored data
 		before, err := c.store.AppliedIndex(sh.id)
 		require.NoError(t, err)
-		require.NoError(t, sh.keepPartitions(t.Context(), lagging))
+		require.NoError(t, sh.reconcilePartitions(t.Context(), lagging))
 		after, err := c.store.AppliedIndex(sh.id)
 		require.NoError(t, err)
 		require.Equal(t, before, after, "the shard was changed")

@@ -25,7 +25,7 @@ const foundingSetting = "cluster-founding"
 // founding is the initial state of a cluster bootstrapped from a standalone Log.
 type founding struct {
 	command *raftmeta.Found
-	held    *engine.Holdings
+	held    *engine.StandaloneState
 	// shards holds the partitions of each of command.Shards.
 	shards [][]store.AdoptedPartition
 }
@@ -36,7 +36,7 @@ const moveTopics = "open an empty directory instead, and copy the topics as desc
 
 // newFounding plans the conversion of a standalone directory, or returns the reason that it is
 // impossible.
-func (c *Node) newFounding(h *engine.Holdings) (*founding, error) {
+func (c *Node) newFounding(h *engine.StandaloneState) (*founding, error) {
 	refuse := func(format string, args ...any) error {
 		return &engine.DirectoryError{Dir: c.dir, Rule: "directory has the topics of a standalone Log, " + fmt.Sprintf(format, args...)}
 	}
@@ -85,7 +85,7 @@ func (c *Node) newFounding(h *engine.Holdings) (*founding, error) {
 	}
 	for _, r := range h.Configured {
 		own := *r
-		if r.Resource == raftmeta.NodeResource(engine.AloneID) {
+		if r.Resource == raftmeta.NodeResource(engine.StandaloneID) {
 			own.Resource = raftmeta.NodeResource(c.self)
 		}
 		f.command.Configured = append(f.command.Configured, &own)
@@ -109,12 +109,12 @@ func (f *founding) add(owner raftmeta.TopicID) {
 
 // hasStandaloneTopics reports whether this node will bootstrap a cluster from its standalone
 // topics.
-func (c *Node) holds() bool { return c.founding != nil }
+func (c *Node) hasStandaloneTopics() bool { return c.founding != nil }
 
 // checkFounding returns an error if the cluster cannot be bootstrapped from this node's topics,
 // because it already exists or another node also has topics.
-func (b *bootstrapper) checkFounding(formed, fresh []greeting) error {
-	rival := b.rival
+func (b *bootstrapper) checkFounding(formed, fresh []helloResult) error {
+	rival := b.otherHolder
 	for _, g := range fresh {
 		if g.reply.Holds {
 			rival = g.Node
@@ -136,7 +136,7 @@ func (b *bootstrapper) checkFounding(formed, fresh []greeting) error {
 func (c *Node) foundWith(f *founding) error {
 	began := c.clock.Now()
 	partitions := 0
-	err := c.settleWith(func(n *identity) {
+	err := c.updateIdentityWith(func(n *identity) {
 		n.ClusterID, n.Founders, n.Replica = f.command.ClusterID, []member{{c.self, c.cfg.RaftAddr}}, 1
 	}, func(tx *store.Tx) error {
 		for i, ids := range f.shards {

@@ -11,7 +11,7 @@ import (
 
 // A node of an earlier version does not know that a node with standalone topics bootstraps the
 // cluster. An error keeps it waiting.
-func TestOldNodesFormNoClusterWithoutTheTopics(t *testing.T) {
+func TestFoundingBlocksOlderNodes(t *testing.T) {
 	t.Parallel()
 	c := &Node{self: 1, machine: raftmeta.NewMachine(), founding: &founding{command: &raftmeta.Found{MetadataVersion: raftmeta.MetadataV3}}}
 	_, err := c.serveHello(t.Context(), helloRequest{Node: 2})
@@ -27,7 +27,7 @@ func TestFoundingVersionCoversStoredACLs(t *testing.T) {
 	c := &Node{self: 1, proposal: "id", machine: raftmeta.NewMachine()}
 	for name, want := range map[string]raftmeta.MetadataVersion{"plain": raftmeta.MetadataV3, "x1": raftmeta.MetadataV4} {
 		acls := &raftmeta.Configured{Resource: raftmeta.Resource{Kind: raftmeta.ResourceRules, Name: name}, Configs: map[string]string{"rule": ""}}
-		f, err := c.newFounding(&engine.Holdings{NextPartition: 1, Configured: []*raftmeta.Configured{acls}})
+		f, err := c.newFounding(&engine.StandaloneState{NextPartition: 1, Configured: []*raftmeta.Configured{acls}})
 		require.NoError(t, err)
 		require.Equal(t, want, f.command.MetadataVersion)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // standaloneDir returns the directory of a standalone Log with one record in topic t.
-func aloneWith(t testing.TB, cfg leat.TopicConfig) (dir string) {
+func standaloneDir(t testing.TB, cfg leat.TopicConfig) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	l, err := leat.Open(t.Context(), leat.Config{Dir: dir})
@@ -31,7 +31,7 @@ func aloneWith(t testing.TB, cfg leat.TopicConfig) (dir string) {
 }
 
 // requireStandalone fails unless dir is still as standaloneDir returned it.
-func requireAlone(t testing.TB, dir string) {
+func requireStandalone(t testing.TB, dir string) {
 	t.Helper()
 	l, err := leat.Open(t.Context(), leat.Config{Dir: dir})
 	require.NoError(t, err)
@@ -49,32 +49,32 @@ func nodeConfig(t testing.TB, id uint64, dir string, seeds map[uint64]string) le
 
 // If a standalone directory cannot be converted, the error gives advice and the directory is
 // unchanged.
-func TestNoClusterOfThat(t *testing.T) {
+func TestFoundingRejectsUnconvertibleDirectory(t *testing.T) {
 	t.Parallel()
 	for want, cfg := range map[string]leat.TopicConfig{
 		`max.message.bytes of topic "t" is 20000000, above the cluster limit of 16773120: open the directory without Config.Cluster and lower the value`: {MaxMessageBytes: 20_000_000},
 	} {
-		dir := aloneWith(t, cfg)
+		dir := standaloneDir(t, cfg)
 		_, err := leat.Open(t.Context(), nodeConfig(t, 1, dir, map[uint64]string{1: addrtest.Free(t)}))
 		var refused *leat.DirectoryError
 		require.ErrorAs(t, err, &refused)
 		require.ErrorContains(t, err, want)
-		requireAlone(t, dir)
+		requireStandalone(t, dir)
 	}
 
-	dir := aloneWith(t, leat.TopicConfig{})
+	dir := standaloneDir(t, leat.TopicConfig{})
 	cfg := nodeConfig(t, 2, dir, map[uint64]string{1: addrtest.Free(t)})
 	cfg.Cluster.Join = true
 	_, err := leat.Open(t.Context(), cfg)
 	require.ErrorContains(t, err, "Join requires an empty directory: open an empty directory instead")
-	requireAlone(t, dir)
+	requireStandalone(t, dir)
 
 	// The other seeds are down.
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	_, err = leat.Open(short, nodeConfig(t, 1, dir, map[uint64]string{1: addrtest.Free(t), 2: addrtest.Free(t)}))
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	requireAlone(t, dir)
+	requireStandalone(t, dir)
 
 	// A cluster already exists.
 	seeds := map[uint64]string{1: addrtest.Free(t), 2: addrtest.Free(t)}
@@ -89,14 +89,14 @@ func TestNoClusterOfThat(t *testing.T) {
 	require.NoError(t, logs[0].Close())
 	_, err = leat.Open(t.Context(), nodeConfig(t, 1, dir, seeds))
 	require.ErrorContains(t, err, "the seeds have already formed cluster")
-	requireAlone(t, dir)
+	requireStandalone(t, dir)
 }
 
 // Both nodes with topics get an error, and the third keeps waiting.
-func TestTwoNodesWithTopics(t *testing.T) {
+func TestFoundingRejectsTwoNodesWithTopics(t *testing.T) {
 	t.Parallel()
 	seeds := map[uint64]string{1: addrtest.Free(t), 2: addrtest.Free(t), 3: addrtest.Free(t)}
-	dirs := []string{aloneWith(t, leat.TopicConfig{}), aloneWith(t, leat.TopicConfig{}), t.TempDir()}
+	dirs := []string{standaloneDir(t, leat.TopicConfig{}), standaloneDir(t, leat.TopicConfig{}), t.TempDir()}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	errs := make([]error, len(dirs))
@@ -120,7 +120,7 @@ func TestTwoNodesWithTopics(t *testing.T) {
 		var refused *leat.DirectoryError
 		require.ErrorAs(t, errs[i], &refused)
 		require.ErrorContains(t, errs[i], "so does the directory of "+other+": a cluster can be bootstrapped from only one")
-		requireAlone(t, dirs[i])
+		requireStandalone(t, dirs[i])
 	}
 	require.ErrorIs(t, errs[2], context.Canceled)
 	require.False(t, strings.Contains(errs[2].Error(), "opened"), "%v", errs[2])

@@ -26,7 +26,7 @@ import (
 )
 
 // logContents is a Log's state as applications see it.
-type had struct {
+type logContents struct {
 	topics  []leat.TopicInfo
 	records map[string][]seenRecord // by topic
 	rows    map[string][]seenRecord // of tables
@@ -39,7 +39,7 @@ type seenRecord struct {
 	key, value string
 }
 
-func hadBy(ctx context.Context, t testing.TB, l *leat.Log) (h had) {
+func contentsOf(ctx context.Context, t testing.TB, l *leat.Log) (h logContents) {
 	t.Helper()
 	topics, err := l.Topics(ctx)
 	require.NoError(t, err)
@@ -92,13 +92,13 @@ func (r *retried) send(t testing.TB, conn net.Conn) (int64, error) {
 	part.Partition, part.Records = 1, r.batch
 	topic.Partitions = append(topic.Partitions, part)
 	req.Topics = append(req.Topics, topic)
-	resp := kafkatest.Over(t, conn).Ask(req).(*kmsg.ProduceResponse)
+	resp := kafkatest.Wrap(t, conn).RoundTrip(req).(*kmsg.ProduceResponse)
 	got := resp.Topics[0].Partitions[0]
 	return got.BaseOffset, kerr.ErrorForCode(got.ErrorCode)
 }
 
 // fillStandalone gives a standalone Log every kind of state.
-func fillAlone(ctx context.Context, t testing.TB, l *leat.Log) (retry retried) {
+func fillStandalone(ctx context.Context, t testing.TB, l *leat.Log) (retry retried) {
 	t.Helper()
 	for name, cfg := range map[string]leat.TopicConfig{
 		"plain": {Partitions: 3}, "trimmed": {Partitions: 1}, "empty": {Partitions: 4},
@@ -166,12 +166,12 @@ func fillAlone(ctx context.Context, t testing.TB, l *leat.Log) (retry retried) {
 }
 
 // A cluster bootstrapped from a standalone Log keeps all its state and replicates it automatically.
-func TestLogBecomesACluster(t *testing.T) {
+func TestStandaloneLogBecomesCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 		defer cancel()
-		var before had
+		var before logContents
 		var retry retried
 		filled := false
 		c := newCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
@@ -183,13 +183,13 @@ func TestLogBecomesACluster(t *testing.T) {
 			alone.Cluster = nil
 			l, err := leat.Open(ctx, alone)
 			require.NoError(t, err)
-			retry = fillAlone(ctx, t, l)
-			before = hadBy(ctx, t, l)
+			retry = fillStandalone(ctx, t, l)
+			before = contentsOf(ctx, t, l)
 			require.Len(t, before.rows["table"], 37)
 			require.NoError(t, l.Close())
 		}))
 		for id := 1; id <= 3; id++ {
-			require.Equal(t, before, hadBy(ctx, t, c.Node(id)), "node %d", id)
+			require.Equal(t, before, contentsOf(ctx, t, c.Node(id)), "node %d", id)
 		}
 		at, err := int64(-1), error(kerr.NotLeaderForPartition)
 		for ; errors.Is(err, kerr.NotLeaderForPartition); time.Sleep(10 * time.Millisecond) { // the leadership may be moving to another node
@@ -203,7 +203,7 @@ func TestLogBecomesACluster(t *testing.T) {
 		awaitFactor(t, ctx, c.Node(1), 3)
 		awaitEqual(t, c)
 		c.Kill(1)
-		require.Equal(t, before, hadBy(ctx, t, c.Node(2)))
+		require.Equal(t, before, contentsOf(ctx, t, c.Node(2)))
 		c.Start(1)
 		p, err := c.Node(3).NewProducer()
 		require.NoError(t, err)
@@ -215,7 +215,7 @@ func TestLogBecomesACluster(t *testing.T) {
 		}
 		require.NoError(t, p.Close())
 		awaitEqual(t, c)
-		now := hadBy(ctx, t, c.Node(1))
+		now := contentsOf(ctx, t, c.Node(1))
 		for topic, records := range now.records {
 			if topic != "compacted" { // new records may have replaced old ones there
 				old := slices.DeleteFunc(records, func(r seenRecord) bool { return r.value == "new" })
@@ -252,7 +252,7 @@ func awaitEqual(t testing.TB, c *testCluster) {
 
 // An idempotent Kafka producer and a group member continue at the same address through the
 // conversion, and each record is delivered once.
-func TestClientsStayWhileALogBecomesANode(t *testing.T) {
+func TestClientsSurviveStandaloneConversion(t *testing.T) {
 	t.Parallel()
 	ctx := kafkatest.Context(t)
 	seeds := map[uint64]string{1: addrtest.Free(t)}

@@ -68,7 +68,7 @@ func TestMarksOfADeletedTopic(t *testing.T) {
 
 // A node with a stale leader table lists a partition's groups on the former leader. The response
 // must not be taken to mean that the partition has no groups.
-func TestGroupsAreAskedForAgainWhereTheLeadWasPassedOn(t *testing.T) {
+func TestListGroupsRetriesAfterLeadershipTransfer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -84,7 +84,7 @@ func TestGroupsAreAskedForAgainWhereTheLeadWasPassedOn(t *testing.T) {
 			require.NoError(t, err)
 			s := v.Image.Shard(at.Shard)
 			return s != nil && at.Node == s.Preferred[0] &&
-				c.at(1).Knows(at.Shard) == at && c.at(2).Knows(at.Shard) == at && c.at(3).Knows(at.Shard) == at
+				c.at(1).KnownLeader(at.Shard) == at && c.at(2).KnownLeader(at.Shard) == at && c.at(3).KnownLeader(at.Shard) == at
 		}, 20*time.Second, time.Millisecond)
 		self := at.Node%3 + 1
 		asking := c.at(int(self))

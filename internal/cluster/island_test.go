@@ -23,7 +23,7 @@ import (
 )
 
 // diskCluster is a cluster whose disks a test can modify while the nodes are stopped.
-type island struct {
+type diskCluster struct {
 	t     *testing.T
 	net   *faultnet.Network
 	disks map[int]*faultdisk.Disk
@@ -35,12 +35,12 @@ type island struct {
 	nodes sync.Map // the last opened testhooks.Node, by id
 }
 
-const islandDir = "/leat"
+const diskClusterDir = "/leat"
 
 // newDiskCluster opens a cluster of n nodes, and waits until all know each other.
-func newIsland(t *testing.T, n int, tune func(*leat.Config)) *island {
+func newDiskCluster(t *testing.T, n int, tune func(*leat.Config)) *diskCluster {
 	t.Helper()
-	i := &island{t: t, net: faultnet.New(1), disks: make(map[int]*faultdisk.Disk), seeds: make(map[uint64]string), tune: tune, logs: make(map[int]*leat.Log)}
+	i := &diskCluster{t: t, net: faultnet.New(1), disks: make(map[int]*faultdisk.Disk), seeds: make(map[uint64]string), tune: tune, logs: make(map[int]*leat.Log)}
 	var ids []int
 	for id := 1; id <= n; id++ {
 		i.seeds[uint64(id)] = fmt.Sprintf("node%d:7001", id)
@@ -63,12 +63,12 @@ func newIsland(t *testing.T, n int, tune func(*leat.Config)) *island {
 	return i
 }
 
-func (i *island) config(id int) leat.Config {
+func (i *diskCluster) config(id int) leat.Config {
 	if i.disks[id] == nil {
 		i.disks[id] = faultdisk.New(uint64(id))
 	}
 	fs := i.disks[id].FS()
-	cfg := leat.Config{Dir: islandDir, Machine: testhooks.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: i.net.Node(fmt.Sprintf("node%d", id)).Process()},
+	cfg := leat.Config{Dir: diskClusterDir, Machine: testhooks.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: i.net.Node(fmt.Sprintf("node%d", id)).Process()},
 		Cluster: &leat.ClusterConfig{NodeID: uint64(id), RaftAddr: fmt.Sprintf("node%d:7001", id), ClientAddr: fmt.Sprintf("node%d:9092", id), Insecure: true,
 			Seeds: i.seeds, Join: i.seeds[uint64(id)] == "", HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 2 * time.Second}}
 	cfg.Machine.Opened = func(n testhooks.Node) { i.nodes.Store(id, n) }
@@ -82,7 +82,7 @@ func (i *island) config(id int) leat.Config {
 }
 
 // start opens nodes concurrently.
-func (i *island) start(ids ...int) error {
+func (i *diskCluster) start(ids ...int) error {
 	ctx, cancel := context.WithTimeout(i.t.Context(), 2*time.Minute)
 	defer cancel()
 	var all sync.WaitGroup
@@ -102,7 +102,7 @@ func (i *island) start(ids ...int) error {
 	return errors.Join(errs...)
 }
 
-func (i *island) stop(ids ...int) {
+func (i *diskCluster) stop(ids ...int) {
 	i.t.Helper()
 	var all sync.WaitGroup
 	for _, id := range ids {
@@ -119,16 +119,16 @@ func (i *island) stop(ids ...int) {
 
 // fill runs fillTopic on a node and waits until all running replicas have the records. The quorum
 // that acknowledged them need not include the node that a test lets survive.
-func (i *island) fill(by int, topic string, partitions, records int) {
+func (i *diskCluster) fill(by int, topic string, partitions, records int) {
 	i.t.Helper()
 	fillTopic(i.t, i.logs[by], topic, partitions, records)
 	require.Eventually(i.t, func() bool {
 		info, err := i.logs[by].ClusterInfo(i.t.Context())
-		return err == nil && !slices.ContainsFunc(info.Shards, func(s leat.ShardInfo) bool { return s.Kind != "metadata" && !i.equallyFar(s) })
+		return err == nil && !slices.ContainsFunc(info.Shards, func(s leat.ShardInfo) bool { return s.Kind != "metadata" && !i.appliedEqual(s) })
 	}, time.Minute, 20*time.Millisecond)
 }
 
-func (i *island) equallyFar(s leat.ShardInfo) bool {
+func (i *diskCluster) appliedEqual(s leat.ShardInfo) bool {
 	indexes := make(map[base.RaftIndex]bool)
 	for _, r := range s.Replicas {
 		if n, _ := i.nodes.Load(int(r.Node)); i.logs[int(r.Node)] != nil {
@@ -143,9 +143,9 @@ func (i *island) equallyFar(s leat.ShardInfo) bool {
 }
 
 // recover runs cluster.Recover on a stopped node's directory.
-func (i *island) recover(id int, lost []uint64, execute bool, others ...*cluster.Recovery) (*cluster.Recovery, error) {
+func (i *diskCluster) recover(id int, lost []uint64, execute bool, others ...*cluster.Recovery) (*cluster.Recovery, error) {
 	m := i.config(id).Machine
-	cfg := cluster.RecoverConfig{Dir: islandDir, Lost: lost, Execute: execute, FS: m.FS, RaftFS: m.RaftFS, Network: m.Network}
+	cfg := cluster.RecoverConfig{Dir: diskClusterDir, Lost: lost, Execute: execute, FS: m.FS, RaftFS: m.RaftFS, Network: m.Network}
 	for _, o := range others {
 		cfg.Others = append(cfg.Others, o.Remains)
 	}
@@ -153,7 +153,7 @@ func (i *island) recover(id int, lost []uint64, execute bool, others ...*cluster
 }
 
 // metadata returns a node's view of the metadata shard.
-func (i *island) metadata(by int) leat.ShardInfo {
+func (i *diskCluster) metadata(by int) leat.ShardInfo {
 	i.t.Helper()
 	info, err := i.logs[by].ClusterInfo(i.t.Context())
 	require.NoError(i.t, err)

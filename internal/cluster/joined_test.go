@@ -15,7 +15,7 @@ import (
 
 // A joining node learns the controller's replica id from Raft before the metadata maps it to a
 // node.
-func TestNodeThatJoinedKnowsTheController(t *testing.T) {
+func TestJoinedNodeKnowsController(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 1)
@@ -36,7 +36,7 @@ func TestNodeThatJoinedKnowsTheController(t *testing.T) {
 
 // A node that was removed while down learns that from the current members, although the nodes that
 // it knew when it joined have been replaced.
-func TestRemovedNodeFindsTheOthers(t *testing.T) {
+func TestRemovedNodeLearnsRemovalFromNewPeers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 1)

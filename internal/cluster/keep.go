@@ -42,18 +42,18 @@ func (c *Node) loadKeeping() error {
 
 // awaitsRecovery reports whether a shard's local replica must stay stopped for a forced
 // reconfiguration.
-func (c *Node) waits(shard base.ShardID) bool {
+func (c *Node) awaitsRecovery(shard base.ShardID) bool {
 	keep := c.keeping.Load()
 	return keep != nil && slices.ContainsFunc(keep.Kept, func(k raftmeta.KeptShard) bool { return k.Shard == shard })
 }
 
 // forceLastReplicas reconfigures shards to their surviving local replicas. It retries until it
 // succeeds, the cluster rejects the command, or the node closes.
-func (c *Node) keepLast() {
+func (c *Node) forceLastReplicas() {
 	keep := c.keeping.Load()
 	pause := engine.NewBackoff(c.clock, 100*time.Millisecond, followRetry)
 	for {
-		err := c.keepOnce(c.ctx, keep)
+		err := c.forceLastReplicasOnce(c.ctx, keep)
 		if c.ctx.Err() != nil || c.failing.Err() != nil {
 			return
 		}
@@ -62,10 +62,10 @@ func (c *Node) keepLast() {
 			c.logger.Error("forced reconfiguration rejected; nothing was changed", "lost", nodesOf(keep), "err", err)
 			err = c.store.Update(func(tx *store.Tx) error { return tx.Delete(keepingSetting) })
 		}
-		c.cannot("forced reconfiguration of shards failed; retrying", err)
+		c.reportBlocked("forced reconfiguration of shards failed; retrying", err)
 		if err == nil {
 			c.keeping.Store(nil)
-			c.lookAgain()
+			c.wakeFollow()
 			return
 		}
 		if pause.Wait(c.ctx, nil) != nil {
@@ -84,7 +84,7 @@ func nodesOf(keep *raftmeta.KeepReplicas) []base.NodeID {
 
 // forceLastReplicasOnce makes one attempt. It returns a *raftmeta.Error if the cluster rejects the
 // removal of the lost nodes.
-func (c *Node) keepOnce(ctx context.Context, keep *raftmeta.KeepReplicas) error {
+func (c *Node) forceLastReplicasOnce(ctx context.Context, keep *raftmeta.KeepReplicas) error {
 	if err := c.awaitFenced(ctx, keep.Lost); err != nil {
 		return err
 	}

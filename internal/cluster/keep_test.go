@@ -16,7 +16,7 @@ import (
 )
 
 // awaitLed waits until shards have leaders and are not being reassigned.
-func (i *island) awaitLed(id int, shards ...base.ShardID) {
+func (i *diskCluster) awaitLed(id int, shards ...base.ShardID) {
 	i.t.Helper()
 	var info leat.ClusterInfo
 	require.Eventually(i.t, func() bool {
@@ -30,7 +30,7 @@ func (i *island) awaitLed(id int, shards ...base.ShardID) {
 }
 
 // awaitInSync waits until all replicas have caught up.
-func (i *island) awaitInSync() {
+func (i *diskCluster) awaitInSync() {
 	i.t.Helper()
 	require.Eventually(i.t, func() bool {
 		behind := 0
@@ -42,7 +42,7 @@ func (i *island) awaitInSync() {
 }
 
 // crashAtSync cuts a node's power at its next write, and waits until its Log is closed.
-func (i *island) crashAtSync(id int) {
+func (i *diskCluster) crashAtSync(id int) {
 	i.t.Helper()
 	name, off := fmt.Sprintf("node%d", id), make(chan struct{})
 	i.disks[id].AtSync(1, func() {
@@ -64,10 +64,10 @@ func (i *island) crashAtSync(id int) {
 // Two of five nodes are lost, and the metadata keeps its quorum. Shards without a quorum are
 // recovered from their last replicas, one node at a time. A lost node that returns before the
 // decision cancels the recovery; after it, the node is rejected forever.
-func TestKeepLastReplicas(t *testing.T) {
+func TestRecoverShardsFromLastReplicas(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newIsland(t, 5, nil)
+		c := newDiskCluster(t, 5, nil)
 		c.fill(1, "t", 4, 600) // three of the topic's shards have two replicas on nodes 4 and 5
 		c.awaitInSync()
 		lost := []uint64{4, 5}

@@ -26,7 +26,7 @@ func (l lineage) wireID(clusterID string) string {
 }
 
 // supersededBy reports whether wireID is a later generation of the cluster.
-func (l lineage) outlivedBy(clusterID, wireID string) bool {
+func (l lineage) supersededBy(clusterID, wireID string) bool {
 	rest, ok := strings.CutPrefix(wireID, clusterID+"+")
 	if !ok || clusterID == "" {
 		return false
@@ -41,18 +41,18 @@ var errLeftBehind = fmt.Errorf("%w: \"leat cluster recover\" declared it lost; s
 
 // onOtherCluster is called with a peer's differing cluster id. It stops a node that was left
 // behind, because such nodes could together revive the old cluster.
-func (c *Node) metOther(wireID string) {
+func (c *Node) onOtherCluster(wireID string) {
 	c.mu.Lock()
-	behind := c.identity.outlivedBy(c.identity.ClusterID, wireID)
+	behind := c.identity.supersededBy(c.identity.ClusterID, wireID)
 	c.mu.Unlock()
 	if behind && !c.leftBehind.Swap(true) {
 		c.logger.Error("cluster was recovered without this node; shut it down", "cluster", wireID)
-		c.endPart()
+		c.stopLeftBehind()
 	}
 }
 
 // stopLeftBehind stops replication, if it has started, on a node that was left behind.
-func (c *Node) endPart() {
+func (c *Node) stopLeftBehind() {
 	c.removed.Store(true)
 	if c.metaShard() != nil { // set after c.node
 		c.node.Fail(errLeftBehind)
@@ -64,6 +64,6 @@ func (c *Node) checkLeftBehind() error {
 	if !c.leftBehind.Load() {
 		return nil
 	}
-	c.endPart()
+	c.stopLeftBehind()
 	return fmt.Errorf("node %d of cluster %q: %w", c.self, c.identity.ClusterID, errLeftBehind)
 }

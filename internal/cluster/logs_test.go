@@ -65,7 +65,7 @@ func consume(t testing.TB, ctx context.Context, c *kgo.Client, n int) {
 }
 
 // outsiders creates nodes that the test opens itself, on the host of a cluster's node 1.
-type strangers struct {
+type outsiders struct {
 	machine testhooks.Machine
 	dir     string            // of node 1
 	seeds   map[uint64]string // of the cluster
@@ -73,7 +73,7 @@ type strangers struct {
 }
 
 // option returns the leattest option for a cluster that will have outsiders.
-func (s *strangers) beside() leattest.Option {
+func (s *outsiders) option() leattest.Option {
 	return leattest.WithNodeConfig(func(id int, cfg *leat.Config) {
 		if id == 1 {
 			s.machine, s.dir = cfg.Machine, cfg.Dir
@@ -82,7 +82,7 @@ func (s *strangers) beside() leattest.Option {
 }
 
 // discover reads the addresses of the cluster's nodes.
-func (s *strangers) meet(t testing.TB, l *leat.Log) {
+func (s *outsiders) discover(t testing.TB, l *leat.Log) {
 	info, err := l.ClusterInfo(t.Context())
 	require.NoError(t, err)
 	s.seeds = make(map[uint64]string)
@@ -92,7 +92,7 @@ func (s *strangers) meet(t testing.TB, l *leat.Log) {
 }
 
 // node returns the config of a joining node 9, with its own directory and ports.
-func (s *strangers) node(changes ...func(*leat.ClusterConfig)) leat.Config {
+func (s *outsiders) node(changes ...func(*leat.ClusterConfig)) leat.Config {
 	n := s.made.Add(1)
 	cfg := leat.Config{Dir: fmt.Sprintf("/stranger%d", n), Machine: s.machine, Cluster: &leat.ClusterConfig{NodeID: 9, Join: true, Seeds: s.seeds,
 		RaftAddr: fmt.Sprintf("node1:%d", 20000+n), ClientAddr: fmt.Sprintf("node1:%d", 30000+n),

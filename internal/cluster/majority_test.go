@@ -18,7 +18,7 @@ import (
 
 // With two of three nodes down, sends time out promptly, and the records are stored once when the
 // nodes return. Close does not wait for a quorum.
-func TestWithoutMajority(t *testing.T) {
+func TestProduceWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3)
@@ -75,7 +75,7 @@ func TestWithoutMajority(t *testing.T) {
 
 // A node closes while its producers hold records that cannot be acknowledged. They get
 // CloseTimeout, not their delivery timeout of minutes.
-func TestCloseWithoutMajority(t *testing.T) {
+func TestCloseWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3, stopAfter(time.Second))
@@ -139,7 +139,7 @@ func (c *callContext) Done() <-chan struct{} {
 
 // A Commit without a deadline that waits for an unavailable coordinator does not block closing its
 // member.
-func TestCloseDuringACommitWithoutMajority(t *testing.T) {
+func TestCloseDuringCommitWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3, stopAfter(time.Second))

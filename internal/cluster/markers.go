@@ -30,11 +30,11 @@ import (
 // Of concurrent requests, only one writes the marker.
 
 // markerTimeout is how long endTransaction retries before it returns the reason for the delay.
-const markerPatience = 10 * time.Second
+const markerTimeout = 10 * time.Second
 
 // endTransaction sends markers to the partition leaders.
 func (c *Node) endTransaction(ctx context.Context, m txn.Markers) error {
-	ctx, cancel := context.WithTimeout(ctx, markerPatience)
+	ctx, cancel := context.WithTimeout(ctx, markerTimeout)
 	defer cancel()
 	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
 	for {
@@ -81,7 +81,7 @@ func (c *Node) sendMarkers(ctx context.Context, m txn.Markers) (left []txn.Topic
 		for i, failed := range s.errs {
 			if !isWritten(failed) {
 				left, err = append(left, s.partitions[i]), failed
-				c.leaderRefused(s.led[i], failed)
+				c.noteLeaderError(s.led[i], failed)
 			}
 		}
 	}
@@ -116,7 +116,7 @@ func (c *Node) askForMarkers(ctx context.Context, node base.NodeID, m txn.Marker
 	for _, at := range s.led {
 		if _, again := shards[at]; !again {
 			shards[at] = struct{}{}
-			defer c.leaders.attend(at, gone)()
+			defer c.leaders.onLeaderChange(at, gone)()
 		}
 	}
 	return c.markers.send(ctx, c, node, m)
@@ -180,7 +180,7 @@ func (q *markerQueue) send(ctx context.Context, c *Node, node base.NodeID, m txn
 	q.by[node] = append(q.by[node], s)
 	q.mu.Unlock()
 	if !flying {
-		c.wg.Go(func() { q.fly(c, node) })
+		c.wg.Go(func() { q.sendLoop(c, node) })
 	}
 	select {
 	case <-s.done:
@@ -202,7 +202,7 @@ func (q *markerQueue) drop(node base.NodeID, s *sentMarkers) {
 }
 
 // sendLoop sends a node's queued markers until the queue is empty.
-func (q *markerQueue) fly(c *Node, node base.NodeID) {
+func (q *markerQueue) sendLoop(c *Node, node base.NodeID) {
 	for {
 		q.mu.Lock()
 		waiting := q.by[node]
@@ -319,7 +319,7 @@ func (c *Node) awaitMarker(ctx context.Context, m *marker) error {
 		return nil
 	case errors.Is(err, store.ErrInvalidProducerEpoch), errors.Is(err, store.ErrTransactionEnded):
 		if groups != nil { // the request that wrote the marker may not have notified the coordinator
-			c.tellEnd(groups, m)
+			c.notifyLastMarker(groups, m)
 		}
 		if errors.Is(err, store.ErrTransactionEnded) {
 			return nil // another request wrote the same marker
@@ -332,7 +332,7 @@ func (c *Node) awaitMarker(ctx context.Context, m *marker) error {
 }
 
 // notifyLastMarker notifies the group coordinator of the producer's last marker in the partition.
-func (c *Node) tellEnd(groups *coordinator.Coordinator, m *marker) {
+func (c *Node) notifyLastMarker(groups *coordinator.Coordinator, m *marker) {
 	_, ended := m.replica.Transaction(m.of.Producer.ID)
 	if ended < 0 {
 		return

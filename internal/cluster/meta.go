@@ -19,7 +19,7 @@ import (
 const metadataTimeout = time.Minute
 
 // rejectionWait bounds the wait for the image that explains a rejected change.
-const refusalWait = 2 * time.Second
+const rejectionWait = 2 * time.Second
 
 // changeMetadata proposes the command that decide plans on an image, and returns the result and an
 // image that includes it. decide is called again if the command turns out stale, or if decide
@@ -35,7 +35,7 @@ func (c *Node) changeMetadata(ctx context.Context, decide func(img *raftmeta.Ima
 		cmd, err := decide(img)
 		if err != nil && !newest {
 			newest = true
-			if c.knowNewest(ctx); c.machine.Image() != img {
+			if c.refreshMetadata(ctx); c.machine.Image() != img {
 				continue
 			}
 		}
@@ -54,7 +54,7 @@ func (c *Node) changeMetadata(ctx context.Context, decide func(img *raftmeta.Ima
 		} else {
 			// Wait briefly for the image that caused the rejection. A removed node never receives
 			// it.
-			short, cancel := context.WithTimeout(ctx, refusalWait)
+			short, cancel := context.WithTimeout(ctx, rejectionWait)
 			if now, err := c.machine.Wait(short, res.Index); err == nil {
 				img = now
 			}
@@ -62,7 +62,7 @@ func (c *Node) changeMetadata(ctx context.Context, decide func(img *raftmeta.Ima
 		}
 		switch {
 		case refused == nil, repeated && raftmeta.Shows(img, cmd):
-			c.spread(ctx, img)
+			c.propagate(ctx, img)
 			return res, img, nil
 		case !errors.Is(refused, raftmeta.Stale):
 			return res, img, refused
@@ -72,11 +72,11 @@ func (c *Node) changeMetadata(ctx context.Context, decide func(img *raftmeta.Ima
 
 // refreshTimeout bounds refreshMetadata. Without a controller, there is no newer metadata to wait
 // for.
-const newestMax = time.Second
+const refreshTimeout = time.Second
 
 // refreshMetadata waits until this node has the current metadata, if there is a controller.
-func (c *Node) knowNewest(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, newestMax)
+func (c *Node) refreshMetadata(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
 	if err := c.metaShard().ReadIndex(ctx); err != nil {
 		c.logger.Debug("metadata refresh failed; metadata may be stale", "err", err)
@@ -96,7 +96,7 @@ func (c *Node) orClosed(err error) error {
 }
 
 // propagateTimeout bounds how long a metadata change waits for slow nodes to apply it.
-const spreadMax = time.Second
+const propagateTimeout = time.Second
 
 // awaitRequest asks a node to respond once it has applied the metadata up to Index.
 type awaitRequest struct {
@@ -112,13 +112,13 @@ type awaitReply struct{}
 
 // propagate waits until the live nodes that respond have applied img, so that a client sees its own
 // change on whichever node it asks next.
-func (c *Node) spread(ctx context.Context, img *raftmeta.Image) {
-	c.spreadTo(ctx, img, awaitRequest{Index: img.Index()}, func(base.NodeID) time.Duration { return spreadMax })
+func (c *Node) propagate(ctx context.Context, img *raftmeta.Image) {
+	c.propagateTo(ctx, img, awaitRequest{Index: img.Index()}, func(base.NodeID) time.Duration { return propagateTimeout })
 }
 
 // propagateTopic is propagate for a new topic or new partitions. It also waits until the nodes know
 // the leaders and the leaders accept requests.
-func (c *Node) spreadTopic(ctx context.Context, t *Topic) {
+func (c *Node) propagateTopic(ctx context.Context, t *Topic) {
 	c.awaitReady(ctx, t)
 	img := c.machine.Image()
 	req := awaitRequest{Index: img.Index(), Topic: &t.id}
@@ -129,16 +129,16 @@ func (c *Node) spreadTopic(ctx context.Context, t *Topic) {
 			leads[at.Node] = true
 		}
 	}
-	c.spreadTo(ctx, img, req, func(node base.NodeID) time.Duration {
+	c.propagateTo(ctx, img, req, func(node base.NodeID) time.Duration {
 		if leads[node] {
 			return readyTimeout // the topic is unusable until its leaders are ready
 		}
-		return spreadMax
+		return propagateTimeout
 	})
 }
 
 // propagateTo sends an awaitRequest to each live node, with a per-node timeout.
-func (c *Node) spreadTo(ctx context.Context, img *raftmeta.Image, req awaitRequest, bound func(base.NodeID) time.Duration) {
+func (c *Node) propagateTo(ctx context.Context, img *raftmeta.Image, req awaitRequest, bound func(base.NodeID) time.Duration) {
 	if c.epoch.Load() == 0 {
 		return // this node is still joining
 	}
@@ -183,7 +183,7 @@ func (c *Node) propose(ctx context.Context, cmd raftmeta.Command) (res raftmeta.
 	err = c.askLeader(ctx, func(addr string) error {
 		if addr == "" {
 			res, err = c.proposeHere(ctx, body)
-			err = c.tellSelf(err)
+			err = c.toRemoteError(err)
 		} else {
 			res, err = c.proposeAt(ctx, addr, body)
 		}
@@ -196,7 +196,7 @@ func (c *Node) propose(ctx context.Context, cmd raftmeta.Command) (res raftmeta.
 // mayBeDone reports whether a call may have taken effect despite err.
 func mayBeDone(err error) bool {
 	var remote *replication.RemoteError
-	return errors.Is(err, replication.ErrTimeout) || errors.As(err, &remote) && remote.Code == callAgain
+	return errors.Is(err, replication.ErrTimeout) || errors.As(err, &remote) && remote.Code == callRetry
 }
 
 // proposeAt sends a command to the presumed controller at addr.
@@ -211,12 +211,12 @@ func (c *Node) proposeAt(ctx context.Context, addr string, body []byte) (raftmet
 }
 
 // toRemoteError is toCallError for a call to the local node.
-func (c *Node) tellSelf(err error) error {
+func (c *Node) toRemoteError(err error) error {
 	if errors.Is(err, replication.ErrClosed) || errors.Is(err, store.ErrFailed) {
 		return err // not retriable
 	}
 	var e *replication.CallError
-	if errors.As(c.tellLeader(err), &e) {
+	if errors.As(c.toCallError(err), &e) {
 		return &replication.RemoteError{Addr: c.cfg.RaftAddr, Code: e.Code, Message: e.Message}
 	}
 	return err
@@ -333,7 +333,7 @@ func (c *Node) heartbeats() {
 		case <-c.beatNow:
 		case <-c.failing.Done():
 			c.noQuorum.Store(true)
-			c.tellFailed()
+			c.announceFailure()
 			return
 		case <-c.ctx.Done():
 			return
@@ -348,7 +348,7 @@ func (c *Node) heartbeats() {
 		if err != nil && c.ctx.Err() == nil {
 			c.logger.Debug("heartbeat failed", "err", err)
 			if remote, ok := errors.AsType[*replication.RemoteError](err); ok && remote.Code == callRemoved {
-				c.toldRemoved() // the removal may never reach this node's metadata
+				c.markRemoved() // the removal may never reach this node's metadata
 			}
 		}
 		timer.Reset(c.cfg.HeartbeatInterval)
@@ -357,7 +357,7 @@ func (c *Node) heartbeats() {
 
 // announceFailure notifies the controller that this failed node is stopping. Otherwise the node
 // would be assigned new replicas until its session expires.
-func (c *Node) tellFailed() {
+func (c *Node) announceFailure() {
 	for _, l := range c.leaders.led(c.self) {
 		c.leaders.lost(l) // including the metadata shard, so that the heartbeat goes to the new controller
 	}
@@ -376,7 +376,7 @@ func (c *Node) heartbeat(ctx context.Context) error {
 		var err error
 		if addr == "" {
 			reply, err = c.serveHeartbeat(ctx, req)
-			err = c.tellSelf(err)
+			err = c.toRemoteError(err)
 		} else {
 			reply, err = callJSON[heartbeatReply](ctx, c.transport, addr, callHeartbeat, req)
 		}
@@ -395,7 +395,7 @@ func (c *Node) heartbeat(ctx context.Context) error {
 func (c *Node) serveHeartbeat(ctx context.Context, req heartbeatRequest) (heartbeatReply, error) {
 	s := c.metaShard()
 	if s == nil || !s.IsLeader() {
-		return heartbeatReply{}, c.tellLeader(&replication.NotLeaderError{Shard: raftmeta.MetadataShard})
+		return heartbeatReply{}, c.toCallError(&replication.NotLeaderError{Shard: raftmeta.MetadataShard})
 	}
 	b := c.machine.Image().Broker(req.Node)
 	if b != nil && b.Removed {
@@ -409,7 +409,7 @@ func (c *Node) serveHeartbeat(ctx context.Context, req heartbeatRequest) (heartb
 			c.leaders.learn(l)
 		}
 	}
-	c.alive(req.Node, req.Epoch, !req.Stopping)
+	c.recordHeartbeat(req.Node, req.Epoch, !req.Stopping)
 	if req.Stopping && !b.Fenced {
 		if _, _, err := c.changeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) {
 			return &raftmeta.FenceBroker{BrokerEpoch: raftmeta.BrokerEpoch{Node: req.Node, Epoch: req.Epoch}}, nil

@@ -14,11 +14,11 @@ import (
 )
 
 // A node that has not yet seen a new member still counts it when creating a topic.
-func TestRefusalsAreOfTheNewestMetadata(t *testing.T) {
+func TestRejectionIsRecheckedAgainstCurrentMetadata(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		gaveUp := &heard{message: "metadata refresh failed; metadata may be stale", said: make(chan struct{})}
-		c := newIsland(t, 3, gaveUp.listen)
+		gaveUp := &logWaiter{message: "metadata refresh failed; metadata may be stale", logged: make(chan struct{})}
+		c := newDiskCluster(t, 3, gaveUp.listen)
 		leader := max(1, int(c.metadata(1).Leader)) // there is none during an election
 		late := 3                                   // joining nodes contact the first node
 		if leader == late {
@@ -34,7 +34,7 @@ func TestRefusalsAreOfTheNewestMetadata(t *testing.T) {
 			return err == nil && len(info.Nodes) == 4
 		}, time.Minute, time.Millisecond)
 		_, err := asked.CreateTopic(t.Context(), "t", leat.TopicConfig{ReplicationFactor: 4})
-		if err != nil && !gaveUp.was() { // on a busy machine, the refresh or the new node may be too slow
+		if err != nil && !gaveUp.wasLogged() { // on a busy machine, the refresh or the new node may be too slow
 			require.ErrorContains(t, err, "of 4 brokers")
 		}
 	})
@@ -42,15 +42,15 @@ func TestRefusalsAreOfTheNewestMetadata(t *testing.T) {
 
 // When RemoveNode returns for a voter, another node has replaced it, or the caller has logged a
 // warning.
-func TestRemoveNodeWaitsForTheVote(t *testing.T) {
+func TestRemoveNodeWaitsForNewVoter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		gaveUp := &heard{message: "node removed, but the metadata quorum is still being reconfigured; stop no other node until that completes", said: make(chan struct{})}
-		c := newIsland(t, 3, gaveUp.listen)
+		gaveUp := &logWaiter{message: "node removed, but the metadata quorum is still being reconfigured; stop no other node until that completes", logged: make(chan struct{})}
+		c := newDiskCluster(t, 3, gaveUp.listen)
 		require.NoError(t, c.start(4))
 		require.NoError(t, c.logs[4].DrainNode(t.Context(), 3))
 		require.NoError(t, c.logs[4].RemoveNode(t.Context(), 3))
-		if gaveUp.was() {
+		if gaveUp.wasLogged() {
 			return // the machine was too busy
 		}
 		var voters []uint64

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-func TestForms(t *testing.T) {
+func TestClusterBootstraps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3)
 		for id := 1; id <= c.Len(); id++ {

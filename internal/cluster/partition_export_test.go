@@ -8,7 +8,7 @@ import (
 )
 
 // StopReconciling stops this node from transferring the shard back to its preferred leader.
-func (p *Partition) EndDuties() {
+func (p *Partition) StopReconciling() {
 	if sh := p.c.shards.get(p.shard); sh != nil {
 		sh.cancel()
 		<-sh.done
@@ -16,7 +16,7 @@ func (p *Partition) EndDuties() {
 }
 
 // TransferLeadership transfers the partition's shard from this node to another.
-func (p *Partition) PassLead(ctx context.Context, to base.NodeID) error {
+func (p *Partition) TransferLeadership(ctx context.Context, to base.NodeID) error {
 	r, ok := p.c.machine.Image().Shard(p.shard).On(to)
 	if !ok {
 		return fmt.Errorf("node %d has no replica of shard %d", to, p.shard)

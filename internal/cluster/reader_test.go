@@ -15,7 +15,7 @@ import (
 
 // A Raft snapshot replaces the replica that a Consumer is reading. The Consumer waits, then
 // continues.
-func TestConsumerReadsOnWhenItsReplicaIsReplaced(t *testing.T) {
+func TestConsumerContinuesAfterReplicaIsReplaced(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const records, installs = 200, 30

@@ -133,7 +133,7 @@ func Recover(ctx context.Context, cfg RecoverConfig) (_ *Recovery, err error) {
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
 	r := &recovery{cfg: cfg, store: s, machine: raftmeta.NewMachine()}
-	if err := r.look(); err != nil {
+	if err := r.loadState(); err != nil {
 		return nil, err
 	}
 	if err := r.checkLost(ctx); err != nil {

@@ -19,7 +19,7 @@ import (
 )
 
 // loadState reads the directory's identity and its local copy of the metadata.
-func (r *recovery) look() error {
+func (r *recovery) loadState() error {
 	v, ok, err := r.store.Get(identitySetting)
 	switch {
 	case err != nil:

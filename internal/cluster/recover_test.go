@@ -33,10 +33,10 @@ func fillTopic(t testing.TB, l *leat.Log, topic string, partitions, records int)
 
 // One of three nodes survives. It recovers with all acknowledged records, new nodes join it, and
 // the lost nodes are rejected at every step.
-func TestRecoverAlone(t *testing.T) {
+func TestRecoverSingleSurvivor(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newIsland(t, 3, nil)
+		c := newDiskCluster(t, 3, nil)
 		c.fill(2, "t", 5, 500)
 		c.stop(3, 2, 1)
 
@@ -77,13 +77,13 @@ func TestRecoverAlone(t *testing.T) {
 
 // The survivor may have joined late, with either the full Raft log or a log that starts at a
 // snapshot.
-func TestRecoverWhoJoined(t *testing.T) {
+func TestRecoverSurvivorThatJoinedLate(t *testing.T) {
 	t.Parallel()
 	for name, entries := range map[string]int{"whole log": 0, "short log": 16} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				c := newIsland(t, 1, func(cfg *leat.Config) { cfg.Machine.RaftLogEntries = entries })
+				c := newDiskCluster(t, 1, func(cfg *leat.Config) { cfg.Machine.RaftLogEntries = entries })
 				c.fill(1, "t", 3, 200)
 				require.NoError(t, c.start(2))
 				require.NoError(t, c.start(3))
@@ -118,10 +118,10 @@ func countGone(r *cluster.Recovery, topic string) (n int) {
 }
 
 // Two of five nodes survive. Each shard continues from the more up-to-date replica, on either node.
-func TestRecoverSeveral(t *testing.T) {
+func TestRecoverSeveralSurvivors(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newIsland(t, 5, nil)
+		c := newDiskCluster(t, 5, nil)
 		c.fill(1, "t", 12, 600)
 		c.stop(4)
 		c.fill(1, "late", 12, 600)
@@ -174,7 +174,7 @@ func TestRecoverSeveral(t *testing.T) {
 func TestRecoverPowerLoss(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newIsland(t, 2, nil)
+		c := newDiskCluster(t, 2, nil)
 		c.fill(1, "t", 3, 300)
 		c.stop(2, 1)
 		before := c.disks[1].Save()
@@ -205,10 +205,10 @@ func TestRecoverPowerLoss(t *testing.T) {
 }
 
 // An impossible recovery fails with advice and leaves the directory unchanged.
-func TestRecoverRefuses(t *testing.T) {
+func TestRecoverRejectsInvalidRequests(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newIsland(t, 3, nil)
+		c := newDiskCluster(t, 3, nil)
 		refused := func(id int, lost []uint64, text string) {
 			t.Helper()
 			_, err := c.recover(id, lost, true)
@@ -238,10 +238,10 @@ func TestRecoverRefuses(t *testing.T) {
 }
 
 // Lost nodes that return in isolation run as the old cluster until they meet the recovered one.
-func TestRecoverMeetsTheLost(t *testing.T) {
+func TestRecoverStopsReturningLostNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newIsland(t, 3, nil)
+		c := newDiskCluster(t, 3, nil)
 		c.stop(1, 2, 3)
 		_, err := c.recover(1, []uint64{2, 3}, true)
 		require.NoError(t, err)
@@ -262,10 +262,10 @@ func TestRecoverMeetsTheLost(t *testing.T) {
 }
 
 // An application recovers two survivors of four nodes through the library API.
-func TestRecoverByTheLibrary(t *testing.T) {
+func TestRecoverThroughLibraryAPI(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newIsland(t, 4, func(cfg *leat.Config) { cfg.Dir, cfg.Cluster.ReplicationFactor = islandDir+"/", 4 })
+		c := newDiskCluster(t, 4, func(cfg *leat.Config) { cfg.Dir, cfg.Cluster.ReplicationFactor = diskClusterDir+"/", 4 })
 		c.fill(1, "t", 1, 100)
 		c.stop(4, 3, 2, 1)
 		what := leat.RecoverConfig{Lost: []uint64{3, 4}}
@@ -293,7 +293,7 @@ func TestRecoverByTheLibrary(t *testing.T) {
 		for _, id := range []int{2, 1} {
 			one, err = leat.Recover(t.Context(), c.config(id), what)
 			require.NoError(t, err)
-			require.Contains(t, one.Copy, islandDir+"-before-recover-", "beside the directory")
+			require.Contains(t, one.Copy, diskClusterDir+"-before-recover-", "beside the directory")
 		}
 		require.NoError(t, c.start(int(one.First)))
 		require.NoError(t, c.start(3-int(one.First)))

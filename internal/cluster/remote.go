@@ -18,7 +18,7 @@ const remoteTimeout = 5 * time.Second
 
 // requestContext derives a context for requests to other nodes. It ends when the Log begins to
 // close, since Close waits for calls, and after remoteTimeout if ctx can never end.
-func (c *Node) asking(ctx context.Context) (context.Context, context.CancelFunc) {
+func (c *Node) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	var cancel context.CancelFunc
 	if _, ends := ctx.Deadline(); ends || ctx.Done() != nil {
 		ctx, cancel = context.WithCancel(ctx)
@@ -32,7 +32,7 @@ func (c *Node) asking(ctx context.Context) (context.Context, context.CancelFunc)
 // askLeaderOf runs a request on a partition's leader. It calls here, after a read barrier, if this
 // node leads, and there otherwise. It retries transient errors until ctx ends.
 func (c *Node) askLeaderOf(ctx context.Context, p *Partition, here func() error, there func(ctx context.Context, node base.NodeID) error) error {
-	ctx, cancel := c.asking(ctx)
+	ctx, cancel := c.requestContext(ctx)
 	defer cancel()
 	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
 	for {
@@ -67,9 +67,9 @@ func (c *Node) askOnce(ctx context.Context, p *Partition, at leadership, here fu
 	}
 	attempt, gone := context.WithCancel(ctx)
 	defer gone()
-	defer c.leaders.attend(at, gone)()
+	defer c.leaders.onLeaderChange(at, gone)()
 	err := there(attempt, at.Node)
-	c.leaderRefused(at, err)
+	c.noteLeaderError(at, err)
 	return err
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // During a long compaction, a node responds with Running, forgets the request, and closes.
-func TestCompactsForLong(t *testing.T) {
+func TestRemoteCompactionOutlastsRPC(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 2)

@@ -96,7 +96,7 @@ func TestRemotePollEndsWithItsContext(t *testing.T) {
 }
 
 // A Consumer reads from a lagging follower, at an offset that the follower does not have yet.
-func TestRemoteReaderAsksTheLeaderBeforeItResets(t *testing.T) {
+func TestRemoteReaderConfirmsOutOfRangeWithLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
@@ -284,7 +284,7 @@ func TestReadsFromTheFollowerInItsRack(t *testing.T) {
 }
 
 // A client reads from the leader if the follower in its rack lags.
-func TestSendsNobodyToAFollowerThatIsBehind(t *testing.T) {
+func TestLaggingFollowerIsNotPreferredReadReplica(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {

@@ -33,7 +33,7 @@ const repairsSetting = "cluster-repairs"
 
 // repairs is a node's state for rebuilding corrupt replicas.
 type repairs struct {
-	news chan struct{} // capacity 1; the store found corruption
+	signal chan struct{} // capacity 1; the store found corruption
 	// alarm describes a fault that needs an operator; nil if there is none.
 	alarm atomic.Pointer[string]
 	// replaced counts the local replicas rebuilt after corruption.
@@ -46,7 +46,7 @@ type repairs struct {
 // DataDamaged implements engine.Engine.
 func (c *Node) DataDamaged() {
 	select {
-	case c.repairs.news <- struct{}{}:
+	case c.repairs.signal <- struct{}{}:
 	default:
 	}
 }
@@ -57,7 +57,7 @@ func (c *Node) repair() {
 	defer retry.Stop()
 	for {
 		select {
-		case <-c.repairs.news:
+		case <-c.repairs.signal:
 		case <-retry.C():
 		case <-c.failing.Done():
 			return
@@ -68,7 +68,7 @@ func (c *Node) repair() {
 		if c.ctx.Err() != nil {
 			return
 		}
-		c.cannot("cannot rebuild a corrupt replica", err)
+		c.reportBlocked("cannot rebuild a corrupt replica", err)
 		if again || err != nil {
 			retry.Reset(repairRetry)
 		}
@@ -107,7 +107,7 @@ func (c *Node) repairOnce(ctx context.Context) (again bool, err error) {
 		}
 		errs = append(errs, err)
 	}
-	c.warnOfDisk(late)
+	c.updateDiskAlarm(late)
 	return again || len(late) > 0, errors.Join(errs...)
 }
 
@@ -159,21 +159,21 @@ func (c *Node) noteRepair() error {
 }
 
 // updateDiskAlarm raises the alarm if rebuilds are being deferred, and clears it otherwise.
-func (c *Node) warnOfDisk(late []base.ShardID) {
+func (c *Node) updateDiskAlarm(late []base.ShardID) {
 	const key = "the disk"
 	if len(late) == 0 {
 		c.repairs.alarm.Store(nil)
-		c.troubles.End(key)
+		c.faults.End(key)
 		return
 	}
 	text := fmt.Sprintf("disk of node %d is failing: %d unreadable replicas were rebuilt within an hour, and the corrupt "+
 		"replicas of shards %v are still waiting. Replace the disk, and start the node with an empty directory", c.self, repairsMax, late)
 	c.repairs.alarm.Store(&text)
-	c.troubles.Begin(slog.LevelError, key, "", errors.New(text), "replica rebuilds suspended")
+	c.faults.Begin(slog.LevelError, key, "", errors.New(text), "replica rebuilds suspended")
 }
 
 // repairNotifier reports to the Host the repairs seen in metadata images. It is owned by follow.
-type repairTeller struct {
+type repairNotifier struct {
 	last *raftmeta.Image // nil before the first image
 }
 
@@ -190,7 +190,7 @@ func (c *Node) foundDamage(img *raftmeta.Image, shard base.ShardID, replica base
 
 // notify compares img with the previous image and with repairs.found. Events on other nodes from
 // before this node started are not reported.
-func (t *repairTeller) tell(c *Node, img *raftmeta.Image) {
+func (t *repairNotifier) notify(c *Node, img *raftmeta.Image) {
 	for s := range img.ShardsOn(c.self) {
 		for _, r := range s.Replicas {
 			if r.Node == c.self && r.State == raftmeta.ReplicaDamaged {

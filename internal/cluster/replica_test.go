@@ -16,7 +16,7 @@ import (
 
 // A new local replica may lag behind bounds that the leader reported earlier. The reported bounds
 // never decrease.
-func TestInfoNeverGoesBack(t *testing.T) {
+func TestPartitionInfoIsMonotonic(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := createTopic(t, openNode(t), engine.NewTopic{Name: "t", Number: 1}).partition(0)
@@ -55,7 +55,7 @@ func awayPartition() (*Node, *Partition) {
 // A Consumer starts watching a partition just as it arrives on this node: it looks up the replica
 // before the arrival and continues after the arrival was handled. It must end up watching the local
 // replica.
-func TestWatchersStayWithAPartitionThatComes(t *testing.T) {
+func TestWatchersBindToArrivingPartition(t *testing.T) {
 	t.Parallel()
 	c, p := awayPartition()
 	wake := make(chan struct{}, 1)
@@ -82,7 +82,7 @@ func TestWatchersStayWithAPartitionThatComes(t *testing.T) {
 
 // A Consumer waits for a partition assigned to this node, but the shard moves away first. The
 // Consumer must be woken, to read remotely.
-func TestWatchersLookAgainWhenAPartitionDoesNotCome(t *testing.T) {
+func TestWatchersWakeWhenPartitionMovesAway(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, p := awayPartition()

@@ -96,7 +96,7 @@ func (c *Node) retainAt(ctx context.Context, node base.NodeID, t *Topic, partiti
 	reply, err := callJSON[retainReply](ctx, c.transport, c.raftAddr(node), callRetain, req)
 	var remote *replication.RemoteError
 	switch {
-	case errors.As(err, &remote) && remote.Code != callAgain, isRefusedForGood(err):
+	case errors.As(err, &remote) && remote.Code != callRetry, isPermanentRejection(err):
 		res.Failed = len(partitions)
 		return res, nil, fmt.Errorf("leat: topic %q: node %d cannot apply retention: %w", t.name, node, err)
 	case err != nil: // the node may soon lose its leadership
@@ -116,7 +116,7 @@ func (c *Node) serveRetain(ctx context.Context, req retainRequest) (retainReply,
 	var reply retainReply
 	res, elsewhere, err := c.retainAt(ctx, c.self, t, t.numbered(req.Partitions))
 	if errors.Is(err, engine.ErrClosed) {
-		return retainReply{}, c.tellLeader(replication.ErrClosed)
+		return retainReply{}, c.toCallError(replication.ErrClosed)
 	}
 	if err != nil {
 		reply.Failure = err.Error()

@@ -19,25 +19,25 @@ import (
 )
 
 // producerHost is the minimal host for a producer, with one topic.
-type producing struct {
+type producerHost struct {
 	node  *cluster.Node
 	topic produce.Topic
 }
 
-func (p *producing) Topic(context.Context, string) (*produce.Topic, error) { return &p.topic, nil }
-func (p *producing) Draining() context.Context                             { return context.Background() }
-func (p *producing) LeadersChanged() <-chan struct{}                       { return p.node.LeadersChanged() }
-func (p *producing) Error(_ string, _ int32, err error) error              { return err }
-func (p *producing) Guard(_ string, fn func())                             { fn() }
+func (p *producerHost) Topic(context.Context, string) (*produce.Topic, error) { return &p.topic, nil }
+func (p *producerHost) Draining() context.Context                             { return context.Background() }
+func (p *producerHost) LeadersChanged() <-chan struct{}                       { return p.node.LeadersChanged() }
+func (p *producerHost) Error(_ string, _ int32, err error) error              { return err }
+func (p *producerHost) Guard(_ string, fn func())                             { fn() }
 
-func (p *producing) NewProducerID(ctx context.Context) (int64, error) {
+func (p *producerHost) NewProducerID(ctx context.Context) (int64, error) {
 	return p.node.ReserveProducerIDs(ctx)
 }
 
 // doneFunc adapts a function to a produce callback.
-type told func(m produce.Metadata, err error)
+type doneFunc func(m produce.Metadata, err error)
 
-func (f told) Done(_ int32, m produce.Metadata, err error) { f(m, err) }
+func (f doneFunc) Done(_ int32, m produce.Metadata, err error) { f(m, err) }
 
 // A remote leader rejects the batches after a retried batch as out of sequence. They are retried
 // too, and everything is stored once and in order.
@@ -50,7 +50,7 @@ func TestRetriesToARemoteLeader(t *testing.T) {
 		from := c.Leader("t", 0)%3 + 1
 		_, err = c.Node(from).Topic(t.Context(), "t") // waits until the node knows the topic
 		require.NoError(t, err)
-		h := &producing{node: c.at(from)}
+		h := &producerHost{node: c.at(from)}
 		h.topic.Name = "t"
 		h.topic.Set(&produce.State{Parts: []engine.Partition{c.partition(from, "t", 0)}, MaxMessageBytes: 1 << 20})
 		id, err := h.NewProducerID(t.Context())
@@ -61,7 +61,7 @@ func TestRetriesToARemoteLeader(t *testing.T) {
 		const n = 300
 		for i := range n {
 			r := &produce.Record{Topic: "t", Value: fmt.Appendf(nil, "%0200d", i), Timestamp: time.Now()}
-			require.NoError(t, p.Add(t.Context(), r, told(func(m produce.Metadata, err error) {
+			require.NoError(t, p.Add(t.Context(), r, doneFunc(func(m produce.Metadata, err error) {
 				if err != nil || m.Offset != base.Offset(i) {
 					t.Errorf("record %d: %+v %v", i, m, err)
 				}

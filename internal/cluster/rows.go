@@ -62,7 +62,7 @@ func (c *Node) Yield(ctx context.Context, tries int) error {
 
 // viewFor returns the local replica and its view, or nil if the leader must be read. The choice
 // holds for the whole shard until Close, so that no read is older than an earlier Newest.
-func (r *rows) look(p *Partition) (*store.RowView, *store.Partition) {
+func (r *rows) viewFor(p *Partition) (*store.RowView, *store.Partition) {
 	v, chosen := r.views[p.shard]
 	if !chosen {
 		if r.current && p.current(r.ctx) != nil || !r.current && p.complete() != nil {
@@ -78,16 +78,16 @@ func (r *rows) look(p *Partition) (*store.RowView, *store.Partition) {
 }
 
 // isReplicaUnavailable reports whether err comes from a replica that is being replaced.
-func elsewhere(err error) bool {
+func isReplicaUnavailable(err error) bool {
 	return errors.Is(err, store.ErrShardImporting) || errors.Is(err, store.ErrNoRows) || errors.Is(err, store.ErrPartitionDropped)
 }
 
 // Row implements engine.Rows.
 func (r *rows) Row(in engine.Partition, key []byte) (store.Row, bool, error) {
 	p := in.(*Partition)
-	if v, stored := r.look(p); v != nil {
+	if v, stored := r.viewFor(p); v != nil {
 		row, ok, err := v.Row(stored, key)
-		if err == nil || !elsewhere(err) {
+		if err == nil || !isReplicaUnavailable(err) {
 			return row, ok, err
 		}
 	}
@@ -100,9 +100,9 @@ func (r *rows) Newest(in engine.Partition) (base.Offset, error) {
 	if at, known := r.newest[p]; known {
 		return at, nil
 	}
-	if v, stored := r.look(p); v != nil {
+	if v, stored := r.viewFor(p); v != nil {
 		at, err := v.Newest(stored)
-		if err == nil || !elsewhere(err) {
+		if err == nil || !isReplicaUnavailable(err) {
 			return at, err
 		}
 	}
@@ -119,9 +119,9 @@ func (r *rows) Newest(in engine.Partition) (base.Offset, error) {
 func (r *rows) Rows(in engine.Partition, from, to []byte) iter.Seq2[store.Row, error] {
 	p := in.(*Partition)
 	return func(yield func(store.Row, error) bool) {
-		if v, stored := r.look(p); v != nil {
+		if v, stored := r.viewFor(p); v != nil {
 			for row, err := range v.Rows(stored, from, to) {
-				if err != nil && elsewhere(err) {
+				if err != nil && isReplicaUnavailable(err) {
 					err = &engine.LeaderError{Topic: p.topic.name, Partition: p.number, Rule: "was rebuilt on this node during the read: read again", Err: err}
 				}
 				if !yield(row, err) || err != nil {
@@ -171,7 +171,7 @@ func (r *rows) Close() (err error) {
 func (r *Partition) Row(ctx context.Context, key []byte) (store.Row, bool, error) {
 	if stored := r.current(ctx); stored != nil {
 		row, ok, err := stored.Row(key)
-		if err == nil || !elsewhere(err) {
+		if err == nil || !isReplicaUnavailable(err) {
 			return row, ok, err
 		}
 	}
@@ -195,34 +195,34 @@ type rowsRequest struct {
 
 // rowsReply is one page of rows. Next is the key to continue from, or null at the end.
 type rowsReply struct {
-	Rows   []farRow    `json:"rows"`
+	Rows   []wireRow   `json:"rows"`
 	Next   []byte      `json:"next"`
 	Newest base.Offset `json:"newest"`
 }
 
-type farRow struct {
-	Key       []byte      `json:"key"`
-	Value     []byte      `json:"value"`
-	Headers   []farHeader `json:"headers,omitempty"`
-	Offset    base.Offset `json:"offset"`
-	Timestamp int64       `json:"timestamp"`
+type wireRow struct {
+	Key       []byte       `json:"key"`
+	Value     []byte       `json:"value"`
+	Headers   []wireHeader `json:"headers,omitempty"`
+	Offset    base.Offset  `json:"offset"`
+	Timestamp int64        `json:"timestamp"`
 }
 
 // wireHeader has a []byte key, because header keys need not be UTF-8.
-type farHeader struct {
+type wireHeader struct {
 	Key   []byte `json:"key"`
 	Value []byte `json:"value"`
 }
 
-func newFarRow(r *store.Row) farRow {
-	far := farRow{Key: r.Key, Value: r.Value, Offset: r.Offset, Timestamp: r.Timestamp}
+func newWireRow(r *store.Row) wireRow {
+	far := wireRow{Key: r.Key, Value: r.Value, Offset: r.Offset, Timestamp: r.Timestamp}
 	for _, h := range r.Headers {
-		far.Headers = append(far.Headers, farHeader{[]byte(h.Key), h.Value})
+		far.Headers = append(far.Headers, wireHeader{[]byte(h.Key), h.Value})
 	}
 	return far
 }
 
-func (r *farRow) row() store.Row {
+func (r *wireRow) row() store.Row {
 	row := store.Row{Key: r.Key, Value: r.Value, Offset: r.Offset, Timestamp: r.Timestamp}
 	for _, h := range r.Headers {
 		row.Headers = append(row.Headers, recordbatch.RecordHeader{Key: string(h.Key), Value: h.Value})
@@ -258,7 +258,7 @@ func (r *Partition) callError(err error) error {
 		return nil
 	case errors.As(err, &remote) && remote.Code == callChanged:
 		return fmt.Errorf("topic %q partition %d: %w", r.topic.name, r.number, store.ErrRowChanged)
-	case remote != nil && remote.Code != callAgain, isRefusedForGood(err):
+	case remote != nil && remote.Code != callRetry, isPermanentRejection(err):
 		return err
 	}
 	return &engine.LeaderError{Topic: r.topic.name, Partition: r.number, Rule: "has a leader that did not respond", Err: err}
@@ -284,7 +284,7 @@ func (r *Partition) page(req rowsRequest) (page rowsReply, err error) {
 			page.Next = row.Key
 			return page, nil
 		}
-		page.Rows = append(page.Rows, newFarRow(&row))
+		page.Rows = append(page.Rows, newWireRow(&row))
 		bytes += len(row.Key) + len(row.Value)
 		for _, h := range row.Headers {
 			bytes += recordbatch.DecodedHeaderBytes + len(h.Key) + len(h.Value)
@@ -297,11 +297,11 @@ func (r *Partition) page(req rowsRequest) (page rowsReply, err error) {
 func (c *Node) ledHere(ctx context.Context, topic engine.TopicID, number int32) (*Partition, error) {
 	t := c.topicByID(topic)
 	if t == nil || t.partition(number) == nil {
-		return nil, &replication.CallError{Code: callAgain, Message: "topic is unknown to this node, or was deleted"}
+		return nil, &replication.CallError{Code: callRetry, Message: "topic is unknown to this node, or was deleted"}
 	}
 	p := t.partition(number)
 	if err := c.barrier(ctx, p.shard); err != nil {
-		return nil, &replication.CallError{Code: callAgain, Message: err.Error()}
+		return nil, &replication.CallError{Code: callRetry, Message: err.Error()}
 	}
 	return p, nil
 }
@@ -312,8 +312,8 @@ func (c *Node) serveRows(ctx context.Context, req rowsRequest) (rowsReply, error
 		return rowsReply{}, err
 	}
 	page, err := p.page(req)
-	if errors.Is(err, kafka.ErrNotLeader) || elsewhere(err) && !errors.Is(err, store.ErrNoRows) {
-		err = &replication.CallError{Code: callAgain, Message: err.Error()}
+	if errors.Is(err, kafka.ErrNotLeader) || isReplicaUnavailable(err) && !errors.Is(err, store.ErrNoRows) {
+		err = &replication.CallError{Code: callRetry, Message: err.Error()}
 	}
 	return page, err
 }
@@ -369,7 +369,7 @@ func (c *Node) serveLock(ctx context.Context, req lockRequest) (struct{}, error)
 	case errors.Is(err, store.ErrRowChanged):
 		err = &replication.CallError{Code: callChanged, Message: err.Error()}
 	case engine.IsRetriable(err), errors.Is(err, kafka.ErrNotLeader):
-		err = &replication.CallError{Code: callAgain, Message: err.Error()}
+		err = &replication.CallError{Code: callRetry, Message: err.Error()}
 	}
 	return struct{}{}, err
 }

@@ -61,8 +61,8 @@ type shard struct {
 
 	// transferTarget is the replica that should lead instead of this one, and has been ready since
 	// targetReadySince. Both are owned by the reconciliation goroutine.
-	heir      base.ReplicaID
-	heirSince time.Time
+	transferTarget   base.ReplicaID
+	targetReadySince time.Time
 	// joining maps each new replica to the index that it must reach before promotion. It is owned
 	// by the same goroutine.
 	joining map[base.ReplicaID]base.RaftIndex

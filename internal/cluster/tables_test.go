@@ -259,7 +259,7 @@ func TestCountsOverNodes(t *testing.T) {
 
 // A function that fails or writes nothing after reading stale rows is run again, so the results of
 // Update and Process reflect current data.
-func TestOutcomeOfOldRows(t *testing.T) {
+func TestUpdateRerunsAfterStaleReads(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, leattest.WithConfig(func(c *leat.Config) { c.Groups.InitialRebalanceDelay = leat.AtOnce }))

@@ -40,7 +40,7 @@ func awaitPreferred(t *testing.T, c *leattest.Cluster) (shards []leat.ShardInfo)
 }
 
 // A restarted node regains the leadership of the shards that prefer it.
-func TestLeadReturnsToTheNodeThatWasRestarted(t *testing.T) {
+func TestLeadershipReturnsToRestartedNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
@@ -143,7 +143,7 @@ func classicMember(ctx context.Context, t *testing.T, c *leattest.Cluster, node 
 
 // A group's coordinator dies while its members run on other nodes. The next coordinator knows the
 // members and their offsets, and there is no rebalance.
-func TestCoordinatorIsTakenOver(t *testing.T) {
+func TestCoordinatorFailover(t *testing.T) {
 	t.Parallel()
 	for name, member := range map[string]groupMember{"own": ownMember, "classic": classicMember} {
 		t.Run(name, func(t *testing.T) {

@@ -78,19 +78,19 @@ func TestTLS(t *testing.T) {
 
 // Nodes that are untrusted, or that trust no member, are rejected while the TLS cluster keeps
 // working.
-func TestTLSRefuses(t *testing.T) {
+func TestTLSRejectsUntrustedNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := certtest.New(t), certtest.New(t) // theirs is the client CA
 		both := ours.Pool.Clone()
 		require.True(t, both.AppendCertsFromPEM(theirs.PEM))
-		var intruders strangers
-		c := leattest.NewCluster(t, 3, intruders.beside(), leattest.WithConfig(func(cfg *leat.Config) {
+		var intruders outsiders
+		c := leattest.NewCluster(t, 3, intruders.option(), leattest.WithConfig(func(cfg *leat.Config) {
 			own := ours.Config(t, named)
 			own.ClientAuth, own.ClientCAs = tls.RequireAndVerifyClientCert, both
 			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, TLS: source(own)}
 		}))
-		intruders.meet(t, c.Node(1))
+		intruders.discover(t, c.Node(1))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
 		steady := produceSteadily(t, c.Node(1), "t")

@@ -86,7 +86,7 @@ func TestTopicsFromAllNodes(t *testing.T) {
 }
 
 // A metadata change made through one node is immediately visible on all others.
-func TestChangesAreSeenEverywhere(t *testing.T) {
+func TestMetadataChangeIsVisibleOnAllNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3)

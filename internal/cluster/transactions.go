@@ -40,7 +40,7 @@ func (c *Node) allowTransactions(ctx context.Context) error {
 // TransactionLog returns the log of a __transaction_state partition, which this node must lead, for
 // the local coordinator.
 func (c *Node) TransactionLog(ctx context.Context, number int32) (txn.Log, error) {
-	l, err := c.leadLog(ctx, book{engine.TransactionsTopic, number}, txn.ErrNotCoordinator)
+	l, err := c.leadLog(ctx, coordinatorPartition{engine.TransactionsTopic, number}, txn.ErrNotCoordinator)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ var _ txn.Log = (*transactionLog)(nil)
 func (o *transactionLog) Append(ctx context.Context, records []txn.KV, _ func()) error {
 	err := o.append(ctx, records)
 	if err != nil {
-		o.c.loadAgain(book{engine.TransactionsTopic, o.part.number})
+		o.c.loadAgain(coordinatorPartition{engine.TransactionsTopic, o.part.number})
 	}
 	return err
 }
@@ -84,7 +84,7 @@ func (o *transactionLog) Epoch() int32 { return int32(o.at.epoch()) }
 
 // loadAgain schedules a reload of a __transaction_state partition whose coordinator failed.
 // Otherwise no request might trigger one, and transactions being ended would stay open.
-func (c *Node) loadAgain(b book) {
+func (c *Node) loadAgain(b coordinatorPartition) {
 	c.loaded.mu.Lock()
 	delete(c.loaded.by, b)
 	c.loaded.mu.Unlock()
@@ -97,7 +97,7 @@ func (c *Node) loadAgain(b book) {
 // loadTransactionsLoop loads the __transaction_state partitions that this node leads and unloads
 // the rest, until the node closes. Loading is eager, so that open transactions time out and decided
 // ones get their markers.
-func (c *Node) keepTransactions() {
+func (c *Node) loadTransactionsLoop() {
 	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
 	for {
 		changed := c.leaders.Next()
@@ -135,7 +135,7 @@ func (c *Node) loadTransactions() bool {
 	if coord == nil || err != nil {
 		return false
 	}
-	for _, n := range c.outdatedBooks(engine.TransactionsTopic) {
+	for _, n := range c.takeOutdated(engine.TransactionsTopic) {
 		coord.Unload(n)
 	}
 	var loading sync.WaitGroup
@@ -157,7 +157,7 @@ func (c *Node) unloadedTransactions(t *Topic) (numbers []int32) {
 	c.loaded.mu.Lock()
 	defer c.loaded.mu.Unlock()
 	for _, p := range t.state.Load().partitions {
-		if at := c.leaderOf(p); at.Node == c.self && c.loaded.by[book{t.name, p.number}] != at {
+		if at := c.leaderOf(p); at.Node == c.self && c.loaded.by[coordinatorPartition{t.name, p.number}] != at {
 			numbers = append(numbers, p.number)
 		}
 	}
@@ -184,7 +184,7 @@ func (c *Node) TransactionCoordinatorOf(ctx context.Context, id string) (int32, 
 		return 0, kafka.ErrCoordinatorNotAvailable
 	}
 	c.SettleLeaders(ctx)
-	at := c.awaitTold(ctx, p.shard)
+	at := c.awaitAdvertisedLeader(ctx, p.shard)
 	if at.Node == 0 {
 		return 0, kafka.ErrCoordinatorNotAvailable
 	}

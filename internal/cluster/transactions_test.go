@@ -134,7 +134,7 @@ func TestTransactionsOverNodes(t *testing.T) {
 
 // Producers write transactions over all partitions while leaders and coordinators are killed. Each
 // transaction is atomic, and matches the outcome reported to its producer.
-func TestTransactionsOutliveNodes(t *testing.T) {
+func TestTransactionsSurviveNodeFailures(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const writers, partitions = 3, 3
@@ -303,7 +303,7 @@ func TestNextCoordinatorEndsTransactions(t *testing.T) {
 
 // A duplicate WriteTxnMarkers request writes one marker. A second could end the next transaction,
 // which has the same epoch under transaction version 1.
-func TestMarkerThatComesTwice(t *testing.T) {
+func TestDuplicateMarkerIsWrittenOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

@@ -15,7 +15,7 @@ import (
 
 // One topic loses its only replica. A producer continues with another topic, and the first gets its
 // records when the node returns.
-func TestProducesBesideAnUnavailablePartition(t *testing.T) {
+func TestProduceContinuesDespiteUnavailablePartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())

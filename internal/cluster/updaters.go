@@ -25,13 +25,13 @@ const (
 	// long enough for a leader election.
 	updateTimeout = 10 * time.Second
 	// settleTimeout is how long a committed Update waits to become readable on this node.
-	settlePatience = 5 * time.Second
+	settleTimeout = 5 * time.Second
 )
 
 // updaters is this node's pool of transactional ids. The ids are stable across restarts, so their
 // number is bounded, and a transaction left open ends at the id's next use.
 type updaters struct {
-	room chan struct{} // semaphore of capacity updatesAtOnce
+	slots chan struct{} // semaphore of capacity updatesAtOnce
 
 	mu   sync.Mutex
 	made map[string]struct{}
@@ -49,17 +49,17 @@ type updater struct {
 // must return it with put.
 func (u *updaters) take(ctx context.Context, c *Node) (*updater, error) {
 	select {
-	case u.room <- struct{}{}:
+	case u.slots <- struct{}{}:
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
 	if _, err := c.host.Transactions(ctx, true); err != nil {
-		<-u.room
+		<-u.slots
 		return nil, err
 	}
 	t := c.topic(engine.TransactionsTopic)
 	if t == nil {
-		<-u.room
+		<-u.slots
 		return nil, engine.TopicError(engine.TransactionsTopic, engine.ErrUnknownTopic)
 	}
 	parts := t.state.Load().partitions
@@ -93,7 +93,7 @@ func (u *updaters) put(one *updater) {
 	u.mu.Lock()
 	u.idle = append(u.idle, one)
 	u.mu.Unlock()
-	<-u.room
+	<-u.slots
 }
 
 // askCoordinator calls the coordinator of a transactional id once: here if it is local, otherwise
@@ -117,9 +117,9 @@ func (c *Node) askCoordinator(ctx context.Context, id string, here func(context.
 	}
 	attempt, gone := context.WithTimeout(ctx, remoteTimeout)
 	defer gone()
-	defer c.leaders.attend(at, gone)()
+	defer c.leaders.onLeaderChange(at, gone)()
 	err := there(attempt, at.Node)
-	c.leaderRefused(at, err)
+	c.noteLeaderError(at, err)
 	return transactionErrorOf(err)
 }
 
@@ -167,7 +167,7 @@ func (c *Node) begin(ctx context.Context, u *updater, partitions []txn.TopicPart
 		err = c.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) error {
 			return coord.AddPartitionsBefore(ctx, req)
 		}, func(ctx context.Context, node base.NodeID) error { return c.peers.Admit(ctx, node, admitRequest(&req)) })
-		if fresh || !isOver(err) {
+		if fresh || !isAborted(err) {
 			return p, err
 		}
 	}
@@ -175,7 +175,7 @@ func (c *Node) begin(ctx context.Context, u *updater, partitions []txn.TopicPart
 
 // isAborted reports whether the coordinator rejected a producer because its transaction was
 // aborted.
-func isOver(err error) bool {
+func isAborted(err error) bool {
 	return errors.Is(err, txn.ErrProducerFenced) || errors.Is(err, txn.ErrIDMapping) || errors.Is(err, txn.ErrState)
 }
 
@@ -183,11 +183,11 @@ func isOver(err error) bool {
 func (c *Node) end(ctx context.Context, u *updater, p txn.Producer, commit bool) error {
 	var next txn.Producer
 	err := c.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) (err error) {
-		next, err = coord.End(ctx, txn.EndRequest{TransactionalID: u.id, Producer: p, Commit: commit, TV2: true, Settle: settlePatience})
+		next, err = coord.End(ctx, txn.EndRequest{TransactionalID: u.id, Producer: p, Commit: commit, TV2: true, Settle: settleTimeout})
 		return err
 	}, func(ctx context.Context, node base.NodeID) (err error) {
 		next.ID, next.Epoch, err = c.peers.EndTransaction(ctx, node, peer.EndRequest{TransactionalID: u.id, ProducerID: p.ID, Epoch: p.Epoch,
-			Commit: commit, Settle: min(settlePatience, remoteTimeout/2)})
+			Commit: commit, Settle: min(settleTimeout, remoteTimeout/2)})
 		return err
 	})
 	if err == nil {
@@ -199,7 +199,7 @@ func (c *Node) end(ctx context.Context, u *updater, p txn.Producer, commit bool)
 // abortUpdate aborts an updater's transaction and returns the updater to the pool. It returns once
 // the transaction no longer blocks others, or when ctx ends; the abort then continues in the
 // background.
-func (c *Node) undo(ctx context.Context, u *updater, p txn.Producer) {
+func (c *Node) abortUpdate(ctx context.Context, u *updater, p txn.Producer) {
 	done := make(chan struct{})
 	c.wg.Go(func() {
 		defer close(done)

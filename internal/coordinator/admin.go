@@ -42,10 +42,10 @@ func (c *Coordinator) ListGroups(ctx context.Context, filter ListFilter) ([]Grou
 func (c *Coordinator) ListCoordinated(ctx context.Context, filter ListFilter) (list []GroupListing, of []int32, err error) {
 	lists, errs := make([][]GroupListing, c.opts.Partitions), make([]error, c.opts.Partitions)
 	var asked errgroup.Group
-	asked.SetLimit(listedAtOnce)
+	asked.SetLimit(listConcurrency)
 	for p := range c.opts.Partitions {
 		asked.Go(func() error {
-			lists[p], errs[p] = look(ctx, c, p, func(t *tx) ([]GroupListing, error) { return t.list(filter), nil })
+			lists[p], errs[p] = submitRead(ctx, c, p, func(t *tx) ([]GroupListing, error) { return t.list(filter), nil })
 			return nil
 		})
 	}
@@ -65,7 +65,7 @@ func (c *Coordinator) ListCoordinated(ctx context.Context, filter ListFilter) (l
 
 // listConcurrency is the number of partitions that ListCoordinated reads concurrently. A partition
 // that is not loaded yet blocks on its log.
-const listedAtOnce = 8
+const listConcurrency = 8
 
 func (t *tx) list(filter ListFilter) []GroupListing {
 	var some []GroupListing
@@ -138,7 +138,7 @@ func (c *Coordinator) DescribeGroup(ctx context.Context, group string) (GroupDes
 		return GroupDescription{}, err
 	}
 	partition := c.PartitionFor(group)
-	return look(ctx, c, partition, func(t *tx) (GroupDescription, error) {
+	return submitRead(ctx, c, partition, func(t *tx) (GroupDescription, error) {
 		g := t.groups[group]
 		if g == nil {
 			return GroupDescription{}, notFound(group)

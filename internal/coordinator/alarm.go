@@ -12,7 +12,7 @@ type alarm struct {
 	seq uint64 // alarms with the same deadline fire in scheduling order
 	pos int    // heap index plus one; 0 if unscheduled
 	// fire is called on the partition's goroutine, after the alarm has been unscheduled.
-	ring func(*tx)
+	fire func(*tx)
 }
 
 // alarms holds a partition's alarms, ordered by deadline.
@@ -49,13 +49,13 @@ func (a *alarms) next() (time.Time, bool) {
 
 // fireAlarms fires all due alarms, including those that a callback schedules for a time already
 // reached. Alarms that do not fit in this round wait for the next.
-func (t *tx) ringAlarms() {
+func (t *tx) fireAlarms() {
 	for t.bytes <= t.opts.MaxBatchBytes {
 		at, any := t.alarms.next()
 		if !any || at.After(t.now) {
 			return
 		}
-		heap.Pop(&t.alarms.heap).(*alarm).ring(t)
+		heap.Pop(&t.alarms.heap).(*alarm).fire(t)
 	}
 }
 

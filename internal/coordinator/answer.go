@@ -4,7 +4,7 @@ import "context"
 
 // pendingResponse is the future response to a request that waits for other members: JoinGroup waits
 // for the rest of the group, SyncGroup for the leader.
-type answer[T any] struct {
+type pendingResponse[T any] struct {
 	// done is closed by the partition's goroutine once value and err are set and the state they
 	// report is durable. It stays open if the partition stops first.
 	done  chan struct{}
@@ -12,24 +12,26 @@ type answer[T any] struct {
 	err   error
 }
 
-func newAnswer[T any]() *answer[T] { return &answer[T]{done: make(chan struct{})} }
+func newPendingResponse[T any]() *pendingResponse[T] {
+	return &pendingResponse[T]{done: make(chan struct{})}
+}
 
 // reply clears slot and completes its pending response, if any, at the end of the round.
-func reply[T any](t *tx, slot **answer[T], value T, err error) {
+func reply[T any](t *tx, slot **pendingResponse[T], value T, err error) {
 	a := *slot
 	if a == nil {
 		return
 	}
 	*slot = nil
-	t.answers = append(t.answers, func() {
+	t.responses = append(t.responses, func() {
 		a.value, a.err = value, err
 		close(a.done)
 	})
 }
 
 // replyNow is like reply for a request that does not wait for other members.
-func replyNow[T any](t *tx, value T) *answer[T] {
-	a := newAnswer[T]()
+func replyNow[T any](t *tx, value T) *pendingResponse[T] {
+	a := newPendingResponse[T]()
 	slot := a
 	reply(t, &slot, value, nil)
 	return a
@@ -38,10 +40,10 @@ func replyNow[T any](t *tx, value T) *answer[T] {
 // await is like submit for a request whose response may come in a later round. It returns when the
 // response is ready, ctx is done, or the partition is unloaded or fails. Canceling ctx does not
 // undo the request.
-func await[T any](ctx context.Context, c *Coordinator, number int32, decide func(*tx) (*answer[T], error)) (T, error) {
+func await[T any](ctx context.Context, c *Coordinator, number int32, decide func(*tx) (*pendingResponse[T], error)) (T, error) {
 	var zero T
 	var p *partition
-	a, err := submit(ctx, c, number, func(t *tx) (*answer[T], error) {
+	a, err := submit(ctx, c, number, func(t *tx) (*pendingResponse[T], error) {
 		p = t.partition
 		return decide(t)
 	})

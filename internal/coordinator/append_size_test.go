@@ -11,7 +11,7 @@ import (
 )
 
 // Deleting a large group takes several appends.
-func TestDeleteBigGroup(t *testing.T) {
+func TestDeleteGroupInSeveralAppends(t *testing.T) {
 	w := newWorld(t, func(o *Options) { o.MaxBatchBytes = 4_000 })
 	defer w.close(t)
 	w.topics.set("t", 500)

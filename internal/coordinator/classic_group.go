@@ -62,8 +62,8 @@ type classicMember struct {
 	former int32
 	synced bool // sent SyncGroup in this generation
 	// joining and syncing are the member's pending responses, at most one of each.
-	joining *answer[JoinResponse]
-	syncing *answer[SyncResponse]
+	joining *pendingResponse[JoinResponse]
+	syncing *pendingResponse[SyncResponse]
 	session alarm
 }
 
@@ -130,7 +130,7 @@ func (s *state) loadClassic(g *group, now time.Time, timeout time.Duration) {
 		if m.instanceID != "" {
 			c.static[m.instanceID] = m.id
 		}
-		m.session.ring = func(t *tx) { t.expireSession(g, m) }
+		m.session.fire = func(t *tx) { t.expireSession(g, m) }
 		s.alarms.set(&m.session, now.Add(m.sessionTimeout))
 	}
 	switch {
@@ -139,7 +139,7 @@ func (s *state) loadClassic(g *group, now time.Time, timeout time.Duration) {
 	case c.members[c.leader] == nil:
 		// The group had just been downgraded, and its members had yet to rejoin.
 		c.state = StatePreparingRebalance
-		c.timer.ring = func(t *tx) { t.classicTimer(g) }
+		c.timer.fire = func(t *tx) { t.classicTimer(g) }
 		s.alarms.set(&c.timer, now.Add(c.rebalanceTimeout()))
 	default:
 		c.state = StateStable

@@ -88,7 +88,7 @@ func (c *Coordinator) JoinGroup(ctx context.Context, req JoinRequest) (JoinRespo
 	if err := c.checkJoin(&req); err != nil {
 		return JoinResponse{}, err
 	}
-	return await(ctx, c, c.PartitionFor(req.Group), func(t *tx) (*answer[JoinResponse], error) { return t.join(&req) })
+	return await(ctx, c, c.PartitionFor(req.Group), func(t *tx) (*pendingResponse[JoinResponse], error) { return t.join(&req) })
 }
 
 // checkJoin performs the stateless validation of a request and fills in defaults. It deep-copies
@@ -137,7 +137,7 @@ func (c *Coordinator) checkJoin(r *JoinRequest) error {
 	return nil
 }
 
-func (t *tx) join(req *JoinRequest) (*answer[JoinResponse], error) {
+func (t *tx) join(req *JoinRequest) (*pendingResponse[JoinResponse], error) {
 	if g := t.groups[req.Group]; g != nil && len(g.members) > 0 {
 		return t.joinMixed(g, req)
 	}
@@ -155,7 +155,7 @@ func (t *tx) join(req *JoinRequest) (*answer[JoinResponse], error) {
 	case old != nil:
 		return t.rejoin(g, old, req)
 	case c.pending[req.Member] == nil && req.InstanceID == "" && req.RequireMemberID:
-		return nil, t.giveID(g, req)
+		return nil, t.issueMemberID(g, req)
 	}
 	return t.addMember(g, req), nil
 }
@@ -173,7 +173,7 @@ func (t *tx) admitClassic(req *JoinRequest) (*group, *classicMember, error) {
 	g := t.groups[req.Group]
 	if g == nil {
 		if req.Member != "" {
-			return nil, nil, t.refuseClassic(&group{id: req.Group}, req.Member, req.InstanceID, -1, ErrUnknownMember)
+			return nil, nil, t.classicError(&group{id: req.Group}, req.Member, req.InstanceID, -1, ErrUnknownMember)
 		}
 		if len(t.groups) >= t.opts.MaxGroups {
 			return full(nil, fmt.Sprintf("the partition has %d groups", len(t.groups)))
@@ -183,7 +183,7 @@ func (t *tx) admitClassic(req *JoinRequest) (*group, *classicMember, error) {
 	c := g.classic
 	if c == nil {
 		if req.Member != "" {
-			return nil, nil, t.refuseClassic(g, req.Member, req.InstanceID, -1, ErrUnknownMember)
+			return nil, nil, t.classicError(g, req.Member, req.InstanceID, -1, ErrUnknownMember)
 		}
 		return g, nil, nil
 	}
@@ -195,19 +195,19 @@ func (t *tx) admitClassic(req *JoinRequest) (*group, *classicMember, error) {
 		case req.Member == "":
 			old = c.members[holder]
 		case holder == "":
-			return nil, nil, t.refuseClassic(g, req.Member, req.InstanceID, -1, ErrUnknownMember)
+			return nil, nil, t.classicError(g, req.Member, req.InstanceID, -1, ErrUnknownMember)
 		case holder != req.Member:
-			return nil, nil, t.refuseClassic(g, req.Member, req.InstanceID, -1, ErrFencedInstance)
+			return nil, nil, t.classicError(g, req.Member, req.InstanceID, -1, ErrFencedInstance)
 		}
 	}
 	if req.Member != "" && old == nil && c.pending[req.Member] == nil {
-		return nil, nil, t.refuseClassic(g, req.Member, req.InstanceID, -1, ErrUnknownMember)
+		return nil, nil, t.classicError(g, req.Member, req.InstanceID, -1, ErrUnknownMember)
 	}
 	if !c.supports(req.ProtocolType, req.Protocols, old) {
 		return nil, nil, &GroupError{Group: g.id, State: g.state(), Err: ErrInconsistentProtocol,
 			Detail: fmt.Sprintf("the group's protocol type is %q, and the member has no protocol that all other members support", clip([]byte(c.protocolType), 64))}
 	}
-	if n := c.room(old); n >= t.opts.GroupMaxSize {
+	if n := c.occupiedSlots(old); n >= t.opts.GroupMaxSize {
 		return full(g, fmt.Sprintf("the group has %d members (group.max.size)", n))
 	}
 	total := c.bytes + protocolBytes(req.Protocols)
@@ -222,7 +222,7 @@ func (t *tx) admitClassic(req *JoinRequest) (*group, *classicMember, error) {
 
 // occupiedSlots returns how many members other than m count toward the size limit. During a
 // rebalance, dynamic members that have not rejoined do not count: slots go to the first to join.
-func (c *classicGroup) room(m *classicMember) int {
+func (c *classicGroup) occupiedSlots(m *classicMember) int {
 	n := 0
 	for _, o := range c.members {
 		if o != m && (c.state != StatePreparingRebalance || o.joining != nil || o.instanceID != "") {
@@ -247,7 +247,7 @@ func (t *tx) newClassicID(req *JoinRequest) string {
 
 // issueMemberID issues the id that a new member must rejoin with, and reserves it for one session
 // timeout. If too many ids are pending, it drops the oldest.
-func (t *tx) giveID(g *group, req *JoinRequest) error {
+func (t *tx) issueMemberID(g *group, req *JoinRequest) error {
 	c := g.classic
 	if len(c.pending) >= t.opts.GroupMaxSize {
 		oldest := ""
@@ -261,14 +261,14 @@ func (t *tx) giveID(g *group, req *JoinRequest) error {
 	id := t.newClassicID(req)
 	c.seq++
 	p := &pendingMember{seq: c.seq}
-	p.expires.ring = func(t *tx) { t.expirePending(g, id) }
+	p.expires.fire = func(t *tx) { t.expirePending(g, id) }
 	c.pending[id] = p
 	t.alarms.set(&p.expires, t.now.Add(req.SessionTimeout))
-	return t.refuseClassic(g, id, "", -1, ErrMemberIDRequired)
+	return t.classicError(g, id, "", -1, ErrMemberIDRequired)
 }
 
 // addMember adds a new member to the group.
-func (t *tx) addMember(g *group, req *JoinRequest) *answer[JoinResponse] {
+func (t *tx) addMember(g *group, req *JoinRequest) *pendingResponse[JoinResponse] {
 	c := t.toClassic(g)
 	id := req.Member
 	if id == "" {
@@ -276,8 +276,8 @@ func (t *tx) addMember(g *group, req *JoinRequest) *answer[JoinResponse] {
 	}
 	t.dropPending(c, id)
 	c.seq++
-	m := &classicMember{id: id, instanceID: req.InstanceID, seq: c.seq, isNew: true, joining: newAnswer[JoinResponse]()}
-	m.session.ring = func(t *tx) { t.expireSession(g, m) }
+	m := &classicMember{id: id, instanceID: req.InstanceID, seq: c.seq, isNew: true, joining: newPendingResponse[JoinResponse]()}
+	m.session.fire = func(t *tx) { t.expireSession(g, m) }
 	t.alarms.set(&m.session, t.now.Add(newMemberJoinTimeout))
 	if len(c.members) == 0 {
 		c.protocolType = req.ProtocolType
@@ -286,15 +286,15 @@ func (t *tx) addMember(g *group, req *JoinRequest) *answer[JoinResponse] {
 	if m.instanceID != "" {
 		c.static[m.instanceID] = id
 	}
-	c.say(m, req)
+	c.updateMember(m, req)
 	c.grown = true
 	a := m.joining
-	t.changed(g, "a member joined")
+	t.membershipChanged(g, "a member joined")
 	return a
 }
 
 // updateMember copies the protocols, client and timeouts from the request to m.
-func (c *classicGroup) say(m *classicMember, req *JoinRequest) {
+func (c *classicGroup) updateMember(m *classicMember, req *JoinRequest) {
 	c.bytes += protocolBytes(req.Protocols) - m.bytes()
 	m.protocols = req.Protocols
 	m.clientID, m.clientHost = req.ClientID, req.ClientHost
@@ -303,28 +303,28 @@ func (c *classicGroup) say(m *classicMember, req *JoinRequest) {
 
 // rejoin handles JoinGroup from a known member. It starts a rebalance if the member's protocols
 // have changed or if the member is the leader, which rejoins to request a new assignment.
-func (t *tx) rejoin(g *group, m *classicMember, req *JoinRequest) (*answer[JoinResponse], error) {
+func (t *tx) rejoin(g *group, m *classicMember, req *JoinRequest) (*pendingResponse[JoinResponse], error) {
 	c := g.classic
 	if !m.isNew && sameProtocols(m.protocols, req.Protocols) &&
 		(c.state == StateCompletingRebalance || c.state == StateStable && c.leader != m.id) {
 		// The previous response may have been lost.
-		t.heard(m)
-		return replyNow(t, c.joined(m)), nil
+		t.renewSession(m)
+		return replyNow(t, c.joinResponse(m)), nil
 	}
-	reply(t, &m.joining, JoinResponse{}, t.refuseClassic(g, m.id, m.instanceID, -1, ErrRebalanceInProgress))
+	reply(t, &m.joining, JoinResponse{}, t.classicError(g, m.id, m.instanceID, -1, ErrRebalanceInProgress))
 	m.former = 0
-	c.say(m, req)
-	m.joining = newAnswer[JoinResponse]()
+	c.updateMember(m, req)
+	m.joining = newPendingResponse[JoinResponse]()
 	a := m.joining
-	t.changed(g, "a member rejoined")
+	t.membershipChanged(g, "a member rejoined")
 	return a, nil
 }
 
 // replaceStatic replaces a static member with its new process and fences the old one. A stable
 // group does not rebalance if the subscription is unchanged (KIP-345).
-func (t *tx) replaceStatic(g *group, old *classicMember, req *JoinRequest) (*answer[JoinResponse], error) {
+func (t *tx) replaceStatic(g *group, old *classicMember, req *JoinRequest) (*pendingResponse[JoinResponse], error) {
 	c := g.classic
-	fenced := t.refuseClassic(g, old.id, old.instanceID, -1, ErrFencedInstance)
+	fenced := t.classicError(g, old.id, old.instanceID, -1, ErrFencedInstance)
 	reply(t, &old.joining, JoinResponse{}, fenced)
 	reply(t, &old.syncing, SyncResponse{}, fenced)
 	leader := c.leader
@@ -333,7 +333,7 @@ func (t *tx) replaceStatic(g *group, old *classicMember, req *JoinRequest) (*ans
 	c.seq++
 	m := &classicMember{id: t.newClassicID(req), instanceID: req.InstanceID, assignment: old.assignment, seq: c.seq,
 		isNew: old.isNew, synced: old.synced}
-	m.session.ring = func(t *tx) { t.expireSession(g, m) }
+	m.session.fire = func(t *tx) { t.expireSession(g, m) }
 	t.alarms.set(&m.session, t.now.Add(newMemberJoinTimeout))
 	c.members[m.id] = m
 	c.static[m.instanceID] = m.id
@@ -341,12 +341,12 @@ func (t *tx) replaceStatic(g *group, old *classicMember, req *JoinRequest) (*ans
 		c.leader = m.id
 	}
 	before := old.metadata(c.protocol)
-	c.say(m, req)
+	c.updateMember(m, req)
 
 	if c.state == StateStable && c.selected() == c.protocol && sameSubscription(c.protocolType, before, m.metadata(c.protocol)) {
 		t.emit(&classicRecord{g.id, c.asValue(c.value.stateMs)})
-		t.heard(m)
-		resp := c.joined(m)
+		t.renewSession(m)
+		resp := c.joinResponse(m)
 		if c.leader == m.id {
 			resp.SkipAssignment = req.CanSkipAssignment
 			if !req.CanSkipAssignment {
@@ -355,14 +355,14 @@ func (t *tx) replaceStatic(g *group, old *classicMember, req *JoinRequest) (*ans
 		}
 		return replyNow(t, resp), nil
 	}
-	m.joining = newAnswer[JoinResponse]()
+	m.joining = newPendingResponse[JoinResponse]()
 	a := m.joining
-	t.changed(g, "a static member restarted")
+	t.membershipChanged(g, "a static member restarted")
 	return a, nil
 }
 
 // joinResponse returns the JoinResponse for a member of the current generation.
-func (c *classicGroup) joined(m *classicMember) JoinResponse {
+func (c *classicGroup) joinResponse(m *classicMember) JoinResponse {
 	resp := JoinResponse{Member: m.id, Generation: c.generation, ProtocolType: c.protocolType, Protocol: c.protocol, Leader: c.leader}
 	if c.leader == m.id {
 		for _, o := range c.ordered() {

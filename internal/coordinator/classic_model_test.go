@@ -83,7 +83,7 @@ func (g *group) validClassic(t require.TestingT, s *state) (sessions int) {
 
 // classicActor is the client-side state of a member.
 type classicActor struct {
-	asking
+	actorBase
 	id         string
 	generation int32
 	leader     bool
@@ -95,7 +95,7 @@ type classicActor struct {
 
 // classicModel drives a classic group and checks its invariants.
 type classicModel struct {
-	crowd[*classicActor]
+	actorModel[*classicActor]
 	// assigned holds each member's assignment, by generation and then instance or member id. A
 	// generation has only one assignment.
 	assigned map[int32]map[string]string
@@ -145,7 +145,7 @@ func (m *classicModel) newcomer(t *rapid.T) {
 		t.Skip("enough")
 	}
 	m.next++
-	a := &classicActor{asking: asking{name: fmt.Sprintf("m%d", m.next)}, topics: []string{"t"}}
+	a := &classicActor{actorBase: actorBase{name: fmt.Sprintf("m%d", m.next)}, topics: []string{"t"}}
 	m.actors = append(m.actors, a)
 	m.join(t, a)
 }
@@ -154,7 +154,7 @@ func (m *classicModel) newcomer(t *rapid.T) {
 func (m *classicModel) restart(t *rapid.T) {
 	m.next++
 	instance := rapid.SampledFrom([]string{"i1", "i2"}).Draw(t, "instance")
-	a := &classicActor{asking: asking{name: fmt.Sprintf("m%d", m.next), instance: instance}, topics: []string{"t"}}
+	a := &classicActor{actorBase: actorBase{name: fmt.Sprintf("m%d", m.next), instance: instance}, topics: []string{"t"}}
 	m.actors = append(m.actors, a)
 	m.join(t, a)
 }

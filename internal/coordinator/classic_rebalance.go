@@ -13,14 +13,14 @@ func (t *tx) prepareRebalance(g *group, why string) {
 	if c.state == StateCompletingRebalance {
 		for _, m := range c.ordered() {
 			if m.syncing != nil {
-				reply(t, &m.syncing, SyncResponse{}, t.refuseClassic(g, m.id, m.instanceID, c.generation, ErrRebalanceInProgress))
-				t.heard(m)
+				reply(t, &m.syncing, SyncResponse{}, t.classicError(g, m.id, m.instanceID, c.generation, ErrRebalanceInProgress))
+				t.renewSession(m)
 			}
 		}
 	}
 	c.initial = c.state == StateEmpty
 	c.state = StatePreparingRebalance
-	c.timer.ring = func(t *tx) { t.classicTimer(g) }
+	c.timer.fire = func(t *tx) { t.classicTimer(g) }
 	limit := c.rebalanceTimeout()
 	if !c.initial {
 		t.alarms.set(&c.timer, t.now.Add(limit))
@@ -93,8 +93,8 @@ func (t *tx) completeJoin(g *group) {
 	c.state, c.protocol = StateCompletingRebalance, c.selected()
 	for _, m := range c.ordered() {
 		m.isNew, m.synced, m.former = false, false, 0
-		reply(t, &m.joining, c.joined(m), nil)
-		t.heard(m)
+		reply(t, &m.joining, c.joinResponse(m), nil)
+		t.renewSession(m)
 	}
 	t.alarms.set(&c.timer, t.now.Add(c.rebalanceTimeout()))
 }
@@ -140,7 +140,7 @@ func (t *tx) expireSession(g *group, m *classicMember) {
 	t.opts.Logger.Warn("member removed", slog.String("group", g.id), slog.String("member", m.id),
 		slog.String("instance", m.instanceID), slog.Any("generation", g.classic.generation), slog.String("why", "session expired"))
 	t.dropMember(g, m)
-	t.changed(g, "a member's session expired")
+	t.membershipChanged(g, "a member's session expired")
 }
 
 // expirePending drops an issued member id that was never used to join.
@@ -151,7 +151,7 @@ func (t *tx) expirePending(g *group, id string) {
 }
 
 // membershipChanged starts or advances a rebalance after members have joined or been removed.
-func (t *tx) changed(g *group, why string) {
+func (t *tx) membershipChanged(g *group, why string) {
 	if g.classic.state == StatePreparingRebalance {
 		t.tryCompleteJoin(g)
 	} else {
@@ -163,7 +163,7 @@ func (t *tx) changed(g *group, why string) {
 // membershipChanged or prepareRebalance.
 func (t *tx) dropMember(g *group, m *classicMember) {
 	c := g.classic
-	gone := t.refuseClassic(g, m.id, m.instanceID, c.generation, ErrUnknownMember)
+	gone := t.classicError(g, m.id, m.instanceID, c.generation, ErrUnknownMember)
 	reply(t, &m.joining, JoinResponse{}, gone)
 	reply(t, &m.syncing, SyncResponse{}, gone)
 	t.alarms.stop(&m.session)
@@ -178,14 +178,14 @@ func (t *tx) dropMember(g *group, m *classicMember) {
 }
 
 // renewSession restarts the member's session timeout.
-func (t *tx) heard(m *classicMember) {
+func (t *tx) renewSession(m *classicMember) {
 	if !m.isNew {
 		t.alarms.set(&m.session, t.now.Add(m.sessionTimeout))
 	}
 }
 
 // classicError returns a *MemberError for a member of a classic group.
-func (t *tx) refuseClassic(g *group, member, instance string, generation int32, kind error) error {
+func (t *tx) classicError(g *group, member, instance string, generation int32, kind error) error {
 	e := &MemberError{Group: g.id, Member: member, InstanceID: instance, Epoch: generation, Current: -1, Err: kind}
 	if g.classic != nil && kind != ErrUnknownMember {
 		e.Current = g.classic.generation
@@ -201,23 +201,23 @@ func (t *tx) checkClassic(id, member, instance string, generation int32) (*group
 		g = &group{id: id} // for the error
 	}
 	if g.classic == nil {
-		return nil, nil, t.refuseClassic(g, member, instance, generation, ErrUnknownMember)
+		return nil, nil, t.classicError(g, member, instance, generation, ErrUnknownMember)
 	}
 	c := g.classic
 	if instance != "" {
 		if holder := c.static[instance]; holder != "" && holder != member {
-			return nil, nil, t.refuseClassic(g, member, instance, generation, ErrFencedInstance)
+			return nil, nil, t.classicError(g, member, instance, generation, ErrFencedInstance)
 		} else if holder == "" {
-			return nil, nil, t.refuseClassic(g, member, instance, generation, ErrUnknownMember)
+			return nil, nil, t.classicError(g, member, instance, generation, ErrUnknownMember)
 		}
 	}
 	m := c.members[member]
 	switch {
 	case m == nil:
-		return nil, nil, t.refuseClassic(g, member, instance, generation, ErrUnknownMember)
+		return nil, nil, t.classicError(g, member, instance, generation, ErrUnknownMember)
 	case m.former != 0 && generation == m.former && c.state == StatePreparingRebalance:
 	case generation != c.generation || m.isNew: // a new member belongs to the next generation
-		return nil, nil, t.refuseClassic(g, member, instance, generation, ErrIllegalGeneration)
+		return nil, nil, t.classicError(g, member, instance, generation, ErrIllegalGeneration)
 	}
 	return g, m, nil
 }
@@ -233,8 +233,8 @@ func (t *tx) mayCommitClassic(g *group, req *CommitRequest) error {
 		return nil // as in Kafka, regardless of the group's state
 	}
 	if g.classic.state == StateCompletingRebalance {
-		return t.refuseClassic(g, req.Member, req.InstanceID, req.Epoch, ErrRebalanceInProgress)
+		return t.classicError(g, req.Member, req.InstanceID, req.Epoch, ErrRebalanceInProgress)
 	}
-	t.heard(m)
+	t.renewSession(m)
 	return nil
 }

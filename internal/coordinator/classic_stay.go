@@ -25,9 +25,9 @@ func (c *Coordinator) ClassicHeartbeat(ctx context.Context, req ClassicHeartbeat
 		if err != nil {
 			return struct{}{}, err
 		}
-		t.heard(m)
+		t.renewSession(m)
 		if g.classic.state == StatePreparingRebalance {
-			err = t.refuseClassic(g, m.id, m.instanceID, req.Generation, ErrRebalanceInProgress)
+			err = t.classicError(g, m.id, m.instanceID, req.Generation, ErrRebalanceInProgress)
 		}
 		return struct{}{}, err
 	})
@@ -80,7 +80,7 @@ func (t *tx) leave(req *LeaveRequest) []LeaveResult {
 	for i, l := range req.Members {
 		results[i] = LeaveResult{Member: l.Member, InstanceID: l.InstanceID}
 		refuse := func(kind error) {
-			results[i].Err = t.refuseClassic(g, l.Member, l.InstanceID, -1, kind)
+			results[i].Err = t.classicError(g, l.Member, l.InstanceID, -1, kind)
 		}
 		if c == nil {
 			refuse(ErrUnknownMember)
@@ -112,7 +112,7 @@ func (t *tx) leave(req *LeaveRequest) []LeaveResult {
 	}
 	switch {
 	case removed:
-		t.changed(g, "members left")
+		t.membershipChanged(g, "members left")
 	case pending:
 		t.tryCompleteJoin(g)
 		t.dropClassic(g)

@@ -44,10 +44,10 @@ func (c *Coordinator) SyncGroup(ctx context.Context, req SyncRequest) (SyncRespo
 	if err := checkClassicGroupID(req.Group); err != nil {
 		return SyncResponse{}, err
 	}
-	return await(ctx, c, c.PartitionFor(req.Group), func(t *tx) (*answer[SyncResponse], error) { return t.sync(&req) })
+	return await(ctx, c, c.PartitionFor(req.Group), func(t *tx) (*pendingResponse[SyncResponse], error) { return t.sync(&req) })
 }
 
-func (t *tx) sync(req *SyncRequest) (*answer[SyncResponse], error) {
+func (t *tx) sync(req *SyncRequest) (*pendingResponse[SyncResponse], error) {
 	if g := t.groups[req.Group]; g != nil && len(g.members) > 0 {
 		return t.syncMixed(g, req)
 	}
@@ -62,18 +62,18 @@ func (t *tx) sync(req *SyncRequest) (*answer[SyncResponse], error) {
 	}
 	switch {
 	case c.state == StatePreparingRebalance:
-		return nil, t.refuseClassic(g, m.id, m.instanceID, req.Generation, ErrRebalanceInProgress)
+		return nil, t.classicError(g, m.id, m.instanceID, req.Generation, ErrRebalanceInProgress)
 	case c.state == StateCompletingRebalance && c.leader == m.id:
 		if err := t.assign(g, req.Assignments); err != nil {
 			return nil, err
 		}
 	case c.state == StateCompletingRebalance:
-		reply(t, &m.syncing, SyncResponse{}, t.refuseClassic(g, m.id, m.instanceID, req.Generation, ErrRebalanceInProgress))
-		m.synced, m.syncing = true, newAnswer[SyncResponse]()
+		reply(t, &m.syncing, SyncResponse{}, t.classicError(g, m.id, m.instanceID, req.Generation, ErrRebalanceInProgress))
+		m.synced, m.syncing = true, newPendingResponse[SyncResponse]()
 		return m.syncing, nil
 	}
 	m.synced = true
-	t.heard(m)
+	t.renewSession(m)
 	return replyNow(t, c.assignedTo(m)), nil
 }
 
@@ -104,7 +104,7 @@ func (t *tx) assign(g *group, assignments []MemberAssignment) error {
 	for _, m := range c.ordered() {
 		if m.syncing != nil {
 			reply(t, &m.syncing, c.assignedTo(m), nil)
-			t.heard(m)
+			t.renewSession(m)
 		}
 	}
 	return nil

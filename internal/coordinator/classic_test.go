@@ -83,7 +83,7 @@ func TestClassicLargeSubscription(t *testing.T) {
 
 // A request that waits for other members returns when its ctx is done, the coordinator stops or the
 // log fails.
-func TestClassicWaitsEnd(t *testing.T) {
+func TestClassicWaitingRequestsReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
 		w.topics.set("t", 1)
@@ -124,7 +124,7 @@ func TestClassicWaitsEnd(t *testing.T) {
 
 // No member receives an assignment whose append failed, and the last durable assignment stays in
 // effect.
-func TestClassicAnswersAreDurable(t *testing.T) {
+func TestClassicResponsesAreDurable(t *testing.T) {
 	for _, landed := range []bool{false, true} {
 		t.Run(fmt.Sprint(landed), func(t *testing.T) {
 			w := newWorld(t, func(o *Options) { o.Classic.InitialRebalanceDelay = -1 })
@@ -250,7 +250,7 @@ func FuzzReplayClassic(f *testing.F) {
 			}
 		}
 		// Do not wait for the responses: most depend on other members.
-		_, err = submit(ctx, w.c, 0, func(t *tx) (*answer[JoinResponse], error) {
+		_, err = submit(ctx, w.c, 0, func(t *tx) (*pendingResponse[JoinResponse], error) {
 			req := joinRequest("g", "a")
 			req.InstanceID = "i"
 			return t.join(&req)

@@ -177,7 +177,7 @@ func TestCommitsShareAppends(t *testing.T) {
 
 // A fetch that shares a round with a commit returns only durable state if the commit's append
 // fails.
-func TestReadInAnAppendThatFails(t *testing.T) {
+func TestFetchInRoundWithFailedAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
 		defer w.close(t)
@@ -214,7 +214,7 @@ func TestReadInAnAppendThatFails(t *testing.T) {
 
 // A fetch that arrives during a commit's append waits, and returns the previous offset if the
 // append fails.
-func TestNothingIsSeenBeforeItIsDurable(t *testing.T) {
+func TestFetchReturnsOnlyDurableOffsets(t *testing.T) {
 	for _, landed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, nil)
@@ -516,7 +516,7 @@ func TestGroupWithoutOffsets(t *testing.T) {
 }
 
 // Errors identify the group, member or partition.
-func TestErrorsSayWhat(t *testing.T) {
+func TestErrorMessages(t *testing.T) {
 	w := newWorld(t, nil)
 	defer w.close(t)
 	w.topics.set("t", 1)
@@ -533,7 +533,7 @@ func TestErrorsSayWhat(t *testing.T) {
 
 // For the race detector: runs all operations from many goroutines, with failovers and failures, and
 // then checks that the state matches the log.
-func TestManyAtOnce(t *testing.T) {
+func TestConcurrentOperations(t *testing.T) {
 	w := newWorld(t, nil)
 	defer w.close(t)
 	w.topics.set("t", 16)
@@ -629,7 +629,7 @@ func TestEachRevocationHasItsTimeout(t *testing.T) {
 
 // Kafka's client sends Owned only after a change or a heartbeat without a response. Such a client
 // is assigned a partition in a lost response, and the partition is then revoked.
-func TestLostAnswerIsTakenBackFromAClientThatTellsChanges(t *testing.T) {
+func TestRevokeAfterLostResponse(t *testing.T) {
 	w := newWorld(t, nil)
 	defer w.close(t)
 	ctx := t.Context()
@@ -658,7 +658,7 @@ func TestLostAnswerIsTakenBackFromAClientThatTellsChanges(t *testing.T) {
 
 // A static classic member that has joined but has no assignment yet is replaced by a KIP-848 member
 // with the same instance id. The new member must get all partitions.
-func TestUpgradeByAStaticMemberThatReplacesOneWithoutPartitions(t *testing.T) {
+func TestUpgradeReplacesUnassignedStaticMember(t *testing.T) {
 	w := newWorld(t, func(o *Options) { o.Classic.InitialRebalanceDelay = -1 })
 	defer w.close(t)
 	ctx := t.Context()

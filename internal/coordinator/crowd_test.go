@@ -14,19 +14,19 @@ import (
 )
 
 // actorBase is the state common to all actors. An actor is a process that may be a member.
-type asking struct {
+type actorBase struct {
 	name, instance string
 	busy           bool // a request is in flight
 	gone           bool // stopped; its responses are ignored
 }
 
-func (a *asking) self() *asking { return a }
+func (a *actorBase) self() *actorBase { return a }
 
 // actorModel is the common part of the group models whose members send requests on their own
 // goroutines, since some requests wait for other members. It runs in a synctest bubble.
-type crowd[A interface {
+type actorModel[A interface {
 	comparable
-	self() *asking
+	self() *actorBase
 }] struct {
 	*world
 	step    func(*rapid.T, A)                // performs an actor's next step
@@ -42,7 +42,7 @@ type crowd[A interface {
 }
 
 // open starts the coordinator; close stops it.
-func (m *crowd[A]) open(t *rapid.T, rebalanceDelay time.Duration) {
+func (m *actorModel[A]) open(t *rapid.T, rebalanceDelay time.Duration) {
 	m.offsets = map[offsetKey]int64{}
 	m.world = newWorld(t, func(o *Options) {
 		o.OffsetsRetention, o.GroupMaxSize = -1, 6
@@ -51,12 +51,12 @@ func (m *crowd[A]) open(t *rapid.T, rebalanceDelay time.Duration) {
 	})
 }
 
-func (m *crowd[A]) close(t *rapid.T) {
+func (m *actorModel[A]) close(t *rapid.T) {
 	m.world.close(t)
 	m.wg.Wait()
 }
 
-func (m *crowd[A]) pick(t *rapid.T) A {
+func (m *actorModel[A]) pick(t *rapid.T) A {
 	if len(m.actors) == 0 {
 		t.Skip("nobody there")
 	}
@@ -65,7 +65,7 @@ func (m *crowd[A]) pick(t *rapid.T) A {
 
 // pause advances time. The lock orders earlier reads before the writes of responses that arrive
 // meanwhile; sleeping alone does not.
-func (m *crowd[A]) pause(d time.Duration) {
+func (m *actorModel[A]) pause(d time.Duration) {
 	m.mu.Lock()
 	m.pauses++
 	m.mu.Unlock()
@@ -73,25 +73,25 @@ func (m *crowd[A]) pause(d time.Duration) {
 	synctest.Wait()
 }
 
-func (m *crowd[A]) advance(t *rapid.T) {
+func (m *actorModel[A]) advance(t *rapid.T) {
 	m.pause(time.Duration(rapid.IntRange(1, 15).Draw(t, "s")) * time.Second)
 }
 
-func (m *crowd[A]) remove(a A) {
+func (m *actorModel[A]) remove(a A) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.removeLocked(a)
 }
 
-func (m *crowd[A]) removeLocked(a A) {
+func (m *actorModel[A]) removeLocked(a A) {
 	a.self().gone = true
 	m.actors = slices.DeleteFunc(m.actors, func(o A) bool { return o == a })
 }
 
-func (m *crowd[A]) crash(t *rapid.T) { m.remove(m.pick(t)) }
+func (m *actorModel[A]) crash(t *rapid.T) { m.remove(m.pick(t)) }
 
 // async runs a request that may block, and then handles its result.
-func (m *crowd[A]) async(t *rapid.T, a A, request func() error) {
+func (m *actorModel[A]) async(t *rapid.T, a A, request func() error) {
 	a.self().busy = true
 	m.wg.Go(func() {
 		err := request()
@@ -105,20 +105,20 @@ func (m *crowd[A]) async(t *rapid.T, a A, request func() error) {
 	synctest.Wait()
 }
 
-func (m *crowd[A]) all(t *rapid.T) {
+func (m *actorModel[A]) all(t *rapid.T) {
 	for _, a := range slices.Clone(m.actors) {
 		m.step(t, a)
 	}
 }
 
-func (m *crowd[A]) failure(t *rapid.T) {
+func (m *actorModel[A]) failure(t *rapid.T) {
 	m.log.failNext(rapid.Bool().Draw(t, "landed"))
 }
 
-func (m *crowd[A]) takeover(*rapid.T) { m.c.Unload(0) }
+func (m *actorModel[A]) takeover(*rapid.T) { m.c.Unload(0) }
 
 // tryInside is like inside but tolerates a pending injected log failure.
-func (m *crowd[A]) tryInside(t *rapid.T, fn func(t require.TestingT, s *state)) bool {
+func (m *actorModel[A]) tryInside(t *rapid.T, fn func(t require.TestingT, s *state)) bool {
 	if _, err := m.c.ListGroups(context.Background(), ListFilter{}); err != nil {
 		require.ErrorIs(t, err, ErrNotAvailable)
 		return false
@@ -128,14 +128,14 @@ func (m *crowd[A]) tryInside(t *rapid.T, fn func(t require.TestingT, s *state)) 
 }
 
 // landed reports whether a commit with an unknown outcome was stored.
-func (m *crowd[A]) landed(t *rapid.T, k offsetKey, offset int64) bool {
+func (m *actorModel[A]) landed(t *rapid.T, k offsetKey, offset int64) bool {
 	got, err := m.c.FetchOffsets(context.Background(), FetchRequest{Group: "g", Partitions: []TopicPartitions{{Topic: k.topic, Partitions: []int32{k.partition}}}})
 	require.NoError(t, err)
 	return int64(got[0].Offset) == offset
 }
 
 // checkState verifies that the state is valid and matches a replay.
-func (m *crowd[A]) checkState(t *rapid.T) {
+func (m *actorModel[A]) checkState(t *rapid.T) {
 	synctest.Wait()
 	if !m.tryInside(t, func(t require.TestingT, s *state) { s.valid(t) }) {
 		require.True(t, m.tryInside(t, func(t require.TestingT, s *state) { s.valid(t) }), "a second failure")
@@ -146,7 +146,7 @@ func (m *crowd[A]) checkState(t *rapid.T) {
 }
 
 // checkOffsets verifies that exactly the committed offsets are stored.
-func (m *crowd[A]) checkOffsets(t *rapid.T) {
+func (m *actorModel[A]) checkOffsets(t *rapid.T) {
 	got, err := m.c.FetchOffsets(context.Background(), FetchRequest{Group: "g"})
 	require.NoError(t, err)
 	offsets := map[offsetKey]int64{}
@@ -158,7 +158,7 @@ func (m *crowd[A]) checkOffsets(t *rapid.T) {
 
 // settle runs all live actors until nothing changes, and returns the group's description. It
 // removes actors that would prevent convergence.
-func (m *crowd[A]) settle(t *rapid.T, check func(*rapid.T)) GroupDescription {
+func (m *actorModel[A]) settle(t *rapid.T, check func(*rapid.T)) GroupDescription {
 	m.log.mu.Lock()
 	m.log.fail = nil
 	m.log.mu.Unlock()

@@ -15,13 +15,13 @@ func (t *tx) expireOffsets() (more bool) {
 	for _, id := range slices.Sorted(maps.Keys(t.groups)) {
 		g := t.groups[id]
 		empty := !g.occupied() && (g.classic == nil || len(g.classic.pending) == 0)
-		read, known := g.reads()
+		read, known := g.subscribedTopicSet()
 		retention := t.opts.settings(id).OffsetsRetention
 		for _, k := range g.sortedOffsets() {
 			v := g.offsets[k]
 			old := v != nil && g.pending[k] == nil && (empty || known && !read[k.topic]) && retention >= 0 &&
 				t.date.Sub(time.UnixMilli(max(v.commitMs, g.emptyMs()))) >= retention
-			if !old && !t.outlived(g, k) {
+			if !old && !t.topicDeleted(g, k) {
 				continue
 			}
 			if t.bytes > t.opts.MaxBatchBytes {
@@ -38,7 +38,7 @@ func (t *tx) expireOffsets() (more bool) {
 
 // subscribedTopicSet returns the topics that members subscribe to. known is false if the members
 // are not consumers or a classic group is rebalancing.
-func (g *group) reads() (topics map[string]bool, known bool) {
+func (g *group) subscribedTopicSet() (topics map[string]bool, known bool) {
 	topics = make(map[string]bool)
 	for _, topic := range g.subscribed() {
 		topics[topic] = true
@@ -54,7 +54,7 @@ func (t *tx) expireDeleted() (more bool) {
 	for _, id := range slices.Sorted(maps.Keys(t.groups)) {
 		g := t.groups[id]
 		for _, k := range g.sortedOffsets() {
-			if !t.outlived(g, k) {
+			if !t.topicDeleted(g, k) {
 				continue
 			}
 			if t.bytes > t.opts.MaxBatchBytes {
@@ -68,7 +68,7 @@ func (t *tx) expireDeleted() (more bool) {
 
 // topicDeleted reports whether all of the group's committed and pending offsets for k belong to
 // deleted topics.
-func (t *tx) outlived(g *group, k offsetKey) bool {
+func (t *tx) topicDeleted(g *group, k offsetKey) bool {
 	topic, exists := t.opts.Topics.Topic(k.topic)
 	v := g.offsets[k]
 	return !exists || (v == nil || !v.of(topic.ID)) && !g.unstable(k, topic.ID)

@@ -184,7 +184,7 @@ func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
 			t.leaveStatic(m)
 		} else {
 			t.remove(g, m)
-			t.departed(g)
+			t.membersRemoved(g)
 		}
 		return HeartbeatResponse{Member: req.Member, Epoch: req.Epoch, HeartbeatInterval: t.opts.settings(req.Group).HeartbeatInterval}, nil
 	}
@@ -200,9 +200,9 @@ func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
 	}
 	changed := t.update(g, m, replaces, req)
 	m = g.members[req.Member]
-	changed = t.look(g, m, req.Sight, changed)
+	changed = t.updateTopicFilter(g, m, req.Sight, changed)
 	owned := t.owned(req.Owned)
-	if owned == nil && m.denied {
+	if owned == nil && m.nothingToRevoke {
 		owned = partitionSet{} // it received the last response and still owns nothing to revoke
 	}
 	// An upgrade needs a rebalance: the classic members' assignments may be incomplete, and
@@ -214,7 +214,7 @@ func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
 	}
 	t.reconcile(g, m, req.Epoch == JoinEpoch, owned)
 	still, _ := owned.split(m.current.revoking)
-	m.denied = m.current.state == MemberUnrevoked && req.Owned != nil && len(still) == 0
+	m.nothingToRevoke = m.current.state == MemberUnrevoked && req.Owned != nil && len(still) == 0
 
 	own := t.opts.settings(g.id)
 	if req.SessionTimeout != 0 {
@@ -274,7 +274,7 @@ func (t *tx) admit(req *HeartbeatRequest) (m, replaces *member, err error) {
 			return nil, holder, nil
 		}
 	}
-	if req.TopicRegex != nil && *req.TopicRegex != "" && req.Epoch >= 0 && !g.roomForPattern(*req.TopicRegex, m) {
+	if req.TopicRegex != nil && *req.TopicRegex != "" && req.Epoch >= 0 && !g.canAddPattern(*req.TopicRegex, m) {
 		return nil, nil, &GroupError{Group: g.id, State: g.state(), Err: ErrInvalidRegex,
 			Detail: fmt.Sprintf("the group already uses %d other regular expressions", maxPatterns)}
 	}
@@ -356,5 +356,5 @@ func (t *tx) update(g *group, m, replaces *member, req *HeartbeatRequest) bool {
 		after.rebalanceTimeoutMs = int32(req.RebalanceTimeout / time.Millisecond)
 	}
 
-	return t.place(g, m, replaces, req.Member, before, &after)
+	return t.putMember(g, m, replaces, req.Member, before, &after)
 }

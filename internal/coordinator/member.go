@@ -60,11 +60,11 @@ type member struct {
 	revokeEnds time.Time
 	// nothingToRevoke is set if the member reported owning none of the partitions that it was told
 	// to revoke. It will then send no acknowledgment.
-	denied bool
+	nothingToRevoke bool
 	// topicFilter selects the topics that the member was authorized to see at its last heartbeat.
 	// visibleTopics are those among them that match its pattern.
-	sight *access.Sight
-	seen  []string
+	topicFilter   *access.Sight
+	visibleTopics []string
 
 	index    int  // index in timers, or -1
 	notified bool // its watchers have been notified since its last heartbeat

@@ -8,7 +8,7 @@ import (
 // putMember stores after as the metadata of member id. m is the existing member, or nil for a new
 // one; before is the metadata of m or of the member it replaces. putMember reports whether the
 // group must rebalance.
-func (t *tx) place(g *group, m, replaces *member, id string, before, after *memberValue) bool {
+func (t *tx) putMember(g *group, m, replaces *member, id string, before, after *memberValue) bool {
 	preferred, votes := "", before.assignor != after.assignor
 	if votes {
 		preferred = t.preferred(g)
@@ -62,14 +62,14 @@ func (t *tx) expireMembers(log func(g *group, m *member)) {
 		g := t.groups[t.timers[0].group]
 		removed := false
 		for _, id := range g.sortedMembers() {
-			if m := g.members[id]; !m.due().After(t.now) && !t.spare(m) {
+			if m := g.members[id]; !m.due().After(t.now) && !t.extendIfAlive(m) {
 				log(g, m)
 				t.remove(g, m)
 				removed = true
 			}
 		}
 		if removed {
-			t.departed(g)
+			t.membersRemoved(g)
 		}
 	}
 }
@@ -77,7 +77,7 @@ func (t *tx) expireMembers(log func(g *group, m *member)) {
 // extendIfAlive extends the deadlines of a live in-process member and reports whether it did.
 // Whatever delayed the member also delayed the coordinator, such as a paused process or a test
 // clock that jumped a day. A member that had its full time to revoke gets no extension.
-func (t *tx) spare(m *member) bool {
+func (t *tx) extendIfAlive(m *member) bool {
 	if m.current.epoch == StaticLeaveEpoch || !t.opts.Alive(m.group, m.id) {
 		return false
 	}

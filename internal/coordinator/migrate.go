@@ -82,7 +82,7 @@ func (t *tx) upgrade(g *group) {
 	}
 	var all []moved
 	for _, m := range c.ordered() {
-		again := t.refuseClassic(g, m.id, m.instanceID, c.generation, ErrRebalanceInProgress)
+		again := t.classicError(g, m.id, m.instanceID, c.generation, ErrRebalanceInProgress)
 		reply(t, &m.joining, JoinResponse{}, again)
 		reply(t, &m.syncing, SyncResponse{}, again)
 		t.alarms.stop(&m.session)
@@ -100,11 +100,11 @@ func (t *tx) upgrade(g *group) {
 				classic:            &classicSupport{sessionTimeoutMs: millis32(m.sessionTimeout), protocols: m.protocols}},
 			&currentValue{epoch: at, previous: at, state: MemberStable, assigned: partitionSet{}, revoking: partitionSet{}}})
 		given := assignedPartitions(m.assignment, func(string) (id TopicID) { return })
-		t.take(all[len(all)-1].current.assigned, given, taken)
+		t.claimPartitions(all[len(all)-1].current.assigned, given, taken)
 	}
 	for _, m := range all {
 		said, _ := readSubscription(m.meta.classic.protocols[0].Metadata)
-		t.take(m.current.assigned, said.owned, taken)
+		t.claimPartitions(m.current.assigned, said.owned, taken)
 	}
 	for id := range c.pending { // order is irrelevant: this only stops alarms
 		t.dropPending(c, id)
@@ -137,7 +137,7 @@ func (t *tx) upgrade(g *group) {
 
 // claimPartitions adds to set the partitions in list that exist and are not yet taken. A classic
 // leader's assignment may be invalid.
-func (t *tx) take(set partitionSet, list []TopicPartitions, taken map[topicPartition]bool) {
+func (t *tx) claimPartitions(set partitionSet, list []TopicPartitions, taken map[topicPartition]bool) {
 	for _, tp := range list {
 		topic := t.topic(tp.Topic)
 		for _, p := range tp.Partitions {
@@ -159,7 +159,7 @@ func (t *tx) topic(name string) Topic {
 func millis32(d time.Duration) int32 { return int32(d / time.Millisecond) }
 
 // membersRemoved downgrades or rebalances a KIP-848 group after members were removed.
-func (t *tx) departed(g *group) {
+func (t *tx) membersRemoved(g *group) {
 	if !t.downgrade(g, "") {
 		t.rebalance(g)
 	}
@@ -185,7 +185,7 @@ func (t *tx) downgrade(g *group, except string) bool {
 	t.clearConsumer(g)
 	g.classic, c.value = c, value
 	for _, m := range c.ordered() {
-		m.session.ring = func(t *tx) { t.expireSession(g, m) }
+		m.session.fire = func(t *tx) { t.expireSession(g, m) }
 		t.alarms.set(&m.session, t.now.Add(m.sessionTimeout))
 	}
 	if len(c.members) > 0 {
@@ -218,7 +218,7 @@ func (t *tx) classicFrom(g *group, except string) *classicGroup {
 		c.seq++
 		cm := &classicMember{id: id, instanceID: m.meta.instanceID, clientID: m.meta.clientID, clientHost: m.meta.clientHost,
 			sessionTimeout: m.sessionTimeout, rebalanceTimeout: m.rebalanceTimeout(), protocols: m.meta.classic.protocols,
-			assignment: writeAssignment(said.version, t.present(g, has)), seq: c.seq, synced: true, former: m.current.epoch}
+			assignment: writeAssignment(said.version, t.existingPartitions(g, has)), seq: c.seq, synced: true, former: m.current.epoch}
 		c.members[id] = cm
 		c.bytes += cm.bytes()
 		if cm.instanceID != "" {
@@ -239,7 +239,7 @@ func (t *tx) classicFrom(g *group, except string) *classicGroup {
 }
 
 // existingPartitions is like group.named but omits deleted topics.
-func (t *tx) present(g *group, s partitionSet) []TopicPartitions {
+func (t *tx) existingPartitions(g *group, s partitionSet) []TopicPartitions {
 	return slices.DeleteFunc(g.named(s), func(tp TopicPartitions) bool {
 		return tp.Topic == "" || t.topic(tp.Topic).ID != tp.ID
 	})

@@ -12,7 +12,7 @@ import (
 // the next step is due.
 
 // joinMixed handles JoinGroup in a KIP-848 group.
-func (t *tx) joinMixed(g *group, req *JoinRequest) (*answer[JoinResponse], error) {
+func (t *tx) joinMixed(g *group, req *JoinRequest) (*pendingResponse[JoinResponse], error) {
 	said, ok := readSubscription(req.Protocols[0].Metadata)
 	if !ok {
 		return nil, &GroupError{Group: g.id, State: g.state(), Err: ErrInconsistentProtocol,
@@ -24,13 +24,13 @@ func (t *tx) joinMixed(g *group, req *JoinRequest) (*answer[JoinResponse], error
 	}
 	if m == nil && req.Member != "" && len(said.owned) > 0 {
 		// A former member that does not know that its partitions were reassigned.
-		return nil, t.refuseMixed(g, req.Member, req.InstanceID, -1, ErrUnknownMember)
+		return nil, t.mixedError(g, req.Member, req.InstanceID, -1, ErrUnknownMember)
 	}
 	id := req.Member
 	if id == "" {
 		id = t.newClassicID(req)
 		if req.InstanceID == "" && req.RequireMemberID {
-			return nil, t.refuseMixed(g, id, "", -1, ErrMemberIDRequired)
+			return nil, t.mixedError(g, id, "", -1, ErrMemberIDRequired)
 		}
 	}
 	if replaces != nil && !replaces.usesClassic() && t.downgrade(g, replaces.id) {
@@ -47,7 +47,7 @@ func (t *tx) joinMixed(g *group, req *JoinRequest) (*answer[JoinResponse], error
 	after := &memberValue{instanceID: req.InstanceID, rack: said.rack, clientID: req.ClientID, clientHost: req.ClientHost, topics: said.topics,
 		rebalanceTimeoutMs: millis32(req.RebalanceTimeout),
 		classic:            &classicSupport{sessionTimeoutMs: millis32(req.SessionTimeout), protocols: req.Protocols}}
-	if t.place(g, m, replaces, id, before, after) {
+	if t.putMember(g, m, replaces, id, before, after) {
 		t.rebalance(g)
 	} else if g.epoch() > g.assignmentEpoch {
 		t.retarget(g)
@@ -59,7 +59,7 @@ func (t *tx) joinMixed(g *group, req *JoinRequest) (*answer[JoinResponse], error
 	}
 	t.reconcile(g, m, true, owned)
 	m.sessionTimeout = req.SessionTimeout
-	t.heardMixed(m)
+	t.renewSessionMixed(m)
 	m.revokeEnds = t.now.Add(m.rebalanceTimeout()) // deadline to sync
 	t.timers.set(m)
 	return replyNow(t, JoinResponse{Member: id, Generation: m.current.epoch, ProtocolType: protocolTypeConsumer, Protocol: req.Protocols[0].Name}), nil
@@ -69,7 +69,7 @@ func (t *tx) joinMixed(g *group, req *JoinRequest) (*answer[JoinResponse], error
 // member, if it exists, or the member that a restarted static member replaces.
 func (t *tx) admitMixed(g *group, req *JoinRequest) (m, replaces *member, err error) {
 	refuse := func(kind error) (*member, *member, error) {
-		return nil, nil, t.refuseMixed(g, req.Member, req.InstanceID, -1, kind)
+		return nil, nil, t.mixedError(g, req.Member, req.InstanceID, -1, kind)
 	}
 	m = g.members[req.Member]
 	if req.InstanceID != "" {
@@ -129,7 +129,7 @@ func (t *tx) supportedMixed(g *group, req *JoinRequest, m, replaces *member) boo
 }
 
 // syncMixed handles SyncGroup in a KIP-848 group.
-func (t *tx) syncMixed(g *group, req *SyncRequest) (*answer[SyncResponse], error) {
+func (t *tx) syncMixed(g *group, req *SyncRequest) (*pendingResponse[SyncResponse], error) {
 	m, err := t.checkMixed(g, req.Member, req.InstanceID, req.Generation)
 	if err != nil {
 		return nil, err
@@ -140,16 +140,16 @@ func (t *tx) syncMixed(g *group, req *SyncRequest) (*answer[SyncResponse], error
 			Detail: fmt.Sprintf("the member joined with protocol %q of type %q", clip([]byte(protocol.Name), 64), protocolTypeConsumer)}
 	}
 	if m.current.epoch < g.epoch() && m.current.state != MemberUnrevoked {
-		return nil, t.again(g, m)
+		return nil, t.requireRejoin(g, m)
 	}
 	m.revokeEnds = time.Time{}
 	if m.current.state == MemberUnrevoked {
 		m.revokeEnds = t.now.Add(m.rebalanceTimeout())
 	}
-	t.heardMixed(m)
+	t.renewSessionMixed(m)
 	said, _ := readSubscription(protocol.Metadata)
 	return replyNow(t, SyncResponse{ProtocolType: protocolTypeConsumer, Protocol: protocol.Name,
-		Assignment: writeAssignment(said.version, t.present(g, m.current.assigned))}), nil
+		Assignment: writeAssignment(said.version, t.existingPartitions(g, m.current.assigned))}), nil
 }
 
 // heartbeatMixed handles ClassicHeartbeat in a KIP-848 group.
@@ -158,9 +158,9 @@ func (t *tx) heartbeatMixed(g *group, req *ClassicHeartbeatRequest) error {
 	if err != nil {
 		return err
 	}
-	t.heardMixed(m)
-	if m.current.epoch < g.epoch() || m.current.state == MemberUnrevoked || g.news(m) {
-		return t.again(g, m)
+	t.renewSessionMixed(m)
+	if m.current.epoch < g.epoch() || m.current.state == MemberUnrevoked || g.hasUpdate(m) {
+		return t.requireRejoin(g, m)
 	}
 	return nil
 }
@@ -184,21 +184,21 @@ func (t *tx) leaveMixed(g *group, req *LeaveRequest, results []LeaveResult) {
 		gone = true
 	}
 	if gone {
-		t.departed(g)
+		t.membersRemoved(g)
 	}
 }
 
 // requireRejoin tells a member to rejoin within its rebalance timeout.
-func (t *tx) again(g *group, m *member) error {
+func (t *tx) requireRejoin(g *group, m *member) error {
 	if m.revokeEnds.IsZero() {
 		m.revokeEnds = t.now.Add(m.rebalanceTimeout())
 		t.timers.set(m)
 	}
-	return t.refuseMixed(g, m.id, m.meta.instanceID, m.current.epoch, ErrRebalanceInProgress)
+	return t.mixedError(g, m.id, m.meta.instanceID, m.current.epoch, ErrRebalanceInProgress)
 }
 
 // renewSessionMixed restarts the member's session timeout.
-func (t *tx) heardMixed(m *member) {
+func (t *tx) renewSessionMixed(m *member) {
 	m.sessionEnds = t.now.Add(m.sessionTimeout)
 	t.timers.set(m)
 }
@@ -207,7 +207,7 @@ func (t *tx) heardMixed(m *member) {
 func (t *tx) checkMixed(g *group, id, instance string, generation int32) (*member, error) {
 	m, err := t.memberMixed(g, id, instance, generation)
 	if err == nil && generation != m.current.epoch {
-		return nil, t.refuseMixed(g, id, instance, generation, ErrIllegalGeneration)
+		return nil, t.mixedError(g, id, instance, generation, ErrIllegalGeneration)
 	}
 	return m, err
 }
@@ -216,7 +216,7 @@ func (t *tx) checkMixed(g *group, id, instance string, generation int32) (*membe
 func (t *tx) memberMixed(g *group, id, instance string, generation int32) (*member, error) {
 	m, err := t.memberOf(g, id, instance, generation)
 	if err == nil && !m.usesClassic() {
-		return nil, t.refuseMixed(g, id, instance, generation, ErrUnknownMember)
+		return nil, t.mixedError(g, id, instance, generation, ErrUnknownMember)
 	}
 	return m, err
 }
@@ -228,19 +228,19 @@ func (t *tx) memberOf(g *group, id, instance string, generation int32) (*member,
 	if instance != "" {
 		switch holder := g.static[instance]; {
 		case holder == "":
-			return nil, t.refuseMixed(g, id, instance, generation, ErrUnknownMember)
+			return nil, t.mixedError(g, id, instance, generation, ErrUnknownMember)
 		case holder != id:
-			return nil, t.refuseMixed(g, id, instance, generation, ErrFencedInstance)
+			return nil, t.mixedError(g, id, instance, generation, ErrFencedInstance)
 		}
 	}
 	if m == nil {
-		return nil, t.refuseMixed(g, id, instance, generation, ErrUnknownMember)
+		return nil, t.mixedError(g, id, instance, generation, ErrUnknownMember)
 	}
 	return m, nil
 }
 
 // mixedError returns a *MemberError for a classic member of a KIP-848 group.
-func (t *tx) refuseMixed(g *group, id, instance string, generation int32, kind error) error {
+func (t *tx) mixedError(g *group, id, instance string, generation int32, kind error) error {
 	e := &MemberError{Group: g.id, Member: id, InstanceID: instance, Epoch: generation, Current: -1, Err: kind}
 	if m := g.members[id]; m != nil {
 		e.Current = m.current.epoch

@@ -20,7 +20,7 @@ import (
 
 // mixedActor is the client-side state of a consumer of either protocol.
 type mixedActor struct {
-	asking
+	actorBase
 	// kip848 is the client of a KIP-848 consumer, and unsure is set if its last response was lost.
 	// The remaining fields are for classic consumers.
 	kip848 *client
@@ -60,7 +60,7 @@ func (a *mixedActor) member() (id string, epoch int32) {
 
 // mixedModel drives a group with members of both protocols.
 type mixedModel struct {
-	crowd[*mixedActor]
+	actorModel[*mixedActor]
 	// eager makes classic members revoke all partitions before they join. Otherwise they keep them
 	// (COOPERATIVE).
 	eager bool
@@ -108,7 +108,7 @@ func (m *mixedModel) start(t *rapid.T, kip848 bool) {
 		t.Skip("enough")
 	}
 	m.next++
-	a := &mixedActor{asking: asking{name: fmt.Sprintf("m%d", m.next)}, reads: map[int32]bool{}}
+	a := &mixedActor{actorBase: actorBase{name: fmt.Sprintf("m%d", m.next)}, reads: map[int32]bool{}}
 	if rapid.IntRange(0, 3).Draw(t, "static") == 0 {
 		a.instance = rapid.SampledFrom([]string{"i1", "i2"}).Draw(t, "instance")
 	}

@@ -222,7 +222,7 @@ func runModel(t *rapid.T) {
 		"join":     m.join,
 		"beat":     m.beat,
 		"beats":    m.beat,
-		"cling":    m.cling,
+		"cling":    m.beatWithoutRevoking,
 		"commit":   func(t *rapid.T) { m.commit(t, nil) },
 		"transact": m.transact,
 		"end":      m.end,
@@ -315,7 +315,7 @@ func (m *model) heartbeat(t *rapid.T, c *client) {
 func (m *model) beat(t *rapid.T) { m.heartbeat(t, m.pick(t)) }
 
 // beatWithoutRevoking sends a heartbeat that reports that the member has not revoked anything yet.
-func (m *model) cling(t *rapid.T) {
+func (m *model) beatWithoutRevoking(t *rapid.T) {
 	c := m.pick(t)
 	if c.epoch == 0 || m.unsure[c] {
 		t.Skip("has nothing")

@@ -142,7 +142,7 @@ func (t *tx) mayCommit(g *group, req *CommitRequest) error {
 			Current: g.members[req.Member].current.epoch, Err: ErrStaleMemberEpoch}
 	}
 	err := g.checkMember(req.Group, req.Member, req.InstanceID, req.Epoch)
-	if (errors.Is(err, ErrStaleMemberEpoch) || errors.Is(err, ErrIllegalGeneration)) && t.hasSince(g.members[req.Member], req) {
+	if (errors.Is(err, ErrStaleMemberEpoch) || errors.Is(err, ErrIllegalGeneration)) && t.ownedSince(g.members[req.Member], req) {
 		return nil
 	}
 	return err
@@ -150,7 +150,7 @@ func (t *tx) mayCommit(g *group, req *CommitRequest) error {
 
 // ownedSince reports whether the member has owned all of the request's partitions since the
 // request's epoch or earlier.
-func (t *tx) hasSince(m *member, req *CommitRequest) bool {
+func (t *tx) ownedSince(m *member, req *CommitRequest) bool {
 	c := m.current
 	if req.Epoch <= 0 || req.Epoch > c.epoch {
 		return false
@@ -241,7 +241,7 @@ func (t *tx) checkOffset(group, member string, by *committer, o *OffsetCommit) (
 		return refuse(ErrUnknownTopicOrPartition, "the topic does not exist")
 	case o.ID != (TopicID{}) && o.ID != topic.ID:
 		return refuse(ErrUnknownTopicOrPartition, "the topic with that id was deleted; the name now belongs to topic id %v", topic.ID)
-	case o.ID == (TopicID{}) && t.groups[group].readsFormer(member, o.Topic, topic.ID):
+	case o.ID == (TopicID{}) && t.groups[group].ownsDeletedTopic(member, o.Topic, topic.ID):
 		return refuse(ErrUnknownTopicOrPartition, "the member is consuming a deleted topic of the same name")
 	case o.Partition < 0 || o.Partition >= topic.Partitions:
 		return refuse(ErrUnknownTopicOrPartition, "the topic has %d partitions", topic.Partitions)
@@ -259,7 +259,7 @@ func (t *tx) checkOffset(group, member string, by *committer, o *OffsetCommit) (
 // ownsDeletedTopic reports whether a KIP-848 member still owns partitions of a deleted topic whose
 // name now belongs to the topic with id now. Such a member has not learned of the deletion yet. g
 // may be nil.
-func (g *group) readsFormer(member, name string, now TopicID) bool {
+func (g *group) ownsDeletedTopic(member, name string, now TopicID) bool {
 	if g == nil || g.members[member] == nil {
 		return false
 	}
@@ -316,7 +316,7 @@ func (c *Coordinator) FetchOffsets(ctx context.Context, req FetchRequest) ([]Com
 	if err := checkOffsetsGroupID(req.Group); err != nil {
 		return nil, err
 	}
-	return look(ctx, c, c.PartitionFor(req.Group), func(t *tx) ([]CommittedOffset, error) { return t.fetch(&req) })
+	return submitRead(ctx, c, c.PartitionFor(req.Group), func(t *tx) ([]CommittedOffset, error) { return t.fetch(&req) })
 }
 
 func (t *tx) fetch(req *FetchRequest) ([]CommittedOffset, error) {

@@ -50,7 +50,7 @@ type op struct {
 }
 
 // maxResubmits limits how often a request is resubmitted after another request's append failed.
-const submitAgainMax = 3
+const maxResubmits = 3
 
 // submit runs decide on the partition's goroutine. It returns decide's result once the records it
 // emitted, and all state it observed, are durable.
@@ -61,7 +61,7 @@ func submit[T any](ctx context.Context, c *Coordinator, number int32, decide fun
 func submitOp[T any](ctx context.Context, c *Coordinator, number int32, transactional bool, decide func(*tx) (T, error)) (T, error) {
 	var zero, value T
 	var refused error
-	for again := submitAgainMax; ; again-- {
+	for again := maxResubmits; ; again-- {
 		o := &op{ctx: ctx, done: make(chan struct{}), run: func(t *tx) { value, refused = decide(t) }, transactional: transactional}
 		p, err := c.partition(number)
 		if err != nil {
@@ -69,7 +69,7 @@ func submitOp[T any](ctx context.Context, c *Coordinator, number int32, transact
 		}
 		ran, err := p.do(o)
 		switch {
-		case !ran && again > 0 && p.lost(err):
+		case !ran && again > 0 && p.failedAfterLoad(err):
 			continue // another request's append failed; reload the partition
 		case err != nil:
 			return zero, err
@@ -81,7 +81,7 @@ func submitOp[T any](ctx context.Context, c *Coordinator, number int32, transact
 }
 
 // submitRead is like submit for a read-only request that must not return stale state.
-func look[T any](ctx context.Context, c *Coordinator, number int32, read func(*tx) (T, error)) (T, error) {
+func submitRead[T any](ctx context.Context, c *Coordinator, number int32, read func(*tx) (T, error)) (T, error) {
 	return submitConfirmed(ctx, c, number, read, func(T) bool { return true })
 }
 
@@ -152,7 +152,7 @@ func (p *partition) reason() error {
 
 // failedAfterLoad reports whether err means that the partition failed after it was loaded, rather
 // than being unloaded or closed. If so, it waits until the partition can be reloaded.
-func (p *partition) lost(err error) bool {
+func (p *partition) failedAfterLoad(err error) bool {
 	if !errors.Is(err, ErrNotAvailable) {
 		return false
 	}
@@ -253,7 +253,7 @@ func (p *partition) loop(ctx context.Context) error {
 // in one append, and sends the responses. An error means that the state no longer matches the log.
 func (p *partition) round(ctx context.Context, first *op) error {
 	t := p.begin()
-	p.upkeep(t)
+	p.maintain(t)
 
 	var ops, transactional []*op
 	for o := first; o != nil; {
@@ -287,10 +287,10 @@ func (p *partition) round(ctx context.Context, first *op) error {
 	if err != nil {
 		return err
 	}
-	for _, give := range t.answers {
+	for _, give := range t.responses {
 		give()
 	}
-	p.announce()
+	p.notifyWatchers()
 	return p.transact(ctx, transactional)
 }
 
@@ -310,7 +310,7 @@ func (p *partition) appended(ctx context.Context, err error) error {
 }
 
 // maintain handles expired timeouts, topic changes and offset retention.
-func (p *partition) upkeep(t *tx) {
+func (p *partition) maintain(t *tx) {
 	t.expireMembers(func(g *group, m *member) {
 		why := "session expired"
 		if m.sessionEnds.After(t.now) {
@@ -322,7 +322,7 @@ func (p *partition) upkeep(t *tx) {
 		t.opts.Logger.Warn("member removed", slog.String("group", g.id), slog.String("member", m.id),
 			slog.String("instance", m.meta.instanceID), slog.Any("epoch", m.current.epoch), slog.String("why", why))
 	})
-	t.ringAlarms()
+	t.fireAlarms()
 	more := false
 	dirty := p.changed == nil
 	select {
@@ -351,7 +351,7 @@ func (p *partition) upkeep(t *tx) {
 }
 
 // notifyWatchers signals the in-process members affected by the changes that are now durable.
-func (p *partition) announce() {
+func (p *partition) notifyWatchers() {
 	for _, name := range p.state.gone {
 		p.c.watchers.fire(name)
 	}
@@ -359,7 +359,7 @@ func (p *partition) announce() {
 	for id := range p.state.touched {
 		if g := p.state.groups[id]; g != nil {
 			for _, m := range g.members {
-				if g.awaited || !m.notified && g.news(m) {
+				if g.awaited || !m.notified && g.hasUpdate(m) {
 					m.notified = true
 					p.c.watchers.fire(memberName{id, m.id})
 				}

@@ -21,7 +21,7 @@ func checkPattern(group, text string) error {
 
 // canAddPattern reports whether the group stays within maxPatterns if a member uses this pattern.
 // Members may share a pattern.
-func (g *group) roomForPattern(text string, except *member) bool {
+func (g *group) canAddPattern(text string, except *member) bool {
 	others := make(map[string]struct{})
 	for _, m := range g.members {
 		if m != except && m.meta.regex != "" && m.meta.regex != text {
@@ -63,11 +63,11 @@ func (t *tx) matchPatterns(g *group) {
 	}
 	seen := make(map[view][]string) // most members share the same view
 	for _, m := range g.members {
-		if m.sight == nil || m.meta.regex == "" {
-			m.seen = nil
+		if m.topicFilter == nil || m.meta.regex == "" {
+			m.visibleTopics = nil
 			continue
 		}
-		v := view{m.meta.regex, *m.sight}
+		v := view{m.meta.regex, *m.topicFilter}
 		topics, done := seen[v]
 		if !done {
 			for _, name := range matched[v.pattern] {
@@ -77,7 +77,7 @@ func (t *tx) matchPatterns(g *group) {
 			}
 			seen[v] = topics
 		}
-		m.seen = topics
+		m.visibleTopics = topics
 	}
 }
 
@@ -85,21 +85,21 @@ func (t *tx) matchPatterns(g *group) {
 // group must rebalance, either because changed is set or because the new filter changes the
 // subscription. Filters are not durable: after a load, a member is assumed to see all topics until
 // its next heartbeat.
-func (t *tx) look(g *group, m *member, now *access.Sight, changed bool) bool {
-	if changed || m.meta.regex == "" || m.sight.Equal(now) {
-		m.sight = now
+func (t *tx) updateTopicFilter(g *group, m *member, now *access.Sight, changed bool) bool {
+	if changed || m.meta.regex == "" || m.topicFilter.Equal(now) {
+		m.topicFilter = now
 		return changed
 	}
 	had, known := g.topics(m), g.matched != nil
-	m.sight = now
+	m.topicFilter = now
 	return t.readTopics(g) != g.meta.hash || known && !slices.Equal(had, g.topics(m))
 }
 
 // topics returns the topics that a member subscribes to by name or pattern, in ascending order.
 func (g *group) topics(m *member) []string {
 	matched := g.matched[m.meta.regex]
-	if m.sight != nil {
-		matched = m.seen
+	if m.topicFilter != nil {
+		matched = m.visibleTopics
 	}
 	if m.meta.regex == "" || len(matched) == 0 {
 		return m.meta.topics

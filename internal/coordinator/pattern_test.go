@@ -10,7 +10,7 @@ import (
 )
 
 // A group is limited to maxPatterns distinct patterns.
-func TestGroupHasRoomForPatterns(t *testing.T) {
+func TestGroupPatternLimit(t *testing.T) {
 	w := newWorld(t, nil)
 	defer w.close(t)
 	join := func(member, pattern string) error {

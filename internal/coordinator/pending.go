@@ -174,7 +174,7 @@ func (t *tx) mayCommitPending(g *group, req *CommitRequest) error {
 }
 
 // heldBatch is a batch that a request has prepared and that the log may still reject.
-type held struct {
+type heldBatch struct {
 	PendingBatch
 	records []record
 }
@@ -182,7 +182,7 @@ type held struct {
 // hold is like emit for records that the log may reject. They are applied only after they have been
 // appended.
 func (t *tx) hold(b PendingBatch, records []*offsetRecord) {
-	t.held = &held{PendingBatch: b}
+	t.held = &heldBatch{PendingBatch: b}
 	for _, r := range records {
 		kv := r.kv()
 		t.bytes += kv.Bytes()
@@ -202,7 +202,7 @@ func (p *partition) transact(ctx context.Context, ops []*op) error {
 	for len(ops) > 0 {
 		t := p.begin()
 		var batches []*PendingBatch
-		var all []*held
+		var all []*heldBatch
 		var waiting []*op
 		for len(ops) > 0 && t.bytes <= t.opts.MaxBatchBytes {
 			o := ops[0]
@@ -235,7 +235,7 @@ func (p *partition) transact(ctx context.Context, ops []*op) error {
 }
 
 // apply changes the state if the batch was appended.
-func (h *held) apply(s *state) {
+func (h *heldBatch) apply(s *state) {
 	if h.Err != nil || len(h.records) == 0 {
 		return
 	}

@@ -96,7 +96,7 @@ func (g *group) anyFree(m *member) bool {
 }
 
 // hasUpdate reports whether the member's next heartbeat would return a new epoch or assignment.
-func (g *group) news(m *member) bool {
+func (g *group) hasUpdate(m *member) bool {
 	switch c := m.current; c.state {
 	case MemberStable:
 		return c.epoch != g.assignmentEpoch && c.epoch != StaticLeaveEpoch

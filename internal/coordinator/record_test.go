@@ -77,7 +77,7 @@ func TestGoldenRecords(t *testing.T) {
 }
 
 // TestOffsetRecordsMatchKafka compares every version with the bytes that kmsg writes.
-func TestOffsetsAreKafkas(t *testing.T) {
+func TestOffsetRecordsMatchKafka(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.StringN(0, 20, 60)
 		rec := &offsetRecord{group: text.Draw(t, "group"), topic: text.Draw(t, "topic"), partition: rapid.Int32().Draw(t, "partition")}
@@ -113,7 +113,7 @@ func TestOffsetsAreKafkas(t *testing.T) {
 }
 
 // TestClassicRecordsMatchKafka compares classic group records with the bytes that kmsg writes.
-func TestClassicIsKafkas(t *testing.T) {
+func TestClassicRecordsMatchKafka(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.StringN(0, 20, 60)
 		null := func(s string) *string {

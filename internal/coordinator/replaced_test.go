@@ -19,7 +19,7 @@ type termLog struct {
 func (l *termLog) Confirm(context.Context) error { return l.confirm() }
 
 // A read that spans losing and regaining leadership does not return state from the earlier term.
-func TestLookWhileTheLeadIsLostAndWonBack(t *testing.T) {
+func TestReadAcrossLeadershipChange(t *testing.T) {
 	term := 1
 	var w *world
 	commit := func(c *Coordinator, to base.Offset) {
@@ -61,7 +61,7 @@ func TestLookWhileTheLeadIsLostAndWonBack(t *testing.T) {
 
 // A deposed coordinator neither assigns partitions nor rejects members: the new coordinator may
 // have assigned the partitions elsewhere, or may know the member.
-func TestAssignmentOfAFormerCoordinator(t *testing.T) {
+func TestHeartbeatOnDeposedCoordinator(t *testing.T) {
 	replaced := false
 	var w *world
 	w = newWorld(t, func(o *Options) {

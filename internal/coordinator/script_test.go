@@ -342,7 +342,7 @@ func (s *script) see(m *client, args map[string]string) {
 	for prefix := range strings.SplitSeq(prefixes, ",") {
 		about, err := access.ParseResource("topic:" + prefix + "*")
 		require.NoError(s.t, err)
-		rules = append(rules, access.Rule{Resource: about, User: access.Everybody, Host: access.AnyHost, Operation: kmsg.ACLOperationDescribe})
+		rules = append(rules, access.Rule{Resource: about, User: access.AnyUser, Host: access.AnyHost, Operation: kmsg.ACLOperationDescribe})
 	}
 	m.sight = &access.Sight{Rules: access.NewRules(rules)}
 }

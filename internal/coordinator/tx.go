@@ -14,9 +14,9 @@ type tx struct {
 	date      time.Time // wall-clock time, for stored timestamps; may jump
 	records   []KV
 	bytes     int
-	held      *held // the current request's batch, which the log may reject
+	held      *heldBatch // the current request's batch, which the log may reject
 	// responses are sent once the records are durable.
-	answers []func()
+	responses []func()
 }
 
 // recordOverheadBytes is the approximate size of a record in a batch, excluding its key and value.

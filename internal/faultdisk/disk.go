@@ -20,32 +20,32 @@ import (
 
 // Disk is the disk of one machine. All methods may be called concurrently.
 type Disk struct {
-	mu   sync.Mutex
-	rng  *rand.Rand
-	life *life
-	full bool
-	sick bool          // fsync fails
-	lack bool          // no file can be opened
-	hung chan struct{} // closed when fsyncs resume; nil if they are not blocked
+	mu       sync.Mutex
+	rng      *rand.Rand
+	current  *boot
+	full     bool
+	failSync bool          // fsync fails
+	noFiles  bool          // no file can be opened
+	hung     chan struct{} // closed when fsyncs resume; nil if they are not blocked
 	// atSync is called before the fsync that brings syncs to 0.
 	atSync func()
 	syncs  int
 }
 
 // boot is the state of the disk from one power-on to the next power loss.
-type life struct {
+type boot struct {
 	disk *Disk
 	mem  *Mem
 	// quota is nil for a disk of unlimited size.
 	quota *quota
 	// ended is closed on power loss. Blocked operations then continue without effect.
-	over chan struct{}
+	ended chan struct{}
 }
 
 // New returns an empty disk. seed determines which unsynced data survives a power loss.
 func New(seed uint64) *Disk {
 	d := &Disk{rng: rand.New(rand.NewPCG(seed, 0x6661756c74646973))}
-	d.life = &life{disk: d, mem: NewMem(), over: make(chan struct{})}
+	d.current = &boot{disk: d, mem: NewMem(), ended: make(chan struct{})}
 	return d
 }
 
@@ -53,10 +53,10 @@ func New(seed uint64) *Disk {
 func (d *Disk) FS() vfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if q := d.life.quota; q != nil {
-		return errorfs.Wrap(quotaFS{d.life.mem, q}, d.life)
+	if q := d.current.quota; q != nil {
+		return errorfs.Wrap(quotaFS{d.current.mem, q}, d.current)
 	}
-	return errorfs.Wrap(d.life.mem, d.life)
+	return errorfs.Wrap(d.current.mem, d.current)
 }
 
 // Crash ends the current boot and keeps a random unsyncedPercent (0 to 100) of the unsynced data. 0
@@ -64,7 +64,7 @@ func (d *Disk) FS() vfs.FS {
 func (d *Disk) Crash(unsyncedPercent int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.replaceLocked(d.life.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsyncedPercent, RNG: d.rng}))
+	d.replaceLocked(d.current.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsyncedPercent, RNG: d.rng}))
 }
 
 // Wipe ends the current boot and replaces the disk with an empty one.
@@ -75,9 +75,9 @@ func (d *Disk) Wipe() {
 }
 
 func (d *Disk) replaceLocked(mem *Mem) {
-	close(d.life.over)
+	close(d.current.ended)
 	d.atSync, d.syncs = nil, 0
-	d.life = &life{disk: d, mem: mem, quota: d.life.quota.survivor(mem), over: make(chan struct{})}
+	d.current = &boot{disk: d, mem: mem, quota: d.current.quota.afterCrash(mem), ended: make(chan struct{})}
 }
 
 // Saved is a snapshot of a disk's contents.
@@ -87,7 +87,7 @@ type Saved struct{ mem *Mem }
 func (d *Disk) Save() Saved {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return Saved{d.copyLocked(d.life.mem)}
+	return Saved{d.copyLocked(d.current.mem)}
 }
 
 // Restore ends the current boot and reverts the disk to s, as if restored from a stale copy.
@@ -106,11 +106,11 @@ func (d *Disk) Fill() { d.set(func() { d.full = true }) }
 
 // FailSync makes every fsync fail with syscall.EIO, until
 // Repair.
-func (d *Disk) FailSync() { d.set(func() { d.sick = true }) }
+func (d *Disk) FailSync() { d.set(func() { d.failSync = true }) }
 
 // LackFiles makes every operation that needs a file descriptor fail with syscall.EMFILE until
 // Repair: opening a file to read or write, and syncing or listing a directory.
-func (d *Disk) LackFiles() { d.set(func() { d.lack = true }) }
+func (d *Disk) LackFiles() { d.set(func() { d.noFiles = true }) }
 
 // HangSync blocks every fsync until Repair or the end of the current boot.
 func (d *Disk) HangSync() {
@@ -128,7 +128,7 @@ func (d *Disk) AtSync(n int, do func()) { d.set(func() { d.syncs, d.atSync = n, 
 // Repair undoes Fill, FailSync, LackFiles and HangSync.
 func (d *Disk) Repair() {
 	d.set(func() {
-		d.full, d.sick, d.lack = false, false, false
+		d.full, d.failSync, d.noFiles = false, false, false
 		if d.hung != nil {
 			close(d.hung)
 			d.hung = nil
@@ -146,7 +146,7 @@ func (d *Disk) set(f func()) {
 // sorted.
 func (d *Disk) Files(dir, part string) ([]string, error) {
 	d.mu.Lock()
-	mem := d.life.mem
+	mem := d.current.mem
 	d.mu.Unlock()
 	var files []string
 	var walk func(dir string) error
@@ -182,7 +182,7 @@ func (d *Disk) Files(dir, part string) ([]string, error) {
 func (d *Disk) Size(path string) (int64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	info, err := d.life.mem.Stat(path)
+	info, err := d.current.mem.Stat(path)
 	if err != nil {
 		return 0, err
 	}
@@ -194,7 +194,7 @@ func (d *Disk) Size(path string) (int64, error) {
 func (d *Disk) Flip(path string) (offset int64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	data, err := readFile(d.life.mem, path)
+	data, err := readFile(d.current.mem, path)
 	if err != nil {
 		return 0, err
 	}
@@ -203,7 +203,7 @@ func (d *Disk) Flip(path string) (offset int64, err error) {
 	}
 	i := d.rng.IntN(len(data))
 	data[i] ^= 1 << d.rng.IntN(8)
-	return int64(i), writeFile(d.life.mem, path, data)
+	return int64(i), writeFile(d.current.mem, path, data)
 }
 
 // Rot flips one bit of held in each file below dir that contains it, and returns the paths of those
@@ -220,7 +220,7 @@ func (d *Disk) Rot(dir string, held []byte, spared ...string) (rotten []string, 
 		if slices.Contains(spared, filepath.Ext(path)) {
 			continue
 		}
-		data, err := readFile(d.life.mem, path)
+		data, err := readFile(d.current.mem, path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // removed concurrently
 		}
@@ -232,7 +232,7 @@ func (d *Disk) Rot(dir string, held []byte, spared ...string) (rotten []string, 
 			continue
 		}
 		at += len(held) / 2
-		if err := overwrite(d.life.mem, path, int64(at), data[at]^1); err != nil {
+		if err := overwrite(d.current.mem, path, int64(at), data[at]^1); err != nil {
 			return rotten, err
 		}
 		rotten = append(rotten, path)
@@ -254,14 +254,14 @@ func overwrite(on vfs.FS, path string, at int64, b byte) error {
 func (d *Disk) Truncate(path string, length int64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	data, err := readFile(d.life.mem, path)
+	data, err := readFile(d.current.mem, path)
 	if err != nil {
 		return err
 	}
 	if length < 0 || length > int64(len(data)) {
 		return fmt.Errorf("faultdisk: %s has %d bytes, not %d", path, len(data), length)
 	}
-	return writeFile(d.life.mem, path, data[:length])
+	return writeFile(d.current.mem, path, data[:length])
 }
 
 func readFile(fs vfs.FS, path string) ([]byte, error) {
@@ -297,16 +297,16 @@ func writeFile(fs vfs.FS, path string, data []byte) error {
 	return dir.Sync()
 }
 
-var _ errorfs.Injector = (*life)(nil)
+var _ errorfs.Injector = (*boot)(nil)
 
 // MaybeError fails or blocks an operation.
-func (l *life) MaybeError(op errorfs.Op) error {
+func (l *boot) MaybeError(op errorfs.Op) error {
 	d := l.disk
 	fsync := op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData || op.Kind == errorfs.OpFileSyncTo
 	d.mu.Lock()
-	full, sick, lack, hung := d.full, d.sick, d.lack, d.hung
+	full, sick, lack, hung := d.full, d.failSync, d.noFiles, d.hung
 	var do func()
-	if fsync && d.life == l && d.atSync != nil {
+	if fsync && d.current == l && d.atSync != nil {
 		if d.syncs--; d.syncs == 0 {
 			do, d.atSync = d.atSync, nil
 		}
@@ -318,21 +318,21 @@ func (l *life) MaybeError(op errorfs.Op) error {
 	if hung != nil && fsync {
 		select {
 		case <-hung:
-		case <-l.over:
+		case <-l.ended:
 		}
 	}
 	switch {
 	case sick && fsync:
 		return &os.PathError{Op: "sync", Path: op.Path, Err: syscall.EIO}
-	case full && takesRoom(op.Kind):
+	case full && needsSpace(op.Kind):
 		return &os.PathError{Op: "write", Path: op.Path, Err: syscall.ENOSPC}
-	case lack && takesFile(op.Kind):
+	case lack && needsDescriptor(op.Kind):
 		return &os.PathError{Op: "open", Path: op.Path, Err: syscall.EMFILE}
 	}
 	return nil
 }
 
-func takesFile(k errorfs.OpKind) bool {
+func needsDescriptor(k errorfs.OpKind) bool {
 	switch k {
 	case errorfs.OpCreate, errorfs.OpOpen, errorfs.OpOpenDir, errorfs.OpReuseForWrite, errorfs.OpList:
 		return true
@@ -340,7 +340,7 @@ func takesFile(k errorfs.OpKind) bool {
 	return false
 }
 
-func takesRoom(k errorfs.OpKind) bool {
+func needsSpace(k errorfs.OpKind) bool {
 	switch k {
 	case errorfs.OpCreate, errorfs.OpLink, errorfs.OpReuseForWrite, errorfs.OpMkdirAll,
 		errorfs.OpFileWrite, errorfs.OpFileWriteAt, errorfs.OpFilePreallocate, errorfs.OpFileFlush:
@@ -350,4 +350,4 @@ func takesRoom(k errorfs.OpKind) bool {
 }
 
 // String names the injector.
-func (l *life) String() string { return "faultdisk" }
+func (l *boot) String() string { return "faultdisk" }

@@ -23,7 +23,7 @@ func create(t *testing.T, d *Disk, name string) vfs.File {
 }
 
 // writeDurably writes a file that survives a power loss.
-func keep(t *testing.T, d *Disk, name, content string) {
+func writeDurably(t *testing.T, d *Disk, name, content string) {
 	t.Helper()
 	f := create(t, d, name)
 	_, err := f.Write([]byte(content))
@@ -39,7 +39,7 @@ func TestCrash(t *testing.T) {
 	t.Parallel()
 	for percent, want := range map[int]string{0: "synced", 100: "synced and not"} {
 		d := New(1)
-		keep(t, d, "/f", "synced")
+		writeDurably(t, d, "/f", "synced")
 		f, err := d.FS().OpenReadWrite("/f", vfs.WriteCategoryUnspecified)
 		require.NoError(t, err)
 		_, err = f.WriteAt([]byte(" and not"), 6)
@@ -68,7 +68,7 @@ func TestCrash(t *testing.T) {
 func TestWipe(t *testing.T) {
 	t.Parallel()
 	d := New(1)
-	keep(t, d, "/f", "x")
+	writeDurably(t, d, "/f", "x")
 	d.Wipe()
 	_, err := d.FS().Stat("/f")
 	require.ErrorIs(t, err, fs.ErrNotExist)
@@ -77,12 +77,12 @@ func TestWipe(t *testing.T) {
 func TestRestore(t *testing.T) {
 	t.Parallel()
 	d := New(1)
-	keep(t, d, "/f", "old")
+	writeDurably(t, d, "/f", "old")
 	saved := d.Save()
 	old := d.FS()
 	for range 2 {
-		keep(t, d, "/f", "new")
-		keep(t, d, "/g", "x")
+		writeDurably(t, d, "/f", "new")
+		writeDurably(t, d, "/g", "x")
 		d.Restore(saved)
 		data, err := readFile(d.FS(), "/f")
 		require.NoError(t, err)
@@ -98,7 +98,7 @@ func TestRestore(t *testing.T) {
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	d := New(1)
-	keep(t, d, "/f", "x")
+	writeDurably(t, d, "/f", "x")
 	f := create(t, d, "/g")
 	d.Fill()
 	_, err := f.Write([]byte("x"))
@@ -132,7 +132,7 @@ func TestFaults(t *testing.T) {
 func TestAtSync(t *testing.T) {
 	t.Parallel()
 	d := New(1)
-	keep(t, d, "/f", "old")
+	writeDurably(t, d, "/f", "old")
 	f, err := d.FS().OpenReadWrite("/f", vfs.WriteCategoryUnspecified)
 	require.NoError(t, err)
 	defer f.Close()
@@ -147,7 +147,7 @@ func TestAtSync(t *testing.T) {
 	require.Equal(t, "new", string(data))
 	d.AtSync(1, func() { t.Error("hook called after its boot ended") })
 	d.Crash(0)
-	keep(t, d, "/f", "newer")
+	writeDurably(t, d, "/f", "newer")
 }
 
 // TestHang checks that HangSync blocks fsyncs, and which operations unblock them.
@@ -175,7 +175,7 @@ func TestHang(t *testing.T) {
 	}
 }
 
-func TestDamage(t *testing.T) {
+func TestCorruption(t *testing.T) {
 	t.Parallel()
 	d := New(1)
 	require.NoError(t, d.FS().MkdirAll("/a/b", 0o755))

@@ -14,10 +14,10 @@ import (
 // what fits and fails with syscall.ENOSPC. The first call must precede FS; later calls resize the disk.
 func (d *Disk) SetCapacity(bytes int64) {
 	d.set(func() {
-		if d.life.quota == nil {
-			d.life.quota = &quota{files: make(map[string]*extent)}
+		if d.current.quota == nil {
+			d.current.quota = &quota{files: make(map[string]*extent)}
 		}
-		d.life.quota.locked(func(q *quota) { q.capacity = bytes })
+		d.current.quota.locked(func(q *quota) { q.capacity = bytes })
 	})
 }
 
@@ -33,7 +33,7 @@ func (d *Disk) Used() (bytes int64) {
 	return bytes
 }
 
-func (d *Disk) withQuota(f func(*quota)) { d.set(func() { d.life.quota.locked(f) }) }
+func (d *Disk) withQuota(f func(*quota)) { d.set(func() { d.current.quota.locked(f) }) }
 
 // quota accounts for disk space during one boot.
 type quota struct {
@@ -57,7 +57,7 @@ func (q *quota) locked(f func(*quota)) {
 func (q *quota) free() int64 { return max(0, q.capacity-q.used-q.foreign) }
 
 // afterCrash returns the quota of the next boot, whose files are in mem.
-func (q *quota) survivor(mem *Mem) *quota {
+func (q *quota) afterCrash(mem *Mem) *quota {
 	if q == nil {
 		return nil
 	}

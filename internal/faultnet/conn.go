@@ -49,9 +49,9 @@ type stream struct {
 	endsAt time.Time
 	// reset is set when the writer resets the connection. The reader observes the reset at resetAt,
 	// regardless of data in flight.
-	refused   bool
-	refusedAt time.Time
-	lastAt    time.Time // earliest arrival time of the next piece, which preserves order
+	reset   bool
+	resetAt time.Time
+	lastAt  time.Time // earliest arrival time of the next piece, which preserves order
 }
 
 type piece struct {
@@ -106,16 +106,16 @@ func (c *conn) errorOf(op string, err error) error {
 }
 
 // canReceive reports whether the link from the peer is up.
-func (c *conn) hears() bool { return !c.pair.net.cut(c.peer.node.name, c.node.name) }
+func (c *conn) canReceive() bool { return !c.pair.net.cut(c.peer.node.name, c.node.name) }
 
 // noticeLocked marks this end as broken if the peer's reset has arrived. If the reset is still in
 // flight, it returns the arrival time.
 func (c *conn) noticeLocked(hears bool) (again time.Time) {
-	if c.broken || !c.in.refused || !hears {
+	if c.broken || !c.in.reset || !hears {
 		return time.Time{}
 	}
-	if !arrived(c.in.refusedAt) {
-		return c.in.refusedAt
+	if !arrived(c.in.resetAt) {
+		return c.in.resetAt
 	}
 	c.broken = true
 	c.in.pieces, c.in.bytes = nil, 0
@@ -140,7 +140,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for {
-		hears := c.hears()
+		hears := c.canReceive()
 		again := c.noticeLocked(hears)
 		switch {
 		case c.closed:
@@ -193,7 +193,7 @@ func (c *conn) Write(b []byte) (int, error) {
 	defer p.mu.Unlock()
 	written := 0
 	for {
-		hears := c.hears()
+		hears := c.canReceive()
 		again := c.noticeLocked(hears)
 		switch {
 		case c.closed:
@@ -202,7 +202,7 @@ func (c *conn) Write(b []byte) (int, error) {
 			return written, c.errorOf("write", os.NewSyscallError("write", syscall.ECONNRESET))
 		case expired(c.writeDeadline):
 			return written, c.errorOf("write", os.ErrDeadlineExceeded)
-		case c.wroteAll, c.peer.closed && hears && c.reaches():
+		case c.wroteAll, c.peer.closed && hears && c.canSend():
 			return written, c.errorOf("write", os.NewSyscallError("write", syscall.EPIPE))
 		case written == len(b):
 			return written, nil
@@ -212,7 +212,7 @@ func (c *conn) Write(b []byte) (int, error) {
 			at, broken := p.net.send(c.node.name, c.peer.node.name, n)
 			if broken {
 				c.broken = true
-				c.refuseLocked()
+				c.sendResetLocked()
 				p.wakeLocked()
 				return written, c.errorOf("write", os.NewSyscallError("write", syscall.ECONNRESET))
 			}
@@ -228,7 +228,7 @@ func (c *conn) Write(b []byte) (int, error) {
 }
 
 // canSend reports whether the link to the peer is up.
-func (c *conn) reaches() bool { return c.peer.hears() }
+func (c *conn) canSend() bool { return c.peer.canReceive() }
 
 // push appends a copy of data that arrives at the given time, but not before earlier data.
 func (s *stream) push(data []byte, at time.Time) {
@@ -273,12 +273,12 @@ func (c *conn) endLocked() {
 }
 
 // sendResetLocked sends a reset to the peer. Data still in flight is lost.
-func (c *conn) refuseLocked() {
-	if c.peer.in.refused {
+func (c *conn) sendResetLocked() {
+	if c.peer.in.reset {
 		return
 	}
-	c.peer.in.refused = true
-	c.peer.in.refusedAt, _ = c.pair.net.send(c.node.name, c.peer.node.name, 0)
+	c.peer.in.reset = true
+	c.peer.in.resetAt, _ = c.pair.net.send(c.node.name, c.peer.node.name, 0)
 }
 
 // Close closes both directions. Written data is still delivered, unless there is unread data from
@@ -294,7 +294,7 @@ func (c *conn) Close() error {
 	switch {
 	case c.broken:
 	case c.in.bytes > 0:
-		c.refuseLocked()
+		c.sendResetLocked()
 	case !c.wroteAll:
 		c.endLocked()
 	}
@@ -312,7 +312,7 @@ func (c *conn) Close() error {
 
 // abort resets the connection from this end, for example because its process died. The peer
 // observes the reset once the link delivers it.
-func (c *conn) breakOff() {
+func (c *conn) abort() {
 	p := c.pair
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -321,7 +321,7 @@ func (c *conn) breakOff() {
 	}
 	c.broken = true
 	c.in.pieces, c.in.bytes = nil, 0
-	c.refuseLocked()
+	c.sendResetLocked()
 	p.wakeLocked()
 }
 
@@ -330,7 +330,7 @@ func (p *pair) breakBoth() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range p.ends {
-		c.in.refused, c.in.refusedAt = true, time.Time{}
+		c.in.reset, c.in.resetAt = true, time.Time{}
 	}
 	p.wakeLocked()
 }

@@ -199,7 +199,7 @@ func TestCut(t *testing.T) {
 
 // TestCutHidesCloseAndReset checks that neither a close nor a reset crosses a cut link until the
 // link heals.
-func TestCutHidesTheEnd(t *testing.T) {
+func TestCutHidesCloseAndReset(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		end  func(*Network, *conn)
@@ -264,7 +264,7 @@ func TestLatency(t *testing.T) {
 	})
 }
 
-func TestJitterIsOfTheSeed(t *testing.T) {
+func TestJitterIsDeterministic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		delays := func(seed uint64) []time.Duration {
 			n := New(seed)

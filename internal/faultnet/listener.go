@@ -97,7 +97,7 @@ func (l *listener) shut() bool {
 	n.wakeDialsLocked() // blocked Dials now fail with ECONNREFUSED
 	n.mu.Unlock()
 	for _, c := range waiting {
-		c.breakOff()
+		c.abort()
 		_ = c.Close() // never accepted, so this is the only Close
 	}
 	return true

@@ -38,7 +38,7 @@ type Network struct {
 	listeners map[string]*listener // by address
 	pairs     map[*pair]struct{}   // connections with at least one open end
 	links     map[route]*link
-	usual     Conditions      // default for links not configured by Slow
+	defaults  Conditions      // default for links not configured by Slow
 	isolated  map[string]bool // nodes with all links cut
 	// changed is closed and replaced to wake blocked Dials when a link heals or a listener opens or
 	// accepts.
@@ -184,7 +184,7 @@ func (n *Network) SlowOneWay(from, to string, c Conditions) {
 // Slow. Later calls to Slow take precedence.
 func (n *Network) SlowAll(c Conditions) {
 	n.change(func() {
-		n.usual = c
+		n.defaults = c
 		for _, l := range n.links {
 			l.conditions = nil
 		}
@@ -275,7 +275,7 @@ func (n *Network) conditionsLocked(from, to string) Conditions {
 	case from == to:
 		return Conditions{}
 	}
-	return n.usual
+	return n.defaults
 }
 
 // send returns when bytes written now will arrive, or reports that the write breaks the connection.

@@ -22,7 +22,7 @@ import (
 )
 
 // liveLinks returns the uncut links among nodes, with "ab" for the link from a to b.
-func hears(n *Network, nodes ...string) []string {
+func liveLinks(n *Network, nodes ...string) []string {
 	var pairs []string
 	for _, from := range nodes {
 		for _, to := range nodes {
@@ -58,12 +58,12 @@ func TestCuts(t *testing.T) {
 	} {
 		n := New(1)
 		tt.do(n)
-		require.Equal(t, tt.want, hears(n, three...), tt.name)
+		require.Equal(t, tt.want, liveLinks(n, three...), tt.name)
 		require.False(t, n.cut("a", "a"), tt.name)
 	}
 	n := New(1)
 	n.Ring("a", "b", "c", "d")
-	require.Equal(t, []string{"ab", "ad", "ba", "bc", "cb", "cd", "da", "dc"}, hears(n, "a", "b", "c", "d"))
+	require.Equal(t, []string{"ab", "ad", "ba", "bc", "cb", "cd", "da", "dc"}, liveLinks(n, "a", "b", "c", "d"))
 }
 
 func TestListen(t *testing.T) {
@@ -313,7 +313,7 @@ func TestTLS(t *testing.T) {
 
 // TestFaultsDuringTraffic injects every kind of fault during traffic, for the race detector. It
 // checks that data arrives intact and that no call stays blocked after healing.
-func TestFaultsBesideTraffic(t *testing.T) {
+func TestFaultsDuringTraffic(t *testing.T) {
 	t.Parallel()
 	const seed = 42
 	n := New(seed)

@@ -220,7 +220,7 @@ func (n *Node) Crash() {
 	for _, p := range n.net.snapshot() {
 		for _, end := range p.ends {
 			if end.node == n {
-				end.breakOff()
+				end.abort()
 			}
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestInBackgroundLeavesThePriorityOfTheProcess(t *testing.T) {
+func TestInBackgroundKeepsProcessPriority(t *testing.T) {
 	before, err := syscall.Getpriority(syscall.PRIO_PROCESS, syscall.Getpid())
 	require.NoError(t, err)
 	for range 1000 { // some calls start on the main thread

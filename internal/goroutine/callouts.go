@@ -63,7 +63,7 @@ func (c *Callouts) Inside() int {
 
 // CheckWait returns ErrInCallback if waiting for owner would deadlock because this goroutine is
 // running a hook or one of owner's callbacks. A nil owner matches every callback of the Log.
-func (c *Callouts) Refuse(owner any) error {
+func (c *Callouts) CheckWait(owner any) error {
 	c.mu.Lock()
 	none := len(c.inside) == 0
 	c.mu.Unlock()

@@ -7,4 +7,4 @@ func Limit() int { return unlimited }
 
 // HasCapacity reports whether a newly accepted connection can be kept. On this platform it always
 // returns true.
-func Room(any, int) bool { return true }
+func HasCapacity(any, int) bool { return true }

@@ -16,7 +16,7 @@ func Limit() int {
 // HasCapacity reports whether the newly accepted connection c leaves reserved descriptors free. The
 // kernel assigns the lowest free descriptor, so its number indicates how many the whole process
 // uses. HasCapacity returns true if c does not expose its descriptor.
-func Room(c any, reserved int) bool {
+func HasCapacity(c any, reserved int) bool {
 	sc, ok := c.(syscall.Conn)
 	if !ok {
 		return true

@@ -69,7 +69,7 @@ func (w *Waiter) Hurry() {
 		close(w.hurried)
 	}
 	w.wanted = 0
-	for w.giveLocked() {
+	for w.releaseSpareLocked() {
 	}
 }
 
@@ -87,7 +87,7 @@ func (w *Waiter) fillLocked() bool {
 }
 
 // releaseSpareLocked closes one spare and reports whether there was one.
-func (w *Waiter) giveLocked() bool {
+func (w *Waiter) releaseSpareLocked() bool {
 	n := len(w.spares)
 	if n == 0 {
 		return false
@@ -103,19 +103,19 @@ func (w *Waiter) Do(name string, try func() error) error {
 	err := try()
 	if err == nil {
 		if w.short.Load() {
-			w.settle()
+			w.noteRecovery()
 		}
 		return nil
 	}
-	if !passes(err) {
+	if !isTransient(err) {
 		return err
 	}
-	return w.again(name, err, try)
+	return w.retry(name, err, try)
 }
 
 // isTransient reports whether the operation may succeed on retry and its failure left no doubt
 // about its effect.
-func passes(err error) bool {
+func isTransient(err error) bool {
 	for _, e := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EINTR} {
 		if errors.Is(err, e) {
 			return true
@@ -124,12 +124,12 @@ func passes(err error) bool {
 	return false
 }
 
-func (w *Waiter) again(name string, err error, try func() error) error {
+func (w *Waiter) retry(name string, err error, try func() error) error {
 	began := time.Now()
 	end := began.Add(MaxWait)
 	hurried := w.hurried
 	pause := time.Millisecond
-	for n := 0; err != nil && passes(err); n++ {
+	for n := 0; err != nil && isTransient(err); n++ {
 		if errors.Is(err, syscall.EINTR) && n < interruptions {
 			err = try()
 			continue
@@ -137,7 +137,7 @@ func (w *Waiter) again(name string, err error, try func() error) error {
 		if !w.waits.Load() {
 			return err
 		}
-		if !w.lack(name, err) {
+		if !w.noteShortage(name, err) {
 			if !time.Now().Before(end) {
 				return err
 			}
@@ -156,14 +156,14 @@ func (w *Waiter) again(name string, err error, try func() error) error {
 		err = try()
 	}
 	if err == nil && w.short.Load() {
-		w.settle()
+		w.noteRecovery()
 	}
 	return err
 }
 
 // noteShortage records that a file could not be opened, and reports whether it released a spare for
 // the next attempt.
-func (w *Waiter) lack(name string, err error) bool {
+func (w *Waiter) noteShortage(name string, err error) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.short.Swap(true) {
@@ -171,11 +171,11 @@ func (w *Waiter) lack(name string, err error) bool {
 		w.logger.Warn("storage cannot open a file; using reserved file descriptors, then waiting",
 			"file", name, "err", err, "limit", Limit(), "reserve", len(w.spares), "waits_at_most", MaxWait)
 	}
-	return w.giveLocked()
+	return w.releaseSpareLocked()
 }
 
 // noteRecovery ends a descriptor shortage once the reserve is full again.
-func (w *Waiter) settle() {
+func (w *Waiter) noteRecovery() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.fillLocked() && w.short.Swap(false) {

@@ -9,13 +9,13 @@ import (
 )
 
 // responseErrors converts the error codes in a node's response to errors.
-type answerer struct {
+type responseErrors struct {
 	node base.NodeID
 	api  kmsg.Key
 }
 
 // code returns the error for a top-level error code, or nil if the code is 0.
-func (a answerer) code(code int16, message *string) error {
+func (a responseErrors) code(code int16, message *string) error {
 	if code == 0 {
 		return nil
 	}
@@ -27,7 +27,7 @@ func (a answerer) code(code int16, message *string) error {
 }
 
 // group is like code, for an error that concerns a group.
-func (a answerer) group(group string, code int16, message *string) error {
+func (a responseErrors) group(group string, code int16, message *string) error {
 	err := a.code(code, message)
 	if e, ok := err.(*Error); ok {
 		e.Group = group
@@ -37,7 +37,7 @@ func (a answerer) group(group string, code int16, message *string) error {
 
 // partition is like code, for an error that concerns a partition. It records the current leader if
 // the peer reported one.
-func (a answerer) partition(tp *TopicPartition, code int16, message *string, leader, epoch int32) error {
+func (a responseErrors) partition(tp *TopicPartition, code int16, message *string, leader, epoch int32) error {
 	err := a.code(code, message)
 	if e, ok := err.(*Error); ok {
 		e.Topic, e.Partition = tp.label(), tp.Partition
@@ -49,11 +49,11 @@ func (a answerer) partition(tp *TopicPartition, code int16, message *string, lea
 }
 
 // missing returns the error for a response that lacks a requested item.
-func (a answerer) missing(what string) error {
+func (a responseErrors) missing(what string) error {
 	return fmt.Errorf("%w: response from node %d to %s is missing %s", ErrMalformed, a.node, a.api.Name(), what)
 }
 
 // missingPartition returns the error for a response that lacks a requested partition.
-func (a answerer) missingPartition(tp *TopicPartition) error {
+func (a responseErrors) missingPartition(tp *TopicPartition) error {
 	return a.missing(fmt.Sprintf("topic %q partition %d", tp.label(), tp.Partition))
 }

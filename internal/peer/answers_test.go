@@ -113,7 +113,7 @@ func TestFetchedBatches(t *testing.T) {
 }
 
 // A response that omits a requested item, or includes an unrequested one, is malformed.
-func TestAnswersThatDoNotFit(t *testing.T) {
+func TestMismatchedResponses(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	// The peer responds with nothing, a different item, or the same item twice.

@@ -13,12 +13,12 @@ import (
 )
 
 // randomResponse returns the bytes after the correlation ID of a valid random response.
-func randomAnswer(r *rand.Rand, a *api, version int16) []byte {
+func randomResponse(r *rand.Rand, a *api, version int16) []byte {
 	resp := kmsg.ResponseForKey(int16(a.Key))
 	wiretest.Fill(r, resp)
 	resp.SetVersion(version)
 	var b []byte
-	if a.AnswerTags(version) {
+	if a.ResponseHeaderHasTags(version) {
 		b = append(b, 0)
 	}
 	return resp.AppendTo(b)
@@ -28,7 +28,7 @@ const testDecodedMax = 16 << 20
 
 // Responses round-trip in every version of every API. Truncated responses and trailing bytes are
 // rejected.
-func TestAnswerBytes(t *testing.T) {
+func TestResponseRoundTrip(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
 	for i := range apis {
@@ -40,11 +40,11 @@ func TestAnswerBytes(t *testing.T) {
 		require.LessOrEqual(t, a.floor, a.Max)
 		require.Less(t, a.named, a.Max+1)
 		for version := a.Min; version <= a.Max; version++ {
-			b := randomAnswer(r, a, version)
+			b := randomResponse(r, a, version)
 			got, err := decode(a, version, b, testDecodedMax)
 			require.NoError(t, err, "%s %d", a.Key.Name(), version)
 			again := got.AppendTo(nil)
-			if a.AnswerTags(version) {
+			if a.ResponseHeaderHasTags(version) {
 				again = append([]byte{0}, again...)
 			}
 			require.Len(t, again, len(b), "%s %d", a.Key.Name(), version)
@@ -64,7 +64,7 @@ func FuzzAnswer(f *testing.F) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for i := range apis {
 		for version := apis[i].floor; version <= apis[i].Max; version++ {
-			f.Add(uint8(i), uint8(version), randomAnswer(r, &apis[i], version))
+			f.Add(uint8(i), uint8(version), randomResponse(r, &apis[i], version))
 		}
 	}
 	f.Fuzz(func(t *testing.T, which, version uint8, b []byte) {

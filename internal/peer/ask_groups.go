@@ -10,15 +10,15 @@ import (
 )
 
 // groupResult is the part of a response that concerns one group.
-type groupAnswer[R any] struct {
+type groupResult[R any] struct {
 	group  string
 	result R
 }
 
 // requestGroups sends a request for a set of distinct groups, extracts the results with read, and
 // returns them in the order of groups. The response must cover exactly the requested groups.
-func askGroups[R any](ctx context.Context, p *Pool, id base.NodeID, req kmsg.Request, groups []string,
-	read func(from answerer, resp kmsg.Response) ([]groupAnswer[R], error)) ([]R, error) {
+func requestGroups[R any](ctx context.Context, p *Pool, id base.NodeID, req kmsg.Request, groups []string,
+	read func(from responseErrors, resp kmsg.Response) ([]groupResult[R], error)) ([]R, error) {
 	asked := make(map[string]int, len(groups))
 	for i, g := range groups {
 		if _, again := asked[g]; again {
@@ -30,7 +30,7 @@ func askGroups[R any](ctx context.Context, p *Pool, id base.NodeID, req kmsg.Req
 	if err != nil {
 		return nil, err
 	}
-	from := answerer{id, kmsg.Key(req.Key())}
+	from := responseErrors{id, kmsg.Key(req.Key())}
 	answers, err := read(from, resp)
 	if err != nil {
 		return nil, err

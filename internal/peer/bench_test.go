@@ -21,7 +21,7 @@ func BenchmarkProduce(b *testing.B) {
 					tp, addr := orders, ""
 					var p *peer.Pool
 					if system == "fake" {
-						addr = newFake(b, func(c *fakeConn) { c.answerFast() }).addr()
+						addr = newFake(b, func(c *fakeConn) { c.respondFast() }).addr()
 						p = newPool(b, addr, peer.Config{})
 					} else {
 						log := leattest.New(b)

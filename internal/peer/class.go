@@ -66,7 +66,7 @@ func orderKey(req kmsg.Request) uint64 {
 
 // responseTimeout returns how long to wait for a response. It adds the request's own wait time to
 // timeout if the request is in classLong or that wait time exceeds timeout.
-func patience(a *api, req kmsg.Request, timeout time.Duration) time.Duration {
+func responseTimeout(a *api, req kmsg.Request, timeout time.Duration) time.Duration {
 	millis := int32(0)
 	switch req := req.(type) {
 	case *kmsg.FetchRequest:
@@ -78,7 +78,7 @@ func patience(a *api, req kmsg.Request, timeout time.Duration) time.Duration {
 	case kmsg.TimeoutRequest:
 		millis = req.Timeout()
 	}
-	own := min(max(time.Duration(millis)*time.Millisecond, 0), patienceMax)
+	own := min(max(time.Duration(millis)*time.Millisecond, 0), requestWaitMax)
 	if a.class != classLong && own <= timeout {
 		own = 0
 	}
@@ -87,7 +87,7 @@ func patience(a *api, req kmsg.Request, timeout time.Duration) time.Duration {
 
 const (
 	// requestWaitMax caps a request's own wait time.
-	patienceMax = 30 * time.Minute
+	requestWaitMax = 30 * time.Minute
 	// syncMillisMax is the wait time assumed for SyncGroup, which waits for the group leader but
 	// carries no timeout.
 	syncMillisMax = 5 * 60 * 1000

@@ -40,7 +40,7 @@ type conn struct {
 	err         error   // why the connection ended; set once
 	sent        []*Call // awaiting a response, oldest first
 	correlation int32   // correlation ID of sent[0]; the rest are consecutive
-	answered    bool    // at least one response was received
+	gotResponse bool    // at least one response was received
 }
 
 // endLocked closes the connection, which makes all reads and writes fail.
@@ -132,7 +132,7 @@ func (c *conn) collect() bool {
 		call.version = version
 		call.req.SetVersion(version)
 		c.chunk = appendRequest(c.chunk, call.req, c.correlation+int32(len(c.sent)), l.node.pool.cfg.ClientID)
-		call.deadline = now.Add(patience(call.api, call.req, l.node.pool.cfg.Timeout))
+		call.deadline = now.Add(responseTimeout(call.api, call.req, l.node.pool.cfg.Timeout))
 		call.req = nil // the caller owns the request again
 		if len(c.sent) == 0 {
 			c.await(call.deadline)
@@ -160,7 +160,7 @@ func (c *conn) await(deadline time.Time) {
 // read reads responses until an error occurs, and then closes the connection.
 func (c *conn) read() {
 	for {
-		if err := c.readAnswer(); err != nil {
+		if err := c.readResponse(); err != nil {
 			c.end(err)
 			return
 		}
@@ -168,7 +168,7 @@ func (c *conn) read() {
 }
 
 // readResponse reads one response and completes its call.
-func (c *conn) readAnswer() error {
+func (c *conn) readResponse() error {
 	if _, err := c.in.Peek(1); err != nil {
 		return c.readError(err)
 	}
@@ -192,7 +192,7 @@ func (c *conn) readAnswer() error {
 	c.sent[0] = nil
 	c.sent = c.sent[1:]
 	c.correlation++
-	c.answered = true
+	c.gotResponse = true
 	var due time.Time
 	if len(c.sent) > 0 {
 		// The previous request may have delayed the next one on the peer.

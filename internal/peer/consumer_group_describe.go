@@ -18,9 +18,9 @@ type ConsumerGroup struct {
 func (p *Pool) ConsumerGroupDescribe(ctx context.Context, id base.NodeID, groups ...string) ([]ConsumerGroup, error) {
 	req := kmsg.NewPtrConsumerGroupDescribeRequest()
 	req.Groups = groups
-	return askGroups(ctx, p, id, req, groups, func(from answerer, resp kmsg.Response) (out []groupAnswer[ConsumerGroup], err error) {
+	return requestGroups(ctx, p, id, req, groups, func(from responseErrors, resp kmsg.Response) (out []groupResult[ConsumerGroup], err error) {
 		for _, g := range resp.(*kmsg.ConsumerGroupDescribeResponse).Groups {
-			out = append(out, groupAnswer[ConsumerGroup]{g.Group, ConsumerGroup{g, from.group(g.Group, g.ErrorCode, g.ErrorMessage)}})
+			out = append(out, groupResult[ConsumerGroup]{g.Group, ConsumerGroup{g, from.group(g.Group, g.ErrorCode, g.ErrorMessage)}})
 		}
 		return out, nil
 	})

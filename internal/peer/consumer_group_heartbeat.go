@@ -17,7 +17,7 @@ func (p *Pool) ConsumerGroupHeartbeat(ctx context.Context, id base.NodeID, req *
 		return nil, err
 	}
 	resp := answer.(*kmsg.ConsumerGroupHeartbeatResponse)
-	if err := (answerer{id, kmsg.ConsumerGroupHeartbeat}).group(group, resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := (responseErrors{id, kmsg.ConsumerGroupHeartbeat}).group(group, resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return nil, err
 	}
 	return resp, nil

@@ -13,9 +13,9 @@ import (
 func (p *Pool) DeleteGroups(ctx context.Context, id base.NodeID, groups ...string) ([]error, error) {
 	req := kmsg.NewPtrDeleteGroupsRequest()
 	req.Groups = groups
-	return askGroups(ctx, p, id, req, groups, func(from answerer, resp kmsg.Response) (out []groupAnswer[error], err error) {
+	return requestGroups(ctx, p, id, req, groups, func(from responseErrors, resp kmsg.Response) (out []groupResult[error], err error) {
 		for _, g := range resp.(*kmsg.DeleteGroupsResponse).Groups {
-			out = append(out, groupAnswer[error]{g.Group, from.group(g.Group, g.ErrorCode, nil)})
+			out = append(out, groupResult[error]{g.Group, from.group(g.Group, g.ErrorCode, nil)})
 		}
 		return out, nil
 	})

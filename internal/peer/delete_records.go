@@ -27,7 +27,7 @@ func (p *Pool) DeleteRecords(ctx context.Context, id base.NodeID, tp TopicPartit
 	if err != nil {
 		return 0, err
 	}
-	from := answerer{id, kmsg.DeleteRecords}
+	from := responseErrors{id, kmsg.DeleteRecords}
 	resp := answer.(*kmsg.DeleteRecordsResponse)
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 || resp.Topics[0].Partitions[0].Partition != tp.Partition {
 		return 0, from.missingPartition(&tp)

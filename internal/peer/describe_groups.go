@@ -19,9 +19,9 @@ type ClassicGroup struct {
 func (p *Pool) DescribeGroups(ctx context.Context, id base.NodeID, groups ...string) ([]ClassicGroup, error) {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = groups
-	return askGroups(ctx, p, id, req, groups, func(from answerer, resp kmsg.Response) (out []groupAnswer[ClassicGroup], err error) {
+	return requestGroups(ctx, p, id, req, groups, func(from responseErrors, resp kmsg.Response) (out []groupResult[ClassicGroup], err error) {
 		for _, g := range resp.(*kmsg.DescribeGroupsResponse).Groups {
-			out = append(out, groupAnswer[ClassicGroup]{g.Group, ClassicGroup{g, from.group(g.Group, g.ErrorCode, g.ErrorMessage)}})
+			out = append(out, groupResult[ClassicGroup]{g.Group, ClassicGroup{g, from.group(g.Group, g.ErrorCode, g.ErrorMessage)}})
 		}
 		return out, nil
 	})

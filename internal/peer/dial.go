@@ -85,7 +85,7 @@ func (c *conn) prepare(ctx context.Context, login bool) error {
 	if err := c.negotiate(); err != nil {
 		return dialError(ctx, "negotiating API versions", err)
 	}
-	if err := c.login(); err != nil {
+	if err := c.authenticate(); err != nil {
 		return dialError(ctx, "authenticating", err)
 	}
 	return c.net.SetReadDeadline(time.Time{}) // clear the deadline set by readFrame
@@ -106,7 +106,7 @@ func (c *conn) negotiate() error {
 	}
 	resp := answer.(*kmsg.ApiVersionsResponse)
 	if resp.ErrorCode != 0 {
-		return c.refused(kmsg.ApiVersions, resp.ErrorCode)
+		return c.setupError(kmsg.ApiVersions, resp.ErrorCode)
 	}
 	c.served = make(map[int16]versions, len(resp.ApiKeys))
 	for _, k := range resp.ApiKeys {
@@ -118,7 +118,7 @@ func (c *conn) negotiate() error {
 }
 
 // setupError returns the error for an error code received during connection setup.
-func (c *conn) refused(api kmsg.Key, code int16) error {
+func (c *conn) setupError(api kmsg.Key, code int16) error {
 	return &Error{Code: code, API: api, Node: c.link.node.id, Partition: -1, LeaderEpoch: -1}
 }
 

@@ -35,7 +35,7 @@ func newFake(t testing.TB, serve func(c *fakeConn)) *fakePeer {
 	require.NoError(t, err)
 	f := &fakePeer{t: t, ln: ln, serve: serve, closed: make(chan struct{})}
 	if serve == nil {
-		f.serve = func(c *fakeConn) { c.answerAll() }
+		f.serve = func(c *fakeConn) { c.respondAll() }
 	}
 	f.wg.Go(f.accept)
 	t.Cleanup(f.close)
@@ -137,7 +137,7 @@ func (c *fakeConn) next() (fakeRequest, bool) {
 }
 
 // okFrame returns the frame of a successful response to r.
-func (c *fakeConn) answer(r fakeRequest) []byte { return frameOf(r, c.response(r)) }
+func (c *fakeConn) okFrame(r fakeRequest) []byte { return frameOf(r, c.response(r)) }
 
 // frameOf returns the frame of a response to r.
 func frameOf(r fakeRequest, resp kmsg.Response) []byte {
@@ -195,14 +195,14 @@ func (c *fakeConn) send(frame []byte) bool {
 // negotiate responds to the initial ApiVersions request.
 func (c *fakeConn) negotiate() bool {
 	r, ok := c.next()
-	return ok && c.send(c.answer(r))
+	return ok && c.send(c.okFrame(r))
 }
 
 // respondAll responds to every request.
-func (c *fakeConn) answerAll() {
+func (c *fakeConn) respondAll() {
 	for {
 		r, ok := c.next()
-		if !ok || !c.send(c.answer(r)) {
+		if !ok || !c.send(c.okFrame(r)) {
 			return
 		}
 	}
@@ -216,7 +216,7 @@ func (c *fakeConn) drain() {
 }
 
 // respondFast responds to Produce requests with minimal overhead, for benchmarks.
-func (c *fakeConn) answerFast() {
+func (c *fakeConn) respondFast() {
 	if !c.negotiate() {
 		return
 	}
@@ -224,7 +224,7 @@ func (c *fakeConn) answerFast() {
 	if !ok {
 		return
 	}
-	frame := c.answer(r)
+	frame := c.okFrame(r)
 	in := bufio.NewReaderSize(c, 64<<10)
 	out := bufio.NewWriterSize(c, 64<<10)
 	for {

@@ -45,7 +45,7 @@ func TestBrokenAtEveryByte(t *testing.T) {
 		var sent, left atomic.Bool
 		f := newFake(t, func(c *fakeConn) {
 			if c.number > 0 {
-				c.answerAll()
+				c.respondAll()
 				return
 			}
 			room := cut
@@ -57,7 +57,7 @@ func TestBrokenAtEveryByte(t *testing.T) {
 				if _, ok := r.Request.(*kmsg.ProduceRequest); ok {
 					sent.Store(true)
 				}
-				frame := c.answer(r)
+				frame := c.okFrame(r)
 				if room < len(frame) {
 					c.send(frame[:room])
 					return
@@ -84,7 +84,7 @@ func TestBrokenAtEveryByte(t *testing.T) {
 }
 
 // An invalid response closes the connection, and its declared sizes are not allocated.
-func TestBadAnswers(t *testing.T) { // not parallel: measures allocations
+func TestMalformedResponses(t *testing.T) { // not parallel: measures allocations
 	frame := func(size, correlation uint32, rest ...byte) []byte {
 		b := binary.BigEndian.AppendUint32(nil, size)
 		b = binary.BigEndian.AppendUint32(b, correlation)
@@ -118,7 +118,7 @@ func TestBadAnswers(t *testing.T) { // not parallel: measures allocations
 			ctx := testContext(t)
 			f := newFake(t, func(c *fakeConn) {
 				if c.number > 0 {
-					c.answerAll()
+					c.respondAll()
 					return
 				}
 				if tt.negotiated && !c.negotiate() {
@@ -147,20 +147,20 @@ func TestBadAnswers(t *testing.T) { // not parallel: measures allocations
 }
 
 // Unsolicited bytes close the connection. The next request uses a new one.
-func TestUnaskedBytes(t *testing.T) {
+func TestUnsolicitedBytesCloseConnection(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	ended := make(chan struct{})
 	f := newFake(t, func(c *fakeConn) {
 		if c.number > 0 {
-			c.answerAll()
+			c.respondAll()
 			return
 		}
-		if r, ok := c.next(); !ok || !c.send(c.answer(r)) {
+		if r, ok := c.next(); !ok || !c.send(c.okFrame(r)) {
 			return
 		}
 		r, ok := c.next()
-		if ok && c.send(append(c.answer(r), 0)) {
+		if ok && c.send(append(c.okFrame(r), 0)) {
 			c.drain()
 		}
 		close(ended)
@@ -173,7 +173,7 @@ func TestUnaskedBytes(t *testing.T) {
 }
 
 // A write to a peer that does not read times out.
-func TestPeerThatDoesNotRead(t *testing.T) {
+func TestWriteTimeout(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	hold := make(chan struct{})
@@ -190,7 +190,7 @@ func TestPeerThatDoesNotRead(t *testing.T) {
 }
 
 // A slow response does not time out as long as it makes progress.
-func TestSlowAnswer(t *testing.T) {
+func TestSlowResponse(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	f := newFake(t, func(c *fakeConn) {
@@ -199,7 +199,7 @@ func TestSlowAnswer(t *testing.T) {
 			if !ok {
 				return
 			}
-			frame := c.answer(r)
+			frame := c.okFrame(r)
 			for i := range frame {
 				if !c.send(frame[i : i+1]) {
 					return
@@ -213,7 +213,7 @@ func TestSlowAnswer(t *testing.T) {
 
 // When a connection breaks, no request is resent, and requests queued behind an in-flight request
 // fail with it.
-func TestNoneOvertakes(t *testing.T) {
+func TestBrokenConnectionFailsQueuedRequests(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	got := make(chan int32, 100)
@@ -233,7 +233,7 @@ func TestNoneOvertakes(t *testing.T) {
 				return
 			}
 			if c.number > 0 {
-				c.send(c.answer(r))
+				c.send(c.okFrame(r))
 			}
 		}
 	})
@@ -272,14 +272,14 @@ func TestClosedWhileIdle(t *testing.T) {
 			return
 		}
 		if r, ok := c.next(); ok {
-			c.send(c.answer(r))
+			c.send(c.okFrame(r))
 		}
 	})
 	closed := make(chan struct{}, 10)
 	p := newPool(t, f.addr(), peer.Config{Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 		var d net.Dialer
 		nc, err := d.DialContext(ctx, "tcp", addr)
-		return &tellClose{Conn: nc, told: closed}, err
+		return &closeNotifier{Conn: nc, told: closed}, err
 	}})
 	for n := range 5 {
 		require.NoError(t, produce(t, ctx, p))
@@ -289,13 +289,13 @@ func TestClosedWhileIdle(t *testing.T) {
 }
 
 // closeNotifier signals once when the connection is closed.
-type tellClose struct {
+type closeNotifier struct {
 	net.Conn
 	once atomic.Bool
 	told chan<- struct{}
 }
 
-func (c *tellClose) Close() error {
+func (c *closeNotifier) Close() error {
 	err := c.Conn.Close()
 	if !c.once.Swap(true) {
 		c.told <- struct{}{}
@@ -309,7 +309,7 @@ func TestIdle(t *testing.T) {
 	ctx := testContext(t)
 	ended := make(chan struct{}, 1)
 	f := newFake(t, func(c *fakeConn) {
-		c.answerAll()
+		c.respondAll()
 		ended <- struct{}{}
 	})
 	p := newPool(t, f.addr(), peer.Config{IdleTimeout: 20 * time.Millisecond})

@@ -97,7 +97,7 @@ func (p *Pool) Fetch(ctx context.Context, id base.NodeID, r FetchRequest) ([]Fet
 	if err != nil {
 		return nil, err
 	}
-	return fetched(answerer{id, kmsg.Fetch}, answer.(*kmsg.FetchResponse), index, r.Partitions)
+	return fetched(responseErrors{id, kmsg.Fetch}, answer.(*kmsg.FetchResponse), index, r.Partitions)
 }
 
 func fetchPartition(fp *FetchPartition, maxBytes int) kmsg.FetchRequestTopicPartition {
@@ -111,12 +111,12 @@ func fetchPartition(fp *FetchPartition, maxBytes int) kmsg.FetchRequestTopicPart
 }
 
 // fetched converts a response to results in request order.
-func fetched(from answerer, resp *kmsg.FetchResponse, index *topicIndex, asked []FetchPartition) ([]Fetched, error) {
+func fetched(from responseErrors, resp *kmsg.FetchResponse, index *topicIndex, asked []FetchPartition) ([]Fetched, error) {
 	if err := from.code(resp.ErrorCode, nil); err != nil {
 		return nil, err
 	}
 	out := make([]Fetched, len(asked))
-	fill := newFill(from, index, len(asked), func(i int) *TopicPartition { return &asked[i].TopicPartition })
+	fill := newPartitionMatcher(from, index, len(asked), func(i int) *TopicPartition { return &asked[i].TopicPartition })
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		for j := range t.Partitions {

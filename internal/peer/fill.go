@@ -4,20 +4,20 @@ import "fmt"
 
 // partitionMatcher checks that a response covers each requested partition exactly once, and no
 // others.
-type fill struct {
-	from  answerer
+type partitionMatcher struct {
+	from  responseErrors
 	index *topicIndex
 	asked func(i int) *TopicPartition
 	seen  []bool
 	err   error // first error
 }
 
-func newFill(from answerer, index *topicIndex, n int, asked func(i int) *TopicPartition) *fill {
-	return &fill{from: from, index: index, asked: asked, seen: make([]bool, n)}
+func newPartitionMatcher(from responseErrors, index *topicIndex, n int, asked func(i int) *TopicPartition) *partitionMatcher {
+	return &partitionMatcher{from: from, index: index, asked: asked, seen: make([]bool, n)}
 }
 
 // place returns the request index of a partition in the response, or -1.
-func (f *fill) place(topic string, id [16]byte, partition int32) int {
+func (f *partitionMatcher) place(topic string, id [16]byte, partition int32) int {
 	k, ok := f.index.index(topic, id, partition)
 	if !ok || f.seen[k] {
 		if f.err == nil {
@@ -31,7 +31,7 @@ func (f *fill) place(topic string, id [16]byte, partition int32) int {
 }
 
 // done returns an error if the response did not match the request.
-func (f *fill) done() error {
+func (f *partitionMatcher) done() error {
 	if f.err != nil {
 		return f.err
 	}

@@ -24,7 +24,7 @@ type Coordinator struct {
 func (p *Pool) FindCoordinator(ctx context.Context, id base.NodeID, groups ...string) ([]Coordinator, error) {
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorKeys = groups
-	return askGroups(ctx, p, id, req, groups, func(from answerer, resp kmsg.Response) (out []groupAnswer[Coordinator], err error) {
+	return requestGroups(ctx, p, id, req, groups, func(from responseErrors, resp kmsg.Response) (out []groupResult[Coordinator], err error) {
 		for _, o := range resp.(*kmsg.FindCoordinatorResponse).Coordinators {
 			c := Coordinator{Group: o.Key, Err: from.group(o.Key, o.ErrorCode, o.ErrorMessage)}
 			if c.Err == nil {
@@ -33,7 +33,7 @@ func (p *Pool) FindCoordinator(ctx context.Context, id base.NodeID, groups ...st
 				}
 				c.Node, c.Host, c.Port = nodeID(o.NodeID), o.Host, uint16(o.Port)
 			}
-			out = append(out, groupAnswer[Coordinator]{o.Key, c})
+			out = append(out, groupResult[Coordinator]{o.Key, c})
 		}
 		return out, nil
 	})

@@ -29,7 +29,7 @@ const (
 func (c *conn) readFrame(correlation int32, limit int) ([]byte, error) {
 	var header [8]byte
 	if _, err := io.ReadFull(c.in, header[:]); err != nil {
-		return nil, cutShort(err)
+		return nil, unexpectedEOF(err)
 	}
 	n := int64(int32(binary.BigEndian.Uint32(header[:])))
 	switch got := int32(binary.BigEndian.Uint32(header[4:])); {
@@ -51,7 +51,7 @@ func (c *conn) readFrame(correlation int32, limit int) ([]byte, error) {
 			return nil, err
 		}
 		if _, err := io.ReadFull(c.in, piece); err != nil {
-			return nil, cutShort(err)
+			return nil, unexpectedEOF(err)
 		}
 		body = body[:len(body)+len(piece)]
 	}
@@ -59,7 +59,7 @@ func (c *conn) readFrame(correlation int32, limit int) ([]byte, error) {
 }
 
 // unexpectedEOF converts io.EOF in the middle of a response to io.ErrUnexpectedEOF.
-func cutShort(err error) error {
+func unexpectedEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}
@@ -93,7 +93,7 @@ func appendRequest(dst []byte, req kmsg.Request, correlation int32, clientID str
 // decode decodes the bytes after the correlation ID. The response's byte slices alias b.
 func decode(a *api, version int16, b []byte, limit int64) (kmsg.Response, error) {
 	var err error
-	if a.AnswerTags(version) { // the header has tagged fields
+	if a.ResponseHeaderHasTags(version) { // the header has tagged fields
 		if b, err = wire.SkipTags(b); err != nil {
 			return nil, fmt.Errorf("response to %s version %d: %w", a.Key.Name(), version, err)
 		}

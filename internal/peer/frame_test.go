@@ -46,8 +46,8 @@ func connOn(t testing.TB, b []byte, limit, sent int) (*conn, []*Call) {
 }
 
 // responseFrame returns a valid Produce response frame.
-func answerFrame(r *rand.Rand, correlation uint32) []byte {
-	body := randomAnswer(r, findAPI(int16(kmsg.Produce)), 13)
+func responseFrame(r *rand.Rand, correlation uint32) []byte {
+	body := randomResponse(r, findAPI(int16(kmsg.Produce)), 13)
 	b := binary.BigEndian.AppendUint32(nil, uint32(4+len(body)))
 	return append(binary.BigEndian.AppendUint32(b, correlation), body...)
 }
@@ -73,8 +73,8 @@ func TestFrameSizes(t *testing.T) {
 // allocates only for bytes that have arrived.
 func FuzzFrames(f *testing.F) {
 	r := rand.New(rand.NewPCG(5, 6))
-	f.Add(append(answerFrame(r, 0), answerFrame(r, 1)...))
-	f.Add(append(answerFrame(r, 0), answerFrame(r, 7)...))
+	f.Add(append(responseFrame(r, 0), responseFrame(r, 1)...))
+	f.Add(append(responseFrame(r, 0), responseFrame(r, 7)...))
 	f.Add([]byte{0x03, 0xff, 0xff, 0xff, 0, 0, 0, 0, 1, 2, 3})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		const limit = 64 << 20
@@ -86,7 +86,7 @@ func FuzzFrames(f *testing.F) {
 			var c *conn
 			c, calls = connOn(t, b, limit, 3)
 			for err = nil; err == nil; {
-				err = c.readAnswer()
+				err = c.readResponse()
 			}
 		})
 		if got > bound {

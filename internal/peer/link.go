@@ -63,12 +63,12 @@ func (l *link) start(ctx context.Context, c *Call) error {
 	}
 	l.queue = append(l.queue, c)
 	l.mu.Unlock()
-	l.rouse()
+	l.signal()
 	return nil
 }
 
 // signal wakes the link's goroutine.
-func (l *link) rouse() {
+func (l *link) signal() {
 	select {
 	case l.wake <- struct{}{}:
 	default: // a wakeup is already pending
@@ -79,7 +79,7 @@ func (l *link) rouse() {
 func (l *link) release(c *Call) {
 	<-l.slots
 	if l.long {
-		l.node.giveBack(l, c)
+		l.node.releaseLong(l, c)
 	}
 }
 
@@ -118,7 +118,7 @@ func (l *link) close(err error) {
 	l.closed = err
 	l.interruptLocked(err)
 	l.mu.Unlock()
-	l.rouse()
+	l.signal()
 }
 
 // run sends queued requests until the queue is empty and the connection has ended.
@@ -208,7 +208,7 @@ func (l *link) connect() (*conn, error) {
 // attempt makes one connection attempt.
 func (l *link) attempt(ctx context.Context) (*conn, error) {
 	cfg := &l.node.pool.cfg
-	if d := pause(cfg, l.failures); d > 0 {
+	if d := backoffDelay(cfg, l.failures); d > 0 {
 		timer := cfg.Clock.NewTimer(d)
 		defer timer.Stop()
 		select {
@@ -221,7 +221,7 @@ func (l *link) attempt(ctx context.Context) (*conn, error) {
 }
 
 // backoffDelay returns the delay before the next attempt after the given number of failures.
-func pause(cfg *Config, failures int) time.Duration {
+func backoffDelay(cfg *Config, failures int) time.Duration {
 	if failures == 0 {
 		return 0
 	}
@@ -245,7 +245,7 @@ func (l *link) serve(c *conn) {
 
 	l.mu.Lock()
 	l.conn = nil
-	err, sent, answered := c.err, c.sent, c.answered
+	err, sent, answered := c.err, c.sent, c.gotResponse
 	c.sent = nil
 	l.mu.Unlock()
 	switch {

@@ -27,7 +27,7 @@ func (p *Pool) ListGroups(ctx context.Context, id base.NodeID, states, types []s
 		return nil, nil, err
 	}
 	resp := answer.(*kmsg.ListGroupsResponse)
-	if err := (answerer{id, kmsg.ListGroups}).code(resp.ErrorCode, nil); err != nil {
+	if err := (responseErrors{id, kmsg.ListGroups}).code(resp.ErrorCode, nil); err != nil {
 		return nil, nil, err
 	}
 	resp.UnknownTags.Each(func(tag uint32, b []byte) {
@@ -43,7 +43,7 @@ func (p *Pool) ListGroups(ctx context.Context, id base.NodeID, states, types []s
 
 // SetListedPartitions adds the __consumer_offsets partitions that a ListGroups response covers to
 // that response, if the request asked for them.
-func TellListed(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResponse, of []int32) {
+func SetListedPartitions(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResponse, of []int32) {
 	req.UnknownTags.Each(func(tag uint32, _ []byte) {
 		if tag == listedTag {
 			b := make([]byte, 0, 4*len(of))

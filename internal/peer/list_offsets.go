@@ -74,9 +74,9 @@ func (p *Pool) listOffsets(ctx context.Context, id base.NodeID, parts []ListOffs
 	if err != nil {
 		return nil, err
 	}
-	from := answerer{id, kmsg.ListOffsets}
+	from := responseErrors{id, kmsg.ListOffsets}
 	out := make([]ListedOffset, len(parts))
-	fill := newFill(from, index, len(parts), func(i int) *TopicPartition { return &parts[i].TopicPartition })
+	fill := newPartitionMatcher(from, index, len(parts), func(i int) *TopicPartition { return &parts[i].TopicPartition })
 	for _, t := range answer.(*kmsg.ListOffsetsResponse).Topics {
 		for _, o := range t.Partitions {
 			if k := fill.place(t.Topic, [16]byte{}, o.Partition); k >= 0 {

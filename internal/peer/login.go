@@ -13,7 +13,7 @@ var errNoSecret = errors.New("peer requires authentication, but this node has no
 
 // authenticate performs SASL authentication as a cluster node, if the peer requires it. Both sides
 // prove that they know the secret, without revealing it.
-func (c *conn) login() error {
+func (c *conn) authenticate() error {
 	if _, wanted := c.served[int16(kmsg.SASLAuthenticate)]; !wanted {
 		return nil
 	}
@@ -35,7 +35,7 @@ func (c *conn) login() error {
 		return err
 	}
 	if code := answer.(*kmsg.SASLHandshakeResponse).ErrorCode; code != 0 {
-		return c.refused(kmsg.SASLHandshake, code)
+		return c.setupError(kmsg.SASLHandshake, code)
 	}
 	var told []byte
 	for {
@@ -50,7 +50,7 @@ func (c *conn) login() error {
 		}
 		resp := answer.(*kmsg.SASLAuthenticateResponse)
 		if resp.ErrorCode != 0 {
-			return c.refused(kmsg.SASLAuthenticate, resp.ErrorCode)
+			return c.setupError(kmsg.SASLAuthenticate, resp.ErrorCode)
 		}
 		told = resp.SASLAuthBytes
 	}

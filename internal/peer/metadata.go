@@ -63,7 +63,7 @@ func (p *Pool) Metadata(ctx context.Context, id base.NodeID, topics ...string) (
 	if err != nil {
 		return nil, err
 	}
-	from := answerer{id, kmsg.Metadata}
+	from := responseErrors{id, kmsg.Metadata}
 	resp := answer.(*kmsg.MetadataResponse)
 	if err := from.code(resp.ErrorCode, nil); err != nil {
 		return nil, err
@@ -100,7 +100,7 @@ func (p *Pool) Metadata(ctx context.Context, id base.NodeID, topics ...string) (
 	return m, nil
 }
 
-func topicMetadata(from answerer, t *kmsg.MetadataResponseTopic) TopicMetadata {
+func topicMetadata(from responseErrors, t *kmsg.MetadataResponseTopic) TopicMetadata {
 	m := TopicMetadata{Name: *t.Topic, ID: t.TopicID, Internal: t.IsInternal,
 		Err: from.partition(&TopicPartition{Topic: *t.Topic, Partition: -1}, t.ErrorCode, nil, -1, -1)}
 	for i := range t.Partitions {

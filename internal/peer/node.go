@@ -152,7 +152,7 @@ func (n *node) takeLong(ctx context.Context, c *Call) (*link, error) {
 }
 
 // releaseLong frees a long link after its request has completed.
-func (n *node) giveBack(l *link, c *Call) {
+func (n *node) releaseLong(l *link, c *Call) {
 	n.mu.Lock()
 	c.over = true
 	for i := range n.abandoned {

@@ -54,9 +54,9 @@ func (p *Pool) OffsetCommit(ctx context.Context, id base.NodeID, r CommitRequest
 	if err != nil {
 		return nil, err
 	}
-	from := answerer{id, kmsg.OffsetCommit}
+	from := responseErrors{id, kmsg.OffsetCommit}
 	out := make([]error, len(r.Offsets))
-	fill := newFill(from, index, len(out), get)
+	fill := newPartitionMatcher(from, index, len(out), get)
 	for _, t := range answer.(*kmsg.OffsetCommitResponse).Topics {
 		for _, o := range t.Partitions {
 			if k := fill.place(t.Topic, t.TopicID, o.Partition); k >= 0 {

@@ -35,13 +35,13 @@ func (p *Pool) OffsetDelete(ctx context.Context, id base.NodeID, group string, p
 	if err != nil {
 		return nil, err
 	}
-	from := answerer{id, kmsg.OffsetDelete}
+	from := responseErrors{id, kmsg.OffsetDelete}
 	resp := answer.(*kmsg.OffsetDeleteResponse)
 	if err := from.group(group, resp.ErrorCode, nil); err != nil {
 		return nil, err
 	}
 	out := make([]error, len(parts))
-	fill := newFill(from, index, len(out), get)
+	fill := newPartitionMatcher(from, index, len(out), get)
 	for _, t := range resp.Topics {
 		for _, o := range t.Partitions {
 			if k := fill.place(t.Topic, [16]byte{}, o.Partition); k >= 0 {

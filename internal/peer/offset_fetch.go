@@ -61,7 +61,7 @@ func (p *Pool) OffsetFetch(ctx context.Context, id base.NodeID, r OffsetFetchReq
 	if err != nil {
 		return nil, err
 	}
-	from := answerer{id, kmsg.OffsetFetch}
+	from := responseErrors{id, kmsg.OffsetFetch}
 	groups := answer.(*kmsg.OffsetFetchResponse).Groups
 	if len(groups) != 1 || groups[0].Group != r.Group {
 		return nil, from.missing("group " + r.Group)
@@ -70,7 +70,7 @@ func (p *Pool) OffsetFetch(ctx context.Context, id base.NodeID, r OffsetFetchReq
 		return nil, err
 	}
 	out := make([]FetchedOffset, len(r.Partitions))
-	fill := newFill(from, index, len(out), get)
+	fill := newPartitionMatcher(from, index, len(out), get)
 	for _, t := range groups[0].Topics {
 		for _, o := range t.Partitions {
 			f := FetchedOffset{TopicPartition: TopicPartition{t.Topic, t.TopicID, o.Partition}}

@@ -39,7 +39,7 @@ func (p *Pool) OffsetForLeaderEpoch(ctx context.Context, id base.NodeID, tp Topi
 	if err != nil {
 		return EpochEnd{}, err
 	}
-	from := answerer{id, kmsg.OffsetForLeaderEpoch}
+	from := responseErrors{id, kmsg.OffsetForLeaderEpoch}
 	resp := answer.(*kmsg.OffsetForLeaderEpochResponse)
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 || resp.Topics[0].Partitions[0].Partition != tp.Partition {
 		return EpochEnd{}, from.missingPartition(&tp)

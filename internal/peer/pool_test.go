@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/peer"
 )
 
-func TestConfigRefused(t *testing.T) {
+func TestConfigValidation(t *testing.T) {
 	t.Parallel()
 	for field, cfg := range map[string]peer.Config{
 		"Timeout":          {Timeout: -1},
@@ -101,7 +101,7 @@ func TestWithdrawn(t *testing.T) {
 			if pr, ok := r.Request.(*kmsg.ProduceRequest); ok {
 				got <- string(pr.Topics[0].Partitions[0].Records)
 			}
-			c.send(c.answer(r))
+			c.send(c.okFrame(r))
 		}
 	})
 	hold := make(chan struct{})
@@ -144,9 +144,9 @@ func TestInterrupted(t *testing.T) {
 		if r, ok := c.next(); ok {
 			close(got)
 			<-answer
-			c.send(c.answer(r))
+			c.send(c.okFrame(r))
 		}
-		c.answerAll()
+		c.respondAll()
 	})
 	p := newPool(t, f.addr(), peer.Config{})
 	first, err := p.StartProduce(ctx, node, peer.ProduceRequest{TopicPartition: orders, Batch: []byte("b")})
@@ -175,7 +175,7 @@ func TestInFlightBound(t *testing.T) {
 	f := newFake(t, func(c *fakeConn) {
 		if c.negotiate() {
 			<-answer
-			c.answerAll()
+			c.respondAll()
 		}
 	})
 	p := newPool(t, f.addr(), peer.Config{MaxInFlight: 4})
@@ -221,7 +221,7 @@ func newWaitingFake(t *testing.T) (f *fakePeer, waits <-chan struct{}) {
 				c.drain()
 				return
 			}
-			c.send(c.answer(r))
+			c.send(c.okFrame(r))
 		}
 	}), got
 }
@@ -328,7 +328,7 @@ func TestDisconnect(t *testing.T) {
 	sent := make(chan struct{}, 2)
 	f := newFake(t, func(c *fakeConn) {
 		if c.number >= 2 {
-			c.answerAll()
+			c.respondAll()
 			return
 		}
 		if c.negotiate() {
@@ -435,7 +435,7 @@ func TestClose(t *testing.T) {
 }
 
 // The Pool uses the highest version that it shares with a peer of another release.
-func TestVersionsMeet(t *testing.T) {
+func TestVersionNegotiation(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	version := make(chan int16, 1)
@@ -451,7 +451,7 @@ func TestVersionsMeet(t *testing.T) {
 				return
 			}
 			version <- r.GetVersion()
-			c.send(c.answer(r))
+			c.send(c.okFrame(r))
 		}
 	})
 	for name, tt := range map[string]struct {
@@ -494,7 +494,7 @@ func TestStress(t *testing.T) {
 		left := 200 + c.number*37%500
 		for ; left > 0; left-- {
 			r, ok := c.next()
-			if !ok || !c.send(c.answer(r)) {
+			if !ok || !c.send(c.okFrame(r)) {
 				return
 			}
 		}
@@ -567,7 +567,7 @@ func (c waitingContext) Done() <-chan struct{} {
 }
 
 // A request that is abandoned while another waits for its connection is evicted.
-func TestLongRequestIsGivenUpForOneThatWaits(t *testing.T) {
+func TestAbandonedLongRequestIsEvicted(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	f, got := newWaitingFake(t)

@@ -100,7 +100,7 @@ func (c *ProduceCall) Wait(ctx context.Context) (Produced, error) {
 		return Produced{}, err
 	}
 	resp := answer.(*kmsg.ProduceResponse)
-	from := answerer{c.node, kmsg.Produce}
+	from := responseErrors{c.node, kmsg.Produce}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 || resp.Topics[0].Partitions[0].Partition != c.tp.Partition {
 		return Produced{}, from.missingPartition(&c.tp)
 	}

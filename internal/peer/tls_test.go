@@ -29,7 +29,7 @@ func TestTLS(t *testing.T) {
 	_, otherCA := certificate(t, "other.example", net.IPv4(127, 0, 0, 1))
 	f := newFake(t, func(c *fakeConn) {
 		c.Conn = tls.Server(c.Conn, &tls.Config{Certificates: []tls.Certificate{server}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clientCA})
-		c.answerAll()
+		c.respondAll()
 		_ = c.Conn.Close() // sends an alert to the client, which may be gone
 	})
 	for name, tt := range map[string]struct {

@@ -46,8 +46,8 @@ func (p *Pool) Admit(ctx context.Context, id base.NodeID, r AdmitRequest) error 
 	if err != nil {
 		return err
 	}
-	from := answerer{id, kmsg.AddPartitionsToTxn}
-	fill := newFill(from, index, len(r.Partitions), get)
+	from := responseErrors{id, kmsg.AddPartitionsToTxn}
+	fill := newPartitionMatcher(from, index, len(r.Partitions), get)
 	var refused error
 	for _, t := range answer.(*kmsg.AddPartitionsToTxnResponse).Topics {
 		for _, o := range t.Partitions {
@@ -103,7 +103,7 @@ func (p *Pool) WriteTxnMarkers(ctx context.Context, id base.NodeID, list []Marke
 	if err != nil {
 		return nil, err
 	}
-	from := answerer{id, kmsg.WriteTxnMarkers}
+	from := responseErrors{id, kmsg.WriteTxnMarkers}
 	resp := answer.(*kmsg.WriteTxnMarkersResponse)
 	if len(resp.Markers) != len(list) {
 		return nil, fmt.Errorf("%w: response from node %d to %s has %d markers, not %d", ErrMalformed, id, from.api.Name(), len(resp.Markers), len(list))
@@ -115,7 +115,7 @@ func (p *Pool) WriteTxnMarkers(ctx context.Context, id base.NodeID, list []Marke
 			return nil, fmt.Errorf("%w: response from node %d to %s is for producer %d, not %d", ErrMalformed, id, from.api.Name(), o.ProducerID, m.ProducerID)
 		}
 		get := func(k int) *TopicPartition { return &m.Partitions[k] }
-		fill := newFill(from, indexes[i], len(m.Partitions), get)
+		fill := newPartitionMatcher(from, indexes[i], len(m.Partitions), get)
 		out[i] = make([]error, len(m.Partitions))
 		for _, t := range o.Topics {
 			for _, op := range t.Partitions {
@@ -141,7 +141,7 @@ func (p *Pool) InitProducer(ctx context.Context, id base.NodeID, transactionalID
 		return 0, 0, err
 	}
 	resp := answer.(*kmsg.InitProducerIDResponse)
-	return resp.ProducerID, resp.ProducerEpoch, answerer{id, kmsg.InitProducerID}.code(resp.ErrorCode, nil)
+	return resp.ProducerID, resp.ProducerEpoch, responseErrors{id, kmsg.InitProducerID}.code(resp.ErrorCode, nil)
 }
 
 // EndRequest commits or aborts a producer's transaction.
@@ -164,7 +164,7 @@ func (p *Pool) EndTransaction(ctx context.Context, id base.NodeID, r EndRequest)
 		return 0, 0, err
 	}
 	resp := answer.(*kmsg.EndTxnResponse)
-	return resp.ProducerID, resp.ProducerEpoch, answerer{id, kmsg.EndTxn}.code(resp.ErrorCode, nil)
+	return resp.ProducerID, resp.ProducerEpoch, responseErrors{id, kmsg.EndTxn}.code(resp.ErrorCode, nil)
 }
 
 // Transaction identifies a transaction by its transactional ID and producer.
@@ -205,9 +205,9 @@ func (p *Pool) TxnOffsetCommit(ctx context.Context, id base.NodeID, t Transactio
 	if err != nil {
 		return nil, err
 	}
-	from := answerer{id, kmsg.TxnOffsetCommit}
+	from := responseErrors{id, kmsg.TxnOffsetCommit}
 	out := make([]error, len(r.Offsets))
-	fill := newFill(from, index, len(out), get)
+	fill := newPartitionMatcher(from, index, len(out), get)
 	for _, t := range answer.(*kmsg.TxnOffsetCommitResponse).Topics {
 		for _, o := range t.Partitions {
 			if k := fill.place(t.Topic, [16]byte{}, o.Partition); k >= 0 {

@@ -18,7 +18,7 @@ type accumulator struct {
 	full     []*batch // closed batches, oldest first
 	open     *batch   // accepts records; nil if there is none
 	queued   bool     // in Producer.ready, or held
-	underWay int      // batches that were taken and have not completed
+	inFlight int      // batches that were taken and have not completed
 	// held pauses the partition until its in-flight batches have completed. It is set for the first
 	// batch of an epoch, for a batch that needs a retry, and for batches that were sent after a
 	// failed batch.
@@ -39,7 +39,7 @@ type accumulator struct {
 }
 
 // publicError converts an error of the partition to the root package's error.
-func (p *Producer) tell(a *accumulator, err error) error {
+func (p *Producer) publicError(a *accumulator, err error) error {
 	return p.Host.Error(a.topic.Name, a.number, err)
 }
 
@@ -178,8 +178,8 @@ func (p *Producer) holdLocked(a *accumulator) {
 func (p *Producer) endBatchesLocked(batches []*batch) {
 	for _, b := range batches {
 		a := b.acc
-		a.underWay--
-		if b.err != nil && a.underWay > 0 { // later batches in flight may need a retry
+		a.inFlight--
+		if b.err != nil && a.inFlight > 0 { // later batches in flight may need a retry
 			p.holdLocked(a)
 			p.ready = slices.DeleteFunc(p.ready, func(x *accumulator) bool { return x == a })
 		}
@@ -190,7 +190,7 @@ func (p *Producer) endBatchesLocked(batches []*batch) {
 
 // resumeLocked resumes a held partition, unless it has batches in flight or is retrying.
 func (p *Producer) resumeLocked(a *accumulator) {
-	if !a.held || a.underWay > 0 || a.retrying {
+	if !a.held || a.inFlight > 0 || a.retrying {
 		return
 	}
 	a.held = false
@@ -288,7 +288,7 @@ func (p *Producer) drainLocked() []*batch {
 
 // takeLocked marks a batch as in flight.
 func (p *Producer) takeLocked(b *batch) {
-	b.acc.underWay++
+	b.acc.inFlight++
 	b.awaited = len(b.completions)
 	p.syncWaiting -= b.calls
 }

@@ -27,11 +27,11 @@ type batch struct {
 	unsealed     int          // number of records, if the batch could not be sealed
 	hasCallbacks bool
 	acknowledged bool  // the completions have been delivered or queued
-	told         error // error reported to the completions; set once, before they run
+	reportedErr  error // error reported to the completions; set once, before they run
 
-	append   engine.Append
-	doubtful bool // an earlier attempt may have stored the batch, or may still do so
-	err      error
+	append      engine.Append
+	maybeStored bool // an earlier attempt may have stored the batch, or may still do so
+	err         error
 }
 
 // seal finishes the batch for the store. The builder can then be reused: immediately, or after the
@@ -71,8 +71,8 @@ func (b *batch) seal(c *recordbatch.Compressor) error {
 // metadata returns the result for one record of the batch.
 func (b *batch) metadata(c *completion) (Metadata, error) {
 	m := Metadata{Topic: b.acc.topic.Name, Partition: b.acc.number, Offset: -1, Timestamp: time.UnixMilli(c.timestamp)}
-	if b.told != nil {
-		return m, b.producer.tell(b.acc, b.told)
+	if b.reportedErr != nil {
+		return m, b.producer.publicError(b.acc, b.reportedErr)
 	}
 	if b.producer.Acks != AcksNone {
 		m.Offset = b.append.BaseOffset + base.Offset(c.record)

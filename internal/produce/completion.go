@@ -48,7 +48,7 @@ func (p *Producer) acknowledge(batches []*batch) {
 			}
 			p.Metrics.acknowledged(len(b.append.Batch), now.Sub(b.since))
 		}
-		b.told = b.err
+		b.reportedErr = b.err
 		for i := range b.completions {
 			if c := &b.completions[i]; c.index != Callback {
 				m, err := b.metadata(c)
@@ -83,7 +83,7 @@ func (p *Producer) complete(batches []*batch) {
 	defer p.mu.Unlock()
 	for _, b := range batches {
 		if b.err != nil && b.awaited < b.records() && p.silentErr == nil {
-			p.silentErr = p.tell(b.acc, b.err)
+			p.silentErr = p.publicError(b.acc, b.err)
 		}
 		p.woken += b.calls
 		p.takeBackLocked(b)
@@ -104,7 +104,7 @@ func (p *Producer) Fail(m Metadata, w Waiter, err error) {
 		}
 		return
 	}
-	for p.backlogLocked() && p.Callouts.Refuse(p) == nil {
+	for p.backlogLocked() && p.Callouts.CheckWait(p) == nil {
 		p.turn.Wait()
 	}
 	p.queueCallLocked(func() { w.Done(Callback, m, err) })

@@ -9,7 +9,7 @@ import (
 
 // A caller that needs a producer ID while another caller waits for a block does not outwait its own
 // context.
-func TestNextIDLeavesItsTurn(t *testing.T) {
+func TestIDsNextHonorsContextWhileWaiting(t *testing.T) {
 	asked, reserved := make(chan struct{}), make(chan struct{})
 	ids := NewIDs(func(context.Context) (int64, error) {
 		close(asked) // only once: both IDs come from the same block

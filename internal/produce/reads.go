@@ -131,7 +131,7 @@ func (u *Update) noteRange(p engine.Partition) error {
 }
 
 // appendReadSet appends the transaction's read set to seen. u.Behind must already be stored.
-func (u *Update) see(seen engine.Seen) engine.Seen {
+func (u *Update) appendReadSet(seen engine.Seen) engine.Seen {
 	if u.reads.view != nil {
 		u.asOf = u.reads.view.AsOf()
 	} else if u.Behind != nil {
@@ -195,7 +195,7 @@ func (u *Update) EndReads(durable bool) (err error) {
 
 // readView returns the transaction's view of the tables. It opens the partition first, as the view
 // requires.
-func (u *Update) look(p engine.Partition) (engine.Rows, error) {
+func (u *Update) readView(p engine.Partition) (engine.Rows, error) {
 	_, err := p.Local()
 	if errors.Is(err, engine.ErrNoReplica) {
 		err = nil // another node has a replica
@@ -211,12 +211,12 @@ func (u *Update) look(p engine.Partition) (engine.Rows, error) {
 
 // Get returns the value of a row. The caller owns the value.
 func (u *Update) Get(p engine.Partition, key []byte) (value []byte, ok bool, err error) {
-	if r := u.put(p, key); r > 0 {
+	if r := u.latestWrite(p, key); r > 0 {
 		value = u.records[r-1].Value
 		return bytes.Clone(value), value != nil, nil
 	}
 	if u.Behind != nil {
-		if r := u.Behind.put(p, key); r > 0 {
+		if r := u.Behind.latestWrite(p, key); r > 0 {
 			value, at := u.Behind.records[r-1].Value, behind(r-1)
 			if value == nil {
 				at = -1
@@ -224,7 +224,7 @@ func (u *Update) Get(p engine.Partition, key []byte) (value []byte, ok bool, err
 			return bytes.Clone(value), value != nil, u.noteRow(p, key, at)
 		}
 	}
-	v, err := u.look(p)
+	v, err := u.readView(p)
 	if err != nil {
 		return nil, false, err
 	}
@@ -240,7 +240,7 @@ func (u *Update) Get(p engine.Partition, key []byte) (value []byte, ok bool, err
 }
 
 // latestWrite returns 1 + the index of the latest record that writes a row, or 0.
-func (u *Update) put(p engine.Partition, key []byte) int32 {
+func (u *Update) latestWrite(p engine.Partition, key []byte) int32 {
 	if r := u.rows.find(p, key); r != nil {
 		return r.newest
 	}
@@ -282,7 +282,7 @@ func Within(key, from, to []byte) bool {
 func (u *Update) Range(parts []engine.Partition, from, to []byte) (*Rows, error) {
 	rows := new(Rows)
 	for n, p := range parts {
-		v, err := u.look(p)
+		v, err := u.readView(p)
 		if err == nil {
 			err = u.noteRange(p)
 		}
@@ -290,7 +290,7 @@ func (u *Update) Range(parts []engine.Partition, from, to []byte) (*Rows, error)
 			rows.Close()
 			return nil, err
 		}
-		rows.add(int32(n), changing(v.Rows(p, from, to), u.changed(p, from, to)))
+		rows.add(int32(n), mergeChanges(v.Rows(p, from, to), u.changed(p, from, to)))
 	}
 	return rows, nil
 }
@@ -306,12 +306,12 @@ func (r *Row) Time() time.Time { return time.UnixMilli(r.Timestamp) }
 
 // Rows iterates over the rows of several partitions in key order. It must be closed.
 type Rows struct {
-	parts []*rowsLeft // cursors with a row, sorted by that row
-	moved []*rowsLeft // cursors that must be advanced
+	parts []*rowCursor // cursors with a row, sorted by that row
+	moved []*rowCursor // cursors that must be advanced
 }
 
 // rowCursor is the position of Rows in one partition. Between rows, only the view stays open.
-type rowsLeft struct {
+type rowCursor struct {
 	number int32
 	row    store.Row // the next row
 	pull   func() (store.Row, error, bool)
@@ -329,7 +329,7 @@ func NewRows(v engine.Rows, parts []engine.Partition, from, to []byte) *Rows {
 }
 
 func (s *Rows) add(number int32, rows iter.Seq2[store.Row, error]) {
-	p := &rowsLeft{number: number}
+	p := &rowCursor{number: number}
 	p.pull, p.stop = iter.Pull2(rows)
 	s.moved = append(s.moved, p)
 }
@@ -355,7 +355,7 @@ func (s *Rows) Next() (Row, bool, error) {
 			continue
 		}
 		p.row = r
-		i, _ := slices.BinarySearchFunc(s.parts, p, func(a, b *rowsLeft) int {
+		i, _ := slices.BinarySearchFunc(s.parts, p, func(a, b *rowCursor) int {
 			return cmp.Or(bytes.Compare(a.row.Key, b.row.Key), cmp.Compare(a.number, b.number))
 		})
 		s.parts = slices.Insert(s.parts, i, p)
@@ -370,7 +370,7 @@ func (s *Rows) Next() (Row, bool, error) {
 }
 
 // mergeChanges overlays changes on rows. Both are in key order.
-func changing(rows iter.Seq2[store.Row, error], changes []store.Row) iter.Seq2[store.Row, error] {
+func mergeChanges(rows iter.Seq2[store.Row, error], changes []store.Row) iter.Seq2[store.Row, error] {
 	return func(yield func(store.Row, error) bool) {
 		// change yields the changes before key, or all remaining changes if key is nil.
 		change := func(key []byte) bool {

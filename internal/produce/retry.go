@@ -23,7 +23,7 @@ const (
 // partitions' retry queues, so that other partitions need not wait. It returns the finished
 // batches, and the partitions for which the caller must start retry after completing those batches.
 // The round must be the oldest, and failed must be in the order of batches.
-func (p *Producer) setAside(batches, failed []*batch) (done []*batch, failing []*accumulator) {
+func (p *Producer) deferRetries(batches, failed []*batch) (done []*batch, failing []*accumulator) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(failed) == 0 && p.retrying == 0 {
@@ -56,9 +56,9 @@ func (p *Producer) setAside(batches, failed []*batch) (done []*batch, failing []
 func (p *Producer) retry(a *accumulator) {
 	p.Labels.Set(goroutine.Append)
 	var unavailable error
-	for batches := p.nextAgain(a, nil); len(batches) > 0; batches = p.nextAgain(a, unavailable) {
-		unavailable = p.storeAgain(batches, unavailable)
-		p.beginAnewAfterFailure(batches)
+	for batches := p.nextRetry(a, nil); len(batches) > 0; batches = p.nextRetry(a, unavailable) {
+		unavailable = p.retryBatches(batches, unavailable)
+		p.bumpEpochAfterFailure(batches)
 		p.complete(batches)
 		p.mu.Lock()
 		p.endBatchesLocked(batches)
@@ -69,7 +69,7 @@ func (p *Producer) retry(a *accumulator) {
 // nextRetry returns the next batches for retryBatches. While the partition is unavailable according
 // to the last attempt, it also returns unsent batches, one at a time, because in a round they would
 // delay other partitions. When no batch is left, it resumes the partition.
-func (p *Producer) nextAgain(a *accumulator, unavailable error) []*batch {
+func (p *Producer) nextRetry(a *accumulator, unavailable error) []*batch {
 	p.mu.Lock()
 	if next := a.again; len(next) > 0 {
 		a.again = nil
@@ -78,7 +78,7 @@ func (p *Producer) nextAgain(a *accumulator, unavailable error) []*batch {
 	}
 	var b *batch
 	switch {
-	case unavailable == nil || a.underWay > 0:
+	case unavailable == nil || a.inFlight > 0:
 	case len(a.full) > 0:
 		b, a.full = a.full[0], a.full[1:]
 	default:
@@ -98,7 +98,7 @@ func (p *Producer) nextAgain(a *accumulator, unavailable error) []*batch {
 	p.takeLocked(b)
 	p.mu.Unlock()
 
-	if why := p.givenUp(b); why != nil {
+	if why := p.abandonReason(b); why != nil {
 		b.err = fmt.Errorf("%w: %w", why, unavailable)
 	} else {
 		p.order.Lock()
@@ -113,7 +113,7 @@ func (p *Producer) nextAgain(a *accumulator, unavailable error) []*batch {
 
 // retryBatches retries a partition's batches until they are stored, fail permanently, or are
 // abandoned. If they are abandoned, it returns the error of the last attempt.
-func (p *Producer) storeAgain(batches []*batch, unavailable error) error {
+func (p *Producer) retryBatches(batches []*batch, unavailable error) error {
 	for _, b := range batches {
 		b.append.Finish()
 	}
@@ -124,7 +124,7 @@ func (p *Producer) storeAgain(batches []*batch, unavailable error) error {
 	pause := engine.NewBackoff(p.Clock, retryBackoffMin, retryBackoffMax)
 	changed := p.Host.LeadersChanged()
 	for len(left) > 0 {
-		if why := p.givenUp(left[0]); why != nil {
+		if why := p.abandonReason(left[0]); why != nil {
 			if unavailable == nil || !outOfSequence(left[0].err) {
 				unavailable = left[0].err
 			}
@@ -148,7 +148,7 @@ func (p *Producer) storeAgain(batches []*batch, unavailable error) error {
 			a.Finish()
 		}
 		if left = outcome(left, err); len(left) > 0 && outOfSequence(left[0].err) {
-			p.beginAnewAfterFailure(left[:1]) // the missing earlier batch has failed permanently
+			p.bumpEpochAfterFailure(left[:1]) // the missing earlier batch has failed permanently
 		}
 	}
 	return nil
@@ -162,8 +162,8 @@ func (p *Producer) renumber(batches []*batch) {
 	defer p.order.Unlock()
 	certain := true
 	for _, b := range batches {
-		b.doubtful = b.doubtful || !outOfSequence(b.err)
-		certain = certain && !b.doubtful
+		b.maybeStored = b.maybeStored || !outOfSequence(b.err)
+		certain = certain && !b.maybeStored
 		a, x := b.acc, &b.append
 		if !certain || x.Header.ProducerEpoch == a.epoch {
 			continue
@@ -176,7 +176,7 @@ func (p *Producer) renumber(batches []*batch) {
 }
 
 // abandonReason returns the reason to stop retrying a batch, or nil.
-func (p *Producer) givenUp(b *batch) error {
+func (p *Producer) abandonReason(b *batch) error {
 	now := p.Clock.Now()
 	if b.deadline.IsZero() {
 		b.deadline = now.Add(p.DeliveryTimeout)
@@ -193,7 +193,7 @@ func (p *Producer) givenUp(b *batch) error {
 // bumpEpochAfterFailure starts a new epoch, with sequence 0, for the partitions of permanently
 // failed batches. A failed batch leaves a sequence gap that the current epoch cannot skip
 // (KIP-360).
-func (p *Producer) beginAnewAfterFailure(batches []*batch) {
+func (p *Producer) bumpEpochAfterFailure(batches []*batch) {
 	for _, b := range batches {
 		if b.err == nil || b.append.Batch == nil || p.ID < 0 {
 			continue

@@ -135,8 +135,8 @@ func (p *Producer) runRoundOrdered() {
 	err := p.Appender.Append(appends, hooks)
 
 	p.waitTurn(number)
-	done, failing := p.setAside(batches, outcome(batches, err))
-	p.beginAnewAfterFailure(done)
+	done, failing := p.deferRetries(batches, outcome(batches, err))
+	p.bumpEpochAfterFailure(done)
 	p.complete(done)
 	p.mu.Lock()
 	p.endBatchesLocked(done)
@@ -175,9 +175,9 @@ func outcome(batches []*batch, err error) []*batch {
 			continue
 		}
 		gap := outOfSequence(b.err) &&
-			(!b.doubtful || slices.ContainsFunc(again, func(x *batch) bool { return x.acc == b.acc }))
+			(!b.maybeStored || slices.ContainsFunc(again, func(x *batch) bool { return x.acc == b.acc }))
 		// A full disk fails a batch immediately, unless an earlier attempt may have stored it.
-		if gap || engine.IsRetriable(b.err) || b.doubtful && errors.Is(b.err, store.ErrDiskFull) {
+		if gap || engine.IsRetriable(b.err) || b.maybeStored && errors.Is(b.err, store.ErrDiskFull) {
 			again = append(again, b)
 		}
 	}

@@ -16,7 +16,7 @@ type spaceWaiter struct {
 
 // hasSpaceLocked reports whether bytes more can be accepted: the buffer has space for them, and the
 // callback backlog does not exceed the buffer size.
-func (p *Producer) roomLocked(bytes int64) bool {
+func (p *Producer) hasSpaceLocked(bytes int64) bool {
 	return p.buffered+bytes <= p.BufferBytes && !p.backlogLocked()
 }
 
@@ -31,7 +31,7 @@ func (p *Producer) waitSpaceLocked(ctx context.Context, bytes int64) error {
 	if p.NonBlocking {
 		return full()
 	}
-	if err := p.Callouts.Refuse(p); err != nil { // blocking in a callback could deadlock, because callbacks free space
+	if err := p.Callouts.CheckWait(p); err != nil { // blocking in a callback could deadlock, because callbacks free space
 		return errors.Join(full(), err)
 	}
 	// Flush the buffered records, or no space would be freed.
@@ -74,7 +74,7 @@ func (p *Producer) releaseLocked(bytes int64) {
 }
 
 func (p *Producer) grantLocked() {
-	for len(p.space) > 0 && (p.closed || p.roomLocked(p.space[0].bytes)) {
+	for len(p.space) > 0 && (p.closed || p.hasSpaceLocked(p.space[0].bytes)) {
 		w := p.space[0]
 		p.space = p.space[1:]
 		p.buffered += w.bytes

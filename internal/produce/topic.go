@@ -68,7 +68,7 @@ func (p *Producer) targetLocked(ctx context.Context, name string) (*target, erro
 			p.topics[name] = t
 		}
 	}
-	return t, t.follow()
+	return t, t.refresh()
 }
 
 func newTarget(topic *Topic) *target { return &target{topic: topic, sticky: -1} }
@@ -77,7 +77,7 @@ func newTarget(topic *Topic) *target { return &target{topic: topic, sticky: -1} 
 func (t *target) gone() bool { return t == nil || t.topic.now.Load() == nil }
 
 // refresh updates t to the topic's current state.
-func (t *target) follow() error {
+func (t *target) refresh() error {
 	s := t.topic.now.Load()
 	if s == nil {
 		return engine.TopicError(t.topic.Name, engine.ErrTopicDeleted)

@@ -98,7 +98,7 @@ func (u *Update) AddTo(ctx context.Context, r *Record, number int32) error {
 		t = newTarget(topic)
 		u.topics[r.Topic] = t
 	}
-	if err := t.follow(); err != nil {
+	if err := t.refresh(); err != nil {
 		return err
 	}
 	size := recordbatch.RecordSizeMax(r.Key, r.Value, r.Headers)
@@ -256,7 +256,7 @@ func (b *Batches) Add(u *Update) error {
 		}
 	}
 	u.stored = b
-	b.seen = u.see(b.seen)
+	b.seen = u.appendReadSet(b.seen)
 	return nil
 }
 

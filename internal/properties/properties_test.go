@@ -12,7 +12,7 @@ var typeNames = map[Type]string{Boolean: "BOOLEAN", String: "STRING", Int: "INT"
 // TestTablesMatchKafka compares the tables with Apache Kafka's DescribeConfigs output. Every Kafka
 // property must be defined with the same type and node property, and Text properties with the same
 // default. Any other property must be Old or specific to leat.
-func TestKafkasOwn(t *testing.T) {
+func TestTablesMatchKafka(t *testing.T) {
 	text, err := os.ReadFile("testdata/kafka-4.3.1.txt")
 	if err != nil {
 		t.Fatal(err)

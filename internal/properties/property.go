@@ -47,12 +47,12 @@ type Property struct {
 }
 
 // ignoredDoc is appended to the documentation of an Idle property.
-const idleDoc = " leat stores and reports this property, but it has no effect."
+const ignoredDoc = " leat stores and reports this property, but it has no effect."
 
 // Documentation returns Doc, with a note appended for an Idle property.
 func (p *Property) Documentation() string {
 	if p.Idle {
-		return p.Doc + idleDoc
+		return p.Doc + ignoredDoc
 	}
 	return p.Doc
 }
@@ -156,7 +156,7 @@ func index(list []Property) table {
 	return t
 }
 
-func (p Property) from(lo int64) Property { return p.within(lo, math.MaxInt64) }
+func (p Property) atLeast(lo int64) Property { return p.within(lo, math.MaxInt64) }
 
 func (p Property) within(lo, hi int64) Property {
 	p.lo, p.hi = lo, hi
@@ -168,13 +168,13 @@ func (p Property) allow(because string, values ...string) Property {
 	return p
 }
 
-func (p Property) by(check func(value string) (rule string)) Property {
+func (p Property) withCheck(check func(value string) (rule string)) Property {
 	p.check = check
 	return p
 }
 
 // withDefault sets the property's value when unset.
-func (p Property) unset(value string) Property {
+func (p Property) withDefault(value string) Property {
 	p.Default = value
 	return p
 }
@@ -190,13 +190,13 @@ func used(name string, t Type, node, doc string) Property {
 }
 
 // stored defines a property whose value leat stores as a string.
-func kept(name string, t Type, value, node, doc string) Property {
+func stored(name string, t Type, value, node, doc string) Property {
 	return Property{Name: name, Type: t, Node: node, Doc: doc, Text: true, Default: value}
 }
 
 // ignored defines a stored property that has no effect.
-func idle(name string, t Type, value, node, doc string) Property {
-	p := kept(name, t, value, node, doc)
+func ignored(name string, t Type, value, node, doc string) Property {
+	p := stored(name, t, value, node, doc)
 	p.Idle = true
 	return p
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // unlimited is the value of a disabled limit.
-const never = "9223372036854775807"
+const unlimited = "9223372036854775807"
 
 // Topics lists the topic properties, sorted by name: all those of Kafka 4.3, some that Kafka
 // removed but clients still set, and leat's own.
@@ -15,29 +15,29 @@ var Topics = []Property{
 	used("cleanup.policy", List, "log.cleanup.policy",
 		"The cleanup policy for old records: delete removes them by age and size, and compact keeps the "+
 			"latest record of each key. Both may be set."),
-	idle("compression.gzip.level", Int, "-1", "compression.gzip.level",
-		"The compression level if the topic's compression.type is gzip.").by(gzipLevel),
-	idle("compression.lz4.level", Int, "9", "compression.lz4.level",
+	ignored("compression.gzip.level", Int, "-1", "compression.gzip.level",
+		"The compression level if the topic's compression.type is gzip.").withCheck(gzipLevel),
+	ignored("compression.lz4.level", Int, "9", "compression.lz4.level",
 		"The compression level if the topic's compression.type is lz4.").within(1, 17),
 	used("compression.type", String, "compression.type",
 		"The codec for stored batches: uncompressed, gzip, snappy, lz4 or zstd, or producer to keep the "+
 			"producer's codec."),
-	idle("compression.zstd.level", Int, "3", "compression.zstd.level",
+	ignored("compression.zstd.level", Int, "3", "compression.zstd.level",
 		"The compression level if the topic's compression.type is zstd.").within(-131072, 22),
 	used("delete.retention.ms", Long, "log.cleaner.delete.retention.ms",
 		"How long compaction retains a tombstone after first encountering it."),
-	idle("file.delete.delay.ms", Long, "60000", "log.segment.delete.delay.ms",
-		"How long the file of a deleted segment stays on disk.").from(0),
-	kept("flush.messages", Long, never, "log.flush.interval.messages",
+	ignored("file.delete.delay.ms", Long, "60000", "log.segment.delete.delay.ms",
+		"How long the file of a deleted segment stays on disk.").atLeast(0),
+	stored("flush.messages", Long, unlimited, "log.flush.interval.messages",
 		"The number of records between fsyncs. With acks=all every acknowledgement waits for an fsync "+
-			"regardless of this value; with acks=1 it does if this value is 1.").from(1),
-	idle("flush.ms", Long, never, "",
-		"The maximum time before a record is fsynced.").from(0),
+			"regardless of this value; with acks=1 it does if this value is 1.").atLeast(1),
+	ignored("flush.ms", Long, unlimited, "",
+		"The maximum time before a record is fsynced.").atLeast(0),
 	throttled("follower.replication.throttled.replicas",
 		"The replicas, as partition:node or * for all, that follower.replication.throttled.rate is meant "+
 			"for. The rate applies to all replica transfers that a node receives."),
-	idle("index.interval.bytes", Int, "4096", "log.index.interval.bytes",
-		"The number of bytes between entries of a segment's index.").from(0),
+	ignored("index.interval.bytes", Int, "4096", "log.index.interval.bytes",
+		"The number of bytes between entries of a segment's index.").atLeast(0),
 	throttled("leader.replication.throttled.replicas",
 		"The replicas, as partition:node or * for all, that leader.replication.throttled.rate is meant for. "+
 			"The rate applies to everything that a node sends to new replicas."),
@@ -47,26 +47,26 @@ var Topics = []Property{
 	used("leat.partition.shards", List, "",
 		"The Raft group of each partition."),
 	used("leat.table", Boolean, "",
-		"Whether the topic is a table, in which the latest record of each key can be looked up as a row.").unset("false"),
-	idle("local.retention.bytes", Long, "-2", "log.local.retention.bytes",
-		"With tiered storage, the size of a partition that is retained locally.").from(-2),
-	idle("local.retention.ms", Long, "-2", "log.local.retention.ms",
-		"With tiered storage, how long records are retained locally.").from(-2),
+		"Whether the topic is a table, in which the latest record of each key can be looked up as a row.").withDefault("false"),
+	ignored("local.retention.bytes", Long, "-2", "log.local.retention.bytes",
+		"With tiered storage, the size of a partition that is retained locally.").atLeast(-2),
+	ignored("local.retention.ms", Long, "-2", "log.local.retention.ms",
+		"With tiered storage, how long records are retained locally.").atLeast(-2),
 	used("max.compaction.lag.ms", Long, "log.cleaner.max.compaction.lag.ms",
 		"The maximum time a record waits for compaction, regardless of min.cleanable.dirty.ratio."),
 	used("max.message.bytes", Int, "message.max.bytes",
 		"The maximum size of a record batch, after compression and including its header."),
-	idle("message.downconversion.enable", Boolean, "true", "",
+	ignored("message.downconversion.enable", Boolean, "true", "",
 		"Whether records are converted to older formats for old clients.").old(),
-	idle("message.format.version", String, "3.0-IV1", "",
+	ignored("message.format.version", String, "3.0-IV1", "",
 		"The format of stored records, which is always the newest.").old(),
 	used("message.timestamp.after.max.ms", Long, "log.message.timestamp.after.max.ms",
 		"How far a producer's timestamp may be ahead of the node's clock."),
 	used("message.timestamp.before.max.ms", Long, "log.message.timestamp.before.max.ms",
 		"How far a producer's timestamp may be behind the node's clock."),
-	idle("message.timestamp.difference.max.ms", Long, never, "",
+	ignored("message.timestamp.difference.max.ms", Long, unlimited, "",
 		"How far a producer's timestamp may differ from the node's clock.").
-		allow("it was replaced by message.timestamp.before.max.ms and message.timestamp.after.max.ms", never).old(),
+		allow("it was replaced by message.timestamp.before.max.ms and message.timestamp.after.max.ms", unlimited).old(),
 	used("message.timestamp.type", String, "log.message.timestamp.type",
 		"The source of record timestamps: CreateTime for the producer's clock, or LogAppendTime for the node's."),
 	used("min.cleanable.dirty.ratio", Double, "log.cleaner.min.cleanable.ratio",
@@ -75,13 +75,13 @@ var Topics = []Property{
 		"The minimum time a record remains uncompacted."),
 	used("min.insync.replicas", Int, "min.insync.replicas",
 		"The minimum number of in-sync replicas for a write with acks=all."),
-	idle("preallocate", Boolean, "false", "log.preallocate",
+	ignored("preallocate", Boolean, "false", "log.preallocate",
 		"Whether the file of a new segment is preallocated."),
-	idle("remote.log.copy.disable", Boolean, "false", "",
+	ignored("remote.log.copy.disable", Boolean, "false", "",
 		"Whether copying to remote storage is disabled."),
-	idle("remote.log.delete.on.disable", Boolean, "false", "",
+	ignored("remote.log.delete.on.disable", Boolean, "false", "",
 		"Whether data in remote storage is deleted when tiered storage is disabled."),
-	idle("remote.storage.enable", Boolean, "false", "",
+	ignored("remote.storage.enable", Boolean, "false", "",
 		"Whether older parts of the topic are kept in remote storage.").
 		allow("tiered storage is not supported; all records stay on the nodes", "false"),
 	used("retention.bytes", Long, "log.retention.bytes",
@@ -90,13 +90,13 @@ var Topics = []Property{
 		"The minimum time for which records are retained, or -1 for no limit."),
 	used("segment.bytes", Int, "log.segment.bytes",
 		"The size of the newest part of a partition that background compaction skips."),
-	idle("segment.index.bytes", Int, "10485760", "log.index.size.max.bytes",
-		"The maximum size of a segment's index.").from(4),
-	idle("segment.jitter.ms", Long, "0", "log.roll.jitter.ms",
-		"The maximum random jitter subtracted from segment.ms.").from(0),
+	ignored("segment.index.bytes", Int, "10485760", "log.index.size.max.bytes",
+		"The maximum size of a segment's index.").atLeast(4),
+	ignored("segment.jitter.ms", Long, "0", "log.roll.jitter.ms",
+		"The maximum random jitter subtracted from segment.ms.").atLeast(0),
 	used("segment.ms", Long, "log.roll.ms",
 		"The age up to which background compaction skips the newest part of a partition."),
-	idle("unclean.leader.election.enable", Boolean, "false", "unclean.leader.election.enable",
+	ignored("unclean.leader.election.enable", Boolean, "false", "unclean.leader.election.enable",
 		"Whether a replica that lacks acknowledged records may become the leader.").
 		allow("to prevent data loss, a replica that lacks acknowledged records never becomes the leader", "false"),
 }
@@ -109,7 +109,7 @@ func Topic(name string) *Property { return topics[name] }
 // throttled defines a list of throttled replicas. The list is stored but unused, because the
 // corresponding rate applies to all replicas.
 func throttled(name, doc string) Property {
-	return kept(name, List, "", "", doc).by(func(value string) string {
+	return stored(name, List, "", "", doc).withCheck(func(value string) string {
 		if value == "*" {
 			return ""
 		}

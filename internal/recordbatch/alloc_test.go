@@ -93,7 +93,7 @@ func TestValidateDoesNotAllocate(t *testing.T) {
 	}
 }
 
-func TestFilterOfAllDoesLittle(t *testing.T) {
+func TestFilterKeepAllAllocations(t *testing.T) {
 	batch := benchBatch(t, 1000, 100, None)
 	if n := testing.AllocsPerRun(100, func() {
 		if _, _, err := Filter(batch, nil, func(*Record) bool { return true }, FilterOptions{}); err != nil {

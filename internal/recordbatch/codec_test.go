@@ -138,7 +138,7 @@ func TestDecompressBound(t *testing.T) {
 
 // Truncated input and trailing bytes yield an error or, for formats that allow concatenation, less
 // data. The Decompressor stays usable afterwards.
-func TestDecompressDamaged(t *testing.T) {
+func TestDecompressCorruptInput(t *testing.T) {
 	data := bytes.Repeat([]byte("the mill turns, "), 100)
 	for _, codec := range allCodecs[1:] {
 		packed := pack(t, codec, data)
@@ -273,7 +273,7 @@ func TestDetach(t *testing.T) {
 
 // A zstd frame that declares a large size but is empty causes no allocation. Skippable frames are
 // skipped, and a window larger than the limit is accepted.
-func TestZstdClaims(t *testing.T) {
+func TestZstdDeclaredSizes(t *testing.T) {
 	const limit = 32 << 20
 	claim := []byte{0x28, 0xb5, 0x2f, 0xfd, 0xa0, 0, 0, 0, 1, 1, 0, 0} // 16 MiB, then an empty raw block
 	var err error
@@ -299,7 +299,7 @@ func TestZstdClaims(t *testing.T) {
 }
 
 // Our decoder accepts S2, but Validate must reject it because other clients cannot read it.
-func TestValidateRefusesS2(t *testing.T) {
+func TestValidateRejectsS2(t *testing.T) {
 	records := mustBuild(t, benchRecords(2000), FinishOptions{ProducerID: NoProducerID})
 	repack := func(packed []byte) []byte {
 		b := append(bytes.Clone(records[:HeaderSize]), packed...)
@@ -350,7 +350,7 @@ func benchRecords(n int) []testRecord {
 
 // An lz4 frame may declare blocks of up to 8 MiB (the legacy format). No larger declared size is
 // trusted.
-func TestLZ4Claims(t *testing.T) {
+func TestLZ4DeclaredSizes(t *testing.T) {
 	d := NewDecompressor(64 << 20)
 	for name, frame := range map[string][]byte{
 		"4 MiB blocks":                {0x04, 0x22, 0x4d, 0x18, 0x60, 0x70, 0x73, 0xff, 0xff, 0x3f, 0x80},
@@ -367,7 +367,7 @@ func TestLZ4Claims(t *testing.T) {
 }
 
 // Validate accepts only lz4 data that Kafka's clients can read.
-func TestValidateRefusesOtherLZ4(t *testing.T) {
+func TestValidateRejectsNonKafkaLZ4(t *testing.T) {
 	records := mustBuild(t, benchRecords(2000), FinishOptions{ProducerID: NoProducerID})
 	body := records[HeaderSize:]
 	validate := func(packed []byte) error {
@@ -412,10 +412,10 @@ func TestValidateRefusesOtherLZ4(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 	}
-	if !kafkasLZ4(readFile(t, "frames", "checked.lz4")) {
+	if !isKafkaLZ4(readFile(t, "frames", "checked.lz4")) {
 		t.Fatal("the C library's frame of independent blocks is refused")
 	}
-	if kafkasLZ4(readFile(t, "frames", "linked.lz4")) {
+	if isKafkaLZ4(readFile(t, "frames", "linked.lz4")) {
 		t.Fatal("linked blocks are accepted")
 	}
 }

@@ -100,7 +100,7 @@ func (d *Decompressor) unpackLZ4(src []byte) ([]byte, error) {
 	d.in.Reset(src)
 	r := d.lz4
 	switch {
-	case !kafkasLZ4(src):
+	case !isKafkaLZ4(src):
 		// A reader keeps its dictionary across Reset, so a frame with linked blocks could see the
 		// bytes of an earlier batch.
 		r = lz4.NewReader(&d.in)
@@ -120,7 +120,7 @@ func (d *Decompressor) unpackLZ4(src []byte) ([]byte, error) {
 // readAll reads r to EOF. The buffer grows only with the actual output.
 func (d *Decompressor) readAll(r io.Reader, packed int) ([]byte, error) {
 	limit := d.MaxBytes()
-	buf := d.room(min(4*packed, limit))
+	buf := d.buffer(min(4*packed, limit))
 	for {
 		if len(buf) == cap(buf) {
 			if len(buf) >= limit {
@@ -157,7 +157,7 @@ func (d *Decompressor) unpackSnappy(src []byte) ([]byte, error) {
 	if blocks, ok := cutXerial(src); ok {
 		return d.unpackXerial(blocks)
 	}
-	return d.appendSnappy(d.room(0), src)
+	return d.appendSnappy(d.buffer(0), src)
 }
 
 // appendSnappy decompresses a snappy block and appends the result to dst.
@@ -187,7 +187,7 @@ func (d *Decompressor) appendSnappy(dst, src []byte) ([]byte, error) {
 }
 
 // buffer returns the empty buffer, with a capacity of at least n.
-func (d *Decompressor) room(n int) []byte {
+func (d *Decompressor) buffer(n int) []byte {
 	if n = max(n, min(minUnpackBytes, d.MaxBytes())); cap(d.buf) < n {
 		d.buf = make([]byte, 0, n)
 	}

@@ -12,7 +12,7 @@ import (
 // testdata/frames holds the same text compressed by the codecs' C libraries, with options that our
 // compressor does not use: linked lz4 blocks, block and content checksums, and frames with and
 // without a declared size.
-func TestFramesOfTheCLibraries(t *testing.T) {
+func TestDecompressCLibraryFrames(t *testing.T) {
 	var text []byte
 	for i := range 12000 {
 		text = fmt.Appendf(text, "%d turns of the mill\n", i*i%997)
@@ -47,7 +47,7 @@ func TestFramesOfTheCLibraries(t *testing.T) {
 }
 
 // testdata/kafka-python has three records as kafka-python 3.0.12 sends them.
-func TestReadsKafkaPythonsBytes(t *testing.T) {
+func TestReadKafkaPythonBatches(t *testing.T) {
 	var want []testRecord
 	for i := range int32(3) {
 		want = append(want, testRecord{i, 1_700_000_000_000 + int64(i), fmt.Appendf(nil, "k%d", i),

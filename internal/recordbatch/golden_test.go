@@ -28,7 +28,7 @@ func readFile(t testing.TB, elem ...string) []byte {
 	return b
 }
 
-func TestReadsKafkasBytes(t *testing.T) {
+func TestReadKafkaBatches(t *testing.T) {
 	for _, codec := range allCodecs {
 		t.Run(codec.String(), func(t *testing.T) {
 			golden := readFile(t, "kafka", codec.String()+".batch")
@@ -63,7 +63,7 @@ func TestSameBytesAsKafka(t *testing.T) {
 }
 
 // A control batch iterates like any other batch. Only IsControl distinguishes it.
-func TestReadsKafkasControlBatch(t *testing.T) {
+func TestReadKafkaControlBatch(t *testing.T) {
 	golden := readFile(t, "kafka", "commit-marker.batch")
 	h, err := Verify(golden)
 	if err != nil || !h.IsControl() || !h.IsTransactional() || h.BaseOffset != 1007 || h.ProducerID != 42 ||
@@ -78,7 +78,7 @@ func TestReadsKafkasControlBatch(t *testing.T) {
 
 // The uncompressed batch is pinned byte for byte. Compressor output may change between versions, so
 // old compressed batches only have to remain readable.
-func TestReadsOurOwnBytes(t *testing.T) {
+func TestReadGoldenBatches(t *testing.T) {
 	for _, codec := range allCodecs {
 		name := filepath.Join("testdata", "leat", codec.String()+".batch")
 		if *update {
@@ -101,7 +101,7 @@ func TestReadsOurOwnBytes(t *testing.T) {
 
 // Filter produces the same bytes as Kafka's log cleaner, including delete horizons and empty
 // batches.
-func TestFiltersAsKafka(t *testing.T) {
+func TestFilterMatchesKafka(t *testing.T) {
 	const horizon = 1_800_000_000_000 + 86_400_000
 	for _, c := range []struct {
 		name string

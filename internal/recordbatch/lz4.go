@@ -20,7 +20,7 @@ const (
 
 // isKafkaLZ4 reports whether b is a single lz4 frame with independent blocks. Kafka's clients read
 // only such frames (KIP-57), although our decoder accepts more. b may be arbitrary input.
-func kafkasLZ4(b []byte) bool {
+func isKafkaLZ4(b []byte) bool {
 	const fixed = 4 + 1 + 1 + 1
 	if len(b) < fixed || binary.LittleEndian.Uint32(b) != lz4Magic {
 		return false

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestMarkerIsKafkas(t *testing.T) {
+func TestMarkerMatchesKafka(t *testing.T) {
 	ours := BuildMarker(Marker{Commit: true, CoordinatorEpoch: 5}, 42, 3, 1_700_000_000_500)
 	golden := readFile(t, "kafka", "commit-marker.batch")
 	h, err := ParseHeader(golden)
@@ -23,7 +23,7 @@ func TestMarkerIsKafkas(t *testing.T) {
 	}
 }
 
-func TestParseMarkerRefuses(t *testing.T) {
+func TestParseMarkerRejectsInvalid(t *testing.T) {
 	control := func(o FinishOptions, key, value []byte) []byte {
 		o.Control, o.BaseSequence = true, NoSequence
 		return mustBuild(t, []testRecord{{key: key, value: value}}, o)

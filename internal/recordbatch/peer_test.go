@@ -98,7 +98,7 @@ func newKgo(t *testing.T, c *kfake.Cluster, opts ...kgo.Opt) *kgo.Client {
 }
 
 // Batches from kgo pass Validate and decode to the produced records.
-func TestReadsWhatKgoSends(t *testing.T) {
+func TestReadKgoBatches(t *testing.T) {
 	for _, codec := range allCodecs {
 		t.Run(codec.String(), func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -161,7 +161,7 @@ func TestReadsWhatKgoSends(t *testing.T) {
 }
 
 // A kgo consumer reads our batches through a fake Kafka broker.
-func TestKgoReadsOurs(t *testing.T) {
+func TestKgoReadsBuiltBatches(t *testing.T) {
 	for _, codec := range allCodecs {
 		t.Run(codec.String(), func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPartitionerIsKafkas(t *testing.T) {
+func TestKeyPartitionMatchesKafka(t *testing.T) {
 	// The hashes that Kafka's clients compute for these keys (Utils.murmur2).
 	for key, want := range map[string]int32{
 		"21":                         -973932308,

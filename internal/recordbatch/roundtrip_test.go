@@ -170,7 +170,7 @@ func TestNextSplits(t *testing.T) {
 }
 
 // Verify detects any single flipped bit after the leader epoch.
-func TestVerifySeesEveryFlippedBit(t *testing.T) {
+func TestVerifyDetectsEveryFlippedBit(t *testing.T) {
 	batch := mustBuild(t, variedRecords()[:4], FinishOptions{})
 	for i := range batch {
 		if i < posBatchLength || (i >= posLeaderEpoch && i < posMagic) {
@@ -186,7 +186,7 @@ func TestVerifySeesEveryFlippedBit(t *testing.T) {
 	}
 }
 
-func TestBuilderRefusesDeltas(t *testing.T) {
+func TestBuilderRejectsInvalidDeltas(t *testing.T) {
 	var b Builder
 	if _, err := b.Finish(FinishOptions{}); !errors.Is(err, ErrEmpty) {
 		t.Fatal(err)

@@ -19,7 +19,7 @@ const (
 	xerialVersion = 1
 )
 
-var errXerialCut = errors.New("truncated xerial frame")
+var errXerialTruncated = errors.New("truncated xerial frame")
 
 // cutXerial strips a leading xerial header from b, and reports whether there was one.
 func cutXerial(b []byte) ([]byte, bool) {
@@ -34,19 +34,19 @@ func cutXerial(b []byte) ([]byte, bool) {
 
 // unpackXerial decompresses the blocks of a xerial frame.
 func (d *Decompressor) unpackXerial(b []byte) ([]byte, error) {
-	out := d.room(0)
+	out := d.buffer(0)
 	for len(b) > 0 {
 		if rest, ok := cutXerial(b); ok {
 			b = rest
 			continue
 		}
 		if len(b) < 4 {
-			return nil, errXerialCut
+			return nil, errXerialTruncated
 		}
 		n := binary.BigEndian.Uint32(b)
 		b = b[4:]
 		if uint64(n) > uint64(len(b)) {
-			return nil, errXerialCut
+			return nil, errXerialTruncated
 		}
 		var err error
 		if out, err = d.appendSnappy(out, b[:n]); err != nil {

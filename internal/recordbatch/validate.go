@@ -121,7 +121,7 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 			return 0, it.hdr.corrupt("snappy data uses S2 extensions")
 		}
 	case LZ4:
-		if !kafkasLZ4(packed) {
+		if !isKafkaLZ4(packed) {
 			return 0, it.hdr.corrupt("lz4 data is not one frame of independent blocks")
 		}
 	}

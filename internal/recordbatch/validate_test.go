@@ -170,7 +170,7 @@ func TestValidateReadsHeaders(t *testing.T) {
 }
 
 // The error lists every invalid record, up to a limit (KIP-467). Timestamps before 1970 are valid.
-func TestValidateNamesTheRefused(t *testing.T) {
+func TestValidateListsRejectedRecords(t *testing.T) {
 	build := func(times ...int64) []byte {
 		var b Builder
 		for _, ms := range times {

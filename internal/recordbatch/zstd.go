@@ -17,8 +17,8 @@ const (
 )
 
 var (
-	errZstdCut   = errors.New("truncated zstd frame")
-	errZstdClaim = errors.New("zstd frame declares more content than its blocks can hold")
+	errZstdTruncated = errors.New("truncated zstd frame")
+	errZstdClaim     = errors.New("zstd frame declares more content than its blocks can hold")
 )
 
 func (d *Decompressor) unpackZstd(src []byte) ([]byte, error) {
@@ -37,7 +37,7 @@ func (d *Decompressor) unpackZstd(src []byte) ([]byte, error) {
 			return nil, err
 		}
 	}
-	buf := d.room(min(most, limit) + zstdSpare)
+	buf := d.buffer(min(most, limit) + zstdSpare)
 	out, err := d.zstd.DecodeAll(src, buf)
 	// The decoder has several errors for a block that does not fit. If the next block may not have
 	// fit, assume that this was the cause.
@@ -63,7 +63,7 @@ func zstdBound(src []byte, limit int) (most int, err error) {
 		src = src[h.HeaderSize:]
 		if h.Skippable {
 			if uint64(h.SkippableSize) > uint64(len(src)) {
-				return 0, errZstdCut
+				return 0, errZstdTruncated
 			}
 			src = src[h.SkippableSize:]
 			continue
@@ -74,7 +74,7 @@ func zstdBound(src []byte, limit int) (most int, err error) {
 		}
 		if h.HasCheckSum {
 			if len(src) < 4 {
-				return 0, errZstdCut
+				return 0, errZstdTruncated
 			}
 			src = src[4:]
 		}
@@ -99,7 +99,7 @@ func zstdBound(src []byte, limit int) (most int, err error) {
 func zstdBlocks(src []byte) (most uint64, rest []byte, err error) {
 	for {
 		if len(src) < 3 {
-			return 0, nil, errZstdCut
+			return 0, nil, errZstdTruncated
 		}
 		h := int(src[0]) | int(src[1])<<8 | int(src[2])<<16
 		src = src[3:]
@@ -115,7 +115,7 @@ func zstdBlocks(src []byte) (most uint64, rest []byte, err error) {
 			most += zstdBlockMax
 		}
 		if packed > len(src) {
-			return 0, nil, errZstdCut
+			return 0, nil, errZstdTruncated
 		}
 		src = src[packed:]
 		if h&1 != 0 {

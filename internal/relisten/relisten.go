@@ -41,7 +41,9 @@ func New(ln net.Listener) *Listener {
 }
 
 // Next returns a listener for one server. Closing it leaves l open.
-func (l *Listener) Next() net.Listener { return &turn{of: l, closed: make(chan struct{})} }
+func (l *Listener) Next() net.Listener {
+	return &serverListener{parent: l, closed: make(chan struct{})}
+}
 
 // Close closes the underlying listener. All servers must have stopped.
 func (l *Listener) Close() error {
@@ -55,16 +57,16 @@ func (l *Listener) Close() error {
 }
 
 // serverListener is one server's view of a Listener.
-type turn struct {
-	of     *Listener
+type serverListener struct {
+	parent *Listener
 	once   sync.Once
 	closed chan struct{} // closed by Close
 }
 
 // Accept implements net.Listener.
-func (t *turn) Accept() (net.Conn, error) {
+func (t *serverListener) Accept() (net.Conn, error) {
 	select {
-	case a := <-t.of.accepted:
+	case a := <-t.parent.accepted:
 		return a.conn, a.err
 	case <-t.closed:
 		return nil, net.ErrClosed
@@ -72,10 +74,10 @@ func (t *turn) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener.
-func (t *turn) Close() error {
+func (t *serverListener) Close() error {
 	t.once.Do(func() { close(t.closed) })
 	return nil
 }
 
 // Addr implements net.Listener.
-func (t *turn) Addr() net.Addr { return t.of.ln.Addr() }
+func (t *serverListener) Addr() net.Addr { return t.parent.ln.Addr() }

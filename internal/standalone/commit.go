@@ -65,7 +65,7 @@ func dependOn(a *store.Append, seen engine.Seen) {
 
 // commitPayload holds the batches and read set that Commit stores atomically with a group's
 // offsets.
-type beside struct {
+type commitPayload struct {
 	batches []*store.Append
 	seen    engine.Seen
 }
@@ -90,7 +90,7 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 	}
 	if offsets != nil {
 		req := *offsets
-		req.Beside = &beside{list, seen}
+		req.Beside = &commitPayload{list, seen}
 		results, err := e.host.MadeCoordinator().CommitOffsets(ctx, req)
 		return results, e.outcome(ctx, batches, seen, err)
 	}
@@ -98,7 +98,7 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 	dependOn(list[0], seen)
 	err := e.storeUpdates(list)
 	if err == nil {
-		err = refusal(list)
+		err = rejectionCause(list)
 	}
 	return nil, e.outcome(ctx, batches, seen, err)
 }
@@ -153,7 +153,7 @@ func (e *Engine) awaitUnlock(ctx context.Context, locked *store.RowLockedError) 
 }
 
 // rejectionCause returns the error that caused an atomic set of batches to be rejected, or nil.
-func refusal(list []*store.Append) error {
+func rejectionCause(list []*store.Append) error {
 	for _, a := range list {
 		if a.Err != nil && !errors.Is(a.Err, store.ErrRefusedWith) {
 			return a.Err

@@ -50,7 +50,7 @@ func Open(host engine.Host, m engine.Machine) (*Engine, error) {
 	return e, e.load()
 }
 
-const nodeID int32 = engine.AloneID // the broker id that clients see
+const nodeID int32 = engine.StandaloneID // the broker id that clients see
 
 var replicas = []int32{nodeID} // the replica set of every partition
 
@@ -129,7 +129,7 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 		a := &store.Append{Partition: o.Stored, Ended: b.Producer.Ended}
 		offsets[i] = a
 		first, producer := len(list), &b.Producer
-		with, _ := b.Beside.(*beside)
+		with, _ := b.Beside.(*commitPayload)
 		if with != nil {
 			list, producer, updates = append(list, with.batches...), nil, true
 		}
@@ -162,8 +162,8 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 	for i, a := range offsets {
 		b := batches[i]
 		b.First = a.BaseOffset
-		if with, ok := b.Beside.(*beside); ok {
-			if b.Err = refusal(with.batches); b.Err != nil {
+		if with, ok := b.Beside.(*commitPayload); ok {
+			if b.Err = rejectionCause(with.batches); b.Err != nil {
 				continue
 			}
 		}
@@ -243,12 +243,12 @@ func (e *Engine) Locate(p engine.Partition) (kafka.Location, error) {
 
 func (e *Engine) Resting(one engine.Partition) (kafka.Resting, bool) {
 	p := one.(*partition)
-	k, r := p.rests()
+	k, r := p.peekOrOpened()
 	if k == nil && r == nil {
-		if e.rest([]engine.Partition{p}, func(*partition, error) {}) != nil { // Locate reports the error
+		if e.peekUnopened([]engine.Partition{p}, func(*partition, error) {}) != nil { // Locate reports the error
 			return kafka.Resting{}, false
 		}
-		k, _ = p.rests()
+		k, _ = p.peekOrOpened()
 	}
 	if k == nil || p.topic.deleted.Load() {
 		return kafka.Resting{}, false

@@ -12,8 +12,8 @@ import (
 // Holdings returns the topics, configs and counters of a standalone Log, for converting its
 // directory to a cluster node. No engine may have opened the store. The result is nil if the store
 // has no configs and never had a topic.
-func Holdings(host engine.Host, s *store.Store) (*engine.Holdings, error) {
-	h := new(engine.Holdings)
+func Holdings(host engine.Host, s *store.Store) (*engine.StandaloneState, error) {
+	h := new(engine.StandaloneState)
 	err := s.Scan(topicPrefix, func(name string, value []byte) error {
 		r, err := decode(name, value)
 		if err != nil {
@@ -23,7 +23,7 @@ func Holdings(host engine.Host, s *store.Store) (*engine.Holdings, error) {
 		if err != nil {
 			return engine.TopicError(r.Name, err)
 		}
-		h.Topics = append(h.Topics, engine.HeldTopic{
+		h.Topics = append(h.Topics, engine.StandaloneTopic{
 			Topic:        engine.Topic{Name: r.Name, ID: engine.TopicID(r.ID), Created: r.Created, Settings: settings},
 			PartitionIDs: r.PartitionIDs,
 		})

@@ -103,7 +103,7 @@ type partition struct {
 	stored atomic.Pointer[store.Partition]
 	// peek caches the store's summary of the unopened partition. It stays valid until the partition
 	// is opened, because nothing can change it before then.
-	resting atomic.Pointer[store.Peek]
+	peek atomic.Pointer[store.Peek]
 }
 
 var _ engine.Partition = (*partition)(nil)
@@ -133,17 +133,17 @@ func (p *partition) Local() (*store.Partition, error) {
 		return nil, err
 	}
 	p.stored.Store(r)
-	p.resting.Store(nil)
+	p.peek.Store(nil)
 	return r, nil
 }
 
 // peekUnopened loads the summaries of the partitions that are neither open nor already summarized.
 // It calls failed for each partition that cannot be read.
-func (e *Engine) rest(partitions []engine.Partition, failed func(p *partition, err error)) error {
+func (e *Engine) peekUnopened(partitions []engine.Partition, failed func(p *partition, err error)) error {
 	var unseen []*partition
 	var ids []base.PartitionID
 	for _, one := range partitions {
-		if p := one.(*partition); p.stored.Load() == nil && p.resting.Load() == nil {
+		if p := one.(*partition); p.stored.Load() == nil && p.peek.Load() == nil {
 			unseen, ids = append(unseen, p), append(ids, p.id)
 		}
 	}
@@ -154,19 +154,19 @@ func (e *Engine) rest(partitions []engine.Partition, failed func(p *partition, e
 		switch {
 		case err != nil:
 			failed(unseen[i], err)
-		case k == untouched:
-			unseen[i].resting.Store(&untouched)
+		case k == emptyPeek:
+			unseen[i].peek.Store(&emptyPeek)
 		default:
 			kept := k
-			unseen[i].resting.Store(&kept)
+			unseen[i].peek.Store(&kept)
 		}
 	})
 }
 
 // peekOrOpened returns the store partition if it is open, and otherwise the cached summary, which
 // may be nil.
-func (p *partition) rests() (*store.Peek, *store.Partition) {
-	k := p.resting.Load() // load first: Local clears it after opening the partition
+func (p *partition) peekOrOpened() (*store.Peek, *store.Partition) {
+	k := p.peek.Load() // load first: Local clears it after opening the partition
 	if r := p.stored.Load(); r != nil {
 		return nil, r
 	}
@@ -174,7 +174,7 @@ func (p *partition) rests() (*store.Peek, *store.Partition) {
 }
 
 // emptyPeek is the summary shared by all partitions that never had a record.
-var untouched = store.Peek{MaxTimestamp: -1, OldestTimestamp: -1, StartEpoch: -1}
+var emptyPeek = store.Peek{MaxTimestamp: -1, OldestTimestamp: -1, StartEpoch: -1}
 
 // Row implements engine.Partition.
 func (p *partition) Row(_ context.Context, key []byte) (store.Row, bool, error) {
@@ -288,7 +288,7 @@ func (e *Engine) Infos(_ context.Context, id engine.TopicID, _ bool) ([]engine.I
 	name := t.record.Load().Name
 	parts := t.parts()
 	var bad []error
-	err := e.rest(parts, func(p *partition, err error) {
+	err := e.peekUnopened(parts, func(p *partition, err error) {
 		bad = append(bad, fmt.Errorf("topic %q partition %d: %w", name, p.number, err))
 	})
 	if err != nil {
@@ -298,7 +298,7 @@ func (e *Engine) Infos(_ context.Context, id engine.TopicID, _ bool) ([]engine.I
 	for i, one := range parts {
 		p := one.(*partition)
 		infos[i] = engine.Info{Number: p.number, MaxTimestamp: -1}
-		if k, r := p.rests(); r != nil {
+		if k, r := p.peekOrOpened(); r != nil {
 			infos[i] = describe(p.number, r)
 		} else if k != nil {
 			infos[i] = engine.Info{Number: p.number, LogStart: k.LogStart, HighWatermark: k.HighWatermark, Records: k.Records, Bytes: k.Bytes, MaxTimestamp: k.MaxTimestamp}

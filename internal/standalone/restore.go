@@ -98,7 +98,7 @@ func restoreRecord(ctx context.Context, host engine.Host, m engine.Machine, rows
 }
 
 // abandonBatchSize is the number of transactional id tombstones per batch.
-const abandonedAtOnce = 1000
+const abandonBatchSize = 1000
 
 // abandonTransactions deletes the transactional ids that had an open transaction. The backup may
 // lack some of its records, so no producer may continue it. It returns the outcomes of decided
@@ -115,7 +115,7 @@ func abandonTransactions(ctx context.Context, m engine.Machine, r *backup.Record
 		if err == nil {
 			log := engine.OffsetsLog{Stored: p, Clock: m.Clock}
 			err = log.ReplayRecords(ctx, known.Add)
-			for records := range slices.Chunk(known.Abandoned(), abandonedAtOnce) {
+			for records := range slices.Chunk(known.Abandoned(), abandonBatchSize) {
 				if err != nil {
 					break
 				}

@@ -64,19 +64,19 @@ func (e *Engine) load() error {
 		if err != nil {
 			return err
 		}
-		return e.adopt(&topic{e: e}, r)
+		return e.applyRecord(&topic{e: e}, r)
 	})
 }
 
 // engineTopic converts a record to the host's representation.
-func (e *Engine) known(r *record) (*engine.Topic, error) {
+func (e *Engine) engineTopic(r *record) (*engine.Topic, error) {
 	s, err := e.host.DecodeSettings(r.Stored)
 	return &engine.Topic{Name: r.Name, ID: engine.TopicID(r.ID), Created: r.Created, Settings: s}, err
 }
 
 // applyRecord updates the in-memory topic from a durable record.
-func (e *Engine) adopt(t *topic, r *record) error {
-	k, err := e.known(r)
+func (e *Engine) applyRecord(t *topic, r *record) error {
+	k, err := e.engineTopic(r)
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (e *Engine) CreateTopic(_ context.Context, n engine.NewTopic, validateOnly 
 		if r.PartitionIDs, err = takePartitionIDs(tx, n.Number); err != nil {
 			return err
 		}
-		tx.OnDurable(func() { _ = e.adopt(&topic{e: e}, r) }) // cannot fail: r was just encoded
+		tx.OnDurable(func() { _ = e.applyRecord(&topic{e: e}, r) }) // cannot fail: r was just encoded
 		return set(tx, r)
 	})
 	if err != nil {
@@ -226,7 +226,7 @@ func (e *Engine) change(t *topic, fn func(tx *store.Tx, r *record) error) error 
 		if err := fn(tx, r); err != nil {
 			return err
 		}
-		tx.OnDurable(func() { _ = e.adopt(t, r) })
+		tx.OnDurable(func() { _ = e.applyRecord(t, r) })
 		return set(tx, r)
 	})
 }

@@ -33,7 +33,7 @@ func onStore(t *testing.T, dir string, do func(s *store.Store) error) {
 }
 
 // Topic changes survive reopening the Log, and unset properties keep following the Log's defaults.
-func TestTopicsAreKept(t *testing.T) {
+func TestTopicsPersistAcrossReopen(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()
 	l := open(t, dir)
 	first, err := l.CreateTopic(ctx, "again", leat.TopicConfig{Partitions: 3, Retention: time.Hour})
@@ -66,7 +66,7 @@ func TestTopicsAreKept(t *testing.T) {
 
 // A topic record written by commit 854814c, with every property of that version, can be read, and a
 // change preserves its other fields.
-func TestFirstStoredTopic(t *testing.T) {
+func TestOldestTopicRecordFormat(t *testing.T) {
 	const (
 		before = `{"version":1,"name":"t","id":"8Z44QZggxqAywdlB8tmeAQ","created":"2026-12-19T22:39:57.593451012Z","config":{"partitions":2,`
 		policy = `"cleanup_policy":"compact,delete",`

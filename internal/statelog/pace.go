@@ -10,8 +10,8 @@ import (
 const (
 	// repeatMin is the initial interval between reports of a persistent error. It doubles up to
 	// repeatMax.
-	retellMin = time.Second
-	retellMax = 10 * time.Second
+	repeatMin = time.Second
+	repeatMax = 10 * time.Second
 	// retryInterval is the time between attempts while the error persists.
 	retryInterval = 100 * time.Millisecond
 )
@@ -21,13 +21,13 @@ const (
 // the Log's clock, which may be frozen: the reports are for people, and recovery must still be
 // noticed.
 type Pace struct {
-	err         error // last reported error, or nil
-	told, tried time.Time
-	pause       time.Duration // from the last report to the next
+	err             error // last reported error, or nil
+	reported, tried time.Time
+	pause           time.Duration // from the last report to the next
 }
 
 // Delay returns how long the next attempt should wait, or 0.
-func (p *Pace) Rests() time.Duration {
+func (p *Pace) Delay() time.Duration {
 	if p.err == nil {
 		return 0
 	}
@@ -44,13 +44,13 @@ func (p *Pace) Failed(err error, apart ...error) bool {
 	p.tried = now
 	switch {
 	case p.err == nil || !same(p.err, err, apart):
-		p.pause = retellMin
-	case remaining(now, p.told, p.pause) > 0:
+		p.pause = repeatMin
+	case remaining(now, p.reported, p.pause) > 0:
 		return false
 	default:
-		p.pause = min(2*p.pause, retellMax)
+		p.pause = min(2*p.pause, repeatMax)
 	}
-	p.err, p.told = err, now
+	p.err, p.reported = err, now
 	return true
 }
 

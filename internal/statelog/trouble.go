@@ -10,15 +10,15 @@ import (
 )
 
 // quietPeriod is how long a fault passed to Repeated must be absent to count as resolved.
-const quiet = time.Minute
+const quietPeriod = time.Minute
 
 // Log tracks ongoing faults and logs their transitions. It is safe for concurrent use.
 type Log struct {
 	logger *slog.Logger
 	clock  base.Clock
 
-	mu  sync.Mutex
-	now map[any]*state // by key
+	mu     sync.Mutex
+	active map[any]*state // by key
 }
 
 // state is an ongoing fault.
@@ -32,7 +32,7 @@ type state struct {
 
 // New returns a Log without faults.
 func New(logger *slog.Logger, clock base.Clock) *Log {
-	return &Log{logger: logger, clock: clock, now: make(map[any]*state)}
+	return &Log{logger: logger, clock: clock, active: make(map[any]*state)}
 }
 
 // Logger returns the underlying logger.
@@ -44,11 +44,11 @@ func (l *Log) Logger() *slog.Logger { return l.logger }
 func (l *Log) Begin(level slog.Level, key any, reason string, err error, msg string, args ...any) {
 	at := l.clock.Now()
 	l.mu.Lock()
-	s := l.now[key]
+	s := l.active[key]
 	tell := s == nil || s.reason != reason
 	if s == nil {
 		s = &state{msg: msg, args: args, since: at}
-		l.now[key] = s
+		l.active[key] = s
 	}
 	s.reason, s.last = reason, at
 	s.times++
@@ -63,8 +63,8 @@ func (l *Log) End(key any) { l.end(key, l.clock.Now()) }
 
 func (l *Log) end(key any, at time.Time) {
 	l.mu.Lock()
-	s := l.now[key]
-	delete(l.now, key)
+	s := l.active[key]
+	delete(l.active, key)
 	l.mu.Unlock()
 	if s != nil {
 		l.logger.Info("resolved: "+s.msg, append(s.args[:len(s.args):len(s.args)],
@@ -76,9 +76,9 @@ func (l *Log) end(key any, at time.Time) {
 // minute without an occurrence, which is logged when it next occurs.
 func (l *Log) Repeated(level slog.Level, key any, err error, msg string, args ...any) {
 	l.mu.Lock()
-	s := l.now[key]
+	s := l.active[key]
 	var last time.Time
-	over := s != nil && l.clock.Now().Sub(s.last) >= quiet
+	over := s != nil && l.clock.Now().Sub(s.last) >= quietPeriod
 	if over {
 		last = s.last
 	}

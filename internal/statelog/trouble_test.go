@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-func TestWhatLastsIsToldTwice(t *testing.T) {
+func TestLogReportsFaultBeginAndEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		l := New(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
@@ -49,10 +49,10 @@ func TestWhatLastsIsToldTwice(t *testing.T) {
 
 		for range 3 {
 			l.Repeated(slog.LevelWarn, 2, down, "odd")
-			time.Sleep(quiet / 2)
+			time.Sleep(quietPeriod / 2)
 		}
 		require.Equal(t, "level=WARN msg=odd err=down", told())
-		time.Sleep(quiet)
+		time.Sleep(quietPeriod)
 		l.Repeated(slog.LevelWarn, 2, down, "odd")
 		require.Equal(t, "level=INFO msg=\"resolved: odd\" lasted=1m0s times=3\nlevel=WARN msg=odd err=down", told())
 	})

@@ -164,7 +164,7 @@ func (p *Partition) append(b *pebble.Batch, a *Append, apart bool) error {
 	}
 	// Use the clock, not record timestamps, which may be old in imported data.
 	now := p.store.opts.Clock.Now().UnixMilli()
-	a.unstable, err = p.enterWithTransaction(b, a.BaseOffset, &e, now, p.store.opts.ProducerIDExpiration)
+	a.unstable, err = p.indexTxnBatch(b, a.BaseOffset, &e, now, p.store.opts.ProducerIDExpiration)
 	return err
 }
 
@@ -190,7 +190,7 @@ func (a *Append) inspect() (kind txnKind, m recordbatch.Marker, idempotent bool,
 func (a *appendState) extend(h *recordbatch.Header, size int, idempotent bool) indexEntry {
 	at := a.next
 	a.next += base.Offset(h.LastOffsetDelta) + 1
-	a.reach(at, h.MaxTimestamp)
+	a.trackTimestamp(at, h.MaxTimestamp)
 	a.bytesTotal += uint64(size)
 	a.recordsTotal += uint64(h.NumRecords)
 	e := indexEntry{
@@ -213,12 +213,12 @@ func (a *appendState) extend(h *recordbatch.Header, size int, idempotent bool) i
 // indexBatch writes the index entry of a new batch and records its producer as active at now (ms).
 // Periodically it expires producers that have been idle for longer than long and writes a producer
 // snapshot.
-func (p *Partition) enter(b *pebble.Batch, at base.Offset, e *indexEntry, now int64, long time.Duration) error {
+func (p *Partition) indexBatch(b *pebble.Batch, at base.Offset, e *indexEntry, now int64, long time.Duration) error {
 	if err := p.setIndex(b, at, e); err != nil {
 		return err
 	}
 	app := &p.app
-	app.producers.enter(at, e, now)
+	app.producers.trackBatch(at, e, now)
 	if app.sinceSnapshot++; app.sinceSnapshot < producerSnapshotEvery {
 		return nil
 	}

@@ -9,27 +9,27 @@ import (
 )
 
 // recordingFile records written data and SyncTo offsets.
-type notingFile struct {
+type recordingFile struct {
 	vfs.File
 	data   []byte
 	synced []int64
 }
 
-func (f *notingFile) Fd() uintptr { return vfs.InvalidFd }
+func (f *recordingFile) Fd() uintptr { return vfs.InvalidFd }
 
-func (f *notingFile) Write(p []byte) (int, error) {
+func (f *recordingFile) Write(p []byte) (int, error) {
 	f.data = append(f.data, p...)
 	return len(p), nil
 }
 
-func (f *notingFile) SyncTo(n int64) (bool, error) {
+func (f *recordingFile) SyncTo(n int64) (bool, error) {
 	f.synced = append(f.synced, n)
 	return false, nil
 }
 
-func TestBulkFileGoesInPieces(t *testing.T) {
+func TestBulkFileSyncsInChunks(t *testing.T) {
 	t.Parallel()
-	below := new(notingFile)
+	below := new(recordingFile)
 	f := &bulkFile{File: below}
 	var want []byte
 	for i, size := range []int{0, 1, bulkPieceBytes - 1, 7, 2 * bulkPieceBytes} {

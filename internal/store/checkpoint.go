@@ -19,8 +19,8 @@ func (s *Store) Checkpoint(dir string, amend ...func(unfinished string) error) (
 	}
 	defer s.endRead()
 	// Pebble panics when it cannot sync the new directory.
-	defer s.caught("creating a checkpoint", &err)
-	if err := s.usableDisk(); err != nil {
+	defer s.recoverPanic("creating a checkpoint", &err)
+	if err := s.diskErr(); err != nil {
 		return err
 	}
 	if err := s.checkpoint(dir, amend); err != nil {
@@ -61,7 +61,7 @@ func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) er
 		}
 	}
 	// After a failure nothing reaches the disk, so the copy may lack durable data.
-	if err = errors.Join(err, s.usableDisk()); err == nil {
+	if err = errors.Join(err, s.diskErr()); err == nil {
 		err = fsys.Rename(unfinished, dir)
 	}
 	if err != nil {
@@ -131,9 +131,9 @@ func (s *Store) Flush() error {
 
 func (s *Store) flush() (err error) {
 	defer s.failOnPanic("flushing", &err)
-	if err := s.usableDisk(); err != nil {
+	if err := s.diskErr(); err != nil {
 		return err
 	}
 	// After a failure the flush goes to memory.
-	return errors.Join(s.db.Flush(), s.usableDisk())
+	return errors.Join(s.db.Flush(), s.diskErr())
 }

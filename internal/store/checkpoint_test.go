@@ -40,7 +40,7 @@ func (f walReadFile) Read(p []byte) (int, error) {
 
 // TestCheckpointDuringWrites checks that concurrent writes do not corrupt a checkpoint. It uses a
 // real disk, where the write-ahead log is preallocated beyond its end.
-func TestCheckpointWhileOthersWrite(t *testing.T) {
+func TestCheckpointDuringWrites(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	nothing := func([]byte) {}

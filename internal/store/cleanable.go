@@ -33,8 +33,8 @@ func (p *Partition) Cleanable(o CompactOptions) (out Cleanable, err error) {
 		return out, err
 	}
 	defer p.store.endRead()
-	defer p.caught(&err)
-	defer p.steady(&err)()
+	defer p.recoverPanic(&err)
+	defer p.guardImport(&err)()
 	if err != nil {
 		return out, err
 	}

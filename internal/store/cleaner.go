@@ -15,9 +15,9 @@ import (
 // Compaction rewrites the log in chunks. A chunk ends at any of these limits, so that appends and
 // trims never wait long.
 const (
-	pieceReadBytes  = 8 << 20
-	pieceWriteBytes = 1 << 20
-	pieceEdits      = 2048
+	chunkReadBytes  = 8 << 20
+	chunkWriteBytes = 1 << 20
+	chunkEdits      = 2048
 )
 
 // cleaner is one run of Compact.
@@ -103,12 +103,12 @@ func (c *cleaner) cleanableEnd() (end base.Offset, err error) {
 // round maps each key in [from, upTo) to its last offset, as far as memory allows, and then removes
 // superseded records from the whole log below that point.
 func (c *cleaner) round(ctx context.Context, from, upTo base.Offset) error {
-	if err := c.note(ctx, from, upTo); err != nil {
+	if err := c.buildKeyMap(ctx, from, upTo); err != nil {
 		return err
 	}
 	c.txns.begin()
 	for at := c.p.LogStart(); at < c.end; {
-		next, err := c.piece(at)
+		next, err := c.compactChunk(at)
 		if err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ func (c *cleaner) replaced() error {
 }
 
 // buildKeyMap fills c.keys and sets c.end.
-func (c *cleaner) note(ctx context.Context, from, upTo base.Offset) error {
+func (c *cleaner) buildKeyMap(ctx context.Context, from, upTo base.Offset) error {
 	c.keys = nil
 	c.end = from
 	var records uint64
@@ -150,7 +150,7 @@ func (c *cleaner) note(ctx context.Context, from, upTo base.Offset) error {
 		c.bytesDone = 0
 		full := false
 		err := c.p.scanBatches(c.end, upTo, func(b storedBatch) (bool, error) {
-			if !c.keys.hasRoom(b.header.NumRecords) {
+			if !c.keys.hasCapacity(b.header.NumRecords) {
 				if c.keys.used > 0 {
 					full = true
 					return false, nil
@@ -158,11 +158,11 @@ func (c *cleaner) note(ctx context.Context, from, upTo base.Offset) error {
 				c.keys.grow(b.header.NumRecords)
 			}
 			c.bytesDone += int64(len(b.bytes))
-			if err := c.noteBatch(&b); err != nil {
+			if err := c.mapBatchKeys(&b); err != nil {
 				return false, err
 			}
 			c.end = b.header.NextOffset()
-			return c.bytesDone < pieceReadBytes, nil
+			return c.bytesDone < chunkReadBytes, nil
 		})
 		if err != nil {
 			return err
@@ -181,7 +181,7 @@ func (c *cleaner) note(ctx context.Context, from, upTo base.Offset) error {
 	return nil
 }
 
-func (c *cleaner) noteBatch(b *storedBatch) error {
+func (c *cleaner) mapBatchKeys(b *storedBatch) error {
 	if b.header.IsControl() {
 		return nil
 	}
@@ -205,7 +205,7 @@ func (c *cleaner) noteBatch(b *storedBatch) error {
 
 // compactChunk compacts one chunk starting at from and returns the start of the next. It blocks
 // trims, so the batches that it edits still exist.
-func (c *cleaner) piece(from base.Offset) (next base.Offset, err error) {
+func (c *cleaner) compactChunk(from base.Offset) (next base.Offset, err error) {
 	p := c.p
 	p.maintenance.Lock()
 	defer p.maintenance.Unlock()
@@ -223,7 +223,7 @@ func (c *cleaner) piece(from base.Offset) (next base.Offset, err error) {
 		}
 		if out != nil && len(out) == len(b.bytes) && &out[0] == &b.bytes[0] {
 			next = b.header.NextOffset()
-			return c.bytesDone < pieceReadBytes, nil
+			return c.bytesDone < chunkReadBytes, nil
 		}
 		e := edit{at: b.at, batch: out, entry: *b.entry}
 		e.entry.size, e.entry.records = int32(len(out)), 0
@@ -241,7 +241,7 @@ func (c *cleaner) piece(from base.Offset) (next base.Offset, err error) {
 		edits = append(edits, e)
 		written += int64(len(out))
 		next = b.header.NextOffset()
-		return c.bytesDone < pieceReadBytes && written < pieceWriteBytes && len(edits) < pieceEdits && c.rows.bytes < pieceReadBytes, nil
+		return c.bytesDone < chunkReadBytes && written < chunkWriteBytes && len(edits) < chunkEdits && c.rows.bytes < chunkReadBytes, nil
 	})
 	if err != nil {
 		return 0, err
@@ -253,7 +253,7 @@ func (c *cleaner) piece(from base.Offset) (next base.Offset, err error) {
 	if len(edits) == 0 {
 		return next, nil
 	}
-	if err := c.rows.look(); err != nil {
+	if err := c.rows.readExisting(); err != nil {
 		return 0, err
 	}
 	if err := c.commit(edits, removed > 0); err != nil {
@@ -272,7 +272,7 @@ func (c *cleaner) piece(from base.Offset) (next base.Offset, err error) {
 
 // mustKeep reports whether a batch must be kept even if empty, because no later batch would advance
 // a reader's position.
-func (c *cleaner) leads(h *recordbatch.Header) bool {
+func (c *cleaner) mustKeep(h *recordbatch.Header) bool {
 	return h.NextOffset() == c.logEnd || h.NextOffset() == c.stable
 }
 
@@ -306,7 +306,7 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 	}, recordbatch.FilterOptions{
 		Compressor:    c.pack,
 		DeleteHorizon: max(1, c.o.Now+c.o.DeleteRetention.Milliseconds()),
-		KeepEmpty:     c.leads(h),
+		KeepEmpty:     c.mustKeep(h),
 	})
 	if err != nil {
 		return nil, c.p.readError(b.at, err)

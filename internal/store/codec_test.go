@@ -65,8 +65,8 @@ func golden() (entries map[string]indexEntry, states map[string]partitionState, 
 	}
 	transactional := &producerTable{}
 	transactional.record(5, 0, 0, 1, 0, 1_700_000_000_000)
-	transactional.enter(1, &indexEntry{producerID: 7, producerEpoch: 1, txn: txnData}, 1_700_000_000_001)
-	transactional.enter(3, &indexEntry{producerID: 8, producerEpoch: 3, baseSequence: -1, txn: txnAbort, coordinatorEpoch: 4}, 1_700_000_000_003)
+	transactional.trackBatch(1, &indexEntry{producerID: 7, producerEpoch: 1, txn: txnData}, 1_700_000_000_001)
+	transactional.trackBatch(3, &indexEntry{producerID: 8, producerEpoch: 3, baseSequence: -1, txn: txnAbort, coordinatorEpoch: 4}, 1_700_000_000_003)
 	producers = map[string]*producerTable{"producers-none": {}, "producers-one": one, "producers-wrapped": wrapped, "producers-several": several,
 		"producers-transactional": transactional}
 	return entries, states, producers
@@ -295,7 +295,7 @@ func FuzzProducerTable(f *testing.F) {
 			// The decoded table must be usable without a panic.
 			_, _ = p.check(1, id, e.epoch, 0, 1)
 			p.record(id, e.epoch, 5, 1, next, 0)
-			p.enter(next, &indexEntry{producerID: id, producerEpoch: e.epoch, baseSequence: -1, txn: txnCommit}, 0)
+			p.trackBatch(next, &indexEntry{producerID: id, producerEpoch: e.epoch, baseSequence: -1, txn: txnCommit}, 0)
 		}
 		if err := p.valid(); err != nil {
 			t.Fatal(err)
@@ -305,7 +305,7 @@ func FuzzProducerTable(f *testing.F) {
 
 // TestDecodersRequireExactInput checks that truncated input, trailing bytes and unknown versions
 // are rejected.
-func TestDecodersWantAllBytes(t *testing.T) {
+func TestDecodersRequireExactInput(t *testing.T) {
 	entries, states, producers := golden()
 	check := func(b []byte, decode func([]byte) error) {
 		t.Helper()

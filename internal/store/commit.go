@@ -166,7 +166,7 @@ func (s *Store) lead() {
 	// An earlier commit's failure also fails this commit, even if it wrote nothing or its own fsync
 	// succeeded. Also, failStopFS hides fsync errors from Pebble.
 	if err == nil {
-		err = s.usableDisk()
+		err = s.diskErr()
 	}
 	if err == nil {
 		s.publish(tasks)
@@ -205,7 +205,7 @@ func (s *Store) lead() {
 // the first fsync request, or zero if the tasks wrote nothing. The batch cannot be checked for that
 // afterwards, because Pebble takes the contents of a large batch.
 func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err error) {
-	if err := s.usableDisk(); err != nil {
+	if err := s.diskErr(); err != nil {
 		return began, err
 	}
 	defer s.failOnPanic("writing to the database", &err)
@@ -215,7 +215,7 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err erro
 			large += s.largeBytes(a.Batch)
 		}
 	}
-	apart, err := s.apart(large)
+	apart, err := s.useValueLog(large)
 	if err != nil {
 		return began, err
 	}
@@ -227,8 +227,8 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err erro
 		if t.build != nil {
 			t.err = t.build(b)
 		}
-		for group, rest := together(t.appends); len(group) > 0; group, rest = together(rest) {
-			if !admitTogether(group) || !s.admitSpace(group) || !s.admitRows(group) {
+		for group, rest := nextAtomicGroup(t.appends); len(group) > 0; group, rest = nextAtomicGroup(rest) {
+			if !admitAtomicGroup(group) || !s.admitSpace(group) || !s.admitRows(group) {
 				continue
 			}
 			for _, a := range group {
@@ -255,9 +255,9 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err erro
 // publish makes durable batches visible to readers. Only one commit publishes at a time.
 func (s *Store) publish(tasks []*task) {
 	for _, t := range tasks {
-		for group, rest := together(t.appends); len(group) > 0; group, rest = together(rest) {
+		for group, rest := nextAtomicGroup(t.appends); len(group) > 0; group, rest = nextAtomicGroup(rest) {
 			if len(group) > 1 {
-				s.showing.Add(1)
+				s.publishSeq.Add(1)
 			}
 			for _, a := range group {
 				if a.Err == nil && !a.Duplicate {
@@ -265,7 +265,7 @@ func (s *Store) publish(tasks []*task) {
 				}
 			}
 			if len(group) > 1 {
-				s.showing.Add(1)
+				s.publishSeq.Add(1)
 			}
 		}
 		if t.hooks.Published != nil && t.err == nil {

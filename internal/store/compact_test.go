@@ -125,7 +125,7 @@ func compact(t testing.TB, p *Partition, o CompactOptions) CompactStats {
 	return st
 }
 
-func TestCompactKeepsTheLastOfEachKey(t *testing.T) {
+func TestCompactKeepsLastRecordPerKey(t *testing.T) {
 	for _, codec := range []recordbatch.Codec{recordbatch.None, recordbatch.Zstd} {
 		t.Run(codec.String(), func(t *testing.T) {
 			s, p := openPartition(t, Options{})
@@ -294,7 +294,7 @@ func TestCompactInBoundedMemory(t *testing.T) {
 	require.Equal(t, 1, rounds[1])
 }
 
-func TestCompactOneBatchOfMoreKeysThanFit(t *testing.T) {
+func TestCompactBatchLargerThanKeyMap(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	var b []kv
 	for i := range 500 {
@@ -330,7 +330,7 @@ func TestCompactCanBeCancelledAndIsPaced(t *testing.T) {
 
 // TestCompactWithConcurrentOperations runs appends, reads and trims during compaction, and checks
 // that every key ends with its last value.
-func TestCompactWhileOthersWork(t *testing.T) {
+func TestCompactWithConcurrentOperations(t *testing.T) {
 	s, p := openPartition(t, Options{TailCacheBytes: 32 << 10})
 	const writers, perWriter = 4, 300
 	last := make([]map[string]kv, writers)
@@ -400,7 +400,7 @@ func TestCompactWhileOthersWork(t *testing.T) {
 func TestKeyMap(t *testing.T) {
 	m := newKeyMap(1_000_000, 1)
 	n := 0
-	for m.hasRoom(1) {
+	for m.hasCapacity(1) {
 		m.put(hashKey(fmt.Append(nil, n)), base.Offset(n))
 		n++
 	}

@@ -214,7 +214,7 @@ func testConcurrentUse(t *testing.T, apart int) {
 
 // TestCloseWithConcurrentOperations checks that late calls get ErrClosed, acknowledged writes
 // survive a reopen, and no call hangs.
-func TestCloseWhileOthersWork(t *testing.T) {
+func TestCloseWithConcurrentOperations(t *testing.T) {
 	for seed := range uint64(8) {
 		fs := NewMemFS()
 		s, p := openPartition(t, Options{FS: fs})
@@ -326,7 +326,7 @@ func TestOneProducerFromManyGoroutines(t *testing.T) {
 
 // TestAppendRejectsInvalidHeader checks that a header that an index entry cannot represent is
 // rejected, and that the partition still opens afterwards.
-func TestImpossibleNumbers(t *testing.T) {
+func TestAppendRejectsInvalidHeader(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	for i, change := range []func(a *Append){
 		func(a *Append) { a.Header.LastOffsetDelta = -1 },

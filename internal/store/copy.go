@@ -28,15 +28,15 @@ var copiedKinds = [...]byte{kindState, kindProducers, kindData, kindValue, kindI
 //
 // Write each partition once, in ID order: Begin, then Add for each batch, then End.
 type Copier struct {
-	s      *Store
-	dir    string
-	tables [len(copiedKinds)]tableSequence
-	taken  [len(copiedKinds)]int // number of sstables already ingested
+	s        *Store
+	dir      string
+	tables   [len(copiedKinds)]tableSequence
+	ingested [len(copiedKinds)]int // number of sstables already ingested
 
-	p     *Partition // the partition being written; nil between partitions
-	heard int64      // estimated append time of its last batch, ms
-	buf   []byte
-	bytes int // batch bytes since the last Flush
+	p              *Partition // the partition being written; nil between partitions
+	lastAppendTime int64      // estimated append time of its last batch, ms
+	buf            []byte
+	bytes          int // batch bytes since the last Flush
 }
 
 // NewCopier returns a Copier, which must be closed.
@@ -48,7 +48,7 @@ func (s *Store) NewCopier() (*Copier, error) {
 	if err := s.raiseFormat(formatTransactions); err != nil {
 		return nil, err
 	}
-	s.values.inBulk()
+	s.values.enableBulk()
 	c := &Copier{s: s, dir: s.fs.PathJoin(s.opts.Dir, stagedRoot, copyDir)}
 	if err := errors.Join(s.fs.RemoveAll(c.dir), makeDir(s.fs, c.dir)); err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func (s *Store) Copied(id base.PartitionID) (_ *CopiedPartition, err error) {
 	}
 	defer s.endRead()
 	p := &Partition{id: id, store: s}
-	defer p.caught(&err)
+	defer p.recoverPanic(&err)
 	if err := p.load(); err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (s *Store) DropCopied(id base.PartitionID) error {
 		return err
 	}
 	defer s.endRead()
-	s.garbage.lookAgain()
+	s.garbage.requestScan()
 	return s.writeDirectly(true, func(b *pebble.Batch) error { return s.removeKeys(b, id, true) })
 }
 
@@ -126,11 +126,11 @@ func (s *Store) TrimCopied(id base.PartitionID, to base.Offset) error {
 // Begin selects the partition that Add appends to, keeping its existing data. It raises the log
 // start offset to logStart, if that is higher; records below it are unreadable.
 func (c *Copier) Begin(have *CopiedPartition, logStart base.Offset) {
-	c.p, c.heard = have.p, 0
+	c.p, c.lastAppendTime = have.p, 0
 	st := &c.p.app.partitionState
 	st.logStart = max(st.logStart, logStart)
 	for _, e := range c.p.app.producers.entries {
-		c.heard = max(c.heard, e.lastTimestamp)
+		c.lastAppendTime = max(c.lastAppendTime, e.lastTimestamp)
 	}
 }
 
@@ -141,7 +141,7 @@ func (c *Copier) Add(batch []byte) (err error) {
 		return err
 	}
 	defer c.s.endRead()
-	defer c.s.caught("copying a batch", &err)
+	defer c.s.recoverPanic("copying a batch", &err)
 	h, err := recordbatch.Verify(batch)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
@@ -175,8 +175,8 @@ func (c *Copier) Add(batch []byte) (err error) {
 	}
 	first := app.producers.txns.of(h.ProducerID).first
 	// The append time is unknown. Clamp the timestamp between the previous batch's time and now.
-	c.heard = max(c.heard, min(h.MaxTimestamp, c.s.opts.Clock.Now().UnixMilli()))
-	app.producers.enter(at, &e, c.heard)
+	c.lastAppendTime = max(c.lastAppendTime, min(h.MaxTimestamp, c.s.opts.Clock.Now().UnixMilli()))
+	app.producers.trackBatch(at, &e, c.lastAppendTime)
 	if kind == txnAbort && first >= 0 {
 		x := abortedEntry{marker: at, producer: h.ProducerID, first: first, stable: app.next}
 		if open := app.producers.txns.unstable(); open >= 0 {
@@ -194,7 +194,7 @@ func (c *Copier) Add(batch []byte) (err error) {
 
 // data writes the bytes of a batch.
 func (c *Copier) data(at base.Offset, batch []byte) error {
-	if len(batch) < minApartBytes {
+	if len(batch) < minValueLogBytes {
 		return c.table(kindData).set(entryKey(kindData, c.p.id, at), batch)
 	}
 	ref, err := c.s.values.write(batch)
@@ -268,8 +268,8 @@ func (c *Copier) Flush() error {
 		if err := t.finish(); err != nil {
 			return err
 		}
-		for ; c.taken[i] < t.tables; c.taken[i]++ {
-			paths = append(paths, c.s.fs.PathJoin(c.dir, tableName(t.kind, c.taken[i])))
+		for ; c.ingested[i] < t.tables; c.ingested[i]++ {
+			paths = append(paths, c.s.fs.PathJoin(c.dir, tableName(t.kind, c.ingested[i])))
 		}
 	}
 	c.bytes = 0

@@ -202,7 +202,7 @@ var errWrongData = errors.New("wrong data, or a hole in the history, and no erro
 // file of a small store. The result must be an error or the complete data, never wrong data or a
 // panic. Only the last write-ahead log of a killed process may end early, which is
 // indistinguishable from a torn write.
-func TestDamagedFiles(t *testing.T) {
+func TestCorruptFiles(t *testing.T) {
 	testenv.Sequential(t)
 	for _, closed := range []bool{true, false} {
 		t.Run(fmt.Sprintf("closed=%v", closed), func(t *testing.T) {
@@ -276,7 +276,7 @@ func TestDamagedFiles(t *testing.T) {
 
 // TestCorruptRecords checks that the store's own checksums detect corruption that Pebble cannot,
 // because the data was written corrupt.
-func TestDamagedRecords(t *testing.T) {
+func TestCorruptRecords(t *testing.T) {
 	s, p := openPartition(t, Options{TailCacheBytes: 1})
 	appendTo(t, p, sealed(t, -1, -1, -1, 10, "a"))
 	bad := appendTo(t, p, sealed(t, -1, -1, -1, 20, "b"))

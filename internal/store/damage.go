@@ -55,18 +55,18 @@ func (d *Damage) Touches(id base.PartitionID) bool {
 //
 // Pebble endlessly retries statistics collection and compaction of a corrupt file. The pauses here
 // keep those retries from consuming CPU.
-type damages struct {
-	opened atomic.Bool   // the store has finished opening
-	ending chan struct{} // closed by Close to end pauses
+type corruptionTracker struct {
+	opened  atomic.Bool   // the store has finished opening
+	closing chan struct{} // closed by Close to end pauses
 
-	mu    sync.Mutex
-	known []Damage
-	told  map[string]bool // files and partitions in known
+	mu       sync.Mutex
+	known    []Damage
+	reported map[string]bool // files and partitions in known
 
 	// shards maps each shard with a corrupt local replica to the first error found. The first
 	// checkedCount entries of known have been checked for affected shards.
-	shards map[base.ShardID]error
-	looked int
+	shards       map[base.ShardID]error
+	checkedCount int
 
 	round map[string]bool // corrupt sstables seen in the current statistics pass
 
@@ -126,12 +126,12 @@ func (s *Store) referring(file string) (spans []keySpan) {
 func (s *Store) damaged(d Damage) {
 	key := cmp.Or(d.File, fmt.Sprint(d.partition))
 	s.damages.mu.Lock()
-	news := !s.damages.told[key]
+	news := !s.damages.reported[key]
 	if news {
-		if s.damages.told == nil {
-			s.damages.told = make(map[string]bool)
+		if s.damages.reported == nil {
+			s.damages.reported = make(map[string]bool)
 		}
-		s.damages.told[key] = true
+		s.damages.reported[key] = true
 		s.damages.known = append(s.damages.known, d)
 	}
 	s.damages.mu.Unlock()
@@ -193,7 +193,7 @@ func (s *Store) shardDamaged(id base.ShardID, err error) {
 func (s *Store) DamagedShards() (map[base.ShardID]error, error) {
 	known := s.Damages()
 	s.damages.mu.Lock()
-	looked := s.damages.looked
+	looked := s.damages.checkedCount
 	s.damages.mu.Unlock()
 	if looked < len(known) {
 		replicas, err := s.Replicas()
@@ -202,7 +202,7 @@ func (s *Store) DamagedShards() (map[base.ShardID]error, error) {
 		}
 		for _, d := range known[looked:] {
 			for _, r := range replicas {
-				if err := s.lookThrough(r.Shard, &d); errors.Is(err, ErrCorrupt) {
+				if err := s.checkShardSpans(r.Shard, &d); errors.Is(err, ErrCorrupt) {
 					s.shardDamaged(r.Shard, err)
 				} else if err != nil {
 					return nil, err
@@ -212,13 +212,13 @@ func (s *Store) DamagedShards() (map[base.ShardID]error, error) {
 	}
 	s.damages.mu.Lock()
 	defer s.damages.mu.Unlock()
-	s.damages.looked = max(s.damages.looked, len(known))
+	s.damages.checkedCount = max(s.damages.checkedCount, len(known))
 	return maps.Clone(s.damages.shards), nil
 }
 
 // checkShardSpans reads a shard's keys within the key ranges of a corrupt file, and returns
 // ErrCorrupt if that fails.
-func (s *Store) lookThrough(id base.ShardID, d *Damage) error {
+func (s *Store) checkShardSpans(id base.ShardID, d *Damage) error {
 	if len(d.spans) == 0 {
 		return nil
 	}
@@ -272,7 +272,7 @@ func (s *Store) replicaRemoved(id base.ShardID, members []base.PartitionID) erro
 	damaged := s.damages.shards[id] != nil
 	delete(s.damages.shards, id)
 	for _, p := range members {
-		delete(s.damages.told, fmt.Sprint(p))
+		delete(s.damages.reported, fmt.Sprint(p))
 	}
 	s.damages.mu.Unlock()
 	if !damaged {
@@ -327,7 +327,7 @@ func (s *Store) backgroundError(err error) {
 			return
 		}
 		time.AfterFunc(pause, s.compactions.UpdateGetAllowedWithoutPermission)
-		if pause == minCompactionPause && s.usableDisk() == nil && !errors.Is(err, errNoSpaceForTable) { // a failed or full disk is already logged
+		if pause == minCompactionPause && s.diskErr() == nil && !errors.Is(err, errNoSpaceForTable) { // a failed or full disk is already logged
 			s.opts.Logger.Warn("storage compaction cannot read its input files; retrying with backoff, other compactions continue", "dir", s.opts.Dir, "err", err.Error())
 		}
 	}
@@ -353,7 +353,7 @@ func backgroundWork() string {
 
 // pauseStats sleeps before each repeated statistics pass, which it recognizes by an sstable that
 // has failed before.
-func (d *damages) pauseStats(err error) {
+func (d *corruptionTracker) pauseStats(err error) {
 	table := err.Error()
 	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
 		table = info.Path
@@ -372,13 +372,13 @@ func (d *damages) pauseStats(err error) {
 	defer t.Stop()
 	select {
 	case <-t.C:
-	case <-d.ending:
+	case <-d.closing:
 	}
 }
 
 // pauseCompactions starts a compaction pause and returns its length, or 0 if a pause is in
 // progress.
-func (d *damages) pauseCompactions() time.Duration {
+func (d *corruptionTracker) pauseCompactions() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	now := time.Now()
@@ -394,7 +394,7 @@ func (d *damages) pauseCompactions() time.Duration {
 }
 
 // compactionsIn returns the time until compactions may resume.
-func (d *damages) compactionsIn() time.Duration {
+func (d *corruptionTracker) compactionsIn() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.compactionsFrom.IsZero() {

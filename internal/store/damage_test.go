@@ -48,7 +48,7 @@ func manyTopics(t *testing.T, n int) (files, map[base.PartitionID][]string) {
 // TestCorruptionIsContained flips bits in the files of a closed store. At most one partition is
 // affected, and the store reports which; the others stay intact and writable. Removing that
 // partition frees its space, including the corrupt file.
-func TestDamageIsContained(t *testing.T) {
+func TestCorruptionIsContained(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
 	partitions := testenv.Size(2, 4)
@@ -66,7 +66,7 @@ func TestDamageIsContained(t *testing.T) {
 					changed[name] = bytes.Clone(whole[name])
 					changed[name][at] ^= 1 << r.IntN(8)
 					t.Logf("at %d of %d", at, len(whole[name]))
-					testDamage(t, changed.mem(t), name, want)
+					testCorruptionContained(t, changed.mem(t), name, want)
 				}
 			})
 		}
@@ -76,7 +76,7 @@ func TestDamageIsContained(t *testing.T) {
 	require.Positive(t, kinds[valueSuffix])
 }
 
-func testDamage(t *testing.T, fs FS, damaged string, want map[base.PartitionID][]string) {
+func testCorruptionContained(t *testing.T, fs FS, damaged string, want map[base.PartitionID][]string) {
 	o := Options{Dir: "log", FS: fs, Clock: fixedClock{}}
 	s, err := Open(o)
 	require.NoError(t, err)
@@ -144,7 +144,7 @@ func testDamage(t *testing.T, fs FS, damaged string, want map[base.PartitionID][
 
 // TestCorruptionRetriesBackOff checks that Pebble's retries on a corrupt file are paused. In the
 // synctest bubble, time advances only while all goroutines are blocked.
-func TestDamageTakesNoProcessor(t *testing.T) {
+func TestCorruptionRetriesBackOff(t *testing.T) {
 	testenv.Sequential(t)
 	whole, want := manyTopics(t, 3)
 	tables := slices.DeleteFunc(slices.Sorted(maps.Keys(whole)), func(name string) bool { return !isTable(name) })

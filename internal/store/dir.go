@@ -89,7 +89,7 @@ func isImmutable(name string) bool {
 
 // FS returns the file system that the store was opened with.
 func (s *Store) FS() FS {
-	if p, ok := s.opts.FS.(patientFS); ok {
+	if p, ok := s.opts.FS.(retryFS); ok {
 		return p.FS
 	}
 	return s.opts.FS

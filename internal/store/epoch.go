@@ -16,7 +16,7 @@ func (p *Partition) EpochAt(offset base.Offset) (epoch base.LeaderEpoch, err err
 		return -1, err
 	}
 	defer p.store.endRead()
-	defer p.caught(&err)
+	defer p.recoverPanic(&err)
 	it, err := p.store.db.NewIter(&pebble.IterOptions{
 		LowerBound: entryKey(kindIndex, p.id, 0),
 		UpperBound: entryKey(kindIndex, p.id, offset+1),
@@ -46,8 +46,8 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 		return -1, -1, err
 	}
 	defer p.store.endRead()
-	defer p.caught(&err)
-	defer p.steady(&err)()
+	defer p.recoverPanic(&err)
+	defer p.guardImport(&err)()
 	if err != nil {
 		return -1, -1, err
 	}

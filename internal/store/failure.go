@@ -8,10 +8,10 @@ import (
 )
 
 // Failure returns the error that stopped the store from accepting writes, or nil.
-func (s *Store) Failure() error { return s.usableDisk() }
+func (s *Store) Failure() error { return s.diskErr() }
 
 // diskErr returns the first disk failure, or nil.
-func (s *Store) usableDisk() error {
+func (s *Store) diskErr() error {
 	if f := s.failure.Load(); f != nil {
 		return *f
 	}
@@ -42,7 +42,7 @@ func (s *Store) failOnPanic(doing string, err *error) {
 
 // recoverPanic, when deferred, converts a panic to ErrCorrupt. Pebble panics on some kinds of
 // corruption.
-func (s *Store) caught(doing string, err *error) {
+func (s *Store) recoverPanic(doing string, err *error) {
 	if r := recover(); r != nil {
 		*err = errors.Join(*err, fmt.Errorf("%s in %s: %w: %v", doing, s.opts.Dir, ErrCorrupt, r))
 	}

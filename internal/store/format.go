@@ -61,7 +61,7 @@ func readableFormat(v []byte) error {
 
 // isEmpty reports whether the database has no keys.
 func (s *Store) isEmpty() (empty bool, err error) {
-	defer s.caught("reading", &err)
+	defer s.recoverPanic("reading", &err)
 	it, err := s.db.NewIter(nil)
 	if err != nil {
 		return false, err

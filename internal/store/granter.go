@@ -16,7 +16,7 @@ import (
 // does every finished compaction. The goroutine then checks for waiting compactions, which include
 // all denied earlier. This avoids the lost wakeups that are possible when two code paths issue
 // grants and each relies on the other.
-type granter struct {
+type compactionScheduler struct {
 	poke chan struct{} // capacity 1: a compaction may be waiting, or a slot may be free
 	stop chan struct{} // closed by Unregister
 	wg   sync.WaitGroup
@@ -28,16 +28,16 @@ type granter struct {
 }
 
 var (
-	_ pebble.CompactionScheduler   = (*granter)(nil)
-	_ pebble.CompactionGrantHandle = (*granter)(nil)
+	_ pebble.CompactionScheduler   = (*compactionScheduler)(nil)
+	_ pebble.CompactionGrantHandle = (*compactionScheduler)(nil)
 )
 
-func newGranter() *granter {
-	return &granter{poke: make(chan struct{}, 1), stop: make(chan struct{})}
+func newCompactionScheduler() *compactionScheduler {
+	return &compactionScheduler{poke: make(chan struct{}, 1), stop: make(chan struct{})}
 }
 
 // Register starts scheduling for a database.
-func (g *granter) Register(_ int, db pebble.DBForCompaction) {
+func (g *compactionScheduler) Register(_ int, db pebble.DBForCompaction) {
 	g.db = db
 	g.wg.Go(func() {
 		for {
@@ -53,13 +53,13 @@ func (g *granter) Register(_ int, db pebble.DBForCompaction) {
 
 // Unregister stops the scheduler; no grant is issued after it returns. It may be called twice, or
 // without Register.
-func (g *granter) Unregister() {
+func (g *compactionScheduler) Unregister() {
 	g.stopOnce.Do(func() { close(g.stop) })
 	g.wg.Wait()
 }
 
 // grant starts compactions until no slot is free or none is waiting.
-func (g *granter) grant() {
+func (g *compactionScheduler) grant() {
 	// Always allow one compaction, because its completion triggers the next check.
 	for int(g.running.Load()) < max(1, g.db.GetAllowedWithoutPermission()) {
 		if waiting, _ := g.db.GetWaitingCompaction(); !waiting {
@@ -75,17 +75,17 @@ func (g *granter) grant() {
 
 // canceledCompactionPanic is the prefix of Pebble's panic when it schedules a canceled manual
 // compaction.
-const givenUp = "did not find manual compaction"
+const canceledCompactionPanic = "did not find manual compaction"
 
 // schedule runs the waiting compaction and reports whether there was one.
 //
 // Pebble v2.1.7 keeps the compaction that it picked for a Compact call whose context has ended, and
 // panics when that compaction is granted. By then it has discarded the pick and changed nothing
 // else, and it releases its locks, so the next check finds the compactions that are really waiting.
-func (g *granter) schedule() bool {
+func (g *compactionScheduler) schedule() bool {
 	defer func() {
 		r := recover()
-		if err, ok := r.(error); ok && strings.HasPrefix(err.Error(), givenUp) {
+		if err, ok := r.(error); ok && strings.HasPrefix(err.Error(), canceledCompactionPanic) {
 			g.wake()
 		} else if r != nil {
 			panic(r)
@@ -94,7 +94,7 @@ func (g *granter) schedule() bool {
 	return g.db.Schedule(g)
 }
 
-func (g *granter) wake() {
+func (g *compactionScheduler) wake() {
 	select {
 	case g.poke <- struct{}{}:
 	default:
@@ -103,25 +103,25 @@ func (g *granter) wake() {
 
 // TrySchedule always denies the request. Pebble then marks the compaction as waiting, and until
 // then holds the lock that GetWaitingCompaction needs.
-func (g *granter) TrySchedule() (bool, pebble.CompactionGrantHandle) {
+func (g *compactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	g.wake()
 	return false, nil
 }
 
 // UpdateGetAllowedWithoutPermission signals that more compactions may be allowed.
-func (g *granter) UpdateGetAllowedWithoutPermission() { g.wake() }
+func (g *compactionScheduler) UpdateGetAllowedWithoutPermission() { g.wake() }
 
 // Started implements pebble.CompactionGrantHandle. It does nothing.
-func (g *granter) Started() {}
+func (g *compactionScheduler) Started() {}
 
 // MeasureCPU implements pebble.CompactionGrantHandle. It does nothing.
-func (g *granter) MeasureCPU(pebble.CompactionGoroutineKind) {}
+func (g *compactionScheduler) MeasureCPU(pebble.CompactionGoroutineKind) {}
 
 // CumulativeStats implements pebble.CompactionGrantHandle. It does nothing.
-func (g *granter) CumulativeStats(pebble.CompactionGrantHandleStats) {}
+func (g *compactionScheduler) CumulativeStats(pebble.CompactionGrantHandleStats) {}
 
 // Done releases a finished compaction's slot.
-func (g *granter) Done() {
+func (g *compactionScheduler) Done() {
 	g.running.Add(-1)
 	g.wake()
 }
@@ -131,18 +131,18 @@ func (g *granter) Done() {
 // and they crash the process. Compactions before groupTables would also mix partitions in one
 // sstable.
 type pausingScheduler struct {
-	*granter
-	damages *damages
+	*compactionScheduler
+	damages *corruptionTracker
 }
 
 // Register starts scheduling for a database.
 func (s pausingScheduler) Register(n int, db pebble.DBForCompaction) {
-	s.granter.Register(n, pausingDB{db, s.damages})
+	s.compactionScheduler.Register(n, pausingDB{db, s.damages})
 }
 
 type pausingDB struct {
 	pebble.DBForCompaction
-	damages *damages
+	damages *corruptionTracker
 }
 
 // GetWaitingCompaction reports whether a compaction can run.

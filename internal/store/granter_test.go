@@ -14,7 +14,7 @@ import (
 // compactingDB requests compactions like a pebble.DB: a denied compaction waits, and no further
 // request is made while one is waiting.
 type compactingDB struct {
-	g       *granter
+	g       *compactionScheduler
 	allowed int
 	// asked is called after the scheduler has checked for a waiting compaction, before it can act
 	// on the result.
@@ -80,9 +80,9 @@ func (d *compactingDB) Schedule(pebble.CompactionGrantHandle) bool {
 }
 
 // A compaction may be requested just after the scheduler has found none waiting.
-func TestGranterOverlooksNothing(t *testing.T) {
+func TestSchedulerNoLostWakeup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGranter()
+		g := newCompactionScheduler()
 		db := &compactingDB{g: g, allowed: 1}
 		var once sync.Once
 		db.asked = func() { once.Do(func() { db.add(1) }) }
@@ -94,10 +94,10 @@ func TestGranterOverlooksNothing(t *testing.T) {
 	})
 }
 
-func TestGranterKeepsTheLimit(t *testing.T) {
+func TestSchedulerConcurrencyLimit(t *testing.T) {
 	for _, allowed := range []int{1, 2, 5} {
 		synctest.Test(t, func(t *testing.T) {
-			g := newGranter()
+			g := newCompactionScheduler()
 			db := &compactingDB{g: g, allowed: allowed}
 			g.Register(1, db)
 			for range 4 {
@@ -128,14 +128,14 @@ func TestGranterKeepsTheLimit(t *testing.T) {
 }
 
 // manualScheduler issues grants only when the test triggers them.
-type heldGranter struct {
-	*granter
+type manualScheduler struct {
+	*compactionScheduler
 	asked chan struct{}
 }
 
-func (g heldGranter) Register(_ int, db pebble.DBForCompaction) { g.db = db }
+func (g manualScheduler) Register(_ int, db pebble.DBForCompaction) { g.db = db }
 
-func (g heldGranter) TrySchedule() (bool, pebble.CompactionGrantHandle) {
+func (g manualScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	select {
 	case g.asked <- struct{}{}:
 	default:
@@ -144,9 +144,9 @@ func (g heldGranter) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 }
 
 // Closing a Log cancels Reclaim, possibly while its compaction is waiting for a grant.
-func TestGranterAfterACompactionWasGivenUp(t *testing.T) {
+func TestSchedulerAfterCanceledCompaction(t *testing.T) {
 	t.Parallel()
-	g := heldGranter{newGranter(), make(chan struct{}, 1)}
+	g := manualScheduler{newCompactionScheduler(), make(chan struct{}, 1)}
 	opts := &pebble.Options{FS: vfs.NewMem(), DisableAutomaticCompactions: true}
 	opts.Experimental.CompactionScheduler = g
 	db, err := pebble.Open("db", opts)

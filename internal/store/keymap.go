@@ -57,7 +57,7 @@ func (m *keyMap) alloc(slots int) {
 }
 
 // hasCapacity reports whether n more keys fit.
-func (m *keyMap) hasRoom(n int32) bool { return m.used+int(n) <= m.limit }
+func (m *keyMap) hasCapacity(n int32) bool { return m.used+int(n) <= m.limit }
 
 // grow replaces the table with an empty one that fits n keys.
 func (m *keyMap) grow(n int32) { m.alloc(max(keyMapMinSlots, int(n)*3/2+2)) }

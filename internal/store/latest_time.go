@@ -12,7 +12,7 @@ import (
 // latestTime caches the maximum timestamp of a partition's records. It is recomputed on demand
 // after records are removed. Partition.mu guards all fields except scanMu.
 type latestTime struct {
-	looking  sync.Mutex // held during a scan; acquired before Partition.mu
+	scanMu   sync.Mutex // held during a scan; acquired before Partition.mu
 	ms       int64      // -1: no records
 	known    bool
 	removals int   // number of invalidations
@@ -39,8 +39,8 @@ func (p *Partition) MaxTimestamp() int64 {
 	if known {
 		return ms
 	}
-	l.looking.Lock()
-	defer l.looking.Unlock()
+	l.scanMu.Lock()
+	defer l.scanMu.Unlock()
 	p.mu.Lock()
 	if l.known {
 		defer p.mu.Unlock()

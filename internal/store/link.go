@@ -30,6 +30,6 @@ func (l linkFallbackFS) Link(oldname, newname string) error {
 func (l linkFallbackFS) Unwrap() vfs.FS { return l.FS }
 
 // Link applies linkFallbackFS to every Store.
-func (p patientFS) Link(oldname, newname string) error {
+func (p retryFS) Link(oldname, newname string) error {
 	return linkFallbackFS{p.FS}.Link(oldname, newname)
 }

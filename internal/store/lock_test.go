@@ -49,7 +49,7 @@ func TestLockChild(t *testing.T) {
 
 // lockInChildProcess locks a directory from a child process and returns the child's output. release
 // ends the child.
-func lockElsewhere(t *testing.T, how, dir string) (answer string, release func()) {
+func lockInChildProcess(t *testing.T, how, dir string) (answer string, release func()) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestLockChild$")
 	cmd.Env = append(os.Environ(), lockChildEnv+"="+how+":"+dir)
@@ -68,7 +68,7 @@ func lockElsewhere(t *testing.T, how, dir string) (answer string, release func()
 }
 
 // A program may read the files of its own Log, as a backup does.
-func TestLockOutlivesReadingTheFiles(t *testing.T) {
+func TestLockSurvivesReadingLockFile(t *testing.T) {
 	for how := range lockers {
 		t.Run(how, func(t *testing.T) {
 			dir := t.TempDir()
@@ -83,7 +83,7 @@ func TestLockOutlivesReadingTheFiles(t *testing.T) {
 					require.NoError(t, err)
 				}
 			}
-			answer, release := lockElsewhere(t, how, dir)
+			answer, release := lockInChildProcess(t, how, dir)
 			release()
 			require.Equal(t, "refused", answer)
 			_, err = Open(Options{Dir: dir})
@@ -91,7 +91,7 @@ func TestLockOutlivesReadingTheFiles(t *testing.T) {
 			require.NoError(t, s.Update(func(tx *Tx) error { return tx.Set("a", nil) }), "the first is not disturbed")
 			require.NoError(t, s.Close())
 
-			answer, release = lockElsewhere(t, how, dir)
+			answer, release = lockInChildProcess(t, how, dir)
 			require.Equal(t, "locked", answer)
 			_, err = Open(Options{Dir: dir})
 			require.ErrorIs(t, err, ErrLocked)

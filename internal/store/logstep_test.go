@@ -12,7 +12,7 @@ import (
 )
 
 // TestWALPreallocationIsSmall checks the files' allocated blocks, which their sizes do not show.
-func TestASmallLogTakesLittleDisk(t *testing.T) {
+func TestWALPreallocationIsSmall(t *testing.T) {
 	dir := t.TempDir()
 	s, err := Open(Options{Dir: dir})
 	require.NoError(t, err)

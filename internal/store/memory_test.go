@@ -16,7 +16,7 @@ func kept(t *testing.T, p *Partition, m *Memory) {
 
 // Memory is freed once its creator and the tail cache have released it, unless a reader received
 // it.
-func TestMemoryIsFreeAfterTheTail(t *testing.T) {
+func TestMemoryFreedAfterTailEviction(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
@@ -51,7 +51,7 @@ func TestMemoryIsFreeAfterTheTail(t *testing.T) {
 }
 
 // The store holds no reference for a rejected or duplicate batch.
-func TestMemoryOfABatchThatIsNotKept(t *testing.T) {
+func TestMemoryNotHeldForUnstoredBatch(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
 	p, err := s.Partition(1)

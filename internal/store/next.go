@@ -20,7 +20,7 @@ func (p *Partition) NextBatch(after base.Offset) (next base.Offset, err error) {
 	if after >= hw {
 		return hw, nil
 	}
-	defer p.steady(&err)()
+	defer p.guardImport(&err)()
 	if err != nil {
 		return 0, err
 	}

@@ -20,7 +20,7 @@ func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {
 	}
 	// A read-only Open reads the write-ahead logs that are needed, and the tables that they add.
 	used := &openedFS{FS: fsys}
-	compactions := newGranter()
+	compactions := newCompactionScheduler()
 	defer compactions.Unregister()
 	o := s.pebbleOptions()
 	o.FS, o.Lock, o.ReadOnly = used, lock, true
@@ -39,7 +39,7 @@ func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {
 	for b := range version.BlobFiles.All() {
 		used.add(fmt.Sprintf("%s.blob", b.Physical.FileNum))
 	}
-	if err := errors.Join(db.Close(), s.usableDisk()); err != nil {
+	if err := errors.Join(db.Close(), s.diskErr()); err != nil {
 		return err
 	}
 	// The process that wrote the manifest may have ended before its fsync.

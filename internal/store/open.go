@@ -29,7 +29,7 @@ func Open(opts Options) (_ *Store, err error) {
 	}
 	files := openfiles.NewWaiter(opts.Logger)
 	space := newVolume(&opts)
-	opts.FS = patientFS{opts.FS, files}
+	opts.FS = retryFS{opts.FS, files}
 	s := &Store{
 		opts:       opts,
 		volume:     space,
@@ -37,7 +37,7 @@ func Open(opts Options) (_ *Store, err error) {
 		garbage:    garbage{emptied: space.notify},
 		partitions: make(map[base.PartitionID]*Partition),
 		tail:       tailCache{limitBytes: opts.TailCacheBytes},
-		damages:    damages{ending: make(chan struct{})},
+		damages:    corruptionTracker{closing: make(chan struct{})},
 	}
 	s.fs = newFailStopFS(reserveFS{opts.FS, space}, opts.Dir, func(err error) { _ = s.fail(err) })
 	s.wal = &walFS{FS: s.fs, v: space, emptied: make(map[string]struct{})}
@@ -51,7 +51,7 @@ func Open(opts Options) (_ *Store, err error) {
 	s.committer.batches = &batchPool{db: db, spareMax: maxCommitsInFlight, bytesMax: 4 * maxCommitBytes}
 	s.direct = &batchPool{db: db, spareMax: maxSpareDirect, bytesMax: maxSpareDirectBytes}
 	// Steps that delete data must follow the format check.
-	for _, step := range []func() error{s.usableDisk, s.healSettings, s.checkFormat, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables} {
+	for _, step := range []func() error{s.diskErr, s.repairSettings, s.checkFormat, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables} {
 		if err := step(); err != nil {
 			return nil, errors.Join(fmt.Errorf("opening %s: %w", s.opts.Dir, err), s.Close())
 		}
@@ -119,7 +119,7 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	o.Lock, o.Cache = lock, pebble.NewCache(s.opts.CacheBytes)
 	defer o.Cache.Unref() // the database holds its own reference
 	s.rows.cache.init(s.opts.CacheBytes/2, func(bytes int) { o.Cache.Reserve(bytes) })
-	s.compactions = newGranter()
+	s.compactions = newCompactionScheduler()
 	o.Experimental.CompactionScheduler = pausingScheduler{s.compactions, &s.damages}
 	defer func() {
 		if db == nil {
@@ -128,7 +128,7 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 		}
 	}()
 	if db, err = pebble.Open(s.opts.Dir, o); err != nil {
-		return nil, errors.Join(s.usableDisk(), s.openError(err))
+		return nil, errors.Join(s.diskErr(), s.openError(err))
 	}
 	return db, nil
 }

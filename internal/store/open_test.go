@@ -94,7 +94,7 @@ func TestDirectoryInUse(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-func TestDirectoryThatCannotBeUsed(t *testing.T) {
+func TestOpenUnusableDirectory(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
 	require.NoError(t, os.WriteFile(file, []byte("mine"), 0o600))

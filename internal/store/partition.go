@@ -97,8 +97,8 @@ func (p *Partition) ID() base.PartitionID { return p.id }
 // held, which the publisher may need.
 func (p *Partition) HighWatermark() base.Offset {
 	for {
-		if n := p.store.showing.Load(); n&1 == 0 {
-			if hw := p.hw.Load(); p.store.showing.Load() == n {
+		if n := p.store.publishSeq.Load(); n&1 == 0 {
+			if hw := p.hw.Load(); p.store.publishSeq.Load() == n {
 				return base.Offset(hw)
 			}
 		}
@@ -214,7 +214,7 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 			heard = e.appendedAt
 			p.app.producers.forgetExpired(e.producerID, heard)
 		}
-		p.app.producers.enter(at, &e, heard)
+		p.app.producers.trackBatch(at, &e, heard)
 		p.app.sinceSnapshot++
 	}
 	if err := it.Close(); err != nil {

@@ -16,7 +16,7 @@ import (
 )
 
 // needsDescriptor reports whether an operation needs a new file descriptor.
-func takesFile(op errorfs.Op) bool {
+func needsDescriptor(op errorfs.Op) bool {
 	switch op.Kind {
 	case errorfs.OpCreate, errorfs.OpOpen, errorfs.OpOpenDir, errorfs.OpReuseForWrite, errorfs.OpList:
 		return true
@@ -26,7 +26,7 @@ func takesFile(op errorfs.Op) bool {
 
 // TestRetryFSDescriptorExhaustion repeatedly makes opening each kind of file fail for a while.
 // Writes must wait, and the store must not fail.
-func TestFilesRunOut(t *testing.T) {
+func TestRetryFSDescriptorExhaustion(t *testing.T) {
 	for _, cause := range []error{syscall.EMFILE, syscall.ENFILE, syscall.EINTR} {
 		t.Run(cause.Error(), func(t *testing.T) {
 			t.Parallel()
@@ -36,7 +36,7 @@ func TestFilesRunOut(t *testing.T) {
 			var mu sync.Mutex
 			tries := map[string]int{}
 			f.set(func(op errorfs.Op) error {
-				if !takesFile(op) && (cause != syscall.EINTR || op.Kind != errorfs.OpGetDiskUsage && !isSync(op)) {
+				if !needsDescriptor(op) && (cause != syscall.EINTR || op.Kind != errorfs.OpGetDiskUsage && !isSync(op)) {
 					return nil
 				}
 				mu.Lock()
@@ -70,7 +70,7 @@ func TestFilesRunOut(t *testing.T) {
 
 // TestCloseDuringDescriptorExhaustion checks that Close waits less long for descriptors than writes
 // do, and that acknowledged data survives.
-func TestCloseWithoutFiles(t *testing.T) {
+func TestCloseDuringDescriptorExhaustion(t *testing.T) {
 	t.Parallel()
 	disk := faultdisk.NewMem()
 	var f faults
@@ -80,7 +80,7 @@ func TestCloseWithoutFiles(t *testing.T) {
 	var once sync.Once
 	lacking := make(chan struct{})
 	f.set(func(op errorfs.Op) error {
-		if !takesFile(op) {
+		if !needsDescriptor(op) {
 			return nil
 		}
 		if isWAL(op) {
@@ -132,7 +132,7 @@ func (r *renamingFS) ReuseForWrite(oldname, newname string, category vfs.DiskWri
 
 // TestRetryFSReuseForWriteAfterRename covers the OS implementation of ReuseForWrite, which renames
 // the file before opening it.
-func TestReuseForWriteAgain(t *testing.T) {
+func TestRetryFSReuseForWriteAfterRename(t *testing.T) {
 	t.Parallel()
 	s, err := Open(Options{Dir: "log", FS: &renamingFS{FS: NewMemFS()}})
 	require.NoError(t, err)

@@ -34,7 +34,7 @@ func (s *Store) Peek(ids []base.PartitionID, fn func(i int, p Peek, err error)) 
 		return err
 	}
 	defer s.endRead()
-	defer s.caught("inspecting partitions", &err)
+	defer s.recoverPanic("inspecting partitions", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{
 		LowerBound: entryKey(kindIndex, 0, 0),
 		UpperBound: []byte{kindIndex + 1},

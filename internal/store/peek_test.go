@@ -11,7 +11,7 @@ import (
 
 // TestPeekMatchesOpenPartition peeks at partitions in various states before and after they are
 // opened.
-func TestPeekSeesWhatOpeningSees(t *testing.T) {
+func TestPeekMatchesOpenPartition(t *testing.T) {
 	fs := NewMemFS()
 	s, err := Open(Options{Dir: "log", FS: fs})
 	require.NoError(t, err)
@@ -62,7 +62,7 @@ func TestPeekSeesWhatOpeningSees(t *testing.T) {
 }
 
 // TestPeekExcludesUnsyncedData peeks while a batch is written but not fsynced.
-func TestPeekOfAnOpenPartitionIsBoundByWhatIsDurable(t *testing.T) {
+func TestPeekExcludesUnsyncedData(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p, err := s.Partition(1)
 	require.NoError(t, err)
@@ -81,7 +81,7 @@ func TestPeekOfAnOpenPartitionIsBoundByWhatIsDurable(t *testing.T) {
 }
 
 // TestPeekReportsCorruptPartition corrupts one of three partitions.
-func TestPeekTellsOfTheOneThatIsDamaged(t *testing.T) {
+func TestPeekReportsCorruptPartition(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	for id := base.PartitionID(1); id <= 3; id++ {
 		p, err := s.Partition(id)

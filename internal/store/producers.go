@@ -125,7 +125,7 @@ func (t *producerTable) entry(id int64, epoch int16) *producerEntry {
 		if t.entries == nil {
 			t.entries = make(map[int64]*producerEntry)
 		}
-		t.makeRoom()
+		t.evictIfFull()
 		e = &producerEntry{epoch: epoch}
 		t.entries[id] = e
 	}
@@ -136,15 +136,15 @@ func (t *producerTable) entry(id int64, epoch int16) *producerEntry {
 }
 
 // evictIfFull frees capacity for one more producer without an open transaction.
-func (t *producerTable) makeRoom() {
+func (t *producerTable) evictIfFull() {
 	if len(t.entries)-len(t.txns.open) >= maxProducersPerPartition {
-		t.forgetSilent()
+		t.evictOldest()
 	}
 }
 
 // evictOldest removes the longest-idle producer that has no open transaction. Ties go to the
 // smallest ID, so that all replicas evict the same producer.
-func (t *producerTable) forgetSilent() {
+func (t *producerTable) evictOldest() {
 	victim := int64(-1)
 	for id, e := range t.entries {
 		if t.txns.isOpen(id) {
@@ -174,7 +174,7 @@ func (t *producerTable) expire(before int64) {
 }
 
 // trackBatch updates the producer state from the index entry of an appended batch.
-func (t *producerTable) enter(at base.Offset, e *indexEntry, now int64) {
+func (t *producerTable) trackBatch(at base.Offset, e *indexEntry, now int64) {
 	if e.producerID < 0 {
 		return
 	}
@@ -183,7 +183,7 @@ func (t *producerTable) enter(at base.Offset, e *indexEntry, now int64) {
 		t.record(e.producerID, e.producerEpoch, e.baseSequence, e.lastOffsetDelta+1, at, now)
 	}
 	if e.txn != txnNone {
-		t.follow(at, e, now)
+		t.trackTxnBatch(at, e, now)
 	}
 }
 

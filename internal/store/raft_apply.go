@@ -68,7 +68,7 @@ func (s *Store) BeginApply(id base.ShardID) (*Apply, error) {
 	}
 	sh, err := s.shard(id)
 	if err == nil {
-		err = errors.Join(sh.regressed, s.usableDisk())
+		err = errors.Join(sh.regressed, s.diskErr())
 	}
 	if err == nil {
 		err = s.markRaft()
@@ -139,7 +139,7 @@ func (a *Apply) Commit(applied base.RaftIndex) (err error) {
 		return errApplyEnded
 	}
 	if err = a.err; err == nil {
-		err = a.s.usableDisk()
+		err = a.s.diskErr()
 	}
 	if err == nil && (applied < a.last || applied <= base.RaftIndex(a.sh.applied.Load())) {
 		err = a.regressed(applied)
@@ -242,7 +242,7 @@ func (a *Apply) discard() (err error) {
 			a.s.Forget(t.p)
 			continue
 		}
-		if err == nil && a.s.usableDisk() == nil {
+		if err == nil && a.s.diskErr() == nil {
 			err = t.p.reload()
 		}
 	}
@@ -254,7 +254,7 @@ func (a *Apply) discard() (err error) {
 
 func (a *Apply) end() {
 	a.done = true
-	if a.s.usableDisk() == nil {
+	if a.s.diskErr() == nil {
 		a.s.direct.put(a.b)
 	}
 	a.b = nil

@@ -18,7 +18,7 @@ import (
 )
 
 // A shard whose applied index is older than its Raft log proves is not served.
-func TestAppliedThatRegressedIsRefused(t *testing.T) {
+func TestRegressedAppliedIndexIsRejected(t *testing.T) {
 	t.Parallel()
 	fs := NewMemFS()
 	s := openMem(t, fs)
@@ -94,7 +94,7 @@ func TestApplyCrash(t *testing.T) {
 	}
 }
 
-func TestApplyAfterTheDiskFailed(t *testing.T) {
+func TestApplyAfterDiskFailure(t *testing.T) {
 	t.Parallel()
 	disk := faultdisk.NewMem()
 	var f faults
@@ -140,7 +140,7 @@ func TestApplyAfterTheDiskFailed(t *testing.T) {
 }
 
 // TestReadsConcurrentWithApply reads, inspects and compacts while several shards apply entries.
-func TestReadersBesideApply(t *testing.T) {
+func TestReadsConcurrentWithApply(t *testing.T) {
 	t.Parallel()
 	s, err := Open(Options{Dir: "log", FS: NewMemFS(), TailCacheBytes: 64 << 10, MemTableBytes: smallMemTable})
 	require.NoError(t, err)

@@ -167,7 +167,7 @@ func TestApplyMakesBatchesReadable(t *testing.T) {
 	}
 }
 
-func TestApplyRefusesDuplicatesAndSkipsTheirData(t *testing.T) {
+func TestApplyRejectsDuplicatesAndSkipsTheirData(t *testing.T) {
 	t.Parallel()
 	fs := NewMemFS()
 	s := openMem(t, fs)
@@ -496,7 +496,7 @@ func TestApplyCommitAndDiscard(t *testing.T) {
 	other.apply(func(a *Apply) { require.ErrorIs(t, a.CreatePartition(51), ErrPartitionExists) })
 }
 
-func TestEpochOfAReplicatedPartitionDoesNotFall(t *testing.T) {
+func TestReplicatedEpochNeverDecreases(t *testing.T) {
 	t.Parallel()
 	fs := NewMemFS()
 	s := openMem(t, fs)
@@ -530,7 +530,7 @@ func TestEpochOfAReplicatedPartitionDoesNotFall(t *testing.T) {
 
 // Producer expiry depends on the commands' times, not on record timestamps or on when a replica was
 // opened.
-func TestReplicatedProducersExpireByTheCommandsTime(t *testing.T) {
+func TestReplicatedProducersExpireByCommandTime(t *testing.T) {
 	t.Parallel()
 	for _, reopen := range []bool{false, true} {
 		fs := NewMemFS()
@@ -589,7 +589,7 @@ func TestTrimAndAppendInOneApply(t *testing.T) {
 }
 
 // Deferred removals still run when a snapshot replaces the Raft log.
-func TestImportRemovesWhatWaited(t *testing.T) {
+func TestImportRunsDeferredRemovals(t *testing.T) {
 	t.Parallel()
 	source := openMem(t, NewMemFS())
 	r := newReplica(t, source, 16)
@@ -613,7 +613,7 @@ func TestImportRemovesWhatWaited(t *testing.T) {
 }
 
 // Producers waits for a running Apply.
-func TestProducersDuringAnApply(t *testing.T) {
+func TestProducersWaitsForApply(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
 	r := newReplica(t, s, 16)

@@ -96,7 +96,7 @@ func (a *Apply) Append(c AppendCommand) (at base.Offset, duplicate bool, err err
 	}
 	a.last = c.Position
 	if len(c.Batch) == 0 && c.Update != nil {
-		return base.NoOffset, false, a.holdRows(&c)
+		return base.NoOffset, false, a.lockRows(&c)
 	}
 	at, duplicate, err = a.append(&c)
 	if a.err == nil && (duplicate || err != nil) {
@@ -138,7 +138,7 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 	if kind != txnNone || (idempotent && app.producers.txns.isOpen(h.ProducerID)) {
 		x := Append{Partition: p, Header: *h, Ended: c.Ended, NewEpoch: c.NewEpoch}
 		if err := app.producers.admit(&x, kind, marker); err != nil {
-			return 0, false, a.refuse(p, h.ProducerID, now, err)
+			return 0, false, a.reject(p, h.ProducerID, now, err)
 		}
 		if err := a.markTransactions(); err != nil {
 			return 0, false, err
@@ -147,7 +147,7 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 	rows, err := a.admitRows(p, c, kind)
 	if err != nil {
 		if idempotent || kind != txnNone {
-			err = a.refuse(p, h.ProducerID, now, err)
+			err = a.reject(p, h.ProducerID, now, err)
 		}
 		return 0, false, err
 	}
@@ -160,7 +160,7 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 	if err := a.writeRows(t, c, kind, at, rows); err != nil {
 		return 0, false, a.broken(err)
 	}
-	unstable, err := p.enterWithTransaction(a.b, at, &e, now, replicatedProducerExpiration)
+	unstable, err := p.indexTxnBatch(a.b, at, &e, now, replicatedProducerExpiration)
 	if err != nil {
 		return 0, false, a.broken(err)
 	}
@@ -189,9 +189,9 @@ func (c *AppendCommand) inspect() (kind txnKind, m recordbatch.Marker, idempoten
 }
 
 // reject returns err for a producer's command, after storing the time if the producer is unknown.
-func (a *Apply) refuse(p *Partition, producer, now int64, err error) error {
+func (a *Apply) reject(p *Partition, producer, now int64, err error) error {
 	if a.err == nil && p.app.producers.entries[producer] == nil {
-		err = cmp.Or(a.keepTime(p, now), err)
+		err = cmp.Or(a.storeAppendTime(p, now), err)
 	}
 	return err
 }
@@ -199,7 +199,7 @@ func (a *Apply) refuse(p *Partition, producer, now int64, err error) error {
 // storeAppendTime stores the time of a rejected command whose producer is unknown, possibly because
 // it just expired. A replica that reloads the partition from disk then expires the producer too. A
 // replica that expired the producer earlier stores the same time.
-func (a *Apply) keepTime(p *Partition, now int64) error {
+func (a *Apply) storeAppendTime(p *Partition, now int64) error {
 	p.app.appendedAt = now
 	if err := a.b.Set(partitionKey(kindState, p.id), p.app.encode(), nil); err != nil {
 		return a.broken(err)

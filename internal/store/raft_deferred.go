@@ -42,7 +42,7 @@ func deferredEnd(id base.ShardID, index base.RaftIndex) []byte {
 //
 // The caller must call written after writing b, to record the reclaimable space.
 func (s *Store) removeDeferred(b *pebble.Batch, id base.ShardID, index base.RaftIndex) (written func(), err error) {
-	defer s.caught("reading deferred removals", &err)
+	defer s.recoverPanic("reading deferred removals", &err)
 	type removed struct {
 		p     base.PartitionID
 		upTo  base.RaftIndex
@@ -135,7 +135,7 @@ func (s *Store) deferred(id base.ShardID) (total int64, last base.RaftIndex, err
 		return 0, 0, err
 	}
 	defer s.endRead()
-	defer s.caught("reading deferred removals", &err)
+	defer s.recoverPanic("reading deferred removals", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: shardKey(kindDeferred, id), UpperBound: shardEnd(kindDeferred, id)})
 	if err != nil {
 		return 0, 0, err

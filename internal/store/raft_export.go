@@ -27,7 +27,7 @@ func (v *View) ExportShard(w io.Writer, progress func(bytes int64), stop <-chan 
 			v.s.shardDamaged(v.sh.id, err)
 		}
 	}()
-	defer v.s.caught("exporting a shard", &err)
+	defer v.s.recoverPanic("exporting a shard", &err)
 	f := &frameWriter{w: w, progress: progress, stop: stop}
 	version := byte(streamVersion)
 	if _, transacts, err := v.s.getFrom(v.snapshot, shardSettingKey(v.sh.id, transactionsSetting)); err != nil {

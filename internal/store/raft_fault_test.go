@@ -137,7 +137,7 @@ func (x *shardUnderLoad) requireSaved(t testing.TB, s *Store, saved base.RaftInd
 
 // TestRaftDiskFaults fails the disk at each kind of write, like TestDiskFaults, under load from
 // several shards.
-func TestDiskFaultsOfTheRaftSide(t *testing.T) {
+func TestRaftDiskFaults(t *testing.T) {
 	for name, point := range faultPoints() {
 		for i, cause := range []error{syscall.ENOSPC, syscall.EIO} {
 			t.Run(fmt.Sprintf("%s/%v", name, cause), func(t *testing.T) {

@@ -37,7 +37,7 @@ func (v *View) Hash(compacted func(base.PartitionID) bool) (sum [sha256.Size]byt
 		return sum, err
 	}
 	defer v.s.endRead()
-	defer v.s.caught("hashing a shard", &err)
+	defer v.s.recoverPanic("hashing a shard", &err)
 	members, err := v.s.members(v.snapshot, v.sh.id)
 	if err != nil {
 		return sum, err

@@ -38,7 +38,7 @@ func (s *Store) InstallShard(id base.ShardID, applied base.RaftIndex) error {
 	defer s.endRead()
 	sh, err := s.shard(id)
 	if err == nil {
-		err = errors.Join(sh.regressed, s.usableDisk())
+		err = errors.Join(sh.regressed, s.diskErr())
 	}
 	if err == nil {
 		err = s.markRaft()

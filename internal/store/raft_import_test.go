@@ -374,7 +374,7 @@ type readerFunc func([]byte) (int, error)
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 // Every flipped bit is detected, without a panic.
-func TestDamagedImport(t *testing.T) {
+func TestImportDetectsCorruption(t *testing.T) {
 	t.Parallel()
 	source := openMem(t, NewMemFS())
 	r := newReplica(t, source, 16)

@@ -85,7 +85,7 @@ func compareLogs(a, b *raftLog) int {
 }
 
 // raftRegistry holds a Store's open Raft logs, shards and Views.
-type raftSide struct {
+type raftRegistry struct {
 	mu     sync.Mutex
 	logs   map[raftLogID]*raftLog
 	shards map[base.ShardID]*shard
@@ -93,7 +93,7 @@ type raftSide struct {
 }
 
 // close releases the Pebble snapshots of open Views, which must no longer be in use.
-func (r *raftSide) close() (err error) {
+func (r *raftRegistry) close() (err error) {
 	for v := range r.views {
 		err = errors.Join(err, v.snapshot.Close())
 	}
@@ -126,7 +126,7 @@ func (s *Store) raftLogLocked(sh base.ShardID, r base.ReplicaID) (*raftLog, erro
 }
 
 func (s *Store) loadRaftLog(l *raftLog) (err error) {
-	defer s.caught("opening a Raft log", &err)
+	defer s.recoverPanic("opening a Raft log", &err)
 	if v, ok, err := s.get(raftMetaKey(l.shard, l.replica, raftStart)); err != nil {
 		return err
 	} else if ok {
@@ -197,7 +197,7 @@ func (s *Store) SaveLog(updates []LogUpdate) error {
 			large += s.largeBytes(updates[i].Entries[j].Payload)
 		}
 	}
-	apart, err := s.apart(large)
+	apart, err := s.useValueLog(large)
 	if err != nil {
 		return err
 	}
@@ -354,7 +354,7 @@ func (l *raftLog) scan(s *Store, lo, hi base.RaftIndex, fn func(at base.RaftInde
 	if lo > hi {
 		return nil
 	}
-	defer s.caught("reading a Raft log", &err)
+	defer s.recoverPanic("reading a Raft log", &err)
 	it, err := s.db.NewIter(l.entries(lo, hi))
 	if err != nil {
 		return s.readError("Raft log", err)

@@ -28,7 +28,7 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 		return err
 	}
 	defer s.endRead()
-	defer s.caught("reading a Raft log", &err)
+	defer s.recoverPanic("reading a Raft log", &err)
 	l, err := s.raftLog(shard, replica)
 	if err != nil {
 		return err
@@ -235,7 +235,7 @@ func (s *Store) replicasOf(id base.ShardID) ([]LogReplica, error) {
 // replicasIn returns the replicas that have a key in the given range of kindRaftMeta or of
 // kindRaftEntry.
 func (s *Store) replicasIn(metaFrom, metaTo, entryFrom, entryTo []byte) (out []LogReplica, err error) {
-	defer s.caught("reading Raft logs", &err)
+	defer s.recoverPanic("reading Raft logs", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaFrom, UpperBound: metaTo})
 	if err != nil {
 		return nil, s.readError("Raft logs", err)

@@ -75,7 +75,7 @@ func setApplied(t testing.TB, s *Store, id base.ShardID, to base.RaftIndex) {
 	sh.applied.Store(uint64(to))
 }
 
-func TestLogKeepsWhatWasSaved(t *testing.T) {
+func TestSaveLogRoundTrip(t *testing.T) {
 	t.Parallel()
 	fs := NewMemFS()
 	s := openMem(t, fs)
@@ -183,7 +183,7 @@ func TestLogReplacesAConflictingSuffix(t *testing.T) {
 	check()
 }
 
-func TestLogRefusesWhatDoesNotFit(t *testing.T) {
+func TestSaveLogRejectsNonContiguousEntries(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
 	save := func(e ...LogEntry) error {
@@ -313,7 +313,7 @@ func TestLogSurvivesCrashes(t *testing.T) {
 }
 
 // After a disk failure this and all later calls fail, and durable entries survive a reopen.
-func TestSaveLogAfterTheDiskFailed(t *testing.T) {
+func TestSaveLogAfterDiskFailure(t *testing.T) {
 	t.Parallel()
 	for name, hit := range map[string]func(errorfs.Op) bool{
 		"fsync": func(op errorfs.Op) bool { return isWAL(op) && isSync(op) },
@@ -360,7 +360,7 @@ func TestSaveLogAfterTheDiskFailed(t *testing.T) {
 }
 
 // A corrupt payload is an error.
-func TestDamagedPayload(t *testing.T) {
+func TestLogEntriesDetectsCorruptPayload(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
 	saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Entries: logEntries(1, 3, 7, "a")})

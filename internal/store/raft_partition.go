@@ -36,7 +36,7 @@ func (s *Store) lookup(id base.PartitionID) (p *Partition, hidden bool, err erro
 		return nil, false, err
 	}
 	defer s.endRead()
-	defer s.caught("opening a partition", &err)
+	defer s.recoverPanic("opening a partition", &err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p := s.partitions[id]; p != nil {
@@ -103,7 +103,7 @@ func (p *Partition) Shard() base.ShardID {
 
 // reload reloads the in-memory state from disk. It requires sh.mu.
 func (p *Partition) reload() (err error) {
-	defer p.caught(&err)
+	defer p.recoverPanic(&err)
 	p.app.reset()
 	return p.load()
 }

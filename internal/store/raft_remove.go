@@ -46,7 +46,7 @@ func (s *Store) removeLogTo(id base.ShardID, replica base.ReplicaID, index base.
 	defer l.mu.Unlock()
 	index = min(index, l.next.last)
 	if index < l.next.first || l.removed {
-		return s.usableDisk()
+		return s.diskErr()
 	}
 	// A crash loses a suffix of the WAL, so losing the applied index also loses this removal. Only
 	// the order of the two writes matters.
@@ -233,7 +233,7 @@ func (s *Store) sweepShards() error {
 
 // shardIDs returns the shards that have applied at least one entry.
 func (s *Store) shardIDs() (out []base.ShardID, err error) {
-	defer s.caught("reading the shards", &err)
+	defer s.recoverPanic("reading the shards", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindShard}, UpperBound: []byte{kindShard + 1}})
 	if err != nil {
 		return nil, s.readError("the shards", err)

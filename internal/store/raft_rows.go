@@ -93,7 +93,7 @@ func (a *Apply) rowLocks(p *Partition) (l *rowLocks, err error) {
 	if r.locks != nil {
 		return r.locks, nil
 	}
-	defer a.s.caught("reading the rows of open transactions", &err)
+	defer a.s.recoverPanic("reading the rows of open transactions", &err)
 	it, err := a.rowsBatch().NewIter(&pebble.IterOptions{
 		LowerBound: append(partitionKey(kindRows, p.id), rowOpen), UpperBound: partitionEnd(kindRows, p.id),
 	})
@@ -240,13 +240,13 @@ func (a *Apply) writeRows(t *touched, c *AppendCommand, kind txnKind, at base.Of
 		return nil
 	}
 	if kind.isMarker() {
-		return a.settleRows(t, h.ProducerID, at, kind == txnCommit)
+		return a.resolveTxnRows(t, h.ProducerID, at, kind == txnCommit)
 	}
 	if rows == nil {
 		return nil
 	}
 	var key []byte
-	row := storedRow{shown: at}
+	row := storedRow{visibleAt: at}
 	for it := rows.records; it.Next(); {
 		x := it.Record()
 		if x.Key == nil {
@@ -268,11 +268,11 @@ func (a *Apply) writeRows(t *touched, c *AppendCommand, kind txnKind, at base.Of
 			return err
 		}
 	}
-	return a.holdReads(p, c)
+	return a.lockReads(p, c)
 }
 
 // lockReads locks the rows that an update read, until its marker.
-func (a *Apply) holdReads(p *Partition, c *AppendCommand) error {
+func (a *Apply) lockReads(p *Partition, c *AppendCommand) error {
 	u := c.Update
 	if u == nil || len(u.Rows) == 0 && !u.Ranges {
 		return nil
@@ -291,7 +291,7 @@ func (a *Apply) holdReads(p *Partition, c *AppendCommand) error {
 
 // resolveTxnRows ends a producer's transaction and releases its locks. On commit its pending rows
 // replace any older rows; on abort they are discarded.
-func (a *Apply) settleRows(t *touched, producer int64, at base.Offset, commit bool) (err error) {
+func (a *Apply) resolveTxnRows(t *touched, producer int64, at base.Offset, commit bool) (err error) {
 	p, r, b := t.p, t.p.rows.Load(), a.rowsBatch()
 	h := r.locks.holders[producer]
 	if h == nil {
@@ -306,7 +306,7 @@ func (a *Apply) settleRows(t *touched, producer int64, at base.Offset, commit bo
 	if len(h.rows) == 0 {
 		return nil
 	}
-	defer a.s.caught("reading rows of a transaction", &err)
+	defer a.s.recoverPanic("reading rows of a transaction", &err)
 	from := appendOpenRowKey(nil, p.id, producer, nil)
 	// The iterator does not see writes made after its creation.
 	it, err := b.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: appendOpenRowKey(nil, p.id, producer+1, nil)})
@@ -336,7 +336,7 @@ func (a *Apply) settleRows(t *touched, producer int64, at base.Offset, commit bo
 		} else if now.offset > row.offset {
 			continue
 		}
-		row.shown, r.changed, t.rowsChanged = at, at+1, true
+		row.visibleAt, r.changed, t.rowsChanged = at, at+1, true
 		if _, err := setRow(b, key, &row); err != nil {
 			return err
 		}
@@ -346,7 +346,7 @@ func (a *Apply) settleRows(t *touched, producer int64, at base.Offset, commit bo
 
 // lockRows applies a command without a batch, for an update that read rows of the partition but
 // does not write to it.
-func (a *Apply) holdRows(c *AppendCommand) error {
+func (a *Apply) lockRows(c *AppendCommand) error {
 	if c.Refuse != nil {
 		return c.Refuse
 	}
@@ -369,9 +369,9 @@ func (a *Apply) holdRows(c *AppendCommand) error {
 		_, err = a.admitRows(p, c, txnPlain)
 	}
 	if err == nil {
-		if err := a.holdReads(p, c); err != nil {
+		if err := a.lockReads(p, c); err != nil {
 			return a.broken(err)
 		}
 	}
-	return a.refuse(p, c.Producer, now, err) // also on success, which records the time nowhere else
+	return a.reject(p, c.Producer, now, err) // also on success, which records the time nowhere else
 }

@@ -61,7 +61,7 @@ func wasRead(keyOffsets ...any) *UpdateConditions {
 
 // If two concurrent updates conflict, so that running them serially would give another result, one
 // is rejected.
-func TestUpdatesMeet(t *testing.T) {
+func TestConflictingUpdatesAreRejected(t *testing.T) {
 	t.Parallel()
 	all := func(newest base.Offset) *UpdateConditions { return &UpdateConditions{Ranges: true, Newest: newest} }
 	for _, c := range []struct {
@@ -101,7 +101,7 @@ func TestUpdatesMeet(t *testing.T) {
 }
 
 // Blind writes succeed regardless of row locks, and their rows win if they are newer.
-func TestHeldRowsBlockNobodyElse(t *testing.T) {
+func TestRowLocksDoNotBlockBlindWrites(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
 	r.createTable(7)
@@ -124,7 +124,7 @@ func TestHeldRowsBlockNobodyElse(t *testing.T) {
 
 // Reads that arrive after their transaction has ended take no locks, because nothing would release
 // them.
-func TestReadsThatComeLate(t *testing.T) {
+func TestLateReadsTakeNoLocks(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
 	r.createTable(7)
@@ -206,7 +206,7 @@ func TestRowViewsOfReplicas(t *testing.T) {
 }
 
 // Every flipped bit is detected, without a panic.
-func TestDamagedImportOfATable(t *testing.T) {
+func TestTableImportDetectsCorruption(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
 	source := openMem(t, NewMemFS())
@@ -241,7 +241,7 @@ func TestDamagedImportOfATable(t *testing.T) {
 		value []byte
 	}{
 		{"", (&rowsState{lost: true}).encode()}, {"", (&rowsState{end: 1}).encode()}, {"", (&rowsState{changed: 2}).encode()}, {"", nil},
-		{"\x01a", (&storedRow{offset: 1}).appendTo(nil)}, {"\x01a", (&storedRow{shown: 1}).appendTo(nil)}, {"\x01a", state},
+		{"\x01a", (&storedRow{offset: 1}).appendTo(nil)}, {"\x01a", (&storedRow{visibleAt: 1}).appendTo(nil)}, {"\x01a", state},
 		{"\x02a", row}, {"\x0200000001a", state}, {"\x0300000001a", reads}, {"\x0300000001", row}, {"\x04a", row},
 	} {
 		require.Error(t, checkStoredRow([]byte(x.key), x.value, 1), "%q: %x", x.key, x.value)
@@ -285,7 +285,7 @@ func FuzzConditions(f *testing.F) {
 }
 
 // Compaction removes rows on a replica as it does on a standalone log.
-func TestReplicatedRowsGo(t *testing.T) {
+func TestReplicatedCompactionRemovesRows(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
 	r.createTable(7)
@@ -319,7 +319,7 @@ func TestReplicatedRowsGo(t *testing.T) {
 
 // A table that is dropped and recreated in one Apply has only its own rows, whether the Apply is
 // committed or discarded.
-func TestTablesThatGoAndCome(t *testing.T) {
+func TestTableDropAndCreateInOneApply(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
 	r.createTable(7)

@@ -123,7 +123,7 @@ func (s *Store) ShardPartitions(id base.ShardID) (out []base.PartitionID, err er
 }
 
 func (s *Store) members(r pebble.Reader, id base.ShardID) (out []base.PartitionID, err error) {
-	defer s.caught("reading the partitions of a shard", &err)
+	defer s.recoverPanic("reading the partitions of a shard", &err)
 	it, err := r.NewIter(&pebble.IterOptions{LowerBound: shardKey(kindMember, id), UpperBound: shardEnd(kindMember, id)})
 	if err != nil {
 		return nil, s.readError("the partitions of a shard", err)

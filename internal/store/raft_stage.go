@@ -52,7 +52,7 @@ func (s *Store) StageShard(id base.ShardID, r io.Reader, progress func(bytes int
 	defer s.endRead()
 	sh, err := s.shard(id)
 	if err == nil {
-		err = errors.Join(sh.regressed, s.usableDisk())
+		err = errors.Join(sh.regressed, s.diskErr())
 	}
 	if err != nil {
 		return 0, false, err
@@ -275,7 +275,7 @@ func checkStoredRow(key, value []byte, end base.Offset) error {
 		}
 	}
 	var r storedRow
-	if err := r.decode(value); err != nil || r.offset >= end || r.shown >= end {
+	if err := r.decode(value); err != nil || r.offset >= end || r.visibleAt >= end {
 		return cmp.Or(err, errRow)
 	}
 	return nil

@@ -46,12 +46,12 @@ type stagedRecord struct {
 }
 
 // stagedKindsV1 is the number of stagedKinds that a shard without transactions can have.
-const tablesBefore = len(stagedKinds) - 2
+const stagedKindsV1 = len(stagedKinds) - 2
 
 func (r *stagedRecord) encode() []byte {
 	version, tables := byte(stagedVersionTransactions), r.tables[:]
 	if !r.transacts {
-		version, tables = stagedVersion, tables[:tablesBefore]
+		version, tables = stagedVersion, tables[:stagedKindsV1]
 	}
 	b := binary.AppendUvarint([]byte{version}, uint64(r.shard))
 	b = binary.AppendUvarint(b, uint64(r.applied))
@@ -76,7 +76,7 @@ func (r *stagedRecord) decode(b []byte) error {
 	tables := r.tables[:]
 	switch body[0] {
 	case stagedVersion:
-		tables = tables[:tablesBefore]
+		tables = tables[:stagedKindsV1]
 	case stagedVersionTransactions:
 		r.transacts = true
 	default:

@@ -61,7 +61,7 @@ func transactingShard(t testing.TB, s *Store) *replica {
 
 // A replica built from a Raft snapshot has the same open transactions, aborted transactions and
 // last markers as the other replicas.
-func TestSnapshotAmidTransactions(t *testing.T) {
+func TestSnapshotWithOpenTransactions(t *testing.T) {
 	t.Parallel()
 	source := openMem(t, NewMemFS())
 	r := transactingShard(t, source)
@@ -126,7 +126,7 @@ func TestSnapshotAmidTransactions(t *testing.T) {
 }
 
 // Rolling upgrades require that older versions can read snapshots without transactions.
-func TestSnapshotsWithoutTransactionsAreForEarlierVersions(t *testing.T) {
+func TestSnapshotWithoutTransactionsIsBackwardCompatible(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
 	r := newReplica(t, s, 16)
@@ -153,7 +153,7 @@ func TestSnapshotsWithoutTransactionsAreForEarlierVersions(t *testing.T) {
 	staged.tables = [len(stagedKinds)]int{1, 1, 0, 1, 0, 1, 1}
 	old := staged.encode()
 	require.EqualValues(t, stagedVersion, old[0])
-	require.Len(t, old, 1+2+tablesBefore+2+4)
+	require.Len(t, old, 1+2+stagedKindsV1+2+4)
 	staged.transacts = true
 	for _, b := range [][]byte{old, staged.encode()} {
 		var back stagedRecord
@@ -164,7 +164,7 @@ func TestSnapshotsWithoutTransactionsAreForEarlierVersions(t *testing.T) {
 }
 
 // Every flipped bit is detected, without a panic.
-func TestDamagedImportWithTransactions(t *testing.T) {
+func TestImportWithTransactionsDetectsCorruption(t *testing.T) {
 	t.Parallel()
 	source := openMem(t, NewMemFS())
 	r := newReplica(t, source, 16)
@@ -188,7 +188,7 @@ func TestDamagedImportWithTransactions(t *testing.T) {
 
 // A reader that got batches from memory, and then finds the aborted transactions deleted, must not
 // treat their records as committed.
-func TestAbortedRecordsStayHiddenWhileThePartitionGoes(t *testing.T) {
+func TestAbortedRecordsStayHiddenDuringPartitionRemoval(t *testing.T) {
 	t.Parallel()
 	for what, replaced := range map[string]func(r *replica, stream []byte){
 		"dropped": func(r *replica, _ []byte) {
@@ -225,7 +225,7 @@ func TestAbortedRecordsStayHiddenWhileThePartitionGoes(t *testing.T) {
 }
 
 // Malformed markers are rejected without stopping the replica.
-func TestMarkersThatAreNone(t *testing.T) {
+func TestApplyRejectsMalformedMarkers(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
 	r.create(7)
@@ -359,7 +359,7 @@ func TestReadCommittedOfAReplica(t *testing.T) {
 
 // A transaction that is rejected because its producer expired leaves the same state on a running
 // replica, a restarted replica, and a replica that had already expired the producer.
-func TestForgottenProducersAreForgottenByAll(t *testing.T) {
+func TestProducerExpiryIsEqualOnAllReplicas(t *testing.T) {
 	t.Parallel()
 	var sums [3][32]byte
 	for i := range sums {

@@ -67,16 +67,16 @@ func TestCheckpointOfReplicatedPartitions(t *testing.T) {
 
 // TestRaftConcurrentOperations runs replication's operations concurrently, to find data races and
 // deadlocks.
-func TestRaftSideAtOnce(t *testing.T) {
+func TestRaftConcurrentOperations(t *testing.T) {
 	for _, apart := range []int{0, 1} {
 		t.Run(fmt.Sprintf("apart=%d", apart), func(t *testing.T) {
 			t.Parallel()
-			testRaftSideAtOnce(t, apart)
+			testRaftConcurrentOperations(t, apart)
 		})
 	}
 }
 
-func testRaftSideAtOnce(t *testing.T, apart int) {
+func testRaftConcurrentOperations(t *testing.T, apart int) {
 	s, err := Open(Options{Dir: "log", FS: NewMemFS(), MemTableBytes: smallMemTable, TailCacheBytes: 32 << 10, ApartBytes: apart})
 	require.NoError(t, err)
 	const shards = 3
@@ -217,7 +217,7 @@ func TestCleanableOfALoggedPartition(t *testing.T) {
 }
 
 // A crash may occur between removing a replica and removing its shard.
-func TestShardWithoutReplicaGoes(t *testing.T) {
+func TestShardWithoutReplicaIsRemoved(t *testing.T) {
 	t.Parallel()
 	fs := NewMemFS()
 	s := openMem(t, fs)
@@ -237,7 +237,7 @@ func TestShardWithoutReplicaGoes(t *testing.T) {
 }
 
 // A leader may address a removed replica while the node hosts another replica of the same shard.
-func TestNothingWaitsForALogThatIsNotHere(t *testing.T) {
+func TestRemovedReplicaLogDefersNoRemoval(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
 	r := newReplica(t, s, 16)
@@ -255,7 +255,7 @@ func TestNothingWaitsForALogThatIsNotHere(t *testing.T) {
 
 // Reading corrupt data or a corrupt index returns the preceding batches and an error with the
 // location, from which the reader can skip ahead.
-func TestDamagedReplicatedBatch(t *testing.T) {
+func TestReadOfCorruptReplicatedBatch(t *testing.T) {
 	t.Parallel()
 	s, err := Open(Options{Dir: "log", FS: NewMemFS(), TailCacheBytes: 1})
 	require.NoError(t, err)

@@ -30,7 +30,7 @@ func (s *Store) View(id base.ShardID) (*View, error) {
 	defer s.endRead()
 	sh, err := s.shard(id)
 	if err == nil {
-		err = errors.Join(sh.regressed, s.usableDisk())
+		err = errors.Join(sh.regressed, s.diskErr())
 	}
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func (v *View) Close() (err error) {
 		return nil // Store.Close has released the View
 	}
 	defer v.s.endRead()
-	defer v.s.caught("closing a view", &err)
+	defer v.s.recoverPanic("closing a view", &err)
 	v.s.raft.mu.Lock()
 	_, open := v.s.raft.views[v]
 	delete(v.s.raft.views, v)
@@ -133,7 +133,7 @@ func (v *View) SizeBytes() (sum int64, err error) {
 		return 0, err
 	}
 	defer v.s.endRead()
-	defer v.s.caught("measuring a shard", &err)
+	defer v.s.recoverPanic("measuring a shard", &err)
 	members, err := v.s.members(v.snapshot, v.sh.id)
 	if err != nil {
 		return 0, err

@@ -85,7 +85,7 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 		return err
 	}
 	defer p.store.endRead()
-	defer p.caught(&err)
+	defer p.recoverPanic(&err)
 	f.HighWatermark, f.LogStart = p.HighWatermark(), p.LogStart()
 	f.LastStable = p.stableBelow(f.HighWatermark)
 	if f.end = f.HighWatermark; f.Committed {
@@ -270,7 +270,7 @@ func readError(at base.Offset, err error, id base.PartitionID) error {
 }
 
 // recoverPanic, when deferred, converts a Pebble panic to an error and records any corruption.
-func (p *Partition) caught(err *error) {
+func (p *Partition) recoverPanic(err *error) {
 	if r := recover(); r != nil {
 		*err = errors.Join(*err, fmt.Errorf("reading from %s: %w: %v", p.store.opts.Dir, ErrCorrupt, r))
 	}

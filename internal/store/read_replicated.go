@@ -142,7 +142,7 @@ func (p *Partition) indexError(at base.Offset, err error) error {
 
 // guardImport sets *err to ErrShardImporting if a Raft snapshot is replacing the partition. The
 // returned function does the same if an import has begun since, which invalidates the data read.
-func (p *Partition) steady(err *error) func() {
+func (p *Partition) guardImport(err *error) func() {
 	if p.sh == nil {
 		return func() {}
 	}
@@ -159,7 +159,7 @@ func (p *Partition) steady(err *error) func() {
 
 // readReplicated is readDisk for a replicated partition.
 func (p *Partition) readReplicated(f *Fetch, from base.Offset, maxBytes int) (err error) {
-	defer p.steady(&err)()
+	defer p.guardImport(&err)()
 	if err != nil {
 		return err
 	}
@@ -199,7 +199,7 @@ func (j *batchJoin) read(f *Fetch, from base.Offset, maxBytes int) error {
 
 // scanReplicated is scanBatches for a replicated partition.
 func (p *Partition) scanReplicated(lo, hi base.Offset, fn func(b storedBatch) (bool, error)) (err error) {
-	defer p.steady(&err)()
+	defer p.guardImport(&err)()
 	if err != nil {
 		return err
 	}
@@ -233,7 +233,7 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 		return 0, err
 	}
 	defer p.store.endRead()
-	defer p.caught(&err)
+	defer p.recoverPanic(&err)
 	first, hw := p.store.firstLogged(p.sh.id), p.HighWatermark()
 	it, err := p.store.db.NewIter(p.bounds(kindIndex, 0, hw))
 	if err != nil {

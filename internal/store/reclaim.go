@@ -35,7 +35,7 @@ type garbage struct {
 	bytes int64 // sum over spans
 	// scanned is false until the value log has been scanned after Open or after an incomplete
 	// Reclaim. Until then there may be more garbage than spans records.
-	looked bool
+	scanned bool
 	// pins are the shards whose Raft logs keep files of the value log from being rewritten.
 	pins map[base.ShardID]logPin
 }
@@ -76,24 +76,24 @@ func (g *garbage) keep(id base.PartitionID, bytes int64, upTo base.Offset, live 
 	g.bytes += bytes
 }
 
-func (g *garbage) hasLooked() bool {
+func (g *garbage) hasScanned() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.looked
+	return g.scanned
 }
 
-func (g *garbage) lookAgain() {
+func (g *garbage) requestScan() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.looked = false
+	g.scanned = false
 }
 
 // take returns and clears the recorded garbage, which the caller must reclaim.
 func (g *garbage) take() (spans map[base.PartitionID]garbageSpan, looked bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	spans, looked = g.spans, g.looked
-	g.spans, g.bytes, g.looked = nil, 0, true
+	spans, looked = g.spans, g.scanned
+	g.spans, g.bytes, g.scanned = nil, 0, true
 	return spans, looked
 }
 
@@ -117,8 +117,8 @@ func (s *Store) Reclaim(ctx context.Context) (err error) {
 		return err
 	}
 	defer s.endRead()
-	defer s.caught("reclaiming space", &err)
-	if err := s.usableDisk(); err != nil {
+	defer s.recoverPanic("reclaiming space", &err)
+	if err := s.diskErr(); err != nil {
 		return err
 	}
 	spans, looked := s.garbage.take()
@@ -140,10 +140,10 @@ func (s *Store) Reclaim(ctx context.Context) (err error) {
 		err = errors.Join(err, s.reclaimValues(ctx))
 	}
 	if err != nil {
-		s.garbage.lookAgain()
-		return errors.Join(err, s.usableDisk())
+		s.garbage.requestScan()
+		return errors.Join(err, s.diskErr())
 	}
-	return s.usableDisk()
+	return s.diskErr()
 }
 
 func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
@@ -181,7 +181,7 @@ func (s *Store) ReclaimDue(ctx context.Context) error {
 	values := s.values.files.total()
 	s.volume.measured(int64(s.dbBytes(m)))
 	due := max(reclaimDueBytes, (int64(s.dbBytes(m))+values)/16)
-	if s.GarbageBytes() >= due || values > 0 && !s.garbage.hasLooked() {
+	if s.GarbageBytes() >= due || values > 0 && !s.garbage.hasScanned() {
 		return s.Reclaim(ctx)
 	}
 	return s.rewriteBlobs(m, reclaimDueBytes)

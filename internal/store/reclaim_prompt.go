@@ -16,7 +16,7 @@ const fullGarbageRatio = 0.1
 
 // SpaceNews returns a channel that is signaled when ReclaimPromptly may have work: a partition was
 // dropped or emptied, or the disk became full. It supports one receiver.
-func (s *Store) SpaceNews() <-chan struct{} { return s.volume.news }
+func (s *Store) SpaceNews() <-chan struct{} { return s.volume.reclaimSignal }
 
 // PromptBytes returns the minimum garbage that justifies a ReclaimPromptly.
 func (s *Store) PromptBytes() int64 { return s.volume.scaled(reclaimDueBytes, 32) }
@@ -57,15 +57,15 @@ func (s *Store) ReclaimPromptly(ctx context.Context) (err error) {
 		return err
 	}
 	defer s.endRead()
-	defer s.caught("reclaiming space", &err)
-	if err := s.usableDisk(); err != nil {
+	defer s.recoverPanic("reclaiming space", &err)
+	if err := s.diskErr(); err != nil {
 		return err
 	}
 	g := &s.garbage
 	search := full != nil && !g.searched
 	g.searched = full != nil
 	if search {
-		g.lookAgain()
+		g.requestScan()
 	}
 	due := search || s.GarbageBytes() >= s.PromptBytes()
 	if due {

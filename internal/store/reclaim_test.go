@@ -71,7 +71,7 @@ func TestReclaimAfterTrim(t *testing.T) {
 
 // TestReclaimRewritesPartiallyUsedFiles drops three of four partitions, which leaves every file a
 // quarter live.
-func TestReclaimRewritesWhatIsUsedInPart(t *testing.T) {
+func TestReclaimRewritesPartiallyUsedFiles(t *testing.T) {
 	s := openSmall(t, time.Nanosecond)
 	ps := fillStore(t, s)
 	before := values(t, ps[3], 0)
@@ -86,7 +86,7 @@ func TestReclaimRewritesWhatIsUsedInPart(t *testing.T) {
 	require.Equal(t, before, values(t, ps[3], 0))
 }
 
-func TestReclaimGivesUp(t *testing.T) {
+func TestReclaimCanceled(t *testing.T) {
 	s := openSmall(t, time.Hour)
 	ps := fillStore(t, s)
 	require.NoError(t, ps[0].TrimTo(ps[0].HighWatermark()))

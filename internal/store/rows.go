@@ -49,9 +49,9 @@ type partitionRows struct {
 	// fresh is true until the first row is written, and asked is set by the first lookup.
 	// cacheGeneration is the rowCache.generation in which the cache held all the partition's rows,
 	// or 0.
-	fresh bool
-	asked atomic.Bool
-	whole atomic.Uint64
+	fresh           bool
+	asked           atomic.Bool
+	cacheGeneration atomic.Uint64
 	// locks holds the row locks of a replicated partition's open transactions, or nil until they
 	// are loaded.
 	locks *rowLocks

@@ -108,9 +108,9 @@ func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind txnKind) error {
 	l := &p.store.rows
 	if kind.isMarker() {
 		delete(l.open, a.Header.ProducerID)
-		err := p.settleRows(r, b, a, kind == txnCommit)
+		err := p.resolveTxnRows(r, b, a, kind == txnCommit)
 		if errors.Is(err, ErrCorrupt) {
-			return p.loseRows(r, b)
+			return p.markRowsLost(r, b)
 		}
 		return err
 	}
@@ -121,7 +121,7 @@ func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind txnKind) error {
 		}
 		l.open[a.Header.ProducerID] += a.rows.storedBytes()
 	}
-	row := storedRow{shown: a.BaseOffset}
+	row := storedRow{visibleAt: a.BaseOffset}
 	it, err := a.rowRecords()
 	if err != nil {
 		return err
@@ -141,7 +141,7 @@ func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind txnKind) error {
 			r.changed = a.BaseOffset + 1
 		} else {
 			l.key = appendOpenRowKey(l.key[:0], p.id, a.Header.ProducerID, x.Key)
-			r.opened = l.present()
+			r.opened = l.nextClock()
 		}
 		if err := p.putRow(b, l.key, &row); err != nil {
 			return err
@@ -160,7 +160,7 @@ func (r *storedRow) set(x *recordbatch.Record) {
 
 // resolveTxnRows resolves the pending rows of a producer's transaction. On commit they replace any
 // older rows; on abort they are discarded.
-func (p *Partition) settleRows(r *partitionRows, b *pebble.Batch, a *Append, commit bool) (err error) {
+func (p *Partition) resolveTxnRows(r *partitionRows, b *pebble.Batch, a *Append, commit bool) (err error) {
 	first := p.app.producers.txns.of(a.Header.ProducerID).first
 	if first < 0 {
 		return nil
@@ -181,7 +181,7 @@ func (p *Partition) settleRows(r *partitionRows, b *pebble.Batch, a *Append, com
 		if now, err := p.store.rowNow(p.id, key, 0, noRow); err != nil || now.offset > row.offset {
 			return err
 		}
-		row.shown, r.changed = a.BaseOffset, a.BaseOffset+1
+		row.visibleAt, r.changed = a.BaseOffset, a.BaseOffset+1
 		return p.putRow(b, key, &row)
 	}
 	own := b.Reader()
@@ -199,7 +199,7 @@ func (p *Partition) settleRows(r *partitionRows, b *pebble.Batch, a *Append, com
 			return err
 		}
 	}
-	if r.opened != p.store.rows.present() {
+	if r.opened != p.store.rows.nextClock() {
 		return nil
 	}
 	// Some pending rows are in the same commit as the marker.
@@ -217,7 +217,7 @@ func (p *Partition) settleRows(r *partitionRows, b *pebble.Batch, a *Append, com
 }
 
 // markRowsLost records that the rows are invalid and must be rebuilt.
-func (p *Partition) loseRows(r *partitionRows, b *pebble.Batch) error {
+func (p *Partition) markRowsLost(r *partitionRows, b *pebble.Batch) error {
 	r.rowsState = rowsState{lost: true}
 	r.from.Store(rowsLost)
 	return b.Set(partitionKey(kindRows, p.id), r.encode(), nil)
@@ -235,7 +235,7 @@ func (p *Partition) readRowsError(err error) error {
 func (p *Partition) commitLostRows() error {
 	return p.store.commit(&task{wake: make(chan signal, 1), build: func(b *pebble.Batch) error {
 		if r := p.rows.Load(); !p.app.dropped && r != nil && !r.lost {
-			return p.loseRows(r, b)
+			return p.markRowsLost(r, b)
 		}
 		return nil
 	}})
@@ -259,7 +259,7 @@ type RangeRead struct {
 // admitRows reports whether the reads of a group of batches are still valid and its rows are within
 // the size limit. If not, it rejects the whole group. Only the commit leader calls it.
 func (s *Store) admitRows(group []*Append) bool {
-	err := s.roomForRows(group)
+	err := s.checkRowBytes(group)
 	if err == nil {
 		err = s.checkReads(group[0])
 	}
@@ -276,7 +276,7 @@ func (s *Store) admitRows(group []*Append) bool {
 	return false
 }
 
-func (s *Store) roomForRows(group []*Append) error {
+func (s *Store) checkRowBytes(group []*Append) error {
 	bytes := s.rows.bytes
 	for _, a := range group {
 		if a.rows == nil {

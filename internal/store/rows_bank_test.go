@@ -17,7 +17,7 @@ import (
 )
 
 // A view never shows a partial commit.
-func TestRowsAtOnce(t *testing.T) {
+func TestRowViewSeesCommitsAtomically(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	ps := tables(t, s, 4)
 	var writers, readers sync.WaitGroup

@@ -51,7 +51,7 @@ func (p *Partition) beginRows() error {
 func (r *partitionRows) ready(l *rowLog) {
 	if r.built == r.end {
 		l.begin()
-		r.from.Store(l.present())
+		r.from.Store(l.nextClock())
 	}
 }
 
@@ -67,7 +67,7 @@ type rowBuilder struct {
 	p        *Partition
 	at, next base.Offset       // offset range of the batches
 	open     []openTransaction // transactions open at the start
-	amid     []openTransaction // those of open that have records in the range
+	openSeen []openTransaction // those of open that have records in the range
 	aborted  txnCleaner
 	unpack   *recordbatch.Decompressor
 	rows     map[string]*builtRow
@@ -85,7 +85,7 @@ func (p *Partition) buildRows() (done bool, err error) {
 	if err := c.find(); err != nil {
 		return false, err
 	}
-	if err := c.look(); err != nil {
+	if err := c.readExisting(); err != nil {
 		return false, err
 	}
 	return c.commit()
@@ -111,7 +111,7 @@ func (c *rowBuilder) find() error {
 			return false, err
 		}
 		read += len(b.bytes)
-		if read < pieceReadBytes && c.bytes < p.store.rows.piece {
+		if read < chunkReadBytes && c.bytes < p.store.rows.piece {
 			return true, nil
 		}
 		c.next = b.header.NextOffset()
@@ -127,7 +127,7 @@ func (c *rowBuilder) commit() (done bool, err error) {
 		if p.app.dropped {
 			return ErrPartitionDropped
 		}
-		for _, o := range c.amid {
+		for _, o := range c.openSeen {
 			if p.app.producers.txns.of(o.producer).first != o.first {
 				return nil
 			}
@@ -167,8 +167,8 @@ func (c *rowBuilder) add(b *storedBatch) error {
 			if aborted, err := c.aborted.aborted(p, b); err != nil || aborted {
 				return err
 			}
-		} else if !slices.Contains(c.amid, c.open[open]) {
-			c.amid = append(c.amid, c.open[open])
+		} else if !slices.Contains(c.openSeen, c.open[open]) {
+			c.openSeen = append(c.openSeen, c.open[open])
 		}
 	}
 	var it recordbatch.Iterator
@@ -180,7 +180,7 @@ func (c *rowBuilder) add(b *storedBatch) error {
 		if x.Key == nil || x.Offset < c.at {
 			continue
 		}
-		row := storedRow{offset: x.Offset, shown: b.at}
+		row := storedRow{offset: x.Offset, visibleAt: b.at}
 		row.set(x)
 		row.value, row.headers = slices.Clone(row.value), slices.Clone(row.headers)
 		key := appendRowKey(nil, p.id, x.Key)
@@ -203,13 +203,13 @@ func (c *rowBuilder) add(b *storedBatch) error {
 }
 
 // readExisting reads the existing row for each collected key.
-func (c *rowBuilder) look() (err error) {
+func (c *rowBuilder) readExisting() (err error) {
 	s := c.p.store
 	if err := s.beginRead(); err != nil {
 		return err
 	}
 	defer s.endRead()
-	defer s.caught("reading rows", &err)
+	defer s.recoverPanic("reading rows", &err)
 	c.asOf = s.rows.clock.Load()
 	for _, row := range c.rows {
 		if row.read, err = s.readRowAt(s.db, row.key); err != nil {

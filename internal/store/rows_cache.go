@@ -22,12 +22,12 @@ import (
 // The cache takes memory from Pebble's block cache in chunks, and never returns it. Old rows that
 // were not read again are evicted.
 type rowCache struct {
-	seed    maphash.Seed
-	room    atomic.Int64 // bytes available for more chunks
-	reserve func(bytes int)
-	lost    atomic.Uint64 // incremented whenever rows that exist in the database are dropped, for any reason
-	chunks  rowChunks
-	shards  [rowShards]rowShard
+	seed      maphash.Seed
+	budget    atomic.Int64 // bytes available for more chunks
+	reserve   func(bytes int)
+	evictions atomic.Uint64 // incremented whenever rows that exist in the database are dropped, for any reason
+	chunks    rowChunks
+	shards    [rowShards]rowShard
 }
 
 const (
@@ -118,11 +118,11 @@ const cachedRowHead = 2 + 2 + 2 + 2 + 8 + 8
 
 func (r cachedRow) keyLen() int   { return int(binary.LittleEndian.Uint16(r)) }
 func (r cachedRow) valueLen() int { return int(binary.LittleEndian.Uint16(r[2:])) }
-func (r cachedRow) room() int     { return int(binary.LittleEndian.Uint16(r[4:])) }
+func (r cachedRow) valueCap() int { return int(binary.LittleEndian.Uint16(r[4:])) }
 func (r cachedRow) used() bool    { return r[6] != 0 }
 func (r cachedRow) hash() uint64  { return binary.LittleEndian.Uint64(r[8:]) }
 func (r cachedRow) since() uint64 { return binary.LittleEndian.Uint64(r[16:]) }
-func (r cachedRow) len() int      { return cachedRowHead + r.keyLen() + r.room() }
+func (r cachedRow) len() int      { return cachedRowHead + r.keyLen() + r.valueCap() }
 func (r cachedRow) key() []byte   { return r[cachedRowHead:][:r.keyLen()] }
 func (r cachedRow) value() []byte { return r[cachedRowHead+r.keyLen():][:r.valueLen()] }
 
@@ -146,7 +146,7 @@ func appendCachedRow(b []byte, hash uint64, key, value []byte, since uint64) []b
 // init sets the cache's size limit. reserve is called for each allocation.
 func (c *rowCache) init(bytesMax int64, reserve func(bytes int)) {
 	c.seed, c.reserve = maphash.MakeSeed(), reserve
-	c.room.Store(bytesMax)
+	c.budget.Store(bytesMax)
 }
 
 func (c *rowCache) shard(key []byte) (*rowShard, uint64) {
@@ -174,12 +174,12 @@ func (s *rowShard) changedSince(hash uint64) *uint64 { return &s.changed[hash>>5
 
 // generation returns the value to store in partitionRows.cacheGeneration before a partition's first
 // row is written.
-func (c *rowCache) all() uint64 { return c.lost.Load() + 1 }
+func (c *rowCache) generation() uint64 { return c.evictions.Load() + 1 }
 
 // isComplete reports whether the cache holds all rows of the partition with the given
 // cacheGeneration. The caller must hold the lock of the shard that it reads, which eviction also
 // holds.
-func (c *rowCache) has(whole uint64) bool { return whole == c.all() }
+func (c *rowCache) isComplete(whole uint64) bool { return whole == c.generation() }
 
 // get appends the row as of clock asOf to into, and reports whether the cache has the answer. It
 // appends nothing if the row does not exist. whole is partitionRows.cacheGeneration.
@@ -189,7 +189,7 @@ func (c *rowCache) get(into, key []byte, asOf, whole uint64) ([]byte, bool) {
 	defer s.mu.Unlock()
 	r, _ := s.find(hash, key)
 	if r == nil {
-		return into, c.has(whole)
+		return into, c.isComplete(whole)
 	}
 	if r.since() > asOf {
 		return into, false
@@ -222,14 +222,14 @@ func (c *rowCache) change(key, value []byte, clock, whole uint64) {
 	defer s.mu.Unlock()
 	*s.changedSince(hash) = clock
 	r, slot := s.find(hash, key)
-	if r == nil && (len(value) == 0 || !c.has(whole)) {
+	if r == nil && (len(value) == 0 || !c.isComplete(whole)) {
 		return
 	}
 	if len(key)+len(value) > rowCachedMax {
 		if r != nil {
 			s.index.remove(slot)
 		}
-		c.lost.Add(1)
+		c.evictions.Add(1)
 		return
 	}
 	c.put(s, hash, key, value, clock)
@@ -238,15 +238,15 @@ func (c *rowCache) change(key, value []byte, clock, whole uint64) {
 // put stores a row's value.
 func (c *rowCache) put(s *rowShard, hash uint64, key, value []byte, since uint64) {
 	r, slot := s.find(hash, key)
-	if r != nil && len(value) <= r.room() {
+	if r != nil && len(value) <= r.valueCap() {
 		r.set(value, since)
 		return
 	}
 	if r != nil {
 		s.index.remove(slot)
 	}
-	if !c.makeRoom(s, cachedRowHead+len(key)+len(value)) {
-		c.lost.Add(1)
+	if !c.ensureSpace(s, cachedRowHead+len(key)+len(value)) {
+		c.evictions.Add(1)
 		return
 	}
 	b := &s.chunks[s.next]
@@ -255,25 +255,25 @@ func (c *rowCache) put(s *rowShard, hash uint64, key, value []byte, since uint64
 }
 
 // ensureSpace makes n bytes available in the current chunk, and reports whether it succeeded.
-func (c *rowCache) makeRoom(s *rowShard, n int) bool {
+func (c *rowCache) ensureSpace(s *rowShard, n int) bool {
 	if len(s.chunks) > 0 && len(s.chunks[s.next])+n <= rowChunkBytes {
 		return true
 	}
 	// Include the index's share for the chunk's rows.
 	const chunkTakes = rowChunkBytes + rowChunkBytes/4
-	if c.room.Add(-chunkTakes) >= 0 {
+	if c.budget.Add(-chunkTakes) >= 0 {
 		c.reserve(chunkTakes)
 		s.chunks = append(s.chunks, c.chunks.next())
 		s.next = len(s.chunks) - 1
 		return true
 	}
-	c.room.Add(chunkTakes)
+	c.budget.Add(chunkTakes)
 	if len(s.chunks) == 0 {
 		return false
 	}
 	s.next = (s.next + 1) % len(s.chunks)
 	s.clean(s.next)
-	c.lost.Add(1)
+	c.evictions.Add(1)
 	return true
 }
 
@@ -304,7 +304,7 @@ func (s *rowShard) clean(chunk int) {
 
 // forget empties the cache. It must be called before applying a commit that may change any row.
 func (c *rowCache) forget(clock uint64) {
-	c.lost.Add(1)
+	c.evictions.Add(1)
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()

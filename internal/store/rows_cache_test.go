@@ -31,7 +31,7 @@ func TestRowCacheModel(t *testing.T) {
 			asOf  uint64
 		}
 		rows, clock := make(map[string][]version), uint64(1)
-		whole := []uint64{0, c.all()}[seed/3%2] // the cache starts out complete
+		whole := []uint64{0, c.generation()}[seed/3%2] // the cache starts out complete
 		at := func(key string, asOf uint64) (value []byte) {
 			for _, v := range rows[key] {
 				if v.since <= asOf {
@@ -95,7 +95,7 @@ func TestRowCacheModel(t *testing.T) {
 }
 
 // Rows that are read again survive eviction.
-func TestRowCacheKeepsWhatIsUsed(t *testing.T) {
+func TestRowCacheKeepsHotRows(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
 	var c rowCache
@@ -114,7 +114,7 @@ func TestRowCacheKeepsWhatIsUsed(t *testing.T) {
 
 // If a table was empty at its first lookup, the cache holds all its rows until it is full. After
 // that, and after a reopen, lookups go to the database. The results are the same throughout.
-func TestRowCacheHasAll(t *testing.T) {
+func TestRowCacheHoldsWholeTable(t *testing.T) {
 	t.Parallel()
 	disk := NewMemFS()
 	open := func() (*Store, *Partition) {
@@ -123,7 +123,7 @@ func TestRowCacheHasAll(t *testing.T) {
 		return s, p
 	}
 	s, p := open()
-	hasAll := func() bool { return s.rows.cache.has(p.rows.Load().whole.Load()) }
+	hasAll := func() bool { return s.rows.cache.isComplete(p.rows.Load().cacheGeneration.Load()) }
 	check := func(rows int) {
 		v := s.RowView()
 		for _, n := range []int{0, rows / 2, rows - 1, rows, rows + 1, 1 << 30} {

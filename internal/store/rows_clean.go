@@ -46,7 +46,7 @@ func (c *rowCleaner) tombstone(r *recordbatch.Record) {
 func (p *Partition) TombstonesFrom() base.Offset { return base.Offset(p.tombstonesTo.Load()) }
 
 // readExisting reads the existing row for each candidate.
-func (c *rowCleaner) look() (err error) {
+func (c *rowCleaner) readExisting() (err error) {
 	s := c.p.store
 	if len(c.stale) == 0 {
 		return nil
@@ -55,7 +55,7 @@ func (c *rowCleaner) look() (err error) {
 		return err
 	}
 	defer s.endRead()
-	defer s.caught("reading rows", &err)
+	defer s.recoverPanic("reading rows", &err)
 	for i := range c.stale {
 		if c.stale[i].read, err = s.readRowAt(s.db, c.stale[i].key); err != nil {
 			return err
@@ -118,7 +118,7 @@ func (p *Partition) sweepRows(ctx context.Context, pace *pacer) error {
 	for next != nil {
 		c.begin(p)
 		var read int
-		if next, read, err = c.old(next, start); err != nil {
+		if next, read, err = c.findExpired(next, start); err != nil {
 			return err
 		}
 		err = p.changeRows(func(b *pebble.Batch) error {
@@ -145,20 +145,20 @@ func (p *Partition) sweepRows(ctx context.Context, pace *pacer) error {
 
 // findExpired collects the rows below start, beginning at key from. It returns the key at which to
 // resume, or nil.
-func (c *rowCleaner) old(from []byte, start base.Offset) (next []byte, read int, err error) {
+func (c *rowCleaner) findExpired(from []byte, start base.Offset) (next []byte, read int, err error) {
 	s := c.p.store
 	if err := s.beginRead(); err != nil {
 		return nil, 0, err
 	}
 	defer s.endRead()
-	defer c.p.caught(&err)
+	defer c.p.recoverPanic(&err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: append(partitionKey(kindRows, c.p.id), rowCommitted+1)})
 	if err != nil {
 		return nil, 0, s.readError("rows", err)
 	}
 	defer func() { err = errors.Join(err, s.readError("rows", it.Close())) }()
 	for ok := it.First(); ok; ok = it.Next() {
-		if read >= pieceReadBytes || len(c.stale) >= pieceEdits {
+		if read >= chunkReadBytes || len(c.stale) >= chunkEdits {
 			return append([]byte(nil), it.Key()...), read, nil
 		}
 		v, err := it.ValueAndErr()

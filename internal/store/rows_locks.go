@@ -130,10 +130,10 @@ func (l *rowLocks) release(producer int64) {
 		return
 	}
 	for k := range h.rows {
-		less(l.writers, k)
+		decrementCount(l.writers, k)
 	}
 	for k := range h.reads {
-		less(l.readers, k)
+		decrementCount(l.readers, k)
 	}
 	l.written -= len(h.rows)
 	if h.ranges {
@@ -142,7 +142,7 @@ func (l *rowLocks) release(producer int64) {
 	delete(l.holders, producer)
 }
 
-func less(counts map[keyHash]int, k keyHash) {
+func decrementCount(counts map[keyHash]int, k keyHash) {
 	if counts[k]--; counts[k] == 0 {
 		delete(counts, k)
 	}

@@ -80,7 +80,7 @@ func (l *rowLog) name(p base.PartitionID, key []byte) rowName {
 }
 
 func (l *rowLog) init() {
-	l.clocks, l.piece, l.bytesMax = rowClocks, pieceWriteBytes, rowsBytesMax
+	l.clocks, l.piece, l.bytesMax = rowClocks, chunkWriteBytes, rowsBytesMax
 	l.seed = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
 	l.clock.Store(1)
 	l.decompressors = make(chan *recordbatch.Decompressor, runtime.GOMAXPROCS(0))
@@ -112,7 +112,7 @@ func (l *rowLog) allWritten(clock uint64) {
 func (l *rowLog) lastWritten(n *rowName) *uint64 { return &l.written[n.hash[0]%uint64(len(l.written))] }
 
 // nextClock returns the value that clock will have once the current commit is applied.
-func (l *rowLog) present() uint64 { return l.clock.Load() + 1 }
+func (l *rowLog) nextClock() uint64 { return l.clock.Load() + 1 }
 
 // applied is called when a commit has been applied.
 func (l *rowLog) applied() {
@@ -127,8 +127,8 @@ func (l *rowLog) applied() {
 // forget is called when all rows of a partition are removed.
 func (l *rowLog) forget(id base.PartitionID) {
 	l.begin()
-	l.cache.forget(l.present())
-	l.allWritten(l.present())
+	l.cache.forget(l.nextClock())
+	l.allWritten(l.nextClock())
 	maps.DeleteFunc(l.now, func(n rowName, _ rowAt) bool { return n.partition == id })
 }
 
@@ -137,7 +137,7 @@ func (l *rowLog) wrote(p base.PartitionID, key []byte, at rowAt) {
 	l.begin()
 	name := l.name(p, key)
 	l.now[name] = at
-	*l.lastWritten(&name) = l.present()
+	*l.lastWritten(&name) = l.nextClock()
 }
 
 // rowNow returns the version under a key of kindRows, including the current commit's writes. read
@@ -207,8 +207,8 @@ func (p *Partition) cacheRow(key, value []byte) {
 	l, r := &p.store.rows, p.rows.Load()
 	if r.fresh {
 		if r.fresh = false; r.asked.Load() {
-			r.whole.Store(l.cache.all())
+			r.cacheGeneration.Store(l.cache.generation())
 		}
 	}
-	l.cache.change(key, value, l.present(), r.whole.Load())
+	l.cache.change(key, value, l.nextClock(), r.cacheGeneration.Load())
 }

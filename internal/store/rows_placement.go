@@ -22,7 +22,7 @@ func (p *Partition) MisplacedKey(at recordbatch.Placement) (key []byte, err erro
 		return nil, err
 	}
 	defer s.endRead()
-	defer p.caught(&err)
+	defer p.recoverPanic(&err)
 	if err := p.rowsSince(0); err != nil {
 		return nil, err
 	}

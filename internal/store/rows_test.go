@@ -59,7 +59,7 @@ func rowValue(t testing.TB, v *RowView, p *Partition, key string) string {
 	return string(r.Value)
 }
 
-func TestRowsAsOfThen(t *testing.T) {
+func TestRowViewIsPointInTime(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p := tables(t, s, 1)[0]
 	put(t, p, "a", "1", "b", "1")
@@ -78,7 +78,7 @@ func TestRowsAsOfThen(t *testing.T) {
 }
 
 // A row has all the fields of its record, with the log append time.
-func TestRowsOfARecord(t *testing.T) {
+func TestRowHasAllRecordFields(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p := tables(t, s, 1)[0]
 	var b recordbatch.Builder
@@ -133,7 +133,7 @@ func TestRowsPages(t *testing.T) {
 }
 
 // A commit that read rows, or a whole partition, is rejected if they have changed.
-func TestRowsDecideCommits(t *testing.T) {
+func TestCommitValidatesRowReads(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		between []string // written after the read; the partition starts with a and b
@@ -227,7 +227,7 @@ func TestRowIsDurable(t *testing.T) {
 }
 
 // TestRowsRejectMisuse covers invalid uses of rows.
-func TestRowsRefuse(t *testing.T) {
+func TestRowsRejectMisuse(t *testing.T) {
 	clock := &movingClock{}
 	s, err := Open(Options{Dir: "log", FS: NewMemFS(), Clock: clock})
 	require.NoError(t, err)
@@ -287,10 +287,10 @@ func (c *movingClock) Now() time.Time { return c.SystemClock.Now().Add(time.Dura
 
 func TestGoldenRows(t *testing.T) {
 	for name, want := range map[string]storedRow{
-		"row-plain":   {offset: 300, shown: 300, timestamp: 1_700_000_000_000, value: []byte("value")},
+		"row-plain":   {offset: 300, visibleAt: 300, timestamp: 1_700_000_000_000, value: []byte("value")},
 		"row-empty":   {value: []byte{}},
-		"row-deleted": {offset: 300, shown: 70_000, timestamp: -1, deleted: true},
-		"row-headers": {offset: math.MaxInt64, shown: math.MaxInt64, timestamp: math.MinInt64, numHeaders: 1, headers: []byte("\x02h\x02v"), value: []byte("value")},
+		"row-deleted": {offset: 300, visibleAt: 70_000, timestamp: -1, deleted: true},
+		"row-headers": {offset: math.MaxInt64, visibleAt: math.MaxInt64, timestamp: math.MinInt64, numHeaders: 1, headers: []byte("\x02h\x02v"), value: []byte("value")},
 	} {
 		b := want.appendTo(nil)
 		require.Len(t, b, want.size())
@@ -331,7 +331,7 @@ func FuzzRow(f *testing.F) {
 
 // Rows for existing records are built correctly during concurrent appends, deletes, compactions and
 // trims, and after a power loss during the build.
-func TestRowsBuiltMeanwhile(t *testing.T) {
+func TestRowsBuildWithConcurrentWrites(t *testing.T) {
 	for seed := range uint64(4) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		disk := faultdisk.NewMem()
@@ -403,7 +403,7 @@ func TestRowsBuiltMeanwhile(t *testing.T) {
 }
 
 // Deleting, trimming or disabling rows leaves nothing on disk.
-func TestRowsGo(t *testing.T) {
+func TestObsoleteRowsAreRemoved(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p := tables(t, s, 2)[0]
 	compact := func(now int64) {
@@ -437,7 +437,7 @@ func TestRowsGo(t *testing.T) {
 }
 
 // Corruption found by a reader makes the rows unavailable until they are rebuilt.
-func TestRowsThatWereRead(t *testing.T) {
+func TestRowReadMarksCorruptRowsLost(t *testing.T) {
 	for _, read := range []func(v *RowView, p *Partition) error{
 		func(_ *RowView, p *Partition) error { _, _, err := p.Row([]byte("a")); return err },
 		func(v *RowView, p *Partition) error { _, _, err := v.Row(p, []byte("a")); return err },
@@ -461,7 +461,7 @@ func TestRowsThatWereRead(t *testing.T) {
 }
 
 // A partition with a corrupt batch stays usable, without rows.
-func TestRowsOfDamagedRecords(t *testing.T) {
+func TestKeepRowsWithCorruptBatch(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p := openPartitions(t, s, 1)[0]
 	put(t, p, "a", "1")

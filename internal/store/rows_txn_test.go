@@ -94,7 +94,7 @@ func TestRowsTooLarge(t *testing.T) {
 }
 
 // If a transaction ends while the rows of its records are being built, the records are read again.
-func TestRowsOfATransactionThatEnds(t *testing.T) {
+func TestRowsBuildRetriesWhenTransactionEnds(t *testing.T) {
 	for _, commit := range []bool{false, true} {
 		s := openMem(t, NewMemFS())
 		p := openPartitions(t, s, 1)[0]
@@ -102,7 +102,7 @@ func TestRowsOfATransactionThatEnds(t *testing.T) {
 		appendTo(t, p, withEnded(keyed(t, recordbatch.FinishOptions{ProducerID: 7, Transactional: true}, 1, pairs([]string{"a", "2", "b", "2"})...), -1))
 		require.NoError(t, p.beginRows())
 		c := rowBuilder{p: p, rows: map[string]*builtRow{}}
-		require.NoError(t, errors.Join(c.find(), c.look()))
+		require.NoError(t, errors.Join(c.find(), c.readExisting()))
 		require.Len(t, c.rows, 3)
 		require.NoError(t, endTransaction(t, p, 7, -1, commit).Err)
 		done, err := c.commit()

@@ -59,7 +59,7 @@ type storedRow struct {
 	offset base.Offset
 	// visibleAt is the base offset of the batch that made the row visible: its own batch, or its
 	// transaction's marker.
-	shown      base.Offset
+	visibleAt  base.Offset
 	timestamp  int64
 	deleted    bool
 	numHeaders int
@@ -87,7 +87,7 @@ func (r *storedRow) appendTo(b []byte) []byte {
 	}
 	b = append(b, rowVersion, flags)
 	b = binary.BigEndian.AppendUint64(b, uint64(r.offset))
-	b = binary.BigEndian.AppendUint64(b, uint64(r.shown))
+	b = binary.BigEndian.AppendUint64(b, uint64(r.visibleAt))
 	b = binary.BigEndian.AppendUint64(b, uint64(r.timestamp))
 	if r.numHeaders > 0 {
 		b = binary.AppendUvarint(b, uint64(r.numHeaders))
@@ -105,7 +105,7 @@ func (r *storedRow) decode(b []byte) error {
 	*r = storedRow{
 		deleted:   b[1]&rowDeleted != 0,
 		offset:    base.Offset(binary.BigEndian.Uint64(b[2:])),
-		shown:     base.Offset(binary.BigEndian.Uint64(b[10:])),
+		visibleAt: base.Offset(binary.BigEndian.Uint64(b[10:])),
 		timestamp: int64(binary.BigEndian.Uint64(b[18:])),
 	}
 	d := varintDecoder{b: b[rowHeadBytes:]}
@@ -117,7 +117,7 @@ func (r *storedRow) decode(b []byte) error {
 		}
 		r.headers, d.b = d.b[:n:n], d.b[n:]
 	}
-	if r.offset < 0 || r.shown < 0 || (r.deleted && len(d.b) > 0) {
+	if r.offset < 0 || r.visibleAt < 0 || (r.deleted && len(d.b) > 0) {
 		return errRow
 	}
 	if !r.deleted {

@@ -78,7 +78,7 @@ func (v *RowView) closeLocked() (err error) {
 	if v.snapshot == nil {
 		return nil
 	}
-	defer v.s.caught("closing a row view", &err)
+	defer v.s.recoverPanic("closing a row view", &err)
 	v.s.rowViews.mu.Lock()
 	delete(v.s.rowViews.open, v)
 	v.s.rowViews.mu.Unlock()
@@ -112,7 +112,7 @@ func (v *RowView) read(p *Partition, fn func() error) (err error) {
 		return err
 	}
 	defer v.s.endRead()
-	defer p.caught(&err)
+	defer p.recoverPanic(&err)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.snapshot != nil && v.s.opts.Clock.Now().After(v.until) {
@@ -133,7 +133,7 @@ func (v *RowView) read(p *Partition, fn func() error) (err error) {
 		return err
 	}
 	if p.sh != nil {
-		if err := v.look(p); err != nil {
+		if err := v.checkReplicatedRows(p); err != nil {
 			return err
 		}
 	}
@@ -142,7 +142,7 @@ func (v *RowView) read(p *Partition, fn func() error) (err error) {
 
 // checkReplicatedRows returns an error unless the snapshot has a replicated partition's rows. The
 // snapshot may predate the table, or have been taken during an import.
-func (v *RowView) look(p *Partition) error {
+func (v *RowView) checkReplicatedRows(p *Partition) error {
 	if _, ok := v.has[p]; ok {
 		return nil
 	}
@@ -178,7 +178,7 @@ func (v *RowView) Row(p *Partition, key []byte) (r Row, ok bool, err error) {
 		if err := at.decode(b); err != nil {
 			return p.readRowsError(rowError(err))
 		}
-		if ok = v.see(p, &at); ok {
+		if ok = v.observe(p, &at); ok {
 			r, err = at.row(append(make([]byte, 0, len(key)), key...))
 		}
 		return rowError(err)
@@ -212,16 +212,16 @@ func (p *Partition) cached() (whole uint64) {
 	if !r.asked.Load() {
 		r.asked.Store(true)
 	}
-	return r.whole.Load()
+	return r.cacheGeneration.Load()
 }
 
 // observe reports whether a stored row is live, and records the read if the row is not durable yet.
-func (v *RowView) see(p *Partition, r *storedRow) bool {
-	if r.shown >= p.HighWatermark() {
+func (v *RowView) observe(p *Partition, r *storedRow) bool {
+	if r.visibleAt >= p.HighWatermark() {
 		if v.ahead == nil {
 			v.ahead = make(map[*Partition]base.Offset)
 		}
-		v.ahead[p] = max(v.ahead[p], r.shown)
+		v.ahead[p] = max(v.ahead[p], r.visibleAt)
 	}
 	return !r.deleted && r.offset >= p.LogStart()
 }
@@ -244,7 +244,7 @@ func (v *RowView) Durable() error {
 		}
 		if p.HighWatermark() > at {
 			delete(v.ahead, p)
-		} else if err := v.s.usableDisk(); err != nil {
+		} else if err := v.s.diskErr(); err != nil {
 			return err
 		}
 	}
@@ -263,7 +263,7 @@ func (c *committer) awaitApplied() {
 
 // rowValueSizeHint is the capacity reserved after a key, so that a short value needs no second
 // allocation.
-const rowRoom = 200
+const rowValueSizeHint = 200
 
 // Row returns the current row of a key, waiting until it is durable. It is cheaper than a RowView
 // for a single lookup. ok is false if there is no row.
@@ -273,14 +273,14 @@ func (p *Partition) Row(key []byte) (r Row, ok bool, err error) {
 		return Row{}, false, err
 	}
 	defer s.endRead()
-	defer p.caught(&err)
+	defer p.recoverPanic(&err)
 	if p.isDropped() {
 		return Row{}, false, ErrPartitionDropped
 	}
 	if err := p.rowsSince(0); err != nil {
 		return Row{}, false, err
 	}
-	own := appendRowKey(make([]byte, 0, rowKeyLen+len(key)+rowRoom), p.id, key)
+	own := appendRowKey(make([]byte, 0, rowKeyLen+len(key)+rowValueSizeHint), p.id, key)
 	v, ok, err := p.newestRow(own)
 	if err != nil || !ok {
 		return Row{}, false, err
@@ -289,13 +289,13 @@ func (p *Partition) Row(key []byte) (r Row, ok bool, err error) {
 	if err := at.decode(v); err != nil {
 		return Row{}, false, p.readRowsError(rowError(err))
 	}
-	if at.shown >= p.HighWatermark() {
+	if at.visibleAt >= p.HighWatermark() {
 		if p.sh != nil {
 			p.sh.awaitApplied()
 		} else {
 			s.committer.awaitApplied()
 		}
-		if err := s.usableDisk(); err != nil && at.shown >= p.HighWatermark() {
+		if err := s.diskErr(); err != nil && at.visibleAt >= p.HighWatermark() {
 			return Row{}, false, err
 		}
 	}
@@ -390,7 +390,7 @@ func (v *RowView) page(p *Partition, page []Row, from, end []byte) (_ []Row, nex
 		if err := at.decode(b); err != nil {
 			return page, nil, rowError(err)
 		}
-		if !v.see(p, &at) {
+		if !v.observe(p, &at) {
 			deleted++
 			continue
 		}

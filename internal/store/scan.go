@@ -17,8 +17,8 @@ func (p *Partition) scanIndex(lo, hi base.Offset, fn func(at base.Offset, e *ind
 		return err
 	}
 	defer p.store.endRead()
-	defer p.caught(&err)
-	defer p.steady(&err)()
+	defer p.recoverPanic(&err)
+	defer p.guardImport(&err)()
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool
 		return err
 	}
 	defer p.store.endRead()
-	defer p.caught(&err)
+	defer p.recoverPanic(&err)
 	if p.sh != nil {
 		return p.scanReplicated(lo, hi, fn)
 	}

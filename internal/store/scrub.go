@@ -26,11 +26,11 @@ const (
 	defaultScrubDelay = 10 * time.Minute
 	defaultScrubEvery = 7 * 24 * time.Hour
 	// scrubChunkBytes is the amount read between pauses.
-	scrubPiece = 1 << 20
+	scrubChunkBytes = 1 << 20
 	// scrubPartitionBytes is the cost charged per partition, because there may be many empty ones.
 	scrubPartitionBytes = 4 << 10
 	// scrubSaveInterval is how often progress is saved.
-	scrubNote = 5 * time.Minute
+	scrubSaveInterval = 5 * time.Minute
 	// scrubRetry is the retry delay after an error other than corruption.
 	scrubRetry = time.Minute
 )
@@ -95,29 +95,29 @@ func (s *Store) scrubDue(ctx context.Context, o ScrubOptions) (rest time.Duratio
 		}
 		at = scrubState{Began: now.UnixMilli()}
 	}
-	x := &scrub{s: s, at: at, pace: pacer{bytesPerSecond: o.BytesPerSecond}, noted: time.Now()}
+	x := &scrub{s: s, at: at, pace: pacer{bytesPerSecond: o.BytesPerSecond}, savedAt: time.Now()}
 	if err := x.run(ctx); err != nil {
-		return 0, errors.Join(err, x.note())
+		return 0, errors.Join(err, x.saveProgress())
 	}
 	x.at = scrubState{Began: at.Began, Ended: true}
-	return time.Second, x.note() // the next call computes the real delay
+	return time.Second, x.saveProgress() // the next call computes the real delay
 }
 
 // scrub is one pass over all stored data.
 type scrub struct {
-	s     *Store
-	at    scrubState
-	pace  pacer
-	read  int64 // bytes read but not yet charged to pace
-	noted time.Time
+	s       *Store
+	at      scrubState
+	pace    pacer
+	read    int64 // bytes read but not yet charged to pace
+	savedAt time.Time
 }
 
-func (x *scrub) note() error {
+func (x *scrub) saveProgress() error {
 	v, err := json.Marshal(x.at)
 	if err != nil {
 		return err
 	}
-	x.noted = time.Now()
+	x.savedAt = time.Now()
 	return x.s.Update(func(tx *Tx) error { return tx.Set(scrubSetting, v) })
 }
 
@@ -150,7 +150,7 @@ func (x *scrub) run(ctx context.Context) error {
 			return err
 		}
 	}
-	return x.rest(ctx, true)
+	return x.throttle(ctx, true)
 }
 
 // next returns the first partition at or after x.at.Partition that has a batch.
@@ -177,7 +177,7 @@ func (x *scrub) next() (id base.PartitionID, sh *shard, ok bool, err error) {
 
 // first returns the first partition at or after x.at.Partition that has a key of the given kind.
 func (x *scrub) first(kind byte) (id base.PartitionID, ok bool, err error) {
-	defer x.s.caught("reading the partitions", &err)
+	defer x.s.recoverPanic("reading the partitions", &err)
 	it, err := x.s.db.NewIter(&pebble.IterOptions{LowerBound: partitionKey(kind, x.at.Partition), UpperBound: []byte{kind + 1}})
 	if err != nil {
 		return 0, false, x.s.readError("the partitions", err)
@@ -197,7 +197,7 @@ func (x *scrub) partition(ctx context.Context, p *Partition) error {
 		err := p.scanBatches(from, math.MaxInt64, func(b storedBatch) (bool, error) {
 			x.read += int64(len(b.bytes))
 			x.at.Offset = max(x.at.Offset, b.header.LastOffset()+1)
-			more = x.read >= scrubPiece
+			more = x.read >= scrubChunkBytes
 			return !more, nil
 		})
 		switch {
@@ -209,13 +209,13 @@ func (x *scrub) partition(ctx context.Context, p *Partition) error {
 			if errors.As(err, &batch) {
 				bad = max(bad, batch.Offset)
 			}
-			next, nerr := x.behind(p, bad)
+			next, nerr := x.nextBatchAfter(p, bad)
 			more = nerr == nil && next > bad
 			x.at.Offset = next
 		case err != nil:
 			return err
 		}
-		if err := x.rest(ctx, more); err != nil {
+		if err := x.throttle(ctx, more); err != nil {
 			return err
 		}
 	}
@@ -225,16 +225,16 @@ func (x *scrub) partition(ctx context.Context, p *Partition) error {
 		}
 	}
 	x.read += scrubPartitionBytes
-	return x.rest(ctx, false)
+	return x.throttle(ctx, false)
 }
 
 // nextBatchAfter returns the base offset of the first batch after bad, or 0 if there is none.
-func (x *scrub) behind(p *Partition, bad base.Offset) (next base.Offset, err error) {
+func (x *scrub) nextBatchAfter(p *Partition, bad base.Offset) (next base.Offset, err error) {
 	if err := x.s.beginRead(); err != nil {
 		return 0, err
 	}
 	defer x.s.endRead()
-	defer x.s.caught("reading the index", &err)
+	defer x.s.recoverPanic("reading the index", &err)
 	it, err := x.s.db.NewIter(p.bounds(kindIndex, bad+1, math.MaxInt64))
 	if err != nil {
 		return 0, err
@@ -249,7 +249,7 @@ func (x *scrub) behind(p *Partition, bad base.Offset) (next base.Offset, err err
 // keys reads the keys and values in [from, to). Pebble verifies them and reports corruption.
 func (x *scrub) keys(ctx context.Context, from, to []byte) error {
 	for from != nil {
-		next, n, err := x.s.readKeys(from, to, scrubPiece)
+		next, n, err := x.s.readKeys(from, to, scrubChunkBytes)
 		if err != nil && !errors.Is(err, ErrCorrupt) {
 			return err
 		}
@@ -257,7 +257,7 @@ func (x *scrub) keys(ctx context.Context, from, to []byte) error {
 		if from = next; err != nil {
 			from = nil
 		}
-		if err := x.rest(ctx, false); err != nil {
+		if err := x.throttle(ctx, false); err != nil {
 			return err
 		}
 	}
@@ -266,15 +266,15 @@ func (x *scrub) keys(ctx context.Context, from, to []byte) error {
 
 // throttle applies the rate limit after each chunk, or immediately if now is set, and periodically
 // saves progress.
-func (x *scrub) rest(ctx context.Context, now bool) error {
-	if !now && x.read < scrubPiece {
+func (x *scrub) throttle(ctx context.Context, now bool) error {
+	if !now && x.read < scrubChunkBytes {
 		return ctx.Err()
 	}
 	x.s.counters.scrubbedBytes.Add(x.read)
 	err := x.pace.spent(ctx, x.read)
 	x.read = 0
-	if err == nil && time.Since(x.noted) >= scrubNote {
-		err = x.note()
+	if err == nil && time.Since(x.savedAt) >= scrubSaveInterval {
+		err = x.saveProgress()
 	}
 	return err
 }
@@ -286,7 +286,7 @@ func (s *Store) readKeys(from, to []byte, maxBytes int64) (next []byte, read int
 		return nil, 0, err
 	}
 	defer s.endRead()
-	defer s.caught("checking for corruption", &err)
+	defer s.recoverPanic("checking for corruption", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
 		return nil, 0, s.readError("stored keys", err)

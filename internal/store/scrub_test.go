@@ -64,7 +64,7 @@ func TestScrub(t *testing.T) {
 
 // TestScrubResumesAfterRestart checks that the scrub periodically reads everything, at the
 // configured rate, across process restarts.
-func TestScrubGoesOn(t *testing.T) {
+func TestScrubResumesAfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := NewMemFS()
 		s, err := Open(Options{Dir: "log", FS: fs, ApartBytes: 2000, Clock: base.SystemClock{}})
@@ -91,16 +91,16 @@ func TestScrubGoesOn(t *testing.T) {
 		o := ScrubOptions{BytesPerSecond: 10_000, Delay: time.Second}
 		began := time.Now().Add(time.Second).UnixMilli()
 		_, first := scrubFor(t, fs, o, 5*time.Minute)
-		require.InDelta(t, 3_000_000, first, 2*scrubPiece)
+		require.InDelta(t, 3_000_000, first, 2*scrubChunkBytes)
 		at := state()
 		require.Equal(t, began, at.Began)
 		require.False(t, at.Ended)
 		_, second := scrubFor(t, fs, o, 15*time.Minute)
-		require.InDelta(t, all, first+second, 3*scrubPiece, "only data read since the last saved position is read again")
+		require.InDelta(t, all, first+second, 3*scrubChunkBytes, "only data read since the last saved position is read again")
 		require.Equal(t, scrubState{Began: began, Ended: true}, state())
 		_, third := scrubFor(t, fs, o, 6*24*time.Hour)
 		require.Zero(t, third)
 		_, fourth := scrubFor(t, fs, o, 24*time.Hour)
-		require.InDelta(t, all, fourth, 2*scrubPiece)
+		require.InDelta(t, all, fourth, 2*scrubChunkBytes)
 	})
 }

@@ -30,7 +30,7 @@ func (s *Store) Scan(prefix string, fn func(name string, value []byte) error) (e
 		return err
 	}
 	defer s.endRead()
-	defer s.caught("reading settings", &err)
+	defer s.recoverPanic("reading settings", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaKey(prefix), UpperBound: metaKey(prefix + "\xff")})
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ type setting struct{ name, value []byte }
 
 // settings reads all settings of one key kind.
 func (s *Store) settings(kind byte) (all []setting, err error) {
-	defer s.caught("reading settings", &err)
+	defer s.recoverPanic("reading settings", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kind}, UpperBound: []byte{kind + 1}})
 	if err != nil {
 		return nil, s.readError("settings", err)
@@ -90,7 +90,7 @@ func (s *Store) settings(kind byte) (all []setting, err error) {
 
 // repairSettings reconciles the settings with their copy. The originals take precedence unless they
 // are corrupt, because a version that does not maintain the copy may have changed them.
-func (s *Store) healSettings() error {
+func (s *Store) repairSettings() error {
 	all, err := s.settings(kindMeta)
 	intact, cerr := s.settings(kindMetaCopy)
 	from, to := all, kindMetaCopy
@@ -143,7 +143,7 @@ func equalSettings(a, b []setting) bool {
 // excise removes the keys in [from, to), and the sstables that hold nothing else, without reading
 // them.
 func (s *Store) excise(from, to []byte) (err error) {
-	defer s.caught("removing corrupt data", &err)
+	defer s.recoverPanic("removing corrupt data", &err)
 	if err := s.db.Excise(context.Background(), pebble.KeyRange{Start: from, End: to}); err != nil {
 		return fmt.Errorf("removing corrupt data from %s: %w", s.opts.Dir, err)
 	}

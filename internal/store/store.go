@@ -15,24 +15,24 @@ import (
 
 // Store is the database of one node. All methods may be called concurrently.
 type Store struct {
-	opts      Options
-	showing   atomic.Uint64 // odd while an atomic group is being published; see atomic_group.go
-	db        *pebble.DB
-	fs        *failStopFS
-	wal       *walFS
-	volume    *volume
-	files     *openfiles.Waiter
-	committer committer
-	tail      tailCache
-	counters  counters
-	garbage   garbage
-	raft      raftSide
-	values    *valueLog
-	damages   damages
-	rows      rowLog
-	rowViews  rowViews
+	opts       Options
+	publishSeq atomic.Uint64 // odd while an atomic group is being published; see atomic_group.go
+	db         *pebble.DB
+	fs         *failStopFS
+	wal        *walFS
+	volume     *volume
+	files      *openfiles.Waiter
+	committer  committer
+	tail       tailCache
+	counters   counters
+	garbage    garbage
+	raft       raftRegistry
+	values     *valueLog
+	damages    corruptionTracker
+	rows       rowLog
+	rowViews   rowViews
 	// compactions schedules Pebble's compactions.
-	compactions *granter
+	compactions *compactionScheduler
 	group       tableGroup
 
 	direct *batchPool // for writeDirectly and Apply
@@ -55,23 +55,23 @@ func (s *Store) Close() (err error) {
 		return nil
 	}
 	s.files.Hurry()
-	close(s.damages.ending)
+	close(s.damages.closing)
 	s.committer.drain()
 	s.inside.Wait()
 	if s.wedged.Load() {
 		// Pebble will never release its locks, so its Close would hang.
-		return fmt.Errorf("closing %s: database cannot be closed until the process exits: %w", s.opts.Dir, s.usableDisk())
+		return fmt.Errorf("closing %s: database cannot be closed until the process exits: %w", s.opts.Dir, s.diskErr())
 	}
-	defer s.caught("closing the database", &err)
+	defer s.recoverPanic("closing the database", &err)
 	s.fs.release()
 	err = errors.Join(s.rowViews.closeOld(time.Time{}, true), s.committer.batches.close(), s.direct.close(), s.raft.close(), s.values.close())
-	if s.usableDisk() == nil {
+	if s.diskErr() == nil {
 		// Flush to empty the write-ahead log: sstables have checksums for all their data, and the
 		// next Open has nothing to replay.
 		err = errors.Join(err, s.db.Flush())
 	}
-	if err = errors.Join(err, s.db.Close()); s.usableDisk() != nil {
-		err = errors.Join(s.usableDisk(), err)
+	if err = errors.Join(err, s.db.Close()); s.diskErr() != nil {
+		err = errors.Join(s.diskErr(), err)
 	}
 	if err != nil {
 		return fmt.Errorf("closing %s: %w", s.opts.Dir, err)
@@ -85,7 +85,7 @@ func (s *Store) Partition(id base.PartitionID) (p *Partition, err error) {
 		return nil, err
 	}
 	defer s.endRead()
-	defer s.caught("opening a partition", &err)
+	defer s.recoverPanic("opening a partition", &err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p, ok := s.partitions[id]; ok {
@@ -117,7 +117,7 @@ func (s *Store) get(key []byte) (value []byte, ok bool, err error) { return s.ge
 
 // getFrom is get from the database or a Pebble snapshot of it.
 func (s *Store) getFrom(r pebble.Reader, key []byte) (value []byte, ok bool, err error) {
-	defer s.caught("reading a key", &err)
+	defer s.recoverPanic("reading a key", &err)
 	v, closer, err := r.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, false, nil

@@ -166,7 +166,7 @@ func TestIdempotence(t *testing.T) {
 
 // TestProducerExpiryIgnoresRecordTimestamps checks that a producer's idle time does not depend on
 // record timestamps, which may be old in imported data.
-func TestProducersOfOldRecordsAreRemembered(t *testing.T) {
+func TestProducerExpiryIgnoresRecordTimestamps(t *testing.T) {
 	t.Parallel()
 	s, p := openPartition(t, Options{FS: NewMemFS()})
 	remembered := func(producer int64, seq int32) {
@@ -190,7 +190,7 @@ func TestProducersOfOldRecordsAreRemembered(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-func TestUpdateIsAllOrNothing(t *testing.T) {
+func TestUpdateIsAtomic(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p, err := s.Partition(3)
 	require.NoError(t, err)

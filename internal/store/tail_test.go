@@ -12,7 +12,7 @@ import (
 
 // TestTailSharesProposalBuffer reads a replicated partition from the tail cache. A large batch is
 // cached in its proposal buffer, and readers share one copy stamped with its offset.
-func TestTailSharesWhatWasProposed(t *testing.T) {
+func TestTailSharesProposalBuffer(t *testing.T) {
 	t.Parallel()
 	s := openMem(t, NewMemFS())
 	r := newReplica(t, s, 16)

@@ -23,7 +23,7 @@ import (
 const timeBlock base.Offset = 1 << 18
 
 // trackTimestamp updates maxTimestamp for a batch appended at an offset.
-func (a *appendState) reach(at base.Offset, ms int64) {
+func (a *appendState) trackTimestamp(at base.Offset, ms int64) {
 	if block := at / timeBlock; block != a.timeBlock {
 		a.timeBlock, a.maxTimestamp = block, ms
 		return
@@ -76,9 +76,9 @@ func (p *Partition) scanTimes(fn func(t *timeScan) error) (err error) {
 		return err
 	}
 	defer p.store.endRead()
-	defer p.caught(&err)
+	defer p.recoverPanic(&err)
 	start, hw := p.LogStart(), p.HighWatermark()
-	defer p.steady(&err)()
+	defer p.guardImport(&err)()
 	if err != nil {
 		return err
 	}

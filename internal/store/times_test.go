@@ -32,7 +32,7 @@ func spanning(t testing.TB, span int32, first, last int64) *Append {
 
 // rewriteLegacyTimestamps rewrites the index with the maxima that older versions stored, which
 // cover everything ever appended to the partition.
-func asOfOldVersion(t testing.TB, p *Partition, highest int64) {
+func rewriteLegacyTimestamps(t testing.TB, p *Partition, highest int64) {
 	t.Helper()
 	require.NoError(t, p.store.commit(&task{wake: make(chan signal, 1), build: func(b *pebble.Batch) error {
 		return p.scanIndex(0, p.HighWatermark(), func(at base.Offset, e *indexEntry) bool {
@@ -74,7 +74,7 @@ func batchTimes(t testing.TB, p *Partition) (out []batchTime) {
 
 // TestTimestampQueriesMatchStoredBatches runs timestamp queries on a partition with removals and
 // future timestamps, and compares the results with a full scan.
-func TestTimesAreThoseOfWhatIsThere(t *testing.T) {
+func TestTimestampQueriesMatchStoredBatches(t *testing.T) {
 	testenv.Sequential(t)
 	for seed := range testenv.Size[uint64](3, 30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -142,7 +142,7 @@ func TestTimesAreThoseOfWhatIsThere(t *testing.T) {
 				case n < 18:
 					compact(t, p, CompactOptions{Now: now, MinLag: 1, Ahead: 100})
 				case n < 19:
-					asOfOldVersion(t, p, highest)
+					rewriteLegacyTimestamps(t, p, highest)
 				default:
 					s, p = reopen(t, s, 1)
 				}
@@ -177,7 +177,7 @@ func TestTimesBefore1970(t *testing.T) {
 
 // A record with a future timestamp, present or removed, does not block the compaction of earlier
 // records.
-func TestCompactPastTheFuture(t *testing.T) {
+func TestCompactWithFutureTimestamps(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	appendTo(t, p, keyed(t, nobody, 10, kv{"a", "1", 0}))
 	appendTo(t, p, keyed(t, nobody, future, kv{"b", "1", 0}))

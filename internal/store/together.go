@@ -18,7 +18,7 @@ import (
 var ErrRefusedWith = errors.New("another batch in the same atomic write was rejected")
 
 // nextAtomicGroup splits off the first batch and the rest of its atomic group.
-func together(appends []*Append) (group, rest []*Append) {
+func nextAtomicGroup(appends []*Append) (group, rest []*Append) {
 	if len(appends) == 0 {
 		return nil, nil
 	}
@@ -28,7 +28,7 @@ func together(appends []*Append) (group, rest []*Append) {
 
 // admitAtomicGroup reports whether all batches of a group can be appended, and rejects all of them
 // otherwise. It does not check a group of one. Only the commit leader calls it.
-func admitTogether(group []*Append) bool {
+func admitAtomicGroup(group []*Append) bool {
 	if len(group) == 1 {
 		return true
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // atomicGroupOf returns an atomic group with one batch for each partition.
-func withEachOther(t testing.TB, value string, ps ...*Partition) []*Append {
+func atomicGroupOf(t testing.TB, value string, ps ...*Partition) []*Append {
 	t.Helper()
 	out := make([]*Append, len(ps))
 	for i, p := range ps {
@@ -41,16 +41,16 @@ func openPartitions(t testing.TB, s *Store, n int) []*Partition {
 
 // TestAtomicGroupRejectedAsUnit checks that a rejected batch fails its atomic group, but no other
 // batch in the call.
-func TestTogetherOrNot(t *testing.T) {
+func TestAtomicGroupRejectedAsUnit(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	ps := openPartitions(t, s, 3)
 	require.NoError(t, s.Update(func(tx *Tx) error { return tx.DropPartition(ps[1]) }))
 
-	refused := withEachOther(t, "refused", ps...)
-	producer := append(withEachOther(t, "p", ps[0]), sealed(t, 7, 0, 0, 0, "p"))
+	refused := atomicGroupOf(t, "refused", ps...)
+	producer := append(atomicGroupOf(t, "p", ps[0]), sealed(t, 7, 0, 0, 0, "p"))
 	producer[0].With, producer[1].Partition = 1, ps[2]
-	stored := withEachOther(t, "stored", ps[0], ps[2])
-	alone := withEachOther(t, "alone", ps[2])
+	stored := atomicGroupOf(t, "stored", ps[0], ps[2])
+	alone := atomicGroupOf(t, "alone", ps[2])
 	all := append(append(append(refused, producer...), stored...), alone...)
 	require.NoError(t, s.Append(all, AppendHooks{}))
 	require.ErrorIs(t, refused[0].Err, ErrRefusedWith)
@@ -63,7 +63,7 @@ func TestTogetherOrNot(t *testing.T) {
 }
 
 // TestAtomicGroupVisibility checks that a reader that sees one batch of a group sees all of them.
-func TestTogetherIsSeenAtOnce(t *testing.T) {
+func TestAtomicGroupVisibility(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	ps := openPartitions(t, s, 16)
 	first, last := ps[0], ps[len(ps)-1]
@@ -84,7 +84,7 @@ func TestTogetherIsSeenAtOnce(t *testing.T) {
 	for range 4 {
 		writers.Go(func() {
 			for range 200 {
-				if err := s.Append(withEachOther(t, "v", ps...), AppendHooks{}); err != nil {
+				if err := s.Append(atomicGroupOf(t, "v", ps...), AppendHooks{}); err != nil {
 					t.Error(err)
 				}
 			}
@@ -99,7 +99,7 @@ func TestTogetherIsSeenAtOnce(t *testing.T) {
 
 // TestAtomicGroupAfterPowerLoss checks that a power loss at any time leaves all batches of a group
 // or none.
-func TestTogetherAfterPowerLoss(t *testing.T) {
+func TestAtomicGroupAfterPowerLoss(t *testing.T) {
 	for seed := range uint64(10) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		disk := faultdisk.NewMem()
@@ -117,7 +117,7 @@ func TestTogetherAfterPowerLoss(t *testing.T) {
 			wg.Go(func() {
 				for i := range 40 {
 					value := strconv.Itoa(w) + "/" + strconv.Itoa(i) + "/" + pad
-					if err := s.Append(withEachOther(t, value, ps...), AppendHooks{}); err != nil {
+					if err := s.Append(atomicGroupOf(t, value, ps...), AppendHooks{}); err != nil {
 						t.Error(err)
 						return
 					}

@@ -217,11 +217,11 @@ func (t *producerTable) staleEpoch(a *Append) error {
 }
 
 // trackTxnBatch updates the transaction state for a transactional batch or marker.
-func (t *producerTable) follow(at base.Offset, e *indexEntry, now int64) {
+func (t *producerTable) trackTxnBatch(at base.Offset, e *indexEntry, now int64) {
 	x := t.txns.of(e.producerID)
 	if e.txn.isMarker() {
 		if x.first >= 0 {
-			t.makeRoom() // the producer is about to count toward the limit
+			t.evictIfFull() // the producer is about to count toward the limit
 		}
 		x = transaction{first: -1, ended: at, coordinatorEpoch: e.coordinatorEpoch}
 	} else if x.first < 0 {
@@ -275,13 +275,13 @@ func (e *indexEntry) ofTransaction(kind txnKind, h *recordbatch.Header, m record
 
 // indexTxnBatch is indexBatch for a batch that may be transactional. It returns the first offset of
 // the oldest transaction that is open afterwards, or -1.
-func (p *Partition) enterWithTransaction(b *pebble.Batch, at base.Offset, e *indexEntry, now int64, long time.Duration) (unstable base.Offset, err error) {
+func (p *Partition) indexTxnBatch(b *pebble.Batch, at base.Offset, e *indexEntry, now int64, long time.Duration) (unstable base.Offset, err error) {
 	txns := &p.app.producers.txns
 	first := base.Offset(-1)
 	if e.txn == txnAbort {
 		first = txns.of(e.producerID).first
 	}
-	if err := p.enter(b, at, e, now, long); err != nil {
+	if err := p.indexBatch(b, at, e, now, long); err != nil {
 		return -1, err
 	}
 	unstable = txns.unstable()

@@ -71,7 +71,7 @@ func (c *cleaner) filterMarker(b *storedBatch) ([]byte, error) {
 	h := &b.header
 	_, needed := c.txns.data[h.ProducerID]
 	delete(c.txns.data, h.ProducerID)
-	if needed || !b.entry.txn.isMarker() || c.leads(h) {
+	if needed || !b.entry.txn.isMarker() || c.mustKeep(h) {
 		return b.bytes, nil
 	}
 	if h.HasDeleteHorizon() && h.BaseTimestamp <= c.o.Now {

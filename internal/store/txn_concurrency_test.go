@@ -16,7 +16,7 @@ import (
 // TestReadCommittedDuringCompaction checks that readers see each committed record once, in order,
 // and no aborted record, while compactions remove aborted records and their markers as early as
 // possible.
-func TestReadCommittedWhileOthersWork(t *testing.T) {
+func TestReadCommittedDuringCompaction(t *testing.T) {
 	const producers, transactions, readers = 3, 80, 2
 	for _, tail := range []int64{1 << 10, 1 << 20} {
 		t.Run(fmt.Sprint("tail=", tail), func(t *testing.T) {
@@ -100,7 +100,7 @@ func TestReadCommittedWhileOthersWork(t *testing.T) {
 
 // TestTailReadDetectsRemovedMarkers checks that batches taken from the tail cache before a
 // compaction removed their marker are not returned without their aborted transaction.
-func TestTailIsOlderThanMarkers(t *testing.T) {
+func TestTailReadDetectsRemovedMarkers(t *testing.T) {
 	for compactions, same := range []bool{true, true, true, false} {
 		s, p := openPartition(t, Options{})
 		appendTo(t, p, inTransaction(t, p, 1, 0, 0, kv{"a", "aborted", 0}))

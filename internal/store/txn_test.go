@@ -119,7 +119,7 @@ func TestTransactionsMoveTheLastStableOffset(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-func TestTransactionsAreRefused(t *testing.T) {
+func TestTransactionRejections(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	try := func(a *Append) error {
 		t.Helper()
@@ -269,14 +269,14 @@ func TestCompactRemovesTransactions(t *testing.T) {
 
 // TestOpenTransactionsAreNotEvicted checks that neither expiry nor the producer limit evicts a
 // producer with an open transaction.
-func TestOpenTransactionsAreNotForgotten(t *testing.T) {
+func TestOpenTransactionsAreNotEvicted(t *testing.T) {
 	var p producerTable
 	enter := func(id int64, kind txnKind, at base.Offset, now int64) {
 		seq := int32(recordbatch.NoSequence)
 		if !kind.isMarker() {
 			seq = 0
 		}
-		p.enter(at, &indexEntry{producerID: id, baseSequence: seq, txn: kind}, now)
+		p.trackBatch(at, &indexEntry{producerID: id, baseSequence: seq, txn: kind}, now)
 	}
 	enter(1, txnData, 0, 1)
 	enter(2, txnData, 1, 1)
@@ -376,7 +376,7 @@ func (x *hangState) append(kind txnKind, epoch int16, noted base.Offset, newEpoc
 	if err := t.admit(a, kind, recordbatch.Marker{}); err != nil {
 		return err
 	}
-	t.follow(x.ended+1, &indexEntry{producerID: 1, producerEpoch: epoch, baseSequence: -1, txn: kind}, 0)
+	t.trackTxnBatch(x.ended+1, &indexEntry{producerID: 1, producerEpoch: epoch, baseSequence: -1, txn: kind}, 0)
 	known := t.txns.of(1)
 	x.open, x.ended, x.last = known.first >= 0, known.ended, t.entries[1].epoch
 	return nil
@@ -462,7 +462,7 @@ func (x hangState) next(newEpochs bool, refused *int) (out []hangState) {
 
 // TestReadCommittedWithCorruptAbortedEntry checks that read_committed readers get an error, never
 // aborted records, and that other readers are unaffected.
-func TestAbortedTransactionsThatCannotBeRead(t *testing.T) {
+func TestReadCommittedWithCorruptAbortedEntry(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	appendTo(t, p, inTransaction(t, p, 1, 0, 0, kv{"a", "aborted", 0}))
 	at := appendTo(t, p, marker(t, p, 1, 0, aborts))

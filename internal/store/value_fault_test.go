@@ -58,7 +58,7 @@ func TestValueLogStaysFailed(t *testing.T) {
 
 // TestOpenDoesNotModifyNewerFormat checks that Open removes nothing from a directory of an unknown
 // format, where it cannot determine what is live.
-func TestNewerFormatIsLeftAlone(t *testing.T) {
+func TestOpenDoesNotModifyNewerFormat(t *testing.T) {
 	fsys := NewMemFS()
 	s, p := openPartition(t, Options{FS: fsys, ApartBytes: 1})
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, "v"))
@@ -77,7 +77,7 @@ func TestNewerFormatIsLeftAlone(t *testing.T) {
 
 // TestCheckpointDuringValueFileRemoval removes a file, pinned only by an older reader, while a
 // checkpoint links the files. The checkpoint does not reference that file.
-func TestCheckpointWhileAReaderEnds(t *testing.T) {
+func TestCheckpointDuringValueFileRemoval(t *testing.T) {
 	var f faults
 	fsys := f.wrap(NewMemFS())
 	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
@@ -111,7 +111,7 @@ func TestCheckpointWhileAReaderEnds(t *testing.T) {
 
 // TestReclaimCanceledRescansValueLog checks that an interrupted Reclaim does not count as a scan of
 // the value log.
-func TestReclaimGivesUpOnTheValueLog(t *testing.T) {
+func TestReclaimCanceledRescansValueLog(t *testing.T) {
 	fsys := NewMemFS()
 	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
 	b, err := s.Partition(2)
@@ -132,7 +132,7 @@ func TestReclaimGivesUpOnTheValueLog(t *testing.T) {
 
 // TestReclaimDoesNotMoveCorruptBatch checks that a misread batch does not replace the copy on disk,
 // which may be intact.
-func TestDamageIsNotMoved(t *testing.T) {
+func TestReclaimDoesNotMoveCorruptBatch(t *testing.T) {
 	fsys := NewMemFS()
 	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
 	b, err := s.Partition(2)
@@ -170,7 +170,7 @@ func TestDamageIsNotMoved(t *testing.T) {
 
 // TestReclaimWithUnreadableSSTables checks that a batch whose reference is temporarily unreadable
 // is treated as live.
-func TestReclaimWhereTablesCannotBeRead(t *testing.T) {
+func TestReclaimWithUnreadableSSTables(t *testing.T) {
 	var f faults
 	fsys := f.wrap(NewMemFS())
 	s, b := openPartition(t, Options{FS: fsys, ApartBytes: 1})
@@ -285,7 +285,7 @@ func TestCrashAtAnyWrite(t *testing.T) {
 
 // TestReclaimContinuesAfterCorruption checks that a partition that cannot be opened pins only the
 // files that contain its batches.
-func TestReclaimGoesOnBehindDamage(t *testing.T) {
+func TestReclaimContinuesAfterCorruption(t *testing.T) {
 	fsys := NewMemFS()
 	s, a := openPartition(t, Options{FS: fsys, ApartBytes: 1})
 	b, err := s.Partition(2)

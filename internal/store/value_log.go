@@ -243,7 +243,7 @@ func (l *valueLog) sync() error {
 }
 
 // enableBulk makes all files created from now on bulkFiles.
-func (l *valueLog) inBulk() {
+func (l *valueLog) enableBulk() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.bulk = true

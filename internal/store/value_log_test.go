@@ -29,7 +29,7 @@ func valueFilesOf(t *testing.T, fsys FS) []string {
 func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 	fsys := NewMemFS()
 	s, p := openPartition(t, Options{FS: fsys, TailCacheBytes: 1})
-	small, large := strings.Repeat("s", minApartBytes), strings.Repeat("l", minApartCommit)
+	small, large := strings.Repeat("s", minValueLogBytes), strings.Repeat("l", minValueLogCommit)
 	format := func() byte {
 		v, ok, err := s.Get(formatKey)
 		require.NoError(t, err)
@@ -73,7 +73,7 @@ func fillValues(t *testing.T, a, b *Partition) {
 
 // TestReclaimMovesLiveBatches trims the partition that occupies most of every file. The other
 // partition's batches are moved, and the files are removed.
-func TestReclaimMovesWhatIsLeft(t *testing.T) {
+func TestReclaimMovesLiveBatches(t *testing.T) {
 	fsys := NewMemFS()
 	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
 	b, err := s.Partition(2)
@@ -103,7 +103,7 @@ func TestReclaimMovesWhatIsLeft(t *testing.T) {
 
 // TestValueFilesPinnedByReaders checks that a shard View's data stays readable until the View is
 // closed.
-func TestFilesStayForTheirReaders(t *testing.T) {
+func TestValueFilesPinnedByReaders(t *testing.T) {
 	fsys := NewMemFS()
 	s, err := Open(Options{Dir: "log", FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
 	require.NoError(t, err)
@@ -129,7 +129,7 @@ func TestFilesStayForTheirReaders(t *testing.T) {
 
 // TestValueFileOrphanedByCrash crashes between the fsyncs of the value log and the write-ahead log,
 // which leaves an unreferenced file.
-func TestValuesOfALostCommit(t *testing.T) {
+func TestValueFileOrphanedByCrash(t *testing.T) {
 	disk := faultdisk.NewMem()
 	var f faults
 	s, p := openPartition(t, Options{FS: f.wrap(disk), ApartBytes: 1})
@@ -153,7 +153,7 @@ func TestValuesOfALostCommit(t *testing.T) {
 
 // TestReclaimAfterRaftLogTruncation checks that a batch still in the Raft log pins its file,
 // including the garbage, until the log is truncated.
-func TestReclaimOfWhatWaitedForTheRaftLog(t *testing.T) {
+func TestReclaimAfterRaftLogTruncation(t *testing.T) {
 	fsys := NewMemFS()
 	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
 	r := newReplica(t, s, 16)
@@ -178,7 +178,7 @@ func TestReclaimOfWhatWaitedForTheRaftLog(t *testing.T) {
 
 // TestReclaimDoesNotLoadDroppedPartition checks that Raft log payloads of a dropped partition do
 // not load that partition into memory again.
-func TestReclaimRemembersNoDroppedPartition(t *testing.T) {
+func TestReclaimDoesNotLoadDroppedPartition(t *testing.T) {
 	s, _ := openPartition(t, Options{ApartBytes: 1})
 	r := newReplica(t, s, 16)
 	r.create(7)
@@ -198,10 +198,10 @@ func TestReclaimLeavesNoSmallFiles(t *testing.T) {
 	s, p := openPartition(t, Options{FS: fsys, TailCacheBytes: 1})
 	var want []string
 	for i := range 10 {
-		want = append(want, fmt.Sprint(i, strings.Repeat("x", minApartCommit)))
+		want = append(want, fmt.Sprint(i, strings.Repeat("x", minValueLogCommit)))
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, want[i]))
 		require.Len(t, valueFilesOf(t, fsys), 1)
-		s.garbage.lookAgain()
+		s.garbage.requestScan()
 		require.NoError(t, s.Reclaim(t.Context()))
 	}
 	require.Equal(t, want, values(t, p, 0))

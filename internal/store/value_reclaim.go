@@ -33,7 +33,7 @@ func (s *Store) sweepValues() (err error) {
 	if len(files) == 0 {
 		return nil
 	}
-	defer s.caught("reading the value log index", &err)
+	defer s.recoverPanic("reading the value log index", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindValue}, UpperBound: []byte{kindValue + 1}})
 	if err != nil {
 		return s.readError("the value log index", err)
@@ -65,7 +65,7 @@ func (s *Store) CheckValueFiles() (err error) {
 		return err
 	}
 	defer s.endRead()
-	defer s.caught("reading the value log index", &err)
+	defer s.recoverPanic("reading the value log index", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindValue}, UpperBound: []byte{kindValue + 1}})
 	if err != nil {
 		return s.readError("the value log index", err)
@@ -101,7 +101,7 @@ func (s *Store) reclaimValues(ctx context.Context) error {
 	}()
 	ratio := s.garbageRatio()
 	for _, n := range s.values.files.upTo(last) {
-		if err := errors.Join(ctx.Err(), s.usableDisk()); err != nil {
+		if err := errors.Join(ctx.Err(), s.diskErr()); err != nil {
 			return err
 		}
 		size := s.values.files.size(n)
@@ -161,7 +161,7 @@ func (s *Store) addPins(pins map[base.ShardID]logPin, live []liveValue, bytes in
 // liveValues returns the live batches of a file and their total size. It stops once the size
 // exceeds most.
 func (s *Store) liveValues(file uint64, most int64) (live []liveValue, used int64, err error) {
-	defer s.caught("reading the value log index", &err)
+	defer s.recoverPanic("reading the value log index", &err)
 	from, to := valueKeys(file)
 	held, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
@@ -208,7 +208,7 @@ func (s *Store) liveValues(file uint64, most int64) (live []liveValue, used int6
 func (s *Store) moveValues(live []liveValue) (all bool, err error) {
 	for len(live) > 0 {
 		n, size := 0, 0
-		for n < len(live) && live[n].p == live[0].p && (n == 0 || int64(size) < s.volume.scaled(pieceWriteBytes, 16)) {
+		for n < len(live) && live[n].p == live[0].p && (n == 0 || int64(size) < s.volume.scaled(chunkWriteBytes, 16)) {
 			size += int(live[n].ref.size)
 			n++
 		}
@@ -272,7 +272,7 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 
 // readValues reads batches from the value log. The result is nil for a batch that no longer exists.
 func (p *Partition) readValues(live []liveValue) (batches [][]byte, err error) {
-	defer p.caught(&err)
+	defer p.recoverPanic(&err)
 	it, err := p.store.newDataIter(p.store.db, &pebble.IterOptions{
 		LowerBound: partitionKey(kindData, p.id), UpperBound: partitionEnd(kindData, p.id),
 	})

@@ -18,10 +18,10 @@ const kindValue byte = 0x0c
 const (
 	// minValueLogBytes is the minimum size of a batch in the value log. Smaller batches are better
 	// kept in Pebble, which sorts them by partition.
-	minApartBytes = 8 << 10
+	minValueLogBytes = 8 << 10
 	// minValueLogCommit is the minimum total size of such batches in a commit. Below it, writing
 	// them twice is cheaper than an fsync of another file.
-	minApartCommit = 128 << 10
+	minValueLogCommit = 128 << 10
 )
 
 // valueRef is the location of a batch in the value log.
@@ -94,8 +94,8 @@ func valueKeys(file uint64) (from, to []byte) {
 
 // useValueLog reports whether a commit's large batches, largeBytes in total, go to the value log.
 // If so, the caller must hold valueLog.commits until the commit is applied to Pebble.
-func (s *Store) apart(largeBytes int) (bool, error) {
-	if largeBytes == 0 || s.opts.ApartBytes == 0 && largeBytes < minApartCommit {
+func (s *Store) useValueLog(largeBytes int) (bool, error) {
+	if largeBytes == 0 || s.opts.ApartBytes == 0 && largeBytes < minValueLogCommit {
 		return false, nil
 	}
 	return true, s.raiseFormat(formatValues)
@@ -103,7 +103,7 @@ func (s *Store) apart(largeBytes int) (bool, error) {
 
 // largeBytes returns the size of a batch that is eligible for the value log, or 0.
 func (s *Store) largeBytes(b []byte) int {
-	if least := cmp.Or(s.opts.ApartBytes, minApartBytes); len(b) < least {
+	if least := cmp.Or(s.opts.ApartBytes, minValueLogBytes); len(b) < least {
 		return 0
 	}
 	return len(b)

@@ -12,14 +12,14 @@ import (
 
 // TestValueFilesReleasePreallocation checks that a value log file releases its preallocated space
 // when it is closed.
-func TestFullFilesTakeNoMoreThanTheyHold(t *testing.T) {
+func TestValueFilesReleasePreallocation(t *testing.T) {
 	dir := t.TempDir()
 	s, err := Open(Options{Dir: dir})
 	require.NoError(t, err)
 	p, err := s.Partition(1)
 	require.NoError(t, err)
 	for range 20 {
-		appendTo(t, p, sealed(t, -1, -1, -1, 1, strings.Repeat("x", minApartCommit)))
+		appendTo(t, p, sealed(t, -1, -1, -1, 1, strings.Repeat("x", minValueLogCommit)))
 	}
 	require.NoError(t, s.Close())
 	info, err := os.Stat(filepath.Join(dir, valueDir, "00000001"+valueSuffix))

@@ -59,13 +59,13 @@ func (e *DiskFullError) Unwrap() []error { return []error{ErrDiskFull, syscall.E
 // An admission costs a few atomic operations. The file system is asked again when the writes
 // since the last probe have used their allowance, or after probeInterval.
 type volume struct {
-	fs       FS
-	dir      string
-	troubles *statelog.Log
+	fs     FS
+	dir    string
+	faults *statelog.Log
 	// headroom is 0 if nothing is rejected or reserved, as on a file system that reports no size.
-	headroom int64
-	opened   time.Time
-	news     chan struct{} // capacity 1; see Store.SpaceNews
+	headroom      int64
+	opened        time.Time
+	reclaimSignal chan struct{} // capacity 1; see Store.SpaceNews
 
 	state     atomic.Pointer[volumeState]
 	allowance atomic.Int64 // bytes that can be admitted before the next probe
@@ -96,7 +96,7 @@ type volumeState struct {
 
 // newVolume measures the volume, and lowers the sizes in o that are too large for it.
 func newVolume(o *Options) *volume {
-	v := &volume{fs: o.FS, dir: o.Dir, troubles: statelog.New(o.Logger, o.Clock), opened: time.Now(), news: make(chan struct{}, 1)}
+	v := &volume{fs: o.FS, dir: o.Dir, faults: statelog.New(o.Logger, o.Clock), opened: time.Now(), reclaimSignal: make(chan struct{}, 1)}
 	v.reserve = reserve{fs: o.FS, dir: o.Dir}
 	v.idle.resume()
 	v.state.Store(&volumeState{free: math.MaxInt64, spare: math.MaxInt64, changed: make(chan struct{})})
@@ -189,15 +189,15 @@ func (v *volume) probeLocked(next int64) *volumeState {
 	defer v.state.Store(&st)
 	u, err := v.fs.GetDiskUsage(v.dir)
 	if err != nil {
-		v.troubles.Begin(slog.LevelWarn, "usage", "", err, "free disk space is unknown; using the last measurement", "dir", v.dir)
+		v.faults.Begin(slog.LevelWarn, "usage", "", err, "free disk space is unknown; using the last measurement", "dir", v.dir)
 		return &st
 	}
-	v.troubles.End("usage")
+	v.faults.End("usage")
 	free, err := v.reserve.resize(target, int64(u.AvailBytes))
 	if err != nil {
-		v.troubles.Begin(slog.LevelWarn, "reserve", "", err, "disk space cannot be reserved", "dir", v.dir)
+		v.faults.Begin(slog.LevelWarn, "reserve", "", err, "disk space cannot be reserved", "dir", v.dir)
 	} else if !v.reserve.unsupported {
-		v.troubles.End("reserve")
+		v.faults.End("reserve")
 	}
 	st.free = max(0, free-v.inFlightLocked())
 	st.keep = v.logged.Load() - v.flushed.Load() + target/4
@@ -212,10 +212,10 @@ func (v *volume) probeLocked(next int64) *volumeState {
 		return &st
 	}
 	if st.full != nil {
-		v.troubles.Begin(slog.LevelError, "full", "", st.full, "disk full; records are rejected", "dir", v.dir)
+		v.faults.Begin(slog.LevelError, "full", "", st.full, "disk full; records are rejected", "dir", v.dir)
 		v.notify()
 	} else {
-		v.troubles.End("full")
+		v.faults.End("full")
 	}
 	st.changed = make(chan struct{})
 	v.state.Store(&st)
@@ -253,7 +253,7 @@ func (v *volume) measured(bytes int64) {
 
 func (v *volume) notify() {
 	select {
-	case v.news <- struct{}{}:
+	case v.reclaimSignal <- struct{}{}:
 	default:
 	}
 }

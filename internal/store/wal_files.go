@@ -113,7 +113,7 @@ func (s *Store) emptyWAL() error {
 	for _, name := range names {
 		if isWALFile(name) {
 			if err := s.wal.empty(s.fs.PathJoin(s.opts.Dir, name)); err != nil {
-				return errors.Join(err, s.usableDisk())
+				return errors.Join(err, s.diskErr())
 			}
 		}
 	}

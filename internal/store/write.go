@@ -18,7 +18,7 @@ const (
 // Pebble groups concurrent fsyncs itself. If build fails, nothing is written and its error is
 // returned unchanged.
 func (s *Store) writeDirectly(sync bool, build func(b *pebble.Batch) error) (err error) {
-	if err := s.usableDisk(); err != nil {
+	if err := s.diskErr(); err != nil {
 		return err
 	}
 	defer s.failOnPanic("writing to the database", &err)
@@ -61,7 +61,7 @@ func (s *Store) writing(doing string, do func() error) (err error) {
 	}
 	// failStopFS hides fsync errors from Pebble, and Pebble reports some failures only through its
 	// logger.
-	return s.usableDisk()
+	return s.diskErr()
 }
 
 // SyncApplied returns once all applied entries and all other earlier writes are durable.

@@ -65,7 +65,7 @@ var errBroken = errors.New("broken")
 func (brokenFile) Write([]byte) (int, error) { return 0, errBroken }
 func (brokenFile) Close() error              { return nil }
 
-func TestTableBufferTellsALateError(t *testing.T) {
+func TestTableBufferReportsDeferredError(t *testing.T) {
 	b := &tableBuffer{File: brokenFile{}}
 	_, err := b.Write([]byte("x"))
 	require.NoError(t, err, "the write is buffered")

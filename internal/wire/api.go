@@ -20,7 +20,7 @@ func (a *API) Flexible(version int16) bool { return a.Request.Flexible(version) 
 // ResponseHeaderHasTags reports whether the response header has tagged fields. It does in flexible
 // versions, except for ApiVersions, whose response clients parse before they know the node's
 // versions.
-func (a *API) AnswerTags(version int16) bool {
+func (a *API) ResponseHeaderHasTags(version int16) bool {
 	return a.Flexible(version) && a.Key != kmsg.ApiVersions
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // The leat-specific tagged fields round-trip, and are absent from ordinary client requests.
-func TestTagsOfNodes(t *testing.T) {
+func TestNodeTagsRoundTrip(t *testing.T) {
 	t.Parallel()
 	end := kmsg.NewPtrEndTxnRequest()
 	end.Version = 5

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestParseRefuses(t *testing.T) {
+func TestParseRejectsInvalid(t *testing.T) {
 	t.Parallel()
 	for notation, want := range map[string]string{
 		"i33":          `unknown type "i33"`,

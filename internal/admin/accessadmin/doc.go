@@ -9,13 +9,13 @@ import (
 )
 
 // BrokerError is a Kafka error code with the broker's message.
-type Refusal struct {
+type BrokerError struct {
 	Err     error // from package kerr
 	Message string
 }
 
 // Error implements error.
-func (r *Refusal) Error() string {
+func (r *BrokerError) Error() string {
 	if r.Message == "" {
 		return r.Err.Error()
 	}
@@ -23,12 +23,12 @@ func (r *Refusal) Error() string {
 }
 
 // Unwrap returns the error without the message.
-func (r *Refusal) Unwrap() error { return r.Err }
+func (r *BrokerError) Unwrap() error { return r.Err }
 
 // brokerError returns a *BrokerError, or nil if code is 0.
-func refusal(code int16, message *string) error {
+func brokerError(code int16, message *string) error {
 	if err := kerr.ErrorForCode(code); err != nil {
-		return &Refusal{err, wire.String(message)}
+		return &BrokerError{err, wire.String(message)}
 	}
 	return nil
 }

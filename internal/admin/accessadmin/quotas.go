@@ -15,7 +15,7 @@ import (
 )
 
 // FormatEntity describes a quota entity in words, the client before the user.
-func TellEntity(q kadm.ClientQuotaEntity) string {
+func FormatEntity(q kadm.ClientQuotaEntity) string {
 	words := make([]string, len(q))
 	for i, c := range q {
 		kind := strings.TrimSuffix(c.Type, "-id")
@@ -36,7 +36,7 @@ func TellEntity(q kadm.ClientQuotaEntity) string {
 func Quotas(ctx context.Context, c *kgo.Client) (kadm.DescribedClientQuotas, error) {
 	all, err := kadm.NewClient(c).DescribeClientQuotas(ctx, false, nil)
 	slices.SortFunc(all, func(a, b kadm.DescribedClientQuota) int {
-		return strings.Compare(TellEntity(a.Entity), TellEntity(b.Entity))
+		return strings.Compare(FormatEntity(a.Entity), FormatEntity(b.Entity))
 	})
 	return all, err
 }
@@ -62,12 +62,12 @@ func QuotaOp(key, text string) (kadm.AlterClientQuotaOp, error) {
 func AlterQuotas(ctx context.Context, c *kgo.Client, e kadm.ClientQuotaEntity, ops []kadm.AlterClientQuotaOp) error {
 	answers, err := kadm.NewClient(c).AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: e, Ops: ops}})
 	if err == nil && len(answers) == 0 {
-		err = fmt.Errorf("quotas of %s: %w", TellEntity(e), errNoResult)
+		err = fmt.Errorf("quotas of %s: %w", FormatEntity(e), errNoResult)
 	}
 	errs := []error{err}
 	for _, r := range answers {
 		if r.Err != nil {
-			errs = append(errs, fmt.Errorf("quotas of %s: %w", TellEntity(r.Entity), &Refusal{r.Err, r.ErrMessage}))
+			errs = append(errs, fmt.Errorf("quotas of %s: %w", FormatEntity(r.Entity), &BrokerError{r.Err, r.ErrMessage}))
 		}
 	}
 	return errors.Join(errs...)

@@ -37,7 +37,7 @@ func RulesFor(kind kmsg.ACLResourceType, name string) *kmsg.DescribeACLsRequest 
 func EnforcementWarning(ctx context.Context, c *kgo.Client) string {
 	resp, err := RulesFor(kmsg.ACLResourceTypeCluster, access.ClusterName).RequestWith(ctx, c)
 	if err == nil {
-		err = refusal(resp.ErrorCode, resp.ErrorMessage)
+		err = brokerError(resp.ErrorCode, resp.ErrorMessage)
 	}
 	switch {
 	case err == nil, errors.Is(err, kerr.ClusterAuthorizationFailed):
@@ -55,14 +55,14 @@ func Rules(ctx context.Context, c *kgo.Client, filter *kmsg.DescribeACLsRequest)
 	if err != nil {
 		return nil, err
 	}
-	if err := refusal(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := brokerError(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return nil, fmt.Errorf("describing ACLs: %w", err)
 	}
 	var rules []access.Rule
 	for _, r := range resp.Resources {
 		for _, l := range r.ACLs {
 			on := access.Resource{Type: r.ResourceType, Pattern: r.ResourcePatternType, Name: r.ResourceName}
-			rules = append(rules, told(on, l.Principal, l.Host, l.Operation, l.PermissionType))
+			rules = append(rules, ruleFromACL(on, l.Principal, l.Host, l.Operation, l.PermissionType))
 		}
 	}
 	slices.SortFunc(rules, func(a, b access.Rule) int {
@@ -73,7 +73,7 @@ func Rules(ctx context.Context, c *kgo.Client, filter *kmsg.DescribeACLsRequest)
 }
 
 // ruleFromACL converts the fields of a Kafka ACL to a Rule.
-func told(on access.Resource, principal, host string, op kmsg.ACLOperation, permission kmsg.ACLPermissionType) access.Rule {
+func ruleFromACL(on access.Resource, principal, host string, op kmsg.ACLOperation, permission kmsg.ACLPermissionType) access.Rule {
 	r := access.Rule{Resource: on, Host: host, Operation: op, Deny: permission == kmsg.ACLPermissionTypeDeny}
 	r.SetPrincipal(principal)
 	return r
@@ -106,7 +106,7 @@ func AddRules(ctx context.Context, c *kgo.Client, rules ...access.Rule) (errs []
 		return nil, fmt.Errorf("the broker returned results for %d of %d ACLs", len(resp.Results), len(rules))
 	}
 	for _, r := range resp.Results {
-		errs = append(errs, refusal(r.ErrorCode, r.ErrorMessage))
+		errs = append(errs, brokerError(r.ErrorCode, r.ErrorMessage))
 	}
 	return errs, nil
 }
@@ -134,14 +134,14 @@ func DeleteRules(ctx context.Context, c *kgo.Client, filters ...kmsg.DeleteACLsR
 		errs = append(errs, fmt.Errorf("the broker returned results for %d of %d filters", len(resp.Results), len(filters)))
 	}
 	for _, r := range resp.Results {
-		if err := refusal(r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := brokerError(r.ErrorCode, r.ErrorMessage); err != nil {
 			errs = append(errs, fmt.Errorf("deleting ACLs: %w", err))
 		}
 		for _, m := range r.MatchingACLs {
 			on := access.Resource{Type: m.ResourceType, Pattern: m.ResourcePatternType, Name: m.ResourceName}
-			rule := told(on, m.Principal, m.Host, m.Operation, m.PermissionType)
-			if err := refusal(m.ErrorCode, m.ErrorMessage); err != nil {
-				errs = append(errs, fmt.Errorf("%s: %w", Sentence(&rule), err))
+			rule := ruleFromACL(on, m.Principal, m.Host, m.Operation, m.PermissionType)
+			if err := brokerError(m.ErrorCode, m.ErrorMessage); err != nil {
+				errs = append(errs, fmt.Errorf("%s: %w", FormatRule(&rule), err))
 				continue
 			}
 			deleted = append(deleted, rule)
@@ -151,9 +151,9 @@ func DeleteRules(ctx context.Context, c *kgo.Client, filters ...kmsg.DeleteACLsR
 }
 
 // FormatRule describes an ACL in words: "ada may read topic:orders".
-func Sentence(r *access.Rule) string {
+func FormatRule(r *access.Rule) string {
 	who, verb := r.User, "may"
-	if who == access.Everybody {
+	if who == access.AnyUser {
 		who = "everybody"
 	}
 	if r.Deny {
@@ -167,9 +167,9 @@ func Sentence(r *access.Rule) string {
 }
 
 // Explain describes the ACL that produced a decision.
-func Why(d access.Decision) string {
+func Explain(d access.Decision) string {
 	if d.Rule == nil {
 		return "no ACL allows it"
 	}
-	return Sentence(d.Rule)
+	return FormatRule(d.Rule)
 }

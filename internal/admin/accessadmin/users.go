@@ -34,7 +34,7 @@ func Users(ctx context.Context, c *kgo.Client, names ...string) ([]User, error) 
 	users := make([]User, 0, len(described))
 	for _, d := range described.Sorted() {
 		if d.Err != nil {
-			return nil, &Refusal{d.Err, d.ErrMessage}
+			return nil, &BrokerError{d.Err, d.ErrMessage}
 		}
 		u := User{Name: d.User}
 		for _, c := range d.CredInfos {
@@ -64,7 +64,7 @@ func SetPassword(ctx context.Context, c *kgo.Client, user, password string) erro
 		return err
 	}
 	// A client that may alter users but not describe them uses a new salt, as it does for a new user.
-	if err := refusal(resp.ErrorCode, resp.ErrorMessage); err != nil && !errors.Is(err, kerr.ClusterAuthorizationFailed) {
+	if err := brokerError(resp.ErrorCode, resp.ErrorMessage); err != nil && !errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return err
 	}
 	current := make(map[kadm.ScramMechanism]kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo)
@@ -125,7 +125,7 @@ func alter(ctx context.Context, c *kgo.Client, user string, del []kadm.DeleteSCR
 		return errNoResult
 	}
 	if a.Err != nil {
-		return &Refusal{a.Err, a.ErrMessage}
+		return &BrokerError{a.Err, a.ErrMessage}
 	}
 	return nil
 }

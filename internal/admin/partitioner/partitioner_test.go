@@ -8,7 +8,7 @@ import (
 )
 
 // The partition that kgo writes into a record between two calls is not the caller's choice.
-func TestPartitionerAskedAgain(t *testing.T) {
+func TestPartitionerCalledTwice(t *testing.T) {
 	p := byChoice{kgo.StickyKeyPartitioner(nil)}.ForTopic("t").(*topicByChoice)
 	for range 100 {
 		r := &kgo.Record{Partition: -1}

@@ -52,7 +52,7 @@ func bytesOf(text *string, base64 []byte, field string) ([]byte, error) {
 // Parse parses a line of JSON. A missing partition becomes -1, and a missing timestamp is zero.
 // Topic and offset are ignored.
 func Parse(line []byte) (*kgo.Record, error) {
-	if e := halfCharacter(line); e != "" {
+	if e := unpairedSurrogate(line); e != "" {
 		return nil, fmt.Errorf("has the unpaired surrogate %s; use key_base64 and value_base64 for binary data", e)
 	}
 	var j struct {
@@ -108,7 +108,7 @@ func (t *timestamp) UnmarshalJSON(b []byte) error {
 
 // unpairedSurrogate returns the first escape in line that is an unpaired UTF-16 surrogate, or "".
 // Package json decodes all of them to U+FFFD, so different keys would collide.
-func halfCharacter(line []byte) string {
+func unpairedSurrogate(line []byte) string {
 	for i := 0; i < len(line); i++ {
 		if line[i] != '\\' {
 			continue

@@ -78,7 +78,7 @@ func TestParseTimestampSeparators(t *testing.T) {
 	}
 }
 
-func TestParseRefuses(t *testing.T) {
+func TestParseRejectsInvalidInput(t *testing.T) {
 	for line, want := range map[string]string{
 		`{"value":"a"} {}`:                "more than one JSON value",
 		`{"valeu":"a"}`:                   `unknown field "valeu"`,

@@ -21,13 +21,13 @@ type Store interface {
 // only the changed resources, so a client always sees its own changes.
 type Book struct {
 	store Store
-	page  atomic.Pointer[page]
+	snap  atomic.Pointer[snapshot]
 	mu    sync.Mutex // serializes refresh
 	usage Usage
 }
 
 // snapshot is an immutable, parsed view of the store.
-type page struct {
+type snapshot struct {
 	outdated <-chan struct{}    // closed when the store changes
 	configs  raftmeta.ConfigSet // the source of the other fields
 	users    trie[string, UserKeys]
@@ -39,19 +39,19 @@ type page struct {
 // NewBook returns a cache over s.
 func NewBook(s Store) *Book { return &Book{store: s} }
 
-func (b *Book) open() *page {
-	if p := b.page.Load(); p != nil && !p.isOutdated() {
+func (b *Book) current() *snapshot {
+	if p := b.snap.Load(); p != nil && !p.isOutdated() {
 		return p
 	}
 	return b.refresh()
 }
 
 // refresh applies the store's changes to a copy of the current snapshot.
-func (b *Book) refresh() *page {
+func (b *Book) refresh() *snapshot {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	p := &page{rules: new(Rules)}
-	if old := b.page.Load(); old != nil {
+	p := &snapshot{rules: new(Rules)}
+	if old := b.snap.Load(); old != nil {
 		*p = *old
 	}
 	p.outdated = b.store.ConfigsChanged()
@@ -67,11 +67,11 @@ func (b *Book) refresh() *page {
 		}
 	}
 	p.configs, p.secret = configs, configs.Get(nodes)[secretConfig]
-	b.page.Store(p)
+	b.snap.Store(p)
 	return p
 }
 
-func (p *page) isOutdated() bool {
+func (p *snapshot) isOutdated() bool {
 	select {
 	case <-p.outdated:
 		return true
@@ -81,19 +81,19 @@ func (p *page) isOutdated() bool {
 }
 
 // Changed returns a channel that is closed when the cached data may have changed.
-func (b *Book) Changed() <-chan struct{} { return b.open().outdated }
+func (b *Book) Changed() <-chan struct{} { return b.current().outdated }
 
 // User returns the stored keys of a user, or nil. The caller must not change the map.
-func (b *Book) User(name string) UserKeys { return b.open().users.get(name) }
+func (b *Book) User(name string) UserKeys { return b.current().users.get(name) }
 
 // Users returns the stored keys of all users in a new map.
-func (b *Book) Users() map[string]UserKeys { return maps.Collect(b.open().users.all) }
+func (b *Book) Users() map[string]UserKeys { return maps.Collect(b.current().users.all) }
 
 // Rules returns the stored ACLs.
-func (b *Book) Rules() *Rules { return b.open().rules }
+func (b *Book) Rules() *Rules { return b.current().rules }
 
 // Quotas returns the stored quotas.
-func (b *Book) Quotas() *Quotas { return b.open().quotas }
+func (b *Book) Quotas() *Quotas { return b.current().quotas }
 
 // Usage returns the quota usage tracker.
 func (b *Book) Usage() *Usage { return &b.usage }

@@ -24,7 +24,7 @@ type Identity struct {
 var Anonymous = Identity{User: "ANONYMOUS"}
 
 // AnyUser is the wildcard user of ACLs that apply to all users.
-const Everybody = "*"
+const AnyUser = "*"
 
 // NodeClient is the client.id prefix of requests between cluster nodes.
 const NodeClient = "leat-node-"

@@ -154,7 +154,7 @@ const secretBytes = 32
 func Secret(s Store) string { return s.Configured(nodes)[secretConfig] }
 
 // Secret returns the cached cluster secret.
-func (b *Book) Secret() string { return b.open().secret }
+func (b *Book) Secret() string { return b.current().secret }
 
 // MakeSecret creates the cluster secret if it does not exist, and returns once it is durable.
 func (b *Book) MakeSecret(ctx context.Context) error {
@@ -184,7 +184,7 @@ func ValidateUser(name string) error {
 		return fmt.Errorf("user name is %d bytes long, the maximum is %d", len(name), userBytesMax)
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
 		return fmt.Errorf("user %q: name must be UTF-8 without control characters", name)
-	case name == Everybody || name == Anonymous.User || name == NodesUser:
+	case name == AnyUser || name == Anonymous.User || name == NodesUser:
 		return fmt.Errorf("user %q: name is reserved", name)
 	}
 	return nil

@@ -70,7 +70,7 @@ func TestQuotaPrecedence(t *testing.T) {
 }
 
 // A client without a client ID matches default quotas, but no named client ID.
-func TestQuotaOfNamelessClient(t *testing.T) {
+func TestQuotaWithoutClientID(t *testing.T) {
 	b := NewBook(new(accesstest.Store))
 	set(t, b, quotaOf(t, "user", "u"), ProducerBytes, 3)
 	set(t, b, quotaOf(t, "user", "u", "client-id", "c"), ProducerBytes, 1)

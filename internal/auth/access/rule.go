@@ -58,7 +58,7 @@ func (r *Rule) ValidateStorable() error {
 	case r.NotUser && !strings.Contains(r.User, ":"):
 		return fmt.Errorf("ACL on %s has principal %.60q without a type: use User:bob, or User:* for all users", r.Resource, r.User)
 	case r.User == "":
-		return fmt.Errorf("ACL on %s has no user: use %q for all users", r.Resource, Everybody)
+		return fmt.Errorf("ACL on %s has no user: use %q for all users", r.Resource, AnyUser)
 	case len(r.User) > textMax || len(r.Host) > textMax:
 		return fmt.Errorf("ACL on %s has a principal or host longer than %d bytes", r.Resource, textMax)
 	}

@@ -150,10 +150,10 @@ func (r *Rules) Decide(user, host string, a Action) Decision {
 		return Decision{Unnamed: true}
 	}
 	t := &r.types[a.Type]
-	q := question{user: user, host: host, op: a.Operation}
-	q.ask(t.every)
-	q.ask(t.literal.get(a.Name))
-	t.prefixesOf(a.Name, q.ask)
+	q := evaluation{user: user, host: host, op: a.Operation}
+	q.evaluate(t.every)
+	q.evaluate(t.literal.get(a.Name))
+	t.prefixesOf(a.Name, q.evaluate)
 	if q.deny != nil {
 		return Decision{Rule: q.deny}
 	}
@@ -161,28 +161,28 @@ func (r *Rules) Decide(user, host string, a Action) Decision {
 }
 
 // evaluation is an authorization in progress.
-type question struct {
+type evaluation struct {
 	user, host string
 	op         kmsg.ACLOperation
 
 	addr        netip.Addr // host, parsed on first use
-	read        bool
+	parsed      bool
 	named       bool  // the resource has at least one ACL
 	deny, allow *Rule // the first matching ACL of each kind
 }
 
 // evaluate applies the ACLs of a resource.
-func (q *question) ask(segments []segment) {
+func (q *evaluation) evaluate(segments []segment) {
 	for i := 0; i < len(segments) && q.deny == nil; i++ {
 		q.named = true
-		q.askThoseFor(q.user, &segments[i])
-		if q.user != Everybody {
-			q.askThoseFor(Everybody, &segments[i])
+		q.evaluateUser(q.user, &segments[i])
+		if q.user != AnyUser {
+			q.evaluateUser(AnyUser, &segments[i])
 		}
 	}
 }
 
-func (q *question) askThoseFor(user string, s *segment) {
+func (q *evaluation) evaluateUser(user string, s *segment) {
 	first, _ := slices.BinarySearchFunc(s.rules, user, func(r Rule, user string) int { return cmp.Compare(r.User, user) })
 	for i := first; i < len(s.rules) && s.rules[i].User == user; i++ {
 		r := &s.rules[i]
@@ -190,7 +190,7 @@ func (q *question) askThoseFor(user string, s *segment) {
 		case r.NotUser:
 		case r.Deny && r.Operation != q.op && r.Operation != kmsg.ACLOperationAll:
 		case !r.Deny && (q.allow != nil || !implies(r.Operation, q.op)):
-		case !q.isFrom(&s.from[i]) && (r.Host != q.host || q.host == ""): // as in Kafka, any other host is compared as text
+		case !q.matchesHost(&s.from[i]) && (r.Host != q.host || q.host == ""): // as in Kafka, any other host is compared as text
 		case r.Deny:
 			q.deny = r
 			return
@@ -201,13 +201,13 @@ func (q *question) askThoseFor(user string, s *segment) {
 }
 
 // matchesHost reports whether an ACL's host matches the client's.
-func (q *question) isFrom(h *hosts) bool {
+func (q *evaluation) matchesHost(h *hosts) bool {
 	if h.any {
 		return true
 	}
-	if !q.read {
+	if !q.parsed {
 		a, _ := netip.ParseAddr(q.host) // a non-IP host, such as a Unix socket, matches no address
-		q.addr, q.read = a.WithZone("").Unmap(), true
+		q.addr, q.parsed = a.WithZone("").Unmap(), true
 	}
 	return q.addr.IsValid() && q.addr == h.addr
 }
@@ -219,8 +219,8 @@ func (r *Rules) DecideAny(user, host string, op kmsg.ACLOperation, kind kmsg.ACL
 		return Decision{Unnamed: true}
 	}
 	t := &r.types[kind]
-	every := question{user: user, host: host, op: op}
-	if every.ask(t.every); every.deny != nil {
+	every := evaluation{user: user, host: host, op: op}
+	if every.evaluate(t.every); every.deny != nil {
 		return Decision{Rule: every.deny}
 	}
 	d := Decision{Allowed: every.allow != nil, Rule: every.allow, Unnamed: !every.named}
@@ -229,9 +229,9 @@ func (r *Rules) DecideAny(user, host string, op kmsg.ACLOperation, kind kmsg.ACL
 			if d.Allowed {
 				return d
 			}
-			one := question{user: user, host: host, op: op}
-			one.ask(at)
-			t.prefixesOf(name, one.ask)
+			one := evaluation{user: user, host: host, op: op}
+			one.evaluate(at)
+			t.prefixesOf(name, one.evaluate)
 			d.Allowed, d.Rule = one.deny == nil && one.allow != nil, one.allow
 		}
 	}

@@ -149,7 +149,7 @@ func TestNoRules(t *testing.T) {
 }
 
 // Decide does not allocate, regardless of the number of ACLs.
-func TestDecideAllocates(t *testing.T) {
+func TestDecideDoesNotAllocate(t *testing.T) {
 	var list []Rule
 	for i := range 1000 {
 		list = append(list, Rule{Resource{onTopic, pick(rand.New(rand.NewPCG(1, uint64(i))), literal, prefixed), fmt.Sprint("orders-", i)}, "ann", "10.0.0.1", kmsg.ACLOperationRead, false, false})

@@ -120,7 +120,7 @@ func (s storedSegment) rule(config string) (r Rule, ok bool) {
 	if ok && err == nil && (permission == storedAllow || permission == storedDeny) {
 		return r, true
 	}
-	return Rule{Resource: s.about, User: Everybody, Host: AnyHost, Operation: kmsg.ACLOperationAll, Deny: true}, r.Deny
+	return Rule{Resource: s.about, User: AnyUser, Host: AnyHost, Operation: kmsg.ACLOperationAll, Deny: true}, r.Deny
 }
 
 // withStored returns the rules with those of one stored segment replaced.
@@ -222,7 +222,7 @@ type TooManyRulesError struct{ Resource Resource }
 // Error returns a message that suggests how to reduce the number of ACLs.
 func (e *TooManyRulesError) Error() string {
 	return fmt.Sprintf("%s has too many ACLs: consolidate them with a name prefix, the operation all, or %s",
-		e.Resource, Principal(Everybody))
+		e.Resource, Principal(AnyUser))
 }
 
 // Deleted is the result of one filter of DeleteRules.

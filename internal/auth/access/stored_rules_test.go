@@ -45,7 +45,7 @@ func TestRulesAreStored(t *testing.T) {
 	b := access.NewBook(s)
 	require.Empty(t, b.Rules().All())
 	rules := []access.Rule{rule(t, "topic:orders", "CN=a/b, O=\"x\"", "read"), rule(t, "topic:orders-*", "bob", "write"),
-		rule(t, `group:1/2/a b\*`, access.Everybody, "all"), rule(t, "cluster", "bob", "alter-configs"), rule(t, "topic:orders", "bob", "read")}
+		rule(t, `group:1/2/a b\*`, access.AnyUser, "all"), rule(t, "cluster", "bob", "alter-configs"), rule(t, "topic:orders", "bob", "read")}
 	rules[1].Deny, rules[4].Host = true, "::1"
 	changed := b.Changed()
 	noErrors(t, b.AddRules(t.Context(), rules))
@@ -63,7 +63,7 @@ func TestRulesAreStored(t *testing.T) {
 	require.Len(t, b.Rules().All(), len(rules))
 }
 
-func TestAddRulesRefuses(t *testing.T) {
+func TestAddRulesRejectsInvalid(t *testing.T) {
 	testenv.Sequential(t)
 	b := access.NewBook(new(accesstest.Store))
 	errs := b.AddRules(t.Context(), []access.Rule{rule(t, "topic:a", "ann", "read"), {}, rule(t, "topic:b", "ann", "read")})
@@ -90,7 +90,7 @@ func TestAddRulesRefuses(t *testing.T) {
 
 // Every ACL that Kafka stores round-trips. ACLs that an earlier build would misread are in segments
 // that it ignores, and that require a metadata version unknown to it.
-func TestRulesThatKafkaStores(t *testing.T) {
+func TestRulesRoundTripLikeKafka(t *testing.T) {
 	s := new(accesstest.Store)
 	var rules []access.Rule
 	for _, resource := range []string{"topic:a", "transactional-id:a*", "cluster", "cluster:kafka-cluster*"} {
@@ -148,7 +148,7 @@ func TestRulesFitACluster(t *testing.T) {
 }
 
 // An unreadable ACL from a later version of leat grants no access.
-func TestRulesOfALaterVersion(t *testing.T) {
+func TestRulesFromLaterVersionFailClosed(t *testing.T) {
 	s := new(accesstest.Store)
 	store := func(resource, config string) {
 		require.NoError(t, s.AlterConfigured(t.Context(), raftmeta.Resource{Kind: raftmeta.ResourceRules, Name: resource},

@@ -27,7 +27,7 @@ const (
 	keysMax        = 100
 	// refreshIntervalMin is the minimum time between attempts to load the JWKS, no matter how many
 	// tokens refer to unknown keys.
-	keySetPause = 10 * time.Second
+	refreshIntervalMin = 10 * time.Second
 	// keySetTimeout bounds the time to load the JWKS.
 	keySetTimeout = 10 * time.Second
 	// Default ages at which the JWKS is reloaded, so that removed keys stop being accepted.
@@ -108,7 +108,7 @@ func (s *keySource) find(ctx context.Context, id, algorithm string) ([]jose.JSON
 		}
 		keys = s.matching(id, algorithm)
 	}
-	now, pause := s.now(), keySetPause
+	now, pause := s.now(), refreshIntervalMin
 	if len(keys) > 0 { // a cached key matches, so avoid blocking repeatedly on a failing reload
 		pause = min(fileAge, s.age)
 	}

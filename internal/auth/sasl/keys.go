@@ -97,7 +97,7 @@ func Matches(mechanism, password string, k access.Keys) bool {
 
 // DecoyKeys returns keys that match no password, to make an unknown user indistinguishable from an
 // existing user. The salt is deterministic for a secret and user name.
-func NoKeys(mechanism, user, secret string) access.Keys {
+func DecoyKeys(mechanism, user, secret string) access.Keys {
 	h := hashOf(mechanism)
 	if h == nil {
 		return access.Keys{}

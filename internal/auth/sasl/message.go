@@ -16,7 +16,7 @@ type Refusal string
 func (r Refusal) Error() string { return string(r) }
 
 // ErrAuthzIDMismatch rejects a client whose authorization ID differs from its user name.
-const OtherAuthorization Refusal = "Authentication failed: Client requested an authorization id that is different from username"
+const ErrAuthzIDMismatch Refusal = "Authentication failed: Client requested an authorization id that is different from username"
 
 // ParsePlain parses a PLAIN message (RFC 4616).
 func ParsePlain(message []byte) (user, password string, err error) {
@@ -33,7 +33,7 @@ func ParsePlain(message []byte) (user, password string, err error) {
 	case password == "":
 		return user, "", Refusal("Authentication failed: password not specified")
 	case other != "" && other != user:
-		return user, "", OtherAuthorization
+		return user, "", ErrAuthzIDMismatch
 	}
 	return user, password, nil
 }

@@ -65,7 +65,7 @@ func (s *Server) Begin(message []byte) (user string, token bool, err error) {
 		token = token || name == "tokenauth" && strings.EqualFold(value, "true")
 	}
 	if other != "" && other != user {
-		return user, token, OtherAuthorization
+		return user, token, ErrAuthzIDMismatch
 	}
 	return user, token, nil
 }

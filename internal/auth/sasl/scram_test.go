@@ -86,11 +86,11 @@ func TestExchange(t *testing.T) {
 		require.Equal(t, "a,b=c", who)
 		_, err = exchange(t, mechanism, "alice", "Secret", k, same)
 		require.ErrorIs(t, err, errProof)
-		_, err = exchange(t, mechanism, "alice", "secret", NoKeys(mechanism, "alice", ""), same)
+		_, err = exchange(t, mechanism, "alice", "secret", DecoyKeys(mechanism, "alice", ""), same)
 		require.ErrorIs(t, err, errProof)
 		require.True(t, Matches(mechanism, "secret", k))
 		require.False(t, Matches(mechanism, "secret ", k))
-		require.False(t, Matches(mechanism, "", NoKeys(mechanism, "alice", "")))
+		require.False(t, Matches(mechanism, "", DecoyKeys(mechanism, "alice", "")))
 	}
 	k, err := NewKeys(ScramSHA256, "secret")
 	require.NoError(t, err)
@@ -140,18 +140,18 @@ func TestDoubledNonce(t *testing.T) {
 }
 
 // The decoy salt of an unknown user is stable, and differs between users.
-func TestNoKeys(t *testing.T) {
+func TestDecoyKeys(t *testing.T) {
 	t.Parallel()
-	one := NoKeys(ScramSHA256, "alice", "s")
-	require.Equal(t, one.Salt, NoKeys(ScramSHA256, "alice", "s").Salt)
-	require.NotEqual(t, one.Salt, NoKeys(ScramSHA256, "bob", "s").Salt)
-	require.NotEqual(t, one.Salt, NoKeys(ScramSHA256, "alice", "t").Salt)
-	require.NotEqual(t, one.Salt, NoKeys(ScramSHA512, "alice", "s").Salt)
+	one := DecoyKeys(ScramSHA256, "alice", "s")
+	require.Equal(t, one.Salt, DecoyKeys(ScramSHA256, "alice", "s").Salt)
+	require.NotEqual(t, one.Salt, DecoyKeys(ScramSHA256, "bob", "s").Salt)
+	require.NotEqual(t, one.Salt, DecoyKeys(ScramSHA256, "alice", "t").Salt)
+	require.NotEqual(t, one.Salt, DecoyKeys(ScramSHA512, "alice", "s").Salt)
 	known, err := NewKeys(ScramSHA256, "x")
 	require.NoError(t, err)
 	require.Len(t, one.Salt, len(known.Salt))
 	require.Equal(t, known.Iterations, one.Iterations)
-	require.NotEqual(t, one.Stored, NoKeys(ScramSHA256, "alice", "s").Stored, "the stored key is predictable")
+	require.NotEqual(t, one.Stored, DecoyKeys(ScramSHA256, "alice", "s").Stored, "the stored key is predictable")
 }
 
 func TestParsePlain(t *testing.T) {
@@ -205,7 +205,7 @@ func FuzzMessages(f *testing.F) {
 	for _, s := range []string{"\x00alice\x00x", "n,,\x01auth=Bearer t\x01\x01", "n,,n=user,r=abc", "n,a=u,n=u,r=abc,tokenauth=true", "c=biws,r=abcS,p=AAAA", "c=biws,r=,p=", ",,", "n,"} {
 		f.Add([]byte(s), []byte("c=biws,r=abcS,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="))
 	}
-	k := NoKeys(ScramSHA256, "x", "y")
+	k := DecoyKeys(ScramSHA256, "x", "y")
 	f.Fuzz(func(t *testing.T, first, last []byte) {
 		if user, password, err := ParsePlain(first); err == nil && (user == "" || password == "") {
 			t.Errorf("%q was accepted", first)

@@ -125,7 +125,7 @@ func TestTokens(t *testing.T) {
 	require.Equal(t, "a@b.c", who.User)
 }
 
-func TestKeysOfTokens(t *testing.T) {
+func TestJWKSLocationValidation(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"":                      "requires a JSON Web Key Set",
@@ -145,7 +145,7 @@ func TestKeysOfTokens(t *testing.T) {
 }
 
 // An unknown key triggers a rate-limited reload of the JWKS.
-func TestKeysAreReadAgain(t *testing.T) {
+func TestJWKSReloadsOnUnknownKey(t *testing.T) {
 	t.Parallel()
 	first, second := newSigner(t, "1"), newSigner(t, "2")
 	var answer atomic.Pointer[[]byte] // nil makes the provider fail
@@ -184,7 +184,7 @@ func TestKeysAreReadAgain(t *testing.T) {
 	set := keySet(t, first)
 	answer.Store(&set)
 	require.ErrorContains(t, verify(first), "500", "no immediate retry")
-	now = now.Add(keySetPause)
+	now = now.Add(refreshIntervalMin)
 	require.NoError(t, verify(first))
 	require.EqualValues(t, 2, asked.Load())
 
@@ -194,7 +194,7 @@ func TestKeysAreReadAgain(t *testing.T) {
 		require.ErrorContains(t, verify(second), `"2"`)
 	}
 	require.EqualValues(t, 2, asked.Load())
-	now = now.Add(keySetPause)
+	now = now.Add(refreshIntervalMin)
 	require.NoError(t, verify(second))
 	require.EqualValues(t, 3, asked.Load())
 
@@ -213,7 +213,7 @@ func TestKeysAreReadAgain(t *testing.T) {
 }
 
 // Tokens with cached keys are verified while a slow JWKS reload is in progress.
-func TestSlowKeysHoldUpNobodyElse(t *testing.T) {
+func TestJWKSReloadDoesNotBlockCachedKeys(t *testing.T) {
 	t.Parallel()
 	first, second := newSigner(t, "1"), newSigner(t, "2")
 	asked, answer := make(chan struct{}), make(chan []byte)
@@ -248,7 +248,7 @@ func TestSlowKeysHoldUpNobodyElse(t *testing.T) {
 			require.ErrorContains(t, errs[0], `"2"`)
 			require.ErrorContains(t, errs[1], `"2"`)
 		}
-		now = now.Add(keySetPause)
+		now = now.Add(refreshIntervalMin)
 	}
 	require.NoError(t, verify(second))
 }

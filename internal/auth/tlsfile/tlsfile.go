@@ -83,7 +83,7 @@ type stamp struct {
 func (f *files) config() (*tls.Config, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	stamps, err := f.look()
+	stamps, err := f.stat()
 	if err == nil && f.last != nil && slices.Equal(stamps, f.stamps) {
 		return f.last, nil
 	}
@@ -101,7 +101,7 @@ func (f *files) config() (*tls.Config, error) {
 	return c, nil
 }
 
-func (f *files) look() (stamps []stamp, err error) {
+func (f *files) stat() (stamps []stamp, err error) {
 	all := append([]PEM{f.Cert, f.Key}, f.ClientCAs...)
 	if f.CA.File != "" {
 		all = append(all, f.CA)

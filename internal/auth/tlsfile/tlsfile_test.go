@@ -11,7 +11,7 @@ import (
 )
 
 // Client CAs are trusted in addition to the nodes' CA, and are also reloaded.
-func TestClientAuthorities(t *testing.T) {
+func TestClientCAs(t *testing.T) {
 	nodes, first, second := certtest.New(t), certtest.New(t), certtest.New(t)
 	dir := t.TempDir()
 	names := []string{filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), filepath.Join(dir, "ca.pem"), filepath.Join(dir, "clients.pem")}

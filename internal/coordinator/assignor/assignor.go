@@ -104,7 +104,7 @@ func newAssignment(members []Member) Assignment {
 
 // inAssignmentOrder sorts members as range and roundrobin require: static members first, by
 // instance id, then dynamic members by member id.
-func byPlace(members []Member) []*Member {
+func inAssignmentOrder(members []Member) []*Member {
 	out := make([]*Member, len(members))
 	for i := range members {
 		out[i] = &members[i]

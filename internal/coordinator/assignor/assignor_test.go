@@ -189,7 +189,7 @@ func TestCompleteAndDeterministic(t *testing.T) {
 
 // Checks balance for unequal subscriptions against a naive search: no chain of transfers leads from
 // a member to a member with two fewer partitions.
-func TestRelieved(t *testing.T) {
+func TestBalanceWithUnequalSubscriptions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		members, partitions := group(t, false)
 		a := Uniform(members, partitions)
@@ -267,7 +267,7 @@ func TestStickyWithEqualSubscriptions(t *testing.T) {
 	}
 }
 
-func TestStickyWithOtherSubscriptions(t *testing.T) {
+func TestStickyWithUnequalSubscriptions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		members, partitions := group(t, false)
 		before := Uniform(members, partitions)

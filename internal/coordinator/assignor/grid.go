@@ -7,7 +7,7 @@ import (
 )
 
 // noMember is the member index of an unowned partition.
-const nobody = int32(-1)
+const noMember = int32(-1)
 
 // grid is the working state of a balanced assignment: the owner of each partition. Topics and
 // members are indexed in name order.
@@ -42,7 +42,7 @@ func newGrid(members []Member, partitions map[string]int32) *grid {
 		for _, m := range g.subs[t] {
 			g.topicsOf[m] = append(g.topicsOf[m], int32(t))
 		}
-		g.owner[t] = slices.Repeat([]int32{nobody}, int(partitions[name]))
+		g.owner[t] = slices.Repeat([]int32{noMember}, int(partitions[name]))
 	}
 	for m, member := range g.members {
 		for topic, list := range member.Owned {
@@ -56,7 +56,7 @@ func newGrid(members []Member, partitions map[string]int32) *grid {
 				}
 				// Members are sorted by id, so the lower id wins unless this member has a later
 				// generation.
-				if o := g.owner[t][p]; o == nobody || g.members[o].Generation < member.Generation {
+				if o := g.owner[t][p]; o == noMember || g.members[o].Generation < member.Generation {
 					g.owner[t][p] = int32(m)
 				}
 			}
@@ -65,7 +65,7 @@ func newGrid(members []Member, partitions map[string]int32) *grid {
 	for t := range g.owner {
 		g.had[t] = slices.Clone(g.owner[t])
 		for _, m := range g.owner[t] {
-			if m != nobody {
+			if m != noMember {
 				g.load[m]++
 			}
 		}
@@ -94,7 +94,7 @@ func (g *grid) balance() {
 		return
 	}
 	g.fill()
-	g.relieve()
+	g.balanceUnequal()
 }
 
 // homogeneous reports whether all members subscribe to the same existing topics, ignoring members
@@ -138,8 +138,8 @@ func (g *grid) balanceEqual() {
 	}
 	for t := len(g.owner) - 1; t >= 0; t-- {
 		for p := len(g.owner[t]) - 1; p >= 0; p-- {
-			if m := g.owner[t][p]; m != nobody && g.load[m] > quota[m] {
-				g.owner[t][p] = nobody
+			if m := g.owner[t][p]; m != noMember && g.load[m] > quota[m] {
+				g.owner[t][p] = noMember
 				g.load[m]--
 			}
 		}
@@ -149,7 +149,7 @@ func (g *grid) balanceEqual() {
 	at := 0
 	for t := range g.owner {
 		for p, m := range g.owner[t] {
-			if m != nobody {
+			if m != noMember {
 				continue
 			}
 			for g.load[subs[at]] >= quota[subs[at]] {
@@ -172,7 +172,7 @@ func (g *grid) fill() {
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(len(g.subs[a]), len(g.subs[b])) })
 	for _, t := range order {
 		for p, m := range g.owner[t] {
-			if m != nobody {
+			if m != noMember {
 				continue
 			}
 			least := g.subs[t][0]
@@ -192,7 +192,7 @@ func (g *grid) result(members []Member) Assignment {
 	out := newAssignment(members)
 	for t, topic := range g.topics {
 		for p, m := range g.owner[t] {
-			if m == nobody {
+			if m == noMember {
 				continue
 			}
 			parts := out[g.members[m].ID]

@@ -6,7 +6,7 @@ package assignor
 // which provides the co-partitioning that joins need.
 func Range(members []Member, partitions map[string]int32) Assignment {
 	out := newAssignment(members)
-	ordered := byPlace(members)
+	ordered := inAssignmentOrder(members)
 	byTopic, topics := subscribers(ordered, partitions)
 	for _, topic := range topics {
 		subs := byTopic[topic]

@@ -11,7 +11,7 @@ import "slices"
 // member it reaches. Any later path starts at a member with no more load and ends at a member with
 // at least two fewer, so it lies outside that reachable set and does not change it. Every search
 // therefore either improves the balance or marks its members done.
-func (g *grid) relieve() {
+func (g *grid) balanceUnequal() {
 	held := make([][]int, len(g.members)) // by member: count per topic, parallel to topicsOf
 	for m := range held {
 		held[m] = make([]int, len(g.topicsOf[m]))
@@ -31,13 +31,13 @@ func (g *grid) relieve() {
 		seenTopic: make([]bool, len(g.topics)), done: make([]bool, len(g.members)),
 	}
 	for {
-		source := nobody
+		source := noMember
 		for m := range g.members {
-			if !s.done[m] && (source == nobody || g.load[m] > g.load[source]) {
+			if !s.done[m] && (source == noMember || g.load[m] > g.load[source]) {
 				source = int32(m)
 			}
 		}
-		if source == nobody {
+		if source == noMember {
 			return
 		}
 		target := s.run(source)
@@ -54,7 +54,7 @@ func (g *grid) relieve() {
 		}
 		for m := target; m != source; m = s.from[m] {
 			giver, t := s.from[m], s.via[m]
-			g.hand(giver, m, t, units)
+			g.transfer(giver, m, t, units)
 			*at(giver, t) -= units
 			*at(m, t) += units
 		}
@@ -78,7 +78,7 @@ type search struct {
 func (s *search) run(source int32) int32 {
 	clear(s.seenTopic)
 	for m := range s.from {
-		s.from[m] = nobody
+		s.from[m] = noMember
 	}
 	s.queue = append(s.queue[:0], source)
 	s.from[source] = source
@@ -91,7 +91,7 @@ func (s *search) run(source int32) int32 {
 			}
 			s.seenTopic[t] = true // all of its subscribers are reached below
 			for _, next := range s.subs[t] {
-				if s.from[next] != nobody || s.done[next] {
+				if s.from[next] != noMember || s.done[next] {
 					continue
 				}
 				s.from[next], s.via[next] = m, t
@@ -107,7 +107,7 @@ func (s *search) run(source int32) int32 {
 
 // transfer moves units partitions of topic t from giver to taker. It prefers partitions that taker
 // owned initially, then those that giver did not, then the highest numbered.
-func (g *grid) hand(giver, taker, t int32, units int) {
+func (g *grid) transfer(giver, taker, t int32, units int) {
 	owner, had := g.owner[t], g.had[t]
 	wanted := [...]func(p int) bool{
 		func(p int) bool { return had[p] == taker },

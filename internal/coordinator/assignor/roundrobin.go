@@ -6,7 +6,7 @@ package assignor
 // otherwise.
 func RoundRobin(members []Member, partitions map[string]int32) Assignment {
 	out := newAssignment(members)
-	ordered := byPlace(members)
+	ordered := inAssignmentOrder(members)
 	byTopic, topics := subscribers(ordered, partitions)
 	turn := int32(0) // index in ordered of the next member
 	for _, topic := range topics {

@@ -21,7 +21,7 @@ func CooperativeSticky(members []Member, partitions map[string]int32) Assignment
 	for t := range g.owner {
 		for p, m := range g.owner[t] {
 			if had := g.had[t][p]; had >= 0 && had != m {
-				g.owner[t][p] = nobody
+				g.owner[t][p] = noMember
 			}
 		}
 	}

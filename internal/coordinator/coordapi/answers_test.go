@@ -21,17 +21,17 @@ import (
 
 var kafkaAddr = flag.String("leat.kafka", "", "host:port of an Apache Kafka broker whose responses TestGroupResponsesMatchKafka records")
 
-const groupAnswers = "testdata/kafka-answers.txt"
+const groupResponsesFile = "testdata/kafka-answers.txt"
 
 // TestGroupResponsesMatchKafka sends group requests for every kind and state of group, and compares
 // the responses with those of Apache Kafka 4.3.1.
-func TestGroupAnswers(t *testing.T) {
-	testAnswers(t, groupAnswers, otherGroupAnswers, (*groupAsker).run)
+func TestGroupResponsesMatchKafka(t *testing.T) {
+	checkResponses(t, groupResponsesFile, groupResponseOverrides, (*groupClient).run)
 }
 
 // checkResponses compares the requests and responses of run with a golden file. others overrides
 // individual lines of the file.
-func testAnswers(t *testing.T, file string, others map[string]string, run func(*groupAsker)) {
+func checkResponses(t *testing.T, file string, others map[string]string, run func(*groupClient)) {
 	addr := *kafkaAddr
 	if addr == "" {
 		log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) {
@@ -39,7 +39,7 @@ func testAnswers(t *testing.T, file string, others map[string]string, run func(*
 		}))
 		addr = leattest.ServeKafka(t, log)
 	}
-	a := &groupAsker{t: t, c: kafkatest.Dial(t, addr), mark: fmt.Sprintf("%x", time.Now().UnixNano())}
+	a := &groupClient{t: t, c: kafkatest.Dial(t, addr), mark: fmt.Sprintf("%x", time.Now().UnixNano())}
 	run(a)
 	if *kafkaAddr != "" {
 		require.NoError(t, os.WriteFile(file, []byte(a.out.String()), 0o644))
@@ -59,7 +59,7 @@ func testAnswers(t *testing.T, file string, others map[string]string, run func(*
 // groupResponseOverrides are the responses that differ from Apache Kafka's. Kafka tells a member of
 // a deleted group that the group does not exist, which clients treat as fatal. leat reports an
 // unknown member, so that they rejoin.
-var otherGroupAnswers = map[string]string{
+var groupResponseOverrides = map[string]string{
 	`fetch/9 "no" by "m" in e+1 of [t] -> ok [t-0=-1/-1/""/ok]`:   `fetch/9 "no" by "m" in e+1 of [t] -> UNKNOWN_MEMBER_ID []`,
 	`commit/8 "no" by "m" in e+1 of t-0: 5 -> ILLEGAL_GENERATION`: `commit/8 "no" by "m" in e+1 of t-0: 5 -> UNKNOWN_MEMBER_ID`,
 	`commit/9 "no" by "m" in e+1 of t-0: 5 -> GROUP_ID_NOT_FOUND`: `commit/9 "no" by "m" in e+1 of t-0: 5 -> UNKNOWN_MEMBER_ID`,
@@ -67,7 +67,7 @@ var otherGroupAnswers = map[string]string{
 }
 
 // groupClient sends requests and records the responses.
-type groupAsker struct {
+type groupClient struct {
 	t     *testing.T
 	c     *kafkatest.Conn
 	mark  string            // prefix of group and topic names, in requests only
@@ -76,7 +76,7 @@ type groupAsker struct {
 	out   strings.Builder
 }
 
-func (a *groupAsker) say(format string, args ...any) {
+func (a *groupClient) say(format string, args ...any) {
 	line := strings.ReplaceAll(fmt.Sprintf(format, args...), a.mark, "")
 	for id, name := range a.named {
 		line = strings.ReplaceAll(line, id, name)
@@ -84,14 +84,14 @@ func (a *groupAsker) say(format string, args ...any) {
 	fmt.Fprintln(&a.out, line)
 }
 
-func (a *groupAsker) in(epoch int32) string {
+func (a *groupClient) in(epoch int32) string {
 	if epoch <= 0 {
 		return fmt.Sprint(epoch)
 	}
 	return fmt.Sprintf("e%+d", epoch-a.epoch)
 }
 
-func (a *groupAsker) name(s string) string {
+func (a *groupClient) name(s string) string {
 	if s == "" {
 		return ""
 	}
@@ -112,18 +112,18 @@ func orNull(s string) *string {
 	return &s
 }
 
-func (a *groupAsker) ask(version int16, req kmsg.Request) kmsg.Response {
+func (a *groupClient) ask(version int16, req kmsg.Request) kmsg.Response {
 	a.t.Helper()
 	req.SetVersion(version)
-	return a.c.Ask(req)
+	return a.c.RoundTrip(req)
 }
 
 // commit commits an offset for partition 0 of t.
-func (a *groupAsker) commit(version int16, group, member string, epoch int32, offset int64) {
+func (a *groupClient) commit(version int16, group, member string, epoch int32, offset int64) {
 	a.commitOf(version, group, member, epoch, "t", 0, offset, "")
 }
 
-func (a *groupAsker) commitOf(version int16, group, member string, epoch int32, topic string, partition int32, offset int64, metadata string) {
+func (a *groupClient) commitOf(version int16, group, member string, epoch int32, topic string, partition int32, offset int64, metadata string) {
 	p := kmsg.NewOffsetCommitRequestTopicPartition()
 	p.Partition, p.Offset, p.Metadata = partition, offset, &metadata
 	ot := kmsg.NewOffsetCommitRequestTopic()
@@ -135,7 +135,7 @@ func (a *groupAsker) commitOf(version int16, group, member string, epoch int32, 
 }
 
 // fetch fetches committed offsets, for all topics if none is given.
-func (a *groupAsker) fetch(version int16, group, member string, epoch int32, topics ...string) {
+func (a *groupClient) fetch(version int16, group, member string, epoch int32, topics ...string) {
 	var got []string
 	code := int16(0)
 	add := func(topic string, p int32, offset int64, epoch int32, metadata *string, code int16) {
@@ -173,7 +173,7 @@ func (a *groupAsker) fetch(version int16, group, member string, epoch int32, top
 	a.say("fetch/%d %q by %q in %s of %v -> %s %v", version, group, member, a.in(epoch), topics, errorName(code), got)
 }
 
-func (a *groupAsker) forget(group, topic string, partition int32) {
+func (a *groupClient) forget(group, topic string, partition int32) {
 	req := kmsg.NewPtrOffsetDeleteRequest()
 	req.Group = a.name(group)
 	req.Topics = []kmsg.OffsetDeleteRequestTopic{{Topic: a.name(topic), Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: partition}}}}
@@ -187,7 +187,7 @@ func (a *groupAsker) forget(group, topic string, partition int32) {
 	a.say("forget %q %s-%d -> %s %v", group, topic, partition, errorName(resp.ErrorCode), got)
 }
 
-func (a *groupAsker) delete(group string) {
+func (a *groupClient) delete(group string) {
 	req := kmsg.NewPtrDeleteGroupsRequest()
 	req.Groups = []string{a.name(group)}
 	resp := a.ask(2, req).(*kmsg.DeleteGroupsResponse)
@@ -195,7 +195,7 @@ func (a *groupAsker) delete(group string) {
 }
 
 // describe describes the group through both APIs and looks it up in ListGroups.
-func (a *groupAsker) describe(group string) {
+func (a *groupClient) describe(group string) {
 	for _, version := range []int16{5, 6} {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.Groups = []string{a.name(group)}
@@ -209,7 +209,7 @@ func (a *groupAsker) describe(group string) {
 	a.list(nil, nil)
 }
 
-func (a *groupAsker) list(states, types []string) {
+func (a *groupClient) list(states, types []string) {
 	req := kmsg.NewPtrListGroupsRequest()
 	req.StatesFilter, req.TypesFilter = states, types
 	resp := a.ask(5, req).(*kmsg.ListGroupsResponse)
@@ -224,7 +224,7 @@ func (a *groupAsker) list(states, types []string) {
 }
 
 // leave removes a member. With an instance id it acts as an administrator.
-func (a *groupAsker) leave(version int16, group, member, instance string) {
+func (a *groupClient) leave(version int16, group, member, instance string) {
 	req := kmsg.NewPtrLeaveGroupRequest()
 	req.Group, req.MemberID = a.name(group), member
 	m := kmsg.NewLeaveGroupRequestMember()
@@ -243,11 +243,11 @@ func (a *groupAsker) leave(version int16, group, member, instance string) {
 }
 
 // join creates a classic group with one member that subscribes to topic, and returns the member id.
-func (a *groupAsker) join(group, topic, instance string) (member string, generation int32) {
+func (a *groupClient) join(group, topic, instance string) (member string, generation int32) {
 	return a.joinAs("consumer", group, topic, instance)
 }
 
-func (a *groupAsker) joinAs(kind, group, topic, instance string) (member string, generation int32) {
+func (a *groupClient) joinAs(kind, group, topic, instance string) (member string, generation int32) {
 	meta := kmsg.NewConsumerMemberMetadata()
 	meta.Topics = []string{a.name(topic)}
 	req := kmsg.NewPtrJoinGroupRequest()
@@ -266,7 +266,7 @@ func (a *groupAsker) joinAs(kind, group, topic, instance string) (member string,
 	return resp.MemberID, resp.Generation
 }
 
-func (a *groupAsker) sync(group, member string, generation int32) {
+func (a *groupClient) sync(group, member string, generation int32) {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Group, req.MemberID, req.Generation = a.name(group), member, generation
 	as := kmsg.NewConsumerMemberAssignment()
@@ -274,7 +274,7 @@ func (a *groupAsker) sync(group, member string, generation int32) {
 	a.say("sync %q -> %s", group, errorName(a.ask(3, req).(*kmsg.SyncGroupResponse).ErrorCode))
 }
 
-func (a *groupAsker) call(id, name string) {
+func (a *groupClient) call(id, name string) {
 	if a.named == nil {
 		a.named = make(map[string]string)
 	}
@@ -282,7 +282,7 @@ func (a *groupAsker) call(id, name string) {
 }
 
 // beat sends a KIP-848 heartbeat and returns the member epoch.
-func (a *groupAsker) beat(group, member, instance string, epoch int32, topics ...string) int32 {
+func (a *groupClient) beat(group, member, instance string, epoch int32, topics ...string) int32 {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Group, req.MemberID, req.MemberEpoch, req.InstanceID = a.name(group), member, epoch, orNull(instance)
 	if epoch == 0 {
@@ -296,7 +296,7 @@ func (a *groupAsker) beat(group, member, instance string, epoch int32, topics ..
 	return resp.MemberEpoch
 }
 
-func (a *groupAsker) run() {
+func (a *groupClient) run() {
 	a.prepare()
 
 	a.say("\n# A group that there is not")
@@ -486,7 +486,7 @@ func (a *groupAsker) run() {
 }
 
 // prepare creates the topics t and u, and waits for the coordinator.
-func (a *groupAsker) prepare() {
+func (a *groupClient) prepare() {
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.TimeoutMillis = 10_000
 	for _, name := range []string{"t", "u"} {

@@ -20,7 +20,7 @@ func (b *Server) joinGroup(ctx context.Context, c kafka.Client, req *kmsg.JoinGr
 	}
 	co, err := b.Coordinator(ctx, req.Group, true)
 	if err != nil {
-		resp.ErrorCode, _ = b.told(err)
+		resp.ErrorCode, _ = b.errorFields(err)
 		return resp
 	}
 	join := coordinator.JoinRequest{
@@ -41,7 +41,7 @@ func (b *Server) joinGroup(ctx context.Context, c kafka.Client, req *kmsg.JoinGr
 		if errors.As(err, &m) && m.Member != "" {
 			resp.MemberID = m.Member
 		}
-		resp.ErrorCode, _ = b.told(err)
+		resp.ErrorCode, _ = b.errorFields(err)
 		return resp
 	}
 	resp.Generation, resp.MemberID, resp.LeaderID = r.Generation, r.Member, r.Leader
@@ -58,7 +58,7 @@ func (b *Server) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) kmsg
 	resp := kmsg.NewPtrSyncGroupResponse()
 	co, err := b.Coordinator(ctx, req.Group, true)
 	if err != nil {
-		resp.ErrorCode, _ = b.told(err)
+		resp.ErrorCode, _ = b.errorFields(err)
 		return resp
 	}
 	sync := coordinator.SyncRequest{Group: req.Group, Member: req.MemberID, InstanceID: wire.String(req.InstanceID),
@@ -67,7 +67,7 @@ func (b *Server) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) kmsg
 		sync.Assignments = append(sync.Assignments, coordinator.MemberAssignment{Member: a.MemberID, Assignment: a.MemberAssignment})
 	}
 	r, err := co.SyncGroup(ctx, sync)
-	resp.ErrorCode, _ = b.told(err)
+	resp.ErrorCode, _ = b.errorFields(err)
 	resp.ProtocolType, resp.Protocol, resp.MemberAssignment = wire.Nullable(r.ProtocolType), wire.Nullable(r.Protocol), r.Assignment
 	return resp
 }
@@ -79,7 +79,7 @@ func (b *Server) classicHeartbeat(ctx context.Context, req *kmsg.HeartbeatReques
 		err = co.ClassicHeartbeat(ctx, coordinator.ClassicHeartbeatRequest{Group: req.Group, Member: req.MemberID,
 			InstanceID: wire.String(req.InstanceID), Generation: req.Generation})
 	}
-	resp.ErrorCode, _ = b.told(err)
+	resp.ErrorCode, _ = b.errorFields(err)
 	return resp
 }
 
@@ -97,7 +97,7 @@ func (b *Server) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) km
 	if err == nil {
 		results, err = co.LeaveGroup(ctx, leave)
 	}
-	resp.ErrorCode, _ = b.told(err)
+	resp.ErrorCode, _ = b.errorFields(err)
 	for _, r := range results {
 		if req.Version < 3 {
 			resp.ErrorCode = int16(b.Code(r.Err))

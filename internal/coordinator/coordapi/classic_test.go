@@ -25,7 +25,7 @@ func TestClassicSettings(t *testing.T) {
 		addr, dial := leattest.ServeKafkaInMemory(t, log)
 		conn, err := dial(t.Context(), "", addr)
 		require.NoError(t, err)
-		c := kafkatest.Over(t, conn)
+		c := kafkatest.Wrap(t, conn)
 		join := func(session time.Duration) *kmsg.JoinGroupResponse {
 			req := kmsg.NewPtrJoinGroupRequest()
 			req.Version, req.Group, req.ProtocolType = 3, "g", "consumer"
@@ -33,7 +33,7 @@ func TestClassicSettings(t *testing.T) {
 			p := kmsg.NewJoinGroupRequestProtocol()
 			p.Name = "range"
 			req.Protocols = append(req.Protocols, p)
-			return c.Ask(req).(*kmsg.JoinGroupResponse)
+			return c.RoundTrip(req).(*kmsg.JoinGroupResponse)
 		}
 		for _, bad := range []time.Duration{1999 * time.Millisecond, 5001 * time.Millisecond} {
 			require.Equal(t, kerr.InvalidSessionTimeout.Code, join(bad).ErrorCode)
@@ -60,12 +60,12 @@ func TestHugeGroupMetadata(t *testing.T) {
 	addr := leattest.ServeKafka(t, log)
 	c := kafkatest.Dial(t, addr)
 	huge := make([]byte, 2<<20)
-	kafkatest.WithGoodClient(t, addr, "t", kafkatest.HeldMax, func() {
+	kafkatest.WithGoodClient(t, addr, "t", kafkatest.MaxHeapGrowth, func() {
 		join := func(metadata []byte) *kmsg.JoinGroupResponse {
 			req := kmsg.NewPtrJoinGroupRequest()
 			req.Version, req.Group, req.SessionTimeoutMillis, req.ProtocolType = 3, "g", 60_000, "consumer"
 			req.Protocols = append(req.Protocols, kmsg.JoinGroupRequestProtocol{Name: "range", Metadata: metadata})
-			return c.Ask(req).(*kmsg.JoinGroupResponse)
+			return c.RoundTrip(req).(*kmsg.JoinGroupResponse)
 		}
 		require.ErrorIs(t, kerr.ErrorForCode(join(huge).ErrorCode), kerr.InvalidRequest)
 		member := join([]byte("some"))
@@ -74,7 +74,7 @@ func TestHugeGroupMetadata(t *testing.T) {
 			req := kmsg.NewPtrSyncGroupRequest()
 			req.Version, req.Group, req.Generation, req.MemberID = 2, "g", member.Generation, member.MemberID
 			req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: member.MemberID, MemberAssignment: assignment})
-			return c.Ask(req).(*kmsg.SyncGroupResponse)
+			return c.RoundTrip(req).(*kmsg.SyncGroupResponse)
 		}
 		require.ErrorIs(t, kerr.ErrorForCode(sync(huge).ErrorCode), kerr.InvalidRequest)
 		given := sync([]byte("all"))

@@ -66,7 +66,7 @@ func (b *Server) Serve(ctx context.Context, c kafka.Client, req kmsg.Request) km
 }
 
 // errorFields returns the error code and message of a response for err.
-func (b *Server) told(err error) (code int16, text *string) {
+func (b *Server) errorFields(err error) (code int16, text *string) {
 	if err == nil {
 		return 0, nil
 	}
@@ -88,7 +88,7 @@ func (b *Server) heartbeat(ctx context.Context, c kafka.Client, req *kmsg.Consum
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	co, err := b.Coordinator(ctx, req.Group, true)
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage = b.told(err)
+		resp.ErrorCode, resp.ErrorMessage = b.errorFields(err)
 		return resp
 	}
 	h := coordinator.HeartbeatRequest{
@@ -109,7 +109,7 @@ func (b *Server) heartbeat(ctx context.Context, c kafka.Client, req *kmsg.Consum
 	}
 	r, err := co.Heartbeat(ctx, h)
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage = b.told(err)
+		resp.ErrorCode, resp.ErrorMessage = b.errorFields(err)
 		return resp
 	}
 	resp.MemberID, resp.MemberEpoch = &r.Member, r.Epoch
@@ -148,7 +148,7 @@ func (b *Server) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerG
 			err = coordinator.UnknownGroup(group) // makes tools fall back to DescribeGroups
 		}
 		if err != nil {
-			o.ErrorCode, o.ErrorMessage = b.told(err)
+			o.ErrorCode, o.ErrorMessage = b.errorFields(err)
 			resp.Groups = append(resp.Groups, o)
 			continue
 		}
@@ -216,7 +216,7 @@ func (b *Server) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsReq
 			}
 		case req.Version < 6 && b.Code(err) == kafka.GroupIDNotFound: // reported as state Dead
 		default:
-			o.ErrorCode, o.ErrorMessage = b.told(err)
+			o.ErrorCode, o.ErrorMessage = b.errorFields(err)
 		}
 		resp.Groups = append(resp.Groups, o)
 	}
@@ -227,13 +227,13 @@ func (b *Server) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) km
 	resp := kmsg.NewPtrListGroupsResponse()
 	co, err := b.Coordinator(ctx, "all", false)
 	if err != nil || co == nil {
-		resp.ErrorCode, _ = b.told(err)
-		peer.TellListed(req, resp, nil)
+		resp.ErrorCode, _ = b.errorFields(err)
+		peer.SetListedPartitions(req, resp, nil)
 		return resp
 	}
 	list, of, err := co.ListCoordinated(ctx, coordinator.ListFilter{})
-	resp.ErrorCode, _ = b.told(err)
-	peer.TellListed(req, resp, of)
+	resp.ErrorCode, _ = b.errorFields(err)
+	peer.SetListedPartitions(req, resp, of)
 	for _, g := range list {
 		o := kmsg.NewListGroupsResponseGroup()
 		o.Group, o.GroupState, o.GroupType = g.Group, string(g.State), string(g.Protocol)
@@ -274,7 +274,7 @@ func (b *Server) deleteGroups(ctx context.Context, c kafka.Client, req *kmsg.Del
 		if errors.Is(err, coordinator.ErrLate) && len(resp.Groups) == 0 {
 			return nil
 		}
-		o.ErrorCode, o.ErrorMessage = b.told(err)
+		o.ErrorCode, o.ErrorMessage = b.errorFields(err)
 		resp.Groups = append(resp.Groups, o)
 	}
 	return resp

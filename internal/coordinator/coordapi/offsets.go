@@ -121,7 +121,7 @@ func (b *Server) fetchOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest)
 			want = append(want, wantedOffsets{topic: t.Topic, partitions: t.Partitions})
 		}
 		offsets, err := b.fetchGroupOffsets(ctx, coordinator.FetchRequest{Group: req.Group, RequireStable: req.RequireStable}, req.Topics == nil && req.Version >= 2, want)
-		resp.ErrorCode, _ = b.told(err)
+		resp.ErrorCode, _ = b.errorFields(err)
 		if err != nil && req.Version < 2 { // these versions report errors per partition
 			for _, t := range req.Topics {
 				for _, p := range t.Partitions {
@@ -171,7 +171,7 @@ func (b *Server) fetchGroup(ctx context.Context, req *kmsg.OffsetFetchRequest, g
 	}
 	offsets, err := b.fetchGroupOffsets(ctx, coordinator.FetchRequest{Group: g.Group, Member: wire.String(g.MemberID), Epoch: g.MemberEpoch,
 		RequireStable: req.RequireStable}, g.Topics == nil, want)
-	out.ErrorCode, _ = b.told(err)
+	out.ErrorCode, _ = b.errorFields(err)
 	for _, o := range offsets {
 		if n := len(out.Topics); n == 0 || out.Topics[n-1].Topic != o.Topic || out.Topics[n-1].TopicID != o.ID {
 			t := kmsg.NewOffsetFetchResponseGroupTopic()
@@ -216,7 +216,7 @@ func (b *Server) deleteOffsets(ctx context.Context, c kafka.Client, req *kmsg.Of
 	if errors.Is(err, coordinator.ErrLate) {
 		return nil
 	}
-	resp.ErrorCode, _ = b.told(err)
+	resp.ErrorCode, _ = b.errorFields(err)
 	for _, r := range results {
 		if n := len(resp.Topics); n == 0 || resp.Topics[n-1].Topic != r.Topic {
 			t := kmsg.NewOffsetDeleteResponseTopic()

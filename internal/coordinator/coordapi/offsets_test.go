@@ -14,7 +14,7 @@ import (
 
 // A client abandons a commit and its connection, and commits again on a new connection. The commit
 // that arrives late on the old connection is not applied and gets no response.
-func TestCommitOverAFormerConnection(t *testing.T) {
+func TestLateCommitOnAbandonedConnection(t *testing.T) {
 	log := leattest.New(t)
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
 	require.NoError(t, err)
@@ -29,8 +29,8 @@ func TestCommitOverAFormerConnection(t *testing.T) {
 		return req
 	}
 	pooled, former, later := kafkatest.Dial(t, addr), kafkatest.Dial(t, addr), kafkatest.Dial(t, addr)
-	require.Zero(t, former.Ask(commit(5)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
-	require.Zero(t, later.Ask(commit(9)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
+	require.Zero(t, former.RoundTrip(commit(5)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
+	require.Zero(t, later.RoundTrip(commit(9)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
 	// A waiting fetch delays the commit until the broker has also received the connection's close.
 	former.Send(&kmsg.FetchRequest{Version: 4, ReplicaID: -1, MaxWaitMillis: 500, MinBytes: 1, MaxBytes: 1,
 		Topics: []kmsg.FetchRequestTopic{{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1}}}}})
@@ -40,5 +40,5 @@ func TestCommitOverAFormerConnection(t *testing.T) {
 	got, err := log.GroupOffsets(t.Context(), "g")
 	require.NoError(t, err)
 	require.EqualValues(t, 9, got[leat.TopicPartition{Topic: "t"}].Offset)
-	require.Zero(t, pooled.Ask(commit(6)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode, "a client that is alive")
+	require.Zero(t, pooled.RoundTrip(commit(6)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode, "a client that is alive")
 }

@@ -12,19 +12,19 @@ import (
 
 // TestTxnOffsetCommitResponsesMatchKafka commits offsets in transactions with each request version,
 // and compares the responses with those of Apache Kafka 4.3.1.
-func TestOffsetsInTransactionsAnswers(t *testing.T) {
-	testAnswers(t, "testdata/kafka-transactions.txt", nil, func(a *groupAsker) { (&producerAsker{groupAsker: a}).run() })
+func TestTxnOffsetCommitResponsesMatchKafka(t *testing.T) {
+	checkResponses(t, "testdata/kafka-transactions.txt", nil, func(a *groupClient) { (&producerClient{groupClient: a}).run() })
 }
 
 // producerClient is a groupClient that is also a transactional producer.
-type producerAsker struct {
-	*groupAsker
+type producerClient struct {
+	*groupClient
 	id    int64
 	epoch int16
 }
 
 // again retries a request while the previous transaction is still ending.
-func (a *producerAsker) again(ask func() (code int16)) (code int16) {
+func (a *producerClient) again(ask func() (code int16)) (code int16) {
 	require.Eventually(a.t, func() bool {
 		code = ask()
 		switch kerr.ErrorForCode(code) {
@@ -36,7 +36,7 @@ func (a *producerAsker) again(ask func() (code int16)) (code int16) {
 	return code
 }
 
-func (a *producerAsker) init() {
+func (a *producerClient) init() {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	id := a.name("x")
 	req.TransactionalID, req.TransactionTimeoutMillis = &id, 60_000
@@ -51,14 +51,14 @@ func (a *producerAsker) init() {
 	a.say("init -> %s", errorName(code))
 }
 
-func (a *producerAsker) add(group string) {
+func (a *producerClient) add(group string) {
 	req := kmsg.NewPtrAddOffsetsToTxnRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = a.name("x"), a.id, a.epoch, a.name(group)
 	code := a.again(func() int16 { return a.ask(3, req).(*kmsg.AddOffsetsToTxnResponse).ErrorCode })
 	a.say("add %q -> %s", group, errorName(code))
 }
 
-func (a *producerAsker) end(commit bool) {
+func (a *producerClient) end(commit bool) {
 	req := kmsg.NewPtrEndTxnRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = a.name("x"), a.id, a.epoch, commit
 	code := a.again(func() int16 { return a.ask(3, req).(*kmsg.EndTxnResponse).ErrorCode })
@@ -66,11 +66,11 @@ func (a *producerAsker) end(commit bool) {
 }
 
 // offer commits an offset for partition 0 of t in the transaction.
-func (a *producerAsker) offer(version int16, group, member string, generation int32, offset int64) {
+func (a *producerClient) offer(version int16, group, member string, generation int32, offset int64) {
 	a.offerOf(version, group, member, generation, "-", "t", 0, offset, "")
 }
 
-func (a *producerAsker) offerOf(version int16, group, member string, generation int32, instance, topic string, partition int32, offset int64, metadata string) {
+func (a *producerClient) offerOf(version int16, group, member string, generation int32, instance, topic string, partition int32, offset int64, metadata string) {
 	p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
 	p.Partition, p.Offset, p.Metadata = partition, offset, &metadata
 	ot := kmsg.NewTxnOffsetCommitRequestTopic()
@@ -87,7 +87,7 @@ func (a *producerAsker) offerOf(version int16, group, member string, generation 
 
 // committed fetches the offset with and without RequireStable. Kafka responds to EndTxn before all
 // markers are written.
-func (a *producerAsker) committed(group string, settled bool) {
+func (a *producerClient) committed(group string, settled bool) {
 	for _, stable := range []bool{true, false} {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.Group, req.RequireStable = a.name(group), stable
@@ -101,7 +101,7 @@ func (a *producerAsker) committed(group string, settled bool) {
 	}
 }
 
-func (a *producerAsker) run() {
+func (a *producerClient) run() {
 	a.prepare()
 	a.init()
 	a.say("\n# A group of offsets alone")
@@ -157,7 +157,7 @@ func (a *producerAsker) run() {
 
 	a.say("\n# A classic group")
 	m, generation := a.join("classic", "t", "-")
-	a.groupAsker.epoch = generation
+	a.groupClient.epoch = generation
 	a.add("classic")
 	a.offer(3, "classic", m, generation, 1)
 	a.sync("classic", m, generation)
@@ -174,7 +174,7 @@ func (a *producerAsker) run() {
 
 	a.say("\n# A group of KIP-848")
 	epoch := a.beat("new", "m", "-", 0, "t")
-	a.groupAsker.epoch = epoch
+	a.groupClient.epoch = epoch
 	a.add("new")
 	a.offer(3, "new", "m", epoch, 1)
 	a.offer(3, "new", "m", epoch+1, 2)

@@ -70,7 +70,7 @@ func (t *Transactions) Serve(ctx context.Context, c kafka.Client, req kmsg.Reque
 
 // errorCode returns the error code for err. API versions that predate PRODUCER_FENCED get
 // INVALID_PRODUCER_EPOCH instead.
-func (t *Transactions) told(err error, knowsFenced bool) int16 {
+func (t *Transactions) errorCode(err error, knowsFenced bool) int16 {
 	code := t.Code(err)
 	if code == kafka.ProducerFenced && !knowsFenced {
 		code = kafka.InvalidProducerEpoch
@@ -98,7 +98,7 @@ func (t *Transactions) init(ctx context.Context, c kafka.Client, req *kmsg.InitP
 	case errors.Is(err, txn.ErrLate):
 		return nil
 	case err != nil:
-		resp.ErrorCode = t.told(err, req.Version >= 4)
+		resp.ErrorCode = t.errorCode(err, req.Version >= 4)
 	default:
 		resp.ProducerID, resp.ProducerEpoch = p.ID, p.Epoch
 	}
@@ -143,7 +143,7 @@ func (t *Transactions) addPartitions(ctx context.Context, c kafka.Client, req *k
 	if errors.Is(err, txn.ErrLate) {
 		return nil
 	}
-	code := t.told(err, req.Version >= 2)
+	code := t.errorCode(err, req.Version >= 2)
 	for _, topic := range req.Topics {
 		o := kmsg.NewAddPartitionsToTxnResponseTopic()
 		o.Topic = topic.Topic
@@ -166,7 +166,7 @@ func (t *Transactions) addOffsets(ctx context.Context, c kafka.Client, req *kmsg
 	if errors.Is(err, txn.ErrLate) {
 		return nil
 	}
-	resp.ErrorCode = t.told(err, req.Version >= 2)
+	resp.ErrorCode = t.errorCode(err, req.Version >= 2)
 	return resp
 }
 
@@ -194,7 +194,7 @@ func (t *Transactions) end(ctx context.Context, c kafka.Client, req *kmsg.EndTxn
 	case errors.Is(err, txn.ErrLate):
 		return nil
 	case err != nil:
-		resp.ErrorCode = t.told(err, req.Version >= 2)
+		resp.ErrorCode = t.errorCode(err, req.Version >= 2)
 	default:
 		resp.ProducerID, resp.ProducerEpoch = p.ID, p.Epoch
 	}
@@ -249,7 +249,7 @@ func (t *Transactions) describe(ctx context.Context, req *kmsg.DescribeTransacti
 		} else if failed == nil {
 			d, failed = co.Describe(ctx, id)
 		}
-		if o.ErrorCode = t.told(failed, true); failed == nil {
+		if o.ErrorCode = t.errorCode(failed, true); failed == nil {
 			o.State, o.TimeoutMillis, o.ProducerID, o.ProducerEpoch = d.State.String(), int32(d.Timeout.Milliseconds()), d.Producer.ID, d.Producer.Epoch
 			if !d.Started.IsZero() {
 				o.StartTimestamp = d.Started.UnixMilli()
@@ -273,7 +273,7 @@ func (t *Transactions) list(ctx context.Context, req *kmsg.ListTransactionsReque
 	resp := kmsg.NewPtrListTransactionsResponse()
 	co, err := t.Coordinator(ctx, false)
 	if co == nil || err != nil {
-		resp.ErrorCode = t.told(err, true)
+		resp.ErrorCode = t.errorCode(err, true)
 		return resp
 	}
 	filter := txn.ListFilter{States: req.StateFilters, ProducerIDs: req.ProducerIDFilters, Pattern: wire.String(req.TransactionalIDPattern)}
@@ -282,7 +282,7 @@ func (t *Transactions) list(ctx context.Context, req *kmsg.ListTransactionsReque
 		filter.LongerThan = &longer
 	}
 	found, err := co.List(ctx, filter)
-	resp.ErrorCode, resp.UnknownStateFilters = t.told(err, true), found.UnknownStates
+	resp.ErrorCode, resp.UnknownStateFilters = t.errorCode(err, true), found.UnknownStates
 	for _, d := range found.Transactions {
 		o := kmsg.NewListTransactionsResponseTransactionState()
 		o.TransactionalID, o.ProducerID, o.TransactionState = d.TransactionalID, d.Producer.ID, d.State.String()

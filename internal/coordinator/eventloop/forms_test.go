@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestFormsReadBack(t *testing.T) {
+func TestEncodingRoundTrip(t *testing.T) {
 	var field, e Encoder
 	field.Compact("inside")
 	e.Int8(-1)

@@ -11,8 +11,8 @@ const (
 	// markerWaitTimeout is how long a batch waits for the markers of its producer's previous
 	// transaction (add.partitions.to.txn.retry.backoff.max.ms). markerPollInterval is the time
 	// between attempts.
-	markersPatience = 100 * time.Millisecond
-	markersPause    = 2 * time.Millisecond
+	markerWaitTimeout  = 100 * time.Millisecond
+	markerPollInterval = 2 * time.Millisecond
 )
 
 // AfterLastTransaction retries admit, for up to markerWaitTimeout, while ending reports that the
@@ -25,9 +25,9 @@ func AfterLastTransaction(ctx context.Context, clock base.Clock, ending func(err
 	if err == nil || !ending(err) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, markersPatience)
+	ctx, cancel := context.WithTimeout(ctx, markerWaitTimeout)
 	defer cancel()
-	timer := clock.NewTimer(markersPause)
+	timer := clock.NewTimer(markerPollInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -38,6 +38,6 @@ func AfterLastTransaction(ctx context.Context, clock base.Clock, ending func(err
 		if err = admit(); err == nil || !ending(err) {
 			return err
 		}
-		timer.Reset(markersPause)
+		timer.Reset(markerPollInterval)
 	}
 }

@@ -21,7 +21,7 @@ type Round interface {
 
 // StateMachine is the in-memory state and the log of one partition. Its methods are never called
 // concurrently.
-type Book[R Round] interface {
+type StateMachine[R Round] interface {
 	// Begin starts a round and performs any work that is due.
 	Begin() R
 	// Commit makes the round's records durable. After an error the state may differ from the log,
@@ -54,7 +54,7 @@ type Options[R Round] struct {
 	// Open loads a partition. It may block, and is called by one goroutine per partition. ended is
 	// when the partition's last non-empty state machine stopped in this process, or zero. If this
 	// node does not serve the partition, the error wraps Elsewhere.
-	Open func(ctx context.Context, number int32, ended time.Time) (Book[R], error)
+	Open func(ctx context.Context, number int32, ended time.Time) (StateMachine[R], error)
 	// Closed and Elsewhere are the errors that requests get after Close and Unload. If a log fails,
 	// requests get an error that wraps Unavailable and the cause.
 	Closed, Elsewhere, Unavailable error
@@ -63,7 +63,7 @@ type Options[R Round] struct {
 }
 
 // Runtime serves the partitions of a topic that this node leads.
-type Ledger[R Round] struct {
+type Runtime[R Round] struct {
 	opts   Options[R]
 	steady func() time.Time // monotonic time of Options.Clock; see base.Steady
 
@@ -71,15 +71,15 @@ type Ledger[R Round] struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // the partitions' goroutines
 
-	mu      sync.Mutex
-	closed  bool
-	shelves map[int32]*shelf[R] // partitions with a running goroutine
-	ended   map[int32]time.Time // see Options.Open
+	mu     sync.Mutex
+	closed bool
+	loops  map[int32]*partitionLoop[R] // partitions with a running goroutine
+	ended  map[int32]time.Time         // see Options.Open
 }
 
 // New returns a Runtime. It does not load any partition.
-func New[R Round](opts Options[R]) *Ledger[R] {
-	l := &Ledger[R]{opts: opts, steady: base.Steady(opts.Clock), shelves: make(map[int32]*shelf[R]), ended: make(map[int32]time.Time)}
+func New[R Round](opts Options[R]) *Runtime[R] {
+	l := &Runtime[R]{opts: opts, steady: base.Steady(opts.Clock), loops: make(map[int32]*partitionLoop[R]), ended: make(map[int32]time.Time)}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
@@ -87,8 +87,8 @@ func New[R Round](opts Options[R]) *Ledger[R] {
 // Load loads a partition if needed and returns once it can be served. It fails with
 // Options.Elsewhere, Unavailable (wrapping the cause), Closed or ctx's error. If ctx is done,
 // loading continues in the background.
-func (l *Ledger[R]) Load(ctx context.Context, number int32) error {
-	s, err := l.shelf(number, nil)
+func (l *Runtime[R]) Load(ctx context.Context, number int32) error {
+	s, err := l.loopFor(number, nil)
 	if err != nil {
 		return err
 	}
@@ -110,9 +110,9 @@ func (l *Ledger[R]) Load(ctx context.Context, number int32) error {
 // Unload stops serving a partition, for example after losing its leadership. Waiting requests fail
 // with Options.Elsewhere, an in-flight commit is canceled, and the in-memory state is discarded.
 // Unload returns once the StateMachine is closed. A later request reloads the partition.
-func (l *Ledger[R]) Unload(number int32) {
+func (l *Runtime[R]) Unload(number int32) {
 	l.mu.Lock()
-	s := l.shelves[number]
+	s := l.loops[number]
 	l.mu.Unlock()
 	if s != nil {
 		s.stop(l.opts.Elsewhere)
@@ -122,10 +122,10 @@ func (l *Ledger[R]) Unload(number int32) {
 
 // Close stops all partitions and waits for them. Later requests fail with Options.Closed. Close may
 // be called more than once.
-func (l *Ledger[R]) Close() {
+func (l *Runtime[R]) Close() {
 	l.mu.Lock()
 	l.closed = true
-	shelves := slices.Collect(maps.Values(l.shelves))
+	shelves := slices.Collect(maps.Values(l.loops))
 	l.mu.Unlock()
 	for _, s := range shelves {
 		s.stop(l.opts.Closed)
@@ -136,15 +136,15 @@ func (l *Ledger[R]) Close() {
 
 // loopFor returns a partition's event loop, starting it if needed. A new loop starts with first, if
 // not nil, already queued.
-func (l *Ledger[R]) shelf(number int32, first *op[R]) (*shelf[R], error) {
+func (l *Runtime[R]) loopFor(number int32, first *op[R]) (*partitionLoop[R], error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
 		return nil, l.opts.Closed
 	}
-	s := l.shelves[number]
+	s := l.loops[number]
 	if s == nil {
-		s = &shelf[R]{l: l, number: number, ops: make(chan *op[R], maxQueuedRequests),
+		s = &partitionLoop[R]{rt: l, number: number, ops: make(chan *op[R], maxQueuedRequests),
 			ready: make(chan struct{}), done: make(chan struct{})}
 		if first != nil {
 			s.ops <- first
@@ -152,18 +152,18 @@ func (l *Ledger[R]) shelf(number int32, first *op[R]) (*shelf[R], error) {
 		}
 		var ctx context.Context
 		ctx, s.cancel = context.WithCancel(l.ctx)
-		l.shelves[number] = s
+		l.loops[number] = s
 		l.wg.Go(func() { s.run(ctx) })
 	}
 	return s, nil
 }
 
 // remove unregisters an event loop whose goroutine is exiting.
-func (l *Ledger[R]) remove(s *shelf[R]) {
+func (l *Runtime[R]) remove(s *partitionLoop[R]) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.shelves, s.number)
-	if s.book != nil && !s.book.Empty() {
+	delete(l.loops, s.number)
+	if s.machine != nil && !s.machine.Empty() {
 		l.ended[s.number] = time.Now()
 	}
 }

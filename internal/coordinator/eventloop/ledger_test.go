@@ -43,27 +43,27 @@ func (d *disk) has() []string {
 	return slices.Clone(d.words)
 }
 
-type page struct {
+type wordMachine struct {
 	*disk
 	words []string // in-memory copy of the disk's words
 }
 
-type lines struct {
-	*page
+type wordRound struct {
+	*wordMachine
 	added []string
 }
 
-func (r *lines) Written() int { return len(r.added) }
-func (r *lines) Full() bool   { return len(r.added) >= 3 }
+func (r *wordRound) Written() int { return len(r.added) }
+func (r *wordRound) Full() bool   { return len(r.added) >= 3 }
 
-func (r *lines) add(word string) int {
+func (r *wordRound) add(word string) int {
 	r.added = append(r.added, word)
 	r.words = append(r.words, word)
 	return len(r.words)
 }
 
-func (p *page) Begin() *lines {
-	r := &lines{page: p}
+func (p *wordMachine) Begin() *wordRound {
+	r := &wordRound{wordMachine: p}
 	if !p.due.IsZero() && !time.Now().Before(p.due) {
 		p.due = time.Time{}
 		r.add("due")
@@ -71,7 +71,7 @@ func (p *page) Begin() *lines {
 	return r
 }
 
-func (p *page) Commit(ctx context.Context, r *lines, placed func()) error {
+func (p *wordMachine) Commit(ctx context.Context, r *wordRound, placed func()) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	bad := slices.Contains(r.added, "bad")
@@ -92,28 +92,28 @@ func (p *page) Commit(ctx context.Context, r *lines, placed func()) error {
 	return nil
 }
 
-func (p *page) Due() time.Time        { return p.due }
-func (p *page) Wake() <-chan struct{} { return nil }
-func (p *page) Empty() bool           { return len(p.words) == 0 }
-func (p *page) Close()                {}
+func (p *wordMachine) Due() time.Time        { return p.due }
+func (p *wordMachine) Wake() <-chan struct{} { return nil }
+func (p *wordMachine) Empty() bool           { return len(p.words) == 0 }
+func (p *wordMachine) Close()                {}
 
-func open(t *testing.T, d *disk) *Ledger[*lines] {
-	l := New(Options[*lines]{Topic: "words", Label: "test", Partitions: 2, Clock: base.SystemClock{},
-		Open: func(_ context.Context, number int32, _ time.Time) (Book[*lines], error) {
+func open(t *testing.T, d *disk) *Runtime[*wordRound] {
+	l := New(Options[*wordRound]{Topic: "words", Label: "test", Partitions: 2, Clock: base.SystemClock{},
+		Open: func(_ context.Context, number int32, _ time.Time) (StateMachine[*wordRound], error) {
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			if d.opened++; number == 1 {
 				return nil, fmt.Errorf("partition 1: %w", errElsewhere)
 			}
-			return &page{disk: d, words: slices.Clone(d.words)}, nil
+			return &wordMachine{disk: d, words: slices.Clone(d.words)}, nil
 		},
 		Closed: errClosed, Elsewhere: errElsewhere, Unavailable: errUnavailable, Failed: func(int32, error) {}})
 	t.Cleanup(l.Close)
 	return l
 }
 
-func add(ctx context.Context, l *Ledger[*lines], word string) (int, error) {
-	n, _, err := Submit(ctx, l, 0, func(r *lines) (int, error) { return r.add(word), nil })
+func add(ctx context.Context, l *Runtime[*wordRound], word string) (int, error) {
+	n, _, err := Submit(ctx, l, 0, func(r *wordRound) (int, error) { return r.add(word), nil })
 	return n, err
 }
 
@@ -136,11 +136,11 @@ func TestRequestsShareACommit(t *testing.T) {
 	})
 }
 
-func TestPlacedAnswerDoesNotWaitForTheDisk(t *testing.T) {
+func TestSubmitPlacedReturnsBeforeDurable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{hold: make(chan struct{})}
 		l := open(t, d)
-		n, wrote, err := SubmitPlaced(t.Context(), l, 0, func(r *lines) (int, error) { return r.add("a"), nil })
+		n, wrote, err := SubmitPlaced(t.Context(), l, 0, func(r *wordRound) (int, error) { return r.add("a"), nil })
 		require.NoError(t, err)
 		require.True(t, wrote)
 		require.Equal(t, 1, n)
@@ -181,7 +181,7 @@ func TestFailedCommit(t *testing.T) {
 				})
 				synctest.Wait()
 				wg.Go(func() {
-					n, wrote, err := Submit(t.Context(), l, 0, func(r *lines) (int, error) { return len(r.words), nil })
+					n, wrote, err := Submit(t.Context(), l, 0, func(r *wordRound) (int, error) { return len(r.words), nil })
 					require.NoError(t, err)
 					require.False(t, wrote)
 					require.Equal(t, map[bool]int{false: 1, true: 2}[landed], n)
@@ -195,24 +195,24 @@ func TestFailedCommit(t *testing.T) {
 	}
 }
 
-func TestRefusalIsToldAsItIs(t *testing.T) {
+func TestSubmitReturnsRejectionUnchanged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, &disk{})
-		_, _, err := Submit(t.Context(), l, 0, func(*lines) (int, error) { return 1, errDisk })
+		_, _, err := Submit(t.Context(), l, 0, func(*wordRound) (int, error) { return 1, errDisk })
 		require.Equal(t, errDisk, err)
 	})
 }
 
 // An empty state machine is closed, and reopened on the next request.
-func TestEmptyBookHasNoGoroutine(t *testing.T) {
+func TestEmptyStateMachineHasNoGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{}
 		l := open(t, d)
 		for n := range 3 {
 			require.NoError(t, l.Load(t.Context(), 0))
 			synctest.Wait()
-			require.Empty(t, l.shelves)
-			_, _, err := Submit(t.Context(), l, 0, func(r *lines) (int, error) { return 0, nil })
+			require.Empty(t, l.loops)
+			_, _, err := Submit(t.Context(), l, 0, func(r *wordRound) (int, error) { return 0, nil })
 			require.NoError(t, err)
 			synctest.Wait()
 			require.Equal(t, 2*(n+1), d.opened)
@@ -220,11 +220,11 @@ func TestEmptyBookHasNoGoroutine(t *testing.T) {
 		_, err := add(t.Context(), l, "a")
 		require.NoError(t, err)
 		synctest.Wait()
-		require.Len(t, l.shelves, 1)
+		require.Len(t, l.loops, 1)
 	})
 }
 
-func TestWhatIsDueIsDone(t *testing.T) {
+func TestDueWorkRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{words: []string{"a"}, due: time.Now().Add(time.Hour)}
 		l := open(t, d)
@@ -256,7 +256,7 @@ func TestUnloadAndClose(t *testing.T) {
 			synctest.Wait()
 			row.end()
 			<-done
-			require.Empty(t, l.shelves)
+			require.Empty(t, l.loops)
 		}
 		l.Close()
 		require.ErrorIs(t, l.Load(t.Context(), 0), errClosed)

@@ -14,15 +14,15 @@ import (
 const maxQueuedRequests = 1024
 
 // maxResubmits limits how often a request is resubmitted after another request's commit failed.
-const submitAgainMax = 3
+const maxResubmits = 3
 
 // errEmpty stops the event loop of an empty state machine.
 var errEmpty = errors.New("state machine is empty")
 
 // partitionLoop is the event loop of one partition. Only its goroutine uses the state machine, so
 // requests run serially. Requests that queue up during a commit share the next commit.
-type shelf[R Round] struct {
-	l      *Ledger[R]
+type partitionLoop[R Round] struct {
+	rt     *Runtime[R]
 	number int32
 
 	ops chan *op[R] // request queue
@@ -33,7 +33,7 @@ type shelf[R Round] struct {
 	mu  sync.Mutex
 	err error // first reason for stopping; returned to requests after done
 
-	book Book[R] // owned by the goroutine; nil until loaded
+	machine StateMachine[R] // owned by the goroutine; nil until loaded
 }
 
 // op is one request to a partition.
@@ -55,29 +55,29 @@ type op[R Round] struct {
 // wrote, and all state it observed, are durable. wrote reports whether it wrote any records. After
 // Options.Unavailable, Elsewhere or ctx's error the outcome may be unknown. decide may run again
 // after a failure caused by another request.
-func Submit[R Round, T any](ctx context.Context, l *Ledger[R], number int32, decide func(R) (T, error)) (value T, wrote bool, err error) {
+func Submit[R Round, T any](ctx context.Context, l *Runtime[R], number int32, decide func(R) (T, error)) (value T, wrote bool, err error) {
 	return submit(ctx, l, number, false, decide)
 }
 
 // SubmitPlaced is like Submit but may return as soon as the records are ordered in storage, meaning
 // that later appends by this process are durable only if these records are. It is for callers that
 // append to the same storage next.
-func SubmitPlaced[R Round, T any](ctx context.Context, l *Ledger[R], number int32, decide func(R) (T, error)) (value T, wrote bool, err error) {
+func SubmitPlaced[R Round, T any](ctx context.Context, l *Runtime[R], number int32, decide func(R) (T, error)) (value T, wrote bool, err error) {
 	return submit(ctx, l, number, true, decide)
 }
 
-func submit[R Round, T any](ctx context.Context, l *Ledger[R], number int32, early bool, decide func(R) (T, error)) (_ T, wrote bool, _ error) {
+func submit[R Round, T any](ctx context.Context, l *Runtime[R], number int32, early bool, decide func(R) (T, error)) (_ T, wrote bool, _ error) {
 	var zero, value T
 	var refused error
-	for again := submitAgainMax; ; again-- {
+	for again := maxResubmits; ; again-- {
 		o := &op[R]{ctx: ctx, early: early, done: make(chan struct{}), run: func(r R) { value, refused = decide(r) }}
-		s, err := l.shelf(number, o)
+		s, err := l.loopFor(number, o)
 		if err != nil {
 			return zero, false, err
 		}
 		ran, err := s.do(o)
 		switch {
-		case !ran && errors.Is(err, errEmpty), !ran && again > 0 && s.lost(err):
+		case !ran && errors.Is(err, errEmpty), !ran && again > 0 && s.failedAfterLoad(err):
 			continue // reload the partition
 		case err != nil:
 			return zero, false, err
@@ -90,7 +90,7 @@ func submit[R Round, T any](ctx context.Context, l *Ledger[R], number int32, ear
 
 // do enqueues the request and waits for it. If it returns ctx's error, the request may still take
 // effect. ran is false if the request has changed nothing and never will.
-func (s *shelf[R]) do(o *op[R]) (ran bool, err error) {
+func (s *partitionLoop[R]) do(o *op[R]) (ran bool, err error) {
 	if !o.queued {
 		if err := o.ctx.Err(); err != nil {
 			return false, err
@@ -119,7 +119,7 @@ func (s *shelf[R]) do(o *op[R]) (ran bool, err error) {
 }
 
 // stop tells the goroutine to exit. Later requests fail with reason.
-func (s *shelf[R]) stop(reason error) {
+func (s *partitionLoop[R]) stop(reason error) {
 	s.mu.Lock()
 	if s.err == nil {
 		s.err = reason
@@ -128,7 +128,7 @@ func (s *shelf[R]) stop(reason error) {
 	s.cancel()
 }
 
-func (s *shelf[R]) reason() error {
+func (s *partitionLoop[R]) reason() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err
@@ -136,8 +136,8 @@ func (s *shelf[R]) reason() error {
 
 // failedAfterLoad reports whether err means that the partition failed after it was loaded, rather
 // than being unloaded or closed. If so, it waits until the partition can be reloaded.
-func (s *shelf[R]) lost(err error) bool {
-	if !errors.Is(err, s.l.opts.Unavailable) {
+func (s *partitionLoop[R]) failedAfterLoad(err error) bool {
+	if !errors.Is(err, s.rt.opts.Unavailable) {
 		return false
 	}
 	select {
@@ -150,38 +150,38 @@ func (s *shelf[R]) lost(err error) bool {
 }
 
 // run is the partition's goroutine.
-func (s *shelf[R]) run(ctx context.Context) {
-	pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("leat", s.l.opts.Label, "partition", strconv.Itoa(int(s.number)))))
-	s.l.mu.Lock()
-	ended := s.l.ended[s.number]
-	s.l.mu.Unlock()
-	book, err := s.l.opts.Open(ctx, s.number, ended)
+func (s *partitionLoop[R]) run(ctx context.Context) {
+	pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("leat", s.rt.opts.Label, "partition", strconv.Itoa(int(s.number)))))
+	s.rt.mu.Lock()
+	ended := s.rt.ended[s.number]
+	s.rt.mu.Unlock()
+	book, err := s.rt.opts.Open(ctx, s.number, ended)
 	if err != nil {
 		err = s.failed("opening", err)
 	} else {
-		s.book = book
+		s.machine = book
 		close(s.ready)
 		err = s.loop(ctx)
 	}
 	s.stop(err)
-	if s.book != nil {
-		s.book.Close()
+	if s.machine != nil {
+		s.machine.Close()
 	}
-	s.l.remove(s) // only after the last append, so that no successor runs concurrently, and before done
+	s.rt.remove(s) // only after the last append, so that no successor runs concurrently, and before done
 	close(s.done)
 }
 
 // failed wraps a log error for returning to requests.
-func (s *shelf[R]) failed(doing string, err error) error {
-	if errors.Is(err, s.l.opts.Elsewhere) {
+func (s *partitionLoop[R]) failed(doing string, err error) error {
+	if errors.Is(err, s.rt.opts.Elsewhere) {
 		return err
 	}
-	return fmt.Errorf("%w: %s partition %d of %s: %w", s.l.opts.Unavailable, doing, s.number, s.l.opts.Topic, err)
+	return fmt.Errorf("%w: %s partition %d of %s: %w", s.rt.opts.Unavailable, doing, s.number, s.rt.opts.Topic, err)
 }
 
 // loop serves requests until the partition is stopped, its log fails or the state machine is empty.
-func (s *shelf[R]) loop(ctx context.Context) error {
-	timer := s.l.opts.Clock.NewTimer(0) // fire immediately: work may have become due since the log was written
+func (s *partitionLoop[R]) loop(ctx context.Context) error {
+	timer := s.rt.opts.Clock.NewTimer(0) // fire immediately: work may have become due since the log was written
 	defer timer.Stop()
 	for {
 		var first *op[R]
@@ -190,28 +190,28 @@ func (s *shelf[R]) loop(ctx context.Context) error {
 			return ctx.Err() // stop has set the reason
 		case first = <-s.ops:
 		case <-timer.C():
-		case <-s.book.Wake():
+		case <-s.machine.Wake():
 		}
 		if err := s.round(ctx, first); err != nil {
 			if ctx.Err() == nil {
-				s.l.opts.Failed(s.number, err)
+				s.rt.opts.Failed(s.number, err)
 			}
 			return err
 		}
-		if len(s.ops) == 0 && s.book.Empty() {
+		if len(s.ops) == 0 && s.machine.Empty() {
 			return errEmpty
 		}
 		timer.Stop()
-		if due := s.book.Due(); !due.IsZero() {
-			timer.Reset(max(0, due.Sub(s.l.steady())))
+		if due := s.machine.Due(); !due.IsZero() {
+			timer.Reset(max(0, due.Sub(s.rt.steady())))
 		}
 	}
 }
 
 // round runs due work and the queued requests, starting with first, then commits and sends the
 // responses. An error means that the state may no longer match the log.
-func (s *shelf[R]) round(ctx context.Context, first *op[R]) error {
-	r := s.book.Begin()
+func (s *partitionLoop[R]) round(ctx context.Context, first *op[R]) error {
+	r := s.machine.Begin()
 	var ops, early []*op[R]
 	for o := first; o != nil; {
 		if err := o.ctx.Err(); err != nil {
@@ -244,7 +244,7 @@ func (s *shelf[R]) round(ctx context.Context, first *op[R]) error {
 	}
 	var err error
 	if r.Written() > 0 {
-		if err = s.book.Commit(ctx, r, func() { once.Do(func() { answer(early, nil) }) }); err != nil {
+		if err = s.machine.Commit(ctx, r, func() { once.Do(func() { answer(early, nil) }) }); err != nil {
 			err = s.failed("appending to", err)
 			if ctx.Err() != nil {
 				err = s.reason() // unloaded or closed meanwhile

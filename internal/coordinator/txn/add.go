@@ -47,7 +47,7 @@ func (c *Coordinator) add(ctx context.Context, req AddRequest, early bool) (stru
 			return struct{}{}, &RequestError{"Partitions", "valid topic partitions"}
 		}
 	}
-	return ask(ctx, c, req.TransactionalID, early, func(r *round, _ int64) (struct{}, error) { return struct{}{}, r.add(&req) })
+	return submitForID(ctx, c, req.TransactionalID, early, func(r *round, _ int64) (struct{}, error) { return struct{}{}, r.add(&req) })
 }
 
 func (r *round) add(req *AddRequest) error {
@@ -56,7 +56,7 @@ func (r *round) add(req *AddRequest) error {
 		return err
 	}
 	no := func(err error, detail string) error {
-		return refuse(req.TransactionalID, &req.Producer, t, err, detail)
+		return newTransactionError(req.TransactionalID, &req.Producer, t, err, detail)
 	}
 	if !req.TV2 && r.late(t, req.Arrival) {
 		return no(ErrLate, "")
@@ -79,7 +79,7 @@ func (r *round) add(req *AddRequest) error {
 	}
 	r.write(t.id, &v)
 	if !ongoing {
-		r.begins(t, r.now)
+		r.startTimeout(t, r.now)
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ func (r *round) add(req *AddRequest) error {
 func (r *round) current(req *AddRequest) (*transaction, error) {
 	t := r.ids[req.TransactionalID]
 	no := func(err error) (*transaction, error) {
-		return nil, refuse(req.TransactionalID, &req.Producer, t, err, "")
+		return nil, newTransactionError(req.TransactionalID, &req.Producer, t, err, "")
 	}
 	switch {
 	case t == nil:
@@ -121,7 +121,7 @@ func version(tv2 bool) int16 {
 // It fails with a *TransactionError wrapping ErrIDMapping, ErrProducerFenced or ErrConcurrent, or
 // with a *RequestError.
 func (c *Coordinator) Verify(ctx context.Context, req AddRequest) (missing []TopicPartition, err error) {
-	return ask(ctx, c, req.TransactionalID, false, func(r *round, _ int64) ([]TopicPartition, error) {
+	return submitForID(ctx, c, req.TransactionalID, false, func(r *round, _ int64) ([]TopicPartition, error) {
 		t, err := r.current(&req)
 		if err != nil {
 			return nil, err

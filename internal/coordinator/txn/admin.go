@@ -32,10 +32,10 @@ type Description struct {
 // Describe returns the state of a transactional id. It fails with a *TransactionError wrapping
 // ErrNotFound, or with a *RequestError.
 func (c *Coordinator) Describe(ctx context.Context, transactionalID string) (Description, error) {
-	return ask(ctx, c, transactionalID, false, func(r *round, _ int64) (Description, error) {
+	return submitForID(ctx, c, transactionalID, false, func(r *round, _ int64) (Description, error) {
 		t := r.ids[transactionalID]
 		if t == nil {
-			return Description{}, refuse(transactionalID, nil, nil, ErrNotFound, "")
+			return Description{}, newTransactionError(transactionalID, nil, nil, ErrNotFound, "")
 		}
 		return t.describe(), nil
 	})
@@ -71,7 +71,7 @@ type Listed struct {
 
 // listConcurrency is the number of partitions that List reads concurrently. A partition that is not
 // loaded yet blocks on its log.
-const listedAtOnce = 8
+const listConcurrency = 8
 
 // List returns the transactional ids that this node coordinates. It loads each partition of
 // __transaction_state that this node leads and has not loaded yet. It fails with ErrPattern.
@@ -88,7 +88,7 @@ func (c *Coordinator) List(ctx context.Context, filter ListFilter) (Listed, erro
 	}
 	lists, errs := make([][]Description, c.opts.Partitions), make([]error, c.opts.Partitions)
 	var asked errgroup.Group
-	asked.SetLimit(listedAtOnce)
+	asked.SetLimit(listConcurrency)
 	for p := range c.opts.Partitions {
 		asked.Go(func() error {
 			lists[p], errs[p] = confirmed(ctx, c, p, eventloop.Submit[*round, []Description], func(r *round) ([]Description, error) { return r.list(&filter, pattern), nil })

@@ -8,7 +8,7 @@ import (
 )
 
 // partitionState is the state machine of one partition of __transaction_state.
-type book struct {
+type partitionState struct {
 	c     *Coordinator
 	ctx   context.Context // canceled when the partition stops
 	log   Log
@@ -27,11 +27,11 @@ type book struct {
 	markers markerWriters
 }
 
-var _ eventloop.Book[*round] = (*book)(nil)
+var _ eventloop.StateMachine[*round] = (*partitionState)(nil)
 
 // round collects the writes of the requests that share a commit.
 type round struct {
-	*book
+	*partitionState
 	now     time.Time // monotonic time, for timeouts
 	date    time.Time // wall-clock time, for stored timestamps; may jump
 	records []KV
@@ -46,13 +46,13 @@ var _ eventloop.Round = (*round)(nil)
 const checkInterval = time.Hour
 
 // open loads a partition.
-func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (eventloop.Book[*round], error) {
+func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (eventloop.StateMachine[*round], error) {
 	begin := c.steady()
 	log, err := c.opts.Logs(ctx, number)
 	if err != nil {
 		return nil, err
 	}
-	b := &book{c: c, ctx: ctx, log: log, since: ended, ids: make(map[string]*transaction), open: make(map[string]*transaction),
+	b := &partitionState{c: c, ctx: ctx, log: log, since: ended, ids: make(map[string]*transaction), open: make(map[string]*transaction),
 		preparing: make(map[string]*transaction)}
 	if log.Since().After(ended) {
 		b.since = log.Since()
@@ -74,7 +74,7 @@ func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (
 	}
 	now := c.steady()
 	for _, t := range b.open {
-		b.begins(t, now) // its producer was using another coordinator until now
+		b.startTimeout(t, now) // its producer was using another coordinator until now
 		t.inherited = true
 	}
 	b.nextCheck = now.Add(checkInterval)
@@ -88,7 +88,7 @@ func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (
 }
 
 // apply changes the state. It reads no clock and cannot fail.
-func (b *book) apply(r *record) {
+func (b *partitionState) apply(r *record) {
 	delete(b.open, r.id)
 	delete(b.preparing, r.id)
 	if r.value == nil {
@@ -111,7 +111,7 @@ func (b *book) apply(r *record) {
 }
 
 // startTimeout starts the timeout of an open transaction.
-func (b *book) begins(t *transaction, now time.Time) {
+func (b *partitionState) startTimeout(t *transaction, now time.Time) {
 	t.ends = now.Add(t.timeout)
 	if b.nextTimeout.IsZero() || t.ends.Before(b.nextTimeout) {
 		b.nextTimeout = t.ends
@@ -119,20 +119,20 @@ func (b *book) begins(t *transaction, now time.Time) {
 }
 
 // Begin implements eventloop.StateMachine.
-func (b *book) Begin() *round {
-	r := &round{book: b, now: b.c.steady(), date: b.c.opts.Clock.Now()}
+func (b *partitionState) Begin() *round {
+	r := &round{partitionState: b, now: b.c.steady(), date: b.c.opts.Clock.Now()}
 	r.completeWritten()
 	if !b.nextTimeout.IsZero() && !r.now.Before(b.nextTimeout) {
-		r.abortOverdue()
+		r.abortTimedOut()
 	}
 	if !r.now.Before(b.nextCheck) {
-		r.forgetIdle()
+		r.expireIdle()
 	}
 	return r
 }
 
 // Due implements eventloop.StateMachine.
-func (b *book) Due() time.Time {
+func (b *partitionState) Due() time.Time {
 	if !b.nextTimeout.IsZero() && b.nextTimeout.Before(b.nextCheck) {
 		return b.nextTimeout
 	}
@@ -140,16 +140,16 @@ func (b *book) Due() time.Time {
 }
 
 // Wake implements eventloop.StateMachine.
-func (b *book) Wake() <-chan struct{} { return b.markers.wake }
+func (b *partitionState) Wake() <-chan struct{} { return b.markers.wake }
 
 // Empty implements eventloop.StateMachine.
-func (b *book) Empty() bool { return len(b.ids) == 0 }
+func (b *partitionState) Empty() bool { return len(b.ids) == 0 }
 
 // Close implements eventloop.StateMachine.
-func (b *book) Close() { b.markers.wg.Wait() }
+func (b *partitionState) Close() { b.markers.wg.Wait() }
 
 // Commit implements eventloop.StateMachine.
-func (b *book) Commit(ctx context.Context, r *round, placed func()) error {
+func (b *partitionState) Commit(ctx context.Context, r *round, placed func()) error {
 	var err error
 	if len(r.ending) > 0 {
 		err = b.log.Finish(ctx, r.records, r.ending, placed)
@@ -181,7 +181,7 @@ func (r *round) write(id string, v *value) {
 }
 
 // newTransactionError returns a *TransactionError. t is nil if the transactional id is unknown.
-func refuse(id string, p *Producer, t *transaction, err error, detail string) error {
+func newTransactionError(id string, p *Producer, t *transaction, err error, detail string) error {
 	e := &TransactionError{TransactionalID: id, Producer: p, State: StateDead, Detail: detail, Err: err}
 	if t != nil {
 		e.State, e.Current = t.state, t.producer

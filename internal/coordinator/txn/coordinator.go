@@ -13,10 +13,10 @@ import (
 // Coordinator coordinates the transactional ids in the partitions of __transaction_state that this
 // node leads. It is safe for concurrent use.
 type Coordinator struct {
-	opts   Options
-	steady func() time.Time // monotonic time of Options.Clock; see base.Steady
-	books  *eventloop.Ledger[*round]
-	gate   *Gate
+	opts    Options
+	steady  func() time.Time // monotonic time of Options.Clock; see base.Steady
+	runtime *eventloop.Runtime[*round]
+	gate    *Gate
 }
 
 // New returns a Coordinator. It reads nothing: a partition is loaded by Load or by the first
@@ -27,7 +27,7 @@ func New(opts Options) (*Coordinator, error) {
 		return nil, err
 	}
 	c := &Coordinator{opts: opts, steady: base.Steady(opts.Clock), gate: NewGate(opts.Clock)}
-	c.books = eventloop.New(eventloop.Options[*round]{
+	c.runtime = eventloop.New(eventloop.Options[*round]{
 		Topic: eventloop.TransactionsTopic, Label: "transaction-coordinator", Partitions: opts.Partitions, Clock: opts.Clock,
 		Open: c.open, Closed: ErrClosed, Elsewhere: ErrNotCoordinator, Unavailable: ErrNotAvailable,
 		Failed: func(number int32, err error) {
@@ -48,26 +48,28 @@ func (c *Coordinator) PartitionFor(transactionalID string) int32 {
 //
 // Load fails with ErrNotCoordinator, ErrNotAvailable (wrapping the cause, such as ErrCorrupt),
 // ErrClosed or ctx's error. If ctx is done, loading continues in the background.
-func (c *Coordinator) Load(ctx context.Context, number int32) error { return c.books.Load(ctx, number) }
+func (c *Coordinator) Load(ctx context.Context, number int32) error {
+	return c.runtime.Load(ctx, number)
+}
 
 // Unload stops serving a partition, for example after losing its leadership. Waiting requests fail
 // with ErrNotCoordinator, an in-flight write is canceled, and the in-memory state is discarded.
 // Unload returns once the partition's Log is no longer in use. A later request calls Options.Logs
 // again.
-func (c *Coordinator) Unload(number int32) { c.books.Unload(number) }
+func (c *Coordinator) Unload(number int32) { c.runtime.Unload(number) }
 
 // Close stops all partitions and waits for them. Later requests return ErrClosed. Open transactions
 // stay open for the next coordinator. Close may be called more than once. It does not close the
 // Logs.
 func (c *Coordinator) Close() error {
-	c.books.Close()
+	c.runtime.Close()
 	return nil
 }
 
 // submitForID runs decide on the transactional id's partition. It returns the result once it is
 // durable or, if early is set, ordered in storage before later appends. If decide returns
 // errNeedsID, it runs again with a new producer id in fresh.
-func ask[T any](ctx context.Context, c *Coordinator, transactionalID string, early bool, decide func(r *round, fresh int64) (T, error)) (T, error) {
+func submitForID[T any](ctx context.Context, c *Coordinator, transactionalID string, early bool, decide func(r *round, fresh int64) (T, error)) (T, error) {
 	var zero T
 	switch {
 	case transactionalID == "":
@@ -107,14 +109,14 @@ func (c *Coordinator) newProducerID(ctx context.Context) (int64, error) {
 	return id, nil
 }
 
-type submitter[T any] = func(context.Context, *eventloop.Ledger[*round], int32, func(*round) (T, error)) (T, bool, error)
+type submitter[T any] = func(context.Context, *eventloop.Runtime[*round], int32, func(*round) (T, error)) (T, bool, error)
 
 // confirmed calls submit and, if the request wrote no record, confirms that this node is still the
 // coordinator. A deposed coordinator may not know that it was replaced.
 func confirmed[T any](ctx context.Context, c *Coordinator, number int32, submit submitter[T], decide func(*round) (T, error)) (T, error) {
 	var zero T
 	var log Log
-	value, wrote, err := submit(ctx, c.books, number, func(r *round) (T, error) {
+	value, wrote, err := submit(ctx, c.runtime, number, func(r *round) (T, error) {
 		log = r.log
 		return decide(r)
 	})

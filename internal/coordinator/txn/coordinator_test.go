@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-func TestProducerIDIsReplacedWhenItsEpochsAreUsedUp(t *testing.T) {
+func TestProducerIDReplacedWhenEpochsExhausted(t *testing.T) {
 	for _, apart := range []bool{false, true} {
 		t.Run(fmt.Sprintf("apart=%v", apart), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -114,7 +114,7 @@ func TestTransactionTimesOut(t *testing.T) {
 	})
 }
 
-func TestNewProducerFencesTheFormerOne(t *testing.T) {
+func TestNewProducerFencesPrevious(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
 		former := w.init("id")
@@ -131,7 +131,7 @@ func TestNewProducerFencesTheFormerOne(t *testing.T) {
 
 // A TV2 producer must not mistake the end of a TV1 producer's transaction for its own and share
 // that producer's epoch.
-func TestFencedProducerIsNotToldTheEpochOfAnother(t *testing.T) {
+func TestFencedProducerDoesNotLearnNewEpoch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
 		former, now := w.init("id"), w.init("id")
@@ -143,7 +143,7 @@ func TestFencedProducerIsNotToldTheEpochOfAnother(t *testing.T) {
 	})
 }
 
-func TestIdleIDIsForgotten(t *testing.T) {
+func TestIdleIDExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
 		w.init("idle")
@@ -172,7 +172,7 @@ func connectedAt(at time.Time) base.Arrival {
 }
 
 // An abandoned TV1 request must not end or begin the client's next transaction.
-func TestLateRequestIsRefused(t *testing.T) {
+func TestLateRequestIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
 		first := time.Now()

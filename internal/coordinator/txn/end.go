@@ -36,19 +36,19 @@ func (c *Coordinator) End(ctx context.Context, req EndRequest) (Producer, error)
 		}
 	}
 	var settled, lost <-chan struct{}
-	p, err := ask(ctx, c, req.TransactionalID, false, func(r *round, fresh int64) (Producer, error) {
+	p, err := submitForID(ctx, c, req.TransactionalID, false, func(r *round, fresh int64) (Producer, error) {
 		t := r.ids[req.TransactionalID]
 		err := error(nil)
 		p := Producer{}
 		if t == nil {
 			err = ErrIDMapping
 		} else if req.TV2 {
-			p, err = r.end(t, &req, fresh)
+			p, err = r.endTV2(t, &req, fresh)
 		} else {
-			p, err = r.endFirst(t, &req)
+			p, err = r.endTV1(t, &req)
 		}
 		if err != nil && err != errNeedsID {
-			return Producer{}, refuse(req.TransactionalID, &req.Producer, t, err, "")
+			return Producer{}, newTransactionError(req.TransactionalID, &req.Producer, t, err, "")
 		}
 		if err == nil && t.state.preparing() {
 			settled, lost = t.settled, r.ctx.Done()
@@ -70,7 +70,7 @@ func (c *Coordinator) End(ctx context.Context, req EndRequest) (Producer, error)
 
 // endTV1 implements End for TV1. The epoch does not change, so only the requested outcome
 // distinguishes a retry from an invalid request.
-func (r *round) endFirst(t *transaction, req *EndRequest) (Producer, error) {
+func (r *round) endTV1(t *transaction, req *EndRequest) (Producer, error) {
 	switch {
 	case req.Producer.ID != t.producer.ID:
 		return Producer{}, ErrIDMapping
@@ -94,7 +94,7 @@ func (r *round) endFirst(t *transaction, req *EndRequest) (Producer, error) {
 
 // endTV2 implements End for TV2. Each transaction bumps the epoch, so the request's epoch shows
 // whether it refers to the previous transaction.
-func (r *round) end(t *transaction, req *EndRequest, fresh int64) (Producer, error) {
+func (r *round) endTV2(t *transaction, req *EndRequest, fresh int64) (Producer, error) {
 	p := t.producer
 	// Kafka treats any request with the previous epoch as a retry. A producer fenced by a TV1
 	// producer would then learn that producer's epoch and share it.

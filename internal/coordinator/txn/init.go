@@ -30,15 +30,15 @@ type InitRequest struct {
 // current), ErrTimeout, ErrLimit or ErrLate, or with a *RequestError.
 func (c *Coordinator) InitProducerID(ctx context.Context, req InitRequest) (Producer, error) {
 	if req.Timeout < time.Millisecond || req.Timeout > c.opts.MaxTimeout {
-		return Producer{}, refuse(req.TransactionalID, req.Former, nil, ErrTimeout,
+		return Producer{}, newTransactionError(req.TransactionalID, req.Former, nil, ErrTimeout,
 			fmt.Sprintf("got %v, transaction.max.timeout.ms allows 1 ms to %v", req.Timeout, c.opts.MaxTimeout))
 	}
 	if f := req.Former; f != nil && (f.ID < 0 || f.Epoch < 0) {
 		return Producer{}, &RequestError{"Former", "a producer id and an epoch, or nil"}
 	}
-	p, err := ask(ctx, c, req.TransactionalID, false, func(r *round, fresh int64) (initialized, error) { return r.init(&req, fresh) })
+	p, err := submitForID(ctx, c, req.TransactionalID, false, func(r *round, fresh int64) (initialized, error) { return r.init(&req, fresh) })
 	if err == nil && p.aborted {
-		return Producer{}, refuse(req.TransactionalID, req.Former, nil, ErrConcurrent, "the open transaction was aborted")
+		return Producer{}, newTransactionError(req.TransactionalID, req.Former, nil, ErrConcurrent, "the open transaction was aborted")
 	}
 	return p.Producer, err
 }
@@ -52,7 +52,7 @@ type initialized struct {
 func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
 	t := r.ids[req.TransactionalID]
 	no := func(err error, detail string) (initialized, error) {
-		return initialized{}, refuse(req.TransactionalID, req.Former, t, err, detail)
+		return initialized{}, newTransactionError(req.TransactionalID, req.Former, t, err, detail)
 	}
 	if t == nil {
 		if len(r.ids) >= r.c.opts.MaxIDs {
@@ -62,7 +62,7 @@ func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
 		if fresh == none {
 			return initialized{}, errNeedsID
 		}
-		return r.give(req, value{producer: Producer{ID: fresh}, previous: none, last: none}), nil
+		return r.assignProducer(req, value{producer: Producer{ID: fresh}, previous: none, last: none}), nil
 	}
 	if r.late(t, req.Arrival) {
 		return no(ErrLate, "")
@@ -73,7 +73,7 @@ func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
 	case v.state.preparing():
 		return no(ErrConcurrent, "")
 	case former != nil && v.retries(*former):
-		return r.give(req, v), nil
+		return r.assignProducer(req, v), nil
 	case former != nil && *former != v.producer:
 		return no(ErrProducerFenced, "")
 	case v.state == StateOngoing:
@@ -95,11 +95,11 @@ func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
 	if former == nil {
 		v.last = none
 	}
-	return r.give(req, v), nil
+	return r.assignProducer(req, v), nil
 }
 
 // assignProducer records the new owner of the transactional id.
-func (r *round) give(req *InitRequest, v value) initialized {
+func (r *round) assignProducer(req *InitRequest, v value) initialized {
 	r.write(req.TransactionalID, &value{producer: v.producer, previous: v.previous, next: none, last: v.last, timeout: req.Timeout,
 		state: StateEmpty, started: none, updated: r.nowMs()})
 	r.ids[req.TransactionalID].arrival = req.Arrival

@@ -16,8 +16,8 @@ const (
 	markerWritersMax = 64
 	// markerBackoffMin is the initial backoff after a failed marker write. It doubles up to
 	// markerBackoffMax.
-	markerPauseMin = 100 * time.Millisecond
-	markerPauseMax = 10 * time.Second
+	markerBackoffMin = 100 * time.Millisecond
+	markerBackoffMax = 10 * time.Second
 )
 
 // markerWriters tracks the goroutines that write a partition's markers.
@@ -31,7 +31,7 @@ type markerWriters struct {
 }
 
 // writeMarkers starts a marker writer for each decided transaction that lacks one.
-func (b *book) writeMarkers() {
+func (b *partitionState) writeMarkers() {
 	w := &b.markers
 	if len(b.preparing) == len(w.busy) {
 		return
@@ -62,16 +62,16 @@ func (b *book) writeMarkers() {
 }
 
 // markersOf returns the markers of a decided transaction.
-func (b *book) markersOf(v *value) Markers {
+func (b *partitionState) markersOf(v *value) Markers {
 	return Markers{Producer: v.producer, CoordinatorEpoch: b.log.Epoch(), Commit: v.state.committing(), TV2: v.version >= 2,
 		Partitions: v.partitions}
 }
 
 // writeUntilDone retries writing the markers. It reports false if the partition stops first.
-func (b *book) writeUntilDone(id string, m Markers) bool {
-	timer := b.c.opts.Clock.NewTimer(markerPauseMax)
+func (b *partitionState) writeUntilDone(id string, m Markers) bool {
+	timer := b.c.opts.Clock.NewTimer(markerBackoffMax)
 	defer timer.Stop()
-	for pause := markerPauseMin; ; pause = min(2*pause, markerPauseMax) {
+	for pause := markerBackoffMin; ; pause = min(2*pause, markerBackoffMax) {
 		err := b.log.WriteMarkers(b.ctx, m)
 		if err == nil {
 			return true

@@ -16,7 +16,7 @@ import (
 // TV1 and TV2 clients compete for one transactional id, crash mid-transaction, and send late and
 // duplicate requests, while writes fail and the node restarts. Every transaction must be atomic,
 // match the outcome reported to its client, and eventually end.
-func TestNoTransactionIsTorn(t *testing.T) {
+func TestTransactionsAreAtomic(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { runModel(t, seed) })

@@ -49,7 +49,7 @@ func TestDecodeVersion0(t *testing.T) {
 }
 
 // The expected bytes are those that Kafka 4.1.1 writes for the same values.
-func TestRecordsAreKafkas(t *testing.T) {
+func TestRecordsMatchKafka(t *testing.T) {
 	const then, began = 1700000000123, 1700000000100
 	orders := []TopicPartition{{"orders", 0}, {"orders", 2}}
 	for _, row := range []struct {

@@ -10,7 +10,7 @@ import (
 
 // End waits for delayed markers, but no longer than Settle.
 func TestEndWaitsForMarkers(t *testing.T) {
-	for settle, want := range map[time.Duration]time.Duration{0: 0, markerPauseMin / 2: markerPauseMin / 2, time.Minute: markerPauseMin} {
+	for settle, want := range map[time.Duration]time.Duration{0: 0, markerBackoffMin / 2: markerBackoffMin / 2, time.Minute: markerBackoffMin} {
 		t.Run(settle.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, nil)
@@ -26,7 +26,7 @@ func TestEndWaitsForMarkers(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, Producer{p.ID, p.Epoch + 1}, next)
 				require.Equal(t, want, time.Since(began))
-				if settle > markerPauseMin {
+				if settle > markerBackoffMin {
 					require.NotEmpty(t, w.marks(TopicPartition{"t", 1}))
 					w.add("id", next, true, tps("t", 1)...) // succeeds immediately
 				}

@@ -12,7 +12,7 @@ const abortRetryInterval = time.Second
 
 // abortTimedOut aborts the open transactions that have timed out and fences their producers. Aborts
 // that do not fit in this round wait for the next.
-func (r *round) abortOverdue() {
+func (r *round) abortTimedOut() {
 	for _, id := range slices.Sorted(maps.Keys(r.open)) {
 		t := r.open[id]
 		if r.Full() {
@@ -44,7 +44,7 @@ func (r *round) abortOverdue() {
 
 // expireIdle deletes the ids that have been unused for Options.IDExpiration. Deletions that do not
 // fit in this round wait for the next.
-func (r *round) forgetIdle() {
+func (r *round) expireIdle() {
 	r.nextCheck = r.now.Add(checkInterval)
 	since := r.date.Add(-r.c.opts.IDExpiration).UnixMilli()
 	for _, id := range slices.Sorted(maps.Keys(r.ids)) {

@@ -16,7 +16,7 @@ func TestMain(m *testing.M) { testenv.Main(m) }
 
 // TestOpenReleaseDirectories opens the data directories written by each release. Each must hold the
 // recorded contents, accept new writes, and retain both after reopening.
-func TestDirectoriesOfReleases(t *testing.T) {
+func TestOpenReleaseDirectories(t *testing.T) {
 	testenv.Sequential(t)
 	archives, err := filepath.Glob("testdata/*/*.tar.zst")
 	if err != nil || len(archives) == 0 {
@@ -46,7 +46,7 @@ func TestDirectoriesOfReleases(t *testing.T) {
 
 // TestOpenReleaseDirectoriesAsFirstNode opens standalone directories and backups as the first node
 // of a cluster.
-func TestDirectoriesOfReleasesBecomeNodes(t *testing.T) {
+func TestOpenReleaseDirectoriesAsFirstNode(t *testing.T) {
 	testenv.Sequential(t)
 	archives, err := filepath.Glob("testdata/*/*.tar.zst")
 	if err != nil || len(archives) == 0 {

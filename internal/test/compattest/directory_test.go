@@ -28,7 +28,7 @@ import (
 )
 
 // dirInfo is the first line of a contents file. It has the settings needed to open the directory.
-type about struct {
+type dirInfo struct {
 	// Written is when the directory was last written. Retention and expiry are relative to it.
 	Written time.Time `json:"written"`
 	// Nodes maps node IDs to Raft addresses. Each node's directory is named after its ID. Nodes is
@@ -41,7 +41,7 @@ type about struct {
 }
 
 // kafkaOptions returns the options of a listener that serves the directory.
-func (a about) kafkaOptions() []leat.KafkaOption {
+func (a dirInfo) kafkaOptions() []leat.KafkaOption {
 	if a.SuperUser == "" {
 		return nil
 	}
@@ -62,7 +62,7 @@ type shiftedClock struct {
 func (c shiftedClock) Now() time.Time { return time.Now().Add(c.by) }
 
 // openAll opens a directory as a standalone Log, or as all nodes of its cluster.
-func openAll(t testing.TB, dir string, a about) []*leat.Log {
+func openAll(t testing.TB, dir string, a dirInfo) []*leat.Log {
 	t.Helper()
 	cfg := leat.Config{
 		Dir:   dir,
@@ -216,9 +216,9 @@ func compress(t testing.TB, name string, write func(io.Writer) error) {
 }
 
 // readContents reads the contents file that a release recorded for a directory.
-func readContents(t testing.TB, name string) (about, contents) {
+func readContents(t testing.TB, name string) (dirInfo, contents) {
 	t.Helper()
-	var a about
+	var a dirInfo
 	var lines contents
 	s := bufio.NewScanner(decompress(t, name))
 	s.Buffer(nil, 1<<20)
@@ -238,7 +238,7 @@ func readContents(t testing.TB, name string) (about, contents) {
 	return a, lines[1:]
 }
 
-func writeContents(t testing.TB, name string, a about, c contents) {
+func writeContents(t testing.TB, name string, a dirInfo, c contents) {
 	t.Helper()
 	compress(t, name, func(w io.Writer) error {
 		first, err := json.Marshal(a)

@@ -15,7 +15,7 @@ import (
 
 // TestRecoverReleaseClustersFromQuorumLoss recovers each release's cluster from a single surviving
 // node and checks that no data is lost.
-func TestDirectoriesOfReleasesGoOnAlone(t *testing.T) {
+func TestRecoverReleaseClustersFromQuorumLoss(t *testing.T) {
 	archives, err := filepath.Glob("testdata/*/cluster.tar.zst")
 	if err != nil || len(archives) == 0 {
 		t.Fatalf("no archives in testdata: %v", err)

@@ -28,7 +28,7 @@ func TestTransactionsOfUpgrade(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if *mixed {
-		refusesTransactions(ctx, t)
+		checkTransactionsRejected(ctx, t)
 		return
 	}
 	for _, versions := range []*kversion.Versions{kversion.V3_5_0(), kversion.Stable()} { // both protocols
@@ -47,7 +47,7 @@ func client(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 }
 
 // checkTransactionsRejected sends each node a FindCoordinator request for a transactional ID.
-func refusesTransactions(ctx context.Context, t *testing.T) {
+func checkTransactionsRejected(ctx context.Context, t *testing.T) {
 	c := client(t)
 	nodes, err := kadm.NewClient(c).ListBrokers(ctx)
 	if err != nil {

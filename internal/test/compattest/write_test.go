@@ -30,7 +30,7 @@ func TestWriteDirectories(t *testing.T) {
 		"standalone": nil,
 		"cluster":    {1: host + ":21911", 2: host + ":21912", 3: host + ":21913"},
 	} {
-		a := about{Written: time.Now().UTC().Truncate(time.Second), Nodes: nodes}
+		a := dirInfo{Written: time.Now().UTC().Truncate(time.Second), Nodes: nodes}
 		dir := t.TempDir()
 		logs := openAll(t, dir, a)
 		fill(t, logs[0])

@@ -38,7 +38,7 @@ func (h *History) Check() *Report {
 	}
 	c.checkTransactions()
 	c.checkTopics()
-	c.checkTries()
+	c.checkRetries()
 	c.checkConsumers()
 	c.checkHashes()
 	c.checkGroups()
@@ -124,7 +124,7 @@ func (c *checker) violated(invariant int, ops []int, format string, args ...any)
 }
 
 // observer names the source of a sighting, for violation messages.
-func (c *checker) who(s sighting) string {
+func (c *checker) observer(s sighting) string {
 	switch {
 	case s.op < 0:
 		return "replica " + s.replica
@@ -242,7 +242,7 @@ func (c *checker) see(f *facts, s sighting) {
 		f.at[s.Offset] = s
 	} else if first.Value != s.Value {
 		c.violated(2, []int{first.op, s.op}, "%s offset %d is %q for %s and %q for %s",
-			f.Partition, s.Offset, first.Value, c.who(first), s.Value, c.who(s))
+			f.Partition, s.Offset, first.Value, c.observer(first), s.Value, c.observer(s))
 	}
 	sent := c.sends[s.Value]
 	first, again := f.of[s.Value]
@@ -251,18 +251,18 @@ func (c *checker) see(f *facts, s sighting) {
 	}
 	switch {
 	case sent == nil:
-		c.violated(17, []int{s.op}, "%s offset %d is %q for %s, but was never sent", f.Partition, s.Offset, s.Value, c.who(s))
+		c.violated(17, []int{s.op}, "%s offset %d is %q for %s, but was never sent", f.Partition, s.Offset, s.Value, c.observer(s))
 		return
 	case sent.Partition != f.Partition && sent.Partition.Number == f.Number && topicName(sent.Partition.Topic) == topicName(f.Partition.Topic):
-		c.violated(20, []int{sent.ops[0], s.op}, "%s offset %d is %q for %s, but was sent to another incarnation of the topic", f.Partition, s.Offset, s.Value, c.who(s))
+		c.violated(20, []int{sent.ops[0], s.op}, "%s offset %d is %q for %s, but was sent to another incarnation of the topic", f.Partition, s.Offset, s.Value, c.observer(s))
 		return
 	case sent.Partition != f.Partition:
-		c.violated(17, []int{sent.ops[0], s.op}, "%s offset %d is %q for %s, but was sent to %s", f.Partition, s.Offset, s.Value, c.who(s), sent.Partition)
+		c.violated(17, []int{sent.ops[0], s.op}, "%s offset %d is %q for %s, but was sent to %s", f.Partition, s.Offset, s.Value, c.observer(s), sent.Partition)
 		return
 	}
 	if again && first.Offset != s.Offset && sent.Idempotent {
 		c.violated(4, append([]int{first.op, s.op}, sent.ops...), "%s has %q at offset %d for %s and at offset %d for %s",
-			f.Partition, s.Value, first.Offset, c.who(first), s.Offset, c.who(s))
+			f.Partition, s.Value, first.Offset, c.observer(first), s.Offset, c.observer(s))
 	}
 	if s.ack {
 		return
@@ -271,7 +271,7 @@ func (c *checker) see(f *facts, s sighting) {
 		sent.seenAt = append(sent.seenAt, s.Offset)
 	}
 	if sent.outcome == Failed {
-		c.violated(3, append([]int{s.op}, sent.ops...), "%s offset %d is %q for %s, but its send failed", f.Partition, s.Offset, s.Value, c.who(s))
+		c.violated(3, append([]int{s.op}, sent.ops...), "%s offset %d is %q for %s, but its send failed", f.Partition, s.Offset, s.Value, c.observer(s))
 	}
 	if s.op >= 0 && c.ops[s.op].End < sent.start {
 		c.violated(9, []int{s.op, sent.ops[0]}, "%s offset %d was read before %q was sent", f.Partition, s.Offset, s.Value)

@@ -102,7 +102,7 @@ func (c *checker) checkCommitted(k groupPartition, g *groupFacts) {
 		fetched[c.ops[i].Result.Offset] = true
 	}
 	for first, last := 0, 0; first < len(events); first = last {
-		last = c.atRest(events, min(first+pieceOps, len(events)))
+		last = c.nextQuiescent(events, min(first+pieceOps, len(events)))
 		state := int64(None)
 		var piece []porcupine.Operation
 		if first > 0 {
@@ -135,7 +135,7 @@ func (c *checker) checkCommitted(k groupPartition, g *groupFacts) {
 // nextQuiescent returns the index of the first event, at or after from, that starts while no
 // earlier event is in flight. No earlier event can have observed it. events must be sorted by start
 // time. Commits of unknown outcome are ignored, as they may stay in flight forever.
-func (c *checker) atRest(events []int, from int) int {
+func (c *checker) nextQuiescent(events []int, from int) int {
 	var busy time.Duration
 	for n, i := range events {
 		if n >= from && c.ops[i].Start > busy {

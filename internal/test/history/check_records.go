@@ -94,7 +94,7 @@ func (c *checker) checkKeys(f *facts) {
 }
 
 // checkRetries checks sends with several attempts (invariants 4 and 5).
-func (c *checker) checkTries() {
+func (c *checker) checkRetries() {
 	type key struct {
 		Partition
 		producer string

@@ -620,7 +620,7 @@ func TestChecks(t *testing.T) {
 }
 
 // Only the model checker checks topics, so its timeout must be reported as a violation.
-func TestTopicsThatCannotBeChecked(t *testing.T) {
+func TestTopicCheckTimeoutIsViolation(t *testing.T) {
 	t.Parallel()
 	s := script{New(1)}
 	s.pieceTime = time.Millisecond

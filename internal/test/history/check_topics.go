@@ -8,7 +8,7 @@ import (
 )
 
 // maxReportedChanges is the number of topic changes listed with a call that conflicts with them.
-const toldChanges = 4
+const maxReportedChanges = 4
 
 // checkTopics checks that the changes and lookups of each topic name are linearizable (invariant
 // 16). A node's view may lag, but it includes the node's own changes by the time the node responds,
@@ -45,7 +45,7 @@ func (c *checker) checkTopics() {
 		calls[name] = append(calls[name], porcupine.Operation{Input: in, Call: int64(o.Start), Return: int64(end)})
 		if in.change && !in.unknown {
 			// Other nodes may see the change first. This node must see it by the time it responds.
-			in.change, in.answer = false, true
+			in.change, in.response = false, true
 			calls[name] = append(calls[name], porcupine.Operation{Input: in, Call: int64(end), Return: int64(end)})
 		}
 	}
@@ -54,10 +54,10 @@ func (c *checker) checkTopics() {
 		case porcupine.Unknown: // no other check covers topics
 			c.violated(0, nil, "topic %s: linearizability check of %d calls timed out after %v", name, len(calls[name]), c.pieceTime)
 		case porcupine.Illegal:
-			at := firstLeft(calls[name], info)
+			at := firstUnplaced(calls[name], info)
 			ops := []int{at}
 			for _, call := range slices.Backward(calls[name]) {
-				if in := call.Input.(topicInput); in.change && c.ops[in.op].Start <= c.ops[at].End && len(ops) <= toldChanges {
+				if in := call.Input.(topicInput); in.change && c.ops[in.op].Start <= c.ops[at].End && len(ops) <= maxReportedChanges {
 					ops = append(ops, in.op)
 				}
 			}
@@ -68,7 +68,7 @@ func (c *checker) checkTopics() {
 
 // firstUnplaced returns the earliest-ending op that is missing from porcupine's longest partial
 // linearization.
-func firstLeft(calls []porcupine.Operation, info porcupine.LinearizationInfo) int {
+func firstUnplaced(calls []porcupine.Operation, info porcupine.LinearizationInfo) int {
 	placed := make(map[int]bool)
 	for _, orders := range info.PartialLinearizationsOperations() {
 		for _, order := range orders {
@@ -90,12 +90,12 @@ func firstLeft(calls []porcupine.Operation, info porcupine.LinearizationInfo) in
 }
 
 type topicInput struct {
-	op      int
-	node    int
-	change  bool
-	answer  bool  // the response to the change op; if neither this nor change is set, a lookup
-	topic   int64 // None if the topic does not exist
-	unknown bool  // the change may have been rejected
+	op       int
+	node     int
+	change   bool
+	response bool  // the response to the change op; if neither this nor change is set, a lookup
+	topic    int64 // None if the topic does not exist
+	unknown  bool  // the change may have been rejected
 }
 
 // topicState holds all incarnations of a topic name, and each node's known position among them.
@@ -122,7 +122,7 @@ var topicModel = porcupine.Model{
 		s, in := state.(topicState), input.(topicInput)
 		from := s.nodes[in.node]
 		switch {
-		case in.answer:
+		case in.response:
 			at := slices.Index(s.topics, topicChange{in.topic, in.op})
 			return at >= 0, s.seen(in.node, max(from, at))
 		case !in.change:

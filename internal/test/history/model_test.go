@@ -17,7 +17,7 @@ import (
 
 // TestOutOfOrderMatchesPorcupine compares the offset-order check with the model checker on random
 // partition events.
-func TestOutOfOrderIsPorcupine(t *testing.T) {
+func TestOutOfOrderMatchesPorcupine(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(5, 5))
 	wrong := 0
@@ -205,7 +205,7 @@ func (s *simulation) addReplicas(change func([]Record) []Record) {
 
 // TestValidHistories checks that a correct log yields no violations despite lost responses, lagging
 // readers and overlapping calls.
-func TestRightHistories(t *testing.T) {
+func TestValidHistories(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(60) {
 		s := simulate(seed)
@@ -226,7 +226,7 @@ func TestRightHistories(t *testing.T) {
 }
 
 // TestInvalidHistories injects one violation into each valid history.
-func TestWrongHistories(t *testing.T) {
+func TestInvalidHistories(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
 	same := func(r []Record) []Record { return r }
@@ -340,7 +340,7 @@ func TestManyOps(t *testing.T) {
 
 // TestCallSpanningPieces checks that a call in flight at a piece boundary may observe writes from
 // the next piece.
-func TestACallAcrossPieces(t *testing.T) {
+func TestCallSpanningPieces(t *testing.T) {
 	t.Parallel()
 	h := New(1)
 	s := script{h}

@@ -31,7 +31,7 @@ var Invariants = map[int]string{
 }
 
 // maxReportedViolations is the number of violations per invariant that Report.Err lists in full.
-const toldOf = 5
+const maxReportedViolations = 5
 
 // Violation is a violation of an invariant.
 type Violation struct {
@@ -85,12 +85,12 @@ func (r *Report) Err() error {
 	fmt.Fprintf(&b, "history of seed %d: %d violations", r.Seed, len(r.Violations))
 	told := map[int]int{}
 	for _, v := range r.Violations {
-		if told[v.Invariant]++; told[v.Invariant] <= toldOf {
+		if told[v.Invariant]++; told[v.Invariant] <= maxReportedViolations {
 			fmt.Fprintf(&b, "\n%s", v)
 		}
 	}
 	for _, i := range r.Broken() {
-		if more := told[i] - toldOf; more > 0 {
+		if more := told[i] - maxReportedViolations; more > 0 {
 			fmt.Fprintf(&b, "\ninvariant %d: %d more", i, more)
 		}
 	}

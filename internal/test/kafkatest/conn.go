@@ -30,11 +30,11 @@ func Dial(t testing.TB, addr string) *Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Over(t, c)
+	return Wrap(t, c)
 }
 
 // Wrap is like Dial for an existing connection, such as a TLS connection.
-func Over(t testing.TB, c net.Conn) *Conn {
+func Wrap(t testing.TB, c net.Conn) *Conn {
 	t.Helper()
 	t.Cleanup(func() { _ = c.Close() })
 	if err := c.SetDeadline(time.Now().Add(connTimeout)); err != nil {
@@ -59,7 +59,7 @@ func Frame(req kmsg.Request) []byte {
 }
 
 // RoundTrip sends a request and returns its response.
-func (c *Conn) Ask(req kmsg.Request) kmsg.Response {
+func (c *Conn) RoundTrip(req kmsg.Request) kmsg.Response {
 	c.t.Helper()
 	c.Send(req)
 	return c.Receive(req)

@@ -18,7 +18,7 @@ const goodClientStep = 20 * time.Second
 
 // MaxHeapGrowth is the allowed growth of the live heap, in bytes, while clients send malformed
 // input.
-const HeldMax = 32 << 20
+const MaxHeapGrowth = 32 << 20
 
 // WithGoodClient runs fn while a well-behaved client produces records and reads each one back. It
 // fails the test if that client is disrupted or the live heap grows by more than mayHold bytes.

@@ -33,12 +33,12 @@ var ErrEnded = errors.New("procs: child has exited")
 // fails if the child cannot be started.
 func Start(t testing.TB, name string, args ...string) *Proc {
 	t.Helper()
-	return StartBy(t, nil, name, args...)
+	return StartVia(t, nil, name, args...)
 }
 
 // StartVia is like Start but runs the child through a wrapper that execs it, such as "ip netns
 // exec". by is the wrapper's command line; the child's command line is appended to it.
-func StartBy(t testing.TB, by []string, name string, args ...string) *Proc {
+func StartVia(t testing.TB, by []string, name string, args ...string) *Proc {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {

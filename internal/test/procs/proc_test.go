@@ -68,14 +68,14 @@ func TestChild(t *testing.T) {
 	require.ErrorIs(t, p.Stop(), ErrEnded)
 }
 
-func TestStartBy(t *testing.T) {
+func TestStartVia(t *testing.T) {
 	t.Parallel()
 	env, err := exec.LookPath("env")
 	if err != nil {
 		t.Skip("needs the program env")
 	}
 	file := filepath.Join(t.TempDir(), "f")
-	p := StartBy(t, []string{env, "A=b"}, "echo", file, "c")
+	p := StartVia(t, []string{env, "A=b"}, "echo", file, "c")
 	require.Equal(t, "ready "+file+",c", line(t, p))
 	require.NoError(t, p.End(t.Context()))
 }
@@ -133,7 +133,7 @@ func TestFailingChild(t *testing.T) {
 
 // TestCleanupKillsChildren checks that the end of a test kills children that are stopped or have
 // unread output.
-func TestUnread(t *testing.T) {
+func TestCleanupKillsChildren(t *testing.T) {
 	var procs []*Proc
 	t.Run("test", func(t *testing.T) {
 		procs = append(procs, Start(t, "babble"), Start(t, "echo", filepath.Join(t.TempDir(), "f")))
