@@ -133,6 +133,10 @@ func (r *repairs) config(change func(cfg *leat.Config)) Option {
 	})
 }
 
+// awaitFollowers lets the followers apply what was acknowledged, which needed only a quorum. Virtual
+// time advances only when all nodes are idle.
+func awaitFollowers() { time.Sleep(heartbeatInterval) }
+
 // rot corrupts a node's copy of a value.
 func (c *Cluster) rot(t *testing.T, id, value int) {
 	t.Helper()
@@ -145,6 +149,7 @@ func (c *Cluster) rot(t *testing.T, id, value int) {
 // copies from memory.
 func (c *Cluster) rotStopped(t *testing.T, id int, values ...int) {
 	t.Helper()
+	awaitFollowers()
 	c.Stop(id)
 	for _, v := range values {
 		c.rot(t, id, v)
@@ -215,10 +220,11 @@ func TestCorruptSSTable(t *testing.T) {
 func TestScrubRebuildsReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r repairs
-		c := NewCluster(t, 3, r.config(func(cfg *leat.Config) { cfg.Machine.ScrubDelay = 2 * time.Second }))
+		c := NewCluster(t, 3, r.config(func(cfg *leat.Config) { cfg.Machine.ScrubDelay = 10 * time.Second }))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
 		produceLarge(t, c.Node(1), 0, 10)
+		awaitFollowers()
 		c.rot(t, 2, 5)
 		r.await(t, 1, "replaced on 2: [t/0]")
 		requireLarge(t, c.Node(2), 10)
