@@ -77,6 +77,8 @@ func (c *Node) repair() {
 
 // repairOnce reports newly found corrupt replicas to the controller. again is set if some remain.
 func (c *Node) repairOnce(ctx context.Context) (again bool, err error) {
+	// Listed first: a replica that starts after the store is asked replaces a corrupt one, and is intact.
+	running := c.shards.all()
 	damaged, err := c.store.DamagedShards()
 	if err != nil {
 		return false, err
@@ -89,7 +91,7 @@ func (c *Node) repairOnce(ctx context.Context) (again bool, err error) {
 			continue
 		}
 		s, sh := c.machine.Image().Shard(id), c.shards.get(id)
-		if s == nil || sh == nil {
+		if s == nil || !slices.Contains(running, sh) {
 			again = again || s != nil // the replica is about to start or be removed
 			continue
 		}
