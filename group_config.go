@@ -235,6 +235,9 @@ type groupConfig struct {
 	rebalanceTimeout time.Duration // 0: derived from maxPollInterval
 	maxPollInterval  time.Duration
 	autoCommit       time.Duration // disabled if not positive
+
+	// toleratedTimeouts is how many consecutive heartbeats may time out before Poll returns an error.
+	toleratedTimeouts int
 }
 
 const (

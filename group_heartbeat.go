@@ -29,6 +29,7 @@ func (g *ConsumerGroup) run() {
 	interval := g.heartbeatInterval()
 	retry := time.Duration(0) // current backoff; 0 after a success
 	hastened := false         // a group change has brought the retry forward
+	timeouts := 0             // consecutive heartbeats without a response
 	beat := clock.NewTimer(interval)
 	defer beat.Stop()
 	check := max(g.cfg.maxPollInterval/pollChecks, time.Millisecond)
@@ -78,10 +79,15 @@ func (g *ConsumerGroup) run() {
 		if err := g.backgroundHeartbeat(); err != nil && g.ctx.Err() == nil {
 			retry = min(max(2*retry, retryMin), interval)
 			beat.Reset(retry)
+			if errors.Is(err, errHeartbeatTimeout) {
+				if timeouts++; timeouts <= g.cfg.toleratedTimeouts {
+					continue
+				}
+			}
 			g.report(err)
 			continue
 		}
-		retry = 0
+		retry, timeouts = 0, 0
 		beat.Reset(interval)
 	}
 }
@@ -91,6 +97,8 @@ func (g *ConsumerGroup) run() {
 // waits for requestLock.
 const groupCallTimeout = 5 * time.Second
 
+var errHeartbeatTimeout = errors.New("heartbeat to the group coordinator timed out")
+
 // backgroundHeartbeat sends a heartbeat with a timeout. A response that takes longer than the
 // session timeout is useless, because its partitions may have been reassigned.
 func (g *ConsumerGroup) backgroundHeartbeat() error {
@@ -99,7 +107,7 @@ func (g *ConsumerGroup) backgroundHeartbeat() error {
 	defer cancel()
 	err := g.heartbeat(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%w: no response from the group coordinator within %v", coordinator.ErrNotAvailable, limit)
+		return fmt.Errorf("%w: %w after %v", coordinator.ErrNotAvailable, errHeartbeatTimeout, limit)
 	}
 	return err
 }

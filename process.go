@@ -158,6 +158,7 @@ func (p *processing) run(ctx context.Context) (err error) {
 func (p *processing) configure(c *groupConfig) {
 	told := c.onRevoked
 	c.autoCommit = 0
+	c.toleratedTimeouts = 5 // an error ends Process, and a failover must not
 	c.consumer.beforeWait = p.beforeWait
 	c.closeWithLog = p.closeWithLog
 	c.onRevoked = func(ctx context.Context, tps []TopicPartition) {
