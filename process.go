@@ -38,6 +38,9 @@ import (
 // and uncommitted records are redelivered, unless fn exceeded [WithMaxPollInterval]. From a
 // callback or hook, Process returns [ErrInCallback].
 //
+// Process waits for a coordinator failover. It returns [ErrGroupNotAvailable] after six consecutive
+// heartbeats have timed out, which takes 30 s by default.
+//
 // The options are those of [Log.JoinGroup], except that [WithAutoCommit] has no effect. Process
 // waits for topics that do not exist yet.
 func (l *Log) Process(ctx context.Context, group string, topics []string, fn func(tx *Tx, r Record) error, opts ...GroupOption) error {
