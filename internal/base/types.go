@@ -29,3 +29,9 @@ type ShardID uint64
 // ReplicaID identifies a replica within its shard. IDs start at 1, and 0 means none. IDs are never
 // reused: a replica that was removed or lost its disk returns with a new ID.
 type ReplicaID uint64
+
+// TopicPartition identifies a partition by topic name and number.
+type TopicPartition struct {
+	Topic     string
+	Partition int32
+}
