@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/engine"
 )
 
 // retry calls try until it succeeds, fails permanently, or --timeout has passed.
@@ -39,8 +38,8 @@ func isRetriable(err error) bool {
 }
 
 // newRetryPause returns the backoff for the retries of one request.
-func newRetryPause() *engine.Backoff {
-	return engine.NewBackoff(base.SystemClock{}, 100*time.Millisecond, 100*time.Millisecond)
+func newRetryPause() *base.Backoff {
+	return base.NewBackoff(base.SystemClock{}, 100*time.Millisecond, 100*time.Millisecond)
 }
 
 // readTwice calls read twice, and fails if the results differ. There is no other way to detect a

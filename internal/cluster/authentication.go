@@ -12,7 +12,6 @@ import (
 
 	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -126,7 +125,7 @@ type declarer struct {
 func (d *declarer) run(ctx context.Context, follow bool) error {
 	w := d.c.machine.Watch(nil)
 	defer w.Close()
-	retry := engine.NewBackoff(d.c.clock, 50*time.Millisecond, time.Second)
+	retry := base.NewBackoff(d.c.clock, 50*time.Millisecond, time.Second)
 	for {
 		err := d.step(ctx)
 		if err != nil {

@@ -23,7 +23,7 @@ type partitionBounds struct {
 func (c *Node) allBounds(ctx context.Context, all []*partitionBounds) error {
 	ctx, cancel := c.requestContext(ctx)
 	defer cancel()
-	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
+	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for {
 		changed := c.leaders.Next()
 		left, err := c.boundsOnce(ctx, all)

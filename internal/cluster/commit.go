@@ -42,7 +42,7 @@ func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine
 	trying, cancel := context.WithTimeout(ctx, updateRetryTimeout)
 	defer cancel()
 	defer context.AfterFunc(c.host.Draining(), cancel)()
-	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
+	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for tries := 1; ; tries++ {
 		changed := c.leaders.Next()
 		results, err := c.tryCommit(trying, batches, conditionsOf(batches, seen), offsets)
@@ -223,7 +223,7 @@ func (c *Node) storeBatch(ctx context.Context, id string, p txn.Producer, a *eng
 	}
 	a.NewEpoch = true
 	to := a.To.(*Partition)
-	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
+	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for {
 		changed := c.leaders.Next()
 		s := sentAppend{a: a, to: to, at: c.leaderOf(to), transaction: id}

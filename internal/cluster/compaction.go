@@ -95,7 +95,7 @@ func (c *Node) Compact(ctx context.Context, topic engine.TopicID) (res engine.Co
 func (c *Node) compactAt(ctx context.Context, node base.NodeID, t *Topic, partitions []*Partition, index base.RaftIndex) (engine.Compacted, error) {
 	req := compactRequest{ID: rand.Text(), Topic: t.id, Partitions: numbers(partitions), Index: index}
 	clock := c.clock
-	pause := engine.NewBackoff(clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
+	pause := base.NewBackoff(clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for heard := clock.Now(); ; {
 		if b := c.machine.Image().Broker(node); b == nil || !b.Live() {
 			return engine.Compacted{}, fmt.Errorf("partitions %v: node is down; it will compact them automatically when it returns", req.Partitions)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -51,7 +50,7 @@ func (c *Node) awaitsRecovery(shard base.ShardID) bool {
 // succeeds, the cluster rejects the command, or the node closes.
 func (c *Node) forceLastReplicas() {
 	keep := c.keeping.Load()
-	pause := engine.NewBackoff(c.clock, 100*time.Millisecond, followRetry)
+	pause := base.NewBackoff(c.clock, 100*time.Millisecond, followRetry)
 	for {
 		err := c.forceLastReplicasOnce(c.ctx, keep)
 		if c.ctx.Err() != nil || c.failing.Err() != nil {

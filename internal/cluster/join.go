@@ -122,7 +122,7 @@ func (c *Node) nodeAt(addr string) base.NodeID {
 // bootstrapOrJoin makes a node with a new directory a cluster member, by bootstrapping a cluster
 // with the other seeds or joining an existing one. It waits for peers until ctx ends.
 func (c *Node) bootstrapOrJoin(ctx context.Context) error {
-	pause := engine.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
+	pause := base.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
 	var told time.Time
 	var last, before string // wait reasons: last logged, and of the previous attempt
 	b := &bootstrapper{self: member{c.self, c.cfg.RaftAddr}, dir: c.dir, seeds: c.cfg.Seeds, clusterID: c.cfg.ClusterID, proposal: c.proposal,

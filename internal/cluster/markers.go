@@ -36,7 +36,7 @@ const markerTimeout = 10 * time.Second
 func (c *Node) endTransaction(ctx context.Context, m txn.Markers) error {
 	ctx, cancel := context.WithTimeout(ctx, markerTimeout)
 	defer cancel()
-	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
+	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for {
 		changed := c.leaders.Next()
 		left, err := c.sendMarkers(ctx, m)

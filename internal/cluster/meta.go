@@ -282,7 +282,7 @@ func (c *Node) bootstrap(ctx context.Context) error {
 // register registers this incarnation of the node. The node stays fenced until its first heartbeat.
 func (c *Node) register(ctx context.Context) error {
 	var res raftmeta.Result
-	pause := engine.NewBackoff(c.clock, 100*time.Millisecond, time.Second)
+	pause := base.NewBackoff(c.clock, 100*time.Millisecond, time.Second)
 	for {
 		var err error
 		r := c.registration(c.identity.ClusterID)

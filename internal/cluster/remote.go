@@ -34,7 +34,7 @@ func (c *Node) requestContext(ctx context.Context) (context.Context, context.Can
 func (c *Node) askLeaderOf(ctx context.Context, p *Partition, here func() error, there func(ctx context.Context, node base.NodeID) error) error {
 	ctx, cancel := c.requestContext(ctx)
 	defer cancel()
-	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
+	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for {
 		changed := c.leaders.Next()
 		at := c.leaderOf(p)

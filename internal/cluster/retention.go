@@ -37,7 +37,7 @@ func (c *Node) Retain(ctx context.Context, topic engine.TopicID) (res engine.Ret
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	defer context.AfterFunc(c.changing, cancel)()
-	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
+	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for left := s.partitions; ; {
 		changed := c.leaders.Next()
 		at := make(map[base.NodeID][]*Partition)

@@ -208,7 +208,7 @@ func (c *Node) raftAddr(node base.NodeID) string {
 // askLeader calls ask with the addresses of candidate controllers until one is the controller or
 // ctx ends. The address "" means this node.
 func (c *Node) askLeader(ctx context.Context, ask func(addr string) error) error {
-	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
+	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	var last error
 	hint := ""
 	for {

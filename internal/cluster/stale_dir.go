@@ -308,7 +308,7 @@ func (c *Node) nodesKnown() int {
 // it. It retries until enough peers have responded to form a quorum with this node, which the node
 // needs anyway. The responses do not involve Raft, so all nodes can check at the same time.
 func (c *Node) checkNotStale(ctx context.Context) error {
-	pause := engine.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
+	pause := base.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
 	for {
 		met := c.ages.changed.Next()
 		there, err := c.queryPeers(ctx)
@@ -340,7 +340,7 @@ func (c *Node) rebuild(ctx context.Context, there startupCheck) error {
 	c.identity.Directory = newDirectory()
 	of := c.identity.lineage
 	c.mu.Unlock()
-	pause := engine.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
+	pause := base.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
 	for {
 		done, waiting, err := c.tryToJoin(ctx, c.otherSeeds(), of, joinRequest{Old: append(there.old, c.self)})
 		var refused *joinRefusedError

@@ -98,7 +98,7 @@ func (c *Node) loadAgain(b coordinatorPartition) {
 // the rest, until the node closes. Loading is eager, so that open transactions time out and decided
 // ones get their markers.
 func (c *Node) loadTransactionsLoop() {
-	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
+	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for {
 		changed := c.leaders.Next()
 		if !c.loadTransactions() {

@@ -125,7 +125,7 @@ func (c *Node) askCoordinator(ctx context.Context, id string, here func(context.
 
 // coordinate calls an updater's coordinator, retrying until one responds or ctx ends.
 func (c *Node) coordinate(ctx context.Context, u *updater, here func(context.Context, *txn.Coordinator) error, there func(context.Context, base.NodeID) error) error {
-	pause := engine.NewBackoff(c.clock, engine.LeaderBackoffMin, engine.LeaderBackoffMax)
+	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for {
 		changed := c.leaders.Next()
 		err := c.askCoordinator(ctx, u.id, func(ctx context.Context) error {

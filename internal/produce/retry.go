@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -121,7 +122,7 @@ func (p *Producer) retryBatches(batches []*batch, unavailable error) error {
 	if len(left) == 0 {
 		return unavailable
 	}
-	pause := engine.NewBackoff(p.Clock, retryBackoffMin, retryBackoffMax)
+	pause := base.NewBackoff(p.Clock, retryBackoffMin, retryBackoffMax)
 	changed := p.Host.LeadersChanged()
 	for len(left) > 0 {
 		if why := p.abandonReason(left[0]); why != nil {

@@ -1,13 +1,12 @@
-package engine
+package base
 
 import (
 	"context"
 	"math/rand/v2"
 	"time"
-
-	"github.com/leatlog/leat/internal/base"
 )
 
+// Bounds of the backoff while waiting for a leader.
 const (
 	LeaderBackoffMin = 10 * time.Millisecond
 	LeaderBackoffMax = 250 * time.Millisecond
@@ -17,13 +16,13 @@ const (
 // the early channel does not double the delay, because such wakeups may be unrelated and come in
 // bursts.
 type Backoff struct {
-	clock    base.Clock
+	clock    Clock
 	min, max time.Duration
 	next     time.Duration
 	waited   bool
 }
 
-func NewBackoff(clock base.Clock, min, max time.Duration) *Backoff {
+func NewBackoff(clock Clock, min, max time.Duration) *Backoff {
 	return &Backoff{clock: clock, min: min, max: max, next: min}
 }
 

@@ -1,4 +1,4 @@
-package engine
+package base
 
 import (
 	"context"
@@ -7,15 +7,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/leatlog/leat/internal/base"
 )
 
 // An elapsed wait doubles the delay. Early wakeups do not, however many there are.
 func TestBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const unit = 20 * time.Millisecond
-		b := NewBackoff(base.SystemClock{}, unit, 10*unit)
+		b := NewBackoff(SystemClock{}, unit, 10*unit)
 		require.True(t, b.First())
 		waited := func(early <-chan struct{}) time.Duration {
 			begin := time.Now()
