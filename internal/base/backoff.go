@@ -12,7 +12,7 @@ const (
 	LeaderBackoffMax = 250 * time.Millisecond
 )
 
-// Backoff is an exponential backoff from min to max, with ±25% jitter. A wait that is cut short by
+// Backoff is an exponential backoff from min to max, with ±20% jitter. A wait that is cut short by
 // the early channel does not double the delay, because such wakeups may be unrelated and come in
 // bursts.
 type Backoff struct {
@@ -35,7 +35,7 @@ func (b *Backoff) Reset() { b.next, b.waited = b.min, false }
 func (b *Backoff) Wait(ctx context.Context, early <-chan struct{}) error {
 	d := b.next
 	b.waited = true
-	d += time.Duration(rand.Int64N(int64(d)/2+1)) - d/4
+	d += time.Duration(rand.Int64N(int64(d/5)*2+1)) - d/5
 	t := b.clock.NewTimer(d)
 	defer t.Stop()
 	select {

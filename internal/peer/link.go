@@ -3,9 +3,9 @@ package peer
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
-	"time"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // link is a queue of requests to a node, served by at most one connection at a time. Its goroutine
@@ -26,11 +26,15 @@ type link struct {
 	interrupted context.CancelCauseFunc
 	conn        *conn // nil while not connected
 
-	failures int // failed attempts since the last response; owned by the goroutine
+	// Owned by the goroutine.
+	failures int // failed attempts since the last response
+	backoff  *base.Backoff
 }
 
 func newLink(n *node, maxInFlight int) *link {
-	return &link{node: n, slots: make(chan struct{}, maxInFlight), wake: make(chan struct{}, 1)}
+	cfg := &n.pool.cfg
+	return &link{node: n, slots: make(chan struct{}, maxInFlight), wake: make(chan struct{}, 1),
+		backoff: base.NewBackoff(cfg.Clock, cfg.BackoffMin, cfg.BackoffMax)}
 }
 
 // load returns the number of queued and in-flight calls.
@@ -207,29 +211,12 @@ func (l *link) connect() (*conn, error) {
 
 // attempt makes one connection attempt.
 func (l *link) attempt(ctx context.Context) (*conn, error) {
-	cfg := &l.node.pool.cfg
-	if d := backoffDelay(cfg, l.failures); d > 0 {
-		timer := cfg.Clock.NewTimer(d)
-		defer timer.Stop()
-		select {
-		case <-timer.C():
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
+	if l.failures == 0 {
+		l.backoff.Reset()
+	} else if err := l.backoff.Wait(ctx, nil); err != nil {
+		return nil, err
 	}
 	return dial(ctx, l, l.node.address(), true)
-}
-
-// backoffDelay returns the delay before the next attempt after the given number of failures.
-func backoffDelay(cfg *Config, failures int) time.Duration {
-	if failures == 0 {
-		return 0
-	}
-	d := cfg.BackoffMax
-	if shift := failures - 1; shift < 30 && cfg.BackoffMin<<shift < d {
-		d = max(cfg.BackoffMin<<shift, 0)
-	}
-	return time.Duration(float64(d) * (0.8 + 0.4*rand.Float64()))
 }
 
 // serve sends queued requests over c until the connection ends.
