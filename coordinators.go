@@ -127,7 +127,7 @@ func (g *groups) close() error {
 // so that their partitions need not wait for a session timeout. This is safe only on a standalone
 // Log, where every live member is either in this process or a client with a real host.
 func (g *groups) sweep(ctx context.Context, c engine.Groups, group string) error {
-	if !g.log.engine.AloneWithGroups() {
+	if !g.log.engine.GroupMembersLocal() {
 		return nil // the members may belong to other nodes
 	}
 	g.mu.Lock()

@@ -125,7 +125,7 @@ func (l *Log) repaired(r engine.Repair) {
 	}
 	d := DamagedReplica{Node: uint64(r.Node), Shard: uint64(r.Shard)}
 	for _, p := range r.Partitions {
-		d.Partitions = append(d.Partitions, TopicPartition{Topic: p.Topic, Partition: p.Partition})
+		d.Partitions = append(d.Partitions, TopicPartition(p))
 	}
 	l.hook(func() { call(d) })
 }

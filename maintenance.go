@@ -92,7 +92,7 @@ func (l *Log) mapWorkError(ctx context.Context, err error) error {
 
 // storedPartitions filters for partitions stored on this node. Each node compacts its own replicas.
 func (l *Log) storedPartitions(partitions []*Partition) []*Partition {
-	return where(partitions, l.engine.Keeps)
+	return where(partitions, l.engine.Stores)
 }
 
 // ledPartitions filters for partitions that this node leads, and so applies retention to.

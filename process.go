@@ -54,7 +54,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	if fn == nil {
 		return errNoFunction // fail now, not at the first record
 	}
-	if err := l.engine.Commits(ctx); err != nil {
+	if err := l.engine.CheckCommit(ctx); err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancelCause(ctx)
@@ -191,7 +191,7 @@ func (p *processing) beforeWait(ctx context.Context) error {
 // of Log.Close ends.
 func (p *processing) closeWithLog() error {
 	p.stop(errLogClosing)
-	timer := time.NewTimer(min(p.log.engine.Patience(), groupCallTimeout))
+	timer := time.NewTimer(min(p.log.engine.CloseTimeout(), groupCallTimeout))
 	defer timer.Stop()
 	select {
 	case <-p.ended:
@@ -357,7 +357,7 @@ func (p *processing) redo(ctx context.Context, held []heldRecord) error {
 	case 1:
 		return p.single(ctx, held[0])
 	}
-	if err := p.log.engine.Yield(ctx, 1); err != nil {
+	if err := p.log.engine.AwaitRetry(ctx, 1); err != nil {
 		return err
 	}
 	defer func() { p.again = false }()
@@ -405,7 +405,7 @@ func (p *processing) single(ctx context.Context, h heldRecord) error {
 	defer func() { p.again = false }()
 	var nesting nestedConflicts
 	for tries := 1; ; tries++ {
-		if err := p.log.engine.Yield(ctx, tries); err != nil {
+		if err := p.log.engine.AwaitRetry(ctx, tries); err != nil {
 			return err
 		}
 		if err := nesting.err(); err != nil {

@@ -53,7 +53,7 @@ func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	if fn == nil {
 		return errNoFunction
 	}
-	if err := l.engine.Commits(ctx); err != nil {
+	if err := l.engine.CheckCommit(ctx); err != nil {
 		return err
 	}
 	var nesting nestedConflicts
@@ -66,7 +66,7 @@ func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 			return ErrClosed
 		}
 		tries++
-		if err := cmp.Or(nesting.err(), l.engine.Yield(ctx, tries)); err != nil {
+		if err := cmp.Or(nesting.err(), l.engine.AwaitRetry(ctx, tries)); err != nil {
 			return err
 		}
 	}

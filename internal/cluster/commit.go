@@ -31,8 +31,8 @@ import (
 // (delivery.timeout.ms).
 const updateRetryTimeout = 2 * time.Minute
 
-// Commits implements engine.Committer.
-func (c *Node) Commits(ctx context.Context) error { return c.allowUpdates(ctx) }
+// CheckCommit implements engine.Committer.
+func (c *Node) CheckCommit(ctx context.Context) error { return c.allowUpdates(ctx) }
 
 // Commit implements engine.Committer.
 func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
@@ -48,7 +48,7 @@ func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine
 		results, err := c.tryCommit(trying, batches, conditionsOf(batches, seen), offsets)
 		if errors.Is(err, store.ErrRowChanged) && len(seen.Rows) == 0 && len(seen.Ranges) == 0 {
 			// A row is locked. Nothing was read, so the same batches stay valid.
-			if c.Yield(trying, tries) == nil {
+			if c.AwaitRetry(trying, tries) == nil {
 				continue
 			}
 			return nil, cmp.Or(ctx.Err(), err)
@@ -158,7 +158,7 @@ func (c *Node) partitionsOf(ctx context.Context, batches []*engine.Append, only 
 	}
 	for _, to := range to {
 		if to.topic.deleted.Load() {
-			return nil, engine.TopicError(to.topic.name, engine.ErrTopicDeleted)
+			return nil, engine.WithTopic(to.topic.name, engine.ErrTopicDeleted)
 		}
 		list = append(list, txn.TopicPartition{Topic: to.topic.name, Partition: to.number})
 	}
@@ -241,7 +241,7 @@ func (c *Node) storeBatch(ctx context.Context, id string, p txn.Producer, a *eng
 		case errors.Is(a.Err, kerr.TransactionAbortable):
 			return fmt.Errorf("%w: %v", store.ErrRowChanged, a.Err) // %v, so that the error is not retriable
 		case errors.Is(a.Err, store.ErrPartitionDropped):
-			return engine.TopicError(to.topic.name, engine.ErrTopicDeleted)
+			return engine.WithTopic(to.topic.name, engine.ErrTopicDeleted)
 		case errors.Is(a.Err, store.ErrTransactionEnded): // the local replica was behind when Ended was read
 			if err := c.barrier(ctx, s.at.Shard); err == nil {
 				continue

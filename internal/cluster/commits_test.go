@@ -24,10 +24,10 @@ func TestUpdateRequiresSupportOnAllNodes(t *testing.T) {
 			require.NoError(t, res.Err())
 		}
 		register(1, raftmeta.MetadataV2)
-		err := c.Commits(t.Context())
+		err := c.CheckCommit(t.Context())
 		require.ErrorIs(t, err, engine.ErrNoTransactions)
 		require.ErrorContains(t, err, "upgrade")
 		register(1, raftmeta.MetadataV3)
-		require.NoError(t, c.Commits(t.Context()))
+		require.NoError(t, c.CheckCommit(t.Context()))
 	})
 }

@@ -84,7 +84,7 @@ func (c *Node) Compact(ctx context.Context, topic engine.TopicID) (res engine.Co
 	err = errors.Join(errs...)
 	switch {
 	case err != nil && t.deleted.Load():
-		err = engine.TopicError(t.name, engine.ErrTopicDeleted)
+		err = engine.WithTopic(t.name, engine.ErrTopicDeleted)
 	case err != nil && ctx.Err() != nil:
 		err = c.orClosed(ctx.Err())
 	}

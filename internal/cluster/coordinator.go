@@ -58,7 +58,7 @@ func (c *Node) GroupLog(ctx context.Context, number int32) (coordinator.Log, err
 func (c *Node) leadLog(ctx context.Context, b coordinatorPartition, elsewhere error) (*ledLog, error) {
 	t := c.topic(b.topic)
 	if t == nil || t.partition(b.number) == nil {
-		return nil, engine.TopicError(b.topic, engine.ErrUnknownTopic)
+		return nil, engine.WithTopic(b.topic, engine.ErrUnknownTopic)
 	}
 	p := t.partition(b.number)
 	at := c.leaderOf(p)
@@ -213,7 +213,7 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 func (c *Node) unloadGroupsLoop() {
 	for {
 		changed := c.leaders.Next()
-		if coord := c.host.MadeCoordinator(); coord != nil {
+		if coord := c.host.ExistingCoordinator(); coord != nil {
 			for _, n := range c.takeOutdated(engine.OffsetsTopic) {
 				coord.Unload(n)
 			}
@@ -248,11 +248,11 @@ func (c *Node) groupPartition(ctx context.Context, group string) (*Partition, er
 	}
 	t := c.topic(engine.OffsetsTopic)
 	if t == nil {
-		return nil, engine.TopicError(engine.OffsetsTopic, engine.ErrUnknownTopic)
+		return nil, engine.WithTopic(engine.OffsetsTopic, engine.ErrUnknownTopic)
 	}
 	p := t.partition(coord.PartitionFor(group))
 	if p == nil {
-		return nil, engine.TopicError(engine.OffsetsTopic, engine.ErrUnknownPartition)
+		return nil, engine.WithTopic(engine.OffsetsTopic, engine.ErrUnknownPartition)
 	}
 	return p, nil
 }

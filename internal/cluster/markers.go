@@ -259,7 +259,7 @@ func (c *Node) WriteMarkers(ctx context.Context, list []txn.Markers) [][]error {
 		for k, tp := range list[i].Partitions {
 			m := &marker{of: &list[i], in: tp, err: &results[i][k], part: c.partitionOf(tp)}
 			if m.part == nil {
-				*m.err = engine.TopicError(tp.Topic, engine.ErrUnknownTopic)
+				*m.err = engine.WithTopic(tp.Topic, engine.ErrUnknownTopic)
 				continue
 			}
 			at := c.leaderOf(m.part)
@@ -307,7 +307,7 @@ func (c *Node) proposeMarker(at leadership, m *marker) error {
 // awaitMarker waits until a marker is written and the local group coordinator is notified.
 func (c *Node) awaitMarker(ctx context.Context, m *marker) error {
 	r, err := m.pending.Wait(ctx)
-	groups := c.host.MadeCoordinator()
+	groups := c.host.ExistingCoordinator()
 	if m.in.Topic != engine.OffsetsTopic {
 		groups = nil
 	}

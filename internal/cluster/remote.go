@@ -45,7 +45,7 @@ func (c *Node) askLeaderOf(ctx context.Context, p *Partition, here func() error,
 		case c.changing.Err() != nil:
 			return engine.ErrClosed
 		case p.topic.deleted.Load():
-			return engine.TopicError(p.topic.name, engine.ErrTopicDeleted)
+			return engine.WithTopic(p.topic.name, engine.ErrTopicDeleted)
 		case ctx.Err() == nil && !engine.IsRetriable(err) && !isInterruption(err) && !errors.Is(err, kafka.ErrNotLeader):
 			return err
 		}

@@ -186,7 +186,7 @@ func (c *Node) foundDamage(img *raftmeta.Image, shard base.ShardID, replica base
 	c.repairs.found[shard] = replica
 	c.repairs.mu.Unlock()
 	if !known {
-		c.host.Repaired(engine.Repair{Node: c.self, Shard: shard, Partitions: c.namesOf(img, shard)})
+		c.host.CallRepairHooks(engine.Repair{Node: c.self, Shard: shard, Partitions: c.namesOf(img, shard)})
 	}
 }
 
@@ -218,7 +218,7 @@ func (t *repairNotifier) notify(c *Node, img *raftmeta.Image) {
 		}
 		if _, here := s.On(c.self); here {
 			c.repairs.replaced.Add(1)
-			c.host.Repaired(engine.Repair{Node: c.self, Shard: id, Partitions: c.namesOf(img, id), Done: true})
+			c.host.CallRepairHooks(engine.Repair{Node: c.self, Shard: id, Partitions: c.namesOf(img, id), Done: true})
 		}
 	}
 	for b := range img.Brokers() {
@@ -226,20 +226,20 @@ func (t *repairNotifier) notify(c *Node, img *raftmeta.Image) {
 			continue
 		}
 		if !t.last.Broker(b.ID).Replaced {
-			c.host.Repaired(engine.Repair{Node: b.ID})
+			c.host.CallRepairHooks(engine.Repair{Node: b.ID})
 		}
 		if shardsOn(t.last, uint64(b.ID)) > 0 && shardsOn(img, uint64(b.ID)) == 0 {
-			c.host.Repaired(engine.Repair{Node: b.ID, Done: true})
+			c.host.CallRepairHooks(engine.Repair{Node: b.ID, Done: true})
 		}
 	}
 	t.last = img
 }
 
 // namesOf returns the names of a shard's partitions.
-func (c *Node) namesOf(img *raftmeta.Image, id base.ShardID) (all []engine.PartitionName) {
+func (c *Node) namesOf(img *raftmeta.Image, id base.ShardID) (all []base.TopicPartition) {
 	for _, ref := range img.PartitionsOf(id) {
 		if t := img.TopicByID(ref.Topic); t != nil {
-			all = append(all, engine.PartitionName{Topic: t.Name, Partition: ref.Number})
+			all = append(all, base.TopicPartition{Topic: t.Name, Partition: ref.Number})
 		}
 	}
 	return all

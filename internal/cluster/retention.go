@@ -128,10 +128,10 @@ func (c *Node) serveRetain(ctx context.Context, req retainRequest) (retainReply,
 	return reply, nil
 }
 
-// Keeps implements engine.Maintenance.
-func (c *Node) Keeps(p engine.Partition) bool { return c.stored(p.(*Partition)) != nil }
+// Stores implements engine.Maintenance.
+func (c *Node) Stores(p engine.Partition) bool { return c.stored(p.(*Partition)) != nil }
 
 // Leads implements engine.Maintenance. The leader decides for all replicas.
 func (c *Node) Leads(p engine.Partition) bool {
-	return c.Keeps(p) && c.leaderOf(p.(*Partition)).Node == c.self
+	return c.Stores(p) && c.leaderOf(p.(*Partition)).Node == c.self
 }

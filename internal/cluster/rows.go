@@ -44,9 +44,9 @@ const (
 	yieldMax = 250 * time.Millisecond
 )
 
-// Yield implements engine.Committer. The delay is random, because two conflicting updates would
+// AwaitRetry implements engine.Committer. The delay is random, because two conflicting updates would
 // conflict again if they retried together.
-func (c *Node) Yield(ctx context.Context, tries int) error {
+func (c *Node) AwaitRetry(ctx context.Context, tries int) error {
 	most := min(yieldMin<<min(tries, 10), yieldMax)
 	timer := c.clock.NewTimer(rand.N(most))
 	defer timer.Stop()

@@ -60,7 +60,7 @@ func (u *updaters) take(ctx context.Context, c *Node) (*updater, error) {
 	t := c.topic(engine.TransactionsTopic)
 	if t == nil {
 		<-u.slots
-		return nil, engine.TopicError(engine.TransactionsTopic, engine.ErrUnknownTopic)
+		return nil, engine.WithTopic(engine.TransactionsTopic, engine.ErrUnknownTopic)
 	}
 	parts := t.state.Load().partitions
 	led, any := make([]bool, len(parts)), false

@@ -51,7 +51,7 @@ func (b *batch) seal(c *recordbatch.Compressor) error {
 	if err != nil {
 		return err
 	}
-	if b.lent = b.builder.Cap() == 0; b.lent && p.Appender.KeepsBatches() {
+	if b.lent = b.builder.Cap() == 0; b.lent && p.Appender.RetainsBatches() {
 		// The store retains the batch, so copy it and let the builder keep its buffer.
 		scratch := buf
 		buf = append([]byte(nil), scratch...)

@@ -80,7 +80,7 @@ func (t *target) gone() bool { return t == nil || t.topic.now.Load() == nil }
 func (t *target) refresh() error {
 	s := t.topic.now.Load()
 	if s == nil {
-		return engine.TopicError(t.topic.Name, engine.ErrTopicDeleted)
+		return engine.WithTopic(t.topic.Name, engine.ErrTopicDeleted)
 	}
 	if s != t.state {
 		t.state = s

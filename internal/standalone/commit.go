@@ -13,16 +13,16 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Commits implements engine.Committer.
-func (e *Engine) Commits(context.Context) error { return nil }
+// CheckCommit implements engine.Committer.
+func (e *Engine) CheckCommit(context.Context) error { return nil }
 
 // Rows implements engine.Committer.
 func (e *Engine) Rows(context.Context, bool) (engine.Rows, error) {
 	return rows{e.Store.RowView()}, nil
 }
 
-// Yield implements engine.Committer. The conflicting write is complete, or Commit has waited for it.
-func (e *Engine) Yield(ctx context.Context, _ int) error { return ctx.Err() }
+// AwaitRetry implements engine.Committer. The conflicting write is complete, or Commit has waited for it.
+func (e *Engine) AwaitRetry(ctx context.Context, _ int) error { return ctx.Err() }
 
 // rows is a consistent snapshot of all tables.
 type rows struct{ *store.RowView }
@@ -91,7 +91,7 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 	if offsets != nil {
 		req := *offsets
 		req.Beside = &commitPayload{list, seen}
-		results, err := e.host.MadeCoordinator().CommitOffsets(ctx, req)
+		results, err := e.host.ExistingCoordinator().CommitOffsets(ctx, req)
 		return results, e.outcome(ctx, batches, seen, err)
 	}
 	list[0].With = len(list) - 1

@@ -54,15 +54,15 @@ const nodeID int32 = engine.StandaloneID // the broker id that clients see
 
 var replicas = []int32{nodeID} // the replica set of every partition
 
-func (e *Engine) Count(*engine.ClusterMetrics) {}
-func (e *Engine) Err() error                   { return nil }
-func (e *Engine) DataDamaged()                 {}
-func (e *Engine) Patience() time.Duration      { return 0 }
-func (e *Engine) Leave()                       {}
-func (e *Engine) EndChanges()                  { e.closing.Store(true) }
-func (e *Engine) Close() error                 { return nil }
-func (e *Engine) Factor(engine.TopicID) int    { return 1 }
-func (e *Engine) MaxBatchBytes() int           { return 0 }
+func (e *Engine) CollectMetrics(*engine.ClusterMetrics) {}
+func (e *Engine) Err() error                            { return nil }
+func (e *Engine) DataDamaged()                          {}
+func (e *Engine) CloseTimeout() time.Duration           { return 0 }
+func (e *Engine) Leave()                                {}
+func (e *Engine) CancelRemoteCalls()                    { e.closing.Store(true) }
+func (e *Engine) Close() error                          { return nil }
+func (e *Engine) ReplicationFactor(engine.TopicID) int  { return 1 }
+func (e *Engine) MaxBatchBytes() int                    { return 0 }
 
 // Checkpoint implements engine.Engine.
 func (e *Engine) Checkpoint(_ context.Context, dir string, _ func(done, total int64)) error {
@@ -71,9 +71,9 @@ func (e *Engine) Checkpoint(_ context.Context, dir string, _ func(done, total in
 	})
 }
 
-// KeepsBatches implements engine.Appender. The engine retains appended batches and hands them to
+// RetainsBatches implements engine.Appender. The engine retains appended batches and hands them to
 // readers.
-func (e *Engine) KeepsBatches() bool { return true }
+func (e *Engine) RetainsBatches() bool { return true }
 
 // Append implements engine.Appender.
 func (e *Engine) Append(appends []*engine.Append, hooks store.AppendHooks) error {
@@ -190,7 +190,7 @@ func (e *Engine) Retain(ctx context.Context, id engine.TopicID) (engine.Retained
 func (e *Engine) Compact(ctx context.Context, id engine.TopicID) (engine.Compacted, error) {
 	return e.host.Compact(ctx, id, nil)
 }
-func (e *Engine) Keeps(engine.Partition) bool         { return true }
+func (e *Engine) Stores(engine.Partition) bool        { return true }
 func (e *Engine) Leads(engine.Partition) bool         { return true }
 func (e *Engine) ReleaseSpace(context.Context, int64) {}
 
@@ -285,7 +285,7 @@ func (e *Engine) exists(p kafka.TopicPartition) error {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
 	if t := e.byName[p.Topic]; t == nil {
-		return engine.TopicError(p.Topic, engine.ErrUnknownTopic)
+		return engine.WithTopic(p.Topic, engine.ErrUnknownTopic)
 	} else if p.Partition < 0 || int(p.Partition) >= len(t.parts()) {
 		return engine.NoPartition(p.Topic, len(t.parts()), p.Partition)
 	}
@@ -320,4 +320,4 @@ func (e *Engine) AlterReassignments(_ context.Context, list []kafka.Reassignment
 	return each, nil
 }
 
-func (e *Engine) AloneWithGroups() bool { return true }
+func (e *Engine) GroupMembersLocal() bool { return true }

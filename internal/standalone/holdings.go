@@ -21,7 +21,7 @@ func Holdings(host engine.Host, s *store.Store) (*engine.StandaloneState, error)
 		}
 		settings, err := host.DecodeSettings(r.Stored)
 		if err != nil {
-			return engine.TopicError(r.Name, err)
+			return engine.WithTopic(r.Name, err)
 		}
 		h.Topics = append(h.Topics, engine.StandaloneTopic{
 			Topic:        engine.Topic{Name: r.Name, ID: engine.TopicID(r.ID), Created: r.Created, Settings: settings},

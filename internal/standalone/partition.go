@@ -63,7 +63,7 @@ func (t *topic) becomeTable(commit func() error) error {
 			return err
 		}
 		if key != nil {
-			return engine.TopicError(t.record.Load().Name, &engine.ConfigError{Property: tableProperty, Value: "true",
+			return engine.WithTopic(t.record.Load().Name, &engine.ConfigError{Property: tableProperty, Value: "true",
 				Rule: fmt.Sprintf("must be false until the record with key %.64q is deleted, or copy the records to a new table; %s", key, at.Violation(key))})
 		}
 	}
@@ -92,7 +92,7 @@ func (t *topic) parts() []engine.Partition {
 }
 
 func (t *topic) gone() error {
-	return engine.TopicError(t.record.Load().Name, engine.ErrTopicDeleted)
+	return engine.WithTopic(t.record.Load().Name, engine.ErrTopicDeleted)
 }
 
 // partition implements engine.Partition. It is opened in the store on first use.
@@ -292,7 +292,7 @@ func (e *Engine) Infos(_ context.Context, id engine.TopicID, _ bool) ([]engine.I
 		bad = append(bad, fmt.Errorf("topic %q partition %d: %w", name, p.number, err))
 	})
 	if err != nil {
-		return nil, engine.TopicError(name, err)
+		return nil, engine.WithTopic(name, err)
 	}
 	infos := make([]engine.Info, len(parts))
 	for i, one := range parts {

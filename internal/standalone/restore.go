@@ -64,7 +64,7 @@ func restoreRecord(ctx context.Context, host engine.Host, m engine.Machine, rows
 				err = p.KeepRows(true)
 			}
 			if err != nil {
-				return engine.TopicError(t.Name, fmt.Errorf("partition %d: %w", i, err))
+				return engine.WithTopic(t.Name, fmt.Errorf("partition %d: %w", i, err))
 			}
 		}
 	}
@@ -72,7 +72,7 @@ func restoreRecord(ctx context.Context, host engine.Host, m engine.Machine, rows
 		for _, t := range r.Topics {
 			s, err := host.EncodeSettings(engine.Settings{Partitions: len(t.PartitionIDs), Properties: t.Properties})
 			if err != nil {
-				return engine.TopicError(t.Name, err)
+				return engine.WithTopic(t.Name, err)
 			}
 			if err := set(tx, &record{Version: recordVersion, Name: t.Name, ID: textID(t.ID), Created: t.Created, Stored: s, PartitionIDs: t.PartitionIDs}); err != nil {
 				return err
@@ -126,7 +126,7 @@ func abandonTransactions(ctx context.Context, m engine.Machine, r *backup.Record
 			}
 		}
 		if err != nil {
-			return nil, 0, engine.TopicError(engine.TransactionsTopic, fmt.Errorf("partition %d: %w", number, err))
+			return nil, 0, engine.WithTopic(engine.TransactionsTopic, fmt.Errorf("partition %d: %w", number, err))
 		}
 		maps.Copy(outcomes, known.Outcomes())
 		producers = max(producers, known.HighestProducerID())
@@ -150,7 +150,7 @@ func endTransactions(m engine.Machine, r *backup.Record, outcomes map[int64]txn.
 		for _, number := range t.Open {
 			p, err := m.Store.Partition(t.PartitionIDs[number])
 			if err != nil {
-				return engine.TopicError(t.Name, fmt.Errorf("partition %d: %w", number, err))
+				return engine.WithTopic(t.Name, fmt.Errorf("partition %d: %w", number, err))
 			}
 			producers, err := p.Producers()
 			if err != nil {
@@ -176,7 +176,7 @@ func endTransactions(m engine.Machine, r *backup.Record, outcomes map[int64]txn.
 				continue
 			}
 			if err := appendAll(m, markers...); err != nil {
-				return engine.TopicError(t.Name, fmt.Errorf("partition %d: ending a transaction: %w", number, err))
+				return engine.WithTopic(t.Name, fmt.Errorf("partition %d: ending a transaction: %w", number, err))
 			}
 		}
 	}

@@ -33,7 +33,7 @@ func restoreDefaults(host engine.Host, m engine.Machine) error {
 			r.Stored, err = host.EncodeSettings(host.RestoredSettings(r.Name, s, *source))
 		}
 		if err != nil {
-			return engine.TopicError(r.Name, err)
+			return engine.WithTopic(r.Name, err)
 		}
 		topics = append(topics, r)
 		return nil

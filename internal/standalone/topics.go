@@ -104,7 +104,7 @@ func (e *Engine) applyRecord(t *topic, r *record) error {
 // CreateTopic implements engine.Topics.
 func (e *Engine) CreateTopic(_ context.Context, n engine.NewTopic, validateOnly bool) error {
 	if n.Factor > 1 {
-		return engine.TopicError(n.Name, &engine.ConfigError{Property: "replication.factor", Value: fmt.Sprint(n.Factor), Rule: "must be 1 on a standalone Log"})
+		return engine.WithTopic(n.Name, &engine.ConfigError{Property: "replication.factor", Value: fmt.Sprint(n.Factor), Rule: "must be 1 on a standalone Log"})
 	}
 	stored, err := e.host.EncodeSettings(n.Settings)
 	if err != nil {
@@ -114,7 +114,7 @@ func (e *Engine) CreateTopic(_ context.Context, n engine.NewTopic, validateOnly 
 	err = e.Store.Update(func(tx *store.Tx) error {
 		if _, ok, err := tx.Get(topicPrefix + n.Name); err != nil || ok {
 			if ok {
-				err = engine.TopicError(n.Name, engine.ErrTopicExists)
+				err = engine.WithTopic(n.Name, engine.ErrTopicExists)
 			}
 			return err
 		}
@@ -130,7 +130,7 @@ func (e *Engine) CreateTopic(_ context.Context, n engine.NewTopic, validateOnly 
 	if err != nil {
 		return err
 	}
-	e.host.Tell(r.Name, len(r.PartitionIDs), false)
+	e.host.CallTopicHooks(r.Name, len(r.PartitionIDs), false)
 	return nil
 }
 
@@ -207,7 +207,7 @@ func (e *Engine) AddPartitions(_ context.Context, id engine.TopicID, total func(
 			return err
 		}
 		if e.isTable(s) { // made a table by a change that total cannot see yet
-			return engine.TopicError(r.Name, &engine.ConfigError{Property: "partitions", Value: fmt.Sprint(n), Rule: "must not change: the topic is a table"})
+			return engine.WithTopic(r.Name, &engine.ConfigError{Property: "partitions", Value: fmt.Sprint(n), Rule: "must not change: the topic is a table"})
 		}
 		r.PartitionIDs = append(slices.Clone(r.PartitionIDs), ids...)
 		s.Partitions = n
@@ -291,7 +291,7 @@ func (e *Engine) DeleteTopic(_ context.Context, id engine.TopicID) error {
 			if err := e.Store.RemoveDamaged(ids...); err != nil {
 				e.Logger.Warn("deleted corrupt topic; its disk space is not reclaimed until the files are rewritten", "topic", r.Name, "err", err)
 			}
-			e.host.Tell(r.Name, 0, true)
+			e.host.CallTopicHooks(r.Name, 0, true)
 		}
 		return err
 	}
@@ -311,7 +311,7 @@ func (t *topic) stored(tx *store.Tx) (*record, error) {
 			return r, err
 		}
 	}
-	return nil, engine.TopicError(last.Name, engine.ErrTopicDeleted)
+	return nil, engine.WithTopic(last.Name, engine.ErrTopicDeleted)
 }
 
 func decode(setting string, value []byte) (*record, error) {
@@ -331,7 +331,7 @@ func decode(setting string, value []byte) (*record, error) {
 func set(tx *store.Tx, r *record) error {
 	v, err := json.Marshal(r)
 	if err != nil {
-		return engine.TopicError(r.Name, err)
+		return engine.WithTopic(r.Name, err)
 	}
 	return tx.Set(topicPrefix+r.Name, v)
 }

@@ -27,7 +27,7 @@ func (e *Engine) replica(topic string, number int32) (*store.Partition, error) {
 	t := e.byName[topic]
 	e.mu.RUnlock()
 	if t == nil {
-		return nil, engine.TopicError(topic, engine.ErrUnknownTopic)
+		return nil, engine.WithTopic(topic, engine.ErrUnknownTopic)
 	}
 	parts := t.parts()
 	if number < 0 || int(number) >= len(parts) {
@@ -133,7 +133,7 @@ func (e *Engine) finish(record *store.Append, ending []txn.Markers, placed func(
 		return record.Err
 	}
 	var refused []error
-	groups := e.host.MadeCoordinator()
+	groups := e.host.ExistingCoordinator()
 	for _, m := range markers {
 		switch {
 		case m.Err == nil && m.in.Topic == engine.OffsetsTopic && groups != nil:

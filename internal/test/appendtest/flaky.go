@@ -34,8 +34,8 @@ func (LostError) Error() string { return "lost on the way" }
 // Retriable marks the error as retriable for producers.
 func (LostError) Retriable() bool { return true }
 
-// KeepsBatches implements engine.Appender.
-func (a *Flaky) KeepsBatches() bool { return a.next.KeepsBatches() }
+// RetainsBatches implements engine.Appender.
+func (a *Flaky) RetainsBatches() bool { return a.next.RetainsBatches() }
 
 // Append implements engine.Appender.
 func (a *Flaky) Append(appends []*engine.Append, hooks store.AppendHooks) error {
