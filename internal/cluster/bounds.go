@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/peer"
 	"github.com/leatlog/leat/kafka"
@@ -45,8 +46,8 @@ func (c *Node) allBounds(ctx context.Context, all []*partitionBounds) error {
 
 // boundsOnce makes one attempt. It returns the partitions that failed, and the first error.
 func (c *Node) boundsOnce(ctx context.Context, all []*partitionBounds) (left []*partitionBounds, err error) {
-	by := make(map[leadership][]*partitionBounds)
-	nodes := make(map[base.NodeID][]leadership)
+	by := make(map[routing.Leadership][]*partitionBounds)
+	nodes := make(map[base.NodeID][]routing.Leadership)
 	for _, p := range all {
 		at := c.leaderOf(p.Partition)
 		if by[at] == nil {
@@ -88,7 +89,7 @@ func (c *Node) boundsOnce(ctx context.Context, all []*partitionBounds) (left []*
 				defer gone()
 				for _, at := range led {
 					there = append(there, by[at]...)
-					defer c.leaders.onLeaderChange(at, gone)()
+					defer c.leaders.OnLeaderChange(at, gone)()
 				}
 				errs, err := c.remoteBounds(attempt, node, there)
 				for i, p := range there {

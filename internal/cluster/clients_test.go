@@ -147,13 +147,13 @@ func TestLeaderLookupWaitsForSuspectedNode(t *testing.T) {
 		lead := c.leaderOf(topic)
 		asked := c.nodes[lead.self%3]
 
-		asked.suspects.note(lead.self) // but it is reachable
-		asked.suspects.note(99)        // not a member
-		require.Eventually(t, func() bool { return len(asked.suspects.lost) == 0 }, 5*time.Second, time.Millisecond)
-		require.Nil(t, asked.suspects.now(time.Now()))
+		asked.suspects.Note(lead.self) // but it is reachable
+		asked.suspects.Note(99)        // not a member
+		require.Eventually(t, func() bool { return len(asked.suspects.Lost()) == 0 }, 5*time.Second, time.Millisecond)
+		require.Nil(t, asked.suspects.At(time.Now()))
 		asked.SettleLeaders(t.Context())
 
-		asked.suspects.add(lead.self, time.Now().Add(time.Hour))
+		asked.suspects.Add(lead.self, time.Now().Add(time.Hour))
 		began := time.Now()
 		asked.SettleLeaders(t.Context())
 		require.GreaterOrEqual(t, time.Since(began), settleMax, "no other leader is elected")

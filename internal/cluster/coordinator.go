@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/engine"
@@ -20,7 +21,7 @@ import (
 // partition of __consumer_offsets and __transaction_state.
 type loadedPartitions struct {
 	mu sync.Mutex
-	by map[coordinatorPartition]leadership
+	by map[coordinatorPartition]routing.Leadership
 	// failed (capacity 1) signals that a __transaction_state partition must be reloaded.
 	failed chan struct{}
 }
@@ -37,7 +38,7 @@ type ledLog struct {
 	engine.OffsetsLog
 	c     *Node
 	part  *Partition
-	at    leadership
+	at    routing.Leadership
 	since time.Time
 	// elsewhere is the coordinator's ErrNotCoordinator.
 	elsewhere error
@@ -75,7 +76,7 @@ func (c *Node) leadLog(ctx context.Context, b coordinatorPartition, elsewhere er
 	}
 	// Fence the previous coordinator, so that its in-flight appends cannot land after the log is
 	// replayed.
-	if err := sh.raft.Fence(ctx, at.epoch()); err != nil {
+	if err := sh.raft.Fence(ctx, at.Epoch()); err != nil {
 		return nil, refuse(err)
 	}
 	// With stale metadata, a new topic would look deleted, and its committed offsets would be
@@ -89,11 +90,11 @@ func (c *Node) leadLog(ctx context.Context, b coordinatorPartition, elsewhere er
 	// Record the leadership before rechecking it, so that takeOutdated catches a change in between.
 	c.loaded.mu.Lock()
 	if c.loaded.by == nil {
-		c.loaded.by = make(map[coordinatorPartition]leadership)
+		c.loaded.by = make(map[coordinatorPartition]routing.Leadership)
 	}
 	c.loaded.by[b] = at
 	c.loaded.mu.Unlock()
-	l.since = c.leaders.ledSince(at)
+	l.since = c.leaders.LedSince(at)
 	stored := c.stored(p)
 	if now := c.leaderOf(p); now != at || stored == nil {
 		return nil, refuse(c.notLeader(at.Shard))
@@ -126,7 +127,7 @@ func (o *ledLog) append(ctx context.Context, records []eventloop.KV) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, appendTimeout)
 	defer cancel()
-	p, err := o.c.proposeAppend(o.at.Shard, replication.AppendCommand{Partition: o.part.id, Epoch: o.at.epoch(), Batch: batch})
+	p, err := o.c.proposeAppend(o.at.Shard, replication.AppendCommand{Partition: o.part.id, Epoch: o.at.Epoch(), Batch: batch})
 	if err != nil {
 		return err
 	}
@@ -184,7 +185,7 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 		}
 		batch, _, err := o.Encode(ctx, &b.Producer, b.Records)
 		if err == nil {
-			sent[i], err = o.c.proposeAppend(o.at.Shard, replication.AppendCommand{Partition: o.part.id, Epoch: o.at.epoch(), Batch: batch, Ended: b.Producer.Ended})
+			sent[i], err = o.c.proposeAppend(o.at.Shard, replication.AppendCommand{Partition: o.part.id, Epoch: o.at.Epoch(), Batch: batch, Ended: b.Producer.Ended})
 		}
 		if err != nil {
 			return err
@@ -232,7 +233,7 @@ func (c *Node) takeOutdated(topic string) (numbers []int32) {
 	c.loaded.mu.Lock()
 	defer c.loaded.mu.Unlock()
 	for b, at := range c.loaded.by {
-		if b.topic == topic && c.leaders.get(at.Shard) != at {
+		if b.topic == topic && c.leaders.Get(at.Shard) != at {
 			numbers = append(numbers, b.number)
 			delete(c.loaded.by, b)
 		}
@@ -273,10 +274,10 @@ func (c *Node) CoordinatorOf(ctx context.Context, group string) (int32, error) {
 
 // coordinating is CoordinatorOf for local calls. It returns the leadership of the group's
 // partition, whose Node is 0 while there is no coordinator.
-func (c *Node) coordinating(ctx context.Context, group string) (leadership, error) {
+func (c *Node) coordinating(ctx context.Context, group string) (routing.Leadership, error) {
 	p, err := c.groupPartition(ctx, group)
 	if err != nil {
-		return leadership{}, err
+		return routing.Leadership{}, err
 	}
 	return c.leaderOf(p), nil
 }

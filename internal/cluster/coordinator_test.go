@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 )
@@ -40,7 +41,7 @@ func TestGroupLogRejectsEndedLeadership(t *testing.T) {
 	}()
 	awaitLocking(t, "(*Node).GroupLog")
 	at := c.leaderOf(p)
-	c.leaders.learn(leadership{Shard: at.Shard, Node: 2, Term: at.Term + 1})
+	c.leaders.Learn(routing.Leadership{Shard: at.Shard, Node: 2, Term: at.Term + 1})
 	c.loaded.mu.Unlock()
 	require.ErrorIs(t, <-done, coordinator.ErrNotCoordinator)
 }
@@ -82,7 +83,7 @@ func TestCoordinatorWithStaleMetadataKeepsOffsets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := openNodes(t, 3).nodes
 		p := groupPartition(t, nodes[0])
-		var at leadership
+		var at routing.Leadership
 		require.Eventually(t, func() bool { // otherwise the leadership may move on its own
 			at = nodes[0].leaderOf(p)
 			s := nodes[0].machine.Image().Shard(p.shard)

@@ -6,13 +6,14 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/coordinator"
 )
 
 // Internals of Node, exported for package cluster_test.
 
 // Leadership is a shard's leader and term.
-type Leadership = leadership
+type Leadership = routing.Leadership
 
 // Partition returns the node's view of a partition, or nil if unknown.
 func (c *Node) Partition(topic string, number int32) *Partition {
@@ -29,10 +30,10 @@ func (p *Partition) Shard() base.ShardID { return p.shard }
 func (p *Partition) Leadership() Leadership { return p.c.leaderOf(p) }
 
 // Learn adds a leadership to the node's leader table.
-func (c *Node) Learn(l Leadership) { c.leaders.learn(l) }
+func (c *Node) Learn(l Leadership) { c.leaders.Learn(l) }
 
 // KnownLeader returns a shard's entry in the node's leader table.
-func (c *Node) KnownLeader(shard base.ShardID) Leadership { return c.leaders.get(shard) }
+func (c *Node) KnownLeader(shard base.ShardID) Leadership { return c.leaders.Get(shard) }
 
 // GroupPartition returns a group's __consumer_offsets partition.
 func (c *Node) GroupPartition(ctx context.Context, group string) (*Partition, error) {

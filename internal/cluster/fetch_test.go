@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/peer"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -112,11 +113,11 @@ func TestFetchDropsResponseForOldOffset(t *testing.T) {
 func TestFetchRetriesAfterFailure(t *testing.T) {
 	t.Parallel()
 	l := newFetchFixture(7)
-	l.x.c.leaders.learn(leadership{Shard: 16, Node: 2, Term: 3})
-	l.x.c.leaders.learn(leadership{Shard: 17, Node: 3, Term: 3})
+	l.x.c.leaders.Learn(routing.Leadership{Shard: 16, Node: 2, Term: 3})
+	l.x.c.leaders.Learn(routing.Leadership{Shard: 17, Node: 3, Term: 3})
 	require.Empty(t, l.x.handleResponse(l.f, nil, &peer.UnreachableError{Node: 2, Addr: "two", Err: errors.New("no route")}))
-	require.Zero(t, l.x.c.leaders.get(16).Node, "an unreachable node is no longer the known leader")
-	require.Equal(t, leadership{Shard: 17, Node: 3, Term: 3}, l.x.c.leaders.get(17), "this shard has another leader")
+	require.Zero(t, l.x.c.leaders.Get(16).Node, "an unreachable node is no longer the known leader")
+	require.Equal(t, routing.Leadership{Shard: 17, Node: 3, Term: 3}, l.x.c.leaders.Get(17), "this shard has another leader")
 	require.True(t, l.a.remote.queued)
 	require.True(t, l.a.remote.leaderOnly)
 	require.True(t, l.a.remote.notBefore.After(time.Now()))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
@@ -91,11 +92,11 @@ func (c *Node) sendMarkers(ctx context.Context, m txn.Markers) (left []txn.Topic
 // markerShare is the subset of a transaction's partitions that one node leads.
 type markerShare struct {
 	partitions []txn.TopicPartition
-	led        []leadership
+	led        []routing.Leadership
 	errs       []error
 }
 
-func (s *markerShare) add(tp txn.TopicPartition, at leadership) {
+func (s *markerShare) add(tp txn.TopicPartition, at routing.Leadership) {
 	s.partitions, s.led = append(s.partitions, tp), append(s.led, at)
 }
 
@@ -112,11 +113,11 @@ func (c *Node) askForMarkers(ctx context.Context, node base.NodeID, m txn.Marker
 	}
 	ctx, gone := context.WithCancel(ctx)
 	defer gone()
-	shards := make(map[leadership]struct{})
+	shards := make(map[routing.Leadership]struct{})
 	for _, at := range s.led {
 		if _, again := shards[at]; !again {
 			shards[at] = struct{}{}
-			defer c.leaders.onLeaderChange(at, gone)()
+			defer c.leaders.OnLeaderChange(at, gone)()
 		}
 	}
 	return c.markers.send(ctx, c, node, m)
@@ -253,7 +254,7 @@ func (c *Node) WriteMarkers(ctx context.Context, list []txn.Markers) [][]error {
 	ctx, cancel := context.WithTimeout(ctx, appendTimeout)
 	defer cancel()
 	results := make([][]error, len(list))
-	by := make(map[leadership][]*marker)
+	by := make(map[routing.Leadership][]*marker)
 	for i := range list {
 		results[i] = make([]error, len(list[i].Partitions))
 		for k, tp := range list[i].Partitions {
@@ -275,7 +276,7 @@ func (c *Node) WriteMarkers(ctx context.Context, list []txn.Markers) [][]error {
 }
 
 // writeMarkersOf proposes all markers of a shard before it waits for the first.
-func (c *Node) writeMarkersOf(ctx context.Context, at leadership, markers []*marker) {
+func (c *Node) writeMarkersOf(ctx context.Context, at routing.Leadership, markers []*marker) {
 	err := c.notLeader(at.Shard)
 	if at.Node == c.self {
 		err = c.kafkaError(at.Shard, c.applyFormer(ctx, at))
@@ -292,7 +293,7 @@ func (c *Node) writeMarkersOf(ctx context.Context, at leadership, markers []*mar
 	}
 }
 
-func (c *Node) proposeMarker(at leadership, m *marker) error {
+func (c *Node) proposeMarker(at routing.Leadership, m *marker) error {
 	if m.replica = c.stored(m.part); m.replica == nil {
 		return c.notLeader(at.Shard)
 	}
@@ -300,7 +301,7 @@ func (c *Node) proposeMarker(at leadership, m *marker) error {
 	batch := recordbatch.BuildMarker(recordbatch.Marker{Commit: m.of.Commit, CoordinatorEpoch: m.of.CoordinatorEpoch},
 		m.of.Producer.ID, m.of.Producer.Epoch, c.clock.Now().UnixMilli())
 	var err error
-	m.pending, err = c.proposeAppend(at.Shard, replication.AppendCommand{Partition: m.part.id, Epoch: at.epoch(), Batch: batch, Ended: ended, NewEpoch: m.of.TV2})
+	m.pending, err = c.proposeAppend(at.Shard, replication.AppendCommand{Partition: m.part.id, Epoch: at.Epoch(), Batch: batch, Ended: ended, NewEpoch: m.of.TV2})
 	return c.kafkaError(at.Shard, err)
 }
 

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine"
-
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -105,7 +105,7 @@ type awaitRequest struct {
 	// its replicas of the topic.
 	Topic *engine.TopicID `json:"topic,omitempty"`
 	// Leaders are the topic's leaders as known to the sender.
-	Leaders []leadership `json:"leaders,omitempty"`
+	Leaders []routing.Leadership `json:"leaders,omitempty"`
 }
 
 type awaitReply struct{}
@@ -165,7 +165,7 @@ func (c *Node) serveAwait(ctx context.Context, req awaitRequest) (awaitReply, er
 		c.adoptTopics(img)
 	}
 	for _, l := range req.Leaders {
-		c.leaders.learn(l)
+		c.leaders.Learn(l)
 	}
 	if err == nil && req.Topic != nil {
 		if t := c.topicByID(*req.Topic); t != nil {
@@ -309,16 +309,16 @@ func (c *Node) brokerEpoch() raftmeta.BrokerEpoch {
 
 // heartbeatRequest is a node's heartbeat, with the shards that it leads.
 type heartbeatRequest struct {
-	Node  base.NodeID    `json:"node"`
-	Epoch base.RaftIndex `json:"epoch"`
-	Led   []leadership   `json:"led,omitempty"`
+	Node  base.NodeID          `json:"node"`
+	Epoch base.RaftIndex       `json:"epoch"`
+	Led   []routing.Leadership `json:"led,omitempty"`
 	// Stopping is set if the node is about to close.
 	Stopping bool `json:"stopping,omitempty"`
 }
 
 // heartbeatReply lists all leaders known to the controller.
 type heartbeatReply struct {
-	Leaders []leadership `json:"leaders,omitempty"`
+	Leaders []routing.Leadership `json:"leaders,omitempty"`
 }
 
 // heartbeats sends heartbeats until the node closes or fails: at every interval, and immediately
@@ -358,8 +358,8 @@ func (c *Node) heartbeats() {
 // announceFailure notifies the controller that this failed node is stopping. Otherwise the node
 // would be assigned new replicas until its session expires.
 func (c *Node) announceFailure() {
-	for _, l := range c.leaders.led(c.self) {
-		c.leaders.lost(l) // including the metadata shard, so that the heartbeat goes to the new controller
+	for _, l := range c.leaders.Led(c.self) {
+		c.leaders.Lost(l) // including the metadata shard, so that the heartbeat goes to the new controller
 	}
 	c.stopping.Store(true)
 	ctx, cancel := context.WithTimeout(c.ctx, c.cfg.SessionTimeout)
@@ -370,7 +370,7 @@ func (c *Node) announceFailure() {
 }
 
 func (c *Node) heartbeat(ctx context.Context) error {
-	req := heartbeatRequest{Node: c.self, Epoch: c.brokerEpoch().Epoch, Led: c.leaders.led(c.self), Stopping: c.stopping.Load()}
+	req := heartbeatRequest{Node: c.self, Epoch: c.brokerEpoch().Epoch, Led: c.leaders.Led(c.self), Stopping: c.stopping.Load()}
 	return c.askLeader(ctx, func(addr string) error {
 		var reply heartbeatReply
 		var err error
@@ -383,7 +383,7 @@ func (c *Node) heartbeat(ctx context.Context) error {
 		if err == nil {
 			for _, l := range reply.Leaders {
 				if c.shards.get(l.Shard) == nil && l.Shard != raftmeta.MetadataShard {
-					c.leaders.learn(l)
+					c.leaders.Learn(l)
 				}
 			}
 		}
@@ -406,7 +406,7 @@ func (c *Node) serveHeartbeat(ctx context.Context, req heartbeatRequest) (heartb
 	}
 	for _, l := range req.Led {
 		if l.Node == req.Node && c.shards.get(l.Shard) == nil {
-			c.leaders.learn(l)
+			c.leaders.Learn(l)
 		}
 	}
 	c.recordHeartbeat(req.Node, req.Epoch, !req.Stopping)
@@ -424,5 +424,5 @@ func (c *Node) serveHeartbeat(ctx context.Context, req heartbeatRequest) (heartb
 			return heartbeatReply{}, err
 		}
 	}
-	return heartbeatReply{Leaders: c.leaders.all()}, nil
+	return heartbeatReply{Leaders: c.leaders.All()}, nil
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -32,7 +33,7 @@ func (c *Node) CheckQuorum(ctx context.Context) error {
 // currentLeader is like leading, but returns no leader where the node's knowledge may be stale.
 // Leaders of shards without a local replica are learned from heartbeat responses, and a
 // metadata observer never times out its leader; without a quorum nothing corrects either.
-func (c *Node) currentLeader(shard base.ShardID) leadership {
+func (c *Node) currentLeader(shard base.ShardID) routing.Leadership {
 	at := c.leading(shard)
 	if c.noQuorum.Load() && (shard == raftmeta.MetadataShard || c.shards.get(shard) == nil) {
 		at.Node = 0

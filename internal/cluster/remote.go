@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine"
-
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/peer"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/kafka"
@@ -55,7 +55,7 @@ func (c *Node) askLeaderOf(ctx context.Context, p *Partition, here func() error,
 	}
 }
 
-func (c *Node) askOnce(ctx context.Context, p *Partition, at leadership, here func() error, there func(ctx context.Context, node base.NodeID) error) error {
+func (c *Node) askOnce(ctx context.Context, p *Partition, at routing.Leadership, here func() error, there func(ctx context.Context, node base.NodeID) error) error {
 	switch at.Node {
 	case 0:
 		return &engine.LeaderError{Topic: p.topic.name, Partition: p.number, Rule: "has no leader"}
@@ -67,7 +67,7 @@ func (c *Node) askOnce(ctx context.Context, p *Partition, at leadership, here fu
 	}
 	attempt, gone := context.WithCancel(ctx)
 	defer gone()
-	defer c.leaders.onLeaderChange(at, gone)()
+	defer c.leaders.OnLeaderChange(at, gone)()
 	err := there(attempt, at.Node)
 	c.noteLeaderError(at, err)
 	return err

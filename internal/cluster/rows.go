@@ -349,7 +349,7 @@ func (r *Partition) lockHere(ctx context.Context, req lockRequest) error {
 		return r.c.notLeader(r.shard)
 	}
 	_, ended := stored.Transaction(req.Producer)
-	p, err := r.c.proposeAppend(at.Shard, replication.AppendCommand{Partition: r.id, Epoch: at.epoch(), Ended: ended, NewEpoch: true,
+	p, err := r.c.proposeAppend(at.Shard, replication.AppendCommand{Partition: r.id, Epoch: at.Epoch(), Ended: ended, NewEpoch: true,
 		Update: conditions, Producer: req.Producer, ProducerEpoch: req.Epoch})
 	if err == nil {
 		_, err = p.Wait(ctx)

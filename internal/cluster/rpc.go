@@ -180,7 +180,7 @@ func exchangeJSON[A any](ctx context.Context, call func(ctx context.Context, add
 func (c *Node) toCallError(err error) error {
 	if errors.Is(err, replication.ErrNotLeader) {
 		addr := ""
-		if node := c.leaders.get(raftmeta.MetadataShard).Node; node != c.self {
+		if node := c.leaders.Get(raftmeta.MetadataShard).Node; node != c.self {
 			addr = c.raftAddr(node)
 		}
 		return &replication.CallError{Code: callNotLeader, Message: addr}
@@ -215,7 +215,7 @@ func (c *Node) askLeader(ctx context.Context, ask func(addr string) error) error
 		changed := c.leaders.Next()
 		addr := hint
 		if addr == "" {
-			if node := c.leaders.get(raftmeta.MetadataShard).Node; node != 0 && node != c.self {
+			if node := c.leaders.Get(raftmeta.MetadataShard).Node; node != 0 && node != c.self {
 				addr = c.raftAddr(node)
 			} else if node == 0 || c.metaShard() == nil {
 				addr = c.nextSeed()

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -24,7 +25,7 @@ func TestAskLeaderRetriesAfterQuorumLoss(t *testing.T) {
 	other := &Node{self: 2, machine: raftmeta.NewMachine()}
 	c := &Node{self: 1, machine: raftmeta.NewMachine(), clock: base.SystemClock{}, ctx: t.Context(),
 		cfg: Config{Seeds: map[uint64]string{1: "one", 2: "two", 3: "three"}}}
-	c.leaders.learn(leadership{Shard: raftmeta.MetadataShard, Node: 2, Term: 7})
+	c.leaders.Learn(routing.Leadership{Shard: raftmeta.MetadataShard, Node: 2, Term: 7})
 	remote := func(err error) error { // as received from another node
 		var e *replication.CallError
 		require.ErrorAs(t, other.toCallError(err), &e)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -75,7 +76,7 @@ type shard struct {
 // applyFormer waits until this node has applied all entries committed before its term. One
 // ReadIndex per term suffices, because the leader applies its own entries before acknowledging
 // them.
-func (c *Node) applyFormer(ctx context.Context, at leadership) error {
+func (c *Node) applyFormer(ctx context.Context, at routing.Leadership) error {
 	sh := c.shards.get(at.Shard)
 	if sh == nil {
 		return &replication.NotLeaderError{Shard: at.Shard}

@@ -80,7 +80,7 @@ func (o *transactionLog) Replay(ctx context.Context, fn func(key, value []byte) 
 }
 
 // Epoch implements txn.Log. The Raft term increases with each new leader.
-func (o *transactionLog) Epoch() int32 { return int32(o.at.epoch()) }
+func (o *transactionLog) Epoch() int32 { return int32(o.at.Epoch()) }
 
 // loadAgain schedules a reload of a __transaction_state partition whose coordinator failed.
 // Otherwise no request might trigger one, and transactions being ended would stay open.

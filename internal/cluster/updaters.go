@@ -117,7 +117,7 @@ func (c *Node) askCoordinator(ctx context.Context, id string, here func(context.
 	}
 	attempt, gone := context.WithTimeout(ctx, remoteTimeout)
 	defer gone()
-	defer c.leaders.onLeaderChange(at, gone)()
+	defer c.leaders.OnLeaderChange(at, gone)()
 	err := there(attempt, at.Node)
 	c.noteLeaderError(at, err)
 	return transactionErrorOf(err)

@@ -1,4 +1,6 @@
-package cluster
+// Package routing tracks where a cluster node sends requests: the known leader of each shard, and
+// the nodes that have just become unreachable. It does no I/O, and is safe for concurrent use.
+package routing
 
 import (
 	"maps"
@@ -10,27 +12,29 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// leadership is a shard's leader in one Raft term, which is also the leader epoch of its
+// Leadership is a shard's leader in one Raft term, which is also the leader epoch of its
 // partitions. Node is 0 if no leader is known.
-type leadership struct {
+type Leadership struct {
 	Shard base.ShardID `json:"shard"`
 	Node  base.NodeID  `json:"node"`
 	Term  uint64       `json:"term"`
 }
 
-func (l leadership) epoch() base.LeaderEpoch { return base.LeaderEpoch(l.Term) }
+// Epoch returns the term as a leader epoch.
+func (l Leadership) Epoch() base.LeaderEpoch { return base.LeaderEpoch(l.Term) }
 
-// leaderTable holds the known leader of each shard: from Raft for local shards, and from other
+// Leaders holds the known leader of each shard: from Raft for local shards, and from other
 // nodes for the rest.
-type leaderTable struct {
+type Leaders struct {
 	changed engine.Broadcast
-	// gone reports whether a shard was permanently deleted; nil means none was.
-	gone func(base.ShardID) bool
+	// Gone reports whether a shard was permanently deleted; nil means none was. It must be set
+	// before first use.
+	Gone func(base.ShardID) bool
 
 	mu sync.Mutex
-	by map[base.ShardID]leadership
+	by map[base.ShardID]Leadership
 	// last holds each shard's latest leadership with a nonzero Node, which by may have cleared.
-	last map[base.ShardID]leadership
+	last map[base.ShardID]Leadership
 	// since is when the node in last was first seen in its uninterrupted run as leader.
 	since   map[base.ShardID]time.Time
 	waiters map[*leaderWaiter]struct{}
@@ -38,7 +42,7 @@ type leaderTable struct {
 
 // leaderWaiter is a request waiting for a leader's response.
 type leaderWaiter struct {
-	at    leadership
+	at    Leadership
 	gone  func()
 	timer *time.Timer // runs gone; nil until another node leads
 }
@@ -47,9 +51,9 @@ type leaderWaiter struct {
 // leadership responds at once; a dead or hung node never does.
 const leaderGrace = 200 * time.Millisecond
 
-// onLeaderChange calls gone once, leaderGrace after another node becomes the known leader, unless
+// OnLeaderChange calls gone once, leaderGrace after another node becomes the known leader, unless
 // release is called first.
-func (t *leaderTable) onLeaderChange(at leadership, gone func()) (release func()) {
+func (t *Leaders) OnLeaderChange(at Leadership, gone func()) (release func()) {
 	w := &leaderWaiter{at: at, gone: gone}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -68,18 +72,18 @@ func (t *leaderTable) onLeaderChange(at leadership, gone func()) (release func()
 	}
 }
 
-func (w *leaderWaiter) notifyLocked(l leadership) {
+func (w *leaderWaiter) notifyLocked(l Leadership) {
 	if l.Shard == w.at.Shard && l.Node != 0 && l.Node != w.at.Node && w.timer == nil {
 		w.timer = time.AfterFunc(leaderGrace, w.gone)
 	}
 }
 
-// learn records a leadership unless a later one is known, and reports whether the table changed.
+// Learn records a leadership unless a later one is known, and reports whether the table changed.
 // Within a term, a leader is found and lost once.
-func (t *leaderTable) learn(l leadership) (news bool) {
+func (t *Leaders) Learn(l Leadership) (news bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.gone != nil && t.gone(l.Shard) {
+	if t.Gone != nil && t.Gone(l.Shard) {
 		return false // from a node that has not seen the deletion yet
 	}
 	old := t.by[l.Shard]
@@ -87,12 +91,12 @@ func (t *leaderTable) learn(l leadership) (news bool) {
 		return false
 	}
 	if t.by == nil {
-		t.by = make(map[base.ShardID]leadership)
+		t.by = make(map[base.ShardID]Leadership)
 	}
 	t.by[l.Shard] = l
 	if l.Node != 0 {
 		if t.last == nil {
-			t.last, t.since = make(map[base.ShardID]leadership), make(map[base.ShardID]time.Time)
+			t.last, t.since = make(map[base.ShardID]Leadership), make(map[base.ShardID]time.Time)
 		}
 		if was := t.last[l.Shard]; was.Node != l.Node || l.Term > was.Term+1 {
 			t.since[l.Shard] = time.Now()
@@ -106,48 +110,49 @@ func (t *leaderTable) learn(l leadership) (news bool) {
 	return true
 }
 
-// lost records that a leader is unreachable or deposed, and its successor unknown.
-func (t *leaderTable) lost(l leadership) {
+// Lost records that a leader is unreachable or deposed, and its successor unknown.
+func (t *Leaders) Lost(l Leadership) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.by[l.Shard] == l {
-		t.by[l.Shard] = leadership{Shard: l.Shard, Term: l.Term}
+		t.by[l.Shard] = Leadership{Shard: l.Shard, Term: l.Term}
 		t.changed.Fire()
 	}
 }
 
-// forget removes deleted shards.
-func (t *leaderTable) forget() {
+// Forget removes deleted shards.
+func (t *Leaders) Forget() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	gone := func(shard base.ShardID, _ leadership) bool { return t.gone(shard) }
+	gone := func(shard base.ShardID, _ Leadership) bool { return t.Gone(shard) }
 	maps.DeleteFunc(t.by, gone)
 	maps.DeleteFunc(t.last, gone)
-	maps.DeleteFunc(t.since, func(shard base.ShardID, _ time.Time) bool { return t.gone(shard) })
+	maps.DeleteFunc(t.since, func(shard base.ShardID, _ time.Time) bool { return t.Gone(shard) })
 }
 
-func (t *leaderTable) get(shard base.ShardID) leadership {
+// Get returns the known leadership of a shard.
+func (t *Leaders) Get(shard base.ShardID) Leadership {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if l, ok := t.by[shard]; ok {
 		return l
 	}
-	return leadership{Shard: shard}
+	return Leadership{Shard: shard}
 }
 
-// newest returns the last known leadership that had a leader, even if it has ended. Node is 0 if
+// Newest returns the last known leadership that had a leader, even if it has ended. Node is 0 if
 // there was none.
-func (t *leaderTable) newest(shard base.ShardID) leadership {
+func (t *Leaders) Newest(shard base.ShardID) Leadership {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if l, ok := t.last[shard]; ok {
 		return l
 	}
-	return leadership{Shard: shard}
+	return Leadership{Shard: shard}
 }
 
-// ledSince returns since when at.Node has led the shard, across consecutive terms.
-func (t *leaderTable) ledSince(at leadership) time.Time {
+// LedSince returns since when at.Node has led the shard, across consecutive terms.
+func (t *Leaders) LedSince(at Leadership) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.last[at.Shard] != at {
@@ -156,11 +161,11 @@ func (t *leaderTable) ledSince(at leadership) time.Time {
 	return t.since[at.Shard]
 }
 
-// led returns a node's leaderships, unordered.
-func (t *leaderTable) led(by base.NodeID) []leadership {
+// Led returns a node's leaderships, unordered.
+func (t *Leaders) Led(by base.NodeID) []Leadership {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var all []leadership
+	var all []Leadership
 	for _, l := range t.by {
 		if l.Node == by {
 			all = append(all, l)
@@ -169,11 +174,11 @@ func (t *leaderTable) led(by base.NodeID) []leadership {
 	return all
 }
 
-// all returns all known leaderships, unordered.
-func (t *leaderTable) all() []leadership {
+// All returns all known leaderships, unordered.
+func (t *Leaders) All() []Leadership {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := make([]leadership, 0, len(t.by))
+	all := make([]Leadership, 0, len(t.by))
 	for _, l := range t.by {
 		all = append(all, l)
 	}
@@ -181,4 +186,4 @@ func (t *leaderTable) all() []leadership {
 }
 
 // Next returns a channel that is closed at the next change.
-func (t *leaderTable) Next() <-chan struct{} { return t.changed.Next() }
+func (t *Leaders) Next() <-chan struct{} { return t.changed.Next() }
