@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/engine"
 )
 
@@ -25,13 +26,13 @@ import (
 
 // bootstrapper holds the local inputs to the decision.
 type bootstrapper struct {
-	self        member
+	self        identity.Member
 	dir         string
 	seeds       map[uint64]string
 	clusterID   string // from the config, or ""
 	proposal    string // the id for a new cluster
 	incarnation []byte
-	lineage     lineage
+	lineage     identity.Lineage
 	// join rules out starting as a founder: Join is configured, or the node has already asked to
 	// join.
 	join bool
@@ -43,7 +44,7 @@ type bootstrapper struct {
 
 // helloResult is a peer's response to a helloRequest.
 type helloResult struct {
-	member
+	identity.Member
 	reply helloReply
 	err   error
 }
@@ -65,10 +66,10 @@ type bootstrapPlan struct {
 	waitFor string // with bootstrapWait
 
 	clusterID    string
-	founders     []member               // with bootstrapFound
-	incarnations map[base.NodeID][]byte // with bootstrapFound; see identity
-	members      []member               // with bootstrapJoin
-	lineage      lineage                // with bootstrapJoin
+	founders     []identity.Member      // with bootstrapFound
+	incarnations map[base.NodeID][]byte // with bootstrapFound; see identity.Identity
+	members      []identity.Member      // with bootstrapJoin
+	lineage      identity.Lineage       // with bootstrapJoin
 }
 
 func waitFor(format string, args ...any) bootstrapPlan {
@@ -123,7 +124,7 @@ func (b *bootstrapper) decide(peers []helloResult) (bootstrapPlan, error) {
 // formCluster handles the case that every other seed belongs to no cluster. All seeds see the same
 // proposed cluster ids and choose the one from the lowest node id.
 func (b *bootstrapper) formCluster(fresh []helloResult) (bootstrapPlan, error) {
-	plan := bootstrapPlan{action: bootstrapFound, clusterID: b.proposal, founders: []member{b.self},
+	plan := bootstrapPlan{action: bootstrapFound, clusterID: b.proposal, founders: []identity.Member{b.self},
 		incarnations: map[base.NodeID][]byte{b.self.Node: b.incarnation}}
 	lowest := b.self.Node
 	for _, g := range fresh {
@@ -136,7 +137,7 @@ func (b *bootstrapper) formCluster(fresh []helloResult) (bootstrapPlan, error) {
 		if g.Node < lowest {
 			lowest, plan.clusterID = g.Node, g.reply.Proposal
 		}
-		plan.founders, plan.incarnations[g.Node] = append(plan.founders, g.member), g.reply.Incarnation
+		plan.founders, plan.incarnations[g.Node] = append(plan.founders, g.Member), g.reply.Incarnation
 	}
 	if b.hasTopics {
 		return bootstrapPlan{action: bootstrapAdopt}, nil
@@ -144,7 +145,7 @@ func (b *bootstrapper) formCluster(fresh []helloResult) (bootstrapPlan, error) {
 	if i := slices.IndexFunc(fresh, func(g helloResult) bool { return g.reply.Holds }); i >= 0 {
 		return waitFor("node %d, which has topics, to form the cluster", fresh[i].Node), nil
 	}
-	slices.SortFunc(plan.founders, func(a, b member) int { return cmp.Compare(a.Node, b.Node) })
+	slices.SortFunc(plan.founders, func(a, b identity.Member) int { return cmp.Compare(a.Node, b.Node) })
 	if plan.founders = plan.founders[:min(len(plan.founders), metadataVoters)]; !slices.Contains(plan.founders, b.self) {
 		return waitFor("the first seeds to form the cluster"), nil
 	}
@@ -165,13 +166,13 @@ func (b *bootstrapper) enterCluster(formed, fresh []helloResult) (bootstrapPlan,
 		return waitFor("a majority of the seeds to belong to one cluster: %s; check Seeds, or set ClusterID", strings.Join(list, ", ")), nil
 	}
 	first := &members[0].reply
-	if own := b.lineage; own.Generation > first.Generation || own.Generation == first.Generation && own != first.lineage {
+	if own := b.lineage; own.Generation > first.Generation || own.Generation == first.Generation && own != first.Lineage {
 		return waitFor("a node of the recovered cluster: start the node that \"leat cluster recover\" named"), nil
 	}
-	join := bootstrapPlan{action: bootstrapJoin, clusterID: first.ClusterID, lineage: first.lineage}
+	join := bootstrapPlan{action: bootstrapJoin, clusterID: first.ClusterID, lineage: first.Lineage}
 	var attested, used bool
 	for _, g := range members {
-		join.members = append(join.members, g.member)
+		join.members = append(join.members, g.Member)
 		attested = attested || bytes.Equal(g.reply.Incarnations[b.self.Node], b.incarnation)
 		// Released versions do not send Used, but they remember their peers and directory ages.
 		used = used || g.reply.Used || g.reply.Known || g.reply.Nodes > 0 || g.reply.Last.Age > 0
@@ -189,7 +190,7 @@ func (b *bootstrapper) enterCluster(formed, fresh []helloResult) (bootstrapPlan,
 	// The node was restarted or replaced since the bootstrap. It takes all other founders to prove
 	// that no leader was elected.
 	for _, f := range first.Founders {
-		is := func(g helloResult) bool { return g.member == f }
+		is := func(g helloResult) bool { return g.Member == f }
 		if f != b.self && !slices.ContainsFunc(members, is) && !slices.ContainsFunc(fresh, is) {
 			return waitFor("node %d at %s, to learn whether cluster %q has been in use", f.Node, f.RaftAddr, first.ClusterID), nil
 		}
@@ -206,7 +207,7 @@ func (b *bootstrapper) chooseCluster(formed []helloResult) []helloResult {
 		members := slices.DeleteFunc(slices.Clone(formed), func(g helloResult) bool { return g.reply.ClusterID != id })
 		if id == b.clusterID || b.clusterID == "" && 2*len(members) > len(formed) {
 			newest := slices.MaxFunc(members, func(a, b helloResult) int { return cmp.Compare(a.reply.Generation, b.reply.Generation) })
-			return slices.DeleteFunc(members, func(g helloResult) bool { return g.reply.lineage != newest.reply.lineage })
+			return slices.DeleteFunc(members, func(g helloResult) bool { return g.reply.Lineage != newest.reply.Lineage })
 		}
 	}
 	return nil
@@ -216,7 +217,7 @@ func (b *bootstrapper) chooseCluster(formed []helloResult) []helloResult {
 // cluster. members holds this cluster's Raft addresses. A node with a member's id and address is
 // replacing that member's directory. For any other node, either all seeds with a member's id or a
 // majority of its seeds must match the members' addresses.
-func checkSeeds(members map[base.NodeID]string, node member, seeds map[uint64]string) error {
+func checkSeeds(members map[base.NodeID]string, node identity.Member, seeds map[uint64]string) error {
 	if members[node.Node] == node.RaftAddr {
 		return nil
 	}

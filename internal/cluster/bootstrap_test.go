@@ -10,16 +10,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 var errNotStarted = errors.New("connection refused")
 
 // seedList returns the nodes 1 to n, as members and as seeds.
-func seedList(n int, host string) (members []member, seeds map[uint64]string) {
+func seedList(n int, host string) (members []identity.Member, seeds map[uint64]string) {
 	seeds = make(map[uint64]string)
 	for id := 1; id <= n; id++ {
-		m := member{base.NodeID(id), fmt.Sprintf("%s%d:7001", host, id)}
+		m := identity.Member{Node: base.NodeID(id), RaftAddr: fmt.Sprintf("%s%d:7001", host, id)}
 		members, seeds[uint64(id)] = append(members, m), m.RaftAddr
 	}
 	return members, seeds
@@ -42,11 +43,11 @@ type peerState struct {
 }
 
 // hello returns the peer's response. The cluster's id is "ours", and other processes formed it.
-func (p peerState) hello(m member, founders []member, seeds map[uint64]string) helloResult {
-	g := helloResult{member: m, reply: helloReply{Node: m.Node, ClusterID: "ours", Founders: founders, Used: p.dir != dirUnused}}
+func (p peerState) hello(m identity.Member, founders []identity.Member, seeds map[uint64]string) helloResult {
+	g := helloResult{Member: m, reply: helloReply{Node: m.Node, ClusterID: "ours", Founders: founders, Used: p.dir != dirUnused}}
 	switch {
 	case p.phase == "down":
-		return helloResult{member: m, err: errNotStarted}
+		return helloResult{Member: m, err: errNotStarted}
 	case p.dir == dirEmpty:
 		g.reply = helloReply{Node: m.Node, Proposal: "new", Seeds: seeds}
 	case p.dir == dirForeign:
@@ -71,8 +72,8 @@ func TestBootstrapWithEmptyDirectory(t *testing.T) {
 		founders, seeds := seedList(n, "node")
 		outcomes := make(map[bootstrapAction]int)
 		for _, self := range founders {
-			var walk func(found []peerState, peers []helloResult, next []member)
-			walk = func(found []peerState, peers []helloResult, next []member) {
+			var walk func(found []peerState, peers []helloResult, next []identity.Member)
+			walk = func(found []peerState, peers []helloResult, next []identity.Member) {
 				if len(next) > 0 {
 					for _, s := range states {
 						walk(append(found, s), append(peers, s.hello(next[0], founders, seeds)), next[1:])
@@ -91,7 +92,7 @@ func TestBootstrapWithEmptyDirectory(t *testing.T) {
 					outcomes[plan.action]++
 				}
 			}
-			walk(nil, nil, slices.DeleteFunc(slices.Clone(founders), func(m member) bool { return m == self }))
+			walk(nil, nil, slices.DeleteFunc(slices.Clone(founders), func(m identity.Member) bool { return m == self }))
 		}
 		require.Len(t, outcomes, 3, "wait, found and join all occur: %v", outcomes)
 	}
@@ -167,7 +168,7 @@ func TestBootstrapUnderRestarts(t *testing.T) {
 			var peers []helloResult
 			for i := range nodes {
 				p := &nodes[i]
-				g := helloResult{member: members[i], reply: helloReply{Node: members[i].Node, Seeds: seeds, Proposal: p.proposal, Incarnation: p.incarnation}}
+				g := helloResult{Member: members[i], reply: helloReply{Node: members[i].Node, Seeds: seeds, Proposal: p.proposal, Incarnation: p.incarnation}}
 				if !p.up {
 					g.err = errNotStarted
 				} else if p.plan != nil {
@@ -248,7 +249,7 @@ func TestCheckSeeds(t *testing.T) {
 			members[m.Node] = m.RaftAddr
 		}
 		for mix := range 1 << n {
-			var list []member
+			var list []identity.Member
 			seeds, right := make(map[uint64]string), 0
 			for i := range n {
 				m := theirs[i]
@@ -266,5 +267,5 @@ func TestCheckSeeds(t *testing.T) {
 		}
 	}
 	_, seeds := seedList(3, "node")
-	require.NoError(t, checkSeeds(map[base.NodeID]string{1: seeds[1]}, member{2, seeds[2]}, seeds), "a seed of a cluster that began with one node's topics")
+	require.NoError(t, checkSeeds(map[base.NodeID]string{1: seeds[1]}, identity.Member{Node: 2, RaftAddr: seeds[2]}, seeds), "a seed of a cluster that began with one node's topics")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -67,7 +68,7 @@ func TestAgeIsAnnouncedAndPersisted(t *testing.T) {
 		// A new directory starts above the previous one's age, whose last increments some peers may
 		// have missed.
 		one.mu.Lock()
-		one.identity.Directory = newDirectory()
+		one.identity.Directory = identity.NewDirectory()
 		one.mu.Unlock()
 		fresh := one.ownAge()
 		require.Zero(t, fresh.Age)
@@ -90,7 +91,7 @@ func TestRestartAfterAllKnownPeersReplaced(t *testing.T) {
 		s, err := store.Open(store.Options{Dir: "/leat", FS: c.disks[two]})
 		require.NoError(t, err)
 		require.NoError(t, s.Update(func(tx *store.Tx) error {
-			return tx.Set(peersSetting, []byte(`[{"node":8,"raft_addr":"node8:7001"},{"node":9,"raft_addr":"node9:7001"}]`))
+			return tx.Set(identity.PeersSetting, []byte(`[{"node":8,"raft_addr":"node8:7001"},{"node":9,"raft_addr":"node9:7001"}]`))
 		}))
 		require.NoError(t, s.Close())
 		c.cfgs[two].Seeds = map[uint64]string{8: "node8:7001"}

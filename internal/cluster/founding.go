@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -136,8 +137,8 @@ func (b *bootstrapper) checkFounding(formed, fresh []helloResult) error {
 func (c *Node) foundWith(f *founding) error {
 	began := c.clock.Now()
 	partitions := 0
-	err := c.updateIdentityWith(func(n *identity) {
-		n.ClusterID, n.Founders, n.Replica = f.command.ClusterID, []member{{c.self, c.cfg.RaftAddr}}, 1
+	err := c.updateIdentityWith(func(n *identity.Identity) {
+		n.ClusterID, n.Founders, n.Replica = f.command.ClusterID, []identity.Member{{Node: c.self, RaftAddr: c.cfg.RaftAddr}}, 1
 	}, func(tx *store.Tx) error {
 		for i, ids := range f.shards {
 			partitions += len(ids)

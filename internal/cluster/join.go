@@ -6,16 +6,15 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine"
-
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -41,10 +40,10 @@ type helloReply struct {
 	Node base.NodeID `json:"node"`
 	// ClusterID and Founders are empty while the node belongs to no cluster. Proposal is the id
 	// that it proposes for a new cluster.
-	ClusterID string   `json:"cluster_id,omitempty"`
-	Founders  []member `json:"founders,omitempty"`
-	Proposal  string   `json:"proposal,omitempty"`
-	lineage
+	ClusterID string            `json:"cluster_id,omitempty"`
+	Founders  []identity.Member `json:"founders,omitempty"`
+	Proposal  string            `json:"proposal,omitempty"`
+	identity.Lineage
 	// Seeds is set only by a node that belongs to no cluster.
 	Seeds map[uint64]string `json:"seeds,omitempty"`
 	// Holds is set if the node has standalone topics and belongs to no cluster. It will bootstrap a
@@ -52,7 +51,7 @@ type helloReply struct {
 	Holds bool `json:"holds,omitempty"`
 	// Incarnation identifies the responding process.
 	Incarnation []byte `json:"incarnation,omitempty"`
-	// Incarnations is as in identity.
+	// Incarnations is as in identity.Identity.
 	Incarnations map[base.NodeID][]byte `json:"incarnations,omitempty"`
 	// Used is set if the responding founder's metadata Raft log has an entry from a leader.
 	Used bool `json:"used,omitempty"`
@@ -83,40 +82,7 @@ type joinRequest struct {
 type joinReply struct {
 	ClusterID string         `json:"cluster_id"`
 	Replica   base.ReplicaID `json:"replica"` // in the metadata shard
-	lineage
-}
-
-// otherSeeds returns the seeds, founders and last known peers, without this node, sorted by id.
-func (c *Node) otherSeeds() []member {
-	all := make(map[base.NodeID]string)
-	for n, addr := range c.cfg.Seeds {
-		all[base.NodeID(n)] = addr
-	}
-	for _, m := range c.founders() {
-		all[m.Node] = m.RaftAddr
-	}
-	c.mu.Lock()
-	for _, m := range c.known {
-		all[m.Node] = m.RaftAddr
-	}
-	c.mu.Unlock()
-	maps.Copy(all, c.ages.contactAddrs())
-	delete(all, c.self)
-	out := make([]member, 0, len(all))
-	for _, n := range slices.Sorted(maps.Keys(all)) {
-		out = append(out, member{n, all[n]})
-	}
-	return out
-}
-
-// nodeAt returns the node with the given Raft address, or 0 if unknown.
-func (c *Node) nodeAt(addr string) base.NodeID {
-	for _, m := range c.otherSeeds() {
-		if m.RaftAddr == addr {
-			return m.Node
-		}
-	}
-	return 0
+	identity.Lineage
 }
 
 // bootstrapOrJoin makes a node with a new directory a cluster member, by bootstrapping a cluster
@@ -125,8 +91,8 @@ func (c *Node) bootstrapOrJoin(ctx context.Context) error {
 	pause := base.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
 	var told time.Time
 	var last, before string // wait reasons: last logged, and of the previous attempt
-	b := &bootstrapper{self: member{c.self, c.cfg.RaftAddr}, dir: c.dir, seeds: c.cfg.Seeds, clusterID: c.cfg.ClusterID, proposal: c.proposal,
-		incarnation: c.incarnation[:], lineage: c.identity.lineage, join: c.cfg.Join || c.identity.Rejoins, hasTopics: c.hasStandaloneTopics()}
+	b := &bootstrapper{self: identity.Member{Node: c.self, RaftAddr: c.cfg.RaftAddr}, dir: c.dir, seeds: c.cfg.Seeds, clusterID: c.cfg.ClusterID, proposal: c.proposal,
+		incarnation: c.incarnation[:], lineage: c.identity.Lineage, join: c.cfg.Join || c.identity.Rejoins, hasTopics: c.hasStandaloneTopics()}
 	for {
 		done, waiting, err := c.bootstrapStep(ctx, b)
 		if before != "" && ctx.Err() != nil && errors.Is(err, ctx.Err()) { // a context error does not name the cause
@@ -201,7 +167,7 @@ func unreachable(peers []helloResult) string {
 const helloGrace = time.Second
 
 // helloAll sends a helloRequest to all nodes concurrently.
-func (c *Node) helloAll(ctx context.Context, nodes []member) []helloResult {
+func (c *Node) helloAll(ctx context.Context, nodes []identity.Member) []helloResult {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	patience := time.AfterFunc(callTimeout, cancel)
@@ -211,7 +177,7 @@ func (c *Node) helloAll(ctx context.Context, nodes []member) []helloResult {
 	for i, m := range nodes {
 		wg.Go(func() {
 			a := &all[i]
-			a.member = m
+			a.Member = m
 			if a.reply, a.err = callJSON[helloReply](ctx, c.transport, m.RaftAddr, callHello, c.hello()); a.err == nil && a.reply.ClusterID != "" {
 				patience.Reset(helloGrace)
 			}
@@ -233,20 +199,20 @@ func isHandshakeMismatch(err error) bool {
 
 // recordFounder persists that this node is a founder of the cluster.
 func (c *Node) recordFounder(plan bootstrapPlan) error {
-	i := slices.IndexFunc(plan.founders, func(m member) bool { return m.Node == c.self })
+	i := slices.IndexFunc(plan.founders, func(m identity.Member) bool { return m.Node == c.self })
 	c.logger.Info("cluster formed", "cluster", plan.clusterID)
-	return c.updateIdentity(func(n *identity) {
+	return c.updateIdentity(func(n *identity.Identity) {
 		n.ClusterID, n.Founders, n.Incarnations, n.Replica = plan.clusterID, plan.founders, plan.incarnations, base.ReplicaID(i+1)
 	})
 }
 
 // updateIdentity changes and persists the node's identity.
-func (c *Node) updateIdentity(change func(n *identity)) error {
+func (c *Node) updateIdentity(change func(n *identity.Identity)) error {
 	return c.updateIdentityWith(change, func(*store.Tx) error { return nil })
 }
 
 // updateIdentityWith is updateIdentity with further writes in the same store transaction.
-func (c *Node) updateIdentityWith(change func(n *identity), more func(tx *store.Tx) error) error {
+func (c *Node) updateIdentityWith(change func(n *identity.Identity), more func(tx *store.Tx) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	next := c.identity
@@ -256,7 +222,7 @@ func (c *Node) updateIdentityWith(change func(n *identity), more func(tx *store.
 		if err := more(tx); err != nil {
 			return err
 		}
-		return setIdentity(tx, &next)
+		return next.Save(tx)
 	})
 	if err != nil {
 		return err
@@ -278,7 +244,7 @@ func (e *joinRefusedError) Error() string {
 func (e *joinRefusedError) Unwrap() error { return e.err }
 
 // tryToJoin asks the nodes of a cluster to add this one. It fills in req.Broker.
-func (c *Node) tryToJoin(ctx context.Context, others []member, of lineage, req joinRequest) (done bool, waiting string, err error) {
+func (c *Node) tryToJoin(ctx context.Context, others []identity.Member, of identity.Lineage, req joinRequest) (done bool, waiting string, err error) {
 	req.Broker = c.registration("")
 	kind := callJoin
 	if len(req.Old) > 0 {
@@ -295,14 +261,14 @@ func (c *Node) tryToJoin(ctx context.Context, others []member, of lineage, req j
 		case err != nil:
 			waiting = fmt.Sprintf("node %d at %s: %v", m.Node, m.RaftAddr, err)
 			continue
-		case r.lineage != of:
+		case r.Lineage != of:
 			continue // that node was left behind by a recovery
 		}
 		c.logger.Info("cluster joined", "cluster", r.ClusterID)
-		return true, "", c.updateIdentity(func(n *identity) {
-			n.ClusterID, n.Replica, n.Founders, n.lineage, n.Rejoins = r.ClusterID, r.Replica, nil, r.lineage, false
+		return true, "", c.updateIdentity(func(n *identity.Identity) {
+			n.ClusterID, n.Replica, n.Founders, n.Lineage, n.Rejoins = r.ClusterID, r.Replica, nil, r.Lineage, false
 			if n.Generation > 0 {
-				n.Version = identityVersionForced
+				n.Version = identity.VersionForced
 			}
 		})
 	}
@@ -324,7 +290,7 @@ func (c *Node) serveHello(_ context.Context, req helloRequest) (helloReply, erro
 		c.ages.forgetStale(req.Node)
 	}
 	c.mu.Lock()
-	r := helloReply{Node: c.self, ClusterID: c.identity.ClusterID, Founders: c.identity.Founders, Proposal: c.proposal, Incarnation: c.incarnation[:], lineage: c.identity.lineage,
+	r := helloReply{Node: c.self, ClusterID: c.identity.ClusterID, Founders: c.identity.Founders, Proposal: c.proposal, Incarnation: c.incarnation[:], Lineage: c.identity.Lineage,
 		Incarnations: c.identity.Incarnations, Outdated: c.outdated.Load()}
 	replica := c.identity.Replica
 	c.mu.Unlock()
@@ -461,7 +427,7 @@ func (c *Node) serveJoin(ctx context.Context, req joinRequest) (joinReply, error
 			if len(req.Old) > 0 {
 				return raftmeta.PlanRebuild(img, r, c.ages.noteStale(img, req.Old))
 			}
-			if err := checkSeeds(c.members(img), member{r.Node, r.RaftAddr}, req.Seeds); err != nil {
+			if err := checkSeeds(c.members(img), identity.Member{Node: r.Node, RaftAddr: r.RaftAddr}, req.Seeds); err != nil {
 				return nil, &replication.CallError{Code: callRejected, Message: err.Error()}
 			}
 			if _, founder := img.Shard(raftmeta.MetadataShard).On(r.Node); founder && b == nil {
@@ -492,9 +458,9 @@ func (c *Node) serveJoin(ctx context.Context, req joinRequest) (joinReply, error
 	for {
 		if r, ok := img.Shard(raftmeta.MetadataShard).On(req.Broker.Node); ok {
 			c.mu.Lock()
-			own := c.identity.lineage
+			own := c.identity.Lineage
 			c.mu.Unlock()
-			return joinReply{ClusterID: img.ClusterID(), Replica: r.ID, lineage: own}, nil
+			return joinReply{ClusterID: img.ClusterID(), Replica: r.ID, Lineage: own}, nil
 		}
 		d, err := w.Next(ctx)
 		if err != nil {

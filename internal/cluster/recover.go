@@ -10,6 +10,7 @@ import (
 	"log/slog"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -48,7 +49,7 @@ type RecoverConfig struct {
 type Remains struct {
 	Node      base.NodeID `json:"node"`
 	ClusterID string      `json:"cluster"`
-	lineage
+	identity.Lineage
 	Lost []base.NodeID `json:"lost"`
 	// Left lists the other surviving nodes.
 	Left []base.NodeID `json:"left"`
@@ -157,7 +158,7 @@ func Recover(ctx context.Context, cfg RecoverConfig) (_ *Recovery, err error) {
 type recovery struct {
 	cfg     RecoverConfig
 	store   *store.Store
-	id      identity
+	id      identity.Identity
 	machine *raftmeta.Machine
 	lost    []base.NodeID
 	last    map[base.ShardID]bool // shards to recover if the metadata has its quorum

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -78,8 +79,8 @@ func (r *recovery) execute() error {
 		return r.keep()
 	}
 	next := r.id
-	next.Version = identityVersionForced
-	next.lineage = lineage{Generation: r.id.Generation + 1, Branch: r.branch()}
+	next.Version = identity.VersionForced
+	next.Lineage = identity.Lineage{Generation: r.id.Generation + 1, Branch: r.branch()}
 	var forget []byte
 	if r.found.First == r.found.Node {
 		cmd := r.forget()
@@ -112,11 +113,11 @@ func (r *recovery) execute() error {
 			}
 		}
 		if forget != nil { // without known peers, the node starts without querying any
-			if err := errors.Join(tx.Set(recoverySetting, forget), tx.Delete(peersSetting)); err != nil {
+			if err := errors.Join(tx.Set(recoverySetting, forget), tx.Delete(identity.PeersSetting)); err != nil {
 				return err
 			}
 		}
-		return setIdentity(tx, &next)
+		return next.Save(tx)
 	})
 	if err == nil {
 		r.found.Copy = to

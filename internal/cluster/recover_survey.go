@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -20,15 +20,15 @@ import (
 
 // loadState reads the directory's identity and its local copy of the metadata.
 func (r *recovery) loadState() error {
-	v, ok, err := r.store.Get(identitySetting)
+	v, ok, err := r.store.Get(identity.Setting)
 	switch {
 	case err != nil:
 		return err
 	case !ok:
 		return r.refuse("directory belongs to a standalone Log, which has no quorum to lose: open it as it is")
 	}
-	if err := json.Unmarshal(v, &r.id); err != nil {
-		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, identitySetting, err)
+	if r.id, err = identity.Parse(v); err != nil {
+		return err
 	}
 	_, pending, err := r.store.Get(recoverySetting)
 	if err == nil && !pending {
@@ -37,8 +37,6 @@ func (r *recovery) loadState() error {
 	switch {
 	case err != nil:
 		return err
-	case r.id.Version > identityVersionForced:
-		return fmt.Errorf("%w: setting %q has version %d, this version reads up to %d", store.ErrNewerFormat, identitySetting, r.id.Version, identityVersionForced)
 	case pending || r.id.Rejoins:
 		return r.refuse("node %d has already been recovered: start it", r.id.NodeID)
 	case r.id.ClusterID == "":
@@ -186,7 +184,7 @@ func (r *recovery) checkSilent(ctx context.Context, addrs map[base.NodeID]string
 func (r *recovery) survey() error {
 	img := r.machine.Image()
 	f := &r.found
-	f.Node, f.ClusterID, f.lineage, f.Lost = r.id.NodeID, r.id.ClusterID, r.id.lineage, r.lost
+	f.Node, f.ClusterID, f.Lineage, f.Lost = r.id.NodeID, r.id.ClusterID, r.id.Lineage, r.lost
 	f.NextShard, f.NextPartition = img.NextShard(), img.NextPartition()
 	for s := range img.Shards() {
 		here, ok := s.On(r.id.NodeID)
@@ -265,7 +263,7 @@ func (r *recovery) compare() error {
 		switch {
 		case o.Node == f.Node:
 			continue
-		case o.ClusterID != f.ClusterID || o.lineage != f.lineage:
+		case o.ClusterID != f.ClusterID || o.Lineage != f.Lineage:
 			return fmt.Errorf("report of node %d is from another cluster", o.Node)
 		case !slices.Equal(o.Lost, f.Lost):
 			return fmt.Errorf("report of node %d lists %s as lost, but this run lists %s: all surviving nodes must list the same lost nodes", o.Node, NodeList(o.Lost), NodeList(f.Lost))

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -294,16 +294,6 @@ func othersNeeded(nodes int) int {
 	return voters / 2
 }
 
-// nodesKnown returns the last known size of the cluster, or 0 if unknown.
-func (c *Node) nodesKnown() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.known) == 0 {
-		return 0
-	}
-	return len(c.known) + 1
-}
-
 // checkNotStale replaces the directory if it is stale, and returns an error if the node cannot use
 // it. It retries until enough peers have responded to form a quorum with this node, which the node
 // needs anyway. The responses do not involve Raft, so all nodes can check at the same time.
@@ -337,8 +327,8 @@ func (c *Node) rebuild(ctx context.Context, there startupCheck) error {
 	c.outdated.Store(true)
 	defer c.outdated.Store(false)
 	c.mu.Lock()
-	c.identity.Directory = newDirectory()
-	of := c.identity.lineage
+	c.identity.Directory = identity.NewDirectory()
+	of := c.identity.Lineage
 	c.mu.Unlock()
 	pause := base.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
 	for {
@@ -358,11 +348,4 @@ func (c *Node) rebuild(ctx context.Context, there startupCheck) error {
 			return err
 		}
 	}
-}
-
-// newDirectory returns a random id for an empty directory.
-func newDirectory() []byte {
-	d := make([]byte, len(raftmeta.Directory{}))
-	_, _ = rand.Read(d) // documented never to fail
-	return d
 }

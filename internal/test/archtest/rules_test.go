@@ -13,7 +13,7 @@ var layers = [][]string{
 	{"internal/admin/accessadmin", "internal/auth/sasl"},
 	{"internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
 	{"internal/testhooks", "internal/engine", "internal/coordinator/coordapi"},
-	{"internal/backup", "internal/cluster/routing"},
+	{"internal/backup", "internal/cluster/identity", "internal/cluster/routing"},
 	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},
 	{""},
 	{"leattest", "leatprom", "console"},
