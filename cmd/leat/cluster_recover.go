@@ -13,11 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/cluster"
+	"github.com/leatlog/leat/internal/cluster/recovery"
 )
 
 func (a *app) clusterRecoverCommand() *cobra.Command {
-	var cfg cluster.RecoverConfig
+	var cfg recovery.Config
 	var lost []uint
 	var others []string
 	cmd := &cobra.Command{
@@ -58,15 +58,15 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r, err := cluster.ParseRemains(b)
+			r, err := recovery.ParseRemains(b)
 			if err != nil {
 				return fmt.Errorf("%s is not the output of \"leat cluster recover --json\": %w", name, err)
 			}
 			cfg.Others = append(cfg.Others, r)
 		}
-		r, err := cluster.Recover(ctx, cfg)
-		var majority *cluster.MajorityError
-		var missing *cluster.OthersError
+		r, err := recovery.Recover(ctx, cfg)
+		var majority *recovery.MajorityError
+		var missing *recovery.OthersError
 		switch {
 		case errors.As(err, &majority) && len(majority.Next) > 0:
 			return hintf(err, "start this node, and run this command on node %d", majority.Next[0])
@@ -83,18 +83,18 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 }
 
 // printRecovery prints the surviving data, or the result of the recovery.
-func (a *app) printRecovery(r *cluster.Recovery, now time.Time) error {
+func (a *app) printRecovery(r *recovery.Report, now time.Time) error {
 	return a.print(r, func(w io.Writer) { writeRecovery(w, r, now) })
 }
 
-func writeRecovery(w io.Writer, r *cluster.Recovery, now time.Time) {
+func writeRecovery(w io.Writer, r *recovery.Report, now time.Time) {
 	if r.Copy != "" {
-		fmt.Fprintf(w, "node %d was reconfigured without %s\n", r.Node, cluster.NodeList(r.Lost))
+		fmt.Fprintf(w, "node %d was reconfigured without %s\n", r.Node, recovery.NodeList(r.Lost))
 		if r.Runs {
 			fmt.Fprintln(w, "start this node; its partitions accept writes once the cluster has applied the change, which may "+
 				"take a few seconds")
 			if len(r.Next) > 0 {
-				fmt.Fprintf(w, "then repeat this on %s, one at a time\n", cluster.NodeList(r.Next))
+				fmt.Fprintf(w, "then repeat this on %s, one at a time\n", recovery.NodeList(r.Next))
 			}
 		} else if r.First != r.Node {
 			fmt.Fprintf(w, "start node %d first, then this one\n", r.First)
@@ -115,7 +115,7 @@ func writeRecovery(w io.Writer, r *cluster.Recovery, now time.Time) {
 		}
 		row(w, s.Shard, records, formatTimestamp(newest, now), partitionNames(s.Partitions))
 	}
-	fmt.Fprintf(w, "\nRecords acknowledged after these times may have been lost with %s.\n", cluster.NodeList(r.Lost))
+	fmt.Fprintf(w, "\nRecords acknowledged after these times may have been lost with %s.\n", recovery.NodeList(r.Lost))
 	if len(r.Gone) > 0 {
 		fmt.Fprintf(w, "No replica survives of %s.\n", partitionNames(r.Gone))
 	}
@@ -127,14 +127,14 @@ func writeRecovery(w io.Writer, r *cluster.Recovery, now time.Time) {
 			"consumer, and delete the topics.\n", partitionNames(r.Several))
 	}
 	if len(r.Next) > 0 {
-		fmt.Fprintf(w, "The last replicas of other partitions are on %s: run this command there next.\n", cluster.NodeList(r.Next))
+		fmt.Fprintf(w, "The last replicas of other partitions are on %s: run this command there next.\n", recovery.NodeList(r.Next))
 	}
 	if r.First == 0 {
 		is := "is"
 		if len(r.Left) > 1 {
 			is = "are"
 		}
-		fmt.Fprintf(w, "N%s %s also left and may have more data: run this command there as well.\n", cluster.NodeList(r.Left)[1:], is)
+		fmt.Fprintf(w, "N%s %s also left and may have more data: run this command there as well.\n", recovery.NodeList(r.Left)[1:], is)
 	}
 	fmt.Fprintln(w, "Nothing was changed. --execute recovers with this data; missing records are lost permanently.")
 }
@@ -153,8 +153,8 @@ func formatTimestamp(ms int64, now time.Time) string {
 }
 
 // partitionNames formats partitions grouped by topic: "orders 0,2; payments 1".
-func partitionNames(all []cluster.RemainingPartition) string {
-	all = slices.SortedFunc(slices.Values(all), func(a, b cluster.RemainingPartition) int {
+func partitionNames(all []recovery.RemainingPartition) string {
+	all = slices.SortedFunc(slices.Values(all), func(a, b recovery.RemainingPartition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	var s strings.Builder

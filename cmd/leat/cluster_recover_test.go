@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster"
+	"github.com/leatlog/leat/internal/cluster/recovery"
 )
 
 // The recovery report stays short, because an operator reads it during an incident.
@@ -16,13 +16,13 @@ func TestPrintRecovery(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 12, 20, 21, 0, 0, 0, time.Local)
 	at := func(before time.Duration) int64 { return now.Add(-before).UnixMilli() }
-	r := &cluster.Recovery{
-		Remains: cluster.Remains{Node: 1, Lost: []base.NodeID{2, 3, 4}, Left: []base.NodeID{5}, Shards: []cluster.RemainingShard{
+	r := &recovery.Report{
+		Remains: recovery.Remains{Node: 1, Lost: []base.NodeID{2, 3, 4}, Left: []base.NodeID{5}, Shards: []recovery.RemainingShard{
 			{Shard: 1},
-			{Shard: 16, Partitions: []cluster.RemainingPartition{{Topic: "orders", Records: 3, NewestMs: at(90 * time.Second)}, {Topic: "orders", Partition: 6, NewestMs: -1}}},
-			{Shard: 17, Partitions: []cluster.RemainingPartition{{Topic: "a", Records: 7, NewestMs: at(26 * time.Hour)}, {Topic: "b", Partition: 2, NewestMs: -1}}},
+			{Shard: 16, Partitions: []recovery.RemainingPartition{{Topic: "orders", Records: 3, NewestMs: at(90 * time.Second)}, {Topic: "orders", Partition: 6, NewestMs: -1}}},
+			{Shard: 17, Partitions: []recovery.RemainingPartition{{Topic: "a", Records: 7, NewestMs: at(26 * time.Hour)}, {Topic: "b", Partition: 2, NewestMs: -1}}},
 		}},
-		Gone: []cluster.RemainingPartition{{Topic: "orders", Partition: 1}},
+		Gone: []recovery.RemainingPartition{{Topic: "orders", Partition: 1}},
 	}
 	var out bytes.Buffer
 	a := newApp(nil, &out, nil, nil)
@@ -46,7 +46,7 @@ func TestPrintRecovery(t *testing.T) {
 
 	// The cluster still has a metadata quorum.
 	r.Copy, r.First, r.Runs, r.Left, r.Gone, r.Next = "", 1, true, nil, nil, []base.NodeID{3, 5}
-	r.Shards, r.Several = r.Shards[1:2], []cluster.RemainingPartition{{Topic: "b", Partition: 4}}
+	r.Shards, r.Several = r.Shards[1:2], []recovery.RemainingPartition{{Topic: "b", Partition: 4}}
 	require.Equal(t, "SHARD  RECORDS  NEWEST RECORD                    PARTITIONS\n"+
 		"16     3        2026-12-20 20:58:30 (1m30s ago)  orders 0,6\n\n"+
 		"Records acknowledged after these times may have been lost with nodes 2, 3 and 4.\n"+

@@ -15,7 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster"
+	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/testhooks"
@@ -142,14 +142,14 @@ func (i *diskCluster) appliedEqual(s leat.ShardInfo) bool {
 	return len(indexes) <= 1
 }
 
-// recover runs cluster.Recover on a stopped node's directory.
-func (i *diskCluster) recover(id int, lost []uint64, execute bool, others ...*cluster.Recovery) (*cluster.Recovery, error) {
+// recover runs recovery.Recover on a stopped node's directory.
+func (i *diskCluster) recover(id int, lost []uint64, execute bool, others ...*recovery.Report) (*recovery.Report, error) {
 	m := i.config(id).Machine
-	cfg := cluster.RecoverConfig{Dir: diskClusterDir, Lost: lost, Execute: execute, FS: m.FS, RaftFS: m.RaftFS, Network: m.Network}
+	cfg := recovery.Config{Dir: diskClusterDir, Lost: lost, Execute: execute, FS: m.FS, RaftFS: m.RaftFS, Network: m.Network}
 	for _, o := range others {
 		cfg.Others = append(cfg.Others, o.Remains)
 	}
-	return cluster.Recover(i.t.Context(), cfg)
+	return recovery.Recover(i.t.Context(), cfg)
 }
 
 // metadata returns a node's view of the metadata shard.

@@ -3,40 +3,29 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
 
 // Forced reconfiguration of data shards. When nodes are permanently lost but the metadata keeps its
-// quorum, the cluster runs while some shards are unavailable. Recover then changes no replica. It
+// quorum, the cluster runs while some shards are unavailable. Recovery then changes no replica. It
 // stores a raftmeta.KeepReplicas command, which the node proposes at its next start. A local
 // replica is forced to be its shard's only member only after the metadata accepts the command, and
 // stays stopped until then. So a lost node either returns before that and nothing changes, or is
 // rejected forever.
 
-// keepingSetting stores the command, without Voters.
-const keepingSetting = "cluster-keeping"
-
-// loadKeeping reads the command that Recover stored.
+// loadKeeping reads the command that recovery.Recover stored.
 func (c *Node) loadKeeping() error {
-	body, ok, err := c.store.Get(keepingSetting)
-	if err != nil || !ok {
-		return err
-	}
-	cmd, err := raftmeta.DecodeCommand(body)
-	keep, ok := cmd.(*raftmeta.KeepReplicas)
-	if err != nil || !ok {
-		return errors.Join(fmt.Errorf("%w: setting %q", store.ErrCorrupt, keepingSetting), err)
-	}
+	keep, err := recovery.Pending[*raftmeta.KeepReplicas](c.store, recovery.KeepSetting)
 	c.keeping.Store(keep)
-	return nil
+	return err
 }
 
 // awaitsRecovery reports whether a shard's local replica must stay stopped for a forced
@@ -59,7 +48,7 @@ func (c *Node) forceLastReplicas() {
 		var refused *raftmeta.Error
 		if errors.As(err, &refused) {
 			c.logger.Error("forced reconfiguration rejected; nothing was changed", "lost", nodesOf(keep), "err", err)
-			err = c.store.Update(func(tx *store.Tx) error { return tx.Delete(keepingSetting) })
+			err = c.store.Update(func(tx *store.Tx) error { return tx.Delete(recovery.KeepSetting) })
 		}
 		c.reportBlocked("forced reconfiguration of shards failed; retrying", err)
 		if err == nil {
@@ -125,7 +114,7 @@ func (c *Node) forceLastReplicasOnce(ctx context.Context, keep *raftmeta.KeepRep
 				return err
 			}
 		}
-		return tx.Delete(keepingSetting)
+		return tx.Delete(recovery.KeepSetting)
 	})
 	if err != nil {
 		return err

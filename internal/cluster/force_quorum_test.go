@@ -12,7 +12,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster"
+	"github.com/leatlog/leat/internal/cluster/recovery"
 )
 
 // awaitLed waits until shards have leaders and are not being reassigned.
@@ -113,7 +113,7 @@ func TestRecoverShardsFromLastReplicas(t *testing.T) {
 
 		c.stop(1)
 		_, err = c.recover(1, lost, true)
-		var majority *cluster.MajorityError
+		var majority *recovery.MajorityError
 		require.True(t, errors.As(err, &majority), "%v", err)
 		require.Empty(t, majority.Next)
 		require.Len(t, readAll(t, c.logs[3], "t", 600), 600)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -468,4 +469,27 @@ func (c *Node) serveJoin(ctx context.Context, req joinRequest) (joinReply, error
 		}
 		img = d.To
 	}
+}
+
+// forgetLost proposes the pending Forget command, if there is one.
+func (c *Node) forgetLost(ctx context.Context) error {
+	forget, err := recovery.Pending[*raftmeta.Forget](c.store, recovery.ForgetSetting)
+	if forget == nil {
+		return err
+	}
+	_, _, err = c.changeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+		if forget.Done(img) {
+			return nil, nil
+		}
+		return forget, nil
+	})
+	if err != nil {
+		return fmt.Errorf("leat: node %d: recovering without %s: %w", c.self, recovery.NodeList(forget.Nodes), err)
+	}
+	if err := c.store.Update(func(tx *store.Tx) error { return tx.Delete(recovery.ForgetSetting) }); err != nil {
+		return err
+	}
+	c.recovering.Store(false)
+	c.logger.Warn("cluster recovered from quorum loss", "lost", forget.Nodes)
+	return nil
 }

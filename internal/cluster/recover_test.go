@@ -11,7 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/cluster"
+
+	"github.com/leatlog/leat/internal/cluster/recovery"
 )
 
 // fillTopic creates a topic and produces to all its partitions.
@@ -108,7 +109,7 @@ func TestRecoverSurvivorThatJoinedLate(t *testing.T) {
 	}
 }
 
-func countGone(r *cluster.Recovery, topic string) (n int) {
+func countGone(r *recovery.Report, topic string) (n int) {
 	for _, p := range slices.Concat(r.Gone, r.Anew) {
 		if p.Topic == topic {
 			n++
@@ -144,7 +145,7 @@ func TestRecoverSeveralSurvivors(t *testing.T) {
 		// All other partitions match their more up-to-date replica.
 		left, want := []int32(nil), int64(0)
 		best := make(map[int32]int64)
-		for _, r := range []*cluster.Recovery{four, five} {
+		for _, r := range []*recovery.Report{four, five} {
 			for _, s := range r.Shards {
 				for _, p := range s.Partitions {
 					if p.Topic == "late" {

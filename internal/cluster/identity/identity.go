@@ -50,6 +50,8 @@ const (
 	// VersionForced marks a node that went through quorum-loss recovery. Earlier versions
 	// would mistake it for a member of the old cluster.
 	VersionForced = 2
+	// RaftDirectory is the subdirectory for Raft's own files.
+	RaftDirectory = "raft"
 	// PeersSetting stores the last known peers, as a JSON list of Member.
 	PeersSetting = "cluster-peers"
 )

@@ -14,6 +14,7 @@ var layers = [][]string{
 	{"internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
 	{"internal/testhooks", "internal/engine", "internal/coordinator/coordapi"},
 	{"internal/backup", "internal/cluster/identity", "internal/cluster/routing"},
+	{"internal/cluster/recovery"},
 	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},
 	{""},
 	{"leattest", "leatprom", "console"},

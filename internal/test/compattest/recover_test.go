@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/leatlog/leat/internal/cluster"
+	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/faultnet"
 )
 
@@ -27,7 +27,7 @@ func TestRecoverReleaseClustersFromQuorumLoss(t *testing.T) {
 				dir := unpack(t, archive)
 				ids := slices.Sorted(maps.Keys(a.Nodes))
 				left, lost := ids[0], ids[1:]
-				r, err := cluster.Recover(t.Context(), cluster.RecoverConfig{
+				r, err := recovery.Recover(t.Context(), recovery.Config{
 					Dir: filepath.Join(dir, strconv.FormatUint(left, 10)), Lost: lost, Execute: true,
 					Network: faultnet.New(1).Node(host).Process(), // no other node is reachable
 				})

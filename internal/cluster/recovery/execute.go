@@ -1,7 +1,6 @@
-package cluster
+package recovery
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -49,8 +48,7 @@ func (r *recovery) copy() (string, error) {
 	return to, nil
 }
 
-// keep stores the command that makes the node force its replicas at the next start; see
-// forceLastReplicas.
+// keep stores the command that makes the node force its replicas at the next start.
 func (r *recovery) keep() error {
 	img, cmd := r.machine.Image(), &raftmeta.KeepReplicas{}
 	for _, id := range r.lost {
@@ -65,7 +63,7 @@ func (r *recovery) keep() error {
 	}
 	to, err := r.copy()
 	if err == nil {
-		err = r.store.Update(func(tx *store.Tx) error { return tx.Set(keepingSetting, raftmeta.EncodeCommand(cmd)) })
+		err = r.store.Update(func(tx *store.Tx) error { return tx.Set(KeepSetting, raftmeta.EncodeCommand(cmd)) })
 	}
 	if err == nil {
 		r.found.Copy = to
@@ -113,7 +111,7 @@ func (r *recovery) execute() error {
 			}
 		}
 		if forget != nil { // without known peers, the node starts without querying any
-			if err := errors.Join(tx.Set(recoverySetting, forget), tx.Delete(identity.PeersSetting)); err != nil {
+			if err := errors.Join(tx.Set(ForgetSetting, forget), tx.Delete(identity.PeersSetting)); err != nil {
 				return err
 			}
 		}
@@ -158,32 +156,4 @@ func (r *recovery) branch() string {
 		fmt.Fprintln(h, id, k.node, k.Replica, k.Term, k.Index)
 	}
 	return hex.EncodeToString(h.Sum(nil)[:4])
-}
-
-// forgetLost proposes the pending Forget command, if there is one.
-func (c *Node) forgetLost(ctx context.Context) error {
-	body, ok, err := c.store.Get(recoverySetting)
-	if err != nil || !ok {
-		return err
-	}
-	cmd, err := raftmeta.DecodeCommand(body)
-	forget, ok := cmd.(*raftmeta.Forget)
-	if err != nil || !ok {
-		return errors.Join(fmt.Errorf("%w: setting %q", store.ErrCorrupt, recoverySetting), err)
-	}
-	_, _, err = c.changeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
-		if forget.Done(img) {
-			return nil, nil
-		}
-		return forget, nil
-	})
-	if err != nil {
-		return fmt.Errorf("leat: node %d: recovering without %s: %w", c.self, NodeList(forget.Nodes), err)
-	}
-	if err := c.store.Update(func(tx *store.Tx) error { return tx.Delete(recoverySetting) }); err != nil {
-		return err
-	}
-	c.recovering.Store(false)
-	c.logger.Warn("cluster recovered from quorum loss", "lost", forget.Nodes)
-	return nil
 }

@@ -1,4 +1,4 @@
-package cluster
+package recovery
 
 import (
 	"cmp"
@@ -30,9 +30,9 @@ func (r *recovery) loadState() error {
 	if r.id, err = identity.Parse(v); err != nil {
 		return err
 	}
-	_, pending, err := r.store.Get(recoverySetting)
+	_, pending, err := r.store.Get(ForgetSetting)
 	if err == nil && !pending {
-		_, pending, err = r.store.Get(keepingSetting)
+		_, pending, err = r.store.Get(KeepSetting)
 	}
 	switch {
 	case err != nil:
@@ -56,7 +56,7 @@ func (r *recovery) metaReplica() store.LogReplica {
 	return store.LogReplica{Shard: raftmeta.MetadataShard, Replica: r.id.Replica}
 }
 
-func (r *recovery) raftDir(dir string) string { return filepath.Join(dir, raftDirectory) }
+func (r *recovery) raftDir(dir string) string { return filepath.Join(dir, identity.RaftDirectory) }
 
 // lostTimeout bounds the probe of the lost nodes.
 const lostTimeout = 2 * time.Second

@@ -1,4 +1,11 @@
-package cluster
+// Package recovery recovers a cluster from permanent quorum loss, in the directory of a stopped
+// node. Each Raft group is forced to have one survivor as its only member. All replicas in a
+// directory change in one atomic write, which also increments the generation in the node's
+// identity. The surviving metadata replica then forgets the lost nodes.
+//
+// If the metadata still has its quorum, the cluster is running, and only the shards without a
+// quorum are recovered. The node does that at its next start; see KeepSetting.
+package recovery
 
 import (
 	"cmp"
@@ -17,19 +24,30 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// Quorum-loss recovery. A cluster that has permanently lost its quorum continues with the surviving
-// replicas. Each Raft group is forced to have one survivor as its only member. All replicas in a
-// directory change in one atomic write, which also increments the generation in the node's
-// identity. The surviving metadata replica then forgets the lost nodes.
-//
-// If the metadata still has its quorum, the cluster is running, and only the shards without a
-// quorum are recovered; see forceLastReplicas.
+// The store settings in which Recover leaves a command for the node's next start.
+const (
+	// ForgetSetting stores a raftmeta.Forget until the metadata has applied it.
+	ForgetSetting = "cluster-recovery"
+	// KeepSetting stores a raftmeta.KeepReplicas, without Voters.
+	KeepSetting = "cluster-keeping"
+)
 
-// recoverySetting stores the raftmeta.Forget command until the metadata has applied it.
-const recoverySetting = "cluster-recovery"
+// Pending returns the command stored under one of those settings, or nil if there is none.
+func Pending[C raftmeta.Command](s *store.Store, setting string) (none C, err error) {
+	body, ok, err := s.Get(setting)
+	if err != nil || !ok {
+		return none, err
+	}
+	cmd, err := raftmeta.DecodeCommand(body)
+	pending, ok := cmd.(C)
+	if err != nil || !ok {
+		return none, errors.Join(fmt.Errorf("%w: setting %q", store.ErrCorrupt, setting), err)
+	}
+	return pending, nil
+}
 
-// RecoverConfig configures Recover.
-type RecoverConfig struct {
+// Config configures Recover.
+type Config struct {
 	Dir     string   // of a stopped node
 	Lost    []uint64 // the permanently lost nodes
 	Others  []Remains
@@ -60,7 +78,7 @@ type Remains struct {
 	NextPartition base.PartitionID `json:"next_partition"`
 }
 
-// ParseRemains parses the JSON Recovery report of another node.
+// ParseRemains parses the JSON Report of another node.
 func ParseRemains(report []byte) (r Remains, err error) {
 	if err = json.Unmarshal(report, &r); err == nil && r.Node == 0 {
 		err = errors.New("report has no node id")
@@ -85,8 +103,8 @@ type RemainingPartition struct {
 	NewestMs int64 `json:"newest_ms"`
 }
 
-// Recovery reports what Recover found and did.
-type Recovery struct {
+// Report describes what Recover found and did.
+type Report struct {
 	Remains
 	// Goes lists the shards that continue from this node's replica. Its other replicas are behind
 	// those of other survivors, and will be rebuilt.
@@ -116,7 +134,7 @@ type Recovery struct {
 //
 // The error is a *engine.DirectoryError, store.ErrLocked or another descriptive error. The
 // directory is then unchanged.
-func Recover(ctx context.Context, cfg RecoverConfig) (_ *Recovery, err error) {
+func Recover(ctx context.Context, cfg Config) (_ *Report, err error) {
 	cfg.Clock = cmp.Or[base.Clock](cfg.Clock, base.SystemClock{})
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	cfg.Network = cmp.Or[replication.Network](cfg.Network, replication.TCP{})
@@ -156,13 +174,13 @@ func Recover(ctx context.Context, cfg RecoverConfig) (_ *Recovery, err error) {
 
 // recovery is the state of one Recover call.
 type recovery struct {
-	cfg     RecoverConfig
+	cfg     Config
 	store   *store.Store
 	id      identity.Identity
 	machine *raftmeta.Machine
 	lost    []base.NodeID
 	last    map[base.ShardID]bool // shards to recover if the metadata has its quorum
-	found   Recovery
+	found   Report
 	// kept holds the most up-to-date surviving replica of each shard.
 	kept map[base.ShardID]keptReplica
 }
