@@ -24,8 +24,8 @@ import (
 // learner. A peer that does not know the node proves nothing: the peer may be starting, or may have
 // been down for the cluster's whole lifetime.
 
-// bootstrapper holds the local inputs to the decision.
-type bootstrapper struct {
+// bootstrapPlanner holds the local inputs to the decision.
+type bootstrapPlanner struct {
 	self        identity.Member
 	dir         string
 	seeds       map[uint64]string
@@ -77,7 +77,7 @@ func waitFor(format string, args ...any) bootstrapPlan {
 }
 
 // decide returns the next step, given the responses of all other seeds. An error is permanent.
-func (b *bootstrapper) decide(peers []helloResult) (bootstrapPlan, error) {
+func (b *bootstrapPlanner) decide(peers []helloResult) (bootstrapPlan, error) {
 	var formed, fresh, silent []helloResult
 	var misconfigured error
 	for _, g := range peers {
@@ -123,7 +123,7 @@ func (b *bootstrapper) decide(peers []helloResult) (bootstrapPlan, error) {
 
 // formCluster handles the case that every other seed belongs to no cluster. All seeds see the same
 // proposed cluster ids and choose the one from the lowest node id.
-func (b *bootstrapper) formCluster(fresh []helloResult) (bootstrapPlan, error) {
+func (b *bootstrapPlanner) formCluster(fresh []helloResult) (bootstrapPlan, error) {
 	plan := bootstrapPlan{action: bootstrapFound, clusterID: b.proposal, founders: []identity.Member{b.self},
 		incarnations: map[base.NodeID][]byte{b.self.Node: b.incarnation}}
 	lowest := b.self.Node
@@ -153,7 +153,7 @@ func (b *bootstrapper) formCluster(fresh []helloResult) (bootstrapPlan, error) {
 }
 
 // enterCluster handles the case that at least one seed belongs to a cluster.
-func (b *bootstrapper) enterCluster(formed, fresh []helloResult) (bootstrapPlan, error) {
+func (b *bootstrapPlanner) enterCluster(formed, fresh []helloResult) (bootstrapPlan, error) {
 	members := b.chooseCluster(formed)
 	switch {
 	case len(members) == 0 && b.clusterID != "":
@@ -201,7 +201,7 @@ func (b *bootstrapper) enterCluster(formed, fresh []helloResult) (bootstrapPlan,
 // chooseCluster returns the seeds that belong to the configured cluster, or else to the cluster of
 // a majority of formed, or nil. It omits nodes left behind by a quorum-loss recovery, which still
 // consider themselves the cluster.
-func (b *bootstrapper) chooseCluster(formed []helloResult) []helloResult {
+func (b *bootstrapPlanner) chooseCluster(formed []helloResult) []helloResult {
 	for _, candidate := range formed {
 		id := candidate.reply.ClusterID
 		members := slices.DeleteFunc(slices.Clone(formed), func(g helloResult) bool { return g.reply.ClusterID != id })

@@ -81,7 +81,7 @@ func TestBootstrapWithEmptyDirectory(t *testing.T) {
 					return
 				}
 				for _, join := range []bool{false, true} {
-					b := bootstrapper{self: self, seeds: seeds, proposal: "new", incarnation: []byte("now"), join: join}
+					b := bootstrapPlanner{self: self, seeds: seeds, proposal: "new", incarnation: []byte("now"), join: join}
 					plan, err := b.decide(peers)
 					if err == nil {
 						err = checkEmptyDirectoryPlan(plan, found, join)
@@ -123,7 +123,7 @@ func checkEmptyDirectoryPlan(plan bootstrapPlan, peers []peerState, join bool) e
 
 // simulatedSeed is a seed of a cluster that is being formed.
 type simulatedSeed struct {
-	bootstrapper
+	bootstrapPlanner
 	up      bool
 	plan    *bootstrapPlan // the persisted plan, or nil
 	used    bool           // its log has an entry from a leader
@@ -143,7 +143,7 @@ func TestBootstrapUnderRestarts(t *testing.T) {
 			lives++
 			life := fmt.Sprint("life", lives)
 			nodes[i].up = true
-			nodes[i].bootstrapper = bootstrapper{self: members[i], seeds: seeds, proposal: life, incarnation: []byte(life)}
+			nodes[i].bootstrapPlanner = bootstrapPlanner{self: members[i], seeds: seeds, proposal: life, incarnation: []byte(life)}
 		}
 		quorum := func() (up []*simulatedSeed) {
 			for i := range voters {
@@ -227,7 +227,7 @@ func TestBootstrapKeepsToConfiguredCluster(t *testing.T) {
 	t.Parallel()
 	founders, seeds := seedList(3, "node")
 	peers := []helloResult{peerState{dirForeign, "ready"}.hello(founders[1], founders, seeds), peerState{dirIntact, "ready"}.hello(founders[2], founders, seeds)}
-	b := bootstrapper{self: founders[0], seeds: seeds, incarnation: []byte("now")}
+	b := bootstrapPlanner{self: founders[0], seeds: seeds, incarnation: []byte("now")}
 	plan, err := b.decide(peers)
 	require.NoError(t, err)
 	require.Contains(t, plan.waitFor, `node 2 at node2:7001 belongs to cluster "theirs"`)

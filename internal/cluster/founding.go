@@ -114,7 +114,7 @@ func (c *Node) hasStandaloneTopics() bool { return c.founding != nil }
 
 // checkFounding returns an error if the cluster cannot be bootstrapped from this node's topics,
 // because it already exists or another node also has topics.
-func (b *bootstrapper) checkFounding(formed, fresh []helloResult) error {
+func (b *bootstrapPlanner) checkFounding(formed, fresh []helloResult) error {
 	rival := b.otherHolder
 	for _, g := range fresh {
 		if g.reply.Holds {

@@ -92,7 +92,7 @@ func (c *Node) bootstrapOrJoin(ctx context.Context) error {
 	pause := base.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
 	var told time.Time
 	var last, before string // wait reasons: last logged, and of the previous attempt
-	b := &bootstrapper{self: identity.Member{Node: c.self, RaftAddr: c.cfg.RaftAddr}, dir: c.dir, seeds: c.cfg.Seeds, clusterID: c.cfg.ClusterID, proposal: c.proposal,
+	b := &bootstrapPlanner{self: identity.Member{Node: c.self, RaftAddr: c.cfg.RaftAddr}, dir: c.dir, seeds: c.cfg.Seeds, clusterID: c.cfg.ClusterID, proposal: c.proposal,
 		incarnation: c.incarnation[:], lineage: c.identity.Lineage, join: c.cfg.Join || c.identity.Rejoins, hasTopics: c.hasStandaloneTopics()}
 	for {
 		done, waiting, err := c.bootstrapStep(ctx, b)
@@ -114,7 +114,7 @@ func (c *Node) bootstrapOrJoin(ctx context.Context) error {
 }
 
 // bootstrapStep queries the other seeds once and acts on their responses.
-func (c *Node) bootstrapStep(ctx context.Context, b *bootstrapper) (done bool, waiting string, err error) {
+func (c *Node) bootstrapStep(ctx context.Context, b *bootstrapPlanner) (done bool, waiting string, err error) {
 	peers := c.helloAll(ctx, c.otherSeeds())
 	for _, g := range peers {
 		if g.err != nil && ctx.Err() != nil {
