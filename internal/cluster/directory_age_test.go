@@ -33,11 +33,12 @@ func TestAgeGrowsEachMinute(t *testing.T) {
 		one, two := c.nodes[0], c.nodes[1]
 		clock := manualClock{fire: make(chan time.Time), set: make(chan time.Time)}
 		n := &Node{self: 1, store: one.store, transport: one.transport, logger: one.logger, cfg: one.cfg, clock: clock, identity: one.identity}
-		require.NoError(t, n.loadAges())
+		n.ages.c = n
+		require.NoError(t, n.ages.load())
 		n.failing = t.Context()
 		n.ctx, n.cancel = context.WithCancel(t.Context())
-		n.wg.Go(n.advanceAgeLoop)
-		before := n.ownAge().Age
+		n.wg.Go(n.ages.advanceLoop)
+		before := n.ages.own().Age
 		for i := range uint64(3) {
 			require.Equal(t, ageInterval, (<-clock.set).Sub(time.Time{}))
 			if i > 0 { // the first increment may predate the other node's join
@@ -57,12 +58,13 @@ func TestAgeIsAnnouncedAndPersisted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := openNodes(t, 2)
 		one, two := c.nodes[0], c.nodes[1]
-		require.NoError(t, one.advanceAge(t.Context(), false))
-		own := one.ownAge()
+		require.NoError(t, one.ages.advance(t.Context(), false))
+		own := one.ages.own()
 		require.Equal(t, own, two.ages.knownAge(1))
-		require.NoError(t, two.advanceAge(t.Context(), false))
+		require.NoError(t, two.ages.advance(t.Context(), false))
 		again := &Node{self: 2, store: two.store}
-		require.NoError(t, again.loadAges())
+		again.ages.c = again
+		require.NoError(t, again.ages.load())
 		require.Equal(t, own, again.ages.knownAge(1))
 
 		// A new directory starts above the previous one's age, whose last increments some peers may
@@ -70,12 +72,12 @@ func TestAgeIsAnnouncedAndPersisted(t *testing.T) {
 		one.mu.Lock()
 		one.identity.Directory = identity.NewDirectory()
 		one.mu.Unlock()
-		fresh := one.ownAge()
+		fresh := one.ages.own()
 		require.Zero(t, fresh.Age)
 		require.False(t, own.outdates(fresh))
-		require.NoError(t, one.advanceAge(t.Context(), false))
+		require.NoError(t, one.ages.advance(t.Context(), false))
 		require.True(t, two.ages.knownAge(1).outdates(own))
-		require.Greater(t, one.ownAge().Age, own.Age+newDirectoryAgeGap)
+		require.Greater(t, one.ages.own().Age, own.Age+newDirectoryAgeGap)
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -21,42 +22,50 @@ import (
 // stays stopped until then. So a lost node either returns before that and nothing changes, or is
 // rejected forever.
 
-// loadKeeping reads the command that recovery.Recover stored.
-func (c *Node) loadKeeping() error {
-	keep, err := recovery.Pending[*raftmeta.KeepReplicas](c.store, recovery.KeepSetting)
-	c.keeping.Store(keep)
+// quorumForcer carries out that reconfiguration.
+type quorumForcer struct {
+	c *Node
+	// keeping lists the shards awaiting forced reconfiguration to their local replicas; nil
+	// afterwards.
+	keeping atomic.Pointer[raftmeta.KeepReplicas]
+}
+
+// load reads the command that recovery.Recover stored.
+func (q *quorumForcer) load() error {
+	keep, err := recovery.Pending[*raftmeta.KeepReplicas](q.c.store, recovery.KeepSetting)
+	q.keeping.Store(keep)
 	return err
 }
 
 // awaitsRecovery reports whether a shard's local replica must stay stopped for a forced
 // reconfiguration.
-func (c *Node) awaitsRecovery(shard base.ShardID) bool {
-	keep := c.keeping.Load()
+func (q *quorumForcer) awaitsRecovery(shard base.ShardID) bool {
+	keep := q.keeping.Load()
 	return keep != nil && slices.ContainsFunc(keep.Kept, func(k raftmeta.KeptShard) bool { return k.Shard == shard })
 }
 
-// forceLastReplicas reconfigures shards to their surviving local replicas. It retries until it
+// run reconfigures shards to their surviving local replicas. It retries until it
 // succeeds, the cluster rejects the command, or the node closes.
-func (c *Node) forceLastReplicas() {
-	keep := c.keeping.Load()
-	pause := base.NewBackoff(c.clock, 100*time.Millisecond, followRetry)
+func (q *quorumForcer) run() {
+	keep := q.keeping.Load()
+	pause := base.NewBackoff(q.c.clock, 100*time.Millisecond, followRetry)
 	for {
-		err := c.forceLastReplicasOnce(c.ctx, keep)
-		if c.ctx.Err() != nil || c.failing.Err() != nil {
+		err := q.runOnce(q.c.ctx, keep)
+		if q.c.ctx.Err() != nil || q.c.failing.Err() != nil {
 			return
 		}
 		var refused *raftmeta.Error
 		if errors.As(err, &refused) {
-			c.logger.Error("forced reconfiguration rejected; nothing was changed", "lost", nodesOf(keep), "err", err)
-			err = c.store.Update(func(tx *store.Tx) error { return tx.Delete(recovery.KeepSetting) })
+			q.c.logger.Error("forced reconfiguration rejected; nothing was changed", "lost", nodesOf(keep), "err", err)
+			err = q.c.store.Update(func(tx *store.Tx) error { return tx.Delete(recovery.KeepSetting) })
 		}
-		c.reportBlocked("forced reconfiguration of shards failed; retrying", err)
+		q.c.reportBlocked("forced reconfiguration of shards failed; retrying", err)
 		if err == nil {
-			c.keeping.Store(nil)
-			c.wakeFollow()
+			q.keeping.Store(nil)
+			q.c.wakeFollow()
 			return
 		}
-		if pause.Wait(c.ctx, nil) != nil {
+		if pause.Wait(q.c.ctx, nil) != nil {
 			return
 		}
 	}
@@ -70,17 +79,17 @@ func nodesOf(keep *raftmeta.KeepReplicas) []base.NodeID {
 	return nodes
 }
 
-// forceLastReplicasOnce makes one attempt. It returns a *raftmeta.Error if the cluster rejects the
+// runOnce makes one attempt. It returns a *raftmeta.Error if the cluster rejects the
 // removal of the lost nodes.
-func (c *Node) forceLastReplicasOnce(ctx context.Context, keep *raftmeta.KeepReplicas) error {
-	if err := c.awaitFenced(ctx, keep.Lost); err != nil {
+func (q *quorumForcer) runOnce(ctx context.Context, keep *raftmeta.KeepReplicas) error {
+	if err := q.awaitFenced(ctx, keep.Lost); err != nil {
 		return err
 	}
 	kept := make([]raftmeta.KeptReplica, len(keep.Kept))
 	for i, k := range keep.Kept {
 		kept[i] = k.KeptReplica
 	}
-	_, img, err := c.changeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+	_, img, err := q.c.changeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
 		cmd, err := raftmeta.PlanKeepReplicas(img, keep.Lost, kept)
 		if cmd == nil || err != nil {
 			return nil, err
@@ -90,7 +99,7 @@ func (c *Node) forceLastReplicasOnce(ctx context.Context, keep *raftmeta.KeepRep
 	if err != nil {
 		return err
 	}
-	c.exclude(img) // before any of the replicas starts
+	q.c.exclude(img) // before any of the replicas starts
 	var forced []store.ForcedReplica
 	left := make(map[base.ShardID]bool)
 	for _, k := range kept {
@@ -102,13 +111,13 @@ func (c *Node) forceLastReplicasOnce(ctx context.Context, keep *raftmeta.KeepRep
 			left[k.Shard] = true
 			continue
 		}
-		f, err := replication.Force(c.store, store.LogReplica{Shard: k.Shard, Replica: k.Replica}, c.cfg.RaftAddr, true)
+		f, err := replication.Force(q.c.store, store.LogReplica{Shard: k.Shard, Replica: k.Replica}, q.c.cfg.RaftAddr, true)
 		if err != nil {
 			return err
 		}
 		forced = append(forced, f)
 	}
-	err = c.store.Update(func(tx *store.Tx) error {
+	err = q.c.store.Update(func(tx *store.Tx) error {
 		for _, f := range forced {
 			if err := tx.ForceReplica(f); err != nil {
 				return err
@@ -120,17 +129,17 @@ func (c *Node) forceLastReplicasOnce(ctx context.Context, keep *raftmeta.KeepRep
 		return err
 	}
 	if len(left) > 0 {
-		c.logger.Warn("skipping shards that were reassigned or regained quorum since \"leat cluster recover\" ran", "shards", slices.Sorted(maps.Keys(left)))
+		q.c.logger.Warn("skipping shards that were reassigned or regained quorum since \"leat cluster recover\" ran", "shards", slices.Sorted(maps.Keys(left)))
 	}
-	c.logger.Warn("shards recovered from their last replicas", "lost", nodesOf(keep), "shards", len(forced))
+	q.c.logger.Warn("shards recovered from their last replicas", "lost", nodesOf(keep), "shards", len(forced))
 	return nil
 }
 
 // awaitFenced waits until the lost nodes are fenced, or for the longest time that fencing can take.
-func (c *Node) awaitFenced(ctx context.Context, lost []raftmeta.BrokerEpoch) error {
-	bound, cancel := context.WithTimeout(ctx, restartSessions*c.cfg.SessionTimeout)
+func (q *quorumForcer) awaitFenced(ctx context.Context, lost []raftmeta.BrokerEpoch) error {
+	bound, cancel := context.WithTimeout(ctx, restartSessions*q.c.cfg.SessionTimeout)
 	defer cancel()
-	w := c.machine.Watch(nil)
+	w := q.c.machine.Watch(nil)
 	defer w.Close()
 	for {
 		d, err := w.Next(bound)

@@ -37,28 +37,28 @@ const moveTopics = "open an empty directory instead, and copy the topics as desc
 
 // newFounding plans the conversion of a standalone directory, or returns the reason that it is
 // impossible.
-func (c *Node) newFounding(h *engine.StandaloneState) (*founding, error) {
+func (b *bootstrapper) newFounding(h *engine.StandaloneState) (*founding, error) {
 	refuse := func(format string, args ...any) error {
-		return &engine.DirectoryError{Dir: c.dir, Rule: "directory has the topics of a standalone Log, " + fmt.Sprintf(format, args...)}
+		return &engine.DirectoryError{Dir: b.c.dir, Rule: "directory has the topics of a standalone Log, " + fmt.Sprintf(format, args...)}
 	}
-	if c.cfg.Join {
+	if b.c.cfg.Join {
 		return nil, refuse("but Join requires an empty directory: %s", moveTopics)
 	}
 	f := &founding{held: h}
 	f.command = &raftmeta.Found{
-		Bootstrap: raftmeta.Bootstrap{ClusterID: cmp.Or(c.cfg.ClusterID, h.ClusterID, c.proposal), Founders: []raftmeta.NodeID{c.self},
-			ShardsPerFactor: c.cfg.ShardsPerFactor, DefaultReplicationFactor: c.cfg.GrowTo},
+		Bootstrap: raftmeta.Bootstrap{ClusterID: cmp.Or(b.c.cfg.ClusterID, h.ClusterID, b.proposal), Founders: []raftmeta.NodeID{b.c.self},
+			ShardsPerFactor: b.c.cfg.ShardsPerFactor, DefaultReplicationFactor: b.c.cfg.GrowTo},
 		MetadataVersion: raftmeta.MetadataV3,
-		FirstShard:      c.machine.Image().NextShard(),
+		FirstShard:      b.c.machine.Image().NextShard(),
 		NextPartition:   h.NextPartition, NextProducerID: h.NextProducerID,
 	}
-	shared := cmp.Or(c.cfg.ShardsPerFactor, raftmeta.DefaultSettings().ShardsPerFactor)
+	shared := cmp.Or(b.c.cfg.ShardsPerFactor, raftmeta.DefaultSettings().ShardsPerFactor)
 	var common []int // indexes of the shared shards
 	turn := 0
 	for _, t := range h.Topics {
-		if n, err := strconv.Atoi(t.Properties["max.message.bytes"]); err == nil && n > c.MaxBatchBytes() {
+		if n, err := strconv.Atoi(t.Properties["max.message.bytes"]); err == nil && n > b.c.MaxBatchBytes() {
 			return nil, refuse("and max.message.bytes of topic %q is %d, above the cluster limit of %d: open the directory without "+
-				"Config.Cluster and lower the value", t.Name, n, c.MaxBatchBytes())
+				"Config.Cluster and lower the value", t.Name, n, b.c.MaxBatchBytes())
 		}
 		topic := &raftmeta.Topic{Name: t.Name, ID: t.ID, Internal: t.Name == engine.OffsetsTopic || t.Name == engine.TransactionsTopic,
 			Configs: stored(t.Properties), CreatedMs: t.Created.UnixMilli()}
@@ -87,17 +87,17 @@ func (c *Node) newFounding(h *engine.StandaloneState) (*founding, error) {
 	for _, r := range h.Configured {
 		own := *r
 		if r.Resource == raftmeta.NodeResource(engine.StandaloneID) {
-			own.Resource = raftmeta.NodeResource(c.self)
+			own.Resource = raftmeta.NodeResource(b.c.self)
 		}
 		f.command.Configured = append(f.command.Configured, &own)
 		f.command.MetadataVersion = max(f.command.MetadataVersion, access.MetadataVersion(own.Resource))
 	}
 	body := raftmeta.EncodeCommand(f.command)
-	if most := c.MaxBatchBytes(); len(body) > most { // the command must fit in one frame
+	if most := b.c.MaxBatchBytes(); len(body) > most { // the command must fit in one frame
 		return nil, refuse("and their metadata takes %d bytes, above the limit of %d: %s", len(body), most, moveTopics)
 	}
 	// Dry-run the command, to fail before the directory changes.
-	if err := raftmeta.NewMachineAt(c.cfg.Numbers).ApplyCommand(1, body).Err(); err != nil {
+	if err := raftmeta.NewMachineAt(b.c.cfg.Numbers).ApplyCommand(1, body).Err(); err != nil {
 		return nil, refuse("which are invalid in a cluster: %v", err)
 	}
 	return f, nil
@@ -110,7 +110,7 @@ func (f *founding) add(owner raftmeta.TopicID) {
 
 // hasStandaloneTopics reports whether this node will bootstrap a cluster from its standalone
 // topics.
-func (c *Node) hasStandaloneTopics() bool { return c.founding != nil }
+func (b *bootstrapper) hasStandaloneTopics() bool { return b.founding != nil }
 
 // checkFounding returns an error if the cluster cannot be bootstrapped from this node's topics,
 // because it already exists or another node also has topics.
@@ -134,15 +134,15 @@ func (b *bootstrapPlanner) checkFounding(formed, fresh []helloResult) error {
 }
 
 // foundWith atomically converts the directory to that of a new single-node cluster.
-func (c *Node) foundWith(f *founding) error {
-	began := c.clock.Now()
+func (b *bootstrapper) foundWith(f *founding) error {
+	began := b.c.clock.Now()
 	partitions := 0
-	err := c.updateIdentityWith(func(n *identity.Identity) {
-		n.ClusterID, n.Founders, n.Replica = f.command.ClusterID, []identity.Member{{Node: c.self, RaftAddr: c.cfg.RaftAddr}}, 1
+	err := b.updateIdentityWith(func(n *identity.Identity) {
+		n.ClusterID, n.Founders, n.Replica = f.command.ClusterID, []identity.Member{{Node: b.c.self, RaftAddr: b.c.cfg.RaftAddr}}, 1
 	}, func(tx *store.Tx) error {
 		for i, ids := range f.shards {
 			partitions += len(ids)
-			if err := replication.AdoptShard(tx, f.command.FirstShard+base.ShardID(i), c.cfg.RaftAddr, ids); err != nil {
+			if err := replication.AdoptShard(tx, f.command.FirstShard+base.ShardID(i), b.c.cfg.RaftAddr, ids); err != nil {
 				return f.explain(err)
 			}
 		}
@@ -156,8 +156,8 @@ func (c *Node) foundWith(f *founding) error {
 	if err != nil {
 		return err
 	}
-	c.logger.Info("cluster formed from standalone topics", "cluster", f.command.ClusterID,
-		"topics", len(f.held.Topics), "partitions", partitions, "took", c.clock.Now().Sub(began))
+	b.c.logger.Info("cluster formed from standalone topics", "cluster", f.command.ClusterID,
+		"topics", len(f.held.Topics), "partitions", partitions, "took", b.c.clock.Now().Sub(began))
 	return nil
 }
 
@@ -179,8 +179,8 @@ func (f *founding) explain(err error) error {
 }
 
 // bootstrapWith proposes the stored founding command, if there is one.
-func (c *Node) bootstrapWith(ctx context.Context) (done bool, err error) {
-	body, ok, err := c.store.Get(foundingSetting)
+func (b *bootstrapper) bootstrapWith(ctx context.Context) (done bool, err error) {
+	body, ok, err := b.c.store.Get(foundingSetting)
 	if err != nil || !ok {
 		return false, err
 	}
@@ -188,7 +188,7 @@ func (c *Node) bootstrapWith(ctx context.Context) (done bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, foundingSetting, err)
 	}
-	_, _, err = c.changeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+	_, _, err = b.c.changeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
 		if img.ClusterID() != "" {
 			return nil, nil
 		}
@@ -197,5 +197,5 @@ func (c *Node) bootstrapWith(ctx context.Context) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	return true, c.store.Update(func(tx *store.Tx) error { return tx.Delete(foundingSetting) })
+	return true, b.c.store.Update(func(tx *store.Tx) error { return tx.Delete(foundingSetting) })
 }

@@ -13,10 +13,10 @@ import (
 // cluster. An error keeps it waiting.
 func TestFoundingBlocksOlderNodes(t *testing.T) {
 	t.Parallel()
-	c := &Node{self: 1, machine: raftmeta.NewMachine(), founding: &founding{command: &raftmeta.Found{MetadataVersion: raftmeta.MetadataV3}}}
-	_, err := c.serveHello(t.Context(), helloRequest{Node: 2})
+	b := &bootstrapper{c: &Node{self: 1, machine: raftmeta.NewMachine()}, founding: &founding{command: &raftmeta.Found{MetadataVersion: raftmeta.MetadataV3}}}
+	_, err := b.serveHello(t.Context(), helloRequest{Node: 2})
 	require.ErrorContains(t, err, "the version of node 2 does not support: upgrade that node")
-	r, err := c.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataVersionMax})
+	r, err := b.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataVersionMax})
 	require.NoError(t, err)
 	require.True(t, r.Holds)
 }
@@ -24,10 +24,10 @@ func TestFoundingBlocksOlderNodes(t *testing.T) {
 // Earlier builds ignore ACLs in extension segments, so they must not join a cluster that begins with one.
 func TestFoundingVersionCoversStoredACLs(t *testing.T) {
 	t.Parallel()
-	c := &Node{self: 1, proposal: "id", machine: raftmeta.NewMachine()}
+	b := &bootstrapper{c: &Node{self: 1, machine: raftmeta.NewMachine()}, proposal: "id"}
 	for name, want := range map[string]raftmeta.MetadataVersion{"plain": raftmeta.MetadataV3, "x1": raftmeta.MetadataV4} {
 		acls := &raftmeta.Configured{Resource: raftmeta.Resource{Kind: raftmeta.ResourceRules, Name: name}, Configs: map[string]string{"rule": ""}}
-		f, err := c.newFounding(&engine.StandaloneState{NextPartition: 1, Configured: []*raftmeta.Configured{acls}})
+		f, err := b.newFounding(&engine.StandaloneState{NextPartition: 1, Configured: []*raftmeta.Configured{acls}})
 		require.NoError(t, err)
 		require.Equal(t, want, f.command.MetadataVersion)
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -23,6 +24,17 @@ import (
 
 // metadataVoters is the maximum number of seeds that bootstrap the metadata shard.
 const metadataVoters = 5
+
+// bootstrapper makes the node a member of its cluster at startup, and serves the peers that are
+// doing the same.
+type bootstrapper struct {
+	c           *Node
+	proposal    string        // cluster id that this node proposes at bootstrap
+	founding    *founding     // standalone state to bootstrap from, or nil
+	otherHolder atomic.Uint64 // another node with standalone topics
+	outdated    atomic.Bool   // the directory is stale and about to be replaced
+	recovering  atomic.Bool   // the metadata has yet to forget the lost nodes
+}
 
 // helloRequest asks a node for its identity.
 type helloRequest struct {
@@ -88,14 +100,14 @@ type joinReply struct {
 
 // bootstrapOrJoin makes a node with a new directory a cluster member, by bootstrapping a cluster
 // with the other seeds or joining an existing one. It waits for peers until ctx ends.
-func (c *Node) bootstrapOrJoin(ctx context.Context) error {
-	pause := base.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
+func (b *bootstrapper) bootstrapOrJoin(ctx context.Context) error {
+	pause := base.NewBackoff(b.c.clock, 50*time.Millisecond, time.Second)
 	var told time.Time
 	var last, before string // wait reasons: last logged, and of the previous attempt
-	b := &bootstrapPlanner{self: identity.Member{Node: c.self, RaftAddr: c.cfg.RaftAddr}, dir: c.dir, seeds: c.cfg.Seeds, clusterID: c.cfg.ClusterID, proposal: c.proposal,
-		incarnation: c.incarnation[:], lineage: c.identity.Lineage, join: c.cfg.Join || c.identity.Rejoins, hasTopics: c.hasStandaloneTopics()}
+	planner := &bootstrapPlanner{self: identity.Member{Node: b.c.self, RaftAddr: b.c.cfg.RaftAddr}, dir: b.c.dir, seeds: b.c.cfg.Seeds, clusterID: b.c.cfg.ClusterID, proposal: b.proposal,
+		incarnation: b.c.incarnation[:], lineage: b.c.identity.Lineage, join: b.c.cfg.Join || b.c.identity.Rejoins, hasTopics: b.hasStandaloneTopics()}
 	for {
-		done, waiting, err := c.bootstrapStep(ctx, b)
+		done, waiting, err := b.bootstrapStep(ctx, planner)
 		if before != "" && ctx.Err() != nil && errors.Is(err, ctx.Err()) { // a context error does not name the cause
 			return fmt.Errorf("%w; was waiting for %s", err, before)
 		}
@@ -103,46 +115,46 @@ func (c *Node) bootstrapOrJoin(ctx context.Context) error {
 			return err
 		}
 		before = waiting
-		if now := c.clock.Now(); waiting != last && now.Sub(told) > 10*time.Second {
+		if now := b.c.clock.Now(); waiting != last && now.Sub(told) > 10*time.Second {
 			told, last = now, waiting
-			c.logger.Info("waiting to join the cluster", "for", waiting)
+			b.c.logger.Info("waiting to join the cluster", "for", waiting)
 		}
 		if err := pause.Wait(ctx, nil); err != nil {
-			return fmt.Errorf("leat: node %d could not join its cluster: %s: %w", c.self, waiting, err)
+			return fmt.Errorf("leat: node %d could not join its cluster: %s: %w", b.c.self, waiting, err)
 		}
 	}
 }
 
 // bootstrapStep queries the other seeds once and acts on their responses.
-func (c *Node) bootstrapStep(ctx context.Context, b *bootstrapPlanner) (done bool, waiting string, err error) {
-	peers := c.helloAll(ctx, c.otherSeeds())
+func (b *bootstrapper) bootstrapStep(ctx context.Context, planner *bootstrapPlanner) (done bool, waiting string, err error) {
+	peers := b.helloAll(ctx, b.c.otherSeeds())
 	for _, g := range peers {
 		if g.err != nil && ctx.Err() != nil {
-			return false, "", fmt.Errorf("leat: node %d could not join its cluster: %v: %w", c.self, &g, ctx.Err())
+			return false, "", fmt.Errorf("leat: node %d could not join its cluster: %v: %w", b.c.self, &g, ctx.Err())
 		}
 	}
-	b.otherHolder = base.NodeID(c.otherHolder.Load())
-	plan, err := b.decide(peers)
+	planner.otherHolder = base.NodeID(b.otherHolder.Load())
+	plan, err := planner.decide(peers)
 	if err != nil {
 		return false, "", err
 	}
 	for _, g := range peers {
 		if g.err == nil && g.reply.ClusterID == plan.clusterID {
-			c.ages.observeOwn(g.reply.Last)
+			b.c.ages.observeOwn(g.reply.Last)
 		}
 	}
 	switch plan.action {
 	case bootstrapFound:
-		return true, "", c.recordFounder(plan)
+		return true, "", b.recordFounder(plan)
 	case bootstrapAdopt:
-		return true, "", c.foundWith(c.founding)
+		return true, "", b.foundWith(b.founding)
 	case bootstrapJoin:
-		b.join = true // the cluster may drop the founder's replica even if the response is lost
+		planner.join = true // the cluster may drop the founder's replica even if the response is lost
 		req := joinRequest{}
-		if !c.cfg.Join && !c.identity.Rejoins {
-			req.Seeds = c.cfg.Seeds
+		if !b.c.cfg.Join && !b.c.identity.Rejoins {
+			req.Seeds = b.c.cfg.Seeds
 		}
-		if done, waiting, err = c.tryToJoin(ctx, plan.members, plan.lineage, req); !done && err == nil {
+		if done, waiting, err = b.tryToJoin(ctx, plan.members, plan.lineage, req); !done && err == nil {
 			waiting = fmt.Sprintf("a quorum of cluster %q, which must add this node because its directory is empty%s; last response: %s", plan.clusterID, unreachable(peers), waiting)
 		}
 		return done, waiting, err
@@ -168,7 +180,7 @@ func unreachable(peers []helloResult) string {
 const helloGrace = time.Second
 
 // helloAll sends a helloRequest to all nodes concurrently.
-func (c *Node) helloAll(ctx context.Context, nodes []identity.Member) []helloResult {
+func (b *bootstrapper) helloAll(ctx context.Context, nodes []identity.Member) []helloResult {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	patience := time.AfterFunc(callTimeout, cancel)
@@ -179,7 +191,7 @@ func (c *Node) helloAll(ctx context.Context, nodes []identity.Member) []helloRes
 		wg.Go(func() {
 			a := &all[i]
 			a.Member = m
-			if a.reply, a.err = callJSON[helloReply](ctx, c.transport, m.RaftAddr, callHello, c.hello()); a.err == nil && a.reply.ClusterID != "" {
+			if a.reply, a.err = callJSON[helloReply](ctx, b.c.transport, m.RaftAddr, callHello, b.hello()); a.err == nil && a.reply.ClusterID != "" {
 				patience.Reset(helloGrace)
 			}
 		})
@@ -199,27 +211,27 @@ func isHandshakeMismatch(err error) bool {
 }
 
 // recordFounder persists that this node is a founder of the cluster.
-func (c *Node) recordFounder(plan bootstrapPlan) error {
-	i := slices.IndexFunc(plan.founders, func(m identity.Member) bool { return m.Node == c.self })
-	c.logger.Info("cluster formed", "cluster", plan.clusterID)
-	return c.updateIdentity(func(n *identity.Identity) {
+func (b *bootstrapper) recordFounder(plan bootstrapPlan) error {
+	i := slices.IndexFunc(plan.founders, func(m identity.Member) bool { return m.Node == b.c.self })
+	b.c.logger.Info("cluster formed", "cluster", plan.clusterID)
+	return b.updateIdentity(func(n *identity.Identity) {
 		n.ClusterID, n.Founders, n.Incarnations, n.Replica = plan.clusterID, plan.founders, plan.incarnations, base.ReplicaID(i+1)
 	})
 }
 
 // updateIdentity changes and persists the node's identity.
-func (c *Node) updateIdentity(change func(n *identity.Identity)) error {
-	return c.updateIdentityWith(change, func(*store.Tx) error { return nil })
+func (b *bootstrapper) updateIdentity(change func(n *identity.Identity)) error {
+	return b.updateIdentityWith(change, func(*store.Tx) error { return nil })
 }
 
 // updateIdentityWith is updateIdentity with further writes in the same store transaction.
-func (c *Node) updateIdentityWith(change func(n *identity.Identity), more func(tx *store.Tx) error) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	next := c.identity
-	next.RaftAddr = c.cfg.RaftAddr
+func (b *bootstrapper) updateIdentityWith(change func(n *identity.Identity), more func(tx *store.Tx) error) error {
+	b.c.mu.Lock()
+	defer b.c.mu.Unlock()
+	next := b.c.identity
+	next.RaftAddr = b.c.cfg.RaftAddr
 	change(&next)
-	err := c.store.Update(func(tx *store.Tx) error {
+	err := b.c.store.Update(func(tx *store.Tx) error {
 		if err := more(tx); err != nil {
 			return err
 		}
@@ -228,7 +240,7 @@ func (c *Node) updateIdentityWith(change func(n *identity.Identity), more func(t
 	if err != nil {
 		return err
 	}
-	c.identity = next
+	b.c.identity = next
 	return nil
 }
 
@@ -245,28 +257,28 @@ func (e *joinRefusedError) Error() string {
 func (e *joinRefusedError) Unwrap() error { return e.err }
 
 // tryToJoin asks the nodes of a cluster to add this one. It fills in req.Broker.
-func (c *Node) tryToJoin(ctx context.Context, others []identity.Member, of identity.Lineage, req joinRequest) (done bool, waiting string, err error) {
-	req.Broker = c.registration("")
+func (b *bootstrapper) tryToJoin(ctx context.Context, others []identity.Member, of identity.Lineage, req joinRequest) (done bool, waiting string, err error) {
+	req.Broker = b.c.registration("")
 	kind := callJoin
 	if len(req.Old) > 0 {
 		kind = callRebuild
 	}
 	for _, m := range others {
-		r, err := callJSON[joinReply](ctx, c.transport, m.RaftAddr, kind, req)
+		r, err := callJSON[joinReply](ctx, b.c.transport, m.RaftAddr, kind, req)
 		var remote *replication.RemoteError
 		switch {
 		case errors.As(err, &remote) && remote.Code == callRejected:
-			return false, "", &joinRefusedError{c.self, remote.Message, err}
+			return false, "", &joinRefusedError{b.c.self, remote.Message, err}
 		case ctx.Err() != nil:
-			return false, "", fmt.Errorf("leat: node %d could not join its cluster: node %d at %s: %w", c.self, m.Node, m.RaftAddr, ctx.Err())
+			return false, "", fmt.Errorf("leat: node %d could not join its cluster: node %d at %s: %w", b.c.self, m.Node, m.RaftAddr, ctx.Err())
 		case err != nil:
 			waiting = fmt.Sprintf("node %d at %s: %v", m.Node, m.RaftAddr, err)
 			continue
 		case r.Lineage != of:
 			continue // that node was left behind by a recovery
 		}
-		c.logger.Info("cluster joined", "cluster", r.ClusterID)
-		return true, "", c.updateIdentity(func(n *identity.Identity) {
+		b.c.logger.Info("cluster joined", "cluster", r.ClusterID)
+		return true, "", b.updateIdentity(func(n *identity.Identity) {
 			n.ClusterID, n.Replica, n.Founders, n.Lineage, n.Rejoins = r.ClusterID, r.Replica, nil, r.Lineage, false
 			if n.Generation > 0 {
 				n.Version = identity.VersionForced
@@ -277,44 +289,44 @@ func (c *Node) tryToJoin(ctx context.Context, others []identity.Member, of ident
 }
 
 // hello returns this node's helloRequest.
-func (c *Node) hello() helloRequest {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return helloRequest{Node: c.self, MaxVersion: raftmeta.MetadataVersionMax, Holds: c.hasStandaloneTopics() && c.identity.ClusterID == "", Outdated: c.outdated.Load()}
+func (b *bootstrapper) hello() helloRequest {
+	b.c.mu.Lock()
+	defer b.c.mu.Unlock()
+	return helloRequest{Node: b.c.self, MaxVersion: raftmeta.MetadataVersionMax, Holds: b.hasStandaloneTopics() && b.c.identity.ClusterID == "", Outdated: b.outdated.Load()}
 }
 
-func (c *Node) serveHello(_ context.Context, req helloRequest) (helloReply, error) {
+func (b *bootstrapper) serveHello(_ context.Context, req helloRequest) (helloReply, error) {
 	if req.Holds {
-		c.otherHolder.Store(uint64(req.Node))
+		b.otherHolder.Store(uint64(req.Node))
 	}
 	if !req.Outdated {
-		c.ages.forgetStale(req.Node)
+		b.c.ages.forgetStale(req.Node)
 	}
-	c.mu.Lock()
-	r := helloReply{Node: c.self, ClusterID: c.identity.ClusterID, Founders: c.identity.Founders, Proposal: c.proposal, Incarnation: c.incarnation[:], Lineage: c.identity.Lineage,
-		Incarnations: c.identity.Incarnations, Outdated: c.outdated.Load()}
-	replica := c.identity.Replica
-	c.mu.Unlock()
+	b.c.mu.Lock()
+	r := helloReply{Node: b.c.self, ClusterID: b.c.identity.ClusterID, Founders: b.c.identity.Founders, Proposal: b.proposal, Incarnation: b.c.incarnation[:], Lineage: b.c.identity.Lineage,
+		Incarnations: b.c.identity.Incarnations, Outdated: b.outdated.Load()}
+	replica := b.c.identity.Replica
+	b.c.mu.Unlock()
 	if len(r.Founders) > 0 {
 		// Read from the store, because the node may be starting. The log begins with one entry per
 		// founder.
-		_, last, err := c.store.LogBounds(raftmeta.MetadataShard, replica)
+		_, last, err := b.c.store.LogBounds(raftmeta.MetadataShard, replica)
 		if err != nil {
 			return r, err
 		}
 		r.Used = last > base.RaftIndex(len(r.Founders))
 	}
-	r.Last, r.Nodes = c.ages.knownAge(req.Node), c.nodesKnown()
+	r.Last, r.Nodes = b.c.ages.knownAge(req.Node), b.c.nodesKnown()
 	if r.ClusterID == "" {
-		r.Seeds, r.Holds = c.cfg.Seeds, c.hasStandaloneTopics()
-		if r.Holds && req.MaxVersion < c.founding.command.MetadataVersion {
+		r.Seeds, r.Holds = b.c.cfg.Seeds, b.hasStandaloneTopics()
+		if r.Holds && req.MaxVersion < b.founding.command.MetadataVersion {
 			// The sender would bootstrap a cluster without this node's topics.
 			return r, fmt.Errorf("node %d is bootstrapping the cluster from its standalone topics, which the version of node %d does "+
-				"not support: upgrade that node", c.self, req.Node)
+				"not support: upgrade that node", b.c.self, req.Node)
 		}
 	}
-	if b := c.machine.Image().Broker(req.Node); b != nil {
-		r.Known, r.Removed = true, b.Removed
+	if broker := b.c.machine.Image().Broker(req.Node); broker != nil {
+		r.Known, r.Removed = true, broker.Removed
 	}
 	return r, nil
 }
@@ -333,18 +345,18 @@ type startupCheck struct {
 // queryPeers asks the known peers whether this node's directory is stale, whether the node was
 // removed, and whether they belong to its cluster. In the last two cases the node would otherwise
 // wait forever. Peers that do not respond are ignored.
-func (c *Node) queryPeers(ctx context.Context) (there startupCheck, err error) {
+func (b *bootstrapper) queryPeers(ctx context.Context) (there startupCheck, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	own, nodes := c.ownAge(), c.nodesKnown()
+	own, nodes := b.c.ages.own(), b.c.nodesKnown()
 	there.needed = othersNeeded(nodes)
 	var removed, known bool
 	var other *replication.RefusedError
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for _, m := range c.otherSeeds() {
+	for _, m := range b.c.otherSeeds() {
 		wg.Go(func() {
-			r, err := callJSON[helloReply](ctx, c.transport, m.RaftAddr, callHello, c.hello())
+			r, err := callJSON[helloReply](ctx, b.c.transport, m.RaftAddr, callHello, b.hello())
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil || r.ClusterID == "" {
@@ -357,7 +369,7 @@ func (c *Node) queryPeers(ctx context.Context) (there startupCheck, err error) {
 				cancel()
 			case err == nil:
 				known = true
-				c.ages.observeOwn(r.Last)
+				b.c.ages.observeOwn(r.Last)
 				there.outdated = there.outdated || r.Last.outdates(own)
 				if r.Outdated {
 					there.old = append(there.old, m.Node)
@@ -374,64 +386,64 @@ func (c *Node) queryPeers(ctx context.Context) (there startupCheck, err error) {
 		})
 	}
 	wg.Wait()
-	if err := c.checkLeftBehind(); err != nil { // regardless of what other peers responded
+	if err := b.c.checkLeftBehind(); err != nil { // regardless of what other peers responded
 		return there, err
 	}
 	if removed {
-		return there, fmt.Errorf("node %d of cluster %q: %w", c.self, c.identity.ClusterID, engine.ErrNodeRemoved)
+		return there, fmt.Errorf("node %d of cluster %q: %w", b.c.self, b.c.identity.ClusterID, engine.ErrNodeRemoved)
 	}
 	if other != nil && !known {
-		return there, &engine.DirectoryError{Dir: c.dir, Rule: fmt.Sprintf("directory belongs to cluster %q, but the seeds belong to another cluster: %v", c.identity.ClusterID, other)}
+		return there, &engine.DirectoryError{Dir: b.c.dir, Rule: fmt.Sprintf("directory belongs to cluster %q, but the seeds belong to another cluster: %v", b.c.identity.ClusterID, other)}
 	}
 	return there, nil
 }
 
 // runs reports whether the last registered incarnation of a node responds at its address.
-func (c *Node) runs(ctx context.Context, b *raftmeta.Broker) bool {
-	if b == nil || b.ID == c.self {
-		return b != nil
+func (b *bootstrapper) runs(ctx context.Context, broker *raftmeta.Broker) bool {
+	if broker == nil || broker.ID == b.c.self {
+		return broker != nil
 	}
-	r, err := callJSON[helloReply](ctx, c.transport, b.RaftAddr, callHello, c.hello())
-	return err == nil && bytes.Equal(r.Incarnation, b.Incarnation[:])
+	r, err := callJSON[helloReply](ctx, b.c.transport, broker.RaftAddr, callHello, b.hello())
+	return err == nil && bytes.Equal(r.Incarnation, broker.Incarnation[:])
 }
 
 // members returns the Raft addresses of the cluster's nodes, including founders that have not
 // registered yet.
-func (c *Node) members(img *raftmeta.Image) map[base.NodeID]string {
+func (b *bootstrapper) members(img *raftmeta.Image) map[base.NodeID]string {
 	all := make(map[base.NodeID]string)
-	for _, f := range c.founders() {
+	for _, f := range b.c.founders() {
 		if img.Broker(f.Node) == nil {
 			all[f.Node] = f.RaftAddr
 		}
 	}
-	for b := range img.Brokers() {
-		all[b.ID] = b.RaftAddr
+	for broker := range img.Brokers() {
+		all[broker.ID] = broker.RaftAddr
 	}
 	return all
 }
 
 // serveJoin registers a node and gives it a metadata replica.
-func (c *Node) serveJoin(ctx context.Context, req joinRequest) (joinReply, error) {
-	if c.metaShard() == nil || c.machine.Image().ClusterID() == "" || c.recovering.Load() {
-		return joinReply{}, fmt.Errorf("node %d is starting and has not loaded the metadata", c.self)
+func (b *bootstrapper) serveJoin(ctx context.Context, req joinRequest) (joinReply, error) {
+	if b.c.metaShard() == nil || b.c.machine.Image().ClusterID() == "" || b.recovering.Load() {
+		return joinReply{}, fmt.Errorf("node %d is starting and has not loaded the metadata", b.c.self)
 	}
-	c.refreshMetadata(ctx) // the members and stale directories must be current
+	b.c.refreshMetadata(ctx) // the members and stale directories must be current
 	var img *raftmeta.Image
 	var err error
 	for done := false; !done && err == nil; {
-		_, img, err = c.changeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+		_, img, err = b.c.changeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
 			r := req.Broker
-			b := img.Broker(r.Node)
-			if done = b != nil && b.Incarnation == r.Incarnation && b.Directory == r.Directory; done {
+			broker := img.Broker(r.Node)
+			if done = broker != nil && broker.Incarnation == r.Incarnation && broker.Directory == r.Directory; done {
 				return nil, nil // a repeated request
 			}
 			if len(req.Old) > 0 {
-				return raftmeta.PlanRebuild(img, r, c.ages.noteStale(img, req.Old))
+				return raftmeta.PlanRebuild(img, r, b.c.ages.noteStale(img, req.Old))
 			}
-			if err := checkSeeds(c.members(img), identity.Member{Node: r.Node, RaftAddr: r.RaftAddr}, req.Seeds); err != nil {
+			if err := checkSeeds(b.members(img), identity.Member{Node: r.Node, RaftAddr: r.RaftAddr}, req.Seeds); err != nil {
 				return nil, &replication.CallError{Code: callRejected, Message: err.Error()}
 			}
-			if _, founder := img.Shard(raftmeta.MetadataShard).On(r.Node); founder && b == nil {
+			if _, founder := img.Shard(raftmeta.MetadataShard).On(r.Node); founder && broker == nil {
 				// An earlier directory may have voted as the founder's replica before it could
 				// register. Registering a placeholder directory makes the next registration replace
 				// that replica.
@@ -444,7 +456,7 @@ func (c *Node) serveJoin(ctx context.Context, req joinRequest) (joinReply, error
 	}
 	var refused *raftmeta.Error
 	switch {
-	case errors.Is(err, raftmeta.NodeIDInUse) && c.runs(ctx, img.Broker(req.Broker.Node)):
+	case errors.Is(err, raftmeta.NodeIDInUse) && b.runs(ctx, img.Broker(req.Broker.Node)):
 		return joinReply{}, &replication.CallError{Code: callRejected, Message: err.Error()}
 	case errors.As(err, &refused) && refused.Code != raftmeta.NodeIDInUse:
 		// NodeIDInUse is retriable: a node that has just died counts as live until its session
@@ -454,13 +466,13 @@ func (c *Node) serveJoin(ctx context.Context, req joinRequest) (joinReply, error
 		return joinReply{}, err
 	}
 	// The controller adds the replica.
-	w := c.machine.Watch(img)
+	w := b.c.machine.Watch(img)
 	defer w.Close()
 	for {
 		if r, ok := img.Shard(raftmeta.MetadataShard).On(req.Broker.Node); ok {
-			c.mu.Lock()
-			own := c.identity.Lineage
-			c.mu.Unlock()
+			b.c.mu.Lock()
+			own := b.c.identity.Lineage
+			b.c.mu.Unlock()
 			return joinReply{ClusterID: img.ClusterID(), Replica: r.ID, Lineage: own}, nil
 		}
 		d, err := w.Next(ctx)
@@ -471,25 +483,50 @@ func (c *Node) serveJoin(ctx context.Context, req joinRequest) (joinReply, error
 	}
 }
 
+// initMetadata proposes the first metadata command of a new cluster.
+func (b *bootstrapper) initMetadata(ctx context.Context) error {
+	if err := b.forgetLost(ctx); err != nil {
+		return err
+	}
+	founders := make([]raftmeta.NodeID, len(b.c.identity.Founders))
+	for i, m := range b.c.identity.Founders {
+		founders[i] = m.Node
+	}
+	if len(founders) == 0 {
+		return nil
+	}
+	if done, err := b.bootstrapWith(ctx); done || err != nil {
+		return err
+	}
+	_, _, err := b.c.changeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+		if img.ClusterID() != "" {
+			return nil, nil
+		}
+		return &raftmeta.Bootstrap{ClusterID: b.c.identity.ClusterID, Founders: founders,
+			ShardsPerFactor: b.c.cfg.ShardsPerFactor, DefaultReplicationFactor: b.c.cfg.ReplicationFactor}, nil
+	})
+	return err
+}
+
 // forgetLost proposes the pending Forget command, if there is one.
-func (c *Node) forgetLost(ctx context.Context) error {
-	forget, err := recovery.Pending[*raftmeta.Forget](c.store, recovery.ForgetSetting)
+func (b *bootstrapper) forgetLost(ctx context.Context) error {
+	forget, err := recovery.Pending[*raftmeta.Forget](b.c.store, recovery.ForgetSetting)
 	if forget == nil {
 		return err
 	}
-	_, _, err = c.changeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+	_, _, err = b.c.changeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
 		if forget.Done(img) {
 			return nil, nil
 		}
 		return forget, nil
 	})
 	if err != nil {
-		return fmt.Errorf("leat: node %d: recovering without %s: %w", c.self, recovery.NodeList(forget.Nodes), err)
+		return fmt.Errorf("leat: node %d: recovering without %s: %w", b.c.self, recovery.NodeList(forget.Nodes), err)
 	}
-	if err := c.store.Update(func(tx *store.Tx) error { return tx.Delete(recovery.ForgetSetting) }); err != nil {
+	if err := b.c.store.Update(func(tx *store.Tx) error { return tx.Delete(recovery.ForgetSetting) }); err != nil {
 		return err
 	}
-	c.recovering.Store(false)
-	c.logger.Warn("cluster recovered from quorum loss", "lost", forget.Nodes)
+	b.recovering.Store(false)
+	b.c.logger.Warn("cluster recovered from quorum loss", "lost", forget.Nodes)
 	return nil
 }

@@ -254,31 +254,6 @@ func (c *Node) registration(clusterID string) raftmeta.RegisterBroker {
 // softwareVersion is reported in registrations, for information only.
 const softwareVersion = "leat/0"
 
-// bootstrap proposes the first metadata command of a new cluster.
-func (c *Node) bootstrap(ctx context.Context) error {
-	if err := c.forgetLost(ctx); err != nil {
-		return err
-	}
-	founders := make([]raftmeta.NodeID, len(c.identity.Founders))
-	for i, m := range c.identity.Founders {
-		founders[i] = m.Node
-	}
-	if len(founders) == 0 {
-		return nil
-	}
-	if done, err := c.bootstrapWith(ctx); done || err != nil {
-		return err
-	}
-	_, _, err := c.changeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
-		if img.ClusterID() != "" {
-			return nil, nil
-		}
-		return &raftmeta.Bootstrap{ClusterID: c.identity.ClusterID, Founders: founders,
-			ShardsPerFactor: c.cfg.ShardsPerFactor, DefaultReplicationFactor: c.cfg.ReplicationFactor}, nil
-	})
-	return err
-}
-
 // register registers this incarnation of the node. The node stays fenced until its first heartbeat.
 func (c *Node) register(ctx context.Context) error {
 	var res raftmeta.Result

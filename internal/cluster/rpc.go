@@ -62,13 +62,13 @@ const callTimeout = 5 * time.Second
 // cluster are open to any peer; the rest are for members only.
 func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8, body []byte) ([]byte, error) {
 	if own := c.transport.ClusterID(); own != "" && own == from.ClusterID {
-		c.noteContact(from.Node, from.Addr)
+		c.ages.noteContact(from.Node, from.Addr)
 	}
 	switch kind {
 	case callHello:
-		return serveJSON(ctx, body, c.serveHello)
+		return serveJSON(ctx, body, c.boot.serveHello)
 	case callJoin:
-		return serveJSON(ctx, body, c.serveJoin)
+		return serveJSON(ctx, body, c.boot.serveJoin)
 	}
 	switch own := c.transport.ClusterID(); {
 	case own == "" && kind == callRebuild:
@@ -87,9 +87,9 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 	}
 	switch kind {
 	case callRebuild:
-		return serveJSON(ctx, body, c.serveJoin)
+		return serveJSON(ctx, body, c.boot.serveJoin)
 	case callAge:
-		return serveJSON(ctx, body, c.serveAge)
+		return serveJSON(ctx, body, c.ages.serveAge)
 	case callProgress:
 		return serveJSON(ctx, body, c.serveProgress)
 	case callAwait:

@@ -61,8 +61,10 @@ type ageRequest struct {
 	Opened bool `json:"opened,omitempty"`
 }
 
-// ageTable holds the known directory ages.
+// ageTable holds the known directory ages, and advances and announces this node's.
 type ageTable struct {
+	c *Node
+
 	saving sync.Mutex // acquired before mu, which is never held during I/O
 	mu     sync.Mutex
 	by     map[base.NodeID]age // latest directory of each node, including this one
@@ -81,22 +83,22 @@ type ageTable struct {
 // contactsMax bounds ageTable.contacts.
 const contactsMax = 16
 
-func (c *Node) loadAges() error {
-	c.ages.by, c.ages.contacts = make(map[base.NodeID]age), make(map[base.NodeID]string)
-	v, ok, err := c.store.Get(agesSetting)
+func (b *ageTable) load() error {
+	b.by, b.contacts = make(map[base.NodeID]age), make(map[base.NodeID]string)
+	v, ok, err := b.c.store.Get(agesSetting)
 	if err != nil || !ok {
 		return err
 	}
-	if err := json.Unmarshal(v, &c.ages.by); err != nil {
+	if err := json.Unmarshal(v, &b.by); err != nil {
 		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, agesSetting, err)
 	}
-	c.ages.observeOwn(c.ages.knownAge(c.self)) // may be the age of the directory that this one replaced
+	b.observeOwn(b.knownAge(b.c.self)) // may be the age of the directory that this one replaced
 	return nil
 }
 
 // save persists the table with a new age for node. The in-memory table changes only once that is
 // durable.
-func (b *ageTable) save(s *store.Store, node base.NodeID, a age) error {
+func (b *ageTable) save(node base.NodeID, a age) error {
 	b.saving.Lock()
 	defer b.saving.Unlock()
 	b.mu.Lock()
@@ -105,7 +107,7 @@ func (b *ageTable) save(s *store.Store, node base.NodeID, a age) error {
 	next[node] = a
 	v, err := json.Marshal(next)
 	if err == nil {
-		err = s.Update(func(tx *store.Tx) error { return tx.Set(agesSetting, v) })
+		err = b.c.store.Update(func(tx *store.Tx) error { return tx.Set(agesSetting, v) })
 	}
 	if err == nil {
 		b.learn(node, a)
@@ -123,14 +125,14 @@ func (b *ageTable) learn(node base.NodeID, a age) age {
 	return b.by[node]
 }
 
-// ownAge returns the age of this directory, 0 before the first increment.
-func (c *Node) ownAge() age {
-	c.mu.Lock()
-	own := age{Directory: c.identity.Directory}
-	c.mu.Unlock()
-	c.ages.mu.Lock()
-	defer c.ages.mu.Unlock()
-	if last := c.ages.by[c.self]; bytes.Equal(last.Directory, own.Directory) {
+// own returns the age of this directory, 0 before the first increment.
+func (b *ageTable) own() age {
+	b.c.mu.Lock()
+	own := age{Directory: b.c.identity.Directory}
+	b.c.mu.Unlock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if last := b.by[b.c.self]; bytes.Equal(last.Directory, own.Directory) {
 		own.Age = last.Age
 	}
 	return own
@@ -151,54 +153,54 @@ func (b *ageTable) observeOwn(a age) {
 }
 
 // serveAge records the age of a peer's directory and returns the highest age known for that peer.
-func (c *Node) serveAge(_ context.Context, req ageRequest) (age, error) {
-	if req.Node == c.self || c.ages.knownAge(req.Node).Age >= req.Age {
-		return c.ages.knownAge(req.Node), nil
+func (b *ageTable) serveAge(_ context.Context, req ageRequest) (age, error) {
+	if req.Node == b.c.self || b.knownAge(req.Node).Age >= req.Age {
+		return b.knownAge(req.Node), nil
 	}
 	if req.Opened {
-		if err := c.ages.save(c.store, req.Node, req.age); err != nil {
+		if err := b.save(req.Node, req.age); err != nil {
 			return age{}, err
 		}
 	}
-	return c.ages.learn(req.Node, req.age), nil
+	return b.learn(req.Node, req.age), nil
 }
 
-// advanceAge increments the directory's age and announces it once it is durable. A peer that misses
+// advance increments the directory's age and announces it once it is durable. A peer that misses
 // the announcement receives a later one.
-func (c *Node) advanceAge(ctx context.Context, opened bool) error {
+func (b *ageTable) advance(ctx context.Context, opened bool) error {
 	for {
-		own := c.ownAge()
-		heard := c.ages.highest()
+		own := b.own()
+		heard := b.highest()
 		if next := heard + 1; own.Age == 0 && heard > 0 {
 			own.Age = next + newDirectoryAgeGap
 		} else {
 			own.Age = max(own.Age+1, next)
 		}
-		if err := c.ages.save(c.store, c.self, own); err != nil {
+		if err := b.save(b.c.self, own); err != nil {
 			return err
 		}
-		c.announceAge(ctx, ageRequest{Node: c.self, age: own, Opened: opened})
-		if c.ages.highest() <= own.Age { // otherwise a peer has just revealed the previous directory's age
+		b.announce(ctx, ageRequest{Node: b.c.self, age: own, Opened: opened})
+		if b.highest() <= own.Age { // otherwise a peer has just revealed the previous directory's age
 			return nil
 		}
 	}
 }
 
-func (c *Node) announceAge(ctx context.Context, req ageRequest) {
+func (b *ageTable) announce(ctx context.Context, req ageRequest) {
 	ctx, cancel := context.WithTimeout(ctx, ageTimeout)
 	defer cancel()
-	others := c.otherSeeds()
+	others := b.c.otherSeeds()
 	var wg sync.WaitGroup
 	for range min(len(others), ageFanout) {
-		c.ages.turn++
-		m := others[c.ages.turn%len(others)]
+		b.turn++
+		m := others[b.turn%len(others)]
 		wg.Go(func() {
-			known, err := callJSON[age](ctx, c.transport, m.RaftAddr, callAge, req)
+			known, err := callJSON[age](ctx, b.c.transport, m.RaftAddr, callAge, req)
 			if err != nil {
-				c.logger.Debug("announcing directory age failed", "peer", m.Node, "err", err)
+				b.c.logger.Debug("announcing directory age failed", "peer", m.Node, "err", err)
 				return
 			}
-			c.ages.observeOwn(known)
+			b.observeOwn(known)
 		})
 	}
 	wg.Wait()
@@ -239,31 +241,30 @@ func (b *ageTable) forgetStale(node base.NodeID) {
 	delete(b.staleDirs, node)
 }
 
-// advanceAgeLoop calls advanceAge periodically until the node closes.
-func (c *Node) advanceAgeLoop() {
-	timer := c.clock.NewTimer(ageInterval)
+// advanceLoop calls advance periodically until the node closes.
+func (b *ageTable) advanceLoop() {
+	timer := b.c.clock.NewTimer(ageInterval)
 	defer timer.Stop()
 	for {
 		select {
 		case <-timer.C():
-		case <-c.failing.Done():
+		case <-b.c.failing.Done():
 			return
-		case <-c.ctx.Done():
+		case <-b.c.ctx.Done():
 			return
 		}
-		if err := c.advanceAge(c.ctx, false); err != nil && c.ctx.Err() == nil {
-			c.logger.Debug("storing directory age failed", "err", err) // the disk has failed
+		if err := b.advance(b.c.ctx, false); err != nil && b.c.ctx.Err() == nil {
+			b.c.logger.Debug("storing directory age failed", "err", err) // the disk has failed
 		}
 		timer.Reset(ageInterval)
 	}
 }
 
 // noteContact records a node of this cluster that has contacted this node.
-func (c *Node) noteContact(node base.NodeID, addr string) {
-	b := &c.ages
+func (b *ageTable) noteContact(node base.NodeID, addr string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if _, known := b.contacts[node]; b.contacts == nil || known || len(b.contacts) == contactsMax || node == c.self {
+	if _, known := b.contacts[node]; b.contacts == nil || known || len(b.contacts) == contactsMax || node == b.c.self {
 		return
 	}
 	b.contacts[node] = addr
@@ -297,24 +298,24 @@ func othersNeeded(nodes int) int {
 // checkNotStale replaces the directory if it is stale, and returns an error if the node cannot use
 // it. It retries until enough peers have responded to form a quorum with this node, which the node
 // needs anyway. The responses do not involve Raft, so all nodes can check at the same time.
-func (c *Node) checkNotStale(ctx context.Context) error {
-	pause := base.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
+func (b *bootstrapper) checkNotStale(ctx context.Context) error {
+	pause := base.NewBackoff(b.c.clock, 50*time.Millisecond, time.Second)
 	for {
-		met := c.ages.changed.Next()
-		there, err := c.queryPeers(ctx)
+		met := b.c.ages.changed.Next()
+		there, err := b.queryPeers(ctx)
 		switch {
 		case err != nil:
 			return err
 		case there.outdated:
-			return c.rebuild(ctx, there)
+			return b.rebuild(ctx, there)
 		case there.answered >= there.needed:
 			return nil
 		}
 		if pause.First() {
-			c.logger.Info("waiting for peers to confirm that the data directory is not stale", "answered", there.answered, "needed", there.needed, "missing", slices.Sorted(slices.Values(there.missing)))
+			b.c.logger.Info("waiting for peers to confirm that the data directory is not stale", "answered", there.answered, "needed", there.needed, "missing", slices.Sorted(slices.Values(there.missing)))
 		}
 		if err := pause.Wait(ctx, met); err != nil {
-			return fmt.Errorf("leat: node %d needs %d peers to confirm that its data directory is not stale, and %d responded: %w", c.self, there.needed, there.answered, err)
+			return fmt.Errorf("leat: node %d needs %d peers to confirm that its data directory is not stale, and %d responded: %w", b.c.self, there.needed, there.answered, err)
 		}
 	}
 }
@@ -322,29 +323,29 @@ func (c *Node) checkNotStale(ctx context.Context) error {
 // rebuild rejoins this node, whose directory is stale, as if the directory were empty. Nothing
 // changes locally until the cluster accepts the request, which it rejects if a shard would lose its
 // quorum. The old data is then removed like that of any replica that has left the node.
-func (c *Node) rebuild(ctx context.Context, there startupCheck) error {
-	c.logger.Warn("stale data directory; rebuilding all replicas from other nodes")
-	c.outdated.Store(true)
-	defer c.outdated.Store(false)
-	c.mu.Lock()
-	c.identity.Directory = identity.NewDirectory()
-	of := c.identity.Lineage
-	c.mu.Unlock()
-	pause := base.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
+func (b *bootstrapper) rebuild(ctx context.Context, there startupCheck) error {
+	b.c.logger.Warn("stale data directory; rebuilding all replicas from other nodes")
+	b.outdated.Store(true)
+	defer b.outdated.Store(false)
+	b.c.mu.Lock()
+	b.c.identity.Directory = identity.NewDirectory()
+	of := b.c.identity.Lineage
+	b.c.mu.Unlock()
+	pause := base.NewBackoff(b.c.clock, 50*time.Millisecond, time.Second)
 	for {
-		done, waiting, err := c.tryToJoin(ctx, c.otherSeeds(), of, joinRequest{Old: append(there.old, c.self)})
+		done, waiting, err := b.tryToJoin(ctx, b.c.otherSeeds(), of, joinRequest{Old: append(there.old, b.c.self)})
 		var refused *joinRefusedError
 		switch {
 		case errors.As(err, &refused):
-			return &engine.DirectoryError{Dir: c.dir, Rule: fmt.Sprintf("data directory is stale, and node %d cannot rebuild its replicas: %s. Nothing was changed. Start "+
-				"the node with its most recent directory, or see docs/cluster.md under \"Old copies\"", c.self, strings.TrimPrefix(refused.text, "raftmeta: "))}
+			return &engine.DirectoryError{Dir: b.c.dir, Rule: fmt.Sprintf("data directory is stale, and node %d cannot rebuild its replicas: %s. Nothing was changed. Start "+
+				"the node with its most recent directory, or see docs/cluster.md under \"Old copies\"", b.c.self, strings.TrimPrefix(refused.text, "raftmeta: "))}
 		case done || err != nil:
 			return err
 		}
 		if err := pause.Wait(ctx, nil); err != nil {
-			return fmt.Errorf("leat: node %d has a stale data directory and could not rejoin: %s: %w", c.self, cmp.Or(waiting, "no known peers"), err)
+			return fmt.Errorf("leat: node %d has a stale data directory and could not rejoin: %s: %w", b.c.self, cmp.Or(waiting, "no known peers"), err)
 		}
-		if there, err = c.queryPeers(ctx); err != nil {
+		if there, err = b.queryPeers(ctx); err != nil {
 			return err
 		}
 	}
