@@ -11,38 +11,44 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
+// controller acts for the cluster while this node leads the metadata shard.
+type controller struct {
+	c        *Node
+	liveness *livenessState // guarded by c.mu; non-nil while this node is the controller
+}
+
 // livenessState is the controller's record of node heartbeats.
 type livenessState struct {
 	term    uint64 // the controller's Raft term
 	tracker *raftmeta.Liveness
 	// nextSpaceCheck is the earliest time to check again whether the live nodes have space for a
-	// dead node's replicas. It is owned by control.
+	// dead node's replicas. It is owned by controller.run.
 	nextSpaceCheck time.Time
 }
 
 // recordHeartbeat records a node's heartbeat. ready is false if the node is about to close.
-func (c *Node) recordHeartbeat(node base.NodeID, epoch base.RaftIndex, ready bool) {
-	b := c.machine.Image().Broker(node)
+func (ctl *controller) recordHeartbeat(node base.NodeID, epoch base.RaftIndex, ready bool) {
+	b := ctl.c.machine.Image().Broker(node)
 	if b == nil || b.Epoch != epoch {
 		return
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.liveness != nil {
-		c.liveness.tracker.Heartbeat(node, b.Incarnation, ready, c.clock.Now())
+	ctl.c.mu.Lock()
+	defer ctl.c.mu.Unlock()
+	if ctl.liveness != nil {
+		ctl.liveness.tracker.Heartbeat(node, b.Incarnation, ready, ctl.c.clock.Now())
 	}
 }
 
 // controlInterval is how often the controller runs in the absence of metadata changes.
 const controlInterval = 500 * time.Millisecond
 
-// control is the controller loop. While this node leads the metadata shard, it fences silent nodes,
+// run is the controller loop. While this node leads the metadata shard, it fences silent nodes,
 // replaces lost replicas and those of nodes that stay dead, drains nodes, balances replicas, and
 // reconfigures the metadata shard.
-func (c *Node) control() {
-	w := c.machine.Watch(nil)
+func (ctl *controller) run() {
+	w := ctl.c.machine.Watch(nil)
 	defer w.Close()
-	timer := c.clock.NewTimer(controlInterval)
+	timer := ctl.c.clock.NewTimer(controlInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -50,57 +56,57 @@ func (c *Node) control() {
 			w.Take()
 		case <-timer.C():
 			timer.Reset(controlInterval)
-		case <-c.ctx.Done():
+		case <-ctl.c.ctx.Done():
 			return
 		}
-		if err := c.controlOnce(c.ctx); err != nil && c.ctx.Err() == nil {
-			c.logger.Debug("controller reconciliation failed", "err", err)
+		if err := ctl.runOnce(ctl.c.ctx); err != nil && ctl.c.ctx.Err() == nil {
+			ctl.c.logger.Debug("controller reconciliation failed", "err", err)
 		}
 	}
 }
 
-func (c *Node) controlOnce(ctx context.Context) error {
-	s := c.metaShard()
+func (ctl *controller) runOnce(ctx context.Context) error {
+	s := ctl.c.metaShard()
 	_, term, _ := s.Leader()
 	if !s.IsLeader() {
-		c.mu.Lock()
-		c.liveness = nil
-		c.mu.Unlock()
+		ctl.c.mu.Lock()
+		ctl.liveness = nil
+		ctl.c.mu.Unlock()
 		return nil
 	}
-	now := c.clock.Now()
-	img := c.machine.Image()
-	c.mu.Lock()
-	if c.liveness == nil || c.liveness.term != term {
-		c.liveness = &livenessState{term: term, tracker: raftmeta.NewLiveness(c.cfg.SessionTimeout, now)}
+	now := ctl.c.clock.Now()
+	img := ctl.c.machine.Image()
+	ctl.c.mu.Lock()
+	if ctl.liveness == nil || ctl.liveness.term != term {
+		ctl.liveness = &livenessState{term: term, tracker: raftmeta.NewLiveness(ctl.c.cfg.SessionTimeout, now)}
 	}
-	state := c.liveness
-	cmds, _ := c.liveness.tracker.Decide(img, now)
+	state := ctl.liveness
+	cmds, _ := ctl.liveness.tracker.Decide(img, now)
 	var gone, dead []base.NodeID
-	for _, s := range c.liveness.tracker.Silent(img, now) {
-		if s.For > restartSessions*c.cfg.SessionTimeout {
+	for _, s := range ctl.liveness.tracker.Silent(img, now) {
+		if s.For > restartSessions*ctl.c.cfg.SessionTimeout {
 			gone = append(gone, s.Node)
 		}
 	}
 	steady := steadyMax
-	if c.cfg.ReplaceAfter > 0 {
-		dead = state.tracker.Dead(img, c.cfg.ReplaceAfter, now)
-		steady = min(steady, c.cfg.ReplaceAfter)
+	if ctl.c.cfg.ReplaceAfter > 0 {
+		dead = state.tracker.Dead(img, ctl.c.cfg.ReplaceAfter, now)
+		steady = min(steady, ctl.c.cfg.ReplaceAfter)
 	}
 	cmds = append(cmds, state.tracker.Back(img, steady, now)...)
-	c.mu.Unlock()
+	ctl.c.mu.Unlock()
 
 	meta := img.Shard(raftmeta.MetadataShard)
 	if meta == nil {
 		return nil
 	}
 	due, err := raftmeta.PlanUpkeep(img, movesMax, gone)
-	c.reportBlocked("cannot move replicas", err)
-	c.reportBlocked("default replication factor is low for the cluster size", checkDefaultFactor(img))
+	ctl.c.reportBlocked("cannot move replicas", err)
+	ctl.c.reportBlocked("default replication factor is low for the cluster size", checkDefaultFactor(img))
 	cmds = append(cmds, due...)
 	var errs []error
 	for _, cmd := range cmds {
-		res, _, err := c.propose(ctx, cmd)
+		res, _, err := ctl.c.propose(ctx, cmd)
 		if err == nil {
 			err = res.Err()
 		}
@@ -108,12 +114,12 @@ func (c *Node) controlOnce(ctx context.Context) error {
 			errs = append(errs, err)
 		}
 		if f, ok := cmd.(*raftmeta.FenceBroker); ok && err == nil {
-			c.logger.Warn("node fenced", "peer", f.Node)
+			ctl.c.logger.Warn("node fenced", "peer", f.Node)
 		}
 	}
-	errs = append(errs, c.replaceDead(ctx, img, state, dead, now))
+	errs = append(errs, ctl.replaceDead(ctx, img, state, dead, now))
 	if len(cmds) == 0 && meta.Moving() {
-		errs = append(errs, c.advance(ctx, s.Shard, meta))
+		errs = append(errs, ctl.c.advance(ctx, s.Shard, meta))
 	}
 	return errors.Join(errs...)
 }

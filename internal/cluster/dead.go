@@ -22,32 +22,32 @@ const (
 )
 
 // replaceDead rebuilds on other nodes the replicas of a node that has been silent for ReplaceAfter.
-func (c *Node) replaceDead(ctx context.Context, img *raftmeta.Image, l *livenessState, dead []base.NodeID, now time.Time) error {
+func (ctl *controller) replaceDead(ctx context.Context, img *raftmeta.Image, l *livenessState, dead []base.NodeID, now time.Time) error {
 	cmd, moves, err := raftmeta.PlanReplaceDead(img, dead)
 	if cmd != nil && now.Before(l.nextSpaceCheck) {
 		return nil
 	}
 	if cmd != nil {
-		if err = c.checkSpace(ctx, img, moves); err != nil {
-			l.nextSpaceCheck = now.Add(min(spaceCheckRetry, c.cfg.ReplaceAfter))
+		if err = ctl.checkSpace(ctx, img, moves); err != nil {
+			l.nextSpaceCheck = now.Add(min(spaceCheckRetry, ctl.c.cfg.ReplaceAfter))
 		}
 	}
-	c.reportBlocked("cannot rebuild the replicas of a dead node", err)
+	ctl.c.reportBlocked("cannot rebuild the replicas of a dead node", err)
 	if cmd == nil || err != nil {
 		return nil
 	}
 	raise, err := raftmeta.PlanVersion(img, raftmeta.MetadataV3)
 	switch {
 	case err != nil:
-		c.reportBlocked("cannot rebuild the replicas of a dead node", err)
+		ctl.c.reportBlocked("cannot rebuild the replicas of a dead node", err)
 		return nil
 	case raise != nil:
-		return c.proposeOnce(ctx, raise) // cmd is proposed in the next round
+		return ctl.c.proposeOnce(ctx, raise) // cmd is proposed in the next round
 	}
-	if err := c.proposeOnce(ctx, cmd); err != nil {
+	if err := ctl.c.proposeOnce(ctx, cmd); err != nil {
 		return err
 	}
-	c.logger.Warn("rebuilding the replicas of a dead node on other nodes", "peer", cmd.Node, "shards", len(moves))
+	ctl.c.logger.Warn("rebuilding the replicas of a dead node on other nodes", "peer", cmd.Node, "shards", len(moves))
 	return nil
 }
 
@@ -108,7 +108,7 @@ func (c *Node) shardBytes(id base.ShardID) (bytes int64, err error) {
 }
 
 // checkSpace verifies that the live nodes have disk space for the replicas that moves would add.
-func (c *Node) checkSpace(ctx context.Context, img *raftmeta.Image, moves []*raftmeta.MoveShard) error {
+func (ctl *controller) checkSpace(ctx context.Context, img *raftmeta.Image, moves []*raftmeta.MoveShard) error {
 	var req spaceRequest
 	for _, m := range moves {
 		req.Shards = append(req.Shards, m.Shard)
@@ -123,10 +123,10 @@ func (c *Node) checkSpace(ctx context.Context, img *raftmeta.Image, moves []*raf
 	var all errgroup.Group
 	for i, b := range live {
 		all.Go(func() (err error) {
-			if b.ID == c.self {
-				replies[i], err = c.serveSpace(ctx, req)
+			if b.ID == ctl.c.self {
+				replies[i], err = ctl.c.serveSpace(ctx, req)
 			} else {
-				replies[i], err = callJSON[spaceReply](ctx, c.transport, b.RaftAddr, callSpace, req)
+				replies[i], err = callJSON[spaceReply](ctx, ctl.c.transport, b.RaftAddr, callSpace, req)
 			}
 			if err != nil {
 				return fmt.Errorf("node %d did not report its free space: %w", b.ID, err)

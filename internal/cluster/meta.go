@@ -384,7 +384,7 @@ func (c *Node) serveHeartbeat(ctx context.Context, req heartbeatRequest) (heartb
 			c.leaders.Learn(l)
 		}
 	}
-	c.recordHeartbeat(req.Node, req.Epoch, !req.Stopping)
+	c.controller.recordHeartbeat(req.Node, req.Epoch, !req.Stopping)
 	if req.Stopping && !b.Fenced {
 		if _, _, err := c.changeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) {
 			return &raftmeta.FenceBroker{BrokerEpoch: raftmeta.BrokerEpoch{Node: req.Node, Epoch: req.Epoch}}, nil

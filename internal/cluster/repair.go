@@ -31,13 +31,16 @@ const (
 // milliseconds, so that restarts do not reset the count.
 const repairsSetting = "cluster-repairs"
 
-// repairs is a node's state for rebuilding corrupt replicas.
-type repairs struct {
+// repairer has the node's corrupt replicas rebuilt.
+type repairer struct {
+	c      *Node
 	signal chan struct{} // capacity 1; the store found corruption
 	// alarm describes a fault that needs an operator; nil if there is none.
 	alarm atomic.Pointer[string]
 	// replaced counts the local replicas rebuilt after corruption.
 	replaced atomic.Int64
+	// last is the image of the previous notify, or nil. It is owned by follow.
+	last *raftmeta.Image
 
 	mu    sync.Mutex
 	found map[base.ShardID]base.ReplicaID // corrupt replicas already reported to the Host
@@ -51,35 +54,35 @@ func (c *Node) DataDamaged() {
 	}
 }
 
-// repair requests rebuilds of corrupt local replicas until the node closes.
-func (c *Node) repair() {
-	retry := c.clock.NewTimer(0)
+// run requests rebuilds of corrupt local replicas until the node closes.
+func (rp *repairer) run() {
+	retry := rp.c.clock.NewTimer(0)
 	defer retry.Stop()
 	for {
 		select {
-		case <-c.repairs.signal:
+		case <-rp.signal:
 		case <-retry.C():
-		case <-c.failing.Done():
+		case <-rp.c.failing.Done():
 			return
-		case <-c.ctx.Done():
-			return
-		}
-		again, err := c.repairOnce(c.ctx)
-		if c.ctx.Err() != nil {
+		case <-rp.c.ctx.Done():
 			return
 		}
-		c.reportBlocked("cannot rebuild a corrupt replica", err)
+		again, err := rp.runOnce(rp.c.ctx)
+		if rp.c.ctx.Err() != nil {
+			return
+		}
+		rp.c.reportBlocked("cannot rebuild a corrupt replica", err)
 		if again || err != nil {
 			retry.Reset(repairRetry)
 		}
 	}
 }
 
-// repairOnce reports newly found corrupt replicas to the controller. again is set if some remain.
-func (c *Node) repairOnce(ctx context.Context) (again bool, err error) {
+// runOnce reports newly found corrupt replicas to the controller. again is set if some remain.
+func (rp *repairer) runOnce(ctx context.Context) (again bool, err error) {
 	// Listed first: a replica that starts after the store is asked replaces a corrupt one, and is intact.
-	running := c.shards.all()
-	damaged, err := c.store.DamagedShards()
+	running := rp.c.shards.all()
+	damaged, err := rp.c.store.DamagedShards()
 	if err != nil {
 		return false, err
 	}
@@ -90,7 +93,7 @@ func (c *Node) repairOnce(ctx context.Context) (again bool, err error) {
 			errs = append(errs, fmt.Errorf("metadata Raft log on this node is corrupt: stop the node, empty its directory and restart it: %w", damaged[id]))
 			continue
 		}
-		s, sh := c.machine.Image().Shard(id), c.shards.get(id)
+		s, sh := rp.c.machine.Image().Shard(id), rp.c.shards.get(id)
 		if s == nil || !slices.Contains(running, sh) {
 			again = again || s != nil // the replica is about to start or be removed
 			continue
@@ -98,25 +101,25 @@ func (c *Node) repairOnce(ctx context.Context) (again bool, err error) {
 		if r, ok := s.Replica(sh.replica); !ok || !r.State.Stays() {
 			continue // about to be removed
 		}
-		c.foundDamage(c.machine.Image(), id, sh.replica)
-		left, err := c.repairsLeft()
+		rp.foundDamage(rp.c.machine.Image(), id, sh.replica)
+		left, err := rp.repairsLeft()
 		if err == nil && left <= 0 {
 			late = append(late, id)
 			continue
 		}
 		if err == nil {
-			err = c.loseReplica(ctx, sh, damaged[id])
+			err = rp.loseReplica(ctx, sh, damaged[id])
 		}
 		errs = append(errs, err)
 	}
-	c.updateDiskAlarm(late)
+	rp.updateDiskAlarm(late)
 	return again || len(late) > 0, errors.Join(errs...)
 }
 
 // loseReplica marks a local replica as corrupt in the metadata.
-func (c *Node) loseReplica(ctx context.Context, sh *shard, cause error) error {
+func (rp *repairer) loseReplica(ctx context.Context, sh *shard, cause error) error {
 	for told := false; !told; {
-		_, _, err := c.changeMetadata(ctx, func(img *raftmeta.Image) (cmd raftmeta.Command, err error) {
+		_, _, err := rp.c.changeMetadata(ctx, func(img *raftmeta.Image) (cmd raftmeta.Command, err error) {
 			cmd, err = raftmeta.PlanLoseReplica(img, sh.id, sh.replica)
 			_, told = cmd.(*raftmeta.LoseReplica)
 			told = told || cmd == nil
@@ -126,83 +129,78 @@ func (c *Node) loseReplica(ctx context.Context, sh *shard, cause error) error {
 			return err
 		}
 	}
-	c.logger.Warn("replica is corrupt; rebuilding it from other replicas", "shard", sh.id, "replica", sh.replica, "err", cause)
-	return c.noteRepair()
+	rp.c.logger.Warn("replica is corrupt; rebuilding it from other replicas", "shard", sh.id, "replica", sh.replica, "err", cause)
+	return rp.noteRepair()
 }
 
 // repairTimes returns the times of the rebuilds within repairsWithin.
-func (c *Node) repairTimes() (times []int64, err error) {
-	v, ok, err := c.store.Get(repairsSetting)
+func (rp *repairer) repairTimes() (times []int64, err error) {
+	v, ok, err := rp.c.store.Get(repairsSetting)
 	if err != nil || !ok {
 		return nil, err
 	}
 	if err := json.Unmarshal(v, &times); err != nil {
 		return nil, fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, repairsSetting, err)
 	}
-	now := c.clock.Now().UnixMilli()
+	now := rp.c.clock.Now().UnixMilli()
 	return slices.DeleteFunc(times, func(ms int64) bool { return ms > now || now-ms >= repairsWithin.Milliseconds() }), nil
 }
 
-func (c *Node) repairsLeft() (int, error) {
-	times, err := c.repairTimes()
+func (rp *repairer) repairsLeft() (int, error) {
+	times, err := rp.repairTimes()
 	return repairsMax - len(times), err
 }
 
-func (c *Node) noteRepair() error {
-	times, err := c.repairTimes()
+func (rp *repairer) noteRepair() error {
+	times, err := rp.repairTimes()
 	if err != nil {
 		return err
 	}
-	v, err := json.Marshal(append(times, c.clock.Now().UnixMilli()))
+	v, err := json.Marshal(append(times, rp.c.clock.Now().UnixMilli()))
 	if err != nil {
 		return err
 	}
-	return c.store.Update(func(tx *store.Tx) error { return tx.Set(repairsSetting, v) })
+	return rp.c.store.Update(func(tx *store.Tx) error { return tx.Set(repairsSetting, v) })
 }
 
 // updateDiskAlarm raises the alarm if rebuilds are being deferred, and clears it otherwise.
-func (c *Node) updateDiskAlarm(late []base.ShardID) {
+func (rp *repairer) updateDiskAlarm(late []base.ShardID) {
 	const key = "the disk"
 	if len(late) == 0 {
-		c.repairs.alarm.Store(nil)
-		c.faults.End(key)
+		rp.alarm.Store(nil)
+		rp.c.faults.End(key)
 		return
 	}
 	text := fmt.Sprintf("disk of node %d is failing: %d unreadable replicas were rebuilt within an hour, and the corrupt "+
-		"replicas of shards %v are still waiting. Replace the disk, and start the node with an empty directory", c.self, repairsMax, late)
-	c.repairs.alarm.Store(&text)
-	c.faults.Begin(slog.LevelError, key, "", errors.New(text), "replica rebuilds suspended")
-}
-
-// repairNotifier reports to the Host the repairs seen in metadata images. It is owned by follow.
-type repairNotifier struct {
-	last *raftmeta.Image // nil before the first image
+		"replicas of shards %v are still waiting. Replace the disk, and start the node with an empty directory", rp.c.self, repairsMax, late)
+	rp.alarm.Store(&text)
+	rp.c.faults.Begin(slog.LevelError, key, "", errors.New(text), "replica rebuilds suspended")
 }
 
 // foundDamage reports a corrupt local replica to the Host, once.
-func (c *Node) foundDamage(img *raftmeta.Image, shard base.ShardID, replica base.ReplicaID) {
-	c.repairs.mu.Lock()
-	known := c.repairs.found[shard] == replica
-	c.repairs.found[shard] = replica
-	c.repairs.mu.Unlock()
+func (rp *repairer) foundDamage(img *raftmeta.Image, shard base.ShardID, replica base.ReplicaID) {
+	rp.mu.Lock()
+	known := rp.found[shard] == replica
+	rp.found[shard] = replica
+	rp.mu.Unlock()
 	if !known {
-		c.host.CallRepairHooks(engine.Repair{Node: c.self, Shard: shard, Partitions: c.namesOf(img, shard)})
+		rp.c.host.CallRepairHooks(engine.Repair{Node: rp.c.self, Shard: shard, Partitions: namesOf(img, shard)})
 	}
 }
 
-// notify compares img with the previous image and with repairs.found. Events on other nodes from
-// before this node started are not reported.
-func (t *repairNotifier) notify(c *Node, img *raftmeta.Image) {
-	for s := range img.ShardsOn(c.self) {
+// notify reports repairs to the Host, by comparing img with the previous image and with found.
+// Events on other nodes from before this node started are not reported.
+func (rp *repairer) notify(img *raftmeta.Image) {
+	for s := range img.ShardsOn(rp.c.self) {
 		for _, r := range s.Replicas {
-			if r.Node == c.self && r.State == raftmeta.ReplicaDamaged {
-				c.foundDamage(img, s.ID, r.ID) // found by an earlier incarnation
+			if r.Node == rp.c.self && r.State == raftmeta.ReplicaDamaged {
+				rp.foundDamage(img, s.ID, r.ID) // found by an earlier incarnation
 			}
 		}
 	}
-	c.repairs.mu.Lock()
-	found := maps.Clone(c.repairs.found)
-	c.repairs.mu.Unlock()
+	rp.mu.Lock()
+	found := maps.Clone(rp.found)
+	rp.mu.Unlock()
 	for id, replica := range found {
 		s := img.Shard(id)
 		if s != nil {
@@ -210,33 +208,33 @@ func (t *repairNotifier) notify(c *Node, img *raftmeta.Image) {
 				continue
 			}
 		}
-		c.repairs.mu.Lock()
-		delete(c.repairs.found, id)
-		c.repairs.mu.Unlock()
+		rp.mu.Lock()
+		delete(rp.found, id)
+		rp.mu.Unlock()
 		if s == nil {
 			continue // deleted with its topic
 		}
-		if _, here := s.On(c.self); here {
-			c.repairs.replaced.Add(1)
-			c.host.CallRepairHooks(engine.Repair{Node: c.self, Shard: id, Partitions: c.namesOf(img, id), Done: true})
+		if _, here := s.On(rp.c.self); here {
+			rp.replaced.Add(1)
+			rp.c.host.CallRepairHooks(engine.Repair{Node: rp.c.self, Shard: id, Partitions: namesOf(img, id), Done: true})
 		}
 	}
 	for b := range img.Brokers() {
-		if t.last == nil || !b.Replaced || t.last.Broker(b.ID) == nil {
+		if rp.last == nil || !b.Replaced || rp.last.Broker(b.ID) == nil {
 			continue
 		}
-		if !t.last.Broker(b.ID).Replaced {
-			c.host.CallRepairHooks(engine.Repair{Node: b.ID})
+		if !rp.last.Broker(b.ID).Replaced {
+			rp.c.host.CallRepairHooks(engine.Repair{Node: b.ID})
 		}
-		if shardsOn(t.last, uint64(b.ID)) > 0 && shardsOn(img, uint64(b.ID)) == 0 {
-			c.host.CallRepairHooks(engine.Repair{Node: b.ID, Done: true})
+		if shardsOn(rp.last, uint64(b.ID)) > 0 && shardsOn(img, uint64(b.ID)) == 0 {
+			rp.c.host.CallRepairHooks(engine.Repair{Node: b.ID, Done: true})
 		}
 	}
-	t.last = img
+	rp.last = img
 }
 
 // namesOf returns the names of a shard's partitions.
-func (c *Node) namesOf(img *raftmeta.Image, id base.ShardID) (all []base.TopicPartition) {
+func namesOf(img *raftmeta.Image, id base.ShardID) (all []base.TopicPartition) {
 	for _, ref := range img.PartitionsOf(id) {
 		if t := img.TopicByID(ref.Topic); t != nil {
 			all = append(all, base.TopicPartition{Topic: t.Name, Partition: ref.Number})
