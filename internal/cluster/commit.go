@@ -45,7 +45,7 @@ func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine
 	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for tries := 1; ; tries++ {
 		changed := c.leaders.Next()
-		results, err := c.tryCommit(trying, batches, conditionsOf(batches, seen), offsets)
+		results, err := c.updates.tryCommit(trying, batches, conditionsOf(batches, seen), offsets)
 		if errors.Is(err, store.ErrRowChanged) && len(seen.Rows) == 0 && len(seen.Ranges) == 0 {
 			// A row is locked. Nothing was read, so the same batches stay valid.
 			if c.AwaitRetry(trying, tries) == nil {
@@ -73,34 +73,34 @@ func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine
 }
 
 // tryCommit is one attempt of Commit, in one transaction.
-func (c *Node) tryCommit(ctx context.Context, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
-	u, err := c.updaters.take(ctx, c)
+func (cm *committer) tryCommit(ctx context.Context, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
+	u, err := cm.take(ctx)
 	if err != nil {
 		return nil, err
 	}
-	partitions, err := c.partitionsOf(ctx, batches, only, offsets)
+	partitions, err := cm.partitionsOf(ctx, batches, only, offsets)
 	var p txn.Producer
 	if err == nil {
-		p, err = c.begin(ctx, u, partitions)
+		p, err = cm.begin(ctx, u, partitions)
 	}
 	if err != nil {
-		c.updaters.put(u)
+		cm.put(u)
 		return nil, err
 	}
-	results, err := c.storeAll(ctx, u, p, batches, only, offsets)
+	results, err := cm.storeAll(ctx, u, p, batches, only, offsets)
 	if err != nil {
-		c.abortUpdate(ctx, u, p)
+		cm.abortUpdate(ctx, u, p)
 		return nil, err
 	}
-	err = c.end(ctx, u, p, true)
-	c.updaters.put(u)
+	err = cm.end(ctx, u, p, true)
+	cm.put(u)
 	switch {
 	case isAborted(err): // the transaction timed out before the commit
 		return nil, fmt.Errorf("transaction timed out after %v: %w", updateTimeout, err)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, err)
 	}
-	c.awaitUpdate(ctx, p.ID, batches)
+	cm.awaitUpdate(ctx, p.ID, batches)
 	return results, nil
 }
 
@@ -150,7 +150,7 @@ func isFenced(err error) bool {
 }
 
 // partitionsOf returns the partitions in an Update's transaction.
-func (c *Node) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) ([]txn.TopicPartition, error) {
+func (cm *committer) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) ([]txn.TopicPartition, error) {
 	var list []txn.TopicPartition
 	to := slices.Collect(maps.Keys(only))
 	for _, a := range batches {
@@ -163,7 +163,7 @@ func (c *Node) partitionsOf(ctx context.Context, batches []*engine.Append, only 
 		list = append(list, txn.TopicPartition{Topic: to.topic.name, Partition: to.number})
 	}
 	if offsets != nil {
-		p, err := c.groupPartition(ctx, offsets.Group)
+		p, err := cm.c.groupPartition(ctx, offsets.Group)
 		if err != nil {
 			return nil, err
 		}
@@ -174,7 +174,7 @@ func (c *Node) partitionsOf(ctx context.Context, batches []*engine.Append, only 
 
 // storeAll writes an Update's batches, locks and offsets within its transaction. It returns the
 // first permanent error, or else a transient one.
-func (c *Node) storeAll(ctx context.Context, u *updater, p txn.Producer, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
+func (cm *committer) storeAll(ctx context.Context, u *updater, p txn.Producer, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
 	defer cancel()
 	errs := make([]error, 1+len(batches)+len(only))
@@ -185,7 +185,7 @@ func (c *Node) storeAll(ctx context.Context, u *updater, p txn.Producer, batches
 		}
 	}
 	for i, a := range batches {
-		all.Go(func() { work(1+i, func() error { return c.storeBatch(ctx, u.id, p, a) }) })
+		all.Go(func() { work(1+i, func() error { return cm.storeBatch(ctx, u.id, p, a) }) })
 	}
 	next := 1 + len(batches)
 	for in, conditions := range only {
@@ -199,7 +199,7 @@ func (c *Node) storeAll(ctx context.Context, u *updater, p txn.Producer, batches
 	}
 	if offsets != nil {
 		work(0, func() (err error) {
-			results, err = groups{c}.commitInUpdate(ctx, u.id, p, offsets)
+			results, err = groups{cm.c}.commitInUpdate(ctx, u.id, p, offsets)
 			return err
 		})
 	}
@@ -213,7 +213,7 @@ func (c *Node) storeAll(ctx context.Context, u *updater, p txn.Producer, batches
 }
 
 // storeBatch sends a transactional batch to its partition leader, retrying across leader changes.
-func (c *Node) storeBatch(ctx context.Context, id string, p txn.Producer, a *engine.Append) error {
+func (cm *committer) storeBatch(ctx context.Context, id string, p txn.Producer, a *engine.Append) error {
 	recordbatch.SetProducer(a.Batch, p.ID, p.Epoch, 0) // each transaction has its own epoch
 	recordbatch.SetTransactional(a.Batch)
 	recordbatch.Reseal(a.Batch)
@@ -223,17 +223,17 @@ func (c *Node) storeBatch(ctx context.Context, id string, p txn.Producer, a *eng
 	}
 	a.NewEpoch = true
 	to := a.To.(*Partition)
-	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
+	pause := base.NewBackoff(cm.c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for {
-		changed := c.leaders.Next()
-		s := sentAppend{a: a, to: to, at: c.leaderOf(to), transaction: id}
-		if s.at.Node == c.self {
-			if stored := c.stored(to); stored != nil {
+		changed := cm.c.leaders.Next()
+		s := sentAppend{a: a, to: to, at: cm.c.leaderOf(to), transaction: id}
+		if s.at.Node == cm.c.self {
+			if stored := cm.c.stored(to); stored != nil {
 				_, a.Ended = stored.Transaction(p.ID)
 			}
 		}
-		if a.Err = c.send(ctx, &s); a.Err == nil {
-			c.await(ctx, &s)
+		if a.Err = cm.c.send(ctx, &s); a.Err == nil {
+			cm.c.await(ctx, &s)
 		}
 		switch {
 		case a.Err == nil:
@@ -243,7 +243,7 @@ func (c *Node) storeBatch(ctx context.Context, id string, p txn.Producer, a *eng
 		case errors.Is(a.Err, store.ErrPartitionDropped):
 			return engine.WithTopic(to.topic.name, engine.ErrTopicDeleted)
 		case errors.Is(a.Err, store.ErrTransactionEnded): // the local replica was behind when Ended was read
-			if err := c.barrier(ctx, s.at.Shard); err == nil {
+			if err := cm.c.barrier(ctx, s.at.Shard); err == nil {
 				continue
 			}
 		case !engine.IsRetriable(a.Err):
@@ -256,12 +256,12 @@ func (c *Node) storeBatch(ctx context.Context, id string, p txn.Producer, a *eng
 }
 
 // awaitUpdate waits up to settleTimeout until a committed update is visible in the local replicas.
-func (c *Node) awaitUpdate(ctx context.Context, producer int64, batches []*engine.Append) {
+func (cm *committer) awaitUpdate(ctx context.Context, producer int64, batches []*engine.Append) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	news := make(chan struct{}, 1)
 	for _, a := range batches {
-		stored := c.stored(a.To.(*Partition))
+		stored := cm.c.stored(a.To.(*Partition))
 		if stored == nil {
 			continue
 		}

@@ -22,8 +22,6 @@ import (
 type loadedPartitions struct {
 	mu sync.Mutex
 	by map[coordinatorPartition]routing.Leadership
-	// failed (capacity 1) signals that a __transaction_state partition must be reloaded.
-	failed chan struct{}
 }
 
 // coordinatorPartition names a partition that stores coordinator state.

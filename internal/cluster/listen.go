@@ -37,7 +37,7 @@ func (c *Node) ServeClients() error {
 	go l.serve(ctx, c.host, c.clients) // close waits for it
 	c.listener = l
 	c.serving.Store(true)
-	c.wg.Go(c.loadTransactionsLoop) // needs the Log's coordinator, which needs this node
+	c.wg.Go(c.txnLoader.run) // needs the Log's coordinator, which needs this node
 	for _, sh := range c.shards.all() {
 		sh.kick()
 	}

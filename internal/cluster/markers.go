@@ -33,14 +33,21 @@ import (
 // markerTimeout is how long endTransaction retries before it returns the reason for the delay.
 const markerTimeout = 10 * time.Second
 
+// markerWriter sends the markers of the local coordinator, and writes those of the partitions that
+// this node leads.
+type markerWriter struct {
+	c     *Node
+	queue markerQueue
+}
+
 // endTransaction sends markers to the partition leaders.
-func (c *Node) endTransaction(ctx context.Context, m txn.Markers) error {
+func (w *markerWriter) endTransaction(ctx context.Context, m txn.Markers) error {
 	ctx, cancel := context.WithTimeout(ctx, markerTimeout)
 	defer cancel()
-	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
+	pause := base.NewBackoff(w.c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for {
-		changed := c.leaders.Next()
-		left, err := c.sendMarkers(ctx, m)
+		changed := w.c.leaders.Next()
+		left, err := w.sendMarkers(ctx, m)
 		if len(left) == 0 {
 			return nil
 		}
@@ -53,21 +60,21 @@ func (c *Node) endTransaction(ctx context.Context, m txn.Markers) error {
 
 // sendMarkers makes one request per leader. It returns the partitions that still lack a marker, and
 // one of their errors.
-func (c *Node) sendMarkers(ctx context.Context, m txn.Markers) (left []txn.TopicPartition, err error) {
+func (w *markerWriter) sendMarkers(ctx context.Context, m txn.Markers) (left []txn.TopicPartition, err error) {
 	by := make(map[base.NodeID]*markerShare)
 	known := false // whether catchUp has run
 	for _, tp := range m.Partitions {
-		p := c.partitionOf(tp)
+		p := w.c.partitionOf(tp)
 		if p == nil && !known {
-			if err := c.catchUp(ctx); err != nil {
+			if err := w.c.catchUp(ctx); err != nil {
 				return m.Partitions, err
 			}
-			p, known = c.partitionOf(tp), true
+			p, known = w.c.partitionOf(tp), true
 		}
 		if p == nil {
 			continue // deleted, along with its transactions
 		}
-		at := c.leaderOf(p)
+		at := w.c.leaderOf(p)
 		if by[at.Node] == nil {
 			by[at.Node] = new(markerShare)
 		}
@@ -75,14 +82,14 @@ func (c *Node) sendMarkers(ctx context.Context, m txn.Markers) (left []txn.Topic
 	}
 	var asked sync.WaitGroup
 	for node, s := range by {
-		asked.Go(func() { s.errs = c.askForMarkers(ctx, node, m, s) })
+		asked.Go(func() { s.errs = w.askForMarkers(ctx, node, m, s) })
 	}
 	asked.Wait()
 	for _, s := range by {
 		for i, failed := range s.errs {
 			if !isWritten(failed) {
 				left, err = append(left, s.partitions[i]), failed
-				c.noteLeaderError(s.led[i], failed)
+				w.c.noteLeaderError(s.led[i], failed)
 			}
 		}
 	}
@@ -102,14 +109,14 @@ func (s *markerShare) add(tp txn.TopicPartition, at routing.Leadership) {
 
 // askForMarkers sends a node's markers and returns one error per partition. It stops waiting if the
 // node is replaced as leader.
-func (c *Node) askForMarkers(ctx context.Context, node base.NodeID, m txn.Markers, s *markerShare) []error {
+func (w *markerWriter) askForMarkers(ctx context.Context, node base.NodeID, m txn.Markers, s *markerShare) []error {
 	m.Partitions = s.partitions
 	switch node {
 	case 0:
 		tp := s.partitions[0]
 		return slices.Repeat([]error{&engine.LeaderError{Topic: tp.Topic, Partition: tp.Partition, Rule: "has no leader"}}, len(s.partitions))
-	case c.self:
-		return c.WriteMarkers(ctx, []txn.Markers{m})[0]
+	case w.c.self:
+		return w.c.WriteMarkers(ctx, []txn.Markers{m})[0]
 	}
 	ctx, gone := context.WithCancel(ctx)
 	defer gone()
@@ -117,10 +124,10 @@ func (c *Node) askForMarkers(ctx context.Context, node base.NodeID, m txn.Marker
 	for _, at := range s.led {
 		if _, again := shards[at]; !again {
 			shards[at] = struct{}{}
-			defer c.leaders.OnLeaderChange(at, gone)()
+			defer w.c.leaders.OnLeaderChange(at, gone)()
 		}
 	}
-	return c.markers.send(ctx, c, node, m)
+	return w.queue.send(ctx, w.c, node, m)
 }
 
 // partitionOf looks up a partition by topic name. It returns nil if there is none.
@@ -269,46 +276,46 @@ func (c *Node) WriteMarkers(ctx context.Context, list []txn.Markers) [][]error {
 	}
 	var shards sync.WaitGroup
 	for at, markers := range by {
-		shards.Go(func() { c.writeMarkersOf(ctx, at, markers) })
+		shards.Go(func() { c.markers.writeMarkersOf(ctx, at, markers) })
 	}
 	shards.Wait()
 	return results
 }
 
 // writeMarkersOf proposes all markers of a shard before it waits for the first.
-func (c *Node) writeMarkersOf(ctx context.Context, at routing.Leadership, markers []*marker) {
-	err := c.notLeader(at.Shard)
-	if at.Node == c.self {
-		err = c.kafkaError(at.Shard, c.applyFormer(ctx, at))
+func (w *markerWriter) writeMarkersOf(ctx context.Context, at routing.Leadership, markers []*marker) {
+	err := w.c.notLeader(at.Shard)
+	if at.Node == w.c.self {
+		err = w.c.kafkaError(at.Shard, w.c.applyFormer(ctx, at))
 	}
 	for _, m := range markers {
 		if *m.err = err; err == nil {
-			*m.err = c.proposeMarker(at, m)
+			*m.err = w.proposeMarker(at, m)
 		}
 	}
 	for _, m := range markers {
 		if *m.err == nil {
-			*m.err = c.awaitMarker(ctx, m)
+			*m.err = w.awaitMarker(ctx, m)
 		}
 	}
 }
 
-func (c *Node) proposeMarker(at routing.Leadership, m *marker) error {
-	if m.replica = c.stored(m.part); m.replica == nil {
-		return c.notLeader(at.Shard)
+func (w *markerWriter) proposeMarker(at routing.Leadership, m *marker) error {
+	if m.replica = w.c.stored(m.part); m.replica == nil {
+		return w.c.notLeader(at.Shard)
 	}
 	_, ended := m.replica.Transaction(m.of.Producer.ID)
 	batch := recordbatch.BuildMarker(recordbatch.Marker{Commit: m.of.Commit, CoordinatorEpoch: m.of.CoordinatorEpoch},
-		m.of.Producer.ID, m.of.Producer.Epoch, c.clock.Now().UnixMilli())
+		m.of.Producer.ID, m.of.Producer.Epoch, w.c.clock.Now().UnixMilli())
 	var err error
-	m.pending, err = c.proposeAppend(at.Shard, replication.AppendCommand{Partition: m.part.id, Epoch: at.Epoch(), Batch: batch, Ended: ended, NewEpoch: m.of.TV2})
-	return c.kafkaError(at.Shard, err)
+	m.pending, err = w.c.proposeAppend(at.Shard, replication.AppendCommand{Partition: m.part.id, Epoch: at.Epoch(), Batch: batch, Ended: ended, NewEpoch: m.of.TV2})
+	return w.c.kafkaError(at.Shard, err)
 }
 
 // awaitMarker waits until a marker is written and the local group coordinator is notified.
-func (c *Node) awaitMarker(ctx context.Context, m *marker) error {
+func (w *markerWriter) awaitMarker(ctx context.Context, m *marker) error {
 	r, err := m.pending.Wait(ctx)
-	groups := c.host.ExistingCoordinator()
+	groups := w.c.host.ExistingCoordinator()
 	if m.in.Topic != engine.OffsetsTopic {
 		groups = nil
 	}
@@ -320,7 +327,7 @@ func (c *Node) awaitMarker(ctx context.Context, m *marker) error {
 		return nil
 	case errors.Is(err, store.ErrInvalidProducerEpoch), errors.Is(err, store.ErrTransactionEnded):
 		if groups != nil { // the request that wrote the marker may not have notified the coordinator
-			c.notifyLastMarker(groups, m)
+			notifyLastMarker(groups, m)
 		}
 		if errors.Is(err, store.ErrTransactionEnded) {
 			return nil // another request wrote the same marker
@@ -329,11 +336,11 @@ func (c *Node) awaitMarker(ctx context.Context, m *marker) error {
 	case errors.Is(err, store.ErrCoordinatorFenced):
 		return engine.MarkerError(err)
 	}
-	return c.kafkaError(m.part.shard, err)
+	return w.c.kafkaError(m.part.shard, err)
 }
 
 // notifyLastMarker notifies the group coordinator of the producer's last marker in the partition.
-func (c *Node) notifyLastMarker(groups *coordinator.Coordinator, m *marker) {
+func notifyLastMarker(groups *coordinator.Coordinator, m *marker) {
 	_, ended := m.replica.Transaction(m.of.Producer.ID)
 	if ended < 0 {
 		return

@@ -56,7 +56,7 @@ var _ txn.Log = (*transactionLog)(nil)
 func (o *transactionLog) Append(ctx context.Context, records []txn.KV, _ func()) error {
 	err := o.append(ctx, records)
 	if err != nil {
-		o.c.loadAgain(coordinatorPartition{engine.TransactionsTopic, o.part.number})
+		o.c.txnLoader.loadAgain(coordinatorPartition{engine.TransactionsTopic, o.part.number})
 	}
 	return err
 }
@@ -71,7 +71,7 @@ func (o *transactionLog) Apart([]txn.TopicPartition) bool { return true }
 
 // WriteMarkers implements txn.Log.
 func (o *transactionLog) WriteMarkers(ctx context.Context, m txn.Markers) error {
-	return o.c.endTransaction(ctx, m)
+	return o.c.markers.endTransaction(ctx, m)
 }
 
 // Replay implements txn.Log.
@@ -82,27 +82,33 @@ func (o *transactionLog) Replay(ctx context.Context, fn func(key, value []byte) 
 // Epoch implements txn.Log. The Raft term increases with each new leader.
 func (o *transactionLog) Epoch() int32 { return int32(o.at.Epoch()) }
 
+// transactionLoader keeps the local coordinator's partitions in line with their leaderships.
+type transactionLoader struct {
+	c      *Node
+	failed chan struct{} // capacity 1; a partition must be reloaded
+}
+
 // loadAgain schedules a reload of a __transaction_state partition whose coordinator failed.
 // Otherwise no request might trigger one, and transactions being ended would stay open.
-func (c *Node) loadAgain(b coordinatorPartition) {
-	c.loaded.mu.Lock()
-	delete(c.loaded.by, b)
-	c.loaded.mu.Unlock()
+func (l *transactionLoader) loadAgain(b coordinatorPartition) {
+	l.c.loaded.mu.Lock()
+	delete(l.c.loaded.by, b)
+	l.c.loaded.mu.Unlock()
 	select {
-	case c.loaded.failed <- struct{}{}:
+	case l.failed <- struct{}{}:
 	default: // already signaled
 	}
 }
 
-// loadTransactionsLoop loads the __transaction_state partitions that this node leads and unloads
+// run loads the __transaction_state partitions that this node leads and unloads
 // the rest, until the node closes. Loading is eager, so that open transactions time out and decided
 // ones get their markers.
-func (c *Node) loadTransactionsLoop() {
-	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
+func (l *transactionLoader) run() {
+	pause := base.NewBackoff(l.c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for {
-		changed := c.leaders.Next()
-		if !c.loadTransactions() {
-			if pause.Wait(c.ctx, changed) != nil {
+		changed := l.c.leaders.Next()
+		if !l.runOnce() {
+			if pause.Wait(l.c.ctx, changed) != nil {
 				return
 			}
 			continue
@@ -110,8 +116,8 @@ func (c *Node) loadTransactionsLoop() {
 		pause.Reset()
 		select {
 		case <-changed:
-		case <-c.loaded.failed:
-		case <-c.ctx.Done():
+		case <-l.failed:
+		case <-l.c.ctx.Done():
 			return
 		}
 	}
@@ -120,27 +126,27 @@ func (c *Node) loadTransactionsLoop() {
 // loadedAtOnce bounds the concurrent loads of __transaction_state partitions.
 const loadedAtOnce = 8
 
-// loadTransactions loads the partitions that this node leads, and reports whether all are loaded.
-func (c *Node) loadTransactions() bool {
-	t := c.topic(engine.TransactionsTopic)
+// runOnce loads the partitions that this node leads, and reports whether all are loaded.
+func (l *transactionLoader) runOnce() bool {
+	t := l.c.topic(engine.TransactionsTopic)
 	if t == nil {
 		return true // no topic, so nothing to load
 	}
-	ctx := c.host.Context()
-	if c.host.Begin(ctx) != nil {
+	ctx := l.c.host.Context()
+	if l.c.host.Begin(ctx) != nil {
 		return true // the Log is closing
 	}
-	defer c.host.End()
-	coord, err := c.host.Transactions(ctx, false)
+	defer l.c.host.End()
+	coord, err := l.c.host.Transactions(ctx, false)
 	if coord == nil || err != nil {
 		return false
 	}
-	for _, n := range c.takeOutdated(engine.TransactionsTopic) {
+	for _, n := range l.c.takeOutdated(engine.TransactionsTopic) {
 		coord.Unload(n)
 	}
 	var loading sync.WaitGroup
 	room := make(chan struct{}, loadedAtOnce)
-	for _, n := range c.unloadedTransactions(t) {
+	for _, n := range l.unloaded(t) {
 		room <- struct{}{}
 		loading.Go(func() {
 			_ = coord.Load(ctx, n) // failures are detected below
@@ -148,16 +154,16 @@ func (c *Node) loadTransactions() bool {
 		})
 	}
 	loading.Wait()
-	return len(c.unloadedTransactions(t)) == 0
+	return len(l.unloaded(t)) == 0
 }
 
-// unloadedTransactions returns the partitions that this node leads but has not loaded in the
+// unloaded returns the partitions that this node leads but has not loaded in the
 // current term.
-func (c *Node) unloadedTransactions(t *Topic) (numbers []int32) {
-	c.loaded.mu.Lock()
-	defer c.loaded.mu.Unlock()
+func (l *transactionLoader) unloaded(t *Topic) (numbers []int32) {
+	l.c.loaded.mu.Lock()
+	defer l.c.loaded.mu.Unlock()
 	for _, p := range t.state.Load().partitions {
-		if at := c.leaderOf(p); at.Node == c.self && c.loaded.by[coordinatorPartition{t.name, p.number}] != at {
+		if at := l.c.leaderOf(p); at.Node == l.c.self && l.c.loaded.by[coordinatorPartition{t.name, p.number}] != at {
 			numbers = append(numbers, p.number)
 		}
 	}

@@ -28,9 +28,10 @@ const (
 	settleTimeout = 5 * time.Second
 )
 
-// updaters is this node's pool of transactional ids. The ids are stable across restarts, so their
-// number is bounded, and a transaction left open ends at the id's next use.
-type updaters struct {
+// committer commits this node's Updates, with a pool of transactional ids. The ids are stable across
+// restarts, so their number is bounded, and a transaction left open ends at the id's next use.
+type committer struct {
+	c     *Node
 	slots chan struct{} // semaphore of capacity updatesAtOnce
 
 	mu   sync.Mutex
@@ -47,53 +48,53 @@ type updater struct {
 
 // take returns an updater, one with a local coordinator if this node coordinates any id. The caller
 // must return it with put.
-func (u *updaters) take(ctx context.Context, c *Node) (*updater, error) {
+func (cm *committer) take(ctx context.Context) (*updater, error) {
 	select {
-	case u.slots <- struct{}{}:
+	case cm.slots <- struct{}{}:
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	if _, err := c.host.Transactions(ctx, true); err != nil {
-		<-u.slots
+	if _, err := cm.c.host.Transactions(ctx, true); err != nil {
+		<-cm.slots
 		return nil, err
 	}
-	t := c.topic(engine.TransactionsTopic)
+	t := cm.c.topic(engine.TransactionsTopic)
 	if t == nil {
-		<-u.slots
+		<-cm.slots
 		return nil, engine.WithTopic(engine.TransactionsTopic, engine.ErrUnknownTopic)
 	}
 	parts := t.state.Load().partitions
 	led, any := make([]bool, len(parts)), false
 	for i, p := range parts {
-		led[i] = c.leaderOf(p).Node == c.self
+		led[i] = cm.c.leaderOf(p).Node == cm.c.self
 		any = any || led[i]
 	}
 	fits := func(id string) bool { return !any || led[eventloop.PartitionFor(id, int32(len(parts)))] }
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for i, one := range slices.Backward(u.idle) {
+	cm.mu.Lock()
+	defer cm.mu.Unlock()
+	for i, one := range slices.Backward(cm.idle) {
 		if fits(one.id) {
-			u.idle = slices.Delete(u.idle, i, i+1)
+			cm.idle = slices.Delete(cm.idle, i, i+1)
 			return one, nil
 		}
 	}
 	for n := 0; ; n++ {
-		id := "leat-update-" + strconv.FormatUint(uint64(c.self), 10) + "-" + strconv.Itoa(n)
-		if _, used := u.made[id]; !used && fits(id) {
-			if u.made == nil {
-				u.made = make(map[string]struct{})
+		id := "leat-update-" + strconv.FormatUint(uint64(cm.c.self), 10) + "-" + strconv.Itoa(n)
+		if _, used := cm.made[id]; !used && fits(id) {
+			if cm.made == nil {
+				cm.made = make(map[string]struct{})
 			}
-			u.made[id] = struct{}{}
+			cm.made[id] = struct{}{}
 			return &updater{id: id}, nil
 		}
 	}
 }
 
-func (u *updaters) put(one *updater) {
-	u.mu.Lock()
-	u.idle = append(u.idle, one)
-	u.mu.Unlock()
-	<-u.slots
+func (cm *committer) put(one *updater) {
+	cm.mu.Lock()
+	cm.idle = append(cm.idle, one)
+	cm.mu.Unlock()
+	<-cm.slots
 }
 
 // askCoordinator calls the coordinator of a transactional id once: here if it is local, otherwise
@@ -124,12 +125,12 @@ func (c *Node) askCoordinator(ctx context.Context, id string, here func(context.
 }
 
 // coordinate calls an updater's coordinator, retrying until one responds or ctx ends.
-func (c *Node) coordinate(ctx context.Context, u *updater, here func(context.Context, *txn.Coordinator) error, there func(context.Context, base.NodeID) error) error {
-	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
+func (cm *committer) coordinate(ctx context.Context, u *updater, here func(context.Context, *txn.Coordinator) error, there func(context.Context, base.NodeID) error) error {
+	pause := base.NewBackoff(cm.c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for {
-		changed := c.leaders.Next()
-		err := c.askCoordinator(ctx, u.id, func(ctx context.Context) error {
-			coord, err := c.host.Transactions(ctx, true)
+		changed := cm.c.leaders.Next()
+		err := cm.c.askCoordinator(ctx, u.id, func(ctx context.Context) error {
+			coord, err := cm.c.host.Transactions(ctx, true)
 			if err != nil {
 				return err
 			}
@@ -145,15 +146,15 @@ func (c *Node) coordinate(ctx context.Context, u *updater, here func(context.Con
 }
 
 // begin starts an updater's transaction on partitions and returns its producer.
-func (c *Node) begin(ctx context.Context, u *updater, partitions []txn.TopicPartition) (p txn.Producer, err error) {
+func (cm *committer) begin(ctx context.Context, u *updater, partitions []txn.TopicPartition) (p txn.Producer, err error) {
 	for fresh := false; ; fresh = true {
 		if u.producer == nil {
 			fresh = true
-			err = c.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) (err error) {
+			err = cm.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) (err error) {
 				p, err = coord.InitProducerID(ctx, txn.InitRequest{TransactionalID: u.id, Timeout: updateTimeout})
 				return err
 			}, func(ctx context.Context, node base.NodeID) (err error) {
-				p.ID, p.Epoch, err = c.peers.InitProducer(ctx, node, u.id, updateTimeout)
+				p.ID, p.Epoch, err = cm.c.peers.InitProducer(ctx, node, u.id, updateTimeout)
 				return err
 			})
 			if err != nil {
@@ -164,9 +165,11 @@ func (c *Node) begin(ctx context.Context, u *updater, partitions []txn.TopicPart
 		p = *u.producer
 		u.producer = nil // until its transaction has ended
 		req := txn.AddRequest{TransactionalID: u.id, Producer: p, Partitions: partitions, TV2: true}
-		err = c.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) error {
+		err = cm.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) error {
 			return coord.AddPartitionsBefore(ctx, req)
-		}, func(ctx context.Context, node base.NodeID) error { return c.peers.Admit(ctx, node, admitRequest(&req)) })
+		}, func(ctx context.Context, node base.NodeID) error {
+			return cm.c.peers.Admit(ctx, node, admitRequest(&req))
+		})
 		if fresh || !isAborted(err) {
 			return p, err
 		}
@@ -180,13 +183,13 @@ func isAborted(err error) bool {
 }
 
 // end commits or aborts an updater's transaction, and waits briefly until the outcome is visible.
-func (c *Node) end(ctx context.Context, u *updater, p txn.Producer, commit bool) error {
+func (cm *committer) end(ctx context.Context, u *updater, p txn.Producer, commit bool) error {
 	var next txn.Producer
-	err := c.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) (err error) {
+	err := cm.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) (err error) {
 		next, err = coord.End(ctx, txn.EndRequest{TransactionalID: u.id, Producer: p, Commit: commit, TV2: true, Settle: settleTimeout})
 		return err
 	}, func(ctx context.Context, node base.NodeID) (err error) {
-		next.ID, next.Epoch, err = c.peers.EndTransaction(ctx, node, peer.EndRequest{TransactionalID: u.id, ProducerID: p.ID, Epoch: p.Epoch,
+		next.ID, next.Epoch, err = cm.c.peers.EndTransaction(ctx, node, peer.EndRequest{TransactionalID: u.id, ProducerID: p.ID, Epoch: p.Epoch,
 			Commit: commit, Settle: min(settleTimeout, remoteTimeout/2)})
 		return err
 	})
@@ -199,14 +202,14 @@ func (c *Node) end(ctx context.Context, u *updater, p txn.Producer, commit bool)
 // abortUpdate aborts an updater's transaction and returns the updater to the pool. It returns once
 // the transaction no longer blocks others, or when ctx ends; the abort then continues in the
 // background.
-func (c *Node) abortUpdate(ctx context.Context, u *updater, p txn.Producer) {
+func (cm *committer) abortUpdate(ctx context.Context, u *updater, p txn.Producer) {
 	done := make(chan struct{})
-	c.wg.Go(func() {
+	cm.c.wg.Go(func() {
 		defer close(done)
-		ctx, cancel := context.WithTimeout(c.ctx, updateTimeout)
+		ctx, cancel := context.WithTimeout(cm.c.ctx, updateTimeout)
 		defer cancel()
-		_ = c.end(ctx, u, p, false) // on failure, the timeout or the id's next user aborts it
-		c.updaters.put(u)
+		_ = cm.end(ctx, u, p, false) // on failure, the timeout or the id's next user aborts it
+		cm.put(u)
 	})
 	select {
 	case <-done:
