@@ -42,9 +42,9 @@ func (ctl *controller) replaceDead(ctx context.Context, img *raftmeta.Image, l *
 		ctl.c.reportBlocked("cannot rebuild the replicas of a dead node", err)
 		return nil
 	case raise != nil:
-		return ctl.c.proposeOnce(ctx, raise) // cmd is proposed in the next round
+		return ctl.proposeOnce(ctx, raise) // cmd is proposed in the next round
 	}
-	if err := ctl.c.proposeOnce(ctx, cmd); err != nil {
+	if err := ctl.proposeOnce(ctx, cmd); err != nil {
 		return err
 	}
 	ctl.c.logger.Warn("rebuilding the replicas of a dead node on other nodes", "peer", cmd.Node, "shards", len(moves))
@@ -52,8 +52,8 @@ func (ctl *controller) replaceDead(ctx context.Context, img *raftmeta.Image, l *
 }
 
 // proposeOnce proposes cmd and ignores a Stale result, because the next round plans again.
-func (c *Node) proposeOnce(ctx context.Context, cmd raftmeta.Command) error {
-	res, _, err := c.propose(ctx, cmd)
+func (ctl *controller) proposeOnce(ctx context.Context, cmd raftmeta.Command) error {
+	res, _, err := ctl.c.propose(ctx, cmd)
 	if err == nil {
 		err = res.Err()
 	}
