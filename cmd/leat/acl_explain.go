@@ -37,7 +37,7 @@ func (a *app) aclExplainCommand() *cobra.Command {
 			return err
 		case len(rules) > 1:
 			return usagef("specify exactly one operation")
-		case rules[0].Pattern != kmsg.ACLResourcePatternTypeLiteral || rules[0].Name == access.AnyUser:
+		case rules[0].Pattern != kmsg.ACLResourcePatternTypeLiteral || rules[0].Name == access.AnyName:
 			return usagef("specify one resource, without *")
 		case rules[0].Operation == kmsg.ACLOperationAll || rules[0].User == access.AnyUser:
 			return usagef("specify one user and one operation")

@@ -33,7 +33,7 @@ func (a *app) aclListCommand() *cobra.Command {
 				return usagef("--on: %w", err)
 			}
 			filter.ResourceType, filter.ResourceName, filter.ResourcePatternType = r.Type, &r.Name, r.Pattern
-			if r.Pattern == kmsg.ACLResourcePatternTypeLiteral && r.Name != access.AnyUser {
+			if r.Pattern == kmsg.ACLResourcePatternTypeLiteral && r.Name != access.AnyName {
 				filter.ResourcePatternType = kmsg.ACLResourcePatternTypeMatch
 			}
 		}
