@@ -146,7 +146,7 @@ func (c *Console) acls(ctx context.Context, client *kgo.Client, w http.ResponseW
 	if q.Get("did") == "added" && d.Warning != "" {
 		said = "The ACL was stored."
 	}
-	return c.render(w, r, "rights", http.StatusOK, page{Title: "Rights", Section: "rights", Data: &d, Done: said})
+	return c.render(w, r, "rights", http.StatusOK, page{Title: "ACLs", Section: "rights", Data: &d, Done: said})
 }
 
 // storedRules returns all ACLs. Kafka returns SECURITY_DISABLED if it has no authorizer. Older leat

@@ -191,7 +191,7 @@ func (m *move) Change() string {
 	case m.From < 0:
 		return "first commit"
 	case d == 0:
-		return "stays"
+		return "unchanged"
 	case d < 0:
 		return plural(-d, "record", "records") + " reprocessed"
 	default:

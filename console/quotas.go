@@ -28,7 +28,7 @@ type quotaLimit struct {
 var quotaLimits = []quotaLimit{
 	{Key: access.ProducerBytes.String(), Label: "Produce / s", Hint: "10MiB"},
 	{Key: access.ConsumerBytes.String(), Label: "Consume / s", Hint: "50MiB"},
-	{Key: access.RequestTime.String(), Label: "Processor", Hint: "50%"},
+	{Key: access.RequestTime.String(), Label: "Request time", Hint: "50%"},
 	{Key: access.Mutations.String(), Label: "Partition changes / s", Hint: "10"},
 	{Key: access.Connections.String(), Label: "Connections / s", Hint: "20"},
 }

@@ -46,13 +46,13 @@ func (a *app) aclListCommand() *cobra.Command {
 			out = append(out, listed(&rules[i]))
 		}
 		return a.print(out, func(w io.Writer) {
-			row(w, "RESOURCE", "USER", "FROM", "MAY", "OPERATION")
+			row(w, "RESOURCE", "USER", "HOST", "PERMISSION", "OPERATION")
 			for _, r := range out {
-				may := "yes"
+				permission := "allow"
 				if !r.Allow {
-					may = "no"
+					permission = "deny"
 				}
-				row(w, r.Resource, r.User, r.Host, may, r.Operation)
+				row(w, r.Resource, r.User, r.Host, permission, r.Operation)
 			}
 		})
 	})

@@ -57,7 +57,7 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 			add  func() error
 		}{
 			{"group configs", kmsg.DescribeConfigs, func() error { return s.addGroups(ctx, r.set) }},
-			{"rules", kmsg.DescribeACLs, func() error { return s.addRules(ctx, book) }},
+			{"ACLs", kmsg.DescribeACLs, func() error { return s.addRules(ctx, book) }},
 			{"quotas", kmsg.DescribeClientQuotas, func() error { return s.addQuotas(ctx, book) }},
 			{"offsets.retention.minutes, so committed offsets expire only if the restored broker sets it", kmsg.DescribeConfigs, func() (err error) {
 				if r.offsetsRetention, err = s.readOffsetsRetention(ctx); err != nil {

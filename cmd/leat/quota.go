@@ -94,7 +94,7 @@ func (a *app) quotaListCommand() *cobra.Command {
 			out = append(out, l)
 		}
 		return a.print(out, func(w io.Writer) {
-			row(w, "FOR", "QUOTA", "VALUE")
+			row(w, "ENTITY", "QUOTA", "VALUE")
 			for i, q := range all {
 				for _, k := range quotaKeys {
 					if v, ok := out[i].Quotas[k.key]; ok {

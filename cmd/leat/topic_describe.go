@@ -151,7 +151,7 @@ func (t *describedTopic) write(w io.Writer, allConfigs bool) {
 		}
 		if shown++; shown == 1 {
 			fmt.Fprintln(w)
-			row(w, "CONFIG", "VALUE", "FROM")
+			row(w, "CONFIG", "VALUE", "SOURCE")
 		}
 		value := "(secret)"
 		if c.Value != nil {
