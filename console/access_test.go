@@ -73,11 +73,10 @@ func TestACLs(t *testing.T) {
 		"denied bob bob may not read topic:*")
 	require.Contains(t, ask("do=alter&kind=cluster"), "allowed ops ops may alter cluster")
 	require.Contains(t, ask("do=alter&kind=group&name=g"), "Denied for all users")
-	for query, want := range map[string]string{"do=read&kind=topic&name=a*": "without *", "do=sing&kind=topic&name=a": "is no operation", "do=read&kind=topic": "names no"} {
+	for query, want := range map[string]string{"do=read&kind=topic&name=a*": "without *", "do=sing&kind=topic&name=a": "unknown operation", "do=read&kind=topic": "no resource name"} {
 		status, body, _ := v.open("rights?" + query)
 		require.Equal(t, http.StatusBadRequest, status, query)
-		_ = want
-		require.NotEmpty(t, body)
+		require.Contains(t, words(body), want, query)
 	}
 
 	// An ACL is changed in a prefilled form, and deleted with its button.
