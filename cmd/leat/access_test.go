@@ -144,7 +144,7 @@ func TestQuotas(t *testing.T) {
 	in, fail := leatOn(t, leattest.ServeKafka(t, newLog(t)))
 	require.Equal(t, "set the quotas of client \"c\" of user \"u\"\n", in("", "quota", "set", "--of-user", "u", "--of-client", "c", "--produce", "1MiB", "--requests", "50%"))
 	in("", "quota", "set", "--default-client", "--consume", "2MiB")
-	require.Equal(t, "FOR                     QUOTA               VALUE\n"+
+	require.Equal(t, "ENTITY                  QUOTA               VALUE\n"+
 		"any client              consumer_byte_rate  2097152\n"+
 		"client \"c\" of user \"u\"  producer_byte_rate  1048576\n"+
 		"client \"c\" of user \"u\"  request_percentage  50\n", in("", "quota", "list"))
