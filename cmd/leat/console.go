@@ -43,7 +43,7 @@ func (c *consoleConfig) addFlags(f *pflag.FlagSet) {
 // consoleCommand serves the web console for any brokers.
 func (a *app) consoleCommand() *cobra.Command {
 	var c consoleConfig
-	var t serveTLS
+	t := serveTLS{flagPrefix: "listen-"}
 	var insecure bool
 	cmd := &cobra.Command{
 		Use:   "console",
@@ -85,7 +85,7 @@ func (a *app) consoleCommand() *cobra.Command {
 		if err != nil {
 			return usagef("%w", err)
 		}
-		s, err := c.start(ctx, "--listen", pages, tlsConfig, insecure, logger)
+		s, err := c.start(ctx, "--listen", pages, &t, tlsConfig, insecure, logger)
 		if err != nil {
 			return errors.Join(err, pages.Close())
 		}
@@ -141,7 +141,7 @@ func (c *consoleConfig) startFor(ctx context.Context, log *leat.Log, s *serveCon
 			logger.Warn("console: rejecting all requests", "reason", consoleNeedsAuthentication)
 		}
 	}
-	server, err := c.start(ctx, "--console", handler, t, s.insecure, logger)
+	server, err := c.start(ctx, "--console", handler, &s.tls, t, s.insecure, logger)
 	if err != nil {
 		return nil, errors.Join(err, pages.Close())
 	}
@@ -188,8 +188,8 @@ type consoleServer struct {
 
 func (s *consoleServer) close() error { return errors.Join(s.pages.Close(), s.webServer.close()) }
 
-// start serves pages on c.listen.
-func (c *consoleConfig) start(ctx context.Context, flag string, pages http.Handler, t *tls.Config, insecure bool, logger *slog.Logger) (*webServer, error) {
+// start serves pages on c.listen. t is the result of files.load.
+func (c *consoleConfig) start(ctx context.Context, flag string, pages http.Handler, files *serveTLS, t *tls.Config, insecure bool, logger *slog.Logger) (*webServer, error) {
 	password := ""
 	if c.passwordFile != "" {
 		var err error
@@ -197,13 +197,13 @@ func (c *consoleConfig) start(ctx context.Context, flag string, pages http.Handl
 			return nil, err
 		}
 	}
-	ln, err := listen(flag, c.listen, t != nil || insecure)
+	ln, err := files.listen(flag, c.listen, insecure)
 	if err != nil {
 		return nil, err
 	}
 	if tcp, ok := ln.Addr().(*net.TCPAddr); c.login && t == nil && (!ok || !tcp.IP.IsLoopback()) {
 		err := usagef("%s %s: address is not loopback, and passwords would be sent in plaintext", flag, c.listen)
-		return nil, errors.Join(hintf(err, "set a TLS certificate and key; --insecure does not allow logins without TLS"), ln.Close())
+		return nil, errors.Join(hintf(err, "set %s; --insecure does not allow logins without TLS", files.flags()), ln.Close())
 	}
 	if tcp, ok := ln.Addr().(*net.TCPAddr); password == "" && !c.login && !insecure && (!ok || !tcp.IP.IsLoopback()) {
 		err := usagef("%s %s: address is not loopback, and the console would grant full access without authentication", flag, c.listen)

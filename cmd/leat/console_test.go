@@ -19,6 +19,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/leattest"
 )
 
 // TestConsole checks the pages of serve --console and of the console command.
@@ -145,4 +147,13 @@ func TestConsoleCommands(t *testing.T) {
 		require.Equal(t, got[0].Headers, got[1].Headers, m[1])
 	}
 	require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
+}
+
+func TestConsoleErrorsNameItsTLSFlags(t *testing.T) {
+	t.Parallel()
+	brokers := leattest.ServeKafka(t, leattest.New(t, leattest.WithoutLeakCheck()))
+	for _, args := range []string{"--listen 127.0.0.1:0 --listen-tls-cert cert.pem", "--listen 0.0.0.0:0", "--listen 0.0.0.0:0 --login --insecure"} {
+		stderr := failLeat(t, exitUsage, append([]string{"console", "--brokers", brokers}, strings.Fields(args)...)...)
+		require.Contains(t, stderr, "--listen-tls-cert and --listen-tls-key", args)
+	}
 }

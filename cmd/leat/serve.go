@@ -142,7 +142,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 			return awaitEnd(ctx, failed)
 		}
 	} else {
-		ln, err := listen("--listen", c.listen, tlsConfig != nil || c.insecure)
+		ln, err := c.tls.listen("--listen", c.listen, c.insecure)
 		if err != nil {
 			return err
 		}
@@ -238,8 +238,9 @@ func (a *app) printReady(r ready) error {
 	return err
 }
 
-// listen binds addr, the value of flag. Unless safe is set, addr must be a loopback address.
-func listen(flag, addr string, safe bool) (net.Listener, error) {
+// listen binds addr, the value of flag. Without TLS, addr must be a loopback address unless
+// insecure is set.
+func (t *serveTLS) listen(flag, addr string, insecure bool) (net.Listener, error) {
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {
 		var op *net.AddrError
@@ -248,9 +249,9 @@ func listen(flag, addr string, safe bool) (net.Listener, error) {
 		}
 		return nil, hintf(fmt.Errorf("%s %s: %w", flag, addr, err), "choose another address with %s", flag)
 	}
-	if tcp, ok := ln.Addr().(*net.TCPAddr); !safe && (!ok || !tcp.IP.IsLoopback()) {
+	if tcp, ok := ln.Addr().(*net.TCPAddr); !t.isSet() && !insecure && (!ok || !tcp.IP.IsLoopback()) {
 		err := usagef("%s %s: address is not loopback, and TLS is not enabled", flag, addr)
-		err = hintf(err, "set --tls-cert and --tls-key, or --insecure to allow plaintext connections from any host")
+		err = hintf(err, "set %s, or --insecure to allow plaintext connections from any host", t.flags())
 		return nil, errors.Join(err, ln.Close())
 	}
 	return ln, nil

@@ -18,7 +18,7 @@ import (
 
 // startMetrics starts the HTTP server for metrics and health checks.
 func startMetrics(ctx context.Context, log *leat.Log, c *serveConfig, t *tls.Config, logger *slog.Logger) (*webServer, error) {
-	ln, err := listen("--metrics", c.metrics, t != nil || c.insecure)
+	ln, err := c.tls.listen("--metrics", c.metrics, c.insecure)
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"crypto/tls"
+	"fmt"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/auth/tlsfile"
@@ -10,6 +11,7 @@ import (
 // serveTLS holds a server's TLS settings.
 type serveTLS struct {
 	cert, key, clientCA string // files
+	flagPrefix          string // precedes tls-cert and tls-key in the names of the command's flags
 
 	// The other fields have no flags, only Kafka properties. Inline PEM text replaces the file.
 	certText, keyText, clientCAText string
@@ -20,6 +22,11 @@ type serveTLS struct {
 }
 
 func (t *serveTLS) isSet() bool { return t.cert != "" || t.key != "" || t.clientCA != "" }
+
+// flags names the flags of the certificate and the key, for error messages.
+func (t *serveTLS) flags() string {
+	return fmt.Sprintf("--%[1]stls-cert and --%[1]stls-key", t.flagPrefix)
+}
 
 // source returns a function that loads the files. nodesCA is empty for a standalone Log.
 func (t *serveTLS) source(nodesCA string) func() (*tls.Config, error) {
@@ -40,7 +47,7 @@ func (t *serveTLS) load() (*tls.Config, error) {
 	case !t.isSet():
 		return nil, nil
 	case t.cert == "" || t.key == "":
-		return nil, usagef("TLS requires both --tls-cert and --tls-key")
+		return nil, usagef("TLS requires both %s", t.flags())
 	}
 	return tlsfile.Listener(t.source(""))
 }
