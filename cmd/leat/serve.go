@@ -153,10 +153,11 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		}()
 		r.Listen = ln.Addr().String()
 		serveClients = func(ctx context.Context, log *leat.Log, ready func()) error {
-			return log.ServeKafka(ctx, &announced{ln, ready}, c.kafkaOptions(tlsConfig)...)
+			return c.withFlagNames(log.ServeKafka(ctx, &announced{ln, ready}, c.kafkaOptions(tlsConfig)...))
 		}
 	}
 	log, err := leat.Open(ctx, cfg)
+	err = c.withFlagNames(err)
 	if errors.Is(err, leat.ErrAuthenticationRequired) {
 		return hintf(err, "start this node with the same authentication flags as the other nodes, such as --admin, "+
 			"--token-keys or --tls-client-ca; to disable authentication, set --no-authentication on every node")

@@ -1,0 +1,109 @@
+package main
+
+import (
+	"regexp"
+	"strings"
+)
+
+// fieldFlags maps the Go names in the library's errors to the flags of serve that set them.
+var fieldFlags = map[string]string{
+	"Dir":                   "--dir",
+	"InMemory":              "--in-memory",
+	"CacheBytes":            "--cache-bytes",
+	"TailCacheBytes":        "--tail-cache-bytes",
+	"MemTableBytes":         "--memtable-bytes",
+	"ProducerIDExpiration":  "--producer-id-expiration",
+	"MaxTransactionTimeout": "--max-transaction-timeout",
+
+	"TopicDefaults.ReplicationFactor": "--topic-default replication.factor",
+	"TopicDefaults.Table":             "--topic-default leat.table",
+
+	"Groups.HeartbeatInterval": "--group-heartbeat-interval",
+	"Groups.SessionTimeout":    "--group-session-timeout",
+	"MaxMembers":               "--group-max-members",
+	"MinSessionTimeout":        "--group-min-session-timeout",
+	"MaxSessionTimeout":        "--group-max-session-timeout",
+	"OffsetsPartitions":        "--offsets-partitions",
+	"OffsetsRetention":         "--offsets-retention",
+
+	"Cluster":                "--node-id",
+	"NodeID":                 "--node-id",
+	"ClusterID":              "--cluster-id",
+	"RaftAddr":               "--raft-advertise",
+	"RaftListen":             "--raft-listen",
+	"ClientAddr":             "--advertise",
+	"ClientListen":           "--listen",
+	"Seeds":                  "--seeds",
+	"Join":                   "--join",
+	"ReplicationFactor":      "--replication-factor",
+	"HeartbeatInterval":      "--node-heartbeat-interval",
+	"SessionTimeout":         "--node-session-timeout",
+	"SnapshotBytesPerSecond": "--snapshot-bytes-per-second",
+	"ReplaceAfter":           "--replace-after",
+	"Insecure":               "--insecure",
+	"Cluster.TLS":            "TLS (--tls-cert, --tls-key, --raft-tls-ca)",
+	"RootCAs":                "--raft-tls-ca",
+	"ClientCAs":              "--tls-client-ca",
+
+	"Limits.Connections": "--max-connections",
+	"ConnectionsPerAddr": "--max-connections-per-address",
+	"InFlight":           "--max-in-flight",
+	"FetchSessions":      "--max-fetch-sessions",
+	"RequestBytes":       "--max-request-bytes",
+	"FetchBytes":         "--max-fetch-bytes",
+	"MemoryBytes":        "--max-memory-bytes",
+	"IdleTimeout":        "--idle-timeout",
+	"RequestTimeout":     "--request-timeout",
+
+	"WithKafkaAccess":  "authentication flags",
+	"Admin":            "--admin",
+	"SuperUsers":       "--super-user",
+	"CertificateNames": "--certificate-names",
+	"Mechanisms":       "--sasl-enabled-mechanisms",
+	"Tokens":           "--token-keys",
+	"PlainUsers":       "sasl.jaas.config",
+}
+
+// errorWord matches the quoted property of a leat.ConfigError, any other quoted text, or a word,
+// which may be a path or a qualified name.
+var errorWord = regexp.MustCompile(`"([A-Z][\w.]*)(\[\d+\])?" = |"(?:[^"\\]|\\.)*"|[\w./-]*\w`)
+
+// flagError is an error of the library whose text names flags instead of Go fields. Quoted values
+// and paths are left as they are.
+type flagError struct {
+	err error
+	dir string // --dir, which errors do not quote
+}
+
+func (e *flagError) Unwrap() error { return e.err }
+
+func (e *flagError) Error() string {
+	text := strings.NewReplacer("field Tokens", "Tokens", "Tokens or Login", "Tokens").Replace(e.err.Error()) // no flag sets Login
+	return errorWord.ReplaceAllStringFunc(text, func(word string) string {
+		if m := errorWord.FindStringSubmatch(word); m[1] != "" {
+			return flagOf(m[1]) + m[2] + " = "
+		}
+		if word[0] < 'A' || word[0] > 'Z' || strings.Contains(e.dir, word) {
+			return word
+		}
+		return flagOf(word)
+	})
+}
+
+// flagOf returns the flag for a name such as Config.Cluster.Seeds, or name if there is none.
+func flagOf(name string) string {
+	for rest, more := name, true; more; _, rest, more = strings.Cut(rest, ".") {
+		if flag, ok := fieldFlags[rest]; ok {
+			return flag
+		}
+	}
+	return name
+}
+
+// withFlagNames returns err, which may be nil, as a flagError.
+func (c *serveConfig) withFlagNames(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &flagError{err, c.dir}
+}

@@ -1,0 +1,76 @@
+package main
+
+import (
+	"errors"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+	"github.com/stretchr/testify/require"
+)
+
+func TestServeErrorsNameFlags(t *testing.T) {
+	t.Parallel()
+	// Validation rejects each of these before a node binds or dials an address.
+	const node = "--node-id 1 --listen 127.0.0.1:1 --raft-listen 127.0.0.1:2 "
+	const seeded = node + "--seeds 1=127.0.0.1:2 "
+	admin := "--admin root --admin-password-file " + passwordFile(t, "secret") + " "
+	for args, want := range map[string]string{
+		"--memtable-bytes 1":                            `--memtable-bytes = "1": must be at least`,
+		"--producer-id-expiration -1s":                  "--producer-id-expiration = ",
+		"--max-transaction-timeout -1s":                 "--max-transaction-timeout = ",
+		"--offsets-partitions -1":                       "--offsets-partitions = ",
+		"--offsets-retention -1s":                       "--offsets-retention = ",
+		"--group-max-members -1":                        "--group-max-members = ",
+		"--group-session-timeout -1s":                   "--group-session-timeout = ",
+		"--group-heartbeat-interval 1h":                 "--group-heartbeat-interval = ",
+		"--group-min-session-timeout 1h":                "to --group-max-session-timeout,",
+		"--max-connections -1":                          "--max-connections must",
+		"--max-connections-per-address -1":              "--max-connections-per-address must",
+		"--max-in-flight -1":                            "--max-in-flight must",
+		"--max-fetch-sessions -1":                       "--max-fetch-sessions must",
+		"--max-memory-bytes 1":                          "--max-memory-bytes must be at least --max-request-bytes and --max-fetch-bytes",
+		"--idle-timeout -1s":                            "--idle-timeout must",
+		"--request-timeout -1s":                         "--request-timeout must",
+		admin + "--super-user User:Join":                `--super-user: "User:Join" must`,
+		admin + "--certificate-names x":                 "--certificate-names: ",
+		admin + "--sasl-enabled-mechanisms OAUTHBEARER": "--sasl-enabled-mechanisms: OAUTHBEARER needs --token-keys\n",
+		node:                                               "or, with --join, some",
+		node + "--seeds 2=127.0.0.1:3":                     `--seeds = "[2]": must include node 1, unless --join is set`,
+		node + "--seeds 1=Seeds":                           `--seeds[1] = "Seeds": must be host:port`,
+		node + "--seeds 1=127.0.0.1:3":                     "node 1 in --seeds,",
+		seeded + "--advertise :1":                          "use --raft-listen and --listen to",
+		seeded + "--replication-factor 65":                 "--replication-factor = ",
+		seeded + "--node-session-timeout 1ms":              "must be more than --node-heartbeat-interval",
+		seeded + "--replace-after 1ms":                     "must be more than --node-session-timeout",
+		seeded + "--cluster-id " + strings.Repeat("x", 65): "--cluster-id = ",
+	} {
+		stderr := failLeat(t, exitFailed, strings.Fields("serve --in-memory --listen 127.0.0.1:0 "+args)...)
+		require.Contains(t, stderr, want, args)
+		require.NotRegexp(t, `[a-z][A-Z]|\w\.[A-Z]`, stderr, "a Go name")
+	}
+}
+
+func TestFlagErrorText(t *testing.T) {
+	for text, want := range map[string]string{
+		"check Config.Cluster.TLS and Seeds: EOF":               "check TLS (--tls-cert, --tls-key, --raft-tls-ca) and --seeds: EOF",
+		"my Join/data: cannot be opened without Config.Cluster": "my Join/data: cannot be opened without --node-id",
+		`topic "a \" Seeds" in /etc/Seeds and ca.Seeds`:         `topic "a \" Seeds" in /etc/Seeds and ca.Seeds`,
+	} {
+		cause := errors.New(text)
+		err := (&serveConfig{dir: "my Join/data"}).withFlagNames(cause)
+		require.EqualError(t, err, want)
+		require.ErrorIs(t, err, cause)
+	}
+}
+
+func TestFieldFlagsExist(t *testing.T) {
+	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	new(serveConfig).addFlags(flags)
+	for field, text := range fieldFlags {
+		for _, m := range regexp.MustCompile(`--([a-z-]+)`).FindAllStringSubmatch(text, -1) {
+			require.NotNil(t, flags.Lookup(m[1]), "%s: %s", field, m[0])
+		}
+	}
+}
