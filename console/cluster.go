@@ -16,15 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/auth/access"
-)
-
-// Broker properties through which leat nodes report their drain state and snapshot transfers. Kafka
-// has none of them.
-const (
-	drainingProperty  = "leat.node.draining"
-	shardsProperty    = "leat.node.shards"
-	obstacleProperty  = "leat.node.draining.obstacle"
-	transfersProperty = "leat.node.transfers"
+	"github.com/leatlog/leat/internal/properties"
 )
 
 // transfer is a snapshot transfer that builds a replica.
@@ -114,7 +106,7 @@ func drainStates(ctx context.Context, client *kgo.Client, nodes []*node) error {
 	for i, n := range nodes {
 		ids[i] = n.ID
 	}
-	resp, err := askNodes(ctx, client, nodes, propertiesOf([]string{drainingProperty, shardsProperty, obstacleProperty}, ids...))
+	resp, err := askNodes(ctx, client, nodes, propertiesOf([]string{properties.Draining, properties.NodeShards, properties.DrainObstacle}, ids...))
 	if err != nil {
 		return err
 	}
@@ -138,13 +130,13 @@ func drainStates(ctx context.Context, client *kgo.Client, nodes []*node) error {
 				continue
 			}
 			switch p.Name {
-			case drainingProperty:
+			case properties.Draining:
 				n.Drains, n.Draining = true, *p.Value == "true"
-			case shardsProperty:
+			case properties.NodeShards:
 				if shards, err := strconv.Atoi(*p.Value); err == nil {
 					n.Shards = shards
 				}
-			case obstacleProperty:
+			case properties.DrainObstacle:
 				n.Obstacle = *p.Value
 			}
 		}
@@ -154,7 +146,7 @@ func drainStates(ctx context.Context, client *kgo.Client, nodes []*node) error {
 
 // transfersTo returns a node's incoming transfers.
 func transfersTo(ctx context.Context, client *kgo.Client, id int32) (out []transfer, err error) {
-	answer, err := client.Broker(int(id)).Request(ctx, propertiesOf([]string{transfersProperty}, id))
+	answer, err := client.Broker(int(id)).Request(ctx, propertiesOf([]string{properties.Transfers}, id))
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +155,7 @@ func transfersTo(ctx context.Context, client *kgo.Client, id int32) (out []trans
 		err = kerr.ErrorForCode(res.ErrorCode)
 		for _, p := range res.Configs {
 			var list []transfer
-			if p.Name != transfersProperty || p.Value == nil || *p.Value == "" {
+			if p.Name != properties.Transfers || p.Value == nil || *p.Value == "" {
 				continue
 			}
 			if err := json.Unmarshal([]byte(*p.Value), &list); err != nil {
@@ -199,7 +191,7 @@ func (c *Console) drain(ctx context.Context, w http.ResponseWriter, r *http.Requ
 	one := kmsg.NewIncrementalAlterConfigsRequestResource()
 	one.ResourceType, one.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(n.ID))
 	p := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	p.Name, p.Op, p.Value = drainingProperty, kmsg.IncrementalAlterConfigOpSet, &value
+	p.Name, p.Op, p.Value = properties.Draining, kmsg.IncrementalAlterConfigOpSet, &value
 	one.Configs = append(one.Configs, p)
 	req.Resources = append(req.Resources, one)
 	answer, err := askNodes(ctx, client, s.Nodes, req)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -437,7 +438,7 @@ var guardedAPIs = map[kmsg.Key][]guarded{
 		{name: "topic", rights: "alter-configs on topic:t", code: TopicAuthorizationFailed, req: alterConfig(kmsg.ConfigResourceTypeTopic, "t", "retention.ms", "1")},
 		{name: "group", rights: "alter-configs on group:g", code: GroupAuthorizationFailed, req: alterConfig(kmsg.ConfigResourceTypeGroupConfig, "g", "consumer.session.timeout.ms", "1")},
 		{name: "node", rights: "alter-configs on cluster", code: ClusterAuthorizationFailed, req: alterConfig(kmsg.ConfigResourceTypeBroker, "1", "leader.replication.throttled.rate", "1")},
-		{name: "node's replicas", with: "alter-configs on cluster", rights: "alter on cluster", code: ClusterAuthorizationFailed, req: alterConfig(kmsg.ConfigResourceTypeBroker, "1", drainingProperty, "true")},
+		{name: "node's replicas", with: "alter-configs on cluster", rights: "alter on cluster", code: ClusterAuthorizationFailed, req: alterConfig(kmsg.ConfigResourceTypeBroker, "1", properties.Draining, "true")},
 	},
 	kmsg.ListConfigResources: {{rights: "describe-configs on cluster, alter-configs on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrListConfigResourcesRequest()

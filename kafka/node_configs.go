@@ -10,30 +10,13 @@ import (
 	"github.com/leatlog/leat/internal/properties"
 )
 
-// Node properties that are stored in the cluster metadata, so that any node can serve them for any
-// other. They are specific to leat; in Kafka a broker is drained by reassigning its partitions.
-const (
-	// drainingProperty is writable; true drains the node.
-	drainingProperty = "leat.node.draining"
-	// shardsProperty is Member.Shards.
-	shardsProperty = "leat.node.shards"
-	// obstacleProperty is Member.Obstacle.
-	obstacleProperty = "leat.node.draining.obstacle"
-	// raftAddressProperty is Member.RaftAddr. A joining node reads it.
-	raftAddressProperty = "leat.node.raft.address"
-)
-
 // factorProperty is the default replication factor. It is altered as a cluster-wide default (empty
 // node name), and also applies to existing partitions.
 const factorProperty = "default.replication.factor"
 
-// holdProperty calls Transactions.Hold on the node that receives the request. It is not stored. If
-// requested by name it is described with an empty value, which signals that it is supported.
-const holdProperty = "leat.node.hold.commits"
-
 // clusterProperties are the node properties from the cluster metadata, in addition to those of
 // Backend.Configs.
-var clusterProperties = []string{drainingProperty, shardsProperty, obstacleProperty, raftAddressProperty}
+var clusterProperties = []string{properties.Draining, properties.NodeShards, properties.DrainObstacle, properties.RaftAddress}
 
 // member resolves the name of a broker config resource to a node.
 func (c *conn) member(members Membership, name string) (node int32, m Member, err error) {
@@ -115,8 +98,8 @@ func (c *conn) nodeConfigs(name string, wanted []string) ([]ConfigEntry, error) 
 	}
 	if self {
 		set = append(set, c.ownConfigs()...)
-		if slices.Contains(wanted, holdProperty) {
-			set = append(set, NewConfigEntry(holdProperty, "", kmsg.ConfigSourceDefaultConfig))
+		if slices.Contains(wanted, properties.HoldCommits) {
+			set = append(set, NewConfigEntry(properties.HoldCommits, "", kmsg.ConfigSourceDefaultConfig))
 		}
 	}
 	if members != nil {
@@ -130,13 +113,13 @@ func (c *conn) nodeConfigs(name string, wanted []string) ([]ConfigEntry, error) 
 }
 
 func (m *Member) configs() []ConfigEntry {
-	draining := NewConfigEntry(drainingProperty, "false", kmsg.ConfigSourceDefaultConfig)
+	draining := NewConfigEntry(properties.Draining, "false", kmsg.ConfigSourceDefaultConfig)
 	if m.Draining {
-		draining.Values = append([]ConfigValue{{drainingProperty, "true", kmsg.ConfigSourceDynamicBrokerConfig}}, draining.Values...)
+		draining.Values = append([]ConfigValue{{properties.Draining, "true", kmsg.ConfigSourceDynamicBrokerConfig}}, draining.Values...)
 	}
 	all := []ConfigEntry{draining}
 	for _, v := range []ConfigValue{
-		{Name: shardsProperty, Value: strconv.Itoa(m.Shards)}, {Name: obstacleProperty, Value: m.Obstacle}, {Name: raftAddressProperty, Value: m.RaftAddr},
+		{Name: properties.NodeShards, Value: strconv.Itoa(m.Shards)}, {Name: properties.DrainObstacle, Value: m.Obstacle}, {Name: properties.RaftAddress, Value: m.RaftAddr},
 	} {
 		e := NewConfigEntry(v.Name, v.Value, kmsg.ConfigSourceStaticBrokerConfig)
 		e.ReadOnly = true
@@ -158,29 +141,29 @@ func alterNodes(ctx context.Context, members Membership, p ConfigChange, validat
 	return members.SetReplicationFactor(ctx, int(factor))
 }
 
-// drainNode applies a change of drainingProperty.
+// drainNode applies a change of properties.Draining.
 func drainNode(ctx context.Context, members Membership, node int32, p ConfigChange, validateOnly bool) error {
 	switch {
 	case p.Op != ConfigSet && p.Op != ConfigDelete:
-		return errorf(InvalidConfig, "%s is not a list: APPEND and SUBTRACT are not supported", drainingProperty)
+		return errorf(InvalidConfig, "%s is not a list: APPEND and SUBTRACT are not supported", properties.Draining)
 	case p.Op == ConfigSet && p.Value != "true" && p.Value != "false":
-		return errorf(InvalidConfig, "%s must be true or false, not %q", drainingProperty, p.Value)
+		return errorf(InvalidConfig, "%s must be true or false, not %q", properties.Draining, p.Value)
 	case validateOnly:
 		return nil
 	}
 	return members.SetDraining(ctx, node, p.Op == ConfigSet && p.Value == "true")
 }
 
-// holdCommits applies a change of holdProperty.
+// holdCommits applies a change of properties.HoldCommits.
 func (c *conn) holdCommits(ctx context.Context, name string, a ConfigAlteration) error {
 	transactions := c.server.backend.Transactions()
 	switch p := a.Changes[0]; {
 	case len(a.Changes) > 1 || a.Replace:
-		return errorf(InvalidRequest, "%s is not stored: alter it on its own, with IncrementalAlterConfigs", holdProperty)
+		return errorf(InvalidRequest, "%s is not stored: alter it on its own, with IncrementalAlterConfigs", properties.HoldCommits)
 	case name != strconv.Itoa(int(c.server.self)):
-		return errorf(InvalidRequest, "node %d cannot alter %s of node %q: send the request to that node", c.server.self, holdProperty, name)
+		return errorf(InvalidRequest, "node %d cannot alter %s of node %q: send the request to that node", c.server.self, properties.HoldCommits, name)
 	case p.Op != ConfigSet || p.Value != "true" && p.Value != "false":
-		return errorf(InvalidConfig, "%s can only be set to true or false, got %q", holdProperty, p.Value)
+		return errorf(InvalidConfig, "%s can only be set to true or false, got %q", properties.HoldCommits, p.Value)
 	case a.ValidateOnly || transactions == nil:
 		return nil
 	}
@@ -217,17 +200,17 @@ func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) e
 	}
 	// AlterConfigs permission is not enough to move replicas. Like a reassignment, that requires
 	// Alter.
-	moves := slices.ContainsFunc(a.Changes, func(p ConfigChange) bool { return p.Name == factorProperty || p.Name == drainingProperty })
+	moves := slices.ContainsFunc(a.Changes, func(p ConfigChange) bool { return p.Name == factorProperty || p.Name == properties.Draining })
 	if members != nil && (moves || c.server.opts.Access == nil) {
 		if err := c.authorizeNodes(ctx, members); err != nil {
 			return err
 		}
 	}
-	if slices.ContainsFunc(a.Changes, func(p ConfigChange) bool { return p.Name == holdProperty }) {
+	if slices.ContainsFunc(a.Changes, func(p ConfigChange) bool { return p.Name == properties.HoldCommits }) {
 		return c.holdCommits(ctx, name, a)
 	}
 	for _, p := range a.Changes {
-		if members != nil && (name == "") != (p.Name == factorProperty) || p.Name != factorProperty && p.Name != drainingProperty {
+		if members != nil && (name == "") != (p.Name == factorProperty) || p.Name != factorProperty && p.Name != properties.Draining {
 			continue
 		}
 		switch {

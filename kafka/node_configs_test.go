@@ -5,6 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/properties"
 )
 
 // drainRequest returns a request that alters a node's config.
@@ -37,32 +39,32 @@ func TestHoldCommits(t *testing.T) {
 	code := func(node string, changes ...kmsg.IncrementalAlterConfigsRequestResourceConfig) Code {
 		return Code(ask[*kmsg.IncrementalAlterConfigsResponse](c, drainRequest(node, false, changes...)).Resources[0].ErrorCode)
 	}
-	hold := nodeChange(set, holdProperty, "true")
+	hold := nodeChange(set, properties.HoldCommits, "true")
 	require.Equal(t, None, code("2", hold))
 	require.Equal(t, InvalidRequest, code("1", hold), "of another node")
 	require.Equal(t, InvalidRequest, code("", hold), "of all nodes")
 	require.Equal(t, InvalidRequest, code("2", nodeChange(set, "num.io.threads", "1"), hold))
-	require.Equal(t, InvalidConfig, code("2", nodeChange(set, holdProperty, "1000")))
-	require.Equal(t, InvalidConfig, code("2", nodeChange(kmsg.IncrementalAlterConfigOpAppend, holdProperty, "true")))
+	require.Equal(t, InvalidConfig, code("2", nodeChange(set, properties.HoldCommits, "1000")))
+	require.Equal(t, InvalidConfig, code("2", nodeChange(kmsg.IncrementalAlterConfigOpAppend, properties.HoldCommits, "true")))
 }
 
 func TestNodeConfigs(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	c := fc.nodes[1].dial(t)
 	const set, remove, add = kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete, kmsg.IncrementalAlterConfigOpAppend
-	draining := nodeChange(set, drainingProperty, "true")
+	draining := nodeChange(set, properties.Draining, "true")
 	for i, tt := range []struct {
 		node    string
 		changes []kmsg.IncrementalAlterConfigsRequestResourceConfig
 		code    Code
 		want    bool // whether node 3 is draining afterwards
 	}{
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(set, drainingProperty, "yes")}, InvalidConfig, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(add, drainingProperty, "true")}, InvalidConfig, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(set, properties.Draining, "yes")}, InvalidConfig, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(add, properties.Draining, "true")}, InvalidConfig, false},
 		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining, nodeChange(set, "log.retention.ms", "1")}, InvalidRequest, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(set, shardsProperty, "0")}, InvalidRequest, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(set, properties.NodeShards, "0")}, InvalidRequest, false},
 		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining, draining}, InvalidRequest, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: drainingProperty}}, InvalidRequest, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: properties.Draining}}, InvalidRequest, false},
 		{"", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, InvalidRequest, false},
 		{"03", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, InvalidRequest, false},
 		{"4294967299", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, InvalidRequest, false},
@@ -70,14 +72,14 @@ func TestNodeConfigs(t *testing.T) {
 		{"-3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, BrokerIDNotRegistered, false},
 		{"3", nil, None, false},
 		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, "leader.replication.throttled.rate", "")}, None, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, shardsProperty, "")}, InvalidRequest, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, properties.NodeShards, "")}, InvalidRequest, false},
 		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, "fetch.max.bytes", "")}, InvalidRequest, false},
 		{"9", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, "leader.replication.throttled.rate", "")}, BrokerIDNotRegistered, false},
 		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, None, true},
 		{"3", nil, None, true},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, drainingProperty, "")}, None, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, properties.Draining, "")}, None, false},
 		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, None, true},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(set, drainingProperty, "false")}, None, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(set, properties.Draining, "false")}, None, false},
 	} {
 		was, _ := fc.Member(3)
 		for _, validate := range []bool{true, false} {
@@ -96,11 +98,11 @@ func TestNodeConfigs(t *testing.T) {
 	// Each node describes the cluster-stored properties of every node, and all of its own.
 	require.NoError(t, fc.SetDraining(t.Context(), 3, true))
 	for node, want := range map[string]string{"1": "false", "2": "false", "3": "true"} {
-		o := c.nodeConfigs(node, drainingProperty, raftAddressProperty, shardsProperty)
+		o := c.nodeConfigs(node, properties.Draining, properties.RaftAddress, properties.NodeShards)
 		require.Zero(t, o.ErrorCode)
 		require.Len(t, o.Configs, 3)
 		p := o.Configs[0]
-		require.Equal(t, drainingProperty, p.Name)
+		require.Equal(t, properties.Draining, p.Name)
 		require.Equal(t, want, *p.Value)
 		require.Equal(t, want == "false", p.Source == kmsg.ConfigSourceDefaultConfig)
 		require.False(t, p.ReadOnly)
@@ -113,15 +115,15 @@ func TestNodeConfigs(t *testing.T) {
 	require.Greater(t, len(all.Configs), 5)
 	require.True(t, func() bool {
 		for _, p := range all.Configs {
-			if p.Name == drainingProperty {
+			if p.Name == properties.Draining {
 				return *p.Value == "false"
 			}
 		}
 		return false
 	}(), "included when all properties are requested")
 	require.EqualValues(t, InvalidRequest, c.nodeConfigs("3").ErrorCode)
-	require.EqualValues(t, InvalidRequest, c.nodeConfigs("3", drainingProperty, "log.dirs").ErrorCode)
-	require.EqualValues(t, BrokerIDNotRegistered, c.nodeConfigs("9", drainingProperty).ErrorCode)
+	require.EqualValues(t, InvalidRequest, c.nodeConfigs("3", properties.Draining, "log.dirs").ErrorCode)
+	require.EqualValues(t, BrokerIDNotRegistered, c.nodeConfigs("9", properties.Draining).ErrorCode)
 }
 
 // TestDefaultReplicationFactor alters the cluster-wide default.replication.factor.
@@ -199,7 +201,7 @@ func TestNodesNeedAuthorization(t *testing.T) {
 		change kmsg.IncrementalAlterConfigsRequestResourceConfig
 		code   Code
 	}{
-		{"3", nodeChange(set, drainingProperty, "true"), ClusterAuthorizationFailed},
+		{"3", nodeChange(set, properties.Draining, "true"), ClusterAuthorizationFailed},
 		{"", nodeChange(set, factorProperty, "2"), ClusterAuthorizationFailed},
 		{"3", nodeChange(remove, "leader.replication.throttled.rate", ""), None}, // as Kafka's reassignment tool does
 	} {
@@ -213,7 +215,7 @@ func TestNodesNeedAuthorization(t *testing.T) {
 	resp := ask[*kmsg.UnregisterBrokerResponse](c, req)
 	require.EqualValues(t, ClusterAuthorizationFailed, resp.ErrorCode)
 	require.Equal(t, "not you", *resp.ErrorMessage)
-	require.Zero(t, c.nodeConfigs("3", drainingProperty).ErrorCode)
+	require.Zero(t, c.nodeConfigs("3", properties.Draining).ErrorCode)
 }
 
 // An empty list of names requests all properties, like a null list.

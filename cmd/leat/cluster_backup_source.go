@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -109,10 +110,10 @@ func (s *backupSource) Hold(ctx context.Context, on bool) error {
 	var all errgroup.Group
 	for _, node := range s.brokers() {
 		all.Go(func() error {
-			if _, err := ownProperty(ctx, s.client, node, holdProperty); err != nil {
-				return fmt.Errorf("node %d does not report %s: %w", node, holdProperty, err)
+			if _, err := ownProperty(ctx, s.client, node, properties.HoldCommits); err != nil {
+				return fmt.Errorf("node %d does not report %s: %w", node, properties.HoldCommits, err)
 			}
-			resp, err := s.client.Broker(int(node)).Request(ctx, setNodePropertyRequest(node, holdProperty, on))
+			resp, err := s.client.Broker(int(node)).Request(ctx, setNodePropertyRequest(node, properties.HoldCommits, on))
 			if err != nil {
 				return fmt.Errorf("node %d: %w", node, err)
 			}

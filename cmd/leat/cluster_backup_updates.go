@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/properties"
 )
 
 // watchUpdates detects a standalone Log, whose updates do not use Kafka transactions. It adds a
@@ -52,8 +53,8 @@ func (s *backupSource) updatedDuring(ctx context.Context, fn func() error) (bool
 }
 
 func (s *backupSource) lastUpdate(ctx context.Context) (mark string, err error) {
-	if mark, err = ownProperty(ctx, s.client, engine.StandaloneID, lastUpdateProperty); err != nil {
-		return "", fmt.Errorf("node %d does not report %s: %w", engine.StandaloneID, lastUpdateProperty, err)
+	if mark, err = ownProperty(ctx, s.client, engine.StandaloneID, properties.LastUpdate); err != nil {
+		return "", fmt.Errorf("node %d does not report %s: %w", engine.StandaloneID, properties.LastUpdate, err)
 	}
 	return mark, nil
 }

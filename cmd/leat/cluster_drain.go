@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/properties"
 )
 
 // drainedNode is the JSON output of cluster drain.
@@ -79,7 +81,7 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 func (a *app) setDraining(ctx context.Context, client *kgo.Client, node int32, draining bool) error {
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
-	resp, err := askAny(ctx, client, node, setNodePropertyRequest(node, drainingProperty, draining))
+	resp, err := askAny(ctx, client, node, setNodePropertyRequest(node, properties.Draining, draining))
 	if err != nil {
 		return err
 	}

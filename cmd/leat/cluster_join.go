@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/properties"
 )
 
 func (a *app) clusterJoinCommand() *cobra.Command {
@@ -85,9 +87,9 @@ var errNoNodes = errors.New("the brokers are not a leat cluster that a node can 
 
 // seedsOf returns the Raft addresses of nodes in the format of --seeds.
 func seedsOf(ctx context.Context, client *kgo.Client, ids []int32) (seeds []string, err error) {
-	told, err := nodeProperties(ctx, client, []string{raftProperty}, ids...)
-	for id, properties := range told {
-		if addr := properties[raftProperty]; addr != "" {
+	told, err := nodeProperties(ctx, client, []string{properties.RaftAddress}, ids...)
+	for id, values := range told {
+		if addr := values[properties.RaftAddress]; addr != "" {
 			seeds = append(seeds, fmt.Sprintf("%d=%s", id, addr))
 		}
 	}

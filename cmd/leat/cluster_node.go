@@ -12,23 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-)
 
-// Broker properties through which leat nodes report their state. Kafka has none of them.
-const (
-	drainingProperty = "leat.node.draining"
-	shardsProperty   = "leat.node.shards"
-	obstacleProperty = "leat.node.draining.obstacle"
-	raftProperty     = "leat.node.raft.address"
-	// Only the node itself reports these.
-	transfersProperty = "leat.node.transfers"
-	troublesProperty  = "leat.node.troubles"
-	// lastUpdateProperty is reported by a standalone Log: a token that changes with each update,
-	// and is empty while an update is being committed.
-	lastUpdateProperty = "leat.node.last.update"
-	// holdProperty must be set on the node itself. It pauses the commits of transactions and
-	// updates for one second.
-	holdProperty = "leat.node.hold.commits"
+	"github.com/leatlog/leat/internal/properties"
 )
 
 // nodeState is the drain state of a node.
@@ -145,13 +130,13 @@ func nodeProperties(ctx context.Context, client *kgo.Client, names []string, ids
 			untold = append(untold, err)
 			continue
 		}
-		properties := make(map[string]string)
+		values := make(map[string]string)
 		for _, p := range r.Configs {
 			if slices.Contains(names, p.Name) {
-				properties[p.Name] = text(p.Value)
+				values[p.Name] = text(p.Value)
 			}
 		}
-		told[int32(id)] = properties
+		told[int32(id)] = values
 	}
 	return told, errors.Join(untold...)
 }
@@ -159,11 +144,11 @@ func nodeProperties(ctx context.Context, client *kgo.Client, names []string, ids
 // nodeStates returns the drain states of nodes. The error covers the nodes that are missing from
 // the map, and is errNoDrain if the brokers do not support draining.
 func nodeStates(ctx context.Context, client *kgo.Client, ids ...int32) (map[int32]nodeState, error) {
-	told, err := nodeProperties(ctx, client, []string{drainingProperty, shardsProperty, obstacleProperty}, ids...)
+	told, err := nodeProperties(ctx, client, []string{properties.Draining, properties.NodeShards, properties.DrainObstacle}, ids...)
 	untold := []error{err}
 	states := make(map[int32]nodeState)
-	for id, properties := range told {
-		s, err := stateOf(properties)
+	for id, values := range told {
+		s, err := stateOf(values)
 		if err != nil {
 			untold = append(untold, err)
 			continue
@@ -173,17 +158,17 @@ func nodeStates(ctx context.Context, client *kgo.Client, ids ...int32) (map[int3
 	return states, errors.Join(untold...)
 }
 
-func stateOf(properties map[string]string) (s nodeState, err error) {
-	if len(properties) < 3 {
+func stateOf(values map[string]string) (s nodeState, err error) {
+	if len(values) < 3 {
 		return s, hintf(errNoDrain, "only a leat cluster can drain nodes; \"leat cluster reassign\" moves partitions on any Kafka cluster")
 	}
-	if s.draining, err = strconv.ParseBool(properties[drainingProperty]); err != nil {
-		return s, fmt.Errorf("%s: %w", drainingProperty, err)
+	if s.draining, err = strconv.ParseBool(values[properties.Draining]); err != nil {
+		return s, fmt.Errorf("%s: %w", properties.Draining, err)
 	}
-	if s.shards, err = strconv.Atoi(properties[shardsProperty]); err != nil {
-		return s, fmt.Errorf("%s: %w", shardsProperty, err)
+	if s.shards, err = strconv.Atoi(values[properties.NodeShards]); err != nil {
+		return s, fmt.Errorf("%s: %w", properties.NodeShards, err)
 	}
-	s.obstacle = properties[obstacleProperty]
+	s.obstacle = values[properties.DrainObstacle]
 	return s, nil
 }
 

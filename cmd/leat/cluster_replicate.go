@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/properties"
 )
 
 // factorProperty is the replication factor of topics that do not specify one.
@@ -77,9 +79,9 @@ func (a *app) checkLeatCluster(ctx context.Context, client *kgo.Client) error {
 	if err != nil {
 		return err
 	}
-	told, err := nodeProperties(ctx, client, []string{raftProperty}, brokers.NodeIDs()...)
-	for _, properties := range told {
-		if properties[raftProperty] != "" {
+	told, err := nodeProperties(ctx, client, []string{properties.RaftAddress}, brokers.NodeIDs()...)
+	for _, values := range told {
+		if values[properties.RaftAddress] != "" {
 			return nil
 		}
 	}

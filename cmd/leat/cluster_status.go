@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/properties"
 )
 
 // clusterStatus is the JSON output of cluster status.
@@ -174,17 +176,17 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 		if b.Unreachable {
 			return nil // already reported
 		}
-		properties, err := ownProperties(ctx, client, b.ID, drainingProperty, transfersProperty, troublesProperty)
+		values, err := ownProperties(ctx, client, b.ID, properties.Draining, properties.Transfers, properties.Alerts)
 		if err != nil {
 			return err
 		}
-		if value, ok := properties[drainingProperty]; ok {
+		if value, ok := values[properties.Draining]; ok {
 			b.Draining = new(value == "true")
 		}
-		if transfers[i], err = incomingTransfers(b.ID, cmp.Or(properties[transfersProperty], "[]")); err != nil {
+		if transfers[i], err = incomingTransfers(b.ID, cmp.Or(values[properties.Transfers], "[]")); err != nil {
 			return err
 		}
-		return json.Unmarshal([]byte(cmp.Or(properties[troublesProperty], "[]")), &troubles[i])
+		return json.Unmarshal([]byte(cmp.Or(values[properties.Alerts], "[]")), &troubles[i])
 	})
 	for i, err := range errs {
 		s.addUnknown(err, "alerts and transfers of broker %d", s.Brokers[i].ID)

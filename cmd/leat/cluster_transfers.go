@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/properties"
 )
 
 // transfer is a snapshot transfer that builds a replica on a broker.
@@ -47,7 +49,7 @@ func broker(id int32) string {
 	return strconv.Itoa(int(id))
 }
 
-// incomingTransfers parses a broker's transfersProperty and returns its incoming transfers.
+// incomingTransfers parses a broker's properties.Transfers and returns its incoming transfers.
 func incomingTransfers(id int32, value string) (out []transfer, err error) {
 	var list []struct {
 		Shard    uint64
@@ -59,7 +61,7 @@ func incomingTransfers(id int32, value string) (out []transfer, err error) {
 		Refused  string
 	}
 	if err := json.Unmarshal([]byte(value), &list); err != nil {
-		return nil, fmt.Errorf("%s of broker %d: %w", transfersProperty, id, err)
+		return nil, fmt.Errorf("%s of broker %d: %w", properties.Transfers, id, err)
 	}
 	for _, t := range list {
 		if t.Incoming {
@@ -72,8 +74,8 @@ func incomingTransfers(id int32, value string) (out []transfer, err error) {
 // ownProperty queries a broker for a property that only that broker reports. It returns
 // errors.ErrUnsupported if the broker does not have the property.
 func ownProperty(ctx context.Context, client *kgo.Client, id int32, name string) (string, error) {
-	properties, err := ownProperties(ctx, client, id, name)
-	value, ok := properties[name]
+	values, err := ownProperties(ctx, client, id, name)
+	value, ok := values[name]
 	if err == nil && !ok {
 		err = errors.ErrUnsupported
 	}
@@ -94,9 +96,9 @@ func ownProperties(ctx context.Context, client *kgo.Client, id int32, names ...s
 	if len(resp.Resources) == 0 {
 		return nil, errNoResult
 	}
-	properties := make(map[string]string)
+	values := make(map[string]string)
 	for _, p := range resp.Resources[0].Configs {
-		properties[p.Name] = text(p.Value)
+		values[p.Name] = text(p.Value)
 	}
-	return properties, kerr.ErrorForCode(resp.Resources[0].ErrorCode)
+	return values, kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 }

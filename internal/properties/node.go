@@ -15,6 +15,26 @@ const (
 	FollowerRate = "follower.replication.throttled.rate"
 )
 
+// Node properties that Kafka does not have. These are in the cluster metadata, so any node reports
+// them for any other.
+const (
+	Draining      = "leat.node.draining" // writable; true drains the node
+	DrainObstacle = "leat.node.draining.obstacle"
+	NodeShards    = "leat.node.shards"
+	RaftAddress   = "leat.node.raft.address" // a joining node reads it
+)
+
+// Node properties that Kafka does not have, and that only the node itself serves.
+const (
+	Transfers = "leat.node.transfers" // snapshot transfers, as a JSON list
+	Alerts    = "leat.node.troubles"  // ClusterInfo.Troubles, as a JSON list
+	// LastUpdate lets a backup of a standalone Log detect an update between its requests.
+	LastUpdate = "leat.node.last.update"
+	// HoldCommits is not stored. If requested by name it is described with an empty value, which
+	// signals that it is supported.
+	HoldCommits = "leat.node.hold.commits"
+)
+
 // Nodes lists the dynamic node properties, sorted by name.
 var Nodes = []Property{
 	ignored("background.threads", Int, "10", "", "The number of threads for background work.").atLeast(1),
@@ -65,15 +85,15 @@ var nodeDocs = index([]Property{
 	used("group.max.session.timeout.ms", Int, "", "The maximum session timeout that a member of a classic group may request."),
 	used("group.min.session.timeout.ms", Int, "", "The minimum session timeout that a member of a classic group may request."),
 	used("inter.broker.protocol.version", String, "", "The Kafka release whose protocol the node implements, for tools that check it."),
-	used("leat.node.draining", Boolean, "", "Whether the node is being drained: its replicas are moved to other nodes."),
-	used("leat.node.draining.obstacle", String, "", "What blocks the node's drain from completing."),
-	used("leat.node.hold.commits", Boolean, "", "If set to true, the node suspends commits of transactions and updates for one second, for a backup. "+
+	used(Draining, Boolean, "", "Whether the node is being drained: its replicas are moved to other nodes."),
+	used(DrainObstacle, String, "", "What blocks the node's drain from completing."),
+	used(HoldCommits, Boolean, "", "If set to true, the node suspends commits of transactions and updates for one second, for a backup. "+
 		"The value is not stored."),
-	used("leat.node.last.update", String, "", "Standalone Log only: changes with each update, and is empty while an update is being stored."),
-	used("leat.node.raft.address", String, "", "The address at which other nodes reach this node."),
-	used("leat.node.shards", Int, "", "The number of shards (Raft groups of partitions) with a replica on the node."),
-	used("leat.node.troubles", String, "", "The node's current faults: losses that are being repaired or that need an operator."),
-	used("leat.node.transfers", String, "", "The progress of the replica transfers that the node sends and receives."),
+	used(LastUpdate, String, "", "Standalone Log only: changes with each update, and is empty while an update is being stored."),
+	used(RaftAddress, String, "", "The address at which other nodes reach this node."),
+	used(NodeShards, Int, "", "The number of shards (Raft groups of partitions) with a replica on the node."),
+	used(Alerts, String, "", "The node's current faults: losses that are being repaired or that need an operator."),
+	used(Transfers, String, "", "The progress of the replica transfers that the node sends and receives."),
 	used(RestoredOffsetsRetention, Int, "", "The offsets.retention.minutes of the source of a restored backup. It applies to nodes that set none."),
 	used("log.cleaner.backoff.ms", Long, "", "The interval between checks for partitions to compact."),
 	used("log.cleaner.io.max.bytes.per.second", Double, "", "The maximum I/O rate of compaction, in bytes per second."),
