@@ -91,7 +91,7 @@ func TestACLCommandsWithoutAuthorizer(t *testing.T) {
 
 	// An ACL that matches no client cannot be created by mistake, but one from another tool can be
 	// deleted.
-	require.Contains(t, failLeat(t, exitFailed, append([]string{"acl", "deny", "shop", "read", "topic:a", "--from", "10.0.0.0/8"}, secured...)...), "which no client has")
+	require.Contains(t, failLeat(t, exitFailed, append([]string{"acl", "deny", "shop", "read", "topic:a", "--from", "10.0.0.0/8"}, secured...)...), "which matches no client")
 	group := access.Rule{Resource: access.Resource{Type: kmsg.ACLResourceTypeTopic, Pattern: kmsg.ACLResourcePatternTypeLiteral, Name: "a"},
 		Host: access.AnyHost, Operation: kmsg.ACLOperationRead}
 	group.SetPrincipal("Group:ops")
@@ -105,8 +105,8 @@ func TestACLCommandsWithoutAuthorizer(t *testing.T) {
 func TestAccessUsage(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[string][]string{
-		"names no resource":                     {"acl", "allow", "a", "write", "orders"},
-		"is no operation":                       {"acl", "allow", "a", "writes", "topic:orders"},
+		`invalid resource "orders"`:             {"acl", "allow", "a", "write", "orders"},
+		`unknown operation "writes"`:            {"acl", "allow", "a", "writes", "topic:orders"},
 		"specify exactly one operation":         {"acl", "explain", "a", "read,write", "topic:orders"},
 		"specify one resource, without *":       {"acl", "explain", "a", "read", "topic:*"},
 		"specify either a user, or a user":      {"acl", "delete", "a", "read"},
@@ -171,6 +171,6 @@ func TestServeAdmin(t *testing.T) {
 	require.Contains(t, mustLeat(t, "", "topic", "list", "--brokers", r.Listen, "--user", "root", "--password-file", file), "t")
 	require.Equal(t, exitOK, p.end(t, os.Interrupt))
 
-	require.Contains(t, failLeat(t, exitFailed, "serve", "--in-memory", "--listen", "127.0.0.1:0", "--authorize"), "no super user can log in")
+	require.Contains(t, failLeat(t, exitFailed, "serve", "--in-memory", "--listen", "127.0.0.1:0", "--authorize"), "no superuser can authenticate")
 	require.Contains(t, failLeat(t, exitUsage, "serve", "--in-memory", "--admin", "root"), "--admin root requires an initial password")
 }

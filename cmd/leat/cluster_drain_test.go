@@ -61,7 +61,7 @@ func TestClusterDrainRemove(t *testing.T) {
 		require.Positive(t, status()[4].Replicas)
 		require.Contains(t, c.fail("cluster", "remove", "4"), `hint: run "leat cluster drain 4" first`)
 		require.Contains(t, c.fail("cluster", "remove", "9"), "BROKER_ID_NOT_REGISTERED")
-		require.Contains(t, c.fail("cluster", "drain", "9"), "the cluster has no node 9")
+		require.Contains(t, c.fail("cluster", "drain", "9"), "node 9 is not in the cluster")
 
 		begun := parse[drainedNode](t, c.must("", "cluster", "drain", "4", "--wait=false", "--json"))
 		require.True(t, begun.Draining)
@@ -79,7 +79,7 @@ func TestClusterDrainRemove(t *testing.T) {
 		c.must("", "cluster", "drain", "3")
 		stuck := parse[drainedNode](t, c.must("", "cluster", "drain", "2", "--wait=false", "--json"))
 		require.Positive(t, stuck.ShardsLeft)
-		require.Contains(t, stuck.Obstacle, "replication factor 2 needs as many active brokers")
+		require.Contains(t, stuck.Obstacle, "not enough active brokers for replication factor 2")
 		require.Len(t, strings.Fields(c.must("", "consume", "t", "-n", "3")), 3)
 	})
 }

@@ -68,7 +68,7 @@ func TestRecoverUsage(t *testing.T) {
 	require.Contains(t, failLeat(t, exitUsage, "cluster", "recover", "--lost", "2"), "--dir must name")
 	require.Contains(t, failLeat(t, exitUsage, "cluster", "recover", "--dir", t.TempDir()), "--lost must list")
 	dir := t.TempDir()
-	require.Contains(t, failLeat(t, exitFailed, "cluster", "recover", "--dir", dir+"/none", "--lost", "2"), "there is no log in it")
+	require.Contains(t, failLeat(t, exitFailed, "cluster", "recover", "--dir", dir+"/none", "--lost", "2"), "directory does not exist")
 	require.NoDirExists(t, dir+"/none")
-	require.Contains(t, failLeat(t, exitFailed, "cluster", "recover", "--dir", dir, "--lost", "2"), "there is no log in it")
+	require.Contains(t, failLeat(t, exitFailed, "cluster", "recover", "--dir", dir, "--lost", "2"), "directory contains no log")
 }
