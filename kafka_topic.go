@@ -1,0 +1,100 @@
+package leat
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/kafka"
+)
+
+// kafkaTopic adapts a Topic to kafka.Topic.
+type kafkaTopic struct{ *Topic }
+
+var _ kafka.Topic = kafkaTopic{}
+
+func (t kafkaTopic) UniqueID() [16]byte { return t.id }
+
+func (t kafkaTopic) IsInternal() bool { return isInternalTopic(t.name) }
+
+func (t kafkaTopic) Placements() []kafka.Placement {
+	return t.log.engine.Placements(engine.TopicID(t.id))
+}
+
+func (t kafkaTopic) Locate(partition int32) (kafka.Location, error) {
+	p, err := t.Partition(partition)
+	if err != nil {
+		return kafka.Location{Leader: t.log.engine.NodeID()}, err
+	}
+	return t.log.engine.Locate(p.at)
+}
+
+func (t kafkaTopic) Resting(partition int32) (kafka.Resting, bool) {
+	p, err := t.Partition(partition)
+	if err != nil {
+		return kafka.Resting{}, false
+	}
+	return t.log.engine.Resting(p.at)
+}
+
+func (t kafkaTopic) Sizes(ctx context.Context) (sizes []kafka.ReplicaSize, err error) {
+	if err := t.log.begin(ctx); err != nil {
+		return nil, err
+	}
+	defer t.log.end()
+	partitions := t.state.Load().partitions
+	sizes = make([]kafka.ReplicaSize, 0, len(partitions))
+	for _, p := range partitions {
+		if r, ok := t.log.engine.Resting(p.at); ok {
+			sizes = append(sizes, kafka.ReplicaSize{Partition: p.number, Bytes: r.Bytes})
+			continue
+		}
+		r, err := p.local()
+		switch {
+		case errors.Is(err, engine.ErrNoReplica):
+		case err != nil:
+			return sizes, err
+		default:
+			sizes = append(sizes, kafka.ReplicaSize{Partition: p.number, Bytes: r.SizeBytes()})
+		}
+	}
+	return sizes, nil
+}
+
+func (t kafkaTopic) Rules() kafka.Rules {
+	s := t.state.Load()
+	c := &s.config
+	now := t.log.cfg.Clock.Now()
+	r := kafka.Rules{
+		Limits: recordbatch.Limits{
+			MaxBatchBytes: c.MaxMessageBytes,
+			RequireKeys:   c.CleanupPolicy.Compacts(),
+			LogAppendTime: c.TimestampType == LogAppendTime,
+		},
+		Recompress: c.Compression != ProducerCompression,
+		Codec:      c.Compression.codec(),
+		AppendTime: now.UnixMilli(),
+		Flush:      s.flushes,
+		AheadMax:   c.timestampAhead().Milliseconds(),
+	}
+	if c.Table {
+		r.Limits.Placement.Partitions = int32(len(s.partitions))
+	}
+	bound := func(limit time.Duration, sign time.Duration) int64 {
+		if limit == Forever {
+			return 0
+		}
+		// Avoid 0, which means no bound. -1, the null timestamp, passes any bound.
+		return cmp.Or(now.Add(sign*limit).UnixMilli(), -1)
+	}
+	r.Limits.MinTimestamp = bound(c.MessageTimestampBeforeMax, -1)
+	r.Limits.MaxTimestamp = bound(c.MessageTimestampAfterMax, 1)
+	return r
+}
+
+func (t kafkaTopic) Configs() []kafka.ConfigEntry {
+	return topicConfigEntries(t.log, &t.state.Load().given)
+}

@@ -1,0 +1,158 @@
+package leat
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"runtime/debug"
+	"strconv"
+	"sync"
+
+	"github.com/leatlog/leat/internal/produce"
+)
+
+// Tx is a read-write transaction, passed to the function of [Log.Update] or [Log.Process]. After
+// that function returns, its methods return [ErrTxDone].
+//
+// A Tx is not safe for concurrent use; concurrent calls return [ErrConcurrentTx].
+type Tx struct {
+	log *Log
+	ctx context.Context // the call's context, for auto-creating topics
+	do  *produce.Update
+
+	use    sync.Mutex // held during a method call
+	open   bool       // the function is running
+	failed bool       // a method has returned an error
+	// interrupted is the error of a method that failed because the context ended or the Log is closing.
+	interrupted error
+
+	member *ConsumerGroup
+	marks  map[*ownedPartition]mark
+}
+
+// mark is a member's processed position in a partition.
+type mark struct {
+	next  Offset
+	epoch LeaderEpoch // of the record before next
+}
+
+// runUpdate runs the function of an Update as a callout, since Log.Close waits for it. It returns
+// the owners of the enclosing callouts.
+func (tx *Tx) runUpdate(fn func(tx *Tx) error) (enclosing []any, err error) {
+	enclosing, leave := tx.log.callouts.EnterNested(tx)
+	defer leave()
+	return enclosing, tx.run("Update", func() error { return fn(tx) })
+}
+
+// update returns the update that the running function adds to.
+func (tx *Tx) update() *produce.Update { return tx.do }
+
+// run calls fn and converts a panic into an error. name is the method that fn was passed to.
+func (tx *Tx) run(name string, fn func() error) (err error) {
+	tx.open = true
+	defer func() {
+		if v := recover(); v != nil {
+			err = &panicError{name, v, debug.Stack()}
+		}
+		tx.use.Lock() // another goroutine may be in a method
+		tx.open = false
+		err = cmp.Or(err, tx.interrupted) // the function may have ignored the error and done only part of its work
+		tx.use.Unlock()
+	}()
+	return fn()
+}
+
+// fail records the error of a Tx method and returns it.
+func (tx *Tx) fail(err error) error {
+	if err == nil {
+		return nil
+	}
+	tx.failed = true
+	if err = closedError(tx.ctx, err); tx.ctx.Err() != nil || errors.Is(err, ErrClosed) {
+		tx.interrupted = err
+	}
+	return err
+}
+
+// enter starts a method call. If it returns nil, the caller must unlock tx.use.
+func (tx *Tx) enter() error {
+	if !tx.use.TryLock() {
+		return ErrConcurrentTx
+	}
+	if !tx.open {
+		tx.use.Unlock()
+		return ErrTxDone
+	}
+	return nil
+}
+
+// Produce adds records to the transaction, in order. On error it adds none of them. The caller may
+// reuse the records' memory once Produce returns. The records are not visible until the transaction
+// commits.
+//
+// Partitioning, timestamps, topic auto-creation and errors are those of a [Producer] with default
+// options. Produce may also return a [*TxTooLargeError] or the error of the transaction's context.
+// Return the error from the transaction function: if that function returns nil, the rest of the
+// transaction commits.
+func (tx *Tx) Produce(rs ...Record) error {
+	if err := tx.enter(); err != nil {
+		return err
+	}
+	defer tx.use.Unlock()
+	before := tx.do.Len()
+	for i := range rs {
+		if err := tx.do.Add(tx.ctx, (*produce.Record)(&rs[i])); err != nil {
+			tx.do.Undo(before)
+			return tx.fail(public(err))
+		}
+	}
+	return nil
+}
+
+// Mark adds the offsets of records polled from g to the transaction, so that each record is
+// processed exactly once, even across crashes. Marking a record also marks all earlier records of
+// its partition. Use it instead of [ConsumerGroup.Mark], and finish the Update before the next
+// Poll.
+//
+// If an Update fails, retry it before moving on: marking a later record of the partition would skip
+// the uncommitted records.
+//
+// Mark returns [ErrNotAssigned] or a [*MemberLostError] for a partition that the member no longer
+// owns. On error it marks none of the records. A transaction holds the offsets of only one member;
+// Process marks its records itself.
+func (tx *Tx) Mark(g *ConsumerGroup, rs ...Record) error {
+	if err := tx.enter(); err != nil {
+		return err
+	}
+	defer tx.use.Unlock()
+	switch {
+	case g == nil:
+		return &ConfigError{Property: "g", Value: "nil", Rule: "must be the member that returned the records"}
+	case g.log != tx.log:
+		return &ConfigError{Property: "g", Value: g.group, Rule: "must belong to the same Log as the transaction"}
+	case tx.member != nil && tx.member != g:
+		return &ConfigError{Property: "g", Value: g.group, Rule: "must be the transaction's only member, but it already has offsets of another member, in group " +
+			strconv.Quote(tx.member.group) + "; Process marks its records itself"}
+	}
+	if err := g.lostError(); err != nil {
+		return err
+	}
+	marks := make(map[*ownedPartition]mark, len(rs))
+	for i := range rs {
+		o, m, err := g.markOf(&rs[i])
+		if err != nil {
+			return err
+		}
+		if m.next > max(marks[o].next, tx.marks[o].next) {
+			marks[o] = m
+		}
+	}
+	if tx.marks == nil {
+		tx.marks = marks
+	}
+	for o, m := range marks {
+		tx.marks[o] = m
+	}
+	tx.member = g
+	return nil
+}

@@ -1,0 +1,140 @@
+package leat
+
+import (
+	"bytes"
+	"iter"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/produce"
+)
+
+// Get returns the value for key, or false if there is no such row. It reads from a snapshot taken
+// at the transaction's first read, and sees the transaction's own writes. The caller owns the
+// value. If the row has changed by commit time, the transaction function runs again.
+func (tx *Tx) Get(t *Table, key []byte) (value []byte, ok bool, err error) {
+	if err := tx.enter(); err != nil {
+		return nil, false, err
+	}
+	defer tx.use.Unlock()
+	if err := tx.checkTable(t); err != nil {
+		return nil, false, err
+	}
+	p, err := t.partition(key)
+	if err != nil {
+		return nil, false, err
+	}
+	value, ok, err = tx.do.Get(p.at, key)
+	return value, ok, tx.fail(p.mapError(err))
+}
+
+// checkTable returns an error unless t belongs to the transaction's Log.
+func (tx *Tx) checkTable(t *Table) error {
+	if t == nil || t.topic == nil {
+		return &ConfigError{Property: "t", Value: "nil", Rule: "must be a table returned by Log.Table"}
+	}
+	if t.topic.log != tx.log {
+		return &ConfigError{Property: "t", Value: t.topic.name, Rule: "must belong to the same Log as the transaction"}
+	}
+	return nil
+}
+
+// Range iterates over the rows with keys in [from, to), in key order, as Get sees them when
+// iteration starts. A nil bound is unbounded. The caller owns the records. Rows written by the
+// transaction itself have Offset -1. An error is yielded with an empty Record and ends the
+// iteration.
+//
+// A change to any row in the table's partitions before the commit is a conflict, and the
+// transaction function runs again. For a frequently written table, prefer Get, or [Table.Range]
+// outside the transaction.
+func (tx *Tx) Range(t *Table, from, to []byte) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		var rows *produce.Rows
+		defer func() {
+			if rows != nil {
+				rows.Close()
+			}
+		}()
+		for {
+			r, ok, err := tx.next(t, &rows, from, to)
+			if err != nil {
+				yield(Record{}, err)
+				return
+			}
+			if !ok || !yield(t.record(&r), nil) {
+				return
+			}
+		}
+	}
+}
+
+// next returns the next row, creating the iterator *rows on the first call.
+func (tx *Tx) next(t *Table, rows **produce.Rows, from, to []byte) (r produce.Row, ok bool, err error) {
+	if err := tx.enter(); err != nil {
+		return r, false, err
+	}
+	defer tx.use.Unlock()
+	if *rows == nil {
+		if err := tx.checkTable(t); err != nil {
+			return r, false, err
+		}
+		parts, err := t.partitions()
+		if err != nil {
+			return r, false, err
+		}
+		at := make([]engine.Partition, len(parts))
+		for i, p := range parts {
+			at[i] = p.at
+		}
+		if *rows, err = tx.do.Range(at, bytes.Clone(from), bytes.Clone(to)); err != nil {
+			return r, false, tx.fail(t.mapError(err))
+		}
+	}
+	r, ok, err = (*rows).Next()
+	return r, ok, tx.fail(t.mapError(err))
+}
+
+// Put sets the value for key. A nil value is stored as an empty value. Put produces a record to the
+// table's topic and returns the same errors as [Tx.Produce].
+func (tx *Tx) Put(t *Table, key, value []byte) error {
+	if value == nil {
+		value = []byte{}
+	}
+	if err := tx.checkTable(t); err != nil {
+		return err
+	}
+	if _, err := t.partition(key); err != nil {
+		return err
+	}
+	return tx.Produce(Record{Topic: t.topic.name, Key: key, Value: value})
+}
+
+// Delete deletes the row for key, if any. It produces a tombstone and returns the same errors as
+// [Tx.Produce].
+//
+// Delete also removes copies of the row that an earlier version stored in other partitions, so it
+// reads those partitions until they are known to have no misplaced rows.
+func (tx *Tx) Delete(t *Table, key []byte) error {
+	if err := tx.enter(); err != nil {
+		return err
+	}
+	defer tx.use.Unlock()
+	if err := tx.checkTable(t); err != nil {
+		return err
+	}
+	home, err := t.partition(key)
+	if err != nil {
+		return err
+	}
+	misplaced, err := t.misplacedCopies(tx.ctx, home, key)
+	if err != nil {
+		return tx.fail(err)
+	}
+	before := tx.do.Len()
+	for _, number := range append(misplaced, -1) {
+		if err := tx.do.AddTo(tx.ctx, &produce.Record{Topic: t.topic.name, Key: key}, number); err != nil {
+			tx.do.Undo(before)
+			return tx.fail(public(err))
+		}
+	}
+	return nil
+}
