@@ -1,0 +1,35 @@
+package engine
+
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/store"
+)
+
+// Append is a sealed batch to be appended to a partition.
+type Append struct {
+	store.Append
+	To      Partition
+	Timeout time.Duration
+	AcksAll bool
+	// Wait is set by Appender.Append for a slow batch that should not delay the others. It waits
+	// for the result.
+	Wait func()
+}
+
+// Finish waits for an append that was left in flight, and reports whether there was one.
+func (a *Append) Finish() bool {
+	if a.Wait == nil {
+		return false
+	}
+	a.Wait()
+	a.Wait = nil
+	return true
+}
+
+// Appender stores batches of several partitions.
+type Appender interface {
+	Append(appends []*Append, hooks store.AppendHooks) error
+	// RetainsBatches reports whether the batches' bytes are still referenced after Append returns.
+	RetainsBatches() bool
+}

@@ -1,0 +1,68 @@
+package engine
+
+import (
+	"context"
+	"iter"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// Committer runs transactions: atomic writes, and the reads that they depend on.
+type Committer interface {
+	// CheckCommit returns ErrNoTransactions if every Commit would.
+	CheckCommit(ctx context.Context) error
+	// Rows returns a view of the tables, which the caller must close. With current, it includes
+	// every write acknowledged before the call. Otherwise it may lag, and the caller must have
+	// Commit validate its reads.
+	Rows(ctx context.Context, current bool) (Rows, error)
+	// AwaitRetry backs off before a retry after store.ErrRowChanged. tries is the number of
+	// attempts so far.
+	AwaitRetry(ctx context.Context, tries int) error
+	// Commit atomically stores batches, one per partition and without a producer id, and a group's
+	// offsets, if not nil. Readers see all of it at once. An offset of a deleted topic is skipped,
+	// which its result reports.
+	//
+	// If a row in seen has changed, the error is store.ErrRowChanged. After ErrOutcomeUnknown the
+	// commit may or may not have happened. After any other error nothing is stored, and the batches
+	// can be reused.
+	Commit(ctx context.Context, batches []*Append, seen Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error)
+	// HoldCommits pauses this node's transaction and update commits for up to txn.HoldMax, or
+	// resumes them if on is false.
+	HoldCommits(ctx context.Context, on bool) error
+	// LastUpdate returns a token that every Commit changes; it is empty during a Commit. ok is
+	// false if updates are Kafka transactions, which __transaction_state records.
+	LastUpdate() (mark string, ok bool)
+}
+
+// Rows is a view of the tables. It is one consistent snapshot on a standalone Log, and consistent
+// per partition in a cluster. The methods match store.RowView. It is not safe for concurrent use.
+type Rows interface {
+	Row(p Partition, key []byte) (r store.Row, ok bool, err error)
+	Rows(p Partition, from, to []byte) iter.Seq2[store.Row, error]
+	Newest(p Partition) (base.Offset, error)
+	AsOf() uint64
+	Durable() error
+	Close() error
+}
+
+// Seen is a transaction's read set: the table rows and ranges that its commit depends on.
+type Seen struct {
+	Rows   []RowSeen
+	Ranges []RangeSeen
+	AsOf   uint64 // of the oldest Rows view that was read
+}
+
+// RowSeen and RangeSeen correspond to store.RowRead and store.RangeRead.
+type (
+	RowSeen struct {
+		In     Partition
+		Key    []byte
+		Offset base.Offset
+	}
+	RangeSeen struct {
+		In     Partition
+		Newest base.Offset
+	}
+)

@@ -1,0 +1,73 @@
+package engine
+
+import (
+	"context"
+	"net"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/txn"
+)
+
+// Host is the engine's interface to its Log.
+type Host interface {
+	DefaultsHost
+
+	// Begin admits a call. If it returns nil, the caller must call End.
+	Begin(ctx context.Context) error
+	End()
+	// Context is canceled when the Log closes, Draining when the producers' time to flush has
+	// expired.
+	Context() context.Context
+	Draining() context.Context
+	StorageFailed(err error)
+
+	// TopicChanged reports that t was durably created, changed or, with gone, deleted. It must not
+	// block.
+	TopicChanged(t *Topic, gone bool)
+	// CallTopicHooks invokes the application's hooks for a creation or deletion.
+	CallTopicHooks(topic string, partitions int, gone bool)
+	Rules(t *Topic) Rules
+	// EncodeSettings and DecodeSettings convert a topic's settings to and from their standalone
+	// stored form.
+	EncodeSettings(s Settings) (Stored, error)
+	DecodeSettings(s Stored) (Settings, error)
+
+	// CallRepairHooks invokes the application's repair hooks.
+	CallRepairHooks(r Repair)
+
+	// Retain and Compact run retention and compaction on this node.
+	Retain(ctx context.Context, topic TopicID, partitions []int32) (Retained, error)
+	Compact(ctx context.Context, topic TopicID, partitions []int32) (Compacted, error)
+	ReclaimNow(ctx context.Context) error
+
+	// Coordinator returns the local group coordinator. ExistingCoordinator returns nil before the
+	// first group is used.
+	Coordinator(ctx context.Context, create bool) (*coordinator.Coordinator, error)
+	ExistingCoordinator() *coordinator.Coordinator
+	GroupTopics() coordinator.Topics
+	// Transactions returns the local transaction coordinator, or nil if there are no transactions
+	// yet and create is false.
+	Transactions(ctx context.Context, create bool) (*txn.Coordinator, error)
+
+	// ServeKafka serves the node's client address.
+	ServeKafka(ctx context.Context, ln net.Listener) error
+}
+
+// HoldTransactions calls Hold on the host's transaction coordinator, if it has one.
+func HoldTransactions(ctx context.Context, host Host, on bool) error {
+	coord, err := host.Transactions(ctx, false)
+	if coord != nil {
+		coord.Hold(on)
+	}
+	return err
+}
+
+// Repair reports the start, or with Done the end, of a replica rebuild. Without a Shard, it covers
+// all replicas of a dead node.
+type Repair struct {
+	Node       base.NodeID
+	Shard      base.ShardID // 0: all
+	Partitions []base.TopicPartition
+	Done       bool
+}

@@ -1,0 +1,46 @@
+package engine
+
+import "context"
+
+// Maintenance runs retention and compaction on the nodes that store or lead partitions.
+type Maintenance interface {
+	Retain(ctx context.Context, topic TopicID) (Retained, error)
+	Compact(ctx context.Context, topic TopicID) (Compacted, error)
+	// Stores and Leads report whether this node stores or leads a partition.
+	Stores(p Partition) bool
+	Leads(p Partition) bool
+	// ReleaseSpace frees disk space that deleted data still occupies.
+	ReleaseSpace(ctx context.Context, bytesMin int64)
+}
+
+// Retained and Compacted mirror the root package's result types.
+type (
+	Retained struct {
+		Partitions     int
+		RecordsRemoved int64
+		BytesRemoved   int64
+		Failed         int
+	}
+	Compacted struct {
+		Partitions     int
+		RecordsRemoved int64
+		BytesRemoved   int64
+		BytesRead      int64
+		BytesWritten   int64
+	}
+)
+
+func (r *Retained) Add(s Retained) {
+	r.Partitions += s.Partitions
+	r.RecordsRemoved += s.RecordsRemoved
+	r.BytesRemoved += s.BytesRemoved
+	r.Failed += s.Failed
+}
+
+func (r *Compacted) Add(s Compacted) {
+	r.Partitions += s.Partitions
+	r.RecordsRemoved += s.RecordsRemoved
+	r.BytesRemoved += s.BytesRemoved
+	r.BytesRead += s.BytesRead
+	r.BytesWritten += s.BytesWritten
+}

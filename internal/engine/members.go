@@ -1,0 +1,38 @@
+package engine
+
+import (
+	"context"
+	"net"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// Members administers the cluster's nodes. A standalone engine returns ErrNoCluster.
+type Members interface {
+	View() (View, error)
+	// CheckQuorum returns ErrNoQuorum unless a majority of the metadata voters responds; nil if standalone.
+	CheckQuorum(ctx context.Context) error
+	SetDraining(ctx context.Context, node uint64, draining bool) error
+	AwaitDrained(ctx context.Context, node uint64) error
+	RemoveNode(ctx context.Context, node uint64) error
+	SetDefaultReplicationFactor(ctx context.Context, factor int) error
+	SetReplicationFactor(ctx context.Context, topic string, factor int) error
+	// DialNode connects to a cluster node's Kafka listener at its advertised address. With login,
+	// it authenticates as a node.
+	DialNode(ctx context.Context, addr string, login bool) (net.Conn, error)
+	// LeadersChanged returns a channel that is closed at the next leader change; nil if standalone.
+	LeadersChanged() <-chan struct{}
+}
+
+// View is one node's view of the cluster.
+type View struct {
+	Self      base.NodeID
+	Image     *raftmeta.Image
+	Leader    func(base.ShardID) (node base.NodeID, term uint64)
+	Transfers []replication.Transfer
+	Alarm     string   // a fault of Self that needs an operator, or ""
+	FullDisks []string // an alert for each node whose disk is full
+	NoQuorum  bool     // Self has lost contact with the metadata quorum, so Image may be stale
+}

@@ -1,0 +1,62 @@
+package engine
+
+import (
+	"context"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// Partition is a node's handle to a local or remote partition.
+type Partition interface {
+	// ID returns the partition's id in the store.
+	ID() base.PartitionID
+	// Local returns the replica in this node's store, or ErrNoReplica.
+	Local() (*store.Partition, error)
+	LogStart() base.Offset
+	HighWatermark() base.Offset
+	SizeBytes() int64
+	Records() int64
+	MaxTimestamp() int64
+	// Bounds asks the nearest replica, LeaderBounds the leader.
+	Bounds(ctx context.Context) (low, end base.Offset, err error)
+	LeaderBounds(ctx context.Context) (low, end base.Offset, err error)
+	// StableEnd returns the leader's last stable offset, the limit of read_committed reads.
+	StableEnd(ctx context.Context) (base.Offset, error)
+	OffsetForTime(ctx context.Context, ms int64) (base.Offset, time.Time, error)
+	Trim(ctx context.Context, to base.Offset) (store.TrimStats, error)
+	// Reader returns a Reader for a Consumer. committed selects read_committed.
+	Reader(wake chan<- struct{}, maxBytes int, committed bool) (Reader, error)
+	Info(ctx context.Context) (Info, error)
+	// Row returns the latest row for a key, if the partition belongs to a table.
+	Row(ctx context.Context, key []byte) (r store.Row, ok bool, err error)
+	// Opened returns the local replica if it is already open, else nil.
+	Opened() *store.Partition
+}
+
+// Reader reads one partition for a Consumer. No method waits for another node.
+type Reader interface {
+	AtEnd(at base.Offset) bool
+	Read(f *store.Fetch, from base.Offset, maxBytes int) error
+	HighWatermark() base.Offset
+	LogStart() base.Offset
+	// Unstable returns the first offset of the oldest open transaction. A read_committed Read
+	// returns nothing from there on.
+	Unstable() (first base.Offset, open bool)
+	NextBatch(after base.Offset) (base.Offset, error)
+	// TombstonesFrom returns an offset from which compaction has removed no tombstone in the
+	// replica being read, or the maximum offset if unknown.
+	TombstonesFrom() base.Offset
+	Close()
+}
+
+// Info is a point-in-time description of a partition.
+type Info struct {
+	Number                  int32
+	LogStart, HighWatermark base.Offset
+	Records, Bytes          int64
+	MaxTimestamp            int64 // -1 for none
+	Leader                  uint64
+	Replicas                []uint64
+}

@@ -1,0 +1,73 @@
+package engine
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// TopicID is a topic's unique id.
+type TopicID = raftmeta.TopicID
+
+// Topics administers topics. When a method returns, the change is durable and the Host has been
+// notified.
+type Topics interface {
+	CreateTopic(ctx context.Context, s NewTopic, validateOnly bool) error
+	// AlterTopic may call fn again after a concurrent change.
+	AlterTopic(ctx context.Context, id TopicID, fn func(now Settings) (Settings, error)) error
+	AddPartitions(ctx context.Context, id TopicID, total func(now int) (int, error)) error
+	DeleteTopic(ctx context.Context, id TopicID) error
+	ReserveProducerIDs(ctx context.Context) (first int64, err error)
+	ClusterID(ctx context.Context) (string, error)
+}
+
+// NewTopic describes a topic to create.
+type NewTopic struct {
+	Name     string
+	ID       TopicID
+	Internal bool
+	Number   int // partition count, with the default applied
+	Settings
+}
+
+// Topic is an engine's view of a topic.
+type Topic struct {
+	Name    string
+	ID      TopicID
+	Created time.Time
+	Parts   []Partition
+	Settings
+}
+
+// Settings are a topic's explicit settings, without inherited defaults.
+type Settings struct {
+	Partitions int
+	Factor     int               // replication factor
+	Properties map[string]string // Kafka topic configs
+}
+
+// Stored is the form of Settings in a standalone directory: the TopicConfig as given, and the
+// verbatim text of properties that have no field in it.
+type Stored struct {
+	Config json.RawMessage   `json:"config"`
+	Texts  map[string]string `json:"texts,omitempty"`
+}
+
+// Rules are the effective settings that an engine enforces, derived from a topic's properties and
+// the Log's defaults.
+type Rules struct {
+	MinInSync int
+	Compacts  bool
+	Table     bool
+	// TombstonesKept is how long compaction retains tombstones.
+	TombstonesKept time.Duration
+}
+
+// The internal topics that store coordinator state.
+const (
+	OffsetsTopic      = eventloop.OffsetsTopic
+	TransactionsTopic = eventloop.TransactionsTopic
+)
