@@ -4,7 +4,33 @@ import (
 	"context"
 
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/txn"
 )
+
+// GroupBackend connects the local group coordinator to its storage and to the other nodes.
+type GroupBackend interface {
+	// Groups returns a client for all group coordinators. here is the local coordinator.
+	Groups(here *coordinator.Coordinator) Groups
+	// GroupMembersLocal reports whether all embedded group members run in this process, as on a
+	// standalone Log.
+	GroupMembersLocal() bool
+	// GroupLog returns a __consumer_offsets partition for the local coordinator.
+	GroupLog(ctx context.Context, number int32) (coordinator.Log, error)
+}
+
+// TransactionBackend does the same for the local transaction coordinator.
+type TransactionBackend interface {
+	// TransactionLog returns a __transaction_state partition for the local coordinator.
+	TransactionLog(ctx context.Context, number int32) (txn.Log, error)
+	// TransactionCoordinatorOf returns the node that coordinates a transactional id.
+	TransactionCoordinatorOf(ctx context.Context, id string) (int32, error)
+	// Admit asks the transaction coordinator whether a producer may write to partitions. It calls
+	// here if the coordinator is local, and forwards the request otherwise.
+	Admit(ctx context.Context, req *txn.AddRequest, here func(ctx context.Context, req *txn.AddRequest) error) error
+	// WriteMarkers ends transactions in partitions that this node leads. It returns an error or nil
+	// for each partition of each element of list.
+	WriteMarkers(ctx context.Context, list []txn.Markers) [][]error
+}
 
 // Groups routes requests to the group coordinators, local or remote.
 type Groups interface {

@@ -12,12 +12,3 @@ type Defaults struct {
 	// OffsetsRetentionMinutes is Kafka's offsets.retention.minutes.
 	OffsetsRetentionMinutes int64 `json:"offsets_retention_minutes"`
 }
-
-// DefaultsHost is the part of a Host that carries Defaults from a Log to its backup.
-type DefaultsHost interface {
-	// Defaults returns this Log's defaults.
-	Defaults() Defaults
-	// RestoredSettings returns the settings that make a restored topic behave in this Log as it did
-	// in the source.
-	RestoredSettings(topic string, s Settings, source Defaults) Settings
-}

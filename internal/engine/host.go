@@ -11,7 +11,7 @@ import (
 
 // Host is the engine's interface to its Log.
 type Host interface {
-	DefaultsHost
+	SettingsHost
 
 	// Begin admits a call. If it returns nil, the caller must call End.
 	Begin(ctx context.Context) error
@@ -28,10 +28,6 @@ type Host interface {
 	// CallTopicHooks invokes the application's hooks for a creation or deletion.
 	CallTopicHooks(topic string, partitions int, gone bool)
 	Rules(t *Topic) Rules
-	// EncodeSettings and DecodeSettings convert a topic's settings to and from their standalone
-	// stored form.
-	EncodeSettings(s Settings) (Stored, error)
-	DecodeSettings(s Stored) (Settings, error)
 
 	// CallRepairHooks invokes the application's repair hooks.
 	CallRepairHooks(r Repair)
@@ -52,6 +48,19 @@ type Host interface {
 
 	// ServeKafka serves the node's client address.
 	ServeKafka(ctx context.Context, ln net.Listener) error
+}
+
+// SettingsHost is the part of a Host that interprets topic settings.
+type SettingsHost interface {
+	// EncodeSettings and DecodeSettings convert a topic's settings to and from their standalone
+	// stored form.
+	EncodeSettings(s Settings) (Stored, error)
+	DecodeSettings(s Stored) (Settings, error)
+	// Defaults returns this Log's defaults.
+	Defaults() Defaults
+	// RestoredSettings returns the settings that make a restored topic behave in this Log as it did
+	// in the source.
+	RestoredSettings(topic string, s Settings, source Defaults) Settings
 }
 
 // HoldTransactions calls Hold on the host's transaction coordinator, if it has one.

@@ -12,8 +12,7 @@ import (
 // TopicID is a topic's unique id.
 type TopicID = raftmeta.TopicID
 
-// Topics administers topics. When a method returns, the change is durable and the Host has been
-// notified.
+// Topics administers topics. When a change returns, it is durable and the Host has been notified.
 type Topics interface {
 	CreateTopic(ctx context.Context, s NewTopic, validateOnly bool) error
 	// AlterTopic may call fn again after a concurrent change.
@@ -22,6 +21,15 @@ type Topics interface {
 	DeleteTopic(ctx context.Context, id TopicID) error
 	ReserveProducerIDs(ctx context.Context) (first int64, err error)
 	ClusterID(ctx context.Context) (string, error)
+
+	// Infos describes a topic's partitions or, with stored, only the local ones. It opens no
+	// partition.
+	Infos(ctx context.Context, topic TopicID, stored bool) ([]Info, error)
+	// ReplicationFactor returns a topic's current replication factor, or the default for an
+	// unknown id.
+	ReplicationFactor(topic TopicID) int
+	// MaxBatchBytes is the upper limit of max.message.bytes; 0 means no limit.
+	MaxBatchBytes() int
 }
 
 // NewTopic describes a topic to create.

@@ -12,7 +12,7 @@ import (
 // Holdings returns the topics, configs and counters of a standalone Log, for converting its
 // directory to a cluster node. No engine may have opened the store. The result is nil if the store
 // has no configs and never had a topic.
-func Holdings(host engine.Host, s *store.Store) (*engine.StandaloneState, error) {
+func Holdings(host engine.SettingsHost, s *store.Store) (*engine.StandaloneState, error) {
 	h := new(engine.StandaloneState)
 	err := s.Scan(topicPrefix, func(name string, value []byte) error {
 		r, err := decode(name, value)

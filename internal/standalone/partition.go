@@ -279,7 +279,7 @@ func (e *Engine) topic(id engine.TopicID) *topic {
 	return e.topics[id]
 }
 
-// Infos implements engine.Engine. It opens no partition.
+// Infos implements engine.Topics. It opens no partition.
 func (e *Engine) Infos(_ context.Context, id engine.TopicID, _ bool) ([]engine.Info, error) {
 	t := e.topic(id)
 	if t == nil {

@@ -22,7 +22,7 @@ import (
 // Restore converts the store to a standalone Log if it holds a backup. It must be the first step of
 // opening a Log, and runs again after a crash. If rows is set, table rows are built now instead of
 // on first use, as converting the directory to a cluster node requires.
-func Restore(ctx context.Context, host engine.Host, m engine.Machine, rows bool) error {
+func Restore(ctx context.Context, host engine.SettingsHost, m engine.Machine, rows bool) error {
 	if err := restoreRecord(ctx, host, m, rows); err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func Restore(ctx context.Context, host engine.Host, m engine.Machine, rows bool)
 }
 
 // restoreRecord creates the topics and configs that the store's backup.Record lists.
-func restoreRecord(ctx context.Context, host engine.Host, m engine.Machine, rows bool) error {
+func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machine, rows bool) error {
 	r, err := backup.Load(m.Store)
 	if err != nil || r == nil {
 		return err

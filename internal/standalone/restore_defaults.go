@@ -16,7 +16,7 @@ import (
 
 // restoreDefaults stores what the topics and groups of a backup inherited from its source. The file
 // is removed last, so a crash repeats the step.
-func restoreDefaults(host engine.Host, m engine.Machine) error {
+func restoreDefaults(host engine.SettingsHost, m engine.Machine) error {
 	fsys := m.Store.FS()
 	source, err := backup.ReadDefaults(fsys, m.Dir)
 	if err != nil || source == nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/kafka"
 )
 
-// TransactionLog implements engine.Engine.
+// TransactionLog implements engine.TransactionBackend.
 func (e *Engine) TransactionLog(_ context.Context, number int32) (txn.Log, error) {
 	r, err := e.replica(engine.TransactionsTopic, number)
 	if err != nil {
@@ -74,7 +74,7 @@ func (o *transactionLog) Finish(ctx context.Context, records []txn.KV, markers [
 	return o.e.finish(&store.Append{Batch: batch, Header: h, Partition: o.Stored}, markers, placed)
 }
 
-// WriteMarkers implements engine.Engine.
+// WriteMarkers implements engine.TransactionBackend.
 func (e *Engine) WriteMarkers(_ context.Context, list []txn.Markers) [][]error {
 	results := make([][]error, len(list))
 	for i, m := range list {
@@ -90,10 +90,10 @@ func (e *Engine) WriteMarkers(_ context.Context, list []txn.Markers) [][]error {
 	return results
 }
 
-// TransactionCoordinatorOf implements engine.Engine.
+// TransactionCoordinatorOf implements engine.TransactionBackend.
 func (e *Engine) TransactionCoordinatorOf(context.Context, string) (int32, error) { return nodeID, nil }
 
-// Admit implements engine.Engine.
+// Admit implements engine.TransactionBackend.
 func (e *Engine) Admit(ctx context.Context, req *txn.AddRequest, here func(context.Context, *txn.AddRequest) error) error {
 	return here(ctx, req)
 }
