@@ -31,7 +31,7 @@ func ExampleLog_NewConsumer() {
 
 	// Output:
 	// [orders/0] map[orders/0:2]
-	// true topic "ordres": leat: unknown topic; make it with Log.CreateTopic, or set Config.AutoCreateTopics and the first record makes it
+	// true topic "ordres": leat: unknown topic; create it with Log.CreateTopic, or set Config.AutoCreateTopics to create it on the first produce
 }
 
 func ExampleConsumer_Poll() {
@@ -255,7 +255,7 @@ func ExampleOffsetOutOfRangeError() {
 	_, err = c.Poll(ctx, 0)
 	var gone *leat.OffsetOutOfRangeError
 	if errors.As(err, &gone) {
-		fmt.Printf("offset %d is gone, going on at %d\n", gone.Offset, gone.LogStart)
+		fmt.Printf("offset %d was deleted, resuming at %d\n", gone.Offset, gone.LogStart)
 		must(c.Seek(leat.TopicPartition{Topic: gone.Topic, Partition: gone.Partition}, gone.LogStart))
 	}
 	records, err := c.Poll(ctx, 0)
@@ -263,7 +263,7 @@ func ExampleOffsetOutOfRangeError() {
 	fmt.Println(string(records[0].Value))
 
 	// Output:
-	// offset 0 is gone, going on at 2
+	// offset 0 was deleted, resuming at 2
 	// three
 }
 

@@ -88,10 +88,10 @@ func ExampleConsumerGroup_Commit() {
 	committed, err := g.Committed(ctx)
 	must(err)
 	for tp, at := range committed {
-		fmt.Println(tp, "goes on at", at.Offset)
+		fmt.Println(tp, "resumes at", at.Offset)
 	}
 	// Output:
-	// orders/0 goes on at 2
+	// orders/0 resumes at 2
 }
 
 func ExampleConsumerGroup_CommitOffsets() {
@@ -125,18 +125,18 @@ func ExampleOnRevoked() {
 
 	g, err := log.JoinGroup(ctx, "billing", []string{"orders"},
 		leat.OnAssigned(func(_ context.Context, tps []leat.TopicPartition) {
-			fmt.Println("got", tps) // load state for these partitions
+			fmt.Println("assigned", tps) // load state for these partitions
 		}),
 		leat.OnRevoked(func(_ context.Context, tps []leat.TopicPartition) {
-			fmt.Println("giving up", tps) // finish and mark work in progress
+			fmt.Println("revoked", tps) // finish and mark work in progress
 		}))
 	must(err)
 	_, err = g.Poll(ctx, 0) // the callbacks run inside Poll, Records and Close
 	must(err)
 	must(g.Close())
 	// Output:
-	// got [orders/0 orders/1]
-	// giving up [orders/0 orders/1]
+	// assigned [orders/0 orders/1]
+	// revoked [orders/0 orders/1]
 }
 
 // Two members share the partitions.
@@ -189,12 +189,12 @@ func ExampleLog_GroupLag() {
 	lags, err := log.GroupLag(ctx, "billing")
 	must(err)
 	for _, p := range lags {
-		fmt.Println(p.TopicPartition, "committed", p.Committed, "behind by", p.Lag)
+		fmt.Println(p.TopicPartition, "committed", p.Committed, "lag", p.Lag)
 	}
 	_, err = log.GroupLag(ctx, "bills")
 	fmt.Println(errors.Is(err, leat.ErrUnknownGroup))
 	// Output:
-	// orders/0 committed 1 behind by 2
+	// orders/0 committed 1 lag 2
 	// true
 }
 

@@ -112,7 +112,7 @@ func ExampleLog_CreateTopic() {
 	// Output:
 	// orders 6 delete
 	// topic "orders": leat: topic exists
-	// leat: invalid name: topic "orders of today": must hold only the ASCII letters and digits, '.', '_' and '-'
+	// leat: invalid name: topic "orders of today": must contain only ASCII letters, digits, '.', '_' and '-'
 	// partitions must be from 1 to 100000
 }
 
@@ -149,7 +149,7 @@ func ExampleLog_Topic() {
 	fmt.Println(err, errors.Is(err, leat.ErrUnknownTopic))
 	// Output:
 	// orders
-	// topic "order": leat: unknown topic; make it with Log.CreateTopic, or set Config.AutoCreateTopics and the first record makes it true
+	// topic "order": leat: unknown topic; create it with Log.CreateTopic, or set Config.AutoCreateTopics to create it on the first produce true
 }
 
 func ExampleLog_AlterTopic() {
@@ -288,7 +288,7 @@ func ExampleProducer_Flush() {
 	fmt.Println(p.Flush(ctx))
 	fmt.Println(p.Flush(ctx))
 	// Output:
-	// topic "klicks": leat: unknown topic; make it with Log.CreateTopic, or set Config.AutoCreateTopics and the first record makes it
+	// topic "klicks": leat: unknown topic; create it with Log.CreateTopic, or set Config.AutoCreateTopics to create it on the first produce
 	// <nil>
 }
 

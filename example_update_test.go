@@ -81,7 +81,7 @@ func ExampleLog_Table() {
 				left = int(value[0])
 			}
 			if left < n {
-				return fmt.Errorf("%d of %s are left", left, article)
+				return fmt.Errorf("only %d %s left", left, article)
 			}
 			if err := tx.Put(stock, []byte(article), []byte{byte(left - n)}); err != nil {
 				return err
@@ -98,7 +98,7 @@ func ExampleLog_Table() {
 	}
 	// Output:
 	// <nil>
-	// 2 of lamps are left
+	// only 2 lamps left
 	// <nil>
 	// chairs 9
 	// lamps 2

@@ -36,7 +36,7 @@ func validateTopicName(name string) error {
 	case name == "." || name == "..":
 		rule = `must not be "." or ".."`
 	case strings.IndexFunc(name, notInTopicName) >= 0:
-		rule = "must hold only the ASCII letters and digits, '.', '_' and '-'"
+		rule = "must contain only ASCII letters, digits, '.', '_' and '-'"
 	default:
 		return nil
 	}
