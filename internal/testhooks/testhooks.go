@@ -31,6 +31,8 @@ type Machine struct {
 	// Numbers are the first ids that a new cluster allocates. They must be the same on all nodes
 	// and at every start.
 	Numbers raftmeta.Numbers
+	// StoreOpened is called with the Log's store before Open returns successfully.
+	StoreOpened func(*store.Store)
 	// Opened is called for each cluster node that is opened.
 	Opened func(Node)
 }
