@@ -21,7 +21,7 @@ var layers = [][]string{
 	{"cmd/leat/internal/..."},
 	{"cmd/...", "examples/..."},
 	// Packages that contain only tests.
-	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "docs/dashboard"},
+	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/e2e", "docs/dashboard"},
 }
 
 // public lists the packages intended for users. Examples may import no other package of the module.
@@ -36,7 +36,7 @@ var owners = []struct {
 	{
 		dependency: "github.com/cockroachdb/pebble",
 		from:       []string{"internal/store", "internal/faultdisk"},
-		inTests:    []string{"", "internal/backup"}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
+		inTests:    []string{"", "internal/backup", "internal/test/e2e"}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
 	},
 	{
 		dependency: "github.com/lni/dragonboat",

@@ -1,6 +1,6 @@
 //go:build unix
 
-package leat
+package e2e
 
 import (
 	"bufio"
@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
 )
 
 const fewFilesEnv = "LEAT_TEST_FEW_FILES"
@@ -46,8 +48,8 @@ func TestFewOpenFilesChild(t *testing.T) {
 		t.Skip("runs as a child of TestFewOpenFiles")
 	}
 	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 256, Max: 256}))
-	l := openTest(t, Config{Dir: dir, MemTableBytes: 1 << 20})
-	mustTopic(t, l, "t", TopicConfig{})
+	l := open(t, leat.Config{Dir: dir, MemTableBytes: 1 << 20})
+	create(t, l, "t", leat.TopicConfig{})
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	served := make(chan error, 1)
@@ -62,7 +64,7 @@ func TestFewOpenFilesChild(t *testing.T) {
 	write := func() {
 		t.Helper()
 		for range 1000 {
-			_, err := p.ProduceSync(t.Context(), Record{Topic: "t", Value: make([]byte, 8000)})
+			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: make([]byte, 8000)})
 			require.NoError(t, err)
 		}
 	}
@@ -83,5 +85,5 @@ func TestFewOpenFilesChild(t *testing.T) {
 	write()
 	require.Empty(t, served)
 	require.NoError(t, l.Close())
-	require.ErrorIs(t, <-served, ErrClosed)
+	require.ErrorIs(t, <-served, leat.ErrClosed)
 }

@@ -1,4 +1,4 @@
-package leat_test
+package e2e
 
 import (
 	"context"

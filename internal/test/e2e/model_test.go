@@ -1,4 +1,4 @@
-package leat
+package e2e
 
 import (
 	"cmp"
@@ -14,8 +14,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/internal/testhooks"
 )
 
 var (
@@ -54,29 +57,31 @@ type logModel struct {
 	rng *rand.Rand
 	fs  *faultdisk.Mem
 
-	log      *Log
-	producer *Producer
+	log      *leat.Log
+	store    *store.Store
+	producer *leat.Producer
 	topics   map[string]*modelTopic
 	n        int
 }
 
 type modelTopic struct {
-	id         TopicID
+	id         leat.TopicID
 	partitions []*modelPartition
 	maxBytes   int
 }
 
 type modelPartition struct {
-	start   Offset
-	records []Record // by offset
+	start   leat.Offset
+	records []leat.Record // by offset
 }
 
 func (m *logModel) open() {
 	var err error
-	m.log, err = Open(m.t.Context(), Config{fs: m.fs, MemTableBytes: 1 << 20, TailCacheBytes: 32 << 10})
+	machine := testhooks.Machine{FS: m.fs, StoreOpened: func(s *store.Store) { m.store = s }}
+	m.log, err = leat.Open(m.t.Context(), leat.Config{Machine: machine, MemTableBytes: 1 << 20, TailCacheBytes: 32 << 10})
 	require.NoError(m.t, err)
-	codecs := []Compression{Uncompressed, Gzip, Snappy, LZ4, Zstd}
-	m.producer, err = m.log.NewProducer(WithCompression(codecs[m.rng.IntN(len(codecs))]), WithBatchBytes(1+m.rng.IntN(4000)))
+	codecs := []leat.Compression{leat.Uncompressed, leat.Gzip, leat.Snappy, leat.LZ4, leat.Zstd}
+	m.producer, err = m.log.NewProducer(leat.WithCompression(codecs[m.rng.IntN(len(codecs))]), leat.WithBatchBytes(1+m.rng.IntN(4000)))
 	require.NoError(m.t, err)
 }
 
@@ -97,7 +102,7 @@ func (m *logModel) step() {
 	case k < 88:
 		m.deleteRecords()
 	case k < 92:
-		require.NoError(m.t, m.log.store.Flush())
+		require.NoError(m.t, m.store.Flush())
 	case k < 96:
 		require.NoError(m.t, m.log.Close())
 		m.open()
@@ -129,10 +134,10 @@ func (m *logModel) pick() (string, *modelTopic) {
 
 func (m *logModel) createTopic() {
 	name := fmt.Sprintf("topic-%d", m.rng.IntN(6))
-	cfg := TopicConfig{Partitions: 1 + m.rng.IntN(4)}
+	cfg := leat.TopicConfig{Partitions: 1 + m.rng.IntN(4)}
 	topic, err := m.log.CreateTopic(m.t.Context(), name, cfg)
 	if m.topics[name] != nil {
-		require.ErrorIs(m.t, err, ErrTopicExists)
+		require.ErrorIs(m.t, err, leat.ErrTopicExists)
 		return
 	}
 	require.NoError(m.t, err)
@@ -146,7 +151,7 @@ func (m *logModel) createTopic() {
 func (m *logModel) deleteTopic() {
 	name, mt := m.pick()
 	if mt == nil {
-		require.ErrorIs(m.t, m.log.DeleteTopic(m.t.Context(), "topic-0"), ErrUnknownTopic)
+		require.ErrorIs(m.t, m.log.DeleteTopic(m.t.Context(), "topic-0"), leat.ErrUnknownTopic)
 		return
 	}
 	require.NoError(m.t, m.log.DeleteTopic(m.t.Context(), name))
@@ -161,7 +166,7 @@ func (m *logModel) addPartitions() {
 	total := m.rng.IntN(8)
 	err := m.log.AddPartitions(m.t.Context(), name, total)
 	if total <= len(mt.partitions) {
-		require.ErrorIs(m.t, err, ErrInvalidConfig)
+		require.ErrorIs(m.t, err, leat.ErrInvalidConfig)
 		return
 	}
 	require.NoError(m.t, err)
@@ -176,12 +181,12 @@ func (m *logModel) alterTopic() {
 		return
 	}
 	mt.maxBytes = 200 + m.rng.IntN(5000)
-	require.NoError(m.t, m.log.AlterTopic(m.t.Context(), name, func(c *TopicConfig) { c.MaxMessageBytes = mt.maxBytes }))
+	require.NoError(m.t, m.log.AlterTopic(m.t.Context(), name, func(c *leat.TopicConfig) { c.MaxMessageBytes = mt.maxBytes }))
 }
 
-func (m *logModel) record(name string) Record {
+func (m *logModel) record(name string) leat.Record {
 	m.n++
-	r := Record{Topic: name, Timestamp: time.UnixMilli(1_700_000_000_000 + int64(m.n))}
+	r := leat.Record{Topic: name, Timestamp: time.UnixMilli(1_700_000_000_000 + int64(m.n))}
 	if m.rng.IntN(3) > 0 {
 		r.Key = fmt.Appendf(nil, "key-%d", m.rng.IntN(20))
 	}
@@ -189,7 +194,7 @@ func (m *logModel) record(name string) Record {
 		r.Value = fmt.Appendf(nil, "value-%d-%0*d", m.n, m.rng.IntN(1500), 0)
 	}
 	for i := range m.rng.IntN(3) {
-		r.Headers = append(r.Headers, Header{Key: fmt.Sprint("h", i), Value: fmt.Append(nil, m.n)})
+		r.Headers = append(r.Headers, leat.Header{Key: fmt.Sprint("h", i), Value: fmt.Append(nil, m.n)})
 	}
 	return r
 }
@@ -197,17 +202,17 @@ func (m *logModel) record(name string) Record {
 func (m *logModel) produce() {
 	name, mt := m.pick()
 	if mt == nil {
-		_, err := m.producer.ProduceSync(m.t.Context(), Record{Topic: "topic-0"})
-		require.ErrorIs(m.t, err, ErrUnknownTopic)
+		_, err := m.producer.ProduceSync(m.t.Context(), leat.Record{Topic: "topic-0"})
+		require.ErrorIs(m.t, err, leat.ErrUnknownTopic)
 		return
 	}
-	rs := make([]Record, 1+m.rng.IntN(12))
+	rs := make([]leat.Record, 1+m.rng.IntN(12))
 	for i := range rs {
 		rs[i] = m.record(name)
 	}
 	ms, err := m.producer.ProduceSync(m.t.Context(), rs...)
 	if err != nil {
-		require.ErrorIs(m.t, err, ErrRecordTooLarge)
+		require.ErrorIs(m.t, err, leat.ErrRecordTooLarge)
 	}
 	for i, md := range ms {
 		if md.Offset < 0 {
@@ -216,9 +221,9 @@ func (m *logModel) produce() {
 			continue
 		}
 		p := mt.partitions[md.Partition]
-		require.Equal(m.t, Offset(len(p.records)), md.Offset)
+		require.Equal(m.t, leat.Offset(len(p.records)), md.Offset)
 		if rs[i].Key != nil {
-			require.Equal(m.t, KeyPartitioner(&rs[i], int32(len(mt.partitions))), md.Partition)
+			require.Equal(m.t, leat.KeyPartitioner(&rs[i], int32(len(mt.partitions))), md.Partition)
 		}
 		rs[i].Partition, rs[i].Offset = md.Partition, md.Offset
 		p.records = append(p.records, rs[i])
@@ -232,14 +237,14 @@ func (m *logModel) deleteRecords() {
 	}
 	n := int32(m.rng.IntN(len(mt.partitions)))
 	mp := mt.partitions[n]
-	to := Offset(m.rng.IntN(len(mp.records) + 2))
+	to := leat.Offset(m.rng.IntN(len(mp.records) + 2))
 	topic, err := m.log.Topic(m.t.Context(), name)
 	require.NoError(m.t, err)
 	p, err := topic.Partition(n)
 	require.NoError(m.t, err)
 	err = p.DeleteRecords(m.t.Context(), to)
 	if int(to) > len(mp.records) {
-		require.ErrorIs(m.t, err, ErrOffsetOutOfRange)
+		require.ErrorIs(m.t, err, leat.ErrOffsetOutOfRange)
 		return
 	}
 	require.NoError(m.t, err)
@@ -254,15 +259,15 @@ func (m *logModel) read() {
 	}
 	n := int32(m.rng.IntN(len(mt.partitions)))
 	mp := mt.partitions[n]
-	from := Offset(m.rng.IntN(len(mp.records) + 1))
-	c, err := m.log.NewConsumer(Assign(name, n), StartAt(AtOffset(from)), WithFetchBytes(1+m.rng.IntN(10000)))
+	from := leat.Offset(m.rng.IntN(len(mp.records) + 1))
+	c, err := m.log.NewConsumer(leat.Assign(name, n), leat.StartAt(leat.AtOffset(from)), leat.WithFetchBytes(1+m.rng.IntN(10000)))
 	require.NoError(m.t, err)
 	defer func() { require.NoError(m.t, c.Close()) }()
 	if from < mp.start {
 		_, err := c.Poll(m.t.Context(), 0)
-		var oor *OffsetOutOfRangeError
+		var oor *leat.OffsetOutOfRangeError
 		require.True(m.t, errors.As(err, &oor), "%v", err)
-		require.Equal(m.t, OffsetOutOfRangeError{Topic: name, Partition: n, Offset: from, LogStart: mp.start, HighWatermark: Offset(len(mp.records))}, *oor)
+		require.Equal(m.t, leat.OffsetOutOfRangeError{Topic: name, Partition: n, Offset: from, LogStart: mp.start, HighWatermark: leat.Offset(len(mp.records))}, *oor)
 		return
 	}
 	for want := mp.records[from:]; len(want) > 0; {
@@ -276,7 +281,7 @@ func (m *logModel) read() {
 	}
 }
 
-func (m *logModel) same(want, got *Record) {
+func (m *logModel) same(want, got *leat.Record) {
 	require.Equal(m.t, want.Topic, got.Topic)
 	require.Equal(m.t, want.Partition, got.Partition)
 	require.Equal(m.t, want.Offset, got.Offset)
@@ -307,12 +312,12 @@ func (m *logModel) check() {
 			info, err := p.Info(m.t.Context())
 			require.NoError(m.t, err)
 			require.Equal(m.t, mp.start, info.LogStart)
-			require.Equal(m.t, Offset(len(mp.records)), info.HighWatermark)
+			require.Equal(m.t, leat.Offset(len(mp.records)), info.HighWatermark)
 			m.checkTime(p, mp)
 			if mp.start == info.HighWatermark {
 				continue
 			}
-			c, err := m.log.NewConsumer(Assign(name, int32(i)), StartAt(Earliest))
+			c, err := m.log.NewConsumer(leat.Assign(name, int32(i)), leat.StartAt(leat.Earliest))
 			require.NoError(m.t, err)
 			for want := mp.records[mp.start:]; len(want) > 0; {
 				rs, err := c.Poll(m.t.Context(), 0)
@@ -327,7 +332,7 @@ func (m *logModel) check() {
 	}
 }
 
-func (m *logModel) checkTime(p *Partition, mp *modelPartition) {
+func (m *logModel) checkTime(p *leat.Partition, mp *modelPartition) {
 	at := time.UnixMilli(1_700_000_000_000 + int64(m.rng.IntN(m.n+2)))
 	o, ts, err := p.OffsetForTime(m.t.Context(), at)
 	require.NoError(m.t, err)
@@ -338,6 +343,6 @@ func (m *logModel) checkTime(p *Partition, mp *modelPartition) {
 			return
 		}
 	}
-	require.Equal(m.t, Offset(len(mp.records)), o)
+	require.Equal(m.t, leat.Offset(len(mp.records)), o)
 	require.True(m.t, ts.IsZero())
 }

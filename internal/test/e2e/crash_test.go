@@ -1,4 +1,4 @@
-package leat
+package e2e
 
 import (
 	"bufio"
@@ -23,7 +23,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/internal/testhooks"
 )
 
 var (
@@ -100,12 +103,12 @@ func runAndKill(t *testing.T, dir string, run int, seed uint64, after time.Durat
 
 // ackedRecords holds the writes that were acknowledged to the children.
 type ackedRecords struct {
-	at       map[TopicPartition]map[Offset]string // ids
-	logStart map[TopicPartition]Offset            // acknowledged DeleteRecords
+	at       map[leat.TopicPartition]map[leat.Offset]string // ids
+	logStart map[leat.TopicPartition]leat.Offset            // acknowledged DeleteRecords
 }
 
 func newAckedRecords() *ackedRecords {
-	return &ackedRecords{at: map[TopicPartition]map[Offset]string{}, logStart: map[TopicPartition]Offset{}}
+	return &ackedRecords{at: map[leat.TopicPartition]map[leat.Offset]string{}, logStart: map[leat.TopicPartition]leat.Offset{}}
 }
 
 // add parses a child's line "ACK topic partition offset id" or "TRIM topic partition offset".
@@ -118,28 +121,28 @@ func (a *ackedRecords) add(t *testing.T, line string) {
 	require.NoError(t, err, line)
 	offset, err := strconv.ParseInt(f[3], 10, 64)
 	require.NoError(t, err, line)
-	tp := TopicPartition{Topic: f[1], Partition: int32(partition)}
+	tp := leat.TopicPartition{Topic: f[1], Partition: int32(partition)}
 	if f[0] == "TRIM" {
-		a.logStart[tp] = max(a.logStart[tp], Offset(offset))
+		a.logStart[tp] = max(a.logStart[tp], leat.Offset(offset))
 		return
 	}
 	if a.at[tp] == nil {
-		a.at[tp] = map[Offset]string{}
+		a.at[tp] = map[leat.Offset]string{}
 	}
-	if before, ok := a.at[tp][Offset(offset)]; ok {
+	if before, ok := a.at[tp][leat.Offset(offset)]; ok {
 		t.Errorf("%v: offset %d was given to %s and to %s", tp, offset, before, f[4])
 	}
-	a.at[tp][Offset(offset)] = f[4]
+	a.at[tp][leat.Offset(offset)] = f[4]
 }
 
 // verify opens the Log and checks it against the acknowledged writes.
 func (a *ackedRecords) verify(t *testing.T, dir string) {
 	ctx := t.Context()
-	l, err := Open(ctx, Config{Dir: dir})
+	l, err := leat.Open(ctx, leat.Config{Dir: dir})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, l.Close()) }()
 	for tp, want := range a.at {
-		seen := map[string]Offset{}
+		seen := map[string]leat.Offset{}
 		topic, err := l.Topic(ctx, tp.Topic)
 		require.NoError(t, err)
 		p, err := topic.Partition(tp.Partition)
@@ -149,7 +152,7 @@ func (a *ackedRecords) verify(t *testing.T, dir string) {
 		if info.LogStart < a.logStart[tp] {
 			t.Errorf("%v: the log starts at %d, DeleteRecords up to %d was acknowledged", tp, info.LogStart, a.logStart[tp])
 		}
-		c, err := l.NewConsumer(Assign(tp.Topic, tp.Partition), StartAt(Earliest), WithMaxPollRecords(10000))
+		c, err := l.NewConsumer(leat.Assign(tp.Topic, tp.Partition), leat.StartAt(leat.Earliest), leat.WithMaxPollRecords(10000))
 		require.NoError(t, err)
 		next := info.LogStart
 		for next < info.HighWatermark {
@@ -215,8 +218,9 @@ func TestKillChild(t *testing.T) {
 }
 
 type crashChild struct {
-	dir string
-	id  string
+	dir   string
+	id    string
+	store *store.Store // of the open Log
 
 	mu sync.Mutex // guards standard output and next
 	n  int
@@ -241,7 +245,7 @@ func (c *crashChild) nextID() string {
 	return fmt.Sprintf("%s-%d", c.id, c.n)
 }
 
-func (c *crashChild) ack(m RecordMetadata, id string) {
+func (c *crashChild) ack(m leat.RecordMetadata, id string) {
 	c.say("ACK %s %d %d %s", m.Topic, m.Partition, m.Offset, id)
 }
 
@@ -250,14 +254,15 @@ func (c *crashChild) live(rng *rand.Rand, d time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
 	// Use small memtables, so that kills also hit flushes and compactions.
-	l, err := Open(context.Background(), Config{Dir: c.dir, MemTableBytes: 1 << 20})
+	l, err := leat.Open(context.Background(), leat.Config{Dir: c.dir, MemTableBytes: 1 << 20,
+		Machine: testhooks.Machine{StoreOpened: func(s *store.Store) { c.store = s }}})
 	if err != nil {
 		c.bad(err)
 		return
 	}
 	defer func() { c.bad(l.Close()) }()
 	for _, name := range []string{crashTopic, crashTrimmed} {
-		if _, err := l.CreateTopic(context.Background(), name, TopicConfig{Partitions: 3}); err != nil && !errors.Is(err, ErrTopicExists) {
+		if _, err := l.CreateTopic(context.Background(), name, leat.TopicConfig{Partitions: 3}); err != nil && !errors.Is(err, leat.ErrTopicExists) {
 			c.bad(err)
 		}
 	}
@@ -269,7 +274,7 @@ func (c *crashChild) live(rng *rand.Rand, d time.Duration) {
 	wg.Wait()
 }
 
-func (c *crashChild) produceSync(ctx context.Context, l *Log, rng *rand.Rand) {
+func (c *crashChild) produceSync(ctx context.Context, l *leat.Log, rng *rand.Rand) {
 	p, err := l.NewProducer()
 	if err != nil {
 		c.bad(err)
@@ -277,14 +282,14 @@ func (c *crashChild) produceSync(ctx context.Context, l *Log, rng *rand.Rand) {
 	}
 	for ctx.Err() == nil {
 		ids := make([]string, 1+rng.IntN(4))
-		rs := make([]Record, len(ids))
+		rs := make([]leat.Record, len(ids))
 		for i := range rs {
 			ids[i] = c.nextID()
 			topic := crashTopic
 			if rng.IntN(4) == 0 {
 				topic = crashTrimmed
 			}
-			rs[i] = Record{Topic: topic, Key: []byte(ids[i]), Value: crashValue(ids[i], rng.IntN(300))}
+			rs[i] = leat.Record{Topic: topic, Key: []byte(ids[i]), Value: crashValue(ids[i], rng.IntN(300))}
 		}
 		ms, err := p.ProduceSync(context.Background(), rs...)
 		c.bad(err)
@@ -295,16 +300,16 @@ func (c *crashChild) produceSync(ctx context.Context, l *Log, rng *rand.Rand) {
 	c.bad(p.Close())
 }
 
-func (c *crashChild) produceAsync(ctx context.Context, l *Log, rng *rand.Rand) {
-	codecs := []Compression{Uncompressed, LZ4, Zstd, Snappy, Gzip}
-	p, err := l.NewProducer(WithCompression(codecs[rng.IntN(len(codecs))]), WithBatchBytes(16<<10), WithBufferBytes(128<<10))
+func (c *crashChild) produceAsync(ctx context.Context, l *leat.Log, rng *rand.Rand) {
+	codecs := []leat.Compression{leat.Uncompressed, leat.LZ4, leat.Zstd, leat.Snappy, leat.Gzip}
+	p, err := l.NewProducer(leat.WithCompression(codecs[rng.IntN(len(codecs))]), leat.WithBatchBytes(16<<10), leat.WithBufferBytes(128<<10))
 	if err != nil {
 		c.bad(err)
 		return
 	}
 	for ctx.Err() == nil {
 		id := c.nextID()
-		p.Produce(ctx, Record{Topic: crashTopic, Value: crashValue(id, rng.IntN(2000))}, func(m RecordMetadata, err error) {
+		p.Produce(ctx, leat.Record{Topic: crashTopic, Value: crashValue(id, rng.IntN(2000))}, func(m leat.RecordMetadata, err error) {
 			if err == nil {
 				c.ack(m, id)
 			} else {
@@ -316,7 +321,7 @@ func (c *crashChild) produceAsync(ctx context.Context, l *Log, rng *rand.Rand) {
 }
 
 // change runs every kind of write other than producing.
-func (c *crashChild) change(ctx context.Context, l *Log, rng *rand.Rand) {
+func (c *crashChild) change(ctx context.Context, l *leat.Log, rng *rand.Rand) {
 	for ctx.Err() == nil {
 		switch rng.IntN(4) {
 		case 0:
@@ -335,7 +340,7 @@ func (c *crashChild) change(ctx context.Context, l *Log, rng *rand.Rand) {
 				c.bad(err)
 				continue
 			}
-			to := info.LogStart + Offset(rng.Int64N(int64(info.HighWatermark-info.LogStart)+1))
+			to := info.LogStart + leat.Offset(rng.Int64N(int64(info.HighWatermark-info.LogStart)+1))
 			if err := p.DeleteRecords(ctx, to); err != nil {
 				c.bad(err)
 				continue
@@ -343,7 +348,7 @@ func (c *crashChild) change(ctx context.Context, l *Log, rng *rand.Rand) {
 			c.say("TRIM %s %d %d", crashTrimmed, p.Number(), to)
 		case 1:
 			name := "scratch-" + c.nextID()
-			if _, err := l.CreateTopic(ctx, name, TopicConfig{Partitions: 2}); err != nil {
+			if _, err := l.CreateTopic(ctx, name, leat.TopicConfig{Partitions: 2}); err != nil {
 				c.bad(err)
 				continue
 			}
@@ -353,7 +358,7 @@ func (c *crashChild) change(ctx context.Context, l *Log, rng *rand.Rand) {
 			c.bad(l.Checkpoint(ctx, dir))
 			c.bad(os.RemoveAll(dir))
 		case 3:
-			c.bad(l.store.Flush())
+			c.bad(c.store.Flush())
 		}
 	}
 }

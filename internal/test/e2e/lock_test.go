@@ -1,4 +1,4 @@
-package leat
+package e2e
 
 import (
 	"errors"
@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
 )
 
 const lockedDirEnv = "LEAT_TEST_LOCKED_DIR"
@@ -14,8 +16,8 @@ const lockedDirEnv = "LEAT_TEST_LOCKED_DIR"
 // Another process cannot open a directory that this process has open.
 func TestASecondProcessIsLockedOut(t *testing.T) {
 	dir := t.TempDir()
-	l := openTest(t, Config{Dir: dir})
-	mustTopic(t, l, "t", TopicConfig{})
+	l := open(t, leat.Config{Dir: dir})
+	create(t, l, "t", leat.TopicConfig{})
 	cmd := exec.Command(os.Args[0], "-test.run=^TestLockedOutChild$", "-test.v")
 	cmd.Env = append(os.Environ(), lockedDirEnv+"="+dir)
 	out, err := cmd.CombinedOutput()
@@ -23,7 +25,7 @@ func TestASecondProcessIsLockedOut(t *testing.T) {
 	require.Contains(t, string(out), "--- PASS: TestLockedOutChild")
 	p, err := l.NewProducer()
 	require.NoError(t, err)
-	_, err = p.ProduceSync(t.Context(), Record{Topic: "t"})
+	_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t"})
 	require.NoError(t, err, "the first is not disturbed")
 }
 
@@ -33,8 +35,8 @@ func TestLockedOutChild(t *testing.T) {
 	if dir == "" {
 		t.Skip("runs as a child of TestASecondProcessIsLockedOut")
 	}
-	_, err := Open(t.Context(), Config{Dir: dir})
-	require.ErrorIs(t, err, ErrLocked)
+	_, err := leat.Open(t.Context(), leat.Config{Dir: dir})
+	require.ErrorIs(t, err, leat.ErrLocked)
 	require.ErrorContains(t, err, dir)
-	require.False(t, errors.Is(err, ErrCorrupt))
+	require.False(t, errors.Is(err, leat.ErrCorrupt))
 }
