@@ -223,7 +223,7 @@ func TestRecoverRejectsInvalidRequests(t *testing.T) {
 		refused(1, []uint64{1, 2}, "node 1, which is being recovered")
 		refused(1, []uint64{2, 7}, "the cluster has no node 7; it has nodes 1, 2 and 3")
 		refused(1, nil, "no lost node specified")
-		refused(4, []uint64{1, 2}, "directory contains no log")
+		refused(4, []uint64{1, 2}, "directory does not exist")
 
 		alone := c.config(5)
 		alone.Cluster = nil

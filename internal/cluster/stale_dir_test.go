@@ -134,7 +134,7 @@ func TestStaleDirectoryRejectedWithoutQuorum(t *testing.T) {
 		err := c.start(2)
 		var refused *leat.DirectoryError
 		require.ErrorAs(t, err, &refused)
-		require.ErrorContains(t, err, "would lose the majority of their replicas with the directory of node 2")
+		require.ErrorContains(t, err, "would lose quorum without the data directory of node 2")
 		require.Equal(t, identity, c.setting(2, "cluster-identity"))
 		require.Equal(t, ages, c.setting(2, "cluster-ages"))
 		c.disks[2].Restore(newest)
@@ -171,8 +171,8 @@ func TestStaleDirectoriesOnAllNodes(t *testing.T) {
 		}()
 		<-waits.logged // otherwise the other two might ask only each other, and miss that they are stale
 		err := c.start(2, 3)
-		require.ErrorContains(t, err, "with the directory of node 2")
-		require.ErrorContains(t, err, "with the directory of node 3")
+		require.ErrorContains(t, err, "without the data directory of node 2")
+		require.ErrorContains(t, err, "without the data directory of node 3")
 		cancel()
 		require.ErrorIs(t, <-opened, context.Canceled)
 
