@@ -158,6 +158,8 @@ func TestClusterClient(t *testing.T) {
 		defer client.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
+		_, _, err = client.ProducerID(ctx) // before any sink can wait for it under a sync.Mutex
+		require.NoError(t, err)
 		require.NoError(t, client.ProduceSync(ctx, &kgo.Record{Topic: "k", Value: []byte("v")}).FirstErr())
 		for {
 			fetches := client.PollFetches(ctx)

@@ -77,6 +77,8 @@ func TestMetrics(t *testing.T) {
 		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()[0]), kgo.Dialer(c.Dial), kgo.RecordRetries(1))
 		require.NoError(t, err)
 		defer client.Close()
+		_, _, err = client.ProducerID(t.Context()) // before any sink can wait for it under a sync.Mutex
+		require.NoError(t, err)
 		for err = kerr.NotLeaderForPartition; errors.Is(err, kerr.NotLeaderForPartition); time.Sleep(10 * time.Millisecond) { // the leader may have just changed
 			err = client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr()
 		}

@@ -225,6 +225,8 @@ func TestKafkaDedicatedShards(t *testing.T) {
 			}
 		}
 		require.True(t, found)
+		_, _, err = client.ProducerID(ctx) // before any sink can wait for it under a sync.Mutex
+		require.NoError(t, err)
 		for n := range 20 {
 			require.NoError(t, client.ProduceSync(ctx, &kgo.Record{Topic: "own", Value: fmt.Append(nil, n)}).FirstErr())
 		}

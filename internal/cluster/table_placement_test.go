@@ -54,7 +54,7 @@ func TestMisplacedRowsOverNodes(t *testing.T) {
 			_, err = p.ProduceSync(ctx, leat.Record{Topic: "t", Partition: wrong, Key: key, Value: key})
 			require.ErrorIs(t, err, leat.ErrInvalidRecord)
 		}
-		cl := kafkatest.Client(t, c.ClientAddrs()[0], kgo.Dialer(c.Dial), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		cl := c.client(t, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		require.ErrorIs(t, cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Partition: wrong, Key: key, Value: key}).FirstErr(), kerr.InvalidRecord)
 	})
 }

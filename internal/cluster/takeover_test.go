@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -13,7 +14,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
@@ -129,7 +132,7 @@ func classicMember(ctx context.Context, t *testing.T, c *leattest.Cluster, node 
 		fetches := client.PollFetches(ctx)
 		err := fetches.Err()
 		if err == nil {
-			err = client.CommitRecords(ctx, fetches.Records()...)
+			err = commitFetches(ctx, client, group, fetches)
 		}
 		if err != nil && ctx.Err() == nil {
 			t.Error(err)
@@ -139,6 +142,39 @@ func classicMember(ctx context.Context, t *testing.T, c *leattest.Cluster, node 
 			got <- string(r.Value)
 		}
 	}
+}
+
+// commitFetches commits like kgo.Client.CommitRecords, which holds a sync.RWMutex during the request.
+// A rejoin that waited for that mutex would stop the virtual clock.
+func commitFetches(ctx context.Context, client *kgo.Client, group string, fetches kgo.Fetches) error {
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Group = group
+	req.MemberID, req.Generation = client.GroupMetadata()
+	fetches.EachTopic(func(fetched kgo.FetchTopic) {
+		topic := kmsg.OffsetCommitRequestTopic{Topic: fetched.Topic, TopicID: fetched.TopicID}
+		for _, p := range fetched.Partitions {
+			if len(p.Records) > 0 {
+				last := p.Records[len(p.Records)-1]
+				topic.Partitions = append(topic.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: p.Partition, Offset: last.Offset + 1, LeaderEpoch: last.LeaderEpoch})
+			}
+		}
+		if len(topic.Partitions) > 0 {
+			req.Topics = append(req.Topics, topic)
+		}
+	})
+	if len(req.Topics) == 0 {
+		return nil
+	}
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+	for _, topic := range resp.Topics {
+		for _, p := range topic.Partitions {
+			err = errors.Join(err, kerr.ErrorForCode(p.ErrorCode))
+		}
+	}
+	return err
 }
 
 // A group's coordinator dies while its members run on other nodes. The next coordinator knows the

@@ -19,15 +19,19 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
 
-// client returns a Kafka client for the whole cluster.
+// client returns a Kafka producer for the whole cluster. It loads the producer id first: franz-go
+// holds a sync.Mutex while it does, and a second sink that waited for it would stop the virtual clock.
 func (c *testCluster) client(t testing.TB, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	client, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.MetadataMinAge(10 * time.Millisecond)}, opts...)...)
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
+	_, _, err = client.ProducerID(kafkatest.Context(t))
+	require.NoError(t, err)
 	return client
 }
 
@@ -152,7 +156,7 @@ func TestTransactionsSurviveNodeFailures(t *testing.T) {
 					case <-stop:
 						return
 					case <-time.After(10 * time.Millisecond):
-						w.write(ctx, c, i, n, partitions)
+						_ = w.write(ctx, c, i, n, partitions) // may fail with a node; check verifies the outcomes
 					}
 				}
 			})
@@ -172,7 +176,7 @@ func TestTransactionsSurviveNodeFailures(t *testing.T) {
 		close(stop)
 		w.Wait()
 		for i := range writers { // first ends any transaction that the writer left open
-			w.write(ctx, c, i, -1, partitions)
+			require.NoError(t, w.write(ctx, c, i, -1, partitions, kgo.RequestRetries(1000))) // enough for an election
 		}
 		for id := 1; id <= 3; id++ {
 			w.check(t, c.Node(id), writers, partitions)
@@ -202,12 +206,12 @@ type transactionWriters struct {
 const transactionsOfProcess = 12
 
 // write runs one producer instance of a transactional id until an operation fails.
-func (w *transactionWriters) write(ctx context.Context, c *testCluster, writer, process, partitions int) {
+func (w *transactionWriters) write(ctx context.Context, c *testCluster, writer, process, partitions int, opts ...kgo.Opt) error {
 	id := "writer-" + strconv.Itoa(writer)
-	client, err := kgo.NewClient(version(writer), kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.MetadataMinAge(10*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }))
+	client, err := kgo.NewClient(append(opts, version(writer), kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MetadataMinAge(10*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }))...)
 	if err != nil {
-		return
+		return err
 	}
 	defer client.Close()
 	for n := range transactionsOfProcess {
@@ -216,8 +220,12 @@ func (w *transactionWriters) write(ctx context.Context, c *testCluster, writer, 
 		for p := range int32(partitions) {
 			rs = append(rs, &kgo.Record{Topic: "t", Partition: p, Value: []byte(value)})
 		}
-		if client.BeginTransaction() != nil {
-			return
+		if err := client.BeginTransaction(); err != nil {
+			return err
+		}
+		// BeginTransaction may leave the producer id to the sinks; see testCluster.client.
+		if _, _, err := client.ProducerID(ctx); err != nil {
+			return err
 		}
 		w.note(value, unknown)
 		err := client.ProduceSync(ctx, rs...).FirstErr()
@@ -225,11 +233,12 @@ func (w *transactionWriters) write(ctx context.Context, c *testCluster, writer, 
 		if err != nil || n%4 == 2 {
 			end, is = kgo.TryAbort, aborted
 		}
-		if client.EndTransaction(ctx, end) != nil {
-			return
+		if err := client.EndTransaction(ctx, end); err != nil {
+			return err
 		}
 		w.note(value, is)
 	}
+	return nil
 }
 
 func (w *transactionWriters) note(value string, is outcome) {

@@ -79,6 +79,8 @@ func TestTablesTransactionsAndUsers(t *testing.T) {
 				require.Equal(t, want["committed records of pending"], summaryOf(ctx, t, logs[0])["committed records of pending"])
 
 				shop := as("shop", "shop-password")
+				_, _, err = shop.ProducerID(ctx) // before any sink can wait for it under a sync.Mutex
+				require.NoError(t, err)
 				require.NoError(t, shop.ProduceSync(ctx, &kgo.Record{Topic: "orders", Timestamp: a.Written}).FirstErr())
 				require.ErrorIs(t, shop.ProduceSync(ctx, &kgo.Record{Topic: "receipts", Timestamp: a.Written}).FirstErr(), kerr.TopicAuthorizationFailed)
 				require.ErrorIs(t, as("shop", "root-password").Ping(ctx), kerr.SaslAuthenticationFailed)
