@@ -196,10 +196,10 @@ func TestClusterDrainEnds(t *testing.T) {
 		c.Stop(1)
 		require.ErrorIs(t, <-ended, leat.ErrClosed)
 		c.Start(1)
-		require.NoError(t, c.Node(2).UndrainNode(t.Context(), 3))
+		require.NoError(t, c.Node(1).UndrainNode(t.Context(), 3)) // node 2 would not wait for a node that it sees as fenced
 		drain()
 		c.FailDisk(1)
-		_, err = c.Node(2).CreateTopic(t.Context(), "u", leat.TopicConfig{ReplicationFactor: 2})
+		_, err = c.Node(2).CreateTopic(t.Context(), "u", leat.TopicConfig{ReplicationFactor: 1}) // node 1 may already be fenced
 		require.NoError(t, err)
 		require.ErrorIs(t, <-ended, leat.ErrStorageFailed)
 	})

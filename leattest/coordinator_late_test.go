@@ -31,6 +31,8 @@ func coordinated(t *testing.T, options ...Option) (c *Cluster, at int, commit fu
 	}
 	require.NoError(t, set(t.Context(), c.Node(1), leat.OffsetAndMetadata{Offset: 1}))
 	at = preferredCoordinator(t, c)
+	_, err = c.Node(at).GroupOffsets(t.Context(), group) // waits until the coordinator has loaded
+	require.NoError(t, err)
 	other := c.Node(at%3 + 1)
 	return c, at, func(ctx context.Context, o leat.OffsetAndMetadata) error { return set(ctx, other, o) }
 }

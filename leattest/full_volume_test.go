@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -165,13 +166,15 @@ func TestClusterFullVolume(t *testing.T) {
 					for i := range 40 {
 						require.Nil(t, v.produce(1+i%3, []string{"big", "big", "big", "kept"}[i%4], 130<<10))
 					}
-					require.True(t, v.Node(nodes[0]).Metrics().Storage.DiskFull)
+					v.await("the node is full", func() bool { return v.Node(nodes[0]).Metrics().Storage.DiskFull })
 					require.NoError(t, update())
-					healthy := v.Node(v.Leader("big", 0))
-					v.await("the partitions are under-replicated", func() bool { return healthy.Metrics().Cluster.UnderReplicatedPartitions >= 2 })
-					info, err := healthy.ClusterInfo(t.Context())
-					require.NoError(t, err)
-					require.Contains(t, fmt.Sprint(info.Troubles), fmt.Sprintf("disk full: %s on node %d", clusterDir, nodes[0]))
+					v.await("the leader reports the full disk and under-replicated partitions", func() bool {
+						l := v.Node(v.Leader("big", 0))
+						info, err := l.ClusterInfo(t.Context())
+						require.NoError(t, err)
+						return l.Metrics().Cluster.UnderReplicatedPartitions >= 2 &&
+							strings.Contains(fmt.Sprint(info.Troubles), fmt.Sprintf("disk full: %s on node %d", clusterDir, nodes[0]))
+					})
 				} else {
 					require.Contains(t, nodes, int(v.fill(other, 10<<10).Node))
 					require.NotNil(t, v.produce(leader, "big", 8))

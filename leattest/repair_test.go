@@ -180,6 +180,7 @@ func TestCorruptReplicas(t *testing.T) {
 			r.await(t, 1, fmt.Sprintf("replaced on %d: [t/0]", id))
 		}
 		load.Wait()
+		awaitFollowers()
 		for id := 1; id <= 3; id++ {
 			requireLarge(t, c.Node(id), 60)
 			info, err := c.Node(id).ClusterInfo(t.Context())

@@ -257,6 +257,7 @@ func TestWipedReplicaFailsNode(t *testing.T) {
 		if wiped == c.dataLeader() {
 			wiped = c.nodes[1]
 		}
+		wiped.requireBatches(100, 20) // the quorum need not have included it
 		wiped.close()
 		wiped.disk, wiped.fs = faultdisk.New(9), NewMemFS()
 		wiped.open()

@@ -44,6 +44,7 @@ func TestClusterDrainRemove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newMemoryCluster(t)
 		c.AddNode()
+		time.Sleep(time.Second) // until every node knows the new one
 		c.must("", "topic", "create", "t", "--partitions", "8")
 		require.Eventually(t, func() bool {
 			return len(c.status().WithoutLeader) == 0
@@ -71,7 +72,7 @@ func TestClusterDrainRemove(t *testing.T) {
 		require.False(t, *status()[4].Draining)
 
 		require.Equal(t, "node 4 is empty and can be removed: leat cluster remove 4\n", c.must("", "cluster", "drain", "4"))
-		require.Zero(t, status()[4].Replicas)
+		require.Eventually(t, func() bool { return status()[4].Replicas == 0 }, 20*time.Second, 10*time.Millisecond) // any broker may respond
 		var removed removedNode
 		require.NoError(t, json.Unmarshal([]byte(c.must("", "cluster", "remove", "4", "--json")), &removed))
 		require.Equal(t, removedNode{4, true}, removed)

@@ -158,6 +158,9 @@ func TestLeaderLookupWaitsForSuspectedNode(t *testing.T) {
 		asked.SettleLeaders(t.Context())
 		require.GreaterOrEqual(t, time.Since(began), settleMax, "no other leader is elected")
 
+		for _, sh := range asked.shards.all() {
+			sh.stopReconciling() // or the leadership may move back before Transfer has seen it arrive
+		}
 		settled := make(chan struct{})
 		go func() {
 			defer close(settled)

@@ -34,7 +34,7 @@ func TestConcurrentCloseCommitsMarks(t *testing.T) {
 			require.NoError(t, err)
 			members = append(members, g)
 		}
-		read := make(chan leat.Record)
+		read := make(chan leat.Record, 6*len(members)) // a rebalance may deliver a record again
 		for _, g := range members {
 			go func() { // ends with the member
 				for {

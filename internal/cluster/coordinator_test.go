@@ -112,6 +112,7 @@ func TestCoordinatorWithStaleMetadataKeepsOffsets(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, got, 2)
 
+		next.shards.get(p.shard).stopReconciling() // keeps the leadership there
 		sh, heir := old.shards.get(p.shard), next.shards.get(p.shard).replica
 		require.Eventually(t, func() bool { return sh.raft.Transfer(t.Context(), heir, nil) == nil }, 20*time.Second, time.Millisecond)
 		require.Eventually(t, func() bool { return next.leading(p.shard).Node == next.self }, 5*time.Second, time.Millisecond)
@@ -122,7 +123,7 @@ func TestCoordinatorWithStaleMetadataKeepsOffsets(t *testing.T) {
 		follow()
 
 		require.Eventually(t, func() bool { return next.topic("t") != nil }, 5*time.Second, time.Millisecond)
-		require.Eventually(t, func() bool { // the leadership may be moving back
+		require.Eventually(t, func() bool { // the coordinator may still be loading
 			at := next.leading(p.shard)
 			if at.Node == 0 {
 				return false

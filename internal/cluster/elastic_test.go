@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// settled waits until no shard is being reassigned.
+// settled waits until every shard has a leader and none is being reassigned.
 func settled(t testing.TB, l *leat.Log) leat.ClusterInfo {
 	t.Helper()
 	var info leat.ClusterInfo
@@ -24,7 +24,7 @@ func settled(t testing.TB, l *leat.Log) leat.ClusterInfo {
 		var err error
 		info, err = l.ClusterInfo(t.Context())
 		require.NoError(t, err)
-		return !slices.ContainsFunc(info.Shards, func(s leat.ShardInfo) bool { return s.Moving })
+		return !slices.ContainsFunc(info.Shards, func(s leat.ShardInfo) bool { return s.Moving || s.Leader == 0 })
 	}, 60*time.Second, 50*time.Millisecond)
 	return info
 }
@@ -69,7 +69,6 @@ func TestJoinDrainRemove(t *testing.T) {
 		info := settled(t, c.Node(2))
 		require.Len(t, info.Nodes, 3)
 		for _, s := range info.Shards {
-			require.NotZero(t, s.Leader)
 			require.NotContains(t, s.Replicas, leat.ReplicaInfo{Node: 1, State: "voter"})
 		}
 		for id := 2; id <= 4; id++ {
@@ -103,10 +102,7 @@ func TestReplacesAWipedNode(t *testing.T) {
 		c.Wipe(3)
 		c.Start(3)
 		produceSome(t, p, "t", &sent, 200)
-		info := settled(t, c.Node(1))
-		for _, s := range info.Shards {
-			require.Contains(t, s.Replicas, leat.ReplicaInfo{Node: 3, State: "voter"}, "shard %d", s.ID)
-		}
+		awaitFactor(t, t.Context(), c.Node(3), 3) // node 3 votes in every shard again
 		require.Len(t, readAll(t, c.Node(3), "t", sent), sent)
 		for n := range int32(3) {
 			require.Eventually(t, func() bool {

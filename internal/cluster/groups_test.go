@@ -91,6 +91,7 @@ func TestListGroupsRetriesAfterLeadershipTransfer(t *testing.T) {
 		p, err = asking.GroupPartition(t.Context(), "g")
 		require.NoError(t, err)
 		for _, former := range []base.NodeID{self%3 + 1, self} {
+			synctest.Wait() // no heartbeat is about to correct the table
 			asking.Learn(cluster.Leadership{Shard: at.Shard, Node: former, Term: at.Term})
 			all, told, err := asking.ListGroupsOnce(t.Context(), p)
 			require.NoError(t, err)

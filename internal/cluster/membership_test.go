@@ -24,6 +24,10 @@ func TestKafkaDrainRemove(t *testing.T) {
 		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
 		require.Equal(t, 4, c.AddNode())
 		ctx := kafkatest.Context(t)
+		require.Eventually(t, func() bool { // node 1 places the topic
+			info, err := c.Node(1).ClusterInfo(ctx)
+			return err == nil && len(info.Nodes) == 4 && info.Nodes[3].State == "active"
+		}, time.Minute, time.Millisecond)
 		_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 12})
 		require.NoError(t, err)
 		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))

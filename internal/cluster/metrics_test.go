@@ -53,13 +53,11 @@ func TestMetrics(t *testing.T) {
 		var m leat.ClusterMetrics
 		require.Eventually(t, func() bool {
 			m = sum()
-			return m.PartitionLeaders == topic.NumPartitions() && m.NodeID == 1 && m.OfflinePartitions == 0
+			return m.PartitionLeaders == topic.NumPartitions() && m.NodeID == 1 && m.OfflinePartitions == 0 &&
+				m.ShardReplicas == 3*m.ShardLeaders && m.UnderReplicatedPartitions == 0 && m.UnderMinInSyncPartitions == 0
 		}, 20*time.Second, 10*time.Millisecond)
 		require.Equal(t, 3, m.Nodes)
 		require.Zero(t, m.FencedNodes)
-		require.Equal(t, 3*m.ShardLeaders, m.ShardReplicas)
-		require.Zero(t, m.UnderReplicatedPartitions)
-		require.Zero(t, m.UnderMinInSyncPartitions)
 		require.GreaterOrEqual(t, m.Proposals, int64(6))
 		require.GreaterOrEqual(t, m.LeaderChanges, int64(m.ShardReplicas))
 

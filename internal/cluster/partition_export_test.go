@@ -10,9 +10,13 @@ import (
 // StopReconciling stops this node from transferring the shard back to its preferred leader.
 func (p *Partition) StopReconciling() {
 	if sh := p.c.shards.get(p.shard); sh != nil {
-		sh.cancel()
-		<-sh.done
+		sh.stopReconciling()
 	}
+}
+
+func (s *shard) stopReconciling() {
+	s.cancel()
+	<-s.done
 }
 
 // TransferLeadership transfers the partition's shard from this node to another.

@@ -18,6 +18,7 @@ func TestPartitionInfo(t *testing.T) {
 		c := leattest.NewCluster(t, 3)
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
+		awaitPreferred(t, c)
 		lead := uint64(c.Leader("t", 0))
 		agree := func(leader func(n uint64) bool) {
 			t.Helper()

@@ -91,6 +91,7 @@ func TestDedicatedShards(t *testing.T) {
 			require.NoError(t, c.Node(1+i).SetReplicationFactor(ctx, "own", factor))
 			require.Eventually(t, func() bool { return topic.Config().ReplicationFactor == factor }, 20*time.Second, time.Millisecond)
 			dedicatedShards(t, c.Node(4), 2, factor)
+			dedicatedShards(t, c.Node(3), 2, factor) // topic is a handle of node 3
 			infos, err := topic.PartitionInfos(ctx)
 			require.NoError(t, err)
 			for _, info := range infos {

@@ -25,6 +25,7 @@ func TestRetentionReleasesSpace(t *testing.T) {
 			p.Produce(t.Context(), leat.Record{Topic: "t", Value: value}, nil)
 		}
 		require.NoError(t, p.Flush(t.Context()))
+		awaitPreferred(t, c.Cluster)
 		lead := c.Leader("t", 0)
 		topic, err := c.Node(lead%3+1).Topic(t.Context(), "t")
 		require.NoError(t, err)
