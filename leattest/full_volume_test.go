@@ -60,7 +60,7 @@ func (v *volumeCluster) produce(node int, topic string, size int) *leat.DiskFull
 	defer p.Close()
 	value := make([]byte, size)
 	binary.BigEndian.PutUint64(value, uint64(v.kept))
-	for {
+	for range 24 { // two minutes
 		_, err = p.ProduceSync(v.t.Context(), leat.Record{Topic: topic, Value: value})
 		if full, ok := errors.AsType[*leat.DiskFullError](err); ok {
 			require.Equal(v.t, clusterDir, full.Dir)
@@ -80,6 +80,7 @@ func (v *volumeCluster) produce(node int, topic string, size int) *leat.DiskFull
 func (v *volumeCluster) fill(node, size int) *leat.DiskFullError {
 	v.t.Helper()
 	for i := 0; ; i++ {
+		require.Less(v.t, i*size, 256<<20, "no volume fills up")
 		topic := "big"
 		if i%8 == 0 {
 			topic = "kept"

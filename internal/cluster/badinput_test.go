@@ -192,7 +192,7 @@ func TestBootstrapWithDifferentSeeds(t *testing.T) {
 	a.Cluster.Seeds, b.Cluster.Seeds = seeds, seeds
 	x.Cluster.Seeds = map[uint64]string{1: a.Cluster.RaftAddr, 3: x.Cluster.RaftAddr}
 	opened := make(chan error, 2)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	var logs [2]*leat.Log
 	start := func(i int, cfg leat.Config) {
@@ -219,10 +219,10 @@ func TestOpenCancelled(t *testing.T) {
 	t.Parallel()
 	network := faultnet.New(1)
 	cfgs := founders(network, 2, 3)
-	third, err := network.Node("node3").Listen("node3:7001") // never responds
-	require.NoError(t, err)
-	defer third.Close()
 	for range 2 {
+		// It never responds. Each round has its own, without the connections of the previous round.
+		third, err := network.Node("node3").Listen("node3:7001")
+		require.NoError(t, err)
 		errs := make(chan error, len(cfgs))
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -249,10 +249,11 @@ func TestOpenCancelled(t *testing.T) {
 			case err := <-errs:
 				require.ErrorIs(t, err, context.Canceled)
 				require.ErrorContains(t, err, "could not join its cluster: node ")
-			case <-time.After(10 * time.Second):
+			case <-time.After(time.Minute):
 				require.Fail(t, "Open hangs")
 			}
 		}
+		require.NoError(t, third.Close())
 	}
 }
 

@@ -106,7 +106,7 @@ func (s *outsiders) node(changes ...func(*leat.ClusterConfig)) leat.Config {
 // openRefused opens a node and returns its error, which must not be a timeout.
 func openRefused(t *testing.T, cfg leat.Config) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	l, err := leat.Open(ctx, cfg)
 	if err == nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -77,8 +78,10 @@ func TestMetrics(t *testing.T) {
 		defer client.Close()
 		_, _, err = client.ProducerID(t.Context()) // before any sink can wait for it under a sync.Mutex
 		require.NoError(t, err)
+		ctx := kafkatest.Context(t)
 		for err = kerr.NotLeaderForPartition; errors.Is(err, kerr.NotLeaderForPartition); time.Sleep(10 * time.Millisecond) { // the leader may have just changed
-			err = client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr()
+			require.NoError(t, ctx.Err())
+			err = client.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr()
 		}
 		require.ErrorIs(t, err, kerr.NotEnoughReplicas)
 

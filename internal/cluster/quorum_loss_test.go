@@ -57,7 +57,7 @@ func TestProduceWithoutQuorum(t *testing.T) {
 		}
 		c.Start(2)
 		m, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("2")})
-		for n := 3; errors.Is(err, leat.ErrDeliveryTimeout); n++ { // until there is a leader; a record that timed out may be stored
+		for n := 3; errors.Is(err, leat.ErrDeliveryTimeout) && n < 60; n++ { // until there is a leader; a record that timed out may be stored
 			m, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte(strconv.Itoa(n))})
 		}
 		require.NoError(t, err)

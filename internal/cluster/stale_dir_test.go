@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -159,7 +160,7 @@ func TestStaleDirectoriesOnAllNodes(t *testing.T) {
 		for id, disk := range old {
 			c.disks[id].Restore(disk)
 		}
-		ctx, cancel := context.WithCancel(t.Context())
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
 		opened := make(chan error, 1)
 		waits := &logWaiter{message: "waiting for peers to confirm that the data directory is not stale", logged: make(chan struct{})}
@@ -169,7 +170,11 @@ func TestStaleDirectoriesOnAllNodes(t *testing.T) {
 			_, err := leat.Open(ctx, cfg)
 			opened <- err
 		}()
-		<-waits.logged // otherwise the other two might ask only each other, and miss that they are stale
+		select {
+		case <-waits.logged: // otherwise the other two might ask only each other, and miss that they are stale
+		case err := <-opened:
+			t.Fatalf("node 1 has returned without waiting for its peers: %v", err)
+		}
 		err := c.start(2, 3)
 		require.ErrorContains(t, err, "without the data directory of node 2")
 		require.ErrorContains(t, err, "without the data directory of node 3")
