@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -179,16 +180,23 @@ func TestRecoverPowerLoss(t *testing.T) {
 		c.fill(1, "t", 3, 300)
 		c.stop(2, 1)
 		before := c.disks[1].Save()
-		began := time.Now()
+		var syncs atomic.Int64
+		var count func()
+		count = func() { syncs.Add(1); c.disks[1].AtSync(1, count) }
+		c.disks[1].AtSync(1, count)
 		_, err := c.recover(1, []uint64{2}, true)
 		require.NoError(t, err)
-		took := time.Since(began)
 		done := 0
 		for part := range 12 {
 			c.disks[1].Restore(before)
-			power := time.AfterFunc(took*time.Duration(part+1)/12, func() { c.disks[1].Crash(part * 10 % 100) })
+			var lost atomic.Bool
+			c.disks[1].AtSync(int(syncs.Load())*(part+1)/12, func() {
+				lost.Store(true)
+				c.disks[1].Crash(part * 10 % 100)
+			})
 			_, err := c.recover(1, []uint64{2}, true)
-			if power.Stop() {
+			c.disks[1].AtSync(0, nil) // the number of fsyncs varies
+			if !lost.Load() {
 				require.NoError(t, err)
 			}
 			if _, err := c.recover(1, []uint64{2}, true); err != nil {
