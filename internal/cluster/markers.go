@@ -255,7 +255,7 @@ type marker struct {
 	pending *replication.PendingAppend
 }
 
-// WriteMarkers implements engine.Engine. Shards proceed independently. No marker is proposed twice,
+// WriteMarkers implements engine.TransactionBackend. Shards proceed independently. No marker is proposed twice,
 // because a duplicate could end the producer's next transaction.
 func (c *Node) WriteMarkers(ctx context.Context, list []txn.Markers) [][]error {
 	ctx, cancel := context.WithTimeout(ctx, appendTimeout)

@@ -180,7 +180,7 @@ func (c *Node) transactionPartition(id string) *Partition {
 	return t.partition(eventloop.PartitionFor(id, int32(len(t.state.Load().partitions))))
 }
 
-// TransactionCoordinatorOf implements engine.Engine.
+// TransactionCoordinatorOf implements engine.TransactionBackend.
 func (c *Node) TransactionCoordinatorOf(ctx context.Context, id string) (int32, error) {
 	if _, err := c.host.Transactions(ctx, true); err != nil {
 		return 0, errors.Join(kafka.ErrCoordinatorNotAvailable, err)
@@ -197,7 +197,7 @@ func (c *Node) TransactionCoordinatorOf(ctx context.Context, id string) (int32, 
 	return int32(at.Node), nil
 }
 
-// Admit implements engine.Engine. It makes one attempt; the producer retries if the coordinator
+// Admit implements engine.TransactionBackend. It makes one attempt; the producer retries if the coordinator
 // moves.
 func (c *Node) Admit(ctx context.Context, req *txn.AddRequest, here func(context.Context, *txn.AddRequest) error) error {
 	return c.askCoordinator(ctx, req.TransactionalID, func(ctx context.Context) error { return here(ctx, req) },
