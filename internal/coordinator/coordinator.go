@@ -5,8 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
@@ -16,15 +14,7 @@ import (
 type Coordinator struct {
 	opts     Options
 	watchers watchers
-
-	ctx    context.Context // parent of all partitions' contexts; canceled by Close
-	cancel context.CancelFunc
-	wg     sync.WaitGroup // the partitions' goroutines
-
-	mu         sync.Mutex
-	closed     bool
-	partitions map[int32]*partition // partitions with a running goroutine
-	ended      map[int32]time.Time  // when each partition last stopped after being loaded
+	runtime  *eventloop.Runtime[*tx]
 }
 
 // New returns a Coordinator. It reads nothing: a partition is loaded by Load or by the first
@@ -34,9 +24,20 @@ func New(opts Options) (*Coordinator, error) {
 	if err := opts.validate(); err != nil {
 		return nil, err
 	}
-	c := &Coordinator{opts: opts, partitions: make(map[int32]*partition), ended: make(map[int32]time.Time)}
+	c := &Coordinator{opts: opts}
 	c.watchers.by = make(map[memberName]map[*watcher]struct{})
-	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.runtime = eventloop.New(eventloop.Options[*tx]{
+		Topic: eventloop.OffsetsTopic, Label: "group-coordinator", Clock: opts.Clock, Now: opts.steady,
+		Open: c.open, Closed: ErrClosed, Elsewhere: ErrNotCoordinator, Unavailable: ErrNotAvailable,
+		Failed: func(number int32, err error) {
+			opts.Logger.Error("group partition failed; reloading on the next request", "partition", number, "err", err)
+		},
+		Finish:        (*tx).finish,
+		BeginDeferred: func(after *tx) *tx { return after.partition.newTx() },
+		Stopped: func(number int32) {
+			c.watchers.fireAll(func(group string) bool { return c.PartitionFor(group) == number })
+		},
+	})
 	return c, nil
 }
 
@@ -50,95 +51,24 @@ func (c *Coordinator) PartitionFor(group string) int32 {
 // ErrNotCoordinator, ErrNotAvailable (wrapping the cause, such as ErrCorrupt), ErrClosed or ctx's
 // error. If ctx is done, loading continues in the background.
 func (c *Coordinator) Load(ctx context.Context, number int32) error {
-	p, err := c.partition(number)
-	if err != nil {
-		return err
+	if number < 0 || number >= c.opts.Partitions {
+		return &RequestError{"partition", "in [0, Options.Partitions)"}
 	}
-	select {
-	case <-p.ready:
-		return nil
-	case <-p.done:
-		return p.reason()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return c.runtime.Load(ctx, number)
 }
 
 // Unload stops serving a partition, for example after losing its leadership. Waiting requests fail
 // with ErrNotCoordinator, an in-flight append is canceled, and the in-memory state is discarded.
 // Unload returns once the partition's Log is no longer in use. A later request calls Options.Logs
 // again.
-func (c *Coordinator) Unload(number int32) {
-	c.mu.Lock()
-	p := c.partitions[number]
-	c.mu.Unlock()
-	if p != nil {
-		p.stop(ErrNotCoordinator)
-		<-p.done
-	}
-}
+func (c *Coordinator) Unload(number int32) { c.runtime.Unload(number) }
 
 // Close stops all partitions and waits for them. Later requests return ErrClosed. Close may be
 // called more than once. It does not close the Logs.
 func (c *Coordinator) Close() error {
-	c.mu.Lock()
-	c.closed = true
-	partitions := slices.Collect(maps.Values(c.partitions))
-	c.mu.Unlock()
-	for _, p := range partitions {
-		p.stop(ErrClosed)
-	}
-	c.cancel()
-	c.wg.Wait()
+	c.runtime.Close()
 	c.watchers.fireAll(func(string) bool { return true })
 	return nil
-}
-
-// partition returns a partition, and starts loading it if needed.
-func (c *Coordinator) partition(number int32) (*partition, error) {
-	if number < 0 || number >= c.opts.Partitions {
-		return nil, &RequestError{"partition", "in [0, Options.Partitions)"}
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed {
-		return nil, ErrClosed
-	}
-	p := c.partitions[number]
-	if p == nil {
-		p = &partition{c: c, number: number, ops: make(chan *op, maxQueuedRequests),
-			ready: make(chan struct{}), done: make(chan struct{})}
-		var ctx context.Context
-		ctx, p.cancel = context.WithCancel(c.ctx)
-		c.partitions[number] = p
-		c.wg.Go(func() { p.run(ctx) })
-	}
-	return p, nil
-}
-
-// remove unregisters a partition whose goroutine is exiting.
-func (c *Coordinator) remove(p *partition) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.partitions[p.number] == p {
-		delete(c.partitions, p.number)
-		select {
-		case <-p.ready:
-			c.ended[p.number] = time.Now()
-		default: // never loaded, so it accepted no commits
-		}
-	}
-}
-
-// since returns the time from which a partition loaded now knows the origin of every commit. For
-// earlier commits only the log's contents are known.
-func (c *Coordinator) since(number int32, log Log) time.Time {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if at := c.ended[number]; at.After(log.Since()) {
-		return at
-	}
-	return log.Since()
 }
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }

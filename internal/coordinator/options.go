@@ -121,10 +121,6 @@ type ClassicOptions struct {
 	GroupMaxBytes int
 }
 
-// maxQueuedRequests is the capacity of a partition's request queue. When it is full, callers block
-// until there is space or their ctx is done.
-const maxQueuedRequests = 1024
-
 func (o Options) withDefaults() Options {
 	def := func(d *time.Duration, v time.Duration) {
 		if *d == 0 {

@@ -17,8 +17,8 @@ type state struct {
 	// next is a lower bound for the next record's offset. It is above the record offsets of all
 	// pending offsets.
 	next base.Offset
-	// since is the time from which the origin of every commit is known, or zero for always. See
-	// Coordinator.since.
+	// since is the time from which the origin of every commit is known, or zero for always. For
+	// earlier commits only the log's contents are known.
 	since time.Time
 	// touched are the groups whose members may have updates since the last round. gone are the
 	// removed members.

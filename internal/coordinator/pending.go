@@ -99,18 +99,8 @@ func (g *group) unstable(k offsetKey, id TopicID) bool {
 // EndTransaction may wait for an in-flight append, so do not call it from code that completes an
 // append.
 func (c *Coordinator) EndTransaction(number int32, producerID int64, commit bool, at base.Offset) {
-	c.mu.Lock()
-	p := c.partitions[number]
-	c.mu.Unlock()
-	if p == nil {
-		return // the next load replays the marker
-	}
-	// Requests run in order, so there is no need to wait for this one.
-	o := &op{ctx: c.ctx, done: make(chan struct{}), run: func(t *tx) { t.endTransaction(producerID, commit, at) }}
-	select {
-	case p.ops <- o:
-	case <-p.done: // the next load replays the marker
-	}
+	// If the partition is not loaded or stops first, the next load replays the marker.
+	c.runtime.Notify(number, func(t *tx) { t.endTransaction(producerID, commit, at) })
 }
 
 // commitPending implements CommitOffsets with CommitRequest.Producer.
@@ -118,7 +108,7 @@ func (c *Coordinator) commitPending(ctx context.Context, req *CommitRequest) ([]
 	if err := checkClassicGroupID(req.Group); err != nil {
 		return nil, err
 	}
-	return submitOp(ctx, c, c.PartitionFor(req.Group), true, func(t *tx) ([]PartitionResult, error) {
+	return submitPending(ctx, c, c.PartitionFor(req.Group), func(t *tx) ([]PartitionResult, error) {
 		g := t.groups[req.Group]
 		if err := t.mayCommitPending(g, req); err != nil {
 			return nil, err
@@ -140,7 +130,7 @@ func (c *Coordinator) commitBeside(ctx context.Context, req *CommitRequest) ([]P
 	if err := checkOffsetsGroupID(req.Group); err != nil {
 		return nil, err
 	}
-	return submitOp(ctx, c, c.PartitionFor(req.Group), true, func(t *tx) ([]PartitionResult, error) {
+	return submitPending(ctx, c, c.PartitionFor(req.Group), func(t *tx) ([]PartitionResult, error) {
 		if err := t.mayCommit(t.groups[req.Group], req); err != nil {
 			return nil, err
 		}
@@ -182,54 +172,31 @@ type heldBatch struct {
 // hold is like emit for records that the log may reject. They are applied only after they have been
 // appended.
 func (t *tx) hold(b PendingBatch, records []*offsetRecord) {
-	t.held = &heldBatch{PendingBatch: b}
+	h := &heldBatch{PendingBatch: b}
+	t.held = append(t.held, h)
 	for _, r := range records {
 		kv := r.kv()
 		t.bytes += kv.Bytes()
-		t.held.Records = append(t.held.Records, kv)
+		h.Records = append(h.Records, kv)
 		if b.Producer.ID == noProducer {
-			t.held.records = append(t.held.records, r)
+			h.records = append(h.records, r)
 		} else {
-			t.held.records = append(t.held.records, &pendingRecord{r, b.Producer.ID})
+			h.records = append(h.records, &pendingRecord{r, b.Producer.ID})
 		}
 	}
 }
 
-// transact runs a round's commits that have a Producer or a Beside value. They run after the other
-// requests, because the log may reject each one individually and their preconditions must hold at
-// the time of the append.
-func (p *partition) transact(ctx context.Context, ops []*op) error {
-	for len(ops) > 0 {
-		t := p.begin()
-		var batches []*PendingBatch
-		var all []*heldBatch
-		var waiting []*op
-		for len(ops) > 0 && t.bytes <= t.opts.MaxBatchBytes {
-			o := ops[0]
-			ops = ops[1:]
-			t.held = nil
-			o.run(t)
-			if t.held == nil {
-				close(o.done) // rejected
-				continue
-			}
-			o.wrote = true
-			batches, all, waiting = append(batches, &t.held.PendingBatch), append(all, t.held), append(waiting, o)
-		}
-		if len(batches) == 0 {
-			continue
-		}
-		err := p.appended(ctx, p.log.AppendPending(ctx, batches))
-		for i, o := range waiting {
-			if o.err = err; err == nil {
-				o.err = all[i].Err
-				all[i].apply(p.state)
-			}
-			close(o.done)
-		}
-		if err != nil {
-			return err
-		}
+// appendHeld appends the batches and applies those that the log accepts.
+func (p *partition) appendHeld(ctx context.Context, held []*heldBatch) error {
+	batches := make([]*PendingBatch, len(held))
+	for i, h := range held {
+		batches[i] = &h.PendingBatch
+	}
+	if err := p.log.AppendPending(ctx, batches); err != nil {
+		return err
+	}
+	for _, h := range held {
+		h.apply(p.state)
 	}
 	return nil
 }

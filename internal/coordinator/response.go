@@ -1,7 +1,5 @@
 package coordinator
 
-import "context"
-
 // pendingResponse is the future response to a request that waits for other members: JoinGroup waits
 // for the rest of the group, SyncGroup for the leader.
 type pendingResponse[T any] struct {
@@ -15,6 +13,9 @@ type pendingResponse[T any] struct {
 func newPendingResponse[T any]() *pendingResponse[T] {
 	return &pendingResponse[T]{done: make(chan struct{})}
 }
+
+// Done implements eventloop.Future.
+func (a *pendingResponse[T]) Done() <-chan struct{} { return a.done }
 
 // reply clears slot and completes its pending response, if any, at the end of the round.
 func reply[T any](t *tx, slot **pendingResponse[T], value T, err error) {
@@ -35,32 +36,4 @@ func replyNow[T any](t *tx, value T) *pendingResponse[T] {
 	slot := a
 	reply(t, &slot, value, nil)
 	return a
-}
-
-// await is like submit for a request whose response may come in a later round. It returns when the
-// response is ready, ctx is done, or the partition is unloaded or fails. Canceling ctx does not
-// undo the request.
-func await[T any](ctx context.Context, c *Coordinator, number int32, decide func(*tx) (*pendingResponse[T], error)) (T, error) {
-	var zero T
-	var p *partition
-	a, err := submit(ctx, c, number, func(t *tx) (*pendingResponse[T], error) {
-		p = t.partition
-		return decide(t)
-	})
-	if err != nil {
-		return zero, err
-	}
-	select {
-	case <-a.done:
-		return a.value, a.err
-	case <-ctx.Done():
-		return zero, ctx.Err()
-	case <-p.done:
-	}
-	select {
-	case <-a.done: // completed in the final round
-		return a.value, a.err
-	default:
-		return zero, p.reason()
-	}
 }

@@ -1,6 +1,10 @@
 package coordinator
 
-import "time"
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
+)
 
 // tx is one round of a partition's event loop: the records emitted by its requests, and the state
 // with those records applied. Each request sees the changes of earlier ones. No response is sent
@@ -14,9 +18,25 @@ type tx struct {
 	date      time.Time // wall-clock time, for stored timestamps; may jump
 	records   []KV
 	bytes     int
-	held      *heldBatch // the current request's batch, which the log may reject
+	held      []*heldBatch // batches that the log may reject; see submitPending
 	// responses are sent once the records are durable.
 	responses []func()
+}
+
+var _ eventloop.Round = (*tx)(nil)
+
+// Written implements eventloop.Round. A held batch counts as one record, even if it has none.
+func (t *tx) Written() int { return len(t.records) + len(t.held) }
+
+// Full implements eventloop.Round.
+func (t *tx) Full() bool { return t.bytes > t.opts.MaxBatchBytes }
+
+// finish completes the pending responses and signals the watchers, once the round is durable.
+func (t *tx) finish() {
+	for _, respond := range t.responses {
+		respond()
+	}
+	t.partition.notifyWatchers()
 }
 
 // recordOverheadBytes is the approximate size of a record in a batch, excluding its key and value.

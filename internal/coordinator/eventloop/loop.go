@@ -13,9 +13,6 @@ import (
 // until there is space or their ctx is done.
 const maxQueuedRequests = 1024
 
-// maxResubmits limits how often a request is resubmitted after another request's commit failed.
-const maxResubmits = 3
-
 // errEmpty stops the event loop of an empty state machine.
 var errEmpty = errors.New("state machine is empty")
 
@@ -36,55 +33,40 @@ type partitionLoop[R Round] struct {
 	machine StateMachine[R] // owned by the goroutine; nil until loaded
 }
 
+// mode selects when a request runs and when it gets its response.
+type mode int8
+
+const (
+	modeDurable  mode = iota // see Submit
+	modePlaced               // see SubmitPlaced
+	modeDeferred             // see SubmitDeferred
+)
+
 // op is one request to a partition.
 type op[R Round] struct {
 	ctx context.Context
 	// run handles the request and writes records. Variables that it captures may be read once done
 	// is closed.
 	run func(R)
-	// early allows a response as soon as the records are ordered in storage; see SubmitPlaced.
-	early bool
 	// done is closed once run has returned and its records are durable, or once err is set.
 	done   chan struct{}
 	err    error
+	mode   mode
 	wrote  bool // run wrote records
 	queued bool // enqueued when the loop was created
 }
 
-// Submit runs decide on the partition's goroutine. It returns decide's result once the records it
-// wrote, and all state it observed, are durable. wrote reports whether it wrote any records. After
-// Options.Unavailable, Elsewhere or ctx's error the outcome may be unknown. decide may run again
-// after a failure caused by another request.
-func Submit[R Round, T any](ctx context.Context, l *Runtime[R], number int32, decide func(R) (T, error)) (value T, wrote bool, err error) {
-	return submit(ctx, l, number, false, decide)
+func (o *op[R]) execute(r R) {
+	before := r.Written()
+	o.run(r)
+	o.wrote = r.Written() > before
 }
 
-// SubmitPlaced is like Submit but may return as soon as the records are ordered in storage, meaning
-// that later appends by this process are durable only if these records are. It is for callers that
-// append to the same storage next.
-func SubmitPlaced[R Round, T any](ctx context.Context, l *Runtime[R], number int32, decide func(R) (T, error)) (value T, wrote bool, err error) {
-	return submit(ctx, l, number, true, decide)
-}
-
-func submit[R Round, T any](ctx context.Context, l *Runtime[R], number int32, early bool, decide func(R) (T, error)) (_ T, wrote bool, _ error) {
-	var zero, value T
-	var refused error
-	for again := maxResubmits; ; again-- {
-		o := &op[R]{ctx: ctx, early: early, done: make(chan struct{}), run: func(r R) { value, refused = decide(r) }}
-		s, err := l.loopFor(number, o)
-		if err != nil {
-			return zero, false, err
-		}
-		ran, err := s.do(o)
-		switch {
-		case !ran && errors.Is(err, errEmpty), !ran && again > 0 && s.failedAfterLoad(err):
-			continue // reload the partition
-		case err != nil:
-			return zero, false, err
-		case refused != nil:
-			return zero, false, refused
-		}
-		return value, o.wrote, nil
+// respond completes the requests.
+func respond[R Round](ops []*op[R], err error) {
+	for _, o := range ops {
+		o.err = err
+		close(o.done)
 	}
 }
 
@@ -155,11 +137,11 @@ func (s *partitionLoop[R]) run(ctx context.Context) {
 	s.rt.mu.Lock()
 	ended := s.rt.ended[s.number]
 	s.rt.mu.Unlock()
-	book, err := s.rt.opts.Open(ctx, s.number, ended)
+	machine, err := s.rt.opts.Open(ctx, s.number, ended)
 	if err != nil {
 		err = s.failed("opening", err)
 	} else {
-		s.machine = book
+		s.machine = machine
 		close(s.ready)
 		err = s.loop(ctx)
 	}
@@ -169,6 +151,9 @@ func (s *partitionLoop[R]) run(ctx context.Context) {
 	}
 	s.rt.remove(s) // only after the last append, so that no successor runs concurrently, and before done
 	close(s.done)
+	if stopped := s.rt.opts.Stopped; stopped != nil {
+		stopped(s.number)
+	}
 }
 
 // failed wraps a log error for returning to requests.
@@ -203,7 +188,7 @@ func (s *partitionLoop[R]) loop(ctx context.Context) error {
 		}
 		timer.Stop()
 		if due := s.machine.Due(); !due.IsZero() {
-			timer.Reset(max(0, due.Sub(s.rt.steady())))
+			timer.Reset(max(0, due.Sub(s.rt.opts.Now())))
 		}
 	}
 }
@@ -212,22 +197,22 @@ func (s *partitionLoop[R]) loop(ctx context.Context) error {
 // responses. An error means that the state may no longer match the log.
 func (s *partitionLoop[R]) round(ctx context.Context, first *op[R]) error {
 	r := s.machine.Begin()
-	var ops, early []*op[R]
+	var ops, early, deferred []*op[R]
 	for o := first; o != nil; {
-		if err := o.ctx.Err(); err != nil {
+		switch err := o.ctx.Err(); {
+		case err != nil:
 			o.err = err
 			close(o.done)
-		} else {
-			before := r.Written()
-			o.run(r)
-			o.wrote = r.Written() > before
-			if o.early {
-				early = append(early, o)
-			} else {
-				ops = append(ops, o)
-			}
+		case o.mode == modeDeferred:
+			deferred = append(deferred, o)
+		case o.mode == modePlaced:
+			o.execute(r)
+			early = append(early, o)
+		default:
+			o.execute(r)
+			ops = append(ops, o)
 		}
-		if o = nil; !r.Full() && len(ops)+len(early) < maxQueuedRequests {
+		if o = nil; !r.Full() && len(ops)+len(early)+len(deferred) < maxQueuedRequests {
 			select {
 			case o = <-s.ops:
 			default:
@@ -235,23 +220,58 @@ func (s *partitionLoop[R]) round(ctx context.Context, first *op[R]) error {
 		}
 	}
 
-	var once sync.Once
-	answer := func(ops []*op[R], err error) {
-		for _, o := range ops {
-			o.err = err
-			close(o.done)
-		}
-	}
 	var err error
-	if r.Written() > 0 {
-		if err = s.machine.Commit(ctx, r, func() { once.Do(func() { answer(early, nil) }) }); err != nil {
-			err = s.failed("appending to", err)
-			if ctx.Err() != nil {
-				err = s.reason() // unloaded or closed meanwhile
+	if len(early) == 0 {
+		err = s.commit(ctx, r, func() {})
+	} else {
+		var once sync.Once
+		err = s.commit(ctx, r, func() { once.Do(func() { respond(early, nil) }) })
+		once.Do(func() { respond(early, err) })
+	}
+	respond(ops, err)
+	if err != nil {
+		return err // the deferred requests have not run, and are resubmitted
+	}
+	if finish := s.rt.opts.Finish; finish != nil {
+		finish(r)
+	}
+	return s.runDeferred(ctx, r, deferred)
+}
+
+// runDeferred runs and commits the requests that were deferred until after a round, in as many
+// rounds as their size requires.
+func (s *partitionLoop[R]) runDeferred(ctx context.Context, after R, ops []*op[R]) error {
+	for len(ops) > 0 {
+		r := s.rt.opts.BeginDeferred(after)
+		var waiting []*op[R]
+		for ; len(ops) > 0 && !r.Full(); ops = ops[1:] {
+			o := ops[0]
+			if o.execute(r); o.wrote {
+				waiting = append(waiting, o)
+			} else {
+				close(o.done) // it observed only durable state
 			}
 		}
+		err := s.commit(ctx, r, func() {})
+		respond(waiting, err)
+		if err != nil {
+			return err
+		}
 	}
-	once.Do(func() { answer(early, err) })
-	answer(ops, err)
-	return err
+	return nil
+}
+
+// commit makes a round's records, if any, durable. It returns the error for the round's requests.
+func (s *partitionLoop[R]) commit(ctx context.Context, r R, placed func()) error {
+	if r.Written() == 0 {
+		return nil
+	}
+	switch err := s.machine.Commit(ctx, r, placed); {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return s.reason() // unloaded or closed meanwhile
+	default:
+		return s.failed("appending to", err)
+	}
 }

@@ -41,16 +41,16 @@ type StateMachine[R Round] interface {
 	Close()
 }
 
-// Options configure a Runtime. All fields are required.
+// Options configure a Runtime. Fields are required unless marked optional.
 type Options[R Round] struct {
 	// Topic is the name of the topic, for error messages.
 	Topic string
 	// Label names the goroutines in profiles.
 	Label string
-	// Partitions is the topic's partition count.
-	Partitions int32
-	// Clock is the time source for StateMachine.Due.
+	// Clock provides the timers.
 	Clock base.Clock
+	// Now returns the monotonic time that StateMachine.Due refers to; see base.Steady.
+	Now func() time.Time
 	// Open loads a partition. It may block, and is called by one goroutine per partition. ended is
 	// when the partition's last non-empty state machine stopped in this process, or zero. If this
 	// node does not serve the partition, the error wraps Elsewhere.
@@ -60,12 +60,21 @@ type Options[R Round] struct {
 	Closed, Elsewhere, Unavailable error
 	// Failed is called when the log of a loaded partition fails. It must not block.
 	Failed func(number int32, err error)
+
+	// Finish, which is optional, is called on the partition's goroutine once a round from
+	// StateMachine.Begin is durable and its requests have their responses, even if it wrote nothing.
+	Finish func(R)
+	// BeginDeferred starts an empty round that follows the given one, without performing due work.
+	// It is required only for SubmitDeferred.
+	BeginDeferred func(after R) R
+	// Stopped, which is optional, is called after a partition has stopped or has failed to load, once
+	// a request would load it again. It must not block.
+	Stopped func(number int32)
 }
 
 // Runtime serves the partitions of a topic that this node leads.
 type Runtime[R Round] struct {
-	opts   Options[R]
-	steady func() time.Time // monotonic time of Options.Clock; see base.Steady
+	opts Options[R]
 
 	ctx    context.Context // parent of all partitions' contexts; canceled by Close
 	cancel context.CancelFunc
@@ -79,7 +88,7 @@ type Runtime[R Round] struct {
 
 // New returns a Runtime. It does not load any partition.
 func New[R Round](opts Options[R]) *Runtime[R] {
-	l := &Runtime[R]{opts: opts, steady: base.Steady(opts.Clock), loops: make(map[int32]*partitionLoop[R]), ended: make(map[int32]time.Time)}
+	l := &Runtime[R]{opts: opts, loops: make(map[int32]*partitionLoop[R]), ended: make(map[int32]time.Time)}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
@@ -111,10 +120,7 @@ func (l *Runtime[R]) Load(ctx context.Context, number int32) error {
 // with Options.Elsewhere, an in-flight commit is canceled, and the in-memory state is discarded.
 // Unload returns once the StateMachine is closed. A later request reloads the partition.
 func (l *Runtime[R]) Unload(number int32) {
-	l.mu.Lock()
-	s := l.loops[number]
-	l.mu.Unlock()
-	if s != nil {
+	if s := l.running(number); s != nil {
 		s.stop(l.opts.Elsewhere)
 		<-s.done
 	}
@@ -125,13 +131,20 @@ func (l *Runtime[R]) Unload(number int32) {
 func (l *Runtime[R]) Close() {
 	l.mu.Lock()
 	l.closed = true
-	shelves := slices.Collect(maps.Values(l.loops))
+	loops := slices.Collect(maps.Values(l.loops))
 	l.mu.Unlock()
-	for _, s := range shelves {
+	for _, s := range loops {
 		s.stop(l.opts.Closed)
 	}
 	l.cancel()
 	l.wg.Wait()
+}
+
+// running returns a partition's event loop, or nil if it has none.
+func (l *Runtime[R]) running(number int32) *partitionLoop[R] {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.loops[number]
 }
 
 // loopFor returns a partition's event loop, starting it if needed. A new loop starts with first, if

@@ -98,7 +98,7 @@ func (p *wordMachine) Empty() bool           { return len(p.words) == 0 }
 func (p *wordMachine) Close()                {}
 
 func open(t *testing.T, d *disk) *Runtime[*wordRound] {
-	l := New(Options[*wordRound]{Topic: "words", Label: "test", Partitions: 2, Clock: base.SystemClock{},
+	l := New(Options[*wordRound]{Topic: "words", Label: "test", Clock: base.SystemClock{}, Now: time.Now,
 		Open: func(_ context.Context, number int32, _ time.Time) (StateMachine[*wordRound], error) {
 			d.mu.Lock()
 			defer d.mu.Unlock()
