@@ -177,7 +177,7 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 	defer cancel()
 	sent := make([]*replication.PendingAppend, len(batches))
 	for i, b := range batches {
-		if b.Beside != nil {
+		if b.Payload != nil {
 			b.Err = engine.ErrNoTransactions // Log.Update is rejected earlier
 			continue
 		}

@@ -61,13 +61,13 @@ func (o *transactionLog) Append(ctx context.Context, records []txn.KV, _ func())
 	return err
 }
 
-// Finish implements txn.Log. It is never called, because Apart returns true.
+// Finish implements txn.Log. It is never called, because SeparateMarkers returns true.
 func (o *transactionLog) Finish(context.Context, []txn.KV, []txn.Markers, func()) error {
 	return errors.New("markers cannot be written atomically with coordinator records")
 }
 
-// Apart implements txn.Log. A partition is, or may later be, in a different Raft log.
-func (o *transactionLog) Apart([]txn.TopicPartition) bool { return true }
+// SeparateMarkers implements txn.Log. A partition is, or may later be, in a different Raft log.
+func (o *transactionLog) SeparateMarkers([]txn.TopicPartition) bool { return true }
 
 // WriteMarkers implements txn.Log.
 func (o *transactionLog) WriteMarkers(ctx context.Context, m txn.Markers) error {

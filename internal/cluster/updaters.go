@@ -166,7 +166,7 @@ func (cm *committer) begin(ctx context.Context, u *updater, partitions []txn.Top
 		u.producer = nil // until its transaction has ended
 		req := txn.AddRequest{TransactionalID: u.id, Producer: p, Partitions: partitions, TV2: true}
 		err = cm.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) error {
-			return coord.AddPartitionsBefore(ctx, req)
+			return coord.AddPartitionsPlaced(ctx, req)
 		}, func(ctx context.Context, node base.NodeID) error {
 			return cm.c.peers.Admit(ctx, node, admitRequest(&req))
 		})

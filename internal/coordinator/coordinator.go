@@ -28,7 +28,7 @@ func New(opts Options) (*Coordinator, error) {
 	c.watchers.by = make(map[memberName]map[*watcher]struct{})
 	c.runtime = eventloop.New(eventloop.Options[*tx]{
 		Topic: eventloop.OffsetsTopic, Label: "group-coordinator", Clock: opts.Clock, Now: opts.steady,
-		Open: c.open, Closed: ErrClosed, Elsewhere: ErrNotCoordinator, Unavailable: ErrNotAvailable,
+		Open: c.open, Closed: ErrClosed, NotCoordinator: ErrNotCoordinator, Unavailable: ErrNotAvailable,
 		Failed: func(number int32, err error) {
 			opts.Logger.Error("group partition failed; reloading on the next request", "partition", number, "err", err)
 		},

@@ -170,12 +170,12 @@ func (e *OffsetError) Unwrap() error { return e.Err }
 type CorruptError struct {
 	// Key is the record's key.
 	Key []byte
-	// What describes which part is corrupt, and how.
-	What string
+	// Detail describes which part is corrupt, and how.
+	Detail string
 }
 
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("%v: key %x: %s", ErrCorrupt, clip(e.Key, 64), e.What)
+	return fmt.Sprintf("%v: key %x: %s", ErrCorrupt, clip(e.Key, 64), e.Detail)
 }
 
 func (e *CorruptError) Unwrap() error { return ErrCorrupt }

@@ -48,7 +48,7 @@ func (l *memLog) AppendPending(ctx context.Context, batches []*PendingBatch) err
 	return l.write(ctx, func() {
 		for _, b := range batches {
 			p := b.Producer
-			if refusal, ok := b.Beside.(error); ok {
+			if refusal, ok := b.Payload.(error); ok {
 				b.Err = refusal
 			} else if p.Epoch < l.epochs[p.ID] {
 				b.Err = ErrProducerEpoch
@@ -101,7 +101,7 @@ func (l *memLog) mark(producer int64, epoch int16, commit bool) base.Offset {
 		l.ended, l.epochs = map[int64]base.Offset{}, map[int64]int16{}
 	}
 	at := l.next
-	l.entries = append(l.entries, Entry{Offset: at, Producer: producer, Ends: true, Commit: commit})
+	l.entries = append(l.entries, Entry{Offset: at, Producer: producer, Marker: true, Commit: commit})
 	l.ended[producer], l.epochs[producer] = at, epoch
 	l.next++
 	return at
@@ -169,10 +169,10 @@ func (l *memLog) compact(tombstones bool) {
 	last := map[string]int{}
 	for i, e := range l.entries {
 		outcomes[i] = outcome{committed: true}
-		if e.Producer == noProducer || e.Ends {
+		if e.Producer == noProducer || e.Marker {
 			continue
 		}
-		end := slices.IndexFunc(l.entries[i:], func(o Entry) bool { return o.Ends && o.Producer == e.Producer })
+		end := slices.IndexFunc(l.entries[i:], func(o Entry) bool { return o.Marker && o.Producer == e.Producer })
 		outcomes[i] = outcome{open: end < 0, committed: end >= 0 && l.entries[i+end].Commit}
 	}
 	stable := slices.IndexFunc(outcomes, func(o outcome) bool { return o.open })
@@ -180,7 +180,7 @@ func (l *memLog) compact(tombstones bool) {
 		stable = len(l.entries)
 	}
 	for i, e := range l.entries[:stable] {
-		if !e.Ends && outcomes[i].committed {
+		if !e.Marker && outcomes[i].committed {
 			last[string(e.Key)] = i
 		}
 	}
@@ -188,13 +188,13 @@ func (l *memLog) compact(tombstones bool) {
 	ends := map[int64]bool{} // producers with records awaiting a marker
 	for i, e := range l.entries {
 		keep := i >= stable || tombstones || ends[e.Producer]
-		if !e.Ends {
+		if !e.Marker {
 			keep = i >= stable || outcomes[i].committed && last[string(e.Key)] == i && (e.Value != nil || tombstones)
 		}
 		if keep {
 			kept = append(kept, e)
 		}
-		ends[e.Producer] = !e.Ends && (keep || ends[e.Producer])
+		ends[e.Producer] = !e.Marker && (keep || ends[e.Producer])
 	}
 	l.entries = kept
 }
@@ -296,7 +296,7 @@ type client struct {
 	owned        []TopicPartitions // partitions being consumed
 	assigned     []TopicPartitions // last assignment received
 	topics       []string
-	sight        *access.Sight
+	topicFilter  *access.Sight
 	needsAck     bool
 	lastResponse HeartbeatResponse
 }
@@ -311,7 +311,7 @@ func (m *client) take(resp HeartbeatResponse) {
 }
 
 func (m *client) send(ctx context.Context, req HeartbeatRequest) (HeartbeatResponse, error) {
-	req.Group, req.Member, req.InstanceID, req.Sight = m.group, m.id, m.instance, m.sight
+	req.Group, req.Member, req.InstanceID, req.TopicFilter = m.group, m.id, m.instance, m.topicFilter
 	resp, err := m.c.Heartbeat(ctx, req)
 	if err == nil {
 		m.take(resp)

@@ -46,9 +46,9 @@ type HeartbeatRequest struct {
 	// expressions. Nil means unchanged, and empty means none. A joining member must set Topics or
 	// TopicRegex.
 	TopicRegex *string
-	// Sight limits TopicRegex to the topics that the member is authorized to see. Nil allows all
-	// topics.
-	Sight *access.Sight
+	// TopicFilter limits TopicRegex to the topics that the member is authorized to see. Nil allows
+	// all topics.
+	TopicFilter *access.Sight
 	// Assignor is the member's preferred server-side assignor, one of assignor.ServerNames. Empty
 	// means unchanged or no preference. The group uses the assignor that most members prefer.
 	Assignor string
@@ -200,7 +200,7 @@ func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
 	}
 	changed := t.update(g, m, replaces, req)
 	m = g.members[req.Member]
-	changed = t.updateTopicFilter(g, m, req.Sight, changed)
+	changed = t.updateTopicFilter(g, m, req.TopicFilter, changed)
 	owned := t.owned(req.Owned)
 	if owned == nil && m.nothingToRevoke {
 		owned = partitionSet{} // it received the last response and still owns nothing to revoke

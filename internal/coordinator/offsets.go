@@ -54,9 +54,9 @@ type CommitRequest struct {
 	// offsets are pending until EndTransaction. Such a request may have Epoch -1 and no Member or
 	// InstanceID even if the group has members (KIP-447).
 	Producer *Producer
-	// Beside, if not nil, is data that the group's Log stores atomically with the offsets. It is
+	// Payload, if not nil, is data that the group's Log stores atomically with the offsets. It is
 	// opaque to the coordinator and cannot be combined with Producer.
-	Beside any
+	Payload any
 }
 
 // PartitionResult is the result for one partition of a request.
@@ -77,14 +77,14 @@ type PartitionResult struct {
 // generation has no assignment yet) or ErrFencedInstance; a *GroupError, *RequestError or
 // *LateError; and, in a transaction, ErrProducerEpoch or ErrTransactionEnded.
 //
-// With CommitRequest.Beside, the whole request also fails if the Log rejects the Beside value, or
+// With CommitRequest.Payload, the whole request also fails if the Log rejects the Payload, or
 // if any offset fails for a reason other than an unknown topic or partition.
 func (c *Coordinator) CommitOffsets(ctx context.Context, req CommitRequest) ([]PartitionResult, error) {
 	if req.Producer != nil {
 		return c.commitPending(ctx, &req)
 	}
-	if req.Beside != nil {
-		return c.commitBeside(ctx, &req)
+	if req.Payload != nil {
+		return c.commitWithPayload(ctx, &req)
 	}
 	if err := checkOffsetsGroupID(req.Group); err != nil {
 		return nil, err

@@ -64,7 +64,7 @@ func (s *state) touch(group string) { s.touched[group] = struct{}{} }
 
 // replay applies a log entry. It reports false for a record type that the coordinator does not use.
 func (s *state) replay(e Entry) (known bool, err error) {
-	if e.Ends {
+	if e.Marker {
 		s.endTransaction(e.Producer, e.Commit, e.Offset)
 		return true, nil
 	}

@@ -125,8 +125,8 @@ func (c *Coordinator) commitPending(ctx context.Context, req *CommitRequest) ([]
 	})
 }
 
-// commitBeside implements CommitOffsets with CommitRequest.Beside.
-func (c *Coordinator) commitBeside(ctx context.Context, req *CommitRequest) ([]PartitionResult, error) {
+// commitWithPayload implements CommitOffsets with CommitRequest.Payload.
+func (c *Coordinator) commitWithPayload(ctx context.Context, req *CommitRequest) ([]PartitionResult, error) {
 	if err := checkOffsetsGroupID(req.Group); err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (c *Coordinator) commitBeside(ctx context.Context, req *CommitRequest) ([]P
 				return nil, r.Err
 			}
 		}
-		t.hold(PendingBatch{Producer: Producer{ID: noProducer, Ended: -1}, Beside: req.Beside}, records)
+		t.hold(PendingBatch{Producer: Producer{ID: noProducer, Ended: -1}, Payload: req.Payload}, records)
 		return results, nil
 	})
 }

@@ -111,15 +111,15 @@ func TestLateCommitInATransaction(t *testing.T) {
 	require.NoError(t, commit(1, time.Second, 12), "in the next one")
 }
 
-// Offsets and their Beside value take effect together, or not at all if the log or the group
+// Offsets and their Payload take effect together, or not at all if the log or the group
 // rejects the commit.
-func TestCommitBeside(t *testing.T) {
+func TestCommitWithPayload(t *testing.T) {
 	w := newWorld(t, nil)
 	defer w.close(t)
 	w.topics.set("t", 2)
 	ctx := t.Context()
-	commit := func(beside any, epoch int32, offsets ...OffsetCommit) error {
-		_, err := w.c.CommitOffsets(ctx, CommitRequest{Group: "g", Member: "m", Epoch: epoch, Offsets: offsets, Beside: beside})
+	commit := func(payload any, epoch int32, offsets ...OffsetCommit) error {
+		_, err := w.c.CommitOffsets(ctx, CommitRequest{Group: "g", Member: "m", Epoch: epoch, Offsets: offsets, Payload: payload})
 		return err
 	}
 	committed := func() (out []base.Offset) {

@@ -55,7 +55,7 @@ func memberKey(version int16, group, member string) []byte {
 // unused key version, and a *CorruptError if decoding fails. It does not retain key or value.
 func decodeRecord(key, value []byte) (record, error) {
 	corrupt := func(what string, err error) error {
-		return &CorruptError{Key: append([]byte(nil), clip(key, 256)...), What: fmt.Sprintf("%s: %v", what, err)}
+		return &CorruptError{Key: append([]byte(nil), clip(key, 256)...), Detail: fmt.Sprintf("%s: %v", what, err)}
 	}
 	k := eventloop.NewDecoder(key)
 	version := k.Int16()

@@ -344,7 +344,7 @@ func (s *script) see(m *client, args map[string]string) {
 		require.NoError(s.t, err)
 		rules = append(rules, access.Rule{Resource: about, User: access.AnyUser, Host: access.AnyHost, Operation: kmsg.ACLOperationDescribe})
 	}
-	m.sight = &access.Sight{Rules: access.NewRules(rules)}
+	m.topicFilter = &access.Sight{Rules: access.NewRules(rules)}
 }
 
 func (s *script) heartbeat(m *client, req HeartbeatRequest) string {

@@ -40,7 +40,7 @@ func submitConfirmed[T any](ctx context.Context, c *Coordinator, number int32, d
 	return value, err
 }
 
-// submitPending is like submit for a commit with a Producer or a Beside value, which may call
+// submitPending is like submit for a commit with a Producer or a Payload, which may call
 // tx.hold once. Such commits run after the other requests of their round, because the log may reject
 // each one individually and their preconditions must hold at the time of the append.
 func submitPending(ctx context.Context, c *Coordinator, number int32, decide func(*tx) ([]PartitionResult, error)) ([]PartitionResult, error) {

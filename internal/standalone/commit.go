@@ -76,7 +76,7 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 	if len(batches) == 0 && offsets == nil {
 		return nil, nil
 	}
-	if err := e.updates.gate.Pass(ctx); err != nil {
+	if err := e.updates.gate.Wait(ctx); err != nil {
 		return nil, err
 	}
 	list := make([]*store.Append, len(batches))
@@ -90,7 +90,7 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 	}
 	if offsets != nil {
 		req := *offsets
-		req.Beside = &commitPayload{list, seen}
+		req.Payload = &commitPayload{list, seen}
 		results, err := e.host.ExistingCoordinator().CommitOffsets(ctx, req)
 		return results, e.outcome(ctx, batches, seen, err)
 	}

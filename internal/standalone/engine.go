@@ -119,7 +119,7 @@ func (o *groupLog) Append(ctx context.Context, records []coordinator.KV) error {
 	return a.Err
 }
 
-// AppendPending implements coordinator.Log with a single commit. A batch's Beside is the
+// AppendPending implements coordinator.Log with a single commit. A batch's Payload is the
 // *commitPayload that Commit passed to the coordinator.
 func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.PendingBatch) error {
 	var list []*store.Append
@@ -129,7 +129,7 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 		a := &store.Append{Partition: o.Stored, Ended: b.Producer.Ended}
 		offsets[i] = a
 		first, producer := len(list), &b.Producer
-		with, _ := b.Beside.(*commitPayload)
+		with, _ := b.Payload.(*commitPayload)
 		if with != nil {
 			list, producer, updates = append(list, with.batches...), nil, true
 		}
@@ -162,13 +162,13 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 	for i, a := range offsets {
 		b := batches[i]
 		b.First = a.BaseOffset
-		if with, ok := b.Beside.(*commitPayload); ok {
+		if with, ok := b.Payload.(*commitPayload); ok {
 			if b.Err = rejectionCause(with.batches); b.Err != nil {
 				continue
 			}
 		}
 		switch {
-		case b.Beside != nil: // a conflict on a row that the update read; the offsets partition is intact
+		case b.Payload != nil: // a conflict on a row that the update read; the offsets partition is intact
 			b.Err = a.Err
 		case errors.Is(a.Err, store.ErrInvalidProducerEpoch):
 			b.Err = errors.Join(coordinator.ErrProducerEpoch, a.Err)

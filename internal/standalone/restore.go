@@ -110,12 +110,12 @@ func abandonTransactions(ctx context.Context, m engine.Machine, r *backup.Record
 		return outcomes, 0, nil
 	}
 	for number, id := range r.Topics[i].PartitionIDs {
-		known := new(txn.Survey)
+		known := new(txn.Replayer)
 		p, err := m.Store.Partition(id)
 		if err == nil {
 			log := engine.OffsetsLog{Stored: p, Clock: m.Clock}
 			err = log.ReplayRecords(ctx, known.Add)
-			for records := range slices.Chunk(known.Abandoned(), abandonBatchSize) {
+			for records := range slices.Chunk(known.OpenTombstones(), abandonBatchSize) {
 				if err != nil {
 					break
 				}

@@ -47,8 +47,8 @@ var _ txn.Log = (*transactionLog)(nil)
 // Epoch implements txn.Log. The coordinator never changes.
 func (o *transactionLog) Epoch() int32 { return 0 }
 
-// Apart implements txn.Log.
-func (o *transactionLog) Apart([]txn.TopicPartition) bool { return false }
+// SeparateMarkers implements txn.Log.
+func (o *transactionLog) SeparateMarkers([]txn.TopicPartition) bool { return false }
 
 // Replay implements txn.Log.
 func (o *transactionLog) Replay(ctx context.Context, fn func(key, value []byte) error) error {

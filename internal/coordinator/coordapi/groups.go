@@ -99,7 +99,7 @@ func (b *Server) heartbeat(ctx context.Context, c kafka.Client, req *kmsg.Consum
 		Topics:           req.SubscribedTopicNames,
 		TopicRegex:       req.SubscribedTopicRegex,
 		Assignor:         wire.String(req.ServerAssignor),
-		Sight:            c.Sight,
+		TopicFilter:      c.Sight,
 	}
 	if req.Topics != nil {
 		h.Owned = make([]coordinator.TopicPartitions, 0, len(req.Topics))

@@ -83,7 +83,7 @@ func (t *Transactions) init(ctx context.Context, c kafka.Client, req *kmsg.InitP
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	ask := txn.InitRequest{TransactionalID: wire.String(req.TransactionalID), Timeout: time.Duration(req.TransactionTimeoutMillis) * time.Millisecond}
 	if req.ProducerID != -1 || req.ProducerEpoch != -1 {
-		ask.Former = &txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
+		ask.Expected = &txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	}
 	co, err := t.Coordinator(ctx, true)
 	var p txn.Producer
@@ -309,7 +309,7 @@ func (t *Transactions) admitHere(ctx context.Context, req *txn.AddRequest) error
 	case co == nil:
 		return unknownID(req.TransactionalID, req.Producer)
 	case req.TV2:
-		return co.AddPartitionsBefore(ctx, *req)
+		return co.AddPartitionsPlaced(ctx, *req)
 	}
 	missing, err := co.Verify(ctx, *req)
 	if err == nil && len(missing) > 0 {

@@ -158,7 +158,7 @@ func (s *partitionLoop[R]) run(ctx context.Context) {
 
 // failed wraps a log error for returning to requests.
 func (s *partitionLoop[R]) failed(doing string, err error) error {
-	if errors.Is(err, s.rt.opts.Elsewhere) {
+	if errors.Is(err, s.rt.opts.NotCoordinator) {
 		return err
 	}
 	return fmt.Errorf("%w: %s partition %d of %s: %w", s.rt.opts.Unavailable, doing, s.number, s.rt.opts.Topic, err)

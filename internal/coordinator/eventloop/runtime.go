@@ -53,11 +53,11 @@ type Options[R Round] struct {
 	Now func() time.Time
 	// Open loads a partition. It may block, and is called by one goroutine per partition. ended is
 	// when the partition's last non-empty state machine stopped in this process, or zero. If this
-	// node does not serve the partition, the error wraps Elsewhere.
+	// node does not serve the partition, the error wraps NotCoordinator.
 	Open func(ctx context.Context, number int32, ended time.Time) (StateMachine[R], error)
-	// Closed and Elsewhere are the errors that requests get after Close and Unload. If a log fails,
-	// requests get an error that wraps Unavailable and the cause.
-	Closed, Elsewhere, Unavailable error
+	// Closed and NotCoordinator are the errors that requests get after Close and Unload. If a log
+	// fails, requests get an error that wraps Unavailable and the cause.
+	Closed, NotCoordinator, Unavailable error
 	// Failed is called when the log of a loaded partition fails. It must not block.
 	Failed func(number int32, err error)
 
@@ -94,7 +94,7 @@ func New[R Round](opts Options[R]) *Runtime[R] {
 }
 
 // Load loads a partition if needed and returns once it can be served. It fails with
-// Options.Elsewhere, Unavailable (wrapping the cause), Closed or ctx's error. If ctx is done,
+// Options.NotCoordinator, Unavailable (wrapping the cause), Closed or ctx's error. If ctx is done,
 // loading continues in the background.
 func (l *Runtime[R]) Load(ctx context.Context, number int32) error {
 	s, err := l.loopFor(number, nil)
@@ -117,11 +117,11 @@ func (l *Runtime[R]) Load(ctx context.Context, number int32) error {
 }
 
 // Unload stops serving a partition, for example after losing its leadership. Waiting requests fail
-// with Options.Elsewhere, an in-flight commit is canceled, and the in-memory state is discarded.
-// Unload returns once the StateMachine is closed. A later request reloads the partition.
+// with Options.NotCoordinator, an in-flight commit is canceled, and the in-memory state is
+// discarded. Unload returns once the StateMachine is closed. A later request reloads the partition.
 func (l *Runtime[R]) Unload(number int32) {
 	if s := l.running(number); s != nil {
-		s.stop(l.opts.Elsewhere)
+		s.stop(l.opts.NotCoordinator)
 		<-s.done
 	}
 }

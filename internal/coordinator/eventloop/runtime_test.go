@@ -19,10 +19,10 @@ import (
 func TestMain(m *testing.M) { testenv.Main(m) }
 
 var (
-	errClosed      = errors.New("closed")
-	errElsewhere   = errors.New("elsewhere")
-	errUnavailable = errors.New("unavailable")
-	errDisk        = errors.New("disk")
+	errClosed         = errors.New("closed")
+	errNotCoordinator = errors.New("not coordinator")
+	errUnavailable    = errors.New("unavailable")
+	errDisk           = errors.New("disk")
 )
 
 // disk is the storage of the test's state machines. A state machine is a list of words.
@@ -103,11 +103,11 @@ func open(t *testing.T, d *disk) *Runtime[*wordRound] {
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			if d.opened++; number == 1 {
-				return nil, fmt.Errorf("partition 1: %w", errElsewhere)
+				return nil, fmt.Errorf("partition 1: %w", errNotCoordinator)
 			}
 			return &wordMachine{disk: d, words: slices.Clone(d.words)}, nil
 		},
-		Closed: errClosed, Elsewhere: errElsewhere, Unavailable: errUnavailable, Failed: func(int32, error) {}})
+		Closed: errClosed, NotCoordinator: errNotCoordinator, Unavailable: errUnavailable, Failed: func(int32, error) {}})
 	t.Cleanup(l.Close)
 	return l
 }
@@ -242,11 +242,11 @@ func TestUnloadAndClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{hold: make(chan struct{}), words: []string{"a"}}
 		l := open(t, d)
-		require.ErrorIs(t, l.Load(t.Context(), 1), errElsewhere)
+		require.ErrorIs(t, l.Load(t.Context(), 1), errNotCoordinator)
 		for _, row := range []struct {
 			end  func()
 			want error
-		}{{func() { l.Unload(0) }, errElsewhere}, {l.Close, errClosed}} {
+		}{{func() { l.Unload(0) }, errNotCoordinator}, {l.Close, errClosed}} {
 			done := make(chan struct{})
 			go func() {
 				defer close(done)

@@ -10,8 +10,8 @@ const maxResubmits = 3
 
 // Submit runs decide on the partition's goroutine. It returns decide's result once the records it
 // wrote, and all state it observed, are durable. wrote reports whether it wrote any records. After
-// Options.Unavailable, Elsewhere or ctx's error the outcome may be unknown. decide may run again
-// after a failure caused by another request.
+// Options.Unavailable, NotCoordinator or ctx's error the outcome may be unknown. decide may run
+// again after a failure caused by another request.
 func Submit[R Round, T any](ctx context.Context, l *Runtime[R], number int32, decide func(R) (T, error)) (value T, wrote bool, err error) {
 	value, wrote, _, err = submit(ctx, l, number, modeDurable, decide)
 	return value, wrote, err

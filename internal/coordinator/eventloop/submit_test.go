@@ -65,7 +65,7 @@ type future chan struct{}
 func (f future) Done() <-chan struct{} { return f }
 
 func TestAwaitEndsWithFutureOrUnload(t *testing.T) {
-	for _, want := range []error{nil, errElsewhere} {
+	for _, want := range []error{nil, errNotCoordinator} {
 		synctest.Test(t, func(t *testing.T) {
 			l, f, result := open(t, &disk{words: []string{"a"}}), make(future), make(chan error, 1)
 			go func() {
@@ -104,7 +104,7 @@ func TestStoppedCalledOncePartitionCanBeReloaded(t *testing.T) {
 				stopped <- number
 			}
 		}
-		require.ErrorIs(t, l.Load(t.Context(), 1), errElsewhere)
+		require.ErrorIs(t, l.Load(t.Context(), 1), errNotCoordinator)
 		require.EqualValues(t, 1, <-stopped)
 		require.NoError(t, l.Load(t.Context(), 0))
 		l.Unload(0)

@@ -33,10 +33,10 @@ func (c *Coordinator) AddPartitions(ctx context.Context, req AddRequest) error {
 	return err
 }
 
-// AddPartitionsBefore is like AddPartitions for an in-process caller that appends to the partitions
+// AddPartitionsPlaced is like AddPartitions for an in-process caller that appends to the partitions
 // next. If the storage preserves write order, it does not wait for the fsync, because the later
 // appends cannot be durable without this record.
-func (c *Coordinator) AddPartitionsBefore(ctx context.Context, req AddRequest) error {
+func (c *Coordinator) AddPartitionsPlaced(ctx context.Context, req AddRequest) error {
 	_, err := c.add(ctx, req, true)
 	return err
 }

@@ -61,8 +61,8 @@ type ListFilter struct {
 	Pattern string
 }
 
-// Listed is the result of List.
-type Listed struct {
+// ListResult is the result of List.
+type ListResult struct {
 	// Transactions are ordered by transactional id.
 	Transactions []Description
 	// UnknownStates are the entries of ListFilter.States that are not valid state names.
@@ -75,8 +75,8 @@ const listConcurrency = 8
 
 // List returns the transactional ids that this node coordinates. It loads each partition of
 // __transaction_state that this node leads and has not loaded yet. It fails with ErrPattern.
-func (c *Coordinator) List(ctx context.Context, filter ListFilter) (Listed, error) {
-	listed := Listed{Transactions: []Description{}}
+func (c *Coordinator) List(ctx context.Context, filter ListFilter) (ListResult, error) {
+	listed := ListResult{Transactions: []Description{}}
 	for _, s := range filter.States {
 		if !slices.Contains(stateNames[:], s) {
 			listed.UnknownStates = append(listed.UnknownStates, s)
@@ -84,7 +84,7 @@ func (c *Coordinator) List(ctx context.Context, filter ListFilter) (Listed, erro
 	}
 	pattern, err := eventloop.CompilePattern(filter.Pattern)
 	if err != nil {
-		return Listed{}, fmt.Errorf("%w: %w", ErrPattern, err)
+		return ListResult{}, fmt.Errorf("%w: %w", ErrPattern, err)
 	}
 	lists, errs := make([][]Description, c.opts.Partitions), make([]error, c.opts.Partitions)
 	var asked errgroup.Group

@@ -15,11 +15,11 @@ import (
 )
 
 func TestProducerIDReplacedWhenEpochsExhausted(t *testing.T) {
-	for _, apart := range []bool{false, true} {
-		t.Run(fmt.Sprintf("apart=%v", apart), func(t *testing.T) {
+	for _, separate := range []bool{false, true} {
+		t.Run(fmt.Sprintf("separate=%v", separate), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, nil)
-				w.apart, w.lastID = apart, 7
+				w.separate, w.lastID = separate, 7
 				v := in(StateOngoing)
 				v.producer.Epoch = epochMax
 				w.has("id", v)
@@ -66,7 +66,7 @@ func TestProducerIDReplacedWhenEpochsExhausted(t *testing.T) {
 			v.producer.Epoch = epochMax
 			w.has("id", v)
 			for range 3 {
-				p, err := w.c.InitProducerID(t.Context(), InitRequest{TransactionalID: "id", Timeout: time.Minute, Former: &Producer{7, epochMax}})
+				p, err := w.c.InitProducerID(t.Context(), InitRequest{TransactionalID: "id", Timeout: time.Minute, Expected: &Producer{7, epochMax}})
 				require.NoError(t, err)
 				require.Equal(t, Producer{8, 0}, p)
 			}
@@ -245,7 +245,7 @@ func TestBadRequests(t *testing.T) {
 	require.ErrorIs(t, err, ErrInvalidRequest)
 	_, err = w.c.InitProducerID(ctx, InitRequest{TransactionalID: string(make([]byte, 1<<15)), Timeout: time.Minute})
 	require.ErrorIs(t, err, ErrInvalidRequest)
-	_, err = w.c.InitProducerID(ctx, InitRequest{TransactionalID: "id", Timeout: time.Minute, Former: &Producer{1, -1}})
+	_, err = w.c.InitProducerID(ctx, InitRequest{TransactionalID: "id", Timeout: time.Minute, Expected: &Producer{1, -1}})
 	require.ErrorIs(t, err, ErrInvalidRequest)
 	require.ErrorIs(t, w.c.AddPartitions(ctx, AddRequest{TransactionalID: "id", Partitions: []TopicPartition{{"t", -1}}}), ErrInvalidRequest)
 	_, err = w.c.End(ctx, EndRequest{TransactionalID: "id"})

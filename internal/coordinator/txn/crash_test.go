@@ -13,16 +13,16 @@ import (
 // outcome in all partitions.
 func TestCrashAtEachStep(t *testing.T) {
 	for _, tv2 := range []bool{false, true} {
-		for _, apart := range []bool{false, true} {
+		for _, separate := range []bool{false, true} {
 			for _, f := range []fault{faultLost, faultUncertain, faultHalf} {
-				if f == faultHalf && !apart {
+				if f == faultHalf && !separate {
 					continue
 				}
 				for _, commit := range []bool{true, false} {
 					for at, more := 1, true; more; at++ {
 						more = false // unless the run reaches this write
-						t.Run(fmt.Sprintf("tv2=%v apart=%v fault=%d commit=%v write %d", tv2, apart, f, commit, at), func(t *testing.T) {
-							synctest.Test(t, func(t *testing.T) { more = crashAt(t, tv2, apart, f, commit, at) })
+						t.Run(fmt.Sprintf("tv2=%v separate=%v fault=%d commit=%v write %d", tv2, separate, f, commit, at), func(t *testing.T) {
+							synctest.Test(t, func(t *testing.T) { more = crashAt(t, tv2, separate, f, commit, at) })
 						})
 					}
 				}
@@ -32,9 +32,9 @@ func TestCrashAtEachStep(t *testing.T) {
 }
 
 // crashAt reports whether the run reached write number at.
-func crashAt(t *testing.T, tv2, apart bool, f fault, commit bool, at int) (crashed bool) {
+func crashAt(t *testing.T, tv2, separate bool, f fault, commit bool, at int) (crashed bool) {
 	w := newWorld(t, nil)
-	w.apart = apart
+	w.separate = separate
 	w.fail = func(step int) fault {
 		switch {
 		case step < at:

@@ -16,7 +16,7 @@
 //
 //	producer starts           InitProducerID
 //	it writes to a partition  AddPartitions by the client, then Verify by the partition's leader
-//	  with TV2                AddPartitionsBefore by the partition's leader
+//	  with TV2                AddPartitionsPlaced by the partition's leader
 //	it commits offsets        the same with the group's partition of __consumer_offsets
 //	it commits or aborts      End
 //	a node leads a partition  Load, and Unload when it loses leadership

@@ -31,7 +31,7 @@ type EndRequest struct {
 // ErrConcurrent or ErrLate, or with a *RequestError.
 func (c *Coordinator) End(ctx context.Context, req EndRequest) (Producer, error) {
 	if req.Commit {
-		if err := c.gate.Pass(ctx); err != nil {
+		if err := c.gate.Wait(ctx); err != nil {
 			return Producer{}, err
 		}
 	}
@@ -153,7 +153,7 @@ func (r *round) finish(t *transaction, e ending) Producer {
 	switch {
 	case len(v.partitions) == 0:
 		r.write(t.id, &completed)
-	case r.log.Apart(v.partitions):
+	case r.log.SeparateMarkers(v.partitions):
 		v.previous = v.producer.ID
 		r.write(t.id, &v)
 	default:

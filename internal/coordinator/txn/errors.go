@@ -100,12 +100,12 @@ func (e *RequestError) Unwrap() error { return ErrInvalidRequest }
 type CorruptError struct {
 	// Key is a prefix of the record's key.
 	Key []byte
-	// What describes which part is corrupt, and how.
-	What string
+	// Detail describes which part is corrupt, and how.
+	Detail string
 }
 
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("%v: key %x: %s", ErrCorrupt, e.Key, e.What)
+	return fmt.Sprintf("%v: key %x: %s", ErrCorrupt, e.Key, e.Detail)
 }
 
 func (e *CorruptError) Unwrap() error { return ErrCorrupt }

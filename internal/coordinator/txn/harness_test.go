@@ -23,12 +23,12 @@ var errDisk = errors.New("the disk failed")
 // store is a node's disk: one partition of __transaction_state and the data partitions. It outlives
 // coordinators.
 type store struct {
-	mu      sync.Mutex
-	apart   bool // markers are written separately from records
-	records []KV
-	data    map[TopicPartition]*dataPartition
-	lastID  int64 // last issued producer id
-	epoch   int32 // coordinator epoch
+	mu       sync.Mutex
+	separate bool // markers are written separately from records
+	records  []KV
+	data     map[TopicPartition]*dataPartition
+	lastID   int64 // last issued producer id
+	epoch    int32 // coordinator epoch
 
 	steps int // writes so far
 	// fail, if not nil, returns the fault to inject into each write.
@@ -158,7 +158,7 @@ func (l *stateLog) Finish(ctx context.Context, records []KV, markers []Markers, 
 	})
 }
 
-func (l *stateLog) Apart(partitions []TopicPartition) bool { return l.apart }
+func (l *stateLog) SeparateMarkers(partitions []TopicPartition) bool { return l.separate }
 
 func (l *stateLog) WriteMarkers(ctx context.Context, m Markers) error {
 	return l.write(ctx, func(half bool) { l.mark(m, half) })

@@ -29,7 +29,7 @@ type hold struct {
 // NewGate returns an open Gate.
 func NewGate(clock base.Clock) *Gate { return &Gate{clock: clock, steady: base.Steady(clock)} }
 
-// Hold(true) blocks calls of Pass for HoldMax from now. Hold(false) releases them.
+// Hold(true) blocks calls of Wait for HoldMax from now. Hold(false) releases them.
 func (g *Gate) Hold(on bool) {
 	var next *hold
 	if on {
@@ -40,8 +40,8 @@ func (g *Gate) Hold(on bool) {
 	}
 }
 
-// Pass blocks while a Hold is in effect. It returns ctx's error if ctx is done first.
-func (g *Gate) Pass(ctx context.Context) error {
+// Wait blocks while a Hold is in effect. It returns ctx's error if ctx is done first.
+func (g *Gate) Wait(ctx context.Context) error {
 	for {
 		h := g.held.Load()
 		if h == nil {

@@ -14,9 +14,9 @@ type InitRequest struct {
 	// Timeout is how long a transaction may stay open before it is aborted
 	// (transaction.timeout.ms), at least a millisecond.
 	Timeout time.Duration
-	// Former is the client's current Producer if it is recovering from an error (KIP-360), or nil
+	// Expected is the client's current Producer if it is recovering from an error (KIP-360), or nil
 	// for a new client.
-	Former *Producer
+	Expected *Producer
 	// Arrival is zero for a caller in this process. A request that its client may have abandoned before
 	// the last applied request of the transactional id fails with ErrLate.
 	Arrival base.Arrival
@@ -26,19 +26,19 @@ type InitRequest struct {
 // It bumps the epoch, or assigns a new producer id if the epochs are exhausted. If a transaction is
 // open, InitProducerID aborts it and fails with ErrConcurrent; the caller must retry.
 //
-// It fails with a *TransactionError wrapping ErrConcurrent, ErrProducerFenced (Former is not
+// It fails with a *TransactionError wrapping ErrConcurrent, ErrProducerFenced (Expected is not
 // current), ErrTimeout, ErrLimit or ErrLate, or with a *RequestError.
 func (c *Coordinator) InitProducerID(ctx context.Context, req InitRequest) (Producer, error) {
 	if req.Timeout < time.Millisecond || req.Timeout > c.opts.MaxTimeout {
-		return Producer{}, newTransactionError(req.TransactionalID, req.Former, nil, ErrTimeout,
+		return Producer{}, newTransactionError(req.TransactionalID, req.Expected, nil, ErrTimeout,
 			fmt.Sprintf("got %v, transaction.max.timeout.ms allows 1 ms to %v", req.Timeout, c.opts.MaxTimeout))
 	}
-	if f := req.Former; f != nil && (f.ID < 0 || f.Epoch < 0) {
-		return Producer{}, &RequestError{"Former", "a producer id and an epoch, or nil"}
+	if f := req.Expected; f != nil && (f.ID < 0 || f.Epoch < 0) {
+		return Producer{}, &RequestError{"Expected", "a producer id and an epoch, or nil"}
 	}
 	p, err := submitForID(ctx, c, req.TransactionalID, false, func(r *round, fresh int64) (initialized, error) { return r.init(&req, fresh) })
 	if err == nil && p.aborted {
-		return Producer{}, newTransactionError(req.TransactionalID, req.Former, nil, ErrConcurrent, "the open transaction was aborted")
+		return Producer{}, newTransactionError(req.TransactionalID, req.Expected, nil, ErrConcurrent, "the open transaction was aborted")
 	}
 	return p.Producer, err
 }
@@ -52,7 +52,7 @@ type initialized struct {
 func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
 	t := r.ids[req.TransactionalID]
 	no := func(err error, detail string) (initialized, error) {
-		return initialized{}, newTransactionError(req.TransactionalID, req.Former, t, err, detail)
+		return initialized{}, newTransactionError(req.TransactionalID, req.Expected, t, err, detail)
 	}
 	if t == nil {
 		if len(r.ids) >= r.c.opts.MaxIDs {
@@ -68,19 +68,19 @@ func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
 		return no(ErrLate, "")
 	}
 	v := t.value
-	former := req.Former
+	expected := req.Expected
 	switch {
 	case v.state.preparing():
 		return no(ErrConcurrent, "")
-	case former != nil && v.retries(*former):
+	case expected != nil && v.retries(*expected):
 		return r.assignProducer(req, v), nil
-	case former != nil && *former != v.producer:
+	case expected != nil && *expected != v.producer:
 		return no(ErrProducerFenced, "")
 	case v.state == StateOngoing:
 		if v.exhausted() && fresh == none {
 			return initialized{}, errNeedsID
 		}
-		r.finish(t, ending{tv2: true, fresh: fresh, fenced: former == nil})
+		r.finish(t, ending{tv2: true, fresh: fresh, fenced: expected == nil})
 		return initialized{aborted: true}, nil
 	case v.exhausted():
 		if fresh == none {
@@ -92,7 +92,7 @@ func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
 		v.previous, v.last = v.producer.ID, v.producer.Epoch
 		v.producer.Epoch++
 	}
-	if former == nil {
+	if expected == nil {
 		v.last = none
 	}
 	return r.assignProducer(req, v), nil

@@ -41,7 +41,7 @@ const modelTime = time.Minute
 func runModel(t *testing.T, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	m := &model{world: newWorld(t, nil), begun: time.Now()}
-	m.apart = rng.IntN(2) == 0
+	m.separate = rng.IntN(2) == 0
 	if rng.IntN(2) == 0 { // exhaust the epochs during the run
 		m.lastID = 1
 		m.has("id", value{producer: Producer{1, epochMax - int16(rng.IntN(20))}, previous: none, next: none, last: none, timeout: time.Minute,
@@ -128,7 +128,7 @@ func (c *modelClient) run(ctx context.Context) {
 		tv2 := c.rng.IntN(2) == 0
 		var former *Producer
 		for more := true; more && time.Since(c.begun) < modelTime; {
-			req := InitRequest{TransactionalID: "id", Timeout: 5 * time.Second, Former: former}
+			req := InitRequest{TransactionalID: "id", Timeout: 5 * time.Second, Expected: former}
 			p, err := call(c, func(to *Coordinator, connected time.Time) (Producer, error) {
 				req := req
 				req.Arrival = connectedAt(connected)
@@ -200,7 +200,7 @@ func (c *modelClient) produce(ctx context.Context, p Producer, tv2 bool, tp Topi
 			missing, err := call(c, func(to *Coordinator, _ time.Time) ([]TopicPartition, error) {
 				req := AddRequest{TransactionalID: "id", Producer: p, TV2: tv2, Partitions: []TopicPartition{tp}}
 				if tv2 {
-					return nil, to.AddPartitionsBefore(ctx, req)
+					return nil, to.AddPartitionsPlaced(ctx, req)
 				}
 				return to.Verify(ctx, req)
 			})

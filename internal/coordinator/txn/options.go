@@ -52,13 +52,13 @@ type Log interface {
 	Append(ctx context.Context, records []KV, placed func()) error
 	// Finish is like Append but also stores markers, in the same atomic commit. A marker that was
 	// already written, or whose partition was deleted, counts as written. When Finish returns, the
-	// transactions must be visible as ended. It is called only if Apart reported false for all of
-	// the markers.
+	// transactions must be visible as ended. It is called only if SeparateMarkers reported false
+	// for all of the markers.
 	Finish(ctx context.Context, records []KV, markers []Markers, placed func()) error
-	// Apart reports whether Finish cannot reach some of the partitions, as in a cluster. The
-	// coordinator then appends Prepare…, calls WriteMarkers and appends Complete…. Apart must not
-	// block.
-	Apart(partitions []TopicPartition) bool
+	// SeparateMarkers reports whether Finish cannot reach some of the partitions, as in a cluster.
+	// The coordinator then appends Prepare…, calls WriteMarkers and appends Complete….
+	// SeparateMarkers must not block.
+	SeparateMarkers(partitions []TopicPartition) bool
 	// WriteMarkers writes the markers and, like Finish, returns once they are durable. It is
 	// retried until it returns nil, also by later coordinators.
 	WriteMarkers(ctx context.Context, markers Markers) error

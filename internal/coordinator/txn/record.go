@@ -96,7 +96,7 @@ func putPartitions(e *eventloop.Encoder, v *value) {
 // key version, and a *CorruptError if decoding fails. It does not retain key or val.
 func decodeRecord(key, val []byte) (*record, error) {
 	corrupt := func(what string, err error) error {
-		return &CorruptError{Key: slices.Clone(key[:min(len(key), 64)]), What: fmt.Sprintf("%s: %v", what, err)}
+		return &CorruptError{Key: slices.Clone(key[:min(len(key), 64)]), Detail: fmt.Sprintf("%s: %v", what, err)}
 	}
 	k := eventloop.NewDecoder(key)
 	version := k.Int16()

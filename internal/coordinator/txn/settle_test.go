@@ -14,7 +14,7 @@ func TestEndWaitsForMarkers(t *testing.T) {
 		t.Run(settle.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, nil)
-				w.apart = true
+				w.separate = true
 				p := w.init("id")
 				w.add("id", p, true, tps("t", 2)...)
 				w.mu.Lock()

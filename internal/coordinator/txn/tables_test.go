@@ -26,7 +26,7 @@ func in(s State) value {
 
 // stuck makes marker writes fail forever, so that the id stays in a Prepare state.
 func stuck(w *world) {
-	w.apart = true
+	w.separate = true
 	w.fail = func(int) fault { return faultLost }
 }
 
@@ -140,7 +140,7 @@ func TestInitProducerID(t *testing.T) {
 					stuck(w)
 				}
 				w.has("id", in(row.from))
-				p, err := w.c.InitProducerID(t.Context(), InitRequest{TransactionalID: "id", Timeout: time.Second, Former: row.former})
+				p, err := w.c.InitProducerID(t.Context(), InitRequest{TransactionalID: "id", Timeout: time.Second, Expected: row.former})
 				got := fmt.Sprintf("%d/%d", p.ID, p.Epoch)
 				if err != nil {
 					got = code(err)

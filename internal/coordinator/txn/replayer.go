@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// Survey builds transaction state from the records of __transaction_state without a Coordinator.
+// Replayer builds transaction state from the records of __transaction_state without a Coordinator.
 // Add all records of a partition in log order.
-type Survey struct {
+type Replayer struct {
 	ids     map[string]*value
 	highest int64
 }
 
 // Add applies a record. It fails with a *CorruptError.
-func (s *Survey) Add(key, val []byte) error {
+func (s *Replayer) Add(key, val []byte) error {
 	r, err := decodeRecord(key, val)
 	if err != nil || r == nil {
 		return err
@@ -31,7 +31,7 @@ func (s *Survey) Add(key, val []byte) error {
 }
 
 // HighestProducerID returns the highest producer id seen, or 0.
-func (s *Survey) HighestProducerID() int64 { return s.highest }
+func (s *Replayer) HighestProducerID() int64 { return s.highest }
 
 // Outcome is the decided outcome of a transaction.
 type Outcome struct {
@@ -42,7 +42,7 @@ type Outcome struct {
 
 // Outcomes returns, by producer id, the outcomes of decided transactions whose markers may be
 // incomplete.
-func (s *Survey) Outcomes() map[int64]Outcome {
+func (s *Replayer) Outcomes() map[int64]Outcome {
 	all := make(map[int64]Outcome)
 	for _, v := range s.ids {
 		if v.state.preparing() {
@@ -52,9 +52,9 @@ func (s *Survey) Outcomes() map[int64]Outcome {
 	return all
 }
 
-// Abandoned returns tombstones for the transactional ids with an open transaction. A producer that
-// continues such a transaction is then rejected and must start over.
-func (s *Survey) Abandoned() (records []KV) {
+// OpenTombstones returns tombstones for the transactional ids with an open transaction. A producer
+// that continues such a transaction is then rejected and must start over.
+func (s *Replayer) OpenTombstones() (records []KV) {
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
 		if s.ids[id].state == StateOngoing {
 			records = append(records, (&record{id: id}).kv())
