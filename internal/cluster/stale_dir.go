@@ -338,7 +338,7 @@ func (b *bootstrapper) rebuild(ctx context.Context, there startupCheck) error {
 		switch {
 		case errors.As(err, &refused):
 			return &engine.DirectoryError{Dir: b.c.dir, Rule: fmt.Sprintf("data directory is stale, and node %d cannot rebuild its replicas: %s. Nothing was changed. Start "+
-				"the node with its most recent directory, or see docs/cluster.md under \"Old copies\"", b.c.self, strings.TrimPrefix(refused.text, "raftmeta: "))}
+				"the node with its most recent directory, or see docs/disaster-recovery.md under \"Stale data directories\"", b.c.self, strings.TrimPrefix(refused.text, "raftmeta: "))}
 		case done || err != nil:
 			return err
 		}

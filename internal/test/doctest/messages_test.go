@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// TestLogMessages checks that every log message listed in docs/operations.md occurs verbatim in the
-// source, because operators search for and alert on them.
+// TestLogMessages checks that every log message listed in docs/troubleshooting.md occurs verbatim in
+// the source, because operators search for and alert on them.
 func TestLogMessages(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "operations.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "troubleshooting.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,12 +25,36 @@ func TestLogMessages(t *testing.T) {
 			messages++
 			// "... panicked" messages are built from the callback's name.
 			if !strings.Contains(source, `"`+m[1]+`"`) && !strings.Contains(source, `"`+strings.TrimSuffix(m[1], " panicked")+`"`) {
-				t.Errorf("docs/operations.md: nothing logs %q", m[1])
+				t.Errorf("docs/troubleshooting.md: nothing logs %q", m[1])
 			}
 		}
 	}
 	if messages == 0 {
-		t.Error("docs/operations.md lists no message")
+		t.Error("docs/troubleshooting.md lists no message")
+	}
+}
+
+// TestErrorMessages checks that every error text listed in docs/troubleshooting.md occurs in the
+// source.
+func TestErrorMessages(t *testing.T) {
+	page, err := os.ReadFile(filepath.Join(root, "docs", "troubleshooting.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	source, err := goSource()
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows := regexp.MustCompile("(?m)^\\| `(.*?)` \\|").FindAllStringSubmatch(string(page), -1)
+	if len(rows) == 0 {
+		t.Error("docs/troubleshooting.md lists no error")
+	}
+	for _, row := range rows {
+		for text := range strings.SplitSeq(row[1], "`, `") {
+			if !strings.Contains(source, `"`+text) {
+				t.Errorf("docs/troubleshooting.md: no error starts with %q", text)
+			}
+		}
 	}
 }
 
