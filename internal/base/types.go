@@ -1,5 +1,7 @@
 package base
 
+import "cmp"
+
 // Offset is the Kafka offset of a record in a partition, starting at 0. A partition's offsets only
 // increase and are never reused. An Offset is not a Raft index.
 type Offset int64
@@ -34,4 +36,9 @@ type ReplicaID uint64
 type TopicPartition struct {
 	Topic     string
 	Partition int32
+}
+
+// Compare orders partitions by topic name, then by number.
+func (p TopicPartition) Compare(o TopicPartition) int {
+	return cmp.Or(cmp.Compare(p.Topic, o.Topic), cmp.Compare(p.Partition, o.Partition))
 }

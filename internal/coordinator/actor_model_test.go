@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // actorBase is the state common to all actors. An actor is a process that may be a member.
@@ -38,12 +40,12 @@ type actorModel[A interface {
 	next    int // counter for unique values
 	ids     int
 	pauses  int
-	offsets map[offsetKey]int64 // committed offsets
+	offsets map[base.TopicPartition]int64 // committed offsets
 }
 
 // open starts the coordinator; close stops it.
 func (m *actorModel[A]) open(t *rapid.T, rebalanceDelay time.Duration) {
-	m.offsets = map[offsetKey]int64{}
+	m.offsets = map[base.TopicPartition]int64{}
 	m.world = newWorld(t, func(o *Options) {
 		o.OffsetsRetention, o.GroupMaxSize = -1, 6
 		o.Classic.InitialRebalanceDelay = rebalanceDelay
@@ -128,8 +130,8 @@ func (m *actorModel[A]) tryInside(t *rapid.T, fn func(t require.TestingT, s *sta
 }
 
 // landed reports whether a commit with an unknown outcome was stored.
-func (m *actorModel[A]) landed(t *rapid.T, k offsetKey, offset int64) bool {
-	got, err := m.c.FetchOffsets(context.Background(), FetchRequest{Group: "g", Partitions: []TopicPartitions{{Topic: k.topic, Partitions: []int32{k.partition}}}})
+func (m *actorModel[A]) landed(t *rapid.T, k base.TopicPartition, offset int64) bool {
+	got, err := m.c.FetchOffsets(context.Background(), FetchRequest{Group: "g", Partitions: []TopicPartitions{{Topic: k.Topic, Partitions: []int32{k.Partition}}}})
 	require.NoError(t, err)
 	return int64(got[0].Offset) == offset
 }
@@ -149,9 +151,9 @@ func (m *actorModel[A]) checkState(t *rapid.T) {
 func (m *actorModel[A]) checkOffsets(t *rapid.T) {
 	got, err := m.c.FetchOffsets(context.Background(), FetchRequest{Group: "g"})
 	require.NoError(t, err)
-	offsets := map[offsetKey]int64{}
+	offsets := map[base.TopicPartition]int64{}
 	for _, o := range got {
-		offsets[offsetKey{o.Topic, o.Partition}] = int64(o.Offset)
+		offsets[base.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = int64(o.Offset)
 	}
 	require.Equal(t, m.offsets, offsets)
 }

@@ -204,7 +204,7 @@ func (t *tx) deleteGroup(g *group) bool {
 		if t.bytes > t.opts.MaxBatchBytes {
 			return false
 		}
-		t.emit(&offsetRecord{g.id, k.topic, k.partition, nil})
+		t.emit(&offsetRecord{g.id, k.Topic, k.Partition, nil})
 	}
 	t.clearConsumer(g)
 	t.clearClassic(g)

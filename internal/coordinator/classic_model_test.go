@@ -275,7 +275,7 @@ func (m *classicModel) leave(t *rapid.T) {
 func (m *classicModel) commit(t *rapid.T) {
 	a := m.pick(t)
 	m.next++
-	k := offsetKey{"t", rapid.Int32Range(0, 3).Draw(t, "partition")}
+	k := base.TopicPartition{Topic: "t", Partition: rapid.Int32Range(0, 3).Draw(t, "partition")}
 	generation := a.generation - rapid.Int32Range(0, 1).Draw(t, "behind")
 	var in State
 	var current int32
@@ -295,7 +295,7 @@ func (m *classicModel) commit(t *rapid.T) {
 		may = true // not by a member
 	}
 	_, err := m.c.CommitOffsets(context.Background(), CommitRequest{Group: "g", Member: a.id, Epoch: generation, InstanceID: a.instance,
-		Offsets: []OffsetCommit{{Topic: k.topic, Partition: k.partition, Offset: base.Offset(m.next), LeaderEpoch: -1}}})
+		Offsets: []OffsetCommit{{Topic: k.Topic, Partition: k.Partition, Offset: base.Offset(m.next), LeaderEpoch: -1}}})
 	switch {
 	case err == nil:
 		require.True(t, may, "%s committed with generation %d of %d, %v", a.id, generation, current, in)

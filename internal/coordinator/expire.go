@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // expireOffsets deletes the offsets of deleted topics, expired offsets, and then groups with
@@ -19,7 +21,7 @@ func (t *tx) expireOffsets() (more bool) {
 		retention := t.opts.settings(id).OffsetsRetention
 		for _, k := range g.sortedOffsets() {
 			v := g.offsets[k]
-			old := v != nil && g.pending[k] == nil && (empty || known && !read[k.topic]) && retention >= 0 &&
+			old := v != nil && g.pending[k] == nil && (empty || known && !read[k.Topic]) && retention >= 0 &&
 				t.date.Sub(time.UnixMilli(max(v.commitMs, g.emptyMs()))) >= retention
 			if !old && !t.topicDeleted(g, k) {
 				continue
@@ -27,7 +29,7 @@ func (t *tx) expireOffsets() (more bool) {
 			if t.bytes > t.opts.MaxBatchBytes {
 				return true
 			}
-			t.emit(&offsetRecord{g.id, k.topic, k.partition, nil})
+			t.emit(&offsetRecord{g.id, k.Topic, k.Partition, nil})
 		}
 		if t.groups[id] == g && empty && len(g.offsets) == 0 && len(g.pending) == 0 {
 			t.deleteGroup(g)
@@ -60,7 +62,7 @@ func (t *tx) expireDeleted() (more bool) {
 			if t.bytes > t.opts.MaxBatchBytes {
 				return true
 			}
-			t.emit(&offsetRecord{g.id, k.topic, k.partition, nil})
+			t.emit(&offsetRecord{g.id, k.Topic, k.Partition, nil})
 		}
 	}
 	return false
@@ -68,8 +70,8 @@ func (t *tx) expireDeleted() (more bool) {
 
 // topicDeleted reports whether all of the group's committed and pending offsets for k belong to
 // deleted topics.
-func (t *tx) topicDeleted(g *group, k offsetKey) bool {
-	topic, exists := t.opts.Topics.Topic(k.topic)
+func (t *tx) topicDeleted(g *group, k base.TopicPartition) bool {
+	topic, exists := t.opts.Topics.Topic(k.Topic)
 	v := g.offsets[k]
 	return !exists || (v == nil || !v.of(topic.ID)) && !g.unstable(k, topic.ID)
 }

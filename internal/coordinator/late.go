@@ -103,7 +103,7 @@ func (t *tx) checkOrder(g *group, by *committer, req *CommitRequest) error {
 		return nil
 	}
 	for i := range req.Offsets {
-		k := offsetKey{req.Offsets[i].Topic, req.Offsets[i].Partition}
+		k := base.TopicPartition{Topic: req.Offsets[i].Topic, Partition: req.Offsets[i].Partition}
 		v := g.offsets[k]
 		if req.Producer != nil {
 			v = g.pending[k][req.Producer.ID]

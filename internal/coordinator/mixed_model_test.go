@@ -310,7 +310,7 @@ func (m *mixedModel) commit(t *rapid.T) {
 	m.next++
 	id, epoch := a.member()
 	epoch -= rapid.Int32Range(0, 1).Draw(t, "behind")
-	k := offsetKey{"t", rapid.Int32Range(0, mixedPartitions-1).Draw(t, "partition")}
+	k := base.TopicPartition{Topic: "t", Partition: rapid.Int32Range(0, mixedPartitions-1).Draw(t, "partition")}
 	var current int32
 	var member, empty, owns bool
 	if !m.tryInside(t, func(_ require.TestingT, s *state) {
@@ -322,7 +322,7 @@ func (m *mixedModel) commit(t *rapid.T) {
 		if mm := g.members[id]; mm != nil {
 			current, member = mm.current.epoch, true
 			topic, _ := m.topics.Topic("t")
-			owns = g.owners[topicPartition{topic.ID, k.partition}] == id
+			owns = g.owners[topicPartition{topic.ID, k.Partition}] == id
 		} else if g.classic != nil && g.classic.members[id] != nil {
 			current, member = g.classic.generation, true
 			if cm := g.classic.members[id]; cm.former != 0 && g.classic.state == StatePreparingRebalance && epoch == cm.former {
@@ -333,7 +333,7 @@ func (m *mixedModel) commit(t *rapid.T) {
 		return
 	}
 	_, err := m.c.CommitOffsets(context.Background(), CommitRequest{Group: "g", Member: id, Epoch: epoch, InstanceID: a.instance,
-		Offsets: []OffsetCommit{{Topic: k.topic, Partition: k.partition, Offset: base.Offset(m.next), LeaderEpoch: -1}}})
+		Offsets: []OffsetCommit{{Topic: k.Topic, Partition: k.Partition, Offset: base.Offset(m.next), LeaderEpoch: -1}}})
 	may := member && (current == epoch || owns && 0 < epoch && epoch < current) || (id == "" && epoch == 0 || epoch < 0) && empty
 	switch {
 	case err == nil:

@@ -193,14 +193,14 @@ var errDisk = errors.New("the disk is gone")
 type model struct {
 	*world
 	clock   fakeClock
-	clients []*client           // active clients and zombies
-	dead    map[*client]bool    // crashed: zombies that still commit and heartbeat, but are not relied on
-	unsure  map[*client]bool    // the last response was lost
-	offsets map[offsetKey]int64 // committed offsets
-	next    int                 // counter for ids and offsets
+	clients []*client                     // active clients and zombies
+	dead    map[*client]bool              // crashed: zombies that still commit and heartbeat, but are not relied on
+	unsure  map[*client]bool              // the last response was lost
+	offsets map[base.TopicPartition]int64 // committed offsets
+	next    int                           // counter for ids and offsets
 	counts  map[string]int32
 
-	committed map[offsetKey]time.Time // commit times
+	committed map[base.TopicPartition]time.Time // commit times
 	producers map[int64]*modelProducer
 	// reads and emptySince describe the group at the last check.
 	reads      map[string]bool
@@ -240,8 +240,8 @@ func runModel(t *rapid.T) {
 }
 
 func newModel(t *rapid.T, counts map[string]int32) *model {
-	m := &model{dead: map[*client]bool{}, unsure: map[*client]bool{}, offsets: map[offsetKey]int64{},
-		counts: counts, committed: map[offsetKey]time.Time{}, producers: map[int64]*modelProducer{}}
+	m := &model{dead: map[*client]bool{}, unsure: map[*client]bool{}, offsets: map[base.TopicPartition]int64{},
+		counts: counts, committed: map[base.TopicPartition]time.Time{}, producers: map[int64]*modelProducer{}}
 	retention := rapid.SampledFrom([]time.Duration{-1, minute}).Draw(t, "retention")
 	m.world = newWorld(t, func(o *Options) {
 		o.OffsetsRetention, o.OffsetsRetentionCheckInterval = retention, 10*time.Second
@@ -355,9 +355,9 @@ func (m *model) topic(t *rapid.T) {
 		m.counts[name] = 2
 	case rapid.IntRange(0, 3).Draw(t, "delete") == 0:
 		m.counts[name] = 0
-		maps.DeleteFunc(m.offsets, func(k offsetKey, _ int64) bool { return k.topic == name })
+		maps.DeleteFunc(m.offsets, func(k base.TopicPartition, _ int64) bool { return k.Topic == name })
 		for _, p := range m.producers {
-			maps.DeleteFunc(p.pending, func(k offsetKey, _ modelOffset) bool { return k.topic == name })
+			maps.DeleteFunc(p.pending, func(k base.TopicPartition, _ modelOffset) bool { return k.Topic == name })
 		}
 	case m.counts[name] < 8:
 		m.counts[name]++
@@ -384,7 +384,7 @@ func (m *model) commit(t *rapid.T, p *modelProducer) {
 	if m.counts[topic] == 0 {
 		t.Skip("no such topic")
 	}
-	k := offsetKey{topic, rapid.Int32Range(0, m.counts[topic]-1).Draw(t, "partition")}
+	k := base.TopicPartition{Topic: topic, Partition: rapid.Int32Range(0, m.counts[topic]-1).Draw(t, "partition")}
 	epoch := c.epoch - rapid.Int32Range(0, 1).Draw(t, "behind")
 	// Ask the coordinator for the current members. A pending injected failure may occur here.
 	current := map[string]int32{}
@@ -395,8 +395,8 @@ func (m *model) commit(t *rapid.T, p *modelProducer) {
 		for _, member := range d.Members {
 			current[member.Member] = member.Epoch
 			for _, tp := range slices.Concat(member.Assigned, member.Revoking) {
-				if member.Member == c.id && tp.Topic == k.topic {
-					owns = owns || tp.ID == now.ID && slices.Contains(tp.Partitions, k.partition)
+				if member.Member == c.id && tp.Topic == k.Topic {
+					owns = owns || tp.ID == now.ID && slices.Contains(tp.Partitions, k.Partition)
 					ownsFormer = ownsFormer || tp.ID != now.ID
 				}
 			}
@@ -406,7 +406,7 @@ func (m *model) commit(t *rapid.T, p *modelProducer) {
 		return
 	}
 	req := CommitRequest{Group: "g", Member: c.id, Epoch: epoch, InstanceID: c.instance,
-		Offsets: []OffsetCommit{{Topic: k.topic, Partition: k.partition, Offset: base.Offset(m.next), LeaderEpoch: -1}}}
+		Offsets: []OffsetCommit{{Topic: k.Topic, Partition: k.Partition, Offset: base.Offset(m.next), LeaderEpoch: -1}}}
 	done := func() { m.offsets[k], m.committed[k] = int64(m.next), m.clock.Now() }
 	if p != nil {
 		req.Producer = p.draw(t)
@@ -479,9 +479,9 @@ func (m *model) check(t *rapid.T) {
 
 	got, err := m.c.FetchOffsets(ctx, FetchRequest{Group: "g"})
 	require.NoError(t, err)
-	have := map[offsetKey]int64{}
+	have := map[base.TopicPartition]int64{}
 	for _, o := range got {
-		have[offsetKey{o.Topic, o.Partition}] = int64(o.Offset)
+		have[base.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = int64(o.Offset)
 	}
 	m.expire(d, have)
 	require.Equal(t, m.offsets, have)
@@ -490,21 +490,21 @@ func (m *model) check(t *rapid.T) {
 
 // expire drops missing offsets from the model if they were allowed to expire: they are old, and no
 // member subscribes to the topic, or none did at the last check.
-func (m *model) expire(d GroupDescription, have map[offsetKey]int64) {
+func (m *model) expire(d GroupDescription, have map[base.TopicPartition]int64) {
 	reads := map[string]bool{}
 	for _, member := range d.Members {
 		for _, topic := range member.Topics {
 			reads[topic] = true
 		}
 	}
-	maps.DeleteFunc(m.offsets, func(k offsetKey, _ int64) bool {
+	maps.DeleteFunc(m.offsets, func(k base.TopicPartition, _ int64) bool {
 		since := m.committed[k]
 		if len(d.Members) == 0 && m.emptySince.After(since) {
 			since = m.emptySince
 		}
 		_, there := have[k]
 		old := m.opts.OffsetsRetention >= 0 && m.clock.Now().Sub(since) >= m.opts.OffsetsRetention
-		return !there && old && !m.isPending(k) && !(m.reads[k.topic] && reads[k.topic])
+		return !there && old && !m.isPending(k) && !(m.reads[k.Topic] && reads[k.Topic])
 	})
 	m.reads, m.emptySince = reads, d.EmptySince
 }
@@ -529,7 +529,7 @@ func (m *model) settle(t *rapid.T) {
 	}
 	if m.opts.OffsetsRetention >= 0 {
 		for k := range m.offsets {
-			require.True(t, m.reads[k.topic], "%v is old, and nobody reads it", k)
+			require.True(t, m.reads[k.Topic], "%v is old, and nobody reads it", k)
 		}
 	}
 	d, err := m.c.DescribeGroup(context.Background(), "g")

@@ -90,7 +90,7 @@ func getOffsetValue(d *eventloop.Decoder) *offsetValue {
 }
 
 func (r *offsetRecord) apply(s *state) {
-	k := offsetKey{r.topic, r.partition}
+	k := base.TopicPartition{Topic: r.topic, Partition: r.partition}
 	if r.value != nil {
 		r.value.at = s.next
 		s.group(r.group).offsets[k] = r.value

@@ -327,11 +327,11 @@ func (t *tx) fetch(req *FetchRequest) ([]CommittedOffset, error) {
 		}
 	}
 	out := []CommittedOffset{}
-	add := func(k offsetKey, id TopicID, v *offsetValue) {
-		o := CommittedOffset{Topic: k.topic, ID: id, Partition: k.partition, Offset: base.NoOffset, LeaderEpoch: -1}
+	add := func(k base.TopicPartition, id TopicID, v *offsetValue) {
+		o := CommittedOffset{Topic: k.Topic, ID: id, Partition: k.Partition, Offset: base.NoOffset, LeaderEpoch: -1}
 		if req.RequireStable && g.unstable(k, id) {
 			g.awaited = true
-			o.Err = &OffsetError{Group: req.Group, Topic: k.topic, Partition: k.partition, Err: ErrUnstableOffset,
+			o.Err = &OffsetError{Group: req.Group, Topic: k.Topic, Partition: k.Partition, Err: ErrUnstableOffset,
 				Detail: "retry after the transaction ends"}
 		} else if v != nil {
 			o.Offset, o.LeaderEpoch, o.Metadata = base.Offset(v.offset), base.LeaderEpoch(v.leaderEpoch), v.metadata
@@ -346,7 +346,7 @@ func (t *tx) fetch(req *FetchRequest) ([]CommittedOffset, error) {
 		all := g.sortedOffsets()
 		out = slices.Grow(out, len(all))
 		for _, k := range all {
-			if topic, ok := t.opts.Topics.Topic(k.topic); ok && g.offsets[k] != nil && g.offsets[k].of(topic.ID) {
+			if topic, ok := t.opts.Topics.Topic(k.Topic); ok && g.offsets[k] != nil && g.offsets[k].of(topic.ID) {
 				add(k, topic.ID, g.offsets[k])
 			}
 		}
@@ -358,7 +358,7 @@ func (t *tx) fetch(req *FetchRequest) ([]CommittedOffset, error) {
 			ok, topic.ID = false, tp.ID
 		}
 		for _, p := range tp.Partitions {
-			k := offsetKey{tp.Topic, p}
+			k := base.TopicPartition{Topic: tp.Topic, Partition: p}
 			var v *offsetValue
 			if ok && g != nil {
 				if v = g.offsets[k]; v != nil && !v.of(topic.ID) {
@@ -418,7 +418,7 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, req DeleteRequest) ([]P
 				case every || subscribed[tp.Topic]:
 					r.Err = &OffsetError{Group: g.id, Topic: tp.Topic, Partition: p, Err: ErrGroupSubscribedToTopic,
 						Detail: fmt.Sprintf("the group has %d members", g.size())}
-				case g.has(offsetKey{tp.Topic, p}):
+				case g.has(base.TopicPartition{Topic: tp.Topic, Partition: p}):
 					records = append(records, &offsetRecord{g.id, tp.Topic, p, nil})
 					size += len(req.Group) + len(tp.Topic) + 10 + recordOverheadBytes
 				}

@@ -40,8 +40,8 @@ func (s *state) group(id string) *group {
 	if g == nil {
 		g = &group{
 			id:      id,
-			offsets: make(map[offsetKey]*offsetValue),
-			pending: make(map[offsetKey]map[int64]*offsetValue),
+			offsets: make(map[base.TopicPartition]*offsetValue),
+			pending: make(map[base.TopicPartition]map[int64]*offsetValue),
 			target:  make(map[string]partitionSet),
 			members: make(map[string]*member),
 			static:  make(map[string]string),

@@ -16,7 +16,7 @@ import (
 // pendingKey identifies the group and partition of a pending offset.
 type pendingKey struct {
 	group string
-	offsetKey
+	base.TopicPartition
 }
 
 // pendingRecord sets an offset in a transaction.
@@ -26,7 +26,7 @@ type pendingRecord struct {
 }
 
 func (r *pendingRecord) apply(s *state) {
-	g, k := s.group(r.group), offsetKey{r.topic, r.partition}
+	g, k := s.group(r.group), base.TopicPartition{Topic: r.topic, Partition: r.partition}
 	r.value.at = s.next
 	if g.pending[k] == nil {
 		g.pending[k] = make(map[int64]*offsetValue, 1)
@@ -40,7 +40,7 @@ func (r *pendingRecord) apply(s *state) {
 
 // dropPending discards all pending offsets for a partition, because a later tombstone deleted its
 // offset.
-func (s *state) dropPending(g *group, k offsetKey) {
+func (s *state) dropPending(g *group, k base.TopicPartition) {
 	for producer := range g.pending[k] {
 		s.takePending(producer, pendingKey{g.id, k})
 	}
@@ -49,9 +49,9 @@ func (s *state) dropPending(g *group, k offsetKey) {
 // takePending removes and returns a pending offset.
 func (s *state) takePending(producer int64, k pendingKey) *offsetValue {
 	g := s.groups[k.group]
-	v := g.pending[k.offsetKey][producer]
-	if delete(g.pending[k.offsetKey], producer); len(g.pending[k.offsetKey]) == 0 {
-		delete(g.pending, k.offsetKey)
+	v := g.pending[k.TopicPartition][producer]
+	if delete(g.pending[k.TopicPartition], producer); len(g.pending[k.TopicPartition]) == 0 {
+		delete(g.pending, k.TopicPartition)
 	}
 	if delete(s.open[producer], k); len(s.open[producer]) == 0 {
 		delete(s.open, producer)
@@ -64,22 +64,22 @@ func (s *state) takePending(producer int64, k pendingKey) *offsetValue {
 func (s *state) endTransaction(producer int64, commit bool, at base.Offset) {
 	for k := range s.open[producer] { // order is irrelevant: the keys are independent
 		g := s.groups[k.group]
-		if g.pending[k.offsetKey][producer].at > at {
+		if g.pending[k.TopicPartition][producer].at > at {
 			continue // belongs to a later transaction; the replay already applied this marker
 		}
 		v := s.takePending(producer, k)
 		if g.awaited {
 			s.touch(g.id)
 		}
-		if old := g.offsets[k.offsetKey]; commit && (old == nil || v.at > old.at) {
-			g.offsets[k.offsetKey] = v
+		if old := g.offsets[k.TopicPartition]; commit && (old == nil || v.at > old.at) {
+			g.offsets[k.TopicPartition] = v
 		}
 	}
 }
 
 // unstable reports whether an open transaction may change the offset of a partition of the
 // topic with that id. g may be nil.
-func (g *group) unstable(k offsetKey, id TopicID) bool {
+func (g *group) unstable(k base.TopicPartition, id TopicID) bool {
 	if g == nil {
 		return false
 	}

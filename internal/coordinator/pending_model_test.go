@@ -40,7 +40,7 @@ func TestTransactionsModel(t *testing.T) {
 // modelProducer commits offsets for the model's group in transactions.
 type modelProducer struct {
 	id      int64
-	pending map[offsetKey]modelOffset
+	pending map[base.TopicPartition]modelOffset
 	ended   []base.Offset // -1, then the marker offset of each of its transactions
 }
 
@@ -51,7 +51,7 @@ type modelOffset struct {
 
 func (m *model) producer(id int64) *modelProducer {
 	if m.producers[id] == nil {
-		m.producers[id] = &modelProducer{id: id, pending: map[offsetKey]modelOffset{}, ended: []base.Offset{-1}}
+		m.producers[id] = &modelProducer{id: id, pending: map[base.TopicPartition]modelOffset{}, ended: []base.Offset{-1}}
 	}
 	return m.producers[id]
 }
@@ -100,12 +100,12 @@ func (m *model) compact(t *rapid.T) { m.log.compact(rapid.Bool().Draw(t, "tombst
 
 // forgetOffset deletes a partition's committed and pending offsets.
 func (m *model) forgetOffset(t *rapid.T) {
-	k := offsetKey{"t", 0}
-	if m.counts[k.topic] == 0 {
+	k := base.TopicPartition{Topic: "t", Partition: 0}
+	if m.counts[k.Topic] == 0 {
 		t.Skip("no such topic")
 	}
 	m.log.fail = nil
-	_, err := m.c.DeleteOffsets(context.Background(), DeleteRequest{Group: "g", Partitions: []TopicPartitions{{Topic: k.topic, Partitions: []int32{k.partition}}}})
+	_, err := m.c.DeleteOffsets(context.Background(), DeleteRequest{Group: "g", Partitions: []TopicPartitions{{Topic: k.Topic, Partitions: []int32{k.Partition}}}})
 	if err != nil {
 		require.ErrorIs(t, err, ErrGroupNotFound)
 	}
@@ -117,12 +117,12 @@ func (m *model) forgetOffset(t *rapid.T) {
 
 // reset commits an offset if the group has no members.
 func (m *model) reset(t *rapid.T) {
-	k := offsetKey{"t", 0}
-	if m.counts[k.topic] == 0 {
+	k := base.TopicPartition{Topic: "t", Partition: 0}
+	if m.counts[k.Topic] == 0 {
 		return
 	}
 	m.next++
-	_, err := m.c.ResetOffsets(context.Background(), ResetRequest{Group: "g", Offsets: []OffsetCommit{{Topic: k.topic, Offset: base.Offset(m.next)}}})
+	_, err := m.c.ResetOffsets(context.Background(), ResetRequest{Group: "g", Offsets: []OffsetCommit{{Topic: k.Topic, Offset: base.Offset(m.next)}}})
 	if err != nil {
 		require.True(t, errors.Is(err, ErrNonEmptyGroup) || errors.Is(err, ErrNotAvailable), "%v", err)
 	}
@@ -131,7 +131,7 @@ func (m *model) reset(t *rapid.T) {
 	}
 }
 
-func (m *model) isPending(k offsetKey) bool {
+func (m *model) isPending(k base.TopicPartition) bool {
 	for _, p := range m.producers {
 		if _, pending := p.pending[k]; pending {
 			return true
@@ -151,7 +151,7 @@ func (m *model) checkPending(t *rapid.T) {
 	got, err := m.c.FetchOffsets(context.Background(), req)
 	require.NoError(t, err)
 	for _, o := range got {
-		k := offsetKey{o.Topic, o.Partition}
+		k := base.TopicPartition{Topic: o.Topic, Partition: o.Partition}
 		if m.isPending(k) {
 			require.ErrorIs(t, o.Err, ErrUnstableOffset)
 			require.Equal(t, base.NoOffset, o.Offset)

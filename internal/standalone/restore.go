@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -162,7 +163,7 @@ func endTransactions(m engine.Machine, r *backup.Record, outcomes map[int64]txn.
 					continue
 				}
 				is := txn.Outcome{Producer: txn.Producer{ID: x.ID, Epoch: x.Epoch}}
-				if o, ok := outcomes[x.ID]; ok && slices.Contains(o.Partitions, txn.TopicPartition{Topic: t.Name, Partition: number}) {
+				if o, ok := outcomes[x.ID]; ok && slices.Contains(o.Partitions, base.TopicPartition{Topic: t.Name, Partition: number}) {
 					is = o
 				}
 				a := &store.Append{Partition: p, Batch: recordbatch.BuildMarker(recordbatch.Marker{Commit: is.Commit}, x.ID, is.Producer.Epoch, now)}

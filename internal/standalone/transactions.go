@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -48,7 +49,7 @@ var _ txn.Log = (*transactionLog)(nil)
 func (o *transactionLog) Epoch() int32 { return 0 }
 
 // SeparateMarkers implements txn.Log.
-func (o *transactionLog) SeparateMarkers([]txn.TopicPartition) bool { return false }
+func (o *transactionLog) SeparateMarkers([]base.TopicPartition) bool { return false }
 
 // Replay implements txn.Log.
 func (o *transactionLog) Replay(ctx context.Context, fn func(key, value []byte) error) error {
@@ -81,7 +82,7 @@ func (e *Engine) WriteMarkers(_ context.Context, list []txn.Markers) [][]error {
 		results[i] = make([]error, len(m.Partitions))
 		for k, p := range m.Partitions {
 			one := m
-			one.Partitions = []txn.TopicPartition{p}
+			one.Partitions = []base.TopicPartition{p}
 			if results[i][k] = e.exists(kafka.TopicPartition(p)); results[i][k] == nil {
 				results[i][k] = engine.MarkerError(e.finish(nil, []txn.Markers{one}, nil))
 			}
@@ -101,7 +102,7 @@ func (e *Engine) Admit(ctx context.Context, req *txn.AddRequest, here func(conte
 // marker is a transaction marker to be appended to a partition.
 type marker struct {
 	store.Append
-	in     txn.TopicPartition
+	in     base.TopicPartition
 	ending *txn.Markers
 }
 
@@ -151,7 +152,7 @@ func (e *Engine) finish(record *store.Append, ending []txn.Markers, placed func(
 	return err
 }
 
-func (e *Engine) marker(ending *txn.Markers, p txn.TopicPartition, now int64) (*marker, error) {
+func (e *Engine) marker(ending *txn.Markers, p base.TopicPartition, now int64) (*marker, error) {
 	r, err := e.replica(p.Topic, p.Partition)
 	if err != nil {
 		return nil, err

@@ -107,7 +107,7 @@ func (t *Transactions) init(ctx context.Context, c kafka.Client, req *kmsg.InitP
 
 // add adds partitions to a transaction. It does not create the coordinator; only InitProducerID
 // does.
-func (t *Transactions) add(ctx context.Context, c kafka.Client, id string, p txn.Producer, partitions []txn.TopicPartition) error {
+func (t *Transactions) add(ctx context.Context, c kafka.Client, id string, p txn.Producer, partitions []base.TopicPartition) error {
 	co, err := t.Coordinator(ctx, false)
 	if err != nil {
 		return err
@@ -127,10 +127,10 @@ func unknownID(id string, p txn.Producer) error {
 
 func (t *Transactions) addPartitions(ctx context.Context, c kafka.Client, req *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
-	var partitions []txn.TopicPartition
+	var partitions []base.TopicPartition
 	for _, topic := range req.Topics {
 		for _, n := range topic.Partitions {
-			partitions = append(partitions, txn.TopicPartition{Topic: topic.Topic, Partition: n})
+			partitions = append(partitions, base.TopicPartition{Topic: topic.Topic, Partition: n})
 		}
 	}
 	p := txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
@@ -170,8 +170,8 @@ func (t *Transactions) addOffsets(ctx context.Context, c kafka.Client, req *kmsg
 	return resp
 }
 
-func offsetsOf(partition int32) []txn.TopicPartition {
-	return []txn.TopicPartition{{Topic: eventloop.OffsetsTopic, Partition: partition}}
+func offsetsOf(partition int32) []base.TopicPartition {
+	return []base.TopicPartition{{Topic: eventloop.OffsetsTopic, Partition: partition}}
 }
 
 func (t *Transactions) end(ctx context.Context, c kafka.Client, req *kmsg.EndTxnRequest) kmsg.Response {
@@ -211,7 +211,7 @@ func (t *Transactions) writeMarkers(ctx context.Context, req *kmsg.WriteTxnMarke
 			Commit: m.Committed, TV2: m.TransactionVersion >= 2}
 		for _, topic := range m.Topics {
 			for _, n := range topic.Partitions {
-				list[i].Partitions = append(list[i].Partitions, txn.TopicPartition{Topic: topic.Topic, Partition: n})
+				list[i].Partitions = append(list[i].Partitions, base.TopicPartition{Topic: topic.Topic, Partition: n})
 			}
 		}
 	}
@@ -293,9 +293,9 @@ func (t *Transactions) list(ctx context.Context, req *kmsg.ListTransactionsReque
 
 // Admit implements kafka.Transactions.
 func (t *Transactions) Admit(ctx context.Context, p kafka.TransactionalProducer, add bool, partitions []kafka.TopicPartition) error {
-	list := make([]txn.TopicPartition, len(partitions))
+	list := make([]base.TopicPartition, len(partitions))
 	for i, one := range partitions {
-		list[i] = txn.TopicPartition(one)
+		list[i] = base.TopicPartition(one)
 	}
 	return t.Engine.Admit(ctx, &txn.AddRequest{TransactionalID: p.TransactionalID, Producer: txn.Producer{ID: p.ProducerID, Epoch: p.Epoch}, Partitions: list, TV2: add}, t.admitHere)
 }

@@ -15,7 +15,7 @@ type AddRequest struct {
 	TransactionalID string
 	Producer        Producer
 	// Partitions are the partitions to write to. The coordinator does not check that they exist.
-	Partitions []TopicPartition
+	Partitions []base.TopicPartition
 	// TV2 is set if the client uses transaction.version 2, in which Produce v12 and TxnOffsetCommit
 	// v5 add partitions implicitly.
 	TV2 bool
@@ -62,7 +62,7 @@ func (r *round) add(req *AddRequest) error {
 		return no(ErrLate, "")
 	}
 	ongoing := t.state == StateOngoing
-	if ongoing && !slices.ContainsFunc(req.Partitions, func(p TopicPartition) bool { return !t.has(p) }) {
+	if ongoing && !slices.ContainsFunc(req.Partitions, func(p base.TopicPartition) bool { return !t.has(p) }) {
 		return nil
 	}
 	v := t.value
@@ -120,8 +120,8 @@ func version(tv2 bool) int16 {
 //
 // It fails with a *TransactionError wrapping ErrIDMapping, ErrProducerFenced or ErrConcurrent, or
 // with a *RequestError.
-func (c *Coordinator) Verify(ctx context.Context, req AddRequest) (missing []TopicPartition, err error) {
-	return submitForID(ctx, c, req.TransactionalID, false, func(r *round, _ int64) ([]TopicPartition, error) {
+func (c *Coordinator) Verify(ctx context.Context, req AddRequest) (missing []base.TopicPartition, err error) {
+	return submitForID(ctx, c, req.TransactionalID, false, func(r *round, _ int64) ([]base.TopicPartition, error) {
 		t, err := r.current(&req)
 		if err != nil {
 			return nil, err

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
@@ -26,7 +27,7 @@ type Description struct {
 	Started time.Time
 	// Partitions are the partitions of an open or ending transaction, ascending. The caller must
 	// not modify them.
-	Partitions []TopicPartition
+	Partitions []base.TopicPartition
 }
 
 // Describe returns the state of a transactional id. It fails with a *TransactionError wrapping

@@ -39,7 +39,7 @@ func TestProducerIDReplacedWhenEpochsExhausted(t *testing.T) {
 				p, err := w.c.End(t.Context(), end)
 				require.NoError(t, err)
 				require.Equal(t, Producer{8, 0}, p)
-				require.Equal(t, "commit 7/32767", w.marks(TopicPartition{"t", 0}))
+				require.Equal(t, "commit 7/32767", w.marks(base.TopicPartition{Topic: "t", Partition: 0}))
 
 				w.add("id", p, true, tps("t", 1)...)
 				_, err = w.c.End(t.Context(), end)
@@ -83,7 +83,7 @@ func TestProducerIDReplacedWhenEpochsExhausted(t *testing.T) {
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			require.Equal(t, "CompleteAbort 8/0", w.show("id"))
-			require.Equal(t, "abort 7/32767", w.marks(TopicPartition{"t", 1}))
+			require.Equal(t, "abort 7/32767", w.marks(base.TopicPartition{Topic: "t", Partition: 1}))
 		})
 	})
 }
@@ -102,7 +102,7 @@ func TestTransactionTimesOut(t *testing.T) {
 		require.Equal(t, "Ongoing 1/0", w.show("id"))
 		time.Sleep(time.Second)
 		synctest.Wait()
-		require.Equal(t, "abort 1/1", w.marks(TopicPartition{"u", 0}))
+		require.Equal(t, "abort 1/1", w.marks(base.TopicPartition{Topic: "u", Partition: 0}))
 
 		_, err := w.c.End(t.Context(), EndRequest{TransactionalID: "id", Producer: p, Commit: true})
 		require.ErrorIs(t, err, ErrProducerFenced)
@@ -247,7 +247,7 @@ func TestBadRequests(t *testing.T) {
 	require.ErrorIs(t, err, ErrInvalidRequest)
 	_, err = w.c.InitProducerID(ctx, InitRequest{TransactionalID: "id", Timeout: time.Minute, Expected: &Producer{1, -1}})
 	require.ErrorIs(t, err, ErrInvalidRequest)
-	require.ErrorIs(t, w.c.AddPartitions(ctx, AddRequest{TransactionalID: "id", Partitions: []TopicPartition{{"t", -1}}}), ErrInvalidRequest)
+	require.ErrorIs(t, w.c.AddPartitions(ctx, AddRequest{TransactionalID: "id", Partitions: []base.TopicPartition{{Topic: "t", Partition: -1}}}), ErrInvalidRequest)
 	_, err = w.c.End(ctx, EndRequest{TransactionalID: "id"})
 	require.ErrorIs(t, err, ErrIDMapping)
 

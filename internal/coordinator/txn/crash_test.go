@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // If the node crashes at any write, the client's retry succeeds and its transaction has the same
@@ -74,7 +76,7 @@ func crashAt(t *testing.T, tv2, separate bool, f fault, commit bool, at int) (cr
 	all := tps("t", 4)
 	for _, tp := range all {
 		require.NoError(t, again(func() error {
-			return w.c.AddPartitions(t.Context(), AddRequest{TransactionalID: "id", Producer: p, TV2: tv2, Partitions: []TopicPartition{tp}})
+			return w.c.AddPartitions(t.Context(), AddRequest{TransactionalID: "id", Producer: p, TV2: tv2, Partitions: []base.TopicPartition{tp}})
 		}))
 	}
 	var then Producer

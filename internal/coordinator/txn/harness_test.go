@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -26,7 +27,7 @@ type store struct {
 	mu       sync.Mutex
 	separate bool // markers are written separately from records
 	records  []KV
-	data     map[TopicPartition]*dataPartition
+	data     map[base.TopicPartition]*dataPartition
 	lastID   int64 // last issued producer id
 	epoch    int32 // coordinator epoch
 
@@ -64,9 +65,9 @@ type producerState struct {
 	ended int // index of the last marker, or -1
 }
 
-func newStore() *store { return &store{data: make(map[TopicPartition]*dataPartition)} }
+func newStore() *store { return &store{data: make(map[base.TopicPartition]*dataPartition)} }
 
-func (s *store) partition(p TopicPartition) *dataPartition {
+func (s *store) partition(p base.TopicPartition) *dataPartition {
 	d := s.data[p]
 	if d == nil {
 		d = &dataPartition{producers: make(map[int64]*producerState)}
@@ -158,7 +159,7 @@ func (l *stateLog) Finish(ctx context.Context, records []KV, markers []Markers, 
 	})
 }
 
-func (l *stateLog) SeparateMarkers(partitions []TopicPartition) bool { return l.separate }
+func (l *stateLog) SeparateMarkers(partitions []base.TopicPartition) bool { return l.separate }
 
 func (l *stateLog) WriteMarkers(ctx context.Context, m Markers) error {
 	return l.write(ctx, func(half bool) { l.mark(m, half) })
@@ -249,7 +250,7 @@ func (w *world) show(id string) string {
 }
 
 // marks formats the markers of a partition.
-func (w *world) marks(p TopicPartition) string {
+func (w *world) marks(p base.TopicPartition) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var words []string
@@ -272,9 +273,9 @@ func (w *world) add(id string, p Producer, tv2 bool, partitions ...TopicPartitio
 }
 
 // tps returns partitions 0 to n-1 of a topic.
-func tps(topic string, n int) (list []TopicPartition) {
+func tps(topic string, n int) (list []base.TopicPartition) {
 	for i := range n {
-		list = append(list, TopicPartition{topic, int32(i)})
+		list = append(list, base.TopicPartition{Topic: topic, Partition: int32(i)})
 	}
 	return list
 }

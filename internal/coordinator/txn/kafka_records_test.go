@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // TestDecodeKafkaRecords decodes every state that Kafka stores, in both versions of the value.
@@ -26,7 +28,7 @@ func TestDecodeKafkaRecords(t *testing.T) {
 
 		want := value{producer: Producer{7, 5}, previous: none, next: none, last: none, timeout: time.Minute, state: state, updated: 9, started: 8}
 		if state == StateOngoing || state.preparing() {
-			want.partitions = []TopicPartition{{"t", 1}, {"t", 3}}
+			want.partitions = []base.TopicPartition{{Topic: "t", Partition: 1}, {Topic: "t", Partition: 3}}
 		}
 		if version == 1 {
 			want.previous, want.next, want.version = 6, 11, 2

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // TV1 and TV2 clients compete for one transactional id, crash mid-transaction, and send late and
@@ -152,10 +154,10 @@ func (c *modelClient) transact(ctx context.Context, p Producer, tv2 bool) (Produ
 	tag := fmt.Sprintf("%s-%d", c.name, c.count)
 	commit := c.rng.IntN(3) > 0
 	for _, n := range c.rng.Perm(4)[:1+c.rng.IntN(4)] {
-		tp := TopicPartition{"t", int32(n)}
+		tp := base.TopicPartition{Topic: "t", Partition: int32(n)}
 		if !tv2 {
 			if _, err := call(c, func(to *Coordinator, connected time.Time) (struct{}, error) {
-				return struct{}{}, to.AddPartitions(ctx, AddRequest{TransactionalID: "id", Producer: p, Partitions: []TopicPartition{tp}, Arrival: connectedAt(connected)})
+				return struct{}{}, to.AddPartitions(ctx, AddRequest{TransactionalID: "id", Producer: p, Partitions: []base.TopicPartition{tp}, Arrival: connectedAt(connected)})
 			}); err != nil {
 				return p, err
 			}
@@ -190,15 +192,15 @@ func (c *modelClient) transact(ctx context.Context, p Producer, tv2 bool) (Produ
 }
 
 // produce appends a batch as a partition leader does.
-func (c *modelClient) produce(ctx context.Context, p Producer, tv2 bool, tp TopicPartition, tag string) error {
+func (c *modelClient) produce(ctx context.Context, p Producer, tv2 bool, tp base.TopicPartition, tag string) error {
 	for range 2 {
 		c.mu.Lock()
 		s := c.partition(tp).producer(p.ID)
 		ended, part := s.ended, s.open && s.epoch == p.Epoch
 		c.mu.Unlock()
 		if !part {
-			missing, err := call(c, func(to *Coordinator, _ time.Time) ([]TopicPartition, error) {
-				req := AddRequest{TransactionalID: "id", Producer: p, TV2: tv2, Partitions: []TopicPartition{tp}}
+			missing, err := call(c, func(to *Coordinator, _ time.Time) ([]base.TopicPartition, error) {
+				req := AddRequest{TransactionalID: "id", Producer: p, TV2: tv2, Partitions: []base.TopicPartition{tp}}
 				if tv2 {
 					return nil, to.AddPartitionsPlaced(ctx, req)
 				}

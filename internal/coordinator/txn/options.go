@@ -21,10 +21,7 @@ type Producer struct {
 }
 
 // TopicPartition is a partition that a transaction writes to.
-type TopicPartition struct {
-	Topic     string
-	Partition int32
-}
+type TopicPartition = base.TopicPartition
 
 // Markers describes the markers that end a transaction: an identical one in each partition.
 type Markers struct {
@@ -37,7 +34,7 @@ type Markers struct {
 	// TV2 requires the epoch to be higher than that of the data (transaction.version 2).
 	TV2 bool
 	// Partitions are sorted and free of duplicates, and must not be modified.
-	Partitions []TopicPartition
+	Partitions []base.TopicPartition
 }
 
 // Log is one partition of __transaction_state. The coordinator calls Replay once, before any other
@@ -58,7 +55,7 @@ type Log interface {
 	// SeparateMarkers reports whether Finish cannot reach some of the partitions, as in a cluster.
 	// The coordinator then appends Prepare…, calls WriteMarkers and appends Complete….
 	// SeparateMarkers must not block.
-	SeparateMarkers(partitions []TopicPartition) bool
+	SeparateMarkers(partitions []base.TopicPartition) bool
 	// WriteMarkers writes the markers and, like Finish, returns once they are durable. It is
 	// retried until it returns nil, also by later coordinators.
 	WriteMarkers(ctx context.Context, markers Markers) error

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
@@ -78,7 +79,7 @@ func putPartitions(e *eventloop.Encoder, v *value) {
 	}
 	e.Uvarint(topics + 1)
 	for rest := v.partitions; len(rest) > 0; {
-		n := slices.IndexFunc(rest, func(p TopicPartition) bool { return p.Topic != rest[0].Topic })
+		n := slices.IndexFunc(rest, func(p base.TopicPartition) bool { return p.Topic != rest[0].Topic })
 		if n < 0 {
 			n = len(rest)
 		}
@@ -160,27 +161,27 @@ func getValue(d *eventloop.Decoder) *value {
 	return v
 }
 
-func getPartitions(d *eventloop.Decoder) (list []TopicPartition) {
+func getPartitions(d *eventloop.Decoder) (list []base.TopicPartition) {
 	if d.Null(0xff, 0xff, 0xff, 0xff) {
 		return nil
 	}
 	for range d.Count32(6) {
 		topic := d.Text()
 		for range d.Count32(4) {
-			list = append(list, TopicPartition{topic, d.Int32()})
+			list = append(list, base.TopicPartition{Topic: topic, Partition: d.Int32()})
 		}
 	}
 	return join(list, nil)
 }
 
-func getCompactPartitions(d *eventloop.Decoder) (list []TopicPartition) {
+func getCompactPartitions(d *eventloop.Decoder) (list []base.TopicPartition) {
 	if d.Null(0) {
 		return nil
 	}
 	for range d.Count(3) {
 		topic := d.Compact()
 		for range d.Count(4) {
-			list = append(list, TopicPartition{topic, d.Int32()})
+			list = append(list, base.TopicPartition{Topic: topic, Partition: d.Int32()})
 		}
 		d.Tags(nil)
 	}

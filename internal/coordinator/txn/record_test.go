@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 func FuzzDecodeRecord(f *testing.F) {
@@ -45,13 +47,13 @@ func TestDecodeVersion0(t *testing.T) {
 		0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 8})
 	require.NoError(t, err)
 	require.Equal(t, &record{"id", &value{producer: Producer{7, 5}, previous: none, next: none, last: none, timeout: time.Minute,
-		state: StateOngoing, partitions: []TopicPartition{{"t", 1}, {"t", 3}}, updated: 9, started: 8}}, r)
+		state: StateOngoing, partitions: []base.TopicPartition{{Topic: "t", Partition: 1}, {Topic: "t", Partition: 3}}, updated: 9, started: 8}}, r)
 }
 
 // The expected bytes are those that Kafka 4.1.1 writes for the same values.
 func TestRecordsMatchKafka(t *testing.T) {
 	const then, began = 1700000000123, 1700000000100
-	orders := []TopicPartition{{"orders", 0}, {"orders", 2}}
+	orders := []base.TopicPartition{{Topic: "orders", Partition: 0}, {Topic: "orders", Partition: 2}}
 	for _, row := range []struct {
 		want string
 		value
@@ -61,7 +63,7 @@ func TestRecordsMatchKafka(t *testing.T) {
 		{"00010000000000000fa000030000ea600103135f5f636f6e73756d65725f6f666673657473020000000700076f72646572730300000000000000020000" +
 			"00018bcfe5687b0000018bcfe5686400",
 			value{producer: Producer{4000, 3}, previous: none, state: StateOngoing, started: began,
-				partitions: append([]TopicPartition{{"__consumer_offsets", 7}}, orders...)}},
+				partitions: append([]base.TopicPartition{{Topic: "__consumer_offsets", Partition: 7}}, orders...)}},
 		{"00010000000000000fa07fff0000ea600202076f7264657273030000000000000002000000018bcfe5687b0000018bcfe568640300080000000000" +
 			"000fa00108000000000000138802020002",
 			value{producer: Producer{4000, 32767}, previous: 4000, next: 5000, version: 2, state: StatePrepareCommit, started: began, partitions: orders}},

@@ -3,6 +3,8 @@ package txn
 import (
 	"maps"
 	"slices"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // Replayer builds transaction state from the records of __transaction_state without a Coordinator.
@@ -37,7 +39,7 @@ func (s *Replayer) HighestProducerID() int64 { return s.highest }
 type Outcome struct {
 	Producer   Producer // producer id and epoch of the markers
 	Commit     bool
-	Partitions []TopicPartition // the partitions that get a marker
+	Partitions []base.TopicPartition // the partitions that get a marker
 }
 
 // Outcomes returns, by producer id, the outcomes of decided transactions whose markers may be

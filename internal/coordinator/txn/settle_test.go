@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // End waits for delayed markers, but no longer than Settle.
@@ -27,7 +29,7 @@ func TestEndWaitsForMarkers(t *testing.T) {
 				require.Equal(t, Producer{p.ID, p.Epoch + 1}, next)
 				require.Equal(t, want, time.Since(began))
 				if settle > markerBackoffMin {
-					require.NotEmpty(t, w.marks(TopicPartition{"t", 1}))
+					require.NotEmpty(t, w.marks(base.TopicPartition{Topic: "t", Partition: 1}))
 					w.add("id", next, true, tps("t", 1)...) // succeeds immediately
 				}
 			})

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // in returns a value in state s with producer id 7, epoch 5 and last epoch 4.
@@ -101,8 +103,8 @@ func TestEnd(t *testing.T) {
 				}
 				if row.from == StateOngoing && err == nil {
 					want := fmt.Sprintf("%s 7/%d", map[bool]string{true: "commit", false: "abort"}[row.commit], p.Epoch)
-					require.Equal(t, want, w.marks(TopicPartition{"t", 0}))
-					require.Equal(t, want, w.marks(TopicPartition{"t", 1}))
+					require.Equal(t, want, w.marks(base.TopicPartition{Topic: "t", Partition: 0}))
+					require.Equal(t, want, w.marks(base.TopicPartition{Topic: "t", Partition: 1}))
 				}
 			})
 		})
@@ -177,7 +179,7 @@ func TestAddPartitions(t *testing.T) {
 						stuck(w)
 					}
 					w.has("id", in(row.from))
-					req := AddRequest{TransactionalID: "id", Producer: row.p, TV2: tv2, Partitions: []TopicPartition{{"u", 3}, {"t", 1}}}
+					req := AddRequest{TransactionalID: "id", Producer: row.p, TV2: tv2, Partitions: []base.TopicPartition{{Topic: "u", Partition: 3}, {Topic: "t", Partition: 1}}}
 					missing, err := w.c.Verify(t.Context(), req)
 					require.Equal(t, row.want, code(err))
 					if err == nil && row.from == StateOngoing {

@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -46,7 +45,7 @@ type value struct {
 	state   State
 	// partitions are the partitions of an open or ending transaction, sorted and free of
 	// duplicates. The slice is immutable.
-	partitions []TopicPartition
+	partitions []base.TopicPartition
 	// started is when the transaction began, or none. updated is the time of the last change. Both
 	// are Unix milliseconds.
 	started, updated int64
@@ -71,19 +70,15 @@ func (v *value) complete() {
 	}
 }
 
-func compareTopicPartitions(a, b TopicPartition) int {
-	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-}
-
 // has reports whether the transaction writes to the partition.
-func (v *value) has(p TopicPartition) bool {
-	_, ok := slices.BinarySearchFunc(v.partitions, p, compareTopicPartitions)
+func (v *value) has(p base.TopicPartition) bool {
+	_, ok := slices.BinarySearchFunc(v.partitions, p, base.TopicPartition.Compare)
 	return ok
 }
 
 // join returns the sorted union of two lists.
-func join(a, b []TopicPartition) []TopicPartition {
+func join(a, b []base.TopicPartition) []base.TopicPartition {
 	all := slices.Concat(a, b)
-	slices.SortFunc(all, compareTopicPartitions)
+	slices.SortFunc(all, base.TopicPartition.Compare)
 	return slices.Compact(all)
 }
