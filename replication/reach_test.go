@@ -79,7 +79,7 @@ func TestUnreachablePeerIsLoggedOnce(t *testing.T) {
 			}
 			c.Close()
 		}
-		if told := logged.with("no longer"); len(told) != 1 || !strings.Contains(told[0], "times=10") || !strings.Contains(told[0], "peer=2") {
+		if told := logged.with("resolved: "); len(told) != 1 || !strings.Contains(told[0], "times=10") || !strings.Contains(told[0], "peer=2") {
 			t.Fatalf("logged %q", told)
 		}
 	}
