@@ -292,13 +292,13 @@ const (
 	topicConfigsBytesMax = 1 << 20
 )
 
-func checkConfigs(topic string, configs map[string]string) *Error {
+func checkConfigs(owner string, configs map[string]string) *Error {
 	bytes := 0
 	for name, value := range configs { // the sum is independent of iteration order
 		bytes += len(name) + len(value)
 	}
 	if len(configs) > topicConfigsMax || bytes > topicConfigsBytesMax {
-		return reject(InvalidRequest, "topic %q would have %s of %d bytes; the limits are %d configs and %d bytes", topic, plural(len(configs), "config"), bytes, topicConfigsMax, topicConfigsBytesMax)
+		return reject(InvalidRequest, "%q would have %s of %d bytes; the limits are %d configs and %d bytes", owner, plural(len(configs), "config"), bytes, topicConfigsMax, topicConfigsBytesMax)
 	}
 	return nil
 }

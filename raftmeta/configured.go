@@ -140,7 +140,7 @@ func (c *SetConfigs) apply(img *Image, _ *Result) *Error {
 	case old == nil && img.configured.len() >= configuredMax:
 		return reject(Exhausted, "limit of %d groups, users and other resources with their own configs reached", configuredMax)
 	}
-	if err := checkConfigs(strconv.Quote(c.Name), c.Configs); err != nil {
+	if err := checkConfigs(c.Name, c.Configs); err != nil {
 		return err
 	}
 	img.putConfigured(&Configured{Resource: c.Resource, Configs: maps.Clone(c.Configs), Changed: img.index})
