@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/admin/bytesize"
 )
 
 const (
@@ -68,7 +70,7 @@ func (c *Console) alerts(s *snapshot, samples []sample) (out []alert) {
 			out = append(out, alert{true, fmt.Sprintf("The disk of node %d failed.", n.ID), "Check its log, repair or replace the disk, and restart the node.", link("cluster")})
 		}
 		if n.Total > 0 && 100*(n.Total-n.Usable)/n.Total >= fullPercent {
-			out = append(out, alert{n.Usable < n.Total/20, fmt.Sprintf("The disk of node %d is %d %% full: %s free.", n.ID, 100*(n.Total-n.Usable)/n.Total, formatBytes(n.Usable)),
+			out = append(out, alert{n.Usable < n.Total/20, fmt.Sprintf("The disk of node %d is %d %% full: %s free.", n.ID, 100*(n.Total-n.Usable)/n.Total, bytesize.Format(n.Usable)),
 				"Free disk space, or lower retention.ms or retention.bytes of the largest topics.", link("topics", "sort", "size")})
 		}
 		if n.Obstacle != "" {

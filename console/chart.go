@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/admin/bytesize"
 )
 
 // The size of a chart in SVG units. The page scales it.
@@ -119,7 +121,7 @@ func charts(samples []sample, now time.Time) []chart {
 	read := rates(samples, func(s *sample) (int64, bool, bool) { return s.read, !s.past, s.readGap })
 	in := rates(samples, func(s *sample) (int64, bool, bool) { return s.in, true, s.inGap })
 	out := rates(samples, func(s *sample) (int64, bool, bool) { return s.out, !s.past && s.out >= 0, false })
-	size := func(f float64) string { return formatBytes(int64(f)) + "/s" }
+	size := func(f float64) string { return bytesize.Format(int64(f)) + "/s" }
 	count := func(f float64) string { return formatRate(f) + "/s" }
 	return []chart{
 		newChart("Records", now, 1000, count, []string{"stored", "committed by groups"}, stored, read),

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/internal/admin/bytesize"
 )
 
 //go:embed assets pages
@@ -192,7 +194,7 @@ var functions = template.FuncMap{
 		}
 		return link(page, texts...)
 	},
-	"bytes":      func(n any) string { return formatBytes(reflect.ValueOf(n).Int()) },
+	"bytes":      func(n any) string { return bytesize.Format(reflect.ValueOf(n).Int()) },
 	"count":      formatCount,
 	"rate":       formatRate,
 	"plural":     plural,
@@ -212,34 +214,6 @@ var functions = template.FuncMap{
 type formData struct {
 	Page *page
 	Data any
-}
-
-// formatBytes formats a size with three significant digits.
-func formatBytes(n int64) string {
-	if n < 0 {
-		return "unknown"
-	}
-	if n < 1000 {
-		return strconv.FormatInt(n, 10) + " B"
-	}
-	f := float64(n)
-	for _, unit := range []string{"KiB", "MiB", "GiB", "TiB", "PiB"} {
-		f /= 1024
-		if f < 999.5 {
-			return threeDigits(f) + " " + unit
-		}
-	}
-	return threeDigits(f) + " PiB"
-}
-
-func threeDigits(f float64) string {
-	switch {
-	case f < 9.995:
-		return strings.TrimSuffix(strings.TrimSuffix(strconv.FormatFloat(f, 'f', 2, 64), "0"), ".0")
-	case f < 99.95:
-		return strings.TrimSuffix(strconv.FormatFloat(f, 'f', 1, 64), ".0")
-	}
-	return strconv.FormatFloat(f, 'f', 0, 64)
 }
 
 // formatCount formats a number with thousands separators. A negative number is "unknown".

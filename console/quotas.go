@@ -65,7 +65,7 @@ func newQuotaLine(q *kadm.DescribedClientQuota) quotaLine {
 		l.Limits[i].Value = strconv.FormatFloat(v, 'f', -1, 64)
 		switch l.Limits[i].Key {
 		case access.ProducerBytes.String(), access.ConsumerBytes.String():
-			l.Limits[i].Shown, l.Limits[i].Value = formatBytes(int64(v)), bytesize.Exact(int64(v))
+			l.Limits[i].Shown, l.Limits[i].Value = bytesize.Format(int64(v)), bytesize.Exact(int64(v))
 		case access.RequestTime.String():
 			l.Limits[i].Shown = l.Limits[i].Value + " %"
 		default:

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
@@ -257,7 +258,7 @@ func plainValue(name, value string) string {
 	case strings.HasSuffix(name, ".ms") && unlimited, strings.HasSuffix(name, ".bytes") && unlimited:
 		return "no limit"
 	case strings.HasSuffix(name, ".bytes") && n >= 1024:
-		return formatBytes(n)
+		return bytesize.Format(n)
 	case !strings.HasSuffix(name, ".ms") || n < 1000:
 		return ""
 	}

@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/admin/bytesize"
 )
 
 const defaultBenchTopic = "leat-bench"
@@ -85,7 +87,7 @@ func newBenchResult(workload, topic string, records, bytes int64, took time.Dura
 }
 
 func (r *benchResult) write(w io.Writer) {
-	fmt.Fprintf(w, "%d records, %s in %.2f s: %.0f records/s, %.1f MiB/s\n", r.Records, formatBytes(r.Bytes), r.Seconds, r.RecordsPerSecond, r.MiBPerSecond)
+	fmt.Fprintf(w, "%d records, %s in %.2f s: %.0f records/s, %.1f MiB/s\n", r.Records, bytesize.Format(r.Bytes), r.Seconds, r.RecordsPerSecond, r.MiBPerSecond)
 	what := "ack latency"
 	if r.Workload == "consume" {
 		what = "fetch latency"

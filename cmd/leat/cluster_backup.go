@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -43,7 +44,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		}
 		return a.print(out, func(w io.Writer) {
 			fmt.Fprintf(w, "%s has %d partitions of %d topics; copied %s at %s/s\n", out.Dir, out.Partitions, out.Topics,
-				formatBytes(out.Bytes), formatBytes(int64(float64(out.Bytes)/out.Seconds)))
+				bytesize.Format(out.Bytes), bytesize.Format(int64(float64(out.Bytes)/out.Seconds)))
 			for _, what := range out.LeftOut {
 				fmt.Fprintf(w, "omitted: %s\n", printable(what))
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/properties"
 )
 
@@ -32,12 +33,12 @@ func (t *transfer) write(w io.Writer) {
 		fmt.Fprintf(w, "shard %d cannot be transferred from broker %s to broker %d: %s\n", t.Shard, broker(t.From), t.To, printable(t.Refused))
 		return
 	}
-	fmt.Fprintf(w, "transferring shard %d from broker %s to broker %d: %s of %s", t.Shard, broker(t.From), t.To, formatBytes(t.Bytes), formatBytes(max(t.Bytes, t.Total)))
+	fmt.Fprintf(w, "transferring shard %d from broker %s to broker %d: %s of %s", t.Shard, broker(t.From), t.To, bytesize.Format(t.Bytes), bytesize.Format(max(t.Bytes, t.Total)))
 	if t.Total > 0 {
 		fmt.Fprintf(w, ", %d %%", min(100, 100*t.Bytes/t.Total))
 	}
 	if t.Seconds > 0 {
-		fmt.Fprintf(w, ", %s/s", formatBytes(int64(float64(t.Bytes)/t.Seconds)))
+		fmt.Fprintf(w, ", %s/s", bytesize.Format(int64(float64(t.Bytes)/t.Seconds)))
 	}
 	fmt.Fprintln(w)
 }

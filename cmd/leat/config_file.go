@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/leatlog/leat/internal/admin/bytesize"
 )
 
 const (
@@ -143,7 +145,7 @@ func readConfigFile(file string) ([]setting, error) {
 		return nil, fmt.Errorf("config file: %w", err)
 	}
 	if len(text) > configFileBytesMax {
-		return nil, usagef("config file %s is larger than %s", file, formatBytes(configFileBytesMax))
+		return nil, usagef("config file %s is larger than %s", file, bytesize.Format(configFileBytesMax))
 	}
 	properties := isProperties(file, text)
 	if text, err = decodeText(text, properties); err != nil {
@@ -218,7 +220,7 @@ func parseYAML(file string, text []byte) ([]setting, error) {
 			size += len(v)
 		}
 		if size > 2*configFileBytesMax {
-			return nil, s.problem(file, "aliases expand the file to more than %s", formatBytes(2*configFileBytesMax))
+			return nil, s.problem(file, "aliases expand the file to more than %s", bytesize.Format(2*configFileBytesMax))
 		}
 		out = append(out, s)
 	}

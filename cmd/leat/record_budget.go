@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -75,7 +76,7 @@ func (b *decodeBudget) Decompress(src []byte, codec kgo.CompressionCodecType) ([
 	records, err := b.unpacker.Decompress(recordbatch.Codec(codec), src)
 	size := decodedSize(records)
 	if errors.Is(err, recordbatch.ErrDecompressedTooLarge) || size > b.batchBytesMax {
-		return nil, hintf(fmt.Errorf("decoded batch needs more than %s of memory", formatBytes(b.batchBytesMax)), "--max-batch-bytes raises the limit")
+		return nil, hintf(fmt.Errorf("decoded batch needs more than %s of memory", bytesize.Format(b.batchBytesMax)), "--max-batch-bytes raises the limit")
 	}
 	if err != nil {
 		return nil, err

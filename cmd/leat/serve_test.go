@@ -210,7 +210,7 @@ func TestServeConfigFile(t *testing.T) {
 		{"", "either --dir or --in-memory"},
 		{"# nothing\n", "either --dir or --in-memory"},
 		{"~\n", "either --dir or --in-memory"},
-		{strings.Repeat("#", configFileBytesMax+1), "is larger than 1.0 MiB"},
+		{strings.Repeat("#", configFileBytesMax+1), "is larger than 1 MiB"},
 	} {
 		write(tt.text)
 		r := leatIn(t, testContext(t), "", "serve", "--config", file)

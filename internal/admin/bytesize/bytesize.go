@@ -44,3 +44,31 @@ func Exact(n int64) string {
 	}
 	return strconv.FormatInt(n, 10)
 }
+
+// Format formats a size with three significant digits. A negative size is "unknown".
+func Format(n int64) string {
+	if n < 0 {
+		return "unknown"
+	}
+	if n < 1000 {
+		return strconv.FormatInt(n, 10) + " B"
+	}
+	f := float64(n)
+	for _, unit := range []string{"KiB", "MiB", "GiB", "TiB", "PiB"} {
+		f /= 1024
+		if f < 999.5 {
+			return threeDigits(f) + " " + unit
+		}
+	}
+	return threeDigits(f) + " PiB"
+}
+
+func threeDigits(f float64) string {
+	switch {
+	case f < 9.995:
+		return strings.TrimSuffix(strings.TrimSuffix(strconv.FormatFloat(f, 'f', 2, 64), "0"), ".0")
+	case f < 99.95:
+		return strings.TrimSuffix(strconv.FormatFloat(f, 'f', 1, 64), ".0")
+	}
+	return strconv.FormatFloat(f, 'f', 0, 64)
+}

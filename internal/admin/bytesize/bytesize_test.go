@@ -29,3 +29,9 @@ func TestExact(t *testing.T) {
 		require.Equal(t, n, back)
 	}
 }
+
+func TestFormat(t *testing.T) {
+	for n, want := range map[int64]string{-1: "unknown", 999: "999 B", 1000: "0.98 KiB", 1536: "1.5 KiB", 1 << 20: "1 MiB", 100<<20 + 1<<19 + 1: "101 MiB"} {
+		require.Equal(t, want, bytesize.Format(n))
+	}
+}
