@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
@@ -51,72 +53,39 @@ func (c *Console) groups(w http.ResponseWriter, r *http.Request) error {
 // byLag sorts groups with an unknown lag first, then by descending lag.
 func byLag(a, b *group) int { return cmp.Compare(uint64(b.Lag), uint64(a.Lag)) }
 
-// member is a member of a consumer group.
-type member struct {
-	ID, Client, Host string
-	Partitions       []topicPartition
-}
-
 // groupLine is a group's position in one partition.
 type groupLine struct {
-	topicPartition
+	admin.TopicPartition
 	Committed, End, Lag int64 // -1 if unknown
 	Member              string
 }
 
 // groupData is the data of the group page.
 type groupData struct {
-	Group    *group
-	State    string
-	Members  []member
-	Lines    []groupLine
-	Paging   paging
-	Chart    chart
-	Topics   []string
-	Assignor string
+	Group   *group
+	State   string
+	Members []admin.Member
+	Lines   []groupLine
+	Paging  paging
+	Chart   chart
+	Topics  []string
 }
 
-// describe returns the state, assignor and members of a classic or KIP-848 group.
-func (c *Console) describe(ctx context.Context, g *group) (state, assignor string, members []member, err error) {
+// describe describes a classic or KIP-848 group.
+func (c *Console) describe(ctx context.Context, g *group) (admin.Group, error) {
 	adm, err := c.admin()
 	if err != nil {
-		return "", "", nil, err
+		return admin.Group{}, err
 	}
-	name := g.Name
-	failed := func(err error) error {
-		return c.explainDenied(fmt.Errorf("describing group %q: %w", name, err), access.OnGroup(kmsg.ACLOperationDescribe, name))
+	d, err := admin.DescribeConsumerGroup(ctx, adm, g.Name)
+	// DescribeGroups would report no members for an existing KIP-848 group.
+	if err != nil && (!strings.EqualFold(g.Type, "consumer") || errors.Is(err, kerr.GroupIDNotFound)) {
+		d, _, err = admin.DescribeClassicGroup(ctx, adm, g.Name)
 	}
-	described, err := adm.DescribeConsumerGroups(ctx, name)
-	if err = cmp.Or(err, described[name].Err); err == nil && described[name].Group != "" {
-		d := described[name]
-		for _, m := range d.Members {
-			one := member{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost}
-			m.Assignment.Each(func(t string, p int32) { one.Partitions = append(one.Partitions, topicPartition{t, p}) })
-			members = append(members, one)
-		}
-		return d.State, d.AssignorName, members, nil
+	if err != nil {
+		return d, c.explainDenied(fmt.Errorf("describing group %q: %w", g.Name, err), access.OnGroup(kmsg.ACLOperationDescribe, g.Name))
 	}
-	if strings.EqualFold(g.Type, "consumer") && !errors.Is(err, kerr.GroupIDNotFound) { // DescribeGroups would report no members
-		return "", "", nil, failed(cmp.Or(err, errIncomplete))
-	}
-	// The group is classic, or the broker does not support KIP-848.
-	all, err := adm.DescribeGroups(ctx, name)
-	d, ok := all[name]
-	if err = cmp.Or(err, d.Err); err != nil || !ok {
-		return "", "", nil, failed(cmp.Or(err, errIncomplete))
-	}
-	for _, m := range d.Members {
-		one := member{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost}
-		if a, ok := m.Assigned.AsConsumer(); ok {
-			for _, t := range a.Topics {
-				for _, p := range t.Partitions {
-					one.Partitions = append(one.Partitions, topicPartition{t.Topic, p})
-				}
-			}
-		}
-		members = append(members, one)
-	}
-	return d.State, d.Protocol, members, nil
+	return d, nil
 }
 
 func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
@@ -140,23 +109,18 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 	if r.Method == http.MethodPost {
 		return c.changeGroup(ctx, w, r, s, g)
 	}
-	d := groupData{Group: g, Topics: g.Topics, Chart: lagChart(c.samples(), name, s.At)}
-	if d.State, d.Assignor, d.Members, err = c.describe(ctx, g); err != nil {
+	described, err := c.describe(ctx, g)
+	if err != nil {
 		return err
 	}
-	owners := make(map[topicPartition]string)
+	d := groupData{Group: g, State: described.State, Members: described.Members, Topics: g.Topics, Chart: lagChart(c.samples(), name, s.At)}
+	owners := make(map[admin.TopicPartition]string)
 	for tp := range g.commits.all() {
 		owners[tp] = ""
 	}
-	for i := range d.Members {
-		m := &d.Members[i]
-		slices.SortFunc(m.Partitions, topicPartition.compare)
-		for _, tp := range m.Partitions {
-			owners[tp] = m.ID
-		}
-	}
+	maps.Copy(owners, described.Owners())
 	for tp, owner := range owners {
-		l := groupLine{topicPartition: tp, Committed: -1, End: -1, Lag: -1, Member: owner}
+		l := groupLine{TopicPartition: tp, Committed: -1, End: -1, Lag: -1, Member: owner}
 		if at, ok := g.commits.of(tp); ok {
 			l.Committed = at
 		}
@@ -167,7 +131,7 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 		}
 		d.Lines = append(d.Lines, l)
 	}
-	slices.SortFunc(d.Lines, func(a, b groupLine) int { return a.compare(b.topicPartition) })
+	slices.SortFunc(d.Lines, func(a, b groupLine) int { return a.Compare(b.TopicPartition) })
 	d.Lines, d.Paging = paginate(r, d.Lines)
 	said := ""
 	if r.URL.Query().Get("did") == "reset" {
@@ -214,12 +178,12 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 	if err != nil {
 		return err
 	}
-	_, _, members, err := c.describe(ctx, g)
+	described, err := c.describe(ctx, g)
 	if err != nil {
 		return err
 	}
-	if len(members) > 0 {
-		return &pageError{status: http.StatusConflict, text: fmt.Sprintf("Group %s has %s, which would ignore the change.", g.Name, plural(len(members), "member", "members")),
+	if len(described.Members) > 0 {
+		return &pageError{status: http.StatusConflict, text: fmt.Sprintf("Group %s has %s, which would ignore the change.", g.Name, plural(len(described.Members), "member", "members")),
 			todo: "Stop the members, then try again. Nothing was changed."}
 	}
 	f := r.PostForm
@@ -236,7 +200,7 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 			if t := s.topics[m.Topic]; t != nil && t.Err != nil {
 				return unavailable(t.Err, "The partitions of %s are unknown. Nothing was changed.", t.Name)
 			}
-			if s.find(topicPartition{m.Topic, m.Partition}) == nil || m.To < 0 {
+			if s.find(admin.TopicPartition{Topic: m.Topic, Partition: m.Partition}) == nil || m.To < 0 {
 				return badRequest("Partition %d of %s no longer exists. Nothing was changed.", m.Partition, m.Topic)
 			}
 			offsets.AddOffset(m.Topic, m.Partition, m.To, -1)
@@ -260,6 +224,9 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 	return badRequest("Unknown action.")
 }
 
+// resetKinds maps the values of the reset form to kinds.
+var resetKinds = map[string]admin.ResetKind{"oldest": admin.ToEarliest, "newest": admin.ToLatest, "offset": admin.ToOffset, "shift": admin.ShiftBy, "time": admin.ToTime}
+
 // previewReset renders the effect of a reset, with a form that commits exactly those offsets.
 func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *http.Request, s *snapshot, g *group) error {
 	f := r.PostForm
@@ -275,16 +242,18 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 			topics = append(topics, t)
 		}
 	}
-	to, number := f.Get("to"), int64(0)
+	kind, known := resetKinds[f.Get("to")]
+	reset := admin.Reset{Kind: kind}
 	var times offsets
 	var err error
-	switch to {
-	case "oldest", "newest":
-	case "offset", "shift":
-		if number, err = strconv.ParseInt(strings.TrimSpace(f.Get("number")), 10, 64); err != nil {
+	switch {
+	case !known:
+		return badRequest("Choose a position to reset to.")
+	case kind == admin.ToOffset, kind == admin.ShiftBy:
+		if reset.N, err = strconv.ParseInt(strings.TrimSpace(f.Get("number")), 10, 64); err != nil {
 			return badRequest("%q is not an integer.", f.Get("number"))
 		}
-	case "time":
+	case kind == admin.ToTime:
 		at, err := parseTime(f.Get("time"))
 		if err != nil {
 			return err
@@ -298,34 +267,19 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 		if err := times.err(); err != nil {
 			return unavailable(err, "The offsets at that time are unknown, so no reset can be planned.")
 		}
-	default:
-		return badRequest("Choose a position to reset to.")
 	}
 	d := resetData{Group: g, Moves: []move{}}
 	for _, t := range topics {
 		for _, p := range t.Partitions {
-			tp := topicPartition{t.Name, p.Number}
+			tp := admin.TopicPartition{Topic: t.Name, Partition: p.Number}
 			m := move{Topic: t.Name, Partition: p.Number, From: -1}
 			if at, ok := g.commits.of(tp); ok {
 				m.From = at
 			}
-			switch {
-			case to == "oldest":
-				m.To = p.Start
-			case to == "newest":
-				m.To = p.End
-			case to == "offset":
-				m.To = number
-			case to == "shift" && m.From < 0:
+			var ok bool
+			if m.To, ok = reset.Offset(m.From, p.Start, p.End, times.of(t.Name, p.Number).offset()); !ok {
 				continue
-			case to == "shift":
-				m.To = m.From + number
-			default:
-				if m.To = times.of(t.Name, p.Number).offset(); m.To < 0 {
-					m.To = p.End // no record at or after that time
-				}
 			}
-			m.To = min(max(m.To, p.Start), p.End)
 			m.Left = p.End - m.To
 			if m.From >= 0 {
 				d.Again += max(m.From-m.To, 0)

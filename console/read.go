@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/auth/access"
 )
 
@@ -99,7 +100,7 @@ func (c *Console) followLeaders(ctx context.Context, topic string, spans []*span
 		return err
 	}
 	for _, s := range spans {
-		if p := now.find(topicPartition{topic, s.partition.Number}); p != nil {
+		if p := now.find(admin.TopicPartition{Topic: topic, Partition: s.partition.Number}); p != nil {
 			s.partition = p
 		}
 	}

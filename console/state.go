@@ -5,10 +5,10 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 )
 
@@ -158,7 +158,7 @@ type commit struct {
 	at        int64
 }
 
-func (c commits) of(tp topicPartition) (at int64, ok bool) {
+func (c commits) of(tp admin.TopicPartition) (at int64, ok bool) {
 	list := c[tp.Topic]
 	i, ok := slices.BinarySearchFunc(list, tp.Partition, func(a commit, n int32) int { return cmp.Compare(a.partition, n) })
 	if !ok {
@@ -167,25 +167,16 @@ func (c commits) of(tp topicPartition) (at int64, ok bool) {
 	return list[i].at, true
 }
 
-func (c commits) all() iter.Seq2[topicPartition, int64] {
-	return func(yield func(topicPartition, int64) bool) {
+func (c commits) all() iter.Seq2[admin.TopicPartition, int64] {
+	return func(yield func(admin.TopicPartition, int64) bool) {
 		for t, list := range c {
 			for _, one := range list {
-				if !yield(topicPartition{t, one.partition}, one.at) {
+				if !yield(admin.TopicPartition{Topic: t, Partition: one.partition}, one.at) {
 					return
 				}
 			}
 		}
 	}
-}
-
-type topicPartition struct {
-	Topic     string
-	Partition int32
-}
-
-func (a topicPartition) compare(b topicPartition) int {
-	return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 }
 
 // loadSnapshot returns a recent snapshot, from the cache if possible.

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/properties"
 )
@@ -78,7 +79,7 @@ func (s *backupSource) readTopicConfigs(ctx context.Context, names []string) (ma
 	for _, name := range names {
 		for _, property := range slices.Sorted(maps.Keys(keepAll)) {
 			if _, ok := all[name].value(property); !ok {
-				return nil, fmt.Errorf("%s of topic %q: %w", property, name, errNoResult)
+				return nil, fmt.Errorf("%s of topic %q: %w", property, name, admin.ErrNoResult)
 			}
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/accessadmin"
 	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/backup"
@@ -171,7 +172,7 @@ func (s *backupSource) addGroups(ctx context.Context, set configuredSet) error {
 		return err
 	}
 	if missing := len(names) - len(resp.Resources); missing > 0 {
-		return fmt.Errorf("%d of %d groups: %w", missing, len(names), errNoResult)
+		return fmt.Errorf("%d of %d groups: %w", missing, len(names), admin.ErrNoResult)
 	}
 	slices.SortFunc(resp.Resources, func(a, b kmsg.DescribeConfigsResponseResource) int {
 		return cmp.Compare(a.ResourceName, b.ResourceName)

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/engine"
 )
@@ -32,13 +33,13 @@ type topicListing struct {
 	cluster string
 	nodes   []int32
 	topics  map[string]topicShape
-	leaders map[topicPartition]int32
+	leaders map[admin.TopicPartition]int32
 }
 
 // list returns the topics of the cluster. A topic that is in stored, or was listed earlier, is
 // missing only if every broker, asked for it by name, says that it does not exist.
 func (s *backupSource) list(ctx context.Context, stored map[string]topicShape) (*topicListing, error) {
-	l := &topicListing{topics: make(map[string]topicShape), leaders: make(map[topicPartition]int32)}
+	l := &topicListing{topics: make(map[string]topicShape), leaders: make(map[admin.TopicPartition]int32)}
 	m, err := s.adm.BrokerMetadata(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("listing brokers: %w", err)
@@ -104,7 +105,7 @@ func (s *backupSource) askBrokers(ctx context.Context, l *topicListing, nodes []
 			}
 			resp, err := req.RequestWith(ctx, s.client.Broker(int(node)))
 			if err == nil && len(resp.Topics) < len(names) {
-				err = fmt.Errorf("%d of %d topics: %w", len(names)-len(resp.Topics), len(names), errNoResult)
+				err = fmt.Errorf("%d of %d topics: %w", len(names)-len(resp.Topics), len(names), admin.ErrNoResult)
 			}
 			if err == nil {
 				err = l.add(resp)
@@ -148,7 +149,7 @@ func (l *topicListing) add(resp *kmsg.MetadataResponse) error {
 		for _, p := range t.Partitions {
 			now.partitions = max(now.partitions, int(p.Partition)+1)
 			if p.Leader >= 0 { // Fetch corrects a stale leader
-				l.leaders[topicPartition{name, p.Partition}] = p.Leader
+				l.leaders[admin.TopicPartition{Topic: name, Partition: p.Partition}] = p.Leader
 			}
 		}
 		l.topics[name] = now

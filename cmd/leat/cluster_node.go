@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/properties"
 )
 
@@ -99,7 +100,7 @@ func setNodePropertyError(node int32, resp kmsg.Response) error {
 	for _, o := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
 		return annotate(kerr.ErrorForCode(o.ErrorCode), text(o.ErrorMessage), "node %d", node)
 	}
-	return fmt.Errorf("node %d: %w", node, errNoResult)
+	return fmt.Errorf("node %d: %w", node, admin.ErrNoResult)
 }
 
 // nodeProperties describes leat-specific properties of nodes. The map holds the reported properties
@@ -179,7 +180,7 @@ func (a *app) nodeStateOf(ctx context.Context, client *kgo.Client, node int32) (
 	states, err := nodeStates(ctx, client, node)
 	s, ok := states[node]
 	if !ok && err == nil {
-		err = fmt.Errorf("node %d: %w", node, errNoResult)
+		err = fmt.Errorf("node %d: %w", node, admin.ErrNoResult)
 	}
 	return s, err
 }

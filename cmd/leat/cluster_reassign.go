@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/admin"
 )
 
 // reassignPoll is the interval at which reassignment progress is polled.
@@ -148,7 +150,7 @@ func (a *app) reassign(ctx context.Context, client *kgo.Client, moves []reassign
 	for _, m := range moves {
 		r, ok := answers[m.Topic][m.Partition]
 		if !ok {
-			r.Err = errNoResult
+			r.Err = admin.ErrNoResult
 		}
 		errs = append(errs, annotate(r.Err, r.ErrMessage, "topic %q partition %d", m.Topic, m.Partition))
 	}

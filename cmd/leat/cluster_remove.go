@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/admin"
 )
 
 // removedNode is the JSON output of cluster remove.
@@ -77,7 +79,7 @@ func mayBeRemoved(ctx context.Context, client *kgo.Client, node int32) error {
 			"move its partitions with \"leat cluster reassign\", stop the broker, and then remove it")
 	}
 	if _, ok := states[node]; !ok {
-		return fmt.Errorf("broker %d is running, and whether it holds replicas is unknown: %w", node, cmp.Or(err, errNoResult))
+		return fmt.Errorf("broker %d is running, and whether it holds replicas is unknown: %w", node, cmp.Or(err, admin.ErrNoResult))
 	}
 	return nil
 }

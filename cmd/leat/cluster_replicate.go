@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/properties"
 )
 
@@ -108,12 +109,12 @@ func (a *app) setFactor(ctx context.Context, adm *kadm.Client, factor string) (r
 		}
 	}
 	if r.Before == 0 {
-		return r, annotate(errNoResult, "", "%s", factorProperty)
+		return r, annotate(admin.ErrNoResult, "", "%s", factorProperty)
 	}
 	r.After, _ = strconv.Atoi(factor)
 	altered, err := adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: factorProperty, Value: kadm.StringPtr(factor)}})
 	if err == nil && len(altered) == 0 {
-		err = annotate(errNoResult, "", "%s", factorProperty)
+		err = annotate(admin.ErrNoResult, "", "%s", factorProperty)
 	}
 	errs := []error{err}
 	for _, o := range altered {

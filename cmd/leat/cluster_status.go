@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/properties"
 )
 
@@ -94,7 +95,7 @@ func newClusterStatus(v clusterView) *clusterStatus {
 	for _, t := range v.Topics {
 		name := text(t.Topic)
 		if t.ErrorCode != 0 || len(t.Partitions) == 0 {
-			s.addUnknown(cmp.Or(kerr.ErrorForCode(t.ErrorCode), errNoResult), "partitions of topic %q", name)
+			s.addUnknown(cmp.Or(kerr.ErrorForCode(t.ErrorCode), admin.ErrNoResult), "partitions of topic %q", name)
 		}
 		for _, p := range t.Partitions {
 			if isDown(p.Leader) {
@@ -108,7 +109,7 @@ func newClusterStatus(v clusterView) *clusterStatus {
 	}
 	for _, list := range [][]unhealthyPartition{s.UnderReplicated, s.WithoutLeader} {
 		slices.SortFunc(list, func(a, b unhealthyPartition) int {
-			return topicPartition{a.Topic, a.Partition}.compare(topicPartition{b.Topic, b.Partition})
+			return admin.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(admin.TopicPartition{Topic: b.Topic, Partition: b.Partition})
 		})
 	}
 	if n := s.Partitions - len(s.WithoutLeader); !s.Quorum && n > 0 {

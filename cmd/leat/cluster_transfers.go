@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/properties"
 )
@@ -95,7 +96,7 @@ func ownProperties(ctx context.Context, client *kgo.Client, id int32, names ...s
 		return nil, err
 	}
 	if len(resp.Resources) == 0 {
-		return nil, errNoResult
+		return nil, admin.ErrNoResult
 	}
 	values := make(map[string]string)
 	for _, p := range resp.Resources[0].Configs {

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/admin"
 )
 
 // endCheckInterval is how often consume --exit-at-end checks the remaining offsets.
@@ -133,9 +135,9 @@ func (s spans) assignedToOthers(ctx context.Context, adm *kadm.Client, client *k
 		return false
 	}
 	own, _ := client.GroupMetadata()
-	joined, others := false, make(map[topicPartition]bool)
+	joined, others := false, make(map[admin.TopicPartition]bool)
 	for _, m := range g.Members {
-		if m.Member == own {
+		if m.ID == own {
 			joined = true
 			continue
 		}
@@ -145,7 +147,7 @@ func (s spans) assignedToOthers(ctx context.Context, adm *kadm.Client, client *k
 	}
 	for topic, partitions := range s {
 		for n := range partitions {
-			if !others[topicPartition{topic, n}] {
+			if !others[admin.TopicPartition{Topic: topic, Partition: n}] {
 				return false
 			}
 		}

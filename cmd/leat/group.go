@@ -5,14 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/admin"
 )
 
 func (a *app) groupCommand() *cobra.Command {
@@ -34,21 +36,8 @@ type describedGroup struct {
 	Coordinator int32            `json:"coordinator"`
 	Lag         int64            `json:"lag"`         // sum over the partitions whose lag is known
 	LagUnknown  int              `json:"lag_unknown"` // number of partitions whose lag is unknown
-	Members     []groupMember    `json:"members"`
+	Members     []admin.Member   `json:"members"`
 	Partitions  []groupPartition `json:"partitions"`
-}
-
-type groupMember struct {
-	Member     string           `json:"member"`
-	Instance   *string          `json:"instance"` // null for a dynamic member
-	Client     string           `json:"client"`
-	Host       string           `json:"host"`
-	Partitions []topicPartition `json:"partitions"`
-}
-
-type topicPartition struct {
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
 }
 
 type groupPartition struct {
@@ -61,43 +50,21 @@ type groupPartition struct {
 	Member    string `json:"member"`    // "" if unassigned
 }
 
-// describeMembers describes a classic or KIP-848 group. It does not fill in Partitions.
-func describeMembers(ctx context.Context, adm *kadm.Client, group string) (*describedGroup, error) {
-	g, err := describeConsumer(ctx, adm, group)
+// describeMembers describes a classic or KIP-848 group.
+func describeMembers(ctx context.Context, adm *kadm.Client, group string) (admin.Group, error) {
+	g, err := admin.DescribeConsumerGroup(ctx, adm, group)
 	if err == nil || ctx.Err() != nil {
 		return g, err
 	}
 	if !errors.Is(err, kerr.GroupIDNotFound) && !errors.Is(err, kerr.UnsupportedVersion) && !someBrokerLacks(ctx, adm, kmsg.ConsumerGroupDescribe) {
-		return nil, annotate(err, "", "group %q", group) // DescribeGroups would not find a KIP-848 group
+		return g, annotate(err, "", "group %q", group) // DescribeGroups would not find a KIP-848 group
 	}
 	// The group is classic, or the broker does not support KIP-848.
-	all, err := adm.DescribeGroups(ctx, group)
-	d, ok := all[group]
-	switch {
-	case err != nil:
-	case !ok:
-		err = errNoResult
-	case d.Err == nil && d.State == "Dead":
-		err = kerr.GroupIDNotFound
-	default:
-		err = d.Err
+	g, message, err := admin.DescribeClassicGroup(ctx, adm, group)
+	if g.State == "Dead" {
+		g, err = admin.Group{}, kerr.GroupIDNotFound
 	}
-	if err != nil {
-		return nil, annotate(err, d.ErrMessage, "group %q", group)
-	}
-	g = &describedGroup{Group: group, State: d.State, Type: "classic", Assignor: d.Protocol, Coordinator: d.Coordinator.NodeID}
-	for _, m := range d.Members {
-		gm := groupMember{Member: m.MemberID, Instance: m.InstanceID, Client: m.ClientID, Host: m.ClientHost, Partitions: []topicPartition{}}
-		if assigned, ok := m.Assigned.AsConsumer(); ok {
-			for _, t := range assigned.Topics {
-				for _, p := range t.Partitions {
-					gm.Partitions = append(gm.Partitions, topicPartition{t.Topic, p})
-				}
-			}
-		}
-		g.Members = append(g.Members, gm)
-	}
-	return g, nil
+	return g, annotate(err, message, "group %q", group)
 }
 
 // someBrokerLacks reports whether a broker is known not to serve an API.
@@ -107,27 +74,6 @@ func someBrokerLacks(ctx context.Context, adm *kadm.Client, key kmsg.Key) bool {
 		_, serves := b.KeyMaxVersion(int16(key))
 		return b.Err == nil && !serves
 	})
-}
-
-func describeConsumer(ctx context.Context, adm *kadm.Client, group string) (*describedGroup, error) {
-	all, err := adm.DescribeConsumerGroups(ctx, group)
-	if err != nil {
-		return nil, err
-	}
-	d, ok := all[group]
-	switch {
-	case !ok:
-		return nil, errNoResult
-	case d.Err != nil:
-		return nil, d.Err
-	}
-	g := &describedGroup{Group: group, State: d.State, Type: "consumer", Assignor: d.AssignorName, Coordinator: d.Coordinator.NodeID}
-	for _, m := range d.Members {
-		gm := groupMember{Member: m.MemberID, Instance: m.InstanceID, Client: m.ClientID, Host: m.ClientHost, Partitions: []topicPartition{}}
-		m.Assignment.Each(func(t string, p int32) { gm.Partitions = append(gm.Partitions, topicPartition{t, p}) })
-		g.Members = append(g.Members, gm)
-	}
-	return g, nil
 }
 
 // committed fetches a group's committed offsets. It retries while the group has no coordinator,
@@ -144,18 +90,18 @@ func committed(ctx context.Context, client *kgo.Client, group string) (kadm.Offs
 		switch {
 		case err == nil, errors.Is(err, kerr.GroupIDNotFound): // an unknown group has no offsets
 			return commits, nil
-		case !kerr.IsRetriable(err) && !errors.Is(err, errNoResult) || again.wait(ctx) != nil:
+		case !kerr.IsRetriable(err) && !errors.Is(err, admin.ErrNoResult) || again.wait(ctx) != nil:
 			return nil, fmt.Errorf("offsets of group %q: %w", group, err)
 		}
 	}
 }
 
 // confirmNoCommits queries the coordinator directly, because kgo turns a response that omits the
-// group into one without commits. It returns errNoResult if that may have happened.
+// group into one without commits. It returns admin.ErrNoResult if that may have happened.
 func confirmNoCommits(ctx context.Context, client *kgo.Client, group string) error {
 	coordinator, ok := kadm.NewClient(client).FindGroupCoordinators(ctx, group)[group]
 	if !ok || coordinator.Err != nil {
-		return cmp.Or(coordinator.Err, errNoResult)
+		return cmp.Or(coordinator.Err, admin.ErrNoResult)
 	}
 	req := kmsg.NewPtrOffsetFetchRequest()
 	g := kmsg.NewOffsetFetchRequestGroup()
@@ -166,7 +112,7 @@ func confirmNoCommits(ctx context.Context, client *kgo.Client, group string) err
 	case err != nil || resp.Version < 8: // older versions have no list of groups
 		return err
 	case len(resp.Groups) == 0 || slices.ContainsFunc(resp.Groups[0].Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool { return len(t.Partitions) > 0 }):
-		return errNoResult
+		return admin.ErrNoResult
 	}
 	return kerr.ErrorForCode(resp.Groups[0].ErrorCode)
 }
@@ -175,7 +121,7 @@ func confirmNoCommits(ctx context.Context, client *kgo.Client, group string) err
 // offsets.
 func describeGroup(ctx context.Context, client *kgo.Client, group string) (*describedGroup, error) {
 	adm := kadm.NewClient(client)
-	g, err := describeMembers(ctx, adm, group)
+	d, err := describeMembers(ctx, adm, group)
 	if err != nil {
 		return nil, err
 	}
@@ -183,14 +129,10 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 	if err != nil {
 		return nil, err
 	}
-	owner := make(map[topicPartition]string)
-	commits.Each(func(o kadm.OffsetResponse) { owner[topicPartition{o.Topic, o.Partition}] = "" })
-	for _, m := range g.Members {
-		slices.SortFunc(m.Partitions, topicPartition.compare)
-		for _, tp := range m.Partitions {
-			owner[tp] = m.Member
-		}
-	}
+	g := &describedGroup{Group: group, State: d.State, Type: d.Type, Assignor: d.Assignor, Coordinator: d.Coordinator, Members: d.Members}
+	owner := make(map[admin.TopicPartition]string)
+	commits.Each(func(o kadm.OffsetResponse) { owner[admin.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = "" })
+	maps.Copy(owner, d.Owners())
 	topics := make(map[string]bool)
 	var names []string
 	for tp := range owner {
@@ -228,20 +170,13 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 		g.Partitions = append(g.Partitions, p)
 	}
 	slices.SortFunc(g.Partitions, func(a, b groupPartition) int {
-		return topicPartition{a.Topic, a.Partition}.compare(topicPartition{b.Topic, b.Partition})
+		return admin.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(admin.TopicPartition{Topic: b.Topic, Partition: b.Partition})
 	})
 	g.Members, g.Partitions = nonNil(g.Members), nonNil(g.Partitions)
 	return g, nil
 }
 
-func (a topicPartition) compare(b topicPartition) int {
-	if c := strings.Compare(a.Topic, b.Topic); c != 0 {
-		return c
-	}
-	return int(a.Partition) - int(b.Partition)
-}
-
-func offsetPointer(l kadm.ListedOffsets, tp topicPartition) *int64 {
+func offsetPointer(l kadm.ListedOffsets, tp admin.TopicPartition) *int64 {
 	if o := offsetOr(l, tp.Topic, tp.Partition, -1); o >= 0 {
 		return &o
 	}

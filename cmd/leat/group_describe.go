@@ -66,6 +66,6 @@ func (g *describedGroup) write(w io.Writer) {
 		row(w, "MEMBER", "CLIENT", "HOST", "PARTITIONS")
 	}
 	for _, m := range g.Members {
-		row(w, m.Member, m.Client, m.Host, len(m.Partitions))
+		row(w, m.ID, m.Client, m.Host, len(m.Partitions))
 	}
 }

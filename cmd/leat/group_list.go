@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/admin"
 )
 
 // listedGroup is a group in the JSON output of group list.
@@ -90,7 +92,7 @@ func checkCoordinators(ctx context.Context, client *kgo.Client, asked map[int32]
 		return err
 	}
 	if len(m.Topics) == 0 {
-		return annotate(errNoResult, "", "topic %q", offsetsTopic)
+		return annotate(admin.ErrNoResult, "", "topic %q", offsetsTopic)
 	}
 	if err := kerr.ErrorForCode(m.Topics[0].ErrorCode); !errors.Is(err, kerr.UnknownTopicOrPartition) && !errors.Is(err, kerr.TopicAuthorizationFailed) && err != nil {
 		return annotate(err, "", "topic %q", offsetsTopic)

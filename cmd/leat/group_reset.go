@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/admin"
 )
 
 // resetGroup is the JSON output of group reset.
@@ -32,14 +34,14 @@ type resetPartition struct {
 
 // resetConfig holds the flags of group reset.
 type resetConfig struct {
-	topics             []string // name or name:0,1
-	allTopics          bool
-	earliest, latest   bool
-	offset, shift      int64
-	hasOffset, isShift bool
-	time               string
-	at                 time.Time
-	execute, dryRun    bool
+	topics           []string // name or name:0,1
+	allTopics        bool
+	earliest, latest bool
+	offset, shift    int64
+	reset            admin.Reset // derived from the flags
+	time             string
+	at               time.Time
+	execute, dryRun  bool
 }
 
 func (a *app) groupResetCommand() *cobra.Command {
@@ -74,7 +76,16 @@ func (a *app) groupResetCommand() *cobra.Command {
 		panic(err) // there is no such flag
 	}
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
-		c.hasOffset, c.isShift = f.Changed("to-offset"), f.Changed("shift-by")
+		switch {
+		case c.earliest:
+			c.reset.Kind = admin.ToEarliest
+		case c.latest:
+			c.reset.Kind = admin.ToLatest
+		case f.Changed("to-offset"):
+			c.reset = admin.Reset{Kind: admin.ToOffset, N: c.offset}
+		case f.Changed("shift-by"):
+			c.reset = admin.Reset{Kind: admin.ShiftBy, N: c.shift}
+		}
 		if c.time != "" {
 			if c.at, err = parseTime(c.time, time.Now()); err != nil {
 				return usagef("--to-time: %w", err)
@@ -193,32 +204,20 @@ func (c *resetConfig) resolve(ctx context.Context, adm *kadm.Client, chosen map[
 	var out []resetPartition
 	for topic, partitions := range chosen {
 		for _, n := range partitions {
-			whole := all[topic][n]
-			p := resetPartition{Topic: topic, Partition: n}
+			p, before := resetPartition{Topic: topic, Partition: n}, int64(-1)
 			if o, ok := commits.Lookup(topic, n); ok && o.At >= 0 {
-				p.Before = &o.At
+				p.Before, before = &o.At, o.At
 			}
-			switch {
-			case c.earliest:
-				p.After = whole.from
-			case c.latest:
-				p.After = whole.to
-			case c.hasOffset:
-				p.After = c.offset
-			case c.isShift && p.Before == nil:
+			var ok bool
+			if p.After, ok = c.reset.Offset(before, all[topic][n].from, all[topic][n].to, times[topic][n].from); !ok {
 				return nil, hintf(fmt.Errorf("topic %q partition %d: no committed offset to shift", topic, n),
 					"specify only partitions with a committed offset, or use --to-offset")
-			case c.isShift:
-				p.After = *p.Before + c.shift
-			default:
-				p.After = times[topic][n].from
 			}
-			p.After = min(max(p.After, whole.from), whole.to)
 			out = append(out, p)
 		}
 	}
 	slices.SortFunc(out, func(a, b resetPartition) int {
-		return topicPartition{a.Topic, a.Partition}.compare(topicPartition{b.Topic, b.Partition})
+		return admin.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(admin.TopicPartition{Topic: b.Topic, Partition: b.Partition})
 	})
 	return out, nil
 }

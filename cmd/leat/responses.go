@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/leatlog/leat/internal/admin"
 )
 
 // Package kadm returns whatever a response lists. The functions here turn an omission into an
@@ -21,7 +23,7 @@ func missingResults[V any](kind string, names []string, results map[string]V) er
 	var errs []error
 	for _, name := range names {
 		if _, ok := results[name]; !ok {
-			errs = append(errs, annotate(errNoResult, "", "%s %q", kind, name))
+			errs = append(errs, annotate(admin.ErrNoResult, "", "%s %q", kind, name))
 		}
 	}
 	return errors.Join(errs...)
@@ -32,7 +34,7 @@ func missingResults[V any](kind string, names []string, results map[string]V) er
 func topicError(d *kadm.TopicDetail) error {
 	err := d.Err
 	if err == nil && len(d.Partitions) == 0 {
-		err = errNoResult
+		err = admin.ErrNoResult
 	}
 	for _, p := range d.Partitions {
 		if err == nil && p.Err != nil && len(p.Replicas) == 0 {
@@ -84,7 +86,7 @@ func listOffsets(ctx context.Context, partitions map[string][]int32, list func(c
 			o, ok := offsets.Lookup(topic, n)
 			if o.Err == nil && (!ok || o.Offset < 0) {
 				if o.Err = listErr; o.Err == nil {
-					o.Err = errNoResult
+					o.Err = admin.ErrNoResult
 				}
 			}
 			if o.Err != nil {

@@ -13,10 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/admin"
 )
-
-// errNoResult is returned when a response omits something that the request named.
-var errNoResult = errors.New("missing from the broker's response")
 
 // describedTopic is a topic in the JSON output of topic describe.
 type describedTopic struct {
@@ -110,7 +108,7 @@ func describeTopics(ctx context.Context, adm *kadm.Client, names []string) ([]de
 		}
 		rc, err := configs.On(d.Topic, nil)
 		if err != nil { // kadm reports a missing result as an unknown topic
-			rc.Err = errNoResult
+			rc.Err = admin.ErrNoResult
 		}
 		if err := rc.Err; err != nil {
 			errs = append(errs, annotate(err, rc.ErrMessage, "configs of topic %q", d.Topic))

@@ -10,7 +10,7 @@ var layers = [][]string{
 	{"internal/base", "internal/admin/bytesize", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten"},
 	{"internal/recordbatch", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/statelog", "internal/auth/tlsfile", "internal/wire", "raftmeta"},
 	{"internal/auth/access", "internal/auth/access/accesstest", "internal/test/batchtest", "internal/store"},
-	{"internal/admin/accessadmin", "internal/auth/sasl"},
+	{"internal/admin", "internal/admin/accessadmin", "internal/auth/sasl"},
 	{"internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
 	{"internal/testhooks", "internal/engine", "internal/coordinator/coordapi"},
 	{"internal/backup", "internal/cluster/identity", "internal/cluster/routing"},
@@ -63,6 +63,7 @@ var banned = []string{
 var exempt = map[string][]string{
 	"console":                    {"github.com/twmb/franz-go/pkg/kgo"}, // a Kafka client
 	"cmd/leat":                   {"github.com/twmb/franz-go/pkg/kgo"}, // a client of any broker
+	"internal/admin":             {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code
 	"internal/admin/accessadmin": {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code
 	"internal/test/kafkatest":    {"github.com/twmb/franz-go/pkg/kgo"}, // a Kafka client
 	"internal/admin/partitioner": {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code

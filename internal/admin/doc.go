@@ -1,0 +1,9 @@
+// Package admin implements the administrative operations that the CLI and the console share:
+// describing groups, resetting offsets, and reading and setting node properties. It uses only the
+// Kafka protocol. Callers choose brokers, retry, and word their own advice.
+package admin
+
+import "errors"
+
+// ErrNoResult is returned when a response omits something that the request named.
+var ErrNoResult = errors.New("missing from the broker's response")
