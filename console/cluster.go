@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -15,27 +14,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/auth/access"
 	"github.com/leatlog/leat/internal/properties"
 )
-
-// transfer is a snapshot transfer that builds a replica.
-type transfer struct {
-	Shard    uint64 `json:"shard"`
-	Node     int32  `json:"node"` // the sender; 0 if unknown
-	To       int32  `json:"-"`
-	Incoming bool   `json:"incoming"`
-	Bytes    int64  `json:"bytes"`
-	Total    int64  `json:"total"`
-	Refused  string `json:"refused"`
-}
 
 // clusterData is the data of the cluster page.
 type clusterData struct {
 	Now       *snapshot
 	Nodes     []*node
 	Drains    bool
-	Transfers []transfer
+	Transfers []admin.Transfer
 }
 
 func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
@@ -54,17 +43,22 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 	}
 	d := clusterData{Now: s, Nodes: s.Nodes}
 	var wg sync.WaitGroup
-	found, errs := make([][]transfer, len(d.Nodes)), make([]error, len(d.Nodes))
+	found, errs := make([][]admin.Transfer, len(d.Nodes)), make([]error, len(d.Nodes))
 	asking, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	for i, n := range d.Nodes {
 		if !n.Down && n.Drains {
-			wg.Go(func() { found[i], errs[i] = transfersTo(asking, client, n.ID) })
+			wg.Go(func() {
+				var values map[string]string
+				if values, errs[i] = admin.OwnProperties(asking, client, n.ID, properties.Transfers); errs[i] == nil {
+					found[i], errs[i] = admin.TransfersTo(n.ID, values)
+				}
+			})
 		}
 	}
 	wg.Wait()
 	d.Transfers = slices.Concat(found...)
-	slices.SortFunc(d.Transfers, func(a, b transfer) int { return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.Shard, b.Shard)) })
+	slices.SortFunc(d.Transfers, func(a, b admin.Transfer) int { return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.Shard, b.Shard)) })
 	gaps := slices.Clone(s.Gaps)
 	for i, n := range d.Nodes {
 		if errs[i] != nil {
@@ -90,23 +84,13 @@ func askNodes(ctx context.Context, client *kgo.Client, nodes []*node, req kmsg.R
 	return nil, err
 }
 
-func propertiesOf(names []string, nodes ...int32) *kmsg.DescribeConfigsRequest {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	for _, id := range nodes {
-		one := kmsg.NewDescribeConfigsRequestResource()
-		one.ResourceType, one.ResourceName, one.ConfigNames = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id)), names
-		req.Resources = append(req.Resources, one)
-	}
-	return req
-}
-
 // drainStates fills in the drain state of nodes. Kafka brokers do not report one.
 func drainStates(ctx context.Context, client *kgo.Client, nodes []*node) error {
 	ids := make([]int32, len(nodes))
 	for i, n := range nodes {
 		ids[i] = n.ID
 	}
-	resp, err := askNodes(ctx, client, nodes, propertiesOf([]string{properties.Draining, properties.NodeShards, properties.DrainObstacle}, ids...))
+	resp, err := askNodes(ctx, client, nodes, admin.DescribeNodesRequest(admin.DrainProperties, ids...))
 	if err != nil {
 		return err
 	}
@@ -123,53 +107,9 @@ func drainStates(ctx context.Context, client *kgo.Client, nodes []*node) error {
 		if at < 0 || res.ErrorCode != 0 {
 			continue
 		}
-		n := nodes[at]
-		n.Shards = unknown
-		for _, p := range res.Configs {
-			if p.Value == nil {
-				continue
-			}
-			switch p.Name {
-			case properties.Draining:
-				n.Drains, n.Draining = true, *p.Value == "true"
-			case properties.NodeShards:
-				if shards, err := strconv.Atoi(*p.Value); err == nil {
-					n.Shards = shards
-				}
-			case properties.DrainObstacle:
-				n.Obstacle = *p.Value
-			}
-		}
+		nodes[at].DrainState = admin.ParseDrainState(admin.Values(res.Configs))
 	}
 	return err
-}
-
-// transfersTo returns a node's incoming transfers.
-func transfersTo(ctx context.Context, client *kgo.Client, id int32) (out []transfer, err error) {
-	answer, err := client.Broker(int(id)).Request(ctx, propertiesOf([]string{properties.Transfers}, id))
-	if err != nil {
-		return nil, err
-	}
-	err = errIncomplete
-	for _, res := range answer.(*kmsg.DescribeConfigsResponse).Resources {
-		err = kerr.ErrorForCode(res.ErrorCode)
-		for _, p := range res.Configs {
-			var list []transfer
-			if p.Name != properties.Transfers || p.Value == nil || *p.Value == "" {
-				continue
-			}
-			if err := json.Unmarshal([]byte(*p.Value), &list); err != nil {
-				return nil, err
-			}
-			for _, t := range list {
-				if t.Incoming {
-					t.To = id
-					out = append(out, t)
-				}
-			}
-		}
-	}
-	return out, err
 }
 
 // drain starts or cancels the drain of a node.
@@ -186,14 +126,7 @@ func (c *Console) drain(ctx context.Context, w http.ResponseWriter, r *http.Requ
 	if !n.Drains {
 		return badRequest("These brokers do not support draining. Only leat nodes do.")
 	}
-	value := strconv.FormatBool(r.PostForm.Get("action") == "drain")
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	one := kmsg.NewIncrementalAlterConfigsRequestResource()
-	one.ResourceType, one.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(n.ID))
-	p := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	p.Name, p.Op, p.Value = properties.Draining, kmsg.IncrementalAlterConfigOpSet, &value
-	one.Configs = append(one.Configs, p)
-	req.Resources = append(req.Resources, one)
+	req := admin.SetNodeRequest(n.ID, properties.Draining, r.PostForm.Get("action") == "drain")
 	answer, err := askNodes(ctx, client, s.Nodes, req)
 	if err != nil || len(answer.(*kmsg.IncrementalAlterConfigsResponse).Resources) == 0 {
 		return changeError(fmt.Sprintf("Draining node %d", n.ID), cmp.Or(err, errIncomplete), "")

@@ -84,6 +84,7 @@ func (s *snapshot) renewed() *snapshot {
 func (s *snapshot) refreshSeconds() int { return min(max(int(s.took/(20*time.Millisecond)), 2), 5) }
 
 type node struct {
+	admin.DrainState
 	ID                int32
 	Addr, Rack        string
 	Down, Controller  bool
@@ -91,9 +92,6 @@ type node struct {
 	Leaders, Replicas int   // unknown if the metadata is incomplete
 	Bytes             int64 // of its replicas, or unknown
 	Total, Usable     int64 // disk space; -1 if unknown
-	Drains, Draining  bool  // supports draining; is draining
-	Shards            int   // shards with a replica on the node
-	Obstacle          string
 	DirErr            error // a failed log directory
 	DirsErr           error // why its disks are unknown
 }

@@ -114,7 +114,7 @@ func (s *backupSource) Hold(ctx context.Context, on bool) error {
 			if _, err := ownProperty(ctx, s.client, node, properties.HoldCommits); err != nil {
 				return fmt.Errorf("node %d does not report %s: %w", node, properties.HoldCommits, err)
 			}
-			resp, err := s.client.Broker(int(node)).Request(ctx, setNodePropertyRequest(node, properties.HoldCommits, on))
+			resp, err := s.client.Broker(int(node)).Request(ctx, admin.SetNodeRequest(node, properties.HoldCommits, on))
 			if err != nil {
 				return fmt.Errorf("node %d: %w", node, err)
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/properties"
 )
 
@@ -60,14 +61,14 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 				return err
 			}
 		}
-		return a.print(drainedNode{node, s.draining, s.shards, s.obstacle}, func(w io.Writer) {
+		return a.print(drainedNode{node, s.Draining, s.Shards, s.Obstacle}, func(w io.Writer) {
 			switch {
 			case cancel:
 				fmt.Fprintf(w, "node %d is not draining\n", node)
-			case s.shards > 0:
-				fmt.Fprintf(w, "node %d is draining: replicas of %d shards remain\n", node, s.shards)
-				if s.obstacle != "" {
-					row(w, s.obstacle)
+			case s.Shards > 0:
+				fmt.Fprintf(w, "node %d is draining: replicas of %d shards remain\n", node, s.Shards)
+				if s.Obstacle != "" {
+					row(w, s.Obstacle)
 				}
 			default:
 				fmt.Fprintf(w, "node %d is empty and can be removed: leat cluster remove %d\n", node, node)
@@ -81,7 +82,7 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 func (a *app) setDraining(ctx context.Context, client *kgo.Client, node int32, draining bool) error {
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
-	resp, err := askAny(ctx, client, node, setNodePropertyRequest(node, properties.Draining, draining))
+	resp, err := askAny(ctx, client, node, admin.SetNodeRequest(node, properties.Draining, draining))
 	if err != nil {
 		return err
 	}
@@ -89,30 +90,30 @@ func (a *app) setDraining(ctx context.Context, client *kgo.Client, node int32, d
 }
 
 // awaitDrained waits until no shard has a replica on the draining node.
-func (a *app) awaitDrained(ctx context.Context, client *kgo.Client, node int32, s nodeState) (nodeState, error) {
-	total, done, told := s.shards, 0, ""
+func (a *app) awaitDrained(ctx context.Context, client *kgo.Client, node int32, s admin.DrainState) (admin.DrainState, error) {
+	total, done, reported := s.Shards, 0, ""
 	bar := a.progress(int64(total), "shards")
 	defer bar.end()
-	for s.shards > 0 {
-		if s.obstacle != "" && s.obstacle != told {
-			told = s.obstacle
+	for s.Shards > 0 {
+		if s.Obstacle != "" && s.Obstacle != reported {
+			reported = s.Obstacle
 			bar.clear()
-			fmt.Fprintln(a.stderr, printable(told))
+			fmt.Fprintln(a.stderr, printable(reported))
 		}
 		p := pace{interval: reassignPoll, next: time.Now().Add(reassignPoll)}
 		err := p.wait(ctx)
 		if err != nil {
-			return s, fmt.Errorf("node %d still has replicas of %d shards; the drain continues: %w", node, s.shards, err)
+			return s, fmt.Errorf("node %d still has replicas of %d shards; the drain continues: %w", node, s.Shards, err)
 		}
 		if s, err = a.nodeStateOf(ctx, client, node); err != nil {
 			return s, fmt.Errorf("node %d is draining, but checking its progress failed: %w", node, err)
 		}
-		if !s.draining {
+		if !s.Draining {
 			return s, fmt.Errorf("drain of node %d was cancelled", node)
 		}
-		if total-s.shards > done {
-			bar.add(total - s.shards - done)
-			done = total - s.shards
+		if total-s.Shards > done {
+			bar.add(total - s.Shards - done)
+			done = total - s.Shards
 		}
 	}
 	return s, nil

@@ -87,8 +87,8 @@ var errNoNodes = errors.New("the brokers are not a leat cluster that a node can 
 
 // seedsOf returns the Raft addresses of nodes in the format of --seeds.
 func seedsOf(ctx context.Context, client *kgo.Client, ids []int32) (seeds []string, err error) {
-	told, err := nodeProperties(ctx, client, []string{properties.RaftAddress}, ids...)
-	for id, values := range told {
+	described, err := nodeProperties(ctx, client, []string{properties.RaftAddress}, ids...)
+	for id, values := range described {
 		if addr := values[properties.RaftAddress]; addr != "" {
 			seeds = append(seeds, fmt.Sprintf("%d=%s", id, addr))
 		}

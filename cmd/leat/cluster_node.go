@@ -14,15 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/properties"
 )
-
-// nodeState is the drain state of a node.
-type nodeState struct {
-	draining bool
-	shards   int    // shards with a replica on the node
-	obstacle string // why the replicas cannot move
-}
 
 // errNoDrain is returned for brokers that do not support draining.
 var errNoDrain = errors.New("the brokers do not support draining")
@@ -83,19 +75,7 @@ func askAny(ctx context.Context, client *kgo.Client, last int32, req kmsg.Reques
 	return nil, errors.Join(errs...)
 }
 
-// setNodePropertyRequest returns a request that sets a boolean property of a node.
-func setNodePropertyRequest(node int32, property string, on bool) kmsg.Request {
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(node))
-	p := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	p.Name, p.Op, p.Value = property, kmsg.IncrementalAlterConfigOpSet, kmsg.StringPtr(strconv.FormatBool(on))
-	r.Configs = append(r.Configs, p)
-	req.Resources = append(req.Resources, r)
-	return req
-}
-
-// setNodePropertyError returns the error in the response to a setNodePropertyRequest.
+// setNodePropertyError returns the error in the response to an admin.SetNodeRequest.
 func setNodePropertyError(node int32, resp kmsg.Response) error {
 	for _, o := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
 		return annotate(kerr.ErrorForCode(o.ErrorCode), text(o.ErrorMessage), "node %d", node)
@@ -109,72 +89,44 @@ func nodeProperties(ctx context.Context, client *kgo.Client, names []string, ids
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	for _, id := range ids {
-		r := kmsg.NewDescribeConfigsRequestResource()
-		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))
-		r.ConfigNames = names
-		req.Resources = append(req.Resources, r)
-	}
-	resp, err := askAny(ctx, client, ids[0], req)
+	resp, err := askAny(ctx, client, ids[0], admin.DescribeNodesRequest(names, ids...))
 	if err != nil {
 		return nil, err
 	}
-	var untold []error
-	told := make(map[int32]map[string]string)
+	var errs []error
+	described := make(map[int32]map[string]string)
 	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
 		id, err := strconv.ParseInt(r.ResourceName, 10, 32)
 		if err == nil {
 			err = annotate(kerr.ErrorForCode(r.ErrorCode), text(r.ErrorMessage), "node %s", r.ResourceName)
 		}
 		if err != nil {
-			untold = append(untold, err)
+			errs = append(errs, err)
 			continue
 		}
-		values := make(map[string]string)
-		for _, p := range r.Configs {
-			if slices.Contains(names, p.Name) {
-				values[p.Name] = text(p.Value)
-			}
-		}
-		told[int32(id)] = values
+		described[int32(id)] = admin.Values(r.Configs)
 	}
-	return told, errors.Join(untold...)
+	return described, errors.Join(errs...)
 }
 
 // nodeStates returns the drain states of nodes. The error covers the nodes that are missing from
 // the map, and is errNoDrain if the brokers do not support draining.
-func nodeStates(ctx context.Context, client *kgo.Client, ids ...int32) (map[int32]nodeState, error) {
-	told, err := nodeProperties(ctx, client, []string{properties.Draining, properties.NodeShards, properties.DrainObstacle}, ids...)
-	untold := []error{err}
-	states := make(map[int32]nodeState)
-	for id, values := range told {
-		s, err := stateOf(values)
-		if err != nil {
-			untold = append(untold, err)
-			continue
+func nodeStates(ctx context.Context, client *kgo.Client, ids ...int32) (map[int32]admin.DrainState, error) {
+	described, err := nodeProperties(ctx, client, admin.DrainProperties, ids...)
+	errs := []error{err}
+	states := make(map[int32]admin.DrainState)
+	for id, values := range described {
+		if s := admin.ParseDrainState(values); s.Drains && s.Shards >= 0 {
+			states[id] = s
+		} else {
+			errs = append(errs, hintf(errNoDrain, "only a leat cluster can drain nodes; \"leat cluster reassign\" moves partitions on any Kafka cluster"))
 		}
-		states[id] = s
 	}
-	return states, errors.Join(untold...)
-}
-
-func stateOf(values map[string]string) (s nodeState, err error) {
-	if len(values) < 3 {
-		return s, hintf(errNoDrain, "only a leat cluster can drain nodes; \"leat cluster reassign\" moves partitions on any Kafka cluster")
-	}
-	if s.draining, err = strconv.ParseBool(values[properties.Draining]); err != nil {
-		return s, fmt.Errorf("%s: %w", properties.Draining, err)
-	}
-	if s.shards, err = strconv.Atoi(values[properties.NodeShards]); err != nil {
-		return s, fmt.Errorf("%s: %w", properties.NodeShards, err)
-	}
-	s.obstacle = values[properties.DrainObstacle]
-	return s, nil
+	return states, errors.Join(errs...)
 }
 
 // nodeStateOf returns the drain state of one node.
-func (a *app) nodeStateOf(ctx context.Context, client *kgo.Client, node int32) (nodeState, error) {
+func (a *app) nodeStateOf(ctx context.Context, client *kgo.Client, node int32) (admin.DrainState, error) {
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	states, err := nodeStates(ctx, client, node)

@@ -80,8 +80,8 @@ func (a *app) checkLeatCluster(ctx context.Context, client *kgo.Client) error {
 	if err != nil {
 		return err
 	}
-	told, err := nodeProperties(ctx, client, []string{properties.RaftAddress}, brokers.NodeIDs()...)
-	for _, values := range told {
+	described, err := nodeProperties(ctx, client, []string{properties.RaftAddress}, brokers.NodeIDs()...)
+	for _, values := range described {
 		if values[properties.RaftAddress] != "" {
 			return nil
 		}
@@ -94,11 +94,11 @@ func (a *app) checkLeatCluster(ctx context.Context, client *kgo.Client) error {
 func (a *app) setFactor(ctx context.Context, adm *kadm.Client, factor string) (r replication, err error) {
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
-	told, err := adm.DescribeBrokerConfigs(ctx)
+	described, err := adm.DescribeBrokerConfigs(ctx)
 	if err != nil {
 		return r, err
 	}
-	for _, c := range told {
+	for _, c := range described {
 		if c.Err != nil {
 			return r, annotate(c.Err, c.ErrMessage, "%s", factorProperty)
 		}

@@ -31,7 +31,7 @@ type clusterStatus struct {
 	UnderReplicated []unhealthyPartition `json:"under_replicated"`
 	WithoutLeader   []unhealthyPartition `json:"without_leader"`
 	OneReplica      int                  `json:"one_replica"` // partitions with a single replica
-	Transfers       []transfer           `json:"transfers"`
+	Transfers       []admin.Transfer     `json:"transfers"`
 	Troubles        []string             `json:"troubles"` // alerts: corruption, dead nodes and their repair
 	Unknown         []string             `json:"unknown"`  // what could not be determined, and why
 
@@ -87,7 +87,7 @@ const statusSteps = 5
 
 func newClusterStatus(v clusterView) *clusterStatus {
 	s := &clusterStatus{Cluster: text(v.ClusterID), Controller: v.ControllerID, Quorum: v.ControllerID >= 0, Topics: len(v.Topics),
-		UnderReplicated: []unhealthyPartition{}, WithoutLeader: []unhealthyPartition{}, Transfers: []transfer{}, Troubles: []string{}, Unknown: []string{},
+		UnderReplicated: []unhealthyPartition{}, WithoutLeader: []unhealthyPartition{}, Transfers: []admin.Transfer{}, Troubles: []string{}, Unknown: []string{},
 		replicas: make(map[int32]int)}
 	// Without a quorum no controller fences a dead node, so the metadata still lists its replicas.
 	isDown := func(id int32) bool { return !s.Quorum && v.unreachable[id] != nil }
@@ -171,20 +171,20 @@ func (s *clusterStatus) addDown(ctx context.Context, client *kgo.Client, timeout
 // addDetails adds what each reachable node of a leat cluster reports about itself. Other brokers
 // have none of these properties.
 func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, timeout time.Duration) {
-	transfers, troubles := make([][]transfer, len(s.Brokers)), make([][]string, len(s.Brokers))
+	transfers, troubles := make([][]admin.Transfer, len(s.Brokers)), make([][]string, len(s.Brokers))
 	errs := eachBroker(ctx, timeout, len(s.Brokers), func(ctx context.Context, i int) error {
 		b := &s.Brokers[i]
 		if b.Unreachable {
 			return nil // already reported
 		}
-		values, err := ownProperties(ctx, client, b.ID, properties.Draining, properties.Transfers, properties.Alerts)
+		values, err := admin.OwnProperties(ctx, client, b.ID, properties.Draining, properties.Transfers, properties.Alerts)
 		if err != nil {
 			return err
 		}
 		if value, ok := values[properties.Draining]; ok {
 			b.Draining = new(value == "true")
 		}
-		if transfers[i], err = incomingTransfers(b.ID, cmp.Or(values[properties.Transfers], "[]")); err != nil {
+		if transfers[i], err = admin.TransfersTo(b.ID, values); err != nil {
 			return err
 		}
 		return json.Unmarshal([]byte(cmp.Or(values[properties.Alerts], "[]")), &troubles[i])
@@ -193,7 +193,7 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 		s.addUnknown(err, "alerts and transfers of broker %d", s.Brokers[i].ID)
 		s.Transfers, s.Troubles = append(s.Transfers, transfers[i]...), append(s.Troubles, troubles[i]...)
 	}
-	slices.SortFunc(s.Transfers, func(a, b transfer) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.To, b.To)) })
+	slices.SortFunc(s.Transfers, func(a, b admin.Transfer) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.To, b.To)) })
 	slices.Sort(s.Troubles)
 	s.Troubles = slices.Compact(s.Troubles)
 }
@@ -266,6 +266,6 @@ func (s *clusterStatus) write(w io.Writer) {
 		row(w, t)
 	}
 	for _, t := range s.Transfers {
-		t.write(w)
+		writeTransfer(w, t)
 	}
 }
