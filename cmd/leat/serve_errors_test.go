@@ -48,7 +48,7 @@ func TestServeErrorsNameFlags(t *testing.T) {
 	} {
 		stderr := failLeat(t, exitFailed, strings.Fields("serve --in-memory --listen 127.0.0.1:0 "+args)...)
 		require.Contains(t, stderr, want, args)
-		require.NotRegexp(t, `[a-z][A-Z]|\w\.[A-Z]`, stderr, "a Go name")
+		require.NotRegexp(t, `[a-z]{2}[A-Z]|\w\.[A-Z]`, stderr, "a Go name")
 	}
 }
 

@@ -250,7 +250,7 @@ func TestServeRejectsInvalidFlags(t *testing.T) {
 		{"--in-memory --advertise nowhere", exitFailed, "advertise"},
 		{"--in-memory --tls-cert " + certFile, exitUsage, "both --tls-cert and --tls-key"},
 		{"--in-memory --tls-cert " + certFile + " --tls-key " + certFile, exitFailed, "with key"},
-		{"--in-memory --tls-cert " + certFile + " --tls-key " + keyFile + " --tls-client-ca " + keyFile, exitFailed, "no PEM certificate"},
+		{"--in-memory --tls-cert " + certFile + " --tls-key " + keyFile + " --tls-client-ca " + keyFile, exitFailed, "no valid PEM certificate"},
 		{"--in-memory --tls-cert /nonexistent --tls-key " + keyFile, exitFailed, "/nonexistent"},
 		{"--in-memory --brokers b:1", exitUsage, "--brokers is a client flag"},
 		{"--config /nonexistent", exitUsage, "/nonexistent"},
