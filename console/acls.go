@@ -142,11 +142,11 @@ func (c *Console) acls(ctx context.Context, client *kgo.Client, w http.ResponseW
 	if d.Question, err = checkAccess(q, rules); err != nil {
 		return err
 	}
-	said := map[string]string{"added": "The ACL was added.", "changed": "The ACL was changed.", "deleted": "The ACL was deleted."}[q.Get("did")]
+	notice := map[string]string{"added": "The ACL was added.", "changed": "The ACL was changed.", "deleted": "The ACL was deleted."}[q.Get("did")]
 	if q.Get("did") == "added" && d.Warning != "" {
-		said = "The ACL was stored."
+		notice = "The ACL was stored."
 	}
-	return c.render(w, r, "rights", http.StatusOK, page{Title: "ACLs", Section: "rights", Data: &d, Done: said})
+	return c.render(w, r, "rights", http.StatusOK, page{Title: "ACLs", Section: "rights", Data: &d, Done: notice})
 }
 
 // storedRules returns all ACLs. Kafka returns SECURITY_DISABLED if it has no authorizer. Older leat

@@ -44,13 +44,13 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 	d := clusterData{Now: s, Nodes: s.Nodes}
 	var wg sync.WaitGroup
 	found, errs := make([][]admin.Transfer, len(d.Nodes)), make([]error, len(d.Nodes))
-	asking, cancel := context.WithTimeout(ctx, nodeTimeout)
+	nodeCtx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	for i, n := range d.Nodes {
 		if !n.Down && n.Drains {
 			wg.Go(func() {
 				var values map[string]string
-				if values, errs[i] = admin.OwnProperties(asking, client, n.ID, properties.Transfers); errs[i] == nil {
+				if values, errs[i] = admin.OwnProperties(nodeCtx, client, n.ID, properties.Transfers); errs[i] == nil {
 					found[i], errs[i] = admin.TransfersTo(n.ID, values)
 				}
 			})
@@ -127,11 +127,11 @@ func (c *Console) drain(ctx context.Context, w http.ResponseWriter, r *http.Requ
 		return badRequest("These brokers do not support draining. Only leat nodes do.")
 	}
 	req := admin.SetNodeRequest(n.ID, properties.Draining, r.PostForm.Get("action") == "drain")
-	answer, err := askNodes(ctx, client, s.Nodes, req)
-	if err != nil || len(answer.(*kmsg.IncrementalAlterConfigsResponse).Resources) == 0 {
+	result, err := askNodes(ctx, client, s.Nodes, req)
+	if err != nil || len(result.(*kmsg.IncrementalAlterConfigsResponse).Resources) == 0 {
 		return changeError(fmt.Sprintf("Draining node %d", n.ID), cmp.Or(err, errIncomplete), "")
 	}
-	for _, o := range answer.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+	for _, o := range result.(*kmsg.IncrementalAlterConfigsResponse).Resources {
 		text := ""
 		if o.ErrorMessage != nil {
 			text = *o.ErrorMessage

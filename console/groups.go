@@ -43,11 +43,11 @@ func (c *Console) groups(w http.ResponseWriter, r *http.Request) error {
 	}
 	slices.SortStableFunc(d.Groups, byLag)
 	d.Groups, d.Paging = paginate(r, d.Groups)
-	said := ""
+	notice := ""
 	if name := r.URL.Query().Get("deleted"); name != "" && s.groups[name] == nil && s.GroupsErr == nil {
-		said = fmt.Sprintf("Group %s was deleted.", name)
+		notice = fmt.Sprintf("Group %s was deleted.", name)
 	}
-	return c.render(w, r, "groups", http.StatusOK, page{Title: "Groups", Section: "groups", Live: max(s.refreshSeconds(), 5), Data: &d, Done: said, Gaps: s.Gaps})
+	return c.render(w, r, "groups", http.StatusOK, page{Title: "Groups", Section: "groups", Live: max(s.refreshSeconds(), 5), Data: &d, Done: notice, Gaps: s.Gaps})
 }
 
 // byLag sorts groups with an unknown lag first, then by descending lag.
@@ -133,11 +133,11 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 	}
 	slices.SortFunc(d.Lines, func(a, b groupLine) int { return a.Compare(b.TopicPartition) })
 	d.Lines, d.Paging = paginate(r, d.Lines)
-	said := ""
+	notice := ""
 	if r.URL.Query().Get("did") == "reset" {
-		said = "The offsets were reset."
+		notice = "The offsets were reset."
 	}
-	return c.render(w, r, "group", http.StatusOK, page{Title: name, Section: "groups", Live: s.refreshSeconds(), Data: &d, Done: said, Gaps: s.Gaps})
+	return c.render(w, r, "group", http.StatusOK, page{Title: name, Section: "groups", Live: s.refreshSeconds(), Data: &d, Done: notice, Gaps: s.Gaps})
 }
 
 // move is the planned offset reset of one partition.
@@ -214,8 +214,8 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 		if typed := f.Get("confirm"); typed != g.Name && typed != oneLine(g.Name) {
 			return badRequest("Nothing was deleted: the confirmation does not match %s.", g.Name)
 		}
-		answer, err := adm.DeleteGroup(ctx, g.Name)
-		if err = cmp.Or(err, answer.Err); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		result, err := adm.DeleteGroup(ctx, g.Name)
+		if err = cmp.Or(err, result.Err); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 			return changeError("Deleting group "+g.Name, c.explainDenied(err, access.OnGroup(kmsg.ACLOperationDelete, g.Name)), "")
 		}
 		c.invalidate()

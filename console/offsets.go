@@ -73,8 +73,8 @@ func (o offsets) err() error {
 }
 
 // add records the outcome of a request.
-func (o offsets) add(req *kmsg.ListOffsetsRequest, answer kmsg.Response, err error) {
-	resp, ok := answer.(*kmsg.ListOffsetsResponse)
+func (o offsets) add(req *kmsg.ListOffsetsRequest, result kmsg.Response, err error) {
+	resp, ok := result.(*kmsg.ListOffsetsResponse)
 	if err != nil || !ok {
 		for i := range req.Topics {
 			for _, p := range req.Topics[i].Partitions {
@@ -120,18 +120,18 @@ func listOffsets(ctx context.Context, client *kgo.Client, topics []*topic, time 
 	}
 	// Query each leader directly, because kgo would first refresh its metadata.
 	var mu sync.Mutex // guards out
-	var asking sync.WaitGroup
+	var inFlight sync.WaitGroup
 	for leader := range leaders {
-		asking.Go(func() {
+		inFlight.Go(func() {
 			for req := range listRequests(topics, time, committed, func(_ string, p *partition) bool { return p.Leader == leader }) {
-				answer, err := client.Broker(int(leader)).RetriableRequest(ctx, req)
+				result, err := client.Broker(int(leader)).RetriableRequest(ctx, req)
 				mu.Lock()
-				out.add(req, answer, err)
+				out.add(req, result, err)
 				mu.Unlock()
 			}
 		})
 	}
-	asking.Wait()
+	inFlight.Wait()
 	// Retry partitions whose leader has changed, and let kgo find the new one.
 	for req := range listRequests(topics, time, committed, func(t string, p *partition) bool { return p.Leader >= 0 && !out.of(t, p.Number).final() }) {
 		for _, shard := range client.RequestSharded(ctx, req) {

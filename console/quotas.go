@@ -115,8 +115,8 @@ func (c *Console) quotas(ctx context.Context, client *kgo.Client, w http.Respons
 		d.Quotas = append(d.Quotas, l)
 	}
 	d.Quotas, d.Paging = paginate(r, d.Quotas)
-	said := map[string]string{"set": "The quota was set.", "deleted": "The quota was deleted."}[q.Get("did")]
-	return c.render(w, r, "quotas", http.StatusOK, page{Title: "Quotas", Section: "quotas", Data: &d, Done: said})
+	notice := map[string]string{"set": "The quota was set.", "deleted": "The quota was deleted."}[q.Get("did")]
+	return c.render(w, r, "quotas", http.StatusOK, page{Title: "Quotas", Section: "quotas", Data: &d, Done: notice})
 }
 
 func (c *Console) changeQuotas(ctx context.Context, client *kgo.Client, w http.ResponseWriter, r *http.Request) error {

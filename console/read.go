@@ -122,11 +122,11 @@ func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leade
 		byNumber[p.Partition] = s
 	}
 	req.Topics = append(req.Topics, rt)
-	answer, err := client.Broker(int(leader)).RetriableRequest(ctx, req)
+	result, err := client.Broker(int(leader)).RetriableRequest(ctx, req)
 	if err != nil {
 		return err
 	}
-	resp := answer.(*kmsg.FetchResponse)
+	resp := result.(*kmsg.FetchResponse)
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return err
 	}

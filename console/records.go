@@ -281,7 +281,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	var e event
-	told := time.Time{}
+	reported := time.Time{}
 	tell := func(rows []row) error {
 		e.Rows, e.Scanned, e.Total = "", s.scanned, s.total
 		e.Unread = s.unread()
@@ -292,8 +292,8 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 			}
 			e.Rows = b.String()
 		}
-		told = time.Now()
-		if err := out.SetWriteDeadline(told.Add(requestTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		reported = time.Now()
+		if err := out.SetWriteDeadline(reported.Add(requestTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 			return err
 		}
 		if err := json.NewEncoder(w).Encode(&e); err != nil {
@@ -312,7 +312,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 		err = s.search(r.Context(), func(rows []row) bool {
 			rows = rows[:min(len(rows), foundMax-e.Found)]
 			e.Found += len(rows)
-			if len(rows) > 0 || time.Since(told) > progressPause {
+			if len(rows) > 0 || time.Since(reported) > progressPause {
 				sent = tell(rows)
 			}
 			return sent == nil && e.Found < foundMax

@@ -35,11 +35,11 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 	// Query a node directly, because kgo would cache the metadata of all topics.
 	all := kmsg.NewPtrMetadataRequest()
 	all.Topics = nil
-	answer, err := askNodes(ctx, client, s.Nodes, all)
+	result, err := askNodes(ctx, client, s.Nodes, all)
 	if err != nil {
 		return nil, err
 	}
-	metadata := answer.(*kmsg.MetadataResponse)
+	metadata := result.(*kmsg.MetadataResponse)
 	if err := kerr.ErrorForCode(metadata.ErrorCode); err != nil {
 		return nil, err
 	}
@@ -336,8 +336,8 @@ func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) {
 	// fetch and cache the metadata of the groups' topics.
 	var left []string
 	for id, names := range coordinated {
-		answer, err := client.Broker(int(id)).RetriableRequest(ctx, commitsOf(names))
-		resp, ok := answer.(*kmsg.OffsetFetchResponse)
+		result, err := client.Broker(int(id)).RetriableRequest(ctx, commitsOf(names))
+		resp, ok := result.(*kmsg.OffsetFetchResponse)
 		if err != nil || !ok || resp.Version < 8 { // older versions support only one group
 			left = append(left, names...)
 			continue

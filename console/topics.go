@@ -92,11 +92,11 @@ func (c *Console) topics(w http.ResponseWriter, r *http.Request) error {
 		d.Sort = ""
 	}
 	d.Topics, d.Paging = paginate(r, d.Topics)
-	said := ""
+	notice := ""
 	if name := q.Get("deleted"); name != "" && s.topics[name] == nil {
-		said = fmt.Sprintf("Topic %s was deleted.", name)
+		notice = fmt.Sprintf("Topic %s was deleted.", name)
 	}
-	return c.render(w, r, "topics", http.StatusOK, page{Title: "Topics", Section: "topics", Live: max(s.refreshSeconds(), 5), Data: &d, Done: said, Gaps: s.Gaps})
+	return c.render(w, r, "topics", http.StatusOK, page{Title: "Topics", Section: "topics", Live: max(s.refreshSeconds(), 5), Data: &d, Done: notice, Gaps: s.Gaps})
 }
 
 // changeError returns a pageError for a change that was rejected or whose outcome is unknown, or
@@ -135,9 +135,9 @@ func (c *Console) createTopic(ctx context.Context, w http.ResponseWriter, r *htt
 			return badRequest("%q is not a valid replication factor.", v)
 		}
 	}
-	answer, err := adm.CreateTopic(ctx, int32(partitions), int16(replicas), nil, name)
+	result, err := adm.CreateTopic(ctx, int32(partitions), int16(replicas), nil, name)
 	may := access.OnTopic(kmsg.ACLOperationCreate, name)
-	if err := changeError(fmt.Sprintf("Creating topic %q", name), c.explainDenied(err, may), answer.ErrMessage); err != nil {
+	if err := changeError(fmt.Sprintf("Creating topic %q", name), c.explainDenied(err, may), result.ErrMessage); err != nil {
 		return err
 	}
 	c.await(ctx, func(s *snapshot) bool { return s.topics[name] != nil })
@@ -202,8 +202,8 @@ func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
 			d.SetCount++
 		}
 	}
-	said := map[string]string{"created": "The topic was created.", "set": "The config was changed.", "inherited": "The config was reset to its default.", "partitions": "The partitions were added."}
-	return c.render(w, r, "topic", http.StatusOK, page{Title: t.Name, Section: "topics", Live: max(s.refreshSeconds(), 5), Data: &d, Done: said[r.URL.Query().Get("did")], Gaps: s.Gaps})
+	notice := map[string]string{"created": "The topic was created.", "set": "The config was changed.", "inherited": "The config was reset to its default.", "partitions": "The partitions were added."}
+	return c.render(w, r, "topic", http.StatusOK, page{Title: t.Name, Section: "topics", Live: max(s.refreshSeconds(), 5), Data: &d, Done: notice[r.URL.Query().Get("did")], Gaps: s.Gaps})
 }
 
 // settings returns the configs of a topic, overrides first.
@@ -322,9 +322,9 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		if f.Get("confirm") != t.Name {
 			return badRequest("Nothing was deleted: the confirmation does not match %s.", t.Name)
 		}
-		answer, err := adm.DeleteTopic(ctx, t.Name)
+		result, err := adm.DeleteTopic(ctx, t.Name)
 		may := access.OnTopic(kmsg.ACLOperationDelete, t.Name)
-		if err := changeError("Deleting "+t.Name, c.explainDenied(err, may), answer.ErrMessage); err != nil {
+		if err := changeError("Deleting "+t.Name, c.explainDenied(err, may), result.ErrMessage); err != nil {
 			return err
 		}
 		c.await(ctx, func(s *snapshot) bool { return s.topics[t.Name] == nil })

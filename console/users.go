@@ -67,14 +67,14 @@ func (c *Console) users(ctx context.Context, client *kgo.Client, w http.Response
 		}
 	}
 	d.Users, d.Paging = paginate(r, d.Users)
-	said := ""
+	notice := ""
 	if name := q.Get("name"); name != "" {
-		said = map[string]string{"set": "%s can log in with the new password.", "deleted": "%s was deleted. The user's ACLs were kept."}[q.Get("did")]
-		if said != "" {
-			said = fmt.Sprintf(said, name)
+		notice = map[string]string{"set": "%s can log in with the new password.", "deleted": "%s was deleted. The user's ACLs were kept."}[q.Get("did")]
+		if notice != "" {
+			notice = fmt.Sprintf(notice, name)
 		}
 	}
-	return c.render(w, r, "users", http.StatusOK, page{Title: "Users", Section: "users", Data: &d, Done: said})
+	return c.render(w, r, "users", http.StatusOK, page{Title: "Users", Section: "users", Data: &d, Done: notice})
 }
 
 func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.ResponseWriter, r *http.Request) error {

@@ -51,12 +51,12 @@ func (a *app) aclExplainCommand() *cobra.Command {
 			return err
 		}
 		d := access.NewRules(stored).Decide(want.User, host, access.Action{Operation: want.Operation, Type: want.Type, Name: want.Name})
-		answer := explained{Allowed: d.Allowed}
+		result := explained{Allowed: d.Allowed}
 		if d.Rule != nil {
 			l := listed(d.Rule)
-			answer.Rule = &l
+			result.Rule = &l
 		}
-		return a.print(answer, func(w io.Writer) {
+		return a.print(result, func(w io.Writer) {
 			word := "no"
 			if d.Allowed {
 				word = "yes"

@@ -261,11 +261,11 @@ func (s *backupSource) fetch(ctx context.Context, t *backup.Topic, number int32,
 	p.Partition, p.FetchOffset, p.CurrentLeaderEpoch, p.PartitionMaxBytes = number, int64(from), -1, int32(maxBytes)
 	topic.Partitions = append(topic.Partitions, p)
 	req.Topics = append(req.Topics, topic)
-	answer, err := s.client.Broker(int(leader)).Request(ctx, req)
+	result, err := s.client.Broker(int(leader)).Request(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	resp := answer.(*kmsg.FetchResponse)
+	resp := result.(*kmsg.FetchResponse)
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return nil, err
 	}

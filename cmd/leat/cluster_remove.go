@@ -53,11 +53,11 @@ func removeNode(ctx context.Context, client *kgo.Client, node int32) error {
 	}
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = node
-	answer, err := askAny(ctx, client, node, req)
+	result, err := askAny(ctx, client, node, req)
 	if err != nil {
 		return err
 	}
-	resp := answer.(*kmsg.UnregisterBrokerResponse)
+	resp := result.(*kmsg.UnregisterBrokerResponse)
 	err = annotate(kerr.ErrorForCode(resp.ErrorCode), text(resp.ErrorMessage), "node %d", node)
 	if errors.Is(err, kerr.InvalidRequest) {
 		err = hintf(err, "run \"leat cluster drain %d\" first", node)

@@ -89,14 +89,14 @@ func (a *app) consoleCommand() *cobra.Command {
 		if err != nil {
 			return errors.Join(err, pages.Close())
 		}
-		told := a.printConsoleReady(s.url)
-		if told == nil {
+		printErr := a.printConsoleReady(s.url)
+		if printErr == nil {
 			select {
 			case <-ctx.Done():
 			case <-s.ended.Done():
 			}
 		}
-		return errors.Join(told, pages.Close(), s.close())
+		return errors.Join(printErr, pages.Close(), s.close())
 	})
 	return cmd
 }

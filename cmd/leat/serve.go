@@ -187,14 +187,14 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		context.AfterFunc(pages.ended, cancel)
 		r.Console = pages.url
 	}
-	var told error
+	var printErr error
 	err = serveClients(serving, log, func() {
-		if told = a.printReady(r); told != nil {
+		if printErr = a.printReady(r); printErr != nil {
 			cancel()
 		}
 	})
 	logger.Info("shutting down", "listen", r.Listen)
-	return errors.Join(told, err)
+	return errors.Join(printErr, err)
 }
 
 // announced is a listener that calls ready before the first Accept. By then ServeKafka has
