@@ -150,8 +150,8 @@ func isFenced(err error) bool {
 }
 
 // partitionsOf returns the partitions in an Update's transaction.
-func (cm *committer) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) ([]txn.TopicPartition, error) {
-	var list []txn.TopicPartition
+func (cm *committer) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) ([]base.TopicPartition, error) {
+	var list []base.TopicPartition
 	to := slices.Collect(maps.Keys(only))
 	for _, a := range batches {
 		to = append(to, a.To.(*Partition))
@@ -160,14 +160,14 @@ func (cm *committer) partitionsOf(ctx context.Context, batches []*engine.Append,
 		if to.topic.deleted.Load() {
 			return nil, engine.WithTopic(to.topic.name, engine.ErrTopicDeleted)
 		}
-		list = append(list, txn.TopicPartition{Topic: to.topic.name, Partition: to.number})
+		list = append(list, base.TopicPartition{Topic: to.topic.name, Partition: to.number})
 	}
 	if offsets != nil {
 		p, err := cm.c.groupPartition(ctx, offsets.Group)
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, txn.TopicPartition{Topic: p.topic.name, Partition: p.number})
+		list = append(list, base.TopicPartition{Topic: p.topic.name, Partition: p.number})
 	}
 	return list, nil
 }

@@ -60,7 +60,7 @@ func (w *markerWriter) endTransaction(ctx context.Context, m txn.Markers) error 
 
 // sendMarkers makes one request per leader. It returns the partitions that still lack a marker, and
 // one of their errors.
-func (w *markerWriter) sendMarkers(ctx context.Context, m txn.Markers) (left []txn.TopicPartition, err error) {
+func (w *markerWriter) sendMarkers(ctx context.Context, m txn.Markers) (left []base.TopicPartition, err error) {
 	by := make(map[base.NodeID]*markerShare)
 	known := false // whether catchUp has run
 	for _, tp := range m.Partitions {
@@ -98,12 +98,12 @@ func (w *markerWriter) sendMarkers(ctx context.Context, m txn.Markers) (left []t
 
 // markerShare is the subset of a transaction's partitions that one node leads.
 type markerShare struct {
-	partitions []txn.TopicPartition
+	partitions []base.TopicPartition
 	led        []routing.Leadership
 	errs       []error
 }
 
-func (s *markerShare) add(tp txn.TopicPartition, at routing.Leadership) {
+func (s *markerShare) add(tp base.TopicPartition, at routing.Leadership) {
 	s.partitions, s.led = append(s.partitions, tp), append(s.led, at)
 }
 
@@ -131,7 +131,7 @@ func (w *markerWriter) askForMarkers(ctx context.Context, node base.NodeID, m tx
 }
 
 // partitionOf looks up a partition by topic name. It returns nil if there is none.
-func (c *Node) partitionOf(tp txn.TopicPartition) *Partition {
+func (c *Node) partitionOf(tp base.TopicPartition) *Partition {
 	t := c.topic(tp.Topic)
 	if t == nil {
 		return nil
@@ -248,7 +248,7 @@ func (q *markerQueue) sendLoop(c *Node, node base.NodeID) {
 // marker is a marker being written to a partition that this node leads.
 type marker struct {
 	of      *txn.Markers
-	in      txn.TopicPartition
+	in      base.TopicPartition
 	err     *error // receives the result
 	part    *Partition
 	replica *store.Partition

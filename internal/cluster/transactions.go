@@ -67,7 +67,7 @@ func (o *transactionLog) Finish(context.Context, []txn.KV, []txn.Markers, func()
 }
 
 // SeparateMarkers implements txn.Log. A partition is, or may later be, in a different Raft log.
-func (o *transactionLog) SeparateMarkers([]txn.TopicPartition) bool { return true }
+func (o *transactionLog) SeparateMarkers([]base.TopicPartition) bool { return true }
 
 // WriteMarkers implements txn.Log.
 func (o *transactionLog) WriteMarkers(ctx context.Context, m txn.Markers) error {

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/test/kafkatest"
@@ -323,7 +324,7 @@ func TestDuplicateMarkerIsWrittenOnce(t *testing.T) {
 		require.NoError(t, client.ProduceSync(t.Context(), kgo.StringRecord("v")).FirstErr())
 		id, epoch, err := client.ProducerID(t.Context())
 		require.NoError(t, err)
-		m := txn.Markers{Producer: txn.Producer{ID: id, Epoch: epoch}, CoordinatorEpoch: 1, Commit: true, Partitions: []txn.TopicPartition{{Topic: "t"}}}
+		m := txn.Markers{Producer: txn.Producer{ID: id, Epoch: epoch}, CoordinatorEpoch: 1, Commit: true, Partitions: []base.TopicPartition{{Topic: "t"}}}
 		for _, errs := range c.at(1).WriteMarkers(t.Context(), []txn.Markers{m, m, m}) {
 			require.Equal(t, []error{nil}, errs)
 		}

@@ -146,7 +146,7 @@ func (cm *committer) coordinate(ctx context.Context, u *updater, here func(conte
 }
 
 // begin starts an updater's transaction on partitions and returns its producer.
-func (cm *committer) begin(ctx context.Context, u *updater, partitions []txn.TopicPartition) (p txn.Producer, err error) {
+func (cm *committer) begin(ctx context.Context, u *updater, partitions []base.TopicPartition) (p txn.Producer, err error) {
 	for fresh := false; ; fresh = true {
 		if u.producer == nil {
 			fresh = true

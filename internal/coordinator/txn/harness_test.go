@@ -268,7 +268,7 @@ func (w *world) init(id string) Producer {
 	return p
 }
 
-func (w *world) add(id string, p Producer, tv2 bool, partitions ...TopicPartition) {
+func (w *world) add(id string, p Producer, tv2 bool, partitions ...base.TopicPartition) {
 	require.NoError(w.t, w.c.AddPartitions(w.t.Context(), AddRequest{TransactionalID: id, Producer: p, TV2: tv2, Partitions: partitions}))
 }
 

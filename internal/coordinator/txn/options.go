@@ -20,9 +20,6 @@ type Producer struct {
 	Epoch int16
 }
 
-// TopicPartition is a partition that a transaction writes to.
-type TopicPartition = base.TopicPartition
-
 // Markers describes the markers that end a transaction: an identical one in each partition.
 type Markers struct {
 	// Producer is the transaction's producer. With TV2 its epoch is higher than that of the data.
