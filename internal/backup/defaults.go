@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // DefaultsFile holds the engine.Defaults of the source until a Log opens the backup. A standalone
@@ -59,5 +60,5 @@ func writeFile(fsys store.FS, dir, name string, data []byte) error {
 		return err
 	}
 	_, err = f.Write(data)
-	return errors.Join(err, f.Sync(), f.Close(), store.SyncDir(fsys, dir))
+	return errors.Join(err, f.Sync(), f.Close(), diskfs.SyncDir(fsys, dir))
 }

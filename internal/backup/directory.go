@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 const (
@@ -80,7 +81,7 @@ func (d *directory) rename(from, to string) error {
 	if err := d.fs.Rename(from, to); err != nil {
 		return err
 	}
-	return store.SyncDir(d.fs, d.fs.PathDir(to))
+	return diskfs.SyncDir(d.fs, d.fs.PathDir(to))
 }
 
 // remove removes a directory, if it exists, atomically with respect to crashes.

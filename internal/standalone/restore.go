@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -45,7 +46,7 @@ func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machi
 	if err := fsys.Remove(fsys.PathJoin(m.Dir, backup.Mark)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := store.SyncDir(fsys, m.Dir); err != nil {
+	if err := diskfs.SyncDir(fsys, m.Dir); err != nil {
 		return err
 	}
 	outcomes, producers, err := abandonTransactions(ctx, m, r)

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -52,7 +53,7 @@ func restoreDefaults(host engine.SettingsHost, m engine.Machine) error {
 		err = fsys.Remove(fsys.PathJoin(m.Dir, backup.DefaultsFile))
 	}
 	if err == nil {
-		err = store.SyncDir(fsys, m.Dir)
+		err = diskfs.SyncDir(fsys, m.Dir)
 	}
 	if err != nil {
 		return fmt.Errorf("restoring the defaults of the backup in %s: %w", m.Dir, err)

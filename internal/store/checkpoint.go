@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // Checkpoint creates a consistent copy of the store in dir, which must not exist, while writes
@@ -35,7 +37,7 @@ func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) er
 		return fs.ErrExist
 	}
 	parent := fsys.PathDir(dir)
-	if err := makeDir(fsys, parent); err != nil {
+	if err := diskfs.MakeDir(fsys, parent); err != nil {
 		return err
 	}
 	// Rename the directory into place only when it is complete.
@@ -67,7 +69,7 @@ func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) er
 	if err != nil {
 		return errors.Join(err, fsys.RemoveAll(unfinished))
 	}
-	return SyncDir(fsys, parent)
+	return diskfs.SyncDir(fsys, parent)
 }
 
 // removeLogs removes the write-ahead logs from a checkpoint, whose sstables hold everything flushed
@@ -85,7 +87,7 @@ func removeLogs(fsys FS, dir string) error {
 			}
 		}
 	}
-	return SyncDir(fsys, dir)
+	return diskfs.SyncDir(fsys, dir)
 }
 
 // linkTo links the value files that a checkpoint may reference into dir. The caller must hold the
@@ -117,7 +119,7 @@ func (l *valueLog) linkTo(fsys FS, dir string) error {
 			return err
 		}
 	}
-	return errors.Join(SyncDir(fsys, to), SyncDir(fsys, dir))
+	return errors.Join(diskfs.SyncDir(fsys, to), diskfs.SyncDir(fsys, dir))
 }
 
 // Flush writes the memtables to sstables and returns when they are durable.

@@ -164,7 +164,7 @@ func (s *Store) lead() {
 		<-before
 	}
 	// An earlier commit's failure also fails this commit, even if it wrote nothing or its own fsync
-	// succeeded. Also, failStopFS hides fsync errors from Pebble.
+	// succeeded. Also, diskfs.FailStopFS hides fsync errors from Pebble.
 	if err == nil {
 		err = s.diskErr()
 	}

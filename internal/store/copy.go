@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 const (
@@ -50,7 +51,7 @@ func (s *Store) NewCopier() (*Copier, error) {
 	}
 	s.values.enableBulk()
 	c := &Copier{s: s, dir: s.fs.PathJoin(s.opts.Dir, stagedRoot, copyDir)}
-	if err := errors.Join(s.fs.RemoveAll(c.dir), makeDir(s.fs, c.dir)); err != nil {
+	if err := errors.Join(s.fs.RemoveAll(c.dir), diskfs.MakeDir(s.fs, c.dir)); err != nil {
 		return nil, err
 	}
 	for i, kind := range copiedKinds {

@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // Damage describes a corrupt file, or a partition in which a reader found a checksum mismatch.
@@ -313,7 +314,7 @@ func (s *Store) RemoveDamaged(ids ...base.PartitionID) error {
 }
 
 // backgroundError handles errors from Pebble's background goroutines. These are read errors,
-// because failStopFS handles write errors and hides them from Pebble. They do not fail the store,
+// because diskfs.FailStopFS handles write errors and hides them from Pebble. They do not fail the store,
 // except in a flush, which reads nothing.
 func (s *Store) backgroundError(err error) {
 	switch backgroundWork() {
@@ -327,7 +328,7 @@ func (s *Store) backgroundError(err error) {
 			return
 		}
 		time.AfterFunc(pause, s.compactions.UpdateGetAllowedWithoutPermission)
-		if pause == minCompactionPause && s.diskErr() == nil && !errors.Is(err, errNoSpaceForTable) { // a failed or full disk is already logged
+		if pause == minCompactionPause && s.diskErr() == nil && !errors.Is(err, diskfs.ErrNoSpaceForTable) { // a failed or full disk is already logged
 			s.opts.Logger.Warn("storage compaction cannot read its input files; retrying with backoff, other compactions continue", "dir", s.opts.Dir, "err", err.Error())
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -55,7 +56,7 @@ func TestCorruptionIsContained(t *testing.T) {
 	whole, want := manyTopics(t, partitions)
 	kinds := map[string]int{}
 	for name := range whole {
-		if ext := path.Ext(name); isTable(name) || ext == valueSuffix {
+		if ext := path.Ext(name); diskfs.IsTable(name) || ext == valueSuffix {
 			kinds[ext]++
 			t.Run(path.Base(name), func(t *testing.T) {
 				t.Parallel()
@@ -109,7 +110,7 @@ func testCorruptionContained(t *testing.T, fs FS, damaged string, want map[base.
 	}
 	for _, d := range s.Damages() {
 		for id := range want {
-			require.True(t, !d.Touches(id) || bad[id] != nil || isTable(damaged), "%d is said to be damaged: %v", id, d)
+			require.True(t, !d.Touches(id) || bad[id] != nil || diskfs.IsTable(damaged), "%d is said to be damaged: %v", id, d)
 		}
 	}
 	for _, id := range ids {
@@ -123,7 +124,7 @@ func testCorruptionContained(t *testing.T, fs FS, damaged string, want map[base.
 	require.NoError(t, s.Reclaim(t.Context()))
 	require.NoError(t, s.Failure())
 	require.NoError(t, s.Close())
-	if len(bad) > 0 && isTable(damaged) {
+	if len(bad) > 0 && diskfs.IsTable(damaged) {
 		_, err := fs.Stat(fs.PathJoin("log", damaged))
 		require.ErrorIs(t, err, iofs.ErrNotExist)
 	}
@@ -147,7 +148,7 @@ func testCorruptionContained(t *testing.T, fs FS, damaged string, want map[base.
 func TestCorruptionRetriesBackOff(t *testing.T) {
 	testenv.Sequential(t)
 	whole, want := manyTopics(t, 3)
-	tables := slices.DeleteFunc(slices.Sorted(maps.Keys(whole)), func(name string) bool { return !isTable(name) })
+	tables := slices.DeleteFunc(slices.Sorted(maps.Keys(whole)), func(name string) bool { return !diskfs.IsTable(name) })
 	for _, name := range tables[:testenv.Size(1, len(tables))] {
 		changed := maps.Clone(whole)
 		changed[name] = bytes.Clone(whole[name])

@@ -1,55 +1,17 @@
 package store
 
 import (
-	"errors"
-	"fmt"
 	"path/filepath"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
-
-// makeDir creates a directory and its parents durably. Losing the entry of any of them would lose
-// the directory's contents.
-func makeDir(fsys FS, dir string) error {
-	var made []string
-	for d := dir; ; {
-		if info, err := fsys.Stat(d); err == nil {
-			if !info.IsDir() {
-				return fmt.Errorf("%s is not a directory", d)
-			}
-			break
-		}
-		parent := fsys.PathDir(d)
-		if parent == d {
-			break
-		}
-		made = append(made, parent)
-		d = parent
-	}
-	if err := fsys.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	for _, d := range made {
-		if err := SyncDir(fsys, d); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// SyncDir makes the entries of a directory durable.
-func SyncDir(fsys FS, dir string) error {
-	d, err := fsys.OpenDir(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
 
 // LinkDir copies a directory in which no Store is open. Immutable files (sstables, blob files and
 // the value log) are hard-linked if the file system supports it.
 func LinkDir(fsys FS, from, to string) error {
-	if err := makeDir(fsys, to); err != nil {
+	if err := diskfs.MakeDir(fsys, to); err != nil {
 		return err
 	}
 	names, err := fsys.List(from)
@@ -67,7 +29,7 @@ func LinkDir(fsys FS, from, to string) error {
 		case info.IsDir():
 			err = LinkDir(fsys, src, dst)
 		case isImmutable(name):
-			err = vfs.LinkOrCopy(linkFallbackFS{fsys}, src, dst)
+			err = vfs.LinkOrCopy(diskfs.LinkFallbackFS{FS: fsys}, src, dst)
 		default:
 			err = vfs.Copy(fsys, src, dst)
 		}
@@ -75,7 +37,7 @@ func LinkDir(fsys FS, from, to string) error {
 			return err
 		}
 	}
-	return SyncDir(fsys, to)
+	return diskfs.SyncDir(fsys, to)
 }
 
 func isImmutable(name string) bool {
@@ -89,7 +51,7 @@ func isImmutable(name string) bool {
 
 // FS returns the file system that the store was opened with.
 func (s *Store) FS() FS {
-	if p, ok := s.opts.FS.(retryFS); ok {
+	if p, ok := s.opts.FS.(diskfs.RetryFS); ok {
 		return p.FS
 	}
 	return s.opts.FS

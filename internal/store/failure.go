@@ -23,7 +23,7 @@ func (s *Store) diskErr() error {
 func (s *Store) fail(cause error) error {
 	err := fmt.Errorf("%w: %w", ErrFailed, cause)
 	first := s.failure.CompareAndSwap(nil, &err)
-	s.fs.freeze()
+	s.fs.Freeze()
 	if first {
 		s.opts.Logger.Error("storage failed; rejecting all writes", "dir", s.opts.Dir, "err", cause)
 		if s.opts.OnFail != nil && s.opened.Load() {

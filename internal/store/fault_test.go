@@ -20,6 +20,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // smallMemTable makes logs rotate and memtables flush after a few batches.
@@ -170,10 +171,10 @@ func faultPoints() map[string]faultPoint {
 		"wal create": func(op errorfs.Op) bool {
 			return isWAL(op) && (op.Kind == errorfs.OpCreate || op.Kind == errorfs.OpReuseForWrite)
 		},
-		"table create":   func(op errorfs.Op) bool { return isTable(op.Path) && op.Kind == errorfs.OpCreate },
+		"table create":   func(op errorfs.Op) bool { return diskfs.IsTable(op.Path) && op.Kind == errorfs.OpCreate },
 		"table write":    func(op errorfs.Op) bool { return strings.HasSuffix(op.Path, ".sst") && op.Kind == errorfs.OpFileWrite },
 		"blob write":     func(op errorfs.Op) bool { return strings.HasSuffix(op.Path, ".blob") && op.Kind == errorfs.OpFileWrite },
-		"table fsync":    func(op errorfs.Op) bool { return isTable(op.Path) && isSync(op) },
+		"table fsync":    func(op errorfs.Op) bool { return diskfs.IsTable(op.Path) && isSync(op) },
 		"manifest write": func(op errorfs.Op) bool { return isManifest(op) && op.Kind == errorfs.OpFileWrite },
 		"manifest fsync": func(op errorfs.Op) bool { return isManifest(op) && isSync(op) },
 		"directory fsync": func(op errorfs.Op) bool {

@@ -7,13 +7,14 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // lockDirectory locks the directory for this Store. It returns ErrLocked if another Store, in any
 // process, holds the lock.
 func (s *Store) lockDirectory() (*pebble.Lock, error) {
-	lock, err := pebble.LockDirectory(s.opts.Dir, locking(s.opts.FS))
+	lock, err := pebble.LockDirectory(s.opts.Dir, diskfs.Locking(s.opts.FS))
 	if err != nil {
 		return nil, fmt.Errorf("opening %s: %w", s.opts.Dir, lockError(err))
 	}
@@ -23,18 +24,11 @@ func (s *Store) lockDirectory() (*pebble.Lock, error) {
 // LockFile creates a file and its parent directories, and locks the file until Close. It returns
 // ErrLocked if the lock is already held, in any process.
 func LockFile(fsys FS, name string) (io.Closer, error) {
-	if err := makeDir(fsys, fsys.PathDir(name)); err != nil {
+	if err := diskfs.MakeDir(fsys, fsys.PathDir(name)); err != nil {
 		return nil, err
 	}
-	lock, err := locking(fsys).Lock(name)
+	lock, err := diskfs.Locking(fsys).Lock(name)
 	return lock, lockError(err)
-}
-
-func locking(fsys FS) FS {
-	if vfs.Root(fsys) == vfs.Default {
-		return lockFS{fsys}
-	}
-	return fsys
 }
 
 func lockError(err error) error {
@@ -47,11 +41,3 @@ func lockError(err error) error {
 	}
 	return err
 }
-
-// lockFS ties a lock to the open file. On Unix, Pebble uses a per-process POSIX record lock, which
-// is released when the process closes any descriptor of the file, for example during a backup that
-// reads the whole directory.
-type lockFS struct{ vfs.FS }
-
-// Lock returns syscall.EAGAIN if the lock is already held.
-func (lockFS) Lock(name string) (io.Closer, error) { return lock(name) }

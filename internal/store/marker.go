@@ -4,6 +4,8 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // markerFS makes Pebble's markers safe against power loss. A marker is an empty file whose name
@@ -18,7 +20,7 @@ var _ vfs.FS = markerFS{}
 // Create creates a file. For a marker, it first makes the referenced file durable.
 func (m markerFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if m.names(name) {
-		if err := SyncDir(m.FS, m.PathDir(name)); err != nil {
+		if err := diskfs.SyncDir(m.FS, m.PathDir(name)); err != nil {
 			return nil, err
 		}
 	}
@@ -28,7 +30,7 @@ func (m markerFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 // Remove removes a file. For a marker, it first makes the new marker durable.
 func (m markerFS) Remove(name string) error {
 	if m.isMarker(name) {
-		if err := SyncDir(m.FS, m.PathDir(name)); err != nil {
+		if err := diskfs.SyncDir(m.FS, m.PathDir(name)); err != nil {
 			return err
 		}
 	}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // removeObsolete removes the files that Pebble's Open would remove only after it has written new
@@ -47,11 +49,11 @@ func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(manifest.Sync(), manifest.Close(), SyncDir(fsys, s.opts.Dir)); err != nil {
+	if err := errors.Join(manifest.Sync(), manifest.Close(), diskfs.SyncDir(fsys, s.opts.Dir)); err != nil {
 		return err
 	}
 	for _, name := range names {
-		if _, ok := used.names.Load(name); !ok && (isWALFile(name) || isTable(name)) {
+		if _, ok := used.names.Load(name); !ok && (isWALFile(name) || diskfs.IsTable(name)) {
 			if err := fsys.Remove(fsys.PathJoin(s.opts.Dir, name)); err != nil {
 				return err
 			}

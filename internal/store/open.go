@@ -12,7 +12,12 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/openfiles"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
+
+// spareFiles is the number of file descriptors that a store on the OS file system reserves. It
+// covers a flush and two compactions, not counting their input sstables.
+const spareFiles = 16
 
 // Open opens or creates the store in a directory. It returns ErrLocked if the directory is in use,
 // ErrNewerFormat if a newer version wrote it, and an error that names the file if a file is
@@ -29,7 +34,7 @@ func Open(opts Options) (_ *Store, err error) {
 	}
 	files := openfiles.NewWaiter(opts.Logger)
 	space := newVolume(&opts)
-	opts.FS = retryFS{opts.FS, files}
+	opts.FS = diskfs.RetryFS{FS: opts.FS, Files: files}
 	s := &Store{
 		opts:       opts,
 		volume:     space,
@@ -39,7 +44,7 @@ func Open(opts Options) (_ *Store, err error) {
 		tail:       tailCache{limitBytes: opts.TailCacheBytes},
 		damages:    corruptionTracker{closing: make(chan struct{})},
 	}
-	s.fs = newFailStopFS(reserveFS{opts.FS, space}, opts.Dir, func(err error) { _ = s.fail(err) })
+	s.fs = diskfs.NewFailStopFS(reserveFS{opts.FS, space}, opts.Dir, func(err error) { _ = s.fail(err) })
 	s.wal = &walFS{FS: s.fs, v: space, emptied: make(map[string]struct{})}
 	s.committer.idle.L = &s.committer.mu
 	s.rows.init()
@@ -80,7 +85,7 @@ func resolveDir(o *Options) error {
 		}
 		o.Dir = abs
 	}
-	if err := makeDir(o.FS, o.Dir); err != nil {
+	if err := diskfs.MakeDir(o.FS, o.Dir); err != nil {
 		return fmt.Errorf("creating %s: %w", o.Dir, err)
 	}
 	if onDisk {
@@ -97,7 +102,7 @@ func resolveDir(o *Options) error {
 func (s *Store) openDB() (db *pebble.DB, err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("opening %s: %w in %s: %v", s.opts.Dir, ErrCorrupt, s.fs.lastRead(), r)
+			err = fmt.Errorf("opening %s: %w in %s: %v", s.opts.Dir, ErrCorrupt, s.fs.LastRead(), r)
 		}
 	}()
 	lock, err := s.lockDirectory()
@@ -123,7 +128,7 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	o.Experimental.CompactionScheduler = pausingScheduler{s.compactions, &s.damages}
 	defer func() {
 		if db == nil {
-			s.fs.release()
+			s.fs.Release()
 			s.compactions.Unregister()
 		}
 	}()
@@ -172,7 +177,7 @@ func (s *Store) checkFiles() error {
 		return nil
 	}
 	for _, name := range names {
-		if isTable(name) || strings.HasSuffix(name, ".log") {
+		if diskfs.IsTable(name) || strings.HasSuffix(name, ".log") {
 			return fmt.Errorf("opening %s: %w: found %s, but no marker.manifest file that names the current MANIFEST",
 				s.opts.Dir, ErrCorrupt, name)
 		}
@@ -183,7 +188,7 @@ func (s *Store) checkFiles() error {
 func (s *Store) openError(err error) error {
 	if pebble.IsCorruptionError(err) {
 		// Pebble's error does not name the write-ahead log file.
-		return fmt.Errorf("opening %s: %w in %s: %w", s.opts.Dir, ErrCorrupt, s.fs.lastRead(), err)
+		return fmt.Errorf("opening %s: %w in %s: %w", s.opts.Dir, ErrCorrupt, s.fs.LastRead(), err)
 	}
 	return fmt.Errorf("opening %s: %w", s.opts.Dir, err)
 }

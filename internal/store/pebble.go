@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/openfiles"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // maxBlobReferences is the number of blob files that the sstables of a key range may reference
@@ -23,7 +24,7 @@ const blobGarbageRatio = 0.5
 // pebbleOptions returns Pebble's options, whose values were chosen by measurement.
 func (s *Store) pebbleOptions() *pebble.Options {
 	o := &pebble.Options{
-		FS:                          tableBufferFS{logStepFS{markerFS{s.wal}, s.volume}},
+		FS:                          diskfs.TableBufferFS{FS: logStepFS{markerFS{s.wal}, s.volume}},
 		FormatMajorVersion:          pebble.FormatNewest,
 		MemTableSize:                uint64(s.opts.MemTableBytes),
 		MemTableStopWritesThreshold: 4,

@@ -6,6 +6,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 const (
@@ -52,7 +54,7 @@ func (t *tableSequence) begin() error {
 	if err != nil {
 		return err
 	}
-	f = &tableBuffer{File: &bulkFile{File: f}}
+	f = &diskfs.TableBuffer{File: &diskfs.BulkFile{File: f}}
 	o := t.s.pebbleOptions()
 	t.w = sstable.NewWriter(objstorageprovider.NewFileWritable(f), o.MakeWriterOptions(stagedLevel, t.s.db.TableFormat()))
 	t.tables++

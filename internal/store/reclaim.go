@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // reclaimGapBytes is the largest live part of a partition that Reclaim includes in order to compact
@@ -136,7 +137,7 @@ func (s *Store) Reclaim(ctx context.Context) (err error) {
 			}
 		}
 	}
-	if err == nil || errors.Is(err, errNoSpaceForTable) { // the value log may free the space that is missing
+	if err == nil || errors.Is(err, diskfs.ErrNoSpaceForTable) { // the value log may free the space that is missing
 		err = errors.Join(err, s.reclaimValues(ctx))
 	}
 	if err != nil {

@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 const (
@@ -17,9 +19,6 @@ const (
 	// at a time, so that a program that keeps filling the volume cannot take all of it at once.
 	reserveFiles = 32
 )
-
-// errNoSpaceForTable fails a compaction or a staged shard instead of the store.
-var errNoSpaceForTable = errors.New("the remaining disk space is reserved")
 
 // reserve is disk space that a store holds for when the volume is full: the empty files RESERVE-1 to
 // RESERVE-n, with blocks allocated beyond their end. Nothing is written to them. They stay when the
@@ -104,7 +103,7 @@ func isNoSpace(err error) bool {
 func (s *Store) WithReserve(write func() error) error { return s.volume.withReserve(false, write) }
 
 // withReserve is Store.WithReserve. An optional write leaves what recovery needs, and fails with
-// errNoSpaceForTable.
+// diskfs.ErrNoSpaceForTable.
 func (v *volume) withReserve(optional bool, write func() error) error {
 	for {
 		err := write()
@@ -120,14 +119,14 @@ func (v *volume) withReserve(optional bool, write func() error) error {
 		switch {
 		case released:
 		case optional:
-			return fmt.Errorf("%w: %w", errNoSpaceForTable, err)
+			return fmt.Errorf("%w: %w", diskfs.ErrNoSpaceForTable, err)
 		default:
 			return err
 		}
 	}
 }
 
-// reserveFS is layered under failStopFS. It retries operations that fail for lack of space after
+// reserveFS is layered under diskfs.FailStopFS. It retries operations that fail for lack of space after
 // releasing part of the reserve. A failed fsync is not retried: the operating system may have
 // dropped the data.
 type reserveFS struct {
@@ -144,7 +143,7 @@ func (r reserveFS) open(name string, category vfs.DiskWriteCategory, try func() 
 		return try() // a checkpoint
 	}
 	// Pebble handles a failed write of a compaction's table, but not of a blob file.
-	optional := category == stageCategory || strings.HasSuffix(name, ".sst") && category != flushCategory
+	optional := category == stageCategory || strings.HasSuffix(name, ".sst") && category != diskfs.FlushCategory
 	if err := r.v.withReserve(optional, func() (err error) { f, err = try(); return err }); err != nil {
 		return nil, err
 	}

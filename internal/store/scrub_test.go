@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -42,7 +43,7 @@ func TestScrub(t *testing.T) {
 	whole, _ := manyTopics(t, partitions)
 	tried := 0
 	for _, name := range slices.Sorted(maps.Keys(whole)) {
-		if !isTable(name) && path.Ext(name) != valueSuffix {
+		if !diskfs.IsTable(name) && path.Ext(name) != valueSuffix {
 			continue
 		}
 		tried++

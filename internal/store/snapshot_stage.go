@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // stager holds the state of one StageShard call. It validates a snapshot stream and writes the
@@ -78,7 +79,7 @@ func (g *stager) run(sh *shard) (err error) {
 	g.rec.transacts = g.f.transacts()
 	final := g.s.stagedDir(sh.id, g.rec.applied)
 	g.dir = final + unfinishedSuffix
-	if err := errors.Join(g.s.fs.RemoveAll(g.dir), makeDir(g.s.fs, g.dir)); err != nil {
+	if err := errors.Join(g.s.fs.RemoveAll(g.dir), diskfs.MakeDir(g.s.fs, g.dir)); err != nil {
 		return err
 	}
 	for i, kind := range stagedKinds {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // StageShard creates the directory stagedRoot/shard-index. It holds sstables, named by key kind and
@@ -129,13 +130,13 @@ func (s *Store) seal(dir, final string, r *stagedRecord) error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	if err := SyncDir(s.fs, dir); err != nil {
+	if err := diskfs.SyncDir(s.fs, dir); err != nil {
 		return err
 	}
 	if err := s.fs.Rename(dir, final); err != nil {
 		return err
 	}
-	return SyncDir(s.fs, s.fs.PathDir(final))
+	return diskfs.SyncDir(s.fs, s.fs.PathDir(final))
 }
 
 // staged reads the manifest of a shard staged at an index, or returns ErrNotStaged.

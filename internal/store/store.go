@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/openfiles"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // Store is the database of one node. All methods may be called concurrently.
@@ -18,7 +19,7 @@ type Store struct {
 	opts       Options
 	publishSeq atomic.Uint64 // odd while an atomic group is being published; see atomic_group.go
 	db         *pebble.DB
-	fs         *failStopFS
+	fs         *diskfs.FailStopFS
 	wal        *walFS
 	volume     *volume
 	files      *openfiles.Waiter
@@ -63,7 +64,7 @@ func (s *Store) Close() (err error) {
 		return fmt.Errorf("closing %s: database cannot be closed until the process exits: %w", s.opts.Dir, s.diskErr())
 	}
 	defer s.recoverPanic("closing the database", &err)
-	s.fs.release()
+	s.fs.Release()
 	err = errors.Join(s.rowViews.closeOld(time.Time{}, true), s.committer.batches.close(), s.direct.close(), s.raft.close(), s.values.close())
 	if s.diskErr() == nil {
 		// Flush to empty the write-ahead log: sstables have checksums for all their data, and the

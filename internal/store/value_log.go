@@ -11,6 +11,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 const (
@@ -137,7 +139,7 @@ func (l *valueLog) write(b []byte) (valueRef, error) {
 			return valueRef{}, err
 		}
 	}
-	// Preallocation speeds up fsyncs. A bulkFile has few, so there it only costs time.
+	// Preallocation speeds up fsyncs. A diskfs.BulkFile has few, so there it only costs time.
 	if end := l.size + int64(len(b)); end > l.space && !l.bulk {
 		l.space = max(end, min(end+min(max(l.size, minValueSpace), maxValueSpace), l.fileBytes))
 		// Only an optimization; if the disk is full, the write fails.
@@ -158,18 +160,18 @@ func (l *valueLog) write(b []byte) (valueRef, error) {
 
 func (l *valueLog) createLocked() error {
 	l.number++
-	if err := makeDir(l.fs, l.dir); err != nil {
+	if err := diskfs.MakeDir(l.fs, l.dir); err != nil {
 		return l.failLocked("creating", err)
 	}
 	f, err := l.fs.Create(l.path(l.number), valueCategory)
 	if err != nil {
 		return l.failLocked("creating", err)
 	}
-	if err := SyncDir(l.fs, l.dir); err != nil {
+	if err := diskfs.SyncDir(l.fs, l.dir); err != nil {
 		return errors.Join(l.failLocked("creating", err), f.Close())
 	}
 	if l.bulk {
-		f = &bulkFile{File: f}
+		f = &diskfs.BulkFile{File: f}
 	}
 	l.file, l.size, l.space = f, 0, 0
 	l.files.add(l.number, 0)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 func quotaDisk(capacity int64) *faultdisk.Disk {
@@ -90,7 +91,7 @@ func TestCompactionWithoutSpaceKeepsStore(t *testing.T) {
 	f, err := s.fs.Create("log/999999.sst", "pebble-compaction")
 	require.NoError(t, err)
 	_, err = f.Write(make([]byte, 4<<20))
-	require.ErrorIs(t, err, errNoSpaceForTable)
+	require.ErrorIs(t, err, diskfs.ErrNoSpaceForTable)
 	require.NoError(t, errors.Join(f.Close(), s.Failure(), s.Flush()))
 	a.require(t, s)
 	require.NoError(t, s.Close())

@@ -1,4 +1,4 @@
-package store
+package diskfs
 
 import (
 	"errors"
@@ -11,13 +11,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// flushCategory is the write category that Pebble uses for memtable flushes.
-const flushCategory vfs.DiskWriteCategory = "pebble-memtable-flush"
+// FlushCategory is the write category that Pebble uses for memtable flushes.
+const FlushCategory vfs.DiskWriteCategory = "pebble-memtable-flush"
+
+// ErrNoSpaceForTable fails a compaction or a staged shard instead of the store.
+var ErrNoSpaceForTable = errors.New("the remaining disk space is reserved")
 
 // errStopped is returned to Pebble's background work after a failure.
 var errStopped = errors.New("store has failed; file writes are disabled")
 
-// failStopFS shields Pebble from write errors, which Pebble cannot recover from. On a write-ahead
+// FailStopFS shields Pebble from write errors, which Pebble cannot recover from. On a write-ahead
 // log or manifest error it panics with locks held, which either ends the process or blocks every
 // later call. On a blob file error it dereferences a nil pointer in a background goroutine. It
 // retries a failed flush endlessly without backoff.
@@ -29,7 +32,7 @@ var errStopped = errors.New("store has failed; file writes are disabled")
 // their total is bounded by the memtables plus the output of running compactions. New compactions
 // block until Close. Reads continue, from disk and from the in-memory files. Reopening the
 // directory performs normal crash recovery.
-type failStopFS struct {
+type FailStopFS struct {
 	vfs.FS
 	dir    string
 	onFail func(error)
@@ -39,17 +42,19 @@ type failStopFS struct {
 	read atomic.Pointer[string]
 
 	stopOnce sync.Once
-	stop     chan struct{} // closed by release to unblock compactions
+	stop     chan struct{} // closed by Release to unblock compactions
 
 	mem   *vfs.MemFS // files created since the freeze
 	mu    sync.Mutex
 	inMem map[string]bool // the names in mem
 }
 
-var _ vfs.FS = (*failStopFS)(nil)
+var _ vfs.FS = (*FailStopFS)(nil)
 
-func newFailStopFS(inner vfs.FS, dir string, onFail func(error)) *failStopFS {
-	return &failStopFS{
+// NewFailStopFS wraps inner for the store in dir. onFail is called with a write error before the file
+// system freezes.
+func NewFailStopFS(inner vfs.FS, dir string, onFail func(error)) *FailStopFS {
+	return &FailStopFS{
 		FS:     inner,
 		dir:    inner.PathDir(inner.PathJoin(dir, "x")),
 		onFail: onFail,
@@ -59,51 +64,52 @@ func newFailStopFS(inner vfs.FS, dir string, onFail func(error)) *failStopFS {
 	}
 }
 
-// freeze stops all writes. The store must already have recorded its failure. Otherwise a commit
+// Freeze stops all writes. The store must already have recorded its failure. Otherwise a commit
 // whose fsync was skipped would see no failure and be acknowledged.
-func (g *failStopFS) freeze() { g.frozen.Store(true) }
+func (g *FailStopFS) Freeze() { g.frozen.Store(true) }
 
-// release unblocks waiting compactions. Call it before closing the database.
-func (g *failStopFS) release() { g.stopOnce.Do(func() { close(g.stop) }) }
+// Release unblocks waiting compactions. Call it before closing the database.
+func (g *FailStopFS) Release() { g.stopOnce.Do(func() { close(g.stop) }) }
 
 // trip reports an error and freezes the file system.
-func (g *failStopFS) trip(op, name string, err error) {
+func (g *FailStopFS) trip(op, name string, err error) {
 	g.onFail(fmt.Errorf("%s %s: %w", op, name, err))
-	g.freeze()
+	g.Freeze()
 }
 
 // owns reports whether a file belongs to the store rather than a checkpoint.
-func (g *failStopFS) owns(name string) bool { return g.PathDir(name) == g.dir }
+func (g *FailStopFS) owns(name string) bool { return g.PathDir(name) == g.dir }
 
-func isTable(name string) bool {
+// IsTable reports whether name is an sstable or a blob file.
+func IsTable(name string) bool {
 	return strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, ".blob")
 }
 
-func (g *failStopFS) create(op, name string, category vfs.DiskWriteCategory, do func() (vfs.File, error)) (vfs.File, error) {
+func (g *FailStopFS) create(op, name string, category vfs.DiskWriteCategory, do func() (vfs.File, error)) (vfs.File, error) {
 	if !g.owns(name) {
 		return do()
 	}
 	if !g.frozen.Load() {
 		f, err := do()
 		if err == nil {
-			return &failStopFile{File: f, fs: g, name: name, table: isTable(name)}, nil
+			return &failStopFile{File: f, fs: g, name: name, table: IsTable(name)}, nil
 		}
-		if errors.Is(err, errNoSpaceForTable) {
+		if errors.Is(err, ErrNoSpaceForTable) {
 			return nil, err
 		}
 		g.trip(op, name, err)
 	}
 	switch {
-	case isTable(name) && category == vfs.WriteCategoryUnspecified:
+	case IsTable(name) && category == vfs.WriteCategoryUnspecified:
 		return nil, errStopped // an sstable for ingestion; that caller can return an error
-	case isTable(name) && category != flushCategory:
+	case IsTable(name) && category != FlushCategory:
 		<-g.stop
 		return nil, errStopped
 	}
 	return g.createInMem(name)
 }
 
-func (g *failStopFS) createInMem(name string) (vfs.File, error) {
+func (g *FailStopFS) createInMem(name string) (vfs.File, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if err := g.mem.MkdirAll(g.dir, 0o755); err != nil {
@@ -116,7 +122,7 @@ func (g *failStopFS) createInMem(name string) (vfs.File, error) {
 	return f, err
 }
 
-func (g *failStopFS) isInMem(name string) bool {
+func (g *FailStopFS) isInMem(name string) bool {
 	if !g.frozen.Load() {
 		return false
 	}
@@ -126,24 +132,24 @@ func (g *failStopFS) isInMem(name string) bool {
 }
 
 // Create creates a file, in memory after a failure.
-func (g *failStopFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (g *FailStopFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return g.create("creating", name, category, func() (vfs.File, error) { return g.FS.Create(name, category) })
 }
 
 // ReuseForWrite recycles a file, or creates one in memory after a failure.
-func (g *failStopFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (g *FailStopFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return g.create("creating", newname, category, func() (vfs.File, error) {
 		return g.FS.ReuseForWrite(oldname, newname, category)
 	})
 }
 
 // OpenReadWrite opens a file for reading and writing.
-func (g *failStopFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+func (g *FailStopFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	return g.create("opening", name, category, func() (vfs.File, error) { return g.FS.OpenReadWrite(name, category, opts...) })
 }
 
 // Open opens a file for reading.
-func (g *failStopFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+func (g *FailStopFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if g.isInMem(name) {
 		return g.mem.Open(name, opts...)
 	}
@@ -151,8 +157,8 @@ func (g *failStopFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error)
 	return g.FS.Open(name, opts...)
 }
 
-// lastRead returns the base name of the file most recently opened for reading.
-func (g *failStopFS) lastRead() string {
+// LastRead returns the base name of the file most recently opened for reading.
+func (g *FailStopFS) LastRead() string {
 	if name := g.read.Load(); name != nil {
 		return g.PathBase(*name)
 	}
@@ -160,7 +166,7 @@ func (g *failStopFS) lastRead() string {
 }
 
 // OpenDir opens a directory for syncing.
-func (g *failStopFS) OpenDir(name string) (vfs.File, error) {
+func (g *FailStopFS) OpenDir(name string) (vfs.File, error) {
 	f, err := g.FS.OpenDir(name)
 	if err != nil || !g.owns(g.PathJoin(name, "x")) {
 		return f, err
@@ -169,12 +175,12 @@ func (g *failStopFS) OpenDir(name string) (vfs.File, error) {
 }
 
 // has reports whether a file is in the store's directory or one of its subdirectories.
-func (g *failStopFS) has(name string) bool {
+func (g *FailStopFS) has(name string) bool {
 	return strings.HasPrefix(name, strings.TrimSuffix(g.PathJoin(g.dir, "x"), "x"))
 }
 
 // Remove removes a file. After a failure it does not modify the disk.
-func (g *failStopFS) Remove(name string) error {
+func (g *FailStopFS) Remove(name string) error {
 	if g.has(name) && g.frozen.Load() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -188,7 +194,7 @@ func (g *failStopFS) Remove(name string) error {
 }
 
 // RemoveAll removes a directory. After a failure it does not modify the disk.
-func (g *failStopFS) RemoveAll(name string) error {
+func (g *FailStopFS) RemoveAll(name string) error {
 	if g.has(name) && g.frozen.Load() {
 		return nil
 	}
@@ -197,7 +203,7 @@ func (g *failStopFS) RemoveAll(name string) error {
 
 // Link creates a hard link. After a failure it returns an error that keeps Pebble from falling back
 // to a copy.
-func (g *failStopFS) Link(oldname, newname string) error {
+func (g *FailStopFS) Link(oldname, newname string) error {
 	if g.owns(newname) && g.frozen.Load() {
 		return fmt.Errorf("%w: %w", errStopped, fs.ErrPermission)
 	}
@@ -205,7 +211,7 @@ func (g *failStopFS) Link(oldname, newname string) error {
 }
 
 // Rename renames a file.
-func (g *failStopFS) Rename(oldname, newname string) error {
+func (g *FailStopFS) Rename(oldname, newname string) error {
 	if g.owns(newname) && g.frozen.Load() {
 		return errStopped
 	}
@@ -213,7 +219,7 @@ func (g *failStopFS) Rename(oldname, newname string) error {
 }
 
 // Stat describes a file.
-func (g *failStopFS) Stat(name string) (vfs.FileInfo, error) {
+func (g *FailStopFS) Stat(name string) (vfs.FileInfo, error) {
 	if g.isInMem(name) {
 		return g.mem.Stat(name)
 	}
@@ -221,12 +227,12 @@ func (g *failStopFS) Stat(name string) (vfs.FileInfo, error) {
 }
 
 // Unwrap returns the underlying file system.
-func (g *failStopFS) Unwrap() vfs.FS { return g.FS }
+func (g *FailStopFS) Unwrap() vfs.FS { return g.FS }
 
 // failStopFile is a writable file, or the store's directory.
 type failStopFile struct {
 	vfs.File
-	fs    *failStopFS
+	fs    *FailStopFS
 	name  string
 	table bool
 
@@ -243,7 +249,7 @@ func (f *failStopFile) do(op string, write func() error) (done bool, err error) 
 		return false, nil
 	}
 	err = write()
-	if err == nil || errors.Is(err, fs.ErrClosed) || errors.Is(err, errNoSpaceForTable) {
+	if err == nil || errors.Is(err, fs.ErrClosed) || errors.Is(err, ErrNoSpaceForTable) {
 		return err == nil, err
 	}
 	f.fs.trip(op, f.name, err)

@@ -1,22 +1,22 @@
-package store
+package diskfs
 
 import "github.com/cockroachdb/pebble/v2/vfs"
 
-// bulkPieceBytes is the write-back unit of a bulkFile. Half this size makes a backup a third
+// bulkPieceBytes is the write-back unit of a BulkFile. Half this size makes a backup a third
 // slower; twice this size doubles the latency of other fsyncs.
 const bulkPieceBytes = 512 << 10
 
-// bulkFile is a file that is written sequentially at disk speed and not read soon, for a backup or
+// BulkFile is a file that is written sequentially at disk speed and not read soon, for a backup or
 // a replica rebuild. It is written back in chunks, because an fsync of any other file waits for all
 // pending writes. It is evicted from the page cache so that it does not displace data that
 // consumers read.
-type bulkFile struct {
+type BulkFile struct {
 	vfs.File
 	size int64
 }
 
 // Write appends to the file.
-func (f *bulkFile) Write(p []byte) (written int, err error) {
+func (f *BulkFile) Write(p []byte) (written int, err error) {
 	for written < len(p) {
 		room := bulkPieceBytes - int(f.size%bulkPieceBytes)
 		n, err := f.File.Write(p[written:min(len(p), written+room)])

@@ -1,4 +1,4 @@
-package store
+package diskfs
 
 import (
 	"bytes"
@@ -30,7 +30,7 @@ func (f *recordingFile) SyncTo(n int64) (bool, error) {
 func TestBulkFileSyncsInChunks(t *testing.T) {
 	t.Parallel()
 	below := new(recordingFile)
-	f := &bulkFile{File: below}
+	f := &BulkFile{File: below}
 	var want []byte
 	for i, size := range []int{0, 1, bulkPieceBytes - 1, 7, 2 * bulkPieceBytes} {
 		p := bytes.Repeat([]byte{byte(i)}, size)

@@ -1,4 +1,4 @@
-package store
+package diskfs
 
 import (
 	"bytes"
@@ -18,7 +18,7 @@ import (
 func TestTableBufferWritesEverythingInOrder(t *testing.T) {
 	testenv.Sequential(t)
 	rng := rand.New(rand.NewPCG(1, 1))
-	fs := tableBufferFS{vfs.NewMem()}
+	fs := TableBufferFS{vfs.NewMem()}
 	f, err := fs.Create("000001.blob", vfs.WriteCategoryUnspecified)
 	require.NoError(t, err)
 	var want []byte
@@ -66,11 +66,11 @@ func (brokenFile) Write([]byte) (int, error) { return 0, errBroken }
 func (brokenFile) Close() error              { return nil }
 
 func TestTableBufferReportsDeferredError(t *testing.T) {
-	b := &tableBuffer{File: brokenFile{}}
+	b := &TableBuffer{File: brokenFile{}}
 	_, err := b.Write([]byte("x"))
 	require.NoError(t, err, "the write is buffered")
 	require.ErrorIs(t, b.Close(), errBroken)
-	b = &tableBuffer{File: brokenFile{}}
+	b = &TableBuffer{File: brokenFile{}}
 	_, err = b.Write([]byte("x"))
 	require.NoError(t, err)
 	require.ErrorIs(t, b.Sync(), errBroken)

@@ -1,4 +1,4 @@
-package store
+package diskfs
 
 import (
 	"github.com/cockroachdb/pebble/v2/vfs"

@@ -1,4 +1,4 @@
-package store
+package diskfs
 
 import (
 	"errors"
@@ -12,28 +12,24 @@ import (
 	"github.com/leatlog/leat/internal/openfiles"
 )
 
-// spareFiles is the number of file descriptors that a store on the OS file system reserves. It
-// covers a flush and two compactions, not counting their input sstables.
-const spareFiles = 16
-
-// retryFS retries transient errors; see openfiles.Waiter. It is layered under failStopFS, which
+// RetryFS retries transient errors; see openfiles.Waiter. It is layered under FailStopFS, which
 // fails the store on the first error that it sees.
-type retryFS struct {
+type RetryFS struct {
 	vfs.FS
-	files *openfiles.Waiter
+	Files *openfiles.Waiter
 }
 
-var _ vfs.FS = retryFS{}
+var _ vfs.FS = RetryFS{}
 
-func (p retryFS) open(name string, try func() (vfs.File, error)) (f vfs.File, err error) {
-	err = p.files.Do(name, func() (err error) { f, err = try(); return err })
+func (p RetryFS) open(name string, try func() (vfs.File, error)) (f vfs.File, err error) {
+	err = p.Files.Do(name, func() (err error) { f, err = try(); return err })
 	if err != nil {
 		return nil, err
 	}
 	return f, nil
 }
 
-func (p retryFS) openForWrite(name string, try func() (vfs.File, error)) (vfs.File, error) {
+func (p RetryFS) openForWrite(name string, try func() (vfs.File, error)) (vfs.File, error) {
 	f, err := p.open(name, try)
 	if err != nil {
 		return nil, err
@@ -42,12 +38,12 @@ func (p retryFS) openForWrite(name string, try func() (vfs.File, error)) (vfs.Fi
 }
 
 // Create creates a file.
-func (p retryFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (p RetryFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return p.openForWrite(name, func() (vfs.File, error) { return p.FS.Create(name, category) })
 }
 
 // ReuseForWrite recycles a file.
-func (p retryFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (p RetryFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	first := true
 	return p.openForWrite(newname, func() (vfs.File, error) {
 		if !first {
@@ -62,46 +58,46 @@ func (p retryFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCa
 }
 
 // OpenReadWrite opens a file for reading and writing.
-func (p retryFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+func (p RetryFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	return p.openForWrite(name, func() (vfs.File, error) { return p.FS.OpenReadWrite(name, category, opts...) })
 }
 
 // Open opens a file for reading.
-func (p retryFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+func (p RetryFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	return p.open(name, func() (vfs.File, error) { return p.FS.Open(name, opts...) })
 }
 
 // OpenDir opens a directory for syncing.
-func (p retryFS) OpenDir(name string) (vfs.File, error) {
+func (p RetryFS) OpenDir(name string) (vfs.File, error) {
 	return p.openForWrite(name, func() (vfs.File, error) { return p.FS.OpenDir(name) })
 }
 
 // Lock locks a file.
-func (p retryFS) Lock(name string) (c io.Closer, err error) {
-	err = p.files.Do(name, func() (err error) { c, err = p.FS.Lock(name); return err })
+func (p RetryFS) Lock(name string) (c io.Closer, err error) {
+	err = p.Files.Do(name, func() (err error) { c, err = p.FS.Lock(name); return err })
 	return c, err
 }
 
 // List lists a directory, which needs a file descriptor.
-func (p retryFS) List(dir string) (names []string, err error) {
-	err = p.files.Do(dir, func() (err error) { names, err = p.FS.List(dir); return err })
+func (p RetryFS) List(dir string) (names []string, err error) {
+	err = p.Files.Do(dir, func() (err error) { names, err = p.FS.List(dir); return err })
 	return names, err
 }
 
 // Stat describes a file.
-func (p retryFS) Stat(name string) (info vfs.FileInfo, err error) {
-	err = p.files.Do(name, func() (err error) { info, err = p.FS.Stat(name); return err })
+func (p RetryFS) Stat(name string) (info vfs.FileInfo, err error) {
+	err = p.Files.Do(name, func() (err error) { info, err = p.FS.Stat(name); return err })
 	return info, err
 }
 
 // RemoveAll removes a directory, which needs a file descriptor.
-func (p retryFS) RemoveAll(name string) error {
-	return p.files.Do(name, func() error { return p.FS.RemoveAll(name) })
+func (p RetryFS) RemoveAll(name string) error {
+	return p.Files.Do(name, func() error { return p.FS.RemoveAll(name) })
 }
 
 // GetDiskUsage returns the disk usage. It wraps every error in vfs.ErrUnsupported, so that Pebble
 // keeps its previous value instead of treating the error as a disk failure.
-func (p retryFS) GetDiskUsage(path string) (u vfs.DiskUsage, err error) {
+func (p RetryFS) GetDiskUsage(path string) (u vfs.DiskUsage, err error) {
 	err = retryEINTR(func() (err error) { u, err = p.FS.GetDiskUsage(path); return err })
 	if err != nil && !errors.Is(err, vfs.ErrUnsupported) {
 		err = fmt.Errorf("%w: %w", vfs.ErrUnsupported, err)
@@ -110,7 +106,7 @@ func (p retryFS) GetDiskUsage(path string) (u vfs.DiskUsage, err error) {
 }
 
 // Unwrap returns the underlying file system.
-func (p retryFS) Unwrap() vfs.FS { return p.FS }
+func (p RetryFS) Unwrap() vfs.FS { return p.FS }
 
 // retryFile retries writes and fsyncs that are interrupted by a signal.
 type retryFile struct{ vfs.File }

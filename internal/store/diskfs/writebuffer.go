@@ -1,4 +1,4 @@
-package store
+package diskfs
 
 import (
 	"errors"
@@ -9,38 +9,38 @@ import (
 // tableWriteBytes is the size of the sstable write buffer.
 const tableWriteBytes = 512 << 10
 
-// tableBufferFS buffers writes to sstables and blob files. Pebble writes at most one block at a
+// TableBufferFS buffers writes to sstables and blob files. Pebble writes at most one block at a
 // time, and here a block is one record batch. With 1,000 partitions and batches of 32 to 64 KiB,
 // unbuffered writes tripled the system calls and took a quarter of the system time.
 //
-// It is layered above failStopFS, which therefore sees the bytes in order and handles disk
+// It is layered above FailStopFS, which therefore sees the bytes in order and handles disk
 // failures.
-type tableBufferFS struct{ vfs.FS }
+type TableBufferFS struct{ vfs.FS }
 
-var _ vfs.FS = tableBufferFS{}
+var _ vfs.FS = TableBufferFS{}
 
 // Create creates a file.
-func (b tableBufferFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (b TableBufferFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := b.FS.Create(name, category)
-	if err != nil || !isTable(name) {
+	if err != nil || !IsTable(name) {
 		return f, err
 	}
-	return &tableBuffer{File: f}, nil
+	return &TableBuffer{File: f}, nil
 }
 
 // Unwrap returns the underlying file system.
-func (b tableBufferFS) Unwrap() vfs.FS { return b.FS }
+func (b TableBufferFS) Unwrap() vfs.FS { return b.FS }
 
-// tableBuffer is an sstable that one goroutine writes sequentially.
-type tableBuffer struct {
+// TableBuffer is an sstable that one goroutine writes sequentially.
+type TableBuffer struct {
 	vfs.File
 	buf []byte // bytes not yet written to File; capacity tableWriteBytes
 }
 
-var _ vfs.File = (*tableBuffer)(nil)
+var _ vfs.File = (*TableBuffer)(nil)
 
 // Write appends to the file. An error may result from earlier buffered bytes.
-func (t *tableBuffer) Write(p []byte) (int, error) {
+func (t *TableBuffer) Write(p []byte) (int, error) {
 	if len(t.buf)+len(p) > tableWriteBytes {
 		if err := t.flush(); err != nil {
 			return 0, err
@@ -56,7 +56,7 @@ func (t *tableBuffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (t *tableBuffer) flush() error {
+func (t *TableBuffer) flush() error {
 	if len(t.buf) == 0 {
 		return nil
 	}
@@ -66,7 +66,7 @@ func (t *tableBuffer) flush() error {
 }
 
 // WriteAt writes at an offset.
-func (t *tableBuffer) WriteAt(p []byte, at int64) (int, error) {
+func (t *TableBuffer) WriteAt(p []byte, at int64) (int, error) {
 	if err := t.flush(); err != nil {
 		return 0, err
 	}
@@ -74,7 +74,7 @@ func (t *tableBuffer) WriteAt(p []byte, at int64) (int, error) {
 }
 
 // Read reads from the current position.
-func (t *tableBuffer) Read(p []byte) (int, error) {
+func (t *TableBuffer) Read(p []byte) (int, error) {
 	if err := t.flush(); err != nil {
 		return 0, err
 	}
@@ -82,7 +82,7 @@ func (t *tableBuffer) Read(p []byte) (int, error) {
 }
 
 // ReadAt reads at an offset.
-func (t *tableBuffer) ReadAt(p []byte, at int64) (int, error) {
+func (t *TableBuffer) ReadAt(p []byte, at int64) (int, error) {
 	if err := t.flush(); err != nil {
 		return 0, err
 	}
@@ -90,7 +90,7 @@ func (t *tableBuffer) ReadAt(p []byte, at int64) (int, error) {
 }
 
 // Stat describes the file.
-func (t *tableBuffer) Stat() (vfs.FileInfo, error) {
+func (t *TableBuffer) Stat() (vfs.FileInfo, error) {
 	if err := t.flush(); err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (t *tableBuffer) Stat() (vfs.FileInfo, error) {
 }
 
 // Sync makes the file durable.
-func (t *tableBuffer) Sync() error {
+func (t *TableBuffer) Sync() error {
 	if err := t.flush(); err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (t *tableBuffer) Sync() error {
 }
 
 // SyncData makes the data of the file durable.
-func (t *tableBuffer) SyncData() error {
+func (t *TableBuffer) SyncData() error {
 	if err := t.flush(); err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (t *tableBuffer) SyncData() error {
 }
 
 // SyncTo starts syncing a prefix of the file.
-func (t *tableBuffer) SyncTo(length int64) (bool, error) {
+func (t *TableBuffer) SyncTo(length int64) (bool, error) {
 	if err := t.flush(); err != nil {
 		return false, err
 	}
@@ -122,7 +122,7 @@ func (t *tableBuffer) SyncTo(length int64) (bool, error) {
 }
 
 // Close flushes the buffer and closes the file, even if the flush fails.
-func (t *tableBuffer) Close() error {
+func (t *TableBuffer) Close() error {
 	err := t.flush()
 	t.buf = nil
 	return errors.Join(err, t.File.Close())

@@ -1,0 +1,23 @@
+package diskfs
+
+import (
+	"io"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// Locking returns fsys with locks that are tied to the open file, if it is the OS file system.
+func Locking(fsys vfs.FS) vfs.FS {
+	if vfs.Root(fsys) == vfs.Default {
+		return lockFS{fsys}
+	}
+	return fsys
+}
+
+// lockFS ties a lock to the open file. On Unix, Pebble uses a per-process POSIX record lock, which
+// is released when the process closes any descriptor of the file, for example during a backup that
+// reads the whole directory.
+type lockFS struct{ vfs.FS }
+
+// Lock returns syscall.EAGAIN if the lock is already held.
+func (lockFS) Lock(name string) (io.Closer, error) { return lock(name) }
