@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 const (
@@ -118,7 +119,7 @@ func (x *abortedIndex) extend(p *Partition, it *pebble.Iterator) (bool, error) {
 	run := abortedRun{first: math.MaxInt64}
 	var e abortedEntry
 	n := 0
-	for ok := it.SeekGE(entryKey(kindAborted, p.id, x.end())); ok; ok = it.Next() {
+	for ok := it.SeekGE(keys.Entry(keys.KindAborted, p.id, x.end())); ok; ok = it.Next() {
 		if err := p.decodeAborted(it, &e); err != nil {
 			return false, err
 		}

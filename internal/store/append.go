@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // AppendHooks are called as an Append progresses. Each may be nil, and none may block.
@@ -241,8 +242,8 @@ func checkNumbers(h *recordbatch.Header, epoch base.LeaderEpoch, kind txnKind) (
 func (p *Partition) setIndex(b *pebble.Batch, at base.Offset, e *indexEntry) error {
 	var buf [128]byte
 	v := e.appendTo(buf[:0])
-	op := b.SetDeferred(entryKeyLen, len(v))
-	putEntryKey(op.Key, kindIndex, p.id, at)
+	op := b.SetDeferred(keys.EntryLen, len(v))
+	keys.PutEntry(op.Key, keys.KindIndex, p.id, at)
 	copy(op.Value, v)
 	return op.Finish()
 }
@@ -251,7 +252,7 @@ func (p *Partition) setIndex(b *pebble.Batch, at base.Offset, e *indexEntry) err
 // entry. Only the commit leader calls it.
 func (p *Partition) snapshotProducers(b *pebble.Batch) error {
 	p.app.sinceSnapshot = 0
-	return b.Set(partitionKey(kindProducers, p.id), p.app.producers.encode(p.app.next), nil)
+	return b.Set(keys.Partition(keys.KindProducers, p.id), p.app.producers.encode(p.app.next), nil)
 }
 
 func (p *Partition) publish(a *Append) {

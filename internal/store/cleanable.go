@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // Cleanable describes the part of a partition that is eligible for compaction.
@@ -38,7 +40,7 @@ func (p *Partition) Cleanable(o CompactOptions) (out Cleanable, err error) {
 	if err != nil {
 		return out, err
 	}
-	it, err := p.store.db.NewIter(p.bounds(kindIndex, 0, p.HighWatermark()))
+	it, err := p.store.db.NewIter(p.bounds(keys.KindIndex, 0, p.HighWatermark()))
 	if err != nil {
 		return out, err
 	}
@@ -50,8 +52,8 @@ func (p *Partition) Cleanable(o CompactOptions) (out Cleanable, err error) {
 		e    *indexEntry
 		seek func() bool
 	}{
-		{&first, func() bool { return it.SeekGE(entryKey(kindIndex, p.id, from)) }},
-		{&last, func() bool { return it.SeekLT(entryKey(kindIndex, p.id, upTo)) }},
+		{&first, func() bool { return it.SeekGE(keys.Entry(keys.KindIndex, p.id, from)) }},
+		{&last, func() bool { return it.SeekLT(keys.Entry(keys.KindIndex, p.id, upTo)) }},
 		{&end, it.Last},
 	} {
 		if !at.seek() {
@@ -77,7 +79,7 @@ func (p *Partition) decodeIndex(it *pebble.Iterator, e *indexEntry) error {
 		err = e.decode(v)
 	}
 	if err != nil {
-		return &CorruptBatchError{p.id, entryOffset(it.Key()), err}
+		return &CorruptBatchError{p.id, keys.EntryOffset(it.Key()), err}
 	}
 	return nil
 }

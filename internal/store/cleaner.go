@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // Compaction rewrites the log in chunks. A chunk ends at any of these limits, so that appends and
@@ -337,18 +338,18 @@ func (c *cleaner) commit(edits []edit, removes bool) error {
 		}
 		for i := range edits {
 			e := &edits[i]
-			key, index := entryKey(kindData, p.id, e.at), entryKey(kindIndex, p.id, e.at)
+			key, index := keys.Entry(keys.KindData, p.id, e.at), keys.Entry(keys.KindIndex, p.id, e.at)
 			if p.sh != nil {
 				if e.entry.lastOffset(e.at) < st.logStart {
 					continue // trimmed by a Raft command since it was read
 				}
-				key = positionKey(p.id, e.entry.position)
+				key = keys.Position(p.id, e.entry.position)
 			}
 			var err error
 			if e.batch == nil {
 				err = errors.Join(b.Delete(key, nil), b.Delete(index, nil))
 				if e.entry.txn == txnAbort {
-					err = errors.Join(err, b.Delete(entryKey(kindAborted, p.id, e.at), nil))
+					err = errors.Join(err, b.Delete(keys.Entry(keys.KindAborted, p.id, e.at), nil))
 				}
 			} else {
 				err = errors.Join(b.Set(key, e.batch, nil), p.setIndex(b, e.at, &e.entry))

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 var update = flag.Bool("store.update", false, "rewrite the golden files of the on-disk format")
@@ -128,19 +129,19 @@ func TestGoldenBytes(t *testing.T) {
 	goldenBytes(t, "raft-start", encodeRaftStart(300, 299))
 	goldenBytes(t, "shard-record", (&shardRecord{applied: 300}).encode())
 	goldenBytes(t, "shard-record-importing", (&shardRecord{applied: 300, importing: true}).encode())
-	goldenBytes(t, "key-raft-state", raftMetaKey(16, 3, raftState))
-	goldenBytes(t, "key-raft-entry", raftEntryKey(16, 3, 258))
-	goldenBytes(t, "key-shard", shardKey(kindShard, 16))
-	goldenBytes(t, "key-member", memberKey(16, 258))
-	goldenBytes(t, "key-shard-setting", shardSettingKey(16, "a"))
-	goldenBytes(t, "key-deferred", deferredKey(16, 258, 3, deferredAll))
-	goldenBytes(t, "key-data", entryKey(kindData, 258, 772))
-	goldenBytes(t, "key-index", entryKey(kindIndex, math.MaxUint64, math.MaxInt64))
-	goldenBytes(t, "key-state", partitionKey(kindState, 1))
-	goldenBytes(t, "key-producers", partitionKey(kindProducers, 1))
-	goldenBytes(t, "key-setting", metaKey("topic/a"))
-	goldenBytes(t, "key-value", valueKey(3, 258, 772))
-	goldenBytes(t, "key-aborted", entryKey(kindAborted, 258, 772))
+	goldenBytes(t, "key-raft-state", keys.RaftMeta(16, 3, keys.RaftState))
+	goldenBytes(t, "key-raft-entry", keys.RaftEntry(16, 3, 258))
+	goldenBytes(t, "key-shard", keys.Shard(keys.KindShard, 16))
+	goldenBytes(t, "key-member", keys.Member(16, 258))
+	goldenBytes(t, "key-shard-setting", keys.ShardSetting(16, "a"))
+	goldenBytes(t, "key-deferred", keys.Deferred(16, 258, 3, deferredAll))
+	goldenBytes(t, "key-data", keys.Entry(keys.KindData, 258, 772))
+	goldenBytes(t, "key-index", keys.Entry(keys.KindIndex, math.MaxUint64, math.MaxInt64))
+	goldenBytes(t, "key-state", keys.Partition(keys.KindState, 1))
+	goldenBytes(t, "key-producers", keys.Partition(keys.KindProducers, 1))
+	goldenBytes(t, "key-setting", keys.Meta("topic/a"))
+	goldenBytes(t, "key-value", keys.Value(3, 258, 772))
+	goldenBytes(t, "key-aborted", keys.Entry(keys.KindAborted, 258, 772))
 	aborted := abortedEntry{producer: 4000, first: 300, stable: 70_000}
 	goldenBytes(t, "aborted", aborted.encode())
 	var same abortedEntry

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 )
 
 // copiedKinds are the key kinds that a Copier writes, each to separate sstables.
-var copiedKinds = [...]byte{kindState, kindProducers, kindData, kindValue, kindIndex, kindAborted}
+var copiedKinds = [...]byte{keys.KindState, keys.KindProducers, keys.KindData, keys.KindValue, keys.KindIndex, keys.KindAborted}
 
 // Copier bulk-loads partitions into a store, preserving their offsets. Large batches go to the
 // value log and the rest to ingested sstables, bypassing the write-ahead log. Apart from Copied,
@@ -83,13 +84,13 @@ func (s *Store) Copied(id base.PartitionID) (_ *CopiedPartition, err error) {
 		return nil, err
 	}
 	c := &CopiedPartition{LogStart: p.LogStart(), End: p.HighWatermark(), p: p}
-	it, err := s.db.NewIter(p.bounds(kindIndex, 0, c.End))
+	it, err := s.db.NewIter(p.bounds(keys.KindIndex, 0, c.End))
 	if err != nil {
 		return nil, err
 	}
 	last := base.Offset(-1)
 	if it.Last() {
-		last = entryOffset(it.Key())
+		last = keys.EntryOffset(it.Key())
 	}
 	if err := it.Close(); err != nil || last < 0 {
 		return c, err
@@ -171,7 +172,7 @@ func (c *Copier) Add(batch []byte) (err error) {
 	e := app.extend(&h, len(batch), idempotent)
 	e.ofTransaction(kind, &h, marker)
 	c.buf = e.appendTo(c.buf[:0])
-	if err := c.table(kindIndex).set(entryKey(kindIndex, c.p.id, at), c.buf); err != nil {
+	if err := c.table(keys.KindIndex).set(keys.Entry(keys.KindIndex, c.p.id, at), c.buf); err != nil {
 		return err
 	}
 	first := app.producers.txns.of(h.ProducerID).first
@@ -183,7 +184,7 @@ func (c *Copier) Add(batch []byte) (err error) {
 		if open := app.producers.txns.unstable(); open >= 0 {
 			x.stable = open
 		}
-		if err := c.table(kindAborted).set(entryKey(kindAborted, c.p.id, at), x.encode()); err != nil {
+		if err := c.table(keys.KindAborted).set(keys.Entry(keys.KindAborted, c.p.id, at), x.encode()); err != nil {
 			return err
 		}
 	}
@@ -196,7 +197,7 @@ func (c *Copier) Add(batch []byte) (err error) {
 // data writes the bytes of a batch.
 func (c *Copier) data(at base.Offset, batch []byte) error {
 	if len(batch) < minValueLogBytes {
-		return c.table(kindData).set(entryKey(kindData, c.p.id, at), batch)
+		return c.table(keys.KindData).set(keys.Entry(keys.KindData, c.p.id, at), batch)
 	}
 	ref, err := c.s.values.write(batch)
 	if err != nil {
@@ -205,8 +206,8 @@ func (c *Copier) data(at base.Offset, batch []byte) error {
 	var v [valueRefLen]byte
 	ref.put(v[:])
 	return errors.Join(
-		c.table(kindData).set(entryKey(kindData, c.p.id, at), v[:]),
-		c.table(kindValue).set(valueKey(ref.file, c.p.id, at), nil),
+		c.table(keys.KindData).set(keys.Entry(keys.KindData, c.p.id, at), v[:]),
+		c.table(keys.KindValue).set(keys.Value(ref.file, c.p.id, at), nil),
 	)
 }
 
@@ -235,8 +236,8 @@ func (c *Copier) End(end base.Offset) (e CopiedEnd, err error) {
 func (c *Copier) state() error {
 	app := &c.p.app
 	return errors.Join(
-		c.table(kindState).set(partitionKey(kindState, c.p.id), app.partitionState.encode()),
-		c.table(kindProducers).set(partitionKey(kindProducers, c.p.id), app.producers.encode(app.next)),
+		c.table(keys.KindState).set(keys.Partition(keys.KindState, c.p.id), app.partitionState.encode()),
+		c.table(keys.KindProducers).set(keys.Partition(keys.KindProducers, c.p.id), app.producers.encode(app.next)),
 	)
 }
 

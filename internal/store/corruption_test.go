@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -284,7 +285,7 @@ func TestCorruptRecords(t *testing.T) {
 	put := func(key, value []byte) {
 		require.NoError(t, s.db.Set(key, value, nil))
 	}
-	data, index := entryKey(kindData, 1, bad), entryKey(kindIndex, 1, bad)
+	data, index := keys.Entry(keys.KindData, 1, bad), keys.Entry(keys.KindIndex, 1, bad)
 	good, ok, err := s.get(data)
 	require.NoError(t, err)
 	require.True(t, ok)
@@ -331,14 +332,14 @@ func TestCorruptRecords(t *testing.T) {
 	require.NoError(t, err)
 	_, err = s.Partition(1)
 	corrupt(err)
-	for _, kind := range []byte{kindState, kindProducers} {
-		require.NoError(t, s.db.Set(partitionKey(kind, 9), []byte("nonsense"), nil))
+	for _, kind := range []byte{keys.KindState, keys.KindProducers} {
+		require.NoError(t, s.db.Set(keys.Partition(kind, 9), []byte("nonsense"), nil))
 		_, err = s.Partition(9)
 		require.ErrorIs(t, err, ErrCorrupt)
 		require.ErrorContains(t, err, "cannot be decoded")
-		require.NoError(t, s.db.Delete(partitionKey(kind, 9), nil))
+		require.NoError(t, s.db.Delete(keys.Partition(kind, 9), nil))
 	}
-	require.NoError(t, s.db.Set(metaKey(formatKey), []byte{formatTransactions + 1}, nil))
+	require.NoError(t, s.db.Set(keys.Meta(formatKey), []byte{formatTransactions + 1}, nil))
 	require.NoError(t, s.Close())
 	_, err = Open(s.opts)
 	require.ErrorIs(t, err, ErrNewerFormat)

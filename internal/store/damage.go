@@ -19,6 +19,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // Damage describes a corrupt file, or a partition in which a reader found a checksum mismatch.
@@ -43,7 +44,7 @@ func (d *Damage) Touches(id base.PartitionID) bool {
 	}
 	for _, s := range d.spans {
 		for _, kind := range partitionKinds {
-			if bytes.Compare(s.first, partitionKey(kind, id+1)) < 0 && bytes.Compare(s.last, partitionKey(kind, id)) >= 0 {
+			if bytes.Compare(s.first, keys.Partition(kind, id+1)) < 0 && bytes.Compare(s.last, keys.Partition(kind, id)) >= 0 {
 				return true
 			}
 		}
@@ -233,11 +234,11 @@ func (s *Store) checkShardSpans(id base.ShardID, d *Damage) error {
 	}
 	var all []keySpan
 	for _, kind := range shardKinds {
-		all = append(all, keySpan{shardKey(kind, id), shardEnd(kind, id)})
+		all = append(all, keySpan{keys.Shard(kind, id), keys.ShardEnd(kind, id)})
 	}
 	for _, p := range members {
 		for _, kind := range partitionKinds {
-			all = append(all, keySpan{partitionKey(kind, p), partitionEnd(kind, p)})
+			all = append(all, keySpan{keys.Partition(kind, p), keys.PartitionEnd(kind, p)})
 		}
 	}
 	for _, of := range all {
@@ -262,8 +263,8 @@ func (s *Store) checkShardSpans(id base.ShardID, d *Damage) error {
 
 // The key kinds that are prefixed by a partition ID and by a shard ID.
 var (
-	partitionKinds = []byte{kindState, kindProducers, kindData, kindIndex, kindAborted, kindRows}
-	shardKinds     = []byte{kindRaftMeta, kindRaftEntry, kindShard, kindMember, kindShardSetting, kindDeferred}
+	partitionKinds = []byte{keys.KindState, keys.KindProducers, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows}
+	shardKinds     = []byte{keys.KindRaftMeta, keys.KindRaftEntry, keys.KindShard, keys.KindMember, keys.KindShardSetting, keys.KindDeferred}
 )
 
 // replicaRemoved clears the corruption state of a shard whose replica was removed. It also excises
@@ -281,7 +282,7 @@ func (s *Store) replicaRemoved(id base.ShardID, members []base.PartitionID) erro
 	}
 	var errs []error
 	for _, kind := range shardKinds {
-		errs = append(errs, s.excise(shardKey(kind, id), shardEnd(kind, id)))
+		errs = append(errs, s.excise(keys.Shard(kind, id), keys.ShardEnd(kind, id)))
 	}
 	return errors.Join(append(errs, s.RemoveDamaged(members...))...)
 }
@@ -307,7 +308,7 @@ func (s *Store) RemoveDamaged(ids ...base.PartitionID) error {
 			continue
 		}
 		for _, kind := range s.kinds() {
-			errs = append(errs, s.excise(partitionKey(kind, id), partitionKey(kind, id+1)))
+			errs = append(errs, s.excise(keys.Partition(kind, id), keys.Partition(kind, id+1)))
 		}
 	}
 	return errors.Join(errs...)

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // EpochAt returns the leader epoch of the batch that contains an offset or, if none does, of the
@@ -18,8 +19,8 @@ func (p *Partition) EpochAt(offset base.Offset) (epoch base.LeaderEpoch, err err
 	defer p.store.endRead()
 	defer p.recoverPanic(&err)
 	it, err := p.store.db.NewIter(&pebble.IterOptions{
-		LowerBound: entryKey(kindIndex, p.id, 0),
-		UpperBound: entryKey(kindIndex, p.id, offset+1),
+		LowerBound: keys.Entry(keys.KindIndex, p.id, 0),
+		UpperBound: keys.Entry(keys.KindIndex, p.id, offset+1),
 	})
 	if err != nil {
 		return -1, err
@@ -30,7 +31,7 @@ func (p *Partition) EpochAt(offset base.Offset) (epoch base.LeaderEpoch, err err
 	}
 	var e indexEntry
 	if err := e.decode(it.Value()); err != nil {
-		return -1, &CorruptBatchError{p.id, entryOffset(it.Key()), err}
+		return -1, &CorruptBatchError{p.id, keys.EntryOffset(it.Key()), err}
 	}
 	return e.epoch, nil
 }
@@ -56,8 +57,8 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 	}
 	lo, hi := p.LogStart(), p.HighWatermark()
 	it, err := p.store.db.NewIter(&pebble.IterOptions{
-		LowerBound: entryKey(kindIndex, p.id, 0),
-		UpperBound: entryKey(kindIndex, p.id, hi),
+		LowerBound: keys.Entry(keys.KindIndex, p.id, 0),
+		UpperBound: keys.Entry(keys.KindIndex, p.id, hi),
 	})
 	if err != nil {
 		return -1, -1, err
@@ -66,10 +67,10 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 
 	var e indexEntry
 	var bad error
-	key := entryKey(kindIndex, p.id, 0)
+	key := keys.Entry(keys.KindIndex, p.id, 0)
 	decode := func() bool {
 		if err := e.decode(it.Value()); err != nil {
-			bad = &CorruptBatchError{p.id, entryOffset(it.Key()), err}
+			bad = &CorruptBatchError{p.id, keys.EntryOffset(it.Key()), err}
 		}
 		return bad == nil
 	}
@@ -78,16 +79,16 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 		if bad != nil {
 			return true
 		}
-		putEntryKey(key, kindIndex, p.id, lo+base.Offset(i))
+		keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))
 		return !it.SeekGE(key) || !decode() || e.epoch > epoch
 	})
 	if bad != nil {
 		return -1, -1, bad
 	}
 	end = hi
-	putEntryKey(key, kindIndex, p.id, lo+base.Offset(i))
+	keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))
 	if it.SeekGE(key) {
-		end = entryOffset(it.Key())
+		end = keys.EntryOffset(it.Key())
 	}
 	if !it.SeekLT(key) {
 		return epoch, end, it.Error()

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // The versions of the on-disk format. A directory uses the lowest version that covers its features,
@@ -108,9 +110,9 @@ func (s *Store) markTransactions(appends []*Append) error {
 
 // kinds returns the key kinds that a partition may have.
 func (s *Store) kinds() []byte {
-	kinds := []byte{kindData, kindIndex, kindState, kindProducers}
+	kinds := []byte{keys.KindData, keys.KindIndex, keys.KindState, keys.KindProducers}
 	if s.format.version.Load() >= formatTransactions {
-		kinds = append(kinds, kindAborted, kindRows)
+		kinds = append(kinds, keys.KindAborted, keys.KindRows)
 	}
 	return kinds
 }

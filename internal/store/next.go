@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // NextBatch returns the base offset of the first batch that begins after the given offset, or the
@@ -25,15 +26,15 @@ func (p *Partition) NextBatch(after base.Offset) (next base.Offset, err error) {
 		return 0, err
 	}
 	it, err := p.store.db.NewIter(&pebble.IterOptions{
-		LowerBound: entryKey(kindIndex, p.id, after+1),
-		UpperBound: entryKey(kindIndex, p.id, hw),
+		LowerBound: keys.Entry(keys.KindIndex, p.id, after+1),
+		UpperBound: keys.Entry(keys.KindIndex, p.id, hw),
 	})
 	if err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	if it.First() {
-		return entryOffset(it.Key()), nil
+		return keys.EntryOffset(it.Key()), nil
 	}
 	return hw, it.Error()
 }

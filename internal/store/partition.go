@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // Partition is one partition's key range. Store.Partition returns one instance per ID. All methods
@@ -159,7 +160,7 @@ func (p *Partition) load() error { return p.loadFrom(p.store.db) }
 func (p *Partition) loadFrom(db pebble.Reader) error {
 	st := &p.app.partitionState
 	st.maxTimestamp = -1
-	if v, ok, err := p.store.getFrom(db, partitionKey(kindState, p.id)); err != nil {
+	if v, ok, err := p.store.getFrom(db, keys.Partition(keys.KindState, p.id)); err != nil {
 		return err
 	} else if ok {
 		if err := st.decode(v); err != nil {
@@ -175,7 +176,7 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 		}
 	}
 	snapshotTo := base.Offset(0)
-	if v, ok, err := p.store.getFrom(db, partitionKey(kindProducers, p.id)); err != nil {
+	if v, ok, err := p.store.getFrom(db, keys.Partition(keys.KindProducers, p.id)); err != nil {
 		return err
 	} else if ok {
 		if snapshotTo, err = p.app.producers.decode(v); err != nil {
@@ -183,8 +184,8 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 		}
 	}
 	it, err := db.NewIter(&pebble.IterOptions{
-		LowerBound: entryKey(kindIndex, p.id, 0),
-		UpperBound: entryKey(kindIndex, p.id+1, 0),
+		LowerBound: keys.Entry(keys.KindIndex, p.id, 0),
+		UpperBound: keys.Entry(keys.KindIndex, p.id+1, 0),
 	})
 	if err != nil {
 		return err
@@ -192,7 +193,7 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 	var e indexEntry
 	st.maxTimestamp = -1 // the stored maximum may belong to a removed batch
 	if it.Last() {
-		last := entryOffset(it.Key())
+		last := keys.EntryOffset(it.Key())
 		if err := e.decode(it.Value()); err != nil {
 			return errors.Join(&CorruptBatchError{p.id, last, err}, it.Close())
 		}
@@ -204,8 +205,8 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 		st.appendedAt = max(st.appendedAt, e.appendedAt)
 	}
 	now := p.store.opts.Clock.Now().UnixMilli()
-	for ok := it.SeekGE(entryKey(kindIndex, p.id, snapshotTo)); ok; ok = it.Next() {
-		at := entryOffset(it.Key())
+	for ok := it.SeekGE(keys.Entry(keys.KindIndex, p.id, snapshotTo)); ok; ok = it.Next() {
+		at := keys.EntryOffset(it.Key())
 		if err := e.decode(it.Value()); err != nil {
 			return errors.Join(&CorruptBatchError{p.id, at, err}, it.Close())
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // Peek is the partition state that is available without opening the partition.
@@ -36,8 +37,8 @@ func (s *Store) Peek(ids []base.PartitionID, fn func(i int, p Peek, err error)) 
 	defer s.endRead()
 	defer s.recoverPanic("inspecting partitions", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{
-		LowerBound: entryKey(kindIndex, 0, 0),
-		UpperBound: []byte{kindIndex + 1},
+		LowerBound: keys.Entry(keys.KindIndex, 0, 0),
+		UpperBound: []byte{keys.KindIndex + 1},
 	})
 	if err != nil {
 		return err
@@ -52,7 +53,7 @@ func (s *Store) Peek(ids []base.PartitionID, fn func(i int, p Peek, err error)) 
 
 func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
 	var st partitionState
-	if v, ok, err := s.get(partitionKey(kindState, id)); err != nil {
+	if v, ok, err := s.get(keys.Partition(keys.KindState, id)); err != nil {
 		return Peek{}, err
 	} else if ok {
 		if err := st.decode(v); err != nil {
@@ -67,23 +68,23 @@ func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
 			err = e.decode(v)
 		}
 		if err != nil {
-			return &CorruptBatchError{id, entryOffset(it.Key()), err}
+			return &CorruptBatchError{id, keys.EntryOffset(it.Key()), err}
 		}
 		return nil
 	}
-	if it.SeekGE(entryKey(kindIndex, id, 0)) && entryPartition(it.Key()) == id {
+	if it.SeekGE(keys.Entry(keys.KindIndex, id, 0)) && entryPartition(it.Key()) == id {
 		if err := decode(); err != nil {
 			return Peek{}, err
 		}
 		oldest = e.maxTimestamp
-		if entryOffset(it.Key()) <= st.logStart {
+		if keys.EntryOffset(it.Key()) <= st.logStart {
 			epoch = e.epoch
 		}
-		if it.SeekLT(entryKey(kindIndex, id+1, 0)) && entryPartition(it.Key()) == id {
+		if it.SeekLT(keys.Entry(keys.KindIndex, id+1, 0)) && entryPartition(it.Key()) == id {
 			if err := decode(); err != nil {
 				return Peek{}, err
 			}
-			st.next = max(st.next, entryOffset(it.Key())+base.Offset(e.lastOffsetDelta)+1)
+			st.next = max(st.next, keys.EntryOffset(it.Key())+base.Offset(e.lastOffsetDelta)+1)
 			latest, st.maxTimestamp = e.maxTimestamp, e.maxTimestamp
 			st.bytesTotal = max(st.bytesTotal, e.bytesTotal)
 			st.recordsTotal = max(st.recordsTotal, e.recordsTotal)

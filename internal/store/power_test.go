@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -121,7 +122,7 @@ func TestPowerLossAtDirectorySyncs(t *testing.T) {
 	disk = faultdisk.NewMem()
 	db, err := pebble.Open("log", &pebble.Options{FS: disk, FormatMajorVersion: pebble.FormatMinSupported, Logger: quiet{}})
 	require.NoError(t, err)
-	require.NoError(t, db.Set(metaKey(formatKey), []byte{formatVersion}, pebble.Sync))
+	require.NoError(t, db.Set(keys.Meta(formatKey), []byte{formatVersion}, pebble.Sync))
 	require.NoError(t, db.Close())
 	step("a database of an earlier format", func(t *testing.T, fs FS) { require.NoError(t, open(t, fs).Close()) })
 

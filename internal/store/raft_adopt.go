@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // AdoptedShard describes the shard that Tx.AdoptShard creates from unreplicated partitions.
@@ -45,7 +46,7 @@ func (e *AdoptError) Unwrap() error { return e.Err }
 // belongs to a shard, or ErrNoRows if it is a table with incomplete rows.
 func (tx *Tx) AdoptShard(a AdoptedShard) error {
 	s := tx.s
-	if _, ok, err := s.get(shardKey(kindShard, a.Shard)); err != nil || ok {
+	if _, ok, err := s.get(keys.Shard(keys.KindShard, a.Shard)); err != nil || ok {
 		return errors.Join(err, fmt.Errorf("shard %d already exists", a.Shard))
 	}
 	now := s.opts.Clock.Now().UnixMilli()
@@ -68,12 +69,12 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		// unnecessary, so no producer that may still retry a batch is expired.
 		p.app.shard, p.app.appendedAt = a.Shard, now
 		err := errors.Join(
-			tx.b.Set(partitionKey(kindState, id), p.app.encode(), nil),
+			tx.b.Set(keys.Partition(keys.KindState, id), p.app.encode(), nil),
 			p.snapshotProducers(tx.b),
-			tx.b.Set(memberKey(a.Shard, id), []byte{memberVersion}, nil),
+			tx.b.Set(keys.Member(a.Shard, id), []byte{memberVersion}, nil),
 		)
 		if !x.Table && p.rows.Load() != nil { // a former table that has not been opened since
-			err = errors.Join(err, tx.b.DeleteRange(partitionKey(kindRows, id), partitionEnd(kindRows, id), nil))
+			err = errors.Join(err, tx.b.DeleteRange(keys.Partition(keys.KindRows, id), keys.PartitionEnd(keys.KindRows, id), nil))
 		}
 		if err != nil {
 			return err
@@ -94,13 +95,13 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		}
 	})
 	return errors.Join(
-		tx.b.Set(shardKey(kindShard, a.Shard), rec.encode(), nil),
+		tx.b.Set(keys.Shard(keys.KindShard, a.Shard), rec.encode(), nil),
 		// Assume transactions: only a full index scan could rule them out.
-		tx.b.Set(shardSettingKey(a.Shard, transactionsSetting), nil, nil),
-		tx.b.Set(raftMetaKey(a.Shard, a.Replica, raftBootstrap), r.Bootstrap, nil),
-		tx.b.Set(raftMetaKey(a.Shard, a.Replica, raftState), r.State, nil),
-		tx.b.Set(raftMetaKey(a.Shard, a.Replica, raftSnapshot), encodeRaftSnapshot(index, r.Snapshot), nil),
-		tx.b.Set(raftMetaKey(a.Shard, a.Replica, raftStart), encodeRaftStart(index+1, index), nil),
+		tx.b.Set(keys.ShardSetting(a.Shard, transactionsSetting), nil, nil),
+		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftBootstrap), r.Bootstrap, nil),
+		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftState), r.State, nil),
+		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftSnapshot), encodeRaftSnapshot(index, r.Snapshot), nil),
+		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftStart), encodeRaftStart(index+1, index), nil),
 		setMeta(tx.b, formatKey, []byte{formatTransactions}),
 	)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // Apply accumulates the changes that committed Raft entries make to a shard's partitions. Commit
@@ -172,7 +173,7 @@ func (a *Apply) write(index base.RaftIndex) error {
 		return err
 	}
 	rec := shardRecord{applied: index}
-	if err := a.b.Set(shardKey(kindShard, a.sh.id), rec.encode(), nil); err != nil {
+	if err := a.b.Set(keys.Shard(keys.KindShard, a.sh.id), rec.encode(), nil); err != nil {
 		return err
 	}
 	return a.s.apply(a.b, pebble.NoSync)

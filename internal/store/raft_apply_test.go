@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // replica drives one shard of a store as Raft would.
@@ -217,7 +218,7 @@ func TestApplyRejectsDuplicatesAndSkipsTheirData(t *testing.T) {
 
 func requireNothingDeferred(t testing.TB, s *Store) {
 	t.Helper()
-	require.Zero(t, countKeys(t, s, kindDeferred))
+	require.Zero(t, countKeys(t, s, keys.KindDeferred))
 }
 
 // countKeys counts the keys of a kind.
@@ -295,8 +296,8 @@ func TestReplicatedTrimKeepsWhatTheRaftLogNeeds(t *testing.T) {
 	require.Equal(t, []string{"y"}, values(t, p, 21))
 	require.Equal(t, int64(1), p.Records())
 	require.NoError(t, s.RemoveLogTo(16, 1, r.last))
-	require.Equal(t, 1, countKeys(t, s, kindData))
-	require.Equal(t, 1, countKeys(t, s, kindIndex))
+	require.Equal(t, 1, countKeys(t, s, keys.KindData))
+	require.Equal(t, 1, countKeys(t, s, keys.KindIndex))
 }
 
 func TestReplicatedDrop(t *testing.T) {
@@ -339,7 +340,7 @@ func TestReplicatedDrop(t *testing.T) {
 	_, err = s.Replicated(7)
 	require.ErrorIs(t, err, ErrUnknownPartition)
 	require.NoError(t, s.RemoveLogTo(16, 1, r.last))
-	require.Zero(t, countKeys(t, s, kindData))
+	require.Zero(t, countKeys(t, s, keys.KindData))
 	require.ErrorIs(t, s.RemoveShard(16), ErrReplicaExists)
 	r.mustAppend(8, "b")
 	p = r.partition(8)
@@ -347,7 +348,7 @@ func TestReplicatedDrop(t *testing.T) {
 	require.NoError(t, s.RemoveShard(16))
 	require.NoError(t, s.RemoveShard(16))
 	require.ErrorIs(t, p.Read(&Fetch{}, 0, 1), ErrPartitionDropped)
-	for _, kind := range []byte{kindState, kindProducers, kindRaftMeta, kindRaftEntry, kindShard, kindData, kindMember, kindIndex, kindShardSetting, kindDeferred} {
+	for _, kind := range []byte{keys.KindState, keys.KindProducers, keys.KindRaftMeta, keys.KindRaftEntry, keys.KindShard, keys.KindData, keys.KindMember, keys.KindIndex, keys.KindShardSetting, keys.KindDeferred} {
 		require.Zero(t, countKeys(t, s, kind), "kind %x", kind)
 	}
 	require.Zero(t, newReplica(t, s, 16).applied())
@@ -395,7 +396,7 @@ func TestDropAndCreateInOneApply(t *testing.T) {
 		require.NoError(t, p.valid())
 		require.Equal(t, []string{"b"}, values(t, p, 1))
 		require.EqualValues(t, 1, p.Records())
-		require.Equal(t, 1, countKeys(t, s, kindData))
+		require.Equal(t, 1, countKeys(t, s, keys.KindData))
 		hashes = append(hashes, hashOf(t, s, 16, nil))
 	}
 	require.Equal(t, hashes[0], hashes[1])
@@ -608,7 +609,7 @@ func TestImportRunsDeferredRemovals(t *testing.T) {
 	_, err = importShard(s, 16, bytes.NewReader(export(t, source, 16)), nil, nil)
 	require.NoError(t, err)
 	require.Equal(t, contentKeys(t, source), contentKeys(t, s))
-	require.Equal(t, 5, countKeys(t, s, kindData))
+	require.Equal(t, 5, countKeys(t, s, keys.KindData))
 	requireNothingDeferred(t, s)
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // AppendCommand is the batch of a committed Raft entry.
@@ -65,8 +66,8 @@ func (a *Apply) CreatePartition(id base.PartitionID) error {
 	a.s.mu.Unlock()
 	a.touch(p).created = true
 	err = errors.Join(
-		a.b.Set(partitionKey(kindState, id), p.app.encode(), nil),
-		a.b.Set(memberKey(a.sh.id, id), []byte{memberVersion}, nil),
+		a.b.Set(keys.Partition(keys.KindState, id), p.app.encode(), nil),
+		a.b.Set(keys.Member(a.sh.id, id), []byte{memberVersion}, nil),
 	)
 	if err != nil {
 		return a.broken(err)
@@ -201,7 +202,7 @@ func (a *Apply) reject(p *Partition, producer, now int64, err error) error {
 // replica that expired the producer earlier stores the same time.
 func (a *Apply) storeAppendTime(p *Partition, now int64) error {
 	p.app.appendedAt = now
-	if err := a.b.Set(partitionKey(kindState, p.id), p.app.encode(), nil); err != nil {
+	if err := a.b.Set(keys.Partition(keys.KindState, p.id), p.app.encode(), nil); err != nil {
 		return a.broken(err)
 	}
 	return nil
@@ -289,7 +290,7 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 		}
 	}
 	if p.abortedTo.Load() > 0 {
-		if err := a.b.DeleteRange(entryKey(kindAborted, p.id, 0), entryKey(kindAborted, p.id, cut), nil); err != nil {
+		if err := a.b.DeleteRange(keys.Entry(keys.KindAborted, p.id, 0), keys.Entry(keys.KindAborted, p.id, cut), nil); err != nil {
 			return err
 		}
 	}
@@ -308,11 +309,11 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 		}
 	}
 	return errors.Join(
-		a.b.DeleteRange(entryKey(kindIndex, p.id, 0), entryKey(kindIndex, p.id, cut), nil),
+		a.b.DeleteRange(keys.Entry(keys.KindIndex, p.id, 0), keys.Entry(keys.KindIndex, p.id, cut), nil),
 		a.removeData(p.id, lastPosition, first, int64(late)),
 		// The idempotence state outlives the index entries that it was built from.
 		p.snapshotProducers(a.b),
-		a.b.Set(partitionKey(kindState, p.id), app.encode(), nil),
+		a.b.Set(keys.Partition(keys.KindState, p.id), app.encode(), nil),
 	)
 }
 
@@ -332,7 +333,7 @@ func (a *Apply) DropPartition(id base.PartitionID, position base.RaftIndex) erro
 		t.garbage = uint64(max(0, size))
 	}
 	err = errors.Join(a.removeData(id, position, first, size), a.s.removeKeys(a.b, id, false), a.removeRows(t, true))
-	if err = errors.Join(err, a.b.Delete(memberKey(a.sh.id, id), nil)); err != nil {
+	if err = errors.Join(err, a.b.Delete(keys.Member(a.sh.id, id), nil)); err != nil {
 		return a.broken(err)
 	}
 	return nil
@@ -342,9 +343,9 @@ func (a *Apply) DropPartition(id base.PartitionID, position base.RaftIndex) erro
 // of the data that it still refers to, late bytes in total, is deferred.
 func (a *Apply) removeData(id base.PartitionID, upTo, first base.RaftIndex, late int64) error {
 	if upTo == 0 { // no data, or only the first batch of an adopted partition
-		return a.b.Delete(positionKey(id, 0), nil)
+		return a.b.Delete(keys.Position(id, 0), nil)
 	}
-	err := a.b.DeleteRange(positionKey(id, 0), positionKey(id, min(upTo+1, first)), nil)
+	err := a.b.DeleteRange(keys.Position(id, 0), keys.Position(id, min(upTo+1, first)), nil)
 	if upTo >= first {
 		err = errors.Join(err, deferRemoval(a.b, a.sh.id, upTo, id, deferredAll, late))
 	}
@@ -354,7 +355,7 @@ func (a *Apply) removeData(id base.PartitionID, upTo, first base.RaftIndex, late
 // Set writes a shard setting. Settings are included in the shard's Raft snapshots.
 func (a *Apply) Set(name string, value []byte) error {
 	if a.err == nil {
-		a.err = a.b.Set(shardSettingKey(a.sh.id, name), value, nil)
+		a.err = a.b.Set(keys.ShardSetting(a.sh.id, name), value, nil)
 	}
 	return a.err
 }
@@ -362,7 +363,7 @@ func (a *Apply) Set(name string, value []byte) error {
 // Delete removes a shard setting.
 func (a *Apply) Delete(name string) error {
 	if a.err == nil {
-		a.err = a.b.Delete(shardSettingKey(a.sh.id, name), nil)
+		a.err = a.b.Delete(keys.ShardSetting(a.sh.id, name), nil)
 	}
 	return a.err
 }

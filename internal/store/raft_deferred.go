@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // Kinds of deferred removal. A deferred removal runs once the Raft log has no entries at or below
@@ -16,26 +17,6 @@ const (
 	deferredOne byte = 1 // the partition's data at the position
 	deferredAll byte = 2 // the partition's data up to and including the position
 )
-
-// deferredKey returns the key of a deferred removal. The value is the approximate size of the data,
-// as a varint.
-func deferredKey(id base.ShardID, position base.RaftIndex, p base.PartitionID, what byte) []byte {
-	k := make([]byte, deferredKeyLen)
-	k[0] = kindDeferred
-	binary.BigEndian.PutUint64(k[1:], uint64(id))
-	binary.BigEndian.PutUint64(k[9:], uint64(position))
-	binary.BigEndian.PutUint64(k[17:], uint64(p))
-	k[25] = what
-	return k
-}
-
-// deferredEnd returns the exclusive upper bound of the deferred removals at or below index.
-func deferredEnd(id base.ShardID, index base.RaftIndex) []byte {
-	if index+1 == 0 {
-		return shardEnd(kindDeferred, id)
-	}
-	return binary.BigEndian.AppendUint64(shardKey(kindDeferred, id), uint64(index+1))
-}
 
 // removeDeferred adds to b the deferred removals at or below index. A removal that is deferred
 // concurrently, based on the old log bounds, waits for the next call.
@@ -54,7 +35,7 @@ func (s *Store) removeDeferred(b *pebble.Batch, id base.ShardID, index base.Raft
 			s.garbage.add(r.p, r.bytes, base.Offset(r.upTo)+1, s.sizeIfOpen(r.p))
 		}
 	}
-	from, to := shardKey(kindDeferred, id), deferredEnd(id, index)
+	from, to := keys.Shard(keys.KindDeferred, id), keys.DeferredEnd(id, index)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
 		return nil, s.readError("deferred removals", err)
@@ -62,7 +43,7 @@ func (s *Store) removeDeferred(b *pebble.Batch, id base.ShardID, index base.Raft
 	defer func() { err = errors.Join(err, s.readError("deferred removals", it.Close())) }()
 	for ok := it.First(); ok; ok = it.Next() {
 		k := it.Key()
-		if len(k) != deferredKeyLen {
+		if len(k) != keys.DeferredLen {
 			return nil, &CorruptLogError{Shard: id, Cause: errors.New("malformed deferred removal key")}
 		}
 		v, err := it.ValueAndErr()
@@ -78,9 +59,9 @@ func (s *Store) removeDeferred(b *pebble.Batch, id base.ShardID, index base.Raft
 		p := base.PartitionID(binary.BigEndian.Uint64(k[17:]))
 		switch k[25] {
 		case deferredOne:
-			err = b.Delete(positionKey(p, position), nil)
+			err = b.Delete(keys.Position(p, position), nil)
 		case deferredAll:
-			err = b.DeleteRange(positionKey(p, 0), positionKey(p, position+1), nil)
+			err = b.DeleteRange(keys.Position(p, 0), keys.Position(p, position+1), nil)
 		default:
 			err = &CorruptLogError{Shard: id, Cause: errors.New("unknown kind of deferred removal")}
 		}
@@ -106,7 +87,7 @@ func (s *Store) sizeIfOpen(id base.PartitionID) int64 {
 
 // deferRemoval adds a deferred removal to b.
 func deferRemoval(b *pebble.Batch, id base.ShardID, position base.RaftIndex, p base.PartitionID, what byte, bytes int64) error {
-	return b.Set(deferredKey(id, position, p, what), binary.AppendUvarint(nil, uint64(max(0, bytes))), nil)
+	return b.Set(keys.Deferred(id, position, p, what), binary.AppendUvarint(nil, uint64(max(0, bytes))), nil)
 }
 
 // DeferredBytes returns the approximate bytes of a shard's partition data whose deletion waits for
@@ -136,13 +117,13 @@ func (s *Store) deferred(id base.ShardID) (total int64, last base.RaftIndex, err
 	}
 	defer s.endRead()
 	defer s.recoverPanic("reading deferred removals", &err)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: shardKey(kindDeferred, id), UpperBound: shardEnd(kindDeferred, id)})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: keys.Shard(keys.KindDeferred, id), UpperBound: keys.ShardEnd(keys.KindDeferred, id)})
 	if err != nil {
 		return 0, 0, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for ok := it.First(); ok; ok = it.Next() {
-		if n, k := binary.Uvarint(it.Value()); k > 0 && len(it.Key()) == deferredKeyLen {
+		if n, k := binary.Uvarint(it.Value()); k > 0 && len(it.Key()) == keys.DeferredLen {
 			total += int64(n)
 			last = base.RaftIndex(binary.BigEndian.Uint64(it.Key()[9:]))
 		}

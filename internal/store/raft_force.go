@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // ForcedReplica holds the Raft records that Tx.ForceReplica writes for a forced reconfiguration.
@@ -22,23 +23,23 @@ type ForcedReplica struct {
 func (tx *Tx) ForceReplica(f ForcedReplica) error {
 	var errs []error
 	set := func(what byte, v []byte) {
-		errs = append(errs, tx.b.Set(raftMetaKey(f.Shard, f.Replica, what), v, nil))
+		errs = append(errs, tx.b.Set(keys.RaftMeta(f.Shard, f.Replica, what), v, nil))
 	}
 	if f.Bootstrap != nil {
-		set(raftBootstrap, f.Bootstrap)
+		set(keys.RaftBootstrap, f.Bootstrap)
 	}
 	if f.State != nil {
-		set(raftState, f.State)
+		set(keys.RaftState, f.State)
 	}
 	if f.Snapshot != nil {
-		set(raftSnapshot, encodeRaftSnapshot(f.SnapshotIndex, f.Snapshot))
+		set(keys.RaftSnapshot, encodeRaftSnapshot(f.SnapshotIndex, f.Snapshot))
 	}
 	if f.Votes {
-		set(raftVotes, nil)
+		set(keys.RaftVotes, nil)
 	}
 	for _, e := range f.Entries {
 		out := raftEntry{head: e.Head}
-		errs = append(errs, tx.b.Set(raftEntryKey(f.Shard, f.Replica, e.Index), out.appendTo(nil), nil))
+		errs = append(errs, tx.b.Set(keys.RaftEntry(f.Shard, f.Replica, e.Index), out.appendTo(nil), nil))
 	}
 	return errors.Join(errs...)
 }
@@ -46,7 +47,7 @@ func (tx *Tx) ForceReplica(f ForcedReplica) error {
 // LogVotes reports whether a replica that originally joined its shard is a voter from its first log
 // entry, because a forced reconfiguration made it the only member.
 func (s *Store) LogVotes(shard base.ShardID, replica base.ReplicaID) (bool, error) {
-	_, ok, err := s.raftMeta(shard, replica, raftVotes)
+	_, ok, err := s.raftMeta(shard, replica, keys.RaftVotes)
 	return ok, err
 }
 

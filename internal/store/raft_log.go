@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // LogEntry is one entry of a shard's Raft log.
@@ -127,14 +128,14 @@ func (s *Store) raftLogLocked(sh base.ShardID, r base.ReplicaID) (*raftLog, erro
 
 func (s *Store) loadRaftLog(l *raftLog) (err error) {
 	defer s.recoverPanic("opening a Raft log", &err)
-	if v, ok, err := s.get(raftMetaKey(l.shard, l.replica, raftStart)); err != nil {
+	if v, ok, err := s.get(keys.RaftMeta(l.shard, l.replica, keys.RaftStart)); err != nil {
 		return err
 	} else if ok {
 		if l.next.first, l.next.applied, err = decodeRaftStart(v); err != nil {
 			return l.corrupt(0, err)
 		}
 	}
-	if v, ok, err := s.get(raftMetaKey(l.shard, l.replica, raftSnapshot)); err != nil {
+	if v, ok, err := s.get(keys.RaftMeta(l.shard, l.replica, keys.RaftSnapshot)); err != nil {
 		return err
 	} else if ok {
 		if l.next.snapshot, _, err = decodeRaftSnapshot(v); err != nil {
@@ -148,16 +149,16 @@ func (s *Store) loadRaftLog(l *raftLog) (err error) {
 	}
 	defer func() { err = errors.Join(err, s.readError("Raft log", it.Close())) }()
 	if it.Last() {
-		l.next.last = raftEntryIndex(it.Key())
+		l.next.last = keys.RaftEntryIndex(it.Key())
 	}
 	return s.readError("Raft log", it.Error())
 }
 
 // entries returns iterator bounds for the entries [lo, hi]. A hi of MaxUint64 means no upper bound.
 func (l *raftLog) entries(lo, hi base.RaftIndex) *pebble.IterOptions {
-	o := &pebble.IterOptions{LowerBound: raftEntryKey(l.shard, l.replica, lo), UpperBound: raftEntryEnd(l.shard, l.replica)}
+	o := &pebble.IterOptions{LowerBound: keys.RaftEntry(l.shard, l.replica, lo), UpperBound: keys.RaftEntryEnd(l.shard, l.replica)}
 	if hi < math.MaxUint64 {
-		o.UpperBound = raftEntryKey(l.shard, l.replica, hi+1)
+		o.UpperBound = keys.RaftEntry(l.shard, l.replica, hi+1)
 	}
 	return o
 }
@@ -240,13 +241,13 @@ func (l *raftLog) save(s *Store, b *pebble.Batch, u *LogUpdate, apart bool) erro
 		return fmt.Errorf("%w: shard %d replica %d", ErrReplicaRemoved, l.shard, l.replica)
 	}
 	if u.State != nil {
-		if err := b.Set(raftMetaKey(l.shard, l.replica, raftState), u.State, nil); err != nil {
+		if err := b.Set(keys.RaftMeta(l.shard, l.replica, keys.RaftState), u.State, nil); err != nil {
 			return err
 		}
 	}
 	if u.Snapshot != nil && (u.SnapshotIndex > l.next.snapshot || u.SnapshotInstalled) {
 		l.next.snapshot = u.SnapshotIndex
-		if err := b.Set(raftMetaKey(l.shard, l.replica, raftSnapshot), encodeRaftSnapshot(u.SnapshotIndex, u.Snapshot), nil); err != nil {
+		if err := b.Set(keys.RaftMeta(l.shard, l.replica, keys.RaftSnapshot), encodeRaftSnapshot(u.SnapshotIndex, u.Snapshot), nil); err != nil {
 			return err
 		}
 		if u.SnapshotInstalled {
@@ -296,8 +297,8 @@ func (l *raftLog) saveEntry(s *Store, b *pebble.Batch, e *LogEntry, apart bool) 
 			return err
 		}
 	}
-	op := b.SetDeferred(raftEntryKeyLen, out.size())
-	putRaftEntryKey(op.Key, l.shard, l.replica, e.Index)
+	op := b.SetDeferred(keys.RaftEntryLen, out.size())
+	keys.PutRaftEntry(op.Key, l.shard, l.replica, e.Index)
 	out.appendTo(op.Value[:0])
 	return op.Finish()
 }
@@ -310,9 +311,9 @@ func (l *raftLog) truncate(s *Store, b *pebble.Batch, from base.RaftIndex) error
 	if err := l.dropPayloads(s, b, from, l.next.last, true); err != nil {
 		return err
 	}
-	end := raftEntryKey(l.shard, l.replica, l.next.last+1)
+	end := keys.RaftEntry(l.shard, l.replica, l.next.last+1)
 	l.next.last = from - 1
-	return b.DeleteRange(raftEntryKey(l.shard, l.replica, from), end, nil)
+	return b.DeleteRange(keys.RaftEntry(l.shard, l.replica, from), end, nil)
 }
 
 // reset empties the log so that it continues at first. Applied payloads are kept.
@@ -324,8 +325,8 @@ func (l *raftLog) reset(s *Store, b *pebble.Batch, first base.RaftIndex) error {
 	}
 	l.next.first, l.next.last, l.next.applied = first, first-1, 0
 	return errors.Join(
-		b.DeleteRange(raftEntryKey(l.shard, l.replica, 0), raftEntryEnd(l.shard, l.replica), nil),
-		b.Set(raftMetaKey(l.shard, l.replica, raftStart), encodeRaftStart(first, 0), nil),
+		b.DeleteRange(keys.RaftEntry(l.shard, l.replica, 0), keys.RaftEntryEnd(l.shard, l.replica), nil),
+		b.Set(keys.RaftMeta(l.shard, l.replica, keys.RaftStart), encodeRaftStart(first, 0), nil),
 	)
 }
 
@@ -342,7 +343,7 @@ func (l *raftLog) dropPayloads(s *Store, b *pebble.Batch, lo, hi base.RaftIndex,
 	}
 	return l.scan(s, max(lo, applied+1), hi, func(at base.RaftIndex, e *raftEntry) (bool, error) {
 		if e.hasPayload {
-			return true, b.Delete(positionKey(e.partition, at), nil)
+			return true, b.Delete(keys.Position(e.partition, at), nil)
 		}
 		return true, nil
 	})
@@ -362,7 +363,7 @@ func (l *raftLog) scan(s *Store, lo, hi base.RaftIndex, fn func(at base.RaftInde
 	defer func() { err = errors.Join(err, s.readError("Raft log", it.Close())) }()
 	var e raftEntry
 	for ok := it.First(); ok; ok = it.Next() {
-		at := raftEntryIndex(it.Key())
+		at := keys.RaftEntryIndex(it.Key())
 		v, err := it.ValueAndErr()
 		if err != nil {
 			return s.readError("Raft log", err)

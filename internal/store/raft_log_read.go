@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // LogEntries calls fn for the entries [lo, hi) of a replica's Raft log, in order. It stops when fn
@@ -63,7 +64,7 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 		if err != nil {
 			return s.readError("Raft log", err)
 		}
-		if raftEntryIndex(it.Key()) != next {
+		if keys.RaftEntryIndex(it.Key()) != next {
 			return l.missing(next)
 		}
 		if err := e.decode(v); err != nil {
@@ -76,7 +77,7 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 		if e.hasPayload {
 			if data == nil {
 				clone, err := it.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{
-					LowerBound: []byte{kindData}, UpperBound: []byte{kindData + 1},
+					LowerBound: []byte{keys.KindData}, UpperBound: []byte{keys.KindData + 1},
 				}})
 				if err != nil {
 					return s.readError("Raft entry payload", err)
@@ -128,7 +129,7 @@ func (l *raftLog) missing(at base.RaftIndex) error {
 
 // payload reads and verifies an entry's payload.
 func (l *raftLog) payload(s *Store, data *dataIter, at base.RaftIndex, e *raftEntry) ([]byte, error) {
-	key := positionKey(e.partition, at)
+	key := keys.Position(e.partition, at)
 	if !data.SeekGE(key) || !bytes.Equal(data.Key(), key) {
 		if err := data.Error(); err != nil {
 			return nil, s.readError("Raft entry payload", err)
@@ -167,13 +168,13 @@ func (s *Store) LogBounds(shard base.ShardID, replica base.ReplicaID) (first, la
 // LogState returns the Raft state last passed to SaveLog; ok is false if there is none. The caller
 // owns the result.
 func (s *Store) LogState(shard base.ShardID, replica base.ReplicaID) (state []byte, ok bool, err error) {
-	return s.raftMeta(shard, replica, raftState)
+	return s.raftMeta(shard, replica, keys.RaftState)
 }
 
 // LogSnapshot returns the Raft snapshot last passed to SaveLog and its index; ok is false if there
 // is none. The caller owns the result.
 func (s *Store) LogSnapshot(shard base.ShardID, replica base.ReplicaID) (snapshot []byte, index base.RaftIndex, ok bool, err error) {
-	v, ok, err := s.raftMeta(shard, replica, raftSnapshot)
+	v, ok, err := s.raftMeta(shard, replica, keys.RaftSnapshot)
 	if err != nil || !ok {
 		return nil, 0, false, err
 	}
@@ -186,7 +187,7 @@ func (s *Store) LogSnapshot(shard base.ShardID, replica base.ReplicaID) (snapsho
 // Bootstrap returns the record written by SetBootstrap; ok is false if there is none. The caller
 // owns the result.
 func (s *Store) Bootstrap(shard base.ShardID, replica base.ReplicaID) (value []byte, ok bool, err error) {
-	return s.raftMeta(shard, replica, raftBootstrap)
+	return s.raftMeta(shard, replica, keys.RaftBootstrap)
 }
 
 // SetBootstrap durably writes a replica's bootstrap record, its initial configuration.
@@ -199,7 +200,7 @@ func (s *Store) SetBootstrap(shard base.ShardID, replica base.ReplicaID, value [
 		return err
 	}
 	return s.writeDirectly(true, func(b *pebble.Batch) error {
-		return b.Set(raftMetaKey(shard, replica, raftBootstrap), value, nil)
+		return b.Set(keys.RaftMeta(shard, replica, keys.RaftBootstrap), value, nil)
 	})
 }
 
@@ -208,7 +209,7 @@ func (s *Store) raftMeta(shard base.ShardID, replica base.ReplicaID, what byte) 
 		return nil, false, err
 	}
 	defer s.endRead()
-	return s.get(raftMetaKey(shard, replica, what))
+	return s.get(keys.RaftMeta(shard, replica, what))
 }
 
 // LogReplica identifies a replica that has data in the store.
@@ -224,16 +225,16 @@ func (s *Store) Replicas() ([]LogReplica, error) {
 		return nil, err
 	}
 	defer s.endRead()
-	return s.replicasIn([]byte{kindRaftMeta}, []byte{kindRaftMeta + 1}, []byte{kindRaftEntry}, []byte{kindRaftEntry + 1})
+	return s.replicasIn([]byte{keys.KindRaftMeta}, []byte{keys.KindRaftMeta + 1}, []byte{keys.KindRaftEntry}, []byte{keys.KindRaftEntry + 1})
 }
 
 // replicasOf returns the replicas of a shard.
 func (s *Store) replicasOf(id base.ShardID) ([]LogReplica, error) {
-	return s.replicasIn(shardKey(kindRaftMeta, id), shardEnd(kindRaftMeta, id), shardKey(kindRaftEntry, id), shardEnd(kindRaftEntry, id))
+	return s.replicasIn(keys.Shard(keys.KindRaftMeta, id), keys.ShardEnd(keys.KindRaftMeta, id), keys.Shard(keys.KindRaftEntry, id), keys.ShardEnd(keys.KindRaftEntry, id))
 }
 
-// replicasIn returns the replicas that have a key in the given range of kindRaftMeta or of
-// kindRaftEntry.
+// replicasIn returns the replicas that have a key in the given range of keys.KindRaftMeta or of
+// keys.KindRaftEntry.
 func (s *Store) replicasIn(metaFrom, metaTo, entryFrom, entryTo []byte) (out []LogReplica, err error) {
 	defer s.recoverPanic("reading Raft logs", &err)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaFrom, UpperBound: metaTo})
@@ -251,9 +252,9 @@ func (s *Store) replicasIn(metaFrom, metaTo, entryFrom, entryTo []byte) (out []L
 				out = append(out, r)
 			}
 			if r.Replica == math.MaxUint64 {
-				ok = it.SeekGE(shardEnd(k[0], r.Shard))
+				ok = it.SeekGE(keys.ShardEnd(k[0], r.Shard))
 			} else {
-				ok = it.SeekGE(replicaKey(k[0], r.Shard, r.Replica+1))
+				ok = it.SeekGE(keys.Replica(k[0], r.Shard, r.Replica+1))
 			}
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // logEntries returns the entries [first, first+n), with payloads for partition p.
@@ -54,7 +55,7 @@ func requireBounds(t testing.TB, s *Store, shard base.ShardID, replica base.Repl
 // hasPosition reports whether a partition has data at a position, regardless of its index.
 func hasPosition(t testing.TB, s *Store, p base.PartitionID, at base.RaftIndex) bool {
 	t.Helper()
-	_, ok, err := s.get(positionKey(p, at))
+	_, ok, err := s.get(keys.Position(p, at))
 	require.NoError(t, err)
 	return ok
 }
@@ -71,7 +72,7 @@ func setApplied(t testing.TB, s *Store, id base.ShardID, to base.RaftIndex) {
 	sh, err := s.shard(id)
 	require.NoError(t, err)
 	rec := shardRecord{applied: to}
-	require.NoError(t, s.writeDirectly(false, func(b *pebble.Batch) error { return b.Set(shardKey(kindShard, id), rec.encode(), nil) }))
+	require.NoError(t, s.writeDirectly(false, func(b *pebble.Batch) error { return b.Set(keys.Shard(keys.KindShard, id), rec.encode(), nil) }))
 	sh.applied.Store(uint64(to))
 }
 
@@ -367,22 +368,22 @@ func TestLogEntriesDetectsCorruptPayload(t *testing.T) {
 	read := func() error {
 		return s.LogEntries(16, 1, 1, 4, math.MaxUint64, func(LogEntry) (bool, error) { return true, nil })
 	}
-	good, _, err := s.get(positionKey(7, 2))
+	good, _, err := s.get(keys.Position(7, 2))
 	require.NoError(t, err)
 	for _, bad := range [][]byte{append([]byte("x"), good[1:]...), good[1:], append(good[:len(good):len(good)], 0), {}} {
-		require.NoError(t, s.db.Set(positionKey(7, 2), bad, nil))
+		require.NoError(t, s.db.Set(keys.Position(7, 2), bad, nil))
 		var out *CorruptLogError
 		require.ErrorAs(t, read(), &out)
 		require.Equal(t, base.RaftIndex(2), out.Index)
 		require.ErrorIs(t, out, ErrCorrupt)
 	}
-	require.NoError(t, s.db.Delete(positionKey(7, 2), nil))
+	require.NoError(t, s.db.Delete(keys.Position(7, 2), nil))
 	require.ErrorIs(t, read(), ErrCorrupt)
-	require.NoError(t, s.db.Set(positionKey(7, 2), good, nil))
+	require.NoError(t, s.db.Set(keys.Position(7, 2), good, nil))
 	require.NoError(t, read())
-	require.NoError(t, s.db.Delete(raftEntryKey(16, 1, 2), nil))
+	require.NoError(t, s.db.Delete(keys.RaftEntry(16, 1, 2), nil))
 	require.ErrorIs(t, read(), ErrCorrupt)
-	require.NoError(t, s.db.Set(raftEntryKey(16, 1, 2), []byte{9}, nil))
+	require.NoError(t, s.db.Set(keys.RaftEntry(16, 1, 2), []byte{9}, nil))
 	require.ErrorIs(t, read(), ErrCorrupt)
 }
 

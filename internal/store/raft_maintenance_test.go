@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -231,8 +232,8 @@ func TestShardWithoutReplicaIsRemoved(t *testing.T) {
 	ids, err := s.ShardPartitions(16)
 	require.NoError(t, err)
 	require.Empty(t, ids)
-	require.Equal(t, 1, countKeys(t, s, kindData))
-	require.Equal(t, 1, countKeys(t, s, kindShard))
+	require.Equal(t, 1, countKeys(t, s, keys.KindData))
+	require.Equal(t, 1, countKeys(t, s, keys.KindShard))
 	require.Equal(t, []string{"stays"}, values(t, newReplica(t, s, 17).partition(50), 0))
 }
 
@@ -265,27 +266,27 @@ func TestReadOfCorruptReplicatedBatch(t *testing.T) {
 		r.mustAppend(7, "a", "b") // positions 2 to 6
 	}
 	p := r.partition(7)
-	data, _, err := s.get(positionKey(7, 4))
+	data, _, err := s.get(keys.Position(7, 4))
 	require.NoError(t, err)
-	index, _, err := s.get(entryKey(kindIndex, 7, 4))
+	index, _, err := s.get(keys.Entry(keys.KindIndex, 7, 4))
 	require.NoError(t, err)
 	restore := func() {
-		require.NoError(t, s.db.Set(positionKey(7, 4), data, nil))
-		require.NoError(t, s.db.Set(entryKey(kindIndex, 7, 4), index, nil))
+		require.NoError(t, s.db.Set(keys.Position(7, 4), data, nil))
+		require.NoError(t, s.db.Set(keys.Entry(keys.KindIndex, 7, 4), index, nil))
 		require.NoError(t, p.valid())
 	}
-	other, _, err := s.get(positionKey(7, 3))
+	other, _, err := s.get(keys.Position(7, 3))
 	require.NoError(t, err)
 	for name, damage := range map[string]func() error{
-		"flipped": func() error { return s.db.Set(positionKey(7, 4), append([]byte("x"), data[:len(data)-1]...), nil) },
-		"payload": func() error { b := bytes.Clone(data); b[len(b)-1] ^= 1; return s.db.Set(positionKey(7, 4), b, nil) },
-		"cut":     func() error { return s.db.Set(positionKey(7, 4), data[:len(data)-1], nil) },
-		"missing": func() error { return s.db.Delete(positionKey(7, 4), nil) },
-		"index":   func() error { return s.db.Set(entryKey(kindIndex, 7, 4), []byte{1}, nil) },
+		"flipped": func() error { return s.db.Set(keys.Position(7, 4), append([]byte("x"), data[:len(data)-1]...), nil) },
+		"payload": func() error { b := bytes.Clone(data); b[len(b)-1] ^= 1; return s.db.Set(keys.Position(7, 4), b, nil) },
+		"cut":     func() error { return s.db.Set(keys.Position(7, 4), data[:len(data)-1], nil) },
+		"missing": func() error { return s.db.Delete(keys.Position(7, 4), nil) },
+		"index":   func() error { return s.db.Set(keys.Entry(keys.KindIndex, 7, 4), []byte{1}, nil) },
 		"position": func() error {
-			return s.db.Set(entryKey(kindIndex, 7, 4), (&indexEntry{producerID: -1}).appendTo(nil), nil)
+			return s.db.Set(keys.Entry(keys.KindIndex, 7, 4), (&indexEntry{producerID: -1}).appendTo(nil), nil)
 		},
-		"longer": func() error { return s.db.Set(positionKey(7, 4), append(bytes.Clone(other), other...), nil) },
+		"longer": func() error { return s.db.Set(keys.Position(7, 4), append(bytes.Clone(other), other...), nil) },
 	} {
 		require.NoError(t, damage(), name)
 		var f Fetch

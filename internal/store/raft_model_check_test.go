@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // raftCommand is a committed entry and its expected result.
@@ -210,11 +211,11 @@ func (w *raftWorld) finish() {
 		for si, s := range w.shards {
 			w.m.ok(n.s.RemoveLogTo(s.id, n.now[si].id, math.MaxUint64))
 		}
-		if data, index := countKeys(w.t, n.s, kindData), countKeys(w.t, n.s, kindIndex); data != index {
+		if data, index := countKeys(w.t, n.s, keys.KindData), countKeys(w.t, n.s, keys.KindIndex); data != index {
 			w.m.ok(fmt.Errorf("%d batches are stored, the index has %d", data, index))
 		}
 		requireNothingDeferred(w.t, n.s)
-		require.Zero(w.t, countKeys(w.t, n.s, kindRaftEntry))
+		require.Zero(w.t, countKeys(w.t, n.s, keys.KindRaftEntry))
 		w.m.ok(n.s.Close())
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // Replicated returns a replicated partition. It returns ErrUnknownPartition if no local shard has
@@ -56,11 +57,11 @@ func (s *Store) lookup(id base.PartitionID) (p *Partition, hidden bool, err erro
 // stored reports whether a partition exists on disk.
 func (s *Store) stored(id base.PartitionID) (ok bool, err error) {
 	// A replicated partition has a state record from its creation; others may have only batches.
-	if _, ok, err := s.get(partitionKey(kindState, id)); err != nil || ok {
+	if _, ok, err := s.get(keys.Partition(keys.KindState, id)); err != nil || ok {
 		return ok, err
 	}
 	it, err := s.db.NewIter(&pebble.IterOptions{
-		LowerBound: partitionKey(kindIndex, id), UpperBound: partitionEnd(kindIndex, id),
+		LowerBound: keys.Partition(keys.KindIndex, id), UpperBound: keys.PartitionEnd(keys.KindIndex, id),
 	})
 	if err != nil {
 		return false, s.readError("the index", err)
@@ -111,8 +112,8 @@ func (p *Partition) reload() (err error) {
 // removeKeys deletes a partition's keys, including its batches if data is set.
 func (s *Store) removeKeys(b *pebble.Batch, id base.PartitionID, data bool) (err error) {
 	for _, kind := range s.kinds() {
-		if data || kind != kindData {
-			err = errors.Join(err, b.DeleteRange(partitionKey(kind, id), partitionEnd(kind, id), nil))
+		if data || kind != keys.KindData {
+			err = errors.Join(err, b.DeleteRange(keys.Partition(kind, id), keys.PartitionEnd(kind, id), nil))
 		}
 	}
 	return err

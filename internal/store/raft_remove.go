@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // RemoveLogTo removes the entries up to and including index from a replica's Raft log, and the
@@ -62,15 +63,15 @@ func (s *Store) removeLogTo(id base.ShardID, replica base.ReplicaID, index base.
 			case partitions:
 				return false, fmt.Errorf("%w: shard %d replica %d, entry %d, applied up to %d", ErrNotApplied, id, replica, at, applied)
 			}
-			return true, b.Delete(positionKey(e.partition, at), nil)
+			return true, b.Delete(keys.Position(e.partition, at), nil)
 		})
 		if err != nil {
 			return err
 		}
 		removed, err = s.removeDeferred(b, id, index)
 		return errors.Join(err,
-			b.DeleteRange(raftEntryKey(id, replica, 0), raftEntryKey(id, replica, index+1), nil),
-			b.Set(raftMetaKey(id, replica, raftStart), encodeRaftStart(next.first, next.applied), nil),
+			b.DeleteRange(keys.RaftEntry(id, replica, 0), keys.RaftEntry(id, replica, index+1), nil),
+			b.Set(keys.RaftMeta(id, replica, keys.RaftStart), encodeRaftStart(next.first, next.applied), nil),
 		)
 	})
 	if err == nil {
@@ -105,8 +106,8 @@ func (s *Store) RemoveReplica(id base.ShardID, replica base.ReplicaID) error {
 			dropped = nil // the payloads are deleted with their partitions
 		}
 		return errors.Join(err, dropped,
-			b.DeleteRange(replicaKey(kindRaftMeta, id, replica), append(replicaKey(kindRaftMeta, id, replica), 0xff), nil),
-			b.DeleteRange(raftEntryKey(id, replica, 0), raftEntryEnd(id, replica), nil),
+			b.DeleteRange(keys.Replica(keys.KindRaftMeta, id, replica), append(keys.Replica(keys.KindRaftMeta, id, replica), 0xff), nil),
+			b.DeleteRange(keys.RaftEntry(id, replica, 0), keys.RaftEntryEnd(id, replica), nil),
 		)
 	})
 	if err != nil {
@@ -170,13 +171,13 @@ func (s *Store) removeShard(id base.ShardID) (members []base.PartitionID, err er
 				return err
 			}
 		}
-		for _, kind := range []byte{kindMember, kindShardSetting} {
-			if err := b.DeleteRange(shardKey(kind, id), shardEnd(kind, id), nil); err != nil {
+		for _, kind := range []byte{keys.KindMember, keys.KindShardSetting} {
+			if err := b.DeleteRange(keys.Shard(kind, id), keys.ShardEnd(kind, id), nil); err != nil {
 				return err
 			}
 		}
 		removed, err = s.removeDeferred(b, id, math.MaxUint64)
-		return errors.Join(err, b.Delete(shardKey(kindShard, id), nil))
+		return errors.Join(err, b.Delete(keys.Shard(keys.KindShard, id), nil))
 	})
 	if err != nil {
 		if begun {
@@ -234,7 +235,7 @@ func (s *Store) sweepShards() error {
 // shardIDs returns the shards that have applied at least one entry.
 func (s *Store) shardIDs() (out []base.ShardID, err error) {
 	defer s.recoverPanic("reading the shards", &err)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindShard}, UpperBound: []byte{kindShard + 1}})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindShard}, UpperBound: []byte{keys.KindShard + 1}})
 	if err != nil {
 		return nil, s.readError("the shards", err)
 	}

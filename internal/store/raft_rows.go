@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // A replicated partition that is created as a table has rows from its first batch. An Apply reads
@@ -63,7 +64,7 @@ func (a *Apply) rowsBatch() *pebble.Batch {
 func (a *Apply) writeRowStates() error {
 	for _, t := range a.order {
 		if r := t.p.rows.Load(); t.rowsChanged && !t.dropped {
-			if err := a.rowsBatch().Set(partitionKey(kindRows, t.p.id), r.encode(), nil); err != nil {
+			if err := a.rowsBatch().Set(keys.Partition(keys.KindRows, t.p.id), r.encode(), nil); err != nil {
 				return err
 			}
 		}
@@ -74,17 +75,17 @@ func (a *Apply) writeRowStates() error {
 	return a.b.Apply(a.rows, nil)
 }
 
-// removeRows deletes a partition's committed rows or, if all is set, all its keys of kindRows.
+// removeRows deletes a partition's committed rows or, if all is set, all its keys of keys.KindRows.
 func (a *Apply) removeRows(t *touched, all bool) error {
 	r := t.p.rows.Load()
 	if r == nil {
 		return nil
 	}
 	if all {
-		return a.rowsBatch().DeleteRange(partitionKey(kindRows, t.p.id), partitionEnd(kindRows, t.p.id), nil)
+		return a.rowsBatch().DeleteRange(keys.Partition(keys.KindRows, t.p.id), keys.PartitionEnd(keys.KindRows, t.p.id), nil)
 	}
 	r.swept, t.rowsChanged = t.p.app.logStart, true
-	return a.rowsBatch().DeleteRange(appendRowKey(nil, t.p.id, nil), append(partitionKey(kindRows, t.p.id), rowCommitted+1), nil)
+	return a.rowsBatch().DeleteRange(appendRowKey(nil, t.p.id, nil), append(keys.Partition(keys.KindRows, t.p.id), rowCommitted+1), nil)
 }
 
 // rowLocks returns the row locks of a partition's open transactions, loading them on first use.
@@ -95,7 +96,7 @@ func (a *Apply) rowLocks(p *Partition) (l *rowLocks, err error) {
 	}
 	defer a.s.recoverPanic("reading the rows of open transactions", &err)
 	it, err := a.rowsBatch().NewIter(&pebble.IterOptions{
-		LowerBound: append(partitionKey(kindRows, p.id), rowOpen), UpperBound: partitionEnd(kindRows, p.id),
+		LowerBound: append(keys.Partition(keys.KindRows, p.id), rowOpen), UpperBound: keys.PartitionEnd(keys.KindRows, p.id),
 	})
 	if err != nil {
 		return nil, a.s.readError("rows of open transactions", err)
@@ -107,7 +108,7 @@ func (a *Apply) rowLocks(p *Partition) (l *rowLocks, err error) {
 		if err != nil {
 			return nil, a.s.readError("rows of open transactions", err)
 		}
-		if err := l.load(it.Key()[partitionKeyLen:], v); err != nil {
+		if err := l.load(it.Key()[keys.PartitionLen:], v); err != nil {
 			return nil, rowError(err)
 		}
 	}
@@ -115,7 +116,7 @@ func (a *Apply) rowLocks(p *Partition) (l *rowLocks, err error) {
 	return l, nil
 }
 
-// load adds a stored pending row or read set. key is a key of kindRows without the partition
+// load adds a stored pending row or read set. key is a key of keys.KindRows without the partition
 // prefix.
 func (l *rowLocks) load(key, value []byte) error {
 	if len(key) < 1+8 {

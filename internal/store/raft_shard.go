@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // shard is the in-memory state of a shard, apart from its partitions. A node has at most one
@@ -61,7 +62,7 @@ func (s *Store) shard(id base.ShardID) (*shard, error) {
 		return sh, nil
 	}
 	sh := &shard{id: id}
-	v, ok, err := s.get(shardKey(kindShard, id))
+	v, ok, err := s.get(keys.Shard(keys.KindShard, id))
 	if err != nil {
 		return nil, err
 	}
@@ -124,16 +125,16 @@ func (s *Store) ShardPartitions(id base.ShardID) (out []base.PartitionID, err er
 
 func (s *Store) members(r pebble.Reader, id base.ShardID) (out []base.PartitionID, err error) {
 	defer s.recoverPanic("reading the partitions of a shard", &err)
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: shardKey(kindMember, id), UpperBound: shardEnd(kindMember, id)})
+	it, err := r.NewIter(&pebble.IterOptions{LowerBound: keys.Shard(keys.KindMember, id), UpperBound: keys.ShardEnd(keys.KindMember, id)})
 	if err != nil {
 		return nil, s.readError("the partitions of a shard", err)
 	}
 	defer func() { err = errors.Join(err, s.readError("the partitions of a shard", it.Close())) }()
 	for ok := it.First(); ok; ok = it.Next() {
-		if len(it.Key()) != memberKeyLen {
+		if len(it.Key()) != keys.MemberLen {
 			return nil, &CorruptLogError{Shard: id, Cause: errors.New("malformed shard partition key")}
 		}
-		out = append(out, base.PartitionID(binary.BigEndian.Uint64(it.Key()[shardKeyLen:])))
+		out = append(out, base.PartitionID(binary.BigEndian.Uint64(it.Key()[keys.ShardLen:])))
 	}
 	return out, nil
 }
@@ -144,7 +145,7 @@ func (s *Store) ShardSetting(id base.ShardID, name string) (value []byte, ok boo
 		return nil, false, err
 	}
 	defer s.endRead()
-	return s.get(shardSettingKey(id, name))
+	return s.get(keys.ShardSetting(id, name))
 }
 
 const (

@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // View is a point-in-time view of a shard's partitions at one applied index. It keeps deleted data
@@ -108,7 +109,7 @@ func (v *View) partition(id base.PartitionID) (*Partition, error) {
 // settings calls fn for each shard setting in name order. The slices are valid until fn returns.
 func (v *View) settings(fn func(name, value []byte) error) (err error) {
 	it, err := v.snapshot.NewIter(&pebble.IterOptions{
-		LowerBound: shardKey(kindShardSetting, v.sh.id), UpperBound: shardEnd(kindShardSetting, v.sh.id),
+		LowerBound: keys.Shard(keys.KindShardSetting, v.sh.id), UpperBound: keys.ShardEnd(keys.KindShardSetting, v.sh.id),
 	})
 	if err != nil {
 		return v.s.readError("shard settings", err)
@@ -119,7 +120,7 @@ func (v *View) settings(fn func(name, value []byte) error) (err error) {
 		if err != nil {
 			return v.s.readError("shard settings", err)
 		}
-		if err := fn(it.Key()[shardKeyLen:], value); err != nil {
+		if err := fn(it.Key()[keys.ShardLen:], value); err != nil {
 			return err
 		}
 	}
@@ -145,7 +146,7 @@ func (v *View) SizeBytes() (sum int64, err error) {
 		}
 		sum += p.SizeBytes()
 		if p.rows.Load() != nil {
-			rows, err := v.s.db.EstimateDiskUsage(partitionKey(kindRows, id), partitionEnd(kindRows, id))
+			rows, err := v.s.db.EstimateDiskUsage(keys.Partition(keys.KindRows, id), keys.PartitionEnd(keys.KindRows, id))
 			if err != nil {
 				return 0, v.s.readError("the size of rows", err)
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // Fetch is the result of a Read. It may be reused; batches from an earlier Read stay valid.
@@ -194,7 +195,7 @@ func (p *Partition) readDisk(f *Fetch, from base.Offset, maxBytes int) (err erro
 	if p.sh != nil {
 		return p.readReplicated(f, from, maxBytes)
 	}
-	it, err := p.store.newDataIter(p.store.db, p.bounds(kindData, 0, f.end))
+	it, err := p.store.newDataIter(p.store.db, p.bounds(keys.KindData, 0, f.end))
 	if err != nil {
 		return err
 	}
@@ -207,9 +208,9 @@ func (p *Partition) readDisk(f *Fetch, from base.Offset, maxBytes int) (err erro
 func (p *Partition) readBatches(f *Fetch, it *dataIter, from base.Offset, maxBytes int) error {
 
 	// A sequential consumer usually requests a base offset.
-	key := entryKey(kindData, p.id, from)
+	key := keys.Entry(keys.KindData, p.id, from)
 	ok := it.SeekGE(key)
-	if !ok || entryOffset(it.Key()) != from {
+	if !ok || keys.EntryOffset(it.Key()) != from {
 		if ok = it.SeekLT(key); !ok {
 			ok = it.First()
 		}
@@ -218,7 +219,7 @@ func (p *Partition) readBatches(f *Fetch, it *dataIter, from base.Offset, maxByt
 	for ; ok; ok = it.Next() {
 		if f.Bytes > 0 {
 			if size, err := it.size(); err != nil {
-				return p.readError(entryOffset(it.Key()), err)
+				return p.readError(keys.EntryOffset(it.Key()), err)
 			} else if f.Bytes+size > maxBytes {
 				break
 			}
@@ -243,7 +244,7 @@ func (p *Partition) readBatches(f *Fetch, it *dataIter, from base.Offset, maxByt
 // verified checks the result of reading a data key, including the batch's checksum and base offset,
 // and returns the batch header.
 func (p *Partition) verified(key, v []byte, err error) (h recordbatch.Header, _ error) {
-	at := entryOffset(key)
+	at := keys.EntryOffset(key)
 	if err == nil {
 		h, err = recordbatch.Verify(v)
 	}

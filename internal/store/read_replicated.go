@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // batchJoin iterates over the batches of a replicated partition in offset order, by joining index
@@ -21,7 +22,7 @@ type batchJoin struct {
 	data  *dataIter
 	at    base.Offset // base offset of the current batch
 	entry indexEntry
-	key   [entryKeyLen]byte
+	key   [keys.EntryLen]byte
 	ok    bool
 	err   error
 	found bool // data is positioned at a batch
@@ -31,13 +32,13 @@ type batchJoin struct {
 // be closed.
 func (p *Partition) join(r pebble.Reader, hi base.Offset) (*batchJoin, error) {
 	data, err := p.store.newDataIter(r, &pebble.IterOptions{
-		LowerBound: partitionKey(kindData, p.id), UpperBound: partitionEnd(kindData, p.id),
+		LowerBound: keys.Partition(keys.KindData, p.id), UpperBound: keys.PartitionEnd(keys.KindData, p.id),
 	})
 	if err != nil {
 		return nil, err
 	}
 	// A clone has the same view, regardless of concurrent removals.
-	index, err := data.Clone(pebble.CloneOptions{IterOptions: p.bounds(kindIndex, 0, hi)})
+	index, err := data.Clone(pebble.CloneOptions{IterOptions: p.bounds(keys.KindIndex, 0, hi)})
 	if err != nil {
 		return nil, errors.Join(err, data.Close())
 	}
@@ -47,7 +48,7 @@ func (p *Partition) join(r pebble.Reader, hi base.Offset) (*batchJoin, error) {
 // seek moves to the batch that contains an offset, or else the next batch.
 func (j *batchJoin) seek(from base.Offset) bool {
 	// Start at the last batch that begins at or before from. It may also end before from.
-	j.ok = j.index.SeekLT(entryKey(kindIndex, j.p.id, from+1)) || j.index.First()
+	j.ok = j.index.SeekLT(keys.Entry(keys.KindIndex, j.p.id, from+1)) || j.index.First()
 	for j.load() && j.entry.lastOffset(j.at) < from {
 		j.ok = j.index.Next()
 	}
@@ -67,7 +68,7 @@ func (j *batchJoin) load() bool {
 		}
 		return false
 	}
-	j.at = entryOffset(j.index.Key())
+	j.at = keys.EntryOffset(j.index.Key())
 	v, err := j.index.ValueAndErr()
 	if err == nil {
 		err = j.entry.decode(v)
@@ -93,7 +94,7 @@ func (j *batchJoin) bytes() ([]byte, recordbatch.Header, error) {
 
 // find positions the data iterator at the current batch.
 func (j *batchJoin) find() error {
-	putEntryKey(j.key[:], kindData, j.p.id, base.Offset(j.entry.position))
+	keys.PutEntry(j.key[:], keys.KindData, j.p.id, base.Offset(j.entry.position))
 	// Usually the next data key is the next batch.
 	j.found = j.found && j.data.Next() && bytes.Equal(j.data.Key(), j.key[:])
 	if !j.found {
@@ -235,7 +236,7 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 	defer p.store.endRead()
 	defer p.recoverPanic(&err)
 	first, hw := p.store.firstLogged(p.sh.id), p.HighWatermark()
-	it, err := p.store.db.NewIter(p.bounds(kindIndex, 0, hw))
+	it, err := p.store.db.NewIter(p.bounds(keys.KindIndex, 0, hw))
 	if err != nil {
 		return 0, err
 	}
@@ -243,10 +244,10 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 	var e indexEntry
 	var bad error
 	lo := p.LogStart()
-	key := entryKey(kindIndex, p.id, 0)
+	key := keys.Entry(keys.KindIndex, p.id, 0)
 	// Positions increase with offsets.
 	i := sort.Search(int(hw-lo), func(i int) bool {
-		putEntryKey(key, kindIndex, p.id, lo+base.Offset(i))
+		keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))
 		// Seek to the first batch that begins at or after the offset.
 		if bad != nil || !it.SeekGE(key) {
 			return true
@@ -261,19 +262,19 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 	}
 	if i == 0 {
 		// The log may start within a batch, whose key precedes the log start offset.
-		putEntryKey(key, kindIndex, p.id, lo)
+		keys.PutEntry(key, keys.KindIndex, p.id, lo)
 		if it.SeekLT(key) {
 			if err := p.decodeIndex(it, &e); err != nil {
 				return 0, err
 			}
 			if e.position >= first {
-				return entryOffset(it.Key()), nil
+				return keys.EntryOffset(it.Key()), nil
 			}
 		}
 	}
-	putEntryKey(key, kindIndex, p.id, lo+base.Offset(i))
+	keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))
 	if it.SeekGE(key) {
-		return entryOffset(it.Key()), nil
+		return keys.EntryOffset(it.Key()), nil
 	}
 	return hw, it.Error()
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // reclaimGapBytes is the largest live part of a partition that Reclaim includes in order to compact
@@ -148,8 +149,8 @@ func (s *Store) Reclaim(ctx context.Context) (err error) {
 }
 
 func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
-	for _, kind := range []byte{kindData, kindIndex} {
-		from, to := entryKey(kind, r.ids[0], 0), entryKey(kind, r.ids[len(r.ids)-1], r.upTo)
+	for _, kind := range []byte{keys.KindData, keys.KindIndex} {
+		from, to := keys.Entry(kind, r.ids[0], 0), keys.Entry(kind, r.ids[len(r.ids)-1], r.upTo)
 		if err := s.db.Compact(ctx, from, to, false); err != nil {
 			if errors.Is(err, pebble.ErrClosed) {
 				return ErrClosed

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // fullGarbageRatio replaces blobGarbageRatio while the disk is full.
@@ -87,7 +88,7 @@ func (s *Store) ReclaimPromptly(ctx context.Context) (err error) {
 // compactDeletions compacts the sstables that contain batch deletions. This is the only way to find
 // garbage from deletions before Open.
 func (s *Store) compactDeletions(ctx context.Context) error {
-	levels, err := s.db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter([]byte{kindData}, []byte{kindData + 1}))
+	levels, err := s.db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter([]byte{keys.KindData}, []byte{keys.KindData + 1}))
 	if err != nil {
 		return s.readError("sstable properties", err)
 	}

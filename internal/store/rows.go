@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // A partition can materialize the latest value of each key as a row, for lookups by key. Rows are
@@ -109,7 +111,7 @@ func (p *Partition) dropRows() error {
 		}
 		p.rows.Store(nil)
 		p.store.rows.forget(p.id)
-		return b.DeleteRange(partitionKey(kindRows, p.id), partitionEnd(kindRows, p.id), nil)
+		return b.DeleteRange(keys.Partition(keys.KindRows, p.id), keys.PartitionEnd(keys.KindRows, p.id), nil)
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // batchRows is a parsed batch for a partition with rows. The caller of Append validates it, to keep
@@ -220,7 +221,7 @@ func (p *Partition) resolveTxnRows(r *partitionRows, b *pebble.Batch, a *Append,
 func (p *Partition) markRowsLost(r *partitionRows, b *pebble.Batch) error {
 	r.rowsState = rowsState{lost: true}
 	r.from.Store(rowsLost)
-	return b.Set(partitionKey(kindRows, p.id), r.encode(), nil)
+	return b.Set(keys.Partition(keys.KindRows, p.id), r.encode(), nil)
 }
 
 // readRowsError handles an error from a row read. It records corruption, so that the rows are

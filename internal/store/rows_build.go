@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // beginRows makes the partition write rows for new batches. buildRows covers the existing ones.
@@ -26,7 +27,7 @@ func (p *Partition) beginRows() error {
 	if r != nil {
 		// Corrupt data cannot be overwritten, so excise it. Nothing writes to the range until the
 		// next commit.
-		if err := s.excise(partitionKey(kindRows, p.id), partitionEnd(kindRows, p.id)); err != nil {
+		if err := s.excise(keys.Partition(keys.KindRows, p.id), keys.PartitionEnd(keys.KindRows, p.id)); err != nil {
 			return err
 		}
 	}
@@ -38,7 +39,7 @@ func (p *Partition) beginRows() error {
 		r := new(partitionRows)
 		r.built, r.end, r.swept = p.app.logStart, p.app.next, p.app.logStart
 		r.fresh = r.built == r.end
-		if err := b.Set(partitionKey(kindRows, p.id), r.encode(), nil); err != nil {
+		if err := b.Set(keys.Partition(keys.KindRows, p.id), r.encode(), nil); err != nil {
 			return err
 		}
 		p.rows.Store(r)
@@ -149,7 +150,7 @@ func (c *rowBuilder) commit() (done bool, err error) {
 		r.built = c.next
 		r.ready(&s.rows)
 		done = r.built == r.end
-		return b.Set(partitionKey(kindRows, p.id), r.encode(), nil)
+		return b.Set(keys.Partition(keys.KindRows, p.id), r.encode(), nil)
 	}})
 	return done && err == nil, err
 }
@@ -224,7 +225,7 @@ func (p *Partition) loadRows(db pebble.Reader) error {
 	if p.store.format.version.Load() < formatTransactions {
 		return nil
 	}
-	v, ok, err := p.store.getFrom(db, partitionKey(kindRows, p.id))
+	v, ok, err := p.store.getFrom(db, keys.Partition(keys.KindRows, p.id))
 	if err != nil || !ok {
 		p.rows.Store(nil) // a Raft snapshot may have replaced the partition
 		return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // staleRow is a candidate for removal: the row under key, unless its offset is above upTo.
@@ -131,7 +132,7 @@ func (p *Partition) sweepRows(ctx context.Context, pace *pacer) error {
 				return err
 			}
 			r.swept = start
-			return b.Set(partitionKey(kindRows, p.id), r.encode(), nil)
+			return b.Set(keys.Partition(keys.KindRows, p.id), r.encode(), nil)
 		})
 		if err == nil {
 			err = pace.spent(ctx, int64(read))
@@ -152,7 +153,7 @@ func (c *rowCleaner) findExpired(from []byte, start base.Offset) (next []byte, r
 	}
 	defer s.endRead()
 	defer c.p.recoverPanic(&err)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: append(partitionKey(kindRows, c.p.id), rowCommitted+1)})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: append(keys.Partition(keys.KindRows, c.p.id), rowCommitted+1)})
 	if err != nil {
 		return nil, 0, s.readError("rows", err)
 	}
@@ -186,7 +187,7 @@ func (p *Partition) trimRows(b *pebble.Batch, to base.Offset) error {
 	}
 	r.swept = to
 	return errors.Join(
-		b.DeleteRange(appendRowKey(nil, p.id, nil), append(partitionKey(kindRows, p.id), rowCommitted+1), nil),
-		b.Set(partitionKey(kindRows, p.id), r.encode(), nil),
+		b.DeleteRange(appendRowKey(nil, p.id, nil), append(keys.Partition(keys.KindRows, p.id), rowCommitted+1), nil),
+		b.Set(keys.Partition(keys.KindRows, p.id), r.encode(), nil),
 	)
 }

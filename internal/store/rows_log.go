@@ -140,7 +140,7 @@ func (l *rowLog) wrote(p base.PartitionID, key []byte, at rowAt) {
 	*l.lastWritten(&name) = l.nextClock()
 }
 
-// rowNow returns the version under a key of kindRows, including the current commit's writes. read
+// rowNow returns the version under a key of keys.KindRows, including the current commit's writes. read
 // is the version that the caller found after loading clock asOf; an asOf of 0 means that there was
 // no such read.
 func (s *Store) rowNow(p base.PartitionID, key []byte, asOf uint64, read rowAt) (rowAt, error) {
@@ -171,7 +171,7 @@ func decodeRowAt(v []byte) (rowAt, error) {
 	return rowAt{row.offset, row.deleted}, rowError(err)
 }
 
-// readRowAt reads the version under a key of kindRows from r.
+// readRowAt reads the version under a key of keys.KindRows from r.
 func (s *Store) readRowAt(r pebble.Reader, key []byte) (at rowAt, err error) {
 	v, closer, err := r.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
@@ -60,7 +61,7 @@ func TestRowsPageCountsKeys(t *testing.T) {
 	}
 	v := s.RowView()
 	defer v.Close()
-	page, next, err := v.page(p, nil, appendRowKey(nil, p.id, nil), partitionEnd(kindRows, p.id))
+	page, next, err := v.page(p, nil, appendRowKey(nil, p.id, nil), keys.PartitionEnd(keys.KindRows, p.id))
 	require.NoError(t, err)
 	require.Equal(t, 1, len(page))
 	require.NotNil(t, next)

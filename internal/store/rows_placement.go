@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // SetPlacement makes Store.Append reject values whose keys belong in another partition, while the
@@ -26,7 +27,7 @@ func (p *Partition) MisplacedKey(at recordbatch.Placement) (key []byte, err erro
 	if err := p.rowsSince(0); err != nil {
 		return nil, err
 	}
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: appendRowKey(nil, p.id, nil), UpperBound: append(partitionKey(kindRows, p.id), rowReads)})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: appendRowKey(nil, p.id, nil), UpperBound: append(keys.Partition(keys.KindRows, p.id), rowReads)})
 	if err != nil {
 		return nil, s.readError("rows", err)
 	}

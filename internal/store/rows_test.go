@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // tables returns partitions that keep rows.
@@ -466,7 +467,7 @@ func TestKeepRowsWithCorruptBatch(t *testing.T) {
 	p := openPartitions(t, s, 1)[0]
 	put(t, p, "a", "1")
 	put(t, p, "a", "2")
-	require.NoError(t, s.db.Set(entryKey(kindData, p.id, 1), bytes.Repeat([]byte("damaged"), 20), pebble.Sync))
+	require.NoError(t, s.db.Set(keys.Entry(keys.KindData, p.id, 1), bytes.Repeat([]byte("damaged"), 20), pebble.Sync))
 	for range 2 {
 		require.NoError(t, p.KeepRows(true))
 		_, _, err := p.Row([]byte("a"))

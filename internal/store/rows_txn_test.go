@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // transact deletes a row and writes another in a transaction.
@@ -122,7 +123,7 @@ func withEnded(a *Append, ended base.Offset) *Append {
 // countRows counts the keys of a partition's rows.
 func countRows(t testing.TB, p *Partition) (n int) {
 	t.Helper()
-	it, err := p.store.db.NewIter(&pebble.IterOptions{LowerBound: partitionKey(kindRows, p.id), UpperBound: partitionEnd(kindRows, p.id)})
+	it, err := p.store.db.NewIter(&pebble.IterOptions{LowerBound: keys.Partition(keys.KindRows, p.id), UpperBound: keys.PartitionEnd(keys.KindRows, p.id)})
 	require.NoError(t, err)
 	for ok := it.First(); ok; ok = it.Next() {
 		n++

@@ -10,12 +10,11 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
-// kindRows is the key kind of rows. The partition prefix alone is the key of the rowsState; in all
-// other keys one of the following bytes comes next.
-const kindRows byte = 0x0f
-
+// Row key types. The partition prefix of keys.KindRows alone is the key of the rowsState; in all other
+// keys one of these bytes comes next.
 const (
 	rowCommitted byte = 1 // followed by the record key: a committed row
 	rowOpen      byte = 2 // followed by a producer id and the record key: a pending row of an open transaction
@@ -23,24 +22,24 @@ const (
 )
 
 func appendRowKey(b []byte, p base.PartitionID, key []byte) []byte {
-	b = binary.BigEndian.AppendUint64(append(b, kindRows), uint64(p))
+	b = binary.BigEndian.AppendUint64(append(b, keys.KindRows), uint64(p))
 	return append(append(b, rowCommitted), key...)
 }
 
 func appendOpenRowKey(b []byte, p base.PartitionID, producer int64, key []byte) []byte {
-	b = binary.BigEndian.AppendUint64(append(b, kindRows), uint64(p))
+	b = binary.BigEndian.AppendUint64(append(b, keys.KindRows), uint64(p))
 	b = binary.BigEndian.AppendUint64(append(b, rowOpen), uint64(producer))
 	return append(b, key...)
 }
 
 func appendRowReadsKey(b []byte, p base.PartitionID, producer int64) []byte {
-	b = binary.BigEndian.AppendUint64(append(b, kindRows), uint64(p))
+	b = binary.BigEndian.AppendUint64(append(b, keys.KindRows), uint64(p))
 	return binary.BigEndian.AppendUint64(append(b, rowReads), uint64(producer))
 }
 
 const (
-	rowKeyLen     = partitionKeyLen + 1 // excluding the record key
-	openRowKeyLen = rowKeyLen + 8       // excluding the record key
+	rowKeyLen     = keys.PartitionLen + 1 // excluding the record key
+	openRowKeyLen = rowKeyLen + 8         // excluding the record key
 )
 
 const (
@@ -126,7 +125,7 @@ func (r *storedRow) decode(b []byte) error {
 	return nil
 }
 
-// setRow writes a row under a key of kindRows. It returns the encoded value, which aliases the
+// setRow writes a row under a key of keys.KindRows. It returns the encoded value, which aliases the
 // batch.
 func setRow(b *pebble.Batch, key []byte, r *storedRow) ([]byte, error) {
 	op := b.SetDeferred(len(key), r.size())
@@ -135,8 +134,8 @@ func setRow(b *pebble.Batch, key []byte, r *storedRow) ([]byte, error) {
 	return op.Value, op.Finish()
 }
 
-// isRow reports whether a key of kindRows is that of a committed row.
-func isRow(key []byte) bool { return key[partitionKeyLen] == rowCommitted }
+// isRow reports whether a key of keys.KindRows is that of a committed row.
+func isRow(key []byte) bool { return key[keys.PartitionLen] == rowCommitted }
 
 // Row is the latest value of a key. The holder of a Row owns its slices.
 type Row struct {

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // rowViewMax is the lifetime of a RowView, during which the database must retain overwritten and
@@ -146,13 +147,13 @@ func (v *RowView) checkReplicatedRows(p *Partition) error {
 	if _, ok := v.has[p]; ok {
 		return nil
 	}
-	_, ok, err := v.s.getFrom(v.snapshot, partitionKey(kindRows, p.id))
+	_, ok, err := v.s.getFrom(v.snapshot, keys.Partition(keys.KindRows, p.id))
 	if err != nil {
 		return err
 	}
 	if !ok {
 		var rec shardRecord
-		if b, _, err := v.s.getFrom(v.snapshot, shardKey(kindShard, p.sh.id)); err != nil {
+		if b, _, err := v.s.getFrom(v.snapshot, keys.Shard(keys.KindShard, p.sh.id)); err != nil {
 			return err
 		} else if rec.decode(b) == nil && rec.importing {
 			return ErrShardImporting
@@ -347,7 +348,7 @@ const (
 func (v *RowView) Rows(p *Partition, from, to []byte) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		next := appendRowKey(nil, p.id, from)
-		end := append(partitionKey(kindRows, p.id), rowCommitted+1)
+		end := append(keys.Partition(keys.KindRows, p.id), rowCommitted+1)
 		if to != nil {
 			end = appendRowKey(nil, p.id, to)
 		}
@@ -421,14 +422,14 @@ func (v *RowView) Newest(p *Partition) (at base.Offset, err error) {
 
 func (v *RowView) newest(p *Partition) (at base.Offset, err error) {
 	var st partitionState
-	if b, ok, err := v.s.getFrom(v.snapshot, partitionKey(kindState, p.id)); err != nil {
+	if b, ok, err := v.s.getFrom(v.snapshot, keys.Partition(keys.KindState, p.id)); err != nil {
 		return 0, err
 	} else if ok {
 		if err := st.decode(b); err != nil {
 			return 0, rowError(err)
 		}
 	}
-	it, err := v.snapshot.NewIter(p.bounds(kindIndex, 0, math.MaxInt64))
+	it, err := v.snapshot.NewIter(p.bounds(keys.KindIndex, 0, math.MaxInt64))
 	if err != nil {
 		return 0, err
 	}
@@ -439,7 +440,7 @@ func (v *RowView) newest(p *Partition) (at base.Offset, err error) {
 		if err := p.decodeIndex(it, &e); err != nil {
 			return 0, err
 		}
-		at = max(at, e.lastOffset(entryOffset(it.Key())))
+		at = max(at, e.lastOffset(keys.EntryOffset(it.Key())))
 	}
 	return at, it.Error()
 }

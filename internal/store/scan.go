@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // scanIndex calls fn for the index entries with base offsets in [lo, hi) until it returns false.
@@ -23,8 +24,8 @@ func (p *Partition) scanIndex(lo, hi base.Offset, fn func(at base.Offset, e *ind
 		return err
 	}
 	it, err := p.store.db.NewIter(&pebble.IterOptions{
-		LowerBound: entryKey(kindIndex, p.id, lo),
-		UpperBound: entryKey(kindIndex, p.id, hi),
+		LowerBound: keys.Entry(keys.KindIndex, p.id, lo),
+		UpperBound: keys.Entry(keys.KindIndex, p.id, hi),
 	})
 	if err != nil {
 		return err
@@ -32,7 +33,7 @@ func (p *Partition) scanIndex(lo, hi base.Offset, fn func(at base.Offset, e *ind
 	defer func() { err = errors.Join(err, it.Close()) }()
 	var e indexEntry
 	for ok := it.First(); ok; ok = it.Next() {
-		at := entryOffset(it.Key())
+		at := keys.EntryOffset(it.Key())
 		v, err := it.ValueAndErr()
 		if err != nil {
 			return fmt.Errorf("reading the index entry of offset %d: %w", at, err)
@@ -67,21 +68,21 @@ func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool
 	if p.sh != nil {
 		return p.scanReplicated(lo, hi, fn)
 	}
-	data, err := p.store.newDataIter(p.store.db, p.bounds(kindData, 0, hi))
+	data, err := p.store.newDataIter(p.store.db, p.bounds(keys.KindData, 0, hi))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, data.Close()) }()
 	// A clone has the same view, regardless of concurrent trims.
-	index, err := data.Clone(pebble.CloneOptions{IterOptions: p.bounds(kindIndex, 0, hi)})
+	index, err := data.Clone(pebble.CloneOptions{IterOptions: p.bounds(keys.KindIndex, 0, hi)})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, index.Close()) }()
-	ok := data.SeekLT(entryKey(kindData, p.id, lo+1)) || data.First()
+	ok := data.SeekLT(keys.Entry(keys.KindData, p.id, lo+1)) || data.First()
 	var e indexEntry
 	for seek := true; ok; ok = data.Next() {
-		at := entryOffset(data.Key())
+		at := keys.EntryOffset(data.Key())
 		v, err := data.batch()
 		h, err := p.verified(data.Key(), v, err)
 		if err != nil {
@@ -92,12 +93,12 @@ func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool
 		}
 		found := false
 		if seek {
-			found = index.SeekGE(entryKey(kindIndex, p.id, at))
+			found = index.SeekGE(keys.Entry(keys.KindIndex, p.id, at))
 			seek = false
 		} else {
 			found = index.Next()
 		}
-		if !found || entryOffset(index.Key()) != at {
+		if !found || keys.EntryOffset(index.Key()) != at {
 			return &CorruptBatchError{p.id, at, errors.Join(errors.New("batch has no index entry"), index.Error())}
 		}
 		iv, err := index.ValueAndErr()
@@ -116,5 +117,5 @@ func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool
 
 // bounds returns the iterator bounds for the entries of one kind in [lo, hi).
 func (p *Partition) bounds(kind byte, lo, hi base.Offset) *pebble.IterOptions {
-	return &pebble.IterOptions{LowerBound: entryKey(kind, p.id, lo), UpperBound: entryKey(kind, p.id, hi)}
+	return &pebble.IterOptions{LowerBound: keys.Entry(kind, p.id, lo), UpperBound: keys.Entry(kind, p.id, hi)}
 }

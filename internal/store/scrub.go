@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // ScrubOptions configure scrubbing, which reads all stored data to find corruption before a reader
@@ -145,7 +146,7 @@ func (x *scrub) run(ctx context.Context) error {
 		}
 		x.at.Partition, x.at.Offset = id+1, 0
 	}
-	for _, kind := range append([]byte{kindMeta, kindMetaCopy}, shardKinds...) {
+	for _, kind := range append([]byte{keys.KindMeta, keys.KindMetaCopy}, shardKinds...) {
 		if err := x.keys(ctx, []byte{kind}, []byte{kind + 1}); err != nil {
 			return err
 		}
@@ -160,13 +161,13 @@ func (x *scrub) next() (id base.PartitionID, sh *shard, ok bool, err error) {
 		return 0, nil, false, err
 	}
 	defer s.endRead()
-	if id, ok, err = x.first(kindIndex); errors.Is(err, ErrCorrupt) {
-		id, ok, err = x.first(kindData) // data keys are in separate sstables and also identify the partition
+	if id, ok, err = x.first(keys.KindIndex); errors.Is(err, ErrCorrupt) {
+		id, ok, err = x.first(keys.KindData) // data keys are in separate sstables and also identify the partition
 	}
 	if !ok || err != nil {
 		return 0, nil, false, err
 	}
-	v, ok, err := s.get(partitionKey(kindState, id))
+	v, ok, err := s.get(keys.Partition(keys.KindState, id))
 	var st partitionState
 	if err != nil || !ok || st.decode(v) != nil || st.shard == 0 {
 		return id, nil, true, nil // a corrupt state was already reported
@@ -178,7 +179,7 @@ func (x *scrub) next() (id base.PartitionID, sh *shard, ok bool, err error) {
 // first returns the first partition at or after x.at.Partition that has a key of the given kind.
 func (x *scrub) first(kind byte) (id base.PartitionID, ok bool, err error) {
 	defer x.s.recoverPanic("reading the partitions", &err)
-	it, err := x.s.db.NewIter(&pebble.IterOptions{LowerBound: partitionKey(kind, x.at.Partition), UpperBound: []byte{kind + 1}})
+	it, err := x.s.db.NewIter(&pebble.IterOptions{LowerBound: keys.Partition(kind, x.at.Partition), UpperBound: []byte{kind + 1}})
 	if err != nil {
 		return 0, false, x.s.readError("the partitions", err)
 	}
@@ -219,8 +220,8 @@ func (x *scrub) partition(ctx context.Context, p *Partition) error {
 			return err
 		}
 	}
-	for _, kind := range []byte{kindProducers, kindIndex, kindAborted, kindRows} {
-		if err := x.keys(ctx, partitionKey(kind, p.id), partitionEnd(kind, p.id)); err != nil {
+	for _, kind := range []byte{keys.KindProducers, keys.KindIndex, keys.KindAborted, keys.KindRows} {
+		if err := x.keys(ctx, keys.Partition(kind, p.id), keys.PartitionEnd(kind, p.id)); err != nil {
 			return err
 		}
 	}
@@ -235,13 +236,13 @@ func (x *scrub) nextBatchAfter(p *Partition, bad base.Offset) (next base.Offset,
 	}
 	defer x.s.endRead()
 	defer x.s.recoverPanic("reading the index", &err)
-	it, err := x.s.db.NewIter(p.bounds(kindIndex, bad+1, math.MaxInt64))
+	it, err := x.s.db.NewIter(p.bounds(keys.KindIndex, bad+1, math.MaxInt64))
 	if err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	if it.First() {
-		return entryOffset(it.Key()), nil
+		return keys.EntryOffset(it.Key()), nil
 	}
 	return 0, nil
 }

@@ -8,11 +8,9 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
-)
 
-// kindMetaCopy keys hold a second copy of the settings, which are small and without which the
-// directory is unusable. The two kinds are in separate sstables; see tableSpan.
-const kindMetaCopy byte = 0x0d
+	"github.com/leatlog/leat/internal/store/keys"
+)
 
 // Get returns a setting of the node.
 func (s *Store) Get(name string) (value []byte, ok bool, err error) {
@@ -20,7 +18,7 @@ func (s *Store) Get(name string) (value []byte, ok bool, err error) {
 		return nil, false, err
 	}
 	defer s.endRead()
-	return s.get(metaKey(name))
+	return s.get(keys.Meta(name))
 }
 
 // Scan calls fn for each setting whose name begins with prefix, in name order. fn may retain the
@@ -31,7 +29,7 @@ func (s *Store) Scan(prefix string, fn func(name string, value []byte) error) (e
 	}
 	defer s.endRead()
 	defer s.recoverPanic("reading settings", &err)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaKey(prefix), UpperBound: metaKey(prefix + "\xff")})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: keys.Meta(prefix), UpperBound: keys.Meta(prefix + "\xff")})
 	if err != nil {
 		return err
 	}
@@ -50,21 +48,21 @@ func (s *Store) Scan(prefix string, fn func(name string, value []byte) error) (e
 
 // setMeta writes a setting and its copy.
 func setMeta(b *pebble.Batch, name string, value []byte) error {
-	key := metaKey(name)
+	key := keys.Meta(name)
 	if err := b.Set(key, value, nil); err != nil {
 		return err
 	}
-	key[0] = kindMetaCopy
+	key[0] = keys.KindMetaCopy
 	return b.Set(key, value, nil)
 }
 
 // deleteMeta removes a setting and its copy.
 func deleteMeta(b *pebble.Batch, name string) error {
-	key := metaKey(name)
+	key := keys.Meta(name)
 	if err := b.Delete(key, nil); err != nil {
 		return err
 	}
-	key[0] = kindMetaCopy
+	key[0] = keys.KindMetaCopy
 	return b.Delete(key, nil)
 }
 
@@ -91,14 +89,14 @@ func (s *Store) settings(kind byte) (all []setting, err error) {
 // repairSettings reconciles the settings with their copy. The originals take precedence unless they
 // are corrupt, because a version that does not maintain the copy may have changed them.
 func (s *Store) repairSettings() error {
-	all, err := s.settings(kindMeta)
-	intact, cerr := s.settings(kindMetaCopy)
-	from, to := all, kindMetaCopy
+	all, err := s.settings(keys.KindMeta)
+	intact, cerr := s.settings(keys.KindMetaCopy)
+	from, to := all, keys.KindMetaCopy
 	switch {
 	case err != nil && (cerr != nil || len(intact) == 0 || !errors.Is(err, ErrCorrupt)):
 		return err
 	case err != nil:
-		from, to = intact, kindMeta
+		from, to = intact, keys.KindMeta
 		s.opts.Logger.Error("settings are corrupt; restoring them from the redundant copy", "dir", s.opts.Dir, "err", err)
 	case cerr != nil && !errors.Is(cerr, ErrCorrupt):
 		return cerr

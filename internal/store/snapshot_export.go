@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // ExportShard streams the View's partitions to w, for StageShard on another store. The stream has
@@ -30,7 +31,7 @@ func (v *View) ExportShard(w io.Writer, progress func(bytes int64), stop <-chan 
 	defer v.s.recoverPanic("exporting a shard", &err)
 	f := &frameWriter{w: w, progress: progress, stop: stop}
 	version := byte(streamVersion)
-	if _, transacts, err := v.s.getFrom(v.snapshot, shardSettingKey(v.sh.id, transactionsSetting)); err != nil {
+	if _, transacts, err := v.s.getFrom(v.snapshot, keys.ShardSetting(v.sh.id, transactionsSetting)); err != nil {
 		return err
 	} else if transacts {
 		version = streamVersionTransactions
@@ -77,8 +78,8 @@ func (v *View) exportPartition(f *frameWriter, buf []byte, id base.PartitionID) 
 	for _, r := range []struct {
 		kind byte
 		to   *[]byte
-	}{{kindState, &head.state}, {kindProducers, &head.producers}} {
-		if *r.to, _, err = v.s.getFrom(v.snapshot, partitionKey(r.kind, id)); err != nil {
+	}{{keys.KindState, &head.state}, {keys.KindProducers, &head.producers}} {
+		if *r.to, _, err = v.s.getFrom(v.snapshot, keys.Partition(r.kind, id)); err != nil {
 			return buf, 0, err
 		}
 	}
@@ -159,13 +160,13 @@ func (v *View) exportRows(f *frameWriter, buf []byte, p *Partition) ([]byte, err
 	return buf, err
 }
 
-// eachRow calls fn for every key of kindRows in a partition, without the partition prefix. The
+// eachRow calls fn for every key of keys.KindRows in a partition, without the partition prefix. The
 // slices are valid until fn returns.
 func (v *View) eachRow(p *Partition, fn func(key, value []byte) error) (err error) {
 	if p.rows.Load() == nil {
 		return nil
 	}
-	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: partitionKey(kindRows, p.id), UpperBound: partitionEnd(kindRows, p.id)})
+	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: keys.Partition(keys.KindRows, p.id), UpperBound: keys.PartitionEnd(keys.KindRows, p.id)})
 	if err != nil {
 		return v.s.readError("rows", err)
 	}
@@ -175,7 +176,7 @@ func (v *View) eachRow(p *Partition, fn func(key, value []byte) error) (err erro
 		if err != nil {
 			return v.s.readError("rows", err)
 		}
-		if err := fn(it.Key()[partitionKeyLen:], value); err != nil {
+		if err := fn(it.Key()[keys.PartitionLen:], value); err != nil {
 			return err
 		}
 	}
@@ -188,7 +189,7 @@ func (v *View) eachAborted(p *Partition, fn func(marker base.Offset, record []by
 	if p.abortedTo.Load() == 0 {
 		return nil
 	}
-	it, err := v.snapshot.NewIter(p.bounds(kindAborted, 0, math.MaxInt64))
+	it, err := v.snapshot.NewIter(p.bounds(keys.KindAborted, 0, math.MaxInt64))
 	if err != nil {
 		return v.s.readError("aborted transactions", err)
 	}
@@ -198,7 +199,7 @@ func (v *View) eachAborted(p *Partition, fn func(marker base.Offset, record []by
 		if err != nil {
 			return v.s.readError("aborted transactions", err)
 		}
-		if err := fn(entryOffset(it.Key()), record); err != nil {
+		if err := fn(keys.EntryOffset(it.Key()), record); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // importer holds the state of one InstallShard call.
@@ -144,7 +145,7 @@ func (i *importer) clear() error {
 	// to that index.
 	upTo := i.applied
 	var rec shardRecord
-	if v, ok, err := i.s.get(shardKey(kindShard, id)); err != nil {
+	if v, ok, err := i.s.get(keys.Shard(keys.KindShard, id)); err != nil {
 		return err
 	} else if ok && rec.decode(v) == nil && rec.importing {
 		upTo = max(upTo, rec.applied)
@@ -153,14 +154,14 @@ func (i *importer) clear() error {
 	err = i.s.writeDirectly(true, func(b *pebble.Batch) (err error) {
 		rec := shardRecord{applied: upTo, importing: true}
 		removed, err = i.s.removeDeferred(b, id, math.MaxUint64)
-		err = errors.Join(err, b.Set(shardKey(kindShard, id), rec.encode(), nil))
+		err = errors.Join(err, b.Set(keys.Shard(keys.KindShard, id), rec.encode(), nil))
 		for _, p := range members {
 			err = errors.Join(err, i.s.removeKeys(b, p, false))
 			// Data above upTo belongs to entries that are still in the log.
-			err = errors.Join(err, b.DeleteRange(positionKey(p, 0), positionKey(p, upTo+1), nil))
+			err = errors.Join(err, b.DeleteRange(keys.Position(p, 0), keys.Position(p, upTo+1), nil))
 		}
-		for _, kind := range []byte{kindMember, kindShardSetting} {
-			err = errors.Join(err, b.DeleteRange(shardKey(kind, id), shardEnd(kind, id), nil))
+		for _, kind := range []byte{keys.KindMember, keys.KindShardSetting} {
+			err = errors.Join(err, b.DeleteRange(keys.Shard(kind, id), keys.ShardEnd(kind, id), nil))
 		}
 		for _, l := range logs {
 			err = errors.Join(err, l.forgetTo(i.s, b, i.applied))
@@ -190,14 +191,14 @@ func (l *raftLog) forgetTo(s *Store, b *pebble.Batch, index base.RaftIndex) erro
 	}
 	err := l.scan(s, l.next.first, min(index, l.next.last), func(at base.RaftIndex, e *raftEntry) (bool, error) {
 		if e.hasPayload {
-			return true, b.Delete(positionKey(e.partition, at), nil)
+			return true, b.Delete(keys.Position(e.partition, at), nil)
 		}
 		return true, nil
 	})
 	l.next.first, l.next.last, l.next.applied = index+1, max(l.next.last, index), 0
 	return errors.Join(err,
-		b.DeleteRange(raftEntryKey(l.shard, l.replica, 0), raftEntryKey(l.shard, l.replica, index+1), nil),
-		b.Set(raftMetaKey(l.shard, l.replica, raftStart), encodeRaftStart(l.next.first, 0), nil),
+		b.DeleteRange(keys.RaftEntry(l.shard, l.replica, 0), keys.RaftEntry(l.shard, l.replica, index+1), nil),
+		b.Set(keys.RaftMeta(l.shard, l.replica, keys.RaftStart), encodeRaftStart(l.next.first, 0), nil),
 	)
 }
 

@@ -20,6 +20,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/alloctest"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -60,18 +61,18 @@ func contentKeys(t testing.TB, s *Store) map[string]string {
 	it, err := s.db.NewIter(nil)
 	require.NoError(t, err)
 	for ok := it.First(); ok; ok = it.Next() {
-		if k := it.Key(); k[0] == kindIndex {
+		if k := it.Key(); k[0] == keys.KindIndex {
 			var e indexEntry
 			require.NoError(t, e.decode(it.Value()))
-			used[string(positionKey(entryPartition(k), e.position))] = true
+			used[string(keys.Position(entryPartition(k), e.position))] = true
 		}
 	}
 	for ok := it.First(); ok; ok = it.Next() {
 		k := string(it.Key())
 		switch k[0] {
-		case kindMeta, kindRaftMeta, kindRaftEntry, kindDeferred:
+		case keys.KindMeta, keys.KindRaftMeta, keys.KindRaftEntry, keys.KindDeferred:
 			continue
-		case kindData:
+		case keys.KindData:
 			if !used[k] {
 				continue
 			}
@@ -278,11 +279,11 @@ func TestInterruptedStaging(t *testing.T) {
 		require.Equal(t, stream, export(t, s, 16))
 		data := 0
 		for k := range want {
-			if k[0] == kindData {
+			if k[0] == keys.KindData {
 				data++
 			}
 		}
-		require.Equal(t, data, countKeys(t, s, kindData), "nothing is left of what was there")
+		require.Equal(t, data, countKeys(t, s, keys.KindData), "nothing is left of what was there")
 	}
 }
 
@@ -417,7 +418,7 @@ func keysOf(t testing.TB, s *Store, id base.PartitionID) (out []string) {
 	it, err := s.db.NewIter(nil)
 	require.NoError(t, err)
 	for ok := it.First(); ok; ok = it.Next() {
-		if k := it.Key(); len(k) >= partitionKeyLen && k[0] != kindMeta && entryPartition(k) == id {
+		if k := it.Key(); len(k) >= keys.PartitionLen && k[0] != keys.KindMeta && entryPartition(k) == id {
 			out = append(out, string(k)+string(it.Value()))
 		}
 	}

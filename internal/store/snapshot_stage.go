@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // stager holds the state of one StageShard call. It validates a snapshot stream and writes the
@@ -100,7 +101,7 @@ func (g *stager) run(sh *shard) (err error) {
 		}
 	}
 	rec := shardRecord{applied: g.rec.applied}
-	if err := g.table(kindShard).set(shardKey(kindShard, sh.id), rec.encode()); err != nil {
+	if err := g.table(keys.KindShard).set(keys.Shard(keys.KindShard, sh.id), rec.encode()); err != nil {
 		return err
 	}
 	for i := range g.tables {
@@ -199,7 +200,7 @@ func (g *stager) frame() (end bool, err error) {
 			return false, g.f.corrupt("setting %q follows %q", name, g.setting)
 		}
 		g.settings, g.setting = g.settings+1, name
-		return false, g.table(kindShardSetting).set(shardSettingKey(g.rec.shard, name), value)
+		return false, g.table(keys.KindShardSetting).set(keys.ShardSetting(g.rec.shard, name), value)
 	case frameEnd:
 		partitions, batches := d.uvarint(math.MaxUint64), d.uvarint(math.MaxUint64)
 		if d.bad || len(d.b) != 0 || partitions != uint64(len(g.rec.partitions)) || batches != g.batches {
@@ -229,11 +230,11 @@ func (g *stager) partition(p *streamPartition) error {
 	g.end, g.row, g.rows = st.next, nil, false
 	g.rec.partitions = append(g.rec.partitions, p.id)
 	err := errors.Join(
-		g.table(kindMember).set(memberKey(g.rec.shard, p.id), []byte{memberVersion}),
-		g.table(kindState).set(partitionKey(kindState, p.id), p.state),
+		g.table(keys.KindMember).set(keys.Member(g.rec.shard, p.id), []byte{memberVersion}),
+		g.table(keys.KindState).set(keys.Partition(keys.KindState, p.id), p.state),
 	)
 	if len(p.producers) > 0 {
-		err = errors.Join(err, g.table(kindProducers).set(partitionKey(kindProducers, p.id), p.producers))
+		err = errors.Join(err, g.table(keys.KindProducers).set(keys.Partition(keys.KindProducers, p.id), p.producers))
 	}
 	return err
 }
@@ -245,10 +246,10 @@ func (g *stager) aborted(x *streamAborted) error {
 			g.at, e.first, x.marker, g.marker, g.next, err)
 	}
 	g.marker = x.marker
-	return g.table(kindAborted).set(entryKey(kindAborted, g.at, x.marker), x.record)
+	return g.table(keys.KindAborted).set(keys.Entry(keys.KindAborted, g.at, x.marker), x.record)
 }
 
-// rowOf validates and stages one key of kindRows.
+// rowOf validates and stages one key of keys.KindRows.
 func (g *stager) rowOf(x *streamRow) error {
 	if len(g.rec.partitions) == 0 || g.rows == (len(x.key) == 0) || g.rows && bytes.Compare(x.key, g.row) <= 0 {
 		return g.f.corrupt("row %x of partition %d follows %x", x.key, g.at, g.row)
@@ -257,10 +258,10 @@ func (g *stager) rowOf(x *streamRow) error {
 		return g.f.corrupt("row %x of partition %d: %v", x.key, g.at, err)
 	}
 	g.row, g.rows = append(g.row[:0], x.key...), true
-	return g.table(kindRows).set(append(partitionKey(kindRows, g.at), x.key...), x.value)
+	return g.table(keys.KindRows).set(append(keys.Partition(keys.KindRows, g.at), x.key...), x.value)
 }
 
-// checkStoredRow validates a key of kindRows, without the partition prefix, and its value, for a
+// checkStoredRow validates a key of keys.KindRows, without the partition prefix, and its value, for a
 // partition that ends at offset end.
 func checkStoredRow(key, value []byte, end base.Offset) error {
 	if len(key) == 0 {
@@ -312,7 +313,7 @@ func (g *stager) batch(x *streamBatch) error {
 	g.next, g.position = e.lastOffset(x.at)+1, e.position
 	g.batches++
 	return errors.Join(
-		g.table(kindData).set(positionKey(g.at, e.position), x.data),
-		g.table(kindIndex).set(entryKey(kindIndex, g.at, x.at), x.entry),
+		g.table(keys.KindData).set(keys.Position(g.at, e.position), x.data),
+		g.table(keys.KindIndex).set(keys.Entry(keys.KindIndex, g.at, x.at), x.entry),
 	)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // StageShard creates the directory stagedRoot/shard-index. It holds sstables, named by key kind and
@@ -35,7 +36,7 @@ const (
 
 // stagedKinds lists the staged key kinds, each of which gets its own sstables. The shard record is
 // included so that it is ingested atomically with the data.
-var stagedKinds = [...]byte{kindShard, kindState, kindProducers, kindMember, kindShardSetting, kindData, kindIndex, kindAborted, kindRows}
+var stagedKinds = [...]byte{keys.KindShard, keys.KindState, keys.KindProducers, keys.KindMember, keys.KindShardSetting, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows}
 
 // stagedRecord is the manifest of a staged directory.
 type stagedRecord struct {

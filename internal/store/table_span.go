@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 const (
@@ -46,7 +47,7 @@ func (s *Store) groupTables() error {
 		s.mu.Unlock()
 		return nil
 	}
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindIndex}, UpperBound: []byte{kindIndex + 1}})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindIndex}, UpperBound: []byte{keys.KindIndex + 1}})
 	if err != nil {
 		return err
 	}
@@ -67,10 +68,10 @@ func (s *Store) groupTables() error {
 // be removed unread along with its partitions.
 func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err error) {
 	switch kind := from[0]; kind {
-	case kindState, kindProducers, kindData, kindIndex, kindAborted, kindRows:
-		if size := s.group.size.Load(); size > 0 && len(from) >= partitionKeyLen {
+	case keys.KindState, keys.KindProducers, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows:
+		if size := s.group.size.Load(); size > 0 && len(from) >= keys.PartitionLen {
 			group := binary.BigEndian.Uint64(from[1:]) / size
-			return policy, partitionKey(kind, base.PartitionID((group+1)*size)), nil
+			return policy, keys.Partition(kind, base.PartitionID((group+1)*size)), nil
 		}
 	}
 	return policy, []byte{from[0] + 1}, nil

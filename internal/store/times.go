@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // timeBlock is the number of offsets that share a running maximum timestamp.
@@ -54,7 +55,7 @@ type timeScan struct {
 
 func (s *Store) newTimeScan(id base.PartitionID, start, hw base.Offset) (*timeScan, error) {
 	index, err := s.db.NewIter(&pebble.IterOptions{
-		LowerBound: entryKey(kindIndex, id, 0), UpperBound: entryKey(kindIndex, id, hw),
+		LowerBound: keys.Entry(keys.KindIndex, id, 0), UpperBound: keys.Entry(keys.KindIndex, id, hw),
 	})
 	if err != nil {
 		return nil, err
@@ -101,7 +102,7 @@ func (t *timeScan) load(moved bool) bool {
 		}
 		return false
 	}
-	t.at = entryOffset(t.index.Key())
+	t.at = keys.EntryOffset(t.index.Key())
 	v, err := t.index.ValueAndErr()
 	if err == nil {
 		err = t.e.decode(v)
@@ -117,12 +118,12 @@ func (t *timeScan) prev() bool { return t.load(t.index.Prev()) }
 
 // from moves to the first batch that begins at or after an offset.
 func (t *timeScan) from(at base.Offset) bool {
-	return t.load(t.index.SeekGE(entryKey(kindIndex, t.id, at)))
+	return t.load(t.index.SeekGE(keys.Entry(keys.KindIndex, t.id, at)))
 }
 
 // before moves to the last batch that begins before an offset.
 func (t *timeScan) before(at base.Offset) bool {
-	return t.load(t.index.SeekLT(entryKey(kindIndex, t.id, at)))
+	return t.load(t.index.SeekLT(keys.Entry(keys.KindIndex, t.id, at)))
 }
 
 // holding moves to the batch that contains an offset, or else the next batch.
@@ -160,16 +161,16 @@ func (t *timeScan) time() (ms int64, records bool, err error) {
 func (t *timeScan) batch() ([]byte, recordbatch.Header, error) {
 	if t.data == nil {
 		data, err := t.s.newDataIter(t.s.db, &pebble.IterOptions{
-			LowerBound: partitionKey(kindData, t.id), UpperBound: partitionEnd(kindData, t.id),
+			LowerBound: keys.Partition(keys.KindData, t.id), UpperBound: keys.PartitionEnd(keys.KindData, t.id),
 		})
 		if err != nil {
 			return nil, recordbatch.Header{}, err
 		}
 		t.data = data
 	}
-	key := entryKey(kindData, t.id, t.at)
+	key := keys.Entry(keys.KindData, t.id, t.at)
 	if t.e.position > 0 {
-		key = positionKey(t.id, t.e.position)
+		key = keys.Position(t.id, t.e.position)
 	}
 	if !t.data.SeekGE(key) || string(t.data.Key()) != string(key) {
 		return nil, recordbatch.Header{}, cmp.Or(t.data.Error(), error(&CorruptBatchError{t.id, t.at, errors.New("batch data is missing")}))

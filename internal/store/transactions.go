@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // txnKind is a batch's role in a transaction. It is stored in the index.
@@ -299,7 +300,7 @@ func (p *Partition) indexTxnBatch(b *pebble.Batch, at base.Offset, e *indexEntry
 func (p *Partition) noteAborted(b *pebble.Batch, e abortedEntry) error {
 	// Update abortedTo first, so that no reader misses the entry.
 	p.abortedTo.Store(int64(e.marker) + 1)
-	return b.Set(entryKey(kindAborted, p.id, e.marker), e.encode(), nil)
+	return b.Set(keys.Entry(keys.KindAborted, p.id, e.marker), e.encode(), nil)
 }
 
 // loadAborted initializes abortedTo from the last aborted transaction.
@@ -307,12 +308,12 @@ func (p *Partition) loadAborted(db pebble.Reader) error {
 	if p.store.format.version.Load() < formatTransactions {
 		return nil
 	}
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: partitionKey(kindAborted, p.id), UpperBound: partitionEnd(kindAborted, p.id)})
+	it, err := db.NewIter(&pebble.IterOptions{LowerBound: keys.Partition(keys.KindAborted, p.id), UpperBound: keys.PartitionEnd(keys.KindAborted, p.id)})
 	if err != nil {
 		return err
 	}
 	if it.Last() {
-		p.abortedTo.Store(int64(entryOffset(it.Key())) + 1)
+		p.abortedTo.Store(int64(keys.EntryOffset(it.Key())) + 1)
 	}
 	return it.Close()
 }
@@ -323,7 +324,7 @@ func (p *Partition) loadAborted(db pebble.Reader) error {
 func (p *Partition) scanAborted(it *pebble.Iterator, gen generation, lo, hi base.Offset, fn func(e *abortedEntry)) error {
 	var e abortedEntry
 	unrelated := 0
-	for ok := it.SeekGE(entryKey(kindAborted, p.id, lo)); ok; {
+	for ok := it.SeekGE(keys.Entry(keys.KindAborted, p.id, lo)); ok; {
 		if err := p.decodeAborted(it, &e); err != nil {
 			return err
 		}
@@ -344,7 +345,7 @@ func (p *Partition) scanAborted(it *pebble.Iterator, gen generation, lo, hi base
 		if err != nil {
 			return err
 		}
-		ok = it.SeekGE(entryKey(kindAborted, p.id, next))
+		ok = it.SeekGE(keys.Entry(keys.KindAborted, p.id, next))
 	}
 	return it.Error()
 }
@@ -352,7 +353,7 @@ func (p *Partition) scanAborted(it *pebble.Iterator, gen generation, lo, hi base
 // decodeAborted decodes the aborted transaction at the iterator's position.
 func (p *Partition) decodeAborted(it *pebble.Iterator, e *abortedEntry) error {
 	p.abortedIndex.decoded.Add(1)
-	e.marker = entryOffset(it.Key())
+	e.marker = keys.EntryOffset(it.Key())
 	v, err := it.ValueAndErr()
 	if err == nil {
 		err = e.decode(v)
@@ -410,7 +411,7 @@ func (p *Partition) diskAborted(f *Fetch, it *pebble.Iterator, from base.Offset)
 	if !f.Committed || len(f.Batches) == 0 || int64(from) >= p.abortedTo.Load() {
 		return nil
 	}
-	view, err := it.Clone(pebble.CloneOptions{IterOptions: p.bounds(kindAborted, 0, math.MaxInt64)})
+	view, err := it.Clone(pebble.CloneOptions{IterOptions: p.bounds(keys.KindAborted, 0, math.MaxInt64)})
 	if err == nil {
 		err = errors.Join(p.readAborted(f, view, from), view.Close())
 	}
@@ -425,7 +426,7 @@ func (p *Partition) diskAborted(f *Fetch, it *pebble.Iterator, from base.Offset)
 // Raft snapshot replaced the partition. The caller must then read the batches and aborted
 // transactions from disk.
 func (p *Partition) tailAborted(f *Fetch, from base.Offset) (same bool, err error) {
-	view, err := p.store.db.NewIter(p.bounds(kindAborted, 0, math.MaxInt64))
+	view, err := p.store.db.NewIter(p.bounds(keys.KindAborted, 0, math.MaxInt64))
 	if err != nil {
 		f.forget()
 		return false, err

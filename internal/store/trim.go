@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // TrimTo advances the log start offset to the given offset and deletes the batches entirely below
@@ -82,17 +83,17 @@ const trimKeysMax = 256
 // removeBatches deletes the batches below cut. below holds their base offsets, or only the first
 // ones if there are more than trimKeysMax.
 func (p *Partition) removeBatches(b *pebble.Batch, below []base.Offset, cut base.Offset) (err error) {
-	kinds := []byte{kindData, kindIndex}
+	kinds := []byte{keys.KindData, keys.KindIndex}
 	if p.abortedTo.Load() > 0 {
-		kinds = append(kinds, kindAborted)
+		kinds = append(kinds, keys.KindAborted)
 	}
 	for _, kind := range kinds {
 		if len(below) > trimKeysMax {
-			err = errors.Join(err, b.DeleteRange(entryKey(kind, p.id, 0), entryKey(kind, p.id, cut), nil))
+			err = errors.Join(err, b.DeleteRange(keys.Entry(kind, p.id, 0), keys.Entry(kind, p.id, cut), nil))
 			continue
 		}
 		for _, at := range below {
-			err = errors.Join(err, b.Delete(entryKey(kind, p.id, at), nil))
+			err = errors.Join(err, b.Delete(keys.Entry(kind, p.id, at), nil))
 		}
 	}
 	return err
@@ -136,7 +137,7 @@ func (p *Partition) change(fn func(b *pebble.Batch, st *partitionState) error, p
 			if err := fn(b, &st); err != nil {
 				return err
 			}
-			if err := b.Set(partitionKey(kindState, p.id), st.encode(), nil); err != nil {
+			if err := b.Set(keys.Partition(keys.KindState, p.id), st.encode(), nil); err != nil {
 				return err
 			}
 			bytesRemoved = p.app.stored() - st.stored()

@@ -13,14 +13,14 @@ import (
 // many batches.
 func TestTrimLeavesNoRangeForFewBatches(t *testing.T) {
 	s, p := openPartition(t, Options{})
-	for _, tt := range []struct{ batches, ranges, keys int }{{0, 0, 0}, {3, 0, 6}, {trimKeysMax, 0, 2 * trimKeysMax}, {trimKeysMax + 1, 2, 0}} {
+	for _, tt := range []struct{ batches, ranges, points int }{{0, 0, 0}, {3, 0, 6}, {trimKeysMax, 0, 2 * trimKeysMax}, {trimKeysMax + 1, 2, 0}} {
 		below := make([]base.Offset, tt.batches)
 		for i := range below {
 			below[i] = base.Offset(i)
 		}
 		b := s.db.NewBatch()
 		require.NoError(t, p.removeBatches(b, below, base.Offset(tt.batches)))
-		ranges, keys := 0, 0
+		ranges, points := 0, 0
 		for r := b.Reader(); len(r) > 0; {
 			kind, _, _, ok, err := r.Next()
 			require.NoError(t, err)
@@ -29,12 +29,12 @@ func TestTrimLeavesNoRangeForFewBatches(t *testing.T) {
 			case pebble.InternalKeyKindRangeDelete:
 				ranges++
 			case pebble.InternalKeyKindDelete:
-				keys++
+				points++
 			default:
 				t.Errorf("an operation of kind %v", kind)
 			}
 		}
-		require.Equal(t, []int{tt.ranges, tt.keys}, []int{ranges, keys}, "%d batches", tt.batches)
+		require.Equal(t, []int{tt.ranges, tt.points}, []int{ranges, points}, "%d batches", tt.batches)
 		require.NoError(t, b.Close())
 	}
 	require.NoError(t, s.Close())

@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // Tx is an atomic change to settings and partitions.
@@ -78,7 +80,7 @@ func (tx *Tx) DropPartition(p *Partition) error {
 		return ErrReplicated
 	}
 	for _, kind := range tx.s.kinds() {
-		if err := tx.b.DeleteRange(partitionKey(kind, p.id), partitionKey(kind, p.id+1), nil); err != nil {
+		if err := tx.b.DeleteRange(keys.Partition(kind, p.id), keys.Partition(kind, p.id+1), nil); err != nil {
 			return err
 		}
 	}

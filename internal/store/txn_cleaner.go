@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // abortedWindow is the number of offsets for which a compaction loads aborted transactions at a
@@ -53,7 +54,7 @@ func (t *txnCleaner) load(p *Partition, from base.Offset) (err error) {
 	p.mu.RLock()
 	gen := p.generationLocked()
 	p.mu.RUnlock()
-	it, err := p.store.db.NewIter(p.bounds(kindAborted, 0, math.MaxInt64))
+	it, err := p.store.db.NewIter(p.bounds(keys.KindAborted, 0, math.MaxInt64))
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // inTransaction returns a transactional batch whose Ended matches the partition's current state.
@@ -216,7 +217,7 @@ func abortedKeys(t testing.TB, s *Store) (n int) {
 	t.Helper()
 	it, err := s.db.NewIter(nil)
 	require.NoError(t, err)
-	for ok := it.SeekGE([]byte{kindAborted}); ok && it.Key()[0] == kindAborted; ok = it.Next() {
+	for ok := it.SeekGE([]byte{keys.KindAborted}); ok && it.Key()[0] == keys.KindAborted; ok = it.Next() {
 		n++
 	}
 	require.NoError(t, it.Close())
@@ -466,7 +467,7 @@ func TestReadCommittedWithCorruptAbortedEntry(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	appendTo(t, p, inTransaction(t, p, 1, 0, 0, kv{"a", "aborted", 0}))
 	at := appendTo(t, p, marker(t, p, 1, 0, aborts))
-	require.NoError(t, s.db.Set(entryKey(kindAborted, 1, at), []byte("nonsense"), nil))
+	require.NoError(t, s.db.Set(keys.Entry(keys.KindAborted, 1, at), []byte("nonsense"), nil))
 	for range 2 { // from memory, and from disk
 		f := Fetch{Committed: true}
 		require.ErrorIs(t, p.Read(&f, 0, 1<<20), ErrCorrupt)
@@ -477,7 +478,7 @@ func TestReadCommittedWithCorruptAbortedEntry(t *testing.T) {
 		require.Len(t, readAll(t, p, 0), 2)
 		s, p = reopen(t, s, 1)
 	}
-	damaged := Damage{spans: []keySpan{{entryKey(kindAborted, 1, 0), entryKey(kindAborted, 1, 9)}}}
+	damaged := Damage{spans: []keySpan{{keys.Entry(keys.KindAborted, 1, 0), keys.Entry(keys.KindAborted, 1, 9)}}}
 	require.True(t, damaged.Touches(1))
 	require.False(t, damaged.Touches(2))
 	require.NoError(t, s.Update(func(tx *Tx) error { return tx.DropPartition(p) }))

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -66,7 +67,7 @@ func TestOpenDoesNotModifyNewerFormat(t *testing.T) {
 	require.Len(t, files, 1)
 	require.NoError(t, s.Update(func(tx *Tx) error {
 		// Simulate a newer version that indexes the value log differently.
-		from, to := []byte{kindValue}, []byte{kindValue + 1}
+		from, to := []byte{keys.KindValue}, []byte{keys.KindValue + 1}
 		return errors.Join(tx.b.DeleteRange(from, to, nil), tx.Set(formatKey, []byte{formatTransactions + 1}))
 	}))
 	require.NoError(t, s.Close())
@@ -295,7 +296,7 @@ func TestReclaimContinuesAfterCorruption(t *testing.T) {
 		appendTo(t, a, sealed(t, -1, -1, -1, 1, strings.Repeat("x", smallValueFileBytes/2)))
 	}
 	require.NoError(t, a.TrimTo(a.HighWatermark()))
-	require.NoError(t, s.db.Set(partitionKey(kindState, 2), []byte("damage"), pebble.Sync))
+	require.NoError(t, s.db.Set(keys.Partition(keys.KindState, 2), []byte("damage"), pebble.Sync))
 	files := valueFilesOf(t, fsys)
 	require.Greater(t, len(files), 2)
 	require.NoError(t, s.Close())

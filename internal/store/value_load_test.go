@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -134,8 +135,8 @@ func TestValueLogUnderLoad(t *testing.T) {
 	require.NoError(t, trimmed.TrimTo(trimmed.HighWatermark()))
 	require.NoError(t, s.Reclaim(t.Context()))
 	require.Empty(t, valueFilesOf(t, disk))
-	require.Zero(t, countKeys(t, s, kindValue))
-	require.Zero(t, countKeys(t, s, kindData))
+	require.Zero(t, countKeys(t, s, keys.KindValue))
+	require.Zero(t, countKeys(t, s, keys.KindData))
 	require.NoError(t, s.Close())
 	require.Empty(t, logged.String())
 }

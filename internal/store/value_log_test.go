@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // valueFilesOf lists the files of the value log.
@@ -38,7 +39,7 @@ func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 	}
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, small))
 	require.EqualValues(t, formatVersion, format(), "older versions can read it")
-	require.Zero(t, countKeys(t, s, kindValue))
+	require.Zero(t, countKeys(t, s, keys.KindValue))
 
 	before := s.Metrics()
 	const n = 10
@@ -46,7 +47,7 @@ func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, large))
 	}
 	require.EqualValues(t, formatValues, format())
-	require.Equal(t, n, countKeys(t, s, kindValue))
+	require.Equal(t, n, countKeys(t, s, keys.KindValue))
 	m := s.Metrics()
 	require.Less(t, m.WALBytes-before.WALBytes, uint64(len(large)))
 	require.Less(t, m.FlushedBytes-before.FlushedBytes, uint64((n+1)*len(large)))
@@ -90,7 +91,7 @@ func TestReclaimMovesLiveBatches(t *testing.T) {
 	s, _ = openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1}) // b is not opened
 	require.NoError(t, s.Reclaim(t.Context()))
 	require.Empty(t, valueFilesOf(t, fsys))
-	require.Zero(t, countKeys(t, s, kindValue))
+	require.Zero(t, countKeys(t, s, keys.KindValue))
 	b, err = s.Partition(2)
 	require.NoError(t, err)
 	require.Equal(t, want, values(t, b, 0))

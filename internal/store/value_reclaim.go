@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // A file is kept only if its live data exceeds 1/smallestValueFile of the full file size. Every
@@ -34,7 +35,7 @@ func (s *Store) sweepValues() (err error) {
 		return nil
 	}
 	defer s.recoverPanic("reading the value log index", &err)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindValue}, UpperBound: []byte{kindValue + 1}})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindValue}, UpperBound: []byte{keys.KindValue + 1}})
 	if err != nil {
 		return s.readError("the value log index", err)
 	}
@@ -44,7 +45,7 @@ func (s *Store) sweepValues() (err error) {
 		}
 	}()
 	for _, n := range files {
-		if it.SeekGE(valueKey(n, 0, 0)) && binary.BigEndian.Uint64(it.Key()[1:]) == n {
+		if it.SeekGE(keys.Value(n, 0, 0)) && binary.BigEndian.Uint64(it.Key()[1:]) == n {
 			continue
 		}
 		if err := it.Error(); err != nil {
@@ -66,12 +67,12 @@ func (s *Store) CheckValueFiles() (err error) {
 	}
 	defer s.endRead()
 	defer s.recoverPanic("reading the value log index", &err)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindValue}, UpperBound: []byte{kindValue + 1}})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindValue}, UpperBound: []byte{keys.KindValue + 1}})
 	if err != nil {
 		return s.readError("the value log index", err)
 	}
 	defer func() { err = errors.Join(err, s.readError("the value log index", it.Close())) }()
-	for n := uint64(0); it.SeekGE(valueKey(n, 0, 0)); n++ {
+	for n := uint64(0); it.SeekGE(keys.Value(n, 0, 0)); n++ {
 		if n = binary.BigEndian.Uint64(it.Key()[1:]); s.values.files.size(n) == 0 {
 			return fmt.Errorf("%w: %s is missing or empty", ErrCorrupt, s.values.path(n))
 		}
@@ -131,7 +132,7 @@ func (s *Store) reclaimValues(ctx context.Context) error {
 			continue
 		}
 		// This fsync also makes the preceding removals and moves durable.
-		from, to := valueKeys(n)
+		from, to := keys.ValueBounds(n)
 		if err := s.writeDirectly(true, func(b *pebble.Batch) error { return b.DeleteRange(from, to, nil) }); err != nil {
 			return err
 		}
@@ -162,26 +163,26 @@ func (s *Store) addPins(pins map[base.ShardID]logPin, live []liveValue, bytes in
 // exceeds most.
 func (s *Store) liveValues(file uint64, most int64) (live []liveValue, used int64, err error) {
 	defer s.recoverPanic("reading the value log index", &err)
-	from, to := valueKeys(file)
+	from, to := keys.ValueBounds(file)
 	held, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
 		return nil, 0, s.readError("the value log index", err)
 	}
 	defer func() { err = errors.Join(err, s.readError("the value log index", held.Close())) }()
 	data, err := held.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{
-		LowerBound: []byte{kindData}, UpperBound: []byte{kindData + 1},
+		LowerBound: []byte{keys.KindData}, UpperBound: []byte{keys.KindData + 1},
 	}})
 	if err != nil {
 		return nil, 0, s.readError("the value log index", err)
 	}
 	defer func() { err = errors.Join(err, s.readError("the value log index", data.Close())) }()
-	var key [entryKeyLen]byte
+	var key [keys.EntryLen]byte
 	for ok := held.First(); ok; ok = held.Next() {
 		v := liveValue{
 			p:  base.PartitionID(binary.BigEndian.Uint64(held.Key()[9:])),
 			at: base.Offset(binary.BigEndian.Uint64(held.Key()[17:])),
 		}
-		putEntryKey(key[:], kindData, v.p, v.at)
+		keys.PutEntry(key[:], keys.KindData, v.p, v.at)
 		if !data.SeekGE(key[:]) || !bytes.Equal(data.Key(), key[:]) {
 			if err := data.Error(); err != nil { // the next seek would clear the error
 				return nil, 0, s.readError("the value log index", err)
@@ -250,7 +251,7 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 	}
 	err = p.change(func(b *pebble.Batch, _ *partitionState) error {
 		for i, v := range live {
-			key := entryKey(kindData, p.id, v.at)
+			key := keys.Entry(keys.KindData, p.id, v.at)
 			now, ok, err := p.store.get(key)
 			if err != nil {
 				return err
@@ -274,7 +275,7 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 func (p *Partition) readValues(live []liveValue) (batches [][]byte, err error) {
 	defer p.recoverPanic(&err)
 	it, err := p.store.newDataIter(p.store.db, &pebble.IterOptions{
-		LowerBound: partitionKey(kindData, p.id), UpperBound: partitionEnd(kindData, p.id),
+		LowerBound: keys.Partition(keys.KindData, p.id), UpperBound: keys.PartitionEnd(keys.KindData, p.id),
 	})
 	if err != nil {
 		return nil, err
@@ -282,7 +283,7 @@ func (p *Partition) readValues(live []liveValue) (batches [][]byte, err error) {
 	defer func() { err = errors.Join(err, it.Close()) }()
 	batches = make([][]byte, len(live))
 	for i, v := range live {
-		key := entryKey(kindData, p.id, v.at)
+		key := keys.Entry(keys.KindData, p.id, v.at)
 		if !it.SeekGE(key) || !bytes.Equal(it.Key(), key) {
 			if err := it.Error(); err != nil {
 				return nil, p.readError(v.at, err)

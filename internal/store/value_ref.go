@@ -5,15 +5,12 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
-	"math"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
-
-// kindValue keys list the batches in each value log file.
-const kindValue byte = 0x0c
 
 const (
 	// minValueLogBytes is the minimum size of a batch in the value log. Smaller batches are better
@@ -69,29 +66,6 @@ func decodeValueRef(v []byte) (r valueRef, ok bool) {
 	}, true
 }
 
-const valueKeyLen = 1 + 8 + entryKeyLen - 1 // kind, file, partition, position
-
-// valueKey returns the key that records a partition's batch in a file. The batch may have been
-// removed since.
-func valueKey(file uint64, p base.PartitionID, position base.Offset) []byte {
-	k := make([]byte, valueKeyLen)
-	putValueKey(k, file, p, position)
-	return k
-}
-
-func putValueKey(k []byte, file uint64, p base.PartitionID, position base.Offset) {
-	_ = k[valueKeyLen-1]
-	k[0] = kindValue
-	binary.BigEndian.PutUint64(k[1:], file)
-	binary.BigEndian.PutUint64(k[9:], uint64(p))
-	binary.BigEndian.PutUint64(k[17:], uint64(position))
-}
-
-// valueKeys returns the bounds of a file's keys.
-func valueKeys(file uint64) (from, to []byte) {
-	return valueKey(file, 0, 0), append(valueKey(file, math.MaxUint64, -1), 0)
-}
-
 // useValueLog reports whether a commit's large batches, largeBytes in total, go to the value log.
 // If so, the caller must hold valueLog.commits until the commit is applied to Pebble.
 func (s *Store) useValueLog(largeBytes int) (bool, error) {
@@ -113,8 +87,8 @@ func (s *Store) largeBytes(b []byte) int {
 // which must be synced before b is applied.
 func (s *Store) setData(b *pebble.Batch, p base.PartitionID, at base.Offset, batch []byte, apart bool) error {
 	if !apart || s.largeBytes(batch) == 0 {
-		op := b.SetDeferred(entryKeyLen, len(batch))
-		putEntryKey(op.Key, kindData, p, at)
+		op := b.SetDeferred(keys.EntryLen, len(batch))
+		keys.PutEntry(op.Key, keys.KindData, p, at)
 		copy(op.Value, batch)
 		return op.Finish()
 	}
@@ -122,14 +96,14 @@ func (s *Store) setData(b *pebble.Batch, p base.PartitionID, at base.Offset, bat
 	if err != nil {
 		return s.fail(err)
 	}
-	op := b.SetDeferred(entryKeyLen, valueRefLen)
-	putEntryKey(op.Key, kindData, p, at)
+	op := b.SetDeferred(keys.EntryLen, valueRefLen)
+	keys.PutEntry(op.Key, keys.KindData, p, at)
 	ref.put(op.Value)
 	if err := op.Finish(); err != nil {
 		return err
 	}
-	op = b.SetDeferred(valueKeyLen, 0)
-	putValueKey(op.Key, ref.file, p, at)
+	op = b.SetDeferred(keys.ValueLen, 0)
+	keys.PutValue(op.Key, ref.file, p, at)
 	return op.Finish()
 }
 
