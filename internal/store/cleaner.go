@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -30,7 +31,7 @@ type cleaner struct {
 	pace   pacer
 	stats  CompactStats
 
-	keys      *keyMap
+	keys      *keymap.Map
 	limit     base.Offset // batches from this offset on are still in the Raft log and must not change
 	imports   uint64      // shard.imports at the start of the run
 	end       base.Offset // the current round covers offsets below end
@@ -145,18 +146,18 @@ func (c *cleaner) buildKeyMap(ctx context.Context, from, upTo base.Offset) error
 	if err != nil {
 		return err
 	}
-	c.keys = newKeyMap(records, c.o.MemoryBytes)
+	c.keys = keymap.New(records, c.o.MemoryBytes)
 	c.txns.begin()
 	for c.end < upTo {
 		c.bytesDone = 0
 		full := false
 		err := c.p.scanBatches(c.end, upTo, func(b storedBatch) (bool, error) {
-			if !c.keys.hasCapacity(b.header.NumRecords) {
-				if c.keys.used > 0 {
+			if !c.keys.HasCapacity(b.header.NumRecords) {
+				if c.keys.Len() > 0 {
 					full = true
 					return false, nil
 				}
-				c.keys.grow(b.header.NumRecords)
+				c.keys.Grow(b.header.NumRecords)
 			}
 			c.bytesDone += int64(len(b.bytes))
 			if err := c.mapBatchKeys(&b); err != nil {
@@ -195,7 +196,7 @@ func (c *cleaner) mapBatchKeys(b *storedBatch) error {
 	}
 	for it.Next() {
 		if r := it.Record(); r.Key != nil {
-			c.keys.put(hashKey(r.Key), r.Offset)
+			c.keys.Put(keymap.HashKey(r.Key), r.Offset)
 		}
 	}
 	if err := it.Err(); err != nil {
@@ -296,7 +297,7 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 		case r.Key == nil:
 			c.stats.WithoutKey++
 			return false
-		case c.keys.get(hashKey(r.Key)) > r.Offset:
+		case c.keys.Get(keymap.HashKey(r.Key)) > r.Offset:
 			return false
 		case r.Value == nil && tombstonesGo:
 			c.stats.Tombstones++

@@ -396,22 +396,3 @@ func TestCompactWithConcurrentOperations(t *testing.T) {
 	require.Equal(t, want, got)
 	require.NoError(t, s.Close())
 }
-
-func TestKeyMap(t *testing.T) {
-	m := newKeyMap(1_000_000, 1)
-	n := 0
-	for m.hasCapacity(1) {
-		m.put(hashKey(fmt.Append(nil, n)), base.Offset(n))
-		n++
-	}
-	require.Equal(t, m.limit, n)
-	for i := range n {
-		require.Equal(t, base.Offset(i), m.get(hashKey(fmt.Append(nil, i))))
-	}
-	require.Equal(t, base.Offset(-1), m.get(hashKey([]byte("other"))))
-	m.put(hashKey([]byte("0")), 77)
-	require.Equal(t, base.Offset(77), m.get(hashKey([]byte("0"))))
-	require.Equal(t, n, m.used)
-	require.LessOrEqual(t, len(newKeyMap(1<<62, 1<<20).offsets)*keySlotBytes, 1<<20)
-	require.Less(t, len(newKeyMap(10, 1<<20).offsets), 100)
-}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keymap"
 )
 
 // ShardHash returns View.Hash of a shard's current state, and the applied index of that state.
@@ -171,7 +172,7 @@ func (v *View) hashLatest(h contentHash, p *Partition) error {
 		at  base.Offset
 		sum [sha256.Size]byte
 	}
-	last := make(map[keyHash]latest)
+	last := make(map[keymap.Hash]latest)
 	unpack := recordbatch.NewDecompressor(0)
 	var it recordbatch.Iterator
 	var scratch []byte
@@ -193,13 +194,13 @@ func (v *View) hashLatest(h contentHash, p *Partition) error {
 			switch {
 			case r.Key == nil || r.Offset < p.LogStart():
 			case r.Value == nil:
-				delete(last, hashKey(r.Key))
+				delete(last, keymap.HashKey(r.Key))
 			default:
 				x := contentHash{sha256.New()}
 				x.numbers(uint64(r.Offset), uint64(r.Timestamp))
 				x.bytes(r.Key)
 				x.bytes(r.Value)
-				last[hashKey(r.Key)] = latest{r.Offset, [sha256.Size]byte(x.Sum(nil))}
+				last[keymap.HashKey(r.Key)] = latest{r.Offset, [sha256.Size]byte(x.Sum(nil))}
 			}
 		}
 		if err := it.Err(); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -124,7 +125,7 @@ func (l *rowLocks) load(key, value []byte) error {
 	}
 	h := l.holder(int64(binary.BigEndian.Uint64(key[1:])))
 	if key[0] == rowOpen {
-		l.write(h, hashKey(key[1+8:]), len(key)-1-8+len(value))
+		l.write(h, keymap.HashKey(key[1+8:]), len(key)-1-8+len(value))
 		return nil
 	}
 	var r rowReadsRecord
@@ -207,7 +208,7 @@ func (a *Apply) checkUpdate(p *Partition, c *AppendCommand, rows *batchRows) err
 	}
 	var key []byte
 	for _, x := range u.Rows {
-		if r.locks.writtenByOthers(producer, hashKey(x.Key)) {
+		if r.locks.writtenByOthers(producer, keymap.HashKey(x.Key)) {
 			return ErrRowChanged
 		}
 		key = appendRowKey(key[:0], p.id, x.Key)
@@ -224,7 +225,7 @@ func (a *Apply) checkUpdate(p *Partition, c *AppendCommand, rows *batchRows) err
 	}
 	for it := rows.records; it.Next(); {
 		if k := it.Record().Key; k != nil {
-			if h := hashKey(k); r.locks.writtenByOthers(producer, h) || r.locks.readByOthers(producer, h) {
+			if h := keymap.HashKey(k); r.locks.writtenByOthers(producer, h) || r.locks.readByOthers(producer, h) {
 				return ErrRowChanged
 			}
 		}
@@ -263,7 +264,7 @@ func (a *Apply) writeRows(t *touched, c *AppendCommand, kind txnKind, at base.Of
 			r.changed, t.rowsChanged = at+1, true
 		} else {
 			key = appendOpenRowKey(key[:0], p.id, h.ProducerID, x.Key)
-			r.locks.write(r.locks.holder(h.ProducerID), hashKey(x.Key), len(x.Key)+row.size())
+			r.locks.write(r.locks.holder(h.ProducerID), keymap.HashKey(x.Key), len(x.Key)+row.size())
 		}
 		if _, err := setRow(a.rowsBatch(), key, &row); err != nil {
 			return err
@@ -282,7 +283,7 @@ func (a *Apply) lockReads(p *Partition, c *AppendCommand) error {
 	h := l.holder(c.Header.ProducerID)
 	h.epoch = c.Header.ProducerEpoch
 	for _, x := range u.Rows {
-		l.read(h, hashKey(x.Key))
+		l.read(h, keymap.HashKey(x.Key))
 	}
 	if u.Ranges {
 		l.readAll(h)

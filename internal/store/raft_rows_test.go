@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -259,7 +260,7 @@ func TestGoldenConditions(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, got)
 	}
-	reads := rowReadsRecord{epoch: 258, ranges: true, reads: map[keyHash]struct{}{hashKey([]byte("a")): {}, hashKey([]byte("b")): {}}}
+	reads := rowReadsRecord{epoch: 258, ranges: true, reads: map[keymap.Hash]struct{}{keymap.HashKey([]byte("a")): {}, keymap.HashKey([]byte("b")): {}}}
 	goldenBytes(t, "row-reads", reads.encode())
 	var got rowReadsRecord
 	require.NoError(t, got.decode(reads.encode()))
@@ -270,7 +271,7 @@ func TestGoldenConditions(t *testing.T) {
 
 func FuzzConditions(f *testing.F) {
 	f.Add((&UpdateConditions{Rows: []RowCondition{{Key: []byte("a"), Offset: 1}}, Ranges: true, Newest: 3}).AppendTo(nil))
-	f.Add((&rowReadsRecord{ranges: true, reads: map[keyHash]struct{}{{}: {}}}).encode())
+	f.Add((&rowReadsRecord{ranges: true, reads: map[keymap.Hash]struct{}{{}: {}}}).encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if c, err := DecodeUpdateConditions(b); err == nil {
 			same, err := DecodeUpdateConditions(c.AppendTo(nil))

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"maps"
 	"slices"
+
+	"github.com/leatlog/leat/internal/store/keymap"
 )
 
 // rowLocks tracks the row locks of a replicated partition: the pending writes of all open
@@ -16,8 +18,8 @@ import (
 // respectively; written and ranges are totals over all holders.
 type rowLocks struct {
 	holders map[int64]*rowHolder
-	writers map[keyHash]int
-	readers map[keyHash]int
+	writers map[keymap.Hash]int
+	readers map[keymap.Hash]int
 	written int // pending rows
 	ranges  int // holders that have locked the whole partition
 }
@@ -25,8 +27,8 @@ type rowLocks struct {
 // rowHolder holds the locks of one producer's open transaction.
 type rowHolder struct {
 	rowReadsRecord
-	rows  map[keyHash]int // stored size of each pending row
-	bytes int             // total size of rows and reads
+	rows  map[keymap.Hash]int // stored size of each pending row
+	bytes int                 // total size of rows and reads
 }
 
 // rowReadsRecord is the stored read set of an update. It needs only the keys, because the
@@ -34,7 +36,7 @@ type rowHolder struct {
 type rowReadsRecord struct {
 	epoch  int16 // producer epoch, or -1 if nothing was read
 	ranges bool
-	reads  map[keyHash]struct{}
+	reads  map[keymap.Hash]struct{}
 }
 
 const (
@@ -50,7 +52,7 @@ func (r *rowReadsRecord) encode() []byte {
 	if r.ranges {
 		flags |= rowReadsRanges
 	}
-	b := make([]byte, 0, 4+len(r.reads)*len(keyHash{}))
+	b := make([]byte, 0, 4+len(r.reads)*len(keymap.Hash{}))
 	b = binary.BigEndian.AppendUint16(append(b, rowReadsVersion, flags), uint16(r.epoch))
 	for _, k := range slices.SortedFunc(maps.Keys(r.reads), compareHashes) {
 		b = append(b, k[:]...)
@@ -58,18 +60,18 @@ func (r *rowReadsRecord) encode() []byte {
 	return b
 }
 
-func compareHashes(a, b keyHash) int { return bytes.Compare(a[:], b[:]) }
+func compareHashes(a, b keymap.Hash) int { return bytes.Compare(a[:], b[:]) }
 
 func (r *rowReadsRecord) decode(b []byte) error {
 	const head = 4
-	if len(b) < head || b[0] != rowReadsVersion || b[1]&^rowReadsRanges != 0 || (len(b)-head)%len(keyHash{}) != 0 {
+	if len(b) < head || b[0] != rowReadsVersion || b[1]&^rowReadsRanges != 0 || (len(b)-head)%len(keymap.Hash{}) != 0 {
 		return errRowReads
 	}
 	*r = rowReadsRecord{epoch: int16(binary.BigEndian.Uint16(b[2:])), ranges: b[1]&rowReadsRanges != 0}
-	r.reads = make(map[keyHash]struct{}, (len(b)-head)/len(keyHash{}))
-	var last keyHash
+	r.reads = make(map[keymap.Hash]struct{}, (len(b)-head)/len(keymap.Hash{}))
+	var last keymap.Hash
 	for at := head; at < len(b); at += len(last) {
-		k := keyHash(b[at:])
+		k := keymap.Hash(b[at:])
 		if at > head && compareHashes(k, last) <= 0 {
 			return errRowReads
 		}
@@ -82,21 +84,21 @@ func (r *rowReadsRecord) decode(b []byte) error {
 }
 
 func newRowLocks() *rowLocks {
-	return &rowLocks{holders: make(map[int64]*rowHolder), writers: make(map[keyHash]int), readers: make(map[keyHash]int)}
+	return &rowLocks{holders: make(map[int64]*rowHolder), writers: make(map[keymap.Hash]int), readers: make(map[keymap.Hash]int)}
 }
 
 // holder returns a producer's rowHolder, creating it if necessary.
 func (l *rowLocks) holder(producer int64) *rowHolder {
 	h := l.holders[producer]
 	if h == nil {
-		h = &rowHolder{rowReadsRecord: rowReadsRecord{epoch: -1, reads: make(map[keyHash]struct{})}, rows: make(map[keyHash]int)}
+		h = &rowHolder{rowReadsRecord: rowReadsRecord{epoch: -1, reads: make(map[keymap.Hash]struct{})}, rows: make(map[keymap.Hash]int)}
 		l.holders[producer] = h
 	}
 	return h
 }
 
 // write records a pending row and its stored size.
-func (l *rowLocks) write(h *rowHolder, key keyHash, size int) {
+func (l *rowLocks) write(h *rowHolder, key keymap.Hash, size int) {
 	was, ok := h.rows[key]
 	if !ok {
 		l.writers[key]++
@@ -107,7 +109,7 @@ func (l *rowLocks) write(h *rowHolder, key keyHash, size int) {
 }
 
 // read records a row that an update read.
-func (l *rowLocks) read(h *rowHolder, key keyHash) {
+func (l *rowLocks) read(h *rowHolder, key keymap.Hash) {
 	if _, ok := h.reads[key]; !ok {
 		h.reads[key] = struct{}{}
 		l.readers[key]++
@@ -142,14 +144,14 @@ func (l *rowLocks) release(producer int64) {
 	delete(l.holders, producer)
 }
 
-func decrementCount(counts map[keyHash]int, k keyHash) {
+func decrementCount(counts map[keymap.Hash]int, k keymap.Hash) {
 	if counts[k]--; counts[k] == 0 {
 		delete(counts, k)
 	}
 }
 
 // writtenByOthers reports whether another producer's transaction has a pending write to the row.
-func (l *rowLocks) writtenByOthers(producer int64, key keyHash) bool {
+func (l *rowLocks) writtenByOthers(producer int64, key keymap.Hash) bool {
 	n := l.writers[key]
 	if h := l.holders[producer]; n > 0 && h != nil {
 		if _, ok := h.rows[key]; ok {
@@ -160,7 +162,7 @@ func (l *rowLocks) writtenByOthers(producer int64, key keyHash) bool {
 }
 
 // readByOthers reports whether another producer's update has read the row.
-func (l *rowLocks) readByOthers(producer int64, key keyHash) bool {
+func (l *rowLocks) readByOthers(producer int64, key keymap.Hash) bool {
 	n := l.readers[key] + l.ranges
 	if h := l.holders[producer]; n > 0 && h != nil {
 		if _, ok := h.reads[key]; ok {
