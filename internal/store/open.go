@@ -123,7 +123,7 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	o := s.pebbleOptions()
 	o.Lock, o.Cache = lock, pebble.NewCache(s.opts.CacheBytes)
 	defer o.Cache.Unref() // the database holds its own reference
-	s.rows.cache.init(s.opts.CacheBytes/2, func(bytes int) { o.Cache.Reserve(bytes) })
+	s.rows.cache.Init(s.opts.CacheBytes/2, func(bytes int) { o.Cache.Reserve(bytes) })
 	s.compactions = newCompactionScheduler()
 	o.Experimental.CompactionScheduler = pausingScheduler{s.compactions, &s.damages}
 	defer func() {

@@ -49,7 +49,7 @@ type partitionRows struct {
 	// opened is the clock of the last commit that wrote pending rows.
 	opened uint64
 	// fresh is true until the first row is written, and asked is set by the first lookup.
-	// cacheGeneration is the rowCache.generation in which the cache held all the partition's rows,
+	// cacheGeneration is the rowcache.Cache.Generation in which the cache held all the partition's rows,
 	// or 0.
 	fresh           bool
 	asked           atomic.Bool

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/rowcache"
 )
 
 // rowClocks is the number of hash buckets for which rowLog tracks the last write.
@@ -53,7 +54,7 @@ type rowLog struct {
 	clocks  int // rowClocks, except in tests
 
 	seed  [2]maphash.Seed
-	cache rowCache
+	cache rowcache.Cache
 	key   []byte // scratch key of the row being written
 	value []byte // scratch value of the row being compared
 
@@ -127,7 +128,7 @@ func (l *rowLog) applied() {
 // forget is called when all rows of a partition are removed.
 func (l *rowLog) forget(id base.PartitionID) {
 	l.begin()
-	l.cache.forget(l.nextClock())
+	l.cache.Forget(l.nextClock())
 	l.allWritten(l.nextClock())
 	maps.DeleteFunc(l.now, func(n rowName, _ rowAt) bool { return n.partition == id })
 }
@@ -155,7 +156,7 @@ func (s *Store) rowNow(p base.PartitionID, key []byte, asOf uint64, read rowAt) 
 		}
 	}
 	if isRow(key) {
-		if v, ok := l.cache.get(l.value[:0], key, l.clock.Load(), 0); ok {
+		if v, ok := l.cache.Get(l.value[:0], key, l.clock.Load(), 0); ok {
 			if l.value = v; len(v) == 0 {
 				return noRow, nil
 			}
@@ -207,8 +208,8 @@ func (p *Partition) cacheRow(key, value []byte) {
 	l, r := &p.store.rows, p.rows.Load()
 	if r.fresh {
 		if r.fresh = false; r.asked.Load() {
-			r.cacheGeneration.Store(l.cache.generation())
+			r.cacheGeneration.Store(l.cache.Generation())
 		}
 	}
-	l.cache.change(key, value, l.nextClock(), r.cacheGeneration.Load())
+	l.cache.Change(key, value, l.nextClock(), r.cacheGeneration.Load())
 }

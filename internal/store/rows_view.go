@@ -194,17 +194,17 @@ func (v *RowView) find(p *Partition, key []byte) (b []byte, ok bool, err error) 
 	if p.sh != nil {
 		return v.s.getFrom(v.snapshot, own)
 	}
-	if b, ok := v.s.rows.cache.get(nil, own, v.clock, p.cached()); ok {
+	if b, ok := v.s.rows.cache.Get(nil, own, v.clock, p.cached()); ok {
 		return b, len(b) > 0, nil
 	}
 	if b, ok, err = v.s.getFrom(v.snapshot, own); err == nil {
-		v.s.rows.cache.add(own, b, v.clock)
+		v.s.rows.cache.Add(own, b, v.clock)
 	}
 	return b, ok, err
 }
 
 // cached records that the partition has had a lookup, and returns its cache generation for
-// rowCache.get.
+// rowcache.Cache.Get.
 func (p *Partition) cached() (whole uint64) {
 	r := p.rows.Load()
 	if r == nil {
@@ -311,7 +311,7 @@ func (p *Partition) Row(key []byte) (r Row, ok bool, err error) {
 func (p *Partition) newestRow(key []byte) (v []byte, ok bool, err error) {
 	s := p.store
 	clock := s.rows.clock.Load()
-	if v, ok = s.rows.cache.get(key[len(key):], key, clock, p.cached()); ok {
+	if v, ok = s.rows.cache.Get(key[len(key):], key, clock, p.cached()); ok {
 		return v, len(v) > 0, nil
 	}
 	imports := p.imports()
@@ -330,7 +330,7 @@ func (p *Partition) newestRow(key []byte) (v []byte, ok bool, err error) {
 		return nil, false, p.readRowsError(s.readError("a row", err))
 	}
 	if p.sh == nil {
-		s.rows.cache.add(key, v, clock)
+		s.rows.cache.Add(key, v, clock)
 	}
 	return v, err == nil, nil
 }

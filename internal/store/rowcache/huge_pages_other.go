@@ -1,5 +1,5 @@
 //go:build !linux
 
-package store
+package rowcache
 
 func wantHugePages[T byte | uint64]([]T) {}

@@ -1,4 +1,4 @@
-package store
+package rowcache
 
 import (
 	"encoding/binary"
@@ -10,19 +10,19 @@ import (
 // cache.
 func BenchmarkRowCache(b *testing.B) {
 	const n = 10_000_000
-	var c rowCache
-	c.init(4<<30, func(int) {})
+	var c Cache
+	c.Init(4<<30, func(int) {})
 	key, value := make([]byte, 25), make([]byte, 110)
 	set := func(i int) { binary.BigEndian.PutUint64(key[16:], uint64(i)) }
 	for i := range n {
 		set(i)
-		c.add(key, value, 1)
+		c.Add(key, value, 1)
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
 	buf := make([]byte, 0, 200)
 	for b.Loop() {
 		set(rng.IntN(n))
-		if _, ok := c.get(buf, key, 1, 0); !ok {
+		if _, ok := c.Get(buf, key, 1, 0); !ok {
 			b.Fatal("it is not there")
 		}
 	}

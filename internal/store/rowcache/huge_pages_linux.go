@@ -1,4 +1,4 @@
-package store
+package rowcache
 
 import (
 	"unsafe"

@@ -1,8 +1,8 @@
-package store
+package rowcache
 
 import "sync"
 
-// rowChunks allocates a rowCache's chunks from slabs of growing size. With millions of rows, TLB
+// rowChunks allocates a Cache's chunks from slabs of growing size. With millions of rows, TLB
 // misses on 4 KiB pages dominate the lookup time, and huge pages require large slabs.
 type rowChunks struct {
 	mu   sync.Mutex

@@ -1,4 +1,5 @@
-package store
+// Package rowcache caches the rows of a store's tables in memory, outside Pebble.
+package rowcache
 
 import (
 	"bytes"
@@ -8,10 +9,10 @@ import (
 	"sync/atomic"
 )
 
-// rowCache caches recently read rows. A Pebble lookup among the log's sstables takes ten times as
+// Cache caches recently read rows. A Pebble lookup among the log's sstables takes ten times as
 // long, even if they are in memory.
 //
-// Each cached row has a clock (see rowLog) from which on it matches the database; a read at an
+// Each cached row has a commit clock from which on it matches the database; a read at an
 // earlier clock misses. The commit leader updates a row before the commit that changes it is
 // applied. A reader adds a row only if no row with a similar hash has changed since the read.
 // Replicated partitions are not cached, because only the commit leader advances the clock.
@@ -21,7 +22,7 @@ import (
 //
 // The cache takes memory from Pebble's block cache in chunks, and never returns it. Old rows that
 // were not read again are evicted.
-type rowCache struct {
+type Cache struct {
 	seed      maphash.Seed
 	budget    atomic.Int64 // bytes available for more chunks
 	reserve   func(bytes int)
@@ -143,13 +144,13 @@ func appendCachedRow(b []byte, hash uint64, key, value []byte, since uint64) []b
 	return append(append(b, key...), value...)
 }
 
-// init sets the cache's size limit. reserve is called for each allocation.
-func (c *rowCache) init(bytesMax int64, reserve func(bytes int)) {
+// Init sets the cache's size limit. reserve is called for each allocation.
+func (c *Cache) Init(bytesMax int64, reserve func(bytes int)) {
 	c.seed, c.reserve = maphash.MakeSeed(), reserve
 	c.budget.Store(bytesMax)
 }
 
-func (c *rowCache) shard(key []byte) (*rowShard, uint64) {
+func (c *Cache) shard(key []byte) (*rowShard, uint64) {
 	h := maphash.Bytes(c.seed, key)
 	return &c.shards[h%rowShards], h
 }
@@ -172,24 +173,24 @@ func (s *rowShard) row(at uint32) cachedRow {
 
 func (s *rowShard) changedSince(hash uint64) *uint64 { return &s.changed[hash>>56] }
 
-// generation returns the value to store in partitionRows.cacheGeneration before a partition's first
-// row is written.
-func (c *rowCache) generation() uint64 { return c.evictions.Load() + 1 }
+// Generation returns the value that the caller must record for a partition before its first row is
+// written, and then pass as whole.
+func (c *Cache) Generation() uint64 { return c.evictions.Load() + 1 }
 
-// isComplete reports whether the cache holds all rows of the partition with the given
-// cacheGeneration. The caller must hold the lock of the shard that it reads, which eviction also
+// IsComplete reports whether the cache holds all rows of the partition with the given
+// generation. The caller must hold the lock of the shard that it reads, which eviction also
 // holds.
-func (c *rowCache) isComplete(whole uint64) bool { return whole == c.generation() }
+func (c *Cache) IsComplete(whole uint64) bool { return whole == c.Generation() }
 
-// get appends the row as of clock asOf to into, and reports whether the cache has the answer. It
-// appends nothing if the row does not exist. whole is partitionRows.cacheGeneration.
-func (c *rowCache) get(into, key []byte, asOf, whole uint64) ([]byte, bool) {
+// Get appends the row as of clock asOf to into, and reports whether the cache has the answer. It
+// appends nothing if the row does not exist. whole is the partition's recorded Generation, or 0.
+func (c *Cache) Get(into, key []byte, asOf, whole uint64) ([]byte, bool) {
 	s, hash := c.shard(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r, _ := s.find(hash, key)
 	if r == nil {
-		return into, c.isComplete(whole)
+		return into, c.IsComplete(whole)
 	}
 	if r.since() > asOf {
 		return into, false
@@ -200,9 +201,9 @@ func (c *rowCache) get(into, key []byte, asOf, whole uint64) ([]byte, bool) {
 	return append(into, r.value()...), true
 }
 
-// add caches a row that was read at clock asOf or later. An empty value means that the row does not
+// Add caches a row that was read at clock asOf or later. An empty value means that the row does not
 // exist.
-func (c *rowCache) add(key, value []byte, asOf uint64) {
+func (c *Cache) Add(key, value []byte, asOf uint64) {
 	if len(key)+len(value) > rowCachedMax {
 		return
 	}
@@ -214,15 +215,15 @@ func (c *rowCache) add(key, value []byte, asOf uint64) {
 	}
 }
 
-// change must be called before a commit that changes a row is applied. An empty value deletes the
+// Change must be called before a commit that changes a row is applied. An empty value deletes the
 // row. An uncached row is added only if the cache holds the whole partition.
-func (c *rowCache) change(key, value []byte, clock, whole uint64) {
+func (c *Cache) Change(key, value []byte, clock, whole uint64) {
 	s, hash := c.shard(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	*s.changedSince(hash) = clock
 	r, slot := s.find(hash, key)
-	if r == nil && (len(value) == 0 || !c.isComplete(whole)) {
+	if r == nil && (len(value) == 0 || !c.IsComplete(whole)) {
 		return
 	}
 	if len(key)+len(value) > rowCachedMax {
@@ -236,7 +237,7 @@ func (c *rowCache) change(key, value []byte, clock, whole uint64) {
 }
 
 // put stores a row's value.
-func (c *rowCache) put(s *rowShard, hash uint64, key, value []byte, since uint64) {
+func (c *Cache) put(s *rowShard, hash uint64, key, value []byte, since uint64) {
 	r, slot := s.find(hash, key)
 	if r != nil && len(value) <= r.valueCap() {
 		r.set(value, since)
@@ -255,7 +256,7 @@ func (c *rowCache) put(s *rowShard, hash uint64, key, value []byte, since uint64
 }
 
 // ensureSpace makes n bytes available in the current chunk, and reports whether it succeeded.
-func (c *rowCache) ensureSpace(s *rowShard, n int) bool {
+func (c *Cache) ensureSpace(s *rowShard, n int) bool {
 	if len(s.chunks) > 0 && len(s.chunks[s.next])+n <= rowChunkBytes {
 		return true
 	}
@@ -302,8 +303,8 @@ func (s *rowShard) clean(chunk int) {
 	s.chunks[chunk] = kept
 }
 
-// forget empties the cache. It must be called before applying a commit that may change any row.
-func (c *rowCache) forget(clock uint64) {
+// Forget empties the cache. It must be called before applying a commit that may change any row.
+func (c *Cache) Forget(clock uint64) {
 	c.evictions.Add(1)
 	for i := range c.shards {
 		s := &c.shards[i]
