@@ -6,8 +6,6 @@ import (
 	"io/fs"
 	"strings"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
@@ -45,8 +43,8 @@ func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) er
 	if err := fsys.RemoveAll(unfinished); err != nil {
 		return err
 	}
-	files := s.values.files.hold()
-	defer s.values.files.release(files)
+	files := s.values.Files.Hold()
+	defer s.values.Files.Release(files)
 	err := s.flush()
 	if err == nil {
 		err = s.db.Checkpoint(unfinished)
@@ -55,7 +53,7 @@ func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) er
 		err = removeLogs(fsys, unfinished)
 	}
 	if err == nil {
-		err = s.values.linkTo(fsys, unfinished)
+		err = s.values.LinkTo(fsys, unfinished)
 	}
 	for _, fn := range amend {
 		if err == nil {
@@ -88,38 +86,6 @@ func removeLogs(fsys FS, dir string) error {
 		}
 	}
 	return diskfs.SyncDir(fsys, dir)
-}
-
-// linkTo links the value files that a checkpoint may reference into dir. The caller must hold the
-// files.
-func (l *valueLog) linkTo(fsys FS, dir string) error {
-	// Sealed files are never written again, by the store or the checkpoint.
-	last, err := l.seal()
-	if err != nil {
-		return err
-	}
-	names, err := fsys.List(l.dir) // includes files pending removal
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	to := fsys.PathJoin(dir, valueDir)
-	if err := fsys.MkdirAll(to, 0o755); err != nil {
-		return err
-	}
-	for _, name := range names {
-		if n, ok := valueFileNumber(name); !ok || n > last {
-			continue
-		}
-		err := vfs.LinkOrCopy(fsys, fsys.PathJoin(l.dir, name), fsys.PathJoin(to, name))
-		// A file retained only for readers older than the caller's hold may vanish at any time.
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
-	return errors.Join(diskfs.SyncDir(fsys, to), diskfs.SyncDir(fsys, dir))
 }
 
 // Flush writes the memtables to sstables and returns when they are durable.

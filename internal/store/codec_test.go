@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 var update = flag.Bool("store.update", false, "rewrite the golden files of the on-disk format")
@@ -147,11 +148,11 @@ func TestGoldenBytes(t *testing.T) {
 	var same abortedEntry
 	require.NoError(t, same.decode(aborted.encode()))
 	require.Equal(t, aborted, same)
-	ref := valueRef{file: 3, offset: 258, size: 70_000, head: 0x01020304}
-	b := make([]byte, valueRefLen)
-	ref.put(b)
+	ref := vlog.Ref{File: 3, Offset: 258, Size: 70_000, Head: 0x01020304}
+	b := make([]byte, vlog.RefLen)
+	ref.Put(b)
 	goldenBytes(t, "value-ref", b)
-	got, ok := decodeValueRef(b)
+	got, ok := vlog.DecodeRef(b)
 	require.True(t, ok)
 	require.Equal(t, ref, got)
 }

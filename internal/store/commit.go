@@ -220,8 +220,8 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err erro
 		return began, err
 	}
 	if apart {
-		s.values.commits.RLock()
-		defer s.values.commits.RUnlock()
+		s.values.Commits.RLock()
+		defer s.values.Commits.RUnlock()
 	}
 	for _, t := range tasks {
 		if t.build != nil {

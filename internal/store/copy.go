@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 const (
@@ -50,7 +51,7 @@ func (s *Store) NewCopier() (*Copier, error) {
 	if err := s.raiseFormat(formatTransactions); err != nil {
 		return nil, err
 	}
-	s.values.enableBulk()
+	s.values.EnableBulk()
 	c := &Copier{s: s, dir: s.fs.PathJoin(s.opts.Dir, stagedRoot, copyDir)}
 	if err := errors.Join(s.fs.RemoveAll(c.dir), diskfs.MakeDir(s.fs, c.dir)); err != nil {
 		return nil, err
@@ -199,15 +200,15 @@ func (c *Copier) data(at base.Offset, batch []byte) error {
 	if len(batch) < minValueLogBytes {
 		return c.table(keys.KindData).set(keys.Entry(keys.KindData, c.p.id, at), batch)
 	}
-	ref, err := c.s.values.write(batch)
+	ref, err := c.s.values.Write(batch)
 	if err != nil {
 		return c.s.fail(err)
 	}
-	var v [valueRefLen]byte
-	ref.put(v[:])
+	var v [vlog.RefLen]byte
+	ref.Put(v[:])
 	return errors.Join(
 		c.table(keys.KindData).set(keys.Entry(keys.KindData, c.p.id, at), v[:]),
-		c.table(keys.KindValue).set(keys.Value(ref.file, c.p.id, at), nil),
+		c.table(keys.KindValue).set(keys.Value(ref.File, c.p.id, at), nil),
 	)
 }
 

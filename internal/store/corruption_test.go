@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -36,7 +37,7 @@ func readFiles(t *testing.T, fs vfs.FS, dir string) files {
 		if name == "LOCK" {
 			continue
 		}
-		if name == valueDir {
+		if name == vlog.Dir {
 			for sub, data := range readFiles(t, fs, fs.PathJoin(dir, name)) {
 				out[path.Join(name, sub)] = data
 			}
@@ -54,7 +55,7 @@ func readFiles(t *testing.T, fs vfs.FS, dir string) files {
 func (fl files) mem(t *testing.T) *vfs.MemFS {
 	t.Helper()
 	fs := vfs.NewMem()
-	require.NoError(t, fs.MkdirAll(path.Join("log", valueDir), 0o755))
+	require.NoError(t, fs.MkdirAll(path.Join("log", vlog.Dir), 0o755))
 	for name, data := range fl {
 		f, err := fs.Create(path.Join("log", name), vfs.WriteCategoryUnspecified)
 		require.NoError(t, err)
@@ -222,7 +223,7 @@ func TestCorruptFiles(t *testing.T) {
 			}
 			require.Positive(t, kinds[".sst"])
 			require.Positive(t, kinds[".blob"])
-			require.Positive(t, kinds[valueSuffix])
+			require.Positive(t, kinds[vlog.Suffix])
 			slices.Sort(logs)
 			lastLog := logs[len(logs)-1]
 			found, fine, shorter := map[string]int{}, map[string]int{}, map[string]int{}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -56,7 +57,7 @@ func TestCorruptionIsContained(t *testing.T) {
 	whole, want := manyTopics(t, partitions)
 	kinds := map[string]int{}
 	for name := range whole {
-		if ext := path.Ext(name); diskfs.IsTable(name) || ext == valueSuffix {
+		if ext := path.Ext(name); diskfs.IsTable(name) || ext == vlog.Suffix {
 			kinds[ext]++
 			t.Run(path.Base(name), func(t *testing.T) {
 				t.Parallel()
@@ -74,7 +75,7 @@ func TestCorruptionIsContained(t *testing.T) {
 	}
 	require.Greater(t, kinds[".sst"], partitions)
 	require.Positive(t, kinds[".blob"])
-	require.Positive(t, kinds[valueSuffix])
+	require.Positive(t, kinds[vlog.Suffix])
 }
 
 func testCorruptionContained(t *testing.T, fs FS, damaged string, want map[base.PartitionID][]string) {

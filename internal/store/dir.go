@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // LinkDir copies a directory in which no Store is open. Immutable files (sstables, blob files and
@@ -41,7 +42,7 @@ func LinkDir(fsys FS, from, to string) error {
 }
 
 func isImmutable(name string) bool {
-	for _, suffix := range []string{".sst", ".blob", valueSuffix} {
+	for _, suffix := range []string{".sst", ".blob", vlog.Suffix} {
 		if len(name) > len(suffix) && name[len(name)-len(suffix):] == suffix {
 			return true
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // smallMemTable makes logs rotate and memtables flush after a few batches.
@@ -194,7 +195,7 @@ func isAnyWrite(op errorfs.Op) bool {
 }
 
 func isValueOp(kind errorfs.OpKind) func(op errorfs.Op) bool {
-	return func(op errorfs.Op) bool { return strings.HasSuffix(op.Path, valueSuffix) && op.Kind == kind }
+	return func(op errorfs.Op) bool { return strings.HasSuffix(op.Path, vlog.Suffix) && op.Kind == kind }
 }
 
 func testDiskFault(t *testing.T, point faultPoint, cause error, once bool) {

@@ -88,8 +88,8 @@ func (s *Store) Metrics() Metrics {
 	}
 	// Pebble also counts the blob files of a flush as compacted bytes.
 	m.CompactedBytes -= min(blobsFlushed, m.CompactedBytes)
-	m.FlushedBytes += s.values.writtenBytes()
-	m.DiskBytes = s.dbBytes(pm) + uint64(s.values.files.total())
+	m.FlushedBytes += s.values.WrittenBytes()
+	m.DiskBytes = s.dbBytes(pm) + uint64(s.values.Files.Total())
 	m.MemTableBytes = pm.MemTable.Size
 	m.CacheBytes = pm.BlockCache.Size
 	m.CacheHits = pm.BlockCache.Hits

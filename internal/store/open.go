@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // spareFiles is the number of file descriptors that a store on the OS file system reserves. It
@@ -116,10 +117,13 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	if err := s.prepareSpace(lock); err != nil {
 		return nil, s.openError(err)
 	}
-	if s.values, err = openValueLog(s.fs, &s.opts); err != nil {
+	fileBytes := int64(valueFileBytes)
+	if s.opts.ApartBytes > 0 {
+		fileBytes = smallValueFileBytes
+	}
+	if s.values, err = vlog.Open(s.fs, s.opts.Dir, s.volume.scaled(fileBytes, 2), s.opts.Logger); err != nil {
 		return nil, s.openError(err)
 	}
-	s.values.fileBytes = s.volume.scaled(s.values.fileBytes, 2)
 	o := s.pebbleOptions()
 	o.Lock, o.Cache = lock, pebble.NewCache(s.opts.CacheBytes)
 	defer o.Cache.Unref() // the database holds its own reference

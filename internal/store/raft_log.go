@@ -210,8 +210,8 @@ func (s *Store) SaveLog(updates []LogUpdate) error {
 		l.mu.Lock()
 	}
 	if apart {
-		s.values.commits.RLock()
-		defer s.values.commits.RUnlock()
+		s.values.Commits.RLock()
+		defer s.values.Commits.RUnlock()
 	}
 	err = s.writeDirectly(sync, func(b *pebble.Batch) error {
 		for i := range updates {

@@ -42,8 +42,8 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 		return l.missing(lo)
 	}
 	last := min(hi-1, at.last)
-	files := s.values.files.hold()
-	defer s.values.files.release(files)
+	files := s.values.Files.Hold()
+	defer s.values.Files.Release(files)
 	it, err := s.db.NewIter(l.entries(lo, last))
 	if err != nil {
 		return s.readError("Raft log", err)

@@ -28,7 +28,7 @@ type shard struct {
 
 	// mu is held while the shard's partitions change: for a whole Apply, one compaction chunk, or
 	// an import. Lock order: Partition.compaction, Partition.maintenance, shard.mu, raftLog.mu,
-	// valueLog.commits, Store.mu, raftRegistry.mu, Partition.mu.
+	// vlog.Log.Commits, Store.mu, raftRegistry.mu, Partition.mu.
 	mu sync.Mutex
 	// imports is incremented when an import starts and when it ends. While it is odd, including
 	// after a crash during an import, the partitions are inconsistent.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // View is a point-in-time view of a shard's partitions at one applied index. It keeps deleted data
@@ -18,7 +19,7 @@ type View struct {
 	s        *Store
 	sh       *shard
 	applied  base.RaftIndex
-	files    *valueEpoch
+	files    *vlog.Epoch
 	snapshot *pebble.Snapshot
 }
 
@@ -45,7 +46,7 @@ func (s *Store) View(id base.ShardID) (*View, error) {
 		return nil, ErrShardImporting
 	}
 	v := &View{s: s, sh: sh, applied: base.RaftIndex(sh.applied.Load())}
-	v.files = s.values.files.hold()
+	v.files = s.values.Files.Hold()
 	v.snapshot = s.db.NewSnapshot()
 	s.raft.mu.Lock()
 	if s.raft.views == nil {
@@ -78,7 +79,7 @@ func (v *View) Close() (err error) {
 		return nil
 	}
 	err = v.snapshot.Close()
-	v.s.values.files.release(v.files)
+	v.s.values.Files.Release(v.files)
 	return err
 }
 

@@ -180,7 +180,7 @@ func (s *Store) ReclaimDue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	values := s.values.files.total()
+	values := s.values.Files.Total()
 	s.volume.measured(int64(s.dbBytes(m)))
 	due := max(reclaimDueBytes, (int64(s.dbBytes(m))+values)/16)
 	if s.GarbageBytes() >= due || values > 0 && !s.garbage.hasScanned() {

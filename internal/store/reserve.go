@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 const (
@@ -138,7 +139,7 @@ var _ vfs.FS = reserveFS{}
 
 func (r reserveFS) open(name string, category vfs.DiskWriteCategory, try func() (vfs.File, error)) (f vfs.File, err error) {
 	dir := r.PathDir(name)
-	own, values := dir == r.PathJoin(r.v.dir), category == valueCategory
+	own, values := dir == r.PathJoin(r.v.dir), category == vlog.Category
 	if !own && !values && category != stageCategory {
 		return try() // a checkpoint
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // needsDescriptor reports whether an operation needs a new file descriptor.
@@ -57,7 +58,7 @@ func TestRetryFSDescriptorExhaustion(t *testing.T) {
 			require.NoError(t, s.Failure())
 			a.require(t, s)
 			require.NoError(t, s.Close())
-			for _, kind := range []string{"0.log", "0.sst", "0.blob", "0" + valueSuffix} {
+			for _, kind := range []string{"0.log", "0.sst", "0.blob", "0" + vlog.Suffix} {
 				require.Positive(t, tries[kind], "%v", tries)
 			}
 			s, err := Open(Options{Dir: "log", FS: disk})

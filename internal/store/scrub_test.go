@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -43,7 +44,7 @@ func TestScrub(t *testing.T) {
 	whole, _ := manyTopics(t, partitions)
 	tried := 0
 	for _, name := range slices.Sorted(maps.Keys(whole)) {
-		if !diskfs.IsTable(name) && path.Ext(name) != valueSuffix {
+		if !diskfs.IsTable(name) && path.Ext(name) != vlog.Suffix {
 			continue
 		}
 		tried++

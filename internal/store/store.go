@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // Store is the database of one node. All methods may be called concurrently.
@@ -28,7 +29,7 @@ type Store struct {
 	counters   counters
 	garbage    garbage
 	raft       raftRegistry
-	values     *valueLog
+	values     *vlog.Log
 	damages    corruptionTracker
 	rows       rowLog
 	rowViews   rowViews
@@ -65,7 +66,7 @@ func (s *Store) Close() (err error) {
 	}
 	defer s.recoverPanic("closing the database", &err)
 	s.fs.Release()
-	err = errors.Join(s.rowViews.closeOld(time.Time{}, true), s.committer.batches.close(), s.direct.close(), s.raft.close(), s.values.close())
+	err = errors.Join(s.rowViews.closeOld(time.Time{}, true), s.committer.batches.close(), s.direct.close(), s.raft.close(), s.values.Close())
 	if s.diskErr() == nil {
 		// Flush to empty the write-ahead log: sstables have checksums for all their data, and the
 		// next Open has nothing to replay.

@@ -19,43 +19,11 @@ import (
 
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-func isValues(op errorfs.Op) bool { return strings.HasSuffix(op.Path, valueSuffix) }
-
-// TestValueLogStaysFailed checks that nothing is reported durable after an error, even to callers
-// that did not see it. Data may be lost after a failed fsync even if the next succeeds, and the
-// file's end is unknown after a failed write.
-func TestValueLogStaysFailed(t *testing.T) {
-	batch := make([]byte, smallValueFileBytes/2)
-	write := func(l *valueLog) error { _, err := l.write(batch); return err }
-	for name, do := range map[string]func(l *valueLog) error{
-		"write":                write,
-		"fsync":                (*valueLog).sync,
-		"fsync of a full file": func(l *valueLog) error { return errors.Join(write(l), write(l)) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			var f faults
-			o := Options{Dir: "log", ApartBytes: 1}.withDefaults()
-			l, err := openValueLog(f.wrap(vfs.NewMem()), &o)
-			require.NoError(t, err)
-			require.NoError(t, write(l))
-			var failed atomic.Bool
-			f.set(func(op errorfs.Op) error {
-				if isValues(op) && isSync(op) == strings.HasPrefix(name, "fsync") && failed.CompareAndSwap(false, true) {
-					return syscall.EIO
-				}
-				return nil
-			})
-			require.ErrorIs(t, do(l), syscall.EIO)
-			require.ErrorIs(t, l.sync(), syscall.EIO, "of what was written before")
-			require.ErrorIs(t, write(l), syscall.EIO)
-			require.ErrorIs(t, l.sync(), syscall.EIO)
-			require.ErrorIs(t, l.close(), syscall.EIO)
-		})
-	}
-}
+func isValues(op errorfs.Op) bool { return strings.HasSuffix(op.Path, vlog.Suffix) }
 
 // TestOpenDoesNotModifyNewerFormat checks that Open removes nothing from a directory of an unknown
 // format, where it cannot determine what is live.
@@ -86,7 +54,7 @@ func TestCheckpointDuringValueFileRemoval(t *testing.T) {
 	require.NoError(t, err)
 	fillValues(t, a, b)
 	want := values(t, b, 0)
-	reader := s.values.files.hold()
+	reader := s.values.Files.Hold()
 	require.NoError(t, a.TrimTo(a.HighWatermark()))
 	require.NoError(t, s.Reclaim(t.Context()))
 	require.NotEmpty(t, valueFilesOf(t, fsys))
@@ -95,7 +63,7 @@ func TestCheckpointDuringValueFileRemoval(t *testing.T) {
 	var once atomic.Bool
 	f.set(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpLink && isValues(op) && once.CompareAndSwap(false, true) {
-			s.values.files.release(reader)
+			s.values.Files.Release(reader)
 		}
 		return nil
 	})
@@ -148,7 +116,7 @@ func TestReclaimDoesNotMoveCorruptBatch(t *testing.T) {
 	require.Len(t, files, 1)
 
 	flip := func() {
-		name := fsys.PathJoin("log", valueDir, files[0])
+		name := fsys.PathJoin("log", vlog.Dir, files[0])
 		info, err := fsys.Stat(name)
 		require.NoError(t, err)
 		f, err := fsys.OpenReadWrite(name, vfs.WriteCategoryUnspecified)

@@ -14,12 +14,13 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // valueFilesOf lists the files of the value log.
 func valueFilesOf(t *testing.T, fsys FS) []string {
 	t.Helper()
-	names, err := fsys.List(fsys.PathJoin("log", valueDir))
+	names, err := fsys.List(fsys.PathJoin("log", vlog.Dir))
 	require.NoError(t, err)
 	slices.Sort(names)
 	return names

@@ -2,18 +2,21 @@ package store
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // dataIter is an iterator over data keys that resolves value log references.
 type dataIter struct {
 	*pebble.Iterator
-	values *valueLog
-	files  *valueEpoch // the iterator's hold on the files; nil if the owner holds them
+	values *vlog.Log
+	files  *vlog.Epoch // the iterator's hold on the files; nil if the owner holds them
 
 	file   vfs.File // the most recently read file, kept open
 	number uint64
@@ -22,10 +25,10 @@ type dataIter struct {
 
 // newDataIter opens a dataIter over the database, or a Pebble snapshot of it.
 func (s *Store) newDataIter(r pebble.Reader, o *pebble.IterOptions) (*dataIter, error) {
-	files := s.values.files.hold()
+	files := s.values.Files.Hold()
 	it, err := r.NewIter(o)
 	if err != nil {
-		s.values.files.release(files)
+		s.values.Files.Release(files)
 		return nil, err
 	}
 	return &dataIter{Iterator: it, values: s.values, files: files}, nil
@@ -37,8 +40,8 @@ func (d *dataIter) size() (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if ref, ok := decodeValueRef(v); ok {
-		return int(ref.size), nil
+	if ref, ok := vlog.DecodeRef(v); ok {
+		return int(ref.Size), nil
 	}
 	return len(v), nil
 }
@@ -61,39 +64,39 @@ func (d *dataIter) batchTo(alloc func(n int) []byte) (b []byte, mine bool, err e
 	if err != nil {
 		return nil, false, err
 	}
-	ref, ok := decodeValueRef(v)
+	ref, ok := vlog.DecodeRef(v)
 	if !ok {
 		return v, false, nil
 	}
 	if err := d.open(&ref); err != nil {
 		return nil, false, err
 	}
-	b = alloc(int(ref.size))
-	if _, err = d.file.ReadAt(b, int64(ref.offset)); errors.Is(err, io.EOF) {
-		err = d.values.corrupt(&ref, io.ErrUnexpectedEOF)
+	b = alloc(int(ref.Size))
+	if _, err = d.file.ReadAt(b, int64(ref.Offset)); errors.Is(err, io.EOF) {
+		err = d.corrupt(&ref, io.ErrUnexpectedEOF)
 	}
-	if err == nil && headSum(b) != ref.head {
-		err = d.values.corrupt(&ref, errors.New("batch header checksum mismatch"))
+	if err == nil && !ref.Matches(b) {
+		err = d.corrupt(&ref, errors.New("batch header checksum mismatch"))
 	}
 	return b, true, err
 }
 
 // open sets d.file to the file that ref points to.
-func (d *dataIter) open(ref *valueRef) error {
-	if d.file != nil && d.number == ref.file {
+func (d *dataIter) open(ref *vlog.Ref) error {
+	if d.file != nil && d.number == ref.File {
 		return nil
 	}
 	if err := d.closeFile(); err != nil {
 		return err
 	}
-	f, err := d.values.fs.Open(d.values.path(ref.file))
+	f, err := d.values.OpenFile(ref.File)
 	if errors.Is(err, fs.ErrNotExist) {
-		return d.values.corrupt(ref, err)
+		return d.corrupt(ref, err)
 	}
 	if err != nil {
 		return err
 	}
-	d.file, d.number = f, ref.file
+	d.file, d.number = f, ref.File
 	return nil
 }
 
@@ -110,8 +113,12 @@ func (d *dataIter) closeFile() error {
 func (d *dataIter) Close() error {
 	err := errors.Join(d.closeFile(), d.Iterator.Close())
 	if d.files != nil {
-		d.values.files.release(d.files)
+		d.values.Files.Release(d.files)
 		d.files = nil
 	}
 	return err
+}
+
+func (d *dataIter) corrupt(r *vlog.Ref, cause error) error {
+	return fmt.Errorf("%w: %d bytes at %d of %s: %w", ErrCorrupt, r.Size, r.Offset, d.values.Path(r.File), cause)
 }

@@ -6,12 +6,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // A file is kept only if its live data exceeds 1/smallestValueFile of the full file size. Every
@@ -21,7 +23,7 @@ const smallestValueFile = 64
 
 // syncValues fsyncs the value log.
 func (s *Store) syncValues() error {
-	if err := s.values.sync(); err != nil {
+	if err := s.values.Sync(); err != nil {
 		return s.fail(err)
 	}
 	return nil
@@ -30,7 +32,7 @@ func (s *Store) syncValues() error {
 // sweepValues removes the files that Pebble does not reference: those of commits lost in a crash,
 // and those that a previous process did not get to delete.
 func (s *Store) sweepValues() (err error) {
-	files := s.values.files.upTo(s.values.number)
+	files := s.values.Files.UpTo(math.MaxUint64)
 	if len(files) == 0 {
 		return nil
 	}
@@ -54,7 +56,7 @@ func (s *Store) sweepValues() (err error) {
 			}
 			return s.readError("the value log index", err)
 		}
-		s.values.files.drop(n)
+		s.values.Files.Drop(n)
 	}
 	return nil
 }
@@ -73,8 +75,8 @@ func (s *Store) CheckValueFiles() (err error) {
 	}
 	defer func() { err = errors.Join(err, s.readError("the value log index", it.Close())) }()
 	for n := uint64(0); it.SeekGE(keys.Value(n, 0, 0)); n++ {
-		if n = binary.BigEndian.Uint64(it.Key()[1:]); s.values.files.size(n) == 0 {
-			return fmt.Errorf("%w: %s is missing or empty", ErrCorrupt, s.values.path(n))
+		if n = binary.BigEndian.Uint64(it.Key()[1:]); s.values.Files.Size(n) == 0 {
+			return fmt.Errorf("%w: %s is missing or empty", ErrCorrupt, s.values.Path(n))
 		}
 	}
 	return nil
@@ -84,13 +86,13 @@ func (s *Store) CheckValueFiles() (err error) {
 type liveValue struct {
 	p   base.PartitionID
 	at  base.Offset
-	ref valueRef
+	ref vlog.Ref
 }
 
 // reclaimValues removes value log files that have no live data. It first moves the live batches of
 // files that are mostly garbage into Pebble.
 func (s *Store) reclaimValues(ctx context.Context) error {
-	last, err := s.values.seal()
+	last, err := s.values.Seal()
 	if err != nil {
 		return s.fail(err)
 	}
@@ -101,12 +103,12 @@ func (s *Store) reclaimValues(ctx context.Context) error {
 		s.garbage.pins = pins
 	}()
 	ratio := s.garbageRatio()
-	for _, n := range s.values.files.upTo(last) {
+	for _, n := range s.values.Files.UpTo(last) {
 		if err := errors.Join(ctx.Err(), s.diskErr()); err != nil {
 			return err
 		}
-		size := s.values.files.size(n)
-		most := max(int64(float64(size)*(1-ratio)), s.values.fileBytes/smallestValueFile)
+		size := s.values.Files.Size(n)
+		most := max(int64(float64(size)*(1-ratio)), s.values.FileBytes()/smallestValueFile)
 		live, used, err := s.liveValues(n, most)
 		if errors.Is(err, ErrCorrupt) {
 			continue // the file's live data is unknown
@@ -122,7 +124,7 @@ func (s *Store) reclaimValues(ctx context.Context) error {
 			return err
 		}
 		if err != nil && !errors.Is(err, ErrDiskFull) { // specific to this file or partition; continue with the others
-			s.opts.Logger.Error("moving live data out of value log file failed; keeping the file", "file", s.values.path(n), "err", err)
+			s.opts.Logger.Error("moving live data out of value log file failed; keeping the file", "file", s.values.Path(n), "err", err)
 		}
 		if !all {
 			// Keep the garbage recorded, so that another Reclaim is due even if nothing more is
@@ -136,7 +138,7 @@ func (s *Store) reclaimValues(ctx context.Context) error {
 		if err := s.writeDirectly(true, func(b *pebble.Batch) error { return b.DeleteRange(from, to, nil) }); err != nil {
 			return err
 		}
-		s.values.files.drop(n)
+		s.values.Files.Drop(n)
 	}
 	return nil
 }
@@ -193,11 +195,11 @@ func (s *Store) liveValues(file uint64, most int64) (live []liveValue, used int6
 		if err != nil {
 			return nil, 0, s.readError("the value log index", err)
 		}
-		if v.ref, ok = decodeValueRef(b); !ok || v.ref.file != file {
+		if v.ref, ok = vlog.DecodeRef(b); !ok || v.ref.File != file {
 			continue // compacted, or overwritten in the Raft log
 		}
 		live = append(live, v)
-		if used += int64(v.ref.size); used > most {
+		if used += int64(v.ref.Size); used > most {
 			break
 		}
 	}
@@ -210,7 +212,7 @@ func (s *Store) moveValues(live []liveValue) (all bool, err error) {
 	for len(live) > 0 {
 		n, size := 0, 0
 		for n < len(live) && live[n].p == live[0].p && (n == 0 || int64(size) < s.volume.scaled(chunkWriteBytes, 16)) {
-			size += int(live[n].ref.size)
+			size += int(live[n].ref.Size)
 			n++
 		}
 		p, _, err := s.lookup(live[0].p)
@@ -240,7 +242,7 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 	}
 	size := 0
 	for _, v := range live {
-		size += int(v.ref.size)
+		size += int(v.ref.Size)
 	}
 	if err := p.store.AdmitInternal(size); err != nil {
 		return false, err
@@ -256,7 +258,7 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 			if err != nil {
 				return err
 			}
-			if ref, isRef := decodeValueRef(now); !ok || !isRef || ref != v.ref {
+			if ref, isRef := vlog.DecodeRef(now); !ok || !isRef || ref != v.ref {
 				continue // removed by a Raft command
 			}
 			if err := b.Set(key, batches[i], nil); err != nil {

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // TestValueFilesReleasePreallocation checks that a value log file releases its preallocated space
@@ -22,7 +24,8 @@ func TestValueFilesReleasePreallocation(t *testing.T) {
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, strings.Repeat("x", minValueLogCommit)))
 	}
 	require.NoError(t, s.Close())
-	info, err := os.Stat(filepath.Join(dir, valueDir, "00000001"+valueSuffix))
+	info, err := os.Stat(filepath.Join(dir, vlog.Dir, "00000001"+vlog.Suffix))
 	require.NoError(t, err)
-	require.Less(t, info.Sys().(*syscall.Stat_t).Blocks*512, info.Size()+minValueSpace/2)
+	const slack = 512 << 10 // half of the smallest preallocation
+	require.Less(t, info.Sys().(*syscall.Stat_t).Blocks*512, info.Size()+slack)
 }

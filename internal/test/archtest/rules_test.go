@@ -10,6 +10,7 @@ var layers = [][]string{
 	{"internal/base", "internal/admin/bytesize", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten"},
 	{"internal/recordbatch", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/statelog", "internal/auth/tlsfile", "internal/wire", "raftmeta"},
 	{"internal/store/diskfs", "internal/store/keymap", "internal/store/keys", "internal/store/rowcache"},
+	{"internal/store/vlog"},
 	{"internal/auth/access", "internal/auth/access/accesstest", "internal/test/batchtest", "internal/store"},
 	{"internal/admin", "internal/admin/accessadmin", "internal/auth/sasl"},
 	{"internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
@@ -36,7 +37,7 @@ var owners = []struct {
 }{
 	{
 		dependency: "github.com/cockroachdb/pebble",
-		from:       []string{"internal/store", "internal/store/diskfs", "internal/faultdisk"},
+		from:       []string{"internal/store", "internal/store/diskfs", "internal/store/vlog", "internal/faultdisk"},
 		inTests:    []string{"", "internal/backup", "internal/test/e2e"}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
 	},
 	{

@@ -1,56 +1,58 @@
-package store
+package vlog
 
 import (
 	"slices"
 	"sync"
 )
 
-// valueFiles tracks the files of a valueLog and their readers.
-type valueFiles struct {
+// Files tracks the files of a Log and their readers.
+type Files struct {
 	remove func(n uint64)
 
 	mu      sync.Mutex
 	sizes   map[uint64]int64 // of the files that may have live data
 	bytes   int64            // total size, including files pending removal
-	current *valueEpoch
+	current *Epoch
 }
 
-// valueEpoch is a period in which no file was dropped. Readers in this or an earlier epoch may
+// Epoch is a period in which no file was dropped. Readers in this or an earlier epoch may
 // still hold references to the file dropped at its end, so the file is deleted only when all of
 // them are done.
-type valueEpoch struct {
-	holders int // readers, plus the previous epoch, plus valueFiles for the current epoch
+type Epoch struct {
+	holders int // readers, plus the previous epoch, plus Files for the current epoch
 	gone    map[uint64]int64
-	next    *valueEpoch
+	next    *Epoch
 }
 
-func (f *valueFiles) begin() {
+func (f *Files) begin() {
 	f.sizes = make(map[uint64]int64)
-	f.current = &valueEpoch{holders: 1}
+	f.current = &Epoch{holders: 1}
 }
 
 // add records that a file has grown.
-func (f *valueFiles) add(n uint64, bytes int64) {
+func (f *Files) add(n uint64, bytes int64) {
 	f.mu.Lock()
 	f.sizes[n] += bytes
 	f.bytes += bytes
 	f.mu.Unlock()
 }
 
-func (f *valueFiles) size(n uint64) int64 {
+// Size returns the size of file n, or 0 if it was dropped or does not exist.
+func (f *Files) Size(n uint64) int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.sizes[n]
 }
 
-func (f *valueFiles) total() int64 {
+// Total returns the size of all files, including those pending removal.
+func (f *Files) Total() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.bytes
 }
 
-// upTo returns the file numbers up to last, in ascending order.
-func (f *valueFiles) upTo(last uint64) (out []uint64) {
+// UpTo returns the file numbers up to last, in ascending order.
+func (f *Files) UpTo(last uint64) (out []uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for n := range f.sizes {
@@ -62,16 +64,17 @@ func (f *valueFiles) upTo(last uint64) (out []uint64) {
 	return out
 }
 
-// hold pins all files that Pebble currently references until release. Call it before creating the
+// Hold pins all files that Pebble currently references until Release. Call it before creating the
 // iterator or Pebble snapshot whose references will be followed.
-func (f *valueFiles) hold() *valueEpoch {
+func (f *Files) Hold() *Epoch {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.current.holders++
 	return f.current
 }
 
-func (f *valueFiles) release(e *valueEpoch) {
+// Release ends a Hold, and deletes the dropped files that have no readers left.
+func (f *Files) Release(e *Epoch) {
 	f.mu.Lock()
 	gone := f.releaseLocked(e)
 	f.mu.Unlock()
@@ -81,7 +84,7 @@ func (f *valueFiles) release(e *valueEpoch) {
 }
 
 // releaseLocked returns the dropped files that have no readers left.
-func (f *valueFiles) releaseLocked(e *valueEpoch) (gone []uint64) {
+func (f *Files) releaseLocked(e *Epoch) (gone []uint64) {
 	for ; e != nil; e = e.next {
 		if e.holders--; e.holders > 0 {
 			break
@@ -94,8 +97,8 @@ func (f *valueFiles) releaseLocked(e *valueEpoch) (gone []uint64) {
 	return gone
 }
 
-// drop deletes a file that Pebble no longer references, as soon as it has no readers.
-func (f *valueFiles) drop(n uint64) {
+// Drop deletes a file that Pebble no longer references, as soon as it has no readers.
+func (f *Files) Drop(n uint64) {
 	f.mu.Lock()
 	size, ok := f.sizes[n]
 	if !ok { // a concurrent Reclaim dropped it
@@ -105,7 +108,7 @@ func (f *valueFiles) drop(n uint64) {
 	e := f.current
 	e.gone = map[uint64]int64{n: size}
 	delete(f.sizes, n)
-	e.next = &valueEpoch{holders: 2} // held by e and f
+	e.next = &Epoch{holders: 2} // held by e and f
 	f.current = e.next
 	gone := f.releaseLocked(e)
 	f.mu.Unlock()
