@@ -3,8 +3,6 @@ package replication
 import (
 	"testing"
 	"time"
-
-	"github.com/leatlog/leat/internal/base"
 )
 
 // A limit set on a running node takes effect on both the sender and the receiver.
@@ -61,23 +59,5 @@ func TestSetSnapshotLimits(t *testing.T) {
 			t.Errorf("%+v: got %d and %d", tt, out, in)
 		}
 		tr.Close()
-	}
-}
-
-// A new limit applies to current waiters.
-func TestLimiterChanges(t *testing.T) {
-	t.Parallel()
-	l := newLimiter(base.SystemClock{}, 1)
-	l.wait(100, nil)
-	waited := make(chan bool)
-	go func() { waited <- l.wait(1<<20, nil) }() // would wait for days
-	waitFor(t, "the wait to begin", func() bool {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		return time.Until(l.next) > time.Hour
-	})
-	l.set(1 << 30)
-	if !<-waited {
-		t.Error("it was stopped")
 	}
 }

@@ -200,7 +200,7 @@ func (p *pieceReader) Read(b []byte) (int, error) {
 			return 0, err
 		}
 		p.r.t.transfers.add(p.r.transfer, len(p.rest))
-		if !p.r.t.incoming.wait(len(p.rest), p.r.t.ctx.Done()) {
+		if !p.r.t.incoming.Wait(int64(len(p.rest)), p.r.t.ctx.Done()) {
 			return 0, ErrClosed
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/ratelimit"
 	"github.com/leatlog/leat/internal/statelog"
 )
 
@@ -44,8 +45,8 @@ type Transport struct {
 	addr      atomic.Pointer[string] // RaftAddr, once known
 	sealed    atomic.Bool
 	raft      atomic.Pointer[raftTransport] // nil while there is no Node
-	limiter   *limiter                      // for outgoing Raft snapshots
-	incoming  *limiter                      // for incoming Raft snapshots
+	limiter   *ratelimit.Limiter            // for outgoing Raft snapshots
+	incoming  *ratelimit.Limiter            // for incoming Raft snapshots
 	transfers transfers
 	calls     chan struct{} // semaphore for in-flight calls
 

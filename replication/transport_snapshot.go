@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"time"
 
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/ratelimit"
 )
 
 // A snapshot connection carries one Raft snapshot, in dragonboat's chunks. If the snapshot is a
@@ -46,12 +48,12 @@ func (t *Transport) SetSnapshotLimits(out, in int64) {
 		}
 		return n
 	}
-	t.limiter.set(limit(out, t.cfg.SnapshotBytesPerSecond))
-	t.incoming.set(limit(in, 0))
+	t.limiter.SetLimit(limit(out, t.cfg.SnapshotBytesPerSecond))
+	t.incoming.SetLimit(limit(in, 0))
 }
 
 // SnapshotLimits returns the current Raft snapshot rate limits. Zero means no limit.
-func (t *Transport) SnapshotLimits() (out, in int64) { return t.limiter.limit(), t.incoming.limit() }
+func (t *Transport) SnapshotLimits() (out, in int64) { return t.limiter.Limit(), t.incoming.Limit() }
 
 // snapshotConn sends one Raft snapshot. It is not safe for concurrent use.
 type snapshotConn struct {
@@ -99,7 +101,7 @@ func (s *snapshotConn) SendChunk(c pb.Chunk) error {
 
 // wait blocks until the rate limit admits n bytes.
 func (s *snapshotConn) wait(n int) error {
-	if !s.t.limiter.wait(n, s.ended) {
+	if !s.t.limiter.Wait(int64(n), s.ended) {
 		return s.broken()
 	}
 	return s.broken()
@@ -196,3 +198,11 @@ const snapshotDiskReserve = 256 << 20
 
 // errNoSpace means that an incoming shard does not fit on the disk.
 var errNoSpace = errors.New("not enough disk space")
+
+// limiterBurst compensates for timers that fire late. A larger burst would delay other writes to
+// the receiver's disk.
+const limiterBurst = 20 * time.Millisecond
+
+func newLimiter(clock base.Clock, bytesPerSecond int64) *ratelimit.Limiter {
+	return ratelimit.New(bytesPerSecond, ratelimit.Options{Clock: clock, CatchUp: limiterBurst, Burst: limiterBurst})
+}

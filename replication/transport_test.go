@@ -21,7 +21,6 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/auth/tlsfile"
-	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/test/certtest"
 )
 
@@ -538,47 +537,5 @@ func TestListenErrorNamesTheAddress(t *testing.T) {
 	}
 	if err := b.Listen(); !errors.Is(err, ErrClosed) {
 		t.Error(err)
-	}
-}
-
-// fakeClock is a clock that advances only through its timers.
-type fakeClock struct {
-	base.SystemClock
-	now    time.Time
-	slept  time.Duration
-	timers int
-}
-
-func (c *fakeClock) Now() time.Time { return c.now }
-
-// NewTimer advances the clock by d and returns a timer that fires immediately.
-func (c *fakeClock) NewTimer(d time.Duration) base.Timer {
-	c.now = c.now.Add(d)
-	c.slept += d
-	c.timers++
-	return c.SystemClock.NewTimer(0)
-}
-
-func TestLimiterKeepsItsRate(t *testing.T) {
-	t.Parallel()
-	clock := &fakeClock{now: time.Unix(1000, 0)}
-	l := newLimiter(clock, 10<<20)
-	for range 50 {
-		if !l.wait(1<<20, nil) {
-			t.Fatal("stopped")
-		}
-	}
-	if want := 4880 * time.Millisecond; clock.slept < want || clock.slept > want+120*time.Millisecond {
-		t.Errorf("50 MiB at 10 MiB/s took %v", clock.slept)
-	}
-	real := newLimiter(base.SystemClock{}, 1)
-	stop := make(chan struct{})
-	close(stop)
-	real.wait(100, stop)
-	if real.wait(1, stop) {
-		t.Error("let through after the stop")
-	}
-	if !newLimiter(clock, 0).wait(1<<40, stop) {
-		t.Error("no limit held something up")
 	}
 }

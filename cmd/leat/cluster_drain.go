@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -100,8 +99,7 @@ func (a *app) awaitDrained(ctx context.Context, client *kgo.Client, node int32, 
 			bar.clear()
 			fmt.Fprintln(a.stderr, printable(reported))
 		}
-		p := pace{interval: reassignPoll, next: time.Now().Add(reassignPoll)}
-		err := p.wait(ctx)
+		err := sleep(ctx, reassignPoll)
 		if err != nil {
 			return s, fmt.Errorf("node %d still has replicas of %d shards; the drain continues: %w", node, s.Shards, err)
 		}

@@ -219,8 +219,7 @@ func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moves []reassign
 		if left = n; left == 0 {
 			break
 		}
-		p := pace{interval: reassignPoll, next: time.Now().Add(reassignPoll)}
-		if err := p.wait(ctx); err != nil {
+		if err := sleep(ctx, reassignPoll); err != nil {
 			return fmt.Errorf("%d partitions are still moving; the reassignment continues: %w", left, err)
 		}
 	}

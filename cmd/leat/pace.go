@@ -3,42 +3,35 @@ package main
 import (
 	"context"
 	"time"
+
+	"github.com/leatlog/leat/internal/ratelimit"
 )
 
-// pace limits the rate of events. It is not safe for concurrent use.
-type pace struct {
-	interval time.Duration // 0 means unlimited
-	next     time.Time
-}
+// pace limits the rate of events. The zero value is unlimited.
+type pace struct{ limiter *ratelimit.Limiter }
 
+// newPace returns a pace whose late callers can catch up by at most one second.
 func newPace(perSecond float64) pace {
-	if perSecond <= 0 {
+	interval := time.Duration(float64(time.Second) / perSecond)
+	if perSecond <= 0 || interval <= 0 {
 		return pace{}
 	}
-	return pace{interval: time.Duration(float64(time.Second) / perSecond)}
+	return pace{ratelimit.New(1, ratelimit.Options{Per: interval, CatchUp: time.Second})}
 }
 
-// wait blocks until the next event is due, or returns ctx's error. A late caller can catch up by at
-// most one second.
-func (p *pace) wait(ctx context.Context) error {
-	if p.interval == 0 {
-		return ctx.Err()
+// wait blocks until the next event is due or ctx is done. It returns ctx.Err().
+func (p pace) wait(ctx context.Context) error {
+	if p.limiter != nil {
+		p.limiter.Wait(1, ctx.Done())
 	}
-	now := time.Now()
-	if p.next.Before(now.Add(-time.Second)) {
-		p.next = now
-	}
-	d := p.next.Sub(now)
-	p.next = p.next.Add(p.interval)
-	if d <= 0 {
-		return ctx.Err()
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
+	return ctx.Err()
+}
+
+// sleep blocks for d or until ctx is done. It returns ctx.Err().
+func sleep(ctx context.Context, d time.Duration) error {
 	select {
-	case <-t.C:
-		return nil
+	case <-time.After(d):
 	case <-ctx.Done():
-		return ctx.Err()
 	}
+	return ctx.Err()
 }

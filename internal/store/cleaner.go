@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/ratelimit"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -28,7 +29,7 @@ type cleaner struct {
 	o      CompactOptions
 	unpack *recordbatch.Decompressor
 	pack   *recordbatch.Compressor
-	pace   pacer
+	pace   *ratelimit.Limiter // on real time rather than the store's clock, because it protects the disk
 	stats  CompactStats
 
 	keys      *keymap.Map
@@ -115,7 +116,7 @@ func (c *cleaner) round(ctx context.Context, from, upTo base.Offset) error {
 			return err
 		}
 		at = next
-		if err := c.pace.spent(ctx, c.bytesDone); err != nil {
+		if err := c.pace.Spend(ctx, c.bytesDone); err != nil {
 			return err
 		}
 	}
@@ -176,7 +177,7 @@ func (c *cleaner) buildKeyMap(ctx context.Context, from, upTo base.Offset) error
 		if c.bytesDone == 0 {
 			c.end = upTo // earlier compactions removed the rest
 		}
-		if err := c.pace.spent(ctx, c.bytesDone); err != nil {
+		if err := c.pace.Spend(ctx, c.bytesDone); err != nil {
 			return err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/ratelimit"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -98,11 +99,11 @@ func (p *Partition) Compact(ctx context.Context, o CompactOptions) (CompactStats
 		p: p, o: o,
 		unpack: recordbatch.NewDecompressor(0),
 		pack:   new(recordbatch.Compressor),
-		pace:   pacer{bytesPerSecond: o.BytesPerSecond},
+		pace:   ratelimit.New(o.BytesPerSecond, ratelimit.Options{}),
 	}
 	err := c.run(ctx)
 	if err == nil {
-		err = p.sweepRows(ctx, &c.pace)
+		err = p.sweepRows(ctx, c.pace)
 	}
 	p.store.garbage.add(p.id, c.stats.BytesRemoved+c.stats.BytesWritten, p.HighWatermark(), p.SizeBytes())
 	c.stats.CompactedTo = p.CompactedTo()

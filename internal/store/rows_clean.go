@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/ratelimit"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 )
@@ -99,7 +100,7 @@ func (c *rowCleaner) now(x *staleRow) (rowAt, error) {
 }
 
 // sweepRows removes the rows below the log start offset, if that offset has advanced.
-func (p *Partition) sweepRows(ctx context.Context, pace *pacer) error {
+func (p *Partition) sweepRows(ctx context.Context, pace *ratelimit.Limiter) error {
 	start := p.LogStart()
 	var swept base.Offset
 	var rows *partitionRows
@@ -135,7 +136,7 @@ func (p *Partition) sweepRows(ctx context.Context, pace *pacer) error {
 			return b.Set(keys.Partition(keys.KindRows, p.id), r.encode(), nil)
 		})
 		if err == nil {
-			err = pace.spent(ctx, int64(read))
+			err = pace.Spend(ctx, int64(read))
 		}
 		if err != nil {
 			return err

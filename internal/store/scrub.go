@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/ratelimit"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -96,7 +97,7 @@ func (s *Store) scrubDue(ctx context.Context, o ScrubOptions) (rest time.Duratio
 		}
 		at = scrubState{Began: now.UnixMilli()}
 	}
-	x := &scrub{s: s, at: at, pace: pacer{bytesPerSecond: o.BytesPerSecond}, savedAt: time.Now()}
+	x := &scrub{s: s, at: at, pace: ratelimit.New(o.BytesPerSecond, ratelimit.Options{}), savedAt: time.Now()}
 	if err := x.run(ctx); err != nil {
 		return 0, errors.Join(err, x.saveProgress())
 	}
@@ -108,8 +109,8 @@ func (s *Store) scrubDue(ctx context.Context, o ScrubOptions) (rest time.Duratio
 type scrub struct {
 	s       *Store
 	at      scrubState
-	pace    pacer
-	read    int64 // bytes read but not yet charged to pace
+	pace    *ratelimit.Limiter // on real time rather than the store's clock, because it protects the disk
+	read    int64              // bytes read but not yet charged to pace
 	savedAt time.Time
 }
 
@@ -272,7 +273,7 @@ func (x *scrub) throttle(ctx context.Context, now bool) error {
 		return ctx.Err()
 	}
 	x.s.counters.scrubbedBytes.Add(x.read)
-	err := x.pace.spent(ctx, x.read)
+	err := x.pace.Spend(ctx, x.read)
 	x.read = 0
 	if err == nil && time.Since(x.savedAt) >= scrubSaveInterval {
 		err = x.saveProgress()
