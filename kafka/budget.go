@@ -2,20 +2,54 @@ package kafka
 
 import (
 	"context"
-	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sync/semaphore"
 )
 
-// budget is a FIFO semaphore over a number of bytes.
+// budget is a FIFO semaphore over a number of bytes that also reports its usage.
 type budget struct {
-	mu      sync.Mutex
-	free    int64
+	sem     *semaphore.Weighted
 	total   int64
-	waiters []*waiter // oldest first; at most one per connection goroutine
+	held    atomic.Int64 // raised after acquiring and lowered before releasing, so at most total
+	waiting atomic.Int32 // callers blocked in acquire
 }
 
-type waiter struct {
-	n     int64
-	ready chan struct{} // closed under mu when n bytes are granted
+func newBudget(total int64) *budget { return &budget{sem: semaphore.NewWeighted(total), total: total} }
+
+// used returns the number of acquired bytes.
+func (b *budget) used() int64 { return b.held.Load() }
+
+// try acquires n bytes without blocking. It fails if they are not free or there are waiters.
+func (b *budget) try(n int64) bool {
+	if !b.sem.TryAcquire(n) {
+		return false
+	}
+	b.held.Add(n)
+	return true
+}
+
+// acquire blocks until it has acquired n bytes, capped at the budget's total. It returns the amount
+// to release, or ctx's cause. Free bytes are acquired even if ctx is done.
+func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
+	if n = min(n, b.total); b.try(n) {
+		return n, nil
+	}
+	b.waiting.Add(1)
+	defer b.waiting.Add(-1)
+	if b.sem.Acquire(ctx, n) != nil {
+		return 0, context.Cause(ctx)
+	}
+	b.held.Add(n)
+	return n, nil
+}
+
+// release returns n bytes. It panics if more are released than were acquired.
+func (b *budget) release(n int64) {
+	if n != 0 {
+		b.held.Add(-n)
+		b.sem.Release(n)
+	}
 }
 
 // share is one client address's view of a global budget. The addr budget caps its use, so that one
@@ -52,82 +86,4 @@ func (s share) acquire(ctx context.Context, n int64) (int64, error) {
 func (s share) release(n int64) {
 	s.all.release(n)
 	s.addr.release(n)
-}
-
-// used returns the number of acquired bytes.
-func (b *budget) used() int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.total - b.free
-}
-
-func newBudget(total int64) *budget { return &budget{free: total, total: total} }
-
-// try acquires n bytes without blocking. It fails if they are not free or there are waiters.
-func (b *budget) try(n int64) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if len(b.waiters) > 0 || b.free < n {
-		return false
-	}
-	b.free -= n
-	return true
-}
-
-// acquire blocks until it has acquired n bytes, capped at the budget's total. It returns the amount
-// to release, or ctx's error.
-func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
-	n = min(n, b.total)
-	b.mu.Lock()
-	if len(b.waiters) == 0 && b.free >= n {
-		b.free -= n
-		b.mu.Unlock()
-		return n, nil
-	}
-	w := &waiter{n: n, ready: make(chan struct{})}
-	b.waiters = append(b.waiters, w)
-	b.mu.Unlock()
-	select {
-	case <-w.ready:
-		return n, nil
-	case <-ctx.Done():
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	select {
-	case <-w.ready: // the grant raced with the cancellation
-		b.free += n
-	default:
-		for i := range b.waiters {
-			if b.waiters[i] == w {
-				b.waiters = append(b.waiters[:i], b.waiters[i+1:]...)
-				break
-			}
-		}
-	}
-	b.grantLocked()
-	return 0, context.Cause(ctx)
-}
-
-func (b *budget) release(n int64) {
-	if n == 0 {
-		return
-	}
-	b.mu.Lock()
-	b.free += n
-	b.grantLocked()
-	b.mu.Unlock()
-}
-
-// grantLocked wakes waiters from the head of the queue while their requests fit.
-func (b *budget) grantLocked() {
-	n := 0
-	for n < len(b.waiters) && b.waiters[n].n <= b.free {
-		b.free -= b.waiters[n].n
-		close(b.waiters[n].ready)
-		n++
-	}
-	rest := copy(b.waiters, b.waiters[n:])
-	clear(b.waiters[rest:])
-	b.waiters = b.waiters[:rest]
 }

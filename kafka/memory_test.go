@@ -80,9 +80,7 @@ func TestFetchMemory(t *testing.T) {
 		return s
 	}
 	waits := func() bool {
-		addr.mu.Lock()
-		defer addr.mu.Unlock()
-		return len(addr.waiters) == 1
+		return addr.waiting.Load() == 1
 	}
 	first := fetch(0)
 	<-first.writes
@@ -146,9 +144,7 @@ func TestResponsesWaitWithoutMemory(t *testing.T) {
 		go func() { ended <- c.handle(frame{bytes: kafkatest.Frame(req)[4:]}) }()
 	}
 	require.Eventually(t, func() bool {
-		addr.mu.Lock()
-		defer addr.mu.Unlock()
-		return len(addr.waiters) == clients-1
+		return addr.waiting.Load() == clients-1
 	}, 20*time.Second, time.Millisecond)
 	require.Less(t, heap(), before+clients<<20/2)
 	s.take()
