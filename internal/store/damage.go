@@ -315,8 +315,8 @@ func (s *Store) RemoveDamaged(ids ...base.PartitionID) error {
 }
 
 // backgroundError handles errors from Pebble's background goroutines. These are read errors,
-// because diskfs.FailStopFS handles write errors and hides them from Pebble. They do not fail the store,
-// except in a flush, which reads nothing.
+// because diskfs.FailStopFS handles write errors and hides them from Pebble. They do not fail the
+// store, except in a flush, which reads nothing.
 func (s *Store) backgroundError(err error) {
 	switch backgroundWork() {
 	case "collectTableStats":

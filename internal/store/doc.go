@@ -1,5 +1,5 @@
-// Package store keeps the partitions of one node in one Pebble database. Only it and its subpackages
-// import Pebble.
+// Package store keeps the partitions of one node in one Pebble database. Only it and its
+// subpackages import Pebble.
 //
 // # Concepts
 //
@@ -20,8 +20,8 @@
 //     returned; the error names the partition and offset.
 //   - The Store is fail-stop. After a disk error, every write is rejected with that first error
 //     (ErrFailed), the directory is no longer modified, and durable data stays readable. The
-//     process keeps running; see diskfs.FailStopFS. A write that returned ErrFailed may or may not be
-//     present after the next Open.
+//     process keeps running; see diskfs.FailStopFS. A write that returned ErrFailed may or may not
+//     be present after the next Open.
 //   - Corruption is contained. A read of corrupt data returns ErrCorrupt, never wrong data, and
 //     other data stays readable and writable. Damages reports what is affected.
 //   - Transient errors, such as too many open files, are retried; see diskfs.RetryFS.

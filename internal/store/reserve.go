@@ -127,8 +127,8 @@ func (v *volume) withReserve(optional bool, write func() error) error {
 	}
 }
 
-// reserveFS is layered under diskfs.FailStopFS. It retries operations that fail for lack of space after
-// releasing part of the reserve. A failed fsync is not retried: the operating system may have
+// reserveFS is layered under diskfs.FailStopFS. It retries operations that fail for lack of space
+// after releasing part of the reserve. A failed fsync is not retried: the operating system may have
 // dropped the data.
 type reserveFS struct {
 	vfs.FS

@@ -49,8 +49,8 @@ type partitionRows struct {
 	// opened is the clock of the last commit that wrote pending rows.
 	opened uint64
 	// fresh is true until the first row is written, and asked is set by the first lookup.
-	// cacheGeneration is the rowcache.Cache.Generation in which the cache held all the partition's rows,
-	// or 0.
+	// cacheGeneration is the rowcache.Cache.Generation in which the cache held all the partition's
+	// rows, or 0.
 	fresh           bool
 	asked           atomic.Bool
 	cacheGeneration atomic.Uint64

@@ -141,9 +141,9 @@ func (l *rowLog) wrote(p base.PartitionID, key []byte, at rowAt) {
 	*l.lastWritten(&name) = l.nextClock()
 }
 
-// rowNow returns the version under a key of keys.KindRows, including the current commit's writes. read
-// is the version that the caller found after loading clock asOf; an asOf of 0 means that there was
-// no such read.
+// rowNow returns the version under a key of keys.KindRows, including the current commit's writes.
+// read is the version that the caller found after loading clock asOf; an asOf of 0 means that there
+// was no such read.
 func (s *Store) rowNow(p base.PartitionID, key []byte, asOf uint64, read rowAt) (rowAt, error) {
 	l := &s.rows
 	if len(l.written) > 0 {

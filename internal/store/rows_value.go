@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
-// Row key types. The partition prefix of keys.KindRows alone is the key of the rowsState; in all other
-// keys one of these bytes comes next.
+// Row key types. The partition prefix of keys.KindRows alone is the key of the rowsState; in all
+// other keys one of these bytes comes next.
 const (
 	rowCommitted byte = 1 // followed by the record key: a committed row
 	rowOpen      byte = 2 // followed by a producer id and the record key: a pending row of an open transaction

@@ -261,8 +261,8 @@ func (g *stager) rowOf(x *streamRow) error {
 	return g.table(keys.KindRows).set(append(keys.Partition(keys.KindRows, g.at), x.key...), x.value)
 }
 
-// checkStoredRow validates a key of keys.KindRows, without the partition prefix, and its value, for a
-// partition that ends at offset end.
+// checkStoredRow validates a key of keys.KindRows, without the partition prefix, and its value, for
+// a partition that ends at offset end.
 func checkStoredRow(key, value []byte, end base.Offset) error {
 	if len(key) == 0 {
 		var s rowsState

@@ -59,8 +59,8 @@ func (s *Store) writing(doing string, do func() error) (err error) {
 	if err := do(); err != nil {
 		return s.fail(fmt.Errorf("%s: %w", doing, err))
 	}
-	// diskfs.FailStopFS hides fsync errors from Pebble, and Pebble reports some failures only through its
-	// logger.
+	// diskfs.FailStopFS hides fsync errors from Pebble, and Pebble reports some failures only
+	// through its logger.
 	return s.diskErr()
 }
 

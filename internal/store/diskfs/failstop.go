@@ -51,8 +51,8 @@ type FailStopFS struct {
 
 var _ vfs.FS = (*FailStopFS)(nil)
 
-// NewFailStopFS wraps inner for the store in dir. onFail is called with a write error before the file
-// system freezes.
+// NewFailStopFS wraps inner for the store in dir. onFail is called with a write error before the
+// file system freezes.
 func NewFailStopFS(inner vfs.FS, dir string, onFail func(error)) *FailStopFS {
 	return &FailStopFS{
 		FS:     inner,
