@@ -110,8 +110,9 @@ func ownMember(ctx context.Context, t *testing.T, c *leattest.Cluster, node int,
 func classicMember(ctx context.Context, t *testing.T, c *leattest.Cluster, node int, group string, got chan<- string) {
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if c.Node(slices.Index(c.ClientAddrs(), addr)+1) == nil {
-			// Like the host of a killed process.
-			return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
+			// A timeout, without the wait. franz-go does not retry a FindCoordinator request whose
+			// connection is refused, and leaves the group if that happens twice in a row.
+			return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("connect", syscall.ETIMEDOUT)}
 		}
 		return c.Dial(ctx, network, addr)
 	}
