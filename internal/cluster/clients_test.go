@@ -214,3 +214,24 @@ func ServeUntil(ctx context.Context, host engine.Host, ln net.Listener) error {
 	l.serve(ctx, host, ln)
 	return l.close()
 }
+
+// Every transfer back to the preferred leader is delayed, not only a replica's first.
+func TestPreferredLeaderDelayRepeats(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := openNodes(t, 3)
+		topic := createTopic(t, c.nodes[0], engine.NewTopic{Name: "t", Number: 1})
+		preferred := c.leaderOf(topic)
+		id := topic.partition(0).shard
+		other, ok := preferred.machine.Image().Shard(id).On(preferred.self%3 + 1)
+		require.True(t, ok)
+		for range 2 {
+			time.Sleep(time.Second) // until the followers are idle
+			began := time.Now()
+			require.NoError(t, preferred.shards.get(id).raft.Transfer(t.Context(), other.ID, nil))
+			time.Sleep(preferredLeaderDelay / 4) // until all nodes know
+			c.leaderOf(topic)
+			require.GreaterOrEqual(t, time.Since(began), preferredLeaderDelay)
+		}
+	})
+}

@@ -135,11 +135,8 @@ func (s *shard) restorePreferredLeader(ctx context.Context, img *raftmeta.Image)
 	if now.Sub(s.targetReadySince) < preferredLeaderDelay {
 		return true, nil
 	}
-	err = s.raft.Transfer(ctx, r.ID, s.cluster.readyToLead(s.id, r))
-	if err != nil {
-		s.transferTarget = 0 // the target is still busy, or down again
-	}
-	return true, err
+	s.transferTarget = 0 // whatever the outcome, the next transfer waits again
+	return true, s.raft.Transfer(ctx, r.ID, s.cluster.readyToLead(s.id, r))
 }
 
 // canTakeOver reports whether a replica has caught up with this leader and recognizes it as the
