@@ -31,8 +31,8 @@ import (
 // never change.
 //
 // Nodes without transaction support stop at kinds 7 to 9; see Config.Transacts. Timestamps, limits
-// and authorization are handled before a command is proposed. docs/ARCHITECTURE.md explains how to
-// add a command.
+// and authorization are handled before a command is proposed. docs/architecture-cluster.md explains
+// how to add a command.
 
 type commandKind uint8
 
