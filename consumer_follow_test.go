@@ -113,7 +113,7 @@ func TestPollWakesForANewPartition(t *testing.T) {
 // deletion, unless all the topic's partitions were removed from it.
 func TestConsumerFollowsRecreatedTopic(t *testing.T) {
 	l := openTest(t, Config{})
-	anew := func(value string) {
+	recreate := func(value string) {
 		require.NoError(t, l.DeleteTopic(t.Context(), "t"))
 		mustTopic(t, l, "t", TopicConfig{Partitions: 3})
 		produceTo(t, l, "t", 2, value)
@@ -121,7 +121,7 @@ func TestConsumerFollowsRecreatedTopic(t *testing.T) {
 	mustTopic(t, l, "t", TopicConfig{Partitions: 2})
 	produceTo(t, l, "t", 0, "unread")
 	c := mustConsumer(t, l, Assign("t"), Assign("t"))
-	anew("first")
+	recreate("first")
 	got, errs := toEnd(t, c)
 	require.Len(t, errs, 1)
 	require.ErrorIs(t, errs[0], ErrTopicDeleted)
@@ -137,7 +137,7 @@ func TestConsumerFollowsRecreatedTopic(t *testing.T) {
 	require.Equal(t, []string{"0:0=second"}, got)
 
 	require.NoError(t, c.RemovePartitions(TopicPartition{"t", 0}))
-	anew("third")
+	recreate("third")
 	require.Empty(t, c.Assignment())
 }
 

@@ -48,7 +48,7 @@ func TestConsumerRepeatsPersistentErrorsWithBackoff(t *testing.T) {
 			func(t *testing.T, l *Log, _ *Consumer) { require.NoError(t, l.DeleteTopic(t.Context(), "t")) },
 			func(t *testing.T, l *Log, _ *Consumer) {
 				mustTopic(t, l, "t", TopicConfig{Partitions: 12})
-				produceTo(t, l, "t", 0, "anew")
+				produceTo(t, l, "t", 0, "recreated")
 			},
 			ErrTopicDeleted,
 		},

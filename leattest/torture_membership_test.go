@@ -34,7 +34,7 @@ func (r *torture) replaceNode() {
 // replaceDead replaces a node that is permanently down.
 func (r *torture) replaceDead() {
 	dead := r.randomNode()
-	r.fault("node %d is down for good", dead)
+	r.fault("node %d is down permanently", dead)
 	r.c.Kill(dead)
 	r.hold(500)
 	r.startClientsOf(r.addNode())

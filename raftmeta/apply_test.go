@@ -309,8 +309,8 @@ func TestTopic(t *testing.T) {
 		t.Error("a shared shard went with a topic")
 	}
 	next := c.img().NextPartition()
-	if anew := c.create("a", 1, 3, nil); anew.Partitions[0].ID < next || anew.Configs != nil {
-		t.Errorf("created anew: %+v, ids from %d", anew, next)
+	if recreated := c.create("a", 1, 3, nil); recreated.Partitions[0].ID < next || recreated.Configs != nil {
+		t.Errorf("recreated: %+v, ids from %d", recreated, next)
 	}
 }
 

@@ -360,7 +360,7 @@ func TestMetadataVoters(t *testing.T) {
 		if m := PlanMetadata(c.img()); m != nil {
 			c.must(m)
 			if again := PlanMetadata(c.img()); again != nil {
-				t.Errorf("planned again under way: %+v", again)
+				t.Errorf("planned again during the move: %+v", again)
 			}
 			g.finish()
 		}

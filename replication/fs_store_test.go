@@ -76,7 +76,7 @@ func TestStoreFS(t *testing.T) {
 	require.NoError(t, f.Close())
 	info, err := fs.Stat("/d/g")
 	require.NoError(t, err)
-	require.Zero(t, info.Size(), "made anew")
+	require.Zero(t, info.Size(), "recreated")
 	_, err = fs.Open("/d/none")
 	require.True(t, os.IsNotExist(err))
 	disk.Fill()

@@ -210,7 +210,7 @@ scenario_acls() {
 		equals "$(consumer --topic "$t" --group "$t" --from-beginning --max-messages 5 --timeout-ms 30000)" "$(seq 1 5)"
 		wants "$(groups --describe --group "$t" 2>&1)" "$t +0 +5 +5 +0"
 		equals "$(topics --list)" "$(printf '%s\n' "$t" readable writable)"
-		if out=$(acls --list 2>&1); then fail "he sees the rules: $out"; fi
+		if out=$(acls --list 2>&1); then fail "the user can list ACLs: $out"; fi
 		wants "$out" "ClusterAuthorizationException"
 		wants "$(groups --describe --group closed 2>&1 || true)" "GroupAuthorizationException"
 		wants "$(producer --topic readable 2>&1 <<<"value" || true)" "TopicAuthorizationException"

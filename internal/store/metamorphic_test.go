@@ -414,7 +414,7 @@ func (x *metamorphic) crashUnderLoad() {
 		f := &flight{id: id, m: m, a: x.build(p, m)}
 		flights = append(flights, f)
 	}
-	x.say("%d appends under way", len(flights))
+	x.say("%d appends in flight", len(flights))
 	for _, f := range flights {
 		wg.Go(func() {
 			if err := x.s.Append([]*Append{f.a}, AppendHooks{}); err != nil || f.a.Err != nil {

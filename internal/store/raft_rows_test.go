@@ -329,7 +329,7 @@ func TestTableDropAndCreateInOneApply(t *testing.T) {
 	require.NoError(t, r.update(7, 1, 0, wasRead("a", 0), "c", "1"))
 	batch := keyed(t, nobody, r.now, kv{"b", "2", 0})
 	i := r.save(7, batch)
-	anew := func(a *Apply) {
+	recreate := func(a *Apply) {
 		require.NoError(t, a.DropPartition(7, i-1))
 		require.NoError(t, a.CreateTable(7))
 		_, _, err := a.Append(r.command(7, i, batch))
@@ -337,7 +337,7 @@ func TestTableDropAndCreateInOneApply(t *testing.T) {
 	}
 	a, err := r.s.BeginApply(16)
 	require.NoError(t, err)
-	anew(a)
+	recreate(a)
 	require.NoError(t, a.Discard())
 	require.NoError(t, r.partition(7).validLocks())
 	check := func(want ...kv) {
@@ -348,7 +348,7 @@ func TestTableDropAndCreateInOneApply(t *testing.T) {
 		require.Equal(t, want, got)
 	}
 	check(kv{"a", "1", 0}, kv{"b", "1", 1})
-	r.apply(anew)
+	r.apply(recreate)
 	check(kv{"b", "2", 0})
 	require.NoError(t, r.update(7, 2, 0, wasRead("c", -1), "a", "2"), "nothing is held any more")
 	require.NoError(t, r.partition(7).validLocks())
