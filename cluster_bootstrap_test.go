@@ -13,7 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/testhooks"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -23,7 +23,7 @@ func TestBootstrapFromStandaloneSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultdisk.New(1)
-		alone := func() Config { return Config{Dir: "log", Machine: testhooks.Machine{FS: disk.FS()}} }
+		alone := func() Config { return Config{Dir: "log", Machine: seam.Machine{FS: disk.FS()}} }
 		l, err := Open(t.Context(), alone())
 		require.NoError(t, err)
 		_, err = l.CreateTopic(t.Context(), "t", TopicConfig{Partitions: 5})
@@ -58,7 +58,7 @@ func TestBootstrapFromStandaloneSurvivesPowerLoss(t *testing.T) {
 				}
 				return nil
 			}))
-			l, err = Open(ctx, Config{Dir: "log", Machine: testhooks.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: faultnet.New(1).Node("127.0.0.1")},
+			l, err = Open(ctx, Config{Dir: "log", Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: faultnet.New(1).Node("127.0.0.1")},
 				Cluster: &ClusterConfig{NodeID: 1, RaftAddr: addr, ClientAddr: clients, Seeds: map[uint64]string{1: addr}}})
 			return l, lossAt > 0 && syncs.Load() >= lossAt, err
 		}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/testhooks"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -32,7 +32,7 @@ func TestClusterCheckpointInterrupted(t *testing.T) {
 		}))
 		var done, total int64
 		hooks := Hooks{CheckpointProgress: func(_ string, d, t int64) { done, total = d, t }}
-		l, err := Open(t.Context(), Config{Dir: "node", Hooks: hooks, Machine: testhooks.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: faultnet.New(1).Node("127.0.0.1")},
+		l, err := Open(t.Context(), Config{Dir: "node", Hooks: hooks, Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: faultnet.New(1).Node("127.0.0.1")},
 			Cluster: nodeConfig("127.0.0.1:7001", "127.0.0.1:9092")})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, l.Close()) }()
@@ -49,7 +49,7 @@ func TestClusterCheckpointInterrupted(t *testing.T) {
 		fails.Store(&broken)
 		require.ErrorIs(t, l.Checkpoint(t.Context(), "copy"), broken)
 		var dir *DirectoryError
-		_, err = Open(t.Context(), Config{Dir: "copy.unfinished", Machine: testhooks.Machine{FS: fs}})
+		_, err = Open(t.Context(), Config{Dir: "copy.unfinished", Machine: seam.Machine{FS: fs}})
 		require.ErrorAs(t, err, &dir)
 		require.ErrorContains(t, err, "the backup is incomplete")
 
@@ -63,7 +63,7 @@ func TestClusterCheckpointInterrupted(t *testing.T) {
 		require.Equal(t, total, done)
 		require.EqualValues(t, 1, l.Metrics().Storage.Checkpoints)
 		require.EqualValues(t, 2, l.Metrics().Storage.CheckpointErrors)
-		copied, err := Open(t.Context(), Config{Dir: "copy", Machine: testhooks.Machine{FS: fs}})
+		copied, err := Open(t.Context(), Config{Dir: "copy", Machine: seam.Machine{FS: fs}})
 		require.NoError(t, err)
 		records, err := mustConsumer(t, copied, Assign("t")).Poll(t.Context(), 10)
 		require.NoError(t, err)

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/testhooks"
 )
 
 // Clock is the time source of a Log. Tests can substitute their own; see package leattest.
@@ -104,7 +104,7 @@ type Config struct {
 
 	// Machine lets package leattest substitute the disk and the network. Applications leave it
 	// zero.
-	Machine testhooks.Machine
+	Machine seam.Machine
 
 	fs store.FS // nil: chosen by InMemory
 }

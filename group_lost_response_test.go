@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/testhooks"
+	"github.com/leatlog/leat/internal/seam"
 )
 
 // unknownOutcomeLog stores every append but reports an unknown outcome once, as when the shard's
@@ -33,7 +33,7 @@ func (u unknownOutcomeLog) Append(ctx context.Context, records []coordinator.KV)
 // unknownOutcomeCluster returns a single-node cluster, and a flag that makes its coordinator's next
 // append report an unknown outcome.
 func unknownOutcomeCluster(t *testing.T) (*Log, *atomic.Bool) {
-	l, err := Open(t.Context(), Config{Dir: t.TempDir(), Machine: testhooks.Machine{Network: faultnet.New(1).Node("127.0.0.1")},
+	l, err := Open(t.Context(), Config{Dir: t.TempDir(), Machine: seam.Machine{Network: faultnet.New(1).Node("127.0.0.1")},
 		Cluster: nodeConfig("127.0.0.1:7001", "127.0.0.1:9092")})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, l.Close()) })

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/auth/access"
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/relisten"
 	"github.com/leatlog/leat/kafka"

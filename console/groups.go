@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/auth/access"
 )
 
 // groupsData is the data of the group list page.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/auth/access"
-	"github.com/leatlog/leat/internal/auth/sasl"
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/access/sasl"
 )
 
 // preAuthBytesMax limits the request size before authentication (sasl.server.max.receive.size).

@@ -24,8 +24,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/auth/access"
-	"github.com/leatlog/leat/internal/auth/sasl"
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/access/sasl"
 	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/kafka"

@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/auth/access"
-	"github.com/leatlog/leat/internal/auth/sasl"
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/access/sasl"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/test/kafkatest"

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/auth/access"
-	"github.com/leatlog/leat/internal/auth/sasl"
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/access/sasl"
 )
 
 // failedAuthDelay delays the response to a failed authentication

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/auth/access"
+	"github.com/leatlog/leat/internal/access"
 )
 
 // configResource identifies a resource that has a config.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/auth/access"
+	"github.com/leatlog/leat/internal/access"
 )
 
 // describeLogDirs returns this node's disk usage and replica sizes (KIP-113, KIP-827).

@@ -7,9 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/access/sasl"
 	"github.com/leatlog/leat/internal/admin/accessadmin"
-	"github.com/leatlog/leat/internal/auth/access"
-	"github.com/leatlog/leat/internal/auth/sasl"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 

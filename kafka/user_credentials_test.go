@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/auth/access"
-	"github.com/leatlog/leat/internal/auth/sasl"
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/access/sasl"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )

@@ -19,16 +19,16 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/internal/testhooks"
 )
 
 // volumeCluster is three nodes on disks with quotas. Each record of the topic "kept" holds its offset.
 type volumeCluster struct {
 	*Cluster
 	t      *testing.T
-	inside sync.Map // node ID to testhooks.Node
+	inside sync.Map // node ID to seam.Node
 	kept   int64    // acknowledged records of "kept"
 }
 
@@ -38,7 +38,7 @@ func newVolumeCluster(t *testing.T, shards int, capacities ...int64) *volumeClus
 	v.Cluster = newMachines(t, 3, WithNodeConfig(func(id int, cfg *leat.Config) {
 		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: 10 * time.Second, ShardsPerFactor: shards}
 		cfg.TailCacheBytes = 1 << 20
-		cfg.Machine.Opened = func(n testhooks.Node) { v.inside.Store(id, n) }
+		cfg.Machine.Opened = func(n seam.Node) { v.inside.Store(id, n) }
 	}))
 	for i, bytes := range capacities {
 		v.node(i + 1).disk.SetCapacity(bytes)
@@ -112,7 +112,7 @@ func (v *volumeCluster) verify() {
 			for id := 1; id <= 3 && s.Kind != "metadata"; id++ {
 				require.False(v.t, v.Node(id).Metrics().Storage.Failed, "node %d", id)
 				n, _ := v.inside.Load(id)
-				sum, applied, err := n.(testhooks.Node).ShardHash(base.ShardID(s.ID))
+				sum, applied, err := n.(seam.Node).ShardHash(base.ShardID(s.ID))
 				if states[fmt.Sprint(sum, applied)] = true; err != nil || len(states) > 1 {
 					return false
 				}

@@ -18,11 +18,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/history"
 	"github.com/leatlog/leat/internal/test/procs"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/internal/testhooks"
 )
 
 // runNode is the main function of a child process: a cluster node on the real disk and network. Its
@@ -44,7 +44,7 @@ func runNode(c *procs.Child) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	l, err := leat.Open(ctx, leat.Config{Dir: c.Args[1], Cluster: cluster, AutoCreateTopics: true, MemTableBytes: 1 << 20,
-		Machine: testhooks.Machine{ApartBytes: id % 2}})
+		Machine: seam.Machine{ApartBytes: id % 2}})
 	if err != nil {
 		return err
 	}

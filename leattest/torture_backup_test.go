@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/history"
-	"github.com/leatlog/leat/internal/testhooks"
 )
 
 // backupWithin is the time limit for a backup that is disturbed by a fault.
@@ -37,7 +37,7 @@ func (r *torture) backup() {
 		r.hold(300)
 	}
 	disk := r.c.node(id).disk.FS()
-	r.readCopy(leat.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler), RetentionCheckInterval: -1, CompactionInterval: -1, Machine: testhooks.Machine{FS: disk}})
+	r.readCopy(leat.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler), RetentionCheckInterval: -1, CompactionInterval: -1, Machine: seam.Machine{FS: disk}})
 	if err := disk.RemoveAll(dir); err != nil {
 		r.t.Errorf("removing a copy: %v", err)
 	}

@@ -16,8 +16,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/internal/testhooks"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -69,7 +69,7 @@ type years struct {
 	ctx context.Context // the clients' context
 
 	mu     sync.Mutex
-	nodes  map[int]testhooks.Node
+	nodes  map[int]seam.Node
 	values map[leat.TopicPartition]map[leat.Offset]string // acknowledged values
 
 	sent, read, topics, groups atomic.Int64
@@ -111,7 +111,7 @@ func TestYears(t *testing.T) {
 	}[rng.IntN(4)]
 	apart := []int{0, 1}[rng.IntN(2)]
 	t.Logf("from %v, %+v, apart %d", start, numbers, apart)
-	y := &years{t: t, nodes: make(map[int]testhooks.Node), values: make(map[leat.TopicPartition]map[leat.Offset]string)}
+	y := &years{t: t, nodes: make(map[int]seam.Node), values: make(map[leat.TopicPartition]map[leat.Offset]string)}
 	y.c = NewCluster(t, 3, WithSeed(seed), WithConfig(func(cfg *leat.Config) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 		cfg.Clock = clock
@@ -121,7 +121,7 @@ func TestYears(t *testing.T) {
 		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: yearsSpeed * heartbeatInterval, SessionTimeout: yearsSpeed * sessionTimeout, ShardsPerFactor: 2}
 	}), WithNodeConfig(func(id int, cfg *leat.Config) {
 		cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries, cfg.Machine.Numbers = apart, yearsLogs, numbers
-		cfg.Machine.Opened = func(n testhooks.Node) {
+		cfg.Machine.Opened = func(n seam.Node) {
 			y.mu.Lock()
 			defer y.mu.Unlock()
 			y.nodes[id] = n

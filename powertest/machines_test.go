@@ -22,10 +22,10 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/history"
 	"github.com/leatlog/leat/internal/test/procs"
-	"github.com/leatlog/leat/internal/testhooks"
 )
 
 // logEnv names a directory for the nodes' logs.
@@ -46,10 +46,10 @@ func runNode(c *procs.Child) error {
 	if err != nil {
 		return err
 	}
-	var opened testhooks.Node
+	var opened seam.Node
 	clients, raft := strings.Split(c.Args[3], ","), strings.Split(c.Args[4], ",")
 	cfg := leat.Config{Dir: c.Args[1], MemTableBytes: 1 << 20, TailCacheBytes: 1 << 20,
-		Machine: testhooks.Machine{ApartBytes: []int{0, 1, 200}[choice%3], RaftLogEntries: []int{0, 1000}[choice%2], Opened: func(n testhooks.Node) { opened = n }},
+		Machine: seam.Machine{ApartBytes: []int{0, 1, 200}[choice%3], RaftLogEntries: []int{0, 1000}[choice%2], Opened: func(n seam.Node) { opened = n }},
 		Groups:  leat.GroupsConfig{OffsetsPartitions: 2, SessionTimeout: 3 * time.Second, HeartbeatInterval: 300 * time.Millisecond, InitialRebalanceDelay: leat.AtOnce}}
 	if dir := os.Getenv(logEnv); dir != "" {
 		f, err := os.OpenFile(filepath.Join(dir, c.Args[0]+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -98,7 +98,7 @@ func runNode(c *procs.Child) error {
 
 // answer handles a query from the test. For "shards" it returns the data shard IDs once all shards
 // are fully replicated. For a shard ID it returns the local replica's applied index and hash.
-func answer(l *leat.Log, n testhooks.Node, question string) string {
+func answer(l *leat.Log, n seam.Node, question string) string {
 	if question == "shards" {
 		info, err := l.ClusterInfo(context.Background())
 		if err != nil {

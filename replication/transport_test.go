@@ -20,7 +20,7 @@ import (
 	"github.com/lni/dragonboat/v4/config"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
-	"github.com/leatlog/leat/internal/auth/tlsfile"
+	"github.com/leatlog/leat/internal/access/tlsfile"
 	"github.com/leatlog/leat/internal/test/certtest"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin/accessadmin"
-	"github.com/leatlog/leat/internal/auth/access"
 )
 
 // parseRules parses USER OPERATION[,OPERATION] RESOURCE...

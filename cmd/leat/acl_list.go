@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin/accessadmin"
-	"github.com/leatlog/leat/internal/auth/access"
 )
 
 func (a *app) aclListCommand() *cobra.Command {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultdisk"
-	"github.com/leatlog/leat/internal/testhooks"
+	"github.com/leatlog/leat/internal/seam"
 )
 
 // stalledProduce runs produce until it fails with want, and returns its stderr. On a slow machine a short
@@ -60,7 +60,7 @@ func TestProduceNamesFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := faultdisk.New(1)
 	disk.SetCapacity(32 << 20)
-	l, err := leat.Open(t.Context(), leat.Config{Dir: "/volume", Machine: testhooks.Machine{FS: disk.FS()}})
+	l, err := leat.Open(t.Context(), leat.Config{Dir: "/volume", Machine: seam.Machine{FS: disk.FS()}})
 	require.NoError(t, err)
 	_, err = l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
 	require.NoError(t, err)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/auth/tlsfile"
+	"github.com/leatlog/leat/internal/access/tlsfile"
 )
 
 // serveTLS holds a server's TLS settings.

@@ -21,9 +21,9 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/batchtest"
-	"github.com/leatlog/leat/internal/testhooks"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -155,7 +155,7 @@ func (d *disk) records(t testing.TB) map[string][]string {
 	d.looks++
 	dir := fmt.Sprint("look", d.looks)
 	require.NoError(t, store.LinkDir(d.FS, "copy", dir))
-	l, err := leat.Open(t.Context(), leat.Config{Dir: dir, Machine: testhooks.Machine{FS: d.FS}})
+	l, err := leat.Open(t.Context(), leat.Config{Dir: dir, Machine: seam.Machine{FS: d.FS}})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, l.Close()) }()
 	topics, err := l.Topics(t.Context())
@@ -266,7 +266,7 @@ func TestRunIncremental(t *testing.T) {
 	var once sync.Once
 	c.before = func(string) error {
 		once.Do(func() {
-			l, err := leat.Open(t.Context(), leat.Config{Dir: "copy", Machine: testhooks.Machine{FS: d.FS}})
+			l, err := leat.Open(t.Context(), leat.Config{Dir: "copy", Machine: seam.Machine{FS: d.FS}})
 			require.NoError(t, err)
 			require.NoError(t, l.Close())
 		})

@@ -15,9 +15,9 @@ import (
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/internal/testhooks"
 )
 
 // grow appends a batch that goes to the value log, followed by one that does not.
@@ -99,7 +99,7 @@ func TestRunPreservesOpenedBackup(t *testing.T) {
 	c.add("t", 1).logs[0].grow(t)
 	d.mustRun(t, c)
 	require.NoError(t, store.LinkDir(d.FS, "copy", "other"))
-	l, err := leat.Open(t.Context(), leat.Config{Dir: "copy", Machine: testhooks.Machine{FS: d.FS}})
+	l, err := leat.Open(t.Context(), leat.Config{Dir: "copy", Machine: seam.Machine{FS: d.FS}})
 	require.NoError(t, err)
 	machine.Crash(0)
 	_ = l.Close() // may fail: the disk is gone

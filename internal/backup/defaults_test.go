@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/testhooks"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/replication"
 )
@@ -25,7 +25,7 @@ const day = 24 * time.Hour
 
 // logConfig returns the config of a standalone Log, or of a cluster's only node.
 func logConfig(t *testing.T, fsys store.FS, dir string, node bool) leat.Config {
-	cfg := leat.Config{Dir: dir, Machine: testhooks.Machine{FS: fsys}}
+	cfg := leat.Config{Dir: dir, Machine: seam.Machine{FS: fsys}}
 	if node {
 		const seed = "127.0.0.1:7001"
 		cfg.Machine.RaftFS, cfg.Machine.Network = replication.NewFS(fsys), faultnet.New(1).Node("127.0.0.1")

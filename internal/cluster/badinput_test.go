@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/testhooks"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/replication"
 )
@@ -177,7 +177,7 @@ func founders(network *faultnet.Network, n, seeds int) []leat.Config {
 	for id := uint64(1); id <= uint64(n); id++ {
 		fs := faultdisk.New(id).FS()
 		cfgs = append(cfgs, leat.Config{Dir: "/leat",
-			Machine: testhooks.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: network.Node(fmt.Sprintf("node%d", id))},
+			Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: network.Node(fmt.Sprintf("node%d", id))},
 			Cluster: &leat.ClusterConfig{NodeID: id, RaftAddr: all[id], ClientAddr: fmt.Sprintf("node%d:9092", id), Seeds: all, Insecure: true}})
 	}
 	return cfgs

@@ -14,8 +14,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/testhooks"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/replication"
 )
@@ -134,7 +134,7 @@ func TestCheckpointOfACluster(t *testing.T) {
 		require.NoError(t, err)
 		require.ElementsMatch(t, []string{"one", "one.lock"}, names)
 
-		alone := leat.Config{Dir: "copies/one", Machine: testhooks.Machine{FS: fs}}
+		alone := leat.Config{Dir: "copies/one", Machine: seam.Machine{FS: fs}}
 		l, err = leat.Open(ctx, alone)
 		require.NoError(t, err)
 		require.Equal(t, before, quiet(l))
@@ -157,7 +157,7 @@ func TestCheckpointOfACluster(t *testing.T) {
 		require.ErrorContains(t, used, "opened as a Log")
 
 		const seed = "node7:7001"
-		l, err = leat.Open(ctx, leat.Config{Dir: "copies/one", Machine: testhooks.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: faultnet.New(1).Node("node7").Process()},
+		l, err = leat.Open(ctx, leat.Config{Dir: "copies/one", Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: faultnet.New(1).Node("node7").Process()},
 			Cluster: &leat.ClusterConfig{NodeID: 7, RaftAddr: seed, ClientAddr: "node7:9092", Insecure: true, Seeds: map[uint64]string{7: seed}}})
 		require.NoError(t, err)
 		require.Equal(t, before, contentsOf(ctx, t, l))

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"strconv"
 
-	"github.com/leatlog/leat/internal/auth/access"
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"

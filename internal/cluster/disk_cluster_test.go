@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/testhooks"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -32,7 +32,7 @@ type diskCluster struct {
 
 	mu    sync.Mutex
 	logs  map[int]*leat.Log
-	nodes sync.Map // the last opened testhooks.Node, by id
+	nodes sync.Map // the last opened seam.Node, by id
 }
 
 const diskClusterDir = "/leat"
@@ -68,10 +68,10 @@ func (i *diskCluster) config(id int) leat.Config {
 		i.disks[id] = faultdisk.New(uint64(id))
 	}
 	fs := i.disks[id].FS()
-	cfg := leat.Config{Dir: diskClusterDir, Machine: testhooks.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: i.net.Node(fmt.Sprintf("node%d", id)).Process()},
+	cfg := leat.Config{Dir: diskClusterDir, Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: i.net.Node(fmt.Sprintf("node%d", id)).Process()},
 		Cluster: &leat.ClusterConfig{NodeID: uint64(id), RaftAddr: fmt.Sprintf("node%d:7001", id), ClientAddr: fmt.Sprintf("node%d:9092", id), Insecure: true,
 			Seeds: i.seeds, Join: i.seeds[uint64(id)] == "", HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 2 * time.Second}}
-	cfg.Machine.Opened = func(n testhooks.Node) { i.nodes.Store(id, n) }
+	cfg.Machine.Opened = func(n seam.Node) { i.nodes.Store(id, n) }
 	if os.Getenv("LEAT_TEST_LOG") != "" {
 		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
@@ -132,7 +132,7 @@ func (i *diskCluster) appliedEqual(s leat.ShardInfo) bool {
 	indexes := make(map[base.RaftIndex]bool)
 	for _, r := range s.Replicas {
 		if n, _ := i.nodes.Load(int(r.Node)); i.logs[int(r.Node)] != nil {
-			_, applied, err := n.(testhooks.Node).ShardHash(base.ShardID(s.ID))
+			_, applied, err := n.(seam.Node).ShardHash(base.ShardID(s.ID))
 			if err != nil {
 				return false // not started yet
 			}

@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/testhooks"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -114,7 +114,7 @@ func TestWrongSeedCannotClaimNodeID(t *testing.T) {
 		c.stop(1)
 		fs := faultdisk.New(9).FS()
 		err := openRefused(t, leat.Config{Dir: diskClusterDir,
-			Machine: testhooks.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: c.net.Node("other1")},
+			Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: c.net.Node("other1")},
 			Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: "other1:7001", ClientAddr: "other1:9092", Insecure: true,
 				Seeds: map[uint64]string{1: "other1:7001", 2: "other2:7001", 3: c.seeds[3]}}})
 		require.ErrorContains(t, err, "node 1 is at node1:7001, not other1:7001")

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/testhooks"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -66,7 +66,7 @@ func consume(t testing.TB, ctx context.Context, c *kgo.Client, n int) {
 
 // outsiders creates nodes that the test opens itself, on the host of a cluster's node 1.
 type outsiders struct {
-	machine testhooks.Machine
+	machine seam.Machine
 	dir     string            // of node 1
 	seeds   map[uint64]string // of the cluster
 	made    atomic.Int32

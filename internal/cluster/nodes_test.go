@@ -7,7 +7,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/cluster"
-	"github.com/leatlog/leat/internal/testhooks"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -23,7 +23,7 @@ func newCluster(t testing.TB, n int, options ...leattest.Option) *testCluster {
 	t.Helper()
 	c := &testCluster{nodes: make(map[int]*cluster.Node)}
 	keep := leattest.WithNodeConfig(func(id int, cfg *leat.Config) {
-		cfg.Machine.Opened = func(n testhooks.Node) {
+		cfg.Machine.Opened = func(n seam.Node) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.nodes[id] = n.(*cluster.Node)

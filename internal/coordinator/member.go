@@ -3,7 +3,7 @@ package coordinator
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/auth/access"
+	"github.com/leatlog/leat/internal/access"
 )
 
 // MemberState is a member's reconciliation state. The values are stored in records; Kafka numbers

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/auth/sasl"
+	"github.com/leatlog/leat/internal/access/sasl"
 )
 
 // errNoSecret is transient: a node receives the secret with the metadata.

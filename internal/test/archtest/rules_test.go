@@ -8,13 +8,13 @@ const module = "github.com/leatlog/leat"
 var layers = [][]string{
 	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/faultdisk", "internal/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
 	{"internal/base", "internal/admin/bytesize", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten"},
-	{"internal/recordbatch", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/auth/tlsfile", "internal/wire", "raftmeta"},
+	{"internal/recordbatch", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "raftmeta"},
 	{"internal/store/diskfs", "internal/store/keymap", "internal/store/keys", "internal/store/rowcache"},
 	{"internal/store/vlog"},
-	{"internal/auth/access", "internal/auth/access/accesstest", "internal/test/batchtest", "internal/store"},
-	{"internal/admin", "internal/admin/accessadmin", "internal/auth/sasl"},
+	{"internal/access", "internal/access/accesstest", "internal/test/batchtest", "internal/store"},
+	{"internal/admin", "internal/admin/accessadmin", "internal/access/sasl"},
 	{"internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
-	{"internal/testhooks", "internal/engine", "internal/coordinator/coordapi"},
+	{"internal/seam", "internal/engine", "internal/coordinator/coordapi"},
 	{"internal/backup", "internal/cluster/identity", "internal/cluster/routing"},
 	{"internal/cluster/recovery"},
 	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},

@@ -24,7 +24,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/testhooks"
+	"github.com/leatlog/leat/internal/seam"
 )
 
 // dirInfo is the first line of a contents file. It has the settings needed to open the directory.
@@ -83,7 +83,7 @@ func openAll(t testing.TB, dir string, a dirInfo) []*leat.Log {
 		cfg := cfg
 		if id > 0 {
 			cfg.Dir = filepath.Join(dir, strconv.FormatUint(id, 10))
-			cfg.Machine = testhooks.Machine{Network: network.Process()}
+			cfg.Machine = seam.Machine{Network: network.Process()}
 			cfg.Cluster = &leat.ClusterConfig{
 				NodeID:            id,
 				RaftAddr:          a.Nodes[id],

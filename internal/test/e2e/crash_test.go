@@ -24,9 +24,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/internal/testhooks"
 )
 
 var (
@@ -255,7 +255,7 @@ func (c *crashChild) live(rng *rand.Rand, d time.Duration) {
 	defer cancel()
 	// Use small memtables, so that kills also hit flushes and compactions.
 	l, err := leat.Open(context.Background(), leat.Config{Dir: c.dir, MemTableBytes: 1 << 20,
-		Machine: testhooks.Machine{StoreOpened: func(s *store.Store) { c.store = s }}})
+		Machine: seam.Machine{StoreOpened: func(s *store.Store) { c.store = s }}})
 	if err != nil {
 		c.bad(err)
 		return

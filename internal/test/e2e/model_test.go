@@ -16,9 +16,9 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/internal/testhooks"
 )
 
 var (
@@ -77,7 +77,7 @@ type modelPartition struct {
 
 func (m *logModel) open() {
 	var err error
-	machine := testhooks.Machine{FS: m.fs, StoreOpened: func(s *store.Store) { m.store = s }}
+	machine := seam.Machine{FS: m.fs, StoreOpened: func(s *store.Store) { m.store = s }}
 	m.log, err = leat.Open(m.t.Context(), leat.Config{Machine: machine, MemTableBytes: 1 << 20, TailCacheBytes: 32 << 10})
 	require.NoError(m.t, err)
 	codecs := []leat.Compression{leat.Uncompressed, leat.Gzip, leat.Snappy, leat.LZ4, leat.Zstd}

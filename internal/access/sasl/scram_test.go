@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/auth/access"
+	"github.com/leatlog/leat/internal/access"
 )
 
 // Test vectors from RFC 5802, whose hash no supported mechanism uses, and from RFC 7677.

@@ -1,7 +1,7 @@
-// Package testhooks lets tests replace a Log's environment, with an in-memory disk that can lose
-// unsynced writes and a network that can be partitioned. It is for package leattest, not for
-// applications.
-package testhooks
+// Package seam has the hooks with which tests replace a Log's environment: an in-memory disk that
+// can lose unsynced writes, and a network that can be partitioned. It is for package leattest, not
+// for applications.
+package seam
 
 import (
 	"crypto/sha256"

@@ -9,7 +9,7 @@ import (
 	"hash"
 	"strings"
 
-	"github.com/leatlog/leat/internal/auth/access"
+	"github.com/leatlog/leat/internal/access"
 )
 
 // Server is the server side of one SCRAM exchange. Call Begin, Challenge and Finish in that order.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/auth/access/accesstest"
+	"github.com/leatlog/leat/internal/access/accesstest"
 )
 
 // quotaOf builds an entity from type and name pairs; "*" is the default.

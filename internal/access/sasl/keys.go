@@ -10,7 +10,7 @@ import (
 	"fmt"
 	"hash"
 
-	"github.com/leatlog/leat/internal/auth/access"
+	"github.com/leatlog/leat/internal/access"
 )
 
 // The range of SCRAM iteration counts that Kafka accepts.
