@@ -134,7 +134,7 @@ func writeRecovery(w io.Writer, r *recovery.Report, now time.Time) {
 		if len(r.Left) > 1 {
 			is = "are"
 		}
-		fmt.Fprintf(w, "N%s %s also left and may have more data: run this command there as well.\n", recovery.NodeList(r.Left)[1:], is)
+		fmt.Fprintf(w, "N%s %s also among the survivors and may have more data: run this command there as well.\n", recovery.NodeList(r.Left)[1:], is)
 	}
 	fmt.Fprintln(w, "Nothing was changed. --execute recovers with this data; missing records are lost permanently.")
 }

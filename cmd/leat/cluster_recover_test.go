@@ -37,7 +37,7 @@ func TestPrintRecovery(t *testing.T) {
 		"17     7        2026-12-19 19:00:00 (26h0m ago)  a 0; b 2\n\n"+
 		"Records acknowledged after these times may have been lost with nodes 2, 3 and 4.\n"+
 		"No replica survives of orders 1.\n"+
-		"Node 5 is also left and may have more data: run this command there as well.\n"+
+		"Node 5 is also among the survivors and may have more data: run this command there as well.\n"+
 		"Nothing was changed. --execute recovers with this data; missing records are lost permanently.\n", show())
 	r.Copy, r.First = "data-before", 5
 	require.Equal(t, "node 1 was reconfigured without nodes 2, 3 and 4\n"+

@@ -58,6 +58,8 @@ func (e escapingWriter) Write(b []byte) (int, error) {
 func errorText(err error) string {
 	var causes []error
 	switch e := err.(type) {
+	case *flagError:
+		return e.rewrite(errorText(e.err))
 	case interface{ Unwrap() []error }:
 		causes = e.Unwrap()
 	case interface{ Unwrap() error }:

@@ -77,8 +77,11 @@ type flagError struct {
 
 func (e *flagError) Unwrap() error { return e.err }
 
-func (e *flagError) Error() string {
-	text := strings.NewReplacer("field Tokens", "Tokens", "Tokens or Login", "Tokens").Replace(e.err.Error()) // no flag sets Login
+func (e *flagError) Error() string { return e.rewrite(e.err.Error()) }
+
+func (e *flagError) rewrite(text string) string {
+	// No flag sets Login, and one message already names the flag for Join.
+	text = strings.NewReplacer("field Tokens", "Tokens", "Tokens or Login", "Tokens", "Join (--join)", "Join").Replace(text)
 	return errorWord.ReplaceAllStringFunc(text, func(word string) string {
 		if m := errorWord.FindStringSubmatch(word); m[1] != "" {
 			return flagOf(m[1]) + m[2] + " = "
