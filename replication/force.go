@@ -158,7 +158,7 @@ func Force(s *store.Store, r store.LogReplica, addr string, partitions bool) (f 
 		f.Entries = append(f.Entries, store.LogEntry{Index: base.RaftIndex(e.Index), Head: appendLogHead(nil, &next, len(next.Cmd))})
 	}
 	if f.Snapshot == nil && !f.Votes {
-		return f, errors.New("Raft log has no entry that adds the replica to its shard")
+		return f, errors.New("no Raft log entry adds the replica to its shard")
 	}
 	f.State = encodeRaftState(pb.State{Term: max(p.state.Term, p.Term) + forcedTermIncrement, Commit: uint64(p.Index)})
 	return f, nil

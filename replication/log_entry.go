@@ -95,7 +95,7 @@ func encodeRaftState(s pb.State) []byte {
 func decodeRaftState(b []byte) (pb.State, error) {
 	d := decoder{buf: b}
 	if v := d.uint8(); d.err == nil && v != raftStateVersion {
-		return pb.State{}, fmt.Errorf("Raft state has format version %d, written by a newer version", v)
+		return pb.State{}, fmt.Errorf("stored Raft state has format version %d, written by a newer version", v)
 	}
 	s := pb.State{Term: d.uvarint(), Vote: d.uvarint(), Commit: d.uvarint()}
 	return s, d.finish()

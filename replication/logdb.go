@@ -363,7 +363,7 @@ func (l *logDB) ReadRaftState(shard, replica, snapshot uint64) (raftio.RaftState
 		first, last, err = l.store.LogBounds(base.ShardID(shard), base.ReplicaID(replica))
 		if err == nil && uint64(last) > snapshot {
 			if uint64(first) > snapshot+1 {
-				err = fmt.Errorf("Raft log starts at %d, leaving a gap after the snapshot at %d", first, snapshot)
+				err = fmt.Errorf("stored Raft log starts at %d, leaving a gap after the snapshot at %d", first, snapshot)
 			}
 			out.FirstIndex, out.EntryCount = snapshot+1, uint64(last)-snapshot
 		}

@@ -103,7 +103,7 @@ func (w *work) process(p *leat.Producer, job *leat.Record) error {
 		next.Headers = append(next.Headers, leat.Header{Key: reasonHeader, Value: []byte(failure.Error())})
 	}
 	if _, err := p.ProduceSync(context.Background(), next); err != nil {
-		return fmt.Errorf("job %s to %s: %w", job.Key, next.Topic, err)
+		return fmt.Errorf("producing job %s to topic %s: %w", job.Key, next.Topic, err)
 	}
 	w.update(func() {
 		if next.Topic == deadTopic {

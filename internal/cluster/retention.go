@@ -102,7 +102,7 @@ func (c *Node) retainAt(ctx context.Context, node base.NodeID, t *Topic, partiti
 	case err != nil: // the node may soon lose its leadership
 		return res, partitions, nil
 	case reply.Failure != "":
-		err = fmt.Errorf("leat: node %d: %s", node, reply.Failure)
+		err = fmt.Errorf("leat: topic %q: retention failed on node %d: %s", t.name, node, reply.Failure)
 	}
 	return reply.Result, slices.DeleteFunc(partitions, func(p *Partition) bool { return !slices.Contains(reply.Elsewhere, p.number) }), err
 }

@@ -87,7 +87,7 @@ func (n *node) close(err error) {
 	}
 }
 
-// start enqueues a call on a link of its class.
+// start enqueues c on one of the connections reserved for its class of API.
 func (n *node) start(ctx context.Context, c *Call) error {
 	switch c.api.class {
 	case classOrdered:

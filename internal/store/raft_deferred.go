@@ -85,9 +85,10 @@ func (s *Store) sizeIfOpen(id base.PartitionID) int64 {
 	return 0
 }
 
-// deferRemoval adds a deferred removal to b.
-func deferRemoval(b *pebble.Batch, id base.ShardID, position base.RaftIndex, p base.PartitionID, what byte, bytes int64) error {
-	return b.Set(keys.Deferred(id, position, p, what), binary.AppendUvarint(nil, uint64(max(0, bytes))), nil)
+// deferRemoval records in b that p's data is to be deleted once the Raft log is compacted past
+// position.
+func deferRemoval(b *pebble.Batch, id base.ShardID, position base.RaftIndex, p base.PartitionID, kind byte, bytes int64) error {
+	return b.Set(keys.Deferred(id, position, p, kind), binary.AppendUvarint(nil, uint64(max(0, bytes))), nil)
 }
 
 // DeferredBytes returns the approximate bytes of a shard's partition data whose deletion waits for

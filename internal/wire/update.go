@@ -11,7 +11,7 @@ const updateTag = 1 << 20
 // Update marks a Produce request as part of a node's update.
 func Update(req *kmsg.ProduceRequest, conditions []byte) { req.UnknownTags.Set(updateTag, conditions) }
 
-// Updates returns the conditions of a Produce request, and whether it is part of a node's update.
+// Updates reports whether req belongs to a Log.Update, and returns its encoded read set.
 func Updates(req *kmsg.ProduceRequest) (conditions []byte, is bool) {
 	req.UnknownTags.Each(func(tag uint32, b []byte) {
 		if tag == updateTag {
