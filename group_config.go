@@ -302,6 +302,8 @@ func WithClientID(id string) GroupOption {
 // the group (session.timeout.ms). Heartbeats do not depend on Poll, so the timeout detects hung
 // processes and limits how long a static member's partitions stay reserved. Default
 // GroupsConfig.SessionTimeout; 1 s to 30 min.
+//
+// The value is not stored: a new coordinator applies the default until the member's next heartbeat.
 func WithSessionTimeout(d time.Duration) GroupOption {
 	return groupOption(func(c *groupConfig) { c.sessionTimeout = d })
 }

@@ -136,3 +136,22 @@ func TestGroupsWithDeadNodes(t *testing.T) {
 		require.Less(t, time.Since(began), 10*time.Second)
 	})
 }
+
+// A member's session timeout reaches a coordinator on any node.
+func TestSessionTimeoutOfRemoteMember(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		for id := 1; id <= 3; id++ {
+			_, err := c.Node(id).JoinGroup(t.Context(), "g", []string{"t"}, leat.WithSessionTimeout(10*time.Second))
+			require.NoError(t, err)
+		}
+		time.Sleep(7 * time.Second) // a coordinator that has moved learns the timeouts from heartbeats
+		group, err := c.Node(1).DescribeGroup(t.Context(), "g")
+		require.NoError(t, err)
+		require.Len(t, group.Members, 3)
+		for _, m := range group.Members {
+			require.Equal(t, 10*time.Second, m.SessionTimeout)
+		}
+	})
+}

@@ -96,6 +96,7 @@ func (b *Server) heartbeat(ctx context.Context, c kafka.Client, req *kmsg.Consum
 		InstanceID: wire.String(req.InstanceID), Rack: wire.String(req.RackID),
 		ClientID: c.ID, ClientHost: c.Host,
 		RebalanceTimeout: max(0, time.Duration(req.RebalanceTimeoutMillis)*time.Millisecond),
+		SessionTimeout:   wire.SessionTimeout(req),
 		Topics:           req.SubscribedTopicNames,
 		TopicRegex:       req.SubscribedTopicRegex,
 		Assignor:         wire.String(req.ServerAssignor),
