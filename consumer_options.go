@@ -28,7 +28,9 @@ func (s Start) in(p *Partition) (at Offset, err error) {
 }
 
 // Earliest starts at the log start offset. A cluster node without a replica of the partition
-// queries the leader, as [Latest] does.
+// queries the leader, as [Latest] does. A node with a replica uses the replica's log start offset,
+// which may lag, for example just after a restart. The consumer may then read records that were
+// just deleted, or find its offset out of range; see [WithResetPolicy].
 func Earliest(p *Partition) (Offset, error) {
 	low, _, err := p.bounds(p.startContext())
 	return low, err

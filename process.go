@@ -39,7 +39,8 @@ import (
 // callback or hook, Process returns [ErrInCallback].
 //
 // Process waits for a coordinator failover. It returns [ErrGroupNotAvailable] after six consecutive
-// heartbeats have timed out, which takes 30 s by default.
+// heartbeats have timed out, which takes about 30 s by default. A commit in progress delays that
+// error, because it continues to wait for a quorum.
 //
 // The options are those of [Log.JoinGroup], except that [WithAutoCommit] has no effect. Process
 // waits for topics that do not exist yet.
