@@ -56,7 +56,6 @@ func TestFlagErrorText(t *testing.T) {
 	for text, want := range map[string]string{
 		"check Config.Cluster.TLS and Seeds: EOF":               "check TLS (--tls-cert, --tls-key, --raft-tls-ca) and --seeds: EOF",
 		"my Join/data: cannot be opened without Config.Cluster": "my Join/data: cannot be opened without --node-id",
-		"or set Join (--join)":                                  "or set --join",
 		`topic "a \" Seeds" in /etc/Seeds and ca.Seeds`:         `topic "a \" Seeds" in /etc/Seeds and ca.Seeds`,
 	} {
 		cause := errors.New(text)
@@ -64,8 +63,8 @@ func TestFlagErrorText(t *testing.T) {
 		require.EqualError(t, err, want)
 		require.ErrorIs(t, err, cause)
 	}
-	joined := new(serveConfig).withFlagNames(errors.Join(errors.New("check Seeds"), errors.New("close failed")))
-	require.Equal(t, "check --seeds\nclose failed", errorText(joined))
+	joined := new(serveConfig).withFlagNames(errors.Join(errors.New("set Join (--join)"), errors.New("close failed")))
+	require.Equal(t, "set --join\nclose failed", errorText(joined))
 }
 
 func TestFieldFlagsExist(t *testing.T) {
