@@ -85,6 +85,14 @@ type rowReader interface {
 	Row(key []byte) (r store.Row, ok bool, err error)
 }
 
+// rowChecker implements recordbatch.Limits.Rows.
+type rowChecker struct{ rowReader }
+
+func (r rowChecker) HasRow(key []byte) (bool, error) {
+	_, exists, err := r.Row(key)
+	return exists, err
+}
+
 // errOneBatch corresponds to Kafka's InvalidRecordException for a partition without exactly one
 // batch.
 var errOneBatch = &recordbatch.InvalidRecordError{Record: recordbatch.NoRecord, Rule: "a Produce request must have exactly one batch per partition"}
@@ -120,10 +128,7 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	rules.Limits.RefusedMax = room
 	rules.Limits.Placement.Partition = p.Partition
 	if rows, ok := at.Replica.(rowReader); ok && rules.Limits.Placement.Partitions > 1 {
-		rules.Limits.HasRow = func(key []byte) (bool, error) {
-			_, exists, err := rows.Row(key)
-			return exists, err
-		}
+		rules.Limits.Rows = rowChecker{rows}
 	}
 	recode := rules.Recompress && rules.Codec != h.Codec()
 	if h.Codec() != recordbatch.None || recode {

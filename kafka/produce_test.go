@@ -27,3 +27,6 @@ func TestFlushMessages(t *testing.T) {
 		fc.mu.Unlock()
 	}
 }
+
+// Rules is comparable in the released API, which docs/api.txt does not show.
+var _ map[Rules]bool

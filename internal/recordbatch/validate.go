@@ -24,9 +24,12 @@ type Limits struct {
 	RequireKeys bool
 	// Placement rejects keys that belong in another partition of a table.
 	Placement Placement
-	// HasRow reports whether the partition has a row for a misplaced key, stored by an earlier
-	// version. A tombstone for such a row is accepted. Nil means that there are no such rows.
-	HasRow func(key []byte) (bool, error)
+	// Rows reports whether the partition has a row for a misplaced key, stored by an earlier version.
+	// A tombstone for such a row is accepted. Nil means that there are no such rows. It is not a
+	// func, because kafka.Rules contains Limits and must stay comparable.
+	Rows interface {
+		HasRow(key []byte) (bool, error)
+	}
 	// LogAppendTime means that the log sets the timestamps (message.timestamp.type), so the
 	// producer's timestamps are ignored.
 	LogAppendTime bool
@@ -150,8 +153,8 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 		noKey := l.RequireKeys && r.Key == nil
 		badTime := !l.LogAppendTime && r.Timestamp != noTimestamp && (r.Timestamp < lo || r.Timestamp > hi)
 		misplaced := !l.Placement.Holds(r.Key)
-		if misplaced && r.Value == nil && l.HasRow != nil && refused == nil {
-			exists, err := l.HasRow(r.Key)
+		if misplaced && r.Value == nil && l.Rows != nil && refused == nil {
+			exists, err := l.Rows.HasRow(r.Key)
 			if err != nil {
 				return 0, err
 			}
