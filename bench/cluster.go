@@ -50,8 +50,8 @@ func nodeDir(parent string, node int) (string, error) {
 	return dir, os.MkdirAll(dir, 0o755)
 }
 
-// processorTime returns this process's user and system CPU time.
-func processorTime() (time.Duration, error) {
+// selfCPUTime returns this process's user and system CPU time.
+func selfCPUTime() (time.Duration, error) {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
 		return 0, os.NewSyscallError("getrusage", err)

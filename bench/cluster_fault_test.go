@@ -22,7 +22,7 @@ func BenchmarkClusterFailover(b *testing.B) {
 // per node.
 func BenchmarkClusterRestart(b *testing.B) {
 	b.Run("system=leat", func(b *testing.B) {
-		benchPauses(b, func(c *clusterProcs, i int) { c.end(i) })
+		benchPauses(b, func(c *clusterProcs, i int) { c.stop(i) })
 	})
 }
 
@@ -34,7 +34,7 @@ func benchPauses(b *testing.B, stop func(c *clusterProcs, i int)) {
 	c.create(leat.TopicConfig{Partitions: pausePartitions, ReplicationFactor: clusterNodes})
 	load := c.load(Topic, pausePartitions)
 	defer load.stop()
-	load.flowing()
+	load.awaitProgress()
 	var pauses []time.Duration
 	failed, n := 0, 0
 	for b.Loop() {
@@ -45,12 +45,12 @@ func benchPauses(b *testing.B, stop func(c *clusterProcs, i int)) {
 		}
 		load.take()
 		stop(c, victim)
-		load.flowing()
+		load.awaitProgress()
 		down, _, errs := load.take()
-		c.begin(victim)
-		c.ready(victim)
-		c.settled()
-		load.flowing()
+		c.start(victim)
+		c.awaitReady(victim)
+		c.awaitLeaders()
+		load.awaitProgress()
 		up, _, more := load.take()
 		b.Logf("node %d: %v during shutdown, %v during restart", victim+1, down, up)
 		pauses = append(pauses, max(down.length, up.length))

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	clusterIdleFor = 20 * time.Second
+	clusterIdleWindow = 20 * time.Second
 	// clusterIdleSettle is the delay before measuring, which lets background work from topic
 	// creation finish.
 	clusterIdleSettle = 10 * time.Second
@@ -30,14 +30,14 @@ func BenchmarkClusterIdle(b *testing.B) {
 		for _, p := range c.procs[1:clusterNodes] {
 			pids = append(pids, p.ID())
 		}
-		var busy time.Duration
+		var cpu time.Duration
 		var memory int64
 		idle := 0
 		for b.Loop() {
 			time.Sleep(clusterIdleSettle)
-			before := totalProcessorTime(b, pids)
-			time.Sleep(clusterIdleFor)
-			busy += totalProcessorTime(b, pids) - before
+			before := totalCPUTime(b, pids)
+			time.Sleep(clusterIdleWindow)
+			cpu += totalCPUTime(b, pids) - before
 			idle++
 			for _, pid := range pids {
 				n, err := ResidentBytesOf(pid)
@@ -45,16 +45,16 @@ func BenchmarkClusterIdle(b *testing.B) {
 				memory = max(memory, n)
 			}
 		}
-		b.ReportMetric(100*busy.Seconds()/(float64(idle)*clusterIdleFor.Seconds()), "core-%")
+		b.ReportMetric(100*cpu.Seconds()/(float64(idle)*clusterIdleWindow.Seconds()), "core-%")
 		b.ReportMetric(float64(memory)/(1<<20), "RSS-MiB")
 		b.ReportMetric(created.Seconds(), "create-s")
 	})
 }
 
-func totalProcessorTime(b *testing.B, pids []int) (sum time.Duration) {
+func totalCPUTime(b *testing.B, pids []int) (sum time.Duration) {
 	b.Helper()
 	for _, pid := range pids {
-		d, err := ProcessorTime(pid)
+		d, err := CPUTime(pid)
 		must(b, err)
 		sum += d
 	}

@@ -71,10 +71,10 @@ func openJetStreamCluster(ctx context.Context, cfg Config, syncAlways bool) (_ I
 		in.servers = append(in.servers, s)
 	}
 	in.jetStreamInstance = &jetStreamInstance{server: in.servers[0], partitions: cfg.Partitions}
-	ctx, cancel := context.WithTimeout(ctx, 4*jetStreamPatience)
+	ctx, cancel := context.WithTimeout(ctx, 4*jetStreamTimeout)
 	defer cancel()
 	for _, s := range in.servers {
-		if !s.ReadyForConnections(jetStreamPatience) {
+		if !s.ReadyForConnections(jetStreamTimeout) {
 			return nil, errors.New("jetstream: timed out waiting for the server to accept connections")
 		}
 	}
@@ -118,11 +118,11 @@ func createReplicated(ctx context.Context, js jetstream.JetStream, partition int
 			Storage:  jetstream.FileStorage,
 			Replicas: clusterNodes,
 		})
-		var refused *jetstream.APIError
+		var apiErr *jetstream.APIError
 		if err == nil {
 			return nil
 		}
-		if !errors.As(err, &refused) {
+		if !errors.As(err, &apiErr) {
 			return fmt.Errorf("jetstream: stream %d: %w", partition, err)
 		}
 		if pauseErr := wait(ctx); pauseErr != nil {
@@ -140,7 +140,7 @@ func (in *jetStreamClusterInstance) NewSyncProducer(context.Context, int) (SyncP
 		if err != nil {
 			return nil, errors.Join(err, p.Close())
 		}
-		js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(jetStreamPatience))
+		js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(jetStreamTimeout))
 		if err != nil {
 			nc.Close()
 			return nil, errors.Join(err, p.Close())

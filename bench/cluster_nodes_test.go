@@ -33,7 +33,7 @@ func runClusterNode(c *procs.Child) (err error) {
 	}
 	cfg := leatNode(req.Dir, req.ID, req.Raft, req.Client, req.Seeds)
 	cfg.Cluster.Join = req.Join
-	ctx, cancel := context.WithTimeout(context.Background(), clusterPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	defer cancel()
 	l, err := leat.Open(ctx, cfg)
 	if err != nil {
@@ -74,9 +74,9 @@ func startClusterProcs(b testing.TB) *clusterProcs {
 	}
 	// The cleanup of package procs kills the children after node 1 is closed.
 	for i := 1; i < clusterNodes; i++ {
-		c.begin(i)
+		c.start(i)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), clusterPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	defer cancel()
 	r := c.requests[0]
 	c.log, err = leat.Open(ctx, leatNode(r.Dir, r.ID, r.Raft, r.Client, r.Seeds))
@@ -87,23 +87,23 @@ func startClusterProcs(b testing.TB) *clusterProcs {
 		}
 	})
 	for i := 1; i < clusterNodes; i++ {
-		c.ready(i)
+		c.awaitReady(i)
 	}
 	return c
 }
 
-// begin starts a node's process.
-func (c *clusterProcs) begin(i int) {
+// start starts a node's process.
+func (c *clusterProcs) start(i int) {
 	c.b.Helper()
 	req, err := json.Marshal(c.requests[i])
 	must(c.b, err)
 	c.procs[i] = procs.Start(c.b, clusterChild, string(req))
 }
 
-// ready waits until a node has joined the cluster.
-func (c *clusterProcs) ready(i int) {
+// awaitReady waits until a node has joined the cluster.
+func (c *clusterProcs) awaitReady(i int) {
 	c.b.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), clusterPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	defer cancel()
 	line, err := c.procs[i].Line(ctx)
 	must(c.b, err)
@@ -112,19 +112,19 @@ func (c *clusterProcs) ready(i int) {
 	}
 }
 
-// end closes a node gracefully and waits for its process to exit.
-func (c *clusterProcs) end(i int) {
+// stop closes a node gracefully and waits for its process to exit.
+func (c *clusterProcs) stop(i int) {
 	c.b.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), clusterPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	defer cancel()
 	must(c.b, c.procs[i].End(ctx))
 	c.procs[i] = nil
 }
 
-// settled waits until every shard has its preferred leader.
-func (c *clusterProcs) settled() {
+// awaitLeaders waits until every shard has its preferred leader.
+func (c *clusterProcs) awaitLeaders() {
 	c.b.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), clusterPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	defer cancel()
 	must(c.b, awaitPreferred(ctx, c.log))
 }
@@ -145,11 +145,11 @@ func (c *clusterProcs) shardsLedBy(i int) (n int) {
 // create creates the topic.
 func (c *clusterProcs) create(cfg leat.TopicConfig) {
 	c.b.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), clusterPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	defer cancel()
 	_, err := c.log.CreateTopic(ctx, Topic, cfg)
 	must(c.b, err)
-	c.settled()
+	c.awaitLeaders()
 }
 
 // steadyLoad runs one writer per partition. Each sends a record every steadyInterval, waits for the
@@ -187,21 +187,21 @@ func (c *clusterProcs) load(topic string, partitions int) *steadyLoad {
 			for ctx.Err() == nil {
 				begin := time.Now()
 				_, err := p.ProduceSync(context.Background(), leat.Record{Topic: topic, Partition: int32(i), Value: value})
-				w.note(begin, err)
+				w.record(begin, err)
 				select {
 				case <-time.After(steadyInterval):
 				case <-ctx.Done():
 				}
 			}
 			if err := p.Close(); err != nil {
-				w.note(time.Now(), err)
+				w.record(time.Now(), err)
 			}
 		})
 	}
 	return l
 }
 
-func (w *steadyWriter) note(begin time.Time, err error) {
+func (w *steadyWriter) record(begin time.Time, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
@@ -247,10 +247,10 @@ func (l *steadyLoad) take() (longest pause, all *Latencies, errs []error) {
 	return longest, all, errs
 }
 
-// flowing waits for a new acknowledgement on every partition.
-func (l *steadyLoad) flowing() {
+// awaitProgress waits for a new acknowledgement on every partition.
+func (l *steadyLoad) awaitProgress() {
 	l.b.Helper()
-	from, limit := time.Now(), time.After(clusterPatience)
+	from, limit := time.Now(), time.After(clusterTimeout)
 	for _, w := range l.writers {
 		for {
 			w.mu.Lock()
@@ -273,8 +273,8 @@ func (l *steadyLoad) stop() {
 	l.wg.Wait()
 }
 
-// mustNone fails the benchmark if errs is not empty.
-func mustNone(b testing.TB, what string, errs []error) {
+// mustHaveNoErrors fails the benchmark if errs is not empty.
+func mustHaveNoErrors(b testing.TB, what string, errs []error) {
 	b.Helper()
 	if len(errs) > 0 {
 		b.Fatal(fmt.Errorf("%s: %d calls failed, the first: %w", what, len(errs), errs[0]))

@@ -26,8 +26,8 @@ func benchNewReplica(b *testing.B, total int64) {
 	c.create(leat.TopicConfig{Partitions: 1, ReplicationFactor: clusterNodes, DedicatedShards: 1})
 	load, before := c.fillUnderLoad(ctx, total)
 
-	c.begin(clusterNodes)
-	c.ready(clusterNodes)
+	c.start(clusterNodes)
+	c.awaitReady(clusterNodes)
 	load.take()
 	var took time.Duration
 	var during *Latencies
@@ -41,7 +41,7 @@ func benchNewReplica(b *testing.B, total int64) {
 		took = time.Since(begin)
 		var errs []error
 		_, during, errs = load.take()
-		mustNone(b, "during", errs)
+		mustHaveNoErrors(b, "during", errs)
 	}
 	b.ReportMetric(float64(total)/(1<<20)/took.Seconds(), "MiB/s")
 	b.ReportMetric(float64(before.Quantile(99))/1e6, "before-p99-ms")
@@ -55,15 +55,15 @@ func (c *clusterProcs) fillUnderLoad(ctx context.Context, total int64) (load *st
 	c.b.Helper()
 	_, err := c.log.CreateTopic(ctx, "foreground", leat.TopicConfig{Partitions: partitions, ReplicationFactor: clusterNodes, DedicatedShards: partitions})
 	must(c.b, err)
-	c.settled()
+	c.awaitLeaders()
 	_, err = fill(ctx, leatInstance{c.log}, NewValues(int(size1KiB.bytes)), total)
 	must(c.b, err)
 	load = c.load("foreground", partitions)
 	c.b.Cleanup(load.stop)
-	load.flowing()
+	load.awaitProgress()
 	load.take()
 	time.Sleep(10 * time.Second) // the measurement window
 	_, before, errs := load.take()
-	mustNone(c.b, "before", errs)
+	mustHaveNoErrors(c.b, "before", errs)
 	return load, before
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// clusterPatience is the timeout for a cluster to become usable.
-const clusterPatience = 2 * time.Minute
+// clusterTimeout is the timeout for a cluster to become usable.
+const clusterTimeout = 2 * time.Minute
 
 // eachCluster runs f for every replicated system that passes keep. It raises GOMAXPROCS to the
 // total that the nodes would have as separate processes. A thread blocked on disk I/O keeps its P
@@ -53,11 +53,11 @@ func benchClusterProduce(b *testing.B, s System, sz size, partitions, keys int) 
 	values, ks := NewValues(int(sz.bytes)), NewKeys(keys)
 	p, err := in.NewProducer(ctx, Throughput)
 	must(b, err)
-	written := startReplicated(b, in)
-	touched, err := touch(ctx, p, values, partitions)
+	written := startReplicaMeter(b, in)
+	warmUps, err := warmUpPartitions(ctx, p, values, partitions)
 	must(b, err)
 
-	busy := startBusy(b)
+	cpu := startCPUMeter(b)
 	b.ReportAllocs()
 	for b.Loop() {
 		if err := p.Send(ctx, ks.Next(), values.Next()); err != nil {
@@ -70,11 +70,11 @@ func benchClusterProduce(b *testing.B, s System, sz size, partitions, keys int) 
 
 	records := int64(b.N)
 	reportRate(b, records, records*sz.bytes)
-	busy.report(b, records)
+	cpu.report(b, records)
 	must(b, p.Close())
-	written.reportStorage(b, (touched+records)*sz.bytes)
+	written.reportStorage(b, (warmUps+records)*sz.bytes)
 	must(b, in.Close())
-	written.report(b, (touched+records)*sz.bytes)
+	written.report(b, (warmUps+records)*sz.bytes)
 }
 
 // BenchmarkClusterProduceSync is BenchmarkProduceSync on three nodes. Each writer has its own
@@ -87,35 +87,35 @@ func BenchmarkClusterProduceSync(b *testing.B) {
 	}
 }
 
-// busy measures CPU time.
-type busy struct{ before time.Duration }
+// cpuMeter measures CPU time.
+type cpuMeter struct{ before time.Duration }
 
-func startBusy(b *testing.B) busy {
+func startCPUMeter(b *testing.B) cpuMeter {
 	b.Helper()
-	d, err := processorTime()
+	d, err := selfCPUTime()
 	must(b, err)
-	return busy{d}
+	return cpuMeter{d}
 }
 
 // report reports cpu-ns/op for all three nodes and the client together. It is much less sensitive
 // to machine load than ns/op.
-func (m busy) report(b *testing.B, operations int64) {
+func (m cpuMeter) report(b *testing.B, operations int64) {
 	b.Helper()
-	d, err := processorTime()
+	d, err := selfCPUTime()
 	must(b, err)
 	b.ReportMetric(float64((d-m.before).Nanoseconds())/float64(operations), "cpu-ns/op")
 }
 
-// replicated measures the bytes that the nodes write.
-type replicated struct {
-	disked
+// replicaMeter measures the bytes that the nodes write.
+type replicaMeter struct {
+	diskMeter
 	leat        *leatClusterInstance // nil for other systems
 	wal, tables int64
 }
 
-func startReplicated(b *testing.B, in Instance) replicated {
+func startReplicaMeter(b *testing.B, in Instance) replicaMeter {
 	b.Helper()
-	r := replicated{disked: startDisked(b)}
+	r := replicaMeter{diskMeter: startDiskMeter(b)}
 	if o, ok := in.(*onceClosed); ok {
 		in = o.Instance
 	}
@@ -129,7 +129,7 @@ func startReplicated(b *testing.B, in Instance) replicated {
 // reportStorage reports wal-B/B and tables-B/B: the bytes that leat's metrics show written to
 // write-ahead logs and to sstables, per value byte and replica. tables-B/B excludes data not yet
 // flushed when the timer stops.
-func (r replicated) reportStorage(b *testing.B, valueBytes int64) {
+func (r replicaMeter) reportStorage(b *testing.B, valueBytes int64) {
 	b.Helper()
 	if r.leat == nil {
 		return
@@ -140,9 +140,9 @@ func (r replicated) reportStorage(b *testing.B, valueBytes int64) {
 }
 
 // report reports disk-B/B per value byte and replica.
-func (r replicated) report(b *testing.B, valueBytes int64) {
+func (r replicaMeter) report(b *testing.B, valueBytes int64) {
 	b.Helper()
-	r.disked.report(b, clusterNodes*valueBytes)
+	r.diskMeter.report(b, clusterNodes*valueBytes)
 }
 
 // TestClusterSystems sends a few hundred records through each system with both producer types and
@@ -150,7 +150,7 @@ func (r replicated) report(b *testing.B, valueBytes int64) {
 func TestClusterSystems(t *testing.T) {
 	for _, s := range ClusterSystems() {
 		t.Run(s.Name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(context.Background(), clusterPatience)
+			ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 			defer cancel()
 			in := open(t, s, Config{Dir: dataDir(t), Partitions: 3, RecordBytes: 100})
 			sent := multiset{}

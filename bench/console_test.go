@@ -24,8 +24,8 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// consoleFor is how long BenchmarkConsoleOpen keeps each page open.
-const consoleFor = 30 * time.Second
+// consoleWindow is how long BenchmarkConsoleOpen keeps each page open.
+const consoleWindow = 30 * time.Second
 
 // consolePartitions is the partition count of the largest topic.
 const consolePartitions = 10_000
@@ -70,10 +70,10 @@ func consoleDir(b *testing.B, partitions int) string {
 	return dir
 }
 
-// BenchmarkConsoleAnswers reports how long `leat serve` takes to return a page or the first results
+// BenchmarkConsoleResponse reports how long `leat serve` takes to return a page or the first results
 // of a search. It measures the first request after startup, and later requests once the console's
 // cache has expired.
-func BenchmarkConsoleAnswers(b *testing.B) {
+func BenchmarkConsoleResponse(b *testing.B) {
 	const search = "find?topic=many&where=value&text=lamp-42"
 	program := buildLeat(b)
 	for _, partitions := range []int{6, consolePartitions} {
@@ -136,18 +136,18 @@ func BenchmarkConsoleOpen(b *testing.B) {
 				cost = consoleCost(b, program, dir, page.at)
 			}
 			b.ReportMetric(float64(cost.bytes-plain.bytes)/(1<<20), "more-MiB")
-			b.ReportMetric(100*(cost.busy-plain.busy).Seconds()/consoleFor.Seconds(), "core-%")
+			b.ReportMetric(100*(cost.cpu-plain.cpu).Seconds()/consoleWindow.Seconds(), "core-%")
 		})
 	}
 }
 
 type processCost struct {
 	bytes int64         // peak anonymous resident memory
-	busy  time.Duration // CPU time
+	cpu   time.Duration // CPU time
 }
 
-// served is a running `leat serve` process.
-type served struct {
+// serveProcess is a running `leat serve` process.
+type serveProcess struct {
 	Listen, Console string
 	pid             int
 	client          *kgo.Client
@@ -155,12 +155,12 @@ type served struct {
 }
 
 // tick produces one record.
-func (s *served) tick(b *testing.B) {
+func (s *serveProcess) tick(b *testing.B) {
 	b.Helper()
 	must(b, s.client.ProduceSync(b.Context(), &kgo.Record{Topic: "topic-000", Value: []byte("tick")}).FirstErr())
 }
 
-func serve(b *testing.B, program, dir string, console bool) *served {
+func serve(b *testing.B, program, dir string, console bool) *serveProcess {
 	b.Helper()
 	args := []string{"serve", "--json", "--dir", dir, "--listen", "127.0.0.1:0"}
 	if console {
@@ -169,19 +169,19 @@ func serve(b *testing.B, program, dir string, console bool) *served {
 	ctx, cancel := context.WithCancel(b.Context())
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	var said bytes.Buffer
-	cmd.Stderr = &said
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()
 	must(b, err)
 	must(b, cmd.Start())
-	s := &served{pid: cmd.Process.Pid}
+	s := &serveProcess{pid: cmd.Process.Pid}
 	s.stop = sync.OnceFunc(func() {
 		if s.client != nil {
 			s.client.Close()
 		}
 		cancel()
 		if err := cmd.Wait(); err != nil && !errors.Is(err, context.Canceled) {
-			b.Errorf("%v: %s", err, said.Bytes())
+			b.Errorf("%v: %s", err, stderr.Bytes())
 		}
 	})
 	b.Cleanup(s.stop)
@@ -197,33 +197,33 @@ func consoleCost(b *testing.B, program, dir, page string) (cost processCost) {
 	b.Helper()
 	s := serve(b, program, dir, page != "-")
 	defer s.stop()
-	look := func() time.Duration { return time.Hour }
+	refresh := func() time.Duration { return time.Hour }
 	if page != "-" {
-		look = func() time.Duration { return seePage(b, s.Console+page) }
+		refresh = func() time.Duration { return fetchPage(b, s.Console+page) }
 	}
-	every := look()
+	every := refresh()
 	seen := time.Now()
-	before, err := ProcessorTime(s.pid)
+	before, err := CPUTime(s.pid)
 	must(b, err)
-	for begin := time.Now(); time.Since(begin) < consoleFor; time.Sleep(time.Second) {
+	for begin := time.Now(); time.Since(begin) < consoleWindow; time.Sleep(time.Second) {
 		s.tick(b)
 		if time.Since(seen) >= every {
-			every, seen = look(), time.Now()
+			every, seen = refresh(), time.Now()
 		}
 		kib, err := procField(fmt.Sprintf("/proc/%d/status", s.pid), "RssAnon")
 		must(b, err)
 		cost.bytes = max(cost.bytes, kib<<10)
 	}
-	after, err := ProcessorTime(s.pid)
+	after, err := CPUTime(s.pid)
 	must(b, err)
-	cost.busy = after - before
+	cost.cpu = after - before
 	return cost
 }
 
-var pageEvery = regexp.MustCompile(`data-every="(\d+)"`)
+var refreshInterval = regexp.MustCompile(`data-every="(\d+)"`)
 
-// seePage fetches a page as its refresh script does and returns the refresh interval.
-func seePage(b *testing.B, url string) time.Duration {
+// fetchPage fetches a page as its refresh script does and returns the refresh interval.
+func fetchPage(b *testing.B, url string) time.Duration {
 	b.Helper()
 	req, err := http.NewRequestWithContext(b.Context(), http.MethodGet, url, nil)
 	must(b, err)
@@ -232,7 +232,7 @@ func seePage(b *testing.B, url string) time.Duration {
 	must(b, err)
 	text, err := io.ReadAll(resp.Body)
 	must(b, errors.Join(err, resp.Body.Close()))
-	every := pageEvery.FindSubmatch(text)
+	every := refreshInterval.FindSubmatch(text)
 	if resp.StatusCode != http.StatusOK || every == nil {
 		b.Fatalf("%s: %s: %s", url, resp.Status, text)
 	}

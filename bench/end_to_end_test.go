@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// endToEndPatience is the timeout for receiving the next record.
-const endToEndPatience = time.Minute
+// endToEndTimeout is the timeout for receiving the next record.
+const endToEndTimeout = time.Minute
 
 // warmUp is the number of records sent and received before the load starts.
 const warmUp = 6
@@ -69,7 +69,7 @@ func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
 		consumed  = make(chan error, 1)
 	)
 	total.Store(-1)
-	watchdog := time.AfterFunc(endToEndPatience, func() { cancel(errors.New("timed out waiting for a record")) })
+	watchdog := time.AfterFunc(endToEndTimeout, func() { cancel(errors.New("timed out waiting for a record")) })
 	defer watchdog.Stop()
 	done := func() bool { return received.Load() == total.Load() }
 	go func() {
@@ -78,7 +78,7 @@ func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
 				latencies.Record(time.Since(base) - stamped(value))
 			})
 			received.Add(int64(n))
-			watchdog.Reset(endToEndPatience)
+			watchdog.Reset(endToEndTimeout)
 			if done() {
 				consumed <- nil
 				return
@@ -90,7 +90,7 @@ func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
 		}
 	}()
 
-	written := startDisked(b)
+	written := startDiskMeter(b)
 	b.ReportAllocs()
 	for b.Loop() {
 		due, err := pacer.Wait()
@@ -169,7 +169,7 @@ const maxRateTime = time.Second
 // maxRate produces at full speed for d while consuming concurrently, and returns the records per
 // second. It returns after all records have been consumed.
 func maxRate(ctx context.Context, p Producer, c Consumer, values *Values, d time.Duration) (perSecond float64, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, endToEndPatience, errors.New("timed out waiting for records"))
+	ctx, cancel := context.WithTimeoutCause(ctx, endToEndTimeout, errors.New("timed out waiting for records"))
 	defer cancel()
 	var total atomic.Int64 // records sent; -1 until known
 	total.Store(-1)

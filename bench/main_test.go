@@ -111,21 +111,21 @@ func (o *onceClosed) Close() error {
 	return o.Instance.Close()
 }
 
-// disked measures the bytes that a benchmark writes to disk.
-type disked struct{ before int64 }
+// diskMeter measures the bytes that a benchmark writes to disk.
+type diskMeter struct{ before int64 }
 
-func startDisked(b *testing.B) disked {
+func startDiskMeter(b *testing.B) diskMeter {
 	b.Helper()
 	n, err := WrittenBytes()
 	if err != nil {
 		b.Fatal(err)
 	}
-	return disked{n}
+	return diskMeter{n}
 }
 
 // report reports disk-B/B, the bytes written to disk per value byte. Call it after closing the
 // instance, so that background writes are included.
-func (d disked) report(b *testing.B, valueBytes int64) {
+func (d diskMeter) report(b *testing.B, valueBytes int64) {
 	b.Helper()
 	n, err := WrittenBytes()
 	if err != nil {

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pacerNap is a Pacer's minimum wait. Records due within that interval are sent together; each
+// pacerWaitMin is a Pacer's minimum wait. Records due within that interval are sent together; each
 // one's latency still counts from its own due time.
-const pacerNap = 50 * time.Microsecond
+const pacerWaitMin = 50 * time.Microsecond
 
 // Pacer schedules the operations of an open-loop load at a fixed rate, whether or not the system
 // keeps up. It waits on a timerfd through the network poller, because a Go timer can fire a
@@ -46,7 +46,7 @@ func (p *Pacer) Wait() (due time.Time, err error) {
 	if wait <= 0 {
 		return due, nil
 	}
-	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(max(wait, pacerNap).Nanoseconds())}
+	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(max(wait, pacerWaitMin).Nanoseconds())}
 	raw, err := p.timer.SyscallConn()
 	if err != nil {
 		return due, err

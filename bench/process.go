@@ -36,8 +36,8 @@ func ResidentBytesOf(pid int) (int64, error) {
 // supports.
 const clockTicks = 100
 
-// ProcessorTime returns a process's user and system CPU time, with a resolution of 10 ms.
-func ProcessorTime(pid int) (time.Duration, error) {
+// CPUTime returns a process's user and system CPU time, with a resolution of 10 ms.
+func CPUTime(pid int) (time.Duration, error) {
 	path := fmt.Sprintf("/proc/%d/stat", pid)
 	text, err := os.ReadFile(path)
 	if err != nil {

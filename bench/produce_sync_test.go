@@ -41,7 +41,7 @@ func benchProduceSyncTo(b *testing.B, s System, sz size, writers, partitions int
 		must(b, p.SendSync(ctx, i, v.Next()))
 	}
 
-	written := startDisked(b)
+	written := startDiskMeter(b)
 	b.ReportAllocs()
 	b.ResetTimer()
 	var (

@@ -37,8 +37,8 @@ func benchProduce(b *testing.B, s System, sz size, partitions, keys int, before 
 	}
 	p, err := in.NewProducer(ctx, Throughput)
 	must(b, err)
-	written := startDisked(b)
-	touched, err := touch(ctx, p, values, partitions)
+	written := startDiskMeter(b)
+	warmUps, err := warmUpPartitions(ctx, p, values, partitions)
 	must(b, err)
 
 	b.ReportAllocs()
@@ -55,17 +55,17 @@ func benchProduce(b *testing.B, s System, sz size, partitions, keys int, before 
 	reportRate(b, records, records*sz.bytes)
 	must(b, p.Close())
 	must(b, in.Close())
-	written.report(b, (touched+records)*sz.bytes)
+	written.report(b, (warmUps+records)*sz.bytes)
 }
 
-// touchesPerPartition makes it all but certain that each of a thousand partitions
+// warmUpsPerPartition makes it all but certain that each of a thousand partitions
 // gets a record when keys are spread evenly.
-const touchesPerPartition = 20
+const warmUpsPerPartition = 20
 
-// touch warms up every partition with keyed records, because the first records pay for connections,
+// warmUpPartitions warms up every partition with keyed records, because the first records pay for connections,
 // metadata, streams and per-partition producer state. It returns the number of records sent.
-func touch(ctx context.Context, p Producer, values *Values, partitions int) (int64, error) {
-	n := touchesPerPartition * partitions
+func warmUpPartitions(ctx context.Context, p Producer, values *Values, partitions int) (int64, error) {
+	n := warmUpsPerPartition * partitions
 	ks := NewKeys(n)
 	for range n {
 		if err := p.Send(ctx, ks.Next(), values.Next()); err != nil {

@@ -23,9 +23,9 @@ const (
 	// jetStreamQueue bounds the messages that a Consumer holds between the
 	// client's handler and Poll.
 	jetStreamQueue = 8_192
-	// jetStreamPatience is the timeout for server startup and for requests. With a thousand
+	// jetStreamTimeout is the timeout for server startup and for requests. With a thousand
 	// streams, each with its own fsyncs, the client's default of 5 s is sometimes too short.
-	jetStreamPatience = 30 * time.Second
+	jetStreamTimeout = 30 * time.Second
 )
 
 // jetStream runs a NATS JetStream server in this process. Each partition is a stream with file
@@ -73,7 +73,7 @@ func openJetStream(ctx context.Context, cfg Config, syncAlways bool) (_ Instance
 			err = errors.Join(err, in.Close())
 		}
 	}()
-	if !s.ReadyForConnections(jetStreamPatience) {
+	if !s.ReadyForConnections(jetStreamTimeout) {
 		return nil, errors.New("jetstream: timed out waiting for the server to accept connections")
 	}
 	nc, js, err := in.connect()
@@ -102,7 +102,7 @@ func (in *jetStreamInstance) connect(opts ...jetstream.JetStreamOpt) (*nats.Conn
 	if err != nil {
 		return nil, nil, err
 	}
-	js, err := jetstream.New(nc, append(opts, jetstream.WithDefaultTimeout(jetStreamPatience))...)
+	js, err := jetstream.New(nc, append(opts, jetstream.WithDefaultTimeout(jetStreamTimeout))...)
 	if err != nil {
 		nc.Close()
 		return nil, nil, err
@@ -149,7 +149,7 @@ func (in *jetStreamInstance) NewConsumer(ctx context.Context) (Consumer, error) 
 	for i := range c.next {
 		c.next[i] = 1
 	}
-	c.more, c.room = make(chan struct{}, 1), sync.NewCond(&c.mu)
+	c.more, c.notFull = make(chan struct{}, 1), sync.NewCond(&c.mu)
 	if err := c.Resume(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
@@ -241,7 +241,7 @@ type jetStreamConsumer struct {
 	more chan struct{} // signaled when a message is queued; never closed
 
 	mu      sync.Mutex
-	room    *sync.Cond // signaled when the queue is drained or the consumer is paused
+	notFull *sync.Cond // signaled when the queue is drained or the consumer is paused
 	queue   []jetStreamMessage
 	paused  bool
 	failure error
@@ -257,7 +257,7 @@ type jetStreamMessage struct {
 func (c *jetStreamConsumer) put(partition int, msg jetstream.Msg) {
 	c.mu.Lock()
 	for len(c.queue) >= jetStreamQueue && !c.paused {
-		c.room.Wait()
+		c.notFull.Wait()
 	}
 	if c.paused {
 		c.mu.Unlock()
@@ -293,7 +293,7 @@ func (c *jetStreamConsumer) Poll(ctx context.Context, visit func([]byte)) (int, 
 		c.taken, c.queue = c.queue, c.taken[:0]
 		err := c.failure
 		c.mu.Unlock()
-		c.room.Broadcast()
+		c.notFull.Broadcast()
 		if err != nil {
 			return 0, err
 		}
@@ -319,7 +319,7 @@ func (c *jetStreamConsumer) Pause(context.Context) error {
 	c.mu.Lock()
 	c.paused = true
 	c.mu.Unlock()
-	c.room.Broadcast()
+	c.notFull.Broadcast()
 	for _, run := range c.runs {
 		run.Stop()
 		<-run.Closed()

@@ -11,8 +11,8 @@ import (
 const (
 	// kafkaBuffered limits a producer's unacknowledged records.
 	kafkaBuffered = 200_000
-	// kafkaSlab is how many record structs are allocated at a time.
-	kafkaSlab = 256
+	// kafkaSlabRecords is how many record structs are allocated at a time.
+	kafkaSlabRecords = 256
 )
 
 // kfakeInMemory is franz-go's in-process Kafka with in-memory storage, used through kgo over
@@ -117,7 +117,7 @@ func (p *kafkaProducer) Send(ctx context.Context, key, value []byte) error {
 		return *err
 	}
 	if len(p.slab) == 0 {
-		p.slab = make([]kgo.Record, kafkaSlab)
+		p.slab = make([]kgo.Record, kafkaSlabRecords)
 	}
 	r := &p.slab[0]
 	p.slab = p.slab[1:]

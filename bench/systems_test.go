@@ -66,7 +66,7 @@ func TestSystems(t *testing.T) {
 				must(t, readAll(ctx, c, sent.count()+100, got.add))
 				for v, n := range sent {
 					if got[v] < n {
-						t.Fatalf("a record is missing after the log was opened again")
+						t.Fatalf("a record is missing after reopening the log")
 					}
 				}
 				if !s.Tails {
@@ -93,7 +93,7 @@ func testMaxRate(ctx context.Context, t *testing.T, in Instance, sent multiset) 
 	rate, err := maxRate(ctx, p, counted, NewValues(100), 10*time.Millisecond)
 	must(t, err)
 	if rate <= 0 || len(counted.got) == 0 {
-		t.Fatalf("%d records came at %v records/s", len(counted.got), rate)
+		t.Fatalf("received %d records at %v records/s", len(counted.got), rate)
 	}
 	must(t, p.Close())
 	must(t, c.Close())
@@ -208,7 +208,7 @@ func TestOpenInChild(t *testing.T) {
 		})
 	}
 	if _, err := openInChild(openRequest{System: "none"}); err == nil {
-		t.Fatal("a system that does not exist was opened")
+		t.Fatal("opening an unknown system succeeded")
 	}
 }
 
@@ -222,7 +222,7 @@ func TestPacer(t *testing.T) {
 		due, err := p.Wait()
 		must(t, err)
 		if now := time.Now(); now.Before(due) {
-			t.Fatalf("operation %d came %v early", i, due.Sub(now))
+			t.Fatalf("operation %d ran %v early", i, due.Sub(now))
 		}
 		if i == 0 {
 			first = due
@@ -268,7 +268,7 @@ func TestValues(t *testing.T) {
 		t.Errorf("%d of 100000 values differ", len(seen))
 	}
 	if NewKeys(0).Next() != nil {
-		t.Error("no keys yield a key")
+		t.Error("NewKeys(0) yields a key")
 	}
 	if bytes.Equal(NewKeys(2).keys[0], NewKeys(2).keys[1]) {
 		t.Error("two keys are equal")
@@ -290,11 +290,11 @@ func (m multiset) count() (n int64) {
 func (m multiset) check(t *testing.T, got multiset) {
 	t.Helper()
 	if len(got) != len(m) || got.count() != m.count() {
-		t.Fatalf("%d values (%d records) came back of %d (%d)", len(got), got.count(), len(m), m.count())
+		t.Fatalf("consumed %d values (%d records), want %d (%d)", len(got), got.count(), len(m), m.count())
 	}
 	for v, n := range m {
 		if got[v] != n {
-			t.Fatalf("a value that was sent %d times came back %d times", n, got[v])
+			t.Fatalf("a value was sent %d times and consumed %d times", n, got[v])
 		}
 	}
 }

@@ -125,7 +125,7 @@ func BenchmarkProcess(b *testing.B) {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		b.ReportAllocs()
-		busy := startBusy(b)
+		cpu := startCPUMeter(b)
 		b.ResetTimer()
 		n := 0
 		err = l.Process(ctx, "billing", []string{"orders"}, func(tx *leat.Tx, r leat.Record) error {
@@ -144,7 +144,7 @@ func BenchmarkProcess(b *testing.B) {
 		if !errors.Is(err, context.Canceled) || n != b.N {
 			b.Fatalf("after %d of %d records: %v", n, b.N, err)
 		}
-		busy.report(b, int64(b.N))
+		cpu.report(b, int64(b.N))
 		reportRate(b, int64(b.N), int64(b.N)*updateValueBytes)
 	})
 }
@@ -182,13 +182,13 @@ func BenchmarkTableGet(b *testing.B) {
 				halves.Wait()
 			}
 			b.ReportAllocs()
-			busy := startBusy(b)
+			cpu := startCPUMeter(b)
 			for b.Loop() {
 				if _, ok, err := rows.Get(ctx, accountKey(rng.IntN(n))); err != nil || !ok {
 					b.Fatal(ok, err)
 				}
 			}
-			busy.report(b, int64(b.N))
+			cpu.report(b, int64(b.N))
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "rows/s")
 		})
 	}

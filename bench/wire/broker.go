@@ -20,17 +20,17 @@ import (
 type system struct {
 	name string
 	// prepare initializes a broker's directory. It may be nil.
-	prepare func(ctx context.Context, w *workshop, at seat) error
+	prepare func(ctx context.Context, w *workspace, cfg nodeConfig) error
 	// command returns the command line that serves the Kafka protocol on 127.0.0.1:at.port.
-	command func(w *workshop, at seat) []string
-	// begun is called after a cluster's brokers have been started. It may be nil.
-	begun func(ctx context.Context, c *cluster) error
+	command func(w *workspace, cfg nodeConfig) []string
+	// afterStart is called after a cluster's brokers have been started. It may be nil.
+	afterStart func(ctx context.Context, c *cluster) error
 	// options are additional client options.
 	options []kgo.Opt
 }
 
-// seat holds a broker's directory, ports and node ID.
-type seat struct {
+// nodeConfig holds a broker's directory, ports and node ID.
+type nodeConfig struct {
 	dir  string
 	port int   // for clients
 	node int   // node ID, starting at 1
@@ -39,20 +39,20 @@ type seat struct {
 
 // systems returns all systems, in the order of the table's columns.
 func systems() []system {
-	return []system{leat(), leatRights(), kfake(false), kfake(true), kafka(false), kafka(true)}
+	return []system{leat(), leatWithACLs(), kfake(false), kfake(true), kafka(false), kafka(true)}
 }
 
 // broker is one process of a system.
 type broker struct {
-	system system
-	at     seat
-	addr   string
-	begun  time.Time // process start time
+	system  system
+	cfg     nodeConfig
+	addr    string
+	started time.Time // process start time
 
 	cmd      *exec.Cmd
 	log      *os.File
 	stopping atomic.Bool
-	ended    chan struct{} // closed when the process has exited and err is set
+	exited   chan struct{} // closed when the process has exited and err is set
 	err      error
 }
 
@@ -60,32 +60,32 @@ type broker struct {
 const stopGrace = 20 * time.Second
 
 // start runs a broker on a prepared directory.
-func (w *workshop) start(s system, at seat) (*broker, error) {
-	args := s.command(w, at)
-	log, err := os.OpenFile(filepath.Join(w.data, fmt.Sprintf("%s-%d.log", s.name, at.node)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+func (w *workspace) start(s system, cfg nodeConfig) (*broker, error) {
+	args := s.command(w, cfg)
+	log, err := os.OpenFile(filepath.Join(w.data, fmt.Sprintf("%s-%d.log", s.name, cfg.node)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return nil, err
 	}
-	b := &broker{system: s, at: at, addr: fmt.Sprintf("127.0.0.1:%d", at.port), log: log, ended: make(chan struct{})}
+	b := &broker{system: s, cfg: cfg, addr: fmt.Sprintf("127.0.0.1:%d", cfg.port), log: log, exited: make(chan struct{})}
 	b.cmd = exec.Command(args[0], args[1:]...)
 	b.cmd.Stdout, b.cmd.Stderr = log, log
 	// Kill the broker when this process exits, for any reason.
 	b.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	b.begun = time.Now()
+	b.started = time.Now()
 	if err := b.cmd.Start(); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
 	go func() {
 		b.err = b.cmd.Wait()
-		close(b.ended)
+		close(b.exited)
 	}()
 	return b, nil
 }
 
-// hasEnded returns an error if the process has exited unexpectedly.
-func (b *broker) hasEnded() error {
+// checkRunning returns an error if the process has exited unexpectedly.
+func (b *broker) checkRunning() error {
 	select {
-	case <-b.ended:
+	case <-b.exited:
 		if !b.stopping.Load() {
 			return fmt.Errorf("%s exited (%v); see %s", b.system.name, b.err, b.log.Name())
 		}
@@ -95,12 +95,12 @@ func (b *broker) hasEnded() error {
 }
 
 // stop shuts the process down gracefully and waits for it. The directory is kept.
-func (b *broker) stop() error { return b.end(syscall.SIGTERM) }
+func (b *broker) stop() error { return b.signalAndWait(syscall.SIGTERM) }
 
 // kill simulates a crash with SIGKILL and waits for the process to exit.
-func (b *broker) kill() error { return b.end(syscall.SIGKILL) }
+func (b *broker) kill() error { return b.signalAndWait(syscall.SIGKILL) }
 
-func (b *broker) end(sig syscall.Signal) error {
+func (b *broker) signalAndWait(sig syscall.Signal) error {
 	if b.stopping.Swap(true) {
 		return nil
 	}
@@ -108,10 +108,10 @@ func (b *broker) end(sig syscall.Signal) error {
 	t := time.NewTimer(stopGrace)
 	defer t.Stop()
 	select {
-	case <-b.ended:
+	case <-b.exited:
 	case <-t.C:
 		_ = b.cmd.Process.Kill()
-		<-b.ended
+		<-b.exited
 	}
 	return b.log.Close()
 }
@@ -122,5 +122,5 @@ func (b *broker) residentMiB() (float64, error) {
 	return float64(n) / (1 << 20), err
 }
 
-// busy returns the broker's CPU time.
-func (b *broker) busy() (time.Duration, error) { return bench.ProcessorTime(b.cmd.Process.Pid) }
+// cpuTime returns the broker's CPU time.
+func (b *broker) cpuTime() (time.Duration, error) { return bench.CPUTime(b.cmd.Process.Pid) }

@@ -14,53 +14,53 @@ import (
 )
 
 const (
-	rights        = "leat-rights" // the system's name
+	aclSystem     = "leat-rights" // the system's name
 	administrator = "root"
 	benchUser     = "bench"
-	// rulesStored is the total number of ACLs, including those of the bench user.
-	rulesStored = 10_000
-	// rulesAtOnce is the number of ACLs per CreateACLs request.
-	rulesAtOnce = 1_000
+	// aclCount is the total number of ACLs, including those of the bench user.
+	aclCount = 10_000
+	// aclsPerRequest is the number of ACLs per CreateACLs request.
+	aclsPerRequest = 1_000
 )
 
-// leatRights is leat with authentication and authorization enabled.
-func leatRights() system {
-	s := leatOf(rights, "")
+// leatWithACLs is leat with authentication and authorization enabled.
+func leatWithACLs() system {
+	s := leatBinary(aclSystem, "")
 	open := s.command
-	passwords := func(at seat) string { return at.dir + ".password" }
-	s.prepare = func(_ context.Context, _ *workshop, at seat) error {
-		return os.WriteFile(passwords(at), []byte(administrator), 0o600)
+	passwords := func(cfg nodeConfig) string { return cfg.dir + ".password" }
+	s.prepare = func(_ context.Context, _ *workspace, cfg nodeConfig) error {
+		return os.WriteFile(passwords(cfg), []byte(administrator), 0o600)
 	}
-	s.command = func(w *workshop, at seat) []string {
-		return append(open(w, at), "--admin", administrator, "--admin-password-file", passwords(at))
+	s.command = func(w *workspace, cfg nodeConfig) []string {
+		return append(open(w, cfg), "--admin", administrator, "--admin-password-file", passwords(cfg))
 	}
-	s.options = []kgo.Opt{loginAs(benchUser)}
-	s.begun = func(ctx context.Context, c *cluster) error {
-		if err := c.reachable(ctx); err != nil {
+	s.options = []kgo.Opt{saslUser(benchUser)}
+	s.afterStart = func(ctx context.Context, c *cluster) error {
+		if err := c.awaitListening(ctx); err != nil {
 			return err
 		}
-		at := c.nodes[0]
-		if err := c.shop.do(ctx, c.shop.leat, "user", "set", benchUser, "--new-password-file", passwords(at.at),
-			"--brokers", at.addr, "--user", administrator, "--password-file", passwords(at.at)); err != nil {
+		node := c.nodes[0]
+		if err := c.workspace.execute(ctx, c.workspace.leat, "user", "set", benchUser, "--new-password-file", passwords(node.cfg),
+			"--brokers", node.addr, "--user", administrator, "--password-file", passwords(node.cfg)); err != nil {
 			return err
 		}
-		return makeRules(ctx, at.addr)
+		return createACLs(ctx, node.addr)
 	}
 	return s
 }
 
-// loginAs returns the SASL option for user. All users share the administrator's password.
-func loginAs(user string) kgo.Opt {
+// saslUser returns the SASL option for user. All users share the administrator's password.
+func saslUser(user string) kgo.Opt {
 	return kgo.SASL(scram.Auth{User: user, Pass: administrator}.AsSha256Mechanism())
 }
 
-// logIn authenticates perMinute new connections per minute until end is called.
-func (c *cluster) logIn(ctx context.Context, perMinute int) (end func() error) {
+// startAuthenticating authenticates perMinute new connections per minute until stop is called.
+func (c *cluster) startAuthenticating(ctx context.Context, perMinute int) (stop func() error) {
 	if perMinute == 0 {
 		return func() error { return nil }
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	ended := make(chan error)
+	done := make(chan error)
 	go func() {
 		var err error
 		next := time.NewTicker(time.Minute / time.Duration(perMinute))
@@ -68,22 +68,22 @@ func (c *cluster) logIn(ctx context.Context, perMinute int) (end func() error) {
 		for err == nil && ctx.Err() == nil {
 			select {
 			case <-next.C:
-				err = c.logInOnce(ctx)
+				err = c.authenticate(ctx)
 			case <-ctx.Done():
 			}
 		}
 		if ctx.Err() != nil {
 			err = nil
 		}
-		ended <- err
+		done <- err
 	}()
 	return func() error {
 		cancel()
-		return <-ended
+		return <-done
 	}
 }
 
-func (c *cluster) logInOnce(ctx context.Context) error {
+func (c *cluster) authenticate(ctx context.Context) error {
 	one, err := c.client()
 	if err != nil {
 		return err
@@ -92,27 +92,27 @@ func (c *cluster) logInOnce(ctx context.Context) error {
 	return one.Ping(ctx)
 }
 
-// makeRules creates ACLs that allow the bench user everything, plus filler ACLs for other users.
-func makeRules(ctx context.Context, addr string) error {
-	admin, err := kgo.NewClient(kgo.SeedBrokers(addr), loginAs(administrator))
+// createACLs creates ACLs that allow the bench user everything, plus filler ACLs for other users.
+func createACLs(ctx context.Context, addr string) error {
+	admin, err := kgo.NewClient(kgo.SeedBrokers(addr), saslUser(administrator))
 	if err != nil {
 		return err
 	}
 	defer admin.Close()
-	rule := func(user string, kind kmsg.ACLResourceType, name string) kmsg.CreateACLsRequestCreation {
+	acl := func(user string, kind kmsg.ACLResourceType, name string) kmsg.CreateACLsRequestCreation {
 		return kmsg.CreateACLsRequestCreation{ResourceType: kind, ResourceName: name, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 			Principal: "User:" + user, Host: "*", Operation: kmsg.ACLOperationAll, PermissionType: kmsg.ACLPermissionTypeAllow}
 	}
 	all := []kmsg.CreateACLsRequestCreation{
-		rule(benchUser, kmsg.ACLResourceTypeTopic, "*"),
-		rule(benchUser, kmsg.ACLResourceTypeGroup, "*"),
-		rule(benchUser, kmsg.ACLResourceTypeCluster, "kafka-cluster"),
+		acl(benchUser, kmsg.ACLResourceTypeTopic, "*"),
+		acl(benchUser, kmsg.ACLResourceTypeGroup, "*"),
+		acl(benchUser, kmsg.ACLResourceTypeCluster, "kafka-cluster"),
 	}
-	for i := len(all); i < rulesStored; i++ {
-		all = append(all, rule(fmt.Sprintf("user-%d", i%100), kmsg.ACLResourceTypeTopic, fmt.Sprintf("topic-%d", i)))
+	for i := len(all); i < aclCount; i++ {
+		all = append(all, acl(fmt.Sprintf("user-%d", i%100), kmsg.ACLResourceTypeTopic, fmt.Sprintf("topic-%d", i)))
 	}
 	for len(all) > 0 {
-		n := min(len(all), rulesAtOnce)
+		n := min(len(all), aclsPerRequest)
 		req := kmsg.NewPtrCreateACLsRequest()
 		req.Creations, all = all[:n], all[n:]
 		resp, err := req.RequestWith(ctx, admin)

@@ -20,12 +20,12 @@ func kafka(flush bool) system {
 	if flush {
 		s.name = "kafka-flush"
 	}
-	s.prepare = func(ctx context.Context, w *workshop, at seat) error {
-		voters := make([]string, len(at.raft))
-		for i, port := range at.raft {
+	s.prepare = func(ctx context.Context, w *workspace, cfg nodeConfig) error {
+		voters := make([]string, len(cfg.raft))
+		for i, port := range cfg.raft {
 			voters[i] = fmt.Sprintf("%d@%s", i+1, loopback(port))
 		}
-		replicas := len(at.raft)
+		replicas := len(cfg.raft)
 		config := fmt.Sprintf(`process.roles=broker,controller
 node.id=%d
 controller.quorum.voters=%s
@@ -37,21 +37,21 @@ log.dirs=%[5]s
 offsets.topic.replication.factor=%[6]d
 transaction.state.log.replication.factor=%[6]d
 transaction.state.log.min.isr=%[7]d
-`, at.node, strings.Join(voters, ","), loopback(at.port), loopback(at.raft[at.node-1]), filepath.Join(at.dir, "data"), replicas, (replicas+1)/2)
+`, cfg.node, strings.Join(voters, ","), loopback(cfg.port), loopback(cfg.raft[cfg.node-1]), filepath.Join(cfg.dir, "data"), replicas, (replicas+1)/2)
 		if flush {
 			config += "log.flush.interval.messages=1\n" // the default flush.messages for all topics
 		}
-		if err := os.WriteFile(filepath.Join(at.dir, "server.properties"), []byte(config), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(cfg.dir, "server.properties"), []byte(config), 0o644); err != nil {
 			return err
 		}
 		id := base64.RawURLEncoding.EncodeToString([]byte("leat-bench-wire."))
-		return w.do(ctx, "java", "-cp", w.kafka, "kafka.tools.StorageTool", "format",
-			"-t", id, "-c", filepath.Join(at.dir, "server.properties"))
+		return w.execute(ctx, "java", "-cp", w.kafka, "kafka.tools.StorageTool", "format",
+			"-t", id, "-c", filepath.Join(cfg.dir, "server.properties"))
 	}
-	s.command = func(w *workshop, at seat) []string {
+	s.command = func(w *workspace, cfg nodeConfig) []string {
 		args := append([]string{"java"}, kafkaJVM...)
 		return append(args, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", w.kafka,
-			"kafka.Kafka", filepath.Join(at.dir, "server.properties"))
+			"kafka.Kafka", filepath.Join(cfg.dir, "server.properties"))
 	}
 	return s
 }

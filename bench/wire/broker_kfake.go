@@ -18,10 +18,10 @@ func kfake(fsync bool) system {
 	if fsync {
 		s.name = "kfake-fsync"
 	}
-	s.command = func(w *workshop, at seat) []string {
-		args := []string{w.self, serveKfake, strconv.Itoa(at.port)}
+	s.command = func(w *workspace, cfg nodeConfig) []string {
+		args := []string{w.self, serveKfake, strconv.Itoa(cfg.port)}
 		if fsync {
-			args = append(args, at.dir)
+			args = append(args, cfg.dir)
 		}
 		return args
 	}

@@ -9,21 +9,21 @@ import (
 
 // leat is `leat serve` built from this tree, with default settings: every record is fsynced before
 // it is acknowledged.
-func leat() system { return leatOf("leat", "") }
+func leat() system { return leatBinary("leat", "") }
 
-// leatOf is like leat but runs the given binary. An empty program means this tree's build.
-func leatOf(name, program string) system {
+// leatBinary is like leat but runs the given binary. An empty program means this tree's build.
+func leatBinary(name, program string) system {
 	return system{
 		name: name,
-		command: func(w *workshop, at seat) []string {
-			args := []string{cmp.Or(program, w.leat), "serve", "--dir", at.dir, "--listen", loopback(at.port)}
-			if len(at.raft) > 1 {
-				seeds := make([]string, len(at.raft))
-				for i, port := range at.raft {
+		command: func(w *workspace, cfg nodeConfig) []string {
+			args := []string{cmp.Or(program, w.leat), "serve", "--dir", cfg.dir, "--listen", loopback(cfg.port)}
+			if len(cfg.raft) > 1 {
+				seeds := make([]string, len(cfg.raft))
+				for i, port := range cfg.raft {
 					seeds[i] = fmt.Sprintf("%d=%s", i+1, loopback(port))
 				}
-				args = append(args, "--node-id", strconv.Itoa(at.node),
-					"--raft-listen", loopback(at.raft[at.node-1]), "--seeds", strings.Join(seeds, ","))
+				args = append(args, "--node-id", strconv.Itoa(cfg.node),
+					"--raft-listen", loopback(cfg.raft[cfg.node-1]), "--seeds", strings.Join(seeds, ","))
 			}
 			return append(args, w.leatFlags...)
 		},

@@ -14,42 +14,42 @@ const clusterNodes = 3
 
 // cluster is a running system with one or more brokers.
 type cluster struct {
-	system system
-	shop   *workshop
-	nodes  []*broker
+	system    system
+	workspace *workspace
+	nodes     []*broker
 }
 
 // launch prepares directories below w.data and starts a cluster on them. It starts all brokers
 // before waiting for any.
-func (w *workshop) launch(ctx context.Context, s system, nodes int) (c *cluster, err error) {
+func (w *workspace) launch(ctx context.Context, s system, nodes int) (c *cluster, err error) {
 	ports, err := freePorts(2 * nodes)
 	if err != nil {
 		return nil, err
 	}
-	c = &cluster{system: s, shop: w}
+	c = &cluster{system: s, workspace: w}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.stop())
 		}
 	}()
 	for i := range nodes {
-		at := seat{port: ports[i], node: i + 1, raft: ports[nodes:]}
-		if at.dir, err = os.MkdirTemp(w.data, s.name+"-"); err != nil {
+		cfg := nodeConfig{port: ports[i], node: i + 1, raft: ports[nodes:]}
+		if cfg.dir, err = os.MkdirTemp(w.data, s.name+"-"); err != nil {
 			return c, err
 		}
 		if s.prepare != nil {
-			if err := s.prepare(ctx, w, at); err != nil {
+			if err := s.prepare(ctx, w, cfg); err != nil {
 				return c, fmt.Errorf("%s: %w", s.name, err)
 			}
 		}
-		b, err := w.start(s, at)
+		b, err := w.start(s, cfg)
 		if err != nil {
 			return c, err
 		}
 		c.nodes = append(c.nodes, b)
 	}
-	if s.begun != nil {
-		return c, s.begun(ctx, c)
+	if s.afterStart != nil {
+		return c, s.afterStart(ctx, c)
 	}
 	return c, nil
 }
@@ -73,7 +73,7 @@ func (c *cluster) restart() error {
 		if !b.stopping.Load() {
 			continue
 		}
-		b, err := c.shop.start(c.system, b.at)
+		b, err := c.workspace.start(c.system, b.cfg)
 		if err != nil {
 			return err
 		}
@@ -91,8 +91,8 @@ func (c *cluster) addrs() []string {
 	return all
 }
 
-// reachable waits until all brokers accept connections.
-func (c *cluster) reachable(ctx context.Context) error {
+// awaitListening waits until all brokers accept connections.
+func (c *cluster) awaitListening(ctx context.Context) error {
 	for _, b := range c.nodes {
 		for {
 			nc, err := net.Dial("tcp", b.addr)
@@ -120,7 +120,7 @@ func (c *cluster) pause(ctx context.Context, d time.Duration) error {
 		return ctx.Err()
 	}
 	for _, b := range c.nodes {
-		if err := b.hasEnded(); err != nil {
+		if err := b.checkRunning(); err != nil {
 			return err
 		}
 	}
@@ -148,10 +148,10 @@ func (c *cluster) residentMiB() (sum float64, err error) {
 	return sum, nil
 }
 
-// busy returns the total CPU time of the brokers.
-func (c *cluster) busy() (sum time.Duration, err error) {
+// cpuTime returns the total CPU time of the brokers.
+func (c *cluster) cpuTime() (sum time.Duration, err error) {
 	for _, b := range c.nodes {
-		one, err := b.busy()
+		one, err := b.cpuTime()
 		if err != nil {
 			return 0, err
 		}
@@ -160,8 +160,8 @@ func (c *cluster) busy() (sum time.Duration, err error) {
 	return sum, nil
 }
 
-// layout returns the node-count part of a result name, or "" for one node.
-func layout(nodes int) string {
+// nodesSuffix returns the node-count part of a result name, or "" for one node.
+func nodesSuffix(nodes int) string {
 	if nodes == 1 {
 		return ""
 	}

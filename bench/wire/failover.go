@@ -18,27 +18,27 @@ import (
 // partition 0 is killed and restarted.
 type failover struct {
 	nodes, partitions int
-	calm              time.Duration // wait before the kill and after recovery
+	steady            time.Duration // wait before the kill and after recovery
 }
 
 func (l failover) name() string {
-	return fmt.Sprintf("KafkaFailover%s/partitions=%d", layout(l.nodes), l.partitions)
+	return fmt.Sprintf("KafkaFailover%s/partitions=%d", nodesSuffix(l.nodes), l.partitions)
 }
 
 const (
 	// failoverPartitions is enough for every node to lead some partitions.
 	failoverPartitions = 12
-	// flowingAcks is the number of acknowledgements that show a partition is making progress.
-	flowingAcks = 10
+	// progressAcks is the number of acknowledgements that show a partition is making progress.
+	progressAcks = 10
 	// failoverPoll is the polling interval for progress checks.
 	failoverPoll = 20 * time.Millisecond
-	// failoverMax is the timeout for a cluster to resume or to be fully in sync again.
-	failoverMax = 90 * time.Second
+	// failoverTimeout is the timeout for a cluster to resume or to be fully in sync again.
+	failoverTimeout = 90 * time.Second
 )
 
-// turn runs the workload on one cluster. The result is the longest time that any partition's client
+// run runs the workload on one cluster. The result is the longest time that any partition's client
 // went without an acknowledgement.
-func (l failover) turn(ctx context.Context, on *cluster, topic string, r *results) (err error) {
+func (l failover) run(ctx context.Context, on *cluster, topic string, r *results) (err error) {
 	admin, err := on.client()
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func (l failover) turn(ctx context.Context, on *cluster, topic string, r *result
 	if err := on.createTopic(ctx, admin, topic, int32(l.partitions)); err != nil {
 		return err
 	}
-	if _, err := on.whole(ctx, admin, topic); err != nil {
+	if _, err := on.awaitInSync(ctx, admin, topic); err != nil {
 		return err
 	}
 	writers, stop := make([]*writer, l.partitions), func() error { return nil }
@@ -60,13 +60,13 @@ func (l failover) turn(ctx context.Context, on *cluster, topic string, r *result
 			err = deleteTopic(ctx, admin, topic)
 		}
 	}()
-	if err := on.flowing(ctx, writers); err != nil {
+	if err := on.awaitProgress(ctx, writers); err != nil {
 		return err
 	}
-	if err := on.pause(ctx, l.calm); err != nil {
+	if err := on.pause(ctx, l.steady); err != nil {
 		return err
 	}
-	leader, err := on.whole(ctx, admin, topic)
+	leader, err := on.awaitInSync(ctx, admin, topic)
 	if err != nil {
 		return err
 	}
@@ -76,10 +76,10 @@ func (l failover) turn(ctx context.Context, on *cluster, topic string, r *result
 	if err := on.nodes[leader-1].kill(); err != nil {
 		return err
 	}
-	if err := on.flowing(ctx, writers); err != nil {
+	if err := on.awaitProgress(ctx, writers); err != nil {
 		return err
 	}
-	if err := on.pause(ctx, l.calm); err != nil {
+	if err := on.pause(ctx, l.steady); err != nil {
 		return err
 	}
 	longest := time.Duration(0)
@@ -90,13 +90,13 @@ func (l failover) turn(ctx context.Context, on *cluster, topic string, r *result
 	if err := on.restart(); err != nil {
 		return err
 	}
-	_, err = on.whole(ctx, admin, topic)
+	_, err = on.awaitInSync(ctx, admin, topic)
 	return err
 }
 
-// whole waits until all replicas of the topic are in sync and returns the leader of partition 0.
-func (c *cluster) whole(ctx context.Context, admin *kgo.Client, topic string) (leader int, err error) {
-	for due := time.Now().Add(failoverMax); ; {
+// awaitInSync waits until all replicas of the topic are in sync and returns the leader of partition 0.
+func (c *cluster) awaitInSync(ctx context.Context, admin *kgo.Client, topic string) (leader int, err error) {
+	for due := time.Now().Add(failoverTimeout); ; {
 		req := kmsg.NewPtrMetadataRequest()
 		t := kmsg.NewMetadataRequestTopic()
 		t.Topic = kmsg.StringPtr(topic)
@@ -110,7 +110,7 @@ func (c *cluster) whole(ctx context.Context, admin *kgo.Client, topic string) (l
 			}
 		}
 		if time.Now().After(due) {
-			return 0, fmt.Errorf("%s: the partitions of %s are not in sync on %d nodes after %v", c.system.name, topic, len(c.nodes), failoverMax)
+			return 0, fmt.Errorf("%s: the partitions of %s are not in sync on %d nodes after %v", c.system.name, topic, len(c.nodes), failoverTimeout)
 		}
 		if err := c.pause(ctx, failoverPoll); err != nil {
 			return 0, err
@@ -131,13 +131,13 @@ func (c *cluster) allInSync(t *kmsg.MetadataResponseTopic) bool {
 	return true
 }
 
-// flowing waits until every writer has received flowingAcks more acknowledgements.
-func (c *cluster) flowing(ctx context.Context, writers []*writer) error {
-	due := time.Now().Add(failoverMax)
+// awaitProgress waits until every writer has received progressAcks more acknowledgements.
+func (c *cluster) awaitProgress(ctx context.Context, writers []*writer) error {
+	due := time.Now().Add(failoverTimeout)
 	for i, w := range writers {
-		for from := w.count(); w.count() < from+flowingAcks; {
+		for from := w.count(); w.count() < from+progressAcks; {
 			if time.Now().After(due) {
-				return fmt.Errorf("%s: partition %d acknowledges nothing after %v", c.system.name, i, failoverMax)
+				return fmt.Errorf("%s: partition %d acknowledges nothing after %v", c.system.name, i, failoverTimeout)
 			}
 			if err := c.pause(ctx, failoverPoll); err != nil {
 				return err

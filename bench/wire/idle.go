@@ -11,26 +11,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// idling is a workload of idle group members, which stay connected, wait for records and send
+// idleLoad is a workload of idle group members, which stay connected, wait for records and send
 // heartbeats.
-type idling struct {
+type idleLoad struct {
 	consumers, groups int
-	settle, watch     time.Duration
+	settle, window    time.Duration
 }
 
 const (
 	// idlePartitions is enough for every member of a group to be assigned a partition.
 	idlePartitions = 12
-	// joining is the number of consumers started at a time.
-	joining = 50
+	// joinBatch is the number of consumers started at a time.
+	joinBatch = 50
 )
 
-func (l idling) name() string {
+func (l idleLoad) name() string {
 	return fmt.Sprintf("KafkaIdle/consumers=%d/groups=%d", l.consumers, l.groups)
 }
 
 // run measures the consumers' CPU and memory cost on an otherwise idle broker.
-func (l idling) run(ctx context.Context, w *workshop, s system, r *results) (err error) {
+func (l idleLoad) run(ctx context.Context, w *workspace, s system, r *results) (err error) {
 	c, err := w.launch(ctx, s, 1)
 	if err != nil {
 		return err
@@ -79,37 +79,37 @@ func (l idling) run(ctx context.Context, w *workshop, s system, r *results) (err
 		if err != nil {
 			return err
 		}
-		if i%joining == joining-1 {
+		if i%joinBatch == joinBatch-1 {
 			if err := c.pause(ctx, 100*time.Millisecond); err != nil {
 				return err
 			}
 		}
 	}
-	for calm := 0; calm < int(l.settle/time.Second)+1; calm++ { // consecutive seconds with all partitions assigned
+	for stable := 0; stable < int(l.settle/time.Second)+1; stable++ { // consecutive seconds with all partitions assigned
 		for g := range assigned {
 			if assigned[g].Load() != idlePartitions {
-				calm = 0
+				stable = 0
 			}
 		}
 		if err := c.pause(ctx, time.Second); err != nil {
 			return err
 		}
 	}
-	busy, err := c.busy()
+	cpuBefore, err := c.cpuTime()
 	if err != nil {
 		return err
 	}
-	begun := time.Now()
-	if err := c.pause(ctx, l.watch); err != nil {
+	start := time.Now()
+	if err := c.pause(ctx, l.window); err != nil {
 		return err
 	}
-	after, err := c.busy()
+	cpuAfter, err := c.cpuTime()
 	if err != nil {
 		return err
 	}
-	took := time.Since(begun)
+	took := time.Since(start)
 	memory, err := c.residentMiB()
-	r.add(sample{bench: l.name(), system: s.name, unit: "core-%", value: 100 * (after - busy).Seconds() / took.Seconds()})
+	r.add(sample{bench: l.name(), system: s.name, unit: "core-%", value: 100 * (cpuAfter - cpuBefore).Seconds() / took.Seconds()})
 	r.add(sample{bench: l.name(), system: s.name, unit: "KiB/consumer", value: (memory - before) * 1024 / float64(l.consumers)})
 	return err
 }

@@ -15,8 +15,8 @@ import (
 type load struct {
 	part, name string
 	nodes      int // cluster size
-	turn       func(ctx context.Context, on *cluster, topic string, r *results) error
-	without    []string // systems that skip this workload
+	run        func(ctx context.Context, on *cluster, topic string, r *results) error
+	skip       []string // systems that skip this workload
 }
 
 // loginsPerMinute is the rate of background authentications in the synchronous produce workload.
@@ -24,44 +24,44 @@ const loginsPerMinute = 1000
 
 // singleLoads returns the single-broker workloads.
 func (s *settings) singleLoads() (loads []load) {
-	for _, of := range []stream{
+	for _, of := range []throughputLoad{
 		{nodes: 1, size: size1KiB, records: s.scaled(500_000)},
 		{nodes: 1, size: size100B, records: s.scaled(3_000_000)},
 	} {
-		loads = append(loads, load{part: "stream", name: "stream-" + of.size.name, nodes: of.nodes, turn: of.turn})
+		loads = append(loads, load{part: "stream", name: "stream-" + of.size.name, nodes: of.nodes, run: of.run})
 	}
-	for _, of := range []waiting{
+	for _, of := range []syncLoad{
 		{nodes: 1, clients: 1, partitions: partitions, records: s.scaled(2_000), bytes: size1KiB.bytes},
 		{nodes: 1, clients: 64, partitions: partitions, records: s.scaled(12_000), bytes: size1KiB.bytes},
 		{nodes: 1, clients: 1, partitions: partitions, records: s.scaled(2_000), bytes: size1KiB.bytes, logins: loginsPerMinute},
 	} {
-		loads = append(loads, load{part: "sync", name: fmt.Sprintf("sync-%d-%d", of.clients, of.logins), nodes: of.nodes, turn: of.turn,
-			without: []string{"kfake-fsync"}}) // with an fsync per record, 64 clients would take a minute
+		loads = append(loads, load{part: "sync", name: fmt.Sprintf("sync-%d-%d", of.clients, of.logins), nodes: of.nodes, run: of.run,
+			skip: []string{"kfake-fsync"}}) // with an fsync per record, 64 clients would take a minute
 	}
-	of := committing{records: s.scaled(100_000), each: 100}
-	loads = append(loads, load{part: "transactions", name: "transactions", nodes: 1, turn: of.turn})
-	bills := billing{records: s.scaled(200_000)}
-	return append(loads, load{part: "streams", name: "streams", nodes: 1, turn: bills.turn, without: []string{"kfake", "kfake-fsync", rights}})
+	of := transactionLoad{records: s.scaled(100_000), perTransaction: 100}
+	loads = append(loads, load{part: "transactions", name: "transactions", nodes: 1, run: of.run})
+	streams := kafkaStreamsLoad{records: s.scaled(200_000)}
+	return append(loads, load{part: "streams", name: "streams", nodes: 1, run: streams.run, skip: []string{"kfake", "kfake-fsync", aclSystem}})
 }
 
 // clusterLoads returns the multi-node workloads.
 func (s *settings) clusterLoads() (loads []load) {
-	flow := stream{nodes: clusterNodes, size: size1KiB, records: s.scaled(200_000)}
-	loads = append(loads, load{part: "cluster", name: "cluster-stream", nodes: flow.nodes, turn: flow.turn})
-	for _, of := range []waiting{
+	throughput := throughputLoad{nodes: clusterNodes, size: size1KiB, records: s.scaled(200_000)}
+	loads = append(loads, load{part: "cluster", name: "cluster-stream", nodes: throughput.nodes, run: throughput.run})
+	for _, of := range []syncLoad{
 		{nodes: clusterNodes, clients: 1, partitions: partitions, records: s.scaled(1_000), bytes: size1KiB.bytes},
-		{nodes: clusterNodes, clients: 128, partitions: 128, own: true, records: s.scaled(10_000), bytes: size1KiB.bytes},
+		{nodes: clusterNodes, clients: 128, partitions: 128, pinned: true, records: s.scaled(10_000), bytes: size1KiB.bytes},
 	} {
-		loads = append(loads, load{part: "cluster", name: fmt.Sprintf("cluster-sync-%d", of.clients), nodes: of.nodes, turn: of.turn})
+		loads = append(loads, load{part: "cluster", name: fmt.Sprintf("cluster-sync-%d", of.clients), nodes: of.nodes, run: of.run})
 	}
-	crash := failover{nodes: clusterNodes, partitions: failoverPartitions, calm: time.Duration(s.scaled(3000)) * time.Millisecond}
-	return append(loads, load{part: "failover", name: "failover", nodes: crash.nodes, turn: crash.turn})
+	crash := failover{nodes: clusterNodes, partitions: failoverPartitions, steady: time.Duration(s.scaled(3000)) * time.Millisecond}
+	return append(loads, load{part: "failover", name: "failover", nodes: crash.nodes, run: crash.run})
 }
 
-// takeTurns runs the selected workloads, which must all have the same node count. The clusters of
+// runLoads runs the selected workloads, which must all have the same node count. The clusters of
 // all systems stay up together and run each workload in turn.
-func (s *settings) takeTurns(ctx context.Context, w *workshop, systems []system, loads []load, r *results, say func(string)) (err error) {
-	loads = slices.DeleteFunc(loads, func(l load) bool { return !chosen(s.only, l.part) })
+func (s *settings) runLoads(ctx context.Context, w *workspace, systems []system, loads []load, r *results, progress func(string)) (err error) {
+	loads = slices.DeleteFunc(loads, func(l load) bool { return !selected(s.only, l.part) })
 	if len(loads) == 0 {
 		return nil
 	}
@@ -73,7 +73,7 @@ func (s *settings) takeTurns(ctx context.Context, w *workshop, systems []system,
 		}
 	}()
 	for _, sys := range systems {
-		say(fmt.Sprintf("starting %s%s", sys.name, layout(nodes)))
+		progress(fmt.Sprintf("starting %s%s", sys.name, nodesSuffix(nodes)))
 		c, err := w.launch(ctx, sys, nodes)
 		if err != nil {
 			return err
@@ -90,15 +90,15 @@ func (s *settings) takeTurns(ctx context.Context, w *workshop, systems []system,
 	}
 	for _, l := range loads {
 		for round := range s.rounds + 1 {
-			r.warming = round == 0
+			r.warmUp = round == 0
 			for i := range clusters {
 				c := clusters[(i+round)%len(clusters)]
-				if slices.Contains(l.without, c.system.name) {
+				if slices.Contains(l.skip, c.system.name) {
 					continue
 				}
-				say(fmt.Sprintf("round %d: %s: %s", round, l.name, c.system.name))
-				settle()
-				if err := l.turn(ctx, c, fmt.Sprintf("%s-%d", l.name, round), r); err != nil {
+				progress(fmt.Sprintf("round %d: %s: %s", round, l.name, c.system.name))
+				dropCaches()
+				if err := l.run(ctx, c, fmt.Sprintf("%s-%d", l.name, round), r); err != nil {
 					return fmt.Errorf("%s: %s: %w", l.name, c.system.name, err)
 				}
 			}
@@ -119,16 +119,16 @@ func idleMemory(ctx context.Context, clusters []*cluster, r *results) error {
 		if err != nil {
 			return err
 		}
-		r.add(sample{bench: "KafkaMemory" + layout(len(c.nodes)) + "/load=none", system: c.system.name, value: idle, unit: "RSS-MiB"})
+		r.add(sample{bench: "KafkaMemory" + nodesSuffix(len(c.nodes)) + "/load=none", system: c.system.name, value: idle, unit: "RSS-MiB"})
 	}
 	return nil
 }
 
-// settle flushes dirty pages, so that one system's writes do not slow the next, and drops the page
+// dropCaches flushes dirty pages, so that one system's writes do not slow the next, and drops the page
 // cache. On a virtual machine, memory beyond the first few gigabytes can be half as fast, and the
 // system that fills the cache first would leave that memory to the others. Dropping the cache
 // requires root; without it, results are valid only for the first few gigabytes.
-func settle() {
+func dropCaches() {
 	unix.Sync()
 	_ = os.WriteFile("/proc/sys/vm/drop_caches", []byte("1"), 0)
 }

@@ -96,7 +96,7 @@ func list(f *flag.FlagSet, into *[]string, name, usage string, of []string) {
 	})
 }
 
-func chosen(list []string, name string) bool { return len(list) == 0 || slices.Contains(list, name) }
+func selected(list []string, name string) bool { return len(list) == 0 || slices.Contains(list, name) }
 
 // scaled returns n times the scale, at least 1.
 func (s *settings) scaled(n int) int { return max(1, int(float64(n)*s.scale)) }
@@ -105,56 +105,56 @@ func (s *settings) scaled(n int) int { return max(1, int(float64(n)*s.scale)) }
 func (s *settings) run(ctx context.Context, r *results, diagnostics io.Writer) (err error) {
 	var all []system
 	for _, sys := range systems() {
-		if chosen(s.systems, sys.name) {
+		if selected(s.systems, sys.name) {
 			all = append(all, sys)
 		}
 	}
 	if s.before != "" {
-		all = append(all, leatOf("leat-before", s.before))
+		all = append(all, leatBinary("leat-before", s.before))
 	}
-	needKafka := chosen(s.only, "streams") || slices.ContainsFunc(all, func(sys system) bool { return strings.HasPrefix(sys.name, "kafka") })
-	w, err := openWorkshop(ctx, s.data, needKafka)
+	needKafka := selected(s.only, "streams") || slices.ContainsFunc(all, func(sys system) bool { return strings.HasPrefix(sys.name, "kafka") })
+	w, err := newWorkspace(ctx, s.data, needKafka)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
 	w.leatFlags = s.leat
-	begun := time.Now()
-	say := func(what string) {
-		_, _ = fmt.Fprintf(diagnostics, "%6.1fs %s\n", time.Since(begun).Seconds(), what) // progress output is best effort
+	start := time.Now()
+	progress := func(what string) {
+		_, _ = fmt.Fprintf(diagnostics, "%6.1fs %s\n", time.Since(start).Seconds(), what) // progress output is best effort
 	}
-	if err := s.takeTurns(ctx, w, all, s.singleLoads(), r, say); err != nil {
+	if err := s.runLoads(ctx, w, all, s.singleLoads(), r, progress); err != nil {
 		return err
 	}
 	// The remaining parts skip the test doubles and the ACL variant.
 	all = slices.DeleteFunc(all, func(sys system) bool {
-		return !strings.HasPrefix(sys.name, "leat") && sys.name != "kafka" || sys.name == rights
+		return !strings.HasPrefix(sys.name, "leat") && sys.name != "kafka" || sys.name == aclSystem
 	})
-	if chosen(s.only, "start") {
+	if selected(s.only, "start") {
 		for round := range s.rounds + 1 {
-			r.warming = round == 0
+			r.warmUp = round == 0
 			for _, sys := range all {
-				say(fmt.Sprintf("round %d: start: %s", round, sys.name))
-				settle()
-				if err := starting(ctx, w, sys, r); err != nil {
+				progress(fmt.Sprintf("round %d: start: %s", round, sys.name))
+				dropCaches()
+				if err := measureStartup(ctx, w, sys, r); err != nil {
 					return err
 				}
 			}
 		}
 	}
-	if chosen(s.only, "idle") {
-		r.warming = false
-		load := idling{consumers: s.scaled(1000), groups: s.scaled(100), settle: 3 * time.Second, watch: 20 * time.Second}
+	if selected(s.only, "idle") {
+		r.warmUp = false
+		load := idleLoad{consumers: s.scaled(1000), groups: s.scaled(100), settle: 3 * time.Second, window: 20 * time.Second}
 		for _, sys := range all {
-			say("idle: " + sys.name)
+			progress("idle: " + sys.name)
 			if err := load.run(ctx, w, sys, r); err != nil {
 				return fmt.Errorf("idle consumers: %s: %w", sys.name, err)
 			}
 		}
 	}
-	if err := s.takeTurns(ctx, w, all, s.clusterLoads(), r, say); err != nil {
+	if err := s.runLoads(ctx, w, all, s.clusterLoads(), r, progress); err != nil {
 		return err
 	}
-	say("done")
+	progress("done")
 	return nil
 }

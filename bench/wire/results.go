@@ -22,9 +22,9 @@ type series struct{ bench, system, unit string }
 
 // results holds the measurements of all rounds except the warm-up.
 type results struct {
-	out     io.Writer // receives one line per sample, in Go benchmark format
-	warming bool      // the current round is a warm-up
-	series  map[series][]float64
+	out    io.Writer // receives one line per sample, in Go benchmark format
+	warmUp bool      // the current round is a warm-up
+	series map[series][]float64
 }
 
 func newResults(out io.Writer) *results {
@@ -34,7 +34,7 @@ func newResults(out io.Writer) *results {
 // add records a sample.
 func (r *results) add(s sample) {
 	note := ""
-	if r.warming {
+	if r.warmUp {
 		note = "# warming up: "
 	} else {
 		key := series{s.bench, s.system, s.unit}

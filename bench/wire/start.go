@@ -11,9 +11,9 @@ import (
 // startTopic receives the records that measure startup time.
 const startTopic = "start"
 
-// starting measures the time from process start to the first acknowledged record: first on an empty
+// measureStartup measures the time from process start to the first acknowledged record: first on an empty
 // directory, including topic creation, then after a restart on the same directory.
-func starting(ctx context.Context, w *workshop, s system, r *results) error {
+func measureStartup(ctx context.Context, w *workspace, s system, r *results) error {
 	c, err := w.launch(ctx, s, 1)
 	if err != nil {
 		return err
@@ -37,7 +37,7 @@ func starting(ctx context.Context, w *workshop, s system, r *results) error {
 // firstAck retries until a record is acknowledged and returns the time since the first broker's
 // process started.
 func (c *cluster) firstAck(ctx context.Context, create bool) (time.Duration, error) {
-	if err := c.reachable(ctx); err != nil {
+	if err := c.awaitListening(ctx); err != nil {
 		return 0, err
 	}
 	client, err := c.client(kgo.DefaultProduceTopic(startTopic), kgo.ProducerLinger(0))
@@ -55,7 +55,7 @@ func (c *cluster) firstAck(ctx context.Context, create bool) (time.Duration, err
 	}
 	for {
 		if client.ProduceSync(ctx, &kgo.Record{Value: []byte("first")}).FirstErr() == nil {
-			return time.Since(c.nodes[0].begun), nil
+			return time.Since(c.nodes[0].started), nil
 		}
 		if err := c.pause(ctx, 5*time.Millisecond); err != nil {
 			return 0, err

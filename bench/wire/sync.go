@@ -13,28 +13,28 @@ import (
 	"github.com/leatlog/leat/bench"
 )
 
-// waiting is a workload of synchronous producers, which wait for each acknowledgement before
+// syncLoad is a workload of synchronous producers, which wait for each acknowledgement before
 // sending the next record. Each has its own connections and no linger.
-type waiting struct {
+type syncLoad struct {
 	nodes      int
 	clients    int
 	partitions int
-	own        bool // pin each client to one partition instead of using the default partitioner
+	pinned     bool // pin each client to one partition instead of using the default partitioner
 	records    int  // total over all clients
 	bytes      int  // value size
 	logins     int  // background authentications per minute
 }
 
-func (l waiting) name() string {
-	name := fmt.Sprintf("KafkaProduceSync%s/clients=%d/size=1KiB/partitions=%d", layout(l.nodes), l.clients, l.partitions)
+func (l syncLoad) name() string {
+	name := fmt.Sprintf("KafkaProduceSync%s/clients=%d/size=1KiB/partitions=%d", nodesSuffix(l.nodes), l.clients, l.partitions)
 	if l.logins > 0 {
 		name += fmt.Sprintf("/logins=%d", l.logins)
 	}
 	return name
 }
 
-// turn runs the workload on one cluster.
-func (l waiting) turn(ctx context.Context, on *cluster, topic string, r *results) error {
+// run runs the workload on one cluster.
+func (l syncLoad) run(ctx context.Context, on *cluster, topic string, r *results) error {
 	admin, err := on.client()
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func (l waiting) turn(ctx context.Context, on *cluster, topic string, r *results
 	value := bench.NewValues(l.bytes).Next()
 	for i := range clients {
 		opts := []kgo.Opt{kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(0)}
-		if l.own {
+		if l.pinned {
 			opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		}
 		if clients[i], err = on.client(opts...); err != nil {
@@ -65,13 +65,13 @@ func (l waiting) turn(ctx context.Context, on *cluster, topic string, r *results
 		for i, c := range clients {
 			wg.Go(func() {
 				for sent.Add(1) <= int64(records) && failed.Load() == nil {
-					begun := time.Now()
+					start := time.Now()
 					if err := c.ProduceSync(ctx, &kgo.Record{Value: value, Partition: int32(i % l.partitions)}).FirstErr(); err != nil {
 						failed.CompareAndSwap(nil, &err)
 						return
 					}
 					if latency != nil {
-						latency[i].Record(time.Since(begun))
+						latency[i].Record(time.Since(start))
 					}
 				}
 			})
@@ -93,8 +93,8 @@ func (l waiting) turn(ctx context.Context, on *cluster, topic string, r *results
 	if err != nil {
 		return err
 	}
-	others := on.logIn(ctx, l.logins)
-	if err := errors.Join(send(l.records, latency), others(), m.end(l.name(), l.records, r)); err != nil {
+	stopAuthenticating := on.startAuthenticating(ctx, l.logins)
+	if err := errors.Join(send(l.records, latency), stopAuthenticating(), m.end(l.name(), l.records, r)); err != nil {
 		return err
 	}
 	for _, other := range latency[1:] {

@@ -17,33 +17,33 @@ type goal struct {
 }
 
 func goals() []goal {
-	flow := func(verb string, of size) string { return stream{nodes: 1, size: of}.name(verb) }
-	sync1, sync64 := waiting{nodes: 1, clients: 1, partitions: partitions}.name(), waiting{nodes: 1, clients: 64, partitions: partitions}.name()
-	three1 := waiting{nodes: clusterNodes, clients: 1, partitions: partitions}.name()
-	three128 := waiting{nodes: clusterNodes, clients: 128, partitions: 128}.name()
+	throughput := func(verb string, of size) string { return throughputLoad{nodes: 1, size: of}.name(verb) }
+	sync1, sync64 := syncLoad{nodes: 1, clients: 1, partitions: partitions}.name(), syncLoad{nodes: 1, clients: 64, partitions: partitions}.name()
+	three1 := syncLoad{nodes: clusterNodes, clients: 1, partitions: partitions}.name()
+	three128 := syncLoad{nodes: clusterNodes, clients: 128, partitions: 128}.name()
 	crash := failover{nodes: clusterNodes, partitions: failoverPartitions}.name()
-	idle := idling{consumers: 1000, groups: 100}.name()
-	transactions := committing{each: 100}.name()
+	idle := idleLoad{consumers: 1000, groups: 100}.name()
+	transactions := transactionLoad{perTransaction: 100}.name()
 	rate := "records/s"
 	return []goal{
-		{"produce 1 KiB, acks=all, fsynced", flow("Produce", size1KiB), rate, "kfake-fsync", 0.95, false},
-		{"the same", flow("Produce", size1KiB), rate, "kafka-flush", 1.2, false},
-		{"the same", flow("Produce", size1KiB), rate, "kafka", 1.0, false},
-		{"produce 100 B", flow("Produce", size100B), rate, "kfake", 0.9, false},
-		{"the same", flow("Produce", size100B), rate, "kafka-flush", 1.2, false},
-		{"the same", flow("Produce", size100B), rate, "kafka", 1.0, false},
-		{"consume 1 KiB", flow("Consume", size1KiB), rate, "kfake", 1.0, false},
-		{"the same", flow("Consume", size1KiB), rate, "kafka", 1.0, false},
-		{"consume 100 B", flow("Consume", size100B), rate, "kfake", 1.0, false},
-		{"the same", flow("Consume", size100B), rate, "kafka", 1.0, false},
+		{"produce 1 KiB, acks=all, fsynced", throughput("Produce", size1KiB), rate, "kfake-fsync", 0.95, false},
+		{"the same", throughput("Produce", size1KiB), rate, "kafka-flush", 1.2, false},
+		{"the same", throughput("Produce", size1KiB), rate, "kafka", 1.0, false},
+		{"produce 100 B", throughput("Produce", size100B), rate, "kfake", 0.9, false},
+		{"the same", throughput("Produce", size100B), rate, "kafka-flush", 1.2, false},
+		{"the same", throughput("Produce", size100B), rate, "kafka", 1.0, false},
+		{"consume 1 KiB", throughput("Consume", size1KiB), rate, "kfake", 1.0, false},
+		{"the same", throughput("Consume", size1KiB), rate, "kafka", 1.0, false},
+		{"consume 100 B", throughput("Consume", size100B), rate, "kfake", 1.0, false},
+		{"the same", throughput("Consume", size100B), rate, "kafka", 1.0, false},
 		{"one sync client, 1 KiB, p50", sync1, "p50-us", "kafka-flush", 0.5, true},
 		{"the same", sync1, "p50-us", "kafka", 1.0, true},
 		{"64 sync clients, 1 KiB, acks/s", sync64, rate, "kafka-flush", 3, false},
 		{"the same", sync64, rate, "kafka", 1.0, false},
 		{"transactions of 100 records of 1 KiB", transactions, rate, "kafka-flush", 2, false},
 		{"the same", transactions, rate, "kafka", 1.0, false},
-		{"rights and 10,000 rules, produce 100 B: of the rate without", flow("Produce", size100B), rate, rights, 1.03, true},
-		{"the same, consume 100 B", flow("Consume", size100B), rate, rights, 1.03, true},
+		{"rights and 10,000 rules, produce 100 B: of the rate without", throughput("Produce", size100B), rate, aclSystem, 1.03, true},
+		{"the same, consume 100 B", throughput("Consume", size100B), rate, aclSystem, 1.03, true},
 		{"resident memory, idle", "KafkaMemory/load=none", "RSS-MiB", "kafka", 1.0 / 5, true},
 		{"the same under load, 1 KiB", "KafkaMemory/load=1KiB", "RSS-MiB", "kafka", 1.0 / 3, true},
 		{"the same under load, 100 B", "KafkaMemory/load=100B", "RSS-MiB", "kafka", 1.0 / 3, true},
@@ -51,7 +51,7 @@ func goals() []goal {
 		{"the same, existing directory", "KafkaStart/dir=existing", "ms", "kafka", 1.0 / 20, true},
 		{"1,000 idle consumers in 100 groups: of a core", idle, "core-%", "", 10, true},
 		{"the same: memory of each", idle, "KiB/consumer", "", 100, true},
-		{"three nodes: produce 1 KiB", stream{nodes: clusterNodes, size: size1KiB}.name("Produce"), rate, "kafka", 1.5, false},
+		{"three nodes: produce 1 KiB", throughputLoad{nodes: clusterNodes, size: size1KiB}.name("Produce"), rate, "kafka", 1.5, false},
 		{"three nodes: one sync client, p50", three1, "p50-us", "kafka", 0.3, true},
 		{"three nodes: 128 sync clients on 128 partitions, acks/s", three128, rate, "kafka", 5, false},
 		{"three nodes, a leader killed: longest time without an ack", crash, "pause-ms", "", 2000, true},
@@ -68,7 +68,7 @@ func (r *results) table(out io.Writer) error {
 		if !ok {
 			continue
 		}
-		sign, measured, bound := ">=", ours, figure(g.bound)
+		sign, measurement, bound := ">=", ours, figure(g.bound)
 		if g.most {
 			sign = "<="
 		}
@@ -78,12 +78,12 @@ func (r *results) table(out io.Writer) error {
 			if !ok {
 				continue
 			}
-			measured, bound = ours/theirs, fmt.Sprintf("%.2f x", g.bound)
+			measurement, bound = ours/theirs, fmt.Sprintf("%.2f x", g.bound)
 			peer = fmt.Sprintf("%s %s (%s to %s)", g.against, figure(theirs), figure(l), figure(m))
-			ratio = fmt.Sprintf("%.3g", measured)
+			ratio = fmt.Sprintf("%.3g", measurement)
 		}
 		verdict := "met"
-		if g.most && measured > g.bound || !g.most && measured < g.bound {
+		if g.most && measurement > g.bound || !g.most && measurement < g.bound {
 			verdict = "**missed**"
 		}
 		fmt.Fprintf(&t, "| %s | %s | %s (%s to %s) | %s | %s | %s %s | %s |\n",

@@ -10,18 +10,18 @@ import (
 	"github.com/leatlog/leat/bench"
 )
 
-// committing is a workload in which one producer commits transactions serially.
-type committing struct {
-	records int // total
-	each    int // per transaction
+// transactionLoad is a workload in which one producer commits transactions serially.
+type transactionLoad struct {
+	records        int // total
+	perTransaction int // per transaction
 }
 
-func (l committing) name() string {
-	return fmt.Sprintf("KafkaTransactions/records=%d/size=1KiB/partitions=%d", l.each, partitions)
+func (l transactionLoad) name() string {
+	return fmt.Sprintf("KafkaTransactions/records=%d/size=1KiB/partitions=%d", l.perTransaction, partitions)
 }
 
-// turn runs the workload on one cluster.
-func (l committing) turn(ctx context.Context, on *cluster, topic string, r *results) error {
+// run runs the workload on one cluster.
+func (l transactionLoad) run(ctx context.Context, on *cluster, topic string, r *results) error {
 	client, err := on.client(kgo.DefaultProduceTopic(topic), kgo.TransactionalID(topic), kgo.ProducerLinger(0))
 	if err != nil {
 		return err
@@ -36,7 +36,7 @@ func (l committing) turn(ctx context.Context, on *cluster, topic string, r *resu
 			if err := client.BeginTransaction(); err != nil {
 				return err
 			}
-			batch := make([]*kgo.Record, l.each)
+			batch := make([]*kgo.Record, l.perTransaction)
 			for i := range batch {
 				batch[i] = &kgo.Record{Value: values.Next()}
 			}
@@ -56,8 +56,8 @@ func (l committing) turn(ctx context.Context, on *cluster, topic string, r *resu
 	if err != nil {
 		return err
 	}
-	transactions := max(1, l.records/l.each)
-	if err := errors.Join(commit(transactions), m.end(l.name(), transactions*l.each, r)); err != nil {
+	transactions := max(1, l.records/l.perTransaction)
+	if err := errors.Join(commit(transactions), m.end(l.name(), transactions*l.perTransaction, r)); err != nil {
 		return err
 	}
 	return deleteTopic(ctx, client, topic)

@@ -43,7 +43,7 @@ func TestSmallRun(t *testing.T) {
 }
 
 func TestIdle(t *testing.T) {
-	w, err := openWorkshop(t.Context(), t.TempDir(), false)
+	w, err := newWorkspace(t.Context(), t.TempDir(), false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestIdle(t *testing.T) {
 		}
 	}()
 	r := newResults(new(bytes.Buffer))
-	load := idling{consumers: 6, groups: 2}
+	load := idleLoad{consumers: 6, groups: 2}
 	if err := load.run(t.Context(), w, leat(), r); err != nil {
 		t.Fatal(err)
 	}
@@ -85,14 +85,14 @@ func TestCluster(t *testing.T) {
 	}
 }
 
-// TestBrokerEnds checks that a broker's exit yields an error naming its log file instead of a hang.
-func TestBrokerEnds(t *testing.T) {
-	w := &workshop{data: t.TempDir()}
-	c, err := w.launch(t.Context(), system{name: "false", command: func(*workshop, seat) []string { return []string{"false"} }}, 1)
+// TestBrokerExitIsReported checks that a broker's exit yields an error naming its log file instead of a hang.
+func TestBrokerExitIsReported(t *testing.T) {
+	w := &workspace{data: t.TempDir()}
+	c, err := w.launch(t.Context(), system{name: "false", command: func(*workspace, nodeConfig) []string { return []string{"false"} }}, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.reachable(t.Context()); err == nil || !strings.Contains(err.Error(), "false-1.log") {
+	if err := c.awaitListening(t.Context()); err == nil || !strings.Contains(err.Error(), "false-1.log") {
 		t.Errorf("got %v", err)
 	}
 	if err := c.stop(); err != nil {
@@ -100,7 +100,7 @@ func TestBrokerEnds(t *testing.T) {
 	}
 }
 
-func TestCancelled(t *testing.T) {
+func TestRunCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	err := run(ctx, []string{"-systems", "leat", "-data", t.TempDir()}, new(bytes.Buffer), new(bytes.Buffer))
@@ -111,16 +111,16 @@ func TestCancelled(t *testing.T) {
 
 func TestTable(t *testing.T) {
 	r := newResults(new(bytes.Buffer))
-	name := waiting{nodes: 1, clients: 64, partitions: partitions}.name()
-	r.warming = true
+	name := syncLoad{nodes: 1, clients: 64, partitions: partitions}.name()
+	r.warmUp = true
 	r.add(sample{bench: name, system: "leat", unit: "records/s", value: 1e9})
-	r.warming = false
+	r.warmUp = false
 	for _, v := range []float64{30_000, 10_000, 20_000} {
 		r.add(sample{bench: name, system: "leat", unit: "records/s", value: v})
 	}
 	r.add(sample{bench: name, system: "kafka-flush", unit: "records/s", value: 8_000})
 	r.add(sample{bench: name, system: "kafka", unit: "records/s", value: 15_000})
-	idle := idling{consumers: 1000, groups: 100}.name()
+	idle := idleLoad{consumers: 1000, groups: 100}.name()
 	r.add(sample{bench: idle, system: "leat", unit: "KiB/consumer", value: 90.04})
 	var out strings.Builder
 	if err := r.table(&out); err != nil {

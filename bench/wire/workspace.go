@@ -11,8 +11,8 @@ import (
 	"runtime"
 )
 
-// workshop holds the broker binaries and their working directory.
-type workshop struct {
+// workspace holds the broker binaries and their working directory.
+type workspace struct {
 	self  string // this program
 	leat  string // the leat binary, built from this tree
 	kafka string // Kafka's class path
@@ -30,10 +30,10 @@ func source() (string, error) {
 	return filepath.Dir(file), nil
 }
 
-// openWorkshop builds and downloads the systems. The data directory is created in parent, or in the
+// newWorkspace builds and downloads the systems. The data directory is created in parent, or in the
 // temporary directory if parent is empty.
-func openWorkshop(ctx context.Context, parent string, needKafka bool) (*workshop, error) {
-	w := new(workshop)
+func newWorkspace(ctx context.Context, parent string, needKafka bool) (*workspace, error) {
+	w := new(workspace)
 	var err error
 	if w.self, err = os.Executable(); err != nil {
 		return nil, err
@@ -41,20 +41,20 @@ func openWorkshop(ctx context.Context, parent string, needKafka bool) (*workshop
 	if w.data, err = os.MkdirTemp(parent, "leat-wire-"); err != nil {
 		return nil, err
 	}
-	if err := w.furnish(ctx, needKafka); err != nil {
+	if err := w.build(ctx, needKafka); err != nil {
 		return nil, errors.Join(err, w.close())
 	}
 	return w, nil
 }
 
-// furnish builds leat and, if needed, downloads Kafka.
-func (w *workshop) furnish(ctx context.Context, needKafka bool) error {
+// build builds leat and, if needed, downloads Kafka.
+func (w *workspace) build(ctx context.Context, needKafka bool) error {
 	src, err := source()
 	if err != nil {
 		return err
 	}
 	w.leat = filepath.Join(w.data, "leat")
-	if err := w.do(ctx, "go", "build", "-C", filepath.Join(src, "..", ".."), "-o", w.leat, "./cmd/leat"); err != nil {
+	if err := w.execute(ctx, "go", "build", "-C", filepath.Join(src, "..", ".."), "-o", w.leat, "./cmd/leat"); err != nil {
 		return err
 	}
 	if !needKafka {
@@ -70,17 +70,17 @@ func (w *workshop) furnish(ctx context.Context, needKafka bool) error {
 		return nil
 	}
 	fetched := lib + ".part" // renamed when the download is complete
-	if err := w.do(ctx, "mvn", "-B", "-ntp", "-q", "-f", filepath.Join(src, "pom.xml"),
+	if err := w.execute(ctx, "mvn", "-B", "-ntp", "-q", "-f", filepath.Join(src, "pom.xml"),
 		"-DincludeScope=runtime", "-DoutputDirectory="+fetched, "dependency:copy-dependencies"); err != nil {
 		return err
 	}
 	return os.Rename(fetched, lib)
 }
 
-func (w *workshop) close() error { return os.RemoveAll(w.data) }
+func (w *workspace) close() error { return os.RemoveAll(w.data) }
 
-// do runs a command to completion.
-func (w *workshop) do(ctx context.Context, args ...string) error {
+// execute runs a command to completion.
+func (w *workspace) execute(ctx context.Context, args ...string) error {
 	out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%v: %w\n%s", args, err, out)

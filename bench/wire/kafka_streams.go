@@ -16,20 +16,20 @@ import (
 	"github.com/leatlog/leat/bench"
 )
 
-// billing is the Kafka Streams workload, which does the same work per record as BenchmarkProcess;
+// kafkaStreamsLoad is the Kafka Streams workload, which does the same work per record as BenchmarkProcess;
 // see Billing.java.
-type billing struct{ records int }
+type kafkaStreamsLoad struct{ records int }
 
 const (
 	billingBytes = 200
 	accounts     = 100_000 // as in BenchmarkProcess
 )
 
-func (l billing) name() string { return fmt.Sprintf("KafkaStreams/size=%dB", billingBytes) }
+func (l kafkaStreamsLoad) name() string { return fmt.Sprintf("KafkaStreams/size=%dB", billingBytes) }
 
-// turn runs the workload on one cluster. It times from the first committed output record to the
+// run runs the workload on one cluster. It times from the first committed output record to the
 // last.
-func (l billing) turn(ctx context.Context, on *cluster, topic string, r *results) (err error) {
+func (l kafkaStreamsLoad) run(ctx context.Context, on *cluster, topic string, r *results) (err error) {
 	out := topic + "-out"
 	c, err := on.client(kgo.DefaultProduceTopic(topic), kgo.MaxBufferedRecords(bufferedMax),
 		kgo.ConsumeTopics(out), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
@@ -57,7 +57,7 @@ func (l billing) turn(ctx context.Context, on *cluster, topic string, r *results
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
-	var m measured
+	var m measurement
 	done, first := 0, 0
 	for done < l.records {
 		fetches := c.PollFetches(ctx)
@@ -82,11 +82,11 @@ func startBilling(on *cluster, from, to string) (stop func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command("java", "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", on.shop.kafka,
-		filepath.Join(src, "Billing.java"), strings.Join(on.addrs(), ","), from, to, filepath.Join(on.nodes[0].at.dir, from))
+	cmd := exec.Command("java", "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", on.workspace.kafka,
+		filepath.Join(src, "Billing.java"), strings.Join(on.addrs(), ","), from, to, filepath.Join(on.nodes[0].cfg.dir, from))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	var said strings.Builder
-	cmd.Stderr = &said
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
 	input, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func startBilling(on *cluster, from, to string) (stop func() error, err error) {
 	return func() error {
 		_ = input.Close() // the process may have exited
 		if err := cmd.Wait(); err != nil {
-			return fmt.Errorf("running Billing.java: %w\n%s", err, said.String())
+			return fmt.Errorf("running Billing.java: %w\n%s", err, stderr.String())
 		}
 		return nil
 	}, nil

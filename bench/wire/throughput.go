@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	// slab is how many record structs are allocated at a time.
-	slab = 256
-	// touches is the number of warm-up records, which pay for connections, metadata and a producer
+	// slabRecords is how many record structs are allocated at a time.
+	slabRecords = 256
+	// warmUpRecords is the number of warm-up records, which pay for connections, metadata and a producer
 	// ID before timing starts.
-	touches = 18
-	// memoryEvery is the sampling interval for broker memory under load.
-	memoryEvery = 20 * time.Millisecond
+	warmUpRecords = 18
+	// memoryInterval is the sampling interval for broker memory under load.
+	memoryInterval = 20 * time.Millisecond
 )
 
-// stream is a workload that produces records at full speed and then consumes them from the start.
-type stream struct {
+// throughputLoad is a workload that produces records at full speed and then consumes them from the start.
+type throughputLoad struct {
 	nodes   int
 	size    size
 	records int
@@ -35,12 +35,12 @@ type size struct {
 	bytes int
 }
 
-func (l stream) name(verb string) string {
-	return fmt.Sprintf("Kafka%s%s/size=%s/partitions=%d", verb, layout(l.nodes), l.size.name, partitions)
+func (l throughputLoad) name(verb string) string {
+	return fmt.Sprintf("Kafka%s%s/size=%s/partitions=%d", verb, nodesSuffix(l.nodes), l.size.name, partitions)
 }
 
-// turn runs the workload on one cluster.
-func (l stream) turn(ctx context.Context, on *cluster, topic string, r *results) (err error) {
+// run runs the workload on one cluster.
+func (l throughputLoad) run(ctx context.Context, on *cluster, topic string, r *results) (err error) {
 	admin, err := on.client()
 	if err != nil {
 		return err
@@ -59,41 +59,41 @@ func (l stream) turn(ctx context.Context, on *cluster, topic string, r *results)
 		err = l.consume(ctx, on, topic, records, r)
 	}
 	peak, merr := memory.stop()
-	r.add(sample{bench: "KafkaMemory" + layout(l.nodes) + "/load=" + l.size.name, system: on.system.name, value: peak, unit: "RSS-MiB"})
+	r.add(sample{bench: "KafkaMemory" + nodesSuffix(l.nodes) + "/load=" + l.size.name, system: on.system.name, value: peak, unit: "RSS-MiB"})
 	return errors.Join(err, merr)
 }
 
-// measured holds the wall-clock and CPU time at the start of a measurement.
-type measured struct {
+// measurement holds the wall-clock and CPU time at the start of a measurement.
+type measurement struct {
 	on     *cluster
-	begun  time.Time
+	start  time.Time
 	server time.Duration
 }
 
-func (c *cluster) measure() (measured, error) {
-	busy, err := c.busy()
-	return measured{c, time.Now(), busy}, err
+func (c *cluster) measure() (measurement, error) {
+	cpu, err := c.cpuTime()
+	return measurement{c, time.Now(), cpu}, err
 }
 
 // end records records/s and the brokers' CPU time per record.
-func (m measured) end(name string, records int, r *results) error {
-	took := time.Since(m.begun)
-	busy, err := m.on.busy()
+func (m measurement) end(name string, records int, r *results) error {
+	took := time.Since(m.start)
+	cpu, err := m.on.cpuTime()
 	r.add(sample{bench: name, system: m.on.system.name, value: float64(records) / took.Seconds(), unit: "records/s",
 		operations: records, took: took})
-	r.add(sample{bench: name, system: m.on.system.name, value: float64((busy - m.server).Nanoseconds()) / float64(records), unit: "server-ns/record"})
+	r.add(sample{bench: name, system: m.on.system.name, value: float64((cpu - m.server).Nanoseconds()) / float64(records), unit: "server-ns/record"})
 	return err
 }
 
 // produce returns the number of records produced, including the warm-up.
-func (l stream) produce(ctx context.Context, on *cluster, topic string, r *results) (int, error) {
+func (l throughputLoad) produce(ctx context.Context, on *cluster, topic string, r *results) (int, error) {
 	c, err := on.client(kgo.DefaultProduceTopic(topic), kgo.MaxBufferedRecords(bufferedMax))
 	if err != nil {
 		return 0, err
 	}
 	defer c.Close()
 	values := bench.NewValues(l.size.bytes)
-	for range touches {
+	for range warmUpRecords {
 		if err := c.ProduceSync(ctx, &kgo.Record{Value: values.Next()}).FirstErr(); err != nil {
 			return 0, err
 		}
@@ -111,7 +111,7 @@ func (l stream) produce(ctx context.Context, on *cluster, topic string, r *resul
 	var records []kgo.Record
 	for range l.records {
 		if len(records) == 0 {
-			records = make([]kgo.Record, slab)
+			records = make([]kgo.Record, slabRecords)
 		}
 		rec := &records[0]
 		records = records[1:]
@@ -127,11 +127,11 @@ func (l stream) produce(ctx context.Context, on *cluster, topic string, r *resul
 	if err := failed.Load(); err != nil {
 		return 0, *err
 	}
-	return l.records + touches, nil
+	return l.records + warmUpRecords, nil
 }
 
 // consume reads all records with a new consumer, whose startup is included in the timing.
-func (l stream) consume(ctx context.Context, on *cluster, topic string, records int, r *results) error {
+func (l throughputLoad) consume(ctx context.Context, on *cluster, topic string, records int, r *results) error {
 	m, err := on.measure()
 	if err != nil {
 		return err
@@ -174,7 +174,7 @@ func watchMemory(ctx context.Context, on *cluster) *memoryWatch {
 	w := &memoryWatch{cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(w.done)
-		t := time.NewTicker(memoryEvery)
+		t := time.NewTicker(memoryInterval)
 		defer t.Stop()
 		for {
 			now, err := on.residentMiB()
