@@ -9,7 +9,7 @@ each = @for d in $1; do echo "cd $$d && $2"; (cd $$d && $2) || exit 1; done
 
 .PHONY: test check gofmt tidy vet lint race adapters quickstart two-clients soak examples modules fuzz \
 	test-clients test-upgrade check-dashboard check-console torture years torture-netns torture-power \
-	torture-stopped stored bench api
+	torture-stopped stored bench results api
 
 # The gate: deterministic checks that every change must pass.
 
@@ -117,6 +117,12 @@ BENCH ?= .
 BENCHTIME ?= 1s
 bench:
 	cd bench && go test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -timeout 0 ./...
+
+# Measures leat and its peers, and rewrites the tables of bench/RESULTS.md and README.md.
+# make results RESULTS='-only ^kafka/'; see bench/README.md.
+RESULTS ?=
+results:
+	cd bench && go run ./results $(RESULTS)
 
 # Rewrites docs/api.txt after an intended change of the exported API.
 api:

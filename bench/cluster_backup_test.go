@@ -21,7 +21,7 @@ const envCopyDir = "LEAT_BENCH_COPY_DIR"
 func BenchmarkClusterCheckpoint(b *testing.B) {
 	mib := envInts(b, envReplicaMiB, 1024)[0]
 	for _, to := range []struct{ name, parent string }{{"same-disk", os.Getenv(envDir)}, {"elsewhere", cmp.Or(os.Getenv(envCopyDir), "/dev/shm")}} {
-		b.Run(fmt.Sprintf("to=%s/size=%dMiB/system=leat", to.name, mib), func(b *testing.B) { benchCheckpoint(b, dirIn(b, to.parent), int64(mib)<<20) })
+		b.Run(fmt.Sprintf("to=%s/size=%dMiB/system=leat", to.name, mib), func(b *testing.B) { benchCheckpoint(b, dirIn(b, to.parent), scaled(int64(mib)<<20)) })
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	clusterIdleWindow = 20 * time.Second
+	clusterIdleWindow = 10 * time.Second
 	// clusterIdleSettle is the delay before measuring, which lets background work from topic
 	// creation finish.
 	clusterIdleSettle = 10 * time.Second
@@ -34,9 +34,9 @@ func BenchmarkClusterIdle(b *testing.B) {
 		var memory int64
 		idle := 0
 		for b.Loop() {
-			time.Sleep(clusterIdleSettle)
+			time.Sleep(scaled(clusterIdleSettle))
 			before := totalCPUTime(b, pids)
-			time.Sleep(clusterIdleWindow)
+			time.Sleep(scaled(clusterIdleWindow))
 			cpu += totalCPUTime(b, pids) - before
 			idle++
 			for _, pid := range pids {
@@ -45,7 +45,7 @@ func BenchmarkClusterIdle(b *testing.B) {
 				memory = max(memory, n)
 			}
 		}
-		b.ReportMetric(100*cpu.Seconds()/(float64(idle)*clusterIdleWindow.Seconds()), "core-%")
+		b.ReportMetric(100*cpu.Seconds()/(float64(idle)*scaled(clusterIdleWindow).Seconds()), "core-%")
 		b.ReportMetric(float64(memory)/(1<<20), "RSS-MiB")
 		b.ReportMetric(created.Seconds(), "create-s")
 	})

@@ -16,7 +16,7 @@ const envReplicaMiB = "LEAT_BENCH_REPLICA_MIB"
 // a large partition under a steady foreground load.
 func BenchmarkClusterNewReplica(b *testing.B) {
 	mib := envInts(b, envReplicaMiB, 1024)[0]
-	b.Run(fmt.Sprintf("size=%dMiB/system=leat", mib), func(b *testing.B) { benchNewReplica(b, int64(mib)<<20) })
+	b.Run(fmt.Sprintf("size=%dMiB/system=leat", mib), func(b *testing.B) { benchNewReplica(b, scaled(int64(mib)<<20)) })
 }
 
 func benchNewReplica(b *testing.B, total int64) {
@@ -49,7 +49,7 @@ func benchNewReplica(b *testing.B, total int64) {
 }
 
 // fillUnderLoad fills the topic with total bytes, then starts a steady load on another topic. It
-// returns the load and the latencies of its first ten seconds.
+// returns the load and the latencies of its first five seconds.
 func (c *clusterProcs) fillUnderLoad(ctx context.Context, total int64) (load *steadyLoad, before *Latencies) {
 	const partitions = 3
 	c.b.Helper()
@@ -62,7 +62,7 @@ func (c *clusterProcs) fillUnderLoad(ctx context.Context, total int64) (load *st
 	c.b.Cleanup(load.stop)
 	load.awaitProgress()
 	load.take()
-	time.Sleep(10 * time.Second) // the measurement window
+	time.Sleep(scaled(5 * time.Second)) // the measurement window
 	_, before, errs := load.take()
 	mustHaveNoErrors(c.b, "before", errs)
 	return load, before

@@ -133,7 +133,7 @@ func openStored(b *testing.B, s System, sz size) (Instance, Config, int64) {
 	b.Helper()
 	cfg := Config{Dir: dataDir(b), Partitions: partitions(b), RecordBytes: int(sz.bytes)}
 	in := open(b, s, cfg)
-	stored, err := fill(context.Background(), in, NewValues(int(sz.bytes)), consumeStoredBytes)
+	stored, err := fill(context.Background(), in, NewValues(int(sz.bytes)), scaled[int64](consumeStoredBytes))
 	must(b, err)
 	must(b, in.Close())
 	return open(b, s, cfg), cfg, stored
@@ -155,7 +155,7 @@ func benchConsumeTail(b *testing.B, s System, sz size) {
 	visit := func(value []byte) { bytes += int64(len(value)) }
 	more := func() {
 		must(b, c.Pause(ctx))
-		for n := int64(0); n < consumeTailBytes; n += sz.bytes {
+		for n := int64(0); n < scaled[int64](consumeTailBytes); n += sz.bytes {
 			if err := p.Send(ctx, nil, values.Next()); err != nil {
 				b.Fatal(err)
 			}

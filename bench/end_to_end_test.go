@@ -54,7 +54,7 @@ func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
 
 	perSecond, full := int(rate), 0.0
 	if rate == halfLoad {
-		full, err = maxRate(ctx, p, c, values, maxRateTime)
+		full, err = maxRate(ctx, p, c, values, scaled(maxRateTime))
 		must(b, err)
 		perSecond = max(1, int(full/2))
 	}

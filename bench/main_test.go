@@ -41,6 +41,15 @@ func stored() []size {
 	return []size{size1GiB}
 }
 
+// scaled returns a size or duration, or a hundredth of it with -short. Benchmark names keep the full
+// size, so the results of a short run are only a smoke test.
+func scaled[T ~int | ~int64](n T) T {
+	if testing.Short() {
+		return n / 100
+	}
+	return n
+}
+
 // partitions returns the partition count for benchmarks that do not vary it.
 func partitions(b testing.TB) int {
 	b.Helper()

@@ -95,7 +95,7 @@ func openInChild(req openRequest) (openReport, error) {
 
 // BenchmarkOpen opens a cleanly closed log in a new process. ns/op is the mean duration of Open
 // alone. RSS-MiB is the idle resident memory after Open, and base-RSS-MiB before it (the Go runtime
-// and this binary, which links every system).
+// and this binary, which links every system). added-RSS-MiB is the difference.
 func BenchmarkOpen(b *testing.B) {
 	for _, amount := range append([]size{{"empty", 0}}, stored()...) {
 		b.Run("size="+amount.name, func(b *testing.B) {
@@ -112,7 +112,7 @@ func BenchmarkOpen(b *testing.B) {
 func benchOpen(b *testing.B, s System, amount size) {
 	cfg := Config{Dir: dataDir(b), Partitions: partitions(b), RecordBytes: int(size1KiB.bytes)}
 	in := open(b, s, cfg)
-	_, err := fill(context.Background(), in, NewValues(cfg.RecordBytes), amount.bytes)
+	_, err := fill(context.Background(), in, NewValues(cfg.RecordBytes), scaled(amount.bytes))
 	must(b, err)
 	must(b, in.Close())
 
@@ -131,4 +131,5 @@ func benchOpen(b *testing.B, s System, amount size) {
 	b.ReportMetric(float64(elapsed.Nanoseconds())/float64(b.N), "ns/op")
 	b.ReportMetric(float64(base)/(1<<20), "base-RSS-MiB")
 	b.ReportMetric(float64(rss)/(1<<20), "RSS-MiB")
+	b.ReportMetric(float64(rss-base)/(1<<20), "added-RSS-MiB")
 }

@@ -152,11 +152,12 @@ func BenchmarkProcess(b *testing.B) {
 // BenchmarkTableGet looks up 100 B rows serially. from=warm reads every row once first; from=cold
 // first evicts the table from the page cache.
 func BenchmarkTableGet(b *testing.B) {
-	n := envInts(b, envRows, 1_000_000)[0]
+	size := envInts(b, envRows, 1_000_000)[0]
+	n := scaled(size)
 	dir := dataDir(b)
 	filled := false
 	for _, from := range []string{"warm", "cold"} {
-		b.Run(fmt.Sprintf("rows=%d/from=%s/system=leat", n, from), func(b *testing.B) {
+		b.Run(fmt.Sprintf("rows=%d/from=%s/system=leat", size, from), func(b *testing.B) {
 			if !filled {
 				fillTable(b, dir, n)
 				filled = true

@@ -37,7 +37,7 @@ type nodeConfig struct {
 	raft []int // inter-node ports of all nodes, starting with node 1
 }
 
-// systems returns all systems, in the order of the table's columns.
+// systems returns all systems.
 func systems() []system {
 	return []system{leat(), leatWithACLs(), kfake(false), kfake(true), kafka(false), kafka(true)}
 }

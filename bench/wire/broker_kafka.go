@@ -14,7 +14,8 @@ var kafkaJVM = []string{"-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxG
 	"-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true"}
 
 // kafka is Apache Kafka in KRaft mode, with each node both broker and controller. It uses the
-// defaults or, if flush is set, an fsync per batch.
+// defaults or, if flush is set, an fsync per batch. Deleted topics leave the disk after a second
+// instead of a minute, so that the rounds do not pile up.
 func kafka(flush bool) system {
 	s := system{name: "kafka"}
 	if flush {
@@ -37,6 +38,7 @@ log.dirs=%[5]s
 offsets.topic.replication.factor=%[6]d
 transaction.state.log.replication.factor=%[6]d
 transaction.state.log.min.isr=%[7]d
+log.segment.delete.delay.ms=1000
 `, cfg.node, strings.Join(voters, ","), loopback(cfg.port), loopback(cfg.raft[cfg.node-1]), filepath.Join(cfg.dir, "data"), replicas, (replicas+1)/2)
 		if flush {
 			config += "log.flush.interval.messages=1\n" // the default flush.messages for all topics

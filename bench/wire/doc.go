@@ -3,11 +3,10 @@
 // all.
 //
 // Within each round the systems run in rotating order, and the file systems are synced before each
-// run. All rounds use the same workload sizes. The first round is discarded, and the result is the
-// median of the rest. The command streams results in Go benchmark format, for benchstat, and
-// finally prints a Markdown table that compares them with leat's targets.
+// run. All rounds use the same workload sizes. The command prints each sample in Go's benchmark
+// format, for benchstat and ../results. The first round is a warm-up and is printed as comments.
 //
-//	go run ./wire                    # the whole table
+//	go run ./wire                    # every workload and system
 //	go run ./wire -only sync -rounds 3 -systems leat,kafka
 //
 // Kafka is downloaded from Maven Central into a git-ignored directory next to this file, which

@@ -38,7 +38,7 @@ const (
 
 // run runs the workload on one cluster. The result is the longest time that any partition's client
 // went without an acknowledgement.
-func (l failover) run(ctx context.Context, on *cluster, topic string, r *results) (err error) {
+func (l failover) run(ctx context.Context, on *cluster, topic string, r *reporter) (err error) {
 	admin, err := on.client()
 	if err != nil {
 		return err

@@ -30,7 +30,7 @@ func (l idleLoad) name() string {
 }
 
 // run measures the consumers' CPU and memory cost on an otherwise idle broker.
-func (l idleLoad) run(ctx context.Context, w *workspace, s system, r *results) (err error) {
+func (l idleLoad) run(ctx context.Context, w *workspace, s system, r *reporter) (err error) {
 	c, err := w.launch(ctx, s, 1)
 	if err != nil {
 		return err

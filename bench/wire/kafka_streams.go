@@ -29,7 +29,7 @@ func (l kafkaStreamsLoad) name() string { return fmt.Sprintf("KafkaStreams/size=
 
 // run runs the workload on one cluster. It times from the first committed output record to the
 // last.
-func (l kafkaStreamsLoad) run(ctx context.Context, on *cluster, topic string, r *results) (err error) {
+func (l kafkaStreamsLoad) run(ctx context.Context, on *cluster, topic string, r *reporter) (err error) {
 	out := topic + "-out"
 	c, err := on.client(kgo.DefaultProduceTopic(topic), kgo.MaxBufferedRecords(bufferedMax),
 		kgo.ConsumeTopics(out), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()))

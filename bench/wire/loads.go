@@ -15,8 +15,9 @@ import (
 type load struct {
 	part, name string
 	nodes      int // cluster size
-	run        func(ctx context.Context, on *cluster, topic string, r *results) error
+	run        func(ctx context.Context, on *cluster, topic string, r *reporter) error
 	skip       []string // systems that skip this workload
+	noWarmUp   bool     // a round is long, and its result depends on timeouts or on a new client process
 }
 
 // loginsPerMinute is the rate of background authentications in the synchronous produce workload.
@@ -25,42 +26,46 @@ const loginsPerMinute = 1000
 // singleLoads returns the single-broker workloads.
 func (s *settings) singleLoads() (loads []load) {
 	for _, of := range []throughputLoad{
-		{nodes: 1, size: size1KiB, records: s.scaled(500_000)},
-		{nodes: 1, size: size100B, records: s.scaled(3_000_000)},
+		{nodes: 1, size: size1KiB, records: s.scaled(300_000)},
+		{nodes: 1, size: size100B, records: s.scaled(1_500_000)},
 	} {
 		loads = append(loads, load{part: "stream", name: "stream-" + of.size.name, nodes: of.nodes, run: of.run})
 	}
 	for _, of := range []syncLoad{
-		{nodes: 1, clients: 1, partitions: partitions, records: s.scaled(2_000), bytes: size1KiB.bytes},
-		{nodes: 1, clients: 64, partitions: partitions, records: s.scaled(12_000), bytes: size1KiB.bytes},
-		{nodes: 1, clients: 1, partitions: partitions, records: s.scaled(2_000), bytes: size1KiB.bytes, logins: loginsPerMinute},
+		// Many clients come first, so that the JVM has compiled the request path before latency is measured.
+		{nodes: 1, clients: 64, partitions: partitions, records: s.scaled(6_000), bytes: size1KiB.bytes},
+		{nodes: 1, clients: 1, partitions: partitions, records: s.scaled(1_500), bytes: size1KiB.bytes},
+		{nodes: 1, clients: 1, partitions: partitions, records: s.scaled(1_500), bytes: size1KiB.bytes, logins: loginsPerMinute},
 	} {
-		loads = append(loads, load{part: "sync", name: fmt.Sprintf("sync-%d-%d", of.clients, of.logins), nodes: of.nodes, run: of.run,
-			skip: []string{"kfake-fsync"}}) // with an fsync per record, 64 clients would take a minute
+		skip := []string{"kfake-fsync"} // with an fsync per record, 64 clients would take a minute
+		if of.logins > 0 {
+			skip = append(skip, "kfake", "kafka", "kafka-flush") // only leat has a variant that authenticates
+		}
+		loads = append(loads, load{part: "sync", name: fmt.Sprintf("sync-%d-%d", of.clients, of.logins), nodes: of.nodes, run: of.run, skip: skip})
 	}
-	of := transactionLoad{records: s.scaled(100_000), perTransaction: 100}
+	of := transactionLoad{records: s.scaled(20_000), perTransaction: 100}
 	loads = append(loads, load{part: "transactions", name: "transactions", nodes: 1, run: of.run})
-	streams := kafkaStreamsLoad{records: s.scaled(200_000)}
-	return append(loads, load{part: "streams", name: "streams", nodes: 1, run: streams.run, skip: []string{"kfake", "kfake-fsync", aclSystem}})
+	streams := kafkaStreamsLoad{records: s.scaled(100_000)}
+	return append(loads, load{part: "streams", name: "streams", nodes: 1, run: streams.run, noWarmUp: true, skip: []string{"kfake", "kfake-fsync", aclSystem}})
 }
 
 // clusterLoads returns the multi-node workloads.
 func (s *settings) clusterLoads() (loads []load) {
-	throughput := throughputLoad{nodes: clusterNodes, size: size1KiB, records: s.scaled(200_000)}
+	throughput := throughputLoad{nodes: clusterNodes, size: size1KiB, records: s.scaled(150_000)}
 	loads = append(loads, load{part: "cluster", name: "cluster-stream", nodes: throughput.nodes, run: throughput.run})
 	for _, of := range []syncLoad{
+		{nodes: clusterNodes, clients: 128, partitions: 128, pinned: true, records: s.scaled(6_000), bytes: size1KiB.bytes},
 		{nodes: clusterNodes, clients: 1, partitions: partitions, records: s.scaled(1_000), bytes: size1KiB.bytes},
-		{nodes: clusterNodes, clients: 128, partitions: 128, pinned: true, records: s.scaled(10_000), bytes: size1KiB.bytes},
 	} {
 		loads = append(loads, load{part: "cluster", name: fmt.Sprintf("cluster-sync-%d", of.clients), nodes: of.nodes, run: of.run})
 	}
-	crash := failover{nodes: clusterNodes, partitions: failoverPartitions, steady: time.Duration(s.scaled(3000)) * time.Millisecond}
-	return append(loads, load{part: "failover", name: "failover", nodes: crash.nodes, run: crash.run})
+	crash := failover{nodes: clusterNodes, partitions: failoverPartitions, steady: time.Duration(s.scaled(1000)) * time.Millisecond}
+	return append(loads, load{part: "failover", name: "failover", nodes: crash.nodes, run: crash.run, noWarmUp: true})
 }
 
 // runLoads runs the selected workloads, which must all have the same node count. The clusters of
 // all systems stay up together and run each workload in turn.
-func (s *settings) runLoads(ctx context.Context, w *workspace, systems []system, loads []load, r *results, progress func(string)) (err error) {
+func (s *settings) runLoads(ctx context.Context, w *workspace, systems []system, loads []load, r *reporter, progress func(string)) (err error) {
 	loads = slices.DeleteFunc(loads, func(l load) bool { return !selected(s.only, l.part) })
 	if len(loads) == 0 {
 		return nil
@@ -69,7 +74,10 @@ func (s *settings) runLoads(ctx context.Context, w *workspace, systems []system,
 	var clusters []*cluster
 	defer func() {
 		for _, c := range clusters {
-			err = errors.Join(err, c.stop())
+			// The data is not needed again, and the last Kafka node cannot shut down without a quorum.
+			for _, b := range c.nodes {
+				err = errors.Join(err, b.kill())
+			}
 		}
 	}()
 	for _, sys := range systems {
@@ -91,6 +99,9 @@ func (s *settings) runLoads(ctx context.Context, w *workspace, systems []system,
 	for _, l := range loads {
 		for round := range s.rounds + 1 {
 			r.warmUp = round == 0
+			if r.warmUp && l.noWarmUp {
+				continue
+			}
 			for i := range clusters {
 				c := clusters[(i+round)%len(clusters)]
 				if slices.Contains(l.skip, c.system.name) {
@@ -108,7 +119,7 @@ func (s *settings) runLoads(ctx context.Context, w *workspace, systems []system,
 }
 
 // idleMemory measures each cluster's memory before any workload has run.
-func idleMemory(ctx context.Context, clusters []*cluster, r *results) error {
+func idleMemory(ctx context.Context, clusters []*cluster, r *reporter) error {
 	for i, c := range clusters {
 		if i == 0 {
 			if err := c.pause(ctx, 3*time.Second); err != nil {

@@ -27,6 +27,7 @@ type settings struct {
 	systems []string // system names; empty means all
 	data    string   // directory for the brokers' data
 	leat    []string // extra flags for `leat serve`
+	binary  string   // the leat command; empty builds it from this tree
 	before  string   // another leat binary to compare with; may be empty
 }
 
@@ -62,6 +63,7 @@ func run(ctx context.Context, args []string, out, diagnostics io.Writer) error {
 		s.leat = append(s.leat, v)
 		return nil
 	})
+	f.StringVar(&s.binary, "binary", "", "the leat `binary` to measure (default: build it from this tree)")
 	f.StringVar(&s.before, "before", "", "another leat `binary` to measure as leat-before")
 	switch err := f.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
@@ -73,14 +75,9 @@ func run(ctx context.Context, args []string, out, diagnostics io.Writer) error {
 	case s.rounds < 1 || s.scale <= 0:
 		return errors.New("-rounds must be at least 1 and -scale must be positive")
 	}
-	r := newResults(out)
-	if err := s.run(ctx, r, diagnostics); err != nil {
-		return err
-	}
-	if _, err := fmt.Fprintln(out); err != nil {
-		return err
-	}
-	return r.table(out)
+	r := &reporter{out: out}
+	err := s.run(ctx, r, diagnostics)
+	return errors.Join(err, r.err)
 }
 
 // list defines a flag whose value is a comma-separated subset of the allowed values.
@@ -102,7 +99,7 @@ func selected(list []string, name string) bool { return len(list) == 0 || slices
 func (s *settings) scaled(n int) int { return max(1, int(float64(n)*s.scale)) }
 
 // run runs the selected parts in order.
-func (s *settings) run(ctx context.Context, r *results, diagnostics io.Writer) (err error) {
+func (s *settings) run(ctx context.Context, r *reporter, diagnostics io.Writer) (err error) {
 	var all []system
 	for _, sys := range systems() {
 		if selected(s.systems, sys.name) {
@@ -113,7 +110,7 @@ func (s *settings) run(ctx context.Context, r *results, diagnostics io.Writer) (
 		all = append(all, leatBinary("leat-before", s.before))
 	}
 	needKafka := selected(s.only, "streams") || slices.ContainsFunc(all, func(sys system) bool { return strings.HasPrefix(sys.name, "kafka") })
-	w, err := newWorkspace(ctx, s.data, needKafka)
+	w, err := newWorkspace(ctx, s.data, s.binary, needKafka)
 	if err != nil {
 		return err
 	}
@@ -144,7 +141,7 @@ func (s *settings) run(ctx context.Context, r *results, diagnostics io.Writer) (
 	}
 	if selected(s.only, "idle") {
 		r.warmUp = false
-		load := idleLoad{consumers: s.scaled(1000), groups: s.scaled(100), settle: 3 * time.Second, window: 20 * time.Second}
+		load := idleLoad{consumers: 1000, groups: 100, settle: 3 * time.Second, window: time.Duration(s.scaled(10_000)) * time.Millisecond}
 		for _, sys := range all {
 			progress("idle: " + sys.name)
 			if err := load.run(ctx, w, sys, r); err != nil {

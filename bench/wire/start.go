@@ -13,7 +13,7 @@ const startTopic = "start"
 
 // measureStartup measures the time from process start to the first acknowledged record: first on an empty
 // directory, including topic creation, then after a restart on the same directory.
-func measureStartup(ctx context.Context, w *workspace, s system, r *results) error {
+func measureStartup(ctx context.Context, w *workspace, s system, r *reporter) error {
 	c, err := w.launch(ctx, s, 1)
 	if err != nil {
 		return err

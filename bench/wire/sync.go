@@ -34,7 +34,7 @@ func (l syncLoad) name() string {
 }
 
 // run runs the workload on one cluster.
-func (l syncLoad) run(ctx context.Context, on *cluster, topic string, r *results) error {
+func (l syncLoad) run(ctx context.Context, on *cluster, topic string, r *reporter) error {
 	admin, err := on.client()
 	if err != nil {
 		return err

@@ -40,7 +40,7 @@ func (l throughputLoad) name(verb string) string {
 }
 
 // run runs the workload on one cluster.
-func (l throughputLoad) run(ctx context.Context, on *cluster, topic string, r *results) (err error) {
+func (l throughputLoad) run(ctx context.Context, on *cluster, topic string, r *reporter) (err error) {
 	admin, err := on.client()
 	if err != nil {
 		return err
@@ -76,7 +76,7 @@ func (c *cluster) measure() (measurement, error) {
 }
 
 // end records records/s and the brokers' CPU time per record.
-func (m measurement) end(name string, records int, r *results) error {
+func (m measurement) end(name string, records int, r *reporter) error {
 	took := time.Since(m.start)
 	cpu, err := m.on.cpuTime()
 	r.add(sample{bench: name, system: m.on.system.name, value: float64(records) / took.Seconds(), unit: "records/s",
@@ -86,7 +86,7 @@ func (m measurement) end(name string, records int, r *results) error {
 }
 
 // produce returns the number of records produced, including the warm-up.
-func (l throughputLoad) produce(ctx context.Context, on *cluster, topic string, r *results) (int, error) {
+func (l throughputLoad) produce(ctx context.Context, on *cluster, topic string, r *reporter) (int, error) {
 	c, err := on.client(kgo.DefaultProduceTopic(topic), kgo.MaxBufferedRecords(bufferedMax))
 	if err != nil {
 		return 0, err
@@ -131,7 +131,7 @@ func (l throughputLoad) produce(ctx context.Context, on *cluster, topic string, 
 }
 
 // consume reads all records with a new consumer, whose startup is included in the timing.
-func (l throughputLoad) consume(ctx context.Context, on *cluster, topic string, records int, r *results) error {
+func (l throughputLoad) consume(ctx context.Context, on *cluster, topic string, records int, r *reporter) error {
 	m, err := on.measure()
 	if err != nil {
 		return err

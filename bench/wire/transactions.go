@@ -21,7 +21,7 @@ func (l transactionLoad) name() string {
 }
 
 // run runs the workload on one cluster.
-func (l transactionLoad) run(ctx context.Context, on *cluster, topic string, r *results) error {
+func (l transactionLoad) run(ctx context.Context, on *cluster, topic string, r *reporter) error {
 	client, err := on.client(kgo.DefaultProduceTopic(topic), kgo.TransactionalID(topic), kgo.ProducerLinger(0))
 	if err != nil {
 		return err

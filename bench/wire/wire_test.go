@@ -28,13 +28,13 @@ func TestSmallRun(t *testing.T) {
 		t.Fatalf("%v\n%s%s", err, &out, &diagnostics)
 	}
 	for _, want := range []string{
-		"BenchmarkKafkaProduce/size=1KiB/partitions=6/system=leat\t1000\t",
-		"BenchmarkKafkaProduce/size=1KiB/partitions=6/system=kfake-fsync\t1000\t",
-		"BenchmarkKafkaConsume/size=100B/partitions=6/system=kfake\t6018\t",
-		"BenchmarkKafkaProduceSync/clients=64/size=1KiB/partitions=6/system=leat\t24\t",
-		"BenchmarkKafkaTransactions/records=100/size=1KiB/partitions=6/system=leat\t200\t",
-		"BenchmarkKafkaStart/dir=existing/system=leat\t1\t",
-		"\n| produce 1 KiB, acks=all, fsynced | records/s | ",
+		"\nBenchmarkKafkaProduce/size=1KiB/partitions=6/system=leat\t600\t",
+		"\nBenchmarkKafkaProduce/size=1KiB/partitions=6/system=kfake-fsync\t600\t",
+		"\nBenchmarkKafkaConsume/size=100B/partitions=6/system=kfake\t3018\t",
+		"\nBenchmarkKafkaProduceSync/clients=64/size=1KiB/partitions=6/system=leat\t12\t",
+		"\nBenchmarkKafkaTransactions/records=100/size=1KiB/partitions=6/system=leat\t100\t",
+		"\nBenchmarkKafkaStart/dir=existing/system=leat\t1\t",
+		"# warm-up: BenchmarkKafkaStart/dir=existing/system=leat\t1\t",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, &out)
@@ -43,7 +43,7 @@ func TestSmallRun(t *testing.T) {
 }
 
 func TestIdle(t *testing.T) {
-	w, err := newWorkspace(t.Context(), t.TempDir(), false)
+	w, err := newWorkspace(t.Context(), t.TempDir(), "", false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,12 +52,12 @@ func TestIdle(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	r := newResults(new(bytes.Buffer))
+	var out bytes.Buffer
 	load := idleLoad{consumers: 6, groups: 2}
-	if err := load.run(t.Context(), w, leat(), r); err != nil {
+	if err := load.run(t.Context(), w, leat(), &reporter{out: &out}); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, _, ok := r.median(load.name(), "leat", "KiB/consumer"); !ok {
+	if !strings.Contains(out.String(), " KiB/consumer\n") {
 		t.Error("no memory was measured")
 	}
 }
@@ -71,13 +71,12 @@ func TestCluster(t *testing.T) {
 		t.Fatalf("%v\n%s%s", err, &out, &diagnostics)
 	}
 	for _, want := range []string{
-		"BenchmarkKafkaProduce/nodes=3/size=1KiB/partitions=6/system=leat\t2000\t",
-		"BenchmarkKafkaConsume/nodes=3/size=1KiB/partitions=6/system=leat\t2018\t",
-		"BenchmarkKafkaProduceSync/nodes=3/clients=1/size=1KiB/partitions=6/system=leat\t10\t",
-		"BenchmarkKafkaProduceSync/nodes=3/clients=128/size=1KiB/partitions=128/system=leat\t100\t",
-		"BenchmarkKafkaFailover/nodes=3/partitions=12/system=leat\t1\t",
+		"\nBenchmarkKafkaProduce/nodes=3/size=1KiB/partitions=6/system=leat\t1500\t",
+		"\nBenchmarkKafkaConsume/nodes=3/size=1KiB/partitions=6/system=leat\t1518\t",
+		"\nBenchmarkKafkaProduceSync/nodes=3/clients=1/size=1KiB/partitions=6/system=leat\t10\t",
+		"\nBenchmarkKafkaProduceSync/nodes=3/clients=128/size=1KiB/partitions=128/system=leat\t60\t",
+		"\nBenchmarkKafkaFailover/nodes=3/partitions=12/system=leat\t1\t",
 		"BenchmarkKafkaMemory/nodes=3/load=none/system=leat\t1\t",
-		"| three nodes, a leader killed: longest time without an ack | pause-ms | ",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, &out)
@@ -106,33 +105,5 @@ func TestRunCanceled(t *testing.T) {
 	err := run(ctx, []string{"-systems", "leat", "-data", t.TempDir()}, new(bytes.Buffer), new(bytes.Buffer))
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
-	}
-}
-
-func TestTable(t *testing.T) {
-	r := newResults(new(bytes.Buffer))
-	name := syncLoad{nodes: 1, clients: 64, partitions: partitions}.name()
-	r.warmUp = true
-	r.add(sample{bench: name, system: "leat", unit: "records/s", value: 1e9})
-	r.warmUp = false
-	for _, v := range []float64{30_000, 10_000, 20_000} {
-		r.add(sample{bench: name, system: "leat", unit: "records/s", value: v})
-	}
-	r.add(sample{bench: name, system: "kafka-flush", unit: "records/s", value: 8_000})
-	r.add(sample{bench: name, system: "kafka", unit: "records/s", value: 15_000})
-	idle := idleLoad{consumers: 1000, groups: 100}.name()
-	r.add(sample{bench: idle, system: "leat", unit: "KiB/consumer", value: 90.04})
-	var out strings.Builder
-	if err := r.table(&out); err != nil {
-		t.Fatal(err)
-	}
-	want := `| workload | unit | leat | peer | ratio | wanted | |
-|---|---|---:|---|---:|---:|---|
-| 64 sync clients, 1 KiB, acks/s | records/s | 20k (10k to 30k) | kafka-flush 8000 (8000 to 8000) | 2.5 | >= 3.00 x | **missed** |
-| the same | records/s | 20k (10k to 30k) | kafka 15k (15k to 15k) | 1.33 | >= 1.00 x | met |
-| the same: memory of each | KiB/consumer | 90 (90 to 90) |  |  | <= 100 | met |
-`
-	if out.String() != want {
-		t.Errorf("got\n%s", &out)
 	}
 }

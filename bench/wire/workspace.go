@@ -14,7 +14,7 @@ import (
 // workspace holds the broker binaries and their working directory.
 type workspace struct {
 	self  string // this program
-	leat  string // the leat binary, built from this tree
+	leat  string // the leat binary
 	kafka string // Kafka's class path
 	data  string // parent directory of all brokers' data; removed by close
 
@@ -32,8 +32,8 @@ func source() (string, error) {
 
 // newWorkspace builds and downloads the systems. The data directory is created in parent, or in the
 // temporary directory if parent is empty.
-func newWorkspace(ctx context.Context, parent string, needKafka bool) (*workspace, error) {
-	w := new(workspace)
+func newWorkspace(ctx context.Context, parent, leat string, needKafka bool) (*workspace, error) {
+	w := &workspace{leat: leat}
 	var err error
 	if w.self, err = os.Executable(); err != nil {
 		return nil, err
@@ -47,15 +47,17 @@ func newWorkspace(ctx context.Context, parent string, needKafka bool) (*workspac
 	return w, nil
 }
 
-// build builds leat and, if needed, downloads Kafka.
+// build builds leat unless a binary was given, and downloads Kafka if needed.
 func (w *workspace) build(ctx context.Context, needKafka bool) error {
 	src, err := source()
 	if err != nil {
 		return err
 	}
-	w.leat = filepath.Join(w.data, "leat")
-	if err := w.execute(ctx, "go", "build", "-C", filepath.Join(src, "..", ".."), "-o", w.leat, "./cmd/leat"); err != nil {
-		return err
+	if w.leat == "" {
+		w.leat = filepath.Join(w.data, "leat")
+		if err := w.execute(ctx, "go", "build", "-C", filepath.Join(src, "..", ".."), "-o", w.leat, "./cmd/leat"); err != nil {
+			return err
+		}
 	}
 	if !needKafka {
 		return nil

@@ -1,0 +1,144 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestTableMarkdown(t *testing.T) {
+	s := &samples{values: make(map[series][]float64)}
+	s.parse(`goos: linux
+# warm-up: BenchmarkA/system=leat	1	1e+09 records/s
+BenchmarkA/system=leat-2   	  100	 33086 ns/op	 30000 records/s
+BenchmarkA/system=leat-2   	  100	 33086 ns/op	 10000 records/s
+BenchmarkA/system=leat-2   	  100	 33086 ns/op	 2.5e+06 records/s
+BenchmarkA/system=kafka-flush	1	7000 records/s
+BenchmarkA/system=kafka-flush	1	9000 records/s
+BenchmarkB/system=leat-2 4 1500000 ns/op 0 errors
+`)
+	all := table{name: "t", rows: []row{
+		newRow("a", "A", "records/s", "kafka-flush", "kafka"),
+		newRow("b", "B", "ns/op").dividedBy(1e6),
+		newRow("c", "B", "errors"),
+	}}
+	want := `| Workload | leat | Compared with | Ratio |
+|---|---|---|---|
+| a | 30k (10k to 2.5M) | Kafka with fsync: 8,000 (7,000 to 9,000) | 3.75 |
+|  |  | Kafka: **failed** |  |
+| b | 1.5 | | |
+| c | 0 | | |
+`
+	if got := all.markdown(s); got != want {
+		t.Errorf("got\n%s", got)
+	}
+	if err := s.missing([]table{all}); err == nil || err.Error() != "table t: no records/s for A/system=kafka" {
+		t.Errorf("missing: %v", err)
+	}
+}
+
+// TestPagesHaveEveryBlock checks the markers of the real pages, and that only the text between them
+// is replaced.
+func TestPagesHaveEveryBlock(t *testing.T) {
+	blocks := map[string]string{"machine": "new machine\n"}
+	for _, table := range tables() {
+		blocks[table.name] = "new " + table.name + "\n"
+	}
+	var all string
+	for _, path := range pages {
+		page, err := os.ReadFile(filepath.Join("..", path))
+		if err != nil {
+			t.Fatal(err)
+		}
+		all += string(page)
+	}
+	got, err := replaceBlocks(all, blocks)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range blocks {
+		if n := strings.Count(got, "\n\n"+text+"\n<!-- end -->"); n != 1 {
+			t.Errorf("block %s occurs %d times", name, n)
+		}
+	}
+	if block.ReplaceAllString(got, "") != block.ReplaceAllString(all, "") {
+		t.Error("text outside the blocks changed")
+	}
+	if _, err := replaceBlocks(all, nil); err == nil {
+		t.Error("an unknown block was accepted")
+	}
+}
+
+// fakeRunner returns a runner whose benchmark binary is a shell script.
+func fakeRunner(t *testing.T, script string, w workload) runner {
+	r := runner{samples: t.TempDir(), scratch: t.TempDir()}
+	if err := errors.Join(os.WriteFile(filepath.Join(r.scratch, "bench.test"), []byte("#!/bin/sh\n"+script), 0o755), r.reset([]workload{w})); err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// TestRunAlternatesAndSurvivesFailure uses a script that reports the number of its call, and that
+// fails in the last round of benchmark C.
+func TestRunAlternatesAndSurvivesFailure(t *testing.T) {
+	w := workload{name: "s/w", rounds: 2, warmUp: true, benchtime: "1x", benchmarks: []string{"A", "B", "C"}}
+	r := fakeRunner(t, `echo >>"$0.calls"; n=$(wc -l <"$0.calls"); touch "$TMPDIR/data"
+echo "$(echo "$4" | tr -d '^$') 1 $n call"; [ $n != 7 ]`, w)
+	if err := r.run(t.Context(), w); err == nil {
+		t.Error("the failure was not reported")
+	}
+	s, err := loadSamples(r.samples, []workload{w, {name: "s/other", wire: "-only idle"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The order is A B C (discarded), B C A, C A B.
+	if want := map[series][]float64{{"A", "call"}: {6, 8}, {"B", "call"}: {4, 9}}; !maps.EqualFunc(s.values, want, slices.Equal) {
+		t.Errorf("samples are %v, want %v", s.values, want)
+	}
+	if !slices.Equal(s.failed, []string{"s/w"}) || !slices.Equal(s.notRun, []string{"s/other"}) {
+		t.Errorf("failed: %v; not run: %v", s.failed, s.notRun)
+	}
+	if left, err := filepath.Glob(filepath.Join(r.scratch, "leat-data-*")); err != nil || len(left) > 0 {
+		t.Errorf("data left behind: %v, %v", left, err)
+	}
+
+	if err := r.reset([]workload{w}); err != nil {
+		t.Fatal(err)
+	}
+	if s, err := loadSamples(r.samples, []workload{w}); err != nil || len(s.values) > 0 {
+		t.Errorf("after reset: %v, %v", s, err)
+	}
+}
+
+func TestRunTimesOut(t *testing.T) {
+	w := workload{name: "s/w", rounds: 1, benchtime: "1x", benchmarks: []string{"A"}}
+	r := fakeRunner(t, "sleep 1000", w)
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if err := r.run(ctx, w); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("got %v", err)
+	}
+}
+
+// TestWorkloadSettings checks what -short overrides, and that no two workloads share a job's files.
+func TestWorkloadSettings(t *testing.T) {
+	seen := make(map[string]bool)
+	for _, w := range workloads() {
+		if w.rounds < 1 || w.wire == "" && !regexp.MustCompile(`^\d+(x|s|ms)$`).MatchString(w.benchtime) {
+			t.Errorf("%s: %d rounds of %q", w.name, w.rounds, w.benchtime)
+		}
+		for _, job := range w.jobs() {
+			if seen[job] {
+				t.Errorf("%s runs twice", job)
+			}
+			seen[job] = true
+		}
+	}
+}

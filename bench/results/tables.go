@@ -1,0 +1,171 @@
+package main
+
+// table is a generated block of a page.
+type table struct {
+	name     string // as in the page's marker
+	headline bool   // omit the ranges
+	rows     []row
+}
+
+// row is a figure of leat, and the figures that it is compared with.
+type row struct {
+	label   string
+	leat    series
+	peers   []peer
+	divisor float64 // converts the series' unit to the label's
+}
+
+type peer struct {
+	label string
+	series
+}
+
+// systemLabels holds the names that the tables use for the systems.
+var systemLabels = map[string]string{
+	"jetstream": "JetStream", "jetstream-fsync": "JetStream with fsync",
+	"kafka": "Kafka", "kafka-flush": "Kafka with fsync",
+	"kfake": "kfake", "kfake-fsync": "kfake with fsync",
+	"disk": "plain file",
+}
+
+// newRow returns a row that compares leat with other systems in the same benchmark.
+func newRow(label, benchmark, unit string, systems ...string) row {
+	r := row{label: label, leat: series{fullName(benchmark, "leat"), unit}, divisor: 1}
+	for _, system := range systems {
+		r.peers = append(r.peers, peer{systemLabels[system], series{fullName(benchmark, system), unit}})
+	}
+	return r
+}
+
+// against adds a comparison with another figure of leat.
+func (r row) against(label, benchmark, unit string) row {
+	r.peers = append(r.peers, peer{label, series{fullName(benchmark, "leat"), unit}})
+	return r
+}
+
+func (r row) dividedBy(divisor float64) row {
+	r.divisor = divisor
+	return r
+}
+
+// aclRow returns a row that compares leat with and without authentication and ACLs.
+func aclRow(label, benchmark, unit string) row {
+	r := newRow(label, benchmark, unit).against("no authentication", benchmark, unit)
+	r.leat.benchmark = fullName(benchmark, "leat-rights")
+	return r
+}
+
+// Names of wire's results, without the system.
+const (
+	wireProduce1KiB = "KafkaProduce/size=1KiB/partitions=6"
+	wireProduce100B = "KafkaProduce/size=100B/partitions=6"
+	wireConsume1KiB = "KafkaConsume/size=1KiB/partitions=6"
+	wireConsume100B = "KafkaConsume/size=100B/partitions=6"
+	wireSync1       = "KafkaProduceSync/clients=1/size=1KiB/partitions=6"
+	wireIdle        = "KafkaIdle/consumers=1000/groups=100"
+	wire3Produce    = "KafkaProduce/nodes=3/size=1KiB/partitions=6"
+	wire3Sync128    = "KafkaProduceSync/nodes=3/clients=128/size=1KiB/partitions=128"
+	wire3Failover   = "KafkaFailover/nodes=3/partitions=12"
+)
+
+func tables() []table {
+	const rate, serverCPU = "records/s", "server-ns/record"
+	return []table{
+		{name: "headline", headline: true, rows: []row{
+			newRow("Embedded: produce 1 KiB, records/s", produce1KiB, rate, "jetstream"),
+			newRow("Embedded: produce 100 B, records/s", produce100B, rate, "jetstream"),
+			newRow("Embedded: open 1 GiB, ms", open1GiB, "ns/op", "jetstream").dividedBy(1e6),
+			newRow("Kafka protocol: produce 1 KiB, records/s", wireProduce1KiB, rate, "kafka", "kafka-flush"),
+			newRow("Kafka protocol: one synchronous producer, p50, ms", wireSync1, "p50-us", "kafka", "kafka-flush").dividedBy(1e3),
+			newRow("Kafka protocol: idle broker memory, MiB", "KafkaMemory/load=none", "RSS-MiB", "kafka"),
+			newRow("Three nodes: write pause after a leader is killed, s", wire3Failover, "pause-ms", "kafka").dividedBy(1e3),
+		}},
+		{name: "embedded", rows: []row{
+			newRow("produce 1 KiB, 6 partitions, records/s", produce1KiB, rate, "jetstream", "kfake-fsync", "disk"),
+			newRow("produce 100 B, records/s", produce100B, rate, "jetstream", "kfake", "disk"),
+			newRow("64 sync producers, 1 KiB, records/s", sync64, rate, "jetstream", "kfake-fsync"),
+			newRow("one sync producer, p50, us", sync1, "p50-us", "disk"),
+			newRow("one sync producer, p99, us", sync1, "p99-us", "disk"),
+			newRow("consume 100 B from disk, records/s", consumeDisk, rate, "jetstream"),
+			newRow("consume 100 B from the tail, records/s", consumeTail, rate, "jetstream"),
+			newRow("end to end at half of each system's maximum, 1 KiB, records/s", endToEnd, rate, "jetstream"),
+			newRow("the same: p50, ms", endToEnd, "p50-us", "jetstream").dividedBy(1e3),
+			newRow("the same: p99, ms", endToEnd, "p99-us", "jetstream").dividedBy(1e3),
+			newRow("1,000 partitions, without keys, records/s", manyUnkeyed, rate).against("6 partitions", fewUnkeyed, rate),
+			newRow("1,000 partitions, 100,000 keys, records/s", manyKeyed, rate).against("6 partitions", fewKeyed, rate),
+			newRow("write amplification, 1 KiB", produce1KiB, "disk-B/B"),
+			newRow("write amplification, 100 B", produce100B, "disk-B/B"),
+			newRow("open an empty log, ms", openEmpty, "ns/op", "jetstream").dividedBy(1e6),
+			newRow("open 1 GiB, ms", open1GiB, "ns/op", "jetstream").dividedBy(1e6),
+			newRow("resident memory added by an idle, empty Log, MiB", openEmpty, "added-RSS-MiB"),
+		}},
+		{name: "tables", rows: []row{
+			newRow("`Update` of four batches and a row, one caller, p50, us", update1, "p50-us").against("`ProduceSync`", sync1, "p50-us"),
+			newRow("`Update`, 64 callers, updates/s", update64, "updates/s"),
+			newRow("`Process`: read and write a row and produce a record, records/s", "Process", rate),
+			newRow("the same: CPU, us per record", "Process", "cpu-ns/op").dividedBy(1e3),
+			newRow("`Table.Get`, one million rows, in memory, rows/s", getWarm, "rows/s"),
+			newRow("the same, starting with a cold page cache", getCold, "rows/s"),
+		}},
+		{name: "kafka", rows: []row{
+			newRow("produce 1 KiB, acks=all, records/s", wireProduce1KiB, rate, "kafka", "kafka-flush", "kfake"),
+			newRow("the same: broker CPU, us per record", wireProduce1KiB, serverCPU, "kafka").dividedBy(1e3),
+			newRow("produce 100 B, records/s", wireProduce100B, rate, "kafka", "kafka-flush", "kfake"),
+			newRow("the same: broker CPU, us per record", wireProduce100B, serverCPU, "kafka").dividedBy(1e3),
+			newRow("consume 1 KiB, records/s", wireConsume1KiB, rate, "kafka", "kfake"),
+			newRow("consume 100 B, records/s", wireConsume100B, rate, "kafka", "kfake"),
+			newRow("one sync client, 1 KiB, p50, us", wireSync1, "p50-us", "kafka", "kafka-flush", "kfake"),
+			newRow("64 sync clients, 1 KiB, acks/s", "KafkaProduceSync/clients=64/size=1KiB/partitions=6", rate, "kafka", "kafka-flush"),
+			newRow("transactions of 100 records of 1 KiB, records/s", "KafkaTransactions/records=100/size=1KiB/partitions=6", rate, "kafka"),
+			newRow("Kafka Streams with `exactly_once_v2`, one row and one output per record, records/s", "KafkaStreams/size=200B", rate, "kafka"),
+			newRow("resident memory, idle, MiB", "KafkaMemory/load=none", "RSS-MiB", "kafka"),
+			newRow("resident memory, producing and consuming 1 KiB, MiB", "KafkaMemory/load=1KiB", "RSS-MiB", "kafka"),
+			newRow("the same with 100 B, MiB", "KafkaMemory/load=100B", "RSS-MiB", "kafka"),
+			newRow("start to the first acknowledged record, new directory, ms", "KafkaStart/dir=fresh", "ms", "kafka"),
+			newRow("the same, existing directory, ms", "KafkaStart/dir=existing", "ms", "kafka"),
+			newRow("1,000 idle consumers in 100 groups, % of a core", wireIdle, "core-%"),
+			newRow("the same: memory per consumer, KiB", wireIdle, "KiB/consumer"),
+		}},
+		{name: "acls", rows: []row{
+			aclRow("produce 100 B, records/s", wireProduce100B, rate),
+			aclRow("consume 100 B, records/s", wireConsume100B, rate),
+			aclRow("one sync client, p50, us", wireSync1, "p50-us"),
+			aclRow("one sync client, p99, us", wireSync1, "p99-us"),
+			aclRow("with 1,000 new connections per minute, p50, us", wireSync1+"/logins=1000", "p50-us"),
+			aclRow("with 1,000 new connections per minute, p99, us", wireSync1+"/logins=1000", "p99-us"),
+		}},
+		{name: "three-nodes", rows: []row{
+			newRow("produce 1 KiB, records/s", wire3Produce, rate, "kafka"),
+			newRow("the same: CPU of all nodes, us per record", wire3Produce, serverCPU, "kafka").dividedBy(1e3),
+			newRow("consume 1 KiB, records/s", "KafkaConsume/nodes=3/size=1KiB/partitions=6", rate, "kafka"),
+			newRow("one sync client, p50, us", "KafkaProduceSync/nodes=3/clients=1/size=1KiB/partitions=6", "p50-us", "kafka"),
+			newRow("128 sync clients on 128 partitions, acks/s", wire3Sync128, rate, "kafka"),
+			newRow("the same: CPU of all nodes, us per record", wire3Sync128, serverCPU, "kafka").dividedBy(1e3),
+			newRow("a leader killed: longest time without an ack, ms", wire3Failover, "pause-ms", "kafka"),
+			newRow("resident memory of all three, idle, MiB", "KafkaMemory/nodes=3/load=none", "RSS-MiB", "kafka"),
+			newRow("the same under load, MiB", "KafkaMemory/nodes=3/load=1KiB", "RSS-MiB", "kafka"),
+		}},
+		{name: "cluster", rows: []row{
+			newRow("produce 1 KiB, 6 partitions, records/s", clusterProduce, rate, "jetstream"),
+			newRow("the same: CPU of all nodes and the client, us per record", clusterProduce, "cpu-ns/op", "jetstream").dividedBy(1e3),
+			newRow("the same: write amplification per replica", clusterProduce, "disk-B/B"),
+			newRow("128 partitions, 128 sync producers, 1 KiB, records/s", clusterSync128, rate, "jetstream"),
+			newRow("one sync producer, p50, us", clusterSync1, "p50-us", "jetstream", "jetstream-fsync"),
+			newRow("the same: allocated by all nodes, KiB per record", clusterSync1, "B/op").dividedBy(1 << 10),
+			newRow("a node killed under load: longest time without an ack, median of three, ms", "ClusterFailover", "median-pause-ms"),
+			newRow("rolling restart, three restarts: failed calls", "ClusterRestart", "errors"),
+			newRow("the same: median pause, ms", "ClusterRestart", "median-pause-ms"),
+			newRow("the same: longest pause, ms", "ClusterRestart", "longest-pause-ms"),
+			newRow("10,000 partitions, idle: % of a core, three nodes", clusterIdle, "core-%"),
+			newRow("the same: resident memory of the largest node, MiB", clusterIdle, "RSS-MiB"),
+			newRow("1,000 partitions, 100,000 keys, records/s", "Cluster"+manyKeyed, rate).against("6 partitions", "Cluster"+fewKeyed, rate),
+			newRow("a new replica of "+replicaMiB+" MiB, MiB/s", newReplica, "MiB/s"),
+			newRow("the same: p99 of concurrent appends, ms", newReplica, "during-p99-ms").against("before", newReplica, "before-p99-ms"),
+		}},
+		{name: "backup", rows: []row{
+			newRow("a backup of "+replicaMiB+" MiB to the nodes' disk, MiB/s", backup, "MiB/s").against("plain file", backup, "disk-MiB/s"),
+			newRow("the same: p99 of concurrent appends, ms", backup, "during-p99-ms").
+				against("before", backup, "before-p99-ms").against("writing the plain file", backup, "file-p99-ms"),
+		}},
+	}
+}

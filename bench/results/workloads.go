@@ -1,0 +1,114 @@
+package main
+
+import "strings"
+
+// workload is a set of Go benchmarks that alternate, or one run of wire.
+type workload struct {
+	name   string // section/workload
+	rounds int    // measured rounds
+
+	benchmarks []string // full names, without "Benchmark"
+	benchtime  string
+	warmUp     bool // an extra first round is discarded, because new disk blocks are slower than reused ones
+
+	wire string // wire's flags; wire alternates its systems and discards its own warm-up round
+}
+
+func (w workload) section() string {
+	section, _, _ := strings.Cut(w.name, "/")
+	return section
+}
+
+// jobs names the parts of the workload that succeed or fail separately.
+func (w workload) jobs() []string {
+	if w.wire != "" {
+		return []string{w.name}
+	}
+	return w.benchmarks
+}
+
+// replicaMiB is the size of the new replica and of the backup.
+const replicaMiB = "512"
+
+// Benchmark names, without the system.
+const (
+	produce1KiB = "Produce/size=1KiB/acks=all"
+	produce100B = "Produce/size=100B/acks=all"
+	sync64      = "ProduceSync/writers=64/size=1KiB"
+	sync1       = "ProduceSync/writers=1/size=1KiB"
+	consumeDisk = "Consume/size=100B/from=disk"
+	consumeTail = "Consume/size=100B/from=tail"
+	endToEnd    = "EndToEnd/rate=half/size=1KiB"
+	openEmpty   = "Open/size=empty"
+	open1GiB    = "Open/size=1GiB"
+
+	fewUnkeyed  = "Partitions/n=6/keys=0/size=1KiB"
+	manyUnkeyed = "Partitions/n=1000/keys=0/size=1KiB"
+	fewKeyed    = "Partitions/n=6/keys=100000/size=1KiB"
+	manyKeyed   = "Partitions/n=1000/keys=100000/size=1KiB"
+
+	update1  = "Update/callers=1"
+	update64 = "Update/callers=64"
+	getWarm  = "TableGet/rows=1000000/from=warm"
+	getCold  = "TableGet/rows=1000000/from=cold"
+
+	clusterProduce = "ClusterProduce/size=1KiB/partitions=6"
+	clusterSync128 = "ClusterProduceSync/size=1KiB/partitions=128/producers=128"
+	clusterSync1   = "ClusterProduceSync/size=1KiB/partitions=1/producers=1"
+	clusterIdle    = "ClusterIdle/partitions=10000"
+	newReplica     = "ClusterNewReplica/size=" + replicaMiB + "MiB"
+	backup         = "ClusterCheckpoint/to=same-disk/size=" + replicaMiB + "MiB"
+)
+
+// workloads returns all workloads, in the order in which they run. The sizes and rounds are chosen
+// so that a run on two slow cores fits the default -timeout, and no workload stores more than 12 GiB.
+// Starting a JVM or a cluster takes longer than most measurements, so those workloads have few rounds.
+func workloads() []workload {
+	return []workload{
+		{name: "embedded/produce-1KiB", rounds: 3, warmUp: true, benchtime: "300000x", benchmarks: on(produce1KiB, "leat", "jetstream", "kfake-fsync", "disk")},
+		{name: "embedded/produce-100B", rounds: 3, benchtime: "1s", benchmarks: on(produce100B, "leat", "jetstream", "kfake", "disk")},
+		{name: "embedded/sync-64", rounds: 3, benchtime: "25000x", benchmarks: on(sync64, "leat", "jetstream", "kfake-fsync")},
+		{name: "embedded/sync-1", rounds: 3, benchtime: "2000x", benchmarks: append(on(sync1, "leat", "disk"), onLeat(update1)...)},
+		{name: "embedded/consume-disk", rounds: 1, benchtime: "1s", benchmarks: on(consumeDisk, "leat", "jetstream")},
+		{name: "embedded/consume-tail", rounds: 3, benchtime: "250ms", benchmarks: on(consumeTail, "leat", "jetstream")},
+		{name: "embedded/end-to-end", rounds: 3, benchtime: "1s", benchmarks: on(endToEnd, "leat", "jetstream")},
+		{name: "embedded/partitions", rounds: 3, benchtime: "200000x", benchmarks: onLeat(fewUnkeyed, manyUnkeyed, fewKeyed, manyKeyed)},
+		{name: "embedded/open", rounds: 1, benchtime: "5x", benchmarks: append(on(openEmpty, "leat", "jetstream"), on(open1GiB, "leat", "jetstream")...)},
+		{name: "embedded/update-64", rounds: 3, benchtime: "15000x", benchmarks: onLeat(update64)},
+		{name: "embedded/process", rounds: 3, benchtime: "200000x", benchmarks: onLeat("Process")},
+		{name: "embedded/table-get", rounds: 1, benchtime: "500000x", benchmarks: onLeat(getWarm, getCold)},
+
+		{name: "kafka/produce-consume", rounds: 3, wire: "-only stream,sync -systems leat,leat-rights,kfake,kafka,kafka-flush"},
+		{name: "kafka/transactions", rounds: 1, wire: "-only transactions,streams -systems leat,kafka"},
+		{name: "kafka/start", rounds: 1, wire: "-only start -systems leat,kafka"},
+		{name: "kafka/idle", rounds: 1, wire: "-only idle -systems leat"},
+		{name: "kafka/three-nodes", rounds: 2, wire: "-only cluster,failover -systems leat,kafka"},
+
+		{name: "cluster/produce", rounds: 3, benchtime: "150000x", benchmarks: on(clusterProduce, "leat", "jetstream")},
+		{name: "cluster/sync-128", rounds: 1, benchtime: "30000x", benchmarks: on(clusterSync128, "leat", "jetstream")},
+		{name: "cluster/sync-1", rounds: 3, benchtime: "1500x", benchmarks: on(clusterSync1, "leat", "jetstream", "jetstream-fsync")},
+		{name: "cluster/faults", rounds: 1, benchtime: "3x", benchmarks: onLeat("ClusterFailover", "ClusterRestart")},
+		{name: "cluster/idle", rounds: 1, benchtime: "1x", benchmarks: onLeat(clusterIdle)},
+		{name: "cluster/partitions", rounds: 1, benchtime: "200000x", benchmarks: onLeat("Cluster"+fewKeyed, "Cluster"+manyKeyed)},
+		{name: "cluster/new-replica", rounds: 1, benchtime: "1x", benchmarks: onLeat(newReplica)},
+		{name: "cluster/backup", rounds: 1, benchtime: "1x", benchmarks: onLeat(backup)},
+	}
+}
+
+func fullName(benchmark, system string) string { return benchmark + "/system=" + system }
+
+// on returns the full names of one benchmark on several systems.
+func on(benchmark string, systems ...string) (names []string) {
+	for _, system := range systems {
+		names = append(names, fullName(benchmark, system))
+	}
+	return names
+}
+
+// onLeat returns the full names of several benchmarks on leat.
+func onLeat(benchmarks ...string) (names []string) {
+	for _, benchmark := range benchmarks {
+		names = append(names, fullName(benchmark, "leat"))
+	}
+	return names
+}

@@ -1,0 +1,38 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"time"
+)
+
+// sample is one measurement from one round.
+type sample struct {
+	bench, system string
+	unit          string
+	value         float64
+	// operations and took are set for rate samples.
+	operations int
+	took       time.Duration
+}
+
+// reporter prints samples in Go's benchmark format.
+type reporter struct {
+	out    io.Writer
+	warmUp bool  // samples are printed as comments, which readers of the format ignore
+	err    error // the first write error
+}
+
+// add prints a sample.
+func (r *reporter) add(s sample) {
+	line := fmt.Sprintf("Benchmark%s/system=%s\t%d\t", s.bench, s.system, max(s.operations, 1))
+	if r.warmUp {
+		line = "# warm-up: " + line
+	}
+	if s.operations > 0 {
+		line += fmt.Sprintf("%.1f ns/op\t", float64(s.took.Nanoseconds())/float64(s.operations))
+	}
+	if r.err == nil {
+		_, r.err = fmt.Fprintf(r.out, "%s%.6g %s\n", line, s.value, s.unit)
+	}
+}
