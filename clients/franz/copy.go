@@ -12,7 +12,7 @@ import (
 var _ scenario.Copier = (*client)(nil)
 
 func (c *client) Copy(ctx context.Context, group, from, to string, end func() bool) error {
-	session, err := kgo.NewGroupTransactSession(append(c.where(), kgo.ConsumerGroup(group), kgo.ConsumeTopics(from), kgo.TransactionalID(group),
+	session, err := kgo.NewGroupTransactSession(append(c.connectOptions(), kgo.ConsumerGroup(group), kgo.ConsumeTopics(from), kgo.TransactionalID(group),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(300*time.Millisecond), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 	if err != nil {

@@ -29,19 +29,19 @@ func main() {
 }
 
 func (c *client) open(opts ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append(opts, c.where()...)...)
+	return kgo.NewClient(append(opts, c.connectOptions()...)...)
 }
 
-// where returns the broker and authentication options.
-func (c *client) where() []kgo.Opt {
+// connectOptions returns the broker and authentication options.
+func (c *client) connectOptions() []kgo.Opt {
 	opts := []kgo.Opt{kgo.SeedBrokers(c.env.Brokers()...)}
 	if l := c.env.Login; l != nil {
-		how := map[string]sasl.Mechanism{
+		mechanisms := map[string]sasl.Mechanism{
 			"SCRAM-SHA-512": scram.Auth{User: l.User, Pass: l.Password}.AsSha512Mechanism(),
 			"PLAIN":         plain.Auth{User: l.User, Pass: l.Password}.AsMechanism(),
 			"OAUTHBEARER":   oauth.Auth{Token: l.Token}.AsMechanism(),
 		}
-		opts = append(opts, kgo.DialTLSConfig(l.TLS), kgo.SASL(how[l.Mechanism]))
+		opts = append(opts, kgo.DialTLSConfig(l.TLS), kgo.SASL(mechanisms[l.Mechanism]))
 	}
 	return opts
 }
@@ -186,7 +186,7 @@ func (c *client) Failure(err error) scenario.Failure {
 	case errors.Is(err, kerr.GroupAuthorizationFailed):
 		return scenario.GroupDenied
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
-		return scenario.LoginFailed
+		return scenario.AuthenticationFailed
 	}
 	return scenario.Other
 }

@@ -65,8 +65,8 @@ class Client {
 
   async createTopic (topic, numPartitions, config) {
     const configEntries = Object.entries(config).map(([name, value]) => ({ name, value }))
-    const made = await this.admin.createTopics({ topics: [{ topic, numPartitions, replicationFactor: env.replication, configEntries }] })
-    if (!made) throw new Error('createTopics: the topic exists')
+    const created = await this.admin.createTopics({ topics: [{ topic, numPartitions, replicationFactor: env.replication, configEntries }] })
+    if (!created) throw new Error('createTopics: the topic exists')
   }
 
   async countPartitions (topic) {
@@ -194,7 +194,7 @@ class Client {
   isTooLarge (e) { return e.type === 'MESSAGE_TOO_LARGE' }
   isTopicDenied (e) { return [e.type, e.cause?.type].includes('TOPIC_AUTHORIZATION_FAILED') }
   isGroupDenied (e) { return e.name === 'KafkaJSGroupCoordinatorNotFound' } // kafkajs does not report the cause
-  isLoginFailed (e) { return e.name === 'KafkaJSSASLAuthenticationError' }
+  isAuthenticationFailed (e) { return e.name === 'KafkaJSSASLAuthenticationError' }
 
   adminSteps (topic, group) {
     const a = this.admin

@@ -181,7 +181,7 @@ class Client {
   isTooLarge (e) { return codes(e).includes('MESSAGE_TOO_LARGE') }
   isTopicDenied (e) { return codes(e).includes('TOPIC_AUTHORIZATION_FAILED') }
   isGroupDenied (e) { return codes(e).includes('GROUP_AUTHORIZATION_FAILED') }
-  isLoginFailed (e) { return codes(e).includes('SASL_AUTHENTICATION_FAILED') }
+  isAuthenticationFailed (e) { return codes(e).includes('SASL_AUTHENTICATION_FAILED') }
 
   adminSteps (topic, group) {
     const a = this.admin

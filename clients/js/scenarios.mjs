@@ -59,7 +59,7 @@ function plain (partition, value) {
   return { partition, key: null, value: Buffer.from(value), headers: [], timestamp: env.startMs }
 }
 
-export function expect (got, want, what = 'answer') {
+export function expect (got, want, what = 'response') {
   if (!isDeepStrictEqual(got, want)) {
     throw new Error(`${what}: ${inspect(got, { depth: 5 })}, want ${inspect(want, { depth: 5 })}`)
   }
@@ -100,10 +100,10 @@ export class Member {
   async drain (partitions, lo, hi) {
     const next = new Map(partitions.map(p => [p, lo]))
     for (let missing = partitions.length * (hi - lo); missing > 0; missing--) {
-      await waitFor(() => this.records.length > 0 || this.error, () => `${missing} records, next are ${inspect(next)}`)
+      await waitFor(() => this.records.length > 0 || this.error, () => `${missing} records, next offsets ${inspect(next)}`)
       if (this.error) throw this.error
       const r = this.records.shift()
-      if (!next.has(r.partition)) throw new Error(`partition ${r.partition} came to the member of ${partitions}`)
+      if (!next.has(r.partition)) throw new Error(`partition ${r.partition} was delivered to a member assigned ${partitions}`)
       expect(r, sample(r.partition, next.get(r.partition)), 'record')
       next.set(r.partition, next.get(r.partition) + 1)
     }
@@ -210,7 +210,7 @@ async function admin (c, topic) {
     } catch (e) {
       throw new Error(`${name}: ${describe(e)}`)
     }
-    if (!await check(got)) throw new Error(`${name}: unexpected answer ${inspect(got, { depth: 6 })}`)
+    if (!await check(got)) throw new Error(`${name}: unexpected response ${inspect(got, { depth: 6 })}`)
   }
   return calls.join()
 }
@@ -225,9 +225,9 @@ async function tooLarge (c, topic) {
 }
 
 /** Calls fn with a new client that uses different credentials. */
-async function loggedIn (c, otherwise, fn) {
+async function withCredentials (c, overrides, fn) {
   const usual = login
-  login = { ...login, ...otherwise }
+  login = { ...login, ...overrides }
   const other = new c.constructor()
   try {
     await other.open()
@@ -239,8 +239,8 @@ async function loggedIn (c, otherwise, fn) {
 }
 
 /** Authenticates with a SASL mechanism, then produces and consumes. */
-function logIn (c, topic, mechanism) {
-  return loggedIn(c, { mechanism }, async c => {
+function authenticate (c, topic, mechanism) {
+  return withCredentials(c, { mechanism }, async c => {
     await c.produce(topic, samples(0, 0, 5), {})
     const m = await c.join('classic', `${topic}-group`, topic)
     try {
@@ -347,19 +347,19 @@ function call (c, name, topic) {
     case 'admin': return admin(c, topic)
     case 'unknown-topic': return fails(e => c.isUnknownTopic(e), () => c.unknown(topic))
     case 'too-large': return tooLarge(c, topic)
-    case 'scram': return logIn(c, topic, 'SCRAM-SHA-512')
-    case 'plain': return logIn(c, topic, 'PLAIN')
-    case 'token': return logIn(c, topic, 'OAUTHBEARER')
+    case 'scram': return authenticate(c, topic, 'SCRAM-SHA-512')
+    case 'plain': return authenticate(c, topic, 'PLAIN')
+    case 'token': return authenticate(c, topic, 'OAUTHBEARER')
     case 'no-write': return fails(e => c.isTopicDenied(e), () => c.produce('readable', samples(0, 0, 1), { idempotent: true }))
     case 'no-read': return fails(e => c.isTopicDenied(e), () => c.read('writable', 0, 1))
     case 'no-group': return fails(e => c.isGroupDenied(e), () => noGroup(c))
-    case 'wrong-password': return fails(e => c.isLoginFailed(e), () => loggedIn(c, { password: 'wrong' }, c => c.countPartitions('readable')))
+    case 'wrong-password': return fails(e => c.isAuthenticationFailed(e), () => withCredentials(c, { password: 'wrong' }, c => c.countPartitions('readable')))
     case 'transactions': return transactions(c, topic)
     case 'failover': return failover(c, topic)
     case 'failover-classic': return follow(c, 'classic')
     case 'failover-consumer': return follow(c, 'consumer')
   }
-  throw new Error('there is no such scenario')
+  throw new Error('unknown scenario')
 }
 
 function describe (e) {

@@ -28,12 +28,12 @@ func main() {
 	scenario.Main("github.com/segmentio/kafka-go", func(env scenario.Env) (scenario.Client, error) {
 		c := &client{env: env}
 		if l := env.Login; l != nil {
-			how, err := mechanism(l)
+			auth, err := mechanism(l)
 			if err != nil {
 				return nil, err
 			}
-			c.transport = &kafka.Transport{TLS: l.TLS, SASL: how}
-			c.dialer = &kafka.Dialer{TLS: l.TLS, SASLMechanism: how, Timeout: 10 * time.Second}
+			c.transport = &kafka.Transport{TLS: l.TLS, SASL: auth}
+			c.dialer = &kafka.Dialer{TLS: l.TLS, SASLMechanism: auth, Timeout: 10 * time.Second}
 		}
 		c.api = &kafka.Client{Addr: kafka.TCP(env.Brokers()...), Timeout: 10 * time.Second, Transport: c.transport}
 		return c, nil
@@ -200,7 +200,7 @@ func (c *client) Failure(err error) scenario.Failure {
 	case errors.Is(err, kafka.GroupAuthorizationFailed):
 		return scenario.GroupDenied
 	case errors.Is(err, kafka.SASLAuthenticationFailed):
-		return scenario.LoginFailed
+		return scenario.AuthenticationFailed
 	}
 	return scenario.Other
 }

@@ -23,7 +23,7 @@ na() {
 until_true() {
 	local end=$((SECONDS + 60))
 	until "$@"; do
-		((SECONDS < end)) || fail "waited for: $*"
+		((SECONDS < end)) || fail "timed out waiting for: $*"
 		sleep 0.05
 	done
 }
@@ -61,7 +61,7 @@ round_trip() {
 	equals "$stamps" "$n"
 }
 
-scenario_create() { na "kcat makes no topics but by using them"; }
+scenario_create() { na "kcat creates topics only through auto-creation"; }
 
 scenario_first_use() {
 	echo FOOBAR | kcat -P -b "$BOOTSTRAP" -t "$PREFIX-first-use"
@@ -177,7 +177,7 @@ scenario_too_large() {
 	local t=$PREFIX-too-large out
 	out=$(od -An -v -tx1 -N 10000 /dev/urandom | tr -d ' \n' |
 		"${producer[@]}" -t "$t" -p 0 -X message.max.bytes=10000000 2>&1 || true)
-	grep -q "Message size too large" <<<"$out" || fail "not refused: $out"
+	grep -q "Message size too large" <<<"$out" || fail "not rejected: $out"
 	echo small | "${producer[@]}" -t "$t" -p 0
 	equals "$(kcat "${read_all[@]}" -t "$t" -p 0 -o beginning -f '%o %s\n')" "0 small"
 }
@@ -187,17 +187,17 @@ login() {
 	echo "-b $BOOTSTRAP -X security.protocol=SASL_SSL -X ssl.ca.location=$LOGIN_CA -X sasl.mechanism=$1 -X sasl.username=$LOGIN_USER -X sasl.password=$2"
 }
 
-# log_in authenticates with a SASL mechanism, then produces and consumes.
-log_in() {
+# authenticate connects with a SASL mechanism, then produces and consumes.
+authenticate() {
 	local as
 	read -ra as <<<"$(login "$2" "$LOGIN_PASSWORD")"
 	seq 0 4 | kcat -P "${as[@]}" -t "$1" -X acks=all
 	equals "$(kcat "${as[@]}" -q -X auto.offset.reset=earliest -f '%s\n' -c 5 -G "$1-group" "$1")" "$(seq 0 4)"
 }
 
-scenario_scram() { log_in "$PREFIX-scram" SCRAM-SHA-512; }
-scenario_plain() { log_in "$PREFIX-plain" PLAIN; }
-scenario_token() { na "kcat makes its tokens itself, without a signature"; }
+scenario_scram() { authenticate "$PREFIX-scram" SCRAM-SHA-512; }
+scenario_plain() { authenticate "$PREFIX-plain" PLAIN; }
+scenario_token() { na "kcat supports only unsigned tokens that it generates"; }
 
 # denied runs kcat with password authentication and expects it to fail with the given error text.
 denied() {
@@ -225,7 +225,7 @@ scenario_failover() {
 		sleep "$pause"
 	done | "${producer[@]}" -t "$t" -p 0 -K : -X enable.idempotence=true -X linger.ms=0 -X delivery.timeout.ms=60000 -X socket.timeout.ms=10000
 	equals "$(kcat "${read_all[@]}" -t "$t" -p 0 -o beginning | tr '\n' ' ')" "$(seq 0 $((FAILOVER_RECORDS - 1)) | tr '\n' ' ')"
-	echo "one partition; progress is what was sent, kcat does not tell of acks" >&3
+	echo "one partition; progress counts sent records, because kcat does not report acks" >&3
 }
 
 # failover-classic consumes the failover records until the driver, which verifies them, kills it. librdkafka

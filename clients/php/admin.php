@@ -28,7 +28,7 @@ final class Admin extends Handle
             }
             $event = $f->rd_kafka_queue_poll($queue, 30000);
             if ($event === null) {
-                throw new KafkaException("$name: no answer");
+                throw new KafkaException("$name: no response");
             }
             try {
                 self::check($f->rd_kafka_event_error($event), "$name:");

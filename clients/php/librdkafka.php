@@ -272,7 +272,7 @@ final class Producer extends Handle
         $f->rd_kafka_queue_destroy($queue);
         self::check($failed, 'delivery:');
         if (count($offsets) < count($records)) {
-            throw new KafkaException('records are not delivered');
+            throw new KafkaException('records were not delivered');
         }
         return $offsets;
     }

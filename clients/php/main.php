@@ -30,7 +30,7 @@ function samples(int $partition, int $lo, int $hi): array
 }
 
 /** Makes new clients authenticate. */
-function logInBy(string $mechanism = 'SCRAM-SHA-512', ?string $password = null): void
+function useSasl(string $mechanism = 'SCRAM-SHA-512', ?string $password = null): void
 {
     Handle::$login = [
         'security.protocol' => 'SASL_SSL',
@@ -46,7 +46,7 @@ function text(int $partition, string $value): Record
     return new Record($partition, null, null, $value, [], null);
 }
 
-function expect(mixed $got, mixed $want, string $what = 'answer'): void
+function expect(mixed $got, mixed $want, string $what = 'response'): void
 {
     if (serialize($got) !== serialize($want)) {
         throw new Exception("$what: " . json_encode($got, JSON_INVALID_UTF8_SUBSTITUTE) . ', want ' . json_encode($want, JSON_INVALID_UTF8_SUBSTITUTE));
@@ -132,7 +132,7 @@ function checkShare(array $records, array $partitions, int $lo, int $hi): void
     $by = array_fill_keys($partitions, []);
     foreach ($records as $r) {
         if (!isset($by[$r->partition])) {
-            throw new Exception("partition $r->partition came to the member of " . json_encode($partitions));
+            throw new Exception("partition $r->partition was delivered to a member assigned " . json_encode($partitions));
         }
         $by[$r->partition][] = $r;
     }
@@ -173,9 +173,9 @@ final class Scenarios
             'admin' => $this->admin($topic),
             'unknown-topic' => $this->unknownTopic($topic),
             'too-large' => $this->tooLarge($topic),
-            'scram' => $this->logIn($topic, 'SCRAM-SHA-512'),
-            'plain' => $this->logIn($topic, 'PLAIN'),
-            'token' => $this->logIn($topic, 'OAUTHBEARER'),
+            'scram' => $this->authenticate($topic, 'SCRAM-SHA-512'),
+            'plain' => $this->authenticate($topic, 'PLAIN'),
+            'token' => $this->authenticate($topic, 'OAUTHBEARER'),
             'no-write' => $this->denied(TOPIC_AUTHORIZATION_FAILED, fn () => produce('readable', samples(0, 0, 1), ['enable.idempotence' => 'true'])),
             'no-read' => $this->denied(TOPIC_AUTHORIZATION_FAILED, fn () => read('writable', 0, 1)),
             'no-group' => $this->denied(GROUP_AUTHORIZATION_FAILED, function () {
@@ -187,7 +187,7 @@ final class Scenarios
                 }
             }),
             'wrong-password' => $this->denied(AUTHENTICATION, function () {
-                logInBy('SCRAM-SHA-512', 'wrong');
+                useSasl('SCRAM-SHA-512', 'wrong');
                 produce('readable', samples(0, 0, 1));
             }),
             'failover' => $this->failover($topic),
@@ -333,9 +333,9 @@ final class Scenarios
     }
 
     /** Authenticates with a SASL mechanism, then produces and consumes. */
-    private function logIn(string $topic, string $mechanism): string
+    private function authenticate(string $topic, string $mechanism): string
     {
-        logInBy($mechanism);
+        useSasl($mechanism);
         try {
             produce($topic, samples(0, 0, 5));
             $member = joinGroup("$topic-group", $topic);
@@ -344,7 +344,7 @@ final class Scenarios
             $member->commit($topic, 0, 5);
             $member->close();
         } finally {
-            logInBy();
+            useSasl();
         }
         return '';
     }
@@ -354,7 +354,7 @@ final class Scenarios
         try {
             fails($code, $fn);
         } finally {
-            logInBy();
+            useSasl();
         }
         return '';
     }
@@ -409,7 +409,7 @@ final class Scenarios
 
 echo '@ version ', PHP_VERSION, ' (librdkafka ', Handle::ffi()->rd_kafka_version_str(), ")\n";
 if (getenv('LOGIN_CA') !== false) {
-    logInBy();
+    useSasl();
 }
 $scenarios = new Scenarios();
 $status = 0;

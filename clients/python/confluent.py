@@ -11,7 +11,7 @@ import scenarios
 from scenarios import BOOTSTRAP, PREFIX, REPLICATION, Record
 
 
-def where():
+def connection_config():
     """Returns the broker and authentication settings."""
     config, login = {"bootstrap.servers": BOOTSTRAP}, scenarios.login
     if login:
@@ -59,12 +59,12 @@ class Member(scenarios.Member):
 
 class Client:
     def __init__(self):
-        self.admin = AdminClient(where())
+        self.admin = AdminClient(connection_config())
 
-    def reach(self):
+    def connect(self):
         """Connects and raises the cause of a failure, which the library reports only to a callback."""
         errors = []
-        consumer = Consumer({**where(), "group.id": PREFIX + "-none", "error_cb": errors.append, "log_level": 0})
+        consumer = Consumer({**connection_config(), "group.id": PREFIX + "-none", "error_cb": errors.append, "log_level": 0})
         try:
             consumer.subscribe(["readable"])
             for _ in range(100):
@@ -90,14 +90,14 @@ class Client:
             extra = {"headers": r.headers} if r.headers else {}
             producer.produce(topic, r.value, key=r.key, partition=r.partition, timestamp=r.timestamp, on_delivery=on_delivery, **extra)
         if producer.flush(70):
-            raise AssertionError("records are not delivered")
+            raise AssertionError("records were not delivered")
         for d in delivered:
             if isinstance(d, KafkaError):
                 raise KafkaException(d)
         return delivered
 
     def simple(self, topic, value):
-        producer = Producer(where())
+        producer = Producer(connection_config())
         delivered = []
         producer.produce(topic, value.encode(), on_delivery=lambda err, m: delivered.append((err, m)))
         producer.flush(30)
@@ -109,16 +109,16 @@ class Client:
     def produce(self, topic, records, codec="none", idempotent=False):
         # The flush ends the linger.
         self.send_all(Producer({
-            **where(), "acks": "all", "enable.idempotence": idempotent, "linger.ms": 5000,
+            **connection_config(), "acks": "all", "enable.idempotence": idempotent, "linger.ms": 5000,
             "compression.type": codec, "message.max.bytes": 10 << 20}), topic, records)
 
     def slow_producer(self, topic):
-        producer = Producer({**where(), "acks": "all", "enable.idempotence": True, "linger.ms": 0,
+        producer = Producer({**connection_config(), "acks": "all", "enable.idempotence": True, "linger.ms": 0,
                              "delivery.timeout.ms": 60000})
         return lambda r: self.send_all(producer, topic, [r]), lambda: producer.flush(10)
 
     def read(self, topic, partition, n, offset=0, millis=None):
-        consumer = Consumer({**where(), "group.id": PREFIX + "-none", "enable.auto.commit": False})
+        consumer = Consumer({**connection_config(), "group.id": PREFIX + "-none", "enable.auto.commit": False})
         try:
             if millis is not None:
                 tp, = consumer.offsets_for_times([TopicPartition(topic, partition, millis)], timeout=10)
@@ -138,7 +138,7 @@ class Client:
             consumer.close()
 
     def join(self, protocol, group, topic):
-        config = {**where(), "group.id": group, "enable.auto.commit": False, "auto.offset.reset": "earliest",
+        config = {**connection_config(), "group.id": group, "enable.auto.commit": False, "auto.offset.reset": "earliest",
                   "group.protocol": protocol}
         if protocol == "classic":
             config.update({"session.timeout.ms": 10000, "heartbeat.interval.ms": 300})
@@ -147,9 +147,9 @@ class Client:
         return Member(consumer, topic)
 
     def copy(self, group, source, to, end):
-        producer = Producer({**where(), "transactional.id": group})
+        producer = Producer({**connection_config(), "transactional.id": group})
         producer.init_transactions(30)
-        consumer = Consumer({**where(), "group.id": group, "enable.auto.commit": False, "auto.offset.reset": "earliest",
+        consumer = Consumer({**connection_config(), "group.id": group, "enable.auto.commit": False, "auto.offset.reset": "earliest",
                              "isolation.level": "read_committed", "session.timeout.ms": 6000, "heartbeat.interval.ms": 300})
         consumer.subscribe([source])
         while True:
@@ -171,7 +171,7 @@ class Client:
                     producer.abort_transaction()
 
     def unknown(self, topic):
-        consumer = Consumer({**where(), "group.id": PREFIX + "-none", "allow.auto.create.topics": False,
+        consumer = Consumer({**connection_config(), "group.id": PREFIX + "-none", "allow.auto.create.topics": False,
                              "topic.metadata.propagation.max.ms": 500})
         try:
             consumer.subscribe([topic])
@@ -199,7 +199,7 @@ class Client:
     def is_group_denied(self, e):
         return self.is_code(e, KafkaError.GROUP_AUTHORIZATION_FAILED)
 
-    def is_login_failed(self, e):
+    def is_authentication_failed(self, e):
         return self.is_code(e, KafkaError._AUTHENTICATION)
 
     def admin_steps(self, topic, group):

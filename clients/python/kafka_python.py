@@ -19,7 +19,7 @@ class Token(AbstractTokenProvider):
         return scenarios.login.token
 
 
-def where():
+def connection_config():
     """Returns the broker and authentication settings."""
     config, login = {"bootstrap_servers": BOOTSTRAP}, scenarios.login
     if login:
@@ -48,16 +48,16 @@ class Member(scenarios.Member):
 
 class Client:
     def __init__(self):
-        self.admin = KafkaAdminClient(**where())
+        self.admin = KafkaAdminClient(**connection_config())
 
-    def reach(self):
+    def connect(self):
         """Connects and raises the cause of a failure, which the library only logs before giving up."""
         reasons = []
         log = logging.Handler()
         log.emit = lambda record: reasons.extend(a for a in record.args if isinstance(a, Exception))
         logging.getLogger("kafka").addHandler(log)
         try:
-            KafkaAdminClient(**where(), bootstrap_timeout_ms=1000)
+            KafkaAdminClient(**connection_config(), bootstrap_timeout_ms=1000)
         except KafkaTimeoutError:
             raise reasons[0]
         finally:
@@ -70,7 +70,7 @@ class Client:
         return len(self.admin.describe_topics([topic])[0]["partitions"])
 
     def simple(self, topic, value):
-        producer = KafkaProducer(**where())
+        producer = KafkaProducer(**connection_config())
         try:
             return producer.send(topic, value.encode()).get(timeout=30).offset
         finally:
@@ -78,7 +78,7 @@ class Client:
 
     def produce(self, topic, records, codec="none", idempotent=False):
         producer = KafkaProducer(
-            **where(), acks="all", enable_idempotence=idempotent, linger_ms=20,
+            **connection_config(), acks="all", enable_idempotence=idempotent, linger_ms=20,
             compression_type=None if codec == "none" else codec, max_request_size=10 << 20)
         try:
             sent = [producer.send(topic, r.value, key=r.key, headers=r.headers, partition=r.partition, timestamp_ms=r.timestamp)
@@ -89,7 +89,7 @@ class Client:
             producer.close()
 
     def slow_producer(self, topic):
-        producer = KafkaProducer(**where(), acks="all", enable_idempotence=True, delivery_timeout_ms=60000,
+        producer = KafkaProducer(**connection_config(), acks="all", enable_idempotence=True, delivery_timeout_ms=60000,
                                  request_timeout_ms=10000)
 
         def send(r):
@@ -98,7 +98,7 @@ class Client:
         return send, producer.close
 
     def read(self, topic, partition, n, offset=0, millis=None):
-        consumer = KafkaConsumer(**where(), enable_auto_commit=False, consumer_timeout_ms=30000)
+        consumer = KafkaConsumer(**connection_config(), enable_auto_commit=False, consumer_timeout_ms=30000)
         try:
             tp = TopicPartition(topic, partition)
             consumer.assign([tp])
@@ -118,13 +118,13 @@ class Client:
         if protocol != "classic":
             raise NotApplicable("kafka-python has no KIP-848 groups")
         return Member(KafkaConsumer(
-            topic, **where(), group_id=group, enable_auto_commit=False, auto_offset_reset="earliest",
+            topic, **connection_config(), group_id=group, enable_auto_commit=False, auto_offset_reset="earliest",
             session_timeout_ms=10000, heartbeat_interval_ms=300), topic)
 
     def copy(self, group, source, to, end):
-        producer = KafkaProducer(**where(), transactional_id=group)
+        producer = KafkaProducer(**connection_config(), transactional_id=group)
         producer.init_transactions()
-        consumer = KafkaConsumer(source, **where(), group_id=group, enable_auto_commit=False, auto_offset_reset="earliest",
+        consumer = KafkaConsumer(source, **connection_config(), group_id=group, enable_auto_commit=False, auto_offset_reset="earliest",
                                  isolation_level="read_committed", session_timeout_ms=6000, heartbeat_interval_ms=300)
         while True:
             some = consumer.poll(timeout_ms=100, max_records=100)
@@ -162,7 +162,7 @@ class Client:
     def is_group_denied(self, e):
         return isinstance(e, GroupAuthorizationFailedError)
 
-    def is_login_failed(self, e):
+    def is_authentication_failed(self, e):
         return isinstance(e, SaslAuthenticationFailedError)
 
     def admin_steps(self, topic, group):

@@ -45,7 +45,7 @@ def samples(partition, lo, hi):
     return [sample(partition, i) for i in range(lo, hi)]
 
 
-def expect(got, want, what="answer"):
+def expect(got, want, what="response"):
     if got != want:
         raise AssertionError("%s: %r, want %r" % (what, got, want))
 
@@ -122,9 +122,9 @@ class Member(threading.Thread):
             try:
                 r = self.records.get(timeout=30)
             except queue.Empty:
-                raise AssertionError("records are missing: next are %r; error: %r" % (following, self.error))
+                raise AssertionError("records are missing: next offsets %r; error: %r" % (following, self.error))
             if r.partition not in following:
-                raise AssertionError("partition %d came to the member of %r" % (r.partition, partitions))
+                raise AssertionError("partition %d was delivered to a member assigned %r" % (r.partition, partitions))
             expect(r, sample(r.partition, following[r.partition]), "record")
             following[r.partition] += 1
 
@@ -132,7 +132,7 @@ class Member(threading.Thread):
         self.ending.set()
         self.join(30)
         if self.is_alive():
-            raise AssertionError("the member does not end")
+            raise AssertionError("the member did not stop")
         if self.error:
             raise self.error
 
@@ -249,7 +249,7 @@ def admin(c, topic):
         calls.append(name)
         got = call()
         if not check(got):
-            raise AssertionError("%s: unexpected answer %r" % (name, got))
+            raise AssertionError("%s: unexpected response %r" % (name, got))
     return ",".join(calls)
 
 
@@ -262,9 +262,9 @@ def too_large(c, topic):
     same(c.read(topic, 0, 1), [small._replace(offset=0)])
 
 
-def log_in(client, topic, mechanism):
+def authenticate(client, topic, mechanism):
     """Authenticates with a SASL mechanism, then produces and consumes."""
-    with logging_in(mechanism=mechanism):
+    with using_credentials(mechanism=mechanism):
         c = type(client)()
         c.produce(topic, samples(0, 0, 5))
         m = join(c, "classic", topic + "-group", topic)
@@ -276,12 +276,12 @@ def log_in(client, topic, mechanism):
 
 
 @contextlib.contextmanager
-def logging_in(**otherwise):
+def using_credentials(**overrides):
     """Clients created in this context use different credentials."""
     global login
     usual = login
     try:
-        login = login._replace(**otherwise)
+        login = login._replace(**overrides)
         yield
     finally:
         login = usual
@@ -295,8 +295,8 @@ def no_group(c):
 
 
 def wrong_password(c):
-    with logging_in(password="wrong"):
-        c.reach()
+    with using_credentials(password="wrong"):
+        c.connect()
 
 
 def failover(c, topic):
@@ -366,13 +366,13 @@ def call(c, name, topic):
         "admin": lambda: admin(c, topic),
         "unknown-topic": lambda: fails(c.is_unknown_topic, lambda: c.unknown(topic)),
         "too-large": lambda: too_large(c, topic),
-        "scram": lambda: log_in(c, topic, "SCRAM-SHA-512"),
-        "plain": lambda: log_in(c, topic, "PLAIN"),
-        "token": lambda: log_in(c, topic, "OAUTHBEARER"),
+        "scram": lambda: authenticate(c, topic, "SCRAM-SHA-512"),
+        "plain": lambda: authenticate(c, topic, "PLAIN"),
+        "token": lambda: authenticate(c, topic, "OAUTHBEARER"),
         "no-write": lambda: fails(c.is_topic_denied, lambda: c.produce("readable", samples(0, 0, 1), idempotent=True)),
         "no-read": lambda: fails(c.is_topic_denied, lambda: c.read("writable", 0, 1)),
         "no-group": lambda: fails(c.is_group_denied, lambda: no_group(c)),
-        "wrong-password": lambda: fails(c.is_login_failed, lambda: wrong_password(c)),
+        "wrong-password": lambda: fails(c.is_authentication_failed, lambda: wrong_password(c)),
         "transactions": lambda: transactions(c, topic),
         "failover": lambda: failover(c, topic),
         "failover-classic": lambda: follow(c, "classic"),

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// firstScenarios run in this order, in one process per client.
-var firstScenarios = []string{
+// baseScenarios run in this order, in one process per client.
+var baseScenarios = []string{
 	"create", "first-use", "none", "gzip", "snappy", "lz4", "zstd", "idempotent",
 	"from-start", "from-offset", "from-time", "group-classic", "group-consumer",
 	"commit-resume", "admin", "unknown-topic", "too-large",
@@ -39,26 +39,26 @@ const (
 	failoverPartitions = 3
 )
 
-// bothGroups are the group scenarios that consume the failover records. Clients without KIP-848
+// failoverGroupScenarios are the group scenarios that consume the failover records. Clients without KIP-848
 // support run only the first.
-var bothGroups = []string{"failover-classic", "failover-consumer"}
+var failoverGroupScenarios = []string{"failover-classic", "failover-consumer"}
 
 // client is a Kafka library or tool, with the program that drives it.
 type client struct {
-	name      string
-	scenarios []string              // excluding failover
-	more      []string              // in addition to firstScenarios
-	logins    []string              // scenarios for the target with authentication
-	failover  bool                  // whether it runs the failover scenario
-	groups    []string              // scenarios that consume the failover records
-	copies    []string              // transactional scenarios
-	at        map[string][]string   // additional scenarios by target
-	prepare   func(*workshop) error // installs and builds the client; may be nil
-	command   func(*workshop) []string
-	topics    []topic // created before the client's programs start
-	ownData   bool    // sends its own records instead of the samples, and uses one partition in failover
-	repeats   bool    // has no idempotent producer, so retries may create duplicates
-	ours      bool    // leat's own client, which runs against Apache Kafka instead of leat
+	name          string
+	scenarios     []string               // excluding failover
+	extra         []string               // in addition to baseScenarios
+	logins        []string               // scenarios for the target with authentication
+	failover      bool                   // whether it runs the failover scenario
+	groups        []string               // scenarios that consume the failover records
+	copies        []string               // transactional scenarios
+	byTarget      map[string][]string    // additional scenarios by target
+	prepare       func(*workspace) error // installs and builds the client; may be nil
+	command       func(*workspace) []string
+	topics        []topic // created before the client's programs start
+	customRecords bool    // sends its own records instead of the samples, and uses one partition in failover
+	duplicates    bool    // has no idempotent producer, so retries may create duplicates
+	isLeat        bool    // leat's own client, which runs against Apache Kafka instead of leat
 }
 
 // topic is a topic that the driver creates, named <client>-<scenario>.
@@ -72,31 +72,31 @@ type topic struct {
 func clients() []*client {
 	all := []*client{
 		{name: "kafka-tools", prepare: consoleTools, command: script("tools", "run.sh"), scenarios: toolScenarios, logins: toolLogins,
-			at: map[string][]string{"standalone": {transactions, "copier"}, "cluster": {"copier"}}},
-		{name: "kafka-clients", prepare: javaProgram, command: java, more: migrationScenarios, groups: bothGroups,
+			byTarget: map[string][]string{"standalone": {transactions, "copier"}, "cluster": {"copier"}}},
+		{name: "kafka-clients", prepare: javaProgram, command: java, extra: migrationScenarios, groups: failoverGroupScenarios,
 			copies: []string{transactions, streams}},
 		{name: "sarama", prepare: goProgram("sarama"), command: binary("sarama"), copies: []string{transactions}},
-		{name: "franz-go", prepare: goProgram("franz"), command: binary("franz"), groups: bothGroups, copies: []string{transactions}},
-		{name: "kafka-go", prepare: goProgram("kafkago"), command: binary("kafkago"), repeats: true},
+		{name: "franz-go", prepare: goProgram("franz"), command: binary("franz"), groups: failoverGroupScenarios, copies: []string{transactions}},
+		{name: "kafka-go", prepare: goProgram("kafkago"), command: binary("kafkago"), duplicates: true},
 		{name: "kafka-python", prepare: pythonPackages, command: python("kafka_python.py"), copies: []string{transactions}},
-		{name: "confluent-kafka", prepare: pythonPackages, command: python("confluent.py"), more: patternScenarios, groups: bothGroups, copies: []string{transactions}},
+		{name: "confluent-kafka", prepare: pythonPackages, command: python("confluent.py"), extra: patternScenarios, groups: failoverGroupScenarios, copies: []string{transactions}},
 		{name: "php", prepare: phpWithLibrdkafka, command: php},
 		{name: "kafkajs", prepare: npmPackages, command: javascript("kafkajs.mjs"), copies: []string{transactions}},
-		{name: "platformatic", prepare: npmPackages, command: javascript("platformatic.mjs"), groups: bothGroups, copies: []string{transactions}},
+		{name: "platformatic", prepare: npmPackages, command: javascript("platformatic.mjs"), groups: failoverGroupScenarios, copies: []string{transactions}},
 	}
-	all = append(all, &client{name: "leat", prepare: consoleTools, command: script("leat", "run.sh"), scenarios: commandTests, ours: true})
+	all = append(all, &client{name: "leat", prepare: consoleTools, command: script("leat", "run.sh"), scenarios: commandTests, isLeat: true})
 	small := "5000"
 	kcatTopics := []topic{
 		{scenario: "group-classic", partitions: 4},
 		{scenario: "too-large", partitions: 1, config: map[string]*string{"max.message.bytes": &small}},
 	}
-	all = append(all, &client{name: "kcat", prepare: kcat, command: script("kcat", "run.sh"), topics: kcatTopics, ownData: true})
+	all = append(all, &client{name: "kcat", prepare: kcat, command: script("kcat", "run.sh"), topics: kcatTopics, customRecords: true})
 	for _, c := range all {
 		if c.scenarios == nil {
-			c.scenarios, c.logins, c.failover = slices.Concat(firstScenarios, c.more), loginScenarios, true
+			c.scenarios, c.logins, c.failover = slices.Concat(baseScenarios, c.extra), loginScenarios, true
 			c.topics = append(c.topics, topic{scenario: failover, partitions: failoverPartitions})
 			if c.groups == nil {
-				c.groups = bothGroups[:1]
+				c.groups = failoverGroupScenarios[:1]
 			}
 		}
 	}
@@ -111,8 +111,8 @@ func (c *client) on(target string) *client {
 	case logins:
 		c.scenarios, c.topics, c.failover, c.copies = c.logins, nil, false, nil
 	}
-	c.scenarios = slices.Concat(c.scenarios, c.at[target])
-	if c.ours != (target == kafka) || len(c.scenarios) == 0 && len(c.copies) == 0 && !c.failover {
+	c.scenarios = slices.Concat(c.scenarios, c.byTarget[target])
+	if c.isLeat != (target == kafka) || len(c.scenarios) == 0 && len(c.copies) == 0 && !c.failover {
 		return nil
 	}
 	return c
@@ -123,12 +123,12 @@ func (c *client) only(wanted []string) {
 	if len(wanted) == 0 {
 		return
 	}
-	these := func(all []string) []string {
+	filter := func(all []string) []string {
 		return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return !slices.Contains(wanted, s) })
 	}
-	c.scenarios, c.logins, c.copies = these(c.scenarios), these(c.logins), these(c.copies)
-	for target, all := range c.at {
-		c.at[target] = these(all)
+	c.scenarios, c.logins, c.copies = filter(c.scenarios), filter(c.logins), filter(c.copies)
+	for target, all := range c.byTarget {
+		c.byTarget[target] = filter(all)
 	}
 	c.failover = c.failover && slices.Contains(wanted, failover)
 }
@@ -138,7 +138,7 @@ func (c *client) failoverTopic() string { return c.name + "-" + failover }
 // sentInFailover returns the values that the client sends to a partition during failover. Clients
 // that use all partitions finish each with an "end" record, to show that nothing follows.
 func (c *client) sentInFailover(partition, records int) (values []string) {
-	if c.ownData {
+	if c.customRecords {
 		for i := range records {
 			values = append(values, fmt.Sprint(i))
 		}

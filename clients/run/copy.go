@@ -23,7 +23,7 @@ const (
 
 	copyPartitions = 2
 	copyRecords    = 1000 // per partition
-	copyMax        = 3 * time.Minute
+	copyTimeout    = 3 * time.Minute
 )
 
 // copyInput returns the i-th value of each partition. The record's key is the partition number.
@@ -51,24 +51,24 @@ func copyOutput(name string) map[string][]string {
 }
 
 // copies runs all transactional scenarios concurrently and returns the results by client.
-func copies(ctx context.Context, w *workshop, o options, chosen []*client, t *target, env func(*client) []string) [][]result {
-	results := make([][]result, len(chosen))
-	inParallel(len(chosen), len(chosen), func(i int) {
-		c := chosen[i]
+func copies(ctx context.Context, w *workspace, o options, selected []*client, t *target, env func(*client) []string) [][]result {
+	results := make([][]result, len(selected))
+	inParallel(len(selected), len(selected), func(i int) {
+		c := selected[i]
 		results[i] = make([]result, len(c.copies))
 		inParallel(len(c.copies), len(c.copies), func(j int) {
 			topic := c.name + "-" + c.copies[j]
 			state := filepath.Join(filepath.Dir(t.nodes[0].log), topic)
-			k := &copying{workshop: w, verbose: o.verbose, client: c, scenario: c.copies[j], topic: topic, env: append(env(c), "STATE_DIR="+state)}
+			k := &copyRun{workspace: w, verbose: o.verbose, client: c, scenario: c.copies[j], topic: topic, env: append(env(c), "STATE_DIR="+state)}
 			results[i][j] = k.run(ctx, t.bootstrap())
 		})
 	})
 	return results
 }
 
-// copying runs one transactional program and verifies its output.
-type copying struct {
-	*workshop
+// copyRun runs one transactional program and verifies its output.
+type copyRun struct {
+	*workspace
 	verbose  bool
 	client   *client
 	scenario string
@@ -76,11 +76,11 @@ type copying struct {
 	env      []string
 }
 
-func (k *copying) run(ctx context.Context, bootstrap string) result {
-	ctx, cancel := context.WithTimeout(ctx, copyMax)
+func (k *copyRun) run(ctx context.Context, bootstrap string) result {
+	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
 	began := time.Now()
-	r, err := k.twice(ctx, bootstrap)
+	r, err := k.killAndRerun(ctx, bootstrap)
 	if err != nil {
 		r.outcome, r.note = failed, err.Error()
 	}
@@ -88,9 +88,9 @@ func (k *copying) run(ctx context.Context, bootstrap string) result {
 	return r
 }
 
-// twice runs the program, kills it during a transaction, and reruns it until the output is
+// killAndRerun runs the program, kills it during a transaction, and reruns it until the output is
 // complete.
-func (k *copying) twice(ctx context.Context, bootstrap string) (result, error) {
+func (k *copyRun) killAndRerun(ctx context.Context, bootstrap string) (result, error) {
 	out := k.topic + "-out"
 	cl, err := newClient(bootstrap, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ConsumeTopics(out), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	if err != nil {
@@ -110,7 +110,7 @@ func (k *copying) twice(ctx context.Context, bootstrap string) (result, error) {
 	if err := cl.ProduceSync(ctx, input...).FirstErr(); err != nil {
 		return result{}, err
 	}
-	if r, err := k.killed(ctx); err != nil {
+	if r, err := k.runUntilKilled(ctx); err != nil {
 		return r, err
 	}
 	before, err := admin.FetchOffsets(ctx, k.topic)
@@ -125,40 +125,40 @@ func (k *copying) twice(ctx context.Context, bootstrap string) (result, error) {
 		return result{}, errors.New("the program had committed nothing when it was killed")
 	}
 
-	again, stop := context.WithCancel(ctx)
+	rerunCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	var program sync.WaitGroup
 	var r result
 	program.Go(func() {
-		r = (&task{client: k.client, scenarios: []string{k.scenario}, env: k.env}).run(again, k.workshop, k.verbose)[0]
+		r = (&task{client: k.client, scenarios: []string{k.scenario}, env: k.env}).run(rerunCtx, k.workspace, k.verbose)[0]
 		stop()
 	})
 	want := copyOutput(k.scenario)
-	left := 0
+	expected := 0
 	for _, values := range want {
-		left += len(values)
+		expected += len(values)
 	}
 	got := &reader{cl: cl, values: make(map[string][]string)}
-	err = got.read(again, func() bool { return got.records >= left })
+	err = got.read(rerunCtx, func() bool { return got.records >= expected })
 	if err == nil && k.scenario == transactions {
-		_, err = awaitCommitted(again, admin, k.topic, k.topic)
+		_, err = awaitCommitted(rerunCtx, admin, k.topic, k.topic)
 	}
-	byItself := again.Err() != nil && ctx.Err() == nil
+	exitedEarly := rerunCtx.Err() != nil && ctx.Err() == nil
 	stop()
 	program.Wait()
-	if byItself {
+	if exitedEarly {
 		return r, fmt.Errorf("the program exited: %s", r.note)
 	}
 	if err != nil {
-		return r, fmt.Errorf("read %d of %d records: %w", got.records, left, err)
+		return r, fmt.Errorf("read %d of %d records: %w", got.records, expected, err)
 	}
-	r.outcome = held
+	r.outcome = passed
 	r.note, err = k.check(ctx, bootstrap, got, want)
 	return r, err
 }
 
-// killed runs the program until it blocks on stdin inside a transaction, and then kills it.
-func (k *copying) killed(ctx context.Context) (result, error) {
+// runUntilKilled runs the program until it blocks on stdin inside a transaction, and then kills it.
+func (k *copyRun) runUntilKilled(ctx context.Context) (result, error) {
 	input, open, err := os.Pipe()
 	if err != nil {
 		return result{}, err
@@ -166,7 +166,7 @@ func (k *copying) killed(ctx context.Context) (result, error) {
 	defer func() { _, _ = input.Close(), open.Close() }()
 	first, kill := context.WithCancel(ctx)
 	defer kill()
-	r := (&task{client: k.client, scenarios: []string{k.scenario}, env: k.env, input: input, onProgress: kill}).run(first, k.workshop, k.verbose)[0]
+	r := (&task{client: k.client, scenarios: []string{k.scenario}, env: k.env, input: input, onProgress: kill}).run(first, k.workspace, k.verbose)[0]
 	if first.Err() == nil || ctx.Err() != nil {
 		return r, fmt.Errorf("the program was not inside a transaction: %s", r.note)
 	}
@@ -174,7 +174,7 @@ func (k *copying) killed(ctx context.Context) (result, error) {
 }
 
 // check appends an end marker to each output partition and verifies all records before it.
-func (k *copying) check(ctx context.Context, bootstrap string, got *reader, want map[string][]string) (note string, err error) {
+func (k *copyRun) check(ctx context.Context, bootstrap string, got *reader, want map[string][]string) (note string, err error) {
 	out := k.topic + "-out"
 	var ends []*kgo.Record
 	for p := range copyPartitions {
@@ -221,8 +221,8 @@ type reader struct {
 func (r *reader) atEnd() bool { return r.ends == copyPartitions }
 
 // read polls until enough returns true.
-func (r *reader) read(ctx context.Context, enough func() bool) error {
-	for !enough() {
+func (r *reader) read(ctx context.Context, done func() bool) error {
+	for !done() {
 		fetches := r.cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
 			return err

@@ -9,33 +9,33 @@ import (
 
 // failovers runs the failover scenario of all clients concurrently and returns the results by
 // client. Against a cluster, groups consume the records while a node is killed.
-func failovers(ctx context.Context, w *workshop, o options, chosen []*client, t *target, env func(*client) []string) (results [][]result, err error) {
-	results = make([][]result, len(chosen))
-	if !slices.ContainsFunc(chosen, func(c *client) bool { return c.failover }) {
+func failovers(ctx context.Context, w *workspace, o options, selected []*client, t *target, env func(*client) []string) (results [][]result, err error) {
+	results = make([][]result, len(selected))
+	if !slices.ContainsFunc(selected, func(c *client) bool { return c.failover }) {
 		return results, nil
 	}
 	var out *outage
-	away := make(chan error, 1)
+	outageErr := make(chan error, 1)
 	if len(t.nodes) > 1 {
-		if out, err = newOutage(ctx, t, chosen, w.out); err != nil {
+		if out, err = newOutage(ctx, t, selected, w.out); err != nil {
 			return nil, fmt.Errorf("failover: %w", err)
 		}
 		defer out.admin.Close()
-		go func() { away <- out.run(ctx) }()
+		go func() { outageErr <- out.run(ctx) }()
 	} else {
-		away <- nil
+		outageErr <- nil
 	}
-	inParallel(len(chosen), len(chosen), func(i int) {
-		if c := chosen[i]; c.failover {
+	inParallel(len(selected), len(selected), func(i int) {
+		if c := selected[i]; c.failover {
 			results[i] = c.runFailover(ctx, w, o, t, env(c), out)
 		}
 	})
-	return results, <-away
+	return results, <-outageErr
 }
 
 // runFailover runs the client's producer and, if there is an outage, its consumer groups. The
 // outage must affect all of them.
-func (c *client) runFailover(ctx context.Context, w *workshop, o options, t *target, env []string, out *outage) []result {
+func (c *client) runFailover(ctx context.Context, w *workspace, o options, t *target, env []string, out *outage) []result {
 	sender := &task{client: c, scenarios: []string{failover}, env: env}
 	if out == nil {
 		results := sender.run(ctx, w, o.verbose)
@@ -48,12 +48,12 @@ func (c *client) runFailover(ctx context.Context, w *workshop, o options, t *tar
 	for i, g := range out.groups[c] {
 		groups.Go(func() { read[i] = g.run(ctx, w, o.verbose, env, out, sent) })
 	}
-	sender.input = endsWith(out.begun)
-	sender.onProgress = func() { out.note(c.failoverTopic()) }
+	sender.input = eofOnClose(out.started)
+	sender.onProgress = func() { out.recordProgress(c.failoverTopic()) }
 	results := sender.run(ctx, w, o.verbose)
 	close(sent)
 	checkFailover(ctx, t.bootstrap(), o.records, c, results)
-	if err := out.end(c.failoverTopic()); err != nil && results[0].outcome == held {
+	if err := out.finish(c.failoverTopic()); err != nil && results[0].outcome == passed {
 		results[0].outcome, results[0].note = failed, err.Error()
 	}
 	groups.Wait()

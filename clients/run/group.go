@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	groupMembers = 2                // processes per group
-	commitMax    = 30 * time.Second // timeout for a group to commit the last records
+	groupMembers  = 2                // processes per group
+	commitTimeout = 30 * time.Second // timeout for a group to commit the last records
 )
 
 // group consumes a client's failover records, using the same client.
@@ -34,7 +34,7 @@ type event struct {
 }
 
 // run consumes until the client has sent all records, and returns the verdict on what was read.
-func (g *group) run(ctx context.Context, w *workshop, verbose bool, env []string, out *outage, sent <-chan struct{}) result {
+func (g *group) run(ctx context.Context, w *workspace, verbose bool, env []string, out *outage, sent <-chan struct{}) result {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	began := time.Now()
@@ -45,29 +45,29 @@ func (g *group) run(ctx context.Context, w *workshop, verbose bool, env []string
 	for m := range groupMembers {
 		members.Go(func() {
 			t := &task{client: g.client, scenarios: []string{g.scenario}, env: env,
-				onEvent: func(e event) { e.member = m; g.add(e); out.note(g.name) }}
+				onEvent: func(e event) { e.member = m; g.add(e); out.recordProgress(g.name) }}
 			of := t.run(ctx, w, verbose)
 			first.Do(func() { r = of[0] })
 			stop()
 		})
 	}
 	ends, err := g.awaitEnds(ctx, out.admin, sent)
-	byItself := ctx.Err() != nil // a member exits by itself only on failure
+	exitedEarly := ctx.Err() != nil // a member exits by itself only on failure
 	stop()
 	members.Wait()
-	hitErr := out.end(g.name)
-	if byItself {
+	outageErr := out.finish(g.name)
+	if exitedEarly {
 		return r
 	}
-	r.outcome, r.took = held, time.Since(began).Truncate(time.Millisecond)
-	again := 0
+	r.outcome, r.took = passed, time.Since(began).Truncate(time.Millisecond)
+	reread := 0
 	if err == nil {
-		again, err = checkRead(g.events, ends)
+		reread, err = checkRead(g.events, ends)
 	}
 	if err == nil {
-		err = hitErr
+		err = outageErr
 	}
-	r.note = fmt.Sprintf("%d records read again", again)
+	r.note = fmt.Sprintf("%d records reread", reread)
 	if err != nil {
 		r.outcome, r.note = failed, err.Error()
 	}
@@ -93,7 +93,7 @@ func (g *group) awaitEnds(ctx context.Context, admin *kadm.Client, sent <-chan s
 
 // awaitCommitted waits until a group has committed a topic's end offsets, and returns them.
 func awaitCommitted(ctx context.Context, admin *kadm.Client, group, topic string) (map[int32]int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, commitMax)
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	for {
 		ends, err := committedEnds(ctx, admin, group, topic)
@@ -135,7 +135,7 @@ func committedEnds(ctx context.Context, admin *kadm.Client, group, topic string)
 // checkRead checks that a group read each partition in order to its end. A member that starts or
 // restarts on a partition may reread records, but none below an acknowledged commit. It returns the
 // number of records reread.
-func checkRead(events []event, ends map[int32]int64) (again int, err error) {
+func checkRead(events []event, ends map[int32]int64) (reread int, err error) {
 	type position struct {
 		member    int
 		partition int32
@@ -150,19 +150,19 @@ func checkRead(events []event, ends map[int32]int64) (again int, err error) {
 			committed[e.partition] = e.offset
 			continue
 		case e.offset > read[e.partition]:
-			return again, fmt.Errorf("partition %d: offset %d was read after %d", e.partition, e.offset, read[e.partition]-1)
+			return reread, fmt.Errorf("partition %d: offset %d was read after %d", e.partition, e.offset, read[e.partition]-1)
 		case !(reads && e.offset == expected) && e.offset < committed[e.partition]:
-			return again, fmt.Errorf("partition %d: offset %d was read when %d was committed", e.partition, e.offset, committed[e.partition])
+			return reread, fmt.Errorf("partition %d: offset %d was read when %d was committed", e.partition, e.offset, committed[e.partition])
 		case e.offset < read[e.partition]:
-			again++
+			reread++
 		}
 		next[at] = e.offset + 1
 		read[e.partition] = max(read[e.partition], e.offset+1)
 	}
 	for p, end := range ends {
 		if read[p] != end {
-			return again, fmt.Errorf("partition %d was read up to offset %d, and its end is %d", p, read[p], end)
+			return reread, fmt.Errorf("partition %d was read up to offset %d, and its end is %d", p, read[p], end)
 		}
 	}
-	return again, nil
+	return reread, nil
 }

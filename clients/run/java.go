@@ -7,31 +7,31 @@ var jvm = []string{"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLeve
 
 // maven runs Maven goals in a project directory and caches the downloaded jars, so that a source
 // change needs no network.
-func (w *workshop) maven(dir string, goals ...string) error {
+func (w *workspace) maven(dir string, goals ...string) error {
 	if err := w.apt("mvn", "maven", "default-jdk-headless"); err != nil {
 		return err
 	}
 	args := []string{"mvn", "-B", "-ntp", "-q", "-Dmaven.repo.local=" + w.cached("m2"), "-DincludeScope=runtime", "-DoutputDirectory=" + w.cached(dir, "lib")}
-	return w.do(w.path(dir), append(args, goals...)...)
+	return w.execute(w.path(dir), append(args, goals...)...)
 }
 
-func javaProgram(w *workshop) error {
+func javaProgram(w *workspace) error {
 	return w.once("java", []string{w.path("java")}, func() error {
 		return w.maven("java", "compile", "dependency:copy-dependencies")
 	})
 }
 
-func java(w *workshop) []string {
+func java(w *workspace) []string {
 	path := w.cached("java", "classes") + string(filepath.ListSeparator) + filepath.Join(w.cached("java", "lib"), "*")
 	return append(append([]string{}, jvm...), "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", path, "Main")
 }
 
-func consoleTools(w *workshop) error {
+func consoleTools(w *workspace) error {
 	return w.once("tools", []string{w.path("tools", "pom.xml")}, func() error {
 		return w.maven("tools", "dependency:copy-dependencies")
 	})
 }
 
-func script(path ...string) func(*workshop) []string {
-	return func(w *workshop) []string { return []string{"bash", w.path(path...)} }
+func script(path ...string) func(*workspace) []string {
+	return func(w *workspace) []string { return []string{"bash", w.path(path...)} }
 }

@@ -18,7 +18,7 @@ const kafkaUsers = 64
 // newKafka returns a single Apache Kafka broker, run from the jars of the console tools. Anonymous
 // clients are superusers. A second listener requires authentication, and its users are denied
 // everything until ACLs exist.
-func newKafka(w *workshop, dir string) (*target, error) {
+func newKafka(w *workspace, dir string) (*target, error) {
 	addrs, err := freeAddrs(3)
 	if err != nil {
 		return nil, err
@@ -55,11 +55,11 @@ transaction.state.log.min.isr=1
 	command := slices.Concat(jvm, []string{"-Dorg.slf4j.simpleLogger.logFile=System.out", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
 		"-Dorg.slf4j.simpleLogger.log.kafka.server=off", "-Dorg.slf4j.simpleLogger.log.kafka.server.KafkaRaftServer=info", "-cp", w.cached("tools", "lib", "*")})
 	id := base64.RawURLEncoding.EncodeToString([]byte("leat-clients-run"))
-	if err := w.do(w.dir, slices.Concat(command, []string{"kafka.tools.StorageTool", "format", "-t", id, "-c", properties})...); err != nil {
+	if err := w.execute(w.dir, slices.Concat(command, []string{"kafka.tools.StorageTool", "format", "-t", id, "-c", properties})...); err != nil {
 		return nil, err
 	}
-	n := &node{id: 1, log: dir + ".log", args: slices.Concat(command, []string{"kafka.Kafka", properties}), stopped: 143} // the JVM's exit status after SIGTERM
-	n.listens = func(line []byte) (string, error) {
+	n := &node{id: 1, log: dir + ".log", args: slices.Concat(command, []string{"kafka.Kafka", properties}), stopStatus: 143} // the JVM's exit status after SIGTERM
+	n.parseAddr = func(line []byte) (string, error) {
 		if !bytes.Contains(line, []byte("Kafka Server started")) {
 			return "", fmt.Errorf("unexpected output %q", line)
 		}

@@ -38,10 +38,10 @@ const (
 	writableTopic = "writable"
 )
 
-const loginPassword = "of-all-clients"
+const loginPassword = "shared-password"
 
-// door holds the TLS and authentication material of the node and its clients.
-type door struct {
+// credentials holds the TLS and authentication material of the node and its clients.
+type credentials struct {
 	dir string
 	key *ecdsa.PrivateKey // key of the node's certificate; also signs tokens
 
@@ -49,23 +49,25 @@ type door struct {
 }
 
 // newLogins returns a leat node that requires TLS and authentication.
-func newLogins(w *workshop, dir string) (*target, error) {
-	d := &door{dir: filepath.Join(dir, logins), tokens: make(map[string]string)}
-	if err := d.make(); err != nil {
+func newLogins(w *workspace, dir string) (*target, error) {
+	d := &credentials{dir: filepath.Join(dir, logins), tokens: make(map[string]string)}
+	if err := d.create(); err != nil {
 		return nil, err
 	}
 	n := newNode(w, 1, d.file("data"), "--listen", "127.0.0.1:0", "--tls-cert", d.file("cert.pem"), "--tls-key", d.file("key.pem"),
 		"--admin", "root", "--admin-password-file", d.file("password.txt"), "--token-keys", d.file("keys.json"))
 	t := &target{name: logins, nodes: []*node{n}}
-	t.prepare = func(ctx context.Context, chosen []*client) error { return d.letIn(ctx, w, t.bootstrap(), chosen) }
+	t.prepare = func(ctx context.Context, selected []*client) error {
+		return d.grantAccess(ctx, w, t.bootstrap(), selected)
+	}
 	t.env = d.env
 	return t, nil
 }
 
-func (d *door) file(name string) string { return filepath.Join(d.dir, name) }
+func (d *credentials) file(name string) string { return filepath.Join(d.dir, name) }
 
-// make writes the certificate, key and credential files for the node and the clients.
-func (d *door) make() (err error) {
+// create writes the certificate, key and credential files for the node and the clients.
+func (d *credentials) create() (err error) {
 	if err := os.Mkdir(d.dir, 0o755); err != nil {
 		return err
 	}
@@ -88,7 +90,7 @@ func (d *door) make() (err error) {
 		return err
 	}
 	keys, err := json.Marshal(map[string]any{"keys": []any{map[string]string{
-		"kty": "EC", "crv": "P-256", "kid": "test", "use": "sig", "x": text64(point[1:33]), "y": text64(point[33:])}}})
+		"kty": "EC", "crv": "P-256", "kid": "test", "use": "sig", "x": base64URL(point[1:33]), "y": base64URL(point[33:])}}})
 	if err != nil {
 		return err
 	}
@@ -110,16 +112,16 @@ sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule require
 	return err
 }
 
-func text64(b []byte) string { return base64.RawURLEncoding.EncodeToString(b) }
+func base64URL(b []byte) string { return base64.RawURLEncoding.EncodeToString(b) }
 
 // token returns a JSON Web Token for user.
-func (d *door) token(user string) (string, error) {
+func (d *credentials) token(user string) (string, error) {
 	now := time.Now()
 	claims, err := json.Marshal(map[string]any{"sub": user, "iat": now.Unix(), "exp": now.Add(time.Hour).Unix()})
 	if err != nil {
 		return "", err
 	}
-	signed := text64([]byte(`{"alg":"ES256","kid":"test"}`)) + "." + text64(claims)
+	signed := base64URL([]byte(`{"alg":"ES256","kid":"test"}`)) + "." + base64URL(claims)
 	hash := sha256.Sum256([]byte(signed))
 	r, s, err := ecdsa.Sign(rand.Reader, d.key, hash[:])
 	if err != nil {
@@ -128,24 +130,24 @@ func (d *door) token(user string) (string, error) {
 	var signature [64]byte
 	r.FillBytes(signature[:32])
 	s.FillBytes(signature[32:])
-	return signed + "." + text64(signature[:]), nil
+	return signed + "." + base64URL(signature[:]), nil
 }
 
 // env returns the authentication environment of a client's program. Package scenario documents all
 // variables except LOGIN_ADMIN, the administrator's properties file.
-func (d *door) env(c *client) []string {
+func (d *credentials) env(c *client) []string {
 	return []string{"LOGIN_CA=" + d.file("cert.pem"), "LOGIN_USER=" + c.name, "LOGIN_PASSWORD=" + loginPassword, "LOGIN_TOKEN=" + d.tokens[c.name],
 		"LOGIN_ADMIN=" + d.file("admin.properties")}
 }
 
-// letIn creates the topics, users and ACLs with the leat CLI.
-func (d *door) letIn(ctx context.Context, w *workshop, bootstrap string, chosen []*client) error {
+// grantAccess creates the topics, users and ACLs with the leat CLI.
+func (d *credentials) grantAccess(ctx context.Context, w *workspace, bootstrap string, selected []*client) error {
 	leat := func(args string, more ...string) error {
 		command := append([]string{w.cached("bin", "leat"), "--brokers", bootstrap, "--command-config", d.file("admin.properties")}, strings.Fields(args)...)
-		return w.do(w.dir, append(command, more...)...)
+		return w.execute(w.dir, append(command, more...)...)
 	}
 	topics := []string{readableTopic, writableTopic}
-	for _, c := range chosen {
+	for _, c := range selected {
 		for _, s := range loginTopics {
 			if slices.Contains(c.scenarios, s) {
 				topics = append(topics, c.name+"-"+s)
@@ -157,7 +159,7 @@ func (d *door) letIn(ctx context.Context, w *workshop, bootstrap string, chosen 
 		leat("acl allow * read topic:" + readableTopic),
 		leat("acl allow * write topic:" + writableTopic),
 	}
-	for _, c := range chosen {
+	for _, c := range selected {
 		token, err := d.token(c.name)
 		d.tokens[c.name] = token
 		errs = append(errs, err,

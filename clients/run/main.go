@@ -41,7 +41,7 @@ func main() {
 	flag.Parse()
 	o.targets, o.only, o.scenarios = list(*target), list(*only), list(*scenarios)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	failures, err := run(ctx, o, &sink{out: os.Stdout})
+	failures, err := run(ctx, o, &syncWriter{out: os.Stdout})
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -63,24 +63,24 @@ func list(s string) []string {
 
 func run(ctx context.Context, o options, out io.Writer) (failures int, err error) {
 	began := time.Now()
-	w, err := newWorkshop(ctx, out)
+	w, err := newWorkspace(ctx, out)
 	if err != nil {
 		return 0, err
 	}
-	chosen, err := choose(o)
+	selected, err := selectClients(o)
 	if err != nil {
 		return 0, err
 	}
-	chosen = slices.DeleteFunc(chosen, func(c *client) bool {
+	selected = slices.DeleteFunc(selected, func(c *client) bool {
 		return !slices.ContainsFunc(o.targets, func(target string) bool { return c.on(target) != nil })
 	})
-	if len(chosen) == 0 {
+	if len(selected) == 0 {
 		return 0, errors.New("no client runs the selected scenarios on the selected targets")
 	}
 	if err := buildLeat(w); err != nil {
 		return 0, err
 	}
-	for _, c := range chosen {
+	for _, c := range selected {
 		if c.prepare != nil {
 			if err := c.prepare(w); err != nil {
 				return 0, fmt.Errorf("%s: %w", c.name, err)
@@ -98,22 +98,22 @@ func run(ctx context.Context, o options, out io.Writer) (failures int, err error
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	var results []result
 	for _, name := range o.targets {
-		var these []*client
-		for _, c := range chosen {
+		var filtered []*client
+		for _, c := range selected {
 			if c = c.on(name); c != nil {
-				these = append(these, c)
+				filtered = append(filtered, c)
 			}
 		}
-		if len(these) == 0 {
+		if len(filtered) == 0 {
 			continue
 		}
 		i := slices.IndexFunc(targets, func(t targetKind) bool { return t.name == name })
-		t, err := targets[i].make(w, dir)
+		t, err := targets[i].create(w, dir)
 		if err != nil {
 			return 0, err
 		}
 		fmt.Fprintf(out, "== target %s\n", name)
-		of, err := against(ctx, w, o, these, t)
+		of, err := runTarget(ctx, w, o, filtered, t)
 		if err != nil {
 			return 0, fmt.Errorf("target %s: %w", name, err)
 		}
@@ -124,8 +124,8 @@ func run(ctx context.Context, o options, out io.Writer) (failures int, err error
 	return failures, errors.Join(err, ctx.Err())
 }
 
-// against starts a target, runs the clients against it, and stops it.
-func against(ctx context.Context, w *workshop, o options, chosen []*client, t *target) (results []result, err error) {
+// runTarget starts a target, runs the clients against it, and stops it.
+func runTarget(ctx context.Context, w *workspace, o options, selected []*client, t *target) (results []result, err error) {
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, t.kill())
@@ -134,15 +134,15 @@ func against(ctx context.Context, w *workshop, o options, chosen []*client, t *t
 	if err := t.start(); err != nil {
 		return nil, err
 	}
-	if err := makeTopics(ctx, t.bootstrap(), int16(t.replication()), chosen); err != nil {
+	if err := createTopics(ctx, t.bootstrap(), int16(t.replication()), selected); err != nil {
 		return nil, err
 	}
 	if t.prepare != nil {
-		if err := t.prepare(ctx, chosen); err != nil {
+		if err := t.prepare(ctx, selected); err != nil {
 			return nil, err
 		}
 	}
-	if results, err = matrix(ctx, w, o, chosen, t); err != nil {
+	if results, err = matrix(ctx, w, o, selected, t); err != nil {
 		return nil, err
 	}
 	for i := range results {
@@ -151,19 +151,19 @@ func against(ctx context.Context, w *workshop, o options, chosen []*client, t *t
 	return results, t.stop()
 }
 
-// choose returns the selected clients, restricted to the selected scenarios.
-func choose(o options) ([]*client, error) {
-	var chosen []*client
+// selectClients returns the selected clients, restricted to the selected scenarios.
+func selectClients(o options) ([]*client, error) {
+	var selected []*client
 	known := map[string]bool{failover: true}
 	for _, c := range clients() {
-		for _, of := range append(slices.Collect(maps.Values(c.at)), c.scenarios, c.logins, c.copies) {
+		for _, of := range append(slices.Collect(maps.Values(c.byTarget)), c.scenarios, c.logins, c.copies) {
 			for _, s := range of {
 				known[s] = true
 			}
 		}
 		if len(o.only) == 0 || slices.Contains(o.only, c.name) {
 			c.only(o.scenarios)
-			chosen = append(chosen, c)
+			selected = append(selected, c)
 		}
 	}
 	for _, name := range o.targets {
@@ -176,14 +176,14 @@ func choose(o options) ([]*client, error) {
 			return nil, fmt.Errorf("unknown scenario %q", s)
 		}
 	}
-	if len(o.only) > 0 && len(chosen) != len(o.only) {
-		return nil, fmt.Errorf("-only %s: only %d of these clients are known", strings.Join(o.only, ","), len(chosen))
+	if len(o.only) > 0 && len(selected) != len(o.only) {
+		return nil, fmt.Errorf("-only %s: only %d of these clients are known", strings.Join(o.only, ","), len(selected))
 	}
-	return chosen, nil
+	return selected, nil
 }
 
 // matrix runs every scenario of every client.
-func matrix(ctx context.Context, w *workshop, o options, chosen []*client, t *target) ([]result, error) {
+func matrix(ctx context.Context, w *workspace, o options, selected []*client, t *target) ([]result, error) {
 	began := time.Now()
 	start := began.Add(-time.Hour).Truncate(time.Second)
 	env := func(c *client) []string {
@@ -196,9 +196,9 @@ func matrix(ctx context.Context, w *workshop, o options, chosen []*client, t *ta
 		}
 		return all
 	}
-	perClient := make([][]result, len(chosen))
-	inParallel(len(chosen), o.parallel, func(i int) {
-		c := chosen[i]
+	perClient := make([][]result, len(selected))
+	inParallel(len(selected), o.parallel, func(i int) {
+		c := selected[i]
 		if len(c.scenarios) == 0 {
 			return
 		}
@@ -210,13 +210,13 @@ func matrix(ctx context.Context, w *workshop, o options, chosen []*client, t *ta
 	began = time.Now()
 	var copied [][]result
 	var copying sync.WaitGroup
-	copying.Go(func() { copied = copies(ctx, w, o, chosen, t, env) }) // overlaps with failover, which mostly waits
+	copying.Go(func() { copied = copies(ctx, w, o, selected, t, env) }) // overlaps with failover, which mostly waits
 	if len(t.nodes) > 1 {
 		copying.Wait() // not every library survives a node failure during a transaction
 		fmt.Fprintf(w.out, "== transactions: %.1f s\n", time.Since(began).Seconds())
 		began = time.Now()
 	}
-	last, err := failovers(ctx, w, o, chosen, t, env)
+	last, err := failovers(ctx, w, o, selected, t, env)
 	copying.Wait()
 	for i, of := range last {
 		perClient[i] = slices.Concat(perClient[i], of, copied[i])

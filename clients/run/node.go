@@ -14,26 +14,26 @@ import (
 )
 
 const (
-	readyMax = 60 * time.Second // timeout for a node to start serving
-	stopMax  = 20 * time.Second // timeout for a node to exit
+	readyTimeout = 60 * time.Second // timeout for a node to start serving
+	stopTimeout  = 20 * time.Second // timeout for a node to exit
 )
 
 // node is a leat or Apache Kafka process. It can be restarted after it has exited.
 type node struct {
-	id      int32                             // broker ID
-	args    []string                          // command line
-	log     string                            // path of the stderr log
-	listens func(line []byte) (string, error) // parses the address from the first line of stdout
-	stopped int                               // expected exit status after SIGTERM
-	addr    string                            // client address, set once the node is ready
+	id         int32                             // broker ID
+	args       []string                          // command line
+	log        string                            // path of the stderr log
+	parseAddr  func(line []byte) (string, error) // parses the address from the first line of stdout
+	stopStatus int                               // expected exit status after SIGTERM
+	addr       string                            // client address, set once the node is ready
 
 	cmd    *exec.Cmd
 	stdout io.ReadCloser
 }
 
 // buildLeat builds the leat command from the enclosing repository.
-func buildLeat(w *workshop) error {
-	return w.do(filepath.Dir(w.dir), "go", "build", "-o", w.cached("bin", "leat"), "./cmd/leat")
+func buildLeat(w *workspace) error {
+	return w.execute(filepath.Dir(w.dir), "go", "build", "-o", w.cached("bin", "leat"), "./cmd/leat")
 }
 
 // start starts the process and appends its stderr to the log file.
@@ -45,7 +45,7 @@ func (n *node) start() error {
 	defer log.Close()
 	n.cmd = exec.Command(n.args[0], n.args[1:]...)
 	n.cmd.Stderr = log
-	n.cmd.SysProcAttr = ownGroup()
+	n.cmd.SysProcAttr = newProcessGroup()
 	if n.stdout, err = n.cmd.StdoutPipe(); err != nil {
 		return err
 	}
@@ -54,11 +54,11 @@ func (n *node) start() error {
 
 // ready waits until clients can connect. On failure it kills the process.
 func (n *node) ready() error {
-	timer := time.AfterFunc(readyMax, func() { n.cmd.Process.Kill() })
+	timer := time.AfterFunc(readyTimeout, func() { n.cmd.Process.Kill() })
 	defer timer.Stop()
 	line, err := bufio.NewReader(n.stdout).ReadBytes('\n')
 	if err == nil {
-		n.addr, err = n.listens(line)
+		n.addr, err = n.parseAddr(line)
 	}
 	if err != nil {
 		err = fmt.Errorf("node %d did not report its address: %w", n.id, err)
@@ -67,14 +67,14 @@ func (n *node) ready() error {
 	return nil
 }
 
-// leatListens parses the line that `leat serve --json` prints.
-func leatListens(line []byte) (string, error) {
+// parseLeatAddr parses the line that `leat serve --json` prints.
+func parseLeatAddr(line []byte) (string, error) {
 	var ready struct{ Listen string }
 	err := json.Unmarshal(line, &ready)
 	return ready.Listen, err
 }
 
-func ownGroup() *syscall.SysProcAttr {
+func newProcessGroup() *syscall.SysProcAttr {
 	// Only the driver should receive terminal interrupts; it stops its children itself.
 	return &syscall.SysProcAttr{Setpgid: true}
 }
@@ -96,10 +96,10 @@ func (n *node) stop() error {
 	if err := n.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
-	timer := time.AfterFunc(stopMax, func() { n.cmd.Process.Kill() })
+	timer := time.AfterFunc(stopTimeout, func() { n.cmd.Process.Kill() })
 	defer timer.Stop()
 	n.cmd.Wait() // the exit status is checked below
-	if n.cmd.ProcessState.ExitCode() != n.stopped {
+	if n.cmd.ProcessState.ExitCode() != n.stopStatus {
 		return errors.Join(fmt.Errorf("node %d: %v", n.id, n.cmd.ProcessState), n.tail())
 	}
 	return nil

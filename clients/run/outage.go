@@ -23,34 +23,34 @@ type outage struct {
 	groups  map[*client][]*group // groups coordinated by the victim
 	victim  *node
 	out     io.Writer
-	begun   chan struct{} // closed when all participants are active; producers wait for it
+	started chan struct{} // closed when all participants are active; producers wait for it
 	killed  chan struct{} // closed when the node has been killed or the attempt has failed
 
-	mu      sync.Mutex
-	changed sync.Cond       // signaled when reports changes
-	reports map[string]int  // progress report count of each active participant
-	hit     map[string]bool // participants that were active and depended on the victim
+	mu       sync.Mutex
+	changed  sync.Cond       // signaled when reports changes
+	reports  map[string]int  // progress report count of each active participant
+	affected map[string]bool // participants that were active and depended on the victim
 }
 
 // newOutage picks the node that most clients depend on, and chooses group names that it
 // coordinates.
-func newOutage(ctx context.Context, t *target, chosen []*client, out io.Writer) (*outage, error) {
+func newOutage(ctx context.Context, t *target, selected []*client, out io.Writer) (*outage, error) {
 	cl, err := newClient(t.bootstrap())
 	if err != nil {
 		return nil, err
 	}
 	o := &outage{target: t, admin: kadm.NewClient(cl), clients: make(map[string]*client), groups: make(map[*client][]*group),
-		out: out, begun: make(chan struct{}), killed: make(chan struct{}), reports: make(map[string]int), hit: make(map[string]bool)}
+		out: out, started: make(chan struct{}), killed: make(chan struct{}), reports: make(map[string]int), affected: make(map[string]bool)}
 	o.changed.L = &o.mu
-	if err := o.prepare(ctx, chosen); err != nil {
+	if err := o.prepare(ctx, selected); err != nil {
 		o.admin.Close()
 		return nil, err
 	}
 	return o, nil
 }
 
-func (o *outage) prepare(ctx context.Context, chosen []*client) error {
-	for _, c := range chosen {
+func (o *outage) prepare(ctx context.Context, selected []*client) error {
+	for _, c := range selected {
 		if c.failover {
 			o.clients[c.failoverTopic()] = c
 			o.reports[c.failoverTopic()] = 0
@@ -64,12 +64,12 @@ func (o *outage) prepare(ctx context.Context, chosen []*client) error {
 	if _, err := o.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil); err != nil {
 		return err
 	}
-	needs, err := o.needs(ctx)
+	dependencies, err := o.dependencies(ctx)
 	if err != nil {
 		return err
 	}
 	count := make(map[int32]int)
-	for _, nodes := range needs {
+	for _, nodes := range dependencies {
 		for _, id := range nodes {
 			count[id]++
 		}
@@ -88,9 +88,9 @@ func (o *outage) prepare(ctx context.Context, chosen []*client) error {
 	return nil
 }
 
-// needs returns the nodes that each active participant depends on: the partition leaders for a
+// dependencies returns the nodes that each active participant depends on: the partition leaders for a
 // producer, and the coordinator for a group.
-func (o *outage) needs(ctx context.Context) (map[string][]int32, error) {
+func (o *outage) dependencies(ctx context.Context) (map[string][]int32, error) {
 	var topics, groups []string
 	o.mu.Lock()
 	for name := range o.reports {
@@ -101,7 +101,7 @@ func (o *outage) needs(ctx context.Context) (map[string][]int32, error) {
 		}
 	}
 	o.mu.Unlock()
-	needs := make(map[string][]int32)
+	dependencies := make(map[string][]int32)
 	found, err := o.admin.ListTopics(ctx, topics...)
 	if err == nil {
 		err = found.Error()
@@ -111,16 +111,16 @@ func (o *outage) needs(ctx context.Context) (map[string][]int32, error) {
 	}
 	for _, name := range topics {
 		for p, partition := range found[name].Partitions {
-			if len(o.clients[name].sentInFailover(int(p), 1)) > 0 && !slices.Contains(needs[name], partition.Leader) {
-				needs[name] = append(needs[name], partition.Leader)
+			if len(o.clients[name].sentInFailover(int(p), 1)) > 0 && !slices.Contains(dependencies[name], partition.Leader) {
+				dependencies[name] = append(dependencies[name], partition.Leader)
 			}
 		}
 	}
 	coordinators := o.admin.FindGroupCoordinators(ctx, groups...)
 	for _, name := range groups {
-		needs[name] = []int32{coordinators[name].NodeID}
+		dependencies[name] = []int32{coordinators[name].NodeID}
 	}
-	return needs, coordinators.Error()
+	return dependencies, coordinators.Error()
 }
 
 // nameGroup returns the name of a group whose coordinator is the victim.
@@ -140,17 +140,17 @@ func (o *outage) nameGroup(ctx context.Context, prefix string) (string, error) {
 	return names[i], nil
 }
 
-// note records a participant's progress report.
-func (o *outage) note(name string) {
+// recordProgress records a participant's progress report.
+func (o *outage) recordProgress(name string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.reports[name]++
 	o.changed.Broadcast()
 }
 
-// end marks a participant as finished. It waits for the node to be killed, and returns an error if
+// finish marks a participant as finished. It waits for the node to be killed, and returns an error if
 // the kill did not affect the participant.
-func (o *outage) end(name string) error {
+func (o *outage) finish(name string) error {
 	o.mu.Lock()
 	delete(o.reports, name)
 	o.changed.Broadcast()
@@ -158,8 +158,8 @@ func (o *outage) end(name string) error {
 	<-o.killed
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.hit[name] {
-		return fmt.Errorf("node %d was killed when %s did not need it", o.victim.id, name)
+	if !o.affected[name] {
+		return fmt.Errorf("node %d was killed while %s did not depend on it", o.victim.id, name)
 	}
 	return nil
 }
@@ -201,26 +201,26 @@ func (o *outage) run(ctx context.Context) error {
 	if err := o.victim.ready(); err != nil {
 		return err
 	}
-	fmt.Fprintf(o.out, "== node %d is back after %.1f s\n", o.victim.id, time.Since(began).Seconds())
+	fmt.Fprintf(o.out, "== node %d restarted after %.1f s\n", o.victim.id, time.Since(began).Seconds())
 	return nil
 }
 
 // kill kills the victim once all participants are active, and records which of them depended on it.
 func (o *outage) kill(ctx context.Context) error {
 	o.await(1)
-	close(o.begun)
+	close(o.started)
 	o.await(2)
-	needs, err := o.needs(ctx)
+	dependencies, err := o.dependencies(ctx)
 	if err != nil {
 		return err
 	}
 	o.mu.Lock()
-	for name, nodes := range needs {
+	for name, nodes := range dependencies {
 		if slices.Contains(nodes, o.victim.id) {
-			o.hit[name] = true
+			o.affected[name] = true
 		}
 	}
 	o.mu.Unlock()
-	fmt.Fprintf(o.out, "== killing node %d, which %d of %d clients and groups depend on\n", o.victim.id, len(o.hit), len(needs))
+	fmt.Fprintf(o.out, "== killing node %d, which %d of %d clients and groups depend on\n", o.victim.id, len(o.affected), len(dependencies))
 	return o.victim.kill()
 }

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// programMax is the timeout for a client's program.
-const programMax = 8 * time.Minute
+// programTimeout is the timeout for a client's program.
+const programTimeout = 8 * time.Minute
 
 // task is one run of a client's program.
 type task struct {
@@ -26,29 +26,29 @@ type task struct {
 	onEvent    func(event)
 }
 
-// endsWith is an empty reader that returns EOF once the channel is closed.
-type endsWith <-chan struct{}
+// eofOnClose is an empty reader that returns EOF once the channel is closed.
+type eofOnClose <-chan struct{}
 
-func (e endsWith) Read([]byte) (int, error) {
+func (e eofOnClose) Read([]byte) (int, error) {
 	<-e
 	return 0, io.EOF
 }
 
-// sink serializes the output of concurrent programs.
-type sink struct {
+// syncWriter serializes the output of concurrent programs.
+type syncWriter struct {
 	mu  sync.Mutex
 	out io.Writer
 }
 
-func (s *sink) Write(b []byte) (int, error) {
+func (s *syncWriter) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.out.Write(b)
 }
 
 // run runs the program to completion and returns one result per scenario.
-func (t *task) run(ctx context.Context, w *workshop, verbose bool) []result {
-	ctx, cancel := context.WithTimeout(ctx, programMax)
+func (t *task) run(ctx context.Context, w *workspace, verbose bool) []result {
+	ctx, cancel := context.WithTimeout(ctx, programTimeout)
 	defer cancel()
 	script := &transcript{client: t.client.name}
 	args := t.client.command(w)
@@ -56,7 +56,7 @@ func (t *task) run(ctx context.Context, w *workshop, verbose bool) []result {
 	cmd.Dir = w.dir
 	cmd.Stdin = t.input
 	cmd.Env = append(append(os.Environ(), t.env...), "SCENARIOS="+strings.Join(t.scenarios, ","), "CACHE="+w.cache)
-	cmd.SysProcAttr = ownGroup()
+	cmd.SysProcAttr = newProcessGroup()
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // the whole process group
 	cmd.WaitDelay = 5 * time.Second
 	r, pipe := io.Pipe()
@@ -69,7 +69,7 @@ func (t *task) run(ctx context.Context, w *workshop, verbose bool) []result {
 		err = readErr
 	}
 	if ctx.Err() != nil {
-		err = fmt.Errorf("ended after %v: %w", programMax, ctx.Err())
+		err = fmt.Errorf("stopped after %v: %w", programTimeout, ctx.Err())
 	}
 	return script.finish(t.scenarios, err)
 }

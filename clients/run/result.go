@@ -15,9 +15,9 @@ import (
 type outcome string
 
 const (
-	held   outcome = "ok"
-	failed outcome = "FAIL"
-	absent outcome = "n/a" // the client lacks the feature
+	passed        outcome = "ok"
+	failed        outcome = "FAIL"
+	notApplicable outcome = "n/a" // the client lacks the feature
 )
 
 // result is a row of the result table.
@@ -33,12 +33,12 @@ type result struct {
 
 // transcript collects one program's reports.
 type transcript struct {
-	client   string
-	version  string
-	results  []result
-	progress int // latest progress report
-	events   []event
-	wrong    []string
+	client    string
+	version   string
+	results   []result
+	progress  int // latest progress report
+	events    []event
+	malformed []string
 }
 
 // line parses a line of the program's output and reports whether it was a report line.
@@ -61,18 +61,18 @@ func (t *transcript) line(s string) bool {
 			t.events = append(t.events, e)
 		}
 	case "ok", "fail":
-		err = t.timed(map[string]outcome{"ok": held, "fail": failed}[kind], rest)
+		err = t.timed(map[string]outcome{"ok": passed, "fail": failed}[kind], rest)
 	case "na":
 		scenario, reason, _ := strings.Cut(rest, " ")
 		if reason == "" {
 			err = fmt.Errorf("missing reason")
 		}
-		t.results = append(t.results, result{scenario: scenario, outcome: absent, note: reason})
+		t.results = append(t.results, result{scenario: scenario, outcome: notApplicable, note: reason})
 	default:
-		err = fmt.Errorf("unknown")
+		err = fmt.Errorf("unknown report type")
 	}
 	if err != nil {
-		t.wrong = append(t.wrong, fmt.Sprintf("report %q: %v", s, err))
+		t.malformed = append(t.malformed, fmt.Sprintf("report %q: %v", s, err))
 	}
 	return true
 }
@@ -90,9 +90,9 @@ func (t *transcript) timed(o outcome, rest string) error {
 
 // finish returns one result per requested scenario. A scenario that was not reported exactly once
 // has failed.
-func (t *transcript) finish(asked []string, ended error) []result {
+func (t *transcript) finish(requested []string, exitErr error) []result {
 	var out []result
-	for _, s := range asked {
+	for _, s := range requested {
 		var found []result
 		for _, r := range t.results {
 			if r.scenario == s {
@@ -106,16 +106,16 @@ func (t *transcript) finish(asked []string, ended error) []result {
 		case len(found) > 1:
 			r.note = "reported more than once"
 		default:
-			r.note = "not reported: " + cmp.Or(errorText(ended), strings.Join(t.wrong, "; "), "the program ended")
+			r.note = "not reported: " + cmp.Or(errorText(exitErr), strings.Join(t.malformed, "; "), "the program exited")
 		}
 		out = append(out, r)
 	}
-	failedOnes := slices.ContainsFunc(out, func(r result) bool { return r.outcome == failed })
-	for _, text := range t.wrong {
+	anyFailed := slices.ContainsFunc(out, func(r result) bool { return r.outcome == failed })
+	for _, text := range t.malformed {
 		out = append(out, result{scenario: "-", outcome: failed, note: text})
 	}
-	if ended != nil && !failedOnes {
-		out = append(out, result{scenario: "-", outcome: failed, note: ended.Error()})
+	if exitErr != nil && !anyFailed {
+		out = append(out, result{scenario: "-", outcome: failed, note: exitErr.Error()})
 	}
 	for i := range out {
 		out[i].client, out[i].version = t.client, t.version
@@ -141,7 +141,7 @@ func writeTable(w io.Writer, results []result) (failures int, err error) {
 			failures++
 		}
 		took := "-"
-		if r.outcome != absent {
+		if r.outcome != notApplicable {
 			took = r.took.String()
 		}
 		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.target, r.client, r.version, r.scenario, r.outcome, took, r.note)

@@ -14,10 +14,10 @@ import (
 
 var codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"} // indexed by Kafka's codec ID
 
-// shrinks is the sample value length from which every codec makes a batch smaller. Clients send a
+// compressibleBytes is the sample value length from which every codec makes a batch smaller. Clients send a
 // batch uncompressed if compression does not help, and no linger setting guarantees that a short
 // record is not sent alone.
-const shrinks = 64
+const compressibleBytes = 64
 
 // checkStored uses an independent client to verify what a client produced. The records must be the
 // samples, and the batches must use the scenario's codec or come from an idempotent producer. It
@@ -25,11 +25,11 @@ const shrinks = 64
 func checkStored(ctx context.Context, bootstrap string, startMillis int64, c *client, results []result) {
 	for i := range results {
 		r := &results[i]
-		if r.outcome != held || !(slices.Contains(codecs, r.scenario) || r.scenario == "idempotent") {
+		if r.outcome != passed || !(slices.Contains(codecs, r.scenario) || r.scenario == "idempotent") {
 			continue
 		}
 		got, err := stored(ctx, bootstrap, c.name+"-"+r.scenario, r.scenario)
-		if err == nil && !c.ownData {
+		if err == nil && !c.customRecords {
 			env := scenario.Env{StartMillis: startMillis}
 			err = scenario.SameAll(got, env.Samples(0, 0, len(got)), 0)
 		}
@@ -78,7 +78,7 @@ func storedAs(scenario, codec string, k *kgo.Record) error {
 	switch {
 	case scenario == "idempotent" && k.ProducerID < 0:
 		return errors.New("the producer is not idempotent")
-	case scenario == "idempotent", codec == scenario, codec == "none" && len(k.Value) < shrinks:
+	case scenario == "idempotent", codec == scenario, codec == "none" && len(k.Value) < compressibleBytes:
 		return nil
 	}
 	return fmt.Errorf("the codec is %s", codec)
@@ -89,7 +89,7 @@ func storedAs(scenario, codec string, k *kgo.Record) error {
 func checkFailover(ctx context.Context, bootstrap string, records int, c *client, results []result) {
 	for i := range results {
 		r := &results[i]
-		if r.outcome != held {
+		if r.outcome != passed {
 			continue
 		}
 		repeated, err := afterFailover(ctx, bootstrap, records, c)
@@ -118,10 +118,10 @@ func afterFailover(ctx context.Context, bootstrap string, records int, c *client
 	}
 	defer cl.Close()
 	got := make([][]string, failoverPartitions)
-	for ended := make(map[int32]bool); len(ended) < len(from); {
+	for atEnd := make(map[int32]bool); len(atEnd) < len(from); {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			return 0, fmt.Errorf("reached the end of only %d partitions: %w", len(ended), err)
+			return 0, fmt.Errorf("reached the end of only %d partitions: %w", len(atEnd), err)
 		}
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			for _, k := range p.Records {
@@ -131,7 +131,7 @@ func afterFailover(ctx context.Context, bootstrap string, records int, c *client
 				got[p.Partition] = append(got[p.Partition], string(k.Value))
 			}
 			if int64(len(got[p.Partition])) >= p.HighWatermark {
-				ended[p.Partition] = true
+				atEnd[p.Partition] = true
 			}
 		})
 		if err != nil {
@@ -140,10 +140,10 @@ func afterFailover(ctx context.Context, bootstrap string, records int, c *client
 	}
 	for p := range from {
 		want := c.sentInFailover(int(p), records)
-		if c.repeats {
-			whole := len(got[p])
+		if c.duplicates {
+			total := len(got[p])
 			got[p] = slices.Compact(got[p])
-			repeated += whole - len(got[p])
+			repeated += total - len(got[p])
 		}
 		if err := scenario.SameValues(got[p], want); err != nil {
 			return 0, fmt.Errorf("partition %d: %w", p, err)

@@ -20,9 +20,9 @@ func TestStoredAs(t *testing.T) {
 		"not compressed":            {"zstd", "none", kgo.Record{Value: long}, false},
 		"too short to shrink":       {"zstd", "none", kgo.Record{Value: short}, true},
 		"short, with another codec": {"zstd", "gzip", kgo.Record{Value: short}, false},
-		"compressed unasked":        {"none", "gzip", kgo.Record{Value: short}, false},
+		"unexpectedly compressed":   {"none", "gzip", kgo.Record{Value: short}, false},
 		"with a producer id":        {"idempotent", "snappy", kgo.Record{ProducerID: 7}, true},
-		"without one":               {"idempotent", "none", kgo.Record{ProducerID: -1}, false},
+		"without a producer id":     {"idempotent", "none", kgo.Record{ProducerID: -1}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if err := storedAs(test.scenario, test.codec, &test.record); (err == nil) != test.ok {

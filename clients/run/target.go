@@ -17,9 +17,9 @@ import (
 // clusterNodes is the cluster size and the replication factor of every topic.
 const clusterNodes = 3
 
-// quickGroups speeds up rebalances. With Kafka's defaults, half of the run would be spent waiting
+// fastRebalanceFlags speeds up rebalances. With Kafka's defaults, half of the run would be spent waiting
 // for heartbeats and for the initial rebalance delay.
-var quickGroups = []string{"--group-heartbeat-interval", "500ms", "--group-initial-rebalance-delay", "200ms"}
+var fastRebalanceFlags = []string{"--group-heartbeat-interval", "500ms", "--group-initial-rebalance-delay", "200ms"}
 
 // target is the system that clients run against: a leat node, a leat cluster or Apache Kafka.
 type target struct {
@@ -28,14 +28,14 @@ type target struct {
 
 	// prepare runs after the target has started, and env returns additional environment variables
 	// for a client's program. Both may be nil.
-	prepare func(ctx context.Context, chosen []*client) error
+	prepare func(ctx context.Context, selected []*client) error
 	env     func(c *client) []string
 }
 
 // targetKind creates targets of one kind, with their data below a directory.
 type targetKind struct {
-	name string
-	make func(w *workshop, dir string) (*target, error)
+	name   string
+	create func(w *workspace, dir string) (*target, error)
 }
 
 var targets = []targetKind{
@@ -46,17 +46,17 @@ var targets = []targetKind{
 }
 
 // newNode returns a leat node with its data in dir.
-func newNode(w *workshop, id int, dir string, flags ...string) *node {
-	args := append([]string{w.cached("bin", "leat"), "serve", "--json", "--dir", dir}, quickGroups...)
-	return &node{id: int32(id), log: dir + ".log", listens: leatListens, args: append(args, flags...)}
+func newNode(w *workspace, id int, dir string, flags ...string) *node {
+	args := append([]string{w.cached("bin", "leat"), "serve", "--json", "--dir", dir}, fastRebalanceFlags...)
+	return &node{id: int32(id), log: dir + ".log", parseAddr: parseLeatAddr, args: append(args, flags...)}
 }
 
-func newStandalone(w *workshop, dir string) (*target, error) {
+func newStandalone(w *workspace, dir string) (*target, error) {
 	n := newNode(w, 1, filepath.Join(dir, "standalone"), "--listen", "127.0.0.1:0")
 	return &target{name: "standalone", nodes: []*node{n}}, nil
 }
 
-func newCluster(w *workshop, dir string) (*target, error) {
+func newCluster(w *workspace, dir string) (*target, error) {
 	addrs, err := freeAddrs(2 * clusterNodes)
 	if err != nil {
 		return nil, err

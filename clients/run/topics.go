@@ -8,15 +8,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// makeTopics creates the topics that the programs do not create themselves.
-func makeTopics(ctx context.Context, bootstrap string, replication int16, chosen []*client) error {
+// createTopics creates the topics that the programs do not create themselves.
+func createTopics(ctx context.Context, bootstrap string, replication int16, selected []*client) error {
 	cl, err := newClient(bootstrap)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 	req := kmsg.NewPtrCreateTopicsRequest()
-	for _, c := range chosen {
+	for _, c := range selected {
 		for _, t := range c.topics {
 			one := kmsg.NewCreateTopicsRequestTopic()
 			one.Topic, one.NumPartitions, one.ReplicationFactor = c.name+"-"+t.scenario, t.partitions, replication

@@ -70,18 +70,18 @@ func (*copier) Cleanup(sarama.ConsumerGroupSession) error { return nil }
 
 func (h *copier) ConsumeClaim(s sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
 	for first := range claim.Messages() {
-		some := []*sarama.ConsumerMessage{first}
-		for more := true; more && len(some) < 100; {
+		batch := []*sarama.ConsumerMessage{first}
+		for more := true; more && len(batch) < 100; {
 			select {
 			case m, ok := <-claim.Messages():
 				if more = ok; ok {
-					some = append(some, m)
+					batch = append(batch, m)
 				}
 			default:
 				more = false
 			}
 		}
-		if err := h.copy(s, some); err != nil {
+		if err := h.copy(s, batch); err != nil {
 			h.fail(err)
 			return err
 		}
@@ -90,17 +90,17 @@ func (h *copier) ConsumeClaim(s sarama.ConsumerGroupSession, claim sarama.Consum
 }
 
 // copy copies records of one partition, retrying aborted transactions.
-func (h *copier) copy(s sarama.ConsumerGroupSession, some []*sarama.ConsumerMessage) error {
+func (h *copier) copy(s sarama.ConsumerGroupSession, batch []*sarama.ConsumerMessage) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	last := some[len(some)-1]
+	last := batch[len(batch)-1]
 	member := &sarama.ConsumerGroupMetadata{GroupID: h.group, GenerationID: s.GenerationID(), MemberID: s.MemberID()}
 	for committed := false; !committed; {
 		if err := h.producer.BeginTxn(); err != nil {
 			return err
 		}
 		var copies []*sarama.ProducerMessage
-		for _, m := range some {
+		for _, m := range batch {
 			copies = append(copies, &sarama.ProducerMessage{Topic: h.to, Partition: m.Partition, Key: sarama.ByteEncoder(m.Key), Value: sarama.ByteEncoder(m.Value)})
 		}
 		if err := h.producer.SendMessages(copies); err != nil {

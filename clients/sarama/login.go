@@ -7,8 +7,8 @@ import (
 	"github.com/xdg-go/scram"
 )
 
-// logIn configures TLS and SASL if authentication is required.
-func (c *client) logIn(cfg *sarama.Config) {
+// configureAuth configures TLS and SASL if authentication is required.
+func (c *client) configureAuth(cfg *sarama.Config) {
 	l := c.env.Login
 	if l == nil {
 		return

@@ -33,7 +33,7 @@ func (c *client) newConfig() *sarama.Config {
 	cfg.Consumer.Offsets.Initial = sarama.OffsetOldest
 	cfg.Consumer.Offsets.AutoCommit.Enable = false
 	cfg.Consumer.Return.Errors = true
-	c.logIn(cfg)
+	c.configureAuth(cfg)
 	return cfg
 }
 
@@ -190,7 +190,7 @@ func (c *client) Failure(err error) scenario.Failure {
 		sarama.ErrMessageSizeTooLarge:      scenario.TooLarge,
 		sarama.ErrTopicAuthorizationFailed: scenario.TopicDenied,
 		sarama.ErrGroupAuthorizationFailed: scenario.GroupDenied,
-		sarama.ErrSASLAuthenticationFailed: scenario.LoginFailed,
+		sarama.ErrSASLAuthenticationFailed: scenario.AuthenticationFailed,
 	}
 	var many sarama.ProducerErrors
 	if errors.As(err, &many) && len(many) > 0 {

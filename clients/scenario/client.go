@@ -22,8 +22,8 @@ const (
 	TopicDenied
 	// GroupDenied is GROUP_AUTHORIZATION_FAILED (30).
 	GroupDenied
-	// LoginFailed is SASL_AUTHENTICATION_FAILED (58).
-	LoginFailed
+	// AuthenticationFailed is SASL_AUTHENTICATION_FAILED (58).
+	AuthenticationFailed
 )
 
 // Protocol is a consumer group protocol.

@@ -7,8 +7,8 @@ import (
 	"os"
 )
 
-// killedIn is the number of the transaction during which the driver kills the program.
-const killedIn = 5
+// killedTransaction is the number of the transaction during which the driver kills the program.
+const killedTransaction = 5
 
 // Copier is a Client whose library supports transactions.
 type Copier interface {
@@ -29,7 +29,7 @@ func (r *runner) transactions(ctx context.Context, topic string) error {
 	n := 0
 	return c.Copy(ctx, topic, topic, topic+"-out", func() bool {
 		n++
-		if n == killedIn {
+		if n == killedTransaction {
 			fmt.Fprintf(r.out, "@ progress %d\n", n)
 			if _, err := io.Copy(io.Discard, os.Stdin); err != nil {
 				fmt.Fprintln(r.out, "standard input:", err)

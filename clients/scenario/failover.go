@@ -77,7 +77,7 @@ func (f Follower) Committed(r Record) {
 // checkFailover verifies one partition. It first appends an end marker, so that reading the
 // expected number of records cannot miss a duplicate of the last one. If repeats is set,
 // consecutive duplicates caused by retries are allowed.
-func (r *runner) checkFailover(ctx context.Context, topic string, part int, repeats bool) error {
+func (r *runner) checkFailover(ctx context.Context, topic string, part int, allowDuplicates bool) error {
 	end := Record{Partition: part, Value: []byte("end"), Timestamp: r.env.StartMillis}
 	if err := r.client.Produce(ctx, topic, ProduceConfig{Codec: "none"}, []Record{end}); err != nil {
 		return err
@@ -97,7 +97,7 @@ func (r *runner) checkFailover(ctx context.Context, topic string, part int, repe
 			got[i] = string(rec.Value)
 		}
 		distinct := slices.Compact(slices.Clone(got))
-		if repeats {
+		if allowDuplicates {
 			if more := len(want) + len(got) - len(distinct); more > n {
 				n = more
 				continue

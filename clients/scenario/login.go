@@ -11,12 +11,12 @@ import (
 const (
 	readableTopic = "readable"
 	writableTopic = "writable"
-	closedGroup   = "closed"
+	deniedGroup   = "closed"
 )
 
-// logIn authenticates with a SASL mechanism, then produces and consumes. The driver creates the
+// authenticate authenticates with a SASL mechanism, then produces and consumes. The driver creates the
 // topic.
-func (r *runner) logIn(ctx context.Context, topic, mechanism string) error {
+func (r *runner) authenticate(ctx context.Context, topic, mechanism string) error {
 	login := *r.env.Login
 	login.Mechanism = mechanism
 	other, err := r.as(login)
@@ -64,7 +64,7 @@ func (r *runner) noRead(ctx context.Context) error {
 
 // noGroup joins a group without authorization.
 func (r *runner) noGroup(ctx context.Context) error {
-	m, err := r.client.Join(ctx, Classic, closedGroup, readableTopic)
+	m, err := r.client.Join(ctx, Classic, deniedGroup, readableTopic)
 	if err == nil {
 		_, err = receive(ctx, m)
 		err = errors.Join(m.Close(), err)
@@ -80,5 +80,5 @@ func (r *runner) wrongPassword(ctx context.Context) error {
 	if err == nil {
 		_, err = other.client.CountPartitions(ctx, readableTopic)
 	}
-	return r.expect(LoginFailed, err)
+	return r.expect(AuthenticationFailed, err)
 }

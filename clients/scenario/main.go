@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	scenarioMax = 90 * time.Second // timeout of one scenario
-	failoverMax = 5 * time.Minute  // timeout of the failover scenarios, which wait for all clients
+	scenarioTimeout = 90 * time.Second // timeout of one scenario
+	failoverTimeout = 5 * time.Minute  // timeout of the failover scenarios, which wait for all clients
 )
 
 // runner runs scenarios and reports them.
@@ -66,9 +66,9 @@ func (r *runner) runAll(ctx context.Context) bool {
 // run reports whether the scenario passed or was not applicable.
 func (r *runner) run(ctx context.Context, name string) bool {
 	fmt.Fprintf(r.out, "@ start %s\n", name)
-	limit := scenarioMax
+	limit := scenarioTimeout
 	if strings.HasPrefix(name, "failover") {
-		limit = failoverMax
+		limit = failoverTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -119,11 +119,11 @@ func (r *runner) call(ctx context.Context, name string) (note string, err error)
 	case "too-large":
 		return "", r.tooLarge(ctx, topic)
 	case "scram":
-		return "", r.logIn(ctx, topic, "SCRAM-SHA-512")
+		return "", r.authenticate(ctx, topic, "SCRAM-SHA-512")
 	case "plain":
-		return "", r.logIn(ctx, topic, "PLAIN")
+		return "", r.authenticate(ctx, topic, "PLAIN")
 	case "token":
-		return "", r.logIn(ctx, topic, "OAUTHBEARER")
+		return "", r.authenticate(ctx, topic, "OAUTHBEARER")
 	case "no-write":
 		return "", r.noWrite(ctx)
 	case "no-read":

@@ -97,23 +97,23 @@ func SameValues(got, want []string) error {
 	if slices.Equal(got, want) {
 		return nil
 	}
-	missing, wrong := make(map[string]bool, len(want)), []string{}
+	missing, problems := make(map[string]bool, len(want)), []string{}
 	for _, v := range want {
 		missing[v] = true
 	}
 	for i, v := range got {
 		if !missing[v] {
-			wrong = append(wrong, fmt.Sprintf("%q again at %d", v, i))
+			problems = append(problems, fmt.Sprintf("%q duplicated at %d", v, i))
 		}
 		delete(missing, v)
 	}
 	for _, v := range want {
 		if missing[v] {
-			wrong = append(wrong, fmt.Sprintf("%q is lost", v))
+			problems = append(problems, fmt.Sprintf("%q is missing", v))
 		}
 	}
-	if len(wrong) == 0 {
+	if len(problems) == 0 {
 		return fmt.Errorf("out of order: %v", got)
 	}
-	return fmt.Errorf("%d of %d values: %s", len(got), len(want), strings.Join(wrong[:min(len(wrong), 10)], ", "))
+	return fmt.Errorf("%d of %d values: %s", len(got), len(want), strings.Join(problems[:min(len(problems), 10)], ", "))
 }

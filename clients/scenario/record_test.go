@@ -2,7 +2,7 @@ package scenario
 
 import "testing"
 
-func TestSameAllSeesEveryDifference(t *testing.T) {
+func TestSameAllDetectsEveryDifference(t *testing.T) {
 	t.Parallel()
 	env := Env{StartMillis: 1_700_000_000_000}
 	read := func() []Record {

@@ -24,8 +24,8 @@ configs() { tool kafka.admin.ConfigCommand "${at[@]}" "$@"; }
 transactions() { tool org.apache.kafka.tools.TransactionsCommand "${at[@]}" "$@"; }
 acls() { tool org.apache.kafka.tools.AclCommand "${at[@]}" "$@"; }
 
-# wants fails unless a line of the text matches the pattern.
-wants() {
+# contains fails unless a line of the text matches the pattern.
+contains() {
 	grep -Eq -- "$2" <<<"$1" || fail "no line matches $2 in: $1"
 }
 lacks() {
@@ -43,17 +43,17 @@ scenario_topics() {
 	local t=$PREFIX-topics out
 	topics --create --topic "$t" --partitions 3 --replication-factor "$REPLICATION" --config retention.ms=86400000
 	out=$(topics --describe --topic "$t")
-	wants "$out" "Topic: $t.*PartitionCount: 3.*retention.ms=86400000"
-	wants "$out" "Partition: 2.*Leader: [0-9]+.*Isr: [0-9]"
-	wants "$(topics --list)" "^$t\$"
-	if out=$(topics --create --topic "$t" --partitions 3 2>&1); then fail "made twice: $out"; fi
-	wants "$out" "exists"
+	contains "$out" "Topic: $t.*PartitionCount: 3.*retention.ms=86400000"
+	contains "$out" "Partition: 2.*Leader: [0-9]+.*Isr: [0-9]"
+	contains "$(topics --list)" "^$t\$"
+	if out=$(topics --create --topic "$t" --partitions 3 2>&1); then fail "created twice: $out"; fi
+	contains "$out" "exists"
 	topics --alter --topic "$t" --partitions 5
-	wants "$(topics --describe --topic "$t")" "PartitionCount: 5"
+	contains "$(topics --describe --topic "$t")" "PartitionCount: 5"
 	topics --delete --topic "$t"
 	lacks "$(topics --list)" "^$t\$"
 	if out=$(topics --describe --topic "$t" 2>&1); then fail "a deleted topic is described: $out"; fi
-	wants "$out" "does not exist"
+	contains "$out" "does not exist"
 	echo "create,describe,list,alter,delete" >&3
 }
 
@@ -99,15 +99,15 @@ scenario_consumer_groups() {
 	topics --create --topic "$t" --partitions 1 --replication-factor "$REPLICATION"
 	seq 1 20 | producer --topic "$t"
 	consumer --topic "$t" --group "$g" --from-beginning --max-messages 8 --timeout-ms 30000 >/dev/null
-	wants "$(groups --list)" "^$g\$"
+	contains "$(groups --list)" "^$g\$"
 	out=$(groups --describe --group "$g" 2>&1)
-	wants "$out" "$t +0 +8 +20 +12"
-	wants "$(groups --describe --group "$g" --state 2>&1)" "$g.*Empty"
+	contains "$out" "$t +0 +8 +20 +12"
+	contains "$(groups --describe --group "$g" --state 2>&1)" "$g.*Empty"
 	out=$(groups --reset-offsets --group "$g" --topic "$t" --to-offset 3 --execute)
-	wants "$out" "$t +0 +3"
+	contains "$out" "$t +0 +3"
 	equals "$(consumer --topic "$t" --group "$g" --max-messages 2 --timeout-ms 30000)" "$(seq 4 5)"
 	out=$(groups --delete-offsets --group "$g" --topic "$t" 2>&1)
-	wants "$out" "$t +0 +Successful"
+	contains "$out" "$t +0 +Successful"
 	out=$(groups --delete --group "$g" 2>&1)
 	lacks "$(groups --list)" "^$g\$"
 	echo "list,describe,state,reset-offsets,delete-offsets,delete" >&3
@@ -118,14 +118,14 @@ scenario_configs() {
 	topics --create --topic "$t" --partitions 1 --replication-factor "$REPLICATION"
 	configs --alter --entity-type topics --entity-name "$t" --add-config retention.ms=3600000,cleanup.policy=compact
 	out=$(configs --describe --entity-type topics --entity-name "$t")
-	wants "$out" "retention.ms=3600000.*DYNAMIC_TOPIC_CONFIG"
-	wants "$out" "cleanup.policy=compact"
+	contains "$out" "retention.ms=3600000.*DYNAMIC_TOPIC_CONFIG"
+	contains "$out" "cleanup.policy=compact"
 	configs --alter --entity-type topics --entity-name "$t" --delete-config retention.ms
 	out=$(configs --describe --entity-type topics --entity-name "$t")
 	lacks "$out" "retention.ms=3600000"
-	wants "$(configs --describe --all --entity-type topics --entity-name "$t")" "retention.ms=604800000.*DEFAULT_CONFIG"
+	contains "$(configs --describe --all --entity-type topics --entity-name "$t")" "retention.ms=604800000.*DEFAULT_CONFIG"
 	if out=$(configs --alter --entity-type topics --entity-name "$t" --add-config retention.ms=never 2>&1); then
-		fail "a wrong value was taken: $out"
+		fail "an invalid value was accepted: $out"
 	fi
 	echo "describe,alter,delete,all" >&3
 }
@@ -138,11 +138,11 @@ scenario_transactions() {
 		--transaction-duration-ms 600000 --num-records 6000 --record-size 10 --throughput 100 >/dev/null &
 	producer=$!
 	until out=$(transactions describe-producers --topic "$t" --partition 0) && grep -Eq "$open" <<<"$out"; do
-		kill -0 "$producer" || fail "the producer ended"
+		kill -0 "$producer" || fail "the producer exited"
 	done
 	kill -9 "$producer"
-	wants "$(transactions list)" "^$t[[:space:]].*Ongoing"
-	wants "$(transactions describe --transactional-id "$t")" "$t[[:space:]].*Ongoing.*$t-0"
+	contains "$(transactions list)" "^$t[[:space:]].*Ongoing"
+	contains "$(transactions describe --transactional-id "$t")" "$t[[:space:]].*Ongoing.*$t-0"
 	lacks "$(transactions find-hanging --broker-id 1 --max-transaction-timeout 0)" "$t" # not hanging: its coordinator will end it
 	transactions abort --topic "$t" --partition 0 --start-offset 0
 	lacks "$(transactions describe-producers --topic "$t" --partition 0)" "$open"
@@ -156,20 +156,20 @@ scenario_transactions() {
 # minute. If the predecessor was killed with offsets in its transaction, that fetch must wait for the
 # transaction timeout, which also defaults to a minute.
 scenario_copier() {
-	local t=$PREFIX-copier records=2000 kills=3 life says copier
+	local t=$PREFIX-copier records=2000 kills=3 attempt output copier
 	topics --create --topic "$t" --partitions 1 --replication-factor "$REPLICATION"
 	topics --create --topic "$t-out" --partitions 1 --replication-factor "$REPLICATION"
 	seq "$records" | producer --topic "$t"
 	local copy=(org.apache.kafka.tools.TransactionalMessageCopier --broker-list "$BOOTSTRAP" --input-topic "$t" --input-partition 0
 		--output-topic "$t-out" --consumer-group "$t" --transactional-id "$t" --transaction-size 50 --enable-random-aborts
 		--transaction-timeout 20000)
-	for life in $(seq "$kills"); do
-		exec {says}< <(become=exec tool "${copy[@]}")
+	for attempt in $(seq "$kills"); do
+		exec {output}< <(become=exec tool "${copy[@]}")
 		copier=$!
 		# The copier prints a line before each transaction.
-		(($(grep -c -m $((4 + life)) ProcessLoop <&"$says") == 4 + life)) || fail "the copier ended by itself in its life $life"
+		(($(grep -c -m $((4 + attempt)) ProcessLoop <&"$output") == 4 + attempt)) || fail "the copier exited early in run $attempt"
 		kill -9 "$copier"
-		exec {says}<&-
+		exec {output}<&-
 	done
 	tool "${copy[@]}" >/dev/null
 	echo "last" | producer --topic "$t-out"
@@ -183,10 +183,10 @@ scenario_users() {
 	local u=(--entity-type users --entity-name "$PREFIX-ann") out
 	configs --alter "${u[@]}" --add-config 'SCRAM-SHA-256=[password=secret]'
 	configs --alter "${u[@]}" --add-config 'SCRAM-SHA-512=[iterations=8192,password=secret]'
-	wants "$(configs --describe "${u[@]}")" "'$PREFIX-ann' are SCRAM-SHA-256=iterations=4096, SCRAM-SHA-512=iterations=8192"
+	contains "$(configs --describe "${u[@]}")" "'$PREFIX-ann' are SCRAM-SHA-256=iterations=4096, SCRAM-SHA-512=iterations=8192"
 	configs --alter "${u[@]}" --delete-config SCRAM-SHA-256
 	out=$(configs --describe "${u[@]}")
-	wants "$out" "SCRAM-SHA-512"
+	contains "$out" "SCRAM-SHA-512"
 	lacks "$out" "SCRAM-SHA-256"
 	echo "alter,describe,delete" >&3
 }
@@ -199,8 +199,8 @@ scenario_acls() {
 	rules=(--allow-principal "$user" --producer --consumer --topic "$t" --group "$t")
 	acls --add "${rules[@]}"
 	out=$(acls --list --topic "$t")
-	wants "$out" "resourceType=TOPIC, name=$t, patternType=LITERAL"
-	wants "$out" "principal=$user, host=\\*, operation=WRITE, permissionType=ALLOW"
+	contains "$out" "resourceType=TOPIC, name=$t, patternType=LITERAL"
+	contains "$out" "principal=$user, host=\\*, operation=WRITE, permissionType=ALLOW"
 
 	properties=$(mktemp)
 	sed "s/username=\"root\" password=\"[^\"]*\"/username=\"$PREFIX-bob\" password=\"secret\"/" "$LOGIN_ADMIN" >"$properties"
@@ -208,15 +208,15 @@ scenario_acls() {
 		at=(--bootstrap-server "$BOOTSTRAP" --command-config "$properties")
 		seq 1 5 | producer --topic "$t"
 		equals "$(consumer --topic "$t" --group "$t" --from-beginning --max-messages 5 --timeout-ms 30000)" "$(seq 1 5)"
-		wants "$(groups --describe --group "$t" 2>&1)" "$t +0 +5 +5 +0"
+		contains "$(groups --describe --group "$t" 2>&1)" "$t +0 +5 +5 +0"
 		equals "$(topics --list)" "$(printf '%s\n' "$t" readable writable)"
 		if out=$(acls --list 2>&1); then fail "the user can list ACLs: $out"; fi
-		wants "$out" "ClusterAuthorizationException"
-		wants "$(groups --describe --group closed 2>&1 || true)" "GroupAuthorizationException"
-		wants "$(producer --topic readable 2>&1 <<<"value" || true)" "TopicAuthorizationException"
+		contains "$out" "ClusterAuthorizationException"
+		contains "$(groups --describe --group closed 2>&1 || true)" "GroupAuthorizationException"
+		contains "$(producer --topic readable 2>&1 <<<"value" || true)" "TopicAuthorizationException"
 		sed -i 's/"secret"/"wrong"/' "$properties"
-		if out=$(topics --list 2>&1); then fail "a wrong password is good: $out"; fi
-		wants "$out" "SaslAuthenticationException"
+		if out=$(topics --list 2>&1); then fail "a wrong password was accepted: $out"; fi
+		contains "$out" "SaslAuthenticationException"
 	)
 	rm "$properties"
 

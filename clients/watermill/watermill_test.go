@@ -16,7 +16,7 @@ import (
 	leatwatermill "github.com/leatlog/leat/watermill"
 )
 
-func TestBothWays(t *testing.T) {
+func TestInteroperatesWithKafkaPubSub(t *testing.T) {
 	log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.AutoCreateTopics = true }), leattest.WithoutLeakCheck())
 	brokers := []string{leattest.ServeKafka(t, log)}
 

@@ -18,7 +18,7 @@ final class Check {
 
     static void that(boolean ok, String what, Object got) {
         if (!ok) {
-            throw new AssertionError(what + ": unexpected answer " + got);
+            throw new AssertionError(what + ": unexpected response " + got);
         }
     }
 

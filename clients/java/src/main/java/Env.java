@@ -20,14 +20,14 @@ final class Env {
 
     static {
         if (System.getenv("LOGIN_CA") != null) {
-            logIn("SCRAM-SHA-512", PASSWORD);
+            authenticate("SCRAM-SHA-512", PASSWORD);
         }
     }
 
     private Env() {}
 
     /** Makes new clients authenticate with the given SASL mechanism. */
-    static void logIn(String mechanism, String password) {
+    static void authenticate(String mechanism, String password) {
         login = new HashMap<>(Map.of("security.protocol", "SASL_SSL", "sasl.mechanism", mechanism,
             "ssl.truststore.type", "PEM", "ssl.truststore.location", System.getenv("LOGIN_CA")));
         if (mechanism.equals("OAUTHBEARER")) {

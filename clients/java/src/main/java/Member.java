@@ -88,11 +88,11 @@ final class Member implements AutoCloseable {
         for (int missing = partitions.size() * (hi - lo); missing > 0; missing--) {
             var r = records.poll(30, TimeUnit.SECONDS);
             if (r == null) {
-                throw new AssertionError(missing + " records are missing, next are " + next + ", error: " + failed);
+                throw new AssertionError(missing + " records are missing, next offsets " + next + ", error: " + failed);
             }
             Integer i = next.get(r.partition());
             if (i == null) {
-                throw new AssertionError("partition " + r.partition() + " came to the member of " + partitions);
+                throw new AssertionError("partition " + r.partition() + " was delivered to a member assigned " + partitions);
             }
             Sample.expect(r, Sample.of(topic, r.partition(), i), i);
             next.put(r.partition(), i + 1);
@@ -104,7 +104,7 @@ final class Member implements AutoCloseable {
         ending = true;
         thread.join(60_000);
         if (thread.isAlive()) {
-            throw new AssertionError("the member does not end");
+            throw new AssertionError("the member did not stop");
         }
         if (failed != null) {
             throw failed;

@@ -58,9 +58,9 @@ final class Scenarios implements AutoCloseable {
             }
             case "unknown-topic" -> unknownTopic(topic);
             case "too-large" -> tooLarge(topic);
-            case "scram" -> logIn(topic, "SCRAM-SHA-512");
-            case "plain" -> logIn(topic, "PLAIN");
-            case "token" -> logIn(topic, "OAUTHBEARER");
+            case "scram" -> authenticate(topic, "SCRAM-SHA-512");
+            case "plain" -> authenticate(topic, "PLAIN");
+            case "token" -> authenticate(topic, "OAUTHBEARER");
             case "no-write" -> Check.fails(TopicAuthorizationException.class, () -> {
                 produce(Sample.range("readable", 0, 0, 1), Map.of());
                 return null;
@@ -75,7 +75,7 @@ final class Scenarios implements AutoCloseable {
             }
             case "failover-classic" -> follow("classic");
             case "failover-consumer" -> follow("consumer");
-            default -> throw new IllegalArgumentException("there is no such scenario");
+            default -> throw new IllegalArgumentException("unknown scenario");
         }
         return "";
     }
@@ -300,8 +300,8 @@ final class Scenarios implements AutoCloseable {
     }
 
     /** Authenticates with a SASL mechanism, then produces and consumes. */
-    private void logIn(String topic, String mechanism) throws Exception {
-        Env.logIn(mechanism, Env.PASSWORD);
+    private void authenticate(String topic, String mechanism) throws Exception {
+        Env.authenticate(mechanism, Env.PASSWORD);
         produce(Sample.range(topic, 0, 0, 5), Map.of());
         try (var m = new Member("classic", topic + "-group", topic)) {
             m.drain(List.of(0), 0, 5);
@@ -317,7 +317,7 @@ final class Scenarios implements AutoCloseable {
     }
 
     private static void wrongPassword() throws Exception {
-        Env.logIn("SCRAM-SHA-512", "wrong");
+        Env.authenticate("SCRAM-SHA-512", "wrong");
         try (var other = Admin.create(Env.client(Map.of()))) {
             Check.fails(SaslAuthenticationException.class, () -> other.listTopics().names().get());
         }
@@ -325,7 +325,7 @@ final class Scenarios implements AutoCloseable {
             produce(Sample.range("readable", 0, 0, 1), Map.of());
             return null;
         });
-        Env.logIn("SCRAM-SHA-512", Env.PASSWORD);
+        Env.authenticate("SCRAM-SHA-512", Env.PASSWORD);
     }
 
     /**

@@ -33,7 +33,7 @@ final class Transactions {
                     producer.sendOffsetsToTransaction(offsets, consumer.groupMetadata());
                     producer.flush();
                     if (++ended == 5) {
-                        amid(ended);
+                        signalOpenTransaction(ended);
                     }
                     committed = ended % 3 != 0;
                     if (committed) {
@@ -46,8 +46,8 @@ final class Transactions {
         }
     }
 
-    /** Tells the driver that a transaction is open. The first run blocks here until it is killed. */
-    static void amid(int progress) throws IOException {
+    /** Notifies the driver that a transaction is open. The first run blocks here until it is killed. */
+    static void signalOpenTransaction(int progress) throws IOException {
         System.out.println("@ progress " + progress);
         System.in.readAllBytes();
     }

@@ -13,7 +13,7 @@ import org.apache.kafka.streams.processor.api.FixedKeyRecord;
 
 /** An exactly-once word count with Kafka Streams. */
 final class WordCount {
-    private static final int AMID = 1500; // of 4,000 words
+    private static final int KILL_AFTER = 1500; // of 4,000 words
     private static final int COMMIT = 500;
 
     private WordCount() {}
@@ -38,8 +38,8 @@ final class WordCount {
                     if (n % COMMIT == 0) {
                         context().commit(); // commit by count, not time, so that some commits precede the kill
                     }
-                    if (n == AMID) {
-                        amid();
+                    if (n == KILL_AFTER) {
+                        signalOpenTransaction();
                     }
                     context().forward(count);
                 }
@@ -68,9 +68,9 @@ final class WordCount {
         }
     }
 
-    private static void amid() {
+    private static void signalOpenTransaction() {
         try {
-            Transactions.amid(AMID);
+            Transactions.signalOpenTransaction(KILL_AFTER);
         } catch (IOException e) {
             throw new UncheckedIOException(e);
         }

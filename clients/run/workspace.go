@@ -14,15 +14,15 @@ import (
 	"strings"
 )
 
-// workshop installs and builds the clients.
-type workshop struct {
+// workspace installs and builds the clients.
+type workspace struct {
 	ctx   context.Context
 	dir   string // the repository's clients/ directory
 	cache string // clients/.cache
 	out   io.Writer
 }
 
-func newWorkshop(ctx context.Context, out io.Writer) (*workshop, error) {
+func newWorkspace(ctx context.Context, out io.Writer) (*workspace, error) {
 	wd, err := os.Getwd()
 	if err != nil {
 		return nil, err
@@ -31,22 +31,22 @@ func newWorkshop(ctx context.Context, out io.Writer) (*workshop, error) {
 	if _, err := os.Stat(filepath.Join(dir, "scenario", "go.mod")); err != nil {
 		return nil, fmt.Errorf("run this in clients/run: %w", err)
 	}
-	w := &workshop{ctx: ctx, dir: dir, cache: filepath.Join(dir, ".cache"), out: out}
+	w := &workspace{ctx: ctx, dir: dir, cache: filepath.Join(dir, ".cache"), out: out}
 	return w, os.MkdirAll(filepath.Join(w.cache, "bin"), 0o755)
 }
 
 // path returns a path below clients/.
-func (w *workshop) path(elem ...string) string {
+func (w *workspace) path(elem ...string) string {
 	return filepath.Join(append([]string{w.dir}, elem...)...)
 }
 
 // cached returns a path below the cache.
-func (w *workshop) cached(elem ...string) string {
+func (w *workspace) cached(elem ...string) string {
 	return filepath.Join(append([]string{w.cache}, elem...)...)
 }
 
-// do runs a command and shows its output only if it fails.
-func (w *workshop) do(dir string, args ...string) error {
+// execute runs a command and shows its output only if it fails.
+func (w *workspace) execute(dir string, args ...string) error {
 	cmd := exec.CommandContext(w.ctx, args[0], args[1:]...)
 	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()
@@ -57,7 +57,7 @@ func (w *workshop) do(dir string, args ...string) error {
 }
 
 // once calls install if any input file or directory has changed since install last succeeded.
-func (w *workshop) once(name string, inputs []string, install func() error) error {
+func (w *workspace) once(name string, inputs []string, install func() error) error {
 	sum, err := digest(inputs)
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ func digest(inputs []string) (string, error) {
 }
 
 // apt installs Debian packages unless missing, a command name or an absolute path, exists.
-func (w *workshop) apt(missing string, packages ...string) error {
+func (w *workspace) apt(missing string, packages ...string) error {
 	if filepath.IsAbs(missing) {
 		if _, err := os.Stat(missing); err == nil {
 			return nil
@@ -105,21 +105,21 @@ func (w *workshop) apt(missing string, packages ...string) error {
 		return nil
 	}
 	fmt.Fprintf(w.out, "== installing %s\n", strings.Join(packages, " "))
-	if err := w.do(w.dir, "apt-get", "update", "-qq"); err != nil {
+	if err := w.execute(w.dir, "apt-get", "update", "-qq"); err != nil {
 		return err
 	}
 	install := []string{"env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "-qq", "--no-install-recommends"}
-	return w.do(w.dir, append(install, packages...)...)
+	return w.execute(w.dir, append(install, packages...)...)
 }
 
 // goProgram returns a function that builds the Go module in dir.
-func goProgram(dir string) func(*workshop) error {
-	return func(w *workshop) error {
-		return w.do(w.path(dir), "go", "build", "-o", w.cached("bin", dir), ".")
+func goProgram(dir string) func(*workspace) error {
+	return func(w *workspace) error {
+		return w.execute(w.path(dir), "go", "build", "-o", w.cached("bin", dir), ".")
 	}
 }
 
 // binary returns the command built by goProgram.
-func binary(name string) func(*workshop) []string {
-	return func(w *workshop) []string { return []string{w.cached("bin", name)} }
+func binary(name string) func(*workspace) []string {
+	return func(w *workspace) []string { return []string{w.cached("bin", name)} }
 }
