@@ -39,7 +39,7 @@ type clients struct {
 	failed  error // errors from calls that must not fail
 }
 
-func (c *clients) note(err error) {
+func (c *clients) fail(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.failed = errors.Join(c.failed, err)
@@ -51,17 +51,17 @@ func (c *clients) client(more ...kgo.Opt) (*kgo.Client, error) {
 		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }))...)
 }
 
-// lives calls use with a series of new clients until the run ends.
-func (c *clients) lives(name string, options []kgo.Opt, rng *rand.Rand, use func(client *kgo.Client, name string, rng *rand.Rand)) {
+// runClients calls use with a series of new clients until the run ends.
+func (c *clients) runClients(name string, options []kgo.Opt, rng *rand.Rand, use func(client *kgo.Client, name string, rng *rand.Rand)) {
 	c.running.Go(func() {
-		for life := 1; c.ctx.Err() == nil; life++ {
+		for incarnation := 1; c.ctx.Err() == nil; incarnation++ {
 			client, err := c.client(options...)
 			if err != nil {
-				c.note(err)
+				c.fail(err)
 				return
 			}
 			stop := context.AfterFunc(c.calls, client.Close) // Close unblocks calls that wait for a response
-			use(client, fmt.Sprintf("%s.%d", name, life), rng)
+			use(client, fmt.Sprintf("%s.%d", name, incarnation), rng)
 			stop()
 			client.Close()
 		}
@@ -80,12 +80,12 @@ func (c *clients) pause(d time.Duration) bool {
 func (c *clients) start(seed uint64) {
 	for n := range 2 {
 		rng := func(of uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, of<<8|uint64(n))) }
-		c.lives(fmt.Sprint("producer", n), nil, rng(1), c.produce)
-		c.lives(fmt.Sprint("clerk", n), []kgo.Opt{kgo.TransactionalID(fmt.Sprint("clerk", n)), kgo.TransactionTimeout(transactionTimeout)}, rng(2), c.transfer)
+		c.runClients(fmt.Sprint("producer", n), nil, rng(1), c.produce)
+		c.runClients(fmt.Sprint("transactor", n), []kgo.Opt{kgo.TransactionalID(fmt.Sprint("transactor", n)), kgo.TransactionTimeout(transactionTimeout)}, rng(2), c.transfer)
 	}
-	c.lives("member", []kgo.Opt{kgo.ConsumerGroup(group), kgo.ConsumeTopics(recordsTopic), kgo.DisableAutoCommit(), kgo.FetchMaxWait(300 * time.Millisecond),
+	c.runClients("member", []kgo.Opt{kgo.ConsumerGroup(group), kgo.ConsumeTopics(recordsTopic), kgo.DisableAutoCommit(), kgo.FetchMaxWait(300 * time.Millisecond),
 		kgo.InstanceID("member"), kgo.SessionTimeout(6 * time.Second), kgo.HeartbeatInterval(300 * time.Millisecond), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())}, nil, c.consume)
-	c.lives("asker", nil, nil, c.ask)
+	c.runClients("offset-fetcher", nil, nil, c.fetchOffsets)
 }
 
 // produce sends values without transactions.
@@ -104,7 +104,7 @@ func (c *clients) produce(client *kgo.Client, name string, rng *rand.Rand) {
 			}
 		})
 	}
-	c.note(client.Flush(c.calls))
+	c.fail(client.Flush(c.calls))
 }
 
 // transfer runs transactions until one fails. Each writes to two partitions.
@@ -126,8 +126,8 @@ func (c *clients) transfer(client *kgo.Client, name string, rng *rand.Rand) {
 		}
 		failed := client.ProduceSync(c.calls, sent...).FirstErr()
 		commit := kgo.TransactionEndTry(failed == nil && rng.IntN(4) > 0)
-		ending, cancel := context.WithTimeout(c.calls, 2*callTimeout)
-		err := client.EndTransaction(ending, commit)
+		endCtx, cancel := context.WithTimeout(c.calls, 2*callTimeout)
+		err := client.EndTransaction(endCtx, commit)
 		cancel()
 		for i, call := range calls {
 			switch {
@@ -148,7 +148,7 @@ func (c *clients) transfer(client *kgo.Client, name string, rng *rand.Rand) {
 // consume reads as a group member and commits the consumed offsets.
 func (c *clients) consume(client *kgo.Client, name string, _ *rand.Rand) {
 	for c.ctx.Err() == nil {
-		begun := c.h.Since()
+		start := c.h.Since()
 		ctx, cancel := context.WithTimeout(c.ctx, time.Second)
 		fetches := client.PollFetches(ctx)
 		cancel()
@@ -158,7 +158,7 @@ func (c *clients) consume(client *kgo.Client, name string, _ *rand.Rand) {
 				return
 			}
 			of := history.Partition{Topic: p.Topic, Number: p.Partition}
-			read := history.Op{Client: name, Action: history.Read{Partition: of, Position: p.Records[0].Offset}, Start: begun, End: c.h.Since(), Outcome: history.OK}
+			read := history.Op{Client: name, Action: history.Read{Partition: of, Position: p.Records[0].Offset}, Start: start, End: c.h.Since(), Outcome: history.OK}
 			for _, r := range p.Records {
 				read.Result.Records = append(read.Result.Records, history.Record{Offset: r.Offset, Value: string(r.Value)})
 			}
@@ -185,8 +185,8 @@ func (c *clients) consume(client *kgo.Client, name string, _ *rand.Rand) {
 	}
 }
 
-// ask repeatedly fetches the group's committed offsets.
-func (c *clients) ask(client *kgo.Client, name string, _ *rand.Rand) {
+// fetchOffsets repeatedly fetches the group's committed offsets.
+func (c *clients) fetchOffsets(client *kgo.Client, name string, _ *rand.Rand) {
 	for admin := kadm.NewClient(client); c.pause(50 * time.Millisecond); {
 		var calls [partitions]history.Call
 		for p := range calls {

@@ -30,30 +30,30 @@ type Program interface {
 
 // Disk simulates one machine's disk, mounted on a directory. It is not safe for concurrent use.
 type Disk struct {
-	ctx  context.Context
-	dir  string
-	rng  *rand.Rand
-	life *life
+	ctx     context.Context
+	dir     string
+	rng     *rand.Rand
+	session *session
 }
 
-// life is the disk's state from one power-on to the next power loss.
-type life struct {
+// session is the disk's state from one power-on to the next power loss.
+type session struct {
 	fuse.RawFileSystem // default implementation of unused operations
 	server             *fuse.Server
-	served             sync.WaitGroup
+	serving            sync.WaitGroup
 
 	// off is closed at power loss. Requests then block without taking effect.
 	off chan struct{}
-	// over is canceled when the process can no longer observe responses.
-	over context.Context
-	end  context.CancelFunc
+	// released is canceled when the process can no longer observe responses.
+	released context.Context
+	release  context.CancelFunc
 
-	mu     sync.Mutex
-	inodes map[uint64]*inode // inodes known to the kernel
-	known  map[uint64]uint64 // FUSE lookup count by inode
-	lists  map[uint64][]fuse.DirEntry
-	last   uint64 // last allocated inode or directory handle ID
-	left   int    // changes until power loss; negative for never
+	mu          sync.Mutex
+	inodes      map[uint64]*inode // inodes known to the kernel
+	lookups     map[uint64]uint64 // FUSE lookup count by inode
+	listings    map[uint64][]fuse.DirEntry
+	last        uint64 // last allocated inode or directory handle ID
+	changesLeft int    // changes until power loss; negative for never
 }
 
 // NewDisk mounts an empty disk on an existing directory. The seed determines which unsynced data
@@ -66,11 +66,11 @@ func NewDisk(ctx context.Context, dir string, seed uint64) (*Disk, error) {
 
 // mount powers the disk on with the tree at root.
 func (d *Disk) mount(root *inode) error {
-	l := &life{
-		RawFileSystem: fuse.NewDefaultRawFileSystem(), off: make(chan struct{}), left: -1,
-		inodes: map[uint64]*inode{root.id: root}, known: make(map[uint64]uint64), lists: make(map[uint64][]fuse.DirEntry), last: 1 << 32,
+	s := &session{
+		RawFileSystem: fuse.NewDefaultRawFileSystem(), off: make(chan struct{}), changesLeft: -1,
+		inodes: map[uint64]*inode{root.id: root}, lookups: make(map[uint64]uint64), listings: make(map[uint64][]fuse.DirEntry), last: 1 << 32,
 	}
-	l.over, l.end = context.WithCancel(d.ctx)
+	s.released, s.release = context.WithCancel(d.ctx)
 	// Open /dev/fuse here, because go-fuse would leak the descriptor to child processes.
 	fd, err := syscall.Open("/dev/fuse", syscall.O_RDWR|syscall.O_CLOEXEC, 0)
 	if err != nil {
@@ -85,19 +85,19 @@ func (d *Disk) mount(root *inode) error {
 		return fmt.Errorf("powertest: mount on %s: %w", d.dir, err)
 	}
 	// The kernel's cache never goes stale, because all changes go through the kernel.
-	l.server, err = fuse.NewServer(l, fmt.Sprintf("/dev/fd/%d", fd), &fuse.MountOptions{DisableXAttrs: true, DisableReadDirPlus: true, ExplicitDataCacheControl: true})
+	s.server, err = fuse.NewServer(s, fmt.Sprintf("/dev/fd/%d", fd), &fuse.MountOptions{DisableXAttrs: true, DisableReadDirPlus: true, ExplicitDataCacheControl: true})
 	if err != nil {
 		return fmt.Errorf("powertest: serve %s: %w", d.dir, errors.Join(err, syscall.Unmount(d.dir, syscall.MNT_DETACH)))
 	}
-	l.served.Go(l.server.Serve)
-	d.life = l
-	return d.refusePolls()
+	s.serving.Go(s.server.Serve)
+	d.session = s
+	return d.disablePolling()
 }
 
-// refusePolls makes go-fuse tell the kernel that its files cannot be polled. The Go runtime polls
+// disablePolling makes go-fuse tell the kernel that its files cannot be polled. The Go runtime polls
 // every file it opens, possibly on its last P, which would deadlock a process that also serves the
 // file.
-func (d *Disk) refusePolls() error {
+func (d *Disk) disablePolling() error {
 	fd, err := unix.Open(filepath.Join(d.dir, ".go-fuse-epoll-hack"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("powertest: %s: %w", d.dir, err)
@@ -109,30 +109,30 @@ func (d *Disk) refusePolls() error {
 // CutAfter schedules a power loss after the given number of further changes, including fsyncs.
 // Later requests block. The returned channel is closed at the power loss.
 func (d *Disk) CutAfter(changes int) <-chan struct{} {
-	d.life.mu.Lock()
-	defer d.life.mu.Unlock()
-	d.life.left = changes
-	return d.life.off
+	d.session.mu.Lock()
+	defer d.session.mu.Unlock()
+	d.session.changesLeft = changes
+	return d.session.off
 }
 
 // Lose simulates a power loss. It blocks further changes, kills p, and remounts the disk with all
 // synced data and a random unsyncedPercent (0 to 100) of the unsynced data. 100 simulates a killed
 // process on a machine that stays up.
 func (d *Disk) Lose(ctx context.Context, p Program, unsyncedPercent int) error {
-	l := d.life
-	l.cut()
+	s := d.session
+	s.cut()
 	if err := p.Kill(); err != nil {
 		return err
 	}
-	l.end()
+	s.release()
 	if _ = p.Wait(ctx); ctx.Err() != nil { // the error only reports the kill
 		return ctx.Err()
 	}
 	if err := d.unmount(); err != nil {
 		return err
 	}
-	loss := &loss{rng: d.rng, percent: unsyncedPercent, left: make(map[*inode]*inode), kept: make(map[*change]bool)}
-	return d.mount(loss.copy(l.inodes[fuse.FUSE_ROOT_ID]))
+	loss := &loss{rng: d.rng, percent: unsyncedPercent, survivors: make(map[*inode]*inode), kept: make(map[*change]bool)}
+	return d.mount(loss.copy(s.inodes[fuse.FUSE_ROOT_ID]))
 }
 
 // Close unmounts the disk. No file may be open on it.
@@ -142,52 +142,52 @@ func (d *Disk) unmount() error {
 	if err := syscall.Unmount(d.dir, 0); err != nil {
 		return fmt.Errorf("powertest: unmount %s: %w", d.dir, err)
 	}
-	d.life.served.Wait()
-	d.life.end()
+	d.session.serving.Wait()
+	d.session.release()
 	return nil
 }
 
 // cut turns the power off if it is on.
-func (l *life) cut() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.cutLocked()
+func (s *session) cut() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cutLocked()
 }
 
-func (l *life) cutLocked() {
+func (s *session) cutLocked() {
 	select {
-	case <-l.off:
+	case <-s.off:
 	default:
-		close(l.off)
+		close(s.off)
 	}
 }
 
-// begin locks l and returns true. After a power loss it blocks until l.over is done and returns
-// false with l unlocked.
-func (l *life) begin() bool {
-	l.mu.Lock()
-	return l.isOn()
+// begin locks s and returns true. After a power loss it blocks until s.released is done and returns
+// false with s unlocked.
+func (s *session) begin() bool {
+	s.mu.Lock()
+	return s.isOn()
 }
 
-// change is like begin for a request that modifies the disk.
-func (l *life) change() bool {
-	l.mu.Lock()
+// beginChange is like begin for a request that modifies the disk.
+func (s *session) beginChange() bool {
+	s.mu.Lock()
 	switch {
-	case l.left == 0:
-		l.cutLocked()
-	case l.left > 0:
-		l.left--
+	case s.changesLeft == 0:
+		s.cutLocked()
+	case s.changesLeft > 0:
+		s.changesLeft--
 	}
-	return l.isOn()
+	return s.isOn()
 }
 
-// isOn reports whether the power is on. If it is off, isOn unlocks l and blocks until l.over is
+// isOn reports whether the power is on. If it is off, isOn unlocks s and blocks until s.released is
 // done.
-func (l *life) isOn() bool {
+func (s *session) isOn() bool {
 	select {
-	case <-l.off:
-		l.mu.Unlock()
-		<-l.over.Done()
+	case <-s.off:
+		s.mu.Unlock()
+		<-s.released.Done()
 		return false
 	default:
 		return true

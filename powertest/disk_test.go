@@ -54,11 +54,11 @@ func newDisk(t *testing.T, seed uint64) (*Disk, string) {
 	return d, dir
 }
 
-// nobody is a no-op Program.
-type nobody struct{}
+// noProgram is a no-op Program.
+type noProgram struct{}
 
-func (nobody) Kill() error                { return nil }
-func (nobody) Wait(context.Context) error { return nil }
+func (noProgram) Kill() error                { return nil }
+func (noProgram) Wait(context.Context) error { return nil }
 
 func write(t *testing.T, path, content string, flags int, sync bool) {
 	t.Helper()
@@ -100,18 +100,18 @@ func tree(t *testing.T, root string) map[string]string {
 	return all
 }
 
-// TestLoss checks the worst-case state after a power loss, for operations that POSIX does and does
+// TestDiskLosesUnsyncedChanges checks the worst-case state after a power loss, for operations that POSIX does and does
 // not make durable. Each case starts with a synced directory holding a synced file f with the
 // content "old".
-func TestLoss(t *testing.T) {
+func TestDiskLosesUnsyncedChanges(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		do   func(t *testing.T, dir string)
-		left map[string]string
+		want map[string]string
 	}{
 		{"a write", func(t *testing.T, dir string) { write(t, dir+"/f", "new", 0, false) }, map[string]string{"/f": "old"}},
 		{"a synced write", func(t *testing.T, dir string) { write(t, dir+"/f", "new", 0, true) }, map[string]string{"/f": "new"}},
-		{"fdatasync has the length", func(t *testing.T, dir string) {
+		{"fdatasync persists the length", func(t *testing.T, dir string) {
 			f, err := os.OpenFile(dir+"/f", os.O_WRONLY|os.O_APPEND, 0)
 			require.NoError(t, err)
 			_, err = f.WriteString("er")
@@ -119,16 +119,16 @@ func TestLoss(t *testing.T) {
 			require.NoError(t, unix.Fdatasync(int(f.Fd())))
 			require.NoError(t, f.Close())
 		}, map[string]string{"/f": "older"}},
-		{"a file without its name", func(t *testing.T, dir string) { write(t, dir+"/g", "new", os.O_CREATE, true) }, map[string]string{"/f": "old"}},
-		{"a name without its file", func(t *testing.T, dir string) {
+		{"synced file, unsynced directory entry", func(t *testing.T, dir string) { write(t, dir+"/g", "new", os.O_CREATE, true) }, map[string]string{"/f": "old"}},
+		{"synced directory entry, unsynced file", func(t *testing.T, dir string) {
 			write(t, dir+"/g", "new", os.O_CREATE, false)
 			syncPath(t, dir)
 		}, map[string]string{"/f": "old", "/g": ""}},
-		{"file and name", func(t *testing.T, dir string) {
+		{"synced file and directory entry", func(t *testing.T, dir string) {
 			write(t, dir+"/g", "new", os.O_CREATE, true)
 			syncPath(t, dir)
 		}, map[string]string{"/f": "old", "/g": "new"}},
-		{"a directory without its name", func(t *testing.T, dir string) {
+		{"synced directory, unsynced parent", func(t *testing.T, dir string) {
 			require.NoError(t, os.Mkdir(dir+"/d", 0o700))
 			write(t, dir+"/d/g", "new", os.O_CREATE, true)
 			syncPath(t, dir+"/d")
@@ -182,8 +182,8 @@ func TestLoss(t *testing.T) {
 			syncPath(t, dir)
 			syncPath(t, root)
 			test.do(t, dir)
-			require.NoError(t, d.Lose(t.Context(), nobody{}, 0))
-			require.Equal(t, test.left, tree(t, dir))
+			require.NoError(t, d.Lose(t.Context(), noProgram{}, 0))
+			require.Equal(t, test.want, tree(t, dir))
 		})
 	}
 }
@@ -212,8 +212,8 @@ func writeMapped(c *procs.Child) error {
 	return nil
 }
 
-// TestMapped maps the file in a child process, because this process serves it.
-func TestMapped(t *testing.T) {
+// TestDiskLosesUnsyncedMmapWrites maps the file in a child process, because this process serves it.
+func TestDiskLosesUnsyncedMmapWrites(t *testing.T) {
 	d, dir := newDisk(t, 1)
 	write(t, dir+"/f", "old", os.O_CREATE, true)
 	syncPath(t, dir)

@@ -125,23 +125,23 @@ func (f *inode) sync() {
 
 // loss computes the state after a power loss. It copies each surviving inode once.
 type loss struct {
-	rng     *rand.Rand
-	percent int // probability that unsynced data is kept
-	left    map[*inode]*inode
-	kept    map[*change]bool
-	last    uint64 // last allocated inode ID
+	rng       *rand.Rand
+	percent   int // probability that unsynced data is kept
+	survivors map[*inode]*inode
+	kept      map[*change]bool
+	last      uint64 // last allocated inode ID
 }
 
 func (l *loss) chance() bool { return l.rng.IntN(100) < l.percent }
 
 // copy returns the surviving state of an inode.
 func (l *loss) copy(f *inode) *inode {
-	if c := l.left[f]; c != nil {
+	if c := l.survivors[f]; c != nil {
 		return c
 	}
 	l.last++
 	c := &inode{id: l.last, mode: f.mode, modified: f.modified}
-	l.left[f] = c
+	l.survivors[f] = c
 	if f.names == nil {
 		c.data = l.content(f)
 		c.synced = len(c.data)
@@ -179,22 +179,22 @@ func (l *loss) copy(f *inode) *inode {
 
 // content returns the surviving content of a file.
 func (l *loss) content(f *inode) []byte {
-	left := make([]byte, f.synced)
-	copy(left, f.data)
-	for b, was := range f.before {
-		clear(block(left, b))
-		copy(block(left, b), was)
+	data := make([]byte, f.synced)
+	copy(data, f.data)
+	for b, old := range f.before {
+		clear(block(data, b))
+		copy(block(data, b), old)
 	}
 	for b := 0; b*blockBytes < len(f.data); b++ {
 		_, changed := f.before[b]
 		if now := block(f.data, b); (changed || b*blockBytes+len(now) > f.synced) && l.chance() {
-			left = resized(left, max(len(left), b*blockBytes+len(now)))
-			copy(block(left, b), now)
+			data = resized(data, max(len(data), b*blockBytes+len(now)))
+			copy(block(data, b), now)
 		}
 	}
-	if len(f.data) < len(left) && l.chance() {
-		clear(left[len(f.data):])
-		left = left[:len(f.data)]
+	if len(f.data) < len(data) && l.chance() {
+		clear(data[len(f.data):])
+		data = data[:len(f.data)]
 	}
-	return left
+	return data
 }

@@ -31,8 +31,8 @@ import (
 // logEnv names a directory for the nodes' logs.
 const logEnv = "LEAT_TEST_POWER_LOG"
 
-// startWithin is the timeout for opening a Log, allowing for slow test machines.
-const startWithin = time.Minute
+// startTimeout is the timeout for opening a Log, allowing for slow test machines.
+const startTimeout = time.Minute
 
 // runNode is a child that runs a standalone or clustered Log on a Disk. Its arguments are the node
 // ID, the directory, a number that selects config variants, the client addresses, and the Raft
@@ -42,14 +42,14 @@ func runNode(c *procs.Child) error {
 	if err != nil {
 		return err
 	}
-	choice, err := strconv.Atoi(c.Args[2])
+	variant, err := strconv.Atoi(c.Args[2])
 	if err != nil {
 		return err
 	}
 	var opened seam.Node
 	clients, raft := strings.Split(c.Args[3], ","), strings.Split(c.Args[4], ",")
 	cfg := leat.Config{Dir: c.Args[1], MemTableBytes: 1 << 20, TailCacheBytes: 1 << 20,
-		Machine: seam.Machine{ApartBytes: []int{0, 1, 200}[choice%3], RaftLogEntries: []int{0, 1000}[choice%2], Opened: func(n seam.Node) { opened = n }},
+		Machine: seam.Machine{ApartBytes: []int{0, 1, 200}[variant%3], RaftLogEntries: []int{0, 1000}[variant%2], Opened: func(n seam.Node) { opened = n }},
 		Groups:  leat.GroupsConfig{OffsetsPartitions: 2, SessionTimeout: 3 * time.Second, HeartbeatInterval: 300 * time.Millisecond, InitialRebalanceDelay: leat.AtOnce}}
 	if dir := os.Getenv(logEnv); dir != "" {
 		f, err := os.OpenFile(filepath.Join(dir, c.Args[0]+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -58,7 +58,7 @@ func runNode(c *procs.Child) error {
 		}
 		defer f.Close()
 		cfg.Logger = slog.New(slog.NewTextHandler(f, &slog.HandlerOptions{Level: slog.LevelDebug}))
-		cfg.Logger.Info("begins")
+		cfg.Logger.Info("node starting")
 	}
 	if raft[0] != "" {
 		cfg.Cluster = &leat.ClusterConfig{NodeID: uint64(id), RaftAddr: raft[id-1], ClientAddr: clients[id-1], Seeds: make(map[uint64]string),
@@ -67,7 +67,7 @@ func runNode(c *procs.Child) error {
 			cfg.Cluster.Seeds[uint64(i+1)] = addr
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), startWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	l, err := leat.Open(ctx, cfg)
 	if err != nil {
@@ -86,7 +86,7 @@ func runNode(c *procs.Child) error {
 	err = c.Say("ready")
 	for line := range c.Lines { // until the test ends
 		if err == nil {
-			err = c.Say("%s", answer(l, opened, line))
+			err = c.Say("%s", handleQuery(l, opened, line))
 		}
 	}
 	err = errors.Join(err, l.Close())
@@ -96,18 +96,18 @@ func runNode(c *procs.Child) error {
 	return err
 }
 
-// answer handles a query from the test. For "shards" it returns the data shard IDs once all shards
+// handleQuery handles a query from the test. For "shards" it returns the data shard IDs once all shards
 // are fully replicated. For a shard ID it returns the local replica's applied index and hash.
-func answer(l *leat.Log, n seam.Node, question string) string {
-	if question == "shards" {
+func handleQuery(l *leat.Log, n seam.Node, query string) string {
+	if query == "shards" {
 		info, err := l.ClusterInfo(context.Background())
 		if err != nil {
 			return err.Error()
 		}
-		ids := "whole"
+		ids := "replicated"
 		for _, s := range info.Shards {
 			if s.Moving || len(s.Replicas) != nodes || slices.ContainsFunc(s.Replicas, func(r leat.ReplicaInfo) bool { return r.State != "voter" }) {
-				return fmt.Sprintf("growing: %+v", s)
+				return fmt.Sprintf("under-replicated: %+v", s)
 			}
 			if s.Kind != "metadata" {
 				ids += fmt.Sprint(" ", s.ID)
@@ -115,7 +115,7 @@ func answer(l *leat.Log, n seam.Node, question string) string {
 		}
 		return ids
 	}
-	id, err := strconv.ParseUint(question, 10, 64)
+	id, err := strconv.ParseUint(query, 10, 64)
 	if err != nil {
 		return err.Error()
 	}
@@ -138,14 +138,14 @@ type machine struct {
 // machines holds the machines of a cluster. Only the first is used while the Log is standalone.
 type machines struct {
 	t             *testing.T
-	choice        int // selects config variants
+	variant       int // selects config variants
 	all           []*machine
 	clients, raft []string // addresses; raft is empty while the first node is standalone
 	losses        atomic.Int64
 }
 
 func newMachines(t *testing.T, rng *rand.Rand) *machines {
-	ms := &machines{t: t, choice: rng.IntN(6), clients: addrtest.FreeN(t, nodes)}
+	ms := &machines{t: t, variant: rng.IntN(6), clients: addrtest.FreeN(t, nodes)}
 	for id := 1; id <= nodes; id++ {
 		disk, dir := newDisk(t, rng.Uint64())
 		ms.all = append(ms.all, &machine{id: id, disk: disk, dir: dir, rng: rand.New(rand.NewPCG(rng.Uint64(), 1))})
@@ -174,16 +174,16 @@ func (ms *machines) start(of ...*machine) {
 	}
 }
 
-func (ms *machines) open(m *machine, isCut bool) error {
-	ctx, cancel := context.WithTimeout(ms.t.Context(), 2*startWithin)
+func (ms *machines) open(m *machine, cutPower bool) error {
+	ctx, cancel := context.WithTimeout(ms.t.Context(), 2*startTimeout)
 	defer cancel()
-	for ; ; isCut = false {
+	for ; ; cutPower = false {
 		changes := -1
-		if isCut {
+		if cutPower {
 			changes = m.rng.IntN(400)
 		}
 		off := m.disk.CutAfter(changes)
-		m.proc = procs.Start(ms.t, "node", strconv.Itoa(m.id), m.dir+"/data", strconv.Itoa(ms.choice), strings.Join(ms.clients, ","), strings.Join(ms.raft, ","))
+		m.proc = procs.Start(ms.t, "node", strconv.Itoa(m.id), m.dir+"/data", strconv.Itoa(ms.variant), strings.Join(ms.clients, ","), strings.Join(ms.raft, ","))
 		until, end := context.WithCancel(ctx)
 		go func() {
 			select {
@@ -203,14 +203,14 @@ func (ms *machines) open(m *machine, isCut bool) error {
 			}
 			return err
 		}
-		if err := ms.lose(ctx, m); err != nil {
+		if err := ms.losePower(ctx, m); err != nil {
 			return err
 		}
 	}
 }
 
-// lose cuts a machine's power.
-func (ms *machines) lose(ctx context.Context, m *machine) error {
+// losePower cuts a machine's power.
+func (ms *machines) losePower(ctx context.Context, m *machine) error {
 	ms.losses.Add(1)
 	return m.disk.Lose(ctx, m.proc, []int{0, 0, 50, 100}[m.rng.IntN(4)])
 }
@@ -233,33 +233,33 @@ func (ms *machines) cut(of ...*machine) {
 		}
 	}
 	for _, m := range of {
-		require.NoError(ms.t, ms.lose(ms.t.Context(), m))
+		require.NoError(ms.t, ms.losePower(ms.t.Context(), m))
 	}
 	ms.start(of...)
 }
 
-// ask sends a query to a node; see answer.
-func (ms *machines) ask(ctx context.Context, m *machine, question string) []string {
+// query sends a query to a node; see handleQuery.
+func (ms *machines) query(ctx context.Context, m *machine, query string) []string {
 	ms.t.Helper()
-	require.NoError(ms.t, m.proc.Say("%s", question))
-	answer, err := m.proc.Line(ctx)
+	require.NoError(ms.t, m.proc.Say("%s", query))
+	response, err := m.proc.Line(ctx)
 	require.NoError(ms.t, err, "node %d", m.id)
-	return strings.Fields(answer)
+	return strings.Fields(response)
 }
 
 // shards waits until every shard is fully replicated and returns the data shard IDs.
 func (ms *machines) shards() []string {
 	ms.t.Helper()
-	ctx, cancel := context.WithTimeout(ms.t.Context(), settleWithin)
+	ctx, cancel := context.WithTimeout(ms.t.Context(), settleTimeout)
 	defer cancel()
 	for {
-		answer := ms.ask(ctx, ms.all[0], "shards")
-		if len(answer) > 1 && answer[0] == "whole" {
-			return answer[1:]
+		response := ms.query(ctx, ms.all[0], "shards")
+		if len(response) > 1 && response[0] == "replicated" {
+			return response[1:]
 		}
 		select {
 		case <-ctx.Done():
-			ms.t.Fatalf("invariant 19: not all shards have all their replicas after %v: %v", settleWithin, answer)
+			ms.t.Fatalf("invariant 19: not all shards have all their replicas after %v: %v", settleTimeout, response)
 		case <-time.After(20 * time.Millisecond): // poll
 		}
 	}
@@ -269,18 +269,18 @@ func (ms *machines) shards() []string {
 // hashes in h.
 func (ms *machines) compare(h *history.History) {
 	all := ms.shards()
-	ctx, cancel := context.WithTimeout(ms.t.Context(), settleWithin)
+	ctx, cancel := context.WithTimeout(ms.t.Context(), settleTimeout)
 	defer cancel()
 	for _, shard := range all {
 		for {
 			var replicas []history.Replica
-			var answers [][]string
+			var responses [][]string
 			equal := true
 			for _, m := range ms.all {
-				answer := ms.ask(ctx, m, shard)
-				answers = append(answers, answer)
-				equal = equal && len(answer) == 2 && answer[0] == answers[0][0]
-				replicas = append(replicas, history.Replica{Name: fmt.Sprint("node ", m.id), Partition: history.Partition{Topic: "shard " + shard}, Applied: 1, Hash: answer[len(answer)-1]})
+				response := ms.query(ctx, m, shard)
+				responses = append(responses, response)
+				equal = equal && len(response) == 2 && response[0] == responses[0][0]
+				replicas = append(replicas, history.Replica{Name: fmt.Sprint("node ", m.id), Partition: history.Partition{Topic: "shard " + shard}, Applied: 1, Hash: response[len(response)-1]})
 			}
 			if equal {
 				for _, r := range replicas {
@@ -290,7 +290,7 @@ func (ms *machines) compare(h *history.History) {
 			}
 			select {
 			case <-ctx.Done():
-				ms.t.Fatalf("invariant 19: the replicas of shard %s have different applied indexes after %v: %v", shard, settleWithin, answers)
+				ms.t.Fatalf("invariant 19: the replicas of shard %s have different applied indexes after %v: %v", shard, settleTimeout, responses)
 			case <-time.After(20 * time.Millisecond): // poll
 			}
 		}

@@ -11,37 +11,37 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestModel applies the same random operations to a Disk and to a real file system, and compares
+// TestDiskMatchesRealFileSystem applies the same random operations to a Disk and to a real file system, and compares
 // them after each round. They must also match after a power loss that discards all changes since a
 // full sync, and after one that discards nothing.
-func TestModel(t *testing.T) {
+func TestDiskMatchesRealFileSystem(t *testing.T) {
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			d, dir := newDisk(t, seed)
 			other := t.TempDir()
 			rng := rand.New(rand.NewPCG(seed, 1))
-			for piece := range 8 {
-				alter(t, rng, 40, dir, other)
+			for round := range 8 {
+				mutate(t, rng, 40, dir, other)
 				want := tree(t, other)
 				require.Equal(t, want, tree(t, dir))
 				percent := 100
-				if piece%2 == 0 {
+				if round%2 == 0 {
 					percent = 0
 					syncPath(t, dir)
 					for name := range want {
 						syncPath(t, dir+name)
 					}
-					alter(t, rng, 40, dir)
+					mutate(t, rng, 40, dir)
 				}
-				require.NoError(t, d.Lose(t.Context(), nobody{}, percent))
+				require.NoError(t, d.Lose(t.Context(), noProgram{}, percent))
 				require.Equal(t, want, tree(t, dir), "after a power loss")
 			}
 		})
 	}
 }
 
-// alter applies n random operations to every root. Each must have the same outcome on all roots.
-func alter(t *testing.T, rng *rand.Rand, n int, roots ...string) {
+// mutate applies n random operations to every root. Each must have the same outcome on all roots.
+func mutate(t *testing.T, rng *rand.Rand, n int, roots ...string) {
 	t.Helper()
 	path := func() string { return []string{"/a", "/b", "/c", "/d/a", "/d/b", "/e/a", "/d", "/e"}[rng.IntN(8)] }
 	for range n {

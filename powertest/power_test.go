@@ -35,9 +35,9 @@ const (
 	nodes = 3
 	// shards is the number of shards shared by the topics.
 	shards = 3
-	// settleWithin is the timeout, after the last power loss, for all data to be readable and all
+	// settleTimeout is the timeout, after the last power loss, for all data to be readable and all
 	// shards to be fully replicated. It allows for slow test machines.
-	settleWithin = 3 * time.Minute
+	settleTimeout = 3 * time.Minute
 )
 
 // TestPower repeatedly cuts the power under client load, first to a standalone Log and then to the
@@ -70,11 +70,11 @@ func runPower(t *testing.T, seed uint64) {
 	client, err := c.client()
 	require.NoError(t, err)
 	defer client.Close()
-	made, err := kadm.NewClient(client).CreateTopics(ctx, partitions, -1, nil, recordsTopic, bankTopic)
-	require.NoError(t, errors.Join(err, made.Error()))
+	created, err := kadm.NewClient(client).CreateTopics(ctx, partitions, -1, nil, recordsTopic, bankTopic)
+	require.NoError(t, errors.Join(err, created.Error()))
 
 	c.start(seed)
-	lose := func(within time.Duration, of []*machine) {
+	losePower := func(within time.Duration, of []*machine) {
 		for until := time.Now().Add(within); time.Now().Before(until); {
 			c.pause(time.Duration(rng.IntN(1000)) * time.Millisecond)
 			first := rng.IntN(len(of))
@@ -83,13 +83,13 @@ func runPower(t *testing.T, seed uint64) {
 			ms.cut(some...)
 		}
 	}
-	lose(*powerDuration/3, ms.all[:1])
+	losePower(*powerDuration/3, ms.all[:1])
 	// Convert the Log to a cluster node, with power losses during the conversion too.
 	ms.raft = addrtest.FreeN(t, nodes)
-	require.NoError(t, ms.lose(ctx, ms.all[0]))
+	require.NoError(t, ms.losePower(ctx, ms.all[0]))
 	ms.start(ms.all...)
 	ms.shards()
-	lose(*powerDuration*2/3, ms.all)
+	losePower(*powerDuration*2/3, ms.all)
 	c.pause(time.Second)
 	stop()
 	c.running.Wait()
@@ -115,26 +115,26 @@ func runPower(t *testing.T, seed uint64) {
 
 // read waits for open transactions to end and reads all committed records.
 func read(t *testing.T, c *clients, h *history.History) {
-	ctx, cancel := context.WithTimeout(t.Context(), settleWithin)
+	ctx, cancel := context.WithTimeout(t.Context(), settleTimeout)
 	defer cancel()
 	client, err := c.client(kgo.ConsumeTopics(recordsTopic, bankTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
 	require.NoError(t, err)
 	defer client.Close()
-	due, all := 0, make(map[history.Partition]*history.Replica)
+	remaining, all := 0, make(map[history.Partition]*history.Replica)
 	ends, err := kadm.NewClient(client).ListEndOffsets(ctx, recordsTopic, bankTopic)
 	require.NoError(t, errors.Join(err, ends.Error()))
 	ends.Each(func(end kadm.ListedOffset) {
 		p := history.Partition{Topic: end.Topic, Number: end.Partition}
 		all[p] = &history.Replica{Name: "the cluster", Partition: p, End: end.Offset}
 		if end.Offset > 0 {
-			due++
+			remaining++
 		}
 	})
 	require.Len(t, all, 2*partitions)
-	for due > 0 {
+	for remaining > 0 {
 		fetches := client.PollFetches(ctx)
-		require.NoError(t, ctx.Err(), "invariant 12 or 19: %d partitions cannot be read to their ends", due)
+		require.NoError(t, ctx.Err(), "invariant 12 or 19: %d partitions cannot be read to their ends", remaining)
 		fetches.EachRecord(func(r *kgo.Record) {
 			replica := all[history.Partition{Topic: r.Topic, Number: r.Partition}]
 			if !r.Attrs.IsControl() {
@@ -142,7 +142,7 @@ func read(t *testing.T, c *clients, h *history.History) {
 				replica.Records = append(replica.Records, history.Record{Offset: r.Offset, Value: string(r.Value)})
 			}
 			if r.Offset == ends[r.Topic][r.Partition].Offset-1 {
-				due--
+				remaining--
 			}
 		})
 	}
