@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/peer"
 )
@@ -82,17 +85,19 @@ func (c *Cluster) leaderBy(ctx context.Context, id int, topic string, partition 
 	if err := pool.SetAddress(base.NodeID(id), address(id, clientPort)); err != nil {
 		return said, err
 	}
-	m, err := pool.Metadata(ctx, base.NodeID(id), topic)
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	resp, err := pool.Do(ctx, base.NodeID(id), req)
 	if err != nil {
 		return said, err
 	}
-	for _, t := range m.Topics {
-		if t.Err != nil {
-			return said, t.Err
+	for _, t := range resp.(*kmsg.MetadataResponse).Topics {
+		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
+			return said, fmt.Errorf("node %d: %w", id, err)
 		}
 		for _, p := range t.Partitions {
 			if p.Partition == partition {
-				return claim{int(p.Leader), p.LeaderEpoch}, nil
+				return claim{int(max(p.Leader, 0)), base.LeaderEpoch(p.LeaderEpoch)}, nil
 			}
 		}
 	}

@@ -126,7 +126,7 @@ func (c *Node) remoteBounds(ctx context.Context, node base.NodeID, all []*partit
 	errs, parts := make([]error, len(all)), make([]peer.ListOffsetsPartition, len(all))
 	for _, what := range []int64{peer.OffsetEarliest, peer.OffsetLatest} { // this order keeps end >= start
 		for i, p := range all {
-			parts[i] = peer.ListOffsetsPartition{TopicPartition: c.peerName(p.Partition), Timestamp: what, LeaderEpoch: -1}
+			parts[i] = peer.ListOffsetsPartition{PartitionRef: c.peerName(p.Partition), Timestamp: what, LeaderEpoch: -1}
 		}
 		got, err := c.peers.ListOffsets(ctx, node, parts)
 		if err != nil {

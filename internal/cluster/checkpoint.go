@@ -157,7 +157,7 @@ func (s checkpoint) Fetch(ctx context.Context, t *backup.Topic, number int32, fr
 			return err
 		}
 		got, err := s.c.peers.Fetch(ctx, node, peer.FetchRequest{MinBytes: 1, Partitions: []peer.FetchPartition{
-			{TopicPartition: s.c.peerName(p), Offset: max(from, low), LeaderEpoch: -1, MaxBytes: maxBytes}}})
+			{PartitionRef: s.c.peerName(p), Offset: max(from, low), LeaderEpoch: -1, MaxBytes: maxBytes}}})
 		if err == nil {
 			batches, err = got[0].Batches, got[0].Err
 		}

@@ -346,7 +346,7 @@ func (g groups) commitPendingAt(ctx context.Context, node base.NodeID, t peer.Tr
 			return results, nil
 		}
 		sent = append(sent, i)
-		k.Offsets = append(k.Offsets, peer.CommitOffset{TopicPartition: peer.TopicPartition{Topic: o.Topic, Partition: o.Partition},
+		k.Offsets = append(k.Offsets, peer.CommitOffset{PartitionRef: peer.PartitionRef{Topic: o.Topic, Partition: o.Partition},
 			Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata})
 	}
 	if len(sent) == 0 {

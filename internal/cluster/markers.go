@@ -173,12 +173,10 @@ const markersMax = 10_000
 
 // send queues markers for a node and returns one error per partition.
 func (q *markerQueue) send(ctx context.Context, c *Node, node base.NodeID, m txn.Markers) []error {
-	s := &sentMarkers{done: make(chan struct{}), Markers: peer.Markers{ProducerID: m.Producer.ID, Epoch: m.Producer.Epoch, CoordinatorEpoch: m.CoordinatorEpoch, Commit: m.Commit}}
+	s := &sentMarkers{done: make(chan struct{}), Markers: peer.Markers{ProducerID: m.Producer.ID, Epoch: m.Producer.Epoch, CoordinatorEpoch: m.CoordinatorEpoch,
+		Commit: m.Commit, Partitions: m.Partitions}}
 	if m.TV2 {
 		s.Version = 2
-	}
-	for _, tp := range m.Partitions {
-		s.Partitions = append(s.Partitions, peer.TopicPartition{Topic: tp.Topic, Partition: tp.Partition})
 	}
 	q.mu.Lock()
 	if q.by == nil {

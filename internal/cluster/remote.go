@@ -130,7 +130,7 @@ func (c *Node) offsetForTime(ctx context.Context, p *Partition, ms int64) (at ba
 // listOffset sends a ListOffsets request for a timestamp in ms, or for one of package peer's
 // special values.
 func (c *Node) listOffset(ctx context.Context, node base.NodeID, p *Partition, ms int64) (base.Offset, int64, error) {
-	got, err := c.peers.ListOffsets(ctx, node, []peer.ListOffsetsPartition{{TopicPartition: c.peerName(p), Timestamp: ms, LeaderEpoch: -1}})
+	got, err := c.peers.ListOffsets(ctx, node, []peer.ListOffsetsPartition{{PartitionRef: c.peerName(p), Timestamp: ms, LeaderEpoch: -1}})
 	if err == nil {
 		err = got[0].Err
 	}
@@ -172,6 +172,6 @@ func (c *Node) nearest(p *Partition, leaderOnly bool) base.NodeID {
 	return any
 }
 
-func (c *Node) peerName(p *Partition) peer.TopicPartition {
-	return peer.TopicPartition{Topic: p.topic.name, TopicID: [16]byte(p.topic.id), Partition: p.number}
+func (c *Node) peerName(p *Partition) peer.PartitionRef {
+	return peer.PartitionRef{Topic: p.topic.name, TopicID: [16]byte(p.topic.id), Partition: p.number}
 }

@@ -218,11 +218,7 @@ func (cm *committer) abortUpdate(ctx context.Context, u *updater, p txn.Producer
 }
 
 func admitRequest(req *txn.AddRequest) peer.AdmitRequest {
-	ask := peer.AdmitRequest{TransactionalID: req.TransactionalID, ProducerID: req.Producer.ID, Epoch: req.Producer.Epoch, Add: req.TV2}
-	for _, one := range req.Partitions {
-		ask.Partitions = append(ask.Partitions, peer.TopicPartition{Topic: one.Topic, Partition: one.Partition})
-	}
-	return ask
+	return peer.AdmitRequest{TransactionalID: req.TransactionalID, ProducerID: req.Producer.ID, Epoch: req.Producer.Epoch, Add: req.TV2, Partitions: req.Partitions}
 }
 
 // allowUpdates returns ErrNoTransactions if any node does not support transactions.

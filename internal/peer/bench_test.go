@@ -29,7 +29,7 @@ func BenchmarkProduce(b *testing.B) {
 						if _, err := log.CreateTopic(ctx, "orders", leat.TopicConfig{Partitions: 1, RetentionBytes: 64 << 20}); err != nil {
 							b.Fatal(err)
 						}
-						tp = peer.TopicPartition{Topic: "orders"}
+						tp = peer.PartitionRef{Topic: "orders"}
 					}
 					batch := sealed(b, string(make([]byte, size-80)))
 					b.SetBytes(int64(len(batch)))
@@ -45,7 +45,7 @@ func BenchmarkProduce(b *testing.B) {
 						}
 					})
 					for range b.N {
-						c, err := p.StartProduce(ctx, node, peer.ProduceRequest{TopicPartition: tp, Batch: batch})
+						c, err := p.StartProduce(ctx, node, peer.ProduceRequest{PartitionRef: tp, Batch: batch})
 						if err != nil {
 							b.Error(err)
 							break

@@ -17,11 +17,11 @@ import (
 	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
-var orders = peer.TopicPartition{Topic: "orders", TopicID: [16]byte{1}}
+var orders = peer.PartitionRef{Topic: "orders", TopicID: [16]byte{1}}
 
 func produce(t testing.TB, ctx context.Context, p *peer.Pool) error {
 	t.Helper()
-	_, err := p.Produce(ctx, node, peer.ProduceRequest{TopicPartition: orders, Batch: []byte("batch")})
+	_, err := p.Produce(ctx, node, peer.ProduceRequest{PartitionRef: orders, Batch: []byte("batch")})
 	return err
 }
 
@@ -184,7 +184,7 @@ func TestWriteTimeout(t *testing.T) {
 	})
 	defer close(hold)
 	p := newPool(t, f.addr(), peer.Config{Timeout: time.Second})
-	_, err := p.Produce(ctx, node, peer.ProduceRequest{TopicPartition: orders, Batch: make([]byte, 64<<20)})
+	_, err := p.Produce(ctx, node, peer.ProduceRequest{PartitionRef: orders, Batch: make([]byte, 64<<20)})
 	require.ErrorIs(t, err, peer.ErrTimeout)
 	unreachable(t, err, true)
 }
@@ -240,7 +240,7 @@ func TestBrokenConnectionFailsQueuedRequests(t *testing.T) {
 	p := newPool(t, f.addr(), peer.Config{BackoffMin: time.Millisecond})
 	var calls []*peer.ProduceCall
 	start := func(n int) {
-		c, err := p.StartProduce(ctx, node, peer.ProduceRequest{TopicPartition: orders, Batch: []byte("b"), Timeout: time.Duration(n) * time.Millisecond})
+		c, err := p.StartProduce(ctx, node, peer.ProduceRequest{PartitionRef: orders, Batch: []byte("b"), Timeout: time.Duration(n) * time.Millisecond})
 		require.NoError(t, err)
 		calls = append(calls, c)
 	}

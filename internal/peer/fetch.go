@@ -21,8 +21,6 @@ type FetchRequest struct {
 	// MaxBytes limits the total size of the batches, except that the first batch may exceed it
 	// (fetch.max.bytes). The default and maximum is a quarter of Config.MaxResponseBytes.
 	MaxBytes int
-	// Rack is the reader's rack (client.rack).
-	Rack string
 	// ReadCommitted stops before the first open transaction (isolation.level).
 	ReadCommitted bool
 	Partitions    []FetchPartition
@@ -30,7 +28,7 @@ type FetchRequest struct {
 
 // FetchPartition is a partition to read from.
 type FetchPartition struct {
-	TopicPartition
+	PartitionRef
 	Offset base.Offset // first offset to fetch
 	// LeaderEpoch is the partition's leader epoch as known to the caller, or -1 if unknown. A
 	// leader with a different epoch rejects the request (KIP-320).
@@ -52,8 +50,6 @@ type Fetched struct {
 	HighWatermark base.Offset // -1 if the peer does not know
 	LastStable    base.Offset
 	LogStart      base.Offset
-	// PreferredReplica is the node that the reader should fetch from instead (KIP-392), or 0.
-	PreferredReplica base.NodeID
 	// Err is an *Error, or reports an invalid batch boundary. In the latter case, Batches holds the
 	// preceding batches.
 	Err error
@@ -70,7 +66,7 @@ type Aborted struct {
 // r.Partitions. The error applies to the whole request, and is an *Error, ErrInvalidRequest or an
 // error from Call.Wait.
 func (p *Pool) Fetch(ctx context.Context, id base.NodeID, r FetchRequest) ([]Fetched, error) {
-	index, err := indexTopics(len(r.Partitions), func(i int) *TopicPartition { return &r.Partitions[i].TopicPartition })
+	index, err := indexTopics(id, kmsg.Fetch, r.Partitions)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +76,7 @@ func (p *Pool) Fetch(ctx context.Context, id base.NodeID, r FetchRequest) ([]Fet
 	}
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = millis32(r.MaxWait.Milliseconds()), int32(min(max(r.MinBytes, 0), math.MaxInt32)), int32(maxBytes)
-	req.SessionEpoch, req.Rack = -1, r.Rack // no session
+	req.SessionEpoch = -1 // no session
 	if r.ReadCommitted {
 		req.IsolationLevel = 1
 	}
@@ -93,11 +89,11 @@ func (p *Pool) Fetch(ctx context.Context, id base.NodeID, r FetchRequest) ([]Fet
 		}
 		req.Topics = append(req.Topics, topic)
 	}
-	answer, err := p.Do(ctx, id, req)
+	resp, err := do[*kmsg.FetchResponse](ctx, p, id, req)
 	if err != nil {
 		return nil, err
 	}
-	return fetched(responseErrors{id, kmsg.Fetch}, answer.(*kmsg.FetchResponse), index, r.Partitions)
+	return fetched(index, resp)
 }
 
 func fetchPartition(fp *FetchPartition, maxBytes int) kmsg.FetchRequestTopicPartition {
@@ -111,26 +107,22 @@ func fetchPartition(fp *FetchPartition, maxBytes int) kmsg.FetchRequestTopicPart
 }
 
 // fetched converts a response to results in request order.
-func fetched(from responseErrors, resp *kmsg.FetchResponse, index *topicIndex, asked []FetchPartition) ([]Fetched, error) {
-	if err := from.code(resp.ErrorCode, nil); err != nil {
+func fetched(index *topicIndex, resp *kmsg.FetchResponse) ([]Fetched, error) {
+	if err := index.from.code(resp.ErrorCode, nil); err != nil {
 		return nil, err
 	}
-	out := make([]Fetched, len(asked))
-	fill := newPartitionMatcher(from, index, len(asked), func(i int) *TopicPartition { return &asked[i].TopicPartition })
+	out := make([]Fetched, len(index.requested))
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		for j := range t.Partitions {
 			o := &t.Partitions[j]
-			k := fill.place(t.Topic, t.TopicID, o.Partition)
+			k := index.match(t.Topic, t.TopicID, o.Partition, o.ErrorCode)
 			if k < 0 {
 				continue
 			}
 			f := &out[k]
 			f.HighWatermark, f.LastStable, f.LogStart = base.Offset(o.HighWatermark), base.Offset(o.LastStableOffset), base.Offset(o.LogStartOffset)
-			if o.PreferredReadReplica > 0 {
-				f.PreferredReplica = base.NodeID(o.PreferredReadReplica)
-			}
-			if f.Err = from.partition(&asked[k].TopicPartition, o.ErrorCode, nil, o.CurrentLeader.LeaderID, o.CurrentLeader.LeaderEpoch); f.Err == nil {
+			if f.Err = index.from.partition(&index.requested[k], o.ErrorCode, nil, o.CurrentLeader.LeaderID, o.CurrentLeader.LeaderEpoch); f.Err == nil {
 				f.Batches, f.Err = splitBatches(o.RecordBatches)
 				for _, a := range o.AbortedTransactions {
 					f.Aborted = append(f.Aborted, Aborted{a.ProducerID, base.Offset(a.FirstOffset)})
@@ -138,10 +130,7 @@ func fetched(from responseErrors, resp *kmsg.FetchResponse, index *topicIndex, a
 			}
 		}
 	}
-	if err := fill.done(); err != nil {
-		return nil, err
-	}
-	return out, nil
+	return matched(index, out)
 }
 
 // splitBatches splits a response's record data into batches. It drops a truncated last batch, which

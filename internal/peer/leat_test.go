@@ -46,32 +46,26 @@ func sealed(t testing.TB, values ...string) []byte {
 }
 
 // topicNamed creates a topic and returns its partition 0, with both name and ID.
-func topicNamed(t testing.TB, ctx context.Context, log *leat.Log, p *peer.Pool, name string, partitions int) peer.TopicPartition {
+func topicNamed(t testing.TB, ctx context.Context, log *leat.Log, name string, partitions int) peer.PartitionRef {
 	t.Helper()
-	_, err := log.CreateTopic(ctx, name, leat.TopicConfig{Partitions: partitions})
+	topic, err := log.CreateTopic(ctx, name, leat.TopicConfig{Partitions: partitions})
 	require.NoError(t, err)
-	m, err := p.Metadata(ctx, node, name)
-	require.NoError(t, err)
-	require.NoError(t, m.Topics[0].Err)
-	require.Len(t, m.Topics[0].Partitions, partitions)
-	require.Equal(t, node, m.Topics[0].Partitions[0].Leader)
-	require.Equal(t, []base.NodeID{node}, m.Topics[0].Partitions[0].Replicas)
-	return peer.TopicPartition{Topic: name, TopicID: m.Topics[0].ID}
+	return peer.PartitionRef{Topic: name, TopicID: topic.ID()}
 }
 
 func TestLeatProduceFetch(t *testing.T) {
 	log := leattest.New(t)
 	ctx := testContext(t)
 	p := newPool(t, leattest.ServeKafka(t, log), peer.Config{ClientID: "test"})
-	both := topicNamed(t, ctx, log, p, "orders", 2)
+	both := topicNamed(t, ctx, log, "orders", 2)
 	next := base.Offset(0)
-	for name, tp := range map[string]peer.TopicPartition{"both": both, "name": {Topic: both.Topic}, "id": {TopicID: both.TopicID}} {
-		got, err := p.Produce(ctx, node, peer.ProduceRequest{TopicPartition: tp, Batch: sealed(t, name+"-a", name+"-b")})
+	for name, tp := range map[string]peer.PartitionRef{"both": both, "name": {Topic: both.Topic}, "id": {TopicID: both.TopicID}} {
+		got, err := p.Produce(ctx, node, peer.ProduceRequest{PartitionRef: tp, Batch: sealed(t, name+"-a", name+"-b")})
 		require.NoError(t, err, name)
 		require.Equal(t, peer.Produced{BaseOffset: next, LogAppendTime: -1}, got)
 		fetched, err := p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{
-			{TopicPartition: tp, Offset: next, LeaderEpoch: -1},
-			{TopicPartition: peer.TopicPartition{Topic: tp.Topic, TopicID: tp.TopicID, Partition: 1}, LeaderEpoch: 0},
+			{PartitionRef: tp, Offset: next, LeaderEpoch: -1},
+			{PartitionRef: peer.PartitionRef{Topic: tp.Topic, TopicID: tp.TopicID, Partition: 1}, LeaderEpoch: 0},
 		}})
 		require.NoError(t, err, name)
 		require.NoError(t, fetched[0].Err)
@@ -88,10 +82,10 @@ func TestLeatProduceFetch(t *testing.T) {
 	}
 	waiting := make(chan result, 1)
 	go func() {
-		f, err := p.Fetch(ctx, node, peer.FetchRequest{MaxWait: time.Minute, MinBytes: 1, Partitions: []peer.FetchPartition{{TopicPartition: both, Offset: next, LeaderEpoch: -1}}})
+		f, err := p.Fetch(ctx, node, peer.FetchRequest{MaxWait: time.Minute, MinBytes: 1, Partitions: []peer.FetchPartition{{PartitionRef: both, Offset: next, LeaderEpoch: -1}}})
 		waiting <- result{f, err}
 	}()
-	_, err := p.Produce(ctx, node, peer.ProduceRequest{TopicPartition: both, Batch: sealed(t, "late")})
+	_, err := p.Produce(ctx, node, peer.ProduceRequest{PartitionRef: both, Batch: sealed(t, "late")})
 	require.NoError(t, err)
 	r := <-waiting
 	require.NoError(t, r.err)
@@ -103,9 +97,9 @@ func TestLeatErrors(t *testing.T) {
 	log := leattest.New(t)
 	ctx := testContext(t)
 	p := newPool(t, leattest.ServeKafka(t, log), peer.Config{})
-	tp := topicNamed(t, ctx, log, p, "orders", 1)
+	tp := topicNamed(t, ctx, log, "orders", 1)
 
-	_, err := p.Produce(ctx, node, peer.ProduceRequest{TopicPartition: peer.TopicPartition{Topic: "nope"}, Batch: sealed(t, "v")})
+	_, err := p.Produce(ctx, node, peer.ProduceRequest{PartitionRef: peer.PartitionRef{Topic: "nope"}, Batch: sealed(t, "v")})
 	require.ErrorIs(t, err, kerr.UnknownTopicOrPartition)
 	var e *peer.Error
 	require.ErrorAs(t, err, &e)
@@ -113,38 +107,31 @@ func TestLeatErrors(t *testing.T) {
 	require.Equal(t, kmsg.Produce, e.API)
 	require.True(t, e.Retriable())
 	require.False(t, peer.Sent(err))
-	_, err = p.Produce(ctx, node, peer.ProduceRequest{TopicPartition: peer.TopicPartition{TopicID: [16]byte{1, 2}}, Batch: sealed(t, "v")})
+	_, err = p.Produce(ctx, node, peer.ProduceRequest{PartitionRef: peer.PartitionRef{TopicID: [16]byte{1, 2}}, Batch: sealed(t, "v")})
 	require.ErrorIs(t, err, kerr.UnknownTopicID)
 	require.ErrorContains(t, err, `"01020000000000000000000000000000" partition 0`)
 	bad := sealed(t, "v")
 	bad[len(bad)-1] ^= 1
-	_, err = p.Produce(ctx, node, peer.ProduceRequest{TopicPartition: tp, Batch: bad})
+	_, err = p.Produce(ctx, node, peer.ProduceRequest{PartitionRef: tp, Batch: bad})
 	require.ErrorIs(t, err, kerr.CorruptMessage)
 	require.ErrorContains(t, err, "CRC")
 
-	fetched, err := p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{{TopicPartition: tp, Offset: 7, LeaderEpoch: -1}}})
+	fetched, err := p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{{PartitionRef: tp, Offset: 7, LeaderEpoch: -1}}})
 	require.NoError(t, err)
 	require.ErrorIs(t, fetched[0].Err, kerr.OffsetOutOfRange)
-	fetched, err = p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{{TopicPartition: tp, LeaderEpoch: 9}}})
+	fetched, err = p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{{PartitionRef: tp, LeaderEpoch: 9}}})
 	require.NoError(t, err)
 	require.ErrorIs(t, fetched[0].Err, kerr.UnknownLeaderEpoch)
 
-	m, err := p.Metadata(ctx, node, "nope", "orders")
-	require.NoError(t, err)
-	require.ErrorIs(t, m.Topics[0].Err, kerr.UnknownTopicOrPartition)
-	require.NoError(t, m.Topics[1].Err)
-	require.Equal(t, node, m.Controller)
-	require.Len(t, m.Brokers, 1)
-	require.NotEmpty(t, m.ClusterID)
 }
 
 func TestLeatOffsets(t *testing.T) {
 	log := leattest.New(t)
 	ctx := testContext(t)
 	p := newPool(t, leattest.ServeKafka(t, log), peer.Config{})
-	tp := topicNamed(t, ctx, log, p, "orders", 2)
+	tp := topicNamed(t, ctx, log, "orders", 2)
 	for range 3 {
-		_, err := p.Produce(ctx, node, peer.ProduceRequest{TopicPartition: tp, Batch: sealed(t, "v")})
+		_, err := p.Produce(ctx, node, peer.ProduceRequest{PartitionRef: tp, Batch: sealed(t, "v")})
 		require.NoError(t, err)
 	}
 	start, err := p.DeleteRecords(ctx, node, tp, 1)
@@ -152,21 +139,16 @@ func TestLeatOffsets(t *testing.T) {
 	require.EqualValues(t, 1, start)
 	_, err = p.DeleteRecords(ctx, node, tp, 9)
 	require.ErrorIs(t, err, kerr.OffsetOutOfRange)
-	second := peer.TopicPartition{Topic: tp.Topic, Partition: 1}
+	second := peer.PartitionRef{Topic: tp.Topic, Partition: 1}
 	got, err := p.ListOffsets(ctx, node, []peer.ListOffsetsPartition{
-		{TopicPartition: second, Timestamp: peer.OffsetLatest, LeaderEpoch: -1},
-		{TopicPartition: tp, Timestamp: peer.OffsetEarliest, LeaderEpoch: -1},
-		{TopicPartition: peer.TopicPartition{Topic: "nope"}, Timestamp: peer.OffsetLatest, LeaderEpoch: -1},
+		{PartitionRef: second, Timestamp: peer.OffsetLatest, LeaderEpoch: -1},
+		{PartitionRef: tp, Timestamp: peer.OffsetEarliest, LeaderEpoch: -1},
+		{PartitionRef: peer.PartitionRef{Topic: "nope"}, Timestamp: peer.OffsetLatest, LeaderEpoch: -1},
 	})
 	require.NoError(t, err)
 	require.EqualValues(t, 0, got[0].Offset)
 	require.EqualValues(t, 1, got[1].Offset)
 	require.ErrorIs(t, got[2].Err, kerr.UnknownTopicOrPartition)
-	end, err := p.OffsetForLeaderEpoch(ctx, node, tp, -1, 0)
-	require.NoError(t, err)
-	require.Equal(t, peer.EpochEnd{Epoch: 0, End: 3}, end)
-	_, err = p.OffsetForLeaderEpoch(ctx, node, tp, 5, 0)
-	require.ErrorIs(t, err, kerr.UnknownLeaderEpoch)
 }
 
 // A node without groups reports an empty list of covered partitions. An older version reports no
@@ -187,14 +169,7 @@ func TestLeatGroups(t *testing.T) {
 	log := leattest.New(t)
 	ctx := testContext(t)
 	p := newPool(t, leattest.ServeKafka(t, log), peer.Config{})
-	tp := topicNamed(t, ctx, log, p, "orders", 2)
-
-	who, err := p.FindCoordinator(ctx, node, "billing", "other")
-	require.NoError(t, err)
-	require.Len(t, who, 2)
-	require.NoError(t, who[0].Err)
-	require.Equal(t, node, who[0].Node)
-	require.Equal(t, "other", who[1].Group)
+	tp := topicNamed(t, ctx, log, "orders", 2)
 
 	hb := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	hb.Group, hb.MemberID, hb.RebalanceTimeoutMillis = "billing", "member-0000000000000001", 60_000
@@ -206,30 +181,30 @@ func TestLeatGroups(t *testing.T) {
 	require.Equal(t, tp.TopicID, joined.Assignment.Topics[0].TopicID)
 
 	committed, err := p.OffsetCommit(ctx, node, peer.CommitRequest{Group: "billing", Epoch: joined.MemberEpoch, MemberID: hb.MemberID,
-		Offsets: []peer.CommitOffset{{TopicPartition: tp, Offset: 5, LeaderEpoch: -1, Metadata: "m"}}})
+		Offsets: []peer.CommitOffset{{PartitionRef: tp, Offset: 5, LeaderEpoch: -1, Metadata: "m"}}})
 	require.NoError(t, err)
 	require.Equal(t, []error{nil}, committed)
 	committed, err = p.OffsetCommit(ctx, node, peer.CommitRequest{Group: "billing", Epoch: 7, MemberID: hb.MemberID,
-		Offsets: []peer.CommitOffset{{TopicPartition: tp, Offset: 5, LeaderEpoch: -1}}})
+		Offsets: []peer.CommitOffset{{PartitionRef: tp, Offset: 5, LeaderEpoch: -1}}})
 	require.NoError(t, err)
 	require.ErrorIs(t, committed[0], kerr.StaleMemberEpoch)
 
-	second := peer.TopicPartition{TopicID: tp.TopicID, Partition: 1}
+	second := peer.PartitionRef{TopicID: tp.TopicID, Partition: 1}
 	offsets, err := p.OffsetFetch(ctx, node, peer.OffsetFetchRequest{Group: "billing", MemberID: hb.MemberID, Epoch: joined.MemberEpoch,
-		Partitions: []peer.TopicPartition{second, {TopicID: tp.TopicID}}})
+		Partitions: []peer.PartitionRef{second, {TopicID: tp.TopicID}}})
 	require.NoError(t, err)
 	require.EqualValues(t, -1, offsets[0].Offset)
-	require.Equal(t, peer.FetchedOffset{TopicPartition: peer.TopicPartition{TopicID: tp.TopicID}, Offset: 5, LeaderEpoch: -1, Metadata: "m"}, offsets[1])
+	require.Equal(t, peer.FetchedOffset{PartitionRef: peer.PartitionRef{TopicID: tp.TopicID}, Offset: 5, LeaderEpoch: -1, Metadata: "m"}, offsets[1])
 	offsets, err = p.OffsetFetch(ctx, node, peer.OffsetFetchRequest{Group: "billing", Epoch: -1})
 	require.NoError(t, err)
 	require.Len(t, offsets, 1)
 	require.Equal(t, "orders", offsets[0].Topic)
 
-	described, err := p.ConsumerGroupDescribe(ctx, node, "billing", "nope")
+	described, err := p.ConsumerGroupDescribe(ctx, node, "billing")
 	require.NoError(t, err)
-	require.NoError(t, described[0].Err)
-	require.Len(t, described[0].Members, 1)
-	require.ErrorIs(t, described[1].Err, kerr.GroupIDNotFound)
+	require.Len(t, described.Members, 1)
+	_, err = p.ConsumerGroupDescribe(ctx, node, "nope")
+	require.ErrorIs(t, err, kerr.GroupIDNotFound)
 	listed, of, err := p.ListGroups(ctx, node, nil, nil)
 	require.NoError(t, err)
 	require.Len(t, listed, 1)
@@ -239,13 +214,11 @@ func TestLeatGroups(t *testing.T) {
 	require.Len(t, of, info.NumPartitions())
 	require.EqualValues(t, len(of)-1, of[len(of)-1])
 
-	deleted, err := p.OffsetDelete(ctx, node, "billing", []peer.TopicPartition{{Topic: "orders"}})
+	deleted, err := p.OffsetDelete(ctx, node, "billing", []base.TopicPartition{{Topic: "orders"}})
 	require.NoError(t, err)
 	require.ErrorIs(t, deleted[0], kerr.GroupSubscribedToTopic)
-	removed, err := p.DeleteGroups(ctx, node, "billing", "nope")
-	require.NoError(t, err)
-	require.ErrorIs(t, removed[0], kerr.NonEmptyGroup)
-	require.ErrorIs(t, removed[1], kerr.GroupIDNotFound)
+	require.ErrorIs(t, p.DeleteGroup(ctx, node, "billing"), kerr.NonEmptyGroup)
+	require.ErrorIs(t, p.DeleteGroup(ctx, node, "nope"), kerr.GroupIDNotFound)
 	hb.MemberEpoch, hb.Topics = -1, nil
 	_, err = p.ConsumerGroupHeartbeat(ctx, node, hb)
 	require.NoError(t, err)
@@ -260,7 +233,7 @@ func TestLeatOrder(t *testing.T) {
 	log := leattest.New(t)
 	ctx := testContext(t)
 	p := newPool(t, leattest.ServeKafka(t, log), peer.Config{})
-	tp := topicNamed(t, ctx, log, p, "orders", 4)
+	tp := topicNamed(t, ctx, log, "orders", 4)
 	var wg sync.WaitGroup
 	for partition := range int32(4) {
 		wg.Go(func() {
@@ -268,7 +241,7 @@ func TestLeatOrder(t *testing.T) {
 			tp.Partition = partition
 			var calls []*peer.ProduceCall
 			for i := range 300 {
-				c, err := p.StartProduce(ctx, node, peer.ProduceRequest{TopicPartition: tp, Batch: sealed(t, fmt.Sprint(i))})
+				c, err := p.StartProduce(ctx, node, peer.ProduceRequest{PartitionRef: tp, Batch: sealed(t, fmt.Sprint(i))})
 				if err != nil {
 					t.Error(err)
 					return

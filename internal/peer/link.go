@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
@@ -91,13 +92,9 @@ func (l *link) release(c *Call) {
 func (l *link) withdraw(c *Call) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for i := range l.queue {
-		if l.queue[i] == c {
-			l.queue = append(l.queue[:i], l.queue[i+1:]...)
-			return true
-		}
-	}
-	return false
+	n := len(l.queue)
+	l.queue = slices.DeleteFunc(l.queue, func(queued *Call) bool { return queued == c })
+	return len(l.queue) < n
 }
 
 // interrupt closes the connection or cancels the connection attempt.

@@ -22,11 +22,10 @@ func (p *Pool) ListGroups(ctx context.Context, id base.NodeID, states, types []s
 	req := kmsg.NewPtrListGroupsRequest()
 	req.StatesFilter, req.TypesFilter = states, types
 	req.UnknownTags.Set(listedTag, nil)
-	answer, err := p.Do(ctx, id, req)
+	resp, err := do[*kmsg.ListGroupsResponse](ctx, p, id, req)
 	if err != nil {
 		return nil, nil, err
 	}
-	resp := answer.(*kmsg.ListGroupsResponse)
 	if err := (responseErrors{id, kmsg.ListGroups}).code(resp.ErrorCode, nil); err != nil {
 		return nil, nil, err
 	}

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
@@ -55,10 +56,7 @@ func (n *node) interrupt(err error) {
 
 // linksLocked returns all links.
 func (n *node) linksLocked() []*link {
-	links := append([]*link(nil), n.ordered...)
-	links = append(links, n.members...)
-	links = append(links, n.short...)
-	return append(links, n.long...)
+	return slices.Concat(n.ordered, n.members, n.short, n.long)
 }
 
 func (n *node) setAddress(addr string) {
@@ -155,11 +153,8 @@ func (n *node) takeLong(ctx context.Context, c *Call) (*link, error) {
 func (n *node) releaseLong(l *link, c *Call) {
 	n.mu.Lock()
 	c.over = true
-	for i := range n.abandoned {
-		if n.abandoned[i] == l {
-			n.abandoned = append(n.abandoned[:i], n.abandoned[i+1:]...)
-			break
-		}
+	if i := slices.Index(n.abandoned, l); i >= 0 {
+		n.abandoned = slices.Delete(n.abandoned, i, i+1)
 	}
 	n.free = append(n.free, l)
 	n.mu.Unlock()

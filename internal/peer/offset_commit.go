@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // CommitRequest is an offset commit for a group's coordinator.
@@ -21,24 +22,20 @@ type CommitRequest struct {
 
 // CommitOffset is the next offset that the group should read from a partition.
 type CommitOffset struct {
-	TopicPartition // either all have names, or all have IDs
-	Offset         base.Offset
-	LeaderEpoch    base.LeaderEpoch // of the last consumed record; -1 if unknown
-	Metadata       string
+	PartitionRef // either all have names, or all have IDs
+	Offset       base.Offset
+	LeaderEpoch  base.LeaderEpoch // of the last consumed record; -1 if unknown
+	Metadata     string
 }
 
 // OffsetCommit commits offsets. It returns an *Error or nil for each offset, in request order.
 func (p *Pool) OffsetCommit(ctx context.Context, id base.NodeID, r CommitRequest) ([]error, error) {
-	get := func(i int) *TopicPartition { return &r.Offsets[i].TopicPartition }
-	index, err := indexTopics(len(r.Offsets), get)
+	index, err := indexTopics(id, kmsg.OffsetCommit, r.Offsets)
 	if err != nil {
 		return nil, err
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Group, req.Generation, req.MemberID = r.Group, r.Epoch, r.MemberID
-	if r.InstanceID != "" {
-		req.InstanceID = &r.InstanceID
-	}
+	req.Group, req.Generation, req.MemberID, req.InstanceID = r.Group, r.Epoch, r.MemberID, wire.Nullable(r.InstanceID)
 	for i := range index.topics {
 		t := kmsg.NewOffsetCommitRequestTopic()
 		t.Topic, t.TopicID = index.topics[i].Topic, index.topics[i].TopicID
@@ -50,22 +47,14 @@ func (p *Pool) OffsetCommit(ctx context.Context, id base.NodeID, r CommitRequest
 		}
 		req.Topics = append(req.Topics, t)
 	}
-	answer, err := p.Do(ctx, id, req)
+	resp, err := do[*kmsg.OffsetCommitResponse](ctx, p, id, req)
 	if err != nil {
 		return nil, err
 	}
-	from := responseErrors{id, kmsg.OffsetCommit}
-	out := make([]error, len(r.Offsets))
-	fill := newPartitionMatcher(from, index, len(out), get)
-	for _, t := range answer.(*kmsg.OffsetCommitResponse).Topics {
+	for _, t := range resp.Topics {
 		for _, o := range t.Partitions {
-			if k := fill.place(t.Topic, t.TopicID, o.Partition); k >= 0 {
-				out[k] = from.partition(get(k), o.ErrorCode, nil, -1, -1)
-			}
+			index.match(t.Topic, t.TopicID, o.Partition, o.ErrorCode)
 		}
 	}
-	if err := fill.done(); err != nil {
-		return nil, err
-	}
-	return out, nil
+	return matched(index, index.errs)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // OffsetFetchRequest requests a group's committed offsets.
@@ -18,12 +19,12 @@ type OffsetFetchRequest struct {
 	// RequireStable waits for open transactions (KIP-447).
 	RequireStable bool
 	// Partitions lists the partitions to fetch. Nil selects all that have a committed offset.
-	Partitions []TopicPartition
+	Partitions []PartitionRef
 }
 
 // FetchedOffset is a group's committed offset for a partition.
 type FetchedOffset struct {
-	TopicPartition
+	PartitionRef
 	Offset      base.Offset // -1 if none
 	LeaderEpoch base.LeaderEpoch
 	Metadata    string
@@ -33,68 +34,44 @@ type FetchedOffset struct {
 // OffsetFetch returns a group's committed offsets, in the order of r.Partitions or, if that is nil,
 // in the coordinator's order. The error is an *Error or an error from Call.Wait.
 func (p *Pool) OffsetFetch(ctx context.Context, id base.NodeID, r OffsetFetchRequest) ([]FetchedOffset, error) {
-	get := func(i int) *TopicPartition { return &r.Partitions[i] }
-	index, err := indexTopics(len(r.Partitions), get)
+	index, err := indexTopics(id, kmsg.OffsetFetch, r.Partitions)
 	if err != nil {
 		return nil, err
 	}
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.RequireStable = r.RequireStable
 	g := kmsg.NewOffsetFetchRequestGroup()
-	g.Group, g.MemberEpoch = r.Group, r.Epoch
-	if r.MemberID != "" {
-		g.MemberID = &r.MemberID
-	}
+	g.Group, g.MemberID, g.MemberEpoch = r.Group, wire.Nullable(r.MemberID), r.Epoch
 	if r.Partitions != nil {
 		g.Topics = make([]kmsg.OffsetFetchRequestGroupTopic, 0, len(index.topics)) // nil would request all topics
 	}
-	for i := range index.topics {
-		t := kmsg.NewOffsetFetchRequestGroupTopic()
-		t.Topic, t.TopicID = index.topics[i].Topic, index.topics[i].TopicID
-		for _, j := range index.topics[i].indexes {
-			t.Partitions = append(t.Partitions, r.Partitions[j].Partition)
-		}
-		g.Topics = append(g.Topics, t)
+	for _, t := range index.topics {
+		g.Topics = append(g.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: t.numbers})
 	}
 	req.Groups = append(req.Groups, g)
-	answer, err := p.Do(ctx, id, req)
+	resp, err := do[*kmsg.OffsetFetchResponse](ctx, p, id, req)
 	if err != nil {
 		return nil, err
 	}
-	from := responseErrors{id, kmsg.OffsetFetch}
-	groups := answer.(*kmsg.OffsetFetchResponse).Groups
-	if len(groups) != 1 || groups[0].Group != r.Group {
-		return nil, from.missing("group " + r.Group)
+	if len(resp.Groups) != 1 || resp.Groups[0].Group != r.Group {
+		return nil, index.from.missingGroup(r.Group)
 	}
-	if err := from.group(r.Group, groups[0].ErrorCode, nil); err != nil {
+	if err := index.from.group(r.Group, resp.Groups[0].ErrorCode, nil); err != nil {
 		return nil, err
 	}
 	out := make([]FetchedOffset, len(r.Partitions))
-	fill := newPartitionMatcher(from, index, len(out), get)
-	for _, t := range groups[0].Topics {
+	for _, t := range resp.Groups[0].Topics {
 		for _, o := range t.Partitions {
-			f := FetchedOffset{TopicPartition: TopicPartition{t.Topic, t.TopicID, o.Partition}}
-			k := -1
-			if r.Partitions != nil {
-				if k = fill.place(t.Topic, t.TopicID, o.Partition); k < 0 {
-					continue
-				}
-				f.TopicPartition = r.Partitions[k]
-			}
-			f.Offset, f.LeaderEpoch = base.Offset(o.Offset), base.LeaderEpoch(o.LeaderEpoch)
-			if o.Metadata != nil {
-				f.Metadata = *o.Metadata
-			}
-			f.Err = from.partition(&f.TopicPartition, o.ErrorCode, nil, -1, -1)
-			if k < 0 {
+			f := FetchedOffset{Offset: base.Offset(o.Offset), LeaderEpoch: base.LeaderEpoch(o.LeaderEpoch), Metadata: wire.String(o.Metadata)}
+			if r.Partitions == nil {
+				f.PartitionRef = PartitionRef{t.Topic, t.TopicID, o.Partition}
+				f.Err = index.from.partition(&f.PartitionRef, o.ErrorCode, nil, -1, -1)
 				out = append(out, f)
-			} else {
+			} else if k := index.match(t.Topic, t.TopicID, o.Partition, o.ErrorCode); k >= 0 {
+				f.PartitionRef, f.Err = r.Partitions[k], index.errs[k]
 				out[k] = f
 			}
 		}
 	}
-	if err := fill.done(); err != nil {
-		return nil, err
-	}
-	return out, nil
+	return matched(index, out)
 }

@@ -117,6 +117,13 @@ func (p *Pool) Do(ctx context.Context, id base.NodeID, req kmsg.Request) (kmsg.R
 	return c.Wait(ctx)
 }
 
+// do is Do with the response's concrete type.
+func do[R kmsg.Response](ctx context.Context, p *Pool, id base.NodeID, req kmsg.Request) (R, error) {
+	resp, err := p.Do(ctx, id, req)
+	typed, _ := resp.(R) // resp is nil after an error
+	return typed, err
+}
+
 // Start enqueues a request and returns without waiting for the response. While Config.MaxInFlight
 // or Config.LongConnsPerPeer is reached, it blocks until there is capacity or ctx is done. req and
 // the data that it refers to must not be modified until Wait returns.

@@ -59,22 +59,18 @@ func TestMisuse(t *testing.T) {
 	require.ErrorIs(t, err, peer.ErrInvalidRequest)
 	_, err = p.Do(ctx, node, kmsg.NewPtrLeaderAndISRRequest())
 	require.ErrorIs(t, err, peer.ErrUnknownAPI)
-	for _, r := range []peer.ProduceRequest{{}, {TopicPartition: orders}, {Batch: []byte("b")},
-		{TopicPartition: peer.TopicPartition{Topic: "t", Partition: -1}, Batch: []byte("b")}} {
+	for _, r := range []peer.ProduceRequest{{}, {PartitionRef: orders}, {Batch: []byte("b")},
+		{PartitionRef: peer.PartitionRef{Topic: "t", Partition: -1}, Batch: []byte("b")}} {
 		_, err = p.Produce(ctx, node, r)
 		require.ErrorIs(t, err, peer.ErrInvalidRequest)
 	}
-	twice := peer.FetchPartition{TopicPartition: orders}
+	twice := peer.FetchPartition{PartitionRef: orders}
 	_, err = p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{twice, twice}})
 	require.ErrorIs(t, err, peer.ErrInvalidRequest)
 	_, err = p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{
-		{TopicPartition: peer.TopicPartition{Topic: "t"}}, {TopicPartition: peer.TopicPartition{TopicID: [16]byte{2}}}}})
+		{PartitionRef: peer.PartitionRef{Topic: "t"}}, {PartitionRef: peer.PartitionRef{TopicID: [16]byte{2}}}}})
 	require.ErrorIs(t, err, peer.ErrInvalidRequest)
-	_, err = p.ListOffsets(ctx, node, []peer.ListOffsetsPartition{{TopicPartition: peer.TopicPartition{TopicID: [16]byte{2}}}})
-	require.ErrorIs(t, err, peer.ErrInvalidRequest)
-	_, err = p.Metadata(ctx, node, "a", "a")
-	require.ErrorIs(t, err, peer.ErrInvalidRequest)
-	_, err = p.DeleteGroups(ctx, node, "g", "g")
+	_, err = p.ListOffsets(ctx, node, []peer.ListOffsetsPartition{{PartitionRef: peer.PartitionRef{TopicID: [16]byte{2}}}})
 	require.ErrorIs(t, err, peer.ErrInvalidRequest)
 
 	gone, cancel := context.WithCancelCause(ctx)
@@ -110,10 +106,10 @@ func TestWithdrawn(t *testing.T) {
 		var d net.Dialer
 		return d.DialContext(ctx, "tcp", addr)
 	}})
-	first, err := p.StartProduce(ctx, node, peer.ProduceRequest{TopicPartition: orders, Batch: []byte("first")})
+	first, err := p.StartProduce(ctx, node, peer.ProduceRequest{PartitionRef: orders, Batch: []byte("first")})
 	require.NoError(t, err)
 	batch := []byte("never")
-	second, err := p.StartProduce(ctx, node, peer.ProduceRequest{TopicPartition: orders, Batch: batch})
+	second, err := p.StartProduce(ctx, node, peer.ProduceRequest{PartitionRef: orders, Batch: batch})
 	require.NoError(t, err)
 	gone, cancel := context.WithCancel(ctx)
 	cancel()
@@ -149,7 +145,7 @@ func TestInterrupted(t *testing.T) {
 		c.respondAll()
 	})
 	p := newPool(t, f.addr(), peer.Config{})
-	first, err := p.StartProduce(ctx, node, peer.ProduceRequest{TopicPartition: orders, Batch: []byte("b")})
+	first, err := p.StartProduce(ctx, node, peer.ProduceRequest{PartitionRef: orders, Batch: []byte("b")})
 	require.NoError(t, err)
 	<-got
 	gone, cancel := context.WithCancel(ctx)
@@ -157,7 +153,7 @@ func TestInterrupted(t *testing.T) {
 	_, err = first.Wait(gone)
 	require.ErrorIs(t, err, context.Canceled)
 	require.True(t, peer.Sent(err))
-	second, err := p.StartProduce(ctx, node, peer.ProduceRequest{TopicPartition: orders, Batch: []byte("b")})
+	second, err := p.StartProduce(ctx, node, peer.ProduceRequest{PartitionRef: orders, Batch: []byte("b")})
 	require.NoError(t, err)
 	close(answer)
 	_, err = second.Wait(ctx)
@@ -179,7 +175,7 @@ func TestInFlightBound(t *testing.T) {
 		}
 	})
 	p := newPool(t, f.addr(), peer.Config{MaxInFlight: 4})
-	r := peer.ProduceRequest{TopicPartition: orders, Batch: []byte("b")}
+	r := peer.ProduceRequest{PartitionRef: orders, Batch: []byte("b")}
 	var calls []*peer.ProduceCall
 	for range 4 {
 		c, err := p.StartProduce(ctx, node, r)
@@ -227,7 +223,7 @@ func newWaitingFake(t *testing.T) (f *fakePeer, waits <-chan struct{}) {
 }
 
 func fetchOrders(ctx context.Context, p *peer.Pool, minBytes int) error {
-	_, err := p.Fetch(ctx, node, peer.FetchRequest{MinBytes: minBytes, MaxWait: time.Minute, Partitions: []peer.FetchPartition{{TopicPartition: orders}}})
+	_, err := p.Fetch(ctx, node, peer.FetchRequest{MinBytes: minBytes, MaxWait: time.Minute, Partitions: []peer.FetchPartition{{PartitionRef: orders}}})
 	return err
 }
 
@@ -280,7 +276,7 @@ func TestAddressChanges(t *testing.T) {
 		}
 	})
 	p := newPool(t, silent.addr(), peer.Config{})
-	call, err := p.StartProduce(ctx, node, peer.ProduceRequest{TopicPartition: orders, Batch: []byte("b")})
+	call, err := p.StartProduce(ctx, node, peer.ProduceRequest{PartitionRef: orders, Batch: []byte("b")})
 	require.NoError(t, err)
 	<-got
 	f := newFake(t, nil)
@@ -312,7 +308,7 @@ func TestAddressChangesWhileConnecting(t *testing.T) {
 		var d net.Dialer
 		return d.DialContext(ctx, "tcp", addr)
 	}})
-	call, err := p.StartProduce(ctx, node, peer.ProduceRequest{TopicPartition: orders, Batch: []byte("b")})
+	call, err := p.StartProduce(ctx, node, peer.ProduceRequest{PartitionRef: orders, Batch: []byte("b")})
 	require.NoError(t, err)
 	<-dialing
 	require.NoError(t, p.SetAddress(node, f.addr()))
@@ -350,12 +346,12 @@ func TestDisconnect(t *testing.T) {
 		return d.DialContext(ctx, "tcp", addr)
 	}})
 	p.Disconnect(7)
-	produced, err := p.StartProduce(ctx, node, peer.ProduceRequest{TopicPartition: orders, Batch: []byte("b")})
+	produced, err := p.StartProduce(ctx, node, peer.ProduceRequest{PartitionRef: orders, Batch: []byte("b")})
 	require.NoError(t, err)
 	<-sent
 	fetched := make(chan error, 1)
 	go func() {
-		_, err := p.Fetch(ctx, node, peer.FetchRequest{MaxWait: time.Minute, MinBytes: 1, Partitions: []peer.FetchPartition{{TopicPartition: orders}}})
+		_, err := p.Fetch(ctx, node, peer.FetchRequest{MaxWait: time.Minute, MinBytes: 1, Partitions: []peer.FetchPartition{{PartitionRef: orders}}})
 		fetched <- err
 	}()
 	<-sent
@@ -408,7 +404,7 @@ func TestClose(t *testing.T) {
 	}})
 	require.NoError(t, p.SetAddress(2, "hang:1"))
 	require.NoError(t, p.SetAddress(3, "fail:1"))
-	r := peer.ProduceRequest{TopicPartition: orders, Batch: []byte("b")}
+	r := peer.ProduceRequest{PartitionRef: orders, Batch: []byte("b")}
 	_, err := p.Produce(ctx, 3, r)
 	require.ErrorIs(t, err, errDial)
 	<-failed
@@ -456,15 +452,15 @@ func TestVersionNegotiation(t *testing.T) {
 	})
 	for name, tt := range map[string]struct {
 		offer [][3]int16
-		tp    peer.TopicPartition
+		tp    peer.PartitionRef
 		want  int16 // 0 means rejected
 		text  string
 	}{
 		"the same":             {[][3]int16{{0, 0, 13}}, orders, 13, ""},
 		"newer":                {[][3]int16{{0, 10, 20}}, orders, 13, ""},
 		"older":                {[][3]int16{{0, 0, 10}}, orders, 10, ""},
-		"older, by name":       {[][3]int16{{0, 0, 13}}, peer.TopicPartition{Topic: "t"}, 12, ""},
-		"too old for ids":      {[][3]int16{{0, 0, 12}}, peer.TopicPartition{TopicID: [16]byte{1}}, 0, "requires version 13 to 13, but the peer supports 0 to 12: upgrade that node"},
+		"older, by name":       {[][3]int16{{0, 0, 13}}, peer.PartitionRef{Topic: "t"}, 12, ""},
+		"too old for ids":      {[][3]int16{{0, 0, 12}}, peer.PartitionRef{TopicID: [16]byte{1}}, 0, "requires version 13 to 13, but the peer supports 0 to 12: upgrade that node"},
 		"too old":              {[][3]int16{{0, 0, 8}}, orders, 0, "the peer supports 0 to 8: upgrade that node"},
 		"too new":              {[][3]int16{{0, 14, 20}}, orders, 0, "the peer supports 14 to 20: upgrade this node"},
 		"without the API":      {[][3]int16{{18, 0, 4}}, orders, 0, "the peer does not support the API"},
@@ -472,7 +468,7 @@ func TestVersionNegotiation(t *testing.T) {
 	} {
 		p := newPool(t, f.addr(), peer.Config{})
 		offer <- tt.offer
-		_, err := p.Produce(ctx, node, peer.ProduceRequest{TopicPartition: tt.tp, Batch: []byte("b")})
+		_, err := p.Produce(ctx, node, peer.ProduceRequest{PartitionRef: tt.tp, Batch: []byte("b")})
 		if tt.want != 0 {
 			require.NoError(t, err, name)
 			require.Equal(t, tt.want, <-version, name)
@@ -512,9 +508,9 @@ func TestStress(t *testing.T) {
 				}
 				var err error
 				if r.IntN(4) == 0 {
-					_, err = p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{{TopicPartition: peer.TopicPartition{Topic: "t", Partition: int32(g*10 + i)}}}})
+					_, err = p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{{PartitionRef: peer.PartitionRef{Topic: "t", Partition: int32(g*10 + i)}}}})
 				} else {
-					_, err = p.Produce(ctx, node, peer.ProduceRequest{TopicPartition: peer.TopicPartition{Topic: "t", Partition: int32(g*10 + i)}, Batch: fmt.Appendf(nil, "%d", g)})
+					_, err = p.Produce(ctx, node, peer.ProduceRequest{PartitionRef: peer.PartitionRef{Topic: "t", Partition: int32(g*10 + i)}, Batch: fmt.Appendf(nil, "%d", g)})
 				}
 				cancel()
 				var u *peer.UnreachableError

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -13,7 +14,7 @@ import (
 
 // ProduceRequest is a batch to send to a partition's leader.
 type ProduceRequest struct {
-	TopicPartition
+	PartitionRef
 	// Batch is a single sealed RecordBatch. It is sent unmodified.
 	Batch []byte
 	// Timeout is how long the leader may wait for its followers (timeout.ms). Zero selects
@@ -44,7 +45,7 @@ type Produced struct {
 type ProduceCall struct {
 	call *Call
 	node base.NodeID
-	tp   TopicPartition
+	tp   PartitionRef
 }
 
 // Produce sends a batch to the leader and blocks until a quorum has stored it. The error is an
@@ -67,12 +68,8 @@ func (p *Pool) StartProduce(ctx context.Context, id base.NodeID, r ProduceReques
 	if len(r.Batch) == 0 {
 		return nil, fmt.Errorf("%w: empty batch for topic %q partition %d", ErrInvalidRequest, r.label(), r.Partition)
 	}
-	timeout := r.Timeout
-	if timeout == 0 {
-		timeout = p.cfg.Timeout
-	}
 	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = -1, millis32(timeout.Milliseconds())
+	req.Acks, req.TimeoutMillis = -1, millis32(cmp.Or(r.Timeout, p.cfg.Timeout).Milliseconds())
 	if r.Leader {
 		req.Acks = 1
 	}
@@ -86,7 +83,7 @@ func (p *Pool) StartProduce(ctx context.Context, id base.NodeID, r ProduceReques
 	if err != nil {
 		return nil, err
 	}
-	return &ProduceCall{call: call, node: id, tp: r.TopicPartition}, nil
+	return &ProduceCall{call: call, node: id, tp: r.PartitionRef}, nil
 }
 
 // Done returns a channel that is closed once Wait no longer blocks.

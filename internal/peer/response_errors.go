@@ -37,7 +37,7 @@ func (a responseErrors) group(group string, code int16, message *string) error {
 
 // partition is like code, for an error that concerns a partition. It records the current leader if
 // the peer reported one.
-func (a responseErrors) partition(tp *TopicPartition, code int16, message *string, leader, epoch int32) error {
+func (a responseErrors) partition(tp *PartitionRef, code int16, message *string, leader, epoch int32) error {
 	err := a.code(code, message)
 	if e, ok := err.(*Error); ok {
 		e.Topic, e.Partition = tp.label(), tp.Partition
@@ -48,12 +48,12 @@ func (a responseErrors) partition(tp *TopicPartition, code int16, message *strin
 	return err
 }
 
-// missing returns the error for a response that lacks a requested item.
-func (a responseErrors) missing(what string) error {
-	return fmt.Errorf("%w: response from node %d to %s is missing %s", ErrMalformed, a.node, a.api.Name(), what)
+// missingGroup returns the error for a response that does not cover exactly the requested group.
+func (a responseErrors) missingGroup(group string) error {
+	return fmt.Errorf("%w: response from node %d to %s is missing group %q", ErrMalformed, a.node, a.api.Name(), group)
 }
 
 // missingPartition returns the error for a response that lacks a requested partition.
-func (a responseErrors) missingPartition(tp *TopicPartition) error {
-	return a.missing(fmt.Sprintf("topic %q partition %d", tp.label(), tp.Partition))
+func (a responseErrors) missingPartition(tp *PartitionRef) error {
+	return fmt.Errorf("%w: response from node %d to %s is missing topic %q partition %d", ErrMalformed, a.node, a.api.Name(), tp.label(), tp.Partition)
 }

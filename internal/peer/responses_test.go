@@ -64,7 +64,7 @@ func TestLeaderHint(t *testing.T) {
 	require.Equal(t, base.LeaderEpoch(7), e.LeaderEpoch)
 	require.True(t, e.Retriable())
 	require.ErrorContains(t, err, "the leader is node 3 in epoch 7")
-	fetched, err := p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{{TopicPartition: orders}}})
+	fetched, err := p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{{PartitionRef: orders}}})
 	require.NoError(t, err)
 	require.ErrorAs(t, fetched[0].Err, &e)
 	require.Equal(t, base.NodeID(2), e.Leader)
@@ -88,7 +88,7 @@ func TestFetchedBatches(t *testing.T) {
 	fetch := func(b ...[]byte) peer.Fetched {
 		all := bytes.Join(b, nil)
 		records.Store(&all)
-		out, err := p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{{TopicPartition: orders}}})
+		out, err := p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{{PartitionRef: orders}}})
 		require.NoError(t, err)
 		return out[0]
 	}
@@ -136,14 +136,8 @@ func TestMismatchedResponses(t *testing.T) {
 				resp.Topics[0].Partitions = append(resp.Topics[0].Partitions, o)
 			case *kmsg.ListOffsetsResponse:
 				resp.Topics = append(resp.Topics, kmsg.ListOffsetsResponseTopic{Topic: name, Partitions: []kmsg.ListOffsetsResponseTopicPartition{{}}})
-			case *kmsg.OffsetForLeaderEpochResponse:
-				resp.Topics = append(resp.Topics, kmsg.OffsetForLeaderEpochResponseTopic{Topic: name, Partitions: []kmsg.OffsetForLeaderEpochResponseTopicPartition{{Partition: partition}}})
 			case *kmsg.DeleteRecordsResponse:
 				resp.Topics = append(resp.Topics, kmsg.DeleteRecordsResponseTopic{Topic: name, Partitions: []kmsg.DeleteRecordsResponseTopicPartition{{Partition: partition}}})
-			case *kmsg.MetadataResponse:
-				resp.Topics = append(resp.Topics, kmsg.MetadataResponseTopic{Topic: &name})
-			case *kmsg.FindCoordinatorResponse:
-				resp.Coordinators = append(resp.Coordinators, kmsg.FindCoordinatorResponseCoordinator{Key: name, NodeID: 1})
 			case *kmsg.OffsetCommitResponse:
 				resp.Topics = append(resp.Topics, kmsg.OffsetCommitResponseTopic{TopicID: orders.TopicID, Partitions: []kmsg.OffsetCommitResponseTopicPartition{{Partition: partition}}})
 			case *kmsg.OffsetFetchResponse:
@@ -170,31 +164,19 @@ func TestMismatchedResponses(t *testing.T) {
 	for name, call := range map[string]func(ctx context.Context) error{
 		"Produce": func(ctx context.Context) error { return produce(t, ctx, p) },
 		"Fetch": func(ctx context.Context) error {
-			_, err := p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{{TopicPartition: orders}}})
+			_, err := p.Fetch(ctx, node, peer.FetchRequest{Partitions: []peer.FetchPartition{{PartitionRef: orders}}})
 			return err
 		},
 		"ListOffsets": func(ctx context.Context) error {
-			_, err := p.ListOffsets(ctx, node, []peer.ListOffsetsPartition{{TopicPartition: orders}})
-			return err
-		},
-		"OffsetForLeaderEpoch": func(ctx context.Context) error {
-			_, err := p.OffsetForLeaderEpoch(ctx, node, orders, -1, 0)
+			_, err := p.ListOffsets(ctx, node, []peer.ListOffsetsPartition{{PartitionRef: orders}})
 			return err
 		},
 		"DeleteRecords": func(ctx context.Context) error {
 			_, err := p.DeleteRecords(ctx, node, orders, 1)
 			return err
 		},
-		"Metadata": func(ctx context.Context) error {
-			_, err := p.Metadata(ctx, node, "orders")
-			return err
-		},
-		"FindCoordinator": func(ctx context.Context) error {
-			_, err := p.FindCoordinator(ctx, node, "orders")
-			return err
-		},
 		"OffsetCommit": func(ctx context.Context) error {
-			_, err := p.OffsetCommit(ctx, node, peer.CommitRequest{Group: "g", Offsets: []peer.CommitOffset{{TopicPartition: orders}}})
+			_, err := p.OffsetCommit(ctx, node, peer.CommitRequest{Group: "g", Offsets: []peer.CommitOffset{{PartitionRef: orders}}})
 			return err
 		},
 		"OffsetFetch": func(ctx context.Context) error {
@@ -202,7 +184,7 @@ func TestMismatchedResponses(t *testing.T) {
 			return err
 		},
 		"OffsetDelete": func(ctx context.Context) error {
-			_, err := p.OffsetDelete(ctx, node, "g", []peer.TopicPartition{orders})
+			_, err := p.OffsetDelete(ctx, node, "g", []base.TopicPartition{{Topic: "orders"}})
 			return err
 		},
 		"ConsumerGroupDescribe": func(ctx context.Context) error {
@@ -210,12 +192,11 @@ func TestMismatchedResponses(t *testing.T) {
 			return err
 		},
 		"DescribeGroups": func(ctx context.Context) error {
-			_, err := p.DescribeGroups(ctx, node, "orders")
+			_, err := p.DescribeGroup(ctx, node, "orders")
 			return err
 		},
 		"DeleteGroups": func(ctx context.Context) error {
-			_, err := p.DeleteGroups(ctx, node, "orders")
-			return err
+			return p.DeleteGroup(ctx, node, "orders")
 		},
 	} {
 		for _, how := range []string{"nothing", "something else", "twice"} {

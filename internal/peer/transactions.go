@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -17,49 +18,33 @@ type AdmitRequest struct {
 	ProducerID      int64
 	Epoch           int16
 	Add             bool // add the partitions to the transaction, instead of verifying that it includes them
-	Partitions      []TopicPartition
+	Partitions      []base.TopicPartition
 }
 
 // Admit asks a transaction coordinator whether the producer's batches may be appended. A rejection
 // is an *Error.
 func (p *Pool) Admit(ctx context.Context, id base.NodeID, r AdmitRequest) error {
-	get := func(i int) *TopicPartition { return &r.Partitions[i] }
-	index, err := indexTopics(len(r.Partitions), get)
-	if err == nil {
-		err = index.needNames()
-	}
+	index, err := indexTopics(id, kmsg.AddPartitionsToTxn, byName(r.Partitions))
 	if err != nil {
 		return err
 	}
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch = r.TransactionalID, r.ProducerID, r.Epoch
 	wire.Admit(req, r.Add)
-	for i := range index.topics {
-		t := kmsg.NewAddPartitionsToTxnRequestTopic()
-		t.Topic = index.topics[i].Topic
-		for _, j := range index.topics[i].indexes {
-			t.Partitions = append(t.Partitions, r.Partitions[j].Partition)
-		}
-		req.Topics = append(req.Topics, t)
+	for _, t := range index.topics {
+		req.Topics = append(req.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: t.Topic, Partitions: t.numbers})
 	}
-	answer, err := p.Do(ctx, id, req)
+	resp, err := do[*kmsg.AddPartitionsToTxnResponse](ctx, p, id, req)
 	if err != nil {
 		return err
 	}
-	from := responseErrors{id, kmsg.AddPartitionsToTxn}
-	fill := newPartitionMatcher(from, index, len(r.Partitions), get)
-	var refused error
-	for _, t := range answer.(*kmsg.AddPartitionsToTxnResponse).Topics {
+	for _, t := range resp.Topics {
 		for _, o := range t.Partitions {
-			if k := fill.place(t.Topic, [16]byte{}, o.Partition); k >= 0 && refused == nil {
-				refused = from.partition(get(k), o.ErrorCode, nil, -1, -1)
-			}
+			index.match(t.Topic, [16]byte{}, o.Partition, o.ErrorCode)
 		}
 	}
-	if err := fill.done(); err != nil {
-		return err
-	}
-	return refused
+	errs, err := matched(index, index.errs)
+	return cmp.Or(err, cmp.Or(errs...))
 }
 
 // Markers describes the markers that end a producer's transaction in a set of partitions.
@@ -69,7 +54,7 @@ type Markers struct {
 	CoordinatorEpoch int32
 	Commit           bool
 	Version          int8 // transaction.version
-	Partitions       []TopicPartition
+	Partitions       []base.TopicPartition
 }
 
 // WriteTxnMarkers asks a partition leader to write transaction markers. It returns an *Error or nil
@@ -79,52 +64,37 @@ func (p *Pool) WriteTxnMarkers(ctx context.Context, id base.NodeID, list []Marke
 	indexes := make([]*topicIndex, len(list))
 	for i := range list {
 		m := &list[i]
-		index, err := indexTopics(len(m.Partitions), func(k int) *TopicPartition { return &m.Partitions[k] })
-		if err == nil {
-			err = index.needNames()
-		}
+		index, err := indexTopics(id, kmsg.WriteTxnMarkers, byName(m.Partitions))
 		if err != nil {
 			return nil, err
 		}
 		indexes[i] = index
 		o := kmsg.NewWriteTxnMarkersRequestMarker()
 		o.ProducerID, o.ProducerEpoch, o.CoordinatorEpoch, o.Committed, o.TransactionVersion = m.ProducerID, m.Epoch, m.CoordinatorEpoch, m.Commit, m.Version
-		for j := range index.topics {
-			t := kmsg.NewWriteTxnMarkersRequestMarkerTopic()
-			t.Topic = index.topics[j].Topic
-			for _, k := range index.topics[j].indexes {
-				t.Partitions = append(t.Partitions, m.Partitions[k].Partition)
-			}
-			o.Topics = append(o.Topics, t)
+		for _, t := range index.topics {
+			o.Topics = append(o.Topics, kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: t.Topic, Partitions: t.numbers})
 		}
 		req.Markers = append(req.Markers, o)
 	}
-	answer, err := p.Do(ctx, id, req)
+	resp, err := do[*kmsg.WriteTxnMarkersResponse](ctx, p, id, req)
 	if err != nil {
 		return nil, err
 	}
-	from := responseErrors{id, kmsg.WriteTxnMarkers}
-	resp := answer.(*kmsg.WriteTxnMarkersResponse)
 	if len(resp.Markers) != len(list) {
-		return nil, fmt.Errorf("%w: response from node %d to %s has %d markers, not %d", ErrMalformed, id, from.api.Name(), len(resp.Markers), len(list))
+		return nil, fmt.Errorf("%w: response from node %d to %s has %d markers, not %d", ErrMalformed, id, kmsg.WriteTxnMarkers.Name(), len(resp.Markers), len(list))
 	}
 	out := make([][]error, len(list))
 	for i := range list {
 		m, o := &list[i], &resp.Markers[i]
 		if o.ProducerID != m.ProducerID {
-			return nil, fmt.Errorf("%w: response from node %d to %s is for producer %d, not %d", ErrMalformed, id, from.api.Name(), o.ProducerID, m.ProducerID)
+			return nil, fmt.Errorf("%w: response from node %d to %s is for producer %d, not %d", ErrMalformed, id, kmsg.WriteTxnMarkers.Name(), o.ProducerID, m.ProducerID)
 		}
-		get := func(k int) *TopicPartition { return &m.Partitions[k] }
-		fill := newPartitionMatcher(from, indexes[i], len(m.Partitions), get)
-		out[i] = make([]error, len(m.Partitions))
 		for _, t := range o.Topics {
 			for _, op := range t.Partitions {
-				if k := fill.place(t.Topic, [16]byte{}, op.Partition); k >= 0 {
-					out[i][k] = from.partition(get(k), op.ErrorCode, nil, -1, -1)
-				}
+				indexes[i].match(t.Topic, [16]byte{}, op.Partition, op.ErrorCode)
 			}
 		}
-		if err := fill.done(); err != nil {
+		if out[i], err = matched(indexes[i], indexes[i].errs); err != nil {
 			return nil, err
 		}
 	}
@@ -136,11 +106,10 @@ func (p *Pool) WriteTxnMarkers(ctx context.Context, id base.NodeID, list []Marke
 func (p *Pool) InitProducer(ctx context.Context, id base.NodeID, transactionalID string, timeout time.Duration) (producerID int64, epoch int16, err error) {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID, req.TransactionTimeoutMillis = &transactionalID, millis32(timeout.Milliseconds())
-	answer, err := p.Do(ctx, id, req)
+	resp, err := do[*kmsg.InitProducerIDResponse](ctx, p, id, req)
 	if err != nil {
 		return 0, 0, err
 	}
-	resp := answer.(*kmsg.InitProducerIDResponse)
 	return resp.ProducerID, resp.ProducerEpoch, responseErrors{id, kmsg.InitProducerID}.code(resp.ErrorCode, nil)
 }
 
@@ -159,11 +128,10 @@ func (p *Pool) EndTransaction(ctx context.Context, id base.NodeID, r EndRequest)
 	req := kmsg.NewPtrEndTxnRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = r.TransactionalID, r.ProducerID, r.Epoch, r.Commit
 	wire.Settle(req, r.Settle)
-	answer, err := p.Do(ctx, id, req)
+	resp, err := do[*kmsg.EndTxnResponse](ctx, p, id, req)
 	if err != nil {
 		return 0, 0, err
 	}
-	resp := answer.(*kmsg.EndTxnResponse)
 	return resp.ProducerID, resp.ProducerEpoch, responseErrors{id, kmsg.EndTxn}.code(resp.ErrorCode, nil)
 }
 
@@ -176,20 +144,13 @@ type Transaction struct {
 
 // TxnOffsetCommit is like OffsetCommit, within a transaction. Topics must have names.
 func (p *Pool) TxnOffsetCommit(ctx context.Context, id base.NodeID, t Transaction, r CommitRequest) ([]error, error) {
-	get := func(i int) *TopicPartition { return &r.Offsets[i].TopicPartition }
-	index, err := indexTopics(len(r.Offsets), get)
-	if err == nil {
-		err = index.needNames()
-	}
+	index, err := indexTopics(id, kmsg.TxnOffsetCommit, r.Offsets)
 	if err != nil {
 		return nil, err
 	}
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch = t.TransactionalID, t.ProducerID, t.Epoch
-	req.Group, req.Generation, req.MemberID = r.Group, r.Epoch, r.MemberID
-	if r.InstanceID != "" {
-		req.InstanceID = &r.InstanceID
-	}
+	req.Group, req.Generation, req.MemberID, req.InstanceID = r.Group, r.Epoch, r.MemberID, wire.Nullable(r.InstanceID)
 	for i := range index.topics {
 		t := kmsg.NewTxnOffsetCommitRequestTopic()
 		t.Topic = index.topics[i].Topic
@@ -201,22 +162,14 @@ func (p *Pool) TxnOffsetCommit(ctx context.Context, id base.NodeID, t Transactio
 		}
 		req.Topics = append(req.Topics, t)
 	}
-	answer, err := p.Do(ctx, id, req)
+	resp, err := do[*kmsg.TxnOffsetCommitResponse](ctx, p, id, req)
 	if err != nil {
 		return nil, err
 	}
-	from := responseErrors{id, kmsg.TxnOffsetCommit}
-	out := make([]error, len(r.Offsets))
-	fill := newPartitionMatcher(from, index, len(out), get)
-	for _, t := range answer.(*kmsg.TxnOffsetCommitResponse).Topics {
+	for _, t := range resp.Topics {
 		for _, o := range t.Partitions {
-			if k := fill.place(t.Topic, [16]byte{}, o.Partition); k >= 0 {
-				out[k] = from.partition(get(k), o.ErrorCode, nil, -1, -1)
-			}
+			index.match(t.Topic, [16]byte{}, o.Partition, o.ErrorCode)
 		}
 	}
-	if err := fill.done(); err != nil {
-		return nil, err
-	}
-	return out, nil
+	return matched(index, index.errs)
 }

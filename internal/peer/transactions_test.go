@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/peer"
 	"github.com/leatlog/leat/leattest"
 )
@@ -16,7 +17,7 @@ func TestLeatTransactions(t *testing.T) {
 	log := leattest.New(t)
 	ctx := testContext(t)
 	p := newPool(t, leattest.ServeKafka(t, log), peer.Config{ClientID: "test"})
-	orders := topicNamed(t, ctx, log, p, "orders", 2)
+	orders := base.TopicPartition{Topic: topicNamed(t, ctx, log, "orders", 2).Topic}
 	id := "x"
 	init := kmsg.NewPtrInitProducerIDRequest()
 	init.TransactionalID, init.TransactionTimeoutMillis = &id, 60_000
@@ -25,7 +26,7 @@ func TestLeatTransactions(t *testing.T) {
 	producer := answer.(*kmsg.InitProducerIDResponse)
 	require.Zero(t, producer.ErrorCode)
 
-	ask := peer.AdmitRequest{TransactionalID: id, ProducerID: producer.ProducerID, Epoch: producer.ProducerEpoch, Partitions: []peer.TopicPartition{orders}}
+	ask := peer.AdmitRequest{TransactionalID: id, ProducerID: producer.ProducerID, Epoch: producer.ProducerEpoch, Partitions: []base.TopicPartition{orders}}
 	require.ErrorIs(t, p.Admit(ctx, node, ask), kerr.TransactionAbortable)
 	ask.Add = true
 	require.NoError(t, p.Admit(ctx, node, ask))
@@ -36,9 +37,9 @@ func TestLeatTransactions(t *testing.T) {
 
 	second, missing := orders, orders
 	second.Partition, missing.Partition = 1, 2
-	markers := peer.Markers{ProducerID: producer.ProducerID, Epoch: producer.ProducerEpoch + 1, Commit: true, Version: 2, Partitions: []peer.TopicPartition{orders, missing}}
+	markers := peer.Markers{ProducerID: producer.ProducerID, Epoch: producer.ProducerEpoch + 1, Commit: true, Version: 2, Partitions: []base.TopicPartition{orders, missing}}
 	other := markers
-	other.Partitions = []peer.TopicPartition{second}
+	other.Partitions = []base.TopicPartition{second}
 	got, err := p.WriteTxnMarkers(ctx, node, []peer.Markers{markers, other})
 	require.NoError(t, err)
 	require.Len(t, got, 2)
