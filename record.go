@@ -1,7 +1,6 @@
 package leat
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -63,7 +62,7 @@ func (tp TopicPartition) String() string { return fmt.Sprintf("%s/%d", tp.Topic,
 // sorted sorts tps in place by topic and partition, and returns it.
 func sorted(tps []TopicPartition) []TopicPartition {
 	slices.SortFunc(tps, func(a, b TopicPartition) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+		return base.TopicPartition(a).Compare(base.TopicPartition(b))
 	})
 	return tps
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/base"
 )
 
 // groupsData is the data of the group list page.
@@ -55,7 +56,7 @@ func byLag(a, b *group) int { return cmp.Compare(uint64(b.Lag), uint64(a.Lag)) }
 
 // groupLine is a group's position in one partition.
 type groupLine struct {
-	admin.TopicPartition
+	base.TopicPartition
 	Committed, End, Lag int64 // -1 if unknown
 	Member              string
 }
@@ -114,7 +115,7 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	d := groupData{Group: g, State: described.State, Members: described.Members, Topics: g.Topics, Chart: lagChart(c.samples(), name, s.At)}
-	owners := make(map[admin.TopicPartition]string)
+	owners := make(map[base.TopicPartition]string)
 	for tp := range g.commits.all() {
 		owners[tp] = ""
 	}
@@ -200,7 +201,7 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 			if t := s.topics[m.Topic]; t != nil && t.Err != nil {
 				return unavailable(t.Err, "The partitions of %s are unknown. Nothing was changed.", t.Name)
 			}
-			if s.find(admin.TopicPartition{Topic: m.Topic, Partition: m.Partition}) == nil || m.To < 0 {
+			if s.find(base.TopicPartition{Topic: m.Topic, Partition: m.Partition}) == nil || m.To < 0 {
 				return badRequest("Partition %d of %s no longer exists. Nothing was changed.", m.Partition, m.Topic)
 			}
 			offsets.AddOffset(m.Topic, m.Partition, m.To, -1)
@@ -271,7 +272,7 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 	d := resetData{Group: g, Moves: []move{}}
 	for _, t := range topics {
 		for _, p := range t.Partitions {
-			tp := admin.TopicPartition{Topic: t.Name, Partition: p.Number}
+			tp := base.TopicPartition{Topic: t.Name, Partition: p.Number}
 			m := move{Topic: t.Name, Partition: p.Number, From: -1}
 			if at, ok := g.commits.of(tp); ok {
 				m.From = at

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/base"
 )
 
 const (
@@ -100,7 +100,7 @@ func (c *Console) followLeaders(ctx context.Context, topic string, spans []*span
 		return err
 	}
 	for _, s := range spans {
-		if p := now.find(admin.TopicPartition{Topic: topic, Partition: s.partition.Number}); p != nil {
+		if p := now.find(base.TopicPartition{Topic: topic, Partition: s.partition.Number}); p != nil {
 			s.partition = p
 		}
 	}

@@ -156,7 +156,7 @@ type commit struct {
 	at        int64
 }
 
-func (c commits) of(tp admin.TopicPartition) (at int64, ok bool) {
+func (c commits) of(tp base.TopicPartition) (at int64, ok bool) {
 	list := c[tp.Topic]
 	i, ok := slices.BinarySearchFunc(list, tp.Partition, func(a commit, n int32) int { return cmp.Compare(a.partition, n) })
 	if !ok {
@@ -165,11 +165,11 @@ func (c commits) of(tp admin.TopicPartition) (at int64, ok bool) {
 	return list[i].at, true
 }
 
-func (c commits) all() iter.Seq2[admin.TopicPartition, int64] {
-	return func(yield func(admin.TopicPartition, int64) bool) {
+func (c commits) all() iter.Seq2[base.TopicPartition, int64] {
+	return func(yield func(base.TopicPartition, int64) bool) {
 		for t, list := range c {
 			for _, one := range list {
-				if !yield(admin.TopicPartition{Topic: t, Partition: one.partition}, one.at) {
+				if !yield(base.TopicPartition{Topic: t, Partition: one.partition}, one.at) {
 					return
 				}
 			}

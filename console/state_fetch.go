@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/base"
 )
 
 // fetchSnapshot queries the brokers for a new snapshot. It reuses the slowly changing values of
@@ -234,7 +234,7 @@ func (s *snapshot) addDirsOf(n *node, resp *kmsg.DescribeLogDirsResponse) {
 		for j := range d.Topics {
 			for _, one := range d.Topics[j].Partitions {
 				bytes += one.Size
-				if p := s.find(admin.TopicPartition{Topic: d.Topics[j].Topic, Partition: one.Partition}); p != nil {
+				if p := s.find(base.TopicPartition{Topic: d.Topics[j].Topic, Partition: one.Partition}); p != nil {
 					p.Bytes = max(p.Bytes, one.Size)
 					replicas++
 				}
@@ -404,7 +404,7 @@ func (g *group) addCommits(topics []kmsg.OffsetFetchResponseGroupTopic) {
 }
 
 // find returns a partition, or nil if it does not exist.
-func (s *snapshot) find(tp admin.TopicPartition) *partition {
+func (s *snapshot) find(tp base.TopicPartition) *partition {
 	t := s.topics[tp.Topic]
 	if t == nil {
 		return nil
@@ -433,7 +433,7 @@ func (s *snapshot) lagIn(g *group, topic string) (lag int64) {
 		return 0
 	}
 	for _, c := range g.commits[topic] {
-		lag = sum(lag, s.find(admin.TopicPartition{Topic: topic, Partition: c.partition}).lag(c.at))
+		lag = sum(lag, s.find(base.TopicPartition{Topic: topic, Partition: c.partition}).lag(c.at))
 	}
 	return lag
 }

@@ -37,14 +37,14 @@ type backupSource struct {
 	mu      sync.Mutex
 	nodes   []int32
 	listed  map[string]topicShape // from the last listing; replaced, never mutated
-	leaders map[admin.TopicPartition]int32
+	leaders map[base.TopicPartition]int32
 }
 
 var _ backup.Source = (*backupSource)(nil)
 
 func newBackupSource(a *app, c *kgo.Client) *backupSource {
 	return &backupSource{a: a, client: c, adm: kadm.NewClient(c), described: make(map[engine.TopicID]*backup.Topic),
-		defaults: engine.Defaults{Topics: make(map[string]string)}, leaders: make(map[admin.TopicPartition]int32)}
+		defaults: engine.Defaults{Topics: make(map[string]string)}, leaders: make(map[base.TopicPartition]int32)}
 }
 
 // Contents implements backup.Source. It fails for a user who may not see all topics. Transient
@@ -90,7 +90,7 @@ func (s *backupSource) addTopics(ctx context.Context, all *backup.Contents) (err
 	}
 	for _, t := range all.Topics {
 		for i := range t.Partitions {
-			t.Partitions[i].Bytes = dirs.bytes[admin.TopicPartition{Topic: t.Name, Partition: int32(i)}]
+			t.Partitions[i].Bytes = dirs.bytes[base.TopicPartition{Topic: t.Name, Partition: int32(i)}]
 		}
 	}
 	if dirs.err != nil {
@@ -129,7 +129,7 @@ func (s *backupSource) setLeaders(d *kadm.TopicDetail) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range d.Partitions {
-		s.leaders[admin.TopicPartition{Topic: d.Topic, Partition: p.Partition}] = p.Leader
+		s.leaders[base.TopicPartition{Topic: d.Topic, Partition: p.Partition}] = p.Leader
 	}
 }
 
@@ -137,7 +137,7 @@ func (s *backupSource) setLeaders(d *kadm.TopicDetail) {
 // from the user or missing from a Metadata response.
 type logDirs struct {
 	topics map[string]topicShape
-	bytes  map[admin.TopicPartition]int64
+	bytes  map[base.TopicPartition]int64
 	err    error // why the result may be incomplete; hosted services may reject the request
 }
 
@@ -146,10 +146,10 @@ func (s *backupSource) readLogDirs(ctx context.Context) (logDirs, error) {
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return logDirs{}, fmt.Errorf("cannot verify that the user sees all topics: the describe ACL on the cluster is required: %w", err)
 	}
-	all := logDirs{topics: make(map[string]topicShape), bytes: make(map[admin.TopicPartition]int64), err: err}
+	all := logDirs{topics: make(map[string]topicShape), bytes: make(map[base.TopicPartition]int64), err: err}
 	dirs.Each(func(d kadm.DescribedLogDir) {
 		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
-			tp := admin.TopicPartition{Topic: p.Topic, Partition: p.Partition}
+			tp := base.TopicPartition{Topic: p.Topic, Partition: p.Partition}
 			all.bytes[tp] = max(all.bytes[tp], p.Size)
 			all.topics[p.Topic] = topicShape{partitions: max(all.topics[p.Topic].partitions, int(p.Partition)+1)}
 		})
@@ -248,7 +248,7 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 
 func (s *backupSource) fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int) ([][]byte, error) {
 	s.mu.Lock()
-	leader, ok := s.leaders[admin.TopicPartition{Topic: t.Name, Partition: number}]
+	leader, ok := s.leaders[base.TopicPartition{Topic: t.Name, Partition: number}]
 	s.mu.Unlock()
 	if !ok || leader < 0 {
 		return nil, kerr.LeaderNotAvailable

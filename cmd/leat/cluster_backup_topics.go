@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 )
 
@@ -33,13 +34,13 @@ type topicListing struct {
 	cluster string
 	nodes   []int32
 	topics  map[string]topicShape
-	leaders map[admin.TopicPartition]int32
+	leaders map[base.TopicPartition]int32
 }
 
 // list returns the topics of the cluster. A topic that is in stored, or was listed earlier, is
 // missing only if every broker, asked for it by name, says that it does not exist.
 func (s *backupSource) list(ctx context.Context, stored map[string]topicShape) (*topicListing, error) {
-	l := &topicListing{topics: make(map[string]topicShape), leaders: make(map[admin.TopicPartition]int32)}
+	l := &topicListing{topics: make(map[string]topicShape), leaders: make(map[base.TopicPartition]int32)}
 	m, err := s.adm.BrokerMetadata(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("listing brokers: %w", err)
@@ -149,7 +150,7 @@ func (l *topicListing) add(resp *kmsg.MetadataResponse) error {
 		for _, p := range t.Partitions {
 			now.partitions = max(now.partitions, int(p.Partition)+1)
 			if p.Leader >= 0 { // Fetch corrects a stale leader
-				l.leaders[admin.TopicPartition{Topic: name, Partition: p.Partition}] = p.Leader
+				l.leaders[base.TopicPartition{Topic: name, Partition: p.Partition}] = p.Leader
 			}
 		}
 		l.topics[name] = now

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/properties"
 )
 
@@ -109,7 +110,7 @@ func newClusterStatus(v clusterView) *clusterStatus {
 	}
 	for _, list := range [][]unhealthyPartition{s.UnderReplicated, s.WithoutLeader} {
 		slices.SortFunc(list, func(a, b unhealthyPartition) int {
-			return admin.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(admin.TopicPartition{Topic: b.Topic, Partition: b.Partition})
+			return base.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(base.TopicPartition{Topic: b.Topic, Partition: b.Partition})
 		})
 	}
 	if n := s.Partitions - len(s.WithoutLeader); !s.Quorum && n > 0 {

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/base"
 )
 
 // endCheckInterval is how often consume --exit-at-end checks the remaining offsets.
@@ -135,7 +135,7 @@ func (s spans) assignedToOthers(ctx context.Context, adm *kadm.Client, client *k
 		return false
 	}
 	own, _ := client.GroupMetadata()
-	joined, others := false, make(map[admin.TopicPartition]bool)
+	joined, others := false, make(map[base.TopicPartition]bool)
 	for _, m := range g.Members {
 		if m.ID == own {
 			joined = true
@@ -147,7 +147,7 @@ func (s spans) assignedToOthers(ctx context.Context, adm *kadm.Client, client *k
 	}
 	for topic, partitions := range s {
 		for n := range partitions {
-			if !others[admin.TopicPartition{Topic: topic, Partition: n}] {
+			if !others[base.TopicPartition{Topic: topic, Partition: n}] {
 				return false
 			}
 		}

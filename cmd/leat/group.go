@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/base"
 )
 
 func (a *app) groupCommand() *cobra.Command {
@@ -130,8 +131,8 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 		return nil, err
 	}
 	g := &describedGroup{Group: group, State: d.State, Type: d.Type, Assignor: d.Assignor, Coordinator: d.Coordinator, Members: d.Members}
-	owner := make(map[admin.TopicPartition]string)
-	commits.Each(func(o kadm.OffsetResponse) { owner[admin.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = "" })
+	owner := make(map[base.TopicPartition]string)
+	commits.Each(func(o kadm.OffsetResponse) { owner[base.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = "" })
 	maps.Copy(owner, d.Owners())
 	topics := make(map[string]bool)
 	var names []string
@@ -170,13 +171,13 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 		g.Partitions = append(g.Partitions, p)
 	}
 	slices.SortFunc(g.Partitions, func(a, b groupPartition) int {
-		return admin.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(admin.TopicPartition{Topic: b.Topic, Partition: b.Partition})
+		return base.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(base.TopicPartition{Topic: b.Topic, Partition: b.Partition})
 	})
 	g.Members, g.Partitions = nonNil(g.Members), nonNil(g.Partitions)
 	return g, nil
 }
 
-func offsetPointer(l kadm.ListedOffsets, tp admin.TopicPartition) *int64 {
+func offsetPointer(l kadm.ListedOffsets, tp base.TopicPartition) *int64 {
 	if o := offsetOr(l, tp.Topic, tp.Partition, -1); o >= 0 {
 		return &o
 	}

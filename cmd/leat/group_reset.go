@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/base"
 )
 
 // resetGroup is the JSON output of group reset.
@@ -217,7 +218,7 @@ func (c *resetConfig) resolve(ctx context.Context, adm *kadm.Client, chosen map[
 		}
 	}
 	slices.SortFunc(out, func(a, b resetPartition) int {
-		return admin.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(admin.TopicPartition{Topic: b.Topic, Partition: b.Partition})
+		return base.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(base.TopicPartition{Topic: b.Topic, Partition: b.Partition})
 	})
 	return out, nil
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -94,7 +94,7 @@ func TestGroupWithMembers(t *testing.T) {
 		require.EqualValues(t, 2, d.Lag)
 		require.Len(t, d.Members, 1)
 		require.Equal(t, "mine", d.Members[0].Client)
-		require.Equal(t, []admin.TopicPartition{{Topic: "t", Partition: 0}}, d.Members[0].Partitions)
+		require.Equal(t, []base.TopicPartition{{Topic: "t", Partition: 0}}, d.Members[0].Partitions)
 		require.Nil(t, d.Partitions[0].Committed)
 		require.Equal(t, d.Members[0].ID, d.Partitions[0].Member)
 		require.Contains(t, failLeat(t, exitFailed, "group", "reset", "g", "--topic", "t", "--to-latest", "--execute", "--brokers", brokers), "hint: stop the members first")
@@ -120,7 +120,7 @@ func TestGroupDescribeKIP848(t *testing.T) {
 	d := parse[[]describedGroup](t, mustLeat(t, "", "group", "describe", "g", "--json", "--brokers", brokers))[0]
 	require.Equal(t, "consumer", d.Type)
 	require.Len(t, d.Members, 1)
-	require.Equal(t, []admin.TopicPartition{{Topic: "t", Partition: 0}, {Topic: "t", Partition: 1}}, d.Members[0].Partitions)
+	require.Equal(t, []base.TopicPartition{{Topic: "t", Partition: 0}, {Topic: "t", Partition: 1}}, d.Members[0].Partitions)
 	require.EqualValues(t, 1, d.Lag)
 }
 

@@ -4,22 +4,11 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/leatlog/leat/internal/base"
 )
-
-// TopicPartition names a partition. Like the other JSON tags in this package, its tags are part of
-// the CLI's output.
-type TopicPartition struct {
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-}
-
-// Compare orders partitions by topic, then by number.
-func (a TopicPartition) Compare(b TopicPartition) int {
-	return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-}
 
 // Group describes a consumer group.
 type Group struct {
@@ -32,11 +21,11 @@ type Group struct {
 
 // Member is a member of a consumer group.
 type Member struct {
-	ID         string           `json:"member"`
-	Instance   *string          `json:"instance"` // nil for a dynamic member
-	Client     string           `json:"client"`
-	Host       string           `json:"host"`
-	Partitions []TopicPartition `json:"partitions"` // sorted; never nil
+	ID         string                `json:"member"`
+	Instance   *string               `json:"instance"` // nil for a dynamic member
+	Client     string                `json:"client"`
+	Host       string                `json:"host"`
+	Partitions []base.TopicPartition `json:"partitions"` // sorted; never nil
 }
 
 // DescribeConsumerGroup describes a KIP-848 group. It fails for a classic group.
@@ -48,9 +37,9 @@ func DescribeConsumerGroup(ctx context.Context, adm *kadm.Client, name string) (
 	}
 	g := Group{State: d.State, Type: "consumer", Assignor: d.AssignorName, Coordinator: d.Coordinator.NodeID}
 	for _, m := range d.Members {
-		assigned := []TopicPartition{}
-		m.Assignment.Each(func(t string, p int32) { assigned = append(assigned, TopicPartition{t, p}) })
-		slices.SortFunc(assigned, TopicPartition.Compare)
+		assigned := []base.TopicPartition{}
+		m.Assignment.Each(func(t string, p int32) { assigned = append(assigned, base.TopicPartition{Topic: t, Partition: p}) })
+		slices.SortFunc(assigned, base.TopicPartition.Compare)
 		g.Members = append(g.Members, Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, assigned})
 	}
 	return g, nil
@@ -66,23 +55,23 @@ func DescribeClassicGroup(ctx context.Context, adm *kadm.Client, name string) (g
 	}
 	g = Group{State: d.State, Type: "classic", Assignor: d.Protocol, Coordinator: d.Coordinator.NodeID}
 	for _, m := range d.Members {
-		assigned := []TopicPartition{}
+		assigned := []base.TopicPartition{}
 		if a, ok := m.Assigned.AsConsumer(); ok {
 			for _, t := range a.Topics {
 				for _, p := range t.Partitions {
-					assigned = append(assigned, TopicPartition{t.Topic, p})
+					assigned = append(assigned, base.TopicPartition{Topic: t.Topic, Partition: p})
 				}
 			}
 		}
-		slices.SortFunc(assigned, TopicPartition.Compare)
+		slices.SortFunc(assigned, base.TopicPartition.Compare)
 		g.Members = append(g.Members, Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, assigned})
 	}
 	return g, "", nil
 }
 
 // Owners returns the member id of each assigned partition.
-func (g *Group) Owners() map[TopicPartition]string {
-	owners := make(map[TopicPartition]string)
+func (g *Group) Owners() map[base.TopicPartition]string {
+	owners := make(map[base.TopicPartition]string)
 	for _, m := range g.Members {
 		for _, tp := range m.Partitions {
 			owners[tp] = m.ID

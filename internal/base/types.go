@@ -34,8 +34,8 @@ type ReplicaID uint64
 
 // TopicPartition identifies a partition by topic name and number.
 type TopicPartition struct {
-	Topic     string
-	Partition int32
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
 }
 
 // Compare orders partitions by topic name, then by number.
