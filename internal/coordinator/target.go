@@ -95,7 +95,7 @@ func (t *tx) retarget(g *group) {
 				owned[name] = list
 			}
 		}
-		members = append(members, assignor.Member{ID: id, InstanceID: m.meta.instanceID, Rack: m.meta.rack,
+		members = append(members, assignor.Member{ID: id, InstanceID: m.meta.instanceID,
 			Topics: g.topics(m), Owned: owned})
 	}
 	assign, ok := assignor.Server(t.preferred(g))

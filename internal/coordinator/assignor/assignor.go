@@ -7,14 +7,11 @@ import (
 	"strings"
 )
 
-// Assignor names in Kafka's protocol. Server-side assignors are named in ConsumerGroupHeartbeat,
-// client-side assignors in JoinGroup.
+// Assignor names in Kafka's ConsumerGroupHeartbeat.
 const (
-	NameRange             = "range"
-	NameRoundRobin        = "roundrobin"
-	NameSticky            = "sticky"
-	NameCooperativeSticky = "cooperative-sticky"
-	NameUniform           = "uniform"
+	NameRange      = "range"
+	NameRoundRobin = "roundrobin"
+	NameUniform    = "uniform"
 )
 
 // Partitions is a set of partitions by topic. In values returned by this package, every list is
@@ -31,18 +28,11 @@ type Member struct {
 	// InstanceID is a static member's group.instance.id, or empty. range and roundrobin sort by it,
 	// so that a static member keeps its position when it rejoins with a new member id.
 	InstanceID string
-	// Rack is the member's rack. No assignor uses it yet.
-	Rack string
 	// Topics are the subscribed topics, in any order. Duplicates are ignored.
 	Topics []string
 	// Owned are the partitions that the member owns or was last assigned. Deleted and unsubscribed
-	// partitions are ignored. If two members claim a partition, the higher Generation wins, then
-	// the lower ID.
+	// partitions are ignored. If two members claim a partition, the lower ID wins.
 	Owned Partitions
-	// Generation is the generation in which Owned was assigned. It matters only for the classic
-	// protocol's sticky assignors; the coordinator of a KIP-848 group knows the owners and leaves
-	// it 0.
-	Generation int32
 }
 
 // Func is an assignor. Members may be in any order and must have distinct ids. partitions holds the
@@ -61,25 +51,9 @@ func Server(name string) (Func, bool) {
 	case NameUniform:
 		return Uniform, true
 	case NameRange:
-		return ServerRange, true
-	case NameRoundRobin:
-		return RoundRobin, true
-	}
-	return nil, false
-}
-
-// Client returns the named client-side assignor (the classic protocol's
-// partition.assignment.strategy) and whether it exists.
-func Client(name string) (Func, bool) {
-	switch name {
-	case NameRange:
 		return Range, true
 	case NameRoundRobin:
 		return RoundRobin, true
-	case NameSticky:
-		return Sticky, true
-	case NameCooperativeSticky:
-		return CooperativeSticky, true
 	}
 	return nil, false
 }

@@ -53,23 +53,15 @@ func TestAssignors(t *testing.T) {
 			{ID: "c", Topics: []string{"u"}, Owned: Partitions{"u": {2}}},
 		}, map[string]int32{"t": 3, "u": 3},
 			Assignment{"a": {"t": {0, 1}}, "b": {"t": {2}, "u": {0}}, "c": {"u": {1, 2}}}},
-		{"sticky: the later generation has it", Sticky, []Member{
-			{ID: "a", Topics: []string{"t"}, Owned: Partitions{"t": {0, 1}}, Generation: 1},
-			{ID: "b", Topics: []string{"t"}, Owned: Partitions{"t": {0}}, Generation: 2},
+		{"the lower id keeps a partition that two members claim", Uniform, []Member{
+			{ID: "b", Topics: []string{"t"}, Owned: Partitions{"t": {1}}},
+			{ID: "a", Topics: []string{"t"}, Owned: Partitions{"t": {1}}},
 		}, map[string]int32{"t": 2}, Assignment{"a": {"t": {1}}, "b": {"t": {0}}}},
-		{"cooperative: what moves waits", CooperativeSticky, []Member{
-			{ID: "a", Topics: []string{"t"}, Owned: Partitions{"t": {0, 1}}},
-			{ID: "b", Topics: []string{"t"}},
-		}, map[string]int32{"t": 3}, Assignment{"a": {"t": {0, 1}}, "b": {"t": {2}}}},
-		{"cooperative: first round", CooperativeSticky, []Member{
-			{ID: "a", Topics: []string{"t"}, Owned: Partitions{"t": {0, 1}}},
-			{ID: "b", Topics: []string{"t"}},
-		}, map[string]int32{"t": 2}, Assignment{"a": {"t": {0}}, "b": {}}},
-		{"what is owned may be nonsense", Uniform, []Member{
+		{"invalid owned partitions are ignored", Uniform, []Member{
 			{ID: "a", Topics: []string{"t"}, Owned: Partitions{"t": {-1, 7, 0, 0}, "x": {1}}},
 		}, map[string]int32{"t": 1}, Assignment{"a": {"t": {0}}}},
-		{"nobody", Uniform, nil, map[string]int32{"t": 1}, Assignment{}},
-		{"nothing", Uniform, []Member{member("a")}, nil, Assignment{"a": {}}},
+		{"no members", Uniform, nil, map[string]int32{"t": 1}, Assignment{}},
+		{"no topics", Uniform, []Member{member("a")}, nil, Assignment{"a": {}}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			require.Equal(t, tc.want, tc.f(tc.members, tc.partitions))
@@ -83,13 +75,9 @@ func TestByName(t *testing.T) {
 		_, ok := Server(name)
 		require.True(t, ok, name)
 	}
-	for _, name := range []string{NameRange, NameRoundRobin, NameSticky, NameCooperativeSticky} {
-		_, ok := Client(name)
-		require.True(t, ok, name)
-	}
-	_, ok := Server(NameSticky)
+	_, ok := Server("sticky")
 	require.False(t, ok)
-	_, ok = Client("")
+	_, ok = Server("")
 	require.False(t, ok)
 }
 
@@ -169,7 +157,7 @@ func shuffled(t *rapid.T, members []Member) []Member {
 }
 
 var all = map[string]Func{
-	"range": Range, "server-range": ServerRange, "roundrobin": RoundRobin, "sticky": Sticky, "uniform": Uniform,
+	"range": Range, "roundrobin": RoundRobin, "uniform": Uniform,
 }
 
 func TestCompleteAndDeterministic(t *testing.T) {
@@ -245,26 +233,24 @@ func moves(a, b Assignment) int {
 }
 
 func TestStickyWithEqualSubscriptions(t *testing.T) {
-	for _, name := range []string{"sticky", "uniform"} {
-		f := all[name]
-		t.Run(name, rapid.MakeCheck(func(t *rapid.T) {
-			members, partitions := group(t, true)
-			before := f(members, partitions)
-			require.Equal(t, before, f(own(members, before), partitions), "nothing changed")
+	f := Uniform
+	rapid.Check(t, func(t *rapid.T) {
+		members, partitions := group(t, true)
+		before := f(members, partitions)
+		require.Equal(t, before, f(own(members, before), partitions), "nothing changed")
 
-			joined := append(own(members, before), Member{ID: "+new", Topics: members[0].Topics})
-			after := f(joined, partitions)
-			checkComplete(t, joined, partitions, after)
-			checkBalanced(t, after)
-			require.Equal(t, after["+new"].Count(), moves(before, after), "only what the new member gets may move")
+		joined := append(own(members, before), Member{ID: "+new", Topics: members[0].Topics})
+		after := f(joined, partitions)
+		checkComplete(t, joined, partitions, after)
+		checkBalanced(t, after)
+		require.Equal(t, after["+new"].Count(), moves(before, after), "only what the new member gets may move")
 
-			gone := rapid.IntRange(0, len(members)-1).Draw(t, "leaver")
-			left := slices.Delete(own(members, before), gone, gone+1)
-			after = f(left, partitions)
-			checkComplete(t, left, partitions, after)
-			require.Zero(t, moves(before, after), "only what the leaver had may move")
-		}))
-	}
+		gone := rapid.IntRange(0, len(members)-1).Draw(t, "leaver")
+		left := slices.Delete(own(members, before), gone, gone+1)
+		after = f(left, partitions)
+		checkComplete(t, left, partitions, after)
+		require.Zero(t, moves(before, after), "only what the leaver had may move")
+	})
 }
 
 func TestStickyWithUnequalSubscriptions(t *testing.T) {
@@ -272,45 +258,6 @@ func TestStickyWithUnequalSubscriptions(t *testing.T) {
 		members, partitions := group(t, false)
 		before := Uniform(members, partitions)
 		require.Equal(t, before, Uniform(own(members, before), partitions), "nothing changed")
-	})
-}
-
-// Rebalances until no member revokes. A partition is never assigned while another member owns it,
-// and the final assignment matches Sticky's.
-func TestCooperative(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		members, partitions := group(t, rapid.Bool().Draw(t, "equal"))
-		members = own(members, Sticky(members, partitions))
-		members = append(members, Member{ID: "+new", Topics: members[0].Topics})
-		for round := 0; ; round++ {
-			require.Less(t, round, 4, "does not settle")
-			next := CooperativeSticky(members, partitions)
-			revoked := 0
-			for _, m := range members {
-				for topic, list := range next[m.ID] {
-					for _, p := range list {
-						for _, other := range members {
-							if other.ID != m.ID {
-								require.NotContains(t, other.Owned[topic], p)
-							}
-						}
-					}
-				}
-				for topic, list := range m.Owned {
-					for _, p := range list {
-						if !slices.Contains(next[m.ID][topic], p) {
-							revoked++
-						}
-					}
-				}
-			}
-			members = own(members, next)
-			if revoked == 0 {
-				checkComplete(t, members, partitions, next)
-				require.Equal(t, next, Sticky(members, partitions))
-				return
-			}
-		}
 	})
 }
 
@@ -336,7 +283,7 @@ func big(equal bool) ([]Member, map[string]int32) {
 // BenchmarkAssign assigns 10,000 partitions to 1,000 members, from scratch and after one member
 // joins.
 func BenchmarkAssign(b *testing.B) {
-	for _, name := range []string{"range", "roundrobin", "sticky", "uniform"} {
+	for _, name := range []string{"range", "roundrobin", "uniform"} {
 		for _, equal := range []bool{true, false} {
 			members, partitions := big(equal)
 			f := all[name]

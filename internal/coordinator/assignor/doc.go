@@ -10,16 +10,13 @@
 //
 // # Assignors
 //
-//	name                where it runs            balance             partitions moved on a change
-//	range               client and server side   per topic           many
-//	roundrobin          client and server side   across topics       many
-//	sticky              client side              across topics       minimal
-//	cooperative-sticky  client side, KIP-429     across topics       minimal, in two steps
-//	uniform             server side, KIP-848     across topics       minimal
+//	name        balance         partitions moved on a change
+//	range       per topic       many
+//	roundrobin  across topics   many
+//	uniform     across topics   minimal
 //
-// Every assignor gives each partition of a subscribed topic to exactly one subscriber. The
-// exception is cooperative-sticky, which leaves a partition unassigned for one rebalance if its
-// owner must revoke it first.
+// They serve KIP-848 groups; in a classic group a member computes the assignment. Every assignor
+// gives each partition of a subscribed topic to exactly one subscriber.
 //
 // If all members have the same subscription, the balancing assignors give them partition counts
 // that differ by at most one. Otherwise the result cannot be improved: there is no chain of

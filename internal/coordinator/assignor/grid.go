@@ -9,6 +9,15 @@ import (
 // noMember is the member index of an unowned partition.
 const noMember = int32(-1)
 
+// Uniform is KIP-848's "uniform" assignor and the default. It balances across all topics while
+// moving as few partitions as possible. Subscriptions may differ; if they are equal, each member
+// gets the average, rounded down or up.
+func Uniform(members []Member, partitions map[string]int32) Assignment {
+	g := newGrid(members, partitions)
+	g.balance()
+	return g.result(members)
+}
+
 // grid is the working state of a balanced assignment: the owner of each partition. Topics and
 // members are indexed in name order.
 type grid struct {
@@ -54,9 +63,7 @@ func newGrid(members []Member, partitions map[string]int32) *grid {
 				if p < 0 || int(p) >= len(g.owner[t]) {
 					continue
 				}
-				// Members are sorted by id, so the lower id wins unless this member has a later
-				// generation.
-				if o := g.owner[t][p]; o == noMember || g.members[o].Generation < member.Generation {
+				if g.owner[t][p] == noMember { // members are sorted by id, so the lower id wins
 					g.owner[t][p] = int32(m)
 				}
 			}
@@ -76,12 +83,6 @@ func newGrid(members []Member, partitions map[string]int32) *grid {
 func (g *grid) subscribes(m, t int32) bool {
 	_, ok := slices.BinarySearch(g.subs[t], m)
 	return ok
-}
-
-// assign balances and returns the result.
-func (g *grid) assign(members []Member) Assignment {
-	g.balance()
-	return g.result(members)
 }
 
 // balance assigns every partition and evens out the loads.
