@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"container/heap"
 	"time"
 )
@@ -15,9 +16,15 @@ type alarm struct {
 	fire func(*tx)
 }
 
+func (a *alarm) before(o *alarm) bool {
+	return cmp.Or(a.at.Compare(o.at), cmp.Compare(a.seq, o.seq)) < 0
+}
+
+func (a *alarm) position() *int { return &a.pos }
+
 // alarms holds a partition's alarms, ordered by deadline.
 type alarms struct {
-	heap alarmHeap
+	heap deadlineHeap[*alarm]
 	seq  uint64
 }
 
@@ -25,19 +32,11 @@ type alarms struct {
 func (a *alarms) set(al *alarm, at time.Time) {
 	a.seq++
 	al.at, al.seq = at, a.seq
-	if al.pos == 0 {
-		heap.Push(&a.heap, al)
-	} else {
-		heap.Fix(&a.heap, al.pos-1)
-	}
+	a.heap.set(al)
 }
 
 // stop unschedules the alarm if it is scheduled.
-func (a *alarms) stop(al *alarm) {
-	if al.pos != 0 {
-		heap.Remove(&a.heap, al.pos-1)
-	}
-}
+func (a *alarms) stop(al *alarm) { a.heap.remove(al) }
 
 // next returns the earliest deadline, or false if no alarm is scheduled.
 func (a *alarms) next() (time.Time, bool) {
@@ -57,40 +56,4 @@ func (t *tx) fireAlarms() {
 		}
 		heap.Pop(&t.alarms.heap).(*alarm).fire(t)
 	}
-}
-
-// alarmHeap implements heap.Interface.
-type alarmHeap []*alarm
-
-var _ heap.Interface = (*alarmHeap)(nil)
-
-func (h alarmHeap) Len() int { return len(h) }
-
-func (h alarmHeap) Less(i, j int) bool {
-	if c := h[i].at.Compare(h[j].at); c != 0 {
-		return c < 0
-	}
-	return h[i].seq < h[j].seq
-}
-
-func (h alarmHeap) Swap(i, j int) {
-	h[i], h[j] = h[j], h[i]
-	h[i].pos, h[j].pos = i+1, j+1
-}
-
-// Push implements heap.Interface. Use alarms.set instead.
-func (h *alarmHeap) Push(x any) {
-	al := x.(*alarm)
-	*h = append(*h, al)
-	al.pos = len(*h)
-}
-
-// Pop implements heap.Interface. Use alarms.stop instead.
-func (h *alarmHeap) Pop() any {
-	last := len(*h) - 1
-	al := (*h)[last]
-	(*h)[last] = nil
-	*h = (*h)[:last]
-	al.pos = 0
-	return al
 }

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/leatlog/leat/internal/access"
@@ -66,7 +67,7 @@ type member struct {
 	topicFilter   *access.Sight
 	visibleTopics []string
 
-	index    int  // index in timers, or -1
+	pos      int  // index in timers plus one; 0 if not in timers
 	notified bool // its watchers have been notified since its last heartbeat
 }
 
@@ -75,7 +76,7 @@ func (s *state) member(groupID, id string) *member {
 	g := s.group(groupID)
 	m := g.members[id]
 	if m == nil {
-		m = &member{group: groupID, id: id, index: -1, meta: &memberValue{}, current: &currentValue{state: MemberStable}}
+		m = &member{group: groupID, id: id, meta: &memberValue{}, current: &currentValue{state: MemberStable}}
 		g.members[id] = m
 	}
 	return m
@@ -119,3 +120,20 @@ func (m *member) release(owners map[topicPartition]string) {
 	m.current.assigned.each(free)
 	m.current.revoking.each(free)
 }
+
+// due returns the deadline at which the member is removed.
+func (m *member) due() time.Time {
+	if !m.revokeEnds.IsZero() && m.revokeEnds.Before(m.sessionEnds) {
+		return m.revokeEnds
+	}
+	return m.sessionEnds
+}
+
+func (m *member) before(o *member) bool {
+	if c := m.due().Compare(o.due()); c != 0 {
+		return c < 0
+	}
+	return cmp.Or(cmp.Compare(m.group, o.group), cmp.Compare(m.id, o.id)) < 0
+}
+
+func (m *member) position() *int { return &m.pos }

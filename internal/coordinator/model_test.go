@@ -93,8 +93,8 @@ func (s *state) valid(t require.TestingT) {
 		owners := map[topicPartition]string{}
 		for id, m := range g.members {
 			require.Equal(t, id, m.id)
-			require.GreaterOrEqual(t, m.index, 0)
-			require.Same(t, m, s.timers[m.index])
+			require.Positive(t, m.pos)
+			require.Same(t, m, s.timers[m.pos-1])
 			require.LessOrEqual(t, m.current.epoch, g.assignmentEpoch)
 			require.Equal(t, m.current.state == MemberUnrevoked, len(m.current.revoking) > 0)
 			if !m.usesClassic() {

@@ -24,7 +24,7 @@ type state struct {
 	// removed members.
 	touched map[string]struct{}
 	gone    []memberName
-	timers  timers
+	timers  deadlineHeap[*member]
 	alarms  alarms
 }
 
