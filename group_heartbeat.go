@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/statelog"
@@ -77,7 +78,7 @@ func (g *ConsumerGroup) run() {
 		}
 		hastened = false
 		if err := g.backgroundHeartbeat(); err != nil && g.ctx.Err() == nil {
-			retry = min(max(2*retry, retryMin), interval)
+			retry = base.NextDelay(retry, retryMin, interval)
 			beat.Reset(retry)
 			if errors.Is(err, errHeartbeatTimeout) {
 				if timeouts++; timeouts <= g.cfg.toleratedTimeouts {

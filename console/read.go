@@ -87,12 +87,8 @@ func isTransient(err error) bool {
 
 // followLeaders waits briefly, and then refreshes the leaders of spans.
 func (c *Console) followLeaders(ctx context.Context, topic string, spans []*span) error {
-	pause := time.NewTimer(leaderPause)
-	defer pause.Stop()
-	select {
-	case <-pause.C:
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := base.Sleep(ctx, base.SystemClock{}, leaderPause); err != nil {
+		return err
 	}
 	c.invalidate()
 	now, err := c.loadSnapshot(ctx)

@@ -280,13 +280,13 @@ func (s *Server) stop() {
 
 // accept runs until the listener is closed.
 func (s *Server) accept(ln net.Listener) error {
-	pause := time.Duration(0)
+	backoff := base.NewBackoff(base.SystemClock{}, 5*time.Millisecond, time.Second)
 	var failing time.Time // when Accept started failing, or zero
 	for {
 		nc, err := ln.Accept()
 		switch {
 		case err == nil:
-			if pause = 0; !failing.IsZero() {
+			if backoff.Reset(); !failing.IsZero() {
 				s.opts.Logger.Info("kafka: accepting connections again", "after", time.Since(failing).Round(time.Millisecond))
 				failing = time.Time{}
 			}
@@ -302,12 +302,7 @@ func (s *Server) accept(ln net.Listener) error {
 			failing = time.Now()
 			s.opts.Logger.Warn("kafka: accept failed; retrying", "err", err)
 		}
-		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-		t := time.NewTimer(pause)
-		select {
-		case <-t.C:
-		case <-s.ctx.Done():
-			t.Stop()
+		if backoff.Wait(s.ctx, nil) != nil {
 			return nil
 		}
 	}

@@ -124,12 +124,8 @@ func (r *run) await(ctx context.Context, j *job, from base.Offset, maxBytes int)
 		if err != nil || len(batches) > 0 || r.Clock.Now().Sub(began) > stallMax {
 			return fetched{batches, memory}, err
 		}
-		timer := r.Clock.NewTimer(stallPause)
-		select {
-		case <-timer.C():
-		case <-ctx.Done():
-			timer.Stop()
-			return fetched{}, context.Cause(ctx)
+		if err := base.Sleep(ctx, r.Clock, stallPause); err != nil {
+			return fetched{}, err
 		}
 	}
 }

@@ -40,10 +40,14 @@ func (b *Backoff) Wait(ctx context.Context, early <-chan struct{}) error {
 	defer t.Stop()
 	select {
 	case <-t.C():
-		b.next = min(2*b.next, b.max)
+		b.next = NextDelay(b.next, b.min, b.max)
 	case <-early:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 	return nil
 }
+
+// NextDelay returns the delay that follows last in an exponential backoff from lo to hi, without
+// jitter. last is 0 before the first delay. It is for callers that cannot block in Backoff.Wait.
+func NextDelay(last, lo, hi time.Duration) time.Duration { return min(max(2*last, lo), hi) }

@@ -1,6 +1,9 @@
 package base
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // Clock is a source of time. A Log uses the system clock, and tests supply their own.
 // Implementations must be safe for concurrent use.
@@ -32,6 +35,18 @@ func Steady(c Clock) func() time.Time {
 	}
 	start := c.Now().Add(-e.Elapsed())
 	return func() time.Time { return start.Add(e.Elapsed()) }
+}
+
+// Sleep blocks until d has elapsed on c. It returns ctx's cause if ctx ends first.
+func Sleep(ctx context.Context, c Clock, d time.Duration) error {
+	t := c.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C():
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 // SystemClock is the Clock of the operating system.

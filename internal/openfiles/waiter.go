@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 const (
@@ -151,7 +153,7 @@ func (w *Waiter) retry(name string, err error, try func() error) error {
 					end = soon
 				}
 			}
-			pause = min(2*pause, maxPause)
+			pause = base.NextDelay(pause, time.Millisecond, maxPause)
 		}
 		err = try()
 	}

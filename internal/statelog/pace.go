@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"slices"
 	"time"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 const (
@@ -48,7 +50,7 @@ func (p *Pace) Failed(err error, apart ...error) bool {
 	case remaining(now, p.reported, p.pause) > 0:
 		return false
 	default:
-		p.pause = min(2*p.pause, repeatMax)
+		p.pause = base.NextDelay(p.pause, repeatMin, repeatMax)
 	}
 	p.err, p.reported = err, now
 	return true

@@ -27,17 +27,8 @@ func AfterLastTransaction(ctx context.Context, clock base.Clock, ending func(err
 	}
 	ctx, cancel := context.WithTimeout(ctx, markerWaitTimeout)
 	defer cancel()
-	timer := clock.NewTimer(markerPollInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C():
-		case <-ctx.Done():
-			return err
-		}
-		if err = admit(); err == nil || !ending(err) {
-			return err
-		}
-		timer.Reset(markerPollInterval)
+	for err != nil && ending(err) && base.Sleep(ctx, clock, markerPollInterval) == nil {
+		err = admit()
 	}
+	return err
 }

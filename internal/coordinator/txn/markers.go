@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // If markers cannot share a commit with the records, each decided transaction gets a goroutine that
@@ -69,9 +71,7 @@ func (b *partitionState) markersOf(v *value) Markers {
 
 // writeUntilDone retries writing the markers. It reports false if the partition stops first.
 func (b *partitionState) writeUntilDone(id string, m Markers) bool {
-	timer := b.c.opts.Clock.NewTimer(markerBackoffMax)
-	defer timer.Stop()
-	for pause := markerBackoffMin; ; pause = min(2*pause, markerBackoffMax) {
+	for pause := markerBackoffMin; ; pause = base.NextDelay(pause, markerBackoffMin, markerBackoffMax) {
 		err := b.log.WriteMarkers(b.ctx, m)
 		if err == nil {
 			return true
@@ -81,10 +81,7 @@ func (b *partitionState) writeUntilDone(id string, m Markers) bool {
 		}
 		b.c.opts.Logger.Warn("writing transaction markers failed; retrying", "id", id,
 			"partitions", len(m.Partitions), "pause", pause, "err", err)
-		timer.Reset(pause)
-		select {
-		case <-timer.C():
-		case <-b.ctx.Done():
+		if base.Sleep(b.ctx, b.c.opts.Clock, pause) != nil {
 			return false
 		}
 	}
