@@ -156,12 +156,7 @@ func (g *ConsumerGroup) triggerReconcile() {
 }
 
 // triggerHeartbeat makes the goroutine send a heartbeat.
-func (g *ConsumerGroup) triggerHeartbeat() {
-	select {
-	case g.kick <- struct{}{}:
-	default:
-	}
-}
+func (g *ConsumerGroup) triggerHeartbeat() { base.Signal(g.kick) }
 
 // lockRequests acquires g.requestLock; unlockRequests releases it.
 func (g *ConsumerGroup) lockRequests(ctx context.Context) error {

@@ -3,6 +3,8 @@ package kafka
 import (
 	"context"
 	"sync"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // appendingBytesMax is the size of a connection's in-flight appends above which reading pauses. It
@@ -81,12 +83,7 @@ func (l *pipeline) appendEnds(n int64) {
 }
 
 // signalProgress wakes the reader if it is waiting.
-func (l *pipeline) signalProgress() {
-	select {
-	case l.progress <- struct{}{}:
-	default: // a signal is already pending
-	}
-}
+func (l *pipeline) signalProgress() { base.Signal(l.progress) }
 
 // awaitResponses blocks until all queued responses are written. Only the connection's reader may
 // call it or awaitAppends.

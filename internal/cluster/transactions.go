@@ -94,10 +94,7 @@ func (l *transactionLoader) loadAgain(b coordinatorPartition) {
 	l.c.loaded.mu.Lock()
 	delete(l.c.loaded.by, b)
 	l.c.loaded.mu.Unlock()
-	select {
-	case l.failed <- struct{}{}:
-	default: // already signaled
-	}
+	base.Signal(l.failed)
 }
 
 // run loads the __transaction_state partitions that this node leads and unloads

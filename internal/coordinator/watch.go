@@ -1,6 +1,10 @@
 package coordinator
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/leatlog/leat/internal/base"
+)
 
 // watchers holds the channels that tell in-process members to send a heartbeat early.
 type watchers struct {
@@ -13,12 +17,7 @@ type watcher struct {
 	c chan struct{}
 }
 
-func (w *watcher) signal() {
-	select {
-	case w.c <- struct{}{}:
-	default: // a signal is already pending
-	}
-}
+func (w *watcher) signal() { base.Signal(w.c) }
 
 // Watch returns a channel that is signaled when the member's next heartbeat would return something
 // new: a new epoch or assignment, a released partition, the member's removal, or that the

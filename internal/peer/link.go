@@ -73,12 +73,7 @@ func (l *link) start(ctx context.Context, c *Call) error {
 }
 
 // signal wakes the link's goroutine.
-func (l *link) signal() {
-	select {
-	case l.wake <- struct{}{}:
-	default: // a wakeup is already pending
-	}
-}
+func (l *link) signal() { base.Signal(l.wake) }
 
 // release frees the slot of a completed call.
 func (l *link) release(c *Call) {

@@ -54,10 +54,7 @@ func (b *partitionState) writeMarkers() {
 				w.written = append(w.written, id)
 				w.mu.Unlock()
 				close(settled) // after updating written, so that the next transaction finds this one complete
-				select {
-				case w.wake <- struct{}{}:
-				default: // a signal is already pending
-				}
+				base.Signal(w.wake)
 			}
 		})
 	}
