@@ -68,11 +68,3 @@ func checkFilter(f *access.Filter) error {
 	}
 	return nil
 }
-
-// permission returns the Kafka permission type of an ACL.
-func permission(r *access.Rule) kmsg.ACLPermissionType {
-	if r.Deny {
-		return kmsg.ACLPermissionTypeDeny
-	}
-	return kmsg.ACLPermissionTypeAllow
-}

@@ -41,7 +41,7 @@ func deleteACLs(ctx context.Context, c *conn, req *kmsg.DeleteACLsRequest) kmsg.
 			r := &d.Rules[i]
 			m := kmsg.NewDeleteACLsResponseResultMatchingACL()
 			m.ResourceType, m.ResourcePatternType, m.ResourceName = r.Type, r.Pattern, r.Name
-			m.Principal, m.Host, m.Operation, m.PermissionType = r.Principal(), r.Host, r.Operation, permission(r)
+			m.Principal, m.Host, m.Operation, m.PermissionType = r.Principal(), r.Host, r.Operation, r.Permission()
 			o.MatchingACLs = append(o.MatchingACLs, m)
 		}
 	}

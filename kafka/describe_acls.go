@@ -36,7 +36,7 @@ func describeACLs(ctx context.Context, c *conn, req *kmsg.DescribeACLsRequest) k
 		}
 		o := &resp.Resources[len(resp.Resources)-1]
 		a := kmsg.NewDescribeACLsResponseResourceACL()
-		a.Principal, a.Host, a.Operation, a.PermissionType = r.Principal(), r.Host, r.Operation, permission(r)
+		a.Principal, a.Host, a.Operation, a.PermissionType = r.Principal(), r.Host, r.Operation, r.Permission()
 		o.ACLs = append(o.ACLs, a)
 	}
 	return resp

@@ -21,15 +21,11 @@ type Filter struct {
 
 // Matches reports whether the filter matches an ACL.
 func (f *Filter) Matches(r *Rule) bool {
-	permission := kmsg.ACLPermissionTypeAllow
-	if r.Deny {
-		permission = kmsg.ACLPermissionTypeDeny
-	}
 	return f.matchesResource(r.Resource) &&
 		(f.Principal == nil || *f.Principal == r.Principal()) &&
 		(f.Host == nil || sameHost(*f.Host, r.Host)) &&
 		(f.Operation == kmsg.ACLOperationAny || f.Operation == r.Operation) &&
-		(f.Permission == kmsg.ACLPermissionTypeAny || f.Permission == permission)
+		(f.Permission == kmsg.ACLPermissionTypeAny || f.Permission == r.Permission())
 }
 
 func (f *Filter) matchesResource(r Resource) bool {

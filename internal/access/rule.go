@@ -119,3 +119,11 @@ func implies(allowed, op kmsg.ACLOperation) bool {
 	}
 	return false
 }
+
+// Permission returns the rule's permission type in Kafka's protocol.
+func (r *Rule) Permission() kmsg.ACLPermissionType {
+	if r.Deny {
+		return kmsg.ACLPermissionTypeDeny
+	}
+	return kmsg.ACLPermissionTypeAllow
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 )
 
@@ -62,7 +63,7 @@ func QuotaOp(key, text string) (kadm.AlterClientQuotaOp, error) {
 func AlterQuotas(ctx context.Context, c *kgo.Client, e kadm.ClientQuotaEntity, ops []kadm.AlterClientQuotaOp) error {
 	answers, err := kadm.NewClient(c).AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: e, Ops: ops}})
 	if err == nil && len(answers) == 0 {
-		err = fmt.Errorf("quotas of %s: %w", FormatEntity(e), errNoResult)
+		err = fmt.Errorf("quotas of %s: %w", FormatEntity(e), admin.ErrNoResult)
 	}
 	errs := []error{err}
 	for _, r := range answers {

@@ -79,14 +79,6 @@ func ruleFromACL(on access.Resource, principal, host string, op kmsg.ACLOperatio
 	return r
 }
 
-// permission returns the Kafka permission type of r.
-func permission(r *access.Rule) kmsg.ACLPermissionType {
-	if r.Deny {
-		return kmsg.ACLPermissionTypeDeny
-	}
-	return kmsg.ACLPermissionTypeAllow
-}
-
 // AddRules creates ACLs. errs has one entry for each, nil on success.
 func AddRules(ctx context.Context, c *kgo.Client, rules ...access.Rule) (errs []error, err error) {
 	req := kmsg.NewPtrCreateACLsRequest()
@@ -95,7 +87,7 @@ func AddRules(ctx context.Context, c *kgo.Client, rules ...access.Rule) (errs []
 		r := &rules[i]
 		k := kmsg.NewCreateACLsRequestCreation()
 		k.ResourceType, k.ResourcePatternType, k.ResourceName = r.Type, r.Pattern, r.Name
-		k.Principal, k.Host, k.Operation, k.PermissionType = r.Principal(), r.Host, r.Operation, permission(r)
+		k.Principal, k.Host, k.Operation, k.PermissionType = r.Principal(), r.Host, r.Operation, r.Permission()
 		req.Creations = append(req.Creations, k)
 	}
 	resp, err := req.RequestWith(ctx, c)
@@ -115,7 +107,7 @@ func AddRules(ctx context.Context, c *kgo.Client, rules ...access.Rule) (errs []
 func OneRule(r *access.Rule) kmsg.DeleteACLsRequestFilter {
 	f := kmsg.NewDeleteACLsRequestFilter()
 	f.ResourceType, f.ResourcePatternType, f.ResourceName = r.Type, r.Pattern, &r.Name
-	f.Principal, f.Host, f.Operation, f.PermissionType = kmsg.StringPtr(r.Principal()), &r.Host, r.Operation, permission(r)
+	f.Principal, f.Host, f.Operation, f.PermissionType = kmsg.StringPtr(r.Principal()), &r.Host, r.Operation, r.Permission()
 	return f
 }
 

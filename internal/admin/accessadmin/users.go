@@ -13,11 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/access/sasl"
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire"
 )
-
-// errNoResult is returned when a response omits something that the request named.
-var errNoResult = errors.New("missing from the broker's response")
 
 // User is a user with SCRAM credentials.
 type User struct {
@@ -46,10 +45,6 @@ func Users(ctx context.Context, c *kgo.Client, names ...string) ([]User, error) 
 	return users, nil
 }
 
-// iterations is the PBKDF2 iteration count of a new password. It and iterationsMax are Kafka's
-// bounds.
-const iterations, iterationsMax = 4096, 16384
-
 var mechanisms = []kadm.ScramMechanism{kadm.ScramSha512, kadm.ScramSha256}
 
 // SetPassword creates a user or sets the user's password, for each mechanism. It keeps the current salt
@@ -74,9 +69,9 @@ func SetPassword(ctx context.Context, c *kgo.Client, user, password string) erro
 		}
 	}
 	for _, m := range mechanisms {
-		u := kadm.UpsertSCRAM{User: user, Mechanism: m, Iterations: iterations, Password: password}
+		u := kadm.UpsertSCRAM{User: user, Mechanism: m, Iterations: sasl.IterationsMin, Password: password}
 		info := current[m]
-		if salt := wire.Salt(&info); len(salt) > 0 && password != "" && info.Iterations >= iterations && info.Iterations <= iterationsMax {
+		if salt := wire.Salt(&info); len(salt) > 0 && password != "" && info.Iterations >= sasl.IterationsMin && info.Iterations <= sasl.IterationsMax {
 			h := sha256.New
 			if m == kadm.ScramSha512 {
 				h = sha512.New
@@ -100,7 +95,7 @@ func DeleteUser(ctx context.Context, c *kgo.Client, user string) error {
 		return err
 	}
 	if len(users) == 0 || len(users[0].Mechanisms) == 0 {
-		return errNoResult
+		return admin.ErrNoResult
 	}
 	for _, m := range mechanisms {
 		if !slices.Contains(users[0].Mechanisms, m.String()) {
@@ -122,7 +117,7 @@ func alter(ctx context.Context, c *kgo.Client, user string, del []kadm.DeleteSCR
 	}
 	a, ok := answers[user]
 	if !ok {
-		return errNoResult
+		return admin.ErrNoResult
 	}
 	if a.Err != nil {
 		return &BrokerError{a.Err, a.ErrMessage}
