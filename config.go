@@ -1,6 +1,7 @@
 package leat
 
 import (
+	"cmp"
 	"log/slog"
 	"math"
 	"strconv"
@@ -127,18 +128,10 @@ func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	if c.RetentionCheckInterval == 0 {
-		c.RetentionCheckInterval = defaultRetentionCheck
-	}
-	if c.CompactionInterval == 0 {
-		c.CompactionInterval = defaultCompactionInterval
-	}
-	if c.CompactionBytesPerSecond == 0 {
-		c.CompactionBytesPerSecond = defaultCompactionRate
-	}
-	if c.ScrubBytesPerSecond == 0 {
-		c.ScrubBytesPerSecond = defaultScrubRate
-	}
+	c.RetentionCheckInterval = cmp.Or(c.RetentionCheckInterval, defaultRetentionCheck)
+	c.CompactionInterval = cmp.Or(c.CompactionInterval, defaultCompactionInterval)
+	c.CompactionBytesPerSecond = cmp.Or(c.CompactionBytesPerSecond, defaultCompactionRate)
+	c.ScrubBytesPerSecond = cmp.Or(c.ScrubBytesPerSecond, defaultScrubRate)
 	c.Groups = c.Groups.withDefaults()
 	if c.fs == nil {
 		c.fs = c.Machine.FS

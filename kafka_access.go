@@ -1,6 +1,7 @@
 package leat
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -308,10 +309,7 @@ func (u KafkaUser) keys() (access.UserKeys, error) {
 }
 
 func (r *KafkaRule) parse() (out access.Rule, err error) {
-	out = access.Rule{User: r.User, Host: r.Host, Deny: r.Deny}
-	if r.Host == "" {
-		out.Host = access.AnyHost
-	}
+	out = access.Rule{User: r.User, Host: cmp.Or(r.Host, access.AnyHost), Deny: r.Deny}
 	if out.Resource, err = access.ParseResource(r.Resource); err != nil {
 		return out, err
 	}

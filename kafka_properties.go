@@ -1,6 +1,7 @@
 package leat
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -137,10 +138,7 @@ func topicConfigEntries(l *Log, own *TopicConfig) []kafka.ConfigEntry {
 		if isSet {
 			add(p.Name, value, kmsg.ConfigSourceDynamicTopicConfig)
 		}
-		inherited := p.Node
-		if inherited == "" {
-			inherited = p.Name
-		}
+		inherited := cmp.Or(p.Node, p.Name)
 		if value, ok := node[p.Name]; ok {
 			add(inherited, value, kmsg.ConfigSourceStaticBrokerConfig)
 		}

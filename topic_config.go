@@ -1,6 +1,7 @@
 package leat
 
 import (
+	"cmp"
 	"strconv"
 	"time"
 )
@@ -155,12 +156,8 @@ func defaultTopicConfig() TopicConfig {
 
 // inherit returns c with each zero field taken from parent.
 func (c TopicConfig) inherit(parent TopicConfig) TopicConfig {
-	if c.Partitions == 0 {
-		c.Partitions = parent.Partitions
-	}
-	if c.ReplicationFactor == 0 {
-		c.ReplicationFactor = parent.ReplicationFactor
-	}
+	c.Partitions = cmp.Or(c.Partitions, parent.Partitions)
+	c.ReplicationFactor = cmp.Or(c.ReplicationFactor, parent.ReplicationFactor)
 	for i := range topicProperties {
 		topicProperties[i].inherit(&c, &parent)
 	}

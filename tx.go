@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"runtime/debug"
 	"strconv"
 	"sync"
@@ -150,9 +151,7 @@ func (tx *Tx) Mark(g *ConsumerGroup, rs ...Record) error {
 	if tx.marks == nil {
 		tx.marks = marks
 	}
-	for o, m := range marks {
-		tx.marks[o] = m
-	}
+	maps.Copy(tx.marks, marks)
 	tx.member = g
 	return nil
 }

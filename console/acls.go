@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -66,9 +67,7 @@ func parseRuleKey(key string) (access.Rule, error) {
 // rule parses and validates the ACL in a form.
 func (l ruleLine) rule() (r access.Rule, err error) {
 	r = access.Rule{User: strings.TrimPrefix(strings.TrimSpace(l.User), access.Principal("")), Host: strings.TrimSpace(l.Host), Deny: l.Deny}
-	if r.Host == "" {
-		r.Host = access.AnyHost
-	}
+	r.Host = cmp.Or(r.Host, access.AnyHost)
 	if r.Resource, err = access.ParseResource(l.Resource); err == nil {
 		if r.Operation, err = access.ParseOperation(l.Operation); err == nil {
 			err = r.Validate()

@@ -52,8 +52,7 @@ func (c *Console) checkForm(w http.ResponseWriter, r *http.Request) error {
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, formBytesMax)
 	if err := r.ParseForm(); err != nil {
-		var large *http.MaxBytesError
-		if errors.As(err, &large) {
+		if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 			return &pageError{status: http.StatusRequestEntityTooLarge, text: "The form exceeds the limit of 24 MiB.",
 				todo: "Use \"leat produce\" for larger records."}
 		}

@@ -139,8 +139,7 @@ func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
 	var p *pageError
 	if !errors.As(err, &p) {
 		p = &pageError{status: http.StatusInternalServerError, text: "The request failed.", todo: "Nothing else was changed. Try again, or check the server's log.", err: err}
-		var refused *kerr.Error
-		if errors.As(err, &refused) {
+		if _, ok := errors.AsType[*kerr.Error](err); ok {
 			p.status, p.todo = http.StatusBadGateway, "The brokers rejected the request. See their error below."
 		}
 	}

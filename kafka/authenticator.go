@@ -1,9 +1,11 @@
 package kafka
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"runtime"
 	"slices"
@@ -147,11 +149,7 @@ func (d *authenticator) nodeKeys() (k access.Keys, ok bool, err error) {
 
 // decoyKeys returns fake keys for an unknown user.
 func (d *authenticator) decoyKeys(user, mechanism string) access.Keys {
-	seed := d.server.backend.Book().Secret()
-	if seed == "" {
-		seed = d.seed
-	}
-	return sasl.DecoyKeys(mechanism, user, seed)
+	return sasl.DecoyKeys(mechanism, user, cmp.Or(d.server.backend.Book().Secret(), d.seed))
 }
 
 // errUnknownUser is only logged. The client receives the same error as for a wrong password.
@@ -289,10 +287,7 @@ func (d *authenticator) watch() {
 	for {
 		changed := s.backend.Book().Changed() // subscribe before checking, to miss no change
 		s.mu.Lock()
-		conns := make([]*conn, 0, len(s.conns))
-		for c := range s.conns {
-			conns = append(conns, c)
-		}
+		conns := slices.Collect(maps.Keys(s.conns))
 		s.mu.Unlock()
 		closed, checked := make(map[string]int), make(map[passwordCheck]bool)
 		for _, c := range conns {

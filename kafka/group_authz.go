@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -191,10 +192,7 @@ func (c *conn) hidesTopics(ctx context.Context, g *kmsg.ConsumerGroupDescribeRes
 		}
 	}
 	delete(names, "") // deleted topics
-	list := make([]string, 0, len(names))
-	for name := range names {
-		list = append(list, name)
-	}
+	list := slices.Collect(maps.Keys(names))
 	return len(visible(ctx, c, list, describesTopic)) < len(list)
 }
 

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -48,30 +49,17 @@ type Limits struct {
 }
 
 func (l Limits) withDefaults() Limits {
-	set := func(n *int, to int) {
-		if *n == 0 {
-			*n = to
-		}
-	}
-	set(&l.Connections, 10_000)
-	set(&l.ConnectionsPerAddr, 5_000)
-	set(&l.RequestBytes, 100<<20)
-	set(&l.FetchBytes, 16<<20)
-	set(&l.InFlight, 16)
-	set(&l.FetchSessions, 1_000)
-	set(&l.FetchSessionPartitions, 200_000)
-	if l.MemoryBytes == 0 {
-		l.MemoryBytes = max(256<<20, int64(l.RequestBytes), int64(l.FetchBytes))
-	}
-	if l.MemoryBytesPerAddr == 0 {
-		l.MemoryBytesPerAddr = max(l.MemoryBytes/2, int64(l.RequestBytes), int64(l.FetchBytes))
-	}
-	if l.IdleTimeout == 0 {
-		l.IdleTimeout = 10 * time.Minute
-	}
-	if l.RequestTimeout == 0 {
-		l.RequestTimeout = 30 * time.Second
-	}
+	l.Connections = cmp.Or(l.Connections, 10_000)
+	l.ConnectionsPerAddr = cmp.Or(l.ConnectionsPerAddr, 5_000)
+	l.RequestBytes = cmp.Or(l.RequestBytes, 100<<20)
+	l.FetchBytes = cmp.Or(l.FetchBytes, 16<<20)
+	l.InFlight = cmp.Or(l.InFlight, 16)
+	l.FetchSessions = cmp.Or(l.FetchSessions, 1_000)
+	l.FetchSessionPartitions = cmp.Or(l.FetchSessionPartitions, 200_000)
+	l.MemoryBytes = cmp.Or(l.MemoryBytes, max(256<<20, int64(l.RequestBytes), int64(l.FetchBytes)))
+	l.MemoryBytesPerAddr = cmp.Or(l.MemoryBytesPerAddr, max(l.MemoryBytes/2, int64(l.RequestBytes), int64(l.FetchBytes)))
+	l.IdleTimeout = cmp.Or(l.IdleTimeout, 10*time.Minute)
+	l.RequestTimeout = cmp.Or(l.RequestTimeout, 30*time.Second)
 	return l
 }
 

@@ -30,8 +30,7 @@ func (s *backupSource) retry(ctx context.Context, try func(context.Context) erro
 
 // isRetriable reports whether a failed request may succeed later.
 func isRetriable(err error) bool {
-	var code *kerr.Error
-	if errors.As(err, &code) {
+	if code, ok := errors.AsType[*kerr.Error](err); ok {
 		return code.Retriable || errors.Is(err, kerr.UnknownTopicID)
 	}
 	return !errors.Is(err, errors.ErrUnsupported)

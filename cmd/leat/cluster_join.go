@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,9 +77,7 @@ func (a *app) findCluster(ctx context.Context, c *serveConfig) error {
 		return err
 	}
 	c.cluster.seeds = seeds
-	if c.cluster.clusterID == "" {
-		c.cluster.clusterID = m.Cluster
-	}
+	c.cluster.clusterID = cmp.Or(c.cluster.clusterID, m.Cluster)
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -39,10 +40,7 @@ type connection struct {
 }
 
 func (c *connection) addFlags(f *pflag.FlagSet, getenv func(string) string) {
-	brokers := getenv(brokersEnv)
-	if brokers == "" {
-		brokers = defaultBrokers
-	}
+	brokers := cmp.Or(getenv(brokersEnv), defaultBrokers)
 	f.StringSliceVar(&c.brokers, "brokers", splitList(brokers), "`host:port` of one or more brokers; env "+brokersEnv)
 	f.BoolVar(&c.tls, "tls", false, "use TLS, trusting the system's certificate authorities")
 	f.StringVar(&c.tlsCA, "tls-ca", "", "trust the certificate authorities in this PEM `file` instead; implies --tls")

@@ -99,12 +99,10 @@ func fetchError(fetches kgo.Fetches) error {
 		if errors.Is(e.Err, errBatchDeferred) {
 			continue // the batch is fetched again
 		}
-		var lost *kgo.ErrDataLoss
-		if errors.As(e.Err, &lost) {
+		if _, ok := errors.AsType[*kgo.ErrDataLoss](e.Err); ok {
 			continue // the client resumes at the earliest offset
 		}
-		var session *kgo.ErrGroupSession
-		if errors.As(e.Err, &session) && kerr.IsRetriable(session.Err) {
+		if session, ok := errors.AsType[*kgo.ErrGroupSession](e.Err); ok && kerr.IsRetriable(session.Err) {
 			continue // the client rejoins, for example after a coordinator change
 		}
 		if e.Topic == "" {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,11 +56,7 @@ func (g *describedGroup) write(w io.Writer) {
 		row(w, "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER")
 	}
 	for _, p := range g.Partitions {
-		member := p.Member
-		if member == "" {
-			member = "-"
-		}
-		row(w, p.Topic, p.Partition, formatOptional(p.Committed), formatOptional(p.End), formatOptional(p.Lag), member)
+		row(w, p.Topic, p.Partition, formatOptional(p.Committed), formatOptional(p.End), formatOptional(p.Lag), cmp.Or(p.Member, "-"))
 	}
 	if len(g.Members) > 0 {
 		fmt.Fprintln(w)

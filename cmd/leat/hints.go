@@ -38,8 +38,7 @@ var hints = []struct {
 
 // hintOf returns the advice for err, or "" if there is none.
 func hintOf(err error) string {
-	var h *hintError
-	if errors.As(err, &h) {
+	if h, ok := errors.AsType[*hintError](err); ok {
 		return h.hint
 	}
 	for _, h := range hints {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -126,10 +127,7 @@ func readSecret(flag, file string, stdin io.Reader) (string, error) {
 func (a *app) newPassword(file string) (string, error) {
 	stdin, ok := a.stdin.(*os.File)
 	if file != "" || !ok || !term.IsTerminal(int(stdin.Fd())) {
-		if file == "" {
-			file = "-"
-		}
-		return readSecret("--new-password-file", file, a.stdin)
+		return readSecret("--new-password-file", cmp.Or(file, "-"), a.stdin)
 	}
 	ask := func(prompt string) (string, error) {
 		fmt.Fprint(a.stderr, prompt)

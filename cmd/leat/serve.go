@@ -244,8 +244,7 @@ func (a *app) printReady(r ready) error {
 func (t *serveTLS) listen(flag, addr string, insecure bool) (net.Listener, error) {
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {
-		var op *net.AddrError
-		if errors.As(err, &op) {
+		if _, ok := errors.AsType[*net.AddrError](err); ok {
 			return nil, usagef("%s %q must have the form host:port: %w", flag, addr, err)
 		}
 		return nil, hintf(fmt.Errorf("%s %s: %w", flag, addr, err), "choose another address with %s", flag)

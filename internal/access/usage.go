@@ -2,6 +2,7 @@ package access
 
 import (
 	"hash/maphash"
+	"maps"
 	"math"
 	"sync"
 	"time"
@@ -85,11 +86,7 @@ func (u *Usage) budgetLocked(at time.Duration, q Quota) *budget {
 	}
 	if at-u.swept >= usageSamples*time.Second {
 		u.swept = at
-		for k, b := range u.budgets {
-			if at >= b.idle {
-				delete(u.budgets, k)
-			}
-		}
+		maps.DeleteFunc(u.budgets, func(_ budgetKey, b *budget) bool { return at >= b.idle })
 	}
 	if len(u.budgets) >= budgetsMax {
 		k = budgetKey{key: q.Key, level: -1}

@@ -54,8 +54,7 @@ func (q *quorumForcer) run() {
 		if q.c.ctx.Err() != nil || q.c.failing.Err() != nil {
 			return
 		}
-		var refused *raftmeta.Error
-		if errors.As(err, &refused) {
+		if _, ok := errors.AsType[*raftmeta.Error](err); ok {
 			q.c.logger.Error("forced reconfiguration rejected; nothing was changed", "lost", nodesOf(keep), "err", err)
 			err = q.c.store.Update(func(tx *store.Tx) error { return tx.Delete(recovery.KeepSetting) })
 		}

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -122,16 +123,6 @@ type ClassicOptions struct {
 }
 
 func (o Options) withDefaults() Options {
-	def := func(d *time.Duration, v time.Duration) {
-		if *d == 0 {
-			*d = v
-		}
-	}
-	num := func(n *int, v int) {
-		if *n == 0 {
-			*n = v
-		}
-	}
 	if o.Clock == nil {
 		o.Clock = base.SystemClock{}
 	}
@@ -142,30 +133,26 @@ func (o Options) withDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.Partitions == 0 {
-		o.Partitions = 50
-	}
-	def(&o.SessionTimeout, 45*time.Second)
-	def(&o.MinSessionTimeout, time.Second)
-	def(&o.MaxSessionTimeout, 30*time.Minute)
-	def(&o.HeartbeatInterval, 5*time.Second)
-	if o.Assignor == "" {
-		o.Assignor = assignor.NameUniform
-	}
-	num(&o.GroupMaxSize, 1000)
-	num(&o.MaxGroups, 100_000)
-	num(&o.OffsetMetadataMaxBytes, 4096)
-	def(&o.OffsetsRetention, 7*24*time.Hour)
-	def(&o.OffsetsRetentionCheckInterval, 10*time.Minute)
-	num(&o.MaxBatchBytes, 512<<10)
+	o.Partitions = cmp.Or(o.Partitions, 50)
+	o.SessionTimeout = cmp.Or(o.SessionTimeout, 45*time.Second)
+	o.MinSessionTimeout = cmp.Or(o.MinSessionTimeout, time.Second)
+	o.MaxSessionTimeout = cmp.Or(o.MaxSessionTimeout, 30*time.Minute)
+	o.HeartbeatInterval = cmp.Or(o.HeartbeatInterval, 5*time.Second)
+	o.Assignor = cmp.Or(o.Assignor, assignor.NameUniform)
+	o.GroupMaxSize = cmp.Or(o.GroupMaxSize, 1000)
+	o.MaxGroups = cmp.Or(o.MaxGroups, 100_000)
+	o.OffsetMetadataMaxBytes = cmp.Or(o.OffsetMetadataMaxBytes, 4096)
+	o.OffsetsRetention = cmp.Or(o.OffsetsRetention, 7*24*time.Hour)
+	o.OffsetsRetentionCheckInterval = cmp.Or(o.OffsetsRetentionCheckInterval, 10*time.Minute)
+	o.MaxBatchBytes = cmp.Or(o.MaxBatchBytes, 512<<10)
 	if o.NewMemberID == nil {
 		o.NewMemberID = NewMemberID
 	}
-	def(&o.Classic.MinSessionTimeout, 6*time.Second)
-	def(&o.Classic.MaxSessionTimeout, 30*time.Minute)
-	def(&o.Classic.InitialRebalanceDelay, 3*time.Second)
-	num(&o.Classic.MemberMaxBytes, 1_000_000)
-	num(&o.Classic.GroupMaxBytes, 1_000_000)
+	o.Classic.MinSessionTimeout = cmp.Or(o.Classic.MinSessionTimeout, 6*time.Second)
+	o.Classic.MaxSessionTimeout = cmp.Or(o.Classic.MaxSessionTimeout, 30*time.Minute)
+	o.Classic.InitialRebalanceDelay = cmp.Or(o.Classic.InitialRebalanceDelay, 3*time.Second)
+	o.Classic.MemberMaxBytes = cmp.Or(o.Classic.MemberMaxBytes, 1_000_000)
+	o.Classic.GroupMaxBytes = cmp.Or(o.Classic.GroupMaxBytes, 1_000_000)
 	return o
 }
 

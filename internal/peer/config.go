@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -60,29 +61,19 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	set := func(n *int, to int) {
-		if *n == 0 {
-			*n = to
-		}
-	}
-	last := func(d *time.Duration, to time.Duration) {
-		if *d == 0 {
-			*d = to
-		}
-	}
 	if c.Dial == nil {
 		var d net.Dialer
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	}
-	last(&c.Timeout, 30*time.Second)
-	last(&c.ConnectTimeout, 5*time.Second)
-	set(&c.MaxInFlight, 128)
-	set(&c.MaxResponseBytes, 64<<20)
-	set(&c.ConnsPerPeer, 4)
-	set(&c.LongConnsPerPeer, 32)
-	last(&c.IdleTimeout, 5*time.Minute)
-	last(&c.BackoffMin, 20*time.Millisecond)
-	last(&c.BackoffMax, max(time.Second, c.BackoffMin))
+	c.Timeout = cmp.Or(c.Timeout, 30*time.Second)
+	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, 5*time.Second)
+	c.MaxInFlight = cmp.Or(c.MaxInFlight, 128)
+	c.MaxResponseBytes = cmp.Or(c.MaxResponseBytes, 64<<20)
+	c.ConnsPerPeer = cmp.Or(c.ConnsPerPeer, 4)
+	c.LongConnsPerPeer = cmp.Or(c.LongConnsPerPeer, 32)
+	c.IdleTimeout = cmp.Or(c.IdleTimeout, 5*time.Minute)
+	c.BackoffMin = cmp.Or(c.BackoffMin, 20*time.Millisecond)
+	c.BackoffMax = cmp.Or(c.BackoffMax, max(time.Second, c.BackoffMin))
 	if c.Clock == nil {
 		c.Clock = base.SystemClock{}
 	}

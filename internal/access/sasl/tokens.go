@@ -49,9 +49,7 @@ var _ access.Tokens = (*Tokens)(nil)
 // NewTokens returns a verifier. It loads a JWKS file immediately, and a JWKS URL on the first
 // token.
 func NewTokens(o TokenOptions) (*Tokens, error) {
-	if o.UserClaim == "" {
-		o.UserClaim = "sub"
-	}
+	o.UserClaim = cmp.Or(o.UserClaim, "sub")
 	o.ClockSkew = max(cmp.Or(o.ClockSkew, defaultSkew), 0)
 	if o.Refresh < 0 {
 		return nil, fmt.Errorf("JWKS refresh interval is negative: %v", o.Refresh)

@@ -4,12 +4,12 @@ package routing
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine"
-
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
 )
 
 // Leadership is a shard's leader in one Raft term, which is also the leader epoch of its
@@ -178,11 +178,7 @@ func (t *Leaders) Led(by base.NodeID) []Leadership {
 func (t *Leaders) All() []Leadership {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := make([]Leadership, 0, len(t.by))
-	for _, l := range t.by {
-		all = append(all, l)
-	}
-	return all
+	return slices.Collect(maps.Values(t.by))
 }
 
 // Next returns a channel that is closed at the next change.

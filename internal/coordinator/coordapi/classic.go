@@ -37,8 +37,7 @@ func (b *Server) joinGroup(ctx context.Context, c kafka.Client, req *kmsg.JoinGr
 	}
 	r, err := co.JoinGroup(ctx, join)
 	if err != nil {
-		var m *coordinator.MemberError
-		if errors.As(err, &m) && m.Member != "" {
+		if m, ok := errors.AsType[*coordinator.MemberError](err); ok && m.Member != "" {
 			resp.MemberID = m.Member
 		}
 		resp.ErrorCode, _ = b.errorFields(err)

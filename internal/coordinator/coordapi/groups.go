@@ -251,12 +251,7 @@ func (b *Server) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) km
 
 // containsFold reports whether list contains s, ignoring case. An empty list matches everything.
 func containsFold(list []string, s string) bool {
-	for _, l := range list {
-		if strings.EqualFold(l, s) {
-			return true
-		}
-	}
-	return len(list) == 0
+	return len(list) == 0 || slices.ContainsFunc(list, func(l string) bool { return strings.EqualFold(l, s) })
 }
 
 func (b *Server) deleteGroups(ctx context.Context, c kafka.Client, req *kmsg.DeleteGroupsRequest) kmsg.Response {

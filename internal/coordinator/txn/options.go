@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -102,29 +103,18 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	num := func(n *int, v int) {
-		if *n == 0 {
-			*n = v
-		}
-	}
 	if o.Clock == nil {
 		o.Clock = base.SystemClock{}
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.Partitions == 0 {
-		o.Partitions = 50
-	}
-	if o.MaxTimeout == 0 {
-		o.MaxTimeout = time.Hour
-	}
-	if o.IDExpiration == 0 {
-		o.IDExpiration = 7 * 24 * time.Hour
-	}
-	num(&o.MaxIDs, 100_000)
-	num(&o.MaxPartitions, 10_000)
-	num(&o.MaxBatchBytes, 512<<10)
+	o.Partitions = cmp.Or(o.Partitions, 50)
+	o.MaxTimeout = cmp.Or(o.MaxTimeout, time.Hour)
+	o.IDExpiration = cmp.Or(o.IDExpiration, 7*24*time.Hour)
+	o.MaxIDs = cmp.Or(o.MaxIDs, 100_000)
+	o.MaxPartitions = cmp.Or(o.MaxPartitions, 10_000)
+	o.MaxBatchBytes = cmp.Or(o.MaxBatchBytes, 512<<10)
 	return o
 }
 
