@@ -53,3 +53,11 @@ type listedRule struct {
 func listed(r *access.Rule) listedRule {
 	return listedRule{r.Resource.String(), r.User, r.Host, access.OperationText(r.Operation), !r.Deny}
 }
+
+func listedRules(rules []access.Rule) []listedRule {
+	out := make([]listedRule, len(rules))
+	for i := range rules {
+		out[i] = listed(&rules[i])
+	}
+	return out
+}

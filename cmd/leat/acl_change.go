@@ -85,11 +85,7 @@ func (a *app) aclAddCommand(verb string, deny bool) *cobra.Command {
 }
 
 func (a *app) printRules(rules []access.Rule, before string) error {
-	out := []listedRule{}
-	for i := range rules {
-		out = append(out, listed(&rules[i]))
-	}
-	return a.print(out, func(w io.Writer) {
+	return a.print(listedRules(rules), func(w io.Writer) {
 		for i := range rules {
 			row(w, before+accessadmin.FormatRule(&rules[i]))
 		}

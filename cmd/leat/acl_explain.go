@@ -53,8 +53,7 @@ func (a *app) aclExplainCommand() *cobra.Command {
 		d := access.NewRules(stored).Decide(want.User, host, access.Action{Operation: want.Operation, Type: want.Type, Name: want.Name})
 		result := explained{Allowed: d.Allowed}
 		if d.Rule != nil {
-			l := listed(d.Rule)
-			result.Rule = &l
+			result.Rule = new(listed(d.Rule))
 		}
 		return a.print(result, func(w io.Writer) {
 			word := "no"

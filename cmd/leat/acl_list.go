@@ -41,10 +41,7 @@ func (a *app) aclListCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		out := []listedRule{}
-		for i := range rules {
-			out = append(out, listed(&rules[i]))
-		}
+		out := listedRules(rules)
 		return a.print(out, func(w io.Writer) {
 			row(w, "RESOURCE", "USER", "HOST", "PERMISSION", "OPERATION")
 			for _, r := range out {

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/accessadmin"
 	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -179,7 +180,7 @@ func (s *backupSource) addGroups(ctx context.Context, set configuredSet) error {
 	})
 	var leftOut []error
 	for _, r := range resp.Resources {
-		switch err := annotate(kerr.ErrorForCode(r.ErrorCode), text(r.ErrorMessage), "group %q", r.ResourceName); {
+		switch err := annotate(kerr.ErrorForCode(r.ErrorCode), wire.String(r.ErrorMessage), "group %q", r.ResourceName); {
 		case denied(err):
 			leftOut = append(leftOut, err)
 		case errors.Is(err, kerr.InvalidRequest): // groups have no configs before Kafka 4

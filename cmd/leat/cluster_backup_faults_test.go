@@ -24,6 +24,7 @@ import (
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -162,7 +163,7 @@ func TestClusterBackupWithLaggingBroker(t *testing.T) {
 		req, resp := r.(*kmsg.MetadataRequest), *current
 		resp.Version, resp.Topics = req.Version, nil
 		for _, topic := range current.Topics {
-			named := slices.ContainsFunc(req.Topics, func(x kmsg.MetadataRequestTopic) bool { return text(x.Topic) == *topic.Topic })
+			named := slices.ContainsFunc(req.Topics, func(x kmsg.MetadataRequestTopic) bool { return wire.String(x.Topic) == *topic.Topic })
 			switch {
 			case !named && (req.Topics != nil || *topic.Topic == "new"):
 				continue

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // brokersAtOnce bounds the Metadata responses that a listing holds in memory.
@@ -123,7 +124,7 @@ func (l *topicListing) add(resp *kmsg.MetadataResponse) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if id := text(resp.ClusterID); l.cluster == "" {
+	if id := wire.String(resp.ClusterID); l.cluster == "" {
 		l.cluster = id
 	} else if id != l.cluster {
 		return fmt.Errorf("broker belongs to cluster %q, other brokers to %q", id, l.cluster)
@@ -134,7 +135,7 @@ func (l *topicListing) add(resp *kmsg.MetadataResponse) error {
 		}
 	}
 	for _, t := range resp.Topics {
-		name := text(t.Topic)
+		name := wire.String(t.Topic)
 		now, known := l.topics[name]
 		switch err := kerr.ErrorForCode(t.ErrorCode); {
 		case errors.Is(err, kerr.UnknownTopicOrPartition):

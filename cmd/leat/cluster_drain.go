@@ -36,12 +36,7 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the drain: the node keeps its replicas and is assigned new ones")
 	cmd.Flags().BoolVar(&wait, "wait", true, "wait until the node is empty")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "wait")
-	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
-		client, err := a.connect(ctx)
-		if err != nil {
-			return err
-		}
-		defer client.Close()
+	cmd.RunE = a.withConnection(func(ctx context.Context, client *kgo.Client, args []string) error {
 		node := nodeID(args[0])
 		// Kafka accepts any broker property and would ignore this one, so check that the broker
 		// reports it.

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // errNoDrain is returned for brokers that do not support draining.
@@ -78,7 +79,7 @@ func askAny(ctx context.Context, client *kgo.Client, last int32, req kmsg.Reques
 // setNodePropertyError returns the error in the response to an admin.SetNodeRequest.
 func setNodePropertyError(node int32, resp kmsg.Response) error {
 	for _, o := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
-		return annotate(kerr.ErrorForCode(o.ErrorCode), text(o.ErrorMessage), "node %d", node)
+		return annotate(kerr.ErrorForCode(o.ErrorCode), wire.String(o.ErrorMessage), "node %d", node)
 	}
 	return fmt.Errorf("node %d: %w", node, admin.ErrNoResult)
 }
@@ -98,7 +99,7 @@ func nodeProperties(ctx context.Context, client *kgo.Client, names []string, ids
 	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
 		id, err := strconv.ParseInt(r.ResourceName, 10, 32)
 		if err == nil {
-			err = annotate(kerr.ErrorForCode(r.ErrorCode), text(r.ErrorMessage), "node %s", r.ResourceName)
+			err = annotate(kerr.ErrorForCode(r.ErrorCode), wire.String(r.ErrorMessage), "node %s", r.ResourceName)
 		}
 		if err != nil {
 			errs = append(errs, err)
@@ -135,12 +136,4 @@ func (a *app) nodeStateOf(ctx context.Context, client *kgo.Client, node int32) (
 		err = fmt.Errorf("node %d: %w", node, admin.ErrNoResult)
 	}
 	return s, err
-}
-
-// text returns *s, or "" if s is nil.
-func text(s *string) string {
-	if s == nil {
-		return ""
-	}
-	return *s
 }

@@ -54,12 +54,7 @@ func (a *app) clusterReassignCommand() *cobra.Command {
 		}
 		return nil
 	}
-	cmd.RunE = a.runE(func(ctx context.Context, topics []string) error {
-		client, err := a.connect(ctx)
-		if err != nil {
-			return err
-		}
-		defer client.Close()
+	cmd.RunE = a.withConnection(func(ctx context.Context, client *kgo.Client, topics []string) error {
 		moves, err := a.planReassignment(ctx, client, topics, to)
 		if err != nil {
 			return err

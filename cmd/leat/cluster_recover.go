@@ -77,14 +77,9 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 		case err != nil:
 			return err
 		}
-		return a.printRecovery(r, time.Now())
+		return a.print(r, func(w io.Writer) { writeRecovery(w, r, time.Now()) })
 	})
 	return cmd
-}
-
-// printRecovery prints the surviving data, or the result of the recovery.
-func (a *app) printRecovery(r *recovery.Report, now time.Time) error {
-	return a.print(r, func(w io.Writer) { writeRecovery(w, r, now) })
 }
 
 func writeRecovery(w io.Writer, r *recovery.Report, now time.Time) {

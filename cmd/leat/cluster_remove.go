@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // removedNode is the JSON output of cluster remove.
@@ -58,7 +59,7 @@ func removeNode(ctx context.Context, client *kgo.Client, node int32) error {
 		return err
 	}
 	resp := result.(*kmsg.UnregisterBrokerResponse)
-	err = annotate(kerr.ErrorForCode(resp.ErrorCode), text(resp.ErrorMessage), "node %d", node)
+	err = annotate(kerr.ErrorForCode(resp.ErrorCode), wire.String(resp.ErrorMessage), "node %d", node)
 	if errors.Is(err, kerr.InvalidRequest) {
 		err = hintf(err, "run \"leat cluster drain %d\" first", node)
 	}

@@ -45,12 +45,7 @@ func (a *app) clusterReplicateCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&wait, "wait", true, "wait for the new replicas")
-	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
-		client, err := a.connect(ctx)
-		if err != nil {
-			return err
-		}
-		defer client.Close()
+	cmd.RunE = a.withConnection(func(ctx context.Context, client *kgo.Client, args []string) error {
 		if err := a.checkLeatCluster(ctx, client); err != nil {
 			return err
 		}

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // partitionShardsProperty lists the shard of each partition of a topic, in partition order. Only a
@@ -45,11 +47,11 @@ func askPartitionShards(ctx context.Context, client *kgo.Client, topics []string
 	for _, r := range resp.Resources {
 		answered[r.ResourceName] = true
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil && !errors.Is(err, kerr.TopicAuthorizationFailed) {
-			return nil, annotate(err, text(r.ErrorMessage), "shards of topic %q", r.ResourceName)
+			return nil, annotate(err, wire.String(r.ErrorMessage), "shards of topic %q", r.ResourceName)
 		}
 		i := slices.IndexFunc(r.Configs, func(p kmsg.DescribeConfigsResponseResourceConfig) bool { return p.Name == partitionShardsProperty })
 		if i >= 0 {
-			shards[r.ResourceName] = strings.Split(text(r.Configs[i].Value), ",")
+			shards[r.ResourceName] = strings.Split(wire.String(r.Configs[i].Value), ",")
 		}
 	}
 	return shards, missingResults("shards of topic", topics, answered)

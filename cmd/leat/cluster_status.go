@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // clusterStatus is the JSON output of cluster status.
@@ -87,14 +88,14 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 const statusSteps = 5
 
 func newClusterStatus(v clusterView) *clusterStatus {
-	s := &clusterStatus{Cluster: text(v.ClusterID), Controller: v.ControllerID, Quorum: v.ControllerID >= 0, Topics: len(v.Topics),
+	s := &clusterStatus{Cluster: wire.String(v.ClusterID), Controller: v.ControllerID, Quorum: v.ControllerID >= 0, Topics: len(v.Topics),
 		UnderReplicated: []unhealthyPartition{}, WithoutLeader: []unhealthyPartition{}, Transfers: []admin.Transfer{}, Troubles: []string{}, Unknown: []string{},
 		replicas: make(map[int32]int)}
 	// Without a quorum no controller fences a dead node, so the metadata still lists its replicas.
 	isDown := func(id int32) bool { return !s.Quorum && v.unreachable[id] != nil }
 	leaders := make(map[int32]int)
 	for _, t := range v.Topics {
-		name := text(t.Topic)
+		name := wire.String(t.Topic)
 		if t.ErrorCode != 0 || len(t.Partitions) == 0 {
 			s.addUnknown(cmp.Or(kerr.ErrorForCode(t.ErrorCode), admin.ErrNoResult), "partitions of topic %q", name)
 		}

@@ -45,12 +45,15 @@ const (
 	otherSetting // nested
 )
 
-// applyConfigFile sets flags from the config file, except those given on the command line. The file
+// applyFile sets flags from the config file, except those given on the command line. The file
 // is either a Kafka broker's properties file, or one YAML mapping from names to a scalar, a list or
 // a map of scalars. In both formats a setting uses the flag's name or Kafka's. Errors include the
 // file, line and setting name.
-func applyConfigFile(c *serveConfig, flags *pflag.FlagSet) error {
+func (c *serveConfig) applyFile(flags *pflag.FlagSet) error {
 	file := c.file
+	if file == "" {
+		return nil
+	}
 	settings, err := readConfigFile(file)
 	if err != nil {
 		return err

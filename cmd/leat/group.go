@@ -134,14 +134,12 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 	owner := make(map[base.TopicPartition]string)
 	commits.Each(func(o kadm.OffsetResponse) { owner[base.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = "" })
 	maps.Copy(owner, d.Owners())
-	topics := make(map[string]bool)
 	var names []string
 	for tp := range owner {
-		if !topics[tp.Topic] {
-			topics[tp.Topic] = true
-			names = append(names, tp.Topic)
-		}
+		names = append(names, tp.Topic)
 	}
+	slices.Sort(names)
+	names = slices.Compact(names)
 	var starts, ends kadm.ListedOffsets
 	if len(names) > 0 { // an empty list would mean all topics
 		var startsErr, endsErr error

@@ -38,12 +38,7 @@ func (p *producerFlags) add(cmd *cobra.Command) {
 
 // options returns the client's options, or a usageError.
 func (p *producerFlags) options() ([]kgo.Opt, error) {
-	i := slices.IndexFunc(compressions, func(c struct {
-		name  string
-		codec func() kgo.CompressionCodec
-	}) bool {
-		return c.name == p.compression
-	})
+	i := slices.Index(compressionNames(), p.compression)
 	if i < 0 {
 		return nil, usagef("--compression %q must be one of %s", p.compression, strings.Join(compressionNames(), ", "))
 	}

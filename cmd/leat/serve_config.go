@@ -162,11 +162,3 @@ func (c *serveConfig) logger(w io.Writer) (*slog.Logger, error) {
 	}
 	return nil, usagef("--log-format %q must be text or json", c.logFormat)
 }
-
-// applyFile sets the flags that were not given on the command line from --config.
-func (c *serveConfig) applyFile(flags *pflag.FlagSet) error {
-	if c.file == "" {
-		return nil
-	}
-	return applyConfigFile(c, flags)
-}

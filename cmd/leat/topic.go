@@ -63,9 +63,3 @@ func awaitTopics(ctx context.Context, adm *kadm.Client, names []string, changed 
 		}
 	}
 }
-
-// replicationFactor returns the topic's replica count. Partitions differ only during a
-// reassignment.
-func replicationFactor(d *kadm.TopicDetail) int {
-	return d.Partitions.NumReplicas()
-}

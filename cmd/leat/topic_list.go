@@ -36,7 +36,7 @@ func (a *app) topicListCommand() *cobra.Command {
 		}
 		topics := []listedTopic{}
 		for _, d := range details.Sorted() {
-			topics = append(topics, listedTopic{d.Topic, len(d.Partitions), replicationFactor(&d), d.IsInternal})
+			topics = append(topics, listedTopic{d.Topic, len(d.Partitions), d.Partitions.NumReplicas(), d.IsInternal})
 		}
 		err := a.print(topics, func(w io.Writer) {
 			row(w, "TOPIC", "PARTITIONS", "REPLICAS")

@@ -13,7 +13,6 @@ import (
 
 // webServer is an HTTP server.
 type webServer struct {
-	name   string // for error messages
 	url    string
 	server *http.Server
 	ended  context.Context // done when the server has stopped, for any reason
@@ -23,7 +22,7 @@ type webServer struct {
 // startWeb serves handler until close is called. path completes the reported URL. t, if not nil, is
 // used only on non-loopback addresses.
 func startWeb(ctx context.Context, name string, ln net.Listener, t *tls.Config, path string, handler http.Handler, logger *slog.Logger) *webServer {
-	s := &webServer{name: name, url: "http://" + ln.Addr().String() + path}
+	s := &webServer{url: "http://" + ln.Addr().String() + path}
 	if tcp, ok := ln.Addr().(*net.TCPAddr); t != nil && (!ok || !tcp.IP.IsLoopback()) {
 		ln = tls.NewListener(ln, t.Clone())
 		s.url = "https://" + ln.Addr().String() + path
