@@ -16,9 +16,6 @@ type Partition interface {
 	Local() (*store.Partition, error)
 	LogStart() base.Offset
 	HighWatermark() base.Offset
-	SizeBytes() int64
-	Records() int64
-	MaxTimestamp() int64
 	// Bounds asks the nearest replica, LeaderBounds the leader.
 	Bounds(ctx context.Context) (low, end base.Offset, err error)
 	LeaderBounds(ctx context.Context) (low, end base.Offset, err error)

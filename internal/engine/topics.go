@@ -20,7 +20,6 @@ type Topics interface {
 	AddPartitions(ctx context.Context, id TopicID, total func(now int) (int, error)) error
 	DeleteTopic(ctx context.Context, id TopicID) error
 	ReserveProducerIDs(ctx context.Context) (first int64, err error)
-	ClusterID(ctx context.Context) (string, error)
 
 	// Infos describes a topic's partitions or, with stored, only the local ones. It opens no
 	// partition.

@@ -196,9 +196,6 @@ func get[T any](p *partition, fn func(*store.Partition) T) (v T) {
 
 func (p *partition) LogStart() base.Offset      { return get(p, (*store.Partition).LogStart) }
 func (p *partition) HighWatermark() base.Offset { return get(p, (*store.Partition).HighWatermark) }
-func (p *partition) SizeBytes() int64           { return get(p, (*store.Partition).SizeBytes) }
-func (p *partition) Records() int64             { return get(p, (*store.Partition).Records) }
-func (p *partition) MaxTimestamp() int64        { return get(p, (*store.Partition).MaxTimestamp) }
 
 func (p *partition) Bounds(context.Context) (low, end base.Offset, err error) {
 	r, err := p.Local()
