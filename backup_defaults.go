@@ -98,7 +98,7 @@ func (l *Log) offsetsRetention() time.Duration {
 	if d := l.cfg.Groups.OffsetsRetention; d != 0 {
 		return d
 	}
-	restored := l.engine.Configured(raftmeta.Resource{Kind: raftmeta.ResourceNode})[properties.RestoredOffsetsRetention]
+	restored := l.configs.Configured(raftmeta.Resource{Kind: raftmeta.ResourceNode})[properties.RestoredOffsetsRetention]
 	if restored == "" {
 		return properties.DefaultOffsetsRetention
 	}

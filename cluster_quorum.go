@@ -29,7 +29,7 @@ func (l *Log) Ready(ctx context.Context) error {
 	if err := l.store.Failure(); err != nil {
 		return l.mapError(err)
 	}
-	return l.mapError(l.engine.CheckQuorum(ctx))
+	return l.mapError(l.members.CheckQuorum(ctx))
 }
 
 // quorumAlerts returns alerts for lost metadata and partition quorums.

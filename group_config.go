@@ -123,7 +123,7 @@ func groupSettings(set map[string]string) (session, heartbeat time.Duration) {
 
 // groupSettings returns the values set for a group through the Kafka admin API; 0 means not set.
 func (l *Log) groupSettings(group string) (session, heartbeat time.Duration) {
-	return groupSettings(l.engine.Configured(raftmeta.Resource{Kind: raftmeta.ResourceGroup, Name: group}))
+	return groupSettings(l.configs.Configured(raftmeta.Resource{Kind: raftmeta.ResourceGroup, Name: group}))
 }
 
 // checkGroupConfigs returns a *ConfigError if a group's settings are invalid.

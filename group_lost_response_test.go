@@ -60,10 +60,10 @@ func TestClusterGroupAssignmentResponseLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l, unsure := unknownOutcomeCluster(t)
-		a := memberOf(t, l, l.engine.Groups(nil))
+		a := memberOf(t, l, l.groupBackend.Groups(nil))
 		require.NoError(t, a.reconcile(t.Context()))
 		require.Equal(t, parts("t", 0, 1), a.Assignment())
-		b := memberOf(t, l, l.engine.Groups(nil))
+		b := memberOf(t, l, l.groupBackend.Groups(nil))
 		require.NoError(t, a.heartbeat(t.Context())) // a must revoke one partition
 		require.NoError(t, a.reconcile(t.Context()))
 		require.Len(t, a.Assignment(), 1)
@@ -85,9 +85,9 @@ func TestClusterGroupRetriedHeartbeatDoesNotFence(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l, unsure := unknownOutcomeCluster(t)
-		a := memberOf(t, l, l.engine.Groups(nil))
+		a := memberOf(t, l, l.groupBackend.Groups(nil))
 		require.NoError(t, a.reconcile(t.Context()))
-		b := memberOf(t, l, l.engine.Groups(nil))
+		b := memberOf(t, l, l.groupBackend.Groups(nil))
 		require.NoError(t, b.sendLeave(t.Context()))
 		unsure.Store(true)
 		require.NoError(t, a.heartbeat(t.Context())) // a new epoch, nothing else

@@ -21,15 +21,15 @@ func (t kafkaTopic) UniqueID() [16]byte { return t.id }
 func (t kafkaTopic) IsInternal() bool { return isInternalTopic(t.name) }
 
 func (t kafkaTopic) Placements() []kafka.Placement {
-	return t.log.engine.Placements(engine.TopicID(t.id))
+	return t.log.broker.Placements(engine.TopicID(t.id))
 }
 
 func (t kafkaTopic) Locate(partition int32) (kafka.Location, error) {
 	p, err := t.Partition(partition)
 	if err != nil {
-		return kafka.Location{Leader: t.log.engine.NodeID()}, err
+		return kafka.Location{Leader: t.log.broker.NodeID()}, err
 	}
-	return t.log.engine.Locate(p.at)
+	return t.log.broker.Locate(p.at)
 }
 
 func (t kafkaTopic) Resting(partition int32) (kafka.Resting, bool) {
@@ -37,7 +37,7 @@ func (t kafkaTopic) Resting(partition int32) (kafka.Resting, bool) {
 	if err != nil {
 		return kafka.Resting{}, false
 	}
-	return t.log.engine.Resting(p.at)
+	return t.log.broker.Resting(p.at)
 }
 
 func (t kafkaTopic) Sizes(ctx context.Context) (sizes []kafka.ReplicaSize, err error) {
@@ -48,7 +48,7 @@ func (t kafkaTopic) Sizes(ctx context.Context) (sizes []kafka.ReplicaSize, err e
 	partitions := t.state.Load().partitions
 	sizes = make([]kafka.ReplicaSize, 0, len(partitions))
 	for _, p := range partitions {
-		if r, ok := t.log.engine.Resting(p.at); ok {
+		if r, ok := t.log.broker.Resting(p.at); ok {
 			sizes = append(sizes, kafka.ReplicaSize{Partition: p.number, Bytes: r.Bytes})
 			continue
 		}

@@ -55,7 +55,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	if fn == nil {
 		return errNoFunction // fail now, not at the first record
 	}
-	if err := l.engine.CheckCommit(ctx); err != nil {
+	if err := l.committer.CheckCommit(ctx); err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancelCause(ctx)
@@ -66,7 +66,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	for i := range p.rounds {
 		do := l.updates.New()
 		do.BeforeReads = p.steps.Settle
-		do.View = func() (engine.Rows, error) { return l.engine.Rows(ctx, p.again) }
+		do.View = func() (engine.Rows, error) { return l.committer.Rows(ctx, p.again) }
 		p.rounds[i].do = do
 	}
 	p.round = &p.rounds[0]
@@ -358,7 +358,7 @@ func (p *processing) redo(ctx context.Context, held []heldRecord) error {
 	case 1:
 		return p.single(ctx, held[0])
 	}
-	if err := p.log.engine.AwaitRetry(ctx, 1); err != nil {
+	if err := p.log.committer.AwaitRetry(ctx, 1); err != nil {
 		return err
 	}
 	defer func() { p.again = false }()
@@ -406,7 +406,7 @@ func (p *processing) single(ctx context.Context, h heldRecord) error {
 	defer func() { p.again = false }()
 	var nesting nestedConflicts
 	for tries := 1; ; tries++ {
-		if err := p.log.engine.AwaitRetry(ctx, tries); err != nil {
+		if err := p.log.committer.AwaitRetry(ctx, tries); err != nil {
 			return err
 		}
 		if err := nesting.err(); err != nil {

@@ -163,7 +163,7 @@ func (t *Table) newScan(ctx context.Context, from, to []byte) (*tableScan, error
 	if err != nil {
 		return nil, err
 	}
-	view, err := l.engine.Rows(ctx, true)
+	view, err := l.committer.Rows(ctx, true)
 	if err != nil {
 		return nil, t.mapError(err)
 	}

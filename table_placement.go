@@ -58,7 +58,7 @@ func (p *Partition) scanPlacement(ctx context.Context, scan *placementScan, part
 	if _, err := p.at.Local(); err != nil && !errors.Is(err, engine.ErrNoReplica) { // opens the partition for the view
 		return nil, err
 	}
-	view, err := p.topic.log.engine.Rows(ctx, true)
+	view, err := p.topic.log.committer.Rows(ctx, true)
 	if err != nil {
 		return nil, err
 	}

@@ -35,7 +35,7 @@ func (t *transactions) get(ctx context.Context, create bool) (*txn.Coordinator, 
 		return c, nil
 	}
 	c, err := txn.New(txn.Options{
-		Logs:          t.log.engine.TransactionLog,
+		Logs:          t.log.txnBackend.TransactionLog,
 		NewProducerID: t.log.producerIDs.Next,
 		MaxTimeout:    t.log.cfg.MaxTransactionTimeout,
 		Clock:         t.log.cfg.Clock,

@@ -50,7 +50,7 @@ func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	if fn == nil {
 		return errNoFunction
 	}
-	if err := l.engine.CheckCommit(ctx); err != nil {
+	if err := l.committer.CheckCommit(ctx); err != nil {
 		return err
 	}
 	var nesting nestedConflicts
@@ -63,7 +63,7 @@ func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 			return ErrClosed
 		}
 		tries++
-		if err := cmp.Or(nesting.err(), l.engine.AwaitRetry(ctx, tries)); err != nil {
+		if err := cmp.Or(nesting.err(), l.committer.AwaitRetry(ctx, tries)); err != nil {
 			return err
 		}
 	}
@@ -73,7 +73,7 @@ func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 // if the previous attempt conflicted.
 func (l *Log) tryUpdate(ctx context.Context, fn func(tx *Tx) error, again bool, nesting *nestedConflicts) (err error) {
 	tx := &Tx{log: l, ctx: ctx, do: l.updates.New()}
-	tx.do.View = func() (engine.Rows, error) { return l.engine.Rows(ctx, again) }
+	tx.do.View = func() (engine.Rows, error) { return l.committer.Rows(ctx, again) }
 	stored := false
 	defer func() { err = cmp.Or(err, l.mapError(tx.do.EndReads(!stored))) }()
 	enclosing, err := tx.runUpdate(fn)
@@ -98,7 +98,7 @@ func (l *Log) tryUpdate(ctx context.Context, fn func(tx *Tx) error, again bool, 
 		if tx.member != nil {
 			return tx.member.commitWith(ctx, list, seen, tx.marks)
 		}
-		_, err := l.engine.Commit(ctx, list, seen, nil)
+		_, err := l.committer.Commit(ctx, list, seen, nil)
 		return l.mapError(err)
 	})
 }
@@ -142,7 +142,7 @@ func (l *Log) unlessChanged(ctx context.Context, do *produce.Update, failed bool
 	unseen := batches.Add(do)
 	if unseen == nil {
 		unseen = batches.Store(func(list []*engine.Append, seen engine.Seen) error {
-			_, err := l.engine.Commit(ctx, list, seen, nil)
+			_, err := l.committer.Commit(ctx, list, seen, nil)
 			return l.mapError(err)
 		})
 	}

@@ -24,15 +24,16 @@ type Transactions struct {
 	Coordinator func(ctx context.Context, create bool) (*txn.Coordinator, error)
 	// GroupPartition returns a group's partition of __consumer_offsets.
 	GroupPartition func(ctx context.Context, group string) (int32, error)
-	// Engine finds the coordinator of a transactional id, writes markers without consulting that
-	// coordinator, and pauses commits.
+	// Engine finds the coordinator of a transactional id, and writes markers without consulting that
+	// coordinator.
 	Engine interface {
 		TransactionCoordinatorOf(ctx context.Context, id string) (node int32, err error)
 		Admit(ctx context.Context, req *txn.AddRequest, here func(ctx context.Context, req *txn.AddRequest) error) error
 		WriteMarkers(ctx context.Context, list []txn.Markers) [][]error
-		HoldCommits(ctx context.Context, on bool) error
 	}
-	Code func(error) kafka.Code
+	// HoldCommits pauses or resumes commits.
+	HoldCommits func(ctx context.Context, on bool) error
+	Code        func(error) kafka.Code
 }
 
 var _ kafka.Transactions = (*Transactions)(nil)
@@ -44,7 +45,7 @@ func (t *Transactions) CoordinatorOf(ctx context.Context, id string) (int32, err
 
 // Hold implements kafka.Transactions.
 func (t *Transactions) Hold(ctx context.Context, on bool) error {
-	return t.Engine.HoldCommits(ctx, on)
+	return t.HoldCommits(ctx, on)
 }
 
 // Serve implements kafka.Transactions.
