@@ -59,7 +59,7 @@ func errorText(err error) string {
 	var causes []error
 	switch e := err.(type) {
 	case *flagError:
-		return e.rewrite(errorText(e.err))
+		return nameFlags(errorText(e.err), e.dir)
 	case interface{ Unwrap() []error }:
 		causes = e.Unwrap()
 	case interface{ Unwrap() error }:

@@ -153,7 +153,7 @@ func (c *serveConfig) logger(w io.Writer) (*slog.Logger, error) {
 	if err := level.UnmarshalText([]byte(c.logLevel)); err != nil {
 		return nil, usagef("--log-level %q must be debug, info, warn or error", c.logLevel)
 	}
-	o := &slog.HandlerOptions{Level: level}
+	o := &slog.HandlerOptions{Level: level, ReplaceAttr: c.attrWithFlagNames}
 	switch c.logFormat {
 	case "text":
 		return slog.New(slog.NewTextHandler(w, o)), nil

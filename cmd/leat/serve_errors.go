@@ -1,14 +1,18 @@
 package main
 
 import (
+	"fmt"
+	"log/slog"
 	"regexp"
 	"strings"
 )
 
-// fieldFlags maps the Go names in the library's errors to the flags of serve that set them.
+// fieldFlags maps the Go names in the library's errors and log messages to the flags of serve that set them.
 var fieldFlags = map[string]string{
 	"Dir":                   "--dir",
 	"InMemory":              "--in-memory",
+	"AutoCreateTopics":      "--auto-create-topics",
+	"Log.CreateTopic":       `"leat topic create"`,
 	"CacheBytes":            "--cache-bytes",
 	"TailCacheBytes":        "--tail-cache-bytes",
 	"MemTableBytes":         "--memtable-bytes",
@@ -68,8 +72,7 @@ var fieldFlags = map[string]string{
 // which may be a path or a qualified name.
 var errorWord = regexp.MustCompile(`"([A-Z][\w.]*)(\[\d+\])?" = |"(?:[^"\\]|\\.)*"|[\w./-]*\w`)
 
-// flagError is an error of the library whose text names flags instead of Go fields. Quoted values
-// and paths are left as they are.
+// flagError is an error of the library whose text names flags instead of Go fields.
 type flagError struct {
 	err error
 	dir string // --dir, which errors do not quote
@@ -77,16 +80,20 @@ type flagError struct {
 
 func (e *flagError) Unwrap() error { return e.err }
 
-func (e *flagError) Error() string { return e.rewrite(e.err.Error()) }
+func (e *flagError) Error() string { return nameFlags(e.err.Error(), e.dir) }
 
-func (e *flagError) rewrite(text string) string {
-	// No flag sets Login, and one message already names the flag for Join.
-	text = strings.NewReplacer("field Tokens", "Tokens", "Tokens or Login", "Tokens", "Join (--join)", "Join").Replace(text)
-	return errorWord.ReplaceAllStringFunc(text, func(word string) string {
+// withoutFlag removes the Go names that no flag sets, and those whose flag the text already names.
+var withoutFlag = strings.NewReplacer("field Tokens", "Tokens", "Tokens or Login", "Tokens", "Join (--join)", "Join",
+	"--admin or WithKafkaAccess", "--admin", ", Limits.MemoryBytesPerAddr", "")
+
+// nameFlags replaces the Go names in a text of the library by flags. Quoted values and paths, which
+// include dir, are left as they are.
+func nameFlags(text, dir string) string {
+	return errorWord.ReplaceAllStringFunc(withoutFlag.Replace(text), func(word string) string {
 		if m := errorWord.FindStringSubmatch(word); m[1] != "" {
 			return flagOf(m[1]) + m[2] + " = "
 		}
-		if word[0] < 'A' || word[0] > 'Z' || strings.Contains(e.dir, word) {
+		if word[0] < 'A' || word[0] > 'Z' || strings.Contains(dir, word) {
 			return word
 		}
 		return flagOf(word)
@@ -109,4 +116,17 @@ func (c *serveConfig) withFlagNames(err error) error {
 		return nil
 	}
 	return &flagError{err, c.dir}
+}
+
+// attrWithFlagNames is the slog.HandlerOptions.ReplaceAttr of serve. It rewrites only the library's
+// own texts: the message, errors and the name of a limit. Other attributes hold names and values
+// that users chose.
+func (c *serveConfig) attrWithFlagNames(_ []string, a slog.Attr) slog.Attr {
+	if err, ok := a.Value.Any().(error); ok {
+		return slog.String(a.Key, nameFlags(fmt.Sprint(err), c.dir))
+	}
+	if a.Value.Kind() == slog.KindString && (a.Key == slog.MessageKey || a.Key == "err" || a.Key == "limit") {
+		return slog.String(a.Key, nameFlags(a.Value.String(), c.dir))
+	}
+	return a
 }

@@ -67,6 +67,19 @@ func TestFlagErrorText(t *testing.T) {
 	require.Equal(t, "set --join\nclose failed", errorText(joined))
 }
 
+func TestServeLogsNameFlags(t *testing.T) {
+	for _, format := range []string{"text", "json"} {
+		var out strings.Builder
+		logger, err := (&serveConfig{logLevel: "info", logFormat: format}).logger(&out)
+		require.NoError(t, err)
+		logger.With("node", 1).Warn("add the other nodes to the seeds, or set Join", "limit", "Limits.ConnectionsPerAddr", "topic", "Seeds",
+			"err", errors.New("timed out (Limits.RequestTimeout, Limits.MemoryBytes, Limits.MemoryBytesPerAddr)"))
+		for _, want := range []string{"or set --join", "--max-connections-per-address", "Seeds", "timed out (--request-timeout, --max-memory-bytes)"} {
+			require.Contains(t, out.String(), want, format)
+		}
+	}
+}
+
 func TestFieldFlagsExist(t *testing.T) {
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	new(serveConfig).addFlags(flags)

@@ -19,9 +19,9 @@ var (
 	// ErrAddressChanged fails requests that are in flight to a node's previous address.
 	ErrAddressChanged = errors.New("node address changed")
 	// ErrTimeout means that no response arrived in time.
-	ErrTimeout = errors.New("no response within Config.Timeout")
+	ErrTimeout = errors.New("request timed out")
 	// ErrConnectTimeout means that no connection was established in time.
-	ErrConnectTimeout = errors.New("no connection within Config.ConnectTimeout")
+	ErrConnectTimeout = errors.New("connection attempt timed out")
 	// ErrDisconnected fails the pending requests to a node when Disconnect is called.
 	ErrDisconnected = errors.New("disconnected because the node is known to be down")
 	// ErrMalformed means that a response violates the Kafka protocol.

@@ -38,7 +38,7 @@ func (c *conn) readFrame(correlation int32, limit int) ([]byte, error) {
 	case got != correlation:
 		return nil, fmt.Errorf("%w: response has correlation id %d, not %d", ErrMalformed, got, correlation)
 	case n > int64(limit):
-		return nil, fmt.Errorf("%w: %d bytes, the limit is %d (Config.MaxResponseBytes)", ErrResponseTooLarge, n, limit)
+		return nil, fmt.Errorf("%w: %d bytes, the limit is %d", ErrResponseTooLarge, n, limit)
 	}
 	size := int(n) - 4
 	body := make([]byte, 0, min(size, frameBytesFirst))
