@@ -54,9 +54,9 @@ func TestClosed(t *testing.T) {
 	for _, err := range g.Records(t.Context()) {
 		require.ErrorIs(t, err, ErrClosed)
 	}
-	told := make(chan error, 1)
-	p.Produce(t.Context(), Record{Topic: "t"}, func(_ RecordMetadata, err error) { told <- err })
-	require.ErrorIs(t, <-told, ErrClosed)
+	reported := make(chan error, 1)
+	p.Produce(t.Context(), Record{Topic: "t"}, func(_ RecordMetadata, err error) { reported <- err })
+	require.ErrorIs(t, <-reported, ErrClosed)
 }
 
 // arguments returns plausible arguments for a function of type f.
@@ -125,10 +125,10 @@ func TestRecordsEndWhileTheLogCloses(t *testing.T) {
 	}
 	closing(true)
 	defer closing(false)
-	told := 0
+	reported := 0
 	for _, err := range c.Records(t.Context()) {
 		require.ErrorIs(t, err, ErrClosed)
-		told++
-		require.Equal(t, 1, told)
+		reported++
+		require.Equal(t, 1, reported)
 	}
 }

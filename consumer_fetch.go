@@ -377,9 +377,9 @@ func (c *Consumer) noteErrorLocked(p *assignedPartition, err error) bool {
 			}
 		}
 	}
-	tell := p.failure.Failed(err, ErrTopicDeleted)
-	if !tell {
+	report := p.failure.Failed(err, ErrTopicDeleted)
+	if !report {
 		c.inBackoffLocked(p.failure)
 	}
-	return tell
+	return report
 }

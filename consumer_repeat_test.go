@@ -33,7 +33,7 @@ func TestConsumerRepeatsPersistentErrorsWithBackoff(t *testing.T) {
 			func(t *testing.T, _ *Log, c *Consumer) { require.NoError(t, c.Seek(tp, 2)) },
 			ErrOffsetOutOfRange,
 		},
-		"damage that is repaired": {
+		"repaired corruption": {
 			func(_ *testing.T, _ *Log, c *Consumer) {
 				c.assigned[tp].r = &corruptReader{Reader: c.assigned[tp].r, from: 0, to: 2}
 			},

@@ -40,8 +40,8 @@ func TestCorruptionAffectsOneTopic(t *testing.T) {
 		at, err := disk.Flip(file)
 		require.NoError(t, err)
 		what := fmt.Sprintf("%s at %d", file, at)
-		told := make(chan Damage, 100)
-		l, err := Open(t.Context(), Config{fs: disk.FS(), Hooks: Hooks{DataDamaged: func(d Damage) { told <- d }}})
+		reported := make(chan Damage, 100)
+		l, err := Open(t.Context(), Config{fs: disk.FS(), Hooks: Hooks{DataDamaged: func(d Damage) { reported <- d }}})
 		require.NoError(t, err, what)
 		bad := ""
 		for _, name := range names {
@@ -63,7 +63,7 @@ func TestCorruptionAffectsOneTopic(t *testing.T) {
 		}
 		if bad != "" {
 			suffered[bad] = true
-			d := <-told
+			d := <-reported
 			if d.File != "" { // File is empty if leat's own checksum found the corruption, or Pebble names no file
 				require.Equal(t, path.Base(file), path.Base(d.File), what)
 			}

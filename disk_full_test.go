@@ -43,9 +43,9 @@ func TestFullDisk(t *testing.T) {
 	require.ErrorIs(t, err, syscall.ENOSPC)
 	require.ErrorIs(t, <-failed, syscall.ENOSPC)
 
-	told := make(chan error, 1)
-	p.Produce(t.Context(), Record{Topic: "t"}, func(_ RecordMetadata, err error) { told <- err })
-	require.ErrorIs(t, <-told, ErrStorageFailed)
+	reported := make(chan error, 1)
+	p.Produce(t.Context(), Record{Topic: "t"}, func(_ RecordMetadata, err error) { reported <- err })
+	require.ErrorIs(t, <-reported, ErrStorageFailed)
 	part, err := topic.Partition(0)
 	require.NoError(t, err)
 	for name, write := range map[string]func(ctx context.Context) error{

@@ -191,13 +191,13 @@ func TestGroupLostWhileClosing(t *testing.T) {
 // The first group creates the offsets topic, which calls a hook.
 func TestHooksMayListGroups(t *testing.T) {
 	var l *Log
-	told := make(chan string, 10)
+	reported := make(chan string, 10)
 	l = openTest(t, Config{Hooks: Hooks{TopicCreated: func(name string) {
 		groups, err := l.Groups(context.Background())
-		told <- fmt.Sprint(name, groups, err)
+		reported <- fmt.Sprint(name, groups, err)
 	}}})
 	g := mustJoin(t, l, "g", []string{"t"})
-	require.Equal(t, "__consumer_offsets[] <nil>", await(t, told))
+	require.Equal(t, "__consumer_offsets[] <nil>", await(t, reported))
 	require.NoError(t, g.Close())
 }
 

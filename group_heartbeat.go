@@ -138,12 +138,12 @@ func (g *ConsumerGroup) polls() bool { return g.inside.Load() || g.consumer.poll
 func (g *ConsumerGroup) report(err error) {
 	err = g.log.mapGroupError(err)
 	g.mu.Lock()
-	tell := g.reported.Failed(err, ErrTopicDeleted)
-	if tell {
+	due := g.reported.Failed(err, ErrTopicDeleted)
+	if due {
 		g.pendingErr = err
 	}
 	g.mu.Unlock()
-	if tell {
+	if due {
 		g.log.cfg.Logger.Warn("group member request failed", "group", g.group, "member", g.id, "err", err)
 		g.triggerReconcile()
 	}
@@ -222,9 +222,9 @@ func (g *ConsumerGroup) sendHeartbeat(ctx context.Context) error {
 	if joins {
 		g.lost = nil
 	}
-	news := resp.Assignment != nil && g.setTargetLocked(resp.Assignment.Topics)
+	changed := resp.Assignment != nil && g.setTargetLocked(resp.Assignment.Topics)
 	g.mu.Unlock()
-	if news || g.unstable.Load() {
+	if changed || g.unstable.Load() {
 		g.triggerReconcile()
 	}
 	return nil

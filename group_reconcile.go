@@ -66,10 +66,10 @@ func (g *ConsumerGroup) reconcileOnce(ctx context.Context) (again bool, _ error)
 		g.mu.Unlock()
 		return false, ErrClosed
 	case g.state == memberLost:
-		lost, untold := g.lost, g.unreportedLost
+		lost, unreported := g.lost, g.unreportedLost
 		g.state, g.unreportedLost = memberOut, nil
 		g.mu.Unlock()
-		if err := g.call(ctx, "OnLost", g.cfg.onLost, untold); err != nil {
+		if err := g.call(ctx, "OnLost", g.cfg.onLost, unreported); err != nil {
 			return false, errors.Join(lost, err)
 		}
 		return false, lost
@@ -124,16 +124,16 @@ func (g *ConsumerGroup) revoke(ctx context.Context, tps []TopicPartition) error 
 	if len(tps) == 0 {
 		return nil
 	}
-	var told []TopicPartition
+	var revoking []TopicPartition
 	g.mu.Lock()
 	for _, tp := range tps {
 		if o := g.owned[tp]; o != nil && !o.revoking {
 			o.revoking = true
-			told = append(told, tp)
+			revoking = append(revoking, tp)
 		}
 	}
 	g.mu.Unlock()
-	panicked := g.call(ctx, "OnRevoked", g.cfg.onRevoked, told)
+	panicked := g.call(ctx, "OnRevoked", g.cfg.onRevoked, revoking)
 
 	// Callbacks get the caller's context, which outlives them; only the requests are bounded.
 	bounded, done := g.whileOpen(ctx)
@@ -257,12 +257,12 @@ func (g *ConsumerGroup) dropDeleted() {
 // depart revokes all partitions and leaves the group. The caller holds g.pollLock.
 func (g *ConsumerGroup) depart(ctx context.Context) error {
 	g.mu.Lock()
-	told := sortedPartitions(g.owned, func(o *ownedPartition) bool { return !o.revoking })
+	revoking := sortedPartitions(g.owned, func(o *ownedPartition) bool { return !o.revoking })
 	for _, o := range g.owned {
 		o.revoking = true
 	}
 	g.mu.Unlock()
-	err := g.call(ctx, "OnRevoked", g.cfg.onRevoked, told)
+	err := g.call(ctx, "OnRevoked", g.cfg.onRevoked, revoking)
 
 	g.requestLock <- struct{}{} // released by its holder within groupCallTimeout; see whileOpen
 	defer g.unlockRequests()
@@ -271,14 +271,14 @@ func (g *ConsumerGroup) depart(ctx context.Context) error {
 	err = errors.Join(err, g.sendCommit(bounded, g.dirty(nil)))
 	g.consumer.unassign(g.consumer.Assignment()...)
 	g.mu.Lock()
-	state, lost, untold := g.state, g.lost, g.unreportedLost
+	state, lost, unreported := g.state, g.lost, g.unreportedLost
 	g.state, g.marked, g.pendingErr, g.unreportedLost = memberLeft, nil, nil, nil
 	g.log.groups.revoked.Add(int64(len(g.owned)))
 	clear(g.owned)
 	g.mu.Unlock()
 	switch state {
 	case memberLost:
-		err = errors.Join(err, g.call(ctx, "OnLost", g.cfg.onLost, untold))
+		err = errors.Join(err, g.call(ctx, "OnLost", g.cfg.onLost, unreported))
 		if !errors.Is(err, ErrMemberLost) {
 			err = errors.Join(lost, err)
 		}

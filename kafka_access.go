@@ -344,11 +344,11 @@ func (a *KafkaAccess) functions(p *access.Policy) {
 	}
 	if a.Denied != nil {
 		p.Denied = func(d access.Denial) {
-			told := KafkaDenial{Who: KafkaIdentity{User: d.Who.User, Host: d.Host, Expires: d.Who.Expires}, Reason: d.Reason}
+			denial := KafkaDenial{Who: KafkaIdentity{User: d.Who.User, Host: d.Host, Expires: d.Who.Expires}, Reason: d.Reason}
 			if d.Action != (access.Action{}) {
-				told.Action = kafkaAction(d.Action)
+				denial.Action = kafkaAction(d.Action)
 			}
-			a.Denied(told)
+			a.Denied(denial)
 		}
 	}
 }
@@ -396,8 +396,8 @@ func (l *Log) ensureAdmin(ctx context.Context, o *kafka.Options) error {
 		_, plain := p.PlainUsers[name]
 		return plain || len(users[name]) > 0 || p.Anonymous && name == access.Anonymous.User
 	}
-	anybody := p.Anonymous || len(p.PlainUsers) > 0 || len(users) > 0
-	if slices.ContainsFunc(p.SuperUsers, exists) || p.AllowWithoutRule && anybody {
+	anyUser := p.Anonymous || len(p.PlainUsers) > 0 || len(users) > 0
+	if slices.ContainsFunc(p.SuperUsers, exists) || p.AllowWithoutRule && anyUser {
 		return nil
 	}
 	return errNoAdmin

@@ -160,7 +160,7 @@ func (p *processing) run(ctx context.Context) (err error) {
 
 // configure is applied as the member's last option.
 func (p *processing) configure(c *groupConfig) {
-	told := c.onRevoked
+	onRevoked := c.onRevoked
 	c.autoCommit = 0
 	c.toleratedTimeouts = 5 // an error ends Process, and a failover must not
 	c.consumer.beforeWait = p.beforeWait
@@ -168,8 +168,8 @@ func (p *processing) configure(c *groupConfig) {
 	c.onRevoked = func(ctx context.Context, tps []TopicPartition) {
 		_ = p.steps.Settle() // the next step, or end, returns the error
 		p.err = cmp.Or(p.err, p.flush(ctx))
-		if told != nil {
-			told(ctx, tps)
+		if onRevoked != nil {
+			onRevoked(ctx, tps)
 		}
 	}
 }

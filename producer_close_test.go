@@ -19,13 +19,13 @@ func TestProduceConcurrentWithClose(t *testing.T) {
 		mustTopic(t, l, "t", TopicConfig{})
 		p, err := l.NewProducer()
 		require.NoError(t, err)
-		var produced, told atomic.Int64
+		var produced, reported atomic.Int64
 		var wg sync.WaitGroup
 		for range 4 {
 			wg.Go(func() {
 				for range 200 {
 					produced.Add(1)
-					p.Produce(context.Background(), Record{Topic: "t"}, func(RecordMetadata, error) { told.Add(1) })
+					p.Produce(context.Background(), Record{Topic: "t"}, func(RecordMetadata, error) { reported.Add(1) })
 				}
 			})
 		}
@@ -33,6 +33,6 @@ func TestProduceConcurrentWithClose(t *testing.T) {
 		wg.Wait()
 		require.NoError(t, p.Close(), "which waits for the callbacks that came later")
 		require.NoError(t, l.Close())
-		require.Equal(t, produced.Load(), told.Load())
+		require.Equal(t, produced.Load(), reported.Load())
 	}
 }

@@ -95,7 +95,7 @@ func stressProducer(t *testing.T, end string, opts ...ProducerOption) {
 	mustTopic(t, l, "large", TopicConfig{Partitions: 2})
 	p, err := l.NewProducer(append(opts, WithBufferBytes(bufferBytesMin), WithBatchBytes(3000))...)
 	require.NoError(t, err)
-	var produced, told, twice, ended atomic.Int64
+	var produced, reported, twice, ended atomic.Int64
 	underWay := make(chan struct{}) // closed once a few hundred records have completed
 	var wg sync.WaitGroup
 	for i := range 6 {
@@ -128,7 +128,7 @@ func stressProducer(t *testing.T, end string, opts ...ProducerOption) {
 						if !once.CompareAndSwap(false, true) {
 							twice.Add(1)
 						}
-						if told.Add(1) == 500 {
+						if reported.Add(1) == 500 {
 							close(underWay)
 						}
 						if errors.Is(err, ErrClosed) || errors.Is(err, ErrStorageFailed) {
@@ -164,7 +164,7 @@ func stressProducer(t *testing.T, end string, opts ...ProducerOption) {
 	}
 	wg.Wait()
 	_ = p.Close()
-	require.Equal(t, produced.Load(), told.Load())
+	require.Equal(t, produced.Load(), reported.Load())
 	require.Zero(t, twice.Load())
 	p.idle(t)
 	if err := l.Close(); end == "disk" {

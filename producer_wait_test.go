@@ -71,9 +71,9 @@ func TestRejectedRecordsWaitForCallbacks(t *testing.T) {
 	defer free()
 	const callBytes = 256 // accounted size of a queued callback
 	const loops = 3 * bufferBytesMin / callBytes
-	var refused, again atomic.Int64
+	var rejected, again atomic.Int64
 	callback := func(_ RecordMetadata, err error) {
-		if errors.Is(err, ErrUnknownTopic) && refused.Add(1) == 1 {
+		if errors.Is(err, ErrUnknownTopic) && rejected.Add(1) == 1 {
 			<-release
 			p.Produce(context.Background(), Record{Topic: "none"}, func(RecordMetadata, error) { again.Add(1) })
 		}
@@ -94,7 +94,7 @@ func TestRejectedRecordsWaitForCallbacks(t *testing.T) {
 	free()
 	<-ended
 	require.NoError(t, p.Close())
-	require.EqualValues(t, loops, refused.Load())
+	require.EqualValues(t, loops, rejected.Load())
 	require.EqualValues(t, 1, again.Load())
 }
 
@@ -135,9 +135,9 @@ func TestNothingIsReadableBeforeItIsDurable(t *testing.T) {
 	free := sync.OnceFunc(func() { close(disk.hold) })
 	defer free()
 	disk.holding.Store(true)
-	patience, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	waitCtx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	m, err := p.ProduceSync(patience, Record{Topic: "t"})
+	m, err := p.ProduceSync(waitCtx, Record{Topic: "t"})
 	require.NoError(t, err, "acks=1 does not wait for the disk")
 	require.Equal(t, Offset(0), m[0].Offset)
 	info, err := part.Info(t.Context())

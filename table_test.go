@@ -186,7 +186,7 @@ func TestUpdateRetriesOnConflict(t *testing.T) {
 	}{
 		"changed":         {[]func(*Tx, *Table){get("a"), write}, "a=2", 2},
 		"deleted":         {[]func(*Tx, *Table){get("a"), write}, "a", 2},
-		"made":            {[]func(*Tx, *Table){get("none"), write}, "none=1", 2},
+		"created":         {[]func(*Tx, *Table){get("none"), write}, "none=1", 2},
 		"of no concern":   {[]func(*Tx, *Table){get("a"), write}, "b=2", 1},
 		"a range":         {[]func(*Tx, *Table){all, write}, "b=2", 2},
 		"only read":       {[]func(*Tx, *Table){get("a"), all}, "a=2", 1},
@@ -419,19 +419,19 @@ func TestTableRejectsInvalidUse(t *testing.T) {
 	l := openTest(t, Config{})
 	ctx := t.Context()
 	table := mustTable(t, l, "t", 1)
-	refused := func(err error, text string) {
+	rejected := func(err error, text string) {
 		t.Helper()
 		require.ErrorIs(t, err, ErrInvalidConfig)
 		require.ErrorContains(t, err, text)
 	}
 	for _, c := range []TopicConfig{{Table: true}, {Table: true, CleanupPolicy: Delete}, {Table: true, CleanupPolicy: CompactDelete}} {
 		_, err := l.CreateTopic(ctx, "new", c)
-		refused(err, "requires cleanup.policy compact")
+		rejected(err, "requires cleanup.policy compact")
 	}
-	refused(l.AlterTopic(ctx, "t", func(c *TopicConfig) { c.CleanupPolicy = Delete }), "leat.table")
-	refused(l.AddPartitions(ctx, "t", 2), "is a table")
+	rejected(l.AlterTopic(ctx, "t", func(c *TopicConfig) { c.CleanupPolicy = Delete }), "leat.table")
+	rejected(l.AddPartitions(ctx, "t", 2), "is a table")
 	_, err := Open(ctx, Config{InMemory: true, TopicDefaults: TopicConfig{Table: true}})
-	refused(err, "TopicDefaults.Table")
+	rejected(err, "TopicDefaults.Table")
 	_, err = l.Table(ctx, "none")
 	require.ErrorIs(t, err, ErrUnknownTopic)
 
@@ -444,10 +444,10 @@ func TestTableRejectsInvalidUse(t *testing.T) {
 		require.ErrorIs(t, tx.Put(table, nil, nil), ErrInvalidRecord)
 		require.ErrorIs(t, tx.Delete(table, nil), ErrInvalidRecord)
 		_, _, err := tx.Get(nil, []byte("a"))
-		refused(err, "Log.Table")
-		refused(tx.Put(other, []byte("a"), nil), "the same Log as the transaction")
+		rejected(err, "Log.Table")
+		rejected(tx.Put(other, []byte("a"), nil), "the same Log as the transaction")
 		for _, err := range tx.Range(new(Table), nil, nil) {
-			refused(err, "Log.Table")
+			rejected(err, "Log.Table")
 		}
 		return nil
 	}))

@@ -87,8 +87,8 @@ func (c *Console) explainDenied(err error, a access.Action) error {
 // Authentication failures, and errors that are not from a broker, are returned as errors.
 func (c *Console) listError(err error, a access.Action) (string, error) {
 	err = c.explainDenied(err, a)
-	var refused *kerr.Error
-	if err != nil && (!errors.As(err, &refused) || errors.Is(err, kerr.SaslAuthenticationFailed)) {
+	var rejected *kerr.Error
+	if err != nil && (!errors.As(err, &rejected) || errors.Is(err, kerr.SaslAuthenticationFailed)) {
 		return "", err
 	}
 	return errorSentence(err), nil

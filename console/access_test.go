@@ -25,8 +25,8 @@ import (
 
 func TestUsers(t *testing.T) {
 	log := leattest.New(t)
-	var said bytes.Buffer
-	v := visit(t, "/", newConsole(t, log, console.WithLogger(slog.New(slog.NewTextHandler(&said, &slog.HandlerOptions{Level: slog.LevelDebug})))))
+	var output bytes.Buffer
+	v := visit(t, "/", newConsole(t, log, console.WithLogger(slog.New(slog.NewTextHandler(&output, &slog.HandlerOptions{Level: slog.LevelDebug})))))
 	require.Contains(t, words(v.see("users")), "No users yet.")
 	const secret = "hush hush"
 	_, body := v.send("users", "action", "set", "name", "ada", "password", secret, "again", secret)
@@ -47,7 +47,7 @@ func TestUsers(t *testing.T) {
 	require.Equal(t, http.StatusNotFound, status)
 	_, body = v.send("users", "action", "delete", "name", "ada")
 	require.Contains(t, words(body), "ada was deleted.")
-	require.NotContains(t, said.String(), "hush")
+	require.NotContains(t, output.String(), "hush")
 	require.NotContains(t, visit(t, "/", newConsole(t, log, console.ReadOnly())).see("users"), `method="post"`)
 }
 

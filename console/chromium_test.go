@@ -60,8 +60,8 @@ func startBrowser(t *testing.T) *browser {
 		"--user-data-dir="+filepath.Join(t.TempDir(), "profile"), "--remote-debugging-pipe", "about:blank")
 	cmd.ExtraFiles = []*os.File{theirIn, theirOut} // file descriptors 3 and 4
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	var said bytes.Buffer
-	cmd.Stderr = &said
+	var output bytes.Buffer
+	cmd.Stderr = &output
 	require.NoError(t, cmd.Start())
 	require.NoError(t, errors.Join(theirIn.Close(), theirOut.Close()))
 	b := &browser{t: t, to: ourOut, answers: make(map[int]chan message), loaded: make(chan struct{}, 100)}
@@ -78,7 +78,7 @@ func startBrowser(t *testing.T) *browser {
 		_ = ourIn.Close()
 		<-read
 		if t.Failed() {
-			for line := range strings.Lines(said.String()) {
+			for line := range strings.Lines(output.String()) {
 				if !strings.Contains(line, "dbus") { // noise from running without a desktop
 					t.Log("chromium said: " + line)
 				}
@@ -111,12 +111,12 @@ func (b *browser) read(from *os.File) {
 			continue
 		}
 		b.mu.Lock()
-		answer := b.answers[m.ID]
+		response := b.answers[m.ID]
 		delete(b.answers, m.ID)
 		b.mu.Unlock()
 		switch {
-		case answer != nil:
-			answer <- m
+		case response != nil:
+			response <- m
 		case m.Method == "Page.loadEventFired":
 			b.loaded <- struct{}{}
 		case m.Method == "Runtime.exceptionThrown":
@@ -156,21 +156,21 @@ func (b *browser) call(method string, params, result any) {
 	if params == nil {
 		p = nil
 	}
-	answer := make(chan message, 1)
+	response := make(chan message, 1)
 	b.mu.Lock()
 	b.last++
 	m := message{ID: b.last, Method: method, Params: p}
 	if b.session != "" && method != "Browser.close" {
 		m.SessionID = b.session
 	}
-	b.answers[m.ID] = answer
+	b.answers[m.ID] = response
 	b.mu.Unlock()
 	line, err := json.Marshal(&m)
 	require.NoError(b.t, err)
 	_, err = b.to.Write(append(line, 0))
 	require.NoError(b.t, err, method)
 	select {
-	case m = <-answer:
+	case m = <-response:
 	case <-time.After(browserTimeout):
 		require.FailNow(b.t, "the browser did not respond", method)
 	}

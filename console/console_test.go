@@ -413,8 +413,8 @@ func TestReset(t *testing.T) {
 	}
 	plan := regexp.MustCompile(`name="plan" value="([^"]*)"`)
 	for _, c := range []struct {
-		to, field, value, says string
-		ends                   leat.Offset
+		to, field, value, wantText string
+		ends                       leat.Offset
 	}{
 		{"oldest", "", "", "2 records reprocessed", 0},
 		{"newest", "", "", "4 records skipped", 4},
@@ -424,7 +424,7 @@ func TestReset(t *testing.T) {
 	} {
 		before := committed()
 		_, body := v.send("group?name=g", "name", "g", "action", "preview", "to", c.to, c.field, c.value)
-		require.Contains(t, words(body), c.says, c.to)
+		require.Contains(t, words(body), c.wantText, c.to)
 		require.Equal(t, before, committed(), "the preview changed something")
 		m := plan.FindStringSubmatch(body)
 		require.NotNil(t, m)

@@ -35,9 +35,9 @@ func ExampleNew() {
 	})
 
 	for _, operator = range []bool{false, true} {
-		answer := httptest.NewRecorder()
-		mux.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/log/topics", nil))
-		fmt.Println(answer.Code)
+		response := httptest.NewRecorder()
+		mux.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/log/topics", nil))
+		fmt.Println(response.Code)
 	}
 	// Output:
 	// 403

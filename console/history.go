@@ -194,20 +194,20 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 	if began.err() != nil {
 		return
 	}
-	news := 0
+	added := 0
 	topics = slices.DeleteFunc(topics, func(t *topic) bool {
 		for _, p := range t.Partitions {
 			if began.of(t.Name, p.Number).offset() >= 0 {
-				news += len(t.Partitions)
+				added += len(t.Partitions)
 				return false
 			}
 		}
 		return true // no records in that period
 	})
-	if news == 0 || pastLookups/news < 2 {
+	if added == 0 || pastLookups/added < 2 {
 		return
 	}
-	points := min(pastPoints, pastLookups/news)
+	points := min(pastPoints, pastLookups/added)
 	for i := range points {
 		at := from.Add(historySpan * time.Duration(i) / time.Duration(points))
 		then := began

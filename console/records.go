@@ -282,7 +282,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	}
 	var e event
 	reported := time.Time{}
-	tell := func(rows []row) error {
+	report := func(rows []row) error {
 		e.Rows, e.Scanned, e.Total = "", s.scanned, s.total
 		e.Unread = s.unread()
 		if len(rows) > 0 {
@@ -305,7 +305,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	if q.Follow {
 		err = c.follow(r.Context(), s, func(rows []row) bool {
 			e.Found += len(rows)
-			sent = tell(rows)
+			sent = report(rows)
 			return sent == nil
 		})
 	} else {
@@ -313,7 +313,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 			rows = rows[:min(len(rows), foundMax-e.Found)]
 			e.Found += len(rows)
 			if len(rows) > 0 || time.Since(reported) > progressPause {
-				sent = tell(rows)
+				sent = report(rows)
 			}
 			return sent == nil && e.Found < foundMax
 		})
@@ -332,7 +332,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	default:
 		e.End = "Search complete."
 	}
-	if err := tell(nil); err != nil {
+	if err := report(nil); err != nil {
 		c.logger.Debug("console: writing end of search failed", "err", err)
 	}
 	return nil

@@ -227,16 +227,16 @@ func (c *Console) invalidate() {
 	c.state.now = nil
 }
 
-// await polls until made reports that a change is visible, because metadata may propagate after the
+// await polls until applied reports that a change is visible, because metadata may propagate after the
 // response. It gives up after changeTimeout; the next page then shows the current state.
-func (c *Console) await(ctx context.Context, made func(s *snapshot) bool) {
+func (c *Console) await(ctx context.Context, applied func(s *snapshot) bool) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	pause := time.NewTicker(changePause)
 	defer pause.Stop()
 	for {
 		c.invalidate()
-		if s, err := c.loadSnapshot(ctx); err != nil || made(s) {
+		if s, err := c.loadSnapshot(ctx); err != nil || applied(s) {
 			return
 		}
 		select {

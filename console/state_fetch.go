@@ -155,8 +155,8 @@ func (s *snapshot) addTopics(all []kmsg.MetadataResponseTopic) {
 type placements map[string]*placement
 
 func (m placements) of(replicas, inSync []int32) *placement {
-	var room [64]byte
-	key := binary.AppendUvarint(room[:0], uint64(len(replicas)))
+	var buf [64]byte
+	key := binary.AppendUvarint(buf[:0], uint64(len(replicas)))
 	for _, nodes := range [...][]int32{replicas, inSync} {
 		for _, id := range nodes {
 			key = binary.AppendVarint(key, int64(id))

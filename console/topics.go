@@ -292,11 +292,11 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		if action == "inherit" {
 			a.Op, a.Value, did = kadm.DeleteConfig, nil, "inherited"
 		}
-		answers, err := adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{a}, t.Name)
+		results, err := adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{a}, t.Name)
 		may := access.OnTopic(kmsg.ACLOperationAlterConfigs, t.Name)
 		one := kadm.AlterConfigsResponse{Err: errIncomplete}
-		if len(answers) > 0 {
-			one = answers[0]
+		if len(results) > 0 {
+			one = results[0]
 		}
 		if err := changeError("Changing "+a.Name, c.explainDenied(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
 			return err
@@ -307,9 +307,9 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		if err != nil || int(n) <= len(t.Partitions) {
 			return badRequest("The topic has %s, and the count can only be increased; got %q.", plural(len(t.Partitions), "partition", "partitions"), f.Get("partitions"))
 		}
-		answers, err := adm.UpdatePartitions(ctx, int(n), t.Name)
+		results, err := adm.UpdatePartitions(ctx, int(n), t.Name)
 		may := access.OnTopic(kmsg.ACLOperationAlter, t.Name)
-		one, ok := answers[t.Name]
+		one, ok := results[t.Name]
 		if !ok {
 			one.Err = errIncomplete
 		}

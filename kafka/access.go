@@ -29,38 +29,38 @@ func (s *Server) rules() *access.Rules {
 }
 
 // isSuperuser reports whether an identity bypasses the ACLs: a cluster node or a superuser.
-func (s *Server) isSuperuser(who access.Identity) bool {
+func (s *Server) isSuperuser(identity access.Identity) bool {
 	p := s.opts.Access
-	return who.Node || slices.Contains(p.SuperUsers, who.User) || p.Admin != "" && who.User == p.Admin
+	return identity.Node || slices.Contains(p.SuperUsers, identity.User) || p.Admin != "" && identity.User == p.Admin
 }
 
-// decide authorizes n actions and calls refused for each denied action, with the matching deny ACL,
+// decide authorizes n actions and calls deny for each denied action, with the matching deny ACL,
 // if any. It does not log or report denials, so it also serves to filter lists. Without
 // Options.Access every action is allowed.
-func (c *conn) decide(ctx context.Context, n int, action func(i int) access.Action, refused func(i int, by *access.Rule)) {
+func (c *conn) decide(ctx context.Context, n int, action func(i int) access.Action, deny func(i int, by *access.Rule)) {
 	p := c.server.opts.Access
 	if p == nil {
 		return
 	}
-	who := c.currentIdentity()
-	if c.server.isSuperuser(who) {
+	identity := c.currentIdentity()
+	if c.server.isSuperuser(identity) {
 		return
 	}
 	if p.Allow != nil {
-		c.decideByCallback(ctx, who, n, action, refused)
+		c.decideByCallback(ctx, identity, n, action, deny)
 		return
 	}
 	rules := c.server.rules()
 	for i := range n {
-		if d := rules.Decide(who.User, c.client.Host, action(i)); !d.Allowed && !(d.Unnamed && p.AllowWithoutRule) {
-			refused(i, d.Rule)
+		if d := rules.Decide(identity.User, c.client.Host, action(i)); !d.Allowed && !(d.Unnamed && p.AllowWithoutRule) {
+			deny(i, d.Rule)
 		}
 	}
 }
 
 // decideByCallback implements decide with Policy.Allow. It denies all actions unless the callback
 // returns one result per action.
-func (c *conn) decideByCallback(ctx context.Context, who access.Identity, n int, action func(i int) access.Action, refused func(i int, by *access.Rule)) {
+func (c *conn) decideByCallback(ctx context.Context, identity access.Identity, n int, action func(i int) access.Action, deny func(i int, by *access.Rule)) {
 	if n == 0 {
 		return
 	}
@@ -70,14 +70,14 @@ func (c *conn) decideByCallback(ctx context.Context, who access.Identity, n int,
 		list[i].Name = strings.Clone(list[i].Name) // the callback may retain the name, which may alias the request frame
 	}
 	var allowed []bool
-	c.runCallback("Allow", func() { allowed = c.server.opts.Access.Allow(ctx, who, c.client.Host, list) })
+	c.runCallback("Allow", func() { allowed = c.server.opts.Access.Allow(ctx, identity, c.client.Host, list) })
 	if len(allowed) != n {
 		c.server.opts.Logger.Error("kafka: Allow callback returned the wrong number of results; denying all actions", "actions", n, "answers", len(allowed))
 		allowed = make([]bool, n)
 	}
 	for i, ok := range allowed {
 		if !ok {
-			refused(i, nil)
+			deny(i, nil)
 		}
 	}
 }

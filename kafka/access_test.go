@@ -231,9 +231,9 @@ type guarded struct {
 	req  func(n *guardedNode) kmsg.Request
 	// with lists permissions that are required in addition.
 	with string
-	// rights lists permissions of which any one suffices, together with those in with. If empty,
+	// Any one of permissions suffices, together with those in with. If empty,
 	// none is needed.
-	rights string
+	permissions string
 	// code is the error code without permission. None means that unauthorized resources are
 	// filtered out.
 	code Code
@@ -241,18 +241,18 @@ type guarded struct {
 
 // enough reports whether a permission suffices, together with those in with.
 func (g *guarded) enough(right string) bool {
-	return g.rights == "" || slices.Contains(strings.Split(g.rights, ", "), right)
+	return g.permissions == "" || slices.Contains(strings.Split(g.permissions, ", "), right)
 }
 
 // wrong describes how the response to a client with a permission, plus those in with, differs from
 // the expectation. It returns "" if it matches.
 func (g *guarded) wrong(t testing.TB, right string, resp kmsg.Response) string {
 	codes := authzErrorCodes(resp)
-	first, _, _ := strings.Cut(g.rights, ", ")
+	first, _, _ := strings.Cut(g.permissions, ", ")
 	switch {
 	case g.enough(right) && len(codes) > 0:
 		return fmt.Sprintf("is refused: %v", codes)
-	case g.enough(right) && g.code == None && g.rights != "" && !reveals(t, resp, first):
+	case g.enough(right) && g.code == None && g.permissions != "" && !reveals(t, resp, first):
 		return "is not told"
 	case g.enough(right):
 	case g.code == None && (len(codes) > 0 || reveals(t, resp, first)):
@@ -268,219 +268,219 @@ var guardedAPIs = map[kmsg.Key][]guarded{
 	kmsg.ApiVersions:      {{req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrApiVersionsRequest() }}},
 	kmsg.SASLHandshake:    nil, // authentication, not authorization
 	kmsg.SASLAuthenticate: nil,
-	kmsg.DescribeUserSCRAMCredentials: {{rights: describesCluster, code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.DescribeUserSCRAMCredentials: {{permissions: describesCluster, code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
 		req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "u"}} // without a user, Apache Kafka 4.3.1 never responds to an unauthorized client
 		return req
 	}}},
-	kmsg.AlterUserSCRAMCredentials: {{rights: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.AlterUserSCRAMCredentials: {{permissions: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 		req.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "u", Mechanism: 1, Iterations: 4096, Salt: []byte("salt"), SaltedPassword: []byte("salted")}}
 		return req
 	}}},
 	kmsg.DescribeCluster: {{req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrDescribeClusterRequest() }}},
 	kmsg.Produce: {
-		{name: "by name", rights: "write on topic:t", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return produceRequest(12, n.topic, 0, emptyBatch) }},
-		{name: "by id", rights: "write on topic:t", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return produceRequest(13, n.topic, 0, emptyBatch) }},
+		{name: "by name", permissions: "write on topic:t", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return produceRequest(12, n.topic, 0, emptyBatch) }},
+		{name: "by id", permissions: "write on topic:t", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return produceRequest(13, n.topic, 0, emptyBatch) }},
 	},
 	kmsg.Fetch: {
-		{name: "by name", rights: "read on topic:t", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return fetchRequest(12, n.topic, 0) }},
-		{name: "by id", rights: "read on topic:t", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return fetchRequest(13, n.topic, 0) }},
+		{name: "by name", permissions: "read on topic:t", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return fetchRequest(12, n.topic, 0) }},
+		{name: "by id", permissions: "read on topic:t", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return fetchRequest(13, n.topic, 0) }},
 	},
-	kmsg.ListOffsets: {{rights: describesT, code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return listRequest(1, offsetLatest, n.topic, 0) }}},
+	kmsg.ListOffsets: {{permissions: describesT, code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return listRequest(1, offsetLatest, n.topic, 0) }}},
 	kmsg.Metadata: {
-		{name: "all", rights: describesT, req: func(*guardedNode) kmsg.Request { return metadataOf(nil) }},
-		{name: "by name", rights: describesT, code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request { return metadataOf([]kmsg.MetadataRequestTopic{{Topic: new("t")}}) }},
-		{name: "by id", rights: describesT, code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request {
+		{name: "all", permissions: describesT, req: func(*guardedNode) kmsg.Request { return metadataOf(nil) }},
+		{name: "by name", permissions: describesT, code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request { return metadataOf([]kmsg.MetadataRequestTopic{{Topic: new("t")}}) }},
+		{name: "by id", permissions: describesT, code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request {
 			return metadataOf([]kmsg.MetadataRequestTopic{{TopicID: n.topic.id}})
 		}},
-		{name: "making it", with: "describe on topic:new", rights: "create on topic:new, create on cluster", code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+		{name: "making it", with: "describe on topic:new", permissions: "create on topic:new, create on cluster", code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 			return metadataOf([]kmsg.MetadataRequestTopic{{Topic: new("new")}})
 		}},
 	},
 	kmsg.DescribeTopicPartitions: {
-		{name: "all", rights: describesT, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrDescribeTopicPartitionsRequest() }},
-		{name: "by name", rights: describesT, code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+		{name: "all", permissions: describesT, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrDescribeTopicPartitionsRequest() }},
+		{name: "by name", permissions: describesT, code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 			req.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: "t"}}
 			return req
 		}},
 	},
-	kmsg.OffsetForLeaderEpoch: {{rights: describesT, code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.OffsetForLeaderEpoch: {{permissions: describesT, code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 		req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: -1}}}}
 		return req
 	}}},
-	kmsg.DescribeProducers: {{rights: "read on topic:t", code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.DescribeProducers: {{permissions: "read on topic:t", code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrDescribeProducersRequest()
 		req.Topics = []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{0}}}
 		return req
 	}}},
-	kmsg.CreateTopics: {{rights: "create on topic:new, create on cluster", code: TopicAuthorizationFailed, with: "describe-configs on topic:new", req: func(*guardedNode) kmsg.Request {
+	kmsg.CreateTopics: {{permissions: "create on topic:new, create on cluster", code: TopicAuthorizationFailed, with: "describe-configs on topic:new", req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "new", NumPartitions: 1, ReplicationFactor: 1}}
 		return req
 	}}},
 	kmsg.DeleteTopics: {
-		{name: "by name", rights: "delete on topic:t, delete on cluster", code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+		{name: "by name", permissions: "delete on topic:t, delete on cluster", code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrDeleteTopicsRequest()
 			req.Version, req.TopicNames = 5, []string{"t"}
 			return req
 		}},
-		{name: "by id", rights: "delete on topic:t, delete on cluster", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request {
+		{name: "by id", permissions: "delete on topic:t, delete on cluster", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request {
 			req := kmsg.NewPtrDeleteTopicsRequest()
 			req.Version, req.Topics = 6, []kmsg.DeleteTopicsRequestTopic{{TopicID: n.topic.id}}
 			return req
 		}},
 	},
-	kmsg.DeleteRecords: {{rights: "delete on topic:t", code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.DeleteRecords: {{permissions: "delete on topic:t", code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "t", Partitions: make([]kmsg.DeleteRecordsRequestTopicPartition, 1)}}
 		return req
 	}}},
-	kmsg.CreatePartitions: {{rights: "alter on topic:t", code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.CreatePartitions: {{permissions: "alter on topic:t", code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "t", Count: 2}}
 		return req
 	}}},
-	kmsg.InitProducerID: {{rights: "idempotent-write on cluster, write on topic:t, write on topic:new", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrInitProducerIDRequest() }}},
+	kmsg.InitProducerID: {{permissions: "idempotent-write on cluster, write on topic:t, write on topic:new", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrInitProducerIDRequest() }}},
 
 	kmsg.FindCoordinator: {
-		{name: "one", rights: describesG, code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+		{name: "one", permissions: describesG, code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrFindCoordinatorRequest()
 			req.Version, req.CoordinatorKey = 3, "g"
 			return req
 		}},
-		{name: "several", rights: describesG, code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+		{name: "several", permissions: describesG, code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrFindCoordinatorRequest()
 			req.Version, req.CoordinatorKeys = 4, []string{"g"}
 			return req
 		}},
 	},
-	kmsg.DescribeGroups: {{rights: describesG, code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.DescribeGroups: {{permissions: describesG, code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.Groups = []string{"g"}
 		return req
 	}}},
 	kmsg.ConsumerGroupDescribe: {
-		{name: "the group", with: "describe on topic:t", rights: describesG, code: GroupAuthorizationFailed, req: describeConsumerGroup},
-		{name: "its topics", with: "describe on group:g", rights: describesT, code: TopicAuthorizationFailed, req: describeConsumerGroup},
+		{name: "the group", with: "describe on topic:t", permissions: describesG, code: GroupAuthorizationFailed, req: describeConsumerGroup},
+		{name: "its topics", with: "describe on group:g", permissions: describesT, code: TopicAuthorizationFailed, req: describeConsumerGroup},
 	},
-	kmsg.JoinGroup: {{rights: "read on group:g", code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.JoinGroup: {{permissions: "read on group:g", code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrJoinGroupRequest()
 		req.Group = "g"
 		return req
 	}}},
-	kmsg.SyncGroup: {{rights: "read on group:g", code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.SyncGroup: {{permissions: "read on group:g", code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Group = "g"
 		return req
 	}}},
-	kmsg.Heartbeat: {{rights: "read on group:g", code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.Heartbeat: {{permissions: "read on group:g", code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrHeartbeatRequest()
 		req.Group = "g"
 		return req
 	}}},
-	kmsg.LeaveGroup: {{rights: "read on group:g", code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.LeaveGroup: {{permissions: "read on group:g", code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrLeaveGroupRequest()
 		req.Group = "g"
 		return req
 	}}},
 	kmsg.ConsumerGroupHeartbeat: {
-		{name: "the group", with: "describe on topic:t", rights: "read on group:g", code: GroupAuthorizationFailed, req: heartbeat},
-		{name: "its topics", with: "read on group:g", rights: describesT, code: TopicAuthorizationFailed, req: heartbeat},
+		{name: "the group", with: "describe on topic:t", permissions: "read on group:g", code: GroupAuthorizationFailed, req: heartbeat},
+		{name: "its topics", with: "read on group:g", permissions: describesT, code: TopicAuthorizationFailed, req: heartbeat},
 	},
 	kmsg.OffsetCommit: {
-		{name: "the group", with: "read on topic:t", rights: "read on group:g", code: GroupAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return commitRequest(n, 9) }},
-		{name: "the topic", with: "read on group:g", rights: "read on topic:t", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return commitRequest(n, 9) }},
-		{name: "the topic by id", with: "read on group:g", rights: "read on topic:t", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return commitRequest(n, 10) }},
+		{name: "the group", with: "read on topic:t", permissions: "read on group:g", code: GroupAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return commitRequest(n, 9) }},
+		{name: "the topic", with: "read on group:g", permissions: "read on topic:t", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return commitRequest(n, 9) }},
+		{name: "the topic by id", with: "read on group:g", permissions: "read on topic:t", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return commitRequest(n, 10) }},
 	},
 	kmsg.OffsetFetch: {
-		{name: "the group", with: "describe on topic:t", rights: describesG, code: GroupAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return offsetsRequest(n, 9) }},
-		{name: "the group before groups", with: "describe on topic:t", rights: describesG, code: GroupAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return offsetsRequest(n, 7) }},
-		{name: "the group at first", with: "describe on topic:t", rights: describesG, code: GroupAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return offsetsRequest(n, 1) }},
-		{name: "the topic", with: "describe on group:g", rights: describesT, code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return offsetsRequest(n, 9) }},
-		{name: "the topic by id", with: "describe on group:g", rights: describesT, code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return offsetsRequest(n, 10) }},
-		{name: "the topic before groups", with: "describe on group:g", rights: describesT, code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return offsetsRequest(n, 7) }},
-		{name: "all", with: "describe on group:g", rights: describesT, req: func(n *guardedNode) kmsg.Request {
+		{name: "the group", with: "describe on topic:t", permissions: describesG, code: GroupAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return offsetsRequest(n, 9) }},
+		{name: "the group before groups", with: "describe on topic:t", permissions: describesG, code: GroupAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return offsetsRequest(n, 7) }},
+		{name: "the group at first", with: "describe on topic:t", permissions: describesG, code: GroupAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return offsetsRequest(n, 1) }},
+		{name: "the topic", with: "describe on group:g", permissions: describesT, code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return offsetsRequest(n, 9) }},
+		{name: "the topic by id", with: "describe on group:g", permissions: describesT, code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return offsetsRequest(n, 10) }},
+		{name: "the topic before groups", with: "describe on group:g", permissions: describesT, code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return offsetsRequest(n, 7) }},
+		{name: "all", with: "describe on group:g", permissions: describesT, req: func(n *guardedNode) kmsg.Request {
 			req := offsetsRequest(n, 9)
 			req.Groups[0].Topics = nil
 			return req
 		}},
-		{name: "all before groups", with: "describe on group:g", rights: describesT, req: func(n *guardedNode) kmsg.Request {
+		{name: "all before groups", with: "describe on group:g", permissions: describesT, req: func(n *guardedNode) kmsg.Request {
 			req := offsetsRequest(n, 7)
 			req.Topics = nil
 			return req
 		}},
 	},
 	kmsg.OffsetDelete: {
-		{name: "the group", with: "read on topic:t", rights: "delete on group:g", code: GroupAuthorizationFailed, req: deleteOffsets},
-		{name: "the topic", with: "delete on group:g", rights: "read on topic:t", code: TopicAuthorizationFailed, req: deleteOffsets},
+		{name: "the group", with: "read on topic:t", permissions: "delete on group:g", code: GroupAuthorizationFailed, req: deleteOffsets},
+		{name: "the topic", with: "delete on group:g", permissions: "read on topic:t", code: TopicAuthorizationFailed, req: deleteOffsets},
 	},
-	kmsg.DeleteGroups: {{rights: "delete on group:g", code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.DeleteGroups: {{permissions: "delete on group:g", code: GroupAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		req.Groups = []string{"g"}
 		return req
 	}}},
-	kmsg.ListGroups: {{rights: describesG + ", " + describesCluster, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrListGroupsRequest() }}},
+	kmsg.ListGroups: {{permissions: describesG + ", " + describesCluster, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrListGroupsRequest() }}},
 
 	kmsg.DescribeConfigs: {
-		{name: "topic", rights: "describe-configs on topic:t, alter-configs on topic:t", code: TopicAuthorizationFailed, req: configsOf(kmsg.ConfigResourceTypeTopic, "t")},
-		{name: "group", rights: "describe-configs on group:g, alter-configs on group:g", code: GroupAuthorizationFailed, req: configsOf(kmsg.ConfigResourceTypeGroupConfig, "g")},
-		{name: "node", rights: "describe-configs on cluster, alter-configs on cluster", code: ClusterAuthorizationFailed, req: configsOf(kmsg.ConfigResourceTypeBroker, "1")},
+		{name: "topic", permissions: "describe-configs on topic:t, alter-configs on topic:t", code: TopicAuthorizationFailed, req: configsOf(kmsg.ConfigResourceTypeTopic, "t")},
+		{name: "group", permissions: "describe-configs on group:g, alter-configs on group:g", code: GroupAuthorizationFailed, req: configsOf(kmsg.ConfigResourceTypeGroupConfig, "g")},
+		{name: "node", permissions: "describe-configs on cluster, alter-configs on cluster", code: ClusterAuthorizationFailed, req: configsOf(kmsg.ConfigResourceTypeBroker, "1")},
 	},
-	kmsg.AlterConfigs: {{rights: "alter-configs on topic:t", code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.AlterConfigs: {{permissions: "alter-configs on topic:t", code: TopicAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrAlterConfigsRequest()
 		req.Resources = []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t"}}
 		return req
 	}}},
 	kmsg.IncrementalAlterConfigs: {
-		{name: "topic", rights: "alter-configs on topic:t", code: TopicAuthorizationFailed, req: alterConfig(kmsg.ConfigResourceTypeTopic, "t", "retention.ms", "1")},
-		{name: "group", rights: "alter-configs on group:g", code: GroupAuthorizationFailed, req: alterConfig(kmsg.ConfigResourceTypeGroupConfig, "g", "consumer.session.timeout.ms", "1")},
-		{name: "node", rights: "alter-configs on cluster", code: ClusterAuthorizationFailed, req: alterConfig(kmsg.ConfigResourceTypeBroker, "1", "leader.replication.throttled.rate", "1")},
-		{name: "node's replicas", with: "alter-configs on cluster", rights: "alter on cluster", code: ClusterAuthorizationFailed, req: alterConfig(kmsg.ConfigResourceTypeBroker, "1", properties.Draining, "true")},
+		{name: "topic", permissions: "alter-configs on topic:t", code: TopicAuthorizationFailed, req: alterConfig(kmsg.ConfigResourceTypeTopic, "t", "retention.ms", "1")},
+		{name: "group", permissions: "alter-configs on group:g", code: GroupAuthorizationFailed, req: alterConfig(kmsg.ConfigResourceTypeGroupConfig, "g", "consumer.session.timeout.ms", "1")},
+		{name: "node", permissions: "alter-configs on cluster", code: ClusterAuthorizationFailed, req: alterConfig(kmsg.ConfigResourceTypeBroker, "1", "leader.replication.throttled.rate", "1")},
+		{name: "node's replicas", with: "alter-configs on cluster", permissions: "alter on cluster", code: ClusterAuthorizationFailed, req: alterConfig(kmsg.ConfigResourceTypeBroker, "1", properties.Draining, "true")},
 	},
-	kmsg.ListConfigResources: {{rights: "describe-configs on cluster, alter-configs on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.ListConfigResources: {{permissions: "describe-configs on cluster, alter-configs on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrListConfigResourcesRequest()
 		req.Version = 1
 		return req
 	}}},
-	kmsg.DescribeLogDirs: {{rights: describesCluster, code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.DescribeLogDirs: {{permissions: describesCluster, code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Version = 4
 		return req
 	}}},
-	kmsg.ListPartitionReassignments: {{rights: describesCluster, code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrListPartitionReassignmentsRequest() }}},
-	kmsg.DescribeACLs:               {{rights: describesCluster, code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request { return describeAll(3) }}},
-	kmsg.CreateACLs: {{rights: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.ListPartitionReassignments: {{permissions: describesCluster, code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrListPartitionReassignmentsRequest() }}},
+	kmsg.DescribeACLs:               {{permissions: describesCluster, code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request { return describeAll(3) }}},
+	kmsg.CreateACLs: {{permissions: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrCreateACLsRequest()
 		req.Creations = []kmsg.CreateACLsRequestCreation{{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "other", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 			Principal: "User:x", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow}}
 		return req
 	}}},
-	kmsg.DeleteACLs: {{rights: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.DeleteACLs: {{permissions: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrDeleteACLsRequest()
 		req.Filters = []kmsg.DeleteACLsRequestFilter{{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: new("other"), ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 			Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}}
 		return req
 	}}},
-	kmsg.ElectLeaders: {{rights: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.ElectLeaders: {{permissions: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrElectLeadersRequest()
 		req.Version = 2
 		return req
 	}}},
-	kmsg.AlterPartitionAssignments: {{rights: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.AlterPartitionAssignments: {{permissions: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{1}}}}}
 		return req
 	}}},
-	kmsg.DescribeClientQuotas: {{rights: "describe-configs on cluster, alter-configs on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrDescribeClientQuotasRequest() }}},
-	kmsg.AlterClientQuotas: {{rights: "alter-configs on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+	kmsg.DescribeClientQuotas: {{permissions: "describe-configs on cluster, alter-configs on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrDescribeClientQuotasRequest() }}},
+	kmsg.AlterClientQuotas: {{permissions: "alter-configs on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 		req := kmsg.NewPtrAlterClientQuotasRequest()
 		req.Entries = make([]kmsg.AlterClientQuotasRequestEntry, 1)
 		return req
 	}}},
-	kmsg.UnregisterBroker: {{rights: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrUnregisterBrokerRequest() }}},
+	kmsg.UnregisterBroker: {{permissions: "alter on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrUnregisterBrokerRequest() }}},
 }
 
 // The permissions that imply Describe on a topic, a group and the cluster.
@@ -584,13 +584,13 @@ func reveals(t testing.TB, resp kmsg.Response, right string) bool {
 // allPermissions returns "" (no permission), followed by every permission on the resources in
 // guardedAPIs.
 func allPermissions() []string {
-	rights := []string{""}
+	permissions := []string{""}
 	for op := kmsg.ACLOperationRead; op <= kmsg.ACLOperationIdempotentWrite; op++ {
 		for _, resource := range []string{"topic:t", "topic:new", "group:g", "transactional-id:x", "cluster"} {
-			rights = append(rights, access.OperationText(op)+" on "+resource)
+			permissions = append(permissions, access.OperationText(op)+" on "+resource)
 		}
 	}
-	return rights
+	return permissions
 }
 
 // Each API requires exactly the permissions listed in Kafka's documentation. The test sends each

@@ -92,7 +92,7 @@ func TestPartitionShards(t *testing.T) {
 		long.parts = append(long.parts, shared.parts[1])
 	}
 	c := fc.nodes[1].dial(t)
-	ask := func(version int16, topic *fakeTopic, names ...string) (told []string) {
+	ask := func(version int16, topic *fakeTopic, names ...string) (described []string) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.Version = version
 		r := kmsg.NewDescribeConfigsRequestResource()
@@ -101,10 +101,10 @@ func TestPartitionShards(t *testing.T) {
 		for _, p := range ask[*kmsg.DescribeConfigsResponse](c, req).Resources[0].Configs {
 			if p.Name == partitionShardsProperty {
 				require.True(t, p.ReadOnly)
-				told = append(told, *p.Value)
+				described = append(described, *p.Value)
 			}
 		}
-		return told
+		return described
 	}
 	for _, version := range []int16{1, 4} {
 		require.Equal(t, []string{"7,12"}, ask(version, shared, partitionShardsProperty))

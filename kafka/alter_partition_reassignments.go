@@ -23,7 +23,7 @@ func alterPartitionReassignments(ctx context.Context, c *conn, req *kmsg.AlterPa
 		}
 	}
 	var list []Reassignment
-	var answers []*kmsg.AlterPartitionAssignmentsResponseTopicPartition // parallel to list
+	var results []*kmsg.AlterPartitionAssignmentsResponseTopicPartition // parallel to list
 	resp.Topics = make([]kmsg.AlterPartitionAssignmentsResponseTopic, len(req.Topics))
 	for i := range req.Topics {
 		t, out := &req.Topics[i], &resp.Topics[i]
@@ -46,7 +46,7 @@ func alterPartitionReassignments(ctx context.Context, c *conn, req *kmsg.AlterPa
 				continue
 			}
 			list = append(list, Reassignment{p, replicas})
-			answers = append(answers, o)
+			results = append(results, o)
 		}
 	}
 	if len(list) == 0 {
@@ -61,7 +61,7 @@ func alterPartitionReassignments(ctx context.Context, c *conn, req *kmsg.AlterPa
 		resp.Topics = nil
 		return resp
 	}
-	for i, a := range answers {
+	for i, a := range results {
 		a.ErrorCode, a.ErrorMessage = c.describe(each[i])
 	}
 	return resp

@@ -87,8 +87,8 @@ func (c *conn) readTimeout() time.Duration {
 }
 
 // admit checks that a request is allowed in the current authentication stage and session. On error,
-// the caller sends refusal, if it is not nil, and closes the connection.
-func (c *conn) admit(r *request) (refusal kmsg.Response, err error) {
+// the caller sends rejection, if it is not nil, and closes the connection.
+func (c *conn) admit(r *request) (rejection kmsg.Response, err error) {
 	l := &c.login
 	if c.server.auth == nil {
 		return nil, nil
@@ -121,18 +121,18 @@ func (c *conn) admit(r *request) (refusal kmsg.Response, err error) {
 // the policy allows it.
 func (c *conn) authenticateWithoutSASL() error {
 	d := c.server.auth
-	var who access.Identity
+	var identity access.Identity
 	err := errNotAuthenticated
 	if cert := c.certificate(); cert != nil && !d.policy.RequireSASL {
-		if who, err = d.checkCertificate(c, access.Login{Certificate: cert, Host: c.client.Host}); err == nil {
-			err = c.setIdentity(who, nil)
+		if identity, err = d.checkCertificate(c, access.Login{Certificate: cert, Host: c.client.Host}); err == nil {
+			err = c.setIdentity(identity, nil)
 		}
 	} else if d.policy.Anonymous {
 		c.login.stage = stageAuthenticated
 		return nil
 	}
 	if err != nil {
-		d.reportFailure(c, who.User, "", err)
+		d.reportFailure(c, identity.User, "", err)
 		return errNotAuthenticated
 	}
 	return nil
@@ -146,18 +146,18 @@ func (c *conn) certificate() *x509.Certificate {
 	return nil
 }
 
-// setIdentity completes authentication as who. a is the stored credential that was used, or nil.
-func (c *conn) setIdentity(who access.Identity, a *account) error {
+// setIdentity completes authentication as identity. a is the stored credential that was used, or nil.
+func (c *conn) setIdentity(identity access.Identity, a *account) error {
 	d, l := c.server.auth, &c.login
-	if who.User == "" {
+	if identity.User == "" {
 		return errors.New("identity has no user name")
 	}
-	if l.former != nil && (l.former.User != who.User || l.former.Node != who.Node) {
-		return sasl.Refusal(fmt.Sprintf("Cannot change principals during re-authentication from User.%s: User.%s", l.former.User, who.User))
+	if l.former != nil && (l.former.User != identity.User || l.former.Node != identity.Node) {
+		return sasl.Refusal(fmt.Sprintf("Cannot change principals during re-authentication from User.%s: User.%s", l.former.User, identity.User))
 	}
 	l.until = time.Time{}
-	if !who.Expires.IsZero() {
-		left := who.Expires.Sub(d.server.backend.Clock().Now())
+	if !identity.Expires.IsZero() {
+		left := identity.Expires.Sub(d.server.backend.Clock().Now())
 		if left <= 0 {
 			return errors.New("credentials expired")
 		}
@@ -175,7 +175,7 @@ func (c *conn) setIdentity(who access.Identity, a *account) error {
 	if !d.isCurrent(c, nil) { // watch may have run before the Store above
 		return fmt.Errorf("%w: the user's keys changed during authentication", access.ErrUnverified)
 	}
-	c.identity.Store(&who)
+	c.identity.Store(&identity)
 	l.stage, l.former, l.scram, l.keys = stageAuthenticated, nil, nil, nil
 	return nil
 }
@@ -207,10 +207,10 @@ func (c *conn) selectMechanism(mechanism string, version int16) Code {
 // authenticate processes one SASL message and returns the reply. After the last message the client
 // is authenticated. An error is meant for the client, is returned after failedAuthDelay, and closes
 // the connection.
-func (c *conn) authenticate(message []byte) (answer []byte, err error) {
+func (c *conn) authenticate(message []byte) (response []byte, err error) {
 	d, l := c.server.auth, &c.login
-	told := l.token != nil
-	user, answer, err := c.saslStep(message)
+	reported := l.token != nil
+	user, response, err := c.saslStep(message)
 	guess := l.guess
 	l.guess = ""
 	why := err
@@ -218,26 +218,26 @@ func (c *conn) authenticate(message []byte) (answer []byte, err error) {
 		why = l.token
 	}
 	unverified := errors.Is(why, access.ErrUnverified)
-	if why != nil && !told {
+	if why != nil && !reported {
 		if !unverified {
 			d.throttle.failed(d.now(), c.client.Host, user, guess)
 		}
 		d.reportFailure(c, user, l.mechanism, why)
 	}
 	if err == nil {
-		return answer, nil
+		return response, nil
 	}
 	l.ended = errAuthFailed
 	if err := c.pause(failedAuthDelay); err != nil {
 		return nil, err
 	}
-	var refusal sasl.Refusal
+	var rejection sasl.Refusal
 	switch {
 	case unverified: // clients treat any error response as wrong credentials and do not retry
 		c.close(ClosedLogin)
 		return nil, err
-	case errors.As(err, &refusal):
-		return nil, refusal
+	case errors.As(err, &rejection):
+		return nil, rejection
 	case l.mechanism == sasl.Plain:
 		return nil, sasl.Refusal("Authentication failed: Invalid username or password")
 	case l.token != nil:
@@ -251,64 +251,64 @@ const invalidToken = `{"status":"invalid_token"}`
 
 // saslStep runs one step of the mechanism; authenticate adds the common failure handling. user is
 // the authenticating user, if known.
-func (c *conn) saslStep(message []byte) (user string, answer []byte, err error) {
+func (c *conn) saslStep(message []byte) (user string, response []byte, err error) {
 	d, l := c.server.auth, &c.login
 	if l.former != nil && l.mechanism != l.formerMechanism {
 		return l.former.User, nil, sasl.Refusal(fmt.Sprintf("SASL mechanism '%s' requested by client is not supported for re-authentication of mechanism '%s'", l.mechanism, l.formerMechanism))
 	}
-	shown := access.Login{Mechanism: l.mechanism, Host: c.client.Host}
+	presented := access.Login{Mechanism: l.mechanism, Host: c.client.Host}
 	switch l.mechanism {
 	case sasl.Plain:
-		if shown.User, shown.Password, err = sasl.ParsePlain(message); err == nil {
-			err = access.ValidateUser(shown.User)
+		if presented.User, presented.Password, err = sasl.ParsePlain(message); err == nil {
+			err = access.ValidateUser(presented.User)
 		}
 		if err != nil {
 			return "", nil, err
 		}
-		if err = c.awaitAuthThrottle(shown.User); err != nil {
-			return shown.User, nil, err
+		if err = c.awaitAuthThrottle(presented.User); err != nil {
+			return presented.User, nil, err
 		}
-		l.guess = shown.Password
-		who, a, err := d.checkPassword(c, shown)
+		l.guess = presented.Password
+		identity, a, err := d.checkPassword(c, presented)
 		if err == nil {
-			err = c.setIdentity(who, a)
+			err = c.setIdentity(identity, a)
 		}
-		return shown.User, nil, err
+		return presented.User, nil, err
 	case sasl.OAuthBearer:
 		if l.token != nil { // the content of the client's acknowledgement is ignored
 			return "", nil, l.token
 		}
-		if shown.User, shown.Token, err = sasl.ParseBearer(message); err != nil {
+		if presented.User, presented.Token, err = sasl.ParseBearer(message); err != nil {
 			return "", nil, err
 		}
 		if err = c.awaitAuthThrottle(""); err != nil {
 			return "", nil, err
 		}
 		if d.policy.Login != nil { // a signed token cannot be guessed
-			l.guess = shown.Token
+			l.guess = presented.Token
 		}
-		who, err := d.checkToken(c, shown)
+		identity, err := d.checkToken(c, presented)
 		if err == nil {
-			err = c.setIdentity(who, nil)
+			err = c.setIdentity(identity, nil)
 		}
 		if err != nil && !errors.As(err, new(sasl.Refusal)) && !errors.Is(err, access.ErrUnverified) {
 			l.token = err
-			return who.User, []byte(invalidToken), nil
+			return identity.User, []byte(invalidToken), nil
 		}
-		return who.User, nil, err
+		return identity.User, nil, err
 	}
 	if l.scram == nil {
-		answer, err = c.challenge(message)
-		return l.user, answer, err
+		response, err = c.challenge(message)
+		return l.user, response, err
 	}
 	if err = c.awaitAuthThrottle(l.user); err != nil {
 		return l.user, nil, err
 	}
 	l.guess = rand.Text() // a proof does not reveal whether its password was tried before
-	if answer, err = l.scram.Finish(message); err != nil {
+	if response, err = l.scram.Finish(message); err != nil {
 		return l.user, nil, err
 	}
-	return l.user, answer, c.setIdentity(access.Identity{User: l.user, Node: l.isNode}, l.keys)
+	return l.user, response, c.setIdentity(access.Identity{User: l.user, Node: l.isNode}, l.keys)
 }
 
 // challenge returns the reply to the first SCRAM message.

@@ -218,10 +218,10 @@ func (c connection) bare(message string) string {
 	var size [4]byte
 	_, err = io.ReadFull(c, size[:])
 	require.NoError(c.t, err)
-	answer := make([]byte, binary.BigEndian.Uint32(size[:]))
-	_, err = io.ReadFull(c, answer)
+	response := make([]byte, binary.BigEndian.Uint32(size[:]))
+	_, err = io.ReadFull(c, response)
 	require.NoError(c.t, err)
-	return string(answer)
+	return string(response)
 }
 
 func (c connection) versions() *kmsg.ApiVersionsResponse {
@@ -455,7 +455,7 @@ func TestChangedUserIsDisconnected(t *testing.T) {
 func TestAuthenticationWithCertificate(t *testing.T) {
 	log := leattest.New(t)
 	store(t, leattest.ServeKafka(t, log), "alice", "wonder", kadm.ScramSha256)
-	authority, strangers := certtest.New(t), certtest.New(t)
+	authority, untrustedCA := certtest.New(t), certtest.New(t)
 	cert, _, _ := authority.Sign(t)
 	serve := func(auth tls.ClientAuthType, p access.Policy) string {
 		return leattest.ServeKafka(t, log, leat.WithKafkaTLS(&tls.Config{Certificates: []tls.Certificate{cert}, ClientCAs: authority.Pool, ClientAuth: auth}), withAccess(p))
@@ -477,7 +477,7 @@ func TestAuthenticationWithCertificate(t *testing.T) {
 	l := <-seen
 	require.Equal(t, "bob", l.Certificate.Subject.CommonName)
 	require.Empty(t, l.Mechanism)
-	require.Error(t, client(given, strangers))
+	require.Error(t, client(given, untrustedCA))
 	require.Error(t, client(given, nil))
 	for len(seen) > 0 { // from the client's other connections
 		<-seen
@@ -490,7 +490,7 @@ func TestAuthenticationWithCertificate(t *testing.T) {
 	require.NoError(t, client(serve(tls.VerifyClientCertIfGiven, access.Policy{CertificateNames: "RULE:CN=bob,O=x/bob/"}), authority))
 	require.Error(t, client(serve(tls.VerifyClientCertIfGiven, access.Policy{CertificateNames: "RULE:CN=alice,O=x/alice/"}), authority))
 	require.Error(t, client(serve(tls.RequireAnyClientCert, access.Policy{}), authority), "an unverified certificate")
-	require.NoError(t, client(serve(tls.RequireAnyClientCert, access.Policy{Anonymous: true}), strangers))
+	require.NoError(t, client(serve(tls.RequireAnyClientCert, access.Policy{Anonymous: true}), untrustedCA))
 }
 
 // Mechanisms that send a cleartext password or token are offered only with TLS or on a loopback
@@ -526,14 +526,14 @@ func TestCleartextMechanismsRequireTLSOrLoopback(t *testing.T) {
 		req := kmsg.NewPtrSASLHandshakeRequest()
 		_, err = c.Write(kafkatest.Frame(req))
 		require.NoError(t, err)
-		answer := make([]byte, 4)
-		_, err = io.ReadFull(c, answer)
+		response := make([]byte, 4)
+		_, err = io.ReadFull(c, response)
 		require.NoError(t, err)
-		answer = make([]byte, binary.BigEndian.Uint32(answer))
-		_, err = io.ReadFull(c, answer)
+		response = make([]byte, binary.BigEndian.Uint32(response))
+		_, err = io.ReadFull(c, response)
 		require.NoError(t, err)
 		resp := kmsg.NewPtrSASLHandshakeResponse()
-		require.NoError(t, resp.ReadFrom(answer[4:]))
+		require.NoError(t, resp.ReadFrom(response[4:]))
 		require.EqualValues(t, 33, resp.ErrorCode)
 		require.ElementsMatch(t, tt.want, resp.SupportedMechanisms, tt.name)
 		cancel()

@@ -96,7 +96,7 @@ func authenticate(t *testing.T, conn net.Conn, mechanism, secret string) authOut
 	if !ask(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism}, new(kmsg.SASLHandshakeResponse)) {
 		return authDisconnected
 	}
-	var next func(answer []byte) (message []byte, done bool, err error)
+	var next func(response []byte) (message []byte, done bool, err error)
 	switch {
 	case mechanism == sasl.Plain:
 		next = script("\x00shop\x00" + secret)

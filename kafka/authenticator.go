@@ -159,25 +159,25 @@ var errUnknownUser = errors.New("unknown user")
 var errCallbackPanicked = errors.New("callback panicked")
 
 // callLogin authenticates a client with Policy.Login.
-func (d *authenticator) callLogin(c *conn, l access.Login) (who access.Identity, err error) {
+func (d *authenticator) callLogin(c *conn, l access.Login) (identity access.Identity, err error) {
 	err = errCallbackPanicked
-	c.runCallback("Login", func() { who, err = d.policy.Login(c.ctx, l) })
+	c.runCallback("Login", func() { identity, err = d.policy.Login(c.ctx, l) })
 	if errors.Is(err, errCallbackPanicked) {
 		err = fmt.Errorf("%w: %w", access.ErrUnverified, err)
 	}
-	return who, err
+	return identity, err
 }
 
 // checkPassword verifies a password and returns the identity. The account is set if the password
 // was checked against keys.
-func (d *authenticator) checkPassword(c *conn, l access.Login) (who access.Identity, a *account, err error) {
+func (d *authenticator) checkPassword(c *conn, l access.Login) (identity access.Identity, a *account, err error) {
 	if d.policy.Login != nil {
-		who, err = d.callLogin(c, l)
-		return who, nil, err
+		identity, err = d.callLogin(c, l)
+		return identity, nil, err
 	}
 	mechanism, k, ok, err := d.lastKeys(c, l.User)
 	if err != nil {
-		return who, nil, err
+		return identity, nil, err
 	}
 	if !ok {
 		k = d.decoyKeys(l.User, mechanism)
@@ -185,50 +185,50 @@ func (d *authenticator) checkPassword(c *conn, l access.Login) (who access.Ident
 	select {
 	case d.hashing <- struct{}{}:
 	case <-c.ctx.Done():
-		return who, nil, c.ctx.Err()
+		return identity, nil, c.ctx.Err()
 	}
 	right := sasl.Matches(mechanism, l.Password, k)
 	<-d.hashing
 	switch {
 	case !ok:
-		return who, nil, errUnknownUser
+		return identity, nil, errUnknownUser
 	case !right:
-		return who, nil, errors.New("wrong password")
+		return identity, nil, errors.New("wrong password")
 	}
 	return access.Identity{User: l.User}, &account{user: l.User, mechanism: mechanism, keys: k, password: l.Password}, nil
 }
 
 // checkToken verifies a bearer token and returns its identity.
-func (d *authenticator) checkToken(c *conn, l access.Login) (who access.Identity, err error) {
+func (d *authenticator) checkToken(c *conn, l access.Login) (identity access.Identity, err error) {
 	if d.policy.Login != nil {
 		return d.callLogin(c, l)
 	}
-	who, err = d.policy.Tokens.Verify(c.ctx, l.Token)
-	if err == nil && l.User != "" && l.User != who.User {
+	identity, err = d.policy.Tokens.Verify(c.ctx, l.Token)
+	if err == nil && l.User != "" && l.User != identity.User {
 		err = sasl.ErrAuthzIDMismatch
 	}
-	return who, err
+	return identity, err
 }
 
 // checkCertificate returns the identity of an already verified client certificate.
-func (d *authenticator) checkCertificate(c *conn, l access.Login) (who access.Identity, err error) {
+func (d *authenticator) checkCertificate(c *conn, l access.Login) (identity access.Identity, err error) {
 	if d.policy.Login != nil {
 		return d.callLogin(c, l)
 	}
 	subject, err := access.SubjectName(l.Certificate.RawSubject)
 	if err == nil {
-		who.User, err = d.names.User(subject)
+		identity.User, err = d.names.User(subject)
 	}
-	if err == nil && who.User == "" {
-		who = access.Anonymous
+	if err == nil && identity.User == "" {
+		identity = access.Anonymous
 	}
-	return who, err
+	return identity, err
 }
 
 // reportFailure reports a failed authentication to the logger and Policy.Denied.
 func (d *authenticator) reportFailure(c *conn, user, mechanism string, err error) {
 	s := d.server
-	if say, others := d.failureLog.add(s.backend.Clock().Now(), user+"@"+c.client.Host); say {
+	if report, others := d.failureLog.add(s.backend.Clock().Now(), user+"@"+c.client.Host); report {
 		s.opts.Logger.Warn("kafka: authentication failed", "host", c.client.Host, "client_id", clip(c.client.ID),
 			"user", clip(user), "mechanism", mechanism, "err", err, "others_since_last_line", others)
 	}

@@ -53,12 +53,12 @@ func TestNodesAuthenticateWithSecret(t *testing.T) {
 		for !done && err == nil {
 			shown := kmsg.NewPtrSASLAuthenticateRequest()
 			shown.Version, shown.SASLAuthBytes = 1, message
-			answer := c.RoundTrip(shown).(*kmsg.SASLAuthenticateResponse)
-			if answer.ErrorCode != 0 {
+			response := c.RoundTrip(shown).(*kmsg.SASLAuthenticateResponse)
+			if response.ErrorCode != 0 {
 				require.Equal(t, access.NodesUser, (<-who).User)
-				return answer.ErrorCode
+				return response.ErrorCode
 			}
-			message, done, err = client.Next(answer.SASLAuthBytes)
+			message, done, err = client.Next(response.SASLAuthBytes)
 		}
 		require.NoError(t, err)
 		require.Zero(t, c.RoundTrip(kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse).ErrorCode)

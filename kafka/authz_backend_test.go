@@ -46,15 +46,15 @@ func TestRightsElsewhere(t *testing.T) {
 		order := slices.Sorted(maps.Keys(byWith))
 		slices.Reverse(order) // run last the cases that need no other permission, which delete the topic
 		for _, with := range order {
-			rights := strings.FieldsFunc(with, func(r rune) bool { return r == ',' })
-			for i, right := range rights {
+			permissions := strings.FieldsFunc(with, func(r rune) bool { return r == ',' })
+			for i, right := range permissions {
 				k.allow("*", strings.TrimSpace(right))
 				k.awaitRules("*", i+1)
 			}
 			for _, ask := range byWith[with] {
 				ask()
 			}
-			for _, right := range rights {
+			for _, right := range permissions {
 				k.revoke(strings.TrimSpace(right))
 			}
 			k.awaitRules("*", 0)
@@ -74,17 +74,17 @@ var kafkaDifferences = map[string]string{
 
 // externalKafka is an external Kafka broker with a topic t and a group g that has one member.
 type externalKafka struct {
-	t      *testing.T
-	admin  *testClient
-	node   *guardedNode    // holds the topic
-	least  map[int16]int16 // minimum version of each API
-	rights []string
-	users  []*testClient // one per permission
-	asked  string        // the last request
+	t           *testing.T
+	admin       *testClient
+	node        *guardedNode    // holds the topic
+	least       map[int16]int16 // minimum version of each API
+	permissions []string
+	users       []*testClient // one per permission
+	asked       string        // the last request
 }
 
 func newExternalKafka(t *testing.T) *externalKafka {
-	k := &externalKafka{t: t, admin: &testClient{kafkatest.Dial(t, os.Getenv(kafkaEnv)), t}, rights: allPermissions()}
+	k := &externalKafka{t: t, admin: &testClient{kafkatest.Dial(t, os.Getenv(kafkaEnv)), t}, permissions: allPermissions()}
 	k.node = &guardedNode{topic: &fakeTopic{name: "t"}}
 	k.extendDeadline(k.admin)
 	k.least = make(map[int16]int16)
@@ -92,7 +92,7 @@ func newExternalKafka(t *testing.T) *externalKafka {
 		k.least[a.ApiKey] = a.MinVersion
 	}
 	k.makeTopic()
-	for i, right := range k.rights {
+	for i, right := range k.permissions {
 		user := fmt.Sprintf("u%d", i)
 		if right != "" {
 			k.allow(user, right)
@@ -214,7 +214,7 @@ func (k *externalKafka) join() {
 
 // askAsEach sends a request as each of the users.
 func (k *externalKafka) askAsEach(key kmsg.Key, least int16, one *guarded) {
-	for i, right := range k.rights {
+	for i, right := range k.permissions {
 		req := one.req(k.node)
 		req.SetVersion(max(req.GetVersion(), least))
 		if p, ok := req.(*kmsg.ProduceRequest); ok { // Kafka validates the batch before authorization
@@ -228,7 +228,7 @@ func (k *externalKafka) askAsEach(key kmsg.Key, least int16, one *guarded) {
 		case !one.enough(right):
 		case key == kmsg.DeleteTopics:
 			k.makeTopic()
-		case strings.HasPrefix(one.rights, "create on topic:new"):
+		case strings.HasPrefix(one.permissions, "create on topic:new"):
 			k.removeNew()
 		}
 	}

@@ -20,9 +20,9 @@ import (
 // allow creates ACLs with an admin client.
 func allow(t *testing.T, admin *kadm.Client, b *kadm.ACLBuilder) {
 	t.Helper()
-	made, err := admin.CreateACLs(kafkatest.Context(t), b)
+	created, err := admin.CreateACLs(kafkatest.Context(t), b)
 	require.NoError(t, err)
-	for _, r := range made {
+	for _, r := range created {
 		require.NoError(t, r.Err, r.ErrMessage)
 	}
 }

@@ -191,9 +191,9 @@ func TestRepeatedNames(t *testing.T) {
 	fetch.Topics = append(fetch.Topics, ft)
 	require.Len(t, c.RoundTrip(meta).(*kmsg.MetadataResponse).Topics, 1)
 	require.Len(t, c.RoundTrip(configs).(*kmsg.DescribeConfigsResponse).Resources, 1)
-	made := c.RoundTrip(create).(*kmsg.CreateTopicsResponse).Topics
-	require.Len(t, made, 1)
-	require.EqualValues(t, 42, made[0].ErrorCode)
+	created := c.RoundTrip(create).(*kmsg.CreateTopicsResponse).Topics
+	require.Len(t, created, 1)
+	require.EqualValues(t, 42, created[0].ErrorCode)
 	parts := c.RoundTrip(fetch).(*kmsg.FetchResponse).Topics[0].Partitions
 	require.Len(t, parts, 1)
 	require.Zero(t, parts[0].ErrorCode)

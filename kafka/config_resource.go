@@ -14,9 +14,9 @@ type configResource struct {
 	name string
 }
 
-// alterResources calls alter with the index of each resource in a request, and answer with the
+// alterResources calls alter with the index of each resource in a request, and respond with the
 // result. A duplicated resource is rejected, once, because the order of its changes is undefined.
-func (c *conn) alterResources(resources []configResource, alter func(i int) error, answer func(r configResource, code int16, text *string)) {
+func (c *conn) alterResources(resources []configResource, alter func(i int) error, respond func(r configResource, code int16, text *string)) {
 	times := make(map[configResource]int, len(resources))
 	for _, r := range resources {
 		times[r]++
@@ -33,7 +33,7 @@ func (c *conn) alterResources(resources []configResource, alter func(i int) erro
 			err = alter(i)
 		}
 		code, text := c.describe(err)
-		answer(r, code, text)
+		respond(r, code, text)
 	}
 }
 

@@ -377,18 +377,18 @@ func TestAlterConfigs(t *testing.T) {
 		require.Zero(t, c.RoundTrip(replace).(*kmsg.AlterConfigsResponse).Resources[0].ErrorCode)
 		require.Equal(t, before, topic.Config())
 		replace.ValidateOnly = false
-		answers := c.RoundTrip(replace).(*kmsg.AlterConfigsResponse).Resources
-		require.Zero(t, answers[0].ErrorCode)
-		require.Zero(t, answers[1].ErrorCode)
-		require.Equal(t, kerr.UnknownTopicOrPartition.Code, answers[2].ErrorCode)
+		results := c.RoundTrip(replace).(*kmsg.AlterConfigsResponse).Resources
+		require.Zero(t, results[0].ErrorCode)
+		require.Zero(t, results[1].ErrorCode)
+		require.Equal(t, kerr.UnknownTopicOrPartition.Code, results[2].ErrorCode)
 		require.Equal(t, "12345", topic.Config().Properties()["retention.ms"])
 		require.NotEqual(t, 5000, topic.Config().MaxMessageBytes, "an omitted property reverts to its inherited value")
 		require.Equal(t, "delete", policy())
 
 		replace.Resources = append(replace.Resources, r)
-		answers = c.RoundTrip(replace).(*kmsg.AlterConfigsResponse).Resources
-		require.Len(t, answers, 3, "each once")
-		require.Equal(t, kerr.InvalidRequest.Code, answers[0].ErrorCode)
+		results = c.RoundTrip(replace).(*kmsg.AlterConfigsResponse).Resources
+		require.Len(t, results, 3, "each once")
+		require.Equal(t, kerr.InvalidRequest.Code, results[0].ErrorCode)
 		replace.Resources = []kmsg.AlterConfigsRequestResource{r}
 		replace.Resources[0].Configs[0].Value = nil
 		if version == 2 {
@@ -406,7 +406,7 @@ func TestNodeConfigOfCluster(t *testing.T) {
 		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
 		require.NoError(t, err)
 		defer client.Close()
-		told := func(name string) map[string]string {
+		described := func(name string) map[string]string {
 			t.Helper()
 			req := kmsg.NewPtrDescribeConfigsRequest()
 			r := kmsg.NewDescribeConfigsRequestResource()
@@ -420,8 +420,8 @@ func TestNodeConfigOfCluster(t *testing.T) {
 			}
 			return configs
 		}
-		require.Equal(t, "2", told("2")["default.replication.factor"])
-		require.Equal(t, "2", told("2")["min.insync.replicas"])
+		require.Equal(t, "2", described("2")["default.replication.factor"])
+		require.Equal(t, "2", described("2")["min.insync.replicas"])
 
 		adm := kadm.NewClient(client)
 		one := "1"
@@ -431,7 +431,7 @@ func TestNodeConfigOfCluster(t *testing.T) {
 			return altered[0].Err
 		}
 		require.NoError(t, set())
-		require.Equal(t, map[string]string{"default.replication.factor": "1"}, told(""))
+		require.Equal(t, map[string]string{"default.replication.factor": "1"}, described(""))
 		info, err := c.Node(1).ClusterInfo(ctx)
 		require.NoError(t, err)
 		require.Equal(t, 1, info.ReplicationFactor)

@@ -83,14 +83,14 @@ func TestSlowReaders(t *testing.T) {
 // A connection holds memory for one request and one response, however many requests it sends. Only
 // appends are pipelined; other requests wait for the earlier responses.
 func TestOneRequestAtATime(t *testing.T) {
-	refused := produceRequest(12, &fakeTopic{name: "none"}, 0, nil)
+	rejected := produceRequest(12, &fakeTopic{name: "none"}, 0, nil)
 	metadata := kmsg.NewPtrMetadataRequest()
 	metadata.Version = 12
 	for _, tt := range []struct {
 		name   string
 		req    kmsg.Request
 		inLine int // including the preceding append
-	}{{"Metadata", metadata, 1}, {"a Produce that appends nothing", refused, 2}} {
+	}{{"Metadata", metadata, 1}, {"a Produce that appends nothing", rejected, 2}} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				node := &fakeNode{id: 1, addr: "127.0.0.1:1"}

@@ -26,20 +26,20 @@ func createTopics(ctx context.Context, c *conn, req *kmsg.CreateTopicsRequest) k
 		}
 		o := kmsg.NewCreateTopicsResponseTopic()
 		o.Topic, o.NumPartitions, o.ReplicationFactor = want.Topic, -1, -1
-		var made CreatedTopic
+		var created CreatedTopic
 		var err error
 		if times[want.Topic] > 1 {
 			err = errorf(InvalidRequest, "Duplicate topic name.")
 			times[want.Topic] = 0
 		} else if err = denied.of(i); err == nil {
-			made, err = c.createTopic(ctx, want, req.ValidateOnly)
+			created, err = c.createTopic(ctx, want, req.ValidateOnly)
 		}
 		o.ErrorCode, o.ErrorMessage = c.describe(err)
 		if err == nil && !c.isAllowedQuietly(ctx, access.OnTopic(kmsg.ACLOperationDescribeConfigs, want.Topic)) {
-			o.TopicID, o.ConfigErrorCode = made.ID, int16(TopicAuthorizationFailed)
+			o.TopicID, o.ConfigErrorCode = created.ID, int16(TopicAuthorizationFailed)
 		} else if err == nil {
-			o.TopicID, o.NumPartitions, o.ReplicationFactor = made.ID, int32(made.Partitions), int16(made.ReplicationFactor)
-			for _, e := range made.Configs {
+			o.TopicID, o.NumPartitions, o.ReplicationFactor = created.ID, int32(created.Partitions), int16(created.ReplicationFactor)
+			for _, e := range created.Configs {
 				p := kmsg.NewCreateTopicsResponseTopicConfig()
 				p.Name, p.Value, p.Source = e.Name, &e.Values[0].Value, int8(e.Values[0].Source)
 				o.Configs = append(o.Configs, p)
@@ -50,31 +50,31 @@ func createTopics(ctx context.Context, c *conn, req *kmsg.CreateTopicsRequest) k
 	return resp
 }
 
-func (c *conn) createTopic(ctx context.Context, want *kmsg.CreateTopicsRequestTopic, validateOnly bool) (made CreatedTopic, err error) {
+func (c *conn) createTopic(ctx context.Context, want *kmsg.CreateTopicsRequestTopic, validateOnly bool) (created CreatedTopic, err error) {
 	if err := c.server.backend.CheckNewTopic(want.Topic); err != nil { // checked first, because scripts rely on this error
-		return made, err
+		return created, err
 	}
 	t := NewTopic{Name: want.Topic, Partitions: want.NumPartitions, ReplicationFactor: want.ReplicationFactor}
 	if len(want.ReplicaAssignment) > 0 {
 		if t.Partitions != -1 || t.ReplicationFactor != -1 {
-			return made, errorf(InvalidRequest, "A manual partition assignment was specified, but the number of partitions or the replication factor was not set to -1.")
+			return created, errorf(InvalidRequest, "A manual partition assignment was specified, but the number of partitions or the replication factor was not set to -1.")
 		}
 		n := len(want.ReplicaAssignment)
 		t.Assignment = make([][]int32, n)
 		for _, a := range want.ReplicaAssignment {
 			if a.Partition < 0 || int(a.Partition) >= n || t.Assignment[a.Partition] != nil {
-				return made, errorf(InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence: the assignment must name 0 to %d once each", n-1)
+				return created, errorf(InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence: the assignment must name 0 to %d once each", n-1)
 			}
 			if err := checkReplicas(a.Replicas); err != nil {
-				return made, err
+				return created, err
 			}
 			t.Assignment[a.Partition] = a.Replicas
 		}
 	} else if t.ReplicationFactor != -1 && t.ReplicationFactor < 1 {
-		return made, errorf(InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
+		return created, errorf(InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
 	}
 	if t.Partitions != -1 && t.Partitions < 1 {
-		return made, errorf(InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
+		return created, errorf(InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
 	}
 	for _, p := range want.Configs {
 		t.Configs = append(t.Configs, Config{p.Name, p.Value})

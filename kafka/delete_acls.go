@@ -12,9 +12,9 @@ import (
 func deleteACLs(ctx context.Context, c *conn, req *kmsg.DeleteACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteACLsResponse()
 	resp.Results = make([]kmsg.DeleteACLsResponseResult, len(req.Filters))
-	refused := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter))
-	if refused == nil {
-		refused = c.checkACLsMutable(&req.UnknownTags)
+	denied := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter))
+	if denied == nil {
+		denied = c.checkACLsMutable(&req.UnknownTags)
 	}
 	var filters []access.Filter
 	var of []int // request index of each element of filters
@@ -22,7 +22,7 @@ func deleteACLs(ctx context.Context, c *conn, req *kmsg.DeleteACLsRequest) kmsg.
 		r := &req.Filters[i]
 		f := access.Filter{Type: r.ResourceType, Pattern: r.ResourcePatternType, Name: r.ResourceName,
 			Principal: r.Principal, Host: r.Host, Operation: r.Operation, Permission: r.PermissionType}
-		err := refused
+		err := denied
 		if err == nil {
 			err = checkFilter(&f)
 		}

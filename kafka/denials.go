@@ -22,10 +22,10 @@ var notAuthorized = map[kmsg.ACLResourceType]Error{
 // denied reports an authorization failure to the metrics, the logger and Policy.Denied, and returns
 // the error for the client.
 func (c *conn) denied(a access.Action, by *access.Rule) error {
-	s, who := c.server, c.currentIdentity()
+	s, identity := c.server, c.currentIdentity()
 	a.Name = strings.Clone(a.Name) // may alias the request frame
 	s.meter.denied.Add(1)
-	d := access.Denial{Who: who, Host: c.client.Host, Action: a, Rule: by, Reason: "no ACL allows it"}
+	d := access.Denial{Who: identity, Host: c.client.Host, Action: a, Rule: by, Reason: "no ACL allows it"}
 	switch {
 	case by != nil:
 		d.Reason = by.String()
@@ -37,15 +37,15 @@ func (c *conn) denied(a access.Action, by *access.Rule) error {
 		api = c.serving.Key.Name()
 	}
 	text := clip(a.String())
-	if tell, others := s.denials.add(s.backend.Clock().Now(), clip(who.User)+"@"+c.client.Host+" "+api+" "+text); tell {
-		s.opts.Logger.Info("kafka: authorization denied", "principal", access.Principal(clip(who.User)), "host", c.client.Host,
+	if report, others := s.denials.add(s.backend.Clock().Now(), clip(identity.User)+"@"+c.client.Host+" "+api+" "+text); report {
+		s.opts.Logger.Info("kafka: authorization denied", "principal", access.Principal(clip(identity.User)), "host", c.client.Host,
 			"needs", text, "api", api, "rule", clip(d.Reason), "others_since_last_line", others)
 	}
 	if s.opts.Access.Denied != nil {
 		c.runCallback("Denied", func() { s.opts.Access.Denied(d) })
 	}
 	e := notAuthorized[a.Type]
-	return &Error{e.Code, fmt.Sprintf("%s %s needs %s", e.Text, access.Principal(who.User), text)}
+	return &Error{e.Code, fmt.Sprintf("%s %s needs %s", e.Text, access.Principal(identity.User), text)}
 }
 
 // clip truncates client-supplied text for logging.
@@ -73,7 +73,7 @@ type denialLog struct {
 }
 
 // add reports whether to log a denial and, if so, how many were suppressed before it.
-func (l *denialLog) add(now time.Time, denial string) (tell bool, others int) {
+func (l *denialLog) add(now time.Time, denial string) (report bool, others int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.logged == nil || now.Sub(l.begun) >= denialLogInterval {

@@ -43,7 +43,7 @@ func describeTopicPartitions(ctx context.Context, c *conn, req *kmsg.DescribeTop
 	} else {
 		denied = c.authorizeTopics(ctx, kmsg.ACLOperationDescribe, len(names), func(i int) string { return names[i] })
 	}
-	room := max(1, min(int(req.ResponsePartitionLimit), describedPartitionsMax))
+	remaining := max(1, min(int(req.ResponsePartitionLimit), describedPartitionsMax))
 	for i, name := range names {
 		begin := 0
 		if name == from.Topic && req.Cursor != nil {
@@ -53,7 +53,7 @@ func describeTopicPartitions(ctx context.Context, c *conn, req *kmsg.DescribeTop
 		if t == nil && all {
 			continue // deleted concurrently
 		}
-		if room == 0 {
+		if remaining == 0 {
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name, Partition: int32(begin)}
 			return resp
 		}
@@ -62,19 +62,19 @@ func describeTopicPartitions(ctx context.Context, c *conn, req *kmsg.DescribeTop
 		switch {
 		case denied.of(i) != nil:
 			o.ErrorCode = int16(TopicAuthorizationFailed)
-			room--
+			remaining--
 		case t == nil:
 			o.ErrorCode = int16(UnknownTopicOrPartition)
-			room-- // keeps the response bounded for any number of names
+			remaining-- // keeps the response bounded for any number of names
 		case begin < 0:
 			o.ErrorCode = int16(InvalidRequest)
-			room--
+			remaining--
 		default:
 			o.TopicID, o.IsInternal = t.UniqueID(), t.IsInternal()
 			placements := t.Placements()
-			for n := begin; n < len(placements) && room > 0; n++ {
+			for n := begin; n < len(placements) && remaining > 0; n++ {
 				o.Partitions = append(o.Partitions, describedPartition(int32(n), &placements[n]))
-				room--
+				remaining--
 			}
 			if next := begin + len(o.Partitions); next < len(placements) {
 				resp.Topics = append(resp.Topics, o)

@@ -18,35 +18,35 @@ func encodeFetch(c *conn, r *request, code Code, session int32, parts []fetched)
 		e.int16(int16(code))
 		e.int32(session)
 	}
-	told := parts[:0]
+	included := parts[:0]
 	for i := range parts {
 		if !parts[i].silent {
-			told = append(told, parts[i])
+			included = append(included, parts[i])
 		}
 	}
 	topics := 0
-	for i := range told {
-		if i == 0 || told[i].key != told[i-1].key {
+	for i := range included {
+		if i == 0 || included[i].key != included[i-1].key {
 			topics++
 		}
 	}
 	e.arrayLen(topics)
-	for len(told) > 0 {
+	for len(included) > 0 {
 		n := 1
-		for n < len(told) && told[n].key == told[0].key {
+		for n < len(included) && included[n].key == included[0].key {
 			n++
 		}
 		if r.version >= fetchVersionIDs {
-			e.buf = append(e.buf, told[0].key.id[:]...)
+			e.buf = append(e.buf, included[0].key.id[:]...)
 		} else {
-			e.string(told[0].key.name)
+			e.string(included[0].key.name)
 		}
 		e.arrayLen(n)
 		for i := range n {
-			e.partition(r.version, &told[i])
+			e.partition(r.version, &included[i])
 		}
 		e.tags()
-		told = told[n:]
+		included = included[n:]
 	}
 	e.endpoints(c.endpoints(e.leaders))
 	return e.finish()

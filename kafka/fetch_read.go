@@ -18,21 +18,21 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 			urgent = urgent || !one.missing
 			continue
 		}
-		room, before := f.limit-total, -1
+		capacity, before := f.limit-total, -1
 		if i >= sure {
 			one.clear()
 			one.loadBounds()
-			if total > 0 && room <= 0 {
+			if total > 0 && capacity <= 0 {
 				continue
 			}
 			before = len(f.leases[0].buffers)
-			one.read(&f.leases[0], room)
+			one.read(&f.leases[0], capacity)
 		}
 		if one.failed != nil && len(one.fetch.Batches) == 0 {
 			one.code = f.conn.code(one.failed)
 			urgent = true
 		}
-		if total > 0 && one.fetch.Bytes > room { // only the first batch may exceed the limit
+		if total > 0 && one.fetch.Bytes > capacity { // only the first batch may exceed the limit
 			one.fetch.Batches, one.fetch.Bytes, one.fetch.Aborted = one.fetch.Batches[:0], 0, one.fetch.Aborted[:0]
 			if before >= 0 {
 				f.leases[0].cut(before)
@@ -57,16 +57,16 @@ func (one *fetched) clear() {
 	one.ahead, one.failed = false, nil
 }
 
-// read reads up to about room bytes from the partition's replica.
-func (one *fetched) read(lent *lease, room int) {
+// read reads up to about capacity bytes from the partition's replica.
+func (one *fetched) read(buffers *lease, capacity int) {
 	one.clear()
-	one.fetch.Alloc = lent.alloc
+	one.fetch.Alloc = buffers.alloc
 	one.loadBounds()
 	if one.from > one.fetch.HighWatermark && (one.follows || !one.confirmed) {
 		one.ahead = true
 		return
 	}
-	one.failed = one.replica.Read(&one.fetch, one.from, min(room, one.maxBytes))
+	one.failed = one.replica.Read(&one.fetch, one.from, min(capacity, one.maxBytes))
 }
 
 const (
@@ -102,14 +102,14 @@ func (f *fetcher) readParallel() (n int) {
 		return 0
 	}
 	var next, bytes atomic.Int64
-	work := func(lent *lease) {
+	work := func(buffers *lease) {
 		for bytes.Load() <= int64(f.limit) {
 			i := int(next.Add(1)) - 1
 			if i >= n {
 				return
 			}
 			if one := &f.parts[i]; one.replica != nil {
-				one.read(lent, f.limit)
+				one.read(buffers, f.limit)
 				bytes.Add(int64(one.fetch.Bytes))
 			}
 		}

@@ -297,8 +297,8 @@ func (s *fetchSession) forget(req *kmsg.FetchRequest) {
 }
 
 // update applies the request's partitions to the session, appending new partitions at the end. It
-// stops and returns false if the session would exceed room partitions.
-func (s *fetchSession) update(req *kmsg.FetchRequest, room int) bool {
+// stops and returns false if the session would exceed capacity partitions.
+func (s *fetchSession) update(req *kmsg.FetchRequest, capacity int) bool {
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		key := topicKey{name: t.Topic}
@@ -314,7 +314,7 @@ func (s *fetchSession) update(req *kmsg.FetchRequest, room int) bool {
 			from := &t.Partitions[j]
 			p := topic.parts[from.Partition]
 			if p == nil {
-				if s.size >= room {
+				if s.size >= capacity {
 					return false
 				}
 				p = &sessionPart{topic: topic, number: from.Partition, high: -1, start: -1}

@@ -77,16 +77,16 @@ func TestFetchSession(t *testing.T) {
 		small := nothing(version, id, 5)
 		small.MaxBytes = 1
 		resp = ask[*kmsg.FetchResponse](c, small)
-		told := map[int32]int{}
+		returned := map[int32]int{}
 		for _, p := range resp.Topics[0].Partitions {
-			told[p.Partition] = len(p.RecordBatches)
+			returned[p.Partition] = len(p.RecordBatches)
 		}
-		require.Len(t, told, 2)
-		require.True(t, (told[0] > 0) != (told[1] > 0), "one batch at a time")
+		require.Len(t, returned, 2)
+		require.True(t, (returned[0] > 0) != (returned[1] > 0), "one batch at a time")
 		resp = ask[*kmsg.FetchResponse](c, inSession(small, id, 6))
 		require.Len(t, resp.Topics[0].Partitions, 1)
 		require.Positive(t, len(resp.Topics[0].Partitions[0].RecordBatches))
-		require.Zero(t, told[resp.Topics[0].Partitions[0].Partition], "the other partition is served next")
+		require.Zero(t, returned[resp.Topics[0].Partitions[0].Partition], "the other partition is served next")
 
 		// Add another topic and remove partitions.
 		change := inSession(fetchRequest(version, other, 0), id, 7)
@@ -113,8 +113,8 @@ func TestFetchSession(t *testing.T) {
 			require.EqualValues(t, InvalidFetchSessionEpoch, resp.ErrorCode)
 			require.Zero(t, resp.SessionID)
 		}
-		for _, stranger := range []int32{0, -1, id ^ 1} {
-			resp = ask[*kmsg.FetchResponse](c, nothing(version, stranger, 11))
+		for _, unknownID := range []int32{0, -1, id ^ 1} {
+			resp = ask[*kmsg.FetchResponse](c, nothing(version, unknownID, 11))
 			require.EqualValues(t, FetchSessionIDNotFound, resp.ErrorCode)
 		}
 		names := int16(12)

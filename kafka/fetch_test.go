@@ -71,7 +71,7 @@ func TestFetchEdges(t *testing.T) {
 				{"max bytes max", 0, 1<<31 - 1, 1<<31 - 1, 5, 5, 0},
 				{"partition bytes 0", 0, 1 << 20, 0, 1, 1, 0},
 				{"partition bytes -1", 0, 1 << 20, -1, 1, 1, 0},
-				{"two batches of room", 0, 4200, 1 << 20, 2, 0, 0},
+				{"limit of two batches", 0, 4200, 1 << 20, 2, 0, 0},
 				{"the end", 5, 1 << 20, 1 << 20, 0, 0, 0},
 				{"beyond the end", 6, 1 << 20, 1 << 20, 0, 0, 1},
 				{"before the start", -1, 1 << 20, 1 << 20, 0, 0, 1},

@@ -50,11 +50,11 @@ func serveGroup(ctx context.Context, c *conn, req kmsg.Request) kmsg.Response {
 // topics. Policy.Allow may block and cannot be called during partition assignment, so it is
 // enforced at fetch time instead.
 func (c *conn) topicFilter() *access.Sight {
-	p, who := c.server.opts.Access, c.currentIdentity()
-	if p.Allow != nil || c.server.isSuperuser(who) {
+	p, identity := c.server.opts.Access, c.currentIdentity()
+	if p.Allow != nil || c.server.isSuperuser(identity) {
 		return nil
 	}
-	return &access.Sight{Rules: c.server.rules(), User: who.User, Host: c.client.Host, AllowWithoutRule: p.AllowWithoutRule}
+	return &access.Sight{Rules: c.server.rules(), User: identity.User, Host: c.client.Host, AllowWithoutRule: p.AllowWithoutRule}
 }
 
 // authorizeMember authorizes a group membership request. It returns an error response if the client
@@ -122,42 +122,42 @@ func split[T any](list []T, d denials) (use, not []T) {
 }
 
 // authorizeGroups authorizes an operation on groups and returns the allowed groups. It calls
-// refused once for each denied group.
-func (c *conn) authorizeGroups(ctx context.Context, op kmsg.ACLOperation, groups []string, refused func(group string, code int16, text *string)) []string {
+// rejected once for each denied group.
+func (c *conn) authorizeGroups(ctx context.Context, op kmsg.ACLOperation, groups []string, rejected func(group string, code int16, text *string)) []string {
 	denied := c.authorizeEach(ctx, len(groups), func(i int) access.Action { return access.OnGroup(op, groups[i]) })
 	use, not := split(groups, denied)
 	seen := make(map[string]struct{}, len(not))
 	for i, group := range groups {
 		if err := denied.of(i); err != nil && first(seen, group) {
 			code, text := c.describe(err)
-			refused(group, code, text)
+			rejected(group, code, text)
 		}
 	}
 	return use
 }
 
 func (c *conn) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsRequest) kmsg.Response {
-	var refused []kmsg.DescribeGroupsResponseGroup
+	var rejected []kmsg.DescribeGroupsResponseGroup
 	req.Groups = c.authorizeGroups(ctx, kmsg.ACLOperationDescribe, req.Groups, func(group string, code int16, text *string) {
 		o := kmsg.NewDescribeGroupsResponseGroup()
 		o.Group, o.ErrorCode, o.ErrorMessage, o.AuthorizedOperations = group, code, text, noOperations
-		refused = append(refused, o)
+		rejected = append(rejected, o)
 	})
 	resp := c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.DescribeGroupsResponse)
 	for i := range resp.Groups {
 		g := &resp.Groups[i]
 		g.AuthorizedOperations = c.operations(ctx, req.IncludeAuthorizedOperations && g.ErrorCode == 0, groupOperations, kmsg.ACLResourceTypeGroup, g.Group)
 	}
-	resp.Groups = append(resp.Groups, refused...)
+	resp.Groups = append(resp.Groups, rejected...)
 	return resp
 }
 
 func (c *conn) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
-	var refused []kmsg.ConsumerGroupDescribeResponseGroup
+	var rejected []kmsg.ConsumerGroupDescribeResponseGroup
 	req.Groups = c.authorizeGroups(ctx, kmsg.ACLOperationDescribe, req.Groups, func(group string, code int16, text *string) {
 		o := kmsg.NewConsumerGroupDescribeResponseGroup()
 		o.Group, o.ErrorCode, o.ErrorMessage, o.AuthorizedOperations = group, code, text, noOperations
-		refused = append(refused, o)
+		rejected = append(rejected, o)
 	})
 	resp := c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.ConsumerGroupDescribeResponse)
 	for i := range resp.Groups {
@@ -170,7 +170,7 @@ func (c *conn) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGro
 		}
 		g.AuthorizedOperations = c.operations(ctx, req.IncludeAuthorizedOperations && g.ErrorCode == 0, groupOperations, kmsg.ACLResourceTypeGroup, g.Group)
 	}
-	resp.Groups = append(resp.Groups, refused...)
+	resp.Groups = append(resp.Groups, rejected...)
 	return resp
 }
 
@@ -211,23 +211,23 @@ func (c *conn) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) kmsg
 }
 
 func (c *conn) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRequest) kmsg.Response {
-	var refused []kmsg.DeleteGroupsResponseGroup
+	var rejected []kmsg.DeleteGroupsResponseGroup
 	req.Groups = c.authorizeGroups(ctx, kmsg.ACLOperationDelete, req.Groups, func(group string, code int16, text *string) {
 		o := kmsg.NewDeleteGroupsResponseGroup()
 		o.Group, o.ErrorCode, o.ErrorMessage = group, code, text
-		refused = append(refused, o)
+		rejected = append(rejected, o)
 	})
 	resp, _ := c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.DeleteGroupsResponse)
 	if resp == nil { // late request; the client retries on a new connection
 		return nil
 	}
-	resp.Groups = append(resp.Groups, refused...)
+	resp.Groups = append(resp.Groups, rejected...)
 	return resp
 }
 
 func (c *conn) commitOffsets(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
-	refused := kmsg.NewPtrOffsetCommitResponse()
-	refuse := func(topics []kmsg.OffsetCommitRequestTopic, code Code) {
+	rejected := kmsg.NewPtrOffsetCommitResponse()
+	reject := func(topics []kmsg.OffsetCommitRequestTopic, code Code) {
 		for i := range topics {
 			t := kmsg.NewOffsetCommitResponseTopic()
 			t.Topic, t.TopicID = topics[i].Topic, topics[i].TopicID
@@ -236,12 +236,12 @@ func (c *conn) commitOffsets(ctx context.Context, req *kmsg.OffsetCommitRequest)
 				p.Partition, p.ErrorCode = topics[i].Partitions[j].Partition, int16(code)
 				t.Partitions = append(t.Partitions, p)
 			}
-			refused.Topics = append(refused.Topics, t)
+			rejected.Topics = append(rejected.Topics, t)
 		}
 	}
 	if !c.isAllowed(ctx, access.OnGroup(kmsg.ACLOperationRead, req.Group)) {
-		refuse(req.Topics, GroupAuthorizationFailed)
-		return refused
+		reject(req.Topics, GroupAuthorizationFailed)
+		return rejected
 	}
 	use, not := split(req.Topics, c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(req.Topics), func(i int) string {
 		if req.Version >= offsetsVersionIDs {
@@ -249,22 +249,22 @@ func (c *conn) commitOffsets(ctx context.Context, req *kmsg.OffsetCommitRequest)
 		}
 		return req.Topics[i].Topic
 	}))
-	refuse(not, TopicAuthorizationFailed)
+	reject(not, TopicAuthorizationFailed)
 	if len(not) > 0 && len(use) == 0 {
-		return refused
+		return rejected
 	}
 	req.Topics = use
 	resp, _ := c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.OffsetCommitResponse)
 	if resp == nil { // late request, as in deleteGroups
 		return nil
 	}
-	resp.Topics = append(resp.Topics, refused.Topics...)
+	resp.Topics = append(resp.Topics, rejected.Topics...)
 	return resp
 }
 
 func (c *conn) commitInTransaction(ctx context.Context, req *kmsg.TxnOffsetCommitRequest) kmsg.Response {
-	refused := kmsg.NewPtrTxnOffsetCommitResponse()
-	refuse := func(topics []kmsg.TxnOffsetCommitRequestTopic, code Code) {
+	rejected := kmsg.NewPtrTxnOffsetCommitResponse()
+	reject := func(topics []kmsg.TxnOffsetCommitRequestTopic, code Code) {
 		for i := range topics {
 			t := kmsg.NewTxnOffsetCommitResponseTopic()
 			t.Topic = topics[i].Topic
@@ -273,28 +273,28 @@ func (c *conn) commitInTransaction(ctx context.Context, req *kmsg.TxnOffsetCommi
 				p.Partition, p.ErrorCode = topics[i].Partitions[j].Partition, int16(code)
 				t.Partitions = append(t.Partitions, p)
 			}
-			refused.Topics = append(refused.Topics, t)
+			rejected.Topics = append(rejected.Topics, t)
 		}
 	}
 	if err := c.authorizeTransaction(ctx, &req.TransactionalID); err != nil {
-		refuse(req.Topics, c.code(err))
-		return refused
+		reject(req.Topics, c.code(err))
+		return rejected
 	}
 	if !c.isAllowed(ctx, access.OnGroup(kmsg.ACLOperationRead, req.Group)) {
-		refuse(req.Topics, GroupAuthorizationFailed)
-		return refused
+		reject(req.Topics, GroupAuthorizationFailed)
+		return rejected
 	}
 	use, not := split(req.Topics, c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(req.Topics), func(i int) string { return req.Topics[i].Topic }))
-	refuse(not, TopicAuthorizationFailed)
+	reject(not, TopicAuthorizationFailed)
 	if len(not) > 0 && len(use) == 0 {
-		return refused
+		return rejected
 	}
 	req.Topics = use
 	resp, _ := c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.TxnOffsetCommitResponse)
 	if resp == nil { // late request, as in deleteGroups
 		return nil
 	}
-	resp.Topics = append(resp.Topics, refused.Topics...)
+	resp.Topics = append(resp.Topics, rejected.Topics...)
 	return resp
 }
 
@@ -364,7 +364,7 @@ func (c *conn) fetchOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest) k
 
 // fetchOffsetsOfOne implements fetchOffsets for the single-group versions.
 func (c *conn) fetchOffsetsOfOne(ctx context.Context, req *kmsg.OffsetFetchRequest) kmsg.Response {
-	refuse := func(resp *kmsg.OffsetFetchResponse, topics []kmsg.OffsetFetchRequestTopic, code Code) {
+	reject := func(resp *kmsg.OffsetFetchResponse, topics []kmsg.OffsetFetchRequestTopic, code Code) {
 		for _, t := range topics {
 			o := kmsg.NewOffsetFetchResponseTopic()
 			o.Topic = t.Topic
@@ -379,7 +379,7 @@ func (c *conn) fetchOffsetsOfOne(ctx context.Context, req *kmsg.OffsetFetchReque
 	if !c.isAllowed(ctx, access.OnGroup(kmsg.ACLOperationDescribe, req.Group)) {
 		resp := kmsg.NewPtrOffsetFetchResponse()
 		if resp.ErrorCode = int16(GroupAuthorizationFailed); req.Version < 2 { // only per-partition error codes exist
-			refuse(resp, req.Topics, GroupAuthorizationFailed)
+			reject(resp, req.Topics, GroupAuthorizationFailed)
 		}
 		return resp
 	}
@@ -391,7 +391,7 @@ func (c *conn) fetchOffsetsOfOne(ctx context.Context, req *kmsg.OffsetFetchReque
 		resp.Topics = visible(ctx, c, resp.Topics, func(t *kmsg.OffsetFetchResponseTopic) access.Action { return describesTopic(&t.Topic) })
 	}
 	if resp.ErrorCode == 0 {
-		refuse(resp, not, TopicAuthorizationFailed)
+		reject(resp, not, TopicAuthorizationFailed)
 	}
 	return resp
 }

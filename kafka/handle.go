@@ -46,9 +46,9 @@ func (c *conn) handle(f frame) (err error) {
 		}
 		return fmt.Errorf("%w: %s supports versions %d to %d, got %d", errMalformed, r.api.Key.Name(), r.api.Min, r.api.Max, r.version)
 	}
-	if refusal, err := c.admit(&r); err != nil {
-		if refusal != nil {
-			err = errors.Join(err, c.send(&r, &response{failed: true, build: func() net.Buffers { return net.Buffers{r.encode(refusal)} }}))
+	if rejection, err := c.admit(&r); err != nil {
+		if rejection != nil {
+			err = errors.Join(err, c.send(&r, &response{failed: true, build: func() net.Buffers { return net.Buffers{r.encode(rejection)} }}))
 		}
 		return err
 	}

@@ -68,9 +68,9 @@ func FuzzHandle(f *testing.F) {
 		fc.addTopic(f, name, 3, 1)
 	}
 	// The second server's client is authorized for only some of the resources.
-	rights := []access.Rule{parsePermission(f, "all on topic:n"), parsePermission(f, "describe on cluster"), parsePermission(f, "all on group:n*")}
+	permissions := []access.Rule{parsePermission(f, "all on topic:n"), parsePermission(f, "describe on cluster"), parsePermission(f, "all on group:n*")}
 	var servers []*Server
-	for _, p := range []*access.Policy{nil, {Anonymous: true, Rules: access.NewRules(rights)}} {
+	for _, p := range []*access.Policy{nil, {Anonymous: true, Rules: access.NewRules(permissions)}} {
 		server, err := NewServer(fuzzNode{node}, Options{Limits: Limits{FetchBytes: 1 << 20, FetchSessions: 10}, Access: p})
 		require.NoError(f, err)
 		f.Cleanup(server.Close)

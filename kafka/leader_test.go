@@ -146,9 +146,9 @@ func TestNotLeader(t *testing.T) {
 	leader.produce(topic, 0, 1)
 
 	// A Fetch sent to a node without a replica, and a Fetch too old for follower fetching.
-	stranger := fc.nodes[2].dial(t)
+	other := fc.nodes[2].dial(t)
 	for version := int16(4); version <= 18; version++ {
-		resp := ask[*kmsg.FetchResponse](stranger, fetchRequest(version, alone, 0))
+		resp := ask[*kmsg.FetchResponse](other, fetchRequest(version, alone, 0))
 		p := resp.Topics[0].Partitions[0]
 		require.EqualValues(t, NotLeaderOrFollower, p.ErrorCode)
 		if version >= 12 {

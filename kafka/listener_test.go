@@ -42,10 +42,10 @@ func TestTLS(t *testing.T) {
 	require.NoError(t, err)
 	plain.AwaitClosed()
 	kafkatest.Dial(t, addr).AwaitClosed() // sends nothing
-	stranger, err := tls.Dial("tcp", addr, &tls.Config{RootCAs: pool})
+	untrusted, err := tls.Dial("tcp", addr, &tls.Config{RootCAs: pool})
 	if err == nil { // with TLS 1.3 the client sees the error only when it reads
-		_, err = stranger.Read(make([]byte, 1))
-		require.NoError(t, stranger.Close())
+		_, err = untrusted.Read(make([]byte, 1))
+		require.NoError(t, untrusted.Close())
 	}
 	require.Error(t, err)
 }

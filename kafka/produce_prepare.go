@@ -14,8 +14,8 @@ import (
 func (c *conn) prepareProduce(req *kmsg.ProduceRequest) (*kmsg.ProduceResponse, []produced) {
 	resp := kmsg.NewPtrProduceResponse()
 	var all []produced
-	refused := c.authorizeTransaction(c.ctx, req.TransactionID)
-	room := recordErrorsMax
+	rejected := c.authorizeTransaction(c.ctx, req.TransactionID)
+	errorsLeft := recordErrorsMax
 	resp.Topics = make([]kmsg.ProduceResponseTopic, len(req.Topics))
 	denied := c.authorizeTopics(c.ctx, kmsg.ACLOperationWrite, len(req.Topics), func(i int) string {
 		if req.Version >= produceVersionIDs {
@@ -32,8 +32,8 @@ func (c *conn) prepareProduce(req *kmsg.ProduceRequest) (*kmsg.ProduceResponse, 
 		if denied.of(i) != nil {
 			code = TopicAuthorizationFailed
 		}
-		if refused != nil {
-			code = c.code(refused)
+		if rejected != nil {
+			code = c.code(rejected)
 		}
 		for j := range t.Partitions {
 			out.Partitions[j] = kmsg.NewProduceResponseTopicPartition()
@@ -46,9 +46,9 @@ func (c *conn) prepareProduce(req *kmsg.ProduceRequest) (*kmsg.ProduceResponse, 
 			}
 			if code != None {
 				p.ErrorCode = int16(code)
-			} else if err := c.prepare(&one, req, topic, &t.Partitions[j], room); err != nil {
+			} else if err := c.prepare(&one, req, topic, &t.Partitions[j], errorsLeft); err != nil {
 				c.rejectBatch(req.Version, p, err)
-				room = max(0, room-len(p.ErrorRecords))
+				errorsLeft = max(0, errorsLeft-len(p.ErrorRecords))
 			}
 			all = append(all, one)
 		}
@@ -98,8 +98,8 @@ func (r rowChecker) HasRow(key []byte) (bool, error) {
 var errOneBatch = &recordbatch.InvalidRecordError{Record: recordbatch.NoRecord, Rule: "a Produce request must have exactly one batch per partition"}
 
 // prepare validates a partition's batch and converts it to its stored form. The error lists up to
-// room rejected records.
-func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg.ProduceRequestTopicPartition, room int) error {
+// errorsLeft rejected records.
+func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg.ProduceRequestTopicPartition, errorsLeft int) error {
 	at, err := c.leading(t, p.Partition, noEpoch)
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	}
 	rules := t.Rules()
 	one.flush = rules.Flush
-	rules.Limits.RefusedMax = room
+	rules.Limits.RefusedMax = errorsLeft
 	rules.Limits.Placement.Partition = p.Partition
 	if rows, ok := at.Replica.(rowReader); ok && rules.Limits.Placement.Partitions > 1 {
 		rules.Limits.Rows = rowChecker{rows}
@@ -199,16 +199,16 @@ func (c *conn) rejectBatch(version int16, p *kmsg.ProduceResponseTopicPartition,
 	p.ErrorCode = int16(c.batchCode(err))
 	text := err.Error()
 	p.ErrorMessage = &text
-	var refused *recordbatch.RefusedError
+	var rejected *recordbatch.RefusedError
 	var invalid *recordbatch.InvalidRecordError
 	name := func(record int, rule *string) {
 		r := kmsg.NewProduceResponseTopicPartitionErrorRecord()
 		r.RelativeOffset, r.ErrorMessage = int32(record), rule
 		p.ErrorRecords = append(p.ErrorRecords, r)
 	}
-	if errors.As(err, &refused) {
-		for i := range refused.Records {
-			name(refused.Records[i].Record, &refused.Records[i].Rule)
+	if errors.As(err, &rejected) {
+		for i := range rejected.Records {
+			name(rejected.Records[i].Record, &rejected.Records[i].Rule)
 		}
 	} else if errors.As(err, &invalid) && invalid.Record != recordbatch.NoRecord {
 		name(invalid.Record, &invalid.Rule)

@@ -76,12 +76,12 @@ func TestClientQuotas(t *testing.T) {
 		{"all", nil, false, []string{"{client-id=<default>}", "{ip=127.0.0.1}", "{user=<default>}", "{user=alice}", "{user=alice, client-id=app}"}},
 		{"none", nil, true, nil},
 		{"a user", filter{one("user", 0, "alice")}, false, []string{"{user=alice}", "{user=alice, client-id=app}"}},
-		{"a user alone", filter{one("user", 0, "alice")}, true, []string{"{user=alice}"}},
+		{"only a user", filter{one("user", 0, "alice")}, true, []string{"{user=alice}"}},
 		{"the default", filter{one("user", 1)}, false, []string{"{user=<default>}"}},
 		{"users", filter{one("user", 2)}, true, []string{"{user=<default>}", "{user=alice}"}},
 		{"both", filter{one("user", 2), one("client-id", 0, "app")}, true, []string{"{user=alice, client-id=app}"}},
 		{"addresses", filter{one("ip", 2)}, false, []string{"{ip=127.0.0.1}"}},
-		{"nobody", filter{one("user", 0, "bob")}, false, nil},
+		{"no match", filter{one("user", 0, "bob")}, false, nil},
 	} {
 		described, err := adm.DescribeClientQuotas(ctx, tt.strict, tt.filter)
 		require.NoError(t, err, tt.name)
@@ -271,13 +271,13 @@ func TestMutationQuota(t *testing.T) {
 		req.Version, req.Topics = version, append(req.Topics, topic)
 		return c.RoundTrip(req).(*kmsg.CreateTopicsResponse)
 	}
-	made := create(6, "a", 15) // the bucket holds 11 tokens and can be overdrawn once
-	require.Zero(t, made.Topics[0].ErrorCode)
-	require.Zero(t, made.ThrottleMillis)
-	refused := create(6, "b", 1)
-	require.Equal(t, kerr.ThrottlingQuotaExceeded.Code, refused.Topics[0].ErrorCode)
-	require.EqualValues(t, 4_000, refused.ThrottleMillis)
-	c.wait(refused.ThrottleMillis)
+	created := create(6, "a", 15) // the bucket holds 11 tokens and can be overdrawn once
+	require.Zero(t, created.Topics[0].ErrorCode)
+	require.Zero(t, created.ThrottleMillis)
+	rejected := create(6, "b", 1)
+	require.Equal(t, kerr.ThrottlingQuotaExceeded.Code, rejected.Topics[0].ErrorCode)
+	require.EqualValues(t, 4_000, rejected.ThrottleMillis)
+	c.wait(rejected.ThrottleMillis)
 	require.Zero(t, create(6, "b", 1).Topics[0].ErrorCode)
 	old := create(5, "c", 2)
 	require.Zero(t, old.Topics[0].ErrorCode)

@@ -75,21 +75,21 @@ func TestRequestsRejectMalformed(t *testing.T) {
 	fetch := append(header(kmsg.Fetch, 15), make([]byte, 4+4+4+1+4+4)...)
 	fetch = append(fetch, 1, 1, 1, 1, 1, byte(len(replica)))
 	for name, frame := range map[string][]byte{
-		"tag count of the header":    append([]byte{0, 18, 0, 3, 0, 0, 0, 1, 0, 0}, huge...),
-		"tag count of the request":   append(append(header(kmsg.ApiVersions, 3), 1, 1), huge...),
-		"tag count within a tag":     append(fetch, replica...),
-		"tag longer than the rest":   append(header(kmsg.ApiVersions, 3), 1, 1, 1, 5, 100),
-		"array of -2":                append(header(kmsg.Metadata, 4), 0xff, 0xff, 0xff, 0xfe, 0),
-		"array of 2^31-1":            append(header(kmsg.Metadata, 4), 0x7f, 0xff, 0xff, 0xff, 0),
-		"array of what is left":      append(header(kmsg.Metadata, 4), 0, 0, 0, 4, 0, 0, 0, 0),
-		"compact array of 2^32-2":    append(header(kmsg.Metadata, 9), huge...),
-		"string beyond the end":      append(header(kmsg.FindCoordinator, 0), 0, 10, 'a'),
-		"varint of six bytes":        append(header(kmsg.Metadata, 9), 0x80, 0x80, 0x80, 0x80, 0x80, 0),
-		"varint of over 32 bits":     append(header(kmsg.Metadata, 9), 0xff, 0xff, 0xff, 0xff, 0x1f),
-		"client id beyond the end":   {0, 18, 0, 0, 0, 0, 0, 1, 0, 9},
-		"client id of length -2":     {0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xfe},
-		"nothing":                    {},
-		"too many elements to count": append(append(header(kmsg.Metadata, 3), 0, 8, 0, 0), make([]byte, 2<<19)...),
+		"tag count of the header":              append([]byte{0, 18, 0, 3, 0, 0, 0, 1, 0, 0}, huge...),
+		"tag count of the request":             append(append(header(kmsg.ApiVersions, 3), 1, 1), huge...),
+		"tag count within a tag":               append(fetch, replica...),
+		"tag longer than the rest":             append(header(kmsg.ApiVersions, 3), 1, 1, 1, 5, 100),
+		"array of -2":                          append(header(kmsg.Metadata, 4), 0xff, 0xff, 0xff, 0xfe, 0),
+		"array of 2^31-1":                      append(header(kmsg.Metadata, 4), 0x7f, 0xff, 0xff, 0xff, 0),
+		"array as long as the remaining bytes": append(header(kmsg.Metadata, 4), 0, 0, 0, 4, 0, 0, 0, 0),
+		"compact array of 2^32-2":              append(header(kmsg.Metadata, 9), huge...),
+		"string beyond the end":                append(header(kmsg.FindCoordinator, 0), 0, 10, 'a'),
+		"varint of six bytes":                  append(header(kmsg.Metadata, 9), 0x80, 0x80, 0x80, 0x80, 0x80, 0),
+		"varint of over 32 bits":               append(header(kmsg.Metadata, 9), 0xff, 0xff, 0xff, 0xff, 0x1f),
+		"client id beyond the end":             {0, 18, 0, 0, 0, 0, 0, 1, 0, 9},
+		"client id of length -2":               {0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xfe},
+		"nothing":                              {},
+		"too many elements to count":           append(append(header(kmsg.Metadata, 3), 0, 8, 0, 0), make([]byte, 2<<19)...),
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := parseRequest(frame)

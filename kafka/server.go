@@ -315,14 +315,14 @@ func (s *Server) start(nc net.Conn) {
 	}
 	c := newConn(s, nc, host)
 	s.meter.accepted.Add(1)
-	room, inTime := openfiles.HasCapacity(nc, s.reservedFiles), s.mayConnect(host)
+	hasFiles, inTime := openfiles.HasCapacity(nc, s.reservedFiles), s.mayConnect(host)
 	s.mu.Lock()
 	a := s.perAddr[host]
 	full, why := "", ClosedLimit
 	switch {
 	case s.closing:
 		full, why = "closing", ClosedListener
-	case !room:
+	case !hasFiles:
 		full = "open file limit (ulimit -n)"
 	case !inTime:
 		full = "connection_creation_rate quota"
@@ -340,13 +340,13 @@ func (s *Server) start(nc net.Conn) {
 		s.conns[c] = struct{}{}
 		s.wg.Add(1)
 	}
-	tell, others := false, 0
+	report, others := false, 0
 	if full != "" && why == ClosedLimit {
-		tell, others = s.rejected.add(s.backend.Clock().Now())
+		report, others = s.rejected.add(s.backend.Clock().Now())
 	}
 	s.mu.Unlock()
 	if full != "" {
-		if tell {
+		if report {
 			s.opts.Logger.Warn("kafka: connection rejected", "client", host, "limit", full, "others_since_last_line", others)
 		}
 		c.close(why)
@@ -367,7 +367,7 @@ func (s *Server) start(nc net.Conn) {
 
 // add counts a rejected connection. It reports whether to log it and, if so, how many were
 // suppressed before it.
-func (r *rejectionLog) add(now time.Time) (tell bool, others int) {
+func (r *rejectionLog) add(now time.Time) (report bool, others int) {
 	if !r.lastLogged.IsZero() && now.Sub(r.lastLogged) < rejectionLogInterval {
 		r.suppressed++
 		return false, 0

@@ -40,11 +40,11 @@ var untimed = []kmsg.Key{kmsg.JoinGroup, kmsg.SyncGroup, kmsg.SASLHandshake, kms
 // beginUse starts quota accounting for a request. Without quotas it costs one lookup.
 func (c *conn) beginUse(r *request) {
 	c.use.quotas = nil
-	book := c.server.backend.Book()
-	if book == nil {
+	cache := c.server.backend.Book()
+	if cache == nil {
 		return
 	}
-	if q := book.Quotas(); q != nil && !c.isNode() {
+	if q := cache.Quotas(); q != nil && !c.isNode() {
 		c.use = quotaUse{quotas: q, key: r.api.Key, version: r.version, begun: time.Now()}
 	}
 }
@@ -134,23 +134,23 @@ func (c *conn) endFetch(r *request, parts []fetched) {
 // mayConnect charges a new connection to its address's quota and reports whether the quota allows
 // it. If not, the caller closes the connection, as for Limits.Connections.
 func (s *Server) mayConnect(host string) bool {
-	book := s.backend.Book()
-	if book == nil || book.Quotas() == nil {
+	cache := s.backend.Book()
+	if cache == nil || cache.Quotas() == nil {
 		return true
 	}
 	addr, err := netip.ParseAddr(host)
 	if err != nil {
 		return true // a local socket
 	}
-	q, ok := book.Quotas().OfAddress(addr)
+	q, ok := cache.Quotas().OfAddress(addr)
 	if !ok {
 		return true
 	}
 	now := s.now()
-	if _, wait := book.Usage().Left(now, q); wait > 0 {
+	if _, wait := cache.Usage().Left(now, q); wait > 0 {
 		return false
 	}
-	book.Usage().Add(now, q, 1)
+	cache.Usage().Add(now, q, 1)
 	return true
 }
 

@@ -109,7 +109,7 @@ func rejectedMarkers(req *kmsg.WriteTxnMarkersRequest, code Code) kmsg.Response 
 func (c *conn) addPartitionsToTxn(ctx context.Context, req *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 	failed := false
-	tell := func(t *kmsg.AddPartitionsToTxnRequestTopic, code func(partition int32) Code) {
+	respond := func(t *kmsg.AddPartitionsToTxnRequestTopic, code func(partition int32) Code) {
 		o := kmsg.NewAddPartitionsToTxnResponseTopic()
 		o.Topic = t.Topic
 		for _, n := range t.Partitions {
@@ -127,7 +127,7 @@ func (c *conn) addPartitionsToTxn(ctx context.Context, req *kmsg.AddPartitionsTo
 	}
 	if err := c.authorize(ctx, action); err != nil {
 		for i := range req.Topics {
-			tell(&req.Topics[i], func(int32) Code { return c.code(err) })
+			respond(&req.Topics[i], func(int32) Code { return c.code(err) })
 		}
 		return resp
 	}
@@ -137,7 +137,7 @@ func (c *conn) addPartitionsToTxn(ctx context.Context, req *kmsg.AddPartitionsTo
 	denied := c.authorizeTopics(ctx, kmsg.ACLOperationWrite, len(req.Topics), func(i int) string { return req.Topics[i].Topic })
 	for i := range req.Topics {
 		topic := c.server.backend.Topic(req.Topics[i].Topic)
-		tell(&req.Topics[i], func(n int32) Code {
+		respond(&req.Topics[i], func(n int32) Code {
 			switch {
 			case denied.of(i) != nil, topic != nil && topic.IsInternal():
 				return TopicAuthorizationFailed

@@ -73,26 +73,26 @@ func init() {
 		return req
 	}
 	for key, cases := range map[kmsg.Key][]guarded{
-		kmsg.InitProducerID: {{name: "transactional", rights: writesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
+		kmsg.InitProducerID: {{name: "transactional", permissions: writesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrInitProducerIDRequest()
 			req.TransactionalID = &x
 			return req
 		}}},
-		kmsg.FindCoordinator: {{name: "of transactions", rights: describesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
+		kmsg.FindCoordinator: {{name: "of transactions", permissions: describesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrFindCoordinatorRequest()
 			req.Version, req.CoordinatorType, req.CoordinatorKeys = 4, coordinatorTransaction, []string{x}
 			return req
 		}}},
-		kmsg.Produce: {{name: "in a transaction", with: "write on topic:t", rights: writesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
+		kmsg.Produce: {{name: "in a transaction", with: "write on topic:t", permissions: writesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrProduceRequest()
 			req.Version, req.TransactionID, req.Acks = 9, &x, 1
 			req.Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: emptyBatch}}}}
 			return req
 		}}},
 		kmsg.AddPartitionsToTxn: {
-			{name: "by the id", with: "write on topic:t", rights: writesX, code: TransactionalIDAuthorization, req: addPartitions},
-			{name: "by the topic", with: writesX, rights: "write on topic:t", code: TopicAuthorizationFailed, req: addPartitions},
-			{name: "by a node", rights: "cluster-action on cluster", code: ClusterAuthorizationFailed, req: func(n *guardedNode) kmsg.Request {
+			{name: "by the id", with: "write on topic:t", permissions: writesX, code: TransactionalIDAuthorization, req: addPartitions},
+			{name: "by the topic", with: writesX, permissions: "write on topic:t", code: TopicAuthorizationFailed, req: addPartitions},
+			{name: "by a node", permissions: "cluster-action on cluster", code: ClusterAuthorizationFailed, req: func(n *guardedNode) kmsg.Request {
 				req := addPartitions(n).(*kmsg.AddPartitionsToTxnRequest)
 				req.Version = 3 // the first version with tagged fields
 				wire.Admit(req, true)
@@ -100,37 +100,37 @@ func init() {
 			}},
 		},
 		kmsg.AddOffsetsToTxn: {
-			{name: "by the id", with: "read on group:g", rights: writesX, code: TransactionalIDAuthorization, req: addOffsets},
-			{name: "by the group", with: writesX, rights: "read on group:g", code: GroupAuthorizationFailed, req: addOffsets},
+			{name: "by the id", with: "read on group:g", permissions: writesX, code: TransactionalIDAuthorization, req: addOffsets},
+			{name: "by the group", with: writesX, permissions: "read on group:g", code: GroupAuthorizationFailed, req: addOffsets},
 		},
-		kmsg.EndTxn: {{rights: writesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
+		kmsg.EndTxn: {{permissions: writesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrEndTxnRequest()
 			req.TransactionalID = x
 			return req
 		}}},
-		kmsg.WriteTxnMarkers: {{rights: "alter on cluster, cluster-action on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+		kmsg.WriteTxnMarkers: {{permissions: "alter on cluster, cluster-action on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrWriteTxnMarkersRequest()
 			req.Markers = []kmsg.WriteTxnMarkersRequestMarker{{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0}}}}}
 			return req
 		}}},
 		kmsg.TxnOffsetCommit: {
-			{name: "by the id", with: "read on group:g, read on topic:t", rights: writesX, code: TransactionalIDAuthorization, req: commitOffsets},
-			{name: "by the group", with: writesX + ", read on topic:t", rights: "read on group:g", code: GroupAuthorizationFailed, req: commitOffsets},
-			{name: "by the topic", with: writesX + ", read on group:g", rights: "read on topic:t", code: TopicAuthorizationFailed, req: commitOffsets},
+			{name: "by the id", with: "read on group:g, read on topic:t", permissions: writesX, code: TransactionalIDAuthorization, req: commitOffsets},
+			{name: "by the group", with: writesX + ", read on topic:t", permissions: "read on group:g", code: GroupAuthorizationFailed, req: commitOffsets},
+			{name: "by the topic", with: writesX + ", read on group:g", permissions: "read on topic:t", code: TopicAuthorizationFailed, req: commitOffsets},
 		},
 		kmsg.DescribeTransactions: {
-			{name: "by the id", rights: describesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
+			{name: "by the id", permissions: describesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
 				req := kmsg.NewPtrDescribeTransactionsRequest()
 				req.TransactionalIDs = []string{x}
 				return req
 			}},
-			{name: "its topics", with: writesX, rights: describesT, req: func(*guardedNode) kmsg.Request {
+			{name: "its topics", with: writesX, permissions: describesT, req: func(*guardedNode) kmsg.Request {
 				req := kmsg.NewPtrDescribeTransactionsRequest()
 				req.TransactionalIDs = []string{x}
 				return req
 			}},
 		},
-		kmsg.ListTransactions: {{rights: describesX, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrListTransactionsRequest() }}},
+		kmsg.ListTransactions: {{permissions: describesX, req: func(*guardedNode) kmsg.Request { return kmsg.NewPtrListTransactionsRequest() }}},
 	} {
 		guardedAPIs[key] = append(guardedAPIs[key], cases...)
 	}
@@ -140,8 +140,8 @@ func init() {
 // that triggers the right recovery.
 func TestAdmissionCodes(t *testing.T) {
 	for _, c := range []struct {
-		code            Code
-		told, toldSince Code // before Produce v12, and from v12 on
+		code             Code
+		oldCode, newCode Code // before Produce v12, and from v12 on
 	}{
 		{ProducerFenced, InvalidProducerEpoch, InvalidProducerEpoch},
 		{InvalidProducerEpoch, InvalidProducerEpoch, InvalidProducerEpoch},
@@ -151,8 +151,8 @@ func TestAdmissionCodes(t *testing.T) {
 		{CoordinatorLoadInProgress, NotEnoughReplicas, NotEnoughReplicas},
 		{NotCoordinator, NotEnoughReplicas, NotEnoughReplicas},
 	} {
-		require.Equal(t, c.told, admissionCode(produceVersionAdds-1, c.code), "%v", c.code)
-		require.Equal(t, c.toldSince, admissionCode(produceVersionAdds, c.code), "%v", c.code)
+		require.Equal(t, c.oldCode, admissionCode(produceVersionAdds-1, c.code), "%v", c.code)
+		require.Equal(t, c.newCode, admissionCode(produceVersionAdds, c.code), "%v", c.code)
 	}
 	require.Equal(t, InvalidTxnState, admissionCode(produceVersionAbortable-1, TransactionAbortable))
 	require.Equal(t, TransactionAbortable, admissionCode(produceVersionAbortable, TransactionAbortable))

@@ -39,13 +39,13 @@ func (c *conn) credentials(stored bool, names []string) map[string]access.UserKe
 	if !stored {
 		return c.server.auth.policy.Users
 	}
-	book := c.server.backend.Book()
+	cache := c.server.backend.Book()
 	if len(names) == 0 {
-		return book.Users()
+		return cache.Users()
 	}
 	users := make(map[string]access.UserKeys, len(names))
 	for _, name := range names {
-		users[name] = book.User(name)
+		users[name] = cache.User(name)
 	}
 	return users
 }

@@ -37,16 +37,16 @@ func (c *Cluster) awaitLeader(ctx context.Context, topic string, partition int32
 	for {
 		best, self := claim{}, make(map[claim]bool)
 		for id := 1; id <= c.Len(); id++ {
-			said, err := c.leaderBy(ctx, id, topic, partition)
+			view, err := c.leaderBy(ctx, id, topic, partition)
 			if err != nil {
 				last = err
 				continue
 			}
-			if said.epoch > best.epoch {
-				best = said
+			if view.epoch > best.epoch {
+				best = view
 			}
-			if said.node == id {
-				self[said] = true
+			if view.node == id {
+				self[view] = true
 			}
 		}
 		if self[best] {
@@ -67,33 +67,33 @@ type claim struct {
 }
 
 // leaderBy returns the partition's leader according to node id.
-func (c *Cluster) leaderBy(ctx context.Context, id int, topic string, partition int32) (said claim, err error) {
+func (c *Cluster) leaderBy(ctx context.Context, id int, topic string, partition int32) (view claim, err error) {
 	n := c.node(id)
 	c.mu.Lock()
 	process, up := n.process, n.log != nil
 	c.mu.Unlock()
 	if !up {
-		return said, nil
+		return view, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	pool, err := peer.New(peer.Config{Dial: process.Dial, ClientID: "leattest"})
 	if err != nil {
-		return said, err
+		return view, err
 	}
 	defer pool.Close()
 	if err := pool.SetAddress(base.NodeID(id), address(id, clientPort)); err != nil {
-		return said, err
+		return view, err
 	}
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 	resp, err := pool.Do(ctx, base.NodeID(id), req)
 	if err != nil {
-		return said, err
+		return view, err
 	}
 	for _, t := range resp.(*kmsg.MetadataResponse).Topics {
 		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
-			return said, fmt.Errorf("node %d: %w", id, err)
+			return view, fmt.Errorf("node %d: %w", id, err)
 		}
 		for _, p := range t.Partitions {
 			if p.Partition == partition {
@@ -101,5 +101,5 @@ func (c *Cluster) leaderBy(ctx context.Context, id int, topic string, partition 
 			}
 		}
 	}
-	return said, nil
+	return view, nil
 }

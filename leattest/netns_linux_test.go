@@ -239,11 +239,11 @@ func (n *namespaces) torture(h *history.History) {
 				n.cut(other, a)
 			}
 		}},
-		{"the leader hears the others and is not heard", func(leader, a, b int) {
+		{"the leader receives but cannot send", func(leader, a, b int) {
 			n.cut(leader, a)
 			n.cut(leader, b)
 		}},
-		{"the leader is heard and does not hear the others", func(leader, a, b int) {
+		{"the leader sends but cannot receive", func(leader, a, b int) {
 			n.cut(a, leader)
 			n.cut(b, leader)
 		}},
@@ -252,7 +252,7 @@ func (n *namespaces) torture(h *history.History) {
 			n.cut(a, leader)
 			n.cut(b, a)
 		}},
-		{"nobody hears another", func(leader, a, b int) {
+		{"all nodes are isolated", func(leader, a, b int) {
 			for _, from := range []int{leader, a, b} {
 				for _, to := range []int{leader, a, b} {
 					if from != to {

@@ -88,8 +88,8 @@ func (r *repairs) await(t *testing.T, times int, what string) {
 func (r *repairs) times(what string) (n int, again <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, told := range r.events {
-		if told == what {
+	for _, event := range r.events {
+		if event == what {
 			n++
 		}
 	}

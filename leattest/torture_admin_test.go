@@ -127,7 +127,7 @@ func (m *recreator) use(l *leat.Log, rng *rand.Rand) {
 	ctx, cancel := context.WithTimeout(m.r.ctx, callTimeout)
 	defer cancel()
 	if m.incarnation(l) == "" {
-		_ = m.r.admin(l, "make topic "+recreatedTopic, func() error {
+		_ = m.r.admin(l, "create topic "+recreatedTopic, func() error {
 			_, err := l.CreateTopic(ctx, recreatedTopic, leat.TopicConfig{Partitions: sharedShards, RetentionBytes: recreatedBytes})
 			return err
 		})

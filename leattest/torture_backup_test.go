@@ -24,7 +24,7 @@ func (r *torture) backup() {
 	for range 1 + r.rng.IntN(2) { // the second backup is incremental
 		if node := r.c.Node(id); r.rng.IntN(2) == 0 {
 			wait := r.disturb(r.powerFailure(id, 100))
-			_ = r.admin(node, "begin to copy the cluster to "+dir, func() error { return node.Checkpoint(r.ctx, dir) })
+			_ = r.admin(node, "start a backup to "+dir, func() error { return node.Checkpoint(r.ctx, dir) })
 			wait()
 		}
 		wait := r.disturb(r.disturbance(id))
@@ -50,7 +50,7 @@ func (r *torture) checkpoint(l *leat.Log, dir string) (begun time.Duration, err 
 	defer cancel()
 	for {
 		begun = r.h.Since()
-		last := r.admin(l, "copy the cluster to "+dir, func() error { return l.Checkpoint(ctx, dir) })
+		last := r.admin(l, "back up the cluster to "+dir, func() error { return l.Checkpoint(ctx, dir) })
 		if last == nil {
 			return begun, nil
 		}

@@ -45,7 +45,7 @@ func (r *torture) openBank() {
 		if topic == bankTopic && !r.dedicated {
 			cfg.DedicatedShards = bankPartitions
 		}
-		if err := r.admin(nil, "make topic "+topic, func() error {
+		if err := r.admin(nil, "create topic "+topic, func() error {
 			_, err := r.c.Node(1).CreateTopic(r.t.Context(), topic, cfg)
 			return err
 		}); err != nil {

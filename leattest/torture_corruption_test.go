@@ -54,13 +54,13 @@ func (r *torture) damageFile(id int, file string) {
 	case size == 0:
 	case r.rng.IntN(3) == 0:
 		to := r.rng.Int64N(size)
-		r.fault("%s of node %d is cut from %d to %d bytes", file, id, size, to)
+		r.fault("%s of node %d is truncated from %d to %d bytes", file, id, size, to)
 		err = disk.Truncate(file, to)
 	default:
 		for range 1 + r.rng.IntN(2) {
 			var at int64
 			if at, err = disk.Flip(file); err == nil {
-				r.fault("%s of node %d has another bit in byte %d of %d", file, id, at, size)
+				r.fault("%s of node %d has a flipped bit in byte %d of %d", file, id, at, size)
 			}
 		}
 	}
@@ -75,7 +75,7 @@ func (r *torture) rolledBackDisk() {
 	disk := r.c.node(id).disk
 	saved := disk.Save()
 	r.hold(1000)
-	r.fault("node %d has its disk as it was", id)
+	r.fault("node %d has its disk rolled back", id)
 	r.c.Crash(100, id)
 	disk.Restore(saved)
 	r.startDamaged(id)
@@ -90,7 +90,7 @@ func (r *torture) staleDir() {
 	saved := disk.Save()
 	r.c.Start(id)
 	r.hold(1000)
-	r.fault("node %d starts on an old copy of its directory", id)
+	r.fault("node %d starts on a stale data directory", id)
 	r.c.Crash(r.unsynced(), id)
 	disk.Restore(saved)
 	r.rebuild(id, r.disturbance(id))
@@ -107,7 +107,7 @@ func (r *torture) startDamaged(id int) {
 		r.hold(700)
 		wait()
 	case errors.Is(err, context.DeadlineExceeded):
-		r.t.Errorf("node %d neither starts nor says why: %v", id, err)
+		r.t.Errorf("node %d failed to start without a clear error: %v", id, err)
 	default:
 		r.fault("node %d does not start: %v", id, err)
 		if strings.Contains(err.Error(), "outstanding references") {

@@ -116,7 +116,7 @@ func (r *torture) remove(id int, disturb func(context.Context) error) {
 	r.nodes = slices.DeleteFunc(r.nodes, func(n int) bool { return n == id })
 	// No node may lose its disk before this completes, or two of the three metadata voters could be
 	// gone.
-	r.eventually("its vote on the metadata has passed on", func(ctx context.Context, l *leat.Log) error {
+	r.eventually("another node has replaced it as a metadata voter", func(ctx context.Context, l *leat.Log) error {
 		info, err := l.ClusterInfo(ctx)
 		if err != nil {
 			return err
@@ -158,7 +158,7 @@ func (r *torture) replicationFactor() {
 		wait := r.disturb(r.disturbance(0))
 		what := fmt.Sprintf("the topic has replication factor %d", factor)
 		r.eventually(what, func(ctx context.Context, l *leat.Log) error {
-			return r.admin(l, fmt.Sprintf("give topic %s replication factor %d", tortureTopic, factor), func() error {
+			return r.admin(l, fmt.Sprintf("set the replication factor of topic %s to %d", tortureTopic, factor), func() error {
 				return l.SetReplicationFactor(ctx, tortureTopic, factor)
 			})
 		})
@@ -230,7 +230,7 @@ func (r *torture) disturb(do func(context.Context) error) (wait func()) {
 // with disturb, waits for the power loss and restarts the node.
 func (r *torture) powerFailure(id, fsyncsMax int) func(context.Context) error {
 	unsynced, at := r.unsynced(), 1+r.rng.IntN(fsyncsMax)
-	r.fault("and node %d loses power at fsync %d, with %d%% of what was not synced", id, at, unsynced)
+	r.fault("and node %d loses power at fsync %d, keeping %d%% of unsynced data", id, at, unsynced)
 	lost := make(chan struct{})
 	r.c.node(id).disk.AtSync(at, func() {
 		r.c.Crash(unsynced, id)
@@ -241,7 +241,7 @@ func (r *torture) powerFailure(id, fsyncsMax int) func(context.Context) error {
 		case <-lost:
 			return r.c.startAll([]int{id})
 		case <-time.After(changeWithin):
-			return fmt.Errorf("invariant 19: node %d has not made %d fsyncs within %v", id, at, changeWithin)
+			return fmt.Errorf("invariant 19: node %d has not performed %d fsyncs within %v", id, at, changeWithin)
 		}
 	}
 }
@@ -283,7 +283,7 @@ func (r *torture) disturbance(but int) func(context.Context) error {
 		other := nodes[rng.IntN(len(nodes))]
 		return func(ctx context.Context) error {
 			wait(ctx, 400)
-			r.fault("and what node %d sends to node %d is cut", id, other)
+			r.fault("and traffic from node %d to node %d is dropped", id, other)
 			if id != other {
 				r.c.CutOneWay(id, other)
 			}

@@ -99,7 +99,7 @@ func (c *messageConn) pass(out, frame []byte) []byte {
 
 // mixMessages drops, duplicates and reorders Raft messages.
 func (r *torture) mixMessages() {
-	r.fault("Raft's messages are lost, doubled and reordered")
+	r.fault("Raft messages are dropped, duplicated and reordered")
 	before := r.overtaken.Load()
 	r.mixing.Store(true)
 	wait := r.disturb(r.disturbance(0))

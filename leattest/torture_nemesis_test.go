@@ -122,7 +122,7 @@ func (r *torture) leader() int { return r.c.Leader(tortureTopic, r.rng.Int32N(r.
 
 func (r *torture) killLeader() {
 	id, unsynced := r.leader(), r.unsynced()
-	r.fault("crash node %d, a leader, with %d%% of what was not synced", id, unsynced)
+	r.fault("crash node %d, a leader, keeping %d%% of unsynced data", id, unsynced)
 	r.c.Crash(unsynced, id)
 	r.hold(1000)
 	r.c.Start(id)
@@ -130,7 +130,7 @@ func (r *torture) killLeader() {
 
 func (r *torture) killAll() {
 	unsynced := r.unsynced()
-	r.fault("crash all nodes, with %d%% of what was not synced", unsynced)
+	r.fault("crash all nodes, keeping %d%% of unsynced data", unsynced)
 	r.c.Crash(unsynced, r.nodes...)
 	r.hold(50)
 	r.c.Start(r.nodes...)
@@ -139,7 +139,7 @@ func (r *torture) killAll() {
 func (r *torture) killTwo() {
 	a, b := r.others(r.randomNode())
 	unsynced := r.unsynced()
-	r.fault("crash nodes %d and %d, with %d%% of what was not synced", a, b, unsynced)
+	r.fault("crash nodes %d and %d, keeping %d%% of unsynced data", a, b, unsynced)
 	r.c.Crash(unsynced, a, b)
 	r.hold(500)
 	r.c.Start(a, b)
@@ -151,7 +151,7 @@ func (r *torture) killTwo() {
 func (r *torture) pauseWritePowerFail() {
 	paused := r.randomNode()
 	failed, away := r.others(paused)
-	r.fault("node %d is away; then node %d loses power and node %d is away instead", paused, failed, away)
+	r.fault("node %d is isolated; then node %d loses power and node %d is isolated instead", paused, failed, away)
 	r.c.Isolate(paused)
 	r.hold(1000)
 	r.c.Kill(failed)
@@ -179,7 +179,7 @@ func (r *torture) isolateOne() {
 func (r *torture) isolateLeader() {
 	id := r.leader()
 	a, b := r.others(id)
-	r.fault("cut node %d, a leader, off from the others, not from clients", id)
+	r.fault("partition node %d, a leader, from the other nodes but not from clients", id)
 	r.c.Partition([]int{id}, []int{a, b})
 	r.hold(2000)
 	r.c.Heal()
@@ -188,10 +188,10 @@ func (r *torture) isolateLeader() {
 func (r *torture) cutOneWay() {
 	from := r.randomNode()
 	to, other := r.others(from)
-	r.fault("cut what node %d sends to node %d", from, to)
+	r.fault("drop traffic from node %d to node %d", from, to)
 	r.c.CutOneWay(from, to)
 	if r.rng.IntN(2) == 0 {
-		r.fault("cut what node %d sends to node %d", from, other)
+		r.fault("drop traffic from node %d to node %d", from, other)
 		r.c.CutOneWay(from, other)
 	}
 	r.hold(2000)
@@ -201,7 +201,7 @@ func (r *torture) cutOneWay() {
 func (r *torture) chain() {
 	id := r.randomNode()
 	a, b := r.others(id)
-	r.fault("nodes %d and %d hear only node %d", a, b, id)
+	r.fault("nodes %d and %d can reach only node %d", a, b, id)
 	r.c.Chain(a, id, b)
 	r.hold(2000)
 	r.c.Heal()
@@ -210,7 +210,7 @@ func (r *torture) chain() {
 func (r *torture) ring() {
 	id := r.randomNode()
 	a, b := r.others(id)
-	r.fault("each of nodes %d, %d and %d is heard by the next only", id, a, b)
+	r.fault("each of nodes %d, %d and %d can send only to the next", id, a, b)
 	r.c.OneWayRing(id, a, b)
 	r.hold(1000)
 	r.c.Heal()
@@ -275,7 +275,7 @@ func (r *torture) rebuild(id int, disturb func(context.Context) error) {
 	// No other node may lose its disk until the rebuild completes, or two of three replicas would
 	// be gone.
 	wait := r.disturb(disturb)
-	r.eventually("what was lost is replaced", func(ctx context.Context, _ *leat.Log) error {
+	r.eventually("lost replicas are replaced", func(ctx context.Context, _ *leat.Log) error {
 		info, err := r.c.Node(id).ClusterInfo(ctx)
 		return errors.Join(err, isSettled(info))
 	})

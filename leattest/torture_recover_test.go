@@ -25,12 +25,12 @@ func (r *torture) loseQuorum() {
 	r.awaitCaughtUp(left, first)
 	r.awaitCaughtUp(left, second)
 	unsynced := r.unsynced()
-	r.fault("node %d is lost too, and node %d loses power, with %d%% of what was not synced", second, left, unsynced)
+	r.fault("node %d is lost too, and node %d loses power, keeping %d%% of unsynced data", second, left, unsynced)
 	r.c.Crash(unsynced, r.nodes...)
 	r.recover(left, first, second)
 	r.c.Start(left)
 
-	r.fault("node %d comes back", second)
+	r.fault("node %d restarts", second)
 	if err := r.c.startAll([]int{second}); !errors.Is(err, leat.ErrNodeRemoved) {
 		r.t.Fatalf("node %d was given up, and its start gives %v", second, err)
 	}
@@ -50,11 +50,11 @@ func (r *torture) loseQuorum() {
 // applied now.
 func (r *torture) awaitCaughtUp(id, other int) {
 	var want map[base.ShardID]base.RaftIndex
-	r.eventually(fmt.Sprintf("node %d tells how far it is", other), func(ctx context.Context, _ *leat.Log) (err error) {
+	r.eventually(fmt.Sprintf("node %d reports its progress", other), func(ctx context.Context, _ *leat.Log) (err error) {
 		want, err = r.applied(ctx, other)
 		return err
 	})
-	r.eventually(fmt.Sprintf("node %d is as far as node %d", id, other), func(ctx context.Context, _ *leat.Log) error {
+	r.eventually(fmt.Sprintf("node %d has caught up with node %d", id, other), func(ctx context.Context, _ *leat.Log) error {
 		has, err := r.applied(ctx, id)
 		for shard, index := range has {
 			if index < want[shard] {
@@ -77,7 +77,7 @@ func (r *torture) recover(id, a, b int) {
 		return err
 	}
 	unsynced, at := r.unsynced(), 1+r.rng.IntN(120)
-	r.fault("node %d is to go on alone, and loses power at fsync %d, with %d%% of what was not synced", id, at, unsynced)
+	r.fault("node %d recovers from quorum loss, and loses power at fsync %d, keeping %d%% of unsynced data", id, at, unsynced)
 	var lost atomic.Bool
 	n.disk.AtSync(at, func() {
 		n.disk.Crash(unsynced)
@@ -90,6 +90,6 @@ func (r *torture) recover(id, a, b int) {
 		err = nil
 	}
 	if err != nil {
-		r.t.Fatalf("node %d cannot go on alone: %v", id, err)
+		r.t.Fatalf("node %d cannot recover from quorum loss: %v", id, err)
 	}
 }

@@ -28,7 +28,7 @@ func (r *torture) rot() {
 	a, b := r.others(r.randomNode())
 	p := r.rng.Int32N(r.partitions.Load())
 	var rs []leat.Record
-	r.eventually("there are records to damage", func(ctx context.Context, _ *leat.Log) (err error) {
+	r.eventually("there are records to corrupt", func(ctx context.Context, _ *leat.Log) (err error) {
 		rs, _, err = readToEndOf(ctx, r.c.Node(a), leat.TopicPartition{Topic: tortureTopic, Partition: p})
 		// The Kafka client's records may be compressed, and then cannot be found on disk.
 		rs = slices.DeleteFunc(rs, func(rec leat.Record) bool { return bytes.HasPrefix(rec.Value, []byte("kafka")) })
@@ -49,7 +49,7 @@ func (r *torture) rot() {
 		if err != nil {
 			r.t.Fatal(err)
 		}
-		r.fault("node %d has another bit in %s, offset %d of partition %d, in %q", id, rec.Value, rec.Offset, p, files)
+		r.fault("node %d has a flipped bit in %s, offset %d of partition %d, in %q", id, rec.Value, rec.Offset, p, files)
 		if has, err := info(r.ctx, r.c.Node(id), partition(p)); len(files) == 0 && !logged && err == nil && has.LogStart <= rec.Offset && rec.Offset < has.HighWatermark {
 			r.t.Errorf("no file of node %d has %q", id, rec.Value)
 		}
@@ -84,7 +84,7 @@ func (r *torture) inWriteAheadLog(id int, value []byte) bool {
 // awaitRepaired reads a partition through the given nodes until all their data matches its
 // checksums.
 func (r *torture) awaitRepaired(p int32, nodes ...int) {
-	r.eventually("damaged replicas are replaced", func(ctx context.Context, l *leat.Log) error {
+	r.eventually("corrupt replicas are replaced", func(ctx context.Context, l *leat.Log) error {
 		var errs []error
 		for _, id := range nodes {
 			node := r.c.Node(id)
@@ -93,7 +93,7 @@ func (r *torture) awaitRepaired(p int32, nodes ...int) {
 			}
 			_, _, err := readToEndOf(ctx, node, leat.TopicPartition{Topic: tortureTopic, Partition: p})
 			if errors.Is(err, leat.ErrCorrupt) && !r.c.Killed(node) {
-				r.t.Errorf("invariant 18: a reader on node %d gets what others have whole as %v", id, err)
+				r.t.Errorf("invariant 18: a reader on node %d cannot read records that are intact on other nodes: %v", id, err)
 			}
 			_, damage := r.applied(ctx, id)
 			info, infoErr := node.ClusterInfo(ctx)
@@ -132,7 +132,7 @@ func (r *torture) flapAndDie() {
 	r.mu.Unlock()
 	var longest time.Duration
 	for i := range int(replaceAfter / sessionTimeout) {
-		r.fault("node %d is away until it is fenced", id)
+		r.fault("node %d is unreachable until it is fenced", id)
 		left := time.Now()
 		if i%2 == 0 {
 			r.c.Kill(id)

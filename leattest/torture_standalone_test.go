@@ -16,7 +16,7 @@ const beginStandalone = "begin-alone"
 // startStandalone opens node 1 as a standalone Log, listening on the client address that the node
 // will later use.
 func (r *torture) startStandalone() {
-	r.fault("node 1 is a Log without a cluster")
+	r.fault("node 1 is a standalone Log")
 	n := r.c.node(1)
 	r.c.mu.Lock()
 	cfg := r.c.configureLocked(n)
@@ -51,7 +51,7 @@ func (r *torture) convertToCluster() {
 		r.c.Crash(r.unsynced(), 1)
 	}
 	unsynced, at := r.unsynced(), 1+r.rng.IntN(30)
-	r.fault("nodes 1, 2 and 3 are started as a cluster, and node 1 loses power at fsync %d, with %d%% of what was not synced", at, unsynced)
+	r.fault("nodes 1, 2 and 3 are started as a cluster, and node 1 loses power at fsync %d, keeping %d%% of unsynced data", at, unsynced)
 	r.c.node(1).disk.AtSync(at, func() { r.c.Crash(unsynced, 1) })
 	var all sync.WaitGroup
 	errs := make([]error, len(r.nodes))

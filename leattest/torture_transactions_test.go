@@ -69,7 +69,7 @@ func (r *torture) killDeciding() {
 			}
 		}
 		end()
-		r.fault("crash node %d, which has decided on a transaction and cannot tell all leaders", id)
+		r.fault("crash node %d, which has decided a transaction and cannot write all its markers", id)
 		r.c.Crash(r.unsynced(), id)
 		r.c.Heal()
 		r.hold(500)
@@ -101,7 +101,7 @@ func (r *torture) rebuildDuringTransaction() {
 // lateRequests replays transactional requests after a delay, as if the client had abandoned the
 // first attempt and retried on another connection.
 func (r *torture) lateRequests() {
-	r.fault("requests of transactions arrive twice")
+	r.fault("transaction requests are duplicated")
 	before := r.late.Load()
 	r.repeating.Store(true)
 	r.c.ResetConnections()
@@ -112,7 +112,7 @@ func (r *torture) lateRequests() {
 	r.repeating.Store(false)
 	r.c.ResetConnections()
 	if r.late.Load() == before {
-		r.t.Error("no request has come twice")
+		r.t.Error("no request was duplicated")
 	}
 }
 

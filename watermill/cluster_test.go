@@ -50,11 +50,11 @@ func TestCluster(t *testing.T) {
 		}
 		invoices, err := c.Node(2).NewConsumer(leat.Assign("invoices"))
 		require.NoError(t, err)
-		made := map[string]int{}
+		created := map[string]int{}
 		await := func(n int) {
 			for r, err := range invoices.Records(t.Context()) {
 				require.NoError(t, err)
-				if made[string(r.Value)]++; len(made) == n {
+				if created[string(r.Value)]++; len(created) == n {
 					return
 				}
 			}
@@ -72,9 +72,9 @@ func TestCluster(t *testing.T) {
 		}
 		for r, err := range invoices.RecordsToEnd(t.Context()) {
 			require.NoError(t, err)
-			made[string(r.Value)]++
+			created[string(r.Value)]++
 		}
-		for order, n := range made {
+		for order, n := range created {
 			require.Equal(t, 1, n, "invoices of order %s", order)
 		}
 	})

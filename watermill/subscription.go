@@ -232,12 +232,12 @@ func (s *subscription) stopLanes(grace time.Duration, tps ...leat.TopicPartition
 	if len(lanes) == 0 {
 		return
 	}
-	patience, cancel := context.WithTimeout(context.Background(), grace)
+	graceCtx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
 	for _, l := range lanes {
 		select {
 		case <-l.done:
-		case <-patience.Done():
+		case <-graceCtx.Done():
 			l.lose()
 			<-l.done
 		}

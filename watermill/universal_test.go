@@ -25,8 +25,8 @@ func universal(t *testing.T, features tests.Features, pub leatwatermill.Publishe
 	features.Persistent = true
 	sub.NackDelay = time.Millisecond
 	sub.Topic = leat.TopicConfig{Partitions: 8}
-	var made atomic.Uint32 // tests run in parallel
-	next := func() *leat.Log { return logs[int(made.Add(1))%len(logs)] }
+	var created atomic.Uint32 // tests run in parallel
+	next := func() *leat.Log { return logs[int(created.Add(1))%len(logs)] }
 	make := func(t *testing.T, group string) (message.Publisher, message.Subscriber) {
 		sub := sub
 		sub.Group = group

@@ -66,13 +66,13 @@ func (a *app) aclAddCommand(verb string, deny bool) *cobra.Command {
 				return err
 			}
 		}
-		answers, err := accessadmin.AddRules(ctx, c, rules...)
+		results, err := accessadmin.AddRules(ctx, c, rules...)
 		if err != nil {
 			return err
 		}
 		var errs []error
 		var done []access.Rule
-		for i, err := range answers {
+		for i, err := range results {
 			if err != nil {
 				errs = append(errs, fmt.Errorf("%s: %w", accessadmin.FormatRule(&rules[i]), err))
 				continue

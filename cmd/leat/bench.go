@@ -105,16 +105,16 @@ func (a *app) benchCommand() *cobra.Command {
 }
 
 // benchTopic creates the topic if it is missing, and reports whether it did.
-func (a *app) benchTopic(ctx context.Context, client *kgo.Client, topic string, partitions int32, replicationFactor int16) (made bool, err error) {
+func (a *app) benchTopic(ctx context.Context, client *kgo.Client, topic string, partitions int32, replicationFactor int16) (created bool, err error) {
 	within, cancel := a.withTimeout(ctx)
 	defer cancel()
 	r, err := kadm.NewClient(client).CreateTopic(within, partitions, replicationFactor, nil, topic)
 	switch {
 	case err == nil:
-		made = true
+		created = true
 	case r.Err != kerr.TopicAlreadyExists:
 		return false, annotate(err, r.ErrMessage, "creating topic %q", topic)
 	}
 	_, err = a.ensureTopic(ctx, client, topic, true) // waits for the metadata to propagate
-	return made, err
+	return created, err
 }

@@ -79,11 +79,11 @@ func (a *app) benchProduce(ctx context.Context, c *benchProduceConfig) (err erro
 		return err
 	}
 	defer client.Close()
-	made, err := a.benchTopic(ctx, client, c.topic, c.partitions, c.replicationFactor)
+	created, err := a.benchTopic(ctx, client, c.topic, c.partitions, c.replicationFactor)
 	if err != nil {
 		return err
 	}
-	if made && c.deleteTopic {
+	if created && c.deleteTopic {
 		defer func() {
 			within, cancel := a.withTimeout(context.WithoutCancel(ctx))
 			defer cancel()

@@ -52,15 +52,15 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 	}
 	read := func(ctx context.Context) (result, error) {
 		r := result{set: make(configuredSet)}
-		book := access.NewBook(r.set)
+		cache := access.NewBook(r.set)
 		for _, part := range []struct {
 			what string
 			key  kmsg.Key
 			add  func() error
 		}{
 			{"group configs", kmsg.DescribeConfigs, func() error { return s.addGroups(ctx, r.set) }},
-			{"ACLs", kmsg.DescribeACLs, func() error { return s.addRules(ctx, book) }},
-			{"quotas", kmsg.DescribeClientQuotas, func() error { return s.addQuotas(ctx, book) }},
+			{"ACLs", kmsg.DescribeACLs, func() error { return s.addRules(ctx, cache) }},
+			{"quotas", kmsg.DescribeClientQuotas, func() error { return s.addQuotas(ctx, cache) }},
 			{"offsets.retention.minutes, so committed offsets expire only if the restored broker sets it", kmsg.DescribeConfigs, func() (err error) {
 				if r.offsetsRetention, err = s.readOffsetsRetention(ctx); err != nil {
 					r.offsetsRetention = math.MaxInt32
@@ -201,15 +201,15 @@ func (s *backupSource) addGroups(ctx context.Context, set configuredSet) error {
 	return errors.Join(leftOut...)
 }
 
-func (s *backupSource) addRules(ctx context.Context, book *access.Book) error {
+func (s *backupSource) addRules(ctx context.Context, cache *access.Book) error {
 	rules, err := accessadmin.Rules(ctx, s.client, accessadmin.AnyRule())
 	if err != nil {
 		return err
 	}
-	return unsupported(book.AddRules(ctx, rules))
+	return unsupported(cache.AddRules(ctx, rules))
 }
 
-func (s *backupSource) addQuotas(ctx context.Context, book *access.Book) error {
+func (s *backupSource) addQuotas(ctx context.Context, cache *access.Book) error {
 	quotas, err := s.adm.DescribeClientQuotas(ctx, false, nil)
 	if err != nil {
 		return err
@@ -227,7 +227,7 @@ func (s *backupSource) addQuotas(ctx context.Context, book *access.Book) error {
 				limits[key] = &v.Value
 			}
 		}
-		errs = append(errs, book.AlterQuotas(ctx, e, limits))
+		errs = append(errs, cache.AlterQuotas(ctx, e, limits))
 	}
 	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 	slices.SortFunc(errs, func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) }) // for readTwice

@@ -137,13 +137,13 @@ func (a *app) reassign(ctx context.Context, client *kgo.Client, moves []reassign
 		req.Assign(moves[i].Topic, moves[i].Partition, moves[i].After)
 		moves[i].Executed = true
 	}
-	answers, err := kadm.NewClient(client).AlterPartitionAssignments(ctx, req)
+	results, err := kadm.NewClient(client).AlterPartitionAssignments(ctx, req)
 	if err != nil {
 		return err
 	}
 	var errs []error
 	for _, m := range moves {
-		r, ok := answers[m.Topic][m.Partition]
+		r, ok := results[m.Topic][m.Partition]
 		if !ok {
 			r.Err = admin.ErrNoResult
 		}

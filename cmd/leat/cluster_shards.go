@@ -43,9 +43,9 @@ func askPartitionShards(ctx context.Context, client *kgo.Client, topics []string
 	if err != nil {
 		return nil, err
 	}
-	shards, answered := make(partitionShards), make(map[string]bool)
+	shards, described := make(partitionShards), make(map[string]bool)
 	for _, r := range resp.Resources {
-		answered[r.ResourceName] = true
+		described[r.ResourceName] = true
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil && !errors.Is(err, kerr.TopicAuthorizationFailed) {
 			return nil, annotate(err, wire.String(r.ErrorMessage), "shards of topic %q", r.ResourceName)
 		}
@@ -54,5 +54,5 @@ func askPartitionShards(ctx context.Context, client *kgo.Client, topics []string
 			shards[r.ResourceName] = strings.Split(wire.String(r.Configs[i].Value), ",")
 		}
 	}
-	return shards, missingResults("shards of topic", topics, answered)
+	return shards, missingResults("shards of topic", topics, described)
 }

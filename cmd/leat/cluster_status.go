@@ -173,7 +173,7 @@ func (s *clusterStatus) addDown(ctx context.Context, client *kgo.Client, timeout
 // addDetails adds what each reachable node of a leat cluster reports about itself. Other brokers
 // have none of these properties.
 func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, timeout time.Duration) {
-	transfers, troubles := make([][]admin.Transfer, len(s.Brokers)), make([][]string, len(s.Brokers))
+	transfers, alerts := make([][]admin.Transfer, len(s.Brokers)), make([][]string, len(s.Brokers))
 	errs := eachBroker(ctx, timeout, len(s.Brokers), func(ctx context.Context, i int) error {
 		b := &s.Brokers[i]
 		if b.Unreachable {
@@ -189,11 +189,11 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 		if transfers[i], err = admin.TransfersTo(b.ID, values); err != nil {
 			return err
 		}
-		return json.Unmarshal([]byte(cmp.Or(values[properties.Alerts], "[]")), &troubles[i])
+		return json.Unmarshal([]byte(cmp.Or(values[properties.Alerts], "[]")), &alerts[i])
 	})
 	for i, err := range errs {
 		s.addUnknown(err, "alerts and transfers of broker %d", s.Brokers[i].ID)
-		s.Transfers, s.Troubles = append(s.Transfers, transfers[i]...), append(s.Troubles, troubles[i]...)
+		s.Transfers, s.Troubles = append(s.Transfers, transfers[i]...), append(s.Troubles, alerts[i]...)
 	}
 	slices.SortFunc(s.Transfers, func(a, b admin.Transfer) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.To, b.To)) })
 	slices.Sort(s.Troubles)

@@ -46,7 +46,7 @@ func TestServePropertiesAdmitSameClientsAsKafka(t *testing.T) {
 	t.Parallel()
 	authority := certtest.New(t)
 	cert, certPEM, keyPEM := authority.Sign(t)
-	stranger, _, _ := certtest.New(t).Sign(t)
+	untrusted, _, _ := certtest.New(t).Sign(t)
 	withTLS := func(version uint16, certs ...tls.Certificate) kgo.Opt {
 		c := &tls.Config{RootCAs: authority.Pool, MaxVersion: version}
 		if len(certs) > 0 { // regardless of the CAs that the broker requests
@@ -68,7 +68,7 @@ func TestServePropertiesAdmitSameClientsAsKafka(t *testing.T) {
 	root := scram.Auth{User: "root", Pass: "r00t"}
 	rootByPlain := kgo.SASL(plain.Auth{User: "root", Pass: "r00t"}.AsMechanism())
 	clients := map[string][]kgo.Opt{
-		"anonymous": nil, "tls": {withTLS(0)}, "tls1.2": {withTLS(tls.VersionTLS12)}, "cert": {withTLS(0, cert)}, "stranger": {withTLS(0, stranger)},
+		"anonymous": nil, "tls": {withTLS(0)}, "tls1.2": {withTLS(tls.VersionTLS12)}, "cert": {withTLS(0, cert)}, "stranger": {withTLS(0, untrusted)},
 		"plain": {rootByPlain}, "tls+plain": {withTLS(0), rootByPlain}, "cert+plain": {withTLS(0, cert), rootByPlain},
 		"scram256": {kgo.SASL(root.AsSha256Mechanism())}, "scram512": {kgo.SASL(root.AsSha512Mechanism())},
 		"jaas":  {kgo.SASL(plain.Auth{User: "shop", Pass: "se cret"}.AsMechanism())},

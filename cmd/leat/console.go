@@ -224,8 +224,8 @@ func guardConsole(next http.Handler, password string, at net.Addr) http.Handler 
 			return
 		}
 		if password != "" {
-			_, shown, _ := r.BasicAuth()
-			if got := sha256.Sum256([]byte(shown)); subtle.ConstantTimeCompare(got[:], want[:]) != 1 {
+			_, presented, _ := r.BasicAuth()
+			if got := sha256.Sum256([]byte(presented)); subtle.ConstantTimeCompare(got[:], want[:]) != 1 {
 				w.Header().Set("WWW-Authenticate", `Basic realm="leat", charset="UTF-8"`)
 				http.Error(w, "The console requires a password.", http.StatusUnauthorized)
 				return

@@ -24,13 +24,13 @@ func (a *app) groupDeleteCommand() *cobra.Command {
 		ValidArgsFunction: a.completeGroups,
 	}
 	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, groups []string) error {
-		answers, err := adm.DeleteGroups(ctx, groups...)
+		results, err := adm.DeleteGroups(ctx, groups...)
 		if err != nil {
 			return err
 		}
 		done := []deletedGroup{}
-		errs := []error{missingResults("group", groups, answers)}
-		for _, r := range answers.Sorted() {
+		errs := []error{missingResults("group", groups, results)}
+		for _, r := range results.Sorted() {
 			if r.Err != nil {
 				errs = append(errs, annotate(r.Err, "", "group %q", r.Group))
 				continue

@@ -89,17 +89,17 @@ func alterConfigs(ctx context.Context, adm *kadm.Client, changes []kadm.AlterCon
 	if dryRun {
 		alter = adm.ValidateAlterTopicConfigs
 	}
-	answers, err := alter(ctx, changes, topics...)
-	errs, answered := []error{err}, make(map[string]bool)
-	for _, r := range answers {
-		answered[r.Name] = true
+	results, err := alter(ctx, changes, topics...)
+	errs, returned := []error{err}, make(map[string]bool)
+	for _, r := range results {
+		returned[r.Name] = true
 		if r.Err == nil {
 			altered = append(altered, r.Name)
 		}
 		errs = append(errs, annotate(r.Err, r.ErrMessage, "configs of topic %q", r.Name))
 	}
 	if err == nil {
-		errs = append(errs, missingResults("configs of topic", topics, answered))
+		errs = append(errs, missingResults("configs of topic", topics, returned))
 	}
 	return altered, errors.Join(errs...)
 }
@@ -122,26 +122,26 @@ func addPartitions(ctx context.Context, adm *kadm.Client, n int, dryRun bool, to
 	}
 	if dryRun {
 		for _, d := range found {
-			answers, err := adm.ValidateCreatePartitions(ctx, n-len(d.Partitions), d.Topic)
-			if err = partitionErrors(answers, err, d.Topic); err != nil {
+			results, err := adm.ValidateCreatePartitions(ctx, n-len(d.Partitions), d.Topic)
+			if err = partitionErrors(results, err, d.Topic); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	answers, err := adm.UpdatePartitions(ctx, n, topics...)
-	if err = partitionErrors(answers, err, topics...); err == nil {
+	results, err := adm.UpdatePartitions(ctx, n, topics...)
+	if err = partitionErrors(results, err, topics...); err == nil {
 		awaitTopics(ctx, adm, topics, func(d kadm.TopicDetail) bool { return d.Err != nil || len(d.Partitions) >= n })
 	}
 	return err
 }
 
-func partitionErrors(answers kadm.CreatePartitionsResponses, err error, topics ...string) error {
+func partitionErrors(results kadm.CreatePartitionsResponses, err error, topics ...string) error {
 	if err != nil {
 		return err
 	}
-	errs := []error{missingResults("partitions of topic", topics, answers)}
-	for _, r := range answers.Sorted() {
+	errs := []error{missingResults("partitions of topic", topics, results)}
+	for _, r := range results.Sorted() {
 		errs = append(errs, annotate(r.Err, r.ErrMessage, "partitions of topic %q", r.Topic))
 	}
 	return errors.Join(errs...)

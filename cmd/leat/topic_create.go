@@ -57,13 +57,13 @@ func (a *app) topicCreateCommand() *cobra.Command {
 		if dryRun {
 			create = adm.ValidateCreateTopics
 		}
-		answers, err := create(ctx, partitions, replicationFactor, properties, topics...)
+		results, err := create(ctx, partitions, replicationFactor, properties, topics...)
 		if err != nil {
 			return err
 		}
 		done := []createdTopic{}
-		errs := []error{missingResults("topic", topics, answers)}
-		for _, r := range answers.Sorted() {
+		errs := []error{missingResults("topic", topics, results)}
+		for _, r := range results.Sorted() {
 			exists := errors.Is(r.Err, kerr.TopicAlreadyExists)
 			if r.Err != nil && (!exists || !ifNotExists) {
 				errs = append(errs, annotate(r.Err, r.ErrMessage, "topic %q", r.Topic))

@@ -27,13 +27,13 @@ func (a *app) topicDeleteCommand() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&ifExists, "if-exists", false, "succeed if a topic does not exist")
 	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, topics []string) error {
-		answers, err := adm.DeleteTopics(ctx, topics...)
+		results, err := adm.DeleteTopics(ctx, topics...)
 		if err != nil {
 			return err
 		}
 		done := []deletedTopic{}
-		errs := []error{missingResults("topic", topics, answers)}
-		for _, r := range answers.Sorted() {
+		errs := []error{missingResults("topic", topics, results)}
+		for _, r := range results.Sorted() {
 			missing := errors.Is(r.Err, kerr.UnknownTopicOrPartition)
 			if r.Err != nil && (!missing || !ifExists) {
 				errs = append(errs, annotate(r.Err, r.ErrMessage, "topic %q", r.Topic))

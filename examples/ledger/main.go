@@ -52,21 +52,21 @@ func run(ctx context.Context) error {
 	if err := openAccounts(ctx, dir); err != nil {
 		return fmt.Errorf("opening accounts: %w", err)
 	}
-	told := make(map[string]bool) // transfers that the worker reported as committed
+	reported := make(map[string]bool) // transfers that the worker reported as committed
 	for range kills {
-		if err := workAndKill(ctx, dir, 1+rand.IntN(transfers/kills/2), told); err != nil {
+		if err := workAndKill(ctx, dir, 1+rand.IntN(transfers/kills/2), reported); err != nil {
 			return fmt.Errorf("running the worker until killed: %w", err)
 		}
 	}
-	if err := workAndKill(ctx, dir, 0, told); err != nil {
+	if err := workAndKill(ctx, dir, 0, reported); err != nil {
 		return fmt.Errorf("running the worker to completion: %w", err)
 	}
-	return check(ctx, dir, told)
+	return check(ctx, dir, reported)
 }
 
 // workAndKill runs the worker as a subprocess and kills it once it has reported the number of
 // transfers given by after. If after is 0, the worker runs to completion.
-func workAndKill(ctx context.Context, dir string, after int, told map[string]bool) error {
+func workAndKill(ctx context.Context, dir string, after int, reported map[string]bool) error {
 	program, err := os.Executable()
 	if err != nil {
 		return err
@@ -83,7 +83,7 @@ func workAndKill(ctx context.Context, dir string, after int, told map[string]boo
 	killed := false
 	lines := bufio.NewScanner(out)
 	for n := 1; lines.Scan(); n++ { // includes output still buffered after the kill
-		told[lines.Text()] = true
+		reported[lines.Text()] = true
 		if n == after {
 			killed = true
 			if err := cmd.Process.Kill(); err != nil {
@@ -105,7 +105,7 @@ func workAndKill(ctx context.Context, dir string, after int, told map[string]boo
 }
 
 // check reconciles the balances with the receipts.
-func check(ctx context.Context, dir string, told map[string]bool) error {
+func check(ctx context.Context, dir string, reported map[string]bool) error {
 	log, err := leat.Open(ctx, leat.Config{Dir: dir})
 	if err != nil {
 		return err
@@ -126,7 +126,7 @@ func check(ctx context.Context, dir string, told map[string]bool) error {
 			return err
 		}
 		receipts++
-		delete(told, string(r.Key))
+		delete(reported, string(r.Key))
 		if t.Declined {
 			declined++
 			continue
@@ -152,8 +152,8 @@ func check(ctx context.Context, dir string, told map[string]bool) error {
 	switch {
 	case receipts != transfers:
 		return fmt.Errorf("got %d receipts, want %d", receipts, transfers)
-	case len(told) > 0:
-		return fmt.Errorf("%d transfers were reported as committed but have no receipt", len(told))
+	case len(reported) > 0:
+		return fmt.Errorf("%d transfers were reported as committed but have no receipt", len(reported))
 	case sum != accounts*deposit:
 		return fmt.Errorf("total is %d cents, want %d", sum, accounts*deposit)
 	}

@@ -29,11 +29,11 @@ func TestUsers(t *testing.T) {
 	require.NoError(t, set("a/b ü", access.UserKeys{"A": one}))
 	require.Equal(t, map[string]access.UserKeys{"alice": {"A": one, "B": two}, "a/b ü": {"A": one}}, book.Users())
 
-	refused := errors.New("refused")
+	rejected := errors.New("refused")
 	require.ErrorIs(t, book.AlterUser(t.Context(), "alice", func(now access.UserKeys) (access.UserKeys, error) {
 		require.Equal(t, access.UserKeys{"A": one, "B": two}, now)
-		return nil, refused
-	}), refused)
+		return nil, rejected
+	}), rejected)
 	require.NoError(t, set("alice", nil))
 	require.Len(t, book.Users(), 1)
 	require.Empty(t, store.Configured(raftmeta.Resource{Kind: raftmeta.ResourceUser, Name: "alice"}))

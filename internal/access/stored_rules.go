@@ -90,14 +90,14 @@ const storedAllow, storedDeny = "allow", "deny"
 
 // config returns the config name that encodes the ACL in a main or an extension segment.
 func (r *Rule) config(extension bool) string {
-	permission, host, who := storedAllow, r.Host, r.User
+	permission, host, user := storedAllow, r.Host, r.User
 	if r.Deny {
 		permission = storedDeny
 	}
 	if extension {
-		host, who = url.QueryEscape(host), url.QueryEscape(r.Principal())
+		host, user = url.QueryEscape(host), url.QueryEscape(r.Principal())
 	}
-	return fmt.Sprintf("%s/%d/%s/%s", permission, r.Operation, host, who)
+	return fmt.Sprintf("%s/%d/%s/%s", permission, r.Operation, host, user)
 }
 
 // rule decodes a config name and fails closed on an unreadable ACL from a later version: an allow
@@ -105,13 +105,13 @@ func (r *Rule) config(extension bool) string {
 func (s storedSegment) rule(config string) (r Rule, ok bool) {
 	permission, rest, _ := strings.Cut(config, "/")
 	operation, rest, _ := strings.Cut(rest, "/")
-	host, who, _ := strings.Cut(rest, "/")
+	host, user, _ := strings.Cut(rest, "/")
 	op, err := strconv.ParseInt(operation, 10, 8)
-	r = Rule{Resource: s.about, User: who, Host: host, Operation: kmsg.ACLOperation(op), Deny: permission != storedAllow}
+	r = Rule{Resource: s.about, User: user, Host: host, Operation: kmsg.ACLOperation(op), Deny: permission != storedAllow}
 	if s.number == mainSegment {
 		ok = r.fitsMain()
 	} else {
-		principal, principalErr := url.QueryUnescape(who)
+		principal, principalErr := url.QueryUnescape(user)
 		r.SetPrincipal(principal)
 		host, hostErr := url.QueryUnescape(host)
 		r.Host = host

@@ -194,7 +194,7 @@ func TestFilters(t *testing.T) {
 		"that for all":    {func(f *access.Filter) { f.Pattern, f.Name = kmsg.ACLResourcePatternTypeLiteral, new("*") }, []int{3}},
 		"prefixed":        {func(f *access.Filter) { f.Pattern = kmsg.ACLResourcePatternTypePrefixed }, []int{1}},
 		"not prefixed":    {func(f *access.Filter) { f.Pattern, f.Name = kmsg.ACLResourcePatternTypePrefixed, new("orders") }, nil},
-		"what applies": {func(f *access.Filter) {
+		"ACLs that match a resource": {func(f *access.Filter) {
 			f.Type, f.Pattern, f.Name = topic, kmsg.ACLResourcePatternTypeMatch, new("orders")
 		}, []int{0, 1, 3}},
 		"applies to any": {func(f *access.Filter) { f.Type, f.Pattern = topic, kmsg.ACLResourcePatternTypeMatch }, []int{0, 1, 2, 3}},

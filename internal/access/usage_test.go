@@ -61,10 +61,10 @@ func TestUsageModel(t *testing.T) {
 					used += a.amount
 				}
 			}
-			room := q.Limit * (10 + (at % time.Second).Seconds())
-			require.InDelta(t, max(used-room, 0)/q.Limit, u.Add(start.Add(at), q, one.amount).Seconds(), 1e-6)
+			capacity := q.Limit * (10 + (at % time.Second).Seconds())
+			require.InDelta(t, max(used-capacity, 0)/q.Limit, u.Add(start.Add(at), q, one.amount).Seconds(), 1e-6)
 			left, _ := u.Left(start.Add(at), q)
-			require.InDelta(t, max(room-used, 0), left, 1e-6)
+			require.InDelta(t, max(capacity-used, 0), left, 1e-6)
 		}
 	}
 }

@@ -82,9 +82,9 @@ var nobody = recordbatch.FinishOptions{ProducerID: recordbatch.NoProducerID}
 func (c *cluster) Contents(context.Context) (*backup.Contents, error) {
 	topics, err := backup.List(func() (all []*backup.Topic, err error) {
 		for _, t := range c.topics {
-			told := t.Topic
-			told.Partitions = make([]backup.Bounds, len(t.logs))
-			all = append(all, &told)
+			described := t.Topic
+			described.Partitions = make([]backup.Bounds, len(t.logs))
+			all = append(all, &described)
 		}
 		return all, nil
 	}, func(topics []*backup.Topic) error {

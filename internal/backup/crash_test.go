@@ -109,10 +109,10 @@ func TestRunPreservesOpenedBackup(t *testing.T) {
 
 	require.NoError(t, d.Rename("copy", "copy.previous"))
 	require.NoError(t, d.Rename("other", "copy"))
-	var refused *engine.DirectoryError
+	var rejected *engine.DirectoryError
 	_, err = d.run(t, c)
-	require.ErrorAs(t, err, &refused)
-	require.Equal(t, "copy.previous", refused.Dir)
+	require.ErrorAs(t, err, &rejected)
+	require.Equal(t, "copy.previous", rejected.Dir)
 	_, err = d.Stat("copy.previous")
 	require.NoError(t, err)
 }
@@ -121,7 +121,7 @@ func TestRunPreservesOpenedBackup(t *testing.T) {
 // backup, and that no file is created next to it.
 func TestRunRejectsForeignPathWithoutSideEffects(t *testing.T) {
 	t.Parallel()
-	for file, says := range map[string]string{"copy": "path is a file", "copy/notes": "is not empty and is not a backup"} {
+	for file, wantText := range map[string]string{"copy": "path is a file", "copy/notes": "is not empty and is not a backup"} {
 		d := newDisk()
 		require.NoError(t, d.MkdirAll(d.PathDir(file), 0o755))
 		f, err := d.Create(file, "test")
@@ -129,7 +129,7 @@ func TestRunRejectsForeignPathWithoutSideEffects(t *testing.T) {
 		require.NoError(t, f.Close())
 		_, err = d.run(t, new(cluster))
 		require.ErrorAs(t, err, new(*engine.DirectoryError))
-		require.ErrorContains(t, err, says)
+		require.ErrorContains(t, err, wantText)
 		names, err := d.List("/")
 		require.NoError(t, err)
 		require.Equal(t, []string{"copy"}, names)

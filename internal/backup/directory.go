@@ -230,7 +230,7 @@ func (d *directory) finish() error {
 
 // failed adds recovery advice to err. If the disk is full, it removes the unfinished backup.
 func (d *directory) failed(err error) error {
-	if refused := new(engine.DirectoryError); errors.As(err, &refused) {
+	if unusable := new(engine.DirectoryError); errors.As(err, &unusable) {
 		if d.created {
 			err = errors.Join(err, d.remove(d.unfinished()))
 		}

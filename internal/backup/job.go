@@ -198,7 +198,7 @@ func (r *run) write(ctx context.Context, j *job) error {
 	if r.round > 0 {
 		left = 0
 	}
-	tell := func(n int64) {
+	report := func(n int64) {
 		n = min(n, left) // the actual size may exceed the estimate
 		left -= n
 		if r.Progress != nil && n > 0 {
@@ -218,7 +218,7 @@ func (r *run) write(ctx context.Context, j *job) error {
 		}
 		r.memories.put(list.memory)
 		r.result.Bytes += n
-		tell(n)
+		report(n)
 	}
 	if err := j.failed(); err != nil {
 		return err // the backup keeps the batches copied so far
@@ -233,7 +233,7 @@ func (r *run) write(ctx context.Context, j *job) error {
 	}
 	r.record.HighestProducerID = max(r.record.HighestProducerID, end.HighestProducerID)
 	r.record.LeaderEpoch = max(r.record.LeaderEpoch, end.LeaderEpoch)
-	tell(left)
+	report(left)
 	return r.recordCopied(j, end.Open)
 }
 

@@ -322,11 +322,11 @@ func (r *run) copyAll(ctx context.Context, jobs []*job) error {
 	var all sync.WaitGroup
 	defer all.Wait()
 	defer cancel(nil)
-	room := make(chan struct{}, partitionsAtOnce)
+	slots := make(chan struct{}, partitionsAtOnce)
 	all.Go(func() {
 		for _, j := range jobs {
 			select {
-			case room <- struct{}{}:
+			case slots <- struct{}{}:
 				all.Go(func() { r.fetch(ctx, j) })
 			case <-ctx.Done():
 				return
@@ -338,7 +338,7 @@ func (r *run) copyAll(ctx context.Context, jobs []*job) error {
 			// Flush so that the next backup need not fetch this data again.
 			return errors.Join(fmt.Errorf("topic %q partition %d: %w", j.topic.Name, j.number, err), r.copier.Flush())
 		}
-		<-room
+		<-slots
 	}
 	return r.copier.Flush()
 }

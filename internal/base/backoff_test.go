@@ -21,10 +21,10 @@ func TestBackoff(t *testing.T) {
 			require.False(t, b.First())
 			return time.Since(begin)
 		}
-		news := make(chan struct{})
-		close(news)
+		wakeup := make(chan struct{})
+		close(wakeup)
 		for range 50 {
-			require.Zero(t, waited(news))
+			require.Zero(t, waited(wakeup))
 		}
 		for _, want := range []time.Duration{1, 2, 4, 8, 10, 10} {
 			require.InDelta(t, want*unit, waited(nil), float64(want*unit)/4)

@@ -259,26 +259,26 @@ func (cm *committer) storeBatch(ctx context.Context, id string, p txn.Producer, 
 func (cm *committer) awaitUpdate(ctx context.Context, producer int64, batches []*engine.Append) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
-	news := make(chan struct{}, 1)
+	changed := make(chan struct{}, 1)
 	for _, a := range batches {
 		stored := cm.c.stored(a.To.(*Partition))
 		if stored == nil {
 			continue
 		}
-		stored.Watch(news)
+		stored.Watch(changed)
 		for !stored.Leaving() {
 			open, ended := stored.Transaction(producer)
 			if open < 0 && ended > a.BaseOffset && stored.HighWatermark() > ended {
 				break
 			}
 			select {
-			case <-news:
+			case <-changed:
 				continue
 			case <-ctx.Done():
 			}
 			break
 		}
-		stored.Unwatch(news)
+		stored.Unwatch(changed)
 	}
 }
 

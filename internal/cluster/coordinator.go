@@ -62,25 +62,25 @@ func (c *Node) leadLog(ctx context.Context, b coordinatorPartition, elsewhere er
 	p := t.partition(b.number)
 	at := c.leaderOf(p)
 	l := &ledLog{c: c, part: p, at: at, elsewhere: elsewhere}
-	refuse := func(err error) error {
+	reject := func(err error) error {
 		return fmt.Errorf("%w: node %d leads partition %d of %s: %v", elsewhere, c.leaderOf(p).Node, b.number, b.topic, err)
 	}
 	if at.Node != c.self {
-		return nil, refuse(c.notLeader(at.Shard))
+		return nil, reject(c.notLeader(at.Shard))
 	}
 	sh := c.shards.get(at.Shard)
 	if sh == nil {
-		return nil, refuse(c.notLeader(at.Shard))
+		return nil, reject(c.notLeader(at.Shard))
 	}
 	// Fence the previous coordinator, so that its in-flight appends cannot land after the log is
 	// replayed.
 	if err := sh.raft.Fence(ctx, at.Epoch()); err != nil {
-		return nil, refuse(err)
+		return nil, reject(err)
 	}
 	// With stale metadata, a new topic would look deleted, and its committed offsets would be
 	// removed.
 	if c.metaShard() == nil {
-		return nil, refuse(c.notLeader(at.Shard))
+		return nil, reject(c.notLeader(at.Shard))
 	}
 	if err := c.catchUp(ctx); err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func (c *Node) leadLog(ctx context.Context, b coordinatorPartition, elsewhere er
 	l.since = c.leaders.LedSince(at)
 	stored := c.stored(p)
 	if now := c.leaderOf(p); now != at || stored == nil {
-		return nil, refuse(c.notLeader(at.Shard))
+		return nil, reject(c.notLeader(at.Shard))
 	}
 	l.OffsetsLog = engine.OffsetsLog{Stored: stored, Clock: c.clock}
 	return l, nil
@@ -140,22 +140,22 @@ func (o *ledLog) Since() time.Time { return o.since }
 // the partition was loaded. A node that is partitioned or has a failed disk never learns of its
 // successor.
 func (o *ledLog) Confirm(ctx context.Context) error {
-	refuse := func(err error) error {
+	reject := func(err error) error {
 		return fmt.Errorf("%w: node %d may no longer lead partition %d of %s: %v", o.elsewhere, o.c.self, o.part.number, o.part.topic.name, err)
 	}
 	sh := o.c.shards.get(o.at.Shard)
 	if sh == nil {
-		return refuse(o.c.notLeader(o.at.Shard))
+		return reject(o.c.notLeader(o.at.Shard))
 	}
 	if err := sh.raft.ReadIndex(ctx); err != nil {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return refuse(err)
+		return reject(err)
 	}
 	// ReadIndex also succeeds through another leader.
 	if leader, term, ok := sh.raft.Leader(); !ok || leader != sh.replica || term != o.at.Term {
-		return refuse(o.c.notLeader(o.at.Shard))
+		return reject(o.c.notLeader(o.at.Shard))
 	}
 	return nil
 }

@@ -64,12 +64,12 @@ func TestGroupWatchReportsEarlierChanges(t *testing.T) {
 
 		h := c.host.(*testHost)
 		h.mu.Lock() // blocks the watcher, which must get the coordinator first
-		news, stop := groups{c}.Watch("g", "first")
+		changes, stop := groups{c}.Watch("g", "first")
 		defer stop()
 		join("second")
 		h.mu.Unlock()
 		select {
-		case <-news:
+		case <-changes:
 		case <-time.After(20 * time.Second):
 			t.Error("the member was not notified")
 		}
@@ -113,8 +113,8 @@ func TestCoordinatorWithStaleMetadataKeepsOffsets(t *testing.T) {
 		require.Len(t, got, 2)
 
 		next.shards.get(p.shard).stopReconciling() // keeps the leadership there
-		sh, heir := old.shards.get(p.shard), next.shards.get(p.shard).replica
-		require.Eventually(t, func() bool { return sh.raft.Transfer(t.Context(), heir, nil) == nil }, 20*time.Second, time.Millisecond)
+		sh, target := old.shards.get(p.shard), next.shards.get(p.shard).replica
+		require.Eventually(t, func() bool { return sh.raft.Transfer(t.Context(), target, nil) == nil }, 20*time.Second, time.Millisecond)
 		require.Eventually(t, func() bool { return next.leading(p.shard).Node == next.self }, 5*time.Second, time.Millisecond)
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

@@ -41,7 +41,7 @@ func (c *Node) GroupPartition(ctx context.Context, group string) (*Partition, er
 }
 
 // ListGroupsOnce is one attempt of ListGroups for one __consumer_offsets partition.
-func (c *Node) ListGroupsOnce(ctx context.Context, p *Partition) (all []coordinator.GroupListing, told bool, err error) {
+func (c *Node) ListGroupsOnce(ctx context.Context, p *Partition) (all []coordinator.GroupListing, listed bool, err error) {
 	coord, err := c.host.Coordinator(ctx, true)
 	if err != nil {
 		return nil, false, err

@@ -38,11 +38,11 @@ const moveTopics = "open an empty directory instead, and copy the topics as desc
 // newFounding plans the conversion of a standalone directory, or returns the reason that it is
 // impossible.
 func (b *bootstrapper) newFounding(h *engine.StandaloneState) (*founding, error) {
-	refuse := func(format string, args ...any) error {
+	reject := func(format string, args ...any) error {
 		return &engine.DirectoryError{Dir: b.c.dir, Rule: "directory has the topics of a standalone Log, " + fmt.Sprintf(format, args...)}
 	}
 	if b.c.cfg.Join {
-		return nil, refuse("but Join requires an empty directory: %s", moveTopics)
+		return nil, reject("but Join requires an empty directory: %s", moveTopics)
 	}
 	f := &founding{held: h}
 	f.command = &raftmeta.Found{
@@ -57,7 +57,7 @@ func (b *bootstrapper) newFounding(h *engine.StandaloneState) (*founding, error)
 	turn := 0
 	for _, t := range h.Topics {
 		if n, err := strconv.Atoi(t.Properties["max.message.bytes"]); err == nil && n > b.c.MaxBatchBytes() {
-			return nil, refuse("and max.message.bytes of topic %q is %d, above the cluster limit of %d: open the directory without "+
+			return nil, reject("and max.message.bytes of topic %q is %d, above the cluster limit of %d: open the directory without "+
 				"Config.Cluster and lower the value", t.Name, n, b.c.MaxBatchBytes())
 		}
 		topic := &raftmeta.Topic{Name: t.Name, ID: t.ID, Internal: t.Name == engine.OffsetsTopic || t.Name == engine.TransactionsTopic,
@@ -94,11 +94,11 @@ func (b *bootstrapper) newFounding(h *engine.StandaloneState) (*founding, error)
 	}
 	body := raftmeta.EncodeCommand(f.command)
 	if most := b.c.MaxBatchBytes(); len(body) > most { // the command must fit in one frame
-		return nil, refuse("and their metadata takes %d bytes, above the limit of %d: %s", len(body), most, moveTopics)
+		return nil, reject("and their metadata takes %d bytes, above the limit of %d: %s", len(body), most, moveTopics)
 	}
 	// Dry-run the command, to fail before the directory changes.
 	if err := raftmeta.NewMachineAt(b.c.cfg.Numbers).ApplyCommand(1, body).Err(); err != nil {
-		return nil, refuse("which are invalid in a cluster: %v", err)
+		return nil, reject("which are invalid in a cluster: %v", err)
 	}
 	return f, nil
 }

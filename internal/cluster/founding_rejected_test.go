@@ -56,8 +56,8 @@ func TestFoundingRejectsUnconvertibleDirectory(t *testing.T) {
 	} {
 		dir := standaloneDir(t, cfg)
 		_, err := leat.Open(t.Context(), nodeConfig(t, 1, dir, map[uint64]string{1: addrtest.Free(t)}))
-		var refused *leat.DirectoryError
-		require.ErrorAs(t, err, &refused)
+		var rejected *leat.DirectoryError
+		require.ErrorAs(t, err, &rejected)
 		require.ErrorContains(t, err, want)
 		requireStandalone(t, dir)
 	}
@@ -100,8 +100,8 @@ func TestFoundingRejectsTwoNodesWithTopics(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	errs := make([]error, len(dirs))
-	var told, all sync.WaitGroup
-	told.Add(2)
+	var reported, all sync.WaitGroup
+	reported.Add(2)
 	for i, dir := range dirs {
 		all.Go(func() {
 			l, err := leat.Open(ctx, nodeConfig(t, uint64(i+1), dir, seeds))
@@ -109,16 +109,16 @@ func TestFoundingRejectsTwoNodesWithTopics(t *testing.T) {
 				errs[i] = errors.Join(errors.New("it was opened"), l.Close())
 			}
 			if i < 2 {
-				told.Done()
+				reported.Done()
 			}
 		})
 	}
-	told.Wait()
+	reported.Wait()
 	cancel()
 	all.Wait()
 	for i, other := range []string{"node 2", "node 1"} {
-		var refused *leat.DirectoryError
-		require.ErrorAs(t, errs[i], &refused)
+		var rejected *leat.DirectoryError
+		require.ErrorAs(t, errs[i], &rejected)
 		require.ErrorContains(t, errs[i], "so does the directory of "+other+": a cluster can be bootstrapped from only one")
 		requireStandalone(t, dirs[i])
 	}

@@ -309,10 +309,10 @@ func TestClientsSurviveStandaloneConversion(t *testing.T) {
 	require.Len(t, committedValues(t, l, "t"), 2*n)
 	ask := kmsg.NewPtrDescribeConfigsRequest()
 	ask.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g", ConfigNames: []string{timeout}}}
-	told, err := ask.RequestWith(ctx, producer)
+	response, err := ask.RequestWith(ctx, producer)
 	require.NoError(t, err)
-	require.Len(t, told.Resources[0].Configs, 1)
-	require.Equal(t, value, *told.Resources[0].Configs[0].Value)
+	require.Len(t, response.Resources[0].Configs, 1)
+	require.Equal(t, value, *response.Resources[0].Configs[0].Value)
 	producer.Close()
 	member.Close()
 	require.NoError(t, l.Close())

@@ -93,15 +93,15 @@ func TestListGroupsRetriesAfterLeadershipTransfer(t *testing.T) {
 		for _, former := range []base.NodeID{self%3 + 1, self} {
 			synctest.Wait() // no heartbeat is about to correct the table
 			asking.Learn(cluster.Leadership{Shard: at.Shard, Node: former, Term: at.Term})
-			all, told, err := asking.ListGroupsOnce(t.Context(), p)
+			all, listed, err := asking.ListGroupsOnce(t.Context(), p)
 			require.NoError(t, err)
 			require.Empty(t, all)
-			require.False(t, told, "node %d asks node %d, and node %d leads", self, former, at.Node)
+			require.False(t, listed, "node %d asks node %d, and node %d leads", self, former, at.Node)
 
 			asking.Learn(at)
-			all, told, err = asking.ListGroupsOnce(t.Context(), p)
+			all, listed, err = asking.ListGroupsOnce(t.Context(), p)
 			require.NoError(t, err)
-			require.True(t, told)
+			require.True(t, listed)
 			require.Len(t, all, 1)
 		}
 	})

@@ -59,13 +59,13 @@ func TestInSyncReplicas(t *testing.T) {
 		inSync, live  int
 		minInSyncMost int // the largest min.insync.replicas that admits appends
 	}{
-		{"at rest", 3, 3, 0, 0, 3, 3, 9},
-		{"a dead one", 3, 3, 0, 1, 2, 2, 2},
+		{"stable", 3, 3, 0, 0, 3, 3, 9},
+		{"a dead replica", 3, 3, 0, 1, 2, 2, 2},
 		{"one is replaced", 3, 2, 1, 0, 2, 3, 9},
-		{"a dead one is replaced", 3, 2, 1, 1, 2, 2, 2},
+		{"a dead replica is replaced", 3, 2, 1, 1, 2, 2, 2},
 		{"all are replaced", 3, 0, 3, 0, 0, 3, 9},
-		{"more are made", 1, 1, 2, 0, 1, 1, 9},
-		{"fewer are left", 3, 1, 0, 2, 1, 1, 9},
+		{"replicas are added", 1, 1, 2, 0, 1, 1, 9},
+		{"replicas are removed", 3, 1, 0, 2, 1, 1, 9},
 	} {
 		m, shard := newMetadata(t, 6, tt.factor)
 		old := m.Image().Shard(shard).Voters()

@@ -102,7 +102,7 @@ type joinReply struct {
 // with the other seeds or joining an existing one. It waits for peers until ctx ends.
 func (b *bootstrapper) bootstrapOrJoin(ctx context.Context) error {
 	pause := base.NewBackoff(b.c.clock, 50*time.Millisecond, time.Second)
-	var told time.Time
+	var loggedAt time.Time
 	var last, before string // wait reasons: last logged, and of the previous attempt
 	planner := &bootstrapPlanner{self: identity.Member{Node: b.c.self, RaftAddr: b.c.cfg.RaftAddr}, dir: b.c.dir, seeds: b.c.cfg.Seeds, clusterID: b.c.cfg.ClusterID, proposal: b.proposal,
 		incarnation: b.c.incarnation[:], lineage: b.c.identity.Lineage, join: b.c.cfg.Join || b.c.identity.Rejoins, hasTopics: b.hasStandaloneTopics()}
@@ -115,8 +115,8 @@ func (b *bootstrapper) bootstrapOrJoin(ctx context.Context) error {
 			return err
 		}
 		before = waiting
-		if now := b.c.clock.Now(); waiting != last && now.Sub(told) > 10*time.Second {
-			told, last = now, waiting
+		if now := b.c.clock.Now(); waiting != last && now.Sub(loggedAt) > 10*time.Second {
+			loggedAt, last = now, waiting
 			b.c.logger.Info("waiting to join the cluster", "for", waiting)
 		}
 		if err := pause.Wait(ctx, nil); err != nil {
@@ -183,8 +183,8 @@ const helloGrace = time.Second
 func (b *bootstrapper) helloAll(ctx context.Context, nodes []identity.Member) []helloResult {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	patience := time.AfterFunc(callTimeout, cancel)
-	defer patience.Stop()
+	timeout := time.AfterFunc(callTimeout, cancel)
+	defer timeout.Stop()
 	all := make([]helloResult, len(nodes))
 	var wg sync.WaitGroup
 	for i, m := range nodes {
@@ -192,7 +192,7 @@ func (b *bootstrapper) helloAll(ctx context.Context, nodes []identity.Member) []
 			a := &all[i]
 			a.Member = m
 			if a.reply, a.err = callJSON[helloReply](ctx, b.c.transport, m.RaftAddr, callHello, b.hello()); a.err == nil && a.reply.ClusterID != "" {
-				patience.Reset(helloGrace)
+				timeout.Reset(helloGrace)
 			}
 		})
 	}
@@ -362,7 +362,7 @@ func (b *bootstrapper) queryPeers(ctx context.Context) (there startupCheck, err 
 			if err != nil || r.ClusterID == "" {
 				there.missing = append(there.missing, m.Node)
 			}
-			var refused *replication.RefusedError
+			var rejected *replication.RefusedError
 			switch {
 			case err == nil && r.Removed:
 				removed = true
@@ -380,8 +380,8 @@ func (b *bootstrapper) queryPeers(ctx context.Context) (there startupCheck, err 
 				if r.Nodes > 0 { // nodes may have been removed since
 					there.needed = min(there.needed, othersNeeded(r.Nodes))
 				}
-			case errors.As(err, &refused) && refused.Reason == replication.RefusedCluster:
-				other = refused
+			case errors.As(err, &rejected) && rejected.Reason == replication.RefusedCluster:
+				other = rejected
 			}
 		})
 	}
@@ -454,11 +454,11 @@ func (b *bootstrapper) serveJoin(ctx context.Context, req joinRequest) (joinRepl
 			return &r, nil
 		})
 	}
-	var refused *raftmeta.Error
+	var rejected *raftmeta.Error
 	switch {
 	case errors.Is(err, raftmeta.NodeIDInUse) && b.runs(ctx, img.Broker(req.Broker.Node)):
 		return joinReply{}, &replication.CallError{Code: callRejected, Message: err.Error()}
-	case errors.As(err, &refused) && refused.Code != raftmeta.NodeIDInUse:
+	case errors.As(err, &rejected) && rejected.Code != raftmeta.NodeIDInUse:
 		// NodeIDInUse is retriable: a node that has just died counts as live until its session
 		// expires.
 		return joinReply{}, &replication.CallError{Code: callRejected, Message: err.Error()}

@@ -46,8 +46,8 @@ func (c *Node) changeMetadata(ctx context.Context, decide func(img *raftmeta.Ima
 		if err != nil {
 			return res, nil, c.orClosed(err)
 		}
-		refused := res.Err()
-		if refused == nil || errors.Is(refused, raftmeta.Stale) {
+		rejected := res.Err()
+		if rejected == nil || errors.Is(rejected, raftmeta.Stale) {
 			if img, err = c.machine.Wait(ctx, res.Index); err != nil {
 				return res, nil, c.orClosed(err)
 			}
@@ -61,11 +61,11 @@ func (c *Node) changeMetadata(ctx context.Context, decide func(img *raftmeta.Ima
 			cancel()
 		}
 		switch {
-		case refused == nil, repeated && raftmeta.Shows(img, cmd):
+		case rejected == nil, repeated && raftmeta.Shows(img, cmd):
 			c.propagate(ctx, img)
 			return res, img, nil
-		case !errors.Is(refused, raftmeta.Stale):
-			return res, img, refused
+		case !errors.Is(rejected, raftmeta.Stale):
+			return res, img, rejected
 		}
 	}
 }
@@ -227,11 +227,11 @@ func (c *Node) proposeHere(ctx context.Context, body []byte) (raftmeta.Result, e
 	if c.metaShard() == nil {
 		return raftmeta.Result{}, &replication.NotLeaderError{Shard: raftmeta.MetadataShard}
 	}
-	answer, err := c.metaShard().Propose(ctx, body)
+	response, err := c.metaShard().Propose(ctx, body)
 	if err != nil {
 		return raftmeta.Result{}, err
 	}
-	return raftmeta.DecodeResult(answer)
+	return raftmeta.DecodeResult(response)
 }
 
 // registration returns this node's RegisterBroker command.

@@ -93,13 +93,13 @@ func TestCloseWithoutQuorum(t *testing.T) {
 		c.Stop(2)
 		c.Stop(3)
 		var mu sync.Mutex
-		var told []error
+		var reported []error
 		for _, p := range producers {
 			for n := range 10 {
 				p.Produce(t.Context(), leat.Record{Topic: "t", Value: fmt.Append(nil, n)}, func(_ leat.RecordMetadata, err error) {
 					mu.Lock()
 					defer mu.Unlock()
-					told = append(told, err)
+					reported = append(reported, err)
 				})
 			}
 		}
@@ -111,8 +111,8 @@ func TestCloseWithoutQuorum(t *testing.T) {
 		began := time.Now()
 		require.NoError(t, l.Close())
 		require.Less(t, time.Since(began), 15*time.Second)
-		require.Len(t, told, 30)
-		for _, err := range told {
+		require.Len(t, reported, 30)
+		for _, err := range reported {
 			require.ErrorIs(t, err, leat.ErrClosed)
 		}
 		require.ErrorIs(t, <-waiting, leat.ErrClosed)

@@ -218,27 +218,27 @@ func TestRecoverRejectsInvalidRequests(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newDiskCluster(t, 3, nil)
-		refused := func(id int, lost []uint64, text string) {
+		rejected := func(id int, lost []uint64, text string) {
 			t.Helper()
 			_, err := c.recover(id, lost, true)
 			require.ErrorContains(t, err, text)
 		}
-		refused(1, []uint64{2, 3}, "in use")
+		rejected(1, []uint64{2, 3}, "in use")
 		c.stop(1)
-		refused(1, []uint64{2, 3}, "node 2 is not lost: it responds at node2:7001")
-		refused(1, []uint64{2}, "nodes 1 and 3 form a quorum without node 2")
+		rejected(1, []uint64{2, 3}, "node 2 is not lost: it responds at node2:7001")
+		rejected(1, []uint64{2}, "nodes 1 and 3 form a quorum without node 2")
 		c.stop(2, 3)
-		refused(1, []uint64{1, 2}, "node 1, which is being recovered")
-		refused(1, []uint64{2, 7}, "the cluster has no node 7; it has nodes 1, 2 and 3")
-		refused(1, nil, "no lost node specified")
-		refused(4, []uint64{1, 2}, "directory does not exist")
+		rejected(1, []uint64{1, 2}, "node 1, which is being recovered")
+		rejected(1, []uint64{2, 7}, "the cluster has no node 7; it has nodes 1, 2 and 3")
+		rejected(1, nil, "no lost node specified")
+		rejected(4, []uint64{1, 2}, "directory does not exist")
 
 		alone := c.config(5)
 		alone.Cluster = nil
 		l, err := leat.Open(t.Context(), alone)
 		require.NoError(t, err)
 		require.NoError(t, l.Close())
-		refused(5, []uint64{1, 2}, "a standalone Log")
+		rejected(5, []uint64{1, 2}, "a standalone Log")
 		l, err = leat.Open(t.Context(), alone)
 		require.NoError(t, err)
 		require.NoError(t, l.Close())

@@ -398,14 +398,14 @@ func TestAppendTimes(t *testing.T) {
 		require.NoError(t, err)
 		_, err = c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
-		var told []time.Time
+		var reported []time.Time
 		for id := 1; id <= c.Len(); id++ {
 			p, err := c.Node(id).NewProducer()
 			require.NoError(t, err)
 			for range 3 {
 				m, err := p.ProduceSync(t.Context(), leat.Record{Topic: "dated", Timestamp: time.UnixMilli(5)})
 				require.NoError(t, err)
-				told = append(told, m[0].Timestamp)
+				reported = append(reported, m[0].Timestamp)
 			}
 			_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Timestamp: time.UnixMilli(int64(-9000 + id))})
 			require.NoError(t, err)
@@ -413,7 +413,7 @@ func TestAppendTimes(t *testing.T) {
 		consumer, err := c.Node(1).NewConsumer(leat.Assign("dated"))
 		require.NoError(t, err)
 		var got []time.Time
-		for len(got) < len(told) {
+		for len(got) < len(reported) {
 			records, err := consumer.Poll(t.Context(), 100)
 			require.NoError(t, err)
 			for i := range records {
@@ -421,7 +421,7 @@ func TestAppendTimes(t *testing.T) {
 			}
 		}
 		for i := range got {
-			require.True(t, told[i].Equal(got[i]), "record %d: told %v, stored %v", i, told[i], got[i])
+			require.True(t, reported[i].Equal(got[i]), "record %d: told %v, stored %v", i, reported[i], got[i])
 			require.False(t, i > 0 && got[i].Before(got[i-1]), "record %d", i)
 		}
 		_, without := nodesOf(t, c, "t", 0)

@@ -252,8 +252,8 @@ func (c *Node) askLeader(ctx context.Context, ask func(addr string) error) error
 // isPermanentRejection reports whether err is a rejection that a retry cannot fix. A peer that is
 // starting or has a failed disk is no reason to give up on the other peers.
 func isPermanentRejection(err error) bool {
-	var refused *replication.RefusedError
-	return errors.As(err, &refused) && refused.Reason != replication.RefusedNotReady && refused.Reason != replication.RefusedFailed
+	var rejected *replication.RefusedError
+	return errors.As(err, &rejected) && rejected.Reason != replication.RefusedNotReady && rejected.Reason != replication.RefusedFailed
 }
 
 // isTransient reports whether err is a node or network error that a retry may fix.

@@ -66,9 +66,9 @@ func TestRPCRejectedWhileNodeStarts(t *testing.T) {
 			callElect:   electRequest{topic.partition(0).shard},
 		} {
 			c.serving.Store(false)
-			var refused *replication.CallError
-			require.ErrorAs(t, call(kind, req), &refused, "kind %d", kind)
-			require.Equal(t, callRetry, refused.Code)
+			var rejected *replication.CallError
+			require.ErrorAs(t, call(kind, req), &rejected, "kind %d", kind)
+			require.Equal(t, callRetry, rejected.Code)
 			c.serving.Store(true)
 			require.NoError(t, call(kind, req), "kind %d", kind)
 		}
@@ -88,12 +88,12 @@ func TestRPCAllowsNonMembersOnlyHelloAndJoin(t *testing.T) {
 		beat, err := json.Marshal(heartbeatRequest{Node: c.self, Epoch: c.brokerEpoch().Epoch})
 		require.NoError(t, err)
 		require.NoError(t, call(c.identity.ClusterID, callHeartbeat, string(beat)))
-		for _, stranger := range []string{"", "another"} {
-			require.NoError(t, call(stranger, callHello, `{"node":2}`))
-			require.ErrorContains(t, call(stranger, callHeartbeat, string(beat)), "must belong to cluster")
+		for _, foreign := range []string{"", "another"} {
+			require.NoError(t, call(foreign, callHello, `{"node":2}`))
+			require.ErrorContains(t, call(foreign, callHeartbeat, string(beat)), "must belong to cluster")
 			for kind := range uint8(math.MaxUint8) {
 				if kind != callHello && kind != callJoin {
-					require.ErrorContains(t, call(stranger, kind, "{}"), "must belong to cluster", "kind %d", kind)
+					require.ErrorContains(t, call(foreign, kind, "{}"), "must belong to cluster", "kind %d", kind)
 				}
 			}
 		}

@@ -334,11 +334,11 @@ func (b *bootstrapper) rebuild(ctx context.Context, there startupCheck) error {
 	pause := base.NewBackoff(b.c.clock, 50*time.Millisecond, time.Second)
 	for {
 		done, waiting, err := b.tryToJoin(ctx, b.c.otherSeeds(), of, joinRequest{Old: append(there.old, b.c.self)})
-		var refused *joinRefusedError
+		var rejected *joinRefusedError
 		switch {
-		case errors.As(err, &refused):
+		case errors.As(err, &rejected):
 			return &engine.DirectoryError{Dir: b.c.dir, Rule: fmt.Sprintf("data directory is stale, and node %d cannot rebuild its replicas: %s. Nothing was changed. Start "+
-				"the node with its most recent directory, or see docs/disaster-recovery.md under \"Stale data directories\"", b.c.self, strings.TrimPrefix(refused.text, "raftmeta: "))}
+				"the node with its most recent directory, or see docs/disaster-recovery.md under \"Stale data directories\"", b.c.self, strings.TrimPrefix(rejected.text, "raftmeta: "))}
 		case done || err != nil:
 			return err
 		}

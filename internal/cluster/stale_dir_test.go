@@ -133,8 +133,8 @@ func TestStaleDirectoryRejectedWithoutQuorum(t *testing.T) {
 
 		c.disks[2].Restore(old)
 		err := c.start(2)
-		var refused *leat.DirectoryError
-		require.ErrorAs(t, err, &refused)
+		var rejected *leat.DirectoryError
+		require.ErrorAs(t, err, &rejected)
 		require.ErrorContains(t, err, "would lose quorum without the data directory of node 2")
 		require.Equal(t, identity, c.setting(2, "cluster-identity"))
 		require.Equal(t, ages, c.setting(2, "cluster-ages"))

@@ -94,8 +94,8 @@ func TestTLSRejectsUntrustedNodes(t *testing.T) {
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
 		steady := produceSteadily(t, c.Node(1), "t")
-		stranger := theirs.Config(t, named)
-		stranger.RootCAs = ours.Pool
+		untrusted := theirs.Config(t, named)
+		untrusted.RootCAs = ours.Pool
 		clientsOnly := ours.Config(t, named)
 		clientsOnly.ClientCAs = theirs.Pool
 		runCase(t, "nodes", func(t *testing.T) {
@@ -104,21 +104,21 @@ func TestTLSRejectsUntrustedNodes(t *testing.T) {
 				has []string
 			}{
 				"plain text":                {nil, []string{"Config.Cluster.TLS", "node 1 at", intruders.seeds[1]}},
-				"a certificate for clients": {source(stranger), []string{"Config.Cluster.TLS", "node 1 at"}},
+				"a certificate for clients": {source(untrusted), []string{"Config.Cluster.TLS", "node 1 at"}},
 				"trusts another authority":  {source(theirs.Config(t, named)), []string{"Config.Cluster.TLS", "certificate"}},
 				"a certificate that has expired": {source(ours.Config(t, named, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })),
 					[]string{"Cluster.TLS", "expired"}},
-				"a certificate for servers alone": {source(ours.Config(t, named, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] })),
+				"a server-only certificate": {source(ours.Config(t, named, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] })),
 					[]string{"Cluster.TLS", "clientAuth"}},
 				"a certificate of another address": {source(ours.Config(t, named, func(c *x509.Certificate) { c.DNSNames = []string{"elsewhere"} })),
 					[]string{"Cluster.TLS", "RaftAddr", "node1"}},
 				"no nodes among its clients": {source(clientsOnly), []string{"Cluster.TLS", "ClientCAs"}},
 				"no certificate":             {source(&tls.Config{RootCAs: ours.Pool}), []string{"TLS", "no certificate"}},
-				"no authority":               {source(&tls.Config{Certificates: stranger.Certificates}), []string{"TLS", "RootCAs"}},
-				"verifies nobody":            {source(&tls.Config{Certificates: stranger.Certificates, RootCAs: ours.Pool, InsecureSkipVerify: true}), []string{"TLS", "InsecureSkipVerify"}},
+				"no authority":               {source(&tls.Config{Certificates: untrusted.Certificates}), []string{"TLS", "RootCAs"}},
+				"skips verification":         {source(&tls.Config{Certificates: untrusted.Certificates, RootCAs: ours.Pool, InsecureSkipVerify: true}), []string{"TLS", "InsecureSkipVerify"}},
 				"a source that fails":        {func() (*tls.Config, error) { return nil, errors.New("no such file") }, []string{"TLS", "no such file"}},
-				"a source of nothing":        {source(nil), []string{"TLS"}},
-				"files that are not there":   {leat.ClusterTLSFiles("/no/cert.pem", "/no/key.pem", "/no/ca.pem"), []string{"TLS", "/no/cert.pem"}},
+				"a source that returns nil":  {source(nil), []string{"TLS"}},
+				"missing files":              {leat.ClusterTLSFiles("/no/cert.pem", "/no/key.pem", "/no/ca.pem"), []string{"TLS", "/no/cert.pem"}},
 			} {
 				runCase(t, name, func(t *testing.T) {
 					err := openRefused(t, intruders.node(func(cfg *leat.ClusterConfig) { cfg.TLS, cfg.Insecure = tc.tls, tc.tls == nil }))
@@ -147,7 +147,7 @@ func TestTLSRejectsUntrustedNodes(t *testing.T) {
 // CAs can change its membership.
 func TestTLSAuthorizes(t *testing.T) {
 	t.Parallel()
-	nodes, clients, strangers := certtest.New(t), certtest.New(t), certtest.New(t)
+	nodes, clients, untrustedCA := certtest.New(t), certtest.New(t), certtest.New(t)
 	conf := nodes.Config(t)
 	conf.ClientCAs = nodes.Pool.Clone()
 	require.True(t, conf.ClientCAs.AppendCertsFromPEM(clients.PEM))
@@ -165,14 +165,14 @@ func TestTLSAuthorizes(t *testing.T) {
 		return cert
 	}
 	for name, tt := range map[string]struct {
-		client  *tls.Config
-		refusal string // "" if allowed
+		client    *tls.Config
+		rejection string // "" if allowed
 	}{
-		"no certificate":       {&tls.Config{RootCAs: nodes.Pool}, "none"},
-		"a node's":             {shows(signed(nodes)), ""},
-		"a client's":           {shows(signed(clients)), ""},
-		"a stranger's":         {shows(signed(strangers)), "unknown authority"},
-		"one that has expired": {shows(signed(clients, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })), "expired"},
+		"no certificate":           {&tls.Config{RootCAs: nodes.Pool}, "none"},
+		"a node certificate":       {shows(signed(nodes)), ""},
+		"a client certificate":     {shows(signed(clients)), ""},
+		"an untrusted certificate": {shows(signed(untrustedCA)), "unknown authority"},
+		"an expired certificate":   {shows(signed(clients, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })), "expired"},
 	} {
 		client, err := kgo.NewClient(kgo.SeedBrokers(cfg.Cluster.ClientAddr), kgo.DialTLSConfig(tt.client))
 		require.NoError(t, err)
@@ -182,12 +182,12 @@ func TestTLSAuthorizes(t *testing.T) {
 		req.BrokerID = 9
 		resp, err := req.RequestWith(t.Context(), client)
 		require.NoError(t, err, name)
-		if tt.refusal == "" {
+		if tt.rejection == "" {
 			require.EqualValues(t, kafka.BrokerIDNotRegistered, resp.ErrorCode, name)
 			continue
 		}
 		require.EqualValues(t, kafka.ClusterAuthorizationFailed, resp.ErrorCode, name)
-		require.Contains(t, *resp.ErrorMessage, tt.refusal, name)
+		require.Contains(t, *resp.ErrorMessage, tt.rejection, name)
 	}
 }
 

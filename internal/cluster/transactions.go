@@ -142,12 +142,12 @@ func (l *transactionLoader) runOnce() bool {
 		coord.Unload(n)
 	}
 	var loading sync.WaitGroup
-	room := make(chan struct{}, loadedAtOnce)
+	slots := make(chan struct{}, loadedAtOnce)
 	for _, n := range l.unloaded(t) {
-		room <- struct{}{}
+		slots <- struct{}{}
 		loading.Go(func() {
 			_ = coord.Load(ctx, n) // failures are detected below
-			<-room
+			<-slots
 		})
 	}
 	loading.Wait()

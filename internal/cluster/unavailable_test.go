@@ -33,23 +33,23 @@ func TestProduceContinuesDespiteUnavailablePartition(t *testing.T) {
 
 		c.Kill(gone)
 		const n = 100
-		told := make(chan error, n)
+		reported := make(chan error, n)
 		for i := 1; i <= n; i++ {
 			p.Produce(ctx, leat.Record{Topic: "single", Value: fmt.Append(nil, i)}, func(m leat.RecordMetadata, err error) {
 				if err == nil && m.Offset != leat.Offset(i) {
 					err = fmt.Errorf("record %d has offset %d", i, m.Offset)
 				}
-				told <- err
+				reported <- err
 			})
 			m, err := p.ProduceSync(ctx, leat.Record{Topic: "replicated", Value: fmt.Append(nil, i)})
 			require.NoError(t, err)
 			require.Equal(t, leat.Offset(i), m[0].Offset)
 		}
-		require.Empty(t, told)
+		require.Empty(t, reported)
 		c.Start(gone)
 		require.NoError(t, p.Flush(ctx))
 		for range n {
-			require.NoError(t, <-told)
+			require.NoError(t, <-reported)
 		}
 	})
 }

@@ -79,22 +79,22 @@ func (t *tx) leave(req *LeaveRequest) []LeaveResult {
 	removed, pending := false, false
 	for i, l := range req.Members {
 		results[i] = LeaveResult{Member: l.Member, InstanceID: l.InstanceID}
-		refuse := func(kind error) {
+		reject := func(kind error) {
 			results[i].Err = t.classicError(g, l.Member, l.InstanceID, -1, kind)
 		}
 		if c == nil {
-			refuse(ErrUnknownMember)
+			reject(ErrUnknownMember)
 			continue
 		}
 		id := l.Member
 		if l.InstanceID != "" {
 			holder := c.static[l.InstanceID]
 			if holder == "" {
-				refuse(ErrUnknownMember)
+				reject(ErrUnknownMember)
 				continue
 			}
 			if id != "" && id != holder {
-				refuse(ErrFencedInstance)
+				reject(ErrFencedInstance)
 				continue
 			}
 			id = holder
@@ -107,7 +107,7 @@ func (t *tx) leave(req *LeaveRequest) []LeaveResult {
 			t.dropPending(c, id)
 			pending = true
 		default:
-			refuse(ErrUnknownMember)
+			reject(ErrUnknownMember)
 		}
 	}
 	switch {

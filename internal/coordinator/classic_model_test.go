@@ -170,11 +170,11 @@ func (m *classicModel) change(t *rapid.T) {
 
 // outcome handles an error as a client does. m.mu must be held.
 func (m *classicModel) outcome(t require.TestingT, a *classicActor, err error) {
-	var refused *MemberError
+	var rejected *MemberError
 	switch {
 	case errors.Is(err, ErrMemberIDRequired):
-		require.ErrorAs(t, err, &refused)
-		a.id = refused.Member
+		require.ErrorAs(t, err, &rejected)
+		a.id = rejected.Member
 	case errors.Is(err, ErrRebalanceInProgress), errors.Is(err, ErrIllegalGeneration), errors.Is(err, ErrNotAvailable),
 		errors.Is(err, ErrNotCoordinator), errors.Is(err, ErrClosed):
 		a.generation = 0

@@ -116,24 +116,24 @@ func (s *script) runClassic(plain []string, args map[string]string) string {
 			names = v
 		}
 		for p := range strings.SplitSeq(names, ",") {
-			said := subscription(strings.Split(args["topics"], ",")...)
+			sub := subscription(strings.Split(args["topics"], ",")...)
 			if v, ok := args["owned"]; ok {
-				said = owning(s.partitions(v), strings.Split(args["topics"], ",")...)
+				sub = owning(s.partitions(v), strings.Split(args["topics"], ",")...)
 			}
 			if v, ok := args["metadata"]; ok {
-				said = []byte(v)
+				sub = []byte(v)
 			}
-			req.Protocols = append(req.Protocols, JoinProtocol{p, said})
+			req.Protocols = append(req.Protocols, JoinProtocol{p, sub})
 		}
 		return c.async(name, func() string {
 			resp, err := coordinator.JoinGroup(ctx, req)
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			var refused *MemberError
+			var rejected *MemberError
 			switch {
-			case errors.Is(err, ErrMemberIDRequired) && errors.As(err, &refused):
-				c.ids[key] = refused.Member
-				return code(err) + " " + refused.Member
+			case errors.Is(err, ErrMemberIDRequired) && errors.As(err, &rejected):
+				c.ids[key] = rejected.Member
+				return code(err) + " " + rejected.Member
 			case err != nil:
 				return code(err)
 			}

@@ -70,14 +70,14 @@ func TestClassicLargeSubscription(t *testing.T) {
 	for i := range topics {
 		topics[i] = fmt.Sprintf("%s-%04d", strings.Repeat("x", 95), i)
 	}
-	said := subscription(topics...)
+	sub := subscription(topics...)
 	req := joinRequest("g", "a")
-	req.Protocols = []JoinProtocol{{"range", said}, {"cooperative-sticky", said}}
+	req.Protocols = []JoinProtocol{{"range", sub}, {"cooperative-sticky", sub}}
 	a, err := w.c.JoinGroup(t.Context(), req)
 	require.NoError(t, err)
-	require.Equal(t, said, a.Members[0].Metadata)
+	require.Equal(t, sub, a.Members[0].Metadata)
 	_, err = w.c.SyncGroup(t.Context(), SyncRequest{Group: "g", Member: a.Member, Generation: a.Generation,
-		Assignments: []MemberAssignment{{a.Member, said}}})
+		Assignments: []MemberAssignment{{a.Member, sub}}})
 	require.NoError(t, err)
 }
 
@@ -159,12 +159,12 @@ func TestClassicPendingIsBounded(t *testing.T) {
 	var ids []string
 	for range 10 {
 		_, err := w.c.JoinGroup(t.Context(), req)
-		var refused *MemberError
+		var rejected *MemberError
 		require.ErrorIs(t, err, ErrMemberIDRequired)
-		require.True(t, errors.As(err, &refused))
-		require.True(t, utf8.ValidString(refused.Member))
-		require.Less(t, len(refused.Member), 300)
-		ids = append(ids, refused.Member)
+		require.True(t, errors.As(err, &rejected))
+		require.True(t, utf8.ValidString(rejected.Member))
+		require.Less(t, len(rejected.Member), 300)
+		ids = append(ids, rejected.Member)
 	}
 	w.inside(t, func(t require.TestingT, s *state) {
 		s.valid(t)

@@ -276,7 +276,7 @@ func TestUnload(t *testing.T) {
 		w.topics.set("t", 1)
 		ctx := t.Context()
 		m := &client{c: w.c, group: "g", id: "m"}
-		news, stop := w.c.Watch("g", "m")
+		changes, stop := w.c.Watch("g", "m")
 		defer stop()
 		_, err := m.join(ctx, "t")
 		require.NoError(t, err)
@@ -297,7 +297,7 @@ func TestUnload(t *testing.T) {
 		go w.c.Unload(0)
 		require.ErrorIs(t, <-errs, ErrNotCoordinator)
 		require.ErrorIs(t, <-errs, ErrNotCoordinator)
-		<-news
+		<-changes
 		synctest.Wait()
 		w.log.gate = nil
 		require.Equal(t, 1, w.log.appendCount(), "only the join")
@@ -329,7 +329,7 @@ func TestClose(t *testing.T) {
 		w := newWorld(t, nil)
 		w.topics.set("t", 1)
 		m := &client{c: w.c, group: "g", id: "m"}
-		news, stop := w.c.Watch("g", "m")
+		changes, stop := w.c.Watch("g", "m")
 		_, err := m.join(t.Context(), "t")
 		require.NoError(t, err)
 		w.log.gate, w.log.waiting = make(chan struct{}), make(chan struct{}, 1)
@@ -343,7 +343,7 @@ func TestClose(t *testing.T) {
 				require.ErrorIs(t, err, ErrClosed)
 			}
 		}
-		<-news
+		<-changes
 		require.NoError(t, w.c.Close())
 		require.ErrorIs(t, w.commitAs(m, 1), ErrClosed)
 		require.ErrorIs(t, w.c.Load(t.Context(), 0), ErrClosed)
@@ -412,7 +412,7 @@ func TestWatchersMakeRebalancesQuick(t *testing.T) {
 			ctx, cancel := context.WithCancel(context.Background())
 			members.Go(func() {
 				m := &client{c: w.c, group: "g", id: id}
-				news, stop := w.c.Watch("g", id)
+				changes, stop := w.c.Watch("g", id)
 				defer stop()
 				if _, err := m.join(ctx, "t"); err != nil {
 					t.Error(err)
@@ -426,7 +426,7 @@ func TestWatchersMakeRebalancesQuick(t *testing.T) {
 						}
 					}
 					select {
-					case <-news:
+					case <-changes:
 						m.needsAck = true // send Owned even though it is unchanged
 					case <-ctx.Done():
 						if err := m.leave(context.Background(), LeaveEpoch); err != nil {

@@ -48,8 +48,8 @@ func (l *memLog) AppendPending(ctx context.Context, batches []*PendingBatch) err
 	return l.write(ctx, func() {
 		for _, b := range batches {
 			p := b.Producer
-			if refusal, ok := b.Payload.(error); ok {
-				b.Err = refusal
+			if rejection, ok := b.Payload.(error); ok {
+				b.Err = rejection
 			} else if p.Epoch < l.epochs[p.ID] {
 				b.Err = ErrProducerEpoch
 			} else if p.Ended != l.endedAt(p.ID) {

@@ -192,10 +192,10 @@ func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
 	t.toConsumer(req.Group)
 	g := t.group(req.Group)
 	// The assignment last sent to the member, as far as known. Nil for a new member.
-	var told partitionSet
+	var lastSent partitionSet
 	missed := false // whether the member appears to have missed a response
 	if m != nil {
-		told = m.current.assigned
+		lastSent = m.current.assigned
 		missed = req.Epoch != m.current.epoch
 	}
 	changed := t.update(g, m, replaces, req)
@@ -229,7 +229,7 @@ func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
 	resp := HeartbeatResponse{Member: m.id, Epoch: m.current.epoch, HeartbeatInterval: own.HeartbeatInterval}
 	missed = missed || req.Owned != nil && !owned.equal(m.current.assigned)
 	full := req.RebalanceTimeout != 0 && (req.Topics != nil || req.TopicRegex != nil) && req.Owned != nil
-	if req.Epoch == JoinEpoch || full || missed || !m.current.assigned.equal(told) {
+	if req.Epoch == JoinEpoch || full || missed || !m.current.assigned.equal(lastSent) {
 		resp.Assignment = &Assignment{Topics: g.named(m.current.assigned)}
 	}
 	return resp, nil
@@ -238,7 +238,7 @@ func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
 // admit checks whether the heartbeat is allowed, without changing state. It returns the member, if
 // it exists, or the member that a static member with a new id replaces.
 func (t *tx) admit(req *HeartbeatRequest) (m, replaces *member, err error) {
-	refuse := func(current int32, kind error) (*member, *member, error) {
+	reject := func(current int32, kind error) (*member, *member, error) {
 		return nil, nil, &MemberError{Group: req.Group, Member: req.Member, InstanceID: req.InstanceID,
 			Epoch: req.Epoch, Current: current, Err: kind}
 	}
@@ -246,7 +246,7 @@ func (t *tx) admit(req *HeartbeatRequest) (m, replaces *member, err error) {
 	g := t.groups[req.Group]
 	if g == nil {
 		if !join {
-			return refuse(-1, ErrUnknownMember)
+			return reject(-1, ErrUnknownMember)
 		}
 		if len(t.groups) >= t.opts.MaxGroups {
 			return nil, nil, &GroupError{Group: req.Group, State: StateDead,
@@ -259,17 +259,17 @@ func (t *tx) admit(req *HeartbeatRequest) (m, replaces *member, err error) {
 		if join {
 			return nil, nil, errClassicMember
 		}
-		return refuse(-1, ErrUnknownMember)
+		return reject(-1, ErrUnknownMember)
 	}
 	if req.InstanceID != "" {
 		holder := g.members[g.static[req.InstanceID]]
 		switch {
 		case holder == nil && !join:
-			return refuse(-1, ErrUnknownMember)
+			return reject(-1, ErrUnknownMember)
 		case holder != nil && holder.id != req.Member && !join:
-			return refuse(holder.current.epoch, ErrFencedInstance)
+			return reject(holder.current.epoch, ErrFencedInstance)
 		case holder != nil && holder.id != req.Member && holder.current.epoch != StaticLeaveEpoch && !holder.usesClassic():
-			return refuse(holder.current.epoch, ErrUnreleasedInstance)
+			return reject(holder.current.epoch, ErrUnreleasedInstance)
 		case holder != nil && holder.id != req.Member && m == nil:
 			return nil, holder, nil
 		}
@@ -290,7 +290,7 @@ func (t *tx) admit(req *HeartbeatRequest) (m, replaces *member, err error) {
 	}
 	switch {
 	case m == nil:
-		return refuse(-1, ErrUnknownMember)
+		return reject(-1, ErrUnknownMember)
 	case req.Epoch < 0:
 		return m, nil, nil
 	case req.Epoch == m.current.epoch:
@@ -300,7 +300,7 @@ func (t *tx) admit(req *HeartbeatRequest) (m, replaces *member, err error) {
 		// The member missed the response with its new epoch.
 		return m, nil, nil
 	}
-	return refuse(m.current.epoch, ErrFencedMemberEpoch)
+	return reject(m.current.epoch, ErrFencedMemberEpoch)
 }
 
 // owned converts a request's partitions to a set, or nil for a nil list. It skips topics that have

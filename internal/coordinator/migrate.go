@@ -35,11 +35,11 @@ func (t *tx) maybeUpgrade(req *HeartbeatRequest) (upgraded bool, err error) {
 
 func (t *tx) mayUpgrade(g *group, req *HeartbeatRequest) error {
 	c := g.classic
-	refuse := func(kind error, format string, args ...any) error {
+	reject := func(kind error, format string, args ...any) error {
 		return &GroupError{Group: g.id, State: g.state(), Err: kind, Detail: fmt.Sprintf(format, args...)}
 	}
 	if c.protocolType != protocolTypeConsumer {
-		return refuse(ErrGroupNotFound, "the group's classic members have protocol type %q", clip([]byte(c.protocolType), 64))
+		return reject(ErrGroupNotFound, "the group's classic members have protocol type %q", clip([]byte(c.protocolType), 64))
 	}
 	if c.members[req.Member] != nil {
 		return errClassicMember
@@ -50,7 +50,7 @@ func (t *tx) mayUpgrade(g *group, req *HeartbeatRequest) error {
 			continue // it will rejoin
 		}
 		if _, ok := readSubscription(m.protocols[0].Metadata); !ok || !readableAssignment(m.assignment) {
-			return refuse(ErrGroupNotFound, "cannot decode the subscription or assignment of classic member %q", m.id)
+			return reject(ErrGroupNotFound, "cannot decode the subscription or assignment of classic member %q", m.id)
 		}
 		if m.instanceID == "" || m.instanceID != req.InstanceID {
 			n++
@@ -58,10 +58,10 @@ func (t *tx) mayUpgrade(g *group, req *HeartbeatRequest) error {
 		size += m.bytes() + len(m.assignment)
 	}
 	if n > t.opts.GroupMaxSize {
-		return refuse(ErrGroupMaxSize, "the group would have %d members (group.consumer.max.size)", n)
+		return reject(ErrGroupMaxSize, "the group would have %d members (group.consumer.max.size)", n)
 	}
 	if limit := t.opts.Classic.GroupMaxBytes; size > limit {
-		return refuse(ErrGroupMaxSize, "member metadata totals %d bytes, limit for an upgrade to KIP-848 is %d", size, limit)
+		return reject(ErrGroupMaxSize, "member metadata totals %d bytes, limit for an upgrade to KIP-848 is %d", size, limit)
 	}
 	return nil
 }
@@ -89,13 +89,13 @@ func (t *tx) upgrade(g *group) {
 		if m.isNew {
 			continue
 		}
-		said, _ := readSubscription(m.protocols[0].Metadata)
+		sub, _ := readSubscription(m.protocols[0].Metadata)
 		at := epoch
 		if m.former != 0 {
 			at = m.former
 		}
 		all = append(all, moved{m.id,
-			&memberValue{instanceID: m.instanceID, rack: said.rack, clientID: m.clientID, clientHost: m.clientHost, topics: said.topics,
+			&memberValue{instanceID: m.instanceID, rack: sub.rack, clientID: m.clientID, clientHost: m.clientHost, topics: sub.topics,
 				rebalanceTimeoutMs: millis32(m.rebalanceTimeout),
 				classic:            &classicSupport{sessionTimeoutMs: millis32(m.sessionTimeout), protocols: m.protocols}},
 			&currentValue{epoch: at, previous: at, state: MemberStable, assigned: partitionSet{}, revoking: partitionSet{}}})
@@ -103,8 +103,8 @@ func (t *tx) upgrade(g *group) {
 		t.claimPartitions(all[len(all)-1].current.assigned, given, taken)
 	}
 	for _, m := range all {
-		said, _ := readSubscription(m.meta.classic.protocols[0].Metadata)
-		t.claimPartitions(m.current.assigned, said.owned, taken)
+		sub, _ := readSubscription(m.meta.classic.protocols[0].Metadata)
+		t.claimPartitions(m.current.assigned, sub.owned, taken)
 	}
 	for id := range c.pending { // order is irrelevant: this only stops alarms
 		t.dropPending(c, id)
@@ -214,11 +214,11 @@ func (t *tx) classicFrom(g *group, except string) *classicGroup {
 		has := partitionSet{}
 		m.current.assigned.each(func(tp topicPartition) { has.add(tp.topic, tp.partition) })
 		m.current.revoking.each(func(tp topicPartition) { has.add(tp.topic, tp.partition) })
-		said, _ := readSubscription(m.meta.classic.protocols[0].Metadata)
+		sub, _ := readSubscription(m.meta.classic.protocols[0].Metadata)
 		c.seq++
 		cm := &classicMember{id: id, instanceID: m.meta.instanceID, clientID: m.meta.clientID, clientHost: m.meta.clientHost,
 			sessionTimeout: m.sessionTimeout, rebalanceTimeout: m.rebalanceTimeout(), protocols: m.meta.classic.protocols,
-			assignment: writeAssignment(said.version, t.existingPartitions(g, has)), seq: c.seq, synced: true, former: m.current.epoch}
+			assignment: writeAssignment(sub.version, t.existingPartitions(g, has)), seq: c.seq, synced: true, former: m.current.epoch}
 		c.members[id] = cm
 		c.bytes += cm.bytes()
 		if cm.instanceID != "" {

@@ -13,7 +13,7 @@ import (
 
 // joinMixed handles JoinGroup in a KIP-848 group.
 func (t *tx) joinMixed(g *group, req *JoinRequest) (*pendingResponse[JoinResponse], error) {
-	said, ok := readSubscription(req.Protocols[0].Metadata)
+	sub, ok := readSubscription(req.Protocols[0].Metadata)
 	if !ok {
 		return nil, &GroupError{Group: g.id, State: g.state(), Err: ErrInconsistentProtocol,
 			Detail: "the group has KIP-848 members, and this member's subscription cannot be decoded"}
@@ -22,7 +22,7 @@ func (t *tx) joinMixed(g *group, req *JoinRequest) (*pendingResponse[JoinRespons
 	if err != nil {
 		return nil, err
 	}
-	if m == nil && req.Member != "" && len(said.owned) > 0 {
+	if m == nil && req.Member != "" && len(sub.owned) > 0 {
 		// A former member that does not know that its partitions were reassigned.
 		return nil, t.mixedError(g, req.Member, req.InstanceID, -1, ErrUnknownMember)
 	}
@@ -44,7 +44,7 @@ func (t *tx) joinMixed(g *group, req *JoinRequest) (*pendingResponse[JoinRespons
 	case replaces != nil:
 		before = replaces.meta
 	}
-	after := &memberValue{instanceID: req.InstanceID, rack: said.rack, clientID: req.ClientID, clientHost: req.ClientHost, topics: said.topics,
+	after := &memberValue{instanceID: req.InstanceID, rack: sub.rack, clientID: req.ClientID, clientHost: req.ClientHost, topics: sub.topics,
 		rebalanceTimeoutMs: millis32(req.RebalanceTimeout),
 		classic:            &classicSupport{sessionTimeoutMs: millis32(req.SessionTimeout), protocols: req.Protocols}}
 	if t.putMember(g, m, replaces, id, before, after) {
@@ -53,7 +53,7 @@ func (t *tx) joinMixed(g *group, req *JoinRequest) (*pendingResponse[JoinRespons
 		t.retarget(g)
 	}
 	m = g.members[id]
-	owned := t.owned(said.owned)
+	owned := t.owned(sub.owned)
 	if owned == nil {
 		owned = partitionSet{}
 	}
@@ -68,7 +68,7 @@ func (t *tx) joinMixed(g *group, req *JoinRequest) (*pendingResponse[JoinRespons
 // admitMixed checks whether a classic member may join, without changing state. It returns the
 // member, if it exists, or the member that a restarted static member replaces.
 func (t *tx) admitMixed(g *group, req *JoinRequest) (m, replaces *member, err error) {
-	refuse := func(kind error) (*member, *member, error) {
+	reject := func(kind error) (*member, *member, error) {
 		return nil, nil, t.mixedError(g, req.Member, req.InstanceID, -1, kind)
 	}
 	m = g.members[req.Member]
@@ -78,13 +78,13 @@ func (t *tx) admitMixed(g *group, req *JoinRequest) (m, replaces *member, err er
 		case req.Member == "":
 			replaces = holder
 		case holder == nil:
-			return refuse(ErrUnknownMember)
+			return reject(ErrUnknownMember)
 		case holder.id != req.Member:
-			return refuse(ErrFencedInstance)
+			return reject(ErrFencedInstance)
 		}
 	}
 	if m != nil && (!m.usesClassic() || m.meta.instanceID != req.InstanceID) {
-		return refuse(ErrUnknownMember)
+		return reject(ErrUnknownMember)
 	}
 	if !t.supportedMixed(g, req, m, replaces) {
 		return nil, nil, &GroupError{Group: g.id, State: g.state(), Err: ErrInconsistentProtocol,
@@ -147,9 +147,9 @@ func (t *tx) syncMixed(g *group, req *SyncRequest) (*pendingResponse[SyncRespons
 		m.revokeEnds = t.now.Add(m.rebalanceTimeout())
 	}
 	t.renewSessionMixed(m)
-	said, _ := readSubscription(protocol.Metadata)
+	sub, _ := readSubscription(protocol.Metadata)
 	return replyNow(t, SyncResponse{ProtocolType: protocolTypeConsumer, Protocol: protocol.Name,
-		Assignment: writeAssignment(said.version, t.existingPartitions(g, m.current.assigned))}), nil
+		Assignment: writeAssignment(sub.version, t.existingPartitions(g, m.current.assigned))}), nil
 }
 
 // heartbeatMixed handles ClassicHeartbeat in a KIP-848 group.

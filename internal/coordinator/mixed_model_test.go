@@ -169,12 +169,12 @@ func (m *mixedModel) beat(t *rapid.T, a *mixedActor) {
 
 // outcome handles an error as a classic client does. m.mu must be held.
 func (m *mixedModel) outcome(t require.TestingT, a *mixedActor, err error) {
-	var refused *MemberError
+	var rejected *MemberError
 	a.synced, a.members, a.leader = false, nil, false
 	switch {
 	case errors.Is(err, ErrMemberIDRequired):
-		require.ErrorAs(t, err, &refused)
-		a.id = refused.Member
+		require.ErrorAs(t, err, &rejected)
+		a.id = rejected.Member
 	case errors.Is(err, ErrRebalanceInProgress), errors.Is(err, ErrNotAvailable), errors.Is(err, ErrNotCoordinator), errors.Is(err, ErrClosed):
 		a.generation = 0
 	case errors.Is(err, ErrIllegalGeneration):
@@ -245,11 +245,11 @@ func (m *mixedModel) sync(t *rapid.T, a *mixedActor) {
 func lead(members []JoinedMember) []MemberAssignment {
 	owner := map[int32]string{}
 	for _, m := range members {
-		var said kmsg.ConsumerMemberMetadata
-		if err := said.ReadFrom(m.Metadata); err != nil {
+		var sub kmsg.ConsumerMemberMetadata
+		if err := sub.ReadFrom(m.Metadata); err != nil {
 			continue
 		}
-		for _, o := range said.OwnedPartitions {
+		for _, o := range sub.OwnedPartitions {
 			for _, p := range o.Partitions {
 				owner[p] = m.Member
 			}

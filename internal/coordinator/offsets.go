@@ -232,25 +232,25 @@ func (t *tx) offsetRecords(group, member string, by *committer, offsets []Offset
 }
 
 func (t *tx) checkOffset(group, member string, by *committer, o *OffsetCommit) (Topic, error) {
-	refuse := func(kind error, format string, args ...any) (Topic, error) {
+	reject := func(kind error, format string, args ...any) (Topic, error) {
 		return Topic{}, &OffsetError{Group: group, Topic: o.Topic, Partition: o.Partition, Err: kind, Detail: fmt.Sprintf(format, args...)}
 	}
 	topic, ok := t.opts.Topics.Topic(o.Topic)
 	switch {
 	case !ok || len(o.Topic) > maxStringBytes:
-		return refuse(ErrUnknownTopicOrPartition, "the topic does not exist")
+		return reject(ErrUnknownTopicOrPartition, "the topic does not exist")
 	case o.ID != (TopicID{}) && o.ID != topic.ID:
-		return refuse(ErrUnknownTopicOrPartition, "the topic with that id was deleted; the name now belongs to topic id %v", topic.ID)
+		return reject(ErrUnknownTopicOrPartition, "the topic with that id was deleted; the name now belongs to topic id %v", topic.ID)
 	case o.ID == (TopicID{}) && t.groups[group].ownsDeletedTopic(member, o.Topic, topic.ID):
-		return refuse(ErrUnknownTopicOrPartition, "the member is consuming a deleted topic of the same name")
+		return reject(ErrUnknownTopicOrPartition, "the member is consuming a deleted topic of the same name")
 	case o.Partition < 0 || o.Partition >= topic.Partitions:
-		return refuse(ErrUnknownTopicOrPartition, "the topic has %d partitions", topic.Partitions)
+		return reject(ErrUnknownTopicOrPartition, "the topic has %d partitions", topic.Partitions)
 	case o.Offset < 0 && by == nil:
 		return Topic{}, o.CheckOffset(group)
 	case o.LeaderEpoch < -1:
-		return refuse(ErrInvalidRequest, "leader epoch %d is below -1", o.LeaderEpoch)
+		return reject(ErrInvalidRequest, "leader epoch %d is below -1", o.LeaderEpoch)
 	case len(o.Metadata) > t.opts.OffsetMetadataMaxBytes:
-		return refuse(ErrOffsetMetadataTooLarge, "got %d bytes, offset.metadata.max.bytes is %d",
+		return reject(ErrOffsetMetadataTooLarge, "got %d bytes, offset.metadata.max.bytes is %d",
 			len(o.Metadata), t.opts.OffsetMetadataMaxBytes)
 	}
 	return topic, nil

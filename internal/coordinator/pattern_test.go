@@ -29,21 +29,21 @@ func FuzzSubscription(f *testing.F) {
 	f.Add(subscription("t", "u"))
 	f.Add(owning([]TopicPartitions{{Topic: "t", Partitions: []int32{0, 3}}}, "t"))
 	f.Fuzz(func(t *testing.T, metadata []byte) {
-		var said consumerSubscription
+		var sub consumerSubscription
 		var ok bool
 		bound := 4<<10 + 64*uint64(len(metadata))
-		if got := alloctest.Least(bound, func() { said, ok = readSubscription(metadata) }); got > bound {
+		if got := alloctest.Least(bound, func() { sub, ok = readSubscription(metadata) }); got > bound {
 			t.Errorf("%d bytes took %d", len(metadata), got)
 		}
 		topics, alone := subscribedTopics(metadata)
 		if ok {
 			require.True(t, alone)
-			require.Equal(t, topics, said.topics)
-			require.LessOrEqual(t, len(said.owned)*6, len(metadata))
+			require.Equal(t, topics, sub.topics)
+			require.LessOrEqual(t, len(sub.owned)*6, len(metadata))
 		}
-		list := assignedPartitions(writeAssignment(said.version, said.owned), func(string) (id TopicID) { return })
+		list := assignedPartitions(writeAssignment(sub.version, sub.owned), func(string) (id TopicID) { return })
 		n := 0
-		for _, tp := range said.owned {
+		for _, tp := range sub.owned {
 			n += len(tp.Partitions)
 		}
 		for _, tp := range list {

@@ -156,9 +156,9 @@ func (t *tx) mayCommitPending(g *group, req *CommitRequest) error {
 		return nil
 	}
 	err := t.mayCommit(g, req)
-	var refused *MemberError
-	if errors.As(err, &refused) && (g == nil || errors.Is(err, ErrStaleMemberEpoch)) {
-		refused.Err = ErrIllegalGeneration
+	var rejected *MemberError
+	if errors.As(err, &rejected) && (g == nil || errors.Is(err, ErrStaleMemberEpoch)) {
+		rejected.Err = ErrIllegalGeneration
 	}
 	return err
 }

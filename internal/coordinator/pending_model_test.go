@@ -81,11 +81,11 @@ func (m *model) endOf(t *rapid.T, id int64) {
 	if rapid.Bool().Draw(t, "meanwhile") {
 		m.reset(t)
 	}
-	tell := rapid.IntRange(0, 2).Draw(t, "told")
-	if tell == 0 {
+	notify := rapid.IntRange(0, 2).Draw(t, "told")
+	if notify == 0 {
 		m.c.Unload(0)
 	}
-	for range tell {
+	for range notify {
 		m.c.EndTransaction(0, id, commit, at)
 	}
 	for k, o := range p.pending {

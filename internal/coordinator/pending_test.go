@@ -130,8 +130,8 @@ func TestCommitWithPayload(t *testing.T) {
 	joined, err := w.c.Heartbeat(ctx, HeartbeatRequest{Group: "g", Member: "m", Epoch: JoinEpoch, Topics: []string{"t"}, RebalanceTimeout: time.Minute})
 	require.NoError(t, err)
 	epoch := joined.Epoch
-	refusal := errors.New("refused")
-	require.ErrorIs(t, commit(refusal, epoch, OffsetCommit{Topic: "t", Offset: 7}), refusal)
+	rejection := errors.New("refused")
+	require.ErrorIs(t, commit(rejection, epoch, OffsetCommit{Topic: "t", Offset: 7}), rejection)
 	before := w.log.appendCount()
 	require.ErrorIs(t, commit("records", epoch+1, OffsetCommit{Topic: "t", Offset: 7}), ErrStaleMemberEpoch)
 	require.ErrorIs(t, commit("records", epoch, OffsetCommit{Topic: "t", Offset: 7}, OffsetCommit{Topic: "t", Offset: -1}), ErrInvalidRequest)

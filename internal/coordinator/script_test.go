@@ -63,7 +63,7 @@ func TestScripts(t *testing.T) {
 			require.NoError(t, err)
 			var out strings.Builder
 			synctest.Test(t, func(t *testing.T) {
-				s := &script{t: t, clients: map[string]*client{}, news: map[string]<-chan struct{}{}}
+				s := &script{t: t, clients: map[string]*client{}, changes: map[string]<-chan struct{}{}}
 				defer func() {
 					if s.world != nil {
 						s.close(t)
@@ -105,7 +105,7 @@ type script struct {
 	*world
 	t       *testing.T
 	clients map[string]*client
-	news    map[string]<-chan struct{}
+	changes map[string]<-chan struct{}
 	stops   []func()
 	classic classicScript
 }
@@ -115,8 +115,8 @@ func (s *script) client(group, id string) *client {
 	name := group + "/" + id
 	if s.clients[name] == nil {
 		s.clients[name] = &client{group: group, id: id}
-		news, stop := s.c.Watch(group, id)
-		s.news[name] = news
+		changes, stop := s.c.Watch(group, id)
+		s.changes[name] = changes
 		s.stops = append(s.stops, stop)
 	}
 	s.clients[name].c = s.c
@@ -179,7 +179,7 @@ func (s *script) run(words []string) string {
 	case "news":
 		s.client(arg(1), arg(2))
 		select {
-		case <-s.news[arg(1)+"/"+arg(2)]:
+		case <-s.changes[arg(1)+"/"+arg(2)]:
 			return "yes"
 		default:
 			return "no"
@@ -225,7 +225,7 @@ func (s *script) run(words []string) string {
 			req.Owned = append([]TopicPartitions{}, m.owned...)
 		}
 		select {
-		case <-s.news[arg(1)+"/"+arg(2)]:
+		case <-s.changes[arg(1)+"/"+arg(2)]:
 		default:
 		}
 		return s.heartbeat(m, req)

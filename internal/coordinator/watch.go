@@ -27,7 +27,7 @@ func (w *watcher) signal() { base.Signal(w.c) }
 // Call Watch before the first heartbeat, with a member id chosen by the caller; the member need not
 // exist yet. Events before Watch are reported by the next heartbeat. Call stop when done; it may be
 // called more than once.
-func (c *Coordinator) Watch(group, member string) (news <-chan struct{}, stop func()) {
+func (c *Coordinator) Watch(group, member string) (changes <-chan struct{}, stop func()) {
 	name := memberName{group, member}
 	w := &watcher{c: make(chan struct{}, 1)}
 	c.watchers.mu.Lock()

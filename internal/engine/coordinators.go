@@ -35,7 +35,7 @@ type TransactionBackend interface {
 // Groups routes requests to the group coordinators, local or remote.
 type Groups interface {
 	Heartbeat(ctx context.Context, req coordinator.HeartbeatRequest) (coordinator.HeartbeatResponse, error)
-	Watch(group, member string) (news <-chan struct{}, stop func())
+	Watch(group, member string) (changes <-chan struct{}, stop func())
 	CommitOffsets(ctx context.Context, req coordinator.CommitRequest) ([]coordinator.PartitionResult, error)
 	ResetOffsets(ctx context.Context, req coordinator.ResetRequest) ([]coordinator.PartitionResult, error)
 	FetchOffsets(ctx context.Context, req coordinator.FetchRequest) ([]coordinator.CommittedOffset, error)

@@ -117,7 +117,7 @@ func TestHalfClose(t *testing.T) {
 }
 
 func TestClosedPeer(t *testing.T) {
-	t.Run("what was written arrives", func(t *testing.T) {
+	t.Run("written bytes arrive", func(t *testing.T) {
 		a, b := connect(t, New(1))
 		write(t, a, "last words")
 		require.NoError(t, a.Close())
@@ -160,7 +160,7 @@ func TestBackPressure(t *testing.T) {
 		require.Equal(t, len(sent), written)
 		require.True(t, bytes.Equal(sent, got))
 	})
-	t.Run("a deadline tells how much was taken", func(t *testing.T) {
+	t.Run("a timed-out write reports the bytes written", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) { // otherwise the deadline could pass before the write starts
 			a, _ := connect(t, New(1))
 			require.NoError(t, a.SetWriteDeadline(time.Now().Add(5*time.Millisecond)))

@@ -25,9 +25,9 @@ func HasCapacity(c any, reserved int) bool {
 	if err != nil {
 		return true
 	}
-	room := true
-	if err := raw.Control(func(fd uintptr) { room = int(fd) < Limit()-reserved }); err != nil {
+	hasCapacity := true
+	if err := raw.Control(func(fd uintptr) { hasCapacity = int(fd) < Limit()-reserved }); err != nil {
 		return true
 	}
-	return room
+	return hasCapacity
 }

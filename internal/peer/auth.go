@@ -30,28 +30,28 @@ func (c *conn) authenticate() error {
 	}
 	hello := kmsg.NewPtrSASLHandshakeRequest()
 	hello.Version, hello.Mechanism = 1, sasl.ScramSHA256
-	answer, err := c.exchange(hello)
+	response, err := c.exchange(hello)
 	if err != nil {
 		return err
 	}
-	if code := answer.(*kmsg.SASLHandshakeResponse).ErrorCode; code != 0 {
+	if code := response.(*kmsg.SASLHandshakeResponse).ErrorCode; code != 0 {
 		return c.setupError(kmsg.SASLHandshake, code)
 	}
-	var told []byte
+	var challenge []byte
 	for {
-		message, done, err := client.Next(told)
+		message, done, err := client.Next(challenge)
 		if err != nil || done {
 			return err
 		}
 		req := kmsg.NewPtrSASLAuthenticateRequest()
 		req.SASLAuthBytes = message
-		if answer, err = c.exchange(req); err != nil {
+		if response, err = c.exchange(req); err != nil {
 			return err
 		}
-		resp := answer.(*kmsg.SASLAuthenticateResponse)
+		resp := response.(*kmsg.SASLAuthenticateResponse)
 		if resp.ErrorCode != 0 {
 			return c.setupError(kmsg.SASLAuthenticate, resp.ErrorCode)
 		}
-		told = resp.SASLAuthBytes
+		challenge = resp.SASLAuthBytes
 	}
 }

@@ -111,7 +111,7 @@ func (c *conn) idle(now time.Time, limit time.Duration) time.Duration {
 func (c *conn) collect() bool {
 	l := c.link
 	c.chunk = c.chunk[:0]
-	var refused []*Call
+	var unsupported []*Call
 	var why []error
 	l.mu.Lock()
 	taken := 0
@@ -126,7 +126,7 @@ func (c *conn) collect() bool {
 		}
 		version, err := call.choose(served)
 		if err != nil {
-			refused, why = append(refused, call), append(why, err)
+			unsupported, why = append(unsupported, call), append(why, err)
 			continue
 		}
 		call.version = version
@@ -141,7 +141,7 @@ func (c *conn) collect() bool {
 	}
 	l.queue = append(l.queue[:0], l.queue[taken:]...)
 	l.mu.Unlock()
-	for i, call := range refused {
+	for i, call := range unsupported {
 		call.finish(nil, why[i])
 	}
 	if len(c.chunk) > 0 {

@@ -100,11 +100,11 @@ type versions struct{ lo, hi int16 }
 // negotiate requests the peer's supported versions with ApiVersions v0, which every peer supports.
 // Closing raw interrupts it.
 func (c *conn) negotiate() error {
-	answer, err := c.exchange(kmsg.NewPtrApiVersionsRequest())
+	response, err := c.exchange(kmsg.NewPtrApiVersionsRequest())
 	if err != nil {
 		return err
 	}
-	resp := answer.(*kmsg.ApiVersionsResponse)
+	resp := response.(*kmsg.ApiVersionsResponse)
 	if resp.ErrorCode != 0 {
 		return c.setupError(kmsg.ApiVersions, resp.ErrorCode)
 	}

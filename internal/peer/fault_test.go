@@ -48,7 +48,7 @@ func TestBrokenAtEveryByte(t *testing.T) {
 				c.respondAll()
 				return
 			}
-			room := cut
+			capacity := cut
 			for {
 				r, ok := c.next()
 				if !ok {
@@ -58,11 +58,11 @@ func TestBrokenAtEveryByte(t *testing.T) {
 					sent.Store(true)
 				}
 				frame := c.okFrame(r)
-				if room < len(frame) {
-					c.send(frame[:room])
+				if capacity < len(frame) {
+					c.send(frame[:capacity])
 					return
 				}
-				room -= len(frame)
+				capacity -= len(frame)
 				left.Store(sent.Load()) // the whole response is about to be sent
 				c.send(frame)
 			}
@@ -97,22 +97,22 @@ func TestMalformedResponses(t *testing.T) { // not parallel: measures allocation
 		want       error
 		retriable  bool
 	}{
-		"HTTP instead of the first answer":       {false, []byte("HTTP/1.1 400 Bad Request\r\n"), true, peer.ErrMalformed, true},
-		"a first answer of 1 GiB":                {false, frame(1<<30, 0), true, peer.ErrMalformed, true},
-		"a first answer with too large counts":   {false, frame(10, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff), true, peer.ErrMalformed, true},
-		"silence instead of the first answer":    {false, nil, true, peer.ErrConnectTimeout, true},
-		"a length of 0":                          {true, frame(0, 0), true, peer.ErrMalformed, true},
-		"a length of -1":                         {true, frame(0xffffffff, 0), true, peer.ErrMalformed, true},
-		"another correlation id":                 {true, frame(100, 5), true, peer.ErrMalformed, true},
-		"an answer over the limit":               {true, frame(64<<20+1, 0), true, peer.ErrResponseTooLarge, false},
-		"an answer of the limit that never ends": {true, frame(64<<20, 0), true, peer.ErrTimeout, true},
-		"an answer of the limit that is cut off": {true, frame(64<<20, 0), false, io.ErrUnexpectedEOF, true},
-		"silence":                                {true, nil, true, peer.ErrTimeout, true},
-		"half a header":                          {true, []byte{0, 0, 0}, true, peer.ErrTimeout, true},
-		"a count of tags of 2^32-1":              {true, frame(9, 0, 0xff, 0xff, 0xff, 0xff, 0x0f), true, peer.ErrMalformed, true},
-		"an array of 2^32-2":                     {true, frame(10, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f), true, peer.ErrMalformed, true},
-		"an answer with bytes left over":         {true, frame(12, 0, 0, 1, 0, 0, 0, 0, 0, 9), true, peer.ErrMalformed, true},
-		"an answer of another API":               {true, frame(8, 0, 1, 2, 3, 4), true, peer.ErrMalformed, true},
+		"HTTP instead of the first response":      {false, []byte("HTTP/1.1 400 Bad Request\r\n"), true, peer.ErrMalformed, true},
+		"a first response of 1 GiB":               {false, frame(1<<30, 0), true, peer.ErrMalformed, true},
+		"a first response with too large counts":  {false, frame(10, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff), true, peer.ErrMalformed, true},
+		"no first response":                       {false, nil, true, peer.ErrConnectTimeout, true},
+		"a length of 0":                           {true, frame(0, 0), true, peer.ErrMalformed, true},
+		"a length of -1":                          {true, frame(0xffffffff, 0), true, peer.ErrMalformed, true},
+		"another correlation id":                  {true, frame(100, 5), true, peer.ErrMalformed, true},
+		"a response over the limit":               {true, frame(64<<20+1, 0), true, peer.ErrResponseTooLarge, false},
+		"a response at the limit that never ends": {true, frame(64<<20, 0), true, peer.ErrTimeout, true},
+		"a truncated response at the limit":       {true, frame(64<<20, 0), false, io.ErrUnexpectedEOF, true},
+		"silence":                                 {true, nil, true, peer.ErrTimeout, true},
+		"half a header":                           {true, []byte{0, 0, 0}, true, peer.ErrTimeout, true},
+		"a count of tags of 2^32-1":               {true, frame(9, 0, 0xff, 0xff, 0xff, 0xff, 0x0f), true, peer.ErrMalformed, true},
+		"an array of 2^32-2":                      {true, frame(10, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f), true, peer.ErrMalformed, true},
+		"a response with trailing bytes":          {true, frame(12, 0, 0, 1, 0, 0, 0, 0, 0, 9), true, peer.ErrMalformed, true},
+		"a response of another API":               {true, frame(8, 0, 1, 2, 3, 4), true, peer.ErrMalformed, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t)

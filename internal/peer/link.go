@@ -224,11 +224,11 @@ func (l *link) serve(c *conn) {
 
 	l.mu.Lock()
 	l.conn = nil
-	err, sent, answered := c.err, c.sent, c.gotResponse
+	err, sent, gotResponse := c.err, c.sent, c.gotResponse
 	c.sent = nil
 	l.mu.Unlock()
 	switch {
-	case answered, errors.Is(err, ErrAddressChanged), errors.Is(err, ErrDisconnected):
+	case gotResponse, errors.Is(err, ErrAddressChanged), errors.Is(err, ErrDisconnected):
 		l.failures = 0
 	case !errors.Is(err, errIdle):
 		l.failures++

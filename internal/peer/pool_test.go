@@ -132,14 +132,14 @@ func TestWithdrawn(t *testing.T) {
 func TestInterrupted(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	got, answer := make(chan struct{}), make(chan struct{})
+	got, respond := make(chan struct{}), make(chan struct{})
 	f := newFake(t, func(c *fakeConn) {
 		if !c.negotiate() {
 			return
 		}
 		if r, ok := c.next(); ok {
 			close(got)
-			<-answer
+			<-respond
 			c.send(c.okFrame(r))
 		}
 		c.respondAll()
@@ -155,7 +155,7 @@ func TestInterrupted(t *testing.T) {
 	require.True(t, peer.Sent(err))
 	second, err := p.StartProduce(ctx, node, peer.ProduceRequest{PartitionRef: orders, Batch: []byte("b")})
 	require.NoError(t, err)
-	close(answer)
+	close(respond)
 	_, err = second.Wait(ctx)
 	require.NoError(t, err)
 	_, err = first.Wait(ctx)
@@ -167,10 +167,10 @@ func TestInterrupted(t *testing.T) {
 func TestInFlightBound(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	answer := make(chan struct{})
+	respond := make(chan struct{})
 	f := newFake(t, func(c *fakeConn) {
 		if c.negotiate() {
-			<-answer
+			<-respond
 			c.respondAll()
 		}
 	})
@@ -187,7 +187,7 @@ func TestInFlightBound(t *testing.T) {
 	_, err := p.StartProduce(short, node, r)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.False(t, peer.Sent(err))
-	close(answer)
+	close(respond)
 	for range 4 {
 		c, err := p.StartProduce(ctx, node, r)
 		require.NoError(t, err)
@@ -497,7 +497,7 @@ func TestStress(t *testing.T) {
 	})
 	p := newPool(t, f.addr(), peer.Config{BackoffMin: time.Millisecond, BackoffMax: 5 * time.Millisecond, MaxInFlight: 32})
 	var wg sync.WaitGroup
-	var answered, broken, interrupted atomic.Int64
+	var responded, broken, interrupted atomic.Int64
 	for g := range 2000 {
 		wg.Go(func() {
 			r := rand.New(rand.NewPCG(uint64(g), 1))
@@ -516,7 +516,7 @@ func TestStress(t *testing.T) {
 				var u *peer.UnreachableError
 				switch {
 				case err == nil:
-					answered.Add(1)
+					responded.Add(1)
 				case errors.As(err, &u):
 					broken.Add(1)
 				case errors.Is(err, context.Canceled):
@@ -543,8 +543,8 @@ func TestStress(t *testing.T) {
 	wg.Wait()
 	close(stop)
 	flip.Wait()
-	t.Logf("answered %d, broken %d, interrupted %d, over %d connections", answered.Load(), broken.Load(), interrupted.Load(), f.connections())
-	require.Positive(t, answered.Load())
+	t.Logf("answered %d, broken %d, interrupted %d, over %d connections", responded.Load(), broken.Load(), interrupted.Load(), f.connections())
+	require.Positive(t, responded.Load())
 	require.Positive(t, interrupted.Load())
 	require.NoError(t, p.SetAddress(node, newFake(t, nil).addr()))
 	require.NoError(t, produce(t, ctx, p))

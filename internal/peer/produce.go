@@ -92,11 +92,11 @@ func (c *ProduceCall) Done() <-chan struct{} { return c.call.Done() }
 // Wait returns the result, as Produce does. If ctx is done before the batch is sent, it is never
 // sent. If ctx is done afterwards, the outcome is unknown.
 func (c *ProduceCall) Wait(ctx context.Context) (Produced, error) {
-	answer, err := c.call.Wait(ctx)
+	response, err := c.call.Wait(ctx)
 	if err != nil {
 		return Produced{}, err
 	}
-	resp := answer.(*kmsg.ProduceResponse)
+	resp := response.(*kmsg.ProduceResponse)
 	from := responseErrors{c.node, kmsg.Produce}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 || resp.Topics[0].Partitions[0].Partition != c.tp.Partition {
 		return Produced{}, from.missingPartition(&c.tp)

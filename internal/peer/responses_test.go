@@ -40,14 +40,14 @@ func poolFor(t testing.TB, change func(req kmsg.Request, resp kmsg.Response)) *p
 func TestLeaderHint(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	var told atomic.Bool
-	told.Store(true)
+	var hasHint atomic.Bool
+	hasHint.Store(true)
 	p := poolFor(t, func(_ kmsg.Request, resp kmsg.Response) {
 		switch resp := resp.(type) {
 		case *kmsg.ProduceResponse:
 			o := &resp.Topics[0].Partitions[0]
 			o.ErrorCode = kerr.NotLeaderForPartition.Code
-			if told.Load() {
+			if hasHint.Load() {
 				o.CurrentLeader.LeaderID, o.CurrentLeader.LeaderEpoch = 3, 7
 			}
 		case *kmsg.FetchResponse:
@@ -68,7 +68,7 @@ func TestLeaderHint(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorAs(t, fetched[0].Err, &e)
 	require.Equal(t, base.NodeID(2), e.Leader)
-	told.Store(false)
+	hasHint.Store(false)
 	err = produce(t, ctx, p)
 	require.ErrorAs(t, err, &e)
 	require.Zero(t, e.Leader)

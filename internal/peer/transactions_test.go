@@ -21,9 +21,9 @@ func TestLeatTransactions(t *testing.T) {
 	id := "x"
 	init := kmsg.NewPtrInitProducerIDRequest()
 	init.TransactionalID, init.TransactionTimeoutMillis = &id, 60_000
-	answer, err := p.Do(ctx, node, init)
+	response, err := p.Do(ctx, node, init)
 	require.NoError(t, err)
-	producer := answer.(*kmsg.InitProducerIDResponse)
+	producer := response.(*kmsg.InitProducerIDResponse)
 	require.Zero(t, producer.ErrorCode)
 
 	ask := peer.AdmitRequest{TransactionalID: id, ProducerID: producer.ProducerID, Epoch: producer.ProducerEpoch, Partitions: []base.TopicPartition{orders}}

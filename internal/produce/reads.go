@@ -85,10 +85,10 @@ func (t *touchedRows) reset() {
 // reads is the read set of an Update, apart from the individual rows in touchedRows. The commit is
 // rejected if any of it has changed.
 type reads struct {
-	view    engine.Rows                      // nil before the first read
-	single  int                              // number of rows tracked individually
-	ranges  map[engine.Partition]base.Offset // partitions that are tracked as a whole
-	refused bool                             // errBehind was returned
+	view          engine.Rows                      // nil before the first read
+	single        int                              // number of rows tracked individually
+	ranges        map[engine.Partition]base.Offset // partitions that are tracked as a whole
+	rangeRejected bool                             // errBehind was returned
 }
 
 // noteRow adds a row to the read set.
@@ -116,7 +116,7 @@ func (u *Update) noteRange(p engine.Partition) error {
 		return nil
 	}
 	if u.Behind != nil {
-		u.reads.refused = true
+		u.reads.rangeRejected = true
 		return errBehind
 	}
 	newest, err := u.reads.view.Newest(p)
@@ -165,7 +165,7 @@ func (u *Update) HasRead() bool { return u.reads.view != nil || u.reads.single >
 
 // WantsRange reports whether a range read, or a read beyond rowsReadMax, failed because Behind is
 // set.
-func (u *Update) WantsRange() bool { return u.reads.refused }
+func (u *Update) WantsRange() bool { return u.reads.rangeRejected }
 
 // Fits reports whether the records are certain to fit in one batch per partition.
 func (u *Update) Fits() bool {

@@ -136,7 +136,7 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 		hi = l.MaxTimestamp
 	}
 	maxTS := int64(math.MinInt64)
-	var refused *RefusedError
+	var rejected *RefusedError
 	headers := 0
 	for i := 0; it.Next(); i++ {
 		r := it.Record()
@@ -153,7 +153,7 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 		noKey := l.RequireKeys && r.Key == nil
 		badTime := !l.LogAppendTime && r.Timestamp != noTimestamp && (r.Timestamp < lo || r.Timestamp > hi)
 		misplaced := !l.Placement.Holds(r.Key)
-		if misplaced && r.Value == nil && l.Rows != nil && refused == nil {
+		if misplaced && r.Value == nil && l.Rows != nil && rejected == nil {
 			exists, err := l.Rows.HasRow(r.Key)
 			if err != nil {
 				return 0, err
@@ -162,25 +162,25 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 		}
 		switch {
 		case !noKey && !badTime && !misplaced:
-		case refused != nil && len(refused.Records) >= l.RefusedMax:
-			refused.Total++
+		case rejected != nil && len(rejected.Records) >= l.RefusedMax:
+			rejected.Total++
 		case noKey:
 			err := &InvalidRecordError{Record: i, Rule: "Compacted topic cannot accept message without key."}
-			refused = refused.add(i, err, err.Rule)
+			rejected = rejected.add(i, err, err.Rule)
 		case misplaced:
 			err := &InvalidRecordError{Record: i, Rule: l.Placement.Violation(r.Key)}
-			refused = refused.add(i, err, err.Rule)
+			rejected = rejected.add(i, err, err.Rule)
 		default:
 			err := &TimestampError{Record: i, Timestamp: r.Timestamp, Min: lo, Max: hi}
-			refused = refused.add(i, err, err.rule())
+			rejected = rejected.add(i, err, err.rule())
 		}
 		maxTS = max(maxTS, r.Timestamp)
 	}
 	if err := it.Err(); err != nil {
 		return 0, err
 	}
-	if refused != nil {
-		return 0, refused
+	if rejected != nil {
+		return 0, rejected
 	}
 	return maxTS, nil
 }

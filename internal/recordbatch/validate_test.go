@@ -71,7 +71,7 @@ func TestValidateRules(t *testing.T) {
 		{"magic 9", Limits{}, func(b []byte) { b[posMagic] = 9 }, ErrUnsupportedMagic},
 		{"codec 5", Limits{}, func(b []byte) { attr(b, 5) }, ErrUnsupportedCodec},
 		{"codec 7", Limits{}, func(b []byte) { attr(b, 7) }, ErrUnsupportedCodec},
-		{"not what the codec says", Limits{}, func(b []byte) { attr(b, Attributes(Gzip)) }, ErrCorrupt},
+		{"data does not match the codec", Limits{}, func(b []byte) { attr(b, Attributes(Gzip)) }, ErrCorrupt},
 		{"offset deltas", Limits{}, func(b []byte) { b[HeaderSize+3] = 2 }, ErrInvalidRecord},
 		{"offset delta negative", Limits{}, func(b []byte) { b[HeaderSize+3] = 1 }, ErrCorrupt},
 		{"key length -2", Limits{}, func(b []byte) { b[HeaderSize+4] = 3 }, ErrCorrupt},
@@ -190,19 +190,19 @@ func TestValidateListsRejectedRecords(t *testing.T) {
 	}
 	for limit, want := range map[int][]int{0: {1}, 2: {1, 3}, 9: {1, 3, 4}} {
 		_, err = Validate(build(100, 99, -1, 201, -500), Limits{MinTimestamp: 100, MaxTimestamp: 200, RefusedMax: limit})
-		var refused *RefusedError
-		if !errors.Is(err, ErrInvalidTimestamp) || !errors.As(err, &refused) || refused.Total != 3 || len(refused.Records) != len(want) {
+		var rejected *RefusedError
+		if !errors.Is(err, ErrInvalidTimestamp) || !errors.As(err, &rejected) || rejected.Total != 3 || len(rejected.Records) != len(want) {
 			t.Fatalf("limit %d: %v", limit, err)
 		}
-		for i, r := range refused.Records {
+		for i, r := range rejected.Records {
 			if r.Record != want[i] {
-				t.Fatalf("limit %d: %+v", limit, refused.Records)
+				t.Fatalf("limit %d: %+v", limit, rejected.Records)
 			}
 		}
 	}
 	_, err = Validate(build(1, 2), Limits{RequireKeys: true, RefusedMax: 5})
-	var refused *RefusedError
-	if !errors.Is(err, ErrInvalidRecord) || !errors.As(err, &refused) || len(refused.Records) != 2 {
+	var rejected *RefusedError
+	if !errors.Is(err, ErrInvalidRecord) || !errors.As(err, &rejected) || len(rejected.Records) != 2 {
 		t.Fatal(err)
 	}
 }

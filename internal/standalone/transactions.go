@@ -133,17 +133,17 @@ func (e *Engine) finish(record *store.Append, ending []txn.Markers, placed func(
 	if record != nil && record.Err != nil {
 		return record.Err
 	}
-	var refused []error
+	var rejected []error
 	groups := e.host.ExistingCoordinator()
 	for _, m := range markers {
 		switch {
 		case m.Err == nil && m.in.Topic == engine.OffsetsTopic && groups != nil:
 			groups.EndTransaction(m.in.Partition, m.ending.Producer.ID, m.ending.Commit, m.BaseOffset)
 		case m.Err != nil && !errors.Is(m.Err, store.ErrPartitionDropped) && !errors.Is(m.Err, store.ErrTransactionEnded):
-			refused = append(refused, fmt.Errorf("writing transaction marker to partition %d of topic %q: %w", m.in.Partition, m.in.Topic, m.Err))
+			rejected = append(rejected, fmt.Errorf("writing transaction marker to partition %d of topic %q: %w", m.in.Partition, m.in.Topic, m.Err))
 		}
 	}
-	err := errors.Join(refused...)
+	err := errors.Join(rejected...)
 	if err != nil && record != nil { // the record is stored, so the marker would never be retried
 		e.Logger.Error("transaction ended without markers in some partitions; read_committed consumers block there until an "+
 			"administrator ends it", "err", err)

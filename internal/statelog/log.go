@@ -45,7 +45,7 @@ func (l *Log) Begin(level slog.Level, key any, reason string, err error, msg str
 	at := l.clock.Now()
 	l.mu.Lock()
 	s := l.active[key]
-	tell := s == nil || s.reason != reason
+	report := s == nil || s.reason != reason
 	if s == nil {
 		s = &state{msg: msg, args: args, since: at}
 		l.active[key] = s
@@ -53,7 +53,7 @@ func (l *Log) Begin(level slog.Level, key any, reason string, err error, msg str
 	s.reason, s.last = reason, at
 	s.times++
 	l.mu.Unlock()
-	if tell {
+	if report {
 		l.logger.Log(context.Background(), level, msg, append(args[:len(args):len(args)], "err", err)...)
 	}
 }

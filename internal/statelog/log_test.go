@@ -23,37 +23,37 @@ func TestLogReportsFaultBeginAndEnd(t *testing.T) {
 			}
 			return a
 		}})), base.SystemClock{})
-		told := func() string {
+		logged := func() string {
 			defer out.Reset()
 			return strings.TrimSpace(out.String())
 		}
 		down, refused := errors.New("down"), errors.New("refused")
 
 		l.End(1)
-		require.Empty(t, told(), "nothing was wrong")
+		require.Empty(t, logged(), "nothing was wrong")
 		l.Begin(slog.LevelWarn, 1, "", down, "a node is gone", "peer", 3)
-		require.Equal(t, `level=WARN msg="a node is gone" peer=3 err=down`, told())
+		require.Equal(t, `level=WARN msg="a node is gone" peer=3 err=down`, logged())
 		for range 100 {
 			time.Sleep(time.Second)
 			l.Begin(slog.LevelWarn, 1, "", refused, "a node is gone", "peer", 3)
 		}
-		require.Empty(t, told())
+		require.Empty(t, logged())
 		l.End(1)
-		require.Equal(t, `level=INFO msg="resolved: a node is gone" peer=3 lasted=1m40s times=101`, told())
+		require.Equal(t, `level=INFO msg="resolved: a node is gone" peer=3 lasted=1m40s times=101`, logged())
 		l.End(1)
-		require.Empty(t, told())
+		require.Empty(t, logged())
 
 		l.Begin(slog.LevelWarn, 1, "a", down, "stuck")
 		l.Begin(slog.LevelWarn, 1, "b", refused, "stuck")
-		require.Equal(t, "level=WARN msg=stuck err=down\nlevel=WARN msg=stuck err=refused", told())
+		require.Equal(t, "level=WARN msg=stuck err=down\nlevel=WARN msg=stuck err=refused", logged())
 
 		for range 3 {
 			l.Repeated(slog.LevelWarn, 2, down, "odd")
 			time.Sleep(quietPeriod / 2)
 		}
-		require.Equal(t, "level=WARN msg=odd err=down", told())
+		require.Equal(t, "level=WARN msg=odd err=down", logged())
 		time.Sleep(quietPeriod)
 		l.Repeated(slog.LevelWarn, 2, down, "odd")
-		require.Equal(t, "level=INFO msg=\"resolved: odd\" lasted=1m0s times=3\nlevel=WARN msg=odd err=down", told())
+		require.Equal(t, "level=INFO msg=\"resolved: odd\" lasted=1m0s times=3\nlevel=WARN msg=odd err=down", logged())
 	})
 }

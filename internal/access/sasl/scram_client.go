@@ -41,18 +41,18 @@ func NewNodeClient(secret string) (*Client, error) {
 
 // Next takes the server's last message, or nil at the start, and returns the next message to send.
 // done is true once the client is authenticated and has nothing more to send.
-func (c *Client) Next(answer []byte) (message []byte, done bool, err error) {
+func (c *Client) Next(response []byte) (message []byte, done bool, err error) {
 	c.step++
 	switch c.step {
 	case 1:
 		c.firstBare = "n=" + writeName(c.user) + ",r=" + c.nonce
 		return []byte("n,," + c.firstBare), false, nil
 	case 2:
-		message, err = c.prove(string(answer))
+		message, err = c.prove(string(response))
 		return message, false, err
 	case 3:
-		shown, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(string(answer), "v="))
-		if err != nil || subtle.ConstantTimeCompare(shown, c.signature) != 1 {
+		signature, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(string(response), "v="))
+		if err != nil || subtle.ConstantTimeCompare(signature, c.signature) != 1 {
 			return nil, false, errors.New("invalid SCRAM server signature: the server does not know the user's keys")
 		}
 		return nil, true, nil

@@ -38,13 +38,13 @@ func TestVectors(t *testing.T) {
 		require.Equal(t, "user", user)
 		require.False(t, token)
 		require.Equal(t, challenge, string(s.Challenge(keysOfSalted(tt.hash, salted, salt, 4096))))
-		answer, err := s.Finish([]byte(last))
+		response, err := s.Finish([]byte(last))
 		require.NoError(t, err)
-		require.Equal(t, "v="+tt.signature, string(answer))
+		require.Equal(t, "v="+tt.signature, string(response))
 
 		c := &Client{hash: tt.hash, user: "user", password: "pencil", nonce: tt.clientNonce}
-		for _, step := range []struct{ answer, want string }{{"", first}, {challenge, last}, {"v=" + tt.signature, ""}} {
-			message, done, err := c.Next([]byte(step.answer))
+		for _, step := range []struct{ response, want string }{{"", first}, {challenge, last}, {"v=" + tt.signature, ""}} {
+			message, done, err := c.Next([]byte(step.response))
 			require.NoError(t, err)
 			require.Equal(t, step.want, string(message))
 			require.Equal(t, step.want == "", done)
@@ -65,11 +65,11 @@ func exchange(t *testing.T, mechanism, user, password string, k access.Keys, cha
 	}
 	last, _, err := c.Next(s.Challenge(k))
 	require.NoError(t, err)
-	answer, err := s.Finish([]byte(change(2, string(last))))
+	response, err := s.Finish([]byte(change(2, string(last))))
 	if err != nil {
 		return who, err
 	}
-	_, done, err := c.Next(answer)
+	_, done, err := c.Next(response)
 	require.NoError(t, err)
 	require.True(t, done)
 	return who, nil

@@ -148,11 +148,11 @@ func TestJWKSLocationValidation(t *testing.T) {
 func TestJWKSReloadsOnUnknownKey(t *testing.T) {
 	t.Parallel()
 	first, second := newSigner(t, "1"), newSigner(t, "2")
-	var answer atomic.Pointer[[]byte] // nil makes the provider fail
+	var response atomic.Pointer[[]byte] // nil makes the provider fail
 	var asked atomic.Int32
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked.Add(1)
-		switch text := answer.Load(); {
+		switch text := response.Load(); {
 		case r.URL.Path != "/keys":
 			http.Redirect(w, r, "/keys", http.StatusFound)
 		case text == nil:
@@ -182,14 +182,14 @@ func TestJWKSReloadsOnUnknownKey(t *testing.T) {
 	}
 	require.ErrorContains(t, verify(first), "500")
 	set := keySet(t, first)
-	answer.Store(&set)
+	response.Store(&set)
 	require.ErrorContains(t, verify(first), "500", "no immediate retry")
 	now = now.Add(refreshIntervalMin)
 	require.NoError(t, verify(first))
 	require.EqualValues(t, 2, asked.Load())
 
 	both := keySet(t, first, second)
-	answer.Store(&both)
+	response.Store(&both)
 	for range 10 {
 		require.ErrorContains(t, verify(second), `"2"`)
 	}
@@ -198,12 +198,12 @@ func TestJWKSReloadsOnUnknownKey(t *testing.T) {
 	require.NoError(t, verify(second))
 	require.EqualValues(t, 3, asked.Load())
 
-	answer.Store(nil) // the provider is down; cached keys stay valid
+	response.Store(nil) // the provider is down; cached keys stay valid
 	now = now.Add(urlAge)
 	require.NoError(t, verify(first))
 	require.EqualValues(t, 4, asked.Load())
 	only := keySet(t, second)
-	answer.Store(&only)
+	response.Store(&only)
 	now = now.Add(fileAge)
 	require.ErrorContains(t, verify(first), `"1"`, "a removed key")
 	require.NoError(t, verify(second))
@@ -216,10 +216,10 @@ func TestJWKSReloadsOnUnknownKey(t *testing.T) {
 func TestJWKSReloadDoesNotBlockCachedKeys(t *testing.T) {
 	t.Parallel()
 	first, second := newSigner(t, "1"), newSigner(t, "2")
-	asked, answer := make(chan struct{}), make(chan []byte)
+	asked, response := make(chan struct{}), make(chan []byte)
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		asked <- struct{}{}
-		_, _ = w.Write(<-answer)
+		_, _ = w.Write(<-response)
 	}))
 	defer server.Close()
 	now := time.Now()
@@ -242,7 +242,7 @@ func TestJWKSReloadDoesNotBlockCachedKeys(t *testing.T) {
 		if tokens.keys.keys != nil { // not written before the provider responds
 			require.NoError(t, verify(first))
 		}
-		answer <- keys
+		response <- keys
 		errs := []error{<-ended, <-ended}
 		if errs[0] != nil {
 			require.ErrorContains(t, errs[0], `"2"`)

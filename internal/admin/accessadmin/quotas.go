@@ -61,12 +61,12 @@ func QuotaOp(key, text string) (kadm.AlterClientQuotaOp, error) {
 
 // AlterQuotas changes the quotas of a user, a client or an address.
 func AlterQuotas(ctx context.Context, c *kgo.Client, e kadm.ClientQuotaEntity, ops []kadm.AlterClientQuotaOp) error {
-	answers, err := kadm.NewClient(c).AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: e, Ops: ops}})
-	if err == nil && len(answers) == 0 {
+	results, err := kadm.NewClient(c).AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: e, Ops: ops}})
+	if err == nil && len(results) == 0 {
 		err = fmt.Errorf("quotas of %s: %w", FormatEntity(e), admin.ErrNoResult)
 	}
 	errs := []error{err}
-	for _, r := range answers {
+	for _, r := range results {
 		if r.Err != nil {
 			errs = append(errs, fmt.Errorf("quotas of %s: %w", FormatEntity(r.Entity), &BrokerError{r.Err, r.ErrMessage}))
 		}

@@ -144,14 +144,14 @@ func DeleteRules(ctx context.Context, c *kgo.Client, filters ...kmsg.DeleteACLsR
 
 // FormatRule describes an ACL in words: "ada may read topic:orders".
 func FormatRule(r *access.Rule) string {
-	who, verb := r.User, "may"
-	if who == access.AnyUser {
-		who = "everybody"
+	user, verb := r.User, "may"
+	if user == access.AnyUser {
+		user = "everybody"
 	}
 	if r.Deny {
 		verb = "may not"
 	}
-	s := fmt.Sprintf("%s %s %s %s", who, verb, access.OperationText(r.Operation), r.Resource)
+	s := fmt.Sprintf("%s %s %s %s", user, verb, access.OperationText(r.Operation), r.Resource)
 	if r.Host != access.AnyHost {
 		s += " from " + r.Host
 	}

@@ -111,11 +111,11 @@ func DeleteUser(ctx context.Context, c *kgo.Client, user string) error {
 // alter changes the credentials for one mechanism. Brokers reject a request that names a user
 // twice.
 func alter(ctx context.Context, c *kgo.Client, user string, del []kadm.DeleteSCRAM, set []kadm.UpsertSCRAM) error {
-	answers, err := kadm.NewClient(c).AlterUserSCRAMs(ctx, del, set)
+	results, err := kadm.NewClient(c).AlterUserSCRAMs(ctx, del, set)
 	if err != nil {
 		return err
 	}
-	a, ok := answers[user]
+	a, ok := results[user]
 	if !ok {
 		return admin.ErrNoResult
 	}

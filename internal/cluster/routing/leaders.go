@@ -80,7 +80,7 @@ func (w *leaderWaiter) notifyLocked(l Leadership) {
 
 // Learn records a leadership unless a later one is known, and reports whether the table changed.
 // Within a term, a leader is found and lost once.
-func (t *Leaders) Learn(l Leadership) (news bool) {
+func (t *Leaders) Learn(l Leadership) (changed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.Gone != nil && t.Gone(l.Shard) {

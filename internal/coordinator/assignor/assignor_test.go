@@ -31,7 +31,7 @@ func TestAssignors(t *testing.T) {
 			map[string]int32{"t": 3}, Assignment{"z": {"t": {0}}, "a": {"t": {1}}, "0": {"t": {2}}}},
 		{"range leaves unknown topics out", Range, []Member{member("a", "gone", "t", "t")},
 			map[string]int32{"t": 1, "other": 4}, Assignment{"a": {"t": {0}}}},
-		{"round robin goes on in the next topic", RoundRobin, []Member{member("a", "t", "u"), member("b", "t", "u")},
+		{"round robin continues in the next topic", RoundRobin, []Member{member("a", "t", "u"), member("b", "t", "u")},
 			map[string]int32{"t": 3, "u": 3},
 			Assignment{"a": {"t": {0, 2}, "u": {1}}, "b": {"t": {1}, "u": {0, 2}}}},
 		{"round robin passes over", RoundRobin, []Member{member("a", "t"), member("b", "t", "u"), member("c", "t", "u", "v")},

@@ -82,16 +82,16 @@ func (t *Transactions) errorCode(err error, knowsFenced bool) int16 {
 func (t *Transactions) init(ctx context.Context, c kafka.Client, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	resp := kmsg.NewPtrInitProducerIDResponse()
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
-	ask := txn.InitRequest{TransactionalID: wire.String(req.TransactionalID), Timeout: time.Duration(req.TransactionTimeoutMillis) * time.Millisecond}
+	request := txn.InitRequest{TransactionalID: wire.String(req.TransactionalID), Timeout: time.Duration(req.TransactionTimeoutMillis) * time.Millisecond}
 	if req.ProducerID != -1 || req.ProducerEpoch != -1 {
-		ask.Expected = &txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
+		request.Expected = &txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	}
 	co, err := t.Coordinator(ctx, true)
 	var p txn.Producer
 	if err == nil {
 		err = unlessAbandoned(c, func(a base.Arrival) (err error) {
-			ask.Arrival = a
-			p, err = co.InitProducerID(ctx, ask)
+			request.Arrival = a
+			p, err = co.InitProducerID(ctx, request)
 			return err
 		})
 	}
@@ -323,10 +323,10 @@ func (t *Transactions) admitHere(ctx context.Context, req *txn.AddRequest) error
 // AdmitOffsets is like Admit for a group's partition of __consumer_offsets. It retries while the
 // producer's previous transaction is still ending there, and calls look before each attempt.
 func (t *Transactions) AdmitOffsets(ctx context.Context, clock base.Clock, partition int32, req *kmsg.TxnOffsetCommitRequest, look func()) error {
-	ask := &txn.AddRequest{TransactionalID: req.TransactionalID, Producer: txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
+	request := &txn.AddRequest{TransactionalID: req.TransactionalID, Producer: txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
 		Partitions: offsetsOf(partition), TV2: req.Version >= 5}
 	return eventloop.AfterLastTransaction(ctx, clock, func(err error) bool { return errors.Is(err, txn.ErrConcurrent) }, func() error {
 		look()
-		return t.Engine.Admit(ctx, ask, t.admitHere)
+		return t.Engine.Admit(ctx, request, t.admitHere)
 	})
 }

@@ -58,7 +58,7 @@ func TestProducerIDReplacedWhenEpochsExhausted(t *testing.T) {
 			require.Equal(t, Producer{8, 1}, w.init("id"))
 		})
 	})
-	t.Run("client that goes on", func(t *testing.T) {
+	t.Run("client that continues", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, nil)
 			w.lastID = 7

@@ -34,8 +34,8 @@ type model struct {
 	life sync.RWMutex // write-locked during a restart
 	boot int          // counts restarts
 
-	late sync.WaitGroup // abandoned requests that are still in flight
-	told sync.Map       // transaction tag -> whether its client was told that it committed
+	late     sync.WaitGroup // abandoned requests that are still in flight
+	reported sync.Map       // transaction tag -> whether its client was told that it committed
 }
 
 const modelTime = time.Minute
@@ -101,8 +101,8 @@ func (m *model) check(t *testing.T) {
 			before, known := outcome[b.tag]
 			require.False(t, known && before != end.commit, "transaction %s is torn", b.tag)
 			outcome[b.tag] = end.commit
-			if told, ok := m.told.Load(b.tag); ok {
-				require.Equal(t, told, end.commit, "the client of transaction %s was told something else", b.tag)
+			if reported, ok := m.reported.Load(b.tag); ok {
+				require.Equal(t, reported, end.commit, "the client of transaction %s was told something else", b.tag)
 				ended++
 			}
 		}
@@ -182,7 +182,7 @@ func (c *modelClient) transact(ctx context.Context, p Producer, tv2 bool) (Produ
 		return to.End(ctx, EndRequest{TransactionalID: "id", Producer: p, Commit: commit, TV2: tv2, Arrival: connectedAt(connected)})
 	})
 	if err == nil {
-		c.told.Store(tag, commit)
+		c.reported.Store(tag, commit)
 		return next, nil
 	}
 	if !tv2 && errors.Is(err, ErrState) {

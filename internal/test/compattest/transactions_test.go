@@ -53,15 +53,15 @@ func checkTransactionsRejected(ctx context.Context, t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	accepted, told := 0, false
+	accepted, reported := 0, false
 	for _, id := range nodes.NodeIDs() {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorType, req.CoordinatorKey, req.CoordinatorKeys = 1, "upgrade", []string{"upgrade"}
-		answer, err := c.Broker(int(id)).Request(ctx, req)
+		response, err := c.Broker(int(id)).Request(ctx, req)
 		if err != nil {
 			t.Fatalf("node %d: %v", id, err)
 		}
-		resp := answer.(*kmsg.FindCoordinatorResponse)
+		resp := response.(*kmsg.FindCoordinatorResponse)
 		code := resp.ErrorCode
 		for _, one := range resp.Coordinators {
 			code = one.ErrorCode
@@ -69,13 +69,13 @@ func checkTransactionsRejected(ctx context.Context, t *testing.T) {
 		if code == 0 {
 			accepted++
 		}
-		told = told || code == kerr.UnsupportedVersion.Code
+		reported = reported || code == kerr.UnsupportedVersion.Code
 	}
 	switch {
 	case accepted == len(nodes): // the older commit also supports transactions
 	case accepted > 0:
 		t.Errorf("%d nodes accept a transactional ID, but %d do not support transactions", accepted, len(nodes)-accepted)
-	case !told:
+	case !reported:
 		t.Error("no node returned UNSUPPORTED_VERSION")
 	}
 }

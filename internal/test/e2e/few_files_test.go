@@ -26,9 +26,9 @@ func TestFewOpenFiles(t *testing.T) {
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())
-	var said []string
+	var logged []string
 	for lines := bufio.NewScanner(out); lines.Scan(); {
-		said = append(said, lines.Text())
+		logged = append(logged, lines.Text())
 		addr, ok := strings.CutPrefix(lines.Text(), "listens at ")
 		for i := 0; ok && i < 400; i++ {
 			c, err := net.Dial("tcp", addr)
@@ -36,8 +36,8 @@ func TestFewOpenFiles(t *testing.T) {
 			defer c.Close()
 		}
 	}
-	require.NoError(t, cmd.Wait(), strings.Join(said, "\n"))
-	require.Contains(t, strings.Join(said, "\n"), "--- PASS: TestFewOpenFilesChild")
+	require.NoError(t, cmd.Wait(), strings.Join(logged, "\n"))
+	require.Contains(t, strings.Join(logged, "\n"), "--- PASS: TestFewOpenFilesChild")
 }
 
 // TestFewOpenFilesChild is the server process. Storage must get the descriptors it needs, and

@@ -177,11 +177,11 @@ func (c *checker) checkOwners(k groupPartition, g *groupFacts) {
 		described bool
 	}
 	owner := make(map[key]int)
-	var said []int // Own ops reported by the members themselves
+	var reported []int // Own ops reported by the members themselves
 	for _, i := range g.owns {
 		own := c.ops[i].Action.(Own)
 		if !own.Described {
-			said = append(said, i)
+			reported = append(reported, i)
 		}
 		if own.Generation == None {
 			continue
@@ -203,7 +203,7 @@ func (c *checker) checkOwners(k groupPartition, g *groupFacts) {
 		// Find the last member that was assigned the partition before the commit began, unless an
 		// assignment was in progress then.
 		last := -1
-		for _, j := range said {
+		for _, j := range reported {
 			own := c.ops[j]
 			if own.Start < o.Start && own.End >= o.Start {
 				last = -1 // the latest owner is ambiguous

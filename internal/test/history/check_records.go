@@ -50,11 +50,11 @@ func (c *checker) checkReadThenLost(f *facts) {
 		for _, rec := range r.Records {
 			has[rec.Offset] = true
 		}
-		told := make(map[int64]bool)
+		reported := make(map[int64]bool)
 		for _, i := range f.reads {
 			for _, rec := range c.ops[i].Result.Records {
-				if rec.Offset >= r.Start && !has[rec.Offset] && !told[rec.Offset] {
-					told[rec.Offset] = true
+				if rec.Offset >= r.Start && !has[rec.Offset] && !reported[rec.Offset] {
+					reported[rec.Offset] = true
 					c.violated(9, []int{i}, "%s offset %d was read as %q and is missing on replica %s, which holds [%d, %d)",
 						f.Partition, rec.Offset, rec.Value, r.Name, r.Start, r.End)
 				}

@@ -123,7 +123,7 @@ func TestChecks(t *testing.T) {
 			s.part("t1", "a", 0, 9, Failed, 0)
 			s.op("r", 10, 11, Read{Partition: tp}, OK, Result{Records: []Record{{1, "a"}}})
 		}},
-		{"a reader that passes over a committed record", []int{8}, func(s script) {
+		{"a reader that skips a committed record", []int{8}, func(s script) {
 			s.Declare(tp.Topic, Topic{Transactional: true})
 			s.part("t1", "a", 0, 9, OK, 1)
 			s.part("t1", "b", 1, 9, OK, 3)
@@ -218,7 +218,7 @@ func TestChecks(t *testing.T) {
 			s.replica("n1", 0, "a", "a")
 		}},
 
-		{"a late retry that is refused", nil, func(s script) {
+		{"a late retry that is rejected", nil, func(s script) {
 			for i := range 6 {
 				s.sent("p", i, 2*i, 2*i+1, OK, int64(i), fmt.Sprint(i))
 			}
@@ -356,7 +356,7 @@ func TestChecks(t *testing.T) {
 			s.commit("m", 1, 0, 1, 5, OK)
 			s.committed(4, 5, None)
 		}},
-		{"a commit of nobody", []int{13}, func(s script) {
+		{"a commit that no client sent", []int{13}, func(s script) {
 			s.commit("m", 1, 0, 1, 5, OK)
 			s.committed(4, 5, 0)
 		}},
@@ -474,20 +474,20 @@ func TestChecks(t *testing.T) {
 			s.delete("n1", 20, 21, OK)
 			s.lookUp("n3", 22, 23, 2)
 		}},
-		{"a deleted topic that others know first to be gone", nil, func(s script) {
+		{"a deletion that other nodes see first", nil, func(s script) {
 			s.create("n1", 0, 1, 1, OK)
 			s.delete("n1", 2, 9, OK)
 			s.lookUp("n2", 3, 4, None)
 			s.lookUp("n1", 5, 6, 1)
 			s.lookUp("n1", 10, 11, None)
 		}},
-		{"a deleted topic that somebody asked to delete twice", nil, func(s script) {
+		{"a topic deleted twice", nil, func(s script) {
 			s.create("n1", 0, 1, 1, OK)
 			s.delete("n1", 2, 9, OK)
 			s.delete("n2", 3, 4, OK)
 			s.lookUp("n1", 10, 11, None)
 		}},
-		{"a topic that the node which made it does not know", []int{16}, func(s script) {
+		{"a topic unknown to the node that created it", []int{16}, func(s script) {
 			s.create("n1", 0, 1, 1, OK)
 			s.lookUp("n1", 2, 3, None)
 		}},
@@ -502,7 +502,7 @@ func TestChecks(t *testing.T) {
 			s.create("n2", 4, 5, 2, Unknown)
 			s.lookUp("n1", 6, 7, 1)
 		}},
-		{"a topic that is known before it is made", []int{16}, func(s script) {
+		{"a topic visible before its creation", []int{16}, func(s script) {
 			s.lookUp("n2", 0, 1, 1)
 			s.create("n1", 2, 3, 1, OK)
 		}},
@@ -536,7 +536,7 @@ func TestChecks(t *testing.T) {
 			s.replica("n2", 0)
 		}},
 
-		{"a value of nobody", []int{17}, func(s script) { s.read("c", 0, 1, 0, "?") }},
+		{"a value that no client sent", []int{17}, func(s script) { s.read("c", 0, 1, 0, "?") }},
 		{"a value of another partition", []int{17}, func(s script) {
 			s.op("p", 0, 1, Send{Partition: Partition{"orders", 1}, Producer: "p", Values: []string{"a"}}, OK, Result{})
 			s.read("c", 2, 3, 0, "a")
@@ -578,7 +578,7 @@ func TestChecks(t *testing.T) {
 			s.op("main", 4, 4, Drained{Readers: []string{"c1", "c2"}}, OK, Result{})
 		}},
 
-		{"removed unasked", []int{20}, func(s script) {
+		{"removed without a request", []int{20}, func(s script) {
 			s.sent("p", 0, 0, 1, OK, 0, "a", "b")
 			s.trim(2, 3, 2, Failed)
 			s.replica("n1", 1, "b")
@@ -598,7 +598,7 @@ func TestChecks(t *testing.T) {
 			s.trim(2, 3, 1, OK)
 			s.readCurrent("c", 4, 5, 0, "a")
 		}},
-		{"a topic made again shows what was in the old", []int{20}, func(s script) {
+		{"a recreated topic shows old records", []int{20}, func(s script) {
 			old := Partition{Incarnation("orders", 0), 0}
 			again := Partition{Incarnation("orders", 1), 0}
 			s.op("p", 0, 1, Send{Partition: old, Producer: "p", Values: []string{"a"}}, OK, Result{})

@@ -52,25 +52,25 @@ func (c *checker) checkWatermarks(f *facts) {
 	for _, node := range slices.Sorted(maps.Keys(byNode)) {
 		all := c.newMarks(byNode[node])
 		for _, i := range byNode[node] {
-			if told := all.before(c.ops[i].Start); told.offset > c.ops[i].Result.Offset {
-				c.violated(10, []int{told.op, i}, "%s: the high watermark of %s went back from %d to %d", f.Partition, node, told.offset, c.ops[i].Result.Offset)
+			if reported := all.before(c.ops[i].Start); reported.offset > c.ops[i].Result.Offset {
+				c.violated(10, []int{reported.op, i}, "%s: the high watermark of %s went back from %d to %d", f.Partition, node, reported.offset, c.ops[i].Result.Offset)
 			}
 		}
 	}
 	all := c.newMarks(f.marks)
 	for _, i := range f.ends {
-		if told := all.before(c.ops[i].Start); told.offset > c.ops[i].Result.Offset {
-			c.violated(10, []int{told.op, i}, "%s: a high watermark was %d, and later the leader's end offset %d", f.Partition, told.offset, c.ops[i].Result.Offset)
+		if reported := all.before(c.ops[i].Start); reported.offset > c.ops[i].Result.Offset {
+			c.violated(10, []int{reported.op, i}, "%s: a high watermark was %d, and later the leader's end offset %d", f.Partition, reported.offset, c.ops[i].Result.Offset)
 		}
 	}
 	for _, s := range f.sends {
-		if told := all.before(s.start); s.outcome == OK && told.offset > s.offset {
-			c.violated(10, append([]int{told.op}, s.ops...), "%s: a high watermark was %d, and a later send got offset %d", f.Partition, told.offset, s.offset)
+		if reported := all.before(s.start); s.outcome == OK && reported.offset > s.offset {
+			c.violated(10, append([]int{reported.op}, s.ops...), "%s: a high watermark was %d, and a later send got offset %d", f.Partition, reported.offset, s.offset)
 		}
 	}
 	for _, r := range f.replicas {
-		if told := all.before(Never); told.offset > r.End {
-			c.violated(10, []int{told.op}, "%s: a high watermark was %d, and replica %s ends at %d", f.Partition, told.offset, r.Name, r.End)
+		if reported := all.before(Never); reported.offset > r.End {
+			c.violated(10, []int{reported.op}, "%s: a high watermark was %d, and replica %s ends at %d", f.Partition, reported.offset, r.Name, r.End)
 		}
 	}
 }

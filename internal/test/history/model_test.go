@@ -254,7 +254,7 @@ func TestInvalidHistories(t *testing.T) {
 			s.log = append(s.log, s.log[len(s.log)-1-s.rng.IntN(10)])
 			s.addReplicas(same)
 		}},
-		{"a record is of nobody", 17, func(s *simulation) {
+		{"a record was never sent", 17, func(s *simulation) {
 			s.log = append(s.log, "?")
 			s.addReplicas(same)
 		}},

@@ -83,14 +83,14 @@ func (r *Report) Err() error {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "history of seed %d: %d violations", r.Seed, len(r.Violations))
-	told := map[int]int{}
+	printed := map[int]int{}
 	for _, v := range r.Violations {
-		if told[v.Invariant]++; told[v.Invariant] <= maxReportedViolations {
+		if printed[v.Invariant]++; printed[v.Invariant] <= maxReportedViolations {
 			fmt.Fprintf(&b, "\n%s", v)
 		}
 	}
 	for _, i := range r.Broken() {
-		if more := told[i] - maxReportedViolations; more > 0 {
+		if more := printed[i] - maxReportedViolations; more > 0 {
 			fmt.Fprintf(&b, "\ninvariant %d: %d more", i, more)
 		}
 	}
