@@ -100,3 +100,28 @@ func TestRestartAfterAllKnownPeersReplaced(t *testing.T) {
 		require.NoError(t, c.open(two))
 	})
 }
+
+// The only voter restarts after it has registered a node that never received the response. That node
+// belongs to no cluster, so it cannot confirm the voter's directory.
+func TestOnlyVoterRestartsDuringJoin(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := openNodes(t, 1)
+		one := c.nodes[0]
+		joiner := one.registration("")
+		joiner.Node, joiner.RaftAddr, joiner.ClientAddr = 2, "node2:7001", "node2:9092"
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		_, err := one.boot.serveJoin(ctx, joinRequest{Broker: joiner})
+		require.NoError(t, err)
+		for one.nodesKnown() != 2 {
+			require.NoError(t, ctx.Err())
+			time.Sleep(time.Millisecond)
+		}
+		c.stop(0)
+		require.NoError(t, c.open(0))
+
+		two := c.add()
+		awaitImage(t, c.nodes[two], func(img *raftmeta.Image) bool { return len(img.Shard(raftmeta.MetadataShard).Voters()) == 2 })
+	})
+}

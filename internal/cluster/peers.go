@@ -31,26 +31,38 @@ func (c *Node) loadPeers() error {
 	if err := json.Unmarshal(v, &c.known); err != nil {
 		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, identity.PeersSetting, err)
 	}
+	c.storedPeers = c.known
 	return nil
 }
 
 // rememberPeers persists the current peers. By the next start, all configured seeds and founders
 // may have been replaced.
+//
+// The next start waits for some of these peers; see checkNotStale. The only voter therefore omits
+// fenced peers: they may not have finished joining, which they cannot do before it has started.
 func (c *Node) rememberPeers(img *raftmeta.Image) error {
-	var peers []identity.Member
+	meta := img.Shard(raftmeta.MetadataShard)
+	onlyVoter := slices.Equal(meta.Voters(), []base.NodeID{c.self}) &&
+		!slices.ContainsFunc(meta.Replicas, func(r raftmeta.Replica) bool { return r.State == raftmeta.ReplicaRemoving })
+	var peers, stored []identity.Member
 	for b := range img.Brokers() {
-		if b.ID != c.self {
-			peers = append(peers, identity.Member{Node: b.ID, RaftAddr: b.RaftAddr})
+		if b.ID == c.self {
+			continue
+		}
+		m := identity.Member{Node: b.ID, RaftAddr: b.RaftAddr}
+		peers = append(peers, m)
+		if b.Live() || !onlyVoter {
+			stored = append(stored, m)
 		}
 	}
 	c.mu.Lock()
-	same := slices.Equal(peers, c.known)
-	c.known = peers
+	same := slices.Equal(stored, c.storedPeers)
+	c.known, c.storedPeers = peers, stored
 	c.mu.Unlock()
 	if same {
 		return nil
 	}
-	v, err := json.Marshal(peers)
+	v, err := json.Marshal(stored)
 	if err != nil {
 		return err
 	}
