@@ -26,7 +26,7 @@ func (n *Node) openHost(fs *raftFS) (*dragonboat.NodeHost, error) {
 		MaxReceiveQueueSize: 64 << 20,
 		Expert: config.ExpertConfig{
 			LogDBFactory:     logDBFactory{n.logs},
-			TransportFactory: transportFactory{t: n.cfg.Transport, check: n.checkMessage, excludes: n.excludes, store: n.cfg.Store, outgoing: n.outgoing, hasPartitions: n.hasPartitions},
+			TransportFactory: transportFactory{t: n.cfg.Transport, check: n.checkMessage, excludes: n.excludes, store: n.cfg.Store, outgoing: n.outgoing, hasPartitions: n.hasPartitions, runs: n.runs},
 			Engine:           config.EngineConfig{ExecShards: uint64(n.cfg.StepWorkers), CommitShards: 1, ApplyShards: 4, SnapshotShards: 4, CloseShards: 2},
 			LogDB:            config.GetTinyMemLogDBConfig(),
 			FS:               fs,

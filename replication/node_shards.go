@@ -149,6 +149,12 @@ func (n *Node) Shard(id base.ShardID) (*Shard, error) {
 	return nil, fmt.Errorf("shard %d: %w", id, ErrShardStopped)
 }
 
+// runs reports whether a replica has been started and not stopped.
+func (n *Node) runs(id base.ShardID, replica base.ReplicaID) bool {
+	s, err := n.Shard(id)
+	return err == nil && s.replica == replica
+}
+
 // StopShard stops the local replica of a shard. Its data is kept, and it can be started again.
 // StopShard does not wait for in-flight calls, which return ErrShardStopped.
 func (n *Node) StopShard(id base.ShardID) error {

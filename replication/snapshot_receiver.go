@@ -57,6 +57,15 @@ func (r *snapshotReceiver) begin(t Transfer) {
 	}
 }
 
+// checkReplica rejects a transfer to a replica that is not running here. The sender may not know yet
+// that this node has a new directory, and dragonboat panics on a chunk for a replica that it never ran.
+func (r *snapshotReceiver) checkReplica(t Transfer) error {
+	if r.raft.runs != nil && !r.raft.runs(t.Shard, t.Replica) {
+		return fmt.Errorf("shard %d, replica %d: %w", t.Shard, t.Replica, ErrShardStopped)
+	}
+	return nil
+}
+
 // stage receives a shard's partitions and stages them in the store.
 func (r *snapshotReceiver) stage(head []byte) error {
 	d := decoder{buf: head}
@@ -72,6 +81,9 @@ func (r *snapshotReceiver) stage(head []byte) error {
 	}
 	if r.raft.excludes != nil && r.raft.excludes(r.peer.Node, uint64(t.Shard)) {
 		return fmt.Errorf("shard %d: %w", t.Shard, errExcluded)
+	}
+	if err := r.checkReplica(t); err != nil {
+		return err
 	}
 	r.begin(t)
 	if err := r.checkSpace(); err != nil {
@@ -138,7 +150,11 @@ func (r *snapshotReceiver) chunk(body []byte) error {
 	if err != nil {
 		return err
 	}
-	r.begin(Transfer{Shard: base.ShardID(chunk.ShardID), Replica: base.ReplicaID(chunk.ReplicaID), Index: base.RaftIndex(chunk.Index)})
+	t := Transfer{Shard: base.ShardID(chunk.ShardID), Replica: base.ReplicaID(chunk.ReplicaID), Index: base.RaftIndex(chunk.Index)}
+	if err := r.checkReplica(t); err != nil {
+		return err
+	}
+	r.begin(t)
 	chunk.DeploymentId = r.raft.deployment
 	taken, excluded := false, false
 	err = r.raft.deliver(func() {
