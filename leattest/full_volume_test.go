@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/batchtest"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -234,7 +235,7 @@ func TestKafkaOnFullVolume(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		v := newVolumeCluster(t, 1, 32<<20, 32<<20, 32<<20)
-		client, err := kgo.NewClient(kgo.SeedBrokers(v.ClientAddrs()...), kgo.Dialer(v.Dial), kgo.TransactionalID("t"))
+		client, err := kgo.NewClient(kgo.SeedBrokers(v.ClientAddrs()...), kgo.Dialer(v.Dial), kafkatest.AwaitPartitions(), kgo.TransactionalID("t"))
 		require.NoError(t, err)
 		defer client.Close()
 		require.NoError(t, client.BeginTransaction())

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/history"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 // The bank workload has one account per partition of a topic. A transfer is a transaction with a
@@ -149,7 +150,7 @@ func (r *torture) clientOf(n int, id string) []kgo.Opt {
 	}
 	return []kgo.Opt{
 		kgo.WithContext(r.lasting), kgo.WithLogger(logger),
-		kgo.MaxVersions(versions), kgo.TransactionalID(id), kgo.TransactionTimeout(transactionTimeout),
+		kgo.MaxVersions(versions), kafkatest.AwaitPartitions(), kgo.TransactionalID(id), kgo.TransactionTimeout(transactionTimeout),
 		kgo.SeedBrokers(r.c.ClientAddrs()...), kgo.Dialer(r.dialClient), kgo.MetadataMinAge(50 * time.Millisecond),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordDeliveryTimeout(deliveryTimeout), kgo.ProduceRequestTimeout(deliveryTimeout), kgo.ProducerLinger(0),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
@@ -111,7 +112,7 @@ func TestClusterBackupDuringTransactions(t *testing.T) {
 	defer all.Wait()
 	defer stop()
 	for w := range writers {
-		client, err := kgo.NewClient(kgo.SeedBrokers(addrs[3:]...), kgo.TransactionalID(fmt.Sprint("writer-", w)), kgo.ProducerLinger(0),
+		client, err := kgo.NewClient(kgo.SeedBrokers(addrs[3:]...), kafkatest.AwaitPartitions(), kgo.TransactionalID(fmt.Sprint("writer-", w)), kgo.ProducerLinger(0),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		require.NoError(t, err)
 		begun.Add(1)

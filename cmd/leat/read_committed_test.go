@@ -6,13 +6,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
 
 // transactional returns a transactional producer for topic t.
 func transactional(t testing.TB, brokers, id string) *kgo.Client {
 	t.Helper()
-	c, err := kgo.NewClient(kgo.SeedBrokers(brokers), kgo.TransactionalID(id), kgo.DefaultProduceTopic("t"))
+	c, err := kgo.NewClient(kgo.SeedBrokers(brokers), kafkatest.AwaitPartitions(), kgo.TransactionalID(id), kgo.DefaultProduceTopic("t"))
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
 	return c

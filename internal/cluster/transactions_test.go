@@ -28,7 +28,7 @@ import (
 // holds a sync.Mutex while it does, and a second sink that waited for it would stop the virtual clock.
 func (c *testCluster) client(t testing.TB, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	client, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.MetadataMinAge(10 * time.Millisecond)}, opts...)...)
+	client, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kafkatest.AwaitPartitions(), kgo.MetadataMinAge(10 * time.Millisecond)}, opts...)...)
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
 	_, _, err = client.ProducerID(kafkatest.Context(t))
@@ -209,7 +209,7 @@ const transactionsOfProcess = 12
 // write runs one producer instance of a transactional id until an operation fails.
 func (w *transactionWriters) write(ctx context.Context, c *testCluster, writer, process, partitions int, opts ...kgo.Opt) error {
 	id := "writer-" + strconv.Itoa(writer)
-	client, err := kgo.NewClient(append(opts, version(writer), kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	client, err := kgo.NewClient(append(opts, version(writer), kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kafkatest.AwaitPartitions(), kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MetadataMinAge(10*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }))...)
 	if err != nil {
 		return err
@@ -385,7 +385,7 @@ func TestTransactionsOfGroupOverNodes(t *testing.T) {
 // move runs a group member until ctx ends. It reports the record count of each committed
 // transaction to moved.
 func (c *testCluster) move(ctx context.Context, worker int, moved func(n int)) error {
-	s, err := kgo.NewGroupTransactSession(version(worker), kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.TransactionalID(fmt.Sprint("worker-", worker)), kgo.DefaultProduceTopic("out"),
+	s, err := kgo.NewGroupTransactSession(version(worker), kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kafkatest.AwaitPartitions(), kgo.TransactionalID(fmt.Sprint("worker-", worker)), kgo.DefaultProduceTopic("out"),
 		kgo.ConsumerGroup("movers"), kgo.ConsumeTopics("in"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.MetadataMinAge(10*time.Millisecond),
 		kgo.HeartbeatInterval(100*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond))

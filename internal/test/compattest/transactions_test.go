@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 var (
@@ -91,7 +93,7 @@ func transact(ctx context.Context, t *testing.T, versions kgo.Opt) {
 	if _, err := admin.CreateTopic(ctx, 1, 3, nil, topic); err != nil {
 		t.Fatal(err)
 	}
-	p := client(t, versions, kgo.TransactionalID("upgrade"), kgo.DefaultProduceTopic(topic))
+	p := client(t, versions, kafkatest.AwaitPartitions(), kgo.TransactionalID("upgrade"), kgo.DefaultProduceTopic(topic))
 	for _, value := range []string{"first", "aborted", "last"} {
 		if err := p.BeginTransaction(); err != nil {
 			t.Fatal(err)

@@ -16,12 +16,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
 
 func newKafkaClient(t testing.TB, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(addr)}, opts...)...)
+	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(addr), kafkatest.AwaitPartitions()}, opts...)...)
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
 	return c
@@ -188,7 +189,7 @@ func TestTransactionsOfGroup(t *testing.T) {
 // moveSome joins the group, runs a few transactions and leaves. It calls moved with the record
 // count of each committed transaction.
 func moveSome(ctx context.Context, addr, id string, rng *rand.Rand, moved func(n int)) error {
-	s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(addr), kgo.TransactionalID(id), kgo.DefaultProduceTopic("out"),
+	s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(addr), kafkatest.AwaitPartitions(), kgo.TransactionalID(id), kgo.DefaultProduceTopic("out"),
 		kgo.ConsumerGroup("movers"), kgo.ConsumeTopics("in"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.HeartbeatInterval(100*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond))
 	if err != nil {

@@ -20,7 +20,7 @@ func Context(t testing.TB) context.Context {
 // Client returns a client of the listener at addr. The client is closed when the test ends.
 func Client(t testing.TB, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(addr)}, opts...)...)
+	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(addr), AwaitPartitions()}, opts...)...)
 	if err != nil {
 		t.Fatalf("create client for %s: %v", addr, err)
 	}
