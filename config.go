@@ -87,7 +87,8 @@ type Config struct {
 	// ScrubBytesPerSecond limits the read rate of the scrub, which verifies all stored data once a
 	// week to detect corruption before a reader hits it. Corruption is reported to
 	// Hooks.DataDamaged, and a cluster rebuilds the replica. The scrub resumes where it left off
-	// when the Log is reopened. Default 4 MiB; negative disables scrubbing.
+	// when the Log is reopened. By default the rate follows the stored size, so that a pass ends
+	// within the week, and is at least 4 MiB. Negative disables scrubbing.
 	ScrubBytesPerSecond int64
 	// ProducerIDExpiration is how long the sequence numbers of an idle producer are kept
 	// (producer.id.expiration.ms). Default 24 hours.
@@ -115,7 +116,6 @@ const (
 	defaultRetentionCheck     = 5 * time.Minute
 	defaultCompactionInterval = 15 * time.Second
 	defaultCompactionRate     = 64 << 20
-	defaultScrubRate          = 4 << 20
 
 	// clusterTransactionTimeoutMin is the transaction timeout of Update in a cluster.
 	clusterTransactionTimeoutMin = 10 * time.Second
@@ -131,7 +131,6 @@ func (c Config) withDefaults() Config {
 	c.RetentionCheckInterval = cmp.Or(c.RetentionCheckInterval, defaultRetentionCheck)
 	c.CompactionInterval = cmp.Or(c.CompactionInterval, defaultCompactionInterval)
 	c.CompactionBytesPerSecond = cmp.Or(c.CompactionBytesPerSecond, defaultCompactionRate)
-	c.ScrubBytesPerSecond = cmp.Or(c.ScrubBytesPerSecond, defaultScrubRate)
 	c.Groups = c.Groups.withDefaults()
 	if c.fs == nil {
 		c.fs = c.Machine.FS

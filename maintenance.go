@@ -28,7 +28,7 @@ func (l *Log) startMaintenance() {
 	l.every(l.cfg.RetentionCheckInterval, goroutine.Retention, l.retainAll)
 	l.every(l.cfg.CompactionInterval, goroutine.Compaction, l.compactAll)
 	l.wg.Go(l.reclaimPromptly)
-	if l.cfg.ScrubBytesPerSecond > 0 {
+	if l.cfg.ScrubBytesPerSecond >= 0 {
 		l.wg.Go(func() {
 			l.labels.Set(goroutine.Scrub)
 			l.store.Scrub(l.ctx, store.ScrubOptions{BytesPerSecond: l.cfg.ScrubBytesPerSecond, Delay: l.cfg.Machine.ScrubDelay})

@@ -60,7 +60,7 @@ func (u *serveMaintenance) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&u.retentionInterval, "retention-check-interval", 0, "`interval` between retention checks (log.retention.check.interval.ms, default 5m)")
 	f.DurationVar(&u.compactionInterval, "compaction-interval", 0, "`interval` between compaction checks (log.cleaner.backoff.ms, default 15s)")
 	f.Var(&u.compactionRate, "compaction-bytes-per-second", "rate limit for compaction reads and writes (log.cleaner.io.max.bytes.per.second, default 64MiB)")
-	f.Var(&u.scrubRate, "scrub-bytes-per-second", "read rate of the weekly scrub that detects corruption (default 4MiB)")
+	f.Var(&u.scrubRate, "scrub-bytes-per-second", "read rate of the weekly scrub that detects corruption (default: enough for the stored size, at least 4MiB)")
 	f.DurationVar(&u.producerIDExpiration, "producer-id-expiration", 0, "`time` for which an idle producer's sequence numbers are kept (producer.id.expiration.ms, default 24h)")
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,21 +18,44 @@ import (
 // ScrubOptions configure scrubbing, which reads all stored data to find corruption before a reader
 // does.
 type ScrubOptions struct {
-	// BytesPerSecond limits the read rate; 0 or less means unlimited.
+	// BytesPerSecond limits the read rate. With 0, the rate follows the stored size, so that a pass
+	// ends within Every.
 	BytesPerSecond int64
 	// Delay is the wait after each process start. Every is the interval between the starts of two
 	// full passes, unless a pass takes longer. The defaults are 10 minutes and 7 days.
 	Delay, Every time.Duration
+
+	// minBytesPerSecond replaces minScrubRate in tests.
+	minBytesPerSecond int64
+}
+
+// rate returns the read rate for a pass that has run for elapsed, including any downtime, and has
+// read that many of the stored bytes.
+func (o *ScrubOptions) rate(stored, read int64, elapsed time.Duration) int64 {
+	if o.BytesPerSecond > 0 {
+		return o.BytesPerSecond
+	}
+	target := o.Every - o.Every/8 // stored is only an estimate of what a pass reads
+	even := float64(stored) / target.Seconds()
+	rate := maxScrubCatchUp * even
+	if left := target - elapsed; left > 0 {
+		rate = min(rate, max(even, float64(stored-read)/left.Seconds()))
+	}
+	return max(int64(rate), cmp.Or(o.minBytesPerSecond, minScrubRate))
 }
 
 const (
 	defaultScrubDelay = 10 * time.Minute
 	defaultScrubEvery = 7 * 24 * time.Hour
+	// minScrubRate is the lowest rate that follows the stored size, in bytes per second.
+	minScrubRate = 4 << 20
+	// maxScrubCatchUp limits a pass that is late, as a multiple of the rate of one that is on time.
+	maxScrubCatchUp = 4
 	// scrubChunkBytes is the amount read between pauses.
 	scrubChunkBytes = 1 << 20
 	// scrubPartitionBytes is the cost charged per partition, because there may be many empty ones.
 	scrubPartitionBytes = 4 << 10
-	// scrubSaveInterval is how often progress is saved.
+	// scrubSaveInterval is how often progress is saved and the rate adjusted.
 	scrubSaveInterval = 5 * time.Minute
 	// scrubRetry is the retry delay after an error other than corruption.
 	scrubRetry = time.Minute
@@ -45,6 +69,7 @@ type scrubState struct {
 	Began     int64            `json:"began_ms"` // 0: never
 	Partition base.PartitionID `json:"partition,omitempty"`
 	Offset    base.Offset      `json:"offset,omitempty"` // in Partition
+	Read      int64            `json:"read_bytes,omitempty"`
 	Ended     bool             `json:"ended,omitempty"`
 }
 
@@ -97,7 +122,8 @@ func (s *Store) scrubDue(ctx context.Context, o ScrubOptions) (rest time.Duratio
 		}
 		at = scrubState{Began: now.UnixMilli()}
 	}
-	x := &scrub{s: s, at: at, pace: ratelimit.New(o.BytesPerSecond, ratelimit.Options{}), savedAt: time.Now()}
+	x := &scrub{s: s, o: o, at: at, pace: ratelimit.New(0, ratelimit.Options{}), savedAt: time.Now()}
+	x.adjustPace()
 	if err := x.run(ctx); err != nil {
 		return 0, errors.Join(err, x.saveProgress())
 	}
@@ -108,10 +134,16 @@ func (s *Store) scrubDue(ctx context.Context, o ScrubOptions) (rest time.Duratio
 // scrub is one pass over all stored data.
 type scrub struct {
 	s       *Store
+	o       ScrubOptions
 	at      scrubState
 	pace    *ratelimit.Limiter // on real time rather than the store's clock, because it protects the disk
 	read    int64              // bytes read but not yet charged to pace
 	savedAt time.Time
+}
+
+func (x *scrub) adjustPace() {
+	elapsed := x.s.opts.Clock.Now().Sub(time.UnixMilli(x.at.Began))
+	x.pace.SetLimit(x.o.rate(int64(x.s.Metrics().DiskBytes), x.at.Read, elapsed))
 }
 
 func (x *scrub) saveProgress() error {
@@ -193,10 +225,15 @@ func (x *scrub) first(kind byte) (id base.PartitionID, ok bool, err error) {
 // partition reads a partition's batches from x.at.Offset on, and then its other keys. p reports any
 // corruption, and the scrub continues after it.
 func (x *scrub) partition(ctx context.Context, p *Partition) error {
-	for more := true; more; {
+	// Later batches are left to the next pass, because producers may be faster than the scrub.
+	end := base.Offset(math.MaxInt64)
+	if last, ok, err := x.batchIn(p, 0, (*pebble.Iterator).Last); err == nil && ok { // otherwise the scan meets the error
+		end = last + 1
+	}
+	for more := true; more && x.at.Offset < end; {
 		more = false
 		from := x.at.Offset
-		err := p.scanBatches(from, math.MaxInt64, func(b storedBatch) (bool, error) {
+		err := p.scanBatches(from, end, func(b storedBatch) (bool, error) {
 			x.read += int64(len(b.bytes))
 			x.at.Offset = max(x.at.Offset, b.header.LastOffset()+1)
 			more = x.read >= scrubChunkBytes
@@ -211,8 +248,8 @@ func (x *scrub) partition(ctx context.Context, p *Partition) error {
 			if errors.As(err, &batch) {
 				bad = max(bad, batch.Offset)
 			}
-			next, nerr := x.nextBatchAfter(p, bad)
-			more = nerr == nil && next > bad
+			next, ok, nerr := x.batchIn(p, bad+1, (*pebble.Iterator).First)
+			more = nerr == nil && ok
 			x.at.Offset = next
 		case err != nil:
 			return err
@@ -230,22 +267,22 @@ func (x *scrub) partition(ctx context.Context, p *Partition) error {
 	return x.throttle(ctx, false)
 }
 
-// nextBatchAfter returns the base offset of the first batch after bad, or 0 if there is none.
-func (x *scrub) nextBatchAfter(p *Partition, bad base.Offset) (next base.Offset, err error) {
+// batchIn returns the base offset of the batch that move selects among those from an offset on.
+func (x *scrub) batchIn(p *Partition, from base.Offset, move func(*pebble.Iterator) bool) (at base.Offset, ok bool, err error) {
 	if err := x.s.beginRead(); err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	defer x.s.endRead()
 	defer x.s.recoverPanic("reading the index", &err)
-	it, err := x.s.db.NewIter(p.bounds(keys.KindIndex, bad+1, math.MaxInt64))
+	it, err := x.s.db.NewIter(p.bounds(keys.KindIndex, from, math.MaxInt64))
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	if it.First() {
-		return keys.EntryOffset(it.Key()), nil
+	if move(it) {
+		return keys.EntryOffset(it.Key()), true, nil
 	}
-	return 0, nil
+	return 0, false, nil
 }
 
 // keys reads the keys and values in [from, to). Pebble verifies them and reports corruption.
@@ -273,9 +310,11 @@ func (x *scrub) throttle(ctx context.Context, now bool) error {
 		return ctx.Err()
 	}
 	x.s.counters.scrubbedBytes.Add(x.read)
+	x.at.Read += x.read
 	err := x.pace.Spend(ctx, x.read)
 	x.read = 0
 	if err == nil && time.Since(x.savedAt) >= scrubSaveInterval {
+		x.adjustPace()
 		err = x.saveProgress()
 	}
 	return err

@@ -106,3 +106,68 @@ func TestScrubResumesAfterRestart(t *testing.T) {
 		require.InDelta(t, all, fourth, 2*scrubChunkBytes)
 	})
 }
+
+// TestScrubRateFollowsStoredSize simulates passes in which reading takes a fifth longer than its
+// pause, and the process is down for some time after the first day.
+func TestScrubRateFollowsStoredSize(t *testing.T) {
+	const day, tb = 24 * time.Hour, 1_000_000_000_000
+	o := ScrubOptions{Every: defaultScrubEvery}
+	for _, stored := range []int64{tb, 10 * tb, 100 * tb} {
+		for _, down := range []time.Duration{0, 3 * day} {
+			var elapsed time.Duration
+			for read := int64(0); read < stored; elapsed += scrubSaveInterval {
+				if elapsed == day {
+					elapsed += down
+				}
+				read += o.rate(stored, read, elapsed) * int64(scrubSaveInterval/time.Second) * 5 / 6
+			}
+			require.Less(t, elapsed, o.Every, "%d bytes, down for %v", stored, down)
+		}
+	}
+	require.EqualValues(t, minScrubRate, o.rate(1<<30, 0, 0))
+	require.InEpsilon(t, 19_000_000, o.rate(10*tb, 0, 0), 0.01)
+	require.InEpsilon(t, maxScrubCatchUp*19_000_000, o.rate(10*tb, 0, 30*day), 0.01, "a late pass does not saturate the disk")
+	o.BytesPerSecond = 1000
+	require.EqualValues(t, 1000, o.rate(10*tb, 0, 30*day))
+}
+
+func scrubStateOf(t *testing.T, s *Store) (at scrubState) {
+	v, _, err := s.Get(scrubSetting)
+	require.NoError(t, err)
+	require.NoError(t, json.Unmarshal(v, &at))
+	return at
+}
+
+func TestScrubCatchesUpAfterRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := NewMemFS()
+		s, p := openPartition(t, Options{FS: fs, ApartBytes: 2000})
+		for range 32 {
+			appendTo(t, p, sealed(t, -1, -1, -1, 1, string(make([]byte, scrubChunkBytes/2))))
+		}
+		require.NoError(t, s.Close())
+		o := ScrubOptions{Delay: time.Second, Every: 16 * time.Hour, minBytesPerSecond: 1}
+		_, read := scrubFor(t, fs, o, 4*time.Hour)
+		require.InDelta(t, 5*scrubChunkBytes, read, scrubChunkBytes)
+		time.Sleep(5 * time.Hour)
+		scrubFor(t, fs, o, 6*time.Hour+50*time.Minute)
+		require.True(t, scrubStateOf(t, openMem(t, fs)).Ended)
+	})
+}
+
+func TestScrubEndsDespiteFasterProducer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, p := openPartition(t, Options{ApartBytes: 2000})
+		ctx, cancel := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		wg.Go(func() { s.Scrub(ctx, ScrubOptions{BytesPerSecond: scrubChunkBytes / 2, Delay: time.Second / 2}) })
+		for range 6 {
+			appendTo(t, p, sealed(t, -1, -1, -1, 1, string(make([]byte, scrubChunkBytes))))
+			time.Sleep(time.Second)
+		}
+		cancel()
+		wg.Wait()
+		require.True(t, scrubStateOf(t, s).Ended)
+		require.NoError(t, s.Close())
+	})
+}
