@@ -359,12 +359,7 @@ func (c *cleaner) commit(edits []edit, removes bool) error {
 			if err != nil {
 				return err
 			}
-			if e.removedBytes >= 0 {
-				st.bytesRemoved += uint64(e.removedBytes)
-			} else { // the batch grew: its timestamp deltas are now relative to the delete horizon
-				st.bytesTotal += uint64(-e.removedBytes)
-			}
-			st.recordsRemoved += uint64(e.removedRecords)
+			st.rewritten(int64(e.removedBytes), int64(e.removedRecords))
 		}
 		if removes && !c.snapshot {
 			// Producer state is replayed from the index entries after the last snapshot, so the

@@ -16,6 +16,9 @@ type counters struct {
 	scrubbedBytes   atomic.Int64
 	tailBytes       atomic.Int64
 	commits         base.Histogram
+
+	// Tests check that these do not grow with the stored size.
+	valueFilesExamined, valueLookups, indexEntriesRead atomic.Int64
 }
 
 // CommitLatencyUnit is the upper bound of the first bucket of Metrics.CommitLatency.

@@ -31,6 +31,28 @@ type partitionState struct {
 // stored returns the total size of the stored batches.
 func (s *partitionState) stored() int64 { return int64(s.bytesTotal - s.bytesRemoved) }
 
+// rewritten records that compaction has removed bytes and records from a batch. bytes is negative if
+// the batch grew, because its timestamp deltas became relative to the delete horizon.
+func (s *partitionState) rewritten(bytes, records int64) {
+	if bytes < 0 {
+		// One more byte counts as appended and removed, so that asAppended notices the change.
+		s.bytesTotal += uint64(1 - bytes)
+		bytes = 1
+	}
+	s.bytesRemoved += uint64(bytes)
+	s.recordsRemoved += uint64(records)
+}
+
+// asAppended reports whether compaction has left the stored batches unchanged, given the index entry
+// of the first. The difference of two entries' totals is then the size of the batches between them.
+//
+// The totals reveal a compaction that is incomplete. compactedTo reveals one in which an earlier
+// version only grew batches.
+func (s *partitionState) asAppended(first *indexEntry) bool {
+	return s.compactedTo <= s.logStart &&
+		s.bytesRemoved == first.bytesTotal-uint64(first.size) && s.recordsRemoved == first.recordsTotal-uint64(first.records)
+}
+
 const (
 	stateVersion           = 1
 	stateVersionReplicated = 2

@@ -251,66 +251,43 @@ func (a *Apply) Trim(id base.PartitionID, to base.Offset) (logStart base.Offset,
 
 func (a *Apply) trim(t *touched, to base.Offset) error {
 	p, app := t.p, &t.p.app
-	cut := to
-	var lastPosition base.RaftIndex
-	var bytes, records, late uint64
-	first := a.s.firstLogged(a.sh.id)
-	// Skip batches below the log start offset. An earlier trim removed them, but the scan still
-	// sees them if that trim is part of this Apply.
-	take := func(at, last base.Offset, position base.RaftIndex, size, n int32) bool {
-		if last >= to {
-			cut = at
-			return false
-		}
-		if last >= app.logStart {
-			bytes += uint64(size)
-			records += uint64(n)
-			if position >= first {
-				late += uint64(size)
-			}
-			lastPosition = position
-		}
-		return true
-	}
-	whole := true
+	x := trimCount{to: to, cut: to, firstLogged: a.s.firstLogged(a.sh.id)}
+	// Skip batches below the log start offset. An earlier trim removed them, but they are still in
+	// the index if that trim is part of this Apply.
 	if !t.created { // otherwise the index on disk belongs to a dropped partition
-		err := p.scanIndex(0, to, func(at base.Offset, e *indexEntry) bool {
-			e.implied(at)
-			whole = take(at, e.lastOffset(at), e.position, e.size, e.records)
-			return whole
-		})
-		if err != nil {
+		if err := x.addStored(p, &app.partitionState, app.logStart); err != nil {
 			return err
 		}
 	}
 	for i := range a.batches {
-		x := &a.batches[i]
-		if whole && x.t == t && x.tail.base < to {
-			whole = take(x.tail.base, x.tail.last, x.position, int32(len(x.tail.bytes)), x.header.NumRecords)
+		if b := &a.batches[i]; b.t == t && b.tail.last >= app.logStart {
+			x.add(b.tail.base, &indexEntry{
+				lastOffsetDelta: b.header.LastOffsetDelta, records: b.header.NumRecords, size: int32(len(b.tail.bytes)), position: b.position,
+			})
 		}
 	}
 	if p.abortedTo.Load() > 0 {
-		if err := a.b.DeleteRange(keys.Entry(keys.KindAborted, p.id, 0), keys.Entry(keys.KindAborted, p.id, cut), nil); err != nil {
+		if err := a.b.DeleteRange(keys.Entry(keys.KindAborted, p.id, 0), keys.Entry(keys.KindAborted, p.id, x.cut), nil); err != nil {
 			return err
 		}
 	}
 	app.logStart = to
-	app.bytesRemoved += bytes
-	app.recordsRemoved += records
+	app.bytesRemoved += x.bytes
+	app.recordsRemoved += x.records
 	app.compactedTo = max(app.compactedTo, to)
 	t.trimmed = true
-	t.bytesRemoved += bytes
-	t.recordsRemoved += records
-	t.garbage += bytes - late
-	t.garbageTo = max(t.garbageTo, to, base.Offset(lastPosition)+1)
+	t.bytesRemoved += x.bytes
+	t.recordsRemoved += x.records
+	t.garbage += x.bytes - x.logged
+	t.garbageTo = max(t.garbageTo, to, base.Offset(x.position)+1)
 	if to == app.next { // otherwise reads skip the trimmed rows until compaction removes them
 		if err := a.removeRows(t, false); err != nil {
 			return err
 		}
 	}
 	return errors.Join(
-		a.b.DeleteRange(keys.Entry(keys.KindIndex, p.id, 0), keys.Entry(keys.KindIndex, p.id, cut), nil),
-		a.removeData(p.id, lastPosition, first, int64(late)),
+		a.b.DeleteRange(keys.Entry(keys.KindIndex, p.id, 0), keys.Entry(keys.KindIndex, p.id, x.cut), nil),
+		a.removeData(p.id, x.position, x.firstLogged, int64(x.logged)),
 		// The idempotence state outlives the index entries that it was built from.
 		p.snapshotProducers(a.b),
 		a.b.Set(keys.Partition(keys.KindState, p.id), app.encode(), nil),

@@ -51,6 +51,8 @@ type timeScan struct {
 	at  base.Offset
 	e   indexEntry
 	err error // once set, all moves fail
+
+	read int64 // number of entries decoded
 }
 
 func (s *Store) newTimeScan(id base.PartitionID, start, hw base.Offset) (*timeScan, error) {
@@ -64,6 +66,7 @@ func (s *Store) newTimeScan(id base.PartitionID, start, hw base.Offset) (*timeSc
 }
 
 func (t *timeScan) close() error {
+	t.s.counters.indexEntriesRead.Add(t.read)
 	err := t.index.Close()
 	if t.data != nil {
 		err = errors.Join(err, t.data.Close())
@@ -102,6 +105,7 @@ func (t *timeScan) load(moved bool) bool {
 		}
 		return false
 	}
+	t.read++
 	t.at = keys.EntryOffset(t.index.Key())
 	v, err := t.index.ValueAndErr()
 	if err == nil {

@@ -2,6 +2,8 @@ package store
 
 import (
 	"errors"
+	"fmt"
+	"math"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -45,24 +47,19 @@ func (p *Partition) Trim(to base.Offset) (TrimStats, error) {
 	}
 	// Nothing below the high watermark changes while maintenance is held, so the batches can be
 	// counted outside the commit.
-	var below []base.Offset
-	cut, bytes, records, err := p.countBelow(to, func(at base.Offset) {
-		if len(below) <= trimKeysMax {
-			below = append(below, at)
-		}
-	})
+	x, err := p.storedBelow(to)
 	if err != nil {
 		return none, err
 	}
 	err = p.change(func(b *pebble.Batch, st *partitionState) error {
 		st.logStart = to
-		st.bytesRemoved += bytes
-		st.recordsRemoved += records
+		st.bytesRemoved += x.bytes
+		st.recordsRemoved += x.records
 		st.compactedTo = max(st.compactedTo, to)
 		// Readers must see the new log start offset before the data is removed; see Read.
 		p.logStart.Store(int64(to))
 		return errors.Join(
-			p.removeBatches(b, below, cut),
+			p.removeBatches(b, x.first, x.cut),
 			// Producer state must outlive the index entries that it was derived from.
 			p.snapshotProducers(b),
 			p.trimRows(b, to),
@@ -71,8 +68,8 @@ func (p *Partition) Trim(to base.Offset) (TrimStats, error) {
 	if err != nil {
 		return none, err
 	}
-	p.store.garbage.add(p.id, int64(bytes), to, p.SizeBytes())
-	return TrimStats{From: from, To: to, Bytes: int64(bytes), Records: int64(records)}, nil
+	p.store.garbage.add(p.id, int64(x.bytes), to, p.SizeBytes())
+	return TrimStats{From: from, To: to, Bytes: int64(x.bytes), Records: int64(x.records)}, nil
 }
 
 // trimKeysMax is the maximum number of batches that a trim removes with point deletes. Every new
@@ -101,25 +98,106 @@ func (p *Partition) removeBatches(b *pebble.Batch, below []base.Offset, cut base
 
 // StoredBelow returns what a trim to an offset would remove, barring concurrent removals.
 func (p *Partition) StoredBelow(to base.Offset) (TrimStats, error) {
-	_, bytes, records, err := p.countBelow(to, func(base.Offset) {})
-	return TrimStats{From: p.LogStart(), To: to, Bytes: int64(bytes), Records: int64(records)}, err
+	x, err := p.storedBelow(to)
+	return TrimStats{From: p.LogStart(), To: to, Bytes: int64(x.bytes), Records: int64(x.records)}, err
 }
 
-// countBelow counts the batches entirely below an offset and calls each with their base offsets.
-// cut is where the remaining batches begin.
-func (p *Partition) countBelow(to base.Offset, each func(at base.Offset)) (cut base.Offset, bytes, records uint64, err error) {
-	cut = to
-	err = p.scanIndex(0, to, func(at base.Offset, e *indexEntry) bool {
-		if at+base.Offset(e.lastOffsetDelta) >= to {
-			cut = at
-			return false
+func (p *Partition) storedBelow(to base.Offset) (trimCount, error) {
+	x := trimCount{to: to, cut: to, firstLogged: math.MaxUint64}
+	st, err := p.storedState()
+	if err == nil {
+		err = x.addStored(p, &st, 0)
+	}
+	return x, err
+}
+
+// storedState reads the partition's state record. Unlike p.app, any goroutine may read it, but its
+// totals of appended data are out of date.
+func (p *Partition) storedState() (st partitionState, err error) {
+	if err := p.store.beginRead(); err != nil {
+		return st, err
+	}
+	defer p.store.endRead()
+	v, ok, err := p.store.get(keys.Partition(keys.KindState, p.id))
+	if err != nil || !ok {
+		return st, err
+	}
+	if err := st.decode(v); err != nil {
+		return st, fmt.Errorf("%w: partition %d: %w", ErrCorrupt, p.id, err)
+	}
+	return st, nil
+}
+
+// trimCount counts the batches entirely below an offset.
+type trimCount struct {
+	to          base.Offset
+	firstLogged base.RaftIndex // where the shard's Raft log starts
+
+	cut            base.Offset // where the remaining batches begin; initially to
+	bytes, records uint64
+	logged         uint64         // the part of bytes that is still in the Raft log
+	position       base.RaftIndex // of the last batch
+	first          []base.Offset  // base offsets of the first batches, up to trimKeysMax+1
+}
+
+// add counts the next batch, or returns false if it is not entirely below x.to.
+func (x *trimCount) add(at base.Offset, e *indexEntry) bool {
+	if e.lastOffset(at) >= x.to {
+		x.cut = min(x.cut, at)
+		return false
+	}
+	e.implied(at)
+	x.bytes += uint64(e.size)
+	x.records += uint64(e.records)
+	if x.position = e.position; e.position >= x.firstLogged {
+		x.logged += uint64(e.size)
+	}
+	if len(x.first) <= trimKeysMax {
+		x.first = append(x.first, at)
+	}
+	return true
+}
+
+// addStored counts the batches in the index, from the one that contains from. It reads a bounded
+// number of entries, unless compaction has changed the partition.
+func (x *trimCount) addStored(p *Partition, st *partitionState, from base.Offset) error {
+	return p.scanTimes(func(t *timeScan) error {
+		below := p.bounds(keys.KindIndex, 0, x.to) // corruption further on must not prevent the trim
+		t.index.SetBounds(below.LowerBound, below.UpperBound)
+		ok := t.holding(from)
+		asAppended := ok && st.asAppended(&t.e)
+		for ; ok && x.add(t.at, &t.e); ok = t.next() {
+			if asAppended && len(x.first) > trimKeysMax {
+				x.addByTotals(t)
+				break
+			}
 		}
-		bytes += uint64(e.size)
-		records += uint64(e.records)
-		each(at)
-		return true
+		return nil
 	})
-	return cut, bytes, records, err
+}
+
+// addByTotals counts the batches after the current one from the totals in their index entries.
+func (x *trimCount) addByTotals(t *timeScan) {
+	at, counted := t.at, t.e
+	if t.before(x.to) && t.e.lastOffset(t.at) >= x.to {
+		x.cut = t.at
+		t.prev()
+	}
+	if t.err != nil || t.at == at {
+		return
+	}
+	last := t.e
+	last.implied(t.at)
+	x.bytes += last.bytesTotal - counted.bytesTotal
+	x.records += last.recordsTotal - counted.recordsTotal
+	x.position = last.position
+	logged := func(e *indexEntry) bool {
+		e.implied(t.at)
+		return e.position >= x.firstLogged
+	}
+	if last.position >= x.firstLogged && t.first(at+1, t.at, logged) {
+		x.logged += last.bytesTotal - t.e.bytesTotal + uint64(t.e.size)
+	}
 }
 
 // change commits a change to the partition together with its state record. fn runs exclusively; see
@@ -207,13 +285,28 @@ func (p *Partition) OffsetForSize(limit int64) (base.Offset, error) {
 	if over <= 0 {
 		return to, nil
 	}
-	err := p.scanIndex(0, p.HighWatermark(), func(at base.Offset, e *indexEntry) bool {
+	st, err := p.storedState()
+	if err != nil {
+		return to, err
+	}
+	err = p.scanTimes(func(t *timeScan) error {
 		goOn() // the iterator has a consistent view from here on
-		if over -= int64(e.size); over < 0 {
-			return false
+		ok := t.from(0)
+		if ok && st.asAppended(&t.e) {
+			end := t.hw
+			if t.first(t.at, t.hw, func(e *indexEntry) bool { return e.bytesTotal-st.bytesRemoved > uint64(over) }) {
+				end = t.at
+			}
+			if t.before(end) {
+				to = max(to, t.e.lastOffset(t.at)+1)
+			}
+			return nil
 		}
-		to = max(to, at+base.Offset(e.lastOffsetDelta)+1)
-		return over > 0
+		for ; ok && over >= int64(t.e.size); ok = t.next() {
+			over -= int64(t.e.size)
+			to = max(to, t.e.lastOffset(t.at)+1)
+		}
+		return nil
 	})
 	return to, err
 }

@@ -1,12 +1,18 @@
 package store
 
 import (
+	"errors"
+	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // Range deletions slow down every iterator until they are flushed, so a trim uses them only for
@@ -38,6 +44,135 @@ func TestTrimLeavesNoRangeForFewBatches(t *testing.T) {
 		require.NoError(t, b.Close())
 	}
 	require.NoError(t, s.Close())
+}
+
+// countByScan is the oracle of trimCount.addStored. It reads every entry.
+func countByScan(t *testing.T, p *Partition, to base.Offset, firstLogged base.RaftIndex) trimCount {
+	x := trimCount{to: to, cut: to, firstLogged: firstLogged}
+	require.NoError(t, p.scanIndex(0, to, func(at base.Offset, e *indexEntry) bool {
+		if e.lastOffset(at) >= to {
+			x.cut = at
+			return false
+		}
+		e.implied(at)
+		x.bytes, x.records, x.position = x.bytes+uint64(e.size), x.records+uint64(e.records), e.position
+		if e.position >= firstLogged {
+			x.logged += uint64(e.size)
+		}
+		x.first = append(x.first, at)
+		return true
+	}))
+	x.first = x.first[:min(len(x.first), trimKeysMax+1)]
+	return x
+}
+
+// offsetForSizeByScan is the oracle of OffsetForSize.
+func offsetForSizeByScan(t *testing.T, p *Partition, limit int64) base.Offset {
+	to, over := p.LogStart(), p.SizeBytes()-limit
+	require.NoError(t, p.scanIndex(0, p.HighWatermark(), func(at base.Offset, e *indexEntry) bool {
+		if over -= int64(e.size); over >= 0 {
+			to = max(to, e.lastOffset(at)+1)
+		}
+		return over > 0
+	}))
+	return to
+}
+
+// appendMany appends n batches of one to three records to a replicated partition, in one Apply.
+func (r *replica) appendMany(p base.PartitionID, n int, then func(a *Apply)) {
+	batches := []*Append{sealed(r.t, -1, -1, -1, 1, "a"), sealed(r.t, -1, -1, -1, 1, "b", "cc"), sealed(r.t, -1, -1, -1, 1, "d", "e", "f")}
+	entries := make([]LogEntry, n)
+	for i := range entries {
+		r.last++
+		entries[i] = LogEntry{Index: r.last, Head: []byte("h"), Partition: p, Payload: batches[i%3].Batch}
+	}
+	saveLog(r.t, r.s, LogUpdate{Shard: r.id, Replica: 1, Entries: entries})
+	r.apply(func(a *Apply) {
+		for i := range entries {
+			_, _, err := a.Append(r.command(p, entries[i].Index, batches[i%3]))
+			require.NoError(r.t, err)
+		}
+		then(a)
+	})
+}
+
+func TestTrimByTotalsMatchesScan(t *testing.T) {
+	s := openMem(t, NewMemFS())
+	r := newReplica(t, s, 16)
+	r.create(7)
+	r.appendMany(7, 1500, func(*Apply) {})
+	p := r.partition(7)
+	rng := rand.New(rand.NewPCG(uint64(testenv.Seed()), 0))
+	for _, start := range []base.Offset{0, 602} { // the second is inside a batch
+		r.trim(7, start)
+		// The count switches to the totals at about 512 offsets.
+		for _, n := range []base.Offset{1, 510, 511, 512, 513, 514, 515, 516, 517, 518, 519, 1000, 1001, 1004, 3000} {
+			to := min(start+n, p.HighWatermark())
+			first := base.RaftIndex(rng.IntN(1600))
+			x := trimCount{to: to, cut: to, firstLogged: first}
+			require.NoError(t, x.addStored(p, &p.app.partitionState, start))
+			require.Equal(t, countByScan(t, p, to, first), x)
+			limit := rng.Int64N(p.SizeBytes())
+			for _, limit := range []int64{0, limit, p.SizeBytes() - int64(x.bytes)} {
+				got, err := p.OffsetForSize(limit)
+				require.NoError(t, err)
+				require.Equal(t, offsetForSizeByScan(t, p, limit), got, "limit %d", limit)
+			}
+		}
+	}
+	// Two trims in one Apply, of which the second reaches the batches of that Apply.
+	r.appendMany(7, 30, func(a *Apply) {
+		for _, to := range []base.Offset{1502, 3020} {
+			_, err := a.Trim(7, to)
+			require.NoError(t, err)
+		}
+	})
+	require.NoError(t, p.valid())
+}
+
+func TestTrimReadsFewIndexEntries(t *testing.T) {
+	for _, n := range []int{600, testenv.Size(6000, 300_000)} {
+		s := openMem(t, NewMemFS())
+		r := newReplica(t, s, 16)
+		r.create(7)
+		r.appendMany(7, n, func(*Apply) {})
+		p := r.partition(7)
+		to, err := p.OffsetForSize(1000)
+		require.NoError(t, err)
+		require.Less(t, s.counters.indexEntriesRead.Swap(0), int64(30), "%d batches", n)
+		r.trim(7, to)
+		require.InDelta(t, trimKeysMax, s.counters.indexEntriesRead.Load(), 30, "%d batches", n)
+		require.NoError(t, p.valid())
+	}
+}
+
+// TestTrimAfterIncompleteCompaction checks that a trim counts a rewritten batch with its new size,
+// although the compaction has not advanced the compacted offset.
+func TestTrimAfterIncompleteCompaction(t *testing.T) {
+	for _, value := range []string{"", strings.Repeat("grown", 10)} {
+		s, p := openPartition(t, Options{})
+		all := make([]*Append, 2*trimKeysMax)
+		for i := range all {
+			all[i] = sealed(t, -1, -1, -1, 1, "value")
+			all[i].Partition = p
+		}
+		require.NoError(t, s.Append(all, AppendHooks{}))
+		const at = trimKeysMax + 10
+		batch := sealed(t, -1, -1, -1, 1, value).Batch
+		recordbatch.SetBaseOffset(batch, at)
+		recordbatch.SetLeaderEpoch(batch, 0)
+		var e indexEntry
+		require.NoError(t, p.scanIndex(at, at+1, func(_ base.Offset, x *indexEntry) bool { e = *x; return false }))
+		require.NoError(t, p.change(func(b *pebble.Batch, st *partitionState) error {
+			st.rewritten(int64(e.size)-int64(len(batch)), 0)
+			e.size = int32(len(batch))
+			return errors.Join(b.Set(keys.Entry(keys.KindData, p.id, at), batch, nil), p.setIndex(b, at, &e))
+		}, nil))
+		appendTo(t, p, sealed(t, -1, -1, -1, 1, "later"))
+		require.NoError(t, p.TrimTo(at+10))
+		require.NoError(t, p.valid())
+		require.NoError(t, s.Close())
+	}
 }
 
 // BenchmarkTrimOfManyPartitions trims 10,000 partitions in sequence, as retention does. The last
