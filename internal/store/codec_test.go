@@ -113,7 +113,7 @@ func TestGoldenBytes(t *testing.T) {
 		require.Equal(t, base.Offset(12_345), next)
 		require.Len(t, got.entries, len(want.entries))
 		for id, e := range want.entries {
-			require.Equal(t, e, got.entries[id])
+			require.Equal(t, e.stored(), got.entries[id].stored())
 		}
 		require.Equal(t, want.txns.producers, got.txns.producers)
 		require.Equal(t, want.txns.open, got.txns.open)
@@ -291,7 +291,7 @@ func FuzzProducerTable(f *testing.F) {
 			t.Fatalf("%d entries became %d, %v", len(p.entries), len(again.entries), err)
 		}
 		for id, e := range p.entries {
-			if *again.entries[id] != *e {
+			if again.entries[id].stored() != e.stored() {
 				t.Fatalf("producer %d: %+v became %+v", id, e, again.entries[id])
 			}
 			// The decoded table must be usable without a panic.

@@ -85,7 +85,7 @@ type appendState struct {
 // reset restores the zero state. The transaction state may be read concurrently.
 func (a *appendState) reset() {
 	a.partitionState = partitionState{}
-	a.producers.entries = nil
+	a.producers.entries, a.producers.idle = nil, nil
 	a.producers.txns.reset()
 	a.appendTime, a.sinceSnapshot, a.timeBlock, a.dropped = 0, 0, 0, false
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"container/heap"
 	"encoding/binary"
 	"errors"
 	"maps"
@@ -40,6 +41,9 @@ type producerEntry struct {
 	count         int8
 	batches       [sequenceWindow]producedBatch
 	lastTimestamp int64 // append time of the latest batch, ms
+
+	id   int64
+	slot int // 1 + the index in producerTable.idle, or 0
 }
 
 // lastSequence returns the last sequence of the latest batch, or recordbatch.NoSequence.
@@ -70,7 +74,37 @@ func (e *producerEntry) push(b producedBatch) {
 // producerTable is the idempotence state of one partition.
 type producerTable struct {
 	entries map[int64]*producerEntry
+	idle    idleProducers // the entries without an open transaction
 	txns    transactions
+}
+
+// idleProducers is a heap with the longest-idle producer first. Ties go to the smallest ID, so that
+// all replicas evict the same producer.
+type idleProducers []*producerEntry
+
+func (h idleProducers) Len() int { return len(h) }
+
+func (h idleProducers) Less(i, j int) bool {
+	a, b := h[i], h[j]
+	return a.lastTimestamp < b.lastTimestamp || a.lastTimestamp == b.lastTimestamp && a.id < b.id
+}
+
+func (h idleProducers) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].slot, h[j].slot = i+1, j+1
+}
+
+func (h *idleProducers) Push(x any) {
+	e := x.(*producerEntry)
+	*h = append(*h, e)
+	e.slot = len(*h)
+}
+
+func (h *idleProducers) Pop() any {
+	last := len(*h) - 1
+	e := (*h)[last]
+	(*h)[last], *h, e.slot = nil, (*h)[:last], 0
+	return e
 }
 
 // sequenceAfter returns the sequence n after s; it wraps from MaxInt32 to 0.
@@ -114,11 +148,27 @@ func (t *producerTable) check(p base.PartitionID, id int64, epoch int16, firstSe
 // record adds an appended batch to the sequence window.
 func (t *producerTable) record(id int64, epoch int16, firstSequence, records int32, at base.Offset, timestamp int64) {
 	e := t.entry(id, epoch)
-	e.lastTimestamp = timestamp
+	t.touch(e, timestamp)
 	e.push(producedBatch{firstSequence: firstSequence, lastSequence: sequenceAfter(firstSequence, records-1), baseOffset: at})
 }
 
-// entry returns the producer's entry for an epoch, creating or resetting it as needed.
+// touch sets a producer's last activity, and updates t.idle to it and to the producer's transaction
+// state.
+func (t *producerTable) touch(e *producerEntry, timestamp int64) {
+	changed := e.lastTimestamp != timestamp
+	e.lastTimestamp = timestamp
+	switch open := t.txns.isOpen(e.id); {
+	case open && e.slot > 0:
+		heap.Remove(&t.idle, e.slot-1)
+	case !open && e.slot == 0:
+		heap.Push(&t.idle, e)
+	case !open && changed && len(t.idle) > 1:
+		heap.Fix(&t.idle, e.slot-1)
+	}
+}
+
+// entry returns the producer's entry for an epoch, creating or resetting it as needed. The caller
+// must touch it.
 func (t *producerTable) entry(id int64, epoch int16) *producerEntry {
 	e := t.entries[id]
 	if e == nil {
@@ -126,7 +176,7 @@ func (t *producerTable) entry(id int64, epoch int16) *producerEntry {
 			t.entries = make(map[int64]*producerEntry)
 		}
 		t.evictIfFull()
-		e = &producerEntry{epoch: epoch}
+		e = &producerEntry{id: id, epoch: epoch}
 		t.entries[id] = e
 	}
 	if epoch != e.epoch {
@@ -137,39 +187,23 @@ func (t *producerTable) entry(id int64, epoch int16) *producerEntry {
 
 // evictIfFull frees capacity for one more producer without an open transaction.
 func (t *producerTable) evictIfFull() {
-	if len(t.entries)-len(t.txns.open) >= maxProducersPerPartition {
-		t.evictOldest()
+	if len(t.idle) >= maxProducersPerPartition {
+		t.forget(t.idle[0])
 	}
 }
 
-// evictOldest removes the longest-idle producer that has no open transaction. Ties go to the
-// smallest ID, so that all replicas evict the same producer.
-func (t *producerTable) evictOldest() {
-	victim := int64(-1)
-	for id, e := range t.entries {
-		if t.txns.isOpen(id) {
-			continue
-		}
-		if victim < 0 || e.lastTimestamp < t.entries[victim].lastTimestamp ||
-			(e.lastTimestamp == t.entries[victim].lastTimestamp && id < victim) {
-			victim = id
-		}
-	}
-	t.forget(victim)
-}
-
-func (t *producerTable) forget(id int64) {
-	delete(t.entries, id)
-	t.txns.forget(id)
+// forget removes a producer that has no open transaction.
+func (t *producerTable) forget(e *producerEntry) {
+	heap.Remove(&t.idle, e.slot-1)
+	delete(t.entries, e.id)
+	t.txns.forget(e.id)
 }
 
 // expire removes producers that were last active before the given time (producer.id.expiration.ms)
 // and have no open transaction.
 func (t *producerTable) expire(before int64) {
-	for id, e := range t.entries {
-		if e.lastTimestamp < before && !t.txns.isOpen(id) {
-			t.forget(id)
-		}
+	for len(t.idle) > 0 && t.idle[0].lastTimestamp < before {
+		t.forget(t.idle[0])
 	}
 }
 
@@ -196,7 +230,7 @@ const replicatedProducerExpiration = 24 * time.Hour
 // commands, regardless of when expire last ran.
 func (t *producerTable) forgetExpired(id, now int64) {
 	if e := t.entries[id]; e != nil && e.lastTimestamp < now-replicatedProducerExpiration.Milliseconds() && !t.txns.isOpen(id) {
-		t.forget(id)
+		t.forget(e)
 	}
 }
 
@@ -255,7 +289,7 @@ func (t *producerTable) decode(b []byte) (base.Offset, error) {
 	t.entries = make(map[int64]*producerEntry, min(n, uint64(len(d.b))))
 	for range n {
 		id := int64(d.uvarint(math.MaxInt64))
-		e := &producerEntry{epoch: int16(d.uvarint(math.MaxInt16)), lastTimestamp: d.varint()}
+		e := &producerEntry{id: id, epoch: int16(d.uvarint(math.MaxInt16)), lastTimestamp: d.varint()}
 		if d.bad || len(d.b) == 0 || d.b[0] > sequenceWindow || (withTransactions && t.entries[id] != nil) {
 			return 0, errProducerSnapshot
 		}
@@ -281,6 +315,10 @@ func (t *producerTable) decode(b []byte) (base.Offset, error) {
 	}
 	if d.bad || len(d.b) != 0 || withTransactions != (len(t.txns.producers) > 0) || len(t.entries)-len(t.txns.open) > maxProducersPerPartition {
 		return 0, errProducerSnapshot
+	}
+	t.idle = make(idleProducers, 0, len(t.entries))
+	for _, e := range t.entries {
+		t.touch(e, e.lastTimestamp)
 	}
 	return next, nil
 }

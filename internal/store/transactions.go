@@ -228,10 +228,9 @@ func (t *producerTable) trackTxnBatch(at base.Offset, e *indexEntry, now int64) 
 	} else if x.first < 0 {
 		x.first = at
 	}
-	if e.txn != txnData {
-		t.entry(e.producerID, e.producerEpoch).lastTimestamp = now
-	}
+	producer := t.entry(e.producerID, e.producerEpoch)
 	t.txns.set(e.producerID, x)
+	t.touch(producer, now)
 }
 
 const abortedVersion = 1

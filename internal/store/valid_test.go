@@ -82,6 +82,13 @@ func (p *Partition) valid() error {
 	return nil
 }
 
+// stored returns the part of the entry that a snapshot holds.
+func (e *producerEntry) stored() producerEntry {
+	out := *e
+	out.slot = 0
+	return out
+}
+
 // valid checks the invariants of the idempotence state.
 func (t *producerTable) valid() error {
 	if len(t.entries)-len(t.txns.open) > maxProducersPerPartition {
@@ -93,6 +100,14 @@ func (t *producerTable) valid() error {
 	for id := range t.txns.producers {
 		if t.entries[id] == nil {
 			return fmt.Errorf("producer %d has transactions only", id)
+		}
+	}
+	if len(t.idle) != len(t.entries)-len(t.txns.open) {
+		return fmt.Errorf("%d of %d producers are idle, and %d transactions open", len(t.idle), len(t.entries), len(t.txns.open))
+	}
+	for i, e := range t.idle {
+		if e.slot != i+1 || t.entries[e.id] != e || t.txns.isOpen(e.id) || i > 0 && t.idle.Less(i, (i-1)/2) {
+			return fmt.Errorf("idle producer at index %d: %+v", i, e)
 		}
 	}
 	for id, e := range t.entries {

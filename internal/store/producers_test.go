@@ -1,0 +1,119 @@
+package store
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/test/testenv"
+)
+
+// scanningProducers evicts and expires producers as earlier versions do, by scanning all of them.
+// Replicas that run different versions must keep the same producers.
+type scanningProducers struct {
+	last map[int64]int64 // time of the last activity
+	open map[int64]bool
+
+	evictions int64
+}
+
+func (m *scanningProducers) evictIfFull() {
+	if len(m.last)-len(m.open) < maxProducersPerPartition {
+		return
+	}
+	victim, oldest := int64(-1), int64(0)
+	for id, at := range m.last {
+		if (victim < 0 || at < oldest || at == oldest && id < victim) && !m.open[id] {
+			victim, oldest = id, at
+		}
+	}
+	delete(m.last, victim)
+	m.evictions++
+}
+
+func (m *scanningProducers) track(id int64, kind txnKind, now int64) {
+	if _, known := m.last[id]; !known || kind.isMarker() && m.open[id] {
+		m.evictIfFull()
+	}
+	m.last[id] = now
+	if kind.isMarker() {
+		delete(m.open, id)
+	} else if kind != txnNone {
+		m.open[id] = true
+	}
+}
+
+func (m *scanningProducers) expire(id, before int64) {
+	if at, ok := m.last[id]; ok && at < before && !m.open[id] {
+		delete(m.last, id)
+	}
+}
+
+func TestProducerEvictionMatchesEarlierVersions(t *testing.T) {
+	testenv.Sequential(t)
+	rng := rand.New(rand.NewPCG(uint64(testenv.Seed()), 0))
+	table, model := new(producerTable), scanningProducers{last: make(map[int64]int64), open: make(map[int64]bool)}
+	var at base.Offset
+	track := func(id int64, kind txnKind, now int64) {
+		e := indexEntry{producerID: id, producerEpoch: int16(rng.IntN(2)), baseSequence: -1, txn: kind}
+		if kind == txnNone || kind == txnData {
+			e.baseSequence = 0
+		}
+		at++
+		table.trackBatch(at, &e, now)
+		model.track(id, kind, now)
+	}
+	for _, id := range rng.Perm(maxProducersPerPartition) {
+		track(int64(id), txnNone, int64(id/100+rng.IntN(2))) // with many ties
+	}
+	steps := int64(testenv.Size(2000, 50_000))
+	for step := range steps {
+		// The lowest IDs are about to be evicted, and the clock sometimes goes back.
+		id, now := step/4+rng.Int64N(100), 100+step/10
+		if rng.IntN(4) == 0 {
+			now = rng.Int64N(now)
+		}
+		switch x := rng.IntN(100); {
+		case x < 25:
+			track(maxProducersPerPartition+step, txnNone, now)
+		case x < 35:
+			track(maxProducersPerPartition+step, txnKind(rng.IntN(5)), now)
+		case x < 95:
+			track(id, txnKind(rng.IntN(5)), now)
+		default:
+			table.forgetExpired(id, now+replicatedProducerExpiration.Milliseconds())
+			model.expire(id, now)
+		}
+		if step == steps*3/4 {
+			table.expire(7)
+			for id := range model.last {
+				model.expire(id, 7)
+			}
+		}
+		require.Equal(t, len(model.last), len(table.entries), "step %d", step)
+		if step%(steps/8) != steps/8-1 {
+			continue
+		}
+		for id, at := range model.last {
+			if e := table.entries[id]; e == nil || e.lastTimestamp != at {
+				t.Fatalf("step %d: producer %d is %+v, want time %d", step, id, e, at)
+			}
+		}
+		require.NoError(t, table.valid())
+		snapshot := table.encode(at + 1)
+		table = new(producerTable)
+		_, err := table.decode(snapshot)
+		require.NoError(t, err)
+	}
+	require.Greater(t, model.evictions, steps/20)
+}
+
+// BenchmarkNewProducer appends for a new producer ID each time, so that most appends evict one.
+func BenchmarkNewProducer(b *testing.B) {
+	var table producerTable
+	for id := int64(0); b.Loop(); id++ {
+		table.record(id, 0, 0, 1, base.Offset(id), id)
+	}
+}
