@@ -354,7 +354,8 @@ func (c *cleaner) commit(edits []edit, removes bool) error {
 					err = errors.Join(err, b.Delete(keys.Entry(keys.KindAborted, p.id, e.at), nil))
 				}
 			} else {
-				err = errors.Join(b.Set(key, e.batch, nil), p.setIndex(b, e.at, &e.entry))
+				// The deletion lets applyRemoving count the old batch as garbage.
+				err = errors.Join(b.Delete(key, nil), b.Set(key, e.batch, nil), p.setIndex(b, e.at, &e.entry))
 			}
 			if err != nil {
 				return err

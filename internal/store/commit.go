@@ -247,7 +247,9 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err erro
 			return began, err
 		}
 	}
-	err = s.writing("writing to the database", func() error { return s.db.ApplyNoSyncWait(b, pebble.Sync) })
+	err = s.writing("writing to the database", func() error {
+		return s.applyRemoving(b, func() error { return s.db.ApplyNoSyncWait(b, pebble.Sync) })
+	})
 	s.rows.applied()
 	return began, err
 }

@@ -287,5 +287,8 @@ func (c *Copier) Close() error {
 	for i := range c.tables {
 		c.tables[i].abort()
 	}
+	if c.bytes > 0 {
+		c.s.distrustGarbage() // nothing references the unflushed batches
+	}
 	return c.s.fs.RemoveAll(c.dir)
 }

@@ -311,6 +311,9 @@ func (s *Store) RemoveDamaged(ids ...base.PartitionID) error {
 			errs = append(errs, s.excise(keys.Partition(kind, id), keys.Partition(kind, id+1)))
 		}
 	}
+	if len(errs) > 0 {
+		s.distrustGarbage() // an excise also removes the keys from the snapshots of countRemovals
+	}
 	return errors.Join(errs...)
 }
 

@@ -360,6 +360,7 @@ func (x *metamorphic) flush() {
 
 func (x *metamorphic) reclaim() {
 	x.say("reclaim")
+	x.ok(x.s.validGarbage())
 	x.ok(x.s.Reclaim(x.t.Context()))
 }
 

@@ -200,7 +200,7 @@ type model struct {
 func (m *model) check(s *Store) error {
 	got := map[string]string{}
 	if err := s.Scan("", func(name string, value []byte) error {
-		if name != formatKey {
+		if name != formatKey && name != garbageSetting {
 			got[name] = string(value)
 		}
 		return nil

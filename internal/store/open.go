@@ -40,7 +40,7 @@ func Open(opts Options) (_ *Store, err error) {
 		opts:       opts,
 		volume:     space,
 		files:      files,
-		garbage:    garbage{emptied: space.notify},
+		garbage:    garbage{emptied: space.notify, passing: make(chan struct{}, 1), files: make(map[uint64]fileGarbage)},
 		partitions: make(map[base.PartitionID]*Partition),
 		tail:       tailCache{limitBytes: opts.TailCacheBytes},
 		damages:    corruptionTracker{closing: make(chan struct{})},
@@ -57,7 +57,7 @@ func Open(opts Options) (_ *Store, err error) {
 	s.committer.batches = &batchPool{db: db, spareMax: maxCommitsInFlight, bytesMax: 4 * maxCommitBytes}
 	s.direct = &batchPool{db: db, spareMax: maxSpareDirect, bytesMax: maxSpareDirectBytes}
 	// Steps that delete data must follow the format check.
-	for _, step := range []func() error{s.diskErr, s.repairSettings, s.checkFormat, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables} {
+	for _, step := range []func() error{s.diskErr, s.repairSettings, s.checkFormat, s.loadGarbage, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables} {
 		if err := step(); err != nil {
 			return nil, errors.Join(fmt.Errorf("opening %s: %w", s.opts.Dir, err), s.Close())
 		}

@@ -224,6 +224,9 @@ func (s *Store) SaveLog(updates []LogUpdate) error {
 		}
 		return s.syncValues()
 	})
+	if err != nil && apart {
+		s.distrustGarbage() // payloads may have been written that nothing references
+	}
 	for _, l := range locked {
 		if err == nil {
 			l.publishLocked()

@@ -430,6 +430,7 @@ func (w *raftWorld) flush() {
 func (w *raftWorld) reclaim() {
 	_, n, _, _ := w.pick()
 	w.m.say("reclaim")
+	w.m.ok(n.s.validGarbage())
 	w.m.ok(n.s.Reclaim(w.t.Context()))
 }
 

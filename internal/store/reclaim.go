@@ -16,9 +16,20 @@ import (
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
-// reclaimGapBytes is the largest live part of a partition that Reclaim includes in order to compact
-// the garbage before and after it in one pass. Only the live keys are rewritten, not their values.
-const reclaimGapBytes = 64 << 20
+const (
+	// reclaimGapBytes is the largest live part of a partition that Reclaim includes in order to
+	// compact the garbage before and after it in one pass. Only the live keys are rewritten, not
+	// their values.
+	reclaimGapBytes = 64 << 20
+	// reclaimDueBytes is the minimum garbage for which ReclaimDue rewrites keys.
+	reclaimDueBytes = 1 << 20
+	// dueValueFiles is the garbage, in full value log files, for which ReclaimDue always acts. With
+	// less, it would often move batches that the next trim removes.
+	dueValueFiles = 16
+	// smallStoreMemTables is the size of all sstables, in memtables, up to which Reclaim rewrites
+	// keys for any garbage.
+	smallStoreMemTables = 4
+)
 
 // garbage tracks removed data that may still occupy disk space.
 //
@@ -32,13 +43,27 @@ type garbage struct {
 	// log since the disk became full, and has run compactDeletions since Open.
 	searched, swept bool
 
-	mu    sync.Mutex
+	// passing is held during reclaimValues, which owns searchFrom: the file at which the search for
+	// unknown garbage resumes.
+	passing    chan struct{}
+	searchFrom uint64
+	// counting waits for countRemovals.
+	counting sync.WaitGroup
+
+	mu    sync.Mutex // lock order: mu, vlog.Files.mu
 	spans map[base.PartitionID]garbageSpan
-	bytes int64 // sum over spans
-	// scanned is false until the value log has been scanned after Open or after an incomplete
-	// Reclaim. Until then there may be more garbage than spans records.
+	bytes int64 // sum over spans, less what the value log has freed of it
+	// files holds the garbage of the value log by file. removals are not yet counted in it, and
+	// have queuedSpans spans in total.
+	files       map[uint64]fileGarbage
+	removals    []*removal
+	queuedSpans int
+	// scanned is false if the value log needs a pass regardless of its counted garbage: after Open,
+	// after an incomplete pass, and while files with unknown garbage await examination.
 	scanned bool
-	// pins are the shards whose Raft logs keep files of the value log from being rewritten.
+	// left is the garbage that the last pass could not free. pins are the shards whose Raft logs
+	// are the cause.
+	left int64
 	pins map[base.ShardID]logPin
 }
 
@@ -90,62 +115,80 @@ func (g *garbage) requestScan() {
 	g.scanned = false
 }
 
-// take returns and clears the recorded garbage, which the caller must reclaim.
-func (g *garbage) take() (spans map[base.PartitionID]garbageSpan, looked bool) {
+// take returns and clears the recorded spans, which the caller must reclaim, if they hold at least
+// bytesMin.
+func (g *garbage) take(bytesMin int64) (spans map[base.PartitionID]garbageSpan) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	spans, looked = g.spans, g.scanned
-	g.spans, g.bytes, g.scanned = nil, 0, true
-	return spans, looked
+	if g.bytes >= bytesMin {
+		spans, g.spans, g.bytes = g.spans, nil, 0
+	}
+	return spans
 }
 
-// GarbageBytes returns the bytes removed by trims, compactions and partition drops since the last
-// Reclaim or since Open.
+// GarbageBytes returns the approximate bytes that trims, compactions and partition drops have
+// removed since Open, and that Reclaim has yet to free.
 func (s *Store) GarbageBytes() int64 {
 	s.garbage.mu.Lock()
 	defer s.garbage.mu.Unlock()
-	return s.garbage.bytes
+	return s.garbage.bytes + s.garbage.left
 }
 
 // Reclaim frees the disk space of removed data, and returns when files that hold only garbage are
-// deleted or about to be. It rewrites the keys adjacent to removed data, but not their values. A
-// value file that is more than half live is left unchanged. Pebble rewrites partially used blob
-// files in the background once they are a second old.
+// deleted or about to be. A value file that is more than half live is left unchanged. Pebble
+// rewrites partially used blob files in the background once they are a second old.
+//
+// Freeing data in Pebble rewrites the adjacent keys, at worst all of them, but not their values.
+// A large store therefore leaves that to Pebble's own compactions until as much was removed as
+// would be rewritten, or the disk is full.
 //
 // The error is ErrClosed, ErrFailed, or ctx's error. The next call retries whatever was not
 // reclaimed.
-func (s *Store) Reclaim(ctx context.Context) (err error) {
+func (s *Store) Reclaim(ctx context.Context) error {
 	if err := s.beginRead(); err != nil {
 		return err
 	}
 	defer s.endRead()
-	defer s.recoverPanic("reclaiming space", &err)
 	if err := s.diskErr(); err != nil {
 		return err
 	}
-	spans, looked := s.garbage.take()
-	if len(spans) == 0 && looked {
-		return nil
+	m := s.db.Metrics()
+	keyBytes := m.Total().TablesSize
+	if keyBytes <= smallStoreMemTables*s.opts.MemTableBytes || s.volume.state.Load().full != nil {
+		keyBytes = 0
 	}
+	return s.reclaimAbove(ctx, min(keyBytes, s.dueBytes(m)), 1)
+}
+
+// reclaimAbove compacts the removed key ranges if they hold at least keyBytesMin, and frees value
+// log files if it did or if that frees at least valueBytesMin.
+func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int64) (err error) {
+	defer s.recoverPanic("reclaiming space", &err)
+	g := &s.garbage
+	spans := g.take(keyBytesMin)
+	err = g.awaitRemovals(ctx) // their Pebble snapshots would keep the data from being compacted away
 	for _, r := range reclaimRanges(spans) {
 		if err == nil {
 			err = s.reclaim(ctx, r)
 		}
 		if err != nil {
 			for _, id := range r.ids {
-				g := spans[id]
-				s.garbage.keep(id, g.bytes, g.upTo, g.live)
+				g.keep(id, spans[id].bytes, spans[id].upTo, spans[id].live)
 			}
 		}
 	}
-	if err == nil || errors.Is(err, diskfs.ErrNoSpaceForTable) { // the value log may free the space that is missing
-		err = errors.Join(err, s.reclaimValues(ctx))
-	}
-	if err != nil {
-		s.garbage.requestScan()
+	if err != nil && !errors.Is(err, diskfs.ErrNoSpaceForTable) { // the value log may free the space that is missing
 		return errors.Join(err, s.diskErr())
 	}
-	return s.diskErr()
+	if len(spans) > 0 || !g.hasScanned() && s.values.Files.Total() > 0 || s.reclaimableValueBytes() >= valueBytesMin {
+		freed, verr := s.reclaimValues(ctx)
+		if err = errors.Join(err, verr); len(spans) == 0 {
+			g.mu.Lock()
+			g.bytes = max(0, g.bytes-freed)
+			g.mu.Unlock()
+		}
+	}
+	return errors.Join(err, s.diskErr())
 }
 
 func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
@@ -164,29 +207,29 @@ func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
 	return nil
 }
 
-// reclaimDueBytes is the minimum garbage for which ReclaimDue acts.
-const reclaimDueBytes = 1 << 20
+// dueBytes returns the garbage that justifies rewriting all keys: a sixteenth of the disk usage.
+func (s *Store) dueBytes(m *pebble.Metrics) int64 {
+	return max(reclaimDueBytes, (int64(s.dbBytes(m))+s.values.Files.Total())/16)
+}
 
-// ReclaimDue calls Reclaim once garbage reaches a sixteenth of the store's disk usage, which avoids
-// rewriting keys repeatedly. It also triggers a check for blob files that have become old enough to
-// rewrite, which Pebble does not do in an idle store.
+// ReclaimDue is like Reclaim, but waits until there is dueBytes of garbage, or until the value log
+// can free dueValueFiles files. It also triggers a check for blob files that have become old enough
+// to rewrite, which Pebble does not do in an idle store.
 func (s *Store) ReclaimDue(ctx context.Context) error {
 	if err := s.beginRead(); err != nil {
 		return err
 	}
+	defer s.endRead()
 	m := s.db.Metrics()
-	err := s.rowViews.closeOld(s.opts.Clock.Now(), false)
-	s.endRead()
-	if err != nil {
+	if err := s.rowViews.closeOld(s.opts.Clock.Now(), false); err != nil {
 		return err
 	}
-	values := s.values.Files.Total()
 	s.volume.measured(int64(s.dbBytes(m)))
-	due := max(reclaimDueBytes, (int64(s.dbBytes(m))+values)/16)
-	if s.GarbageBytes() >= due || values > 0 && !s.garbage.hasScanned() {
-		return s.Reclaim(ctx)
+	due := s.dueBytes(m)
+	if err := s.reclaimAbove(ctx, due, min(due, dueValueFiles*s.values.FileBytes())); err != nil {
+		return err
 	}
-	return s.rewriteBlobs(m, reclaimDueBytes)
+	return s.rewriteBlobs(s.db.Metrics(), reclaimDueBytes)
 }
 
 // rewriteBlobs has Pebble rewrite blob files if enough of their values, and at least bytesMin, are unused.

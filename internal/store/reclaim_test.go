@@ -114,3 +114,29 @@ func TestReclaimRanges(t *testing.T) {
 		{[]base.PartitionID{5, 6}, 60},
 	}, got)
 }
+
+// TestReclaimRewritesKeysOnlyForEnoughGarbage checks that removing little from a store with many
+// keys does not rewrite them.
+func TestReclaimRewritesKeysOnlyForEnoughGarbage(t *testing.T) {
+	s, p := openPartition(t, Options{MemTableBytes: 64 << 10})
+	for range 20 {
+		all := make([]*Append, 100)
+		for i := range all {
+			all[i] = sealed(t, -1, -1, -1, 1, string(make([]byte, 150))) // small enough to stay in the sstables
+			all[i].Partition = p
+		}
+		require.NoError(t, s.Append(all, AppendHooks{}))
+	}
+	require.NoError(t, s.Flush())
+	require.NoError(t, p.TrimTo(10))
+	garbage := s.GarbageBytes()
+	require.NoError(t, s.Reclaim(t.Context()))
+	require.Equal(t, garbage, s.GarbageBytes())
+	for range 2 {
+		appendTo(t, p, sealed(t, -1, -1, -1, 1, string(make([]byte, reclaimDueBytes))))
+	}
+	require.NoError(t, p.TrimTo(p.HighWatermark()))
+	require.NoError(t, s.Reclaim(t.Context()))
+	require.Zero(t, s.GarbageBytes())
+	require.NoError(t, s.Close())
+}

@@ -66,7 +66,12 @@ func (s *Store) Close() (err error) {
 	}
 	defer s.recoverPanic("closing the database", &err)
 	s.fs.Release()
-	err = errors.Join(s.rowViews.closeOld(time.Time{}, true), s.committer.batches.close(), s.direct.close(), s.raft.close(), s.values.Close())
+	s.garbage.counting.Wait()
+	err = errors.Join(s.rowViews.closeOld(time.Time{}, true), s.raft.close(), s.values.Close())
+	if s.opened.Load() && s.diskErr() == nil {
+		err = errors.Join(err, s.saveGarbage())
+	}
+	err = errors.Join(err, s.committer.batches.close(), s.direct.close())
 	if s.diskErr() == nil {
 		// Flush to empty the write-ahead log: sstables have checksums for all their data, and the
 		// next Open has nothing to replay.

@@ -2,10 +2,17 @@ package store
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"math"
 	"slices"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // valid checks the invariants of a partition without concurrent writes: data and index agree, the
@@ -80,6 +87,31 @@ func (p *Partition) valid() error {
 		}
 	}
 	return nil
+}
+
+// validGarbage checks, for a store without concurrent writes, that no value log file has more
+// garbage than was counted.
+func (s *Store) validGarbage() error {
+	if err := s.garbage.awaitRemovals(context.Background()); err != nil {
+		return err
+	}
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindData}, UpperBound: []byte{keys.KindData + 1}})
+	if err != nil {
+		return err
+	}
+	live := make(map[uint64]int64)
+	for ok := it.First(); ok; ok = it.Next() {
+		if ref, ok := vlog.DecodeRef(it.Value()); ok {
+			live[ref.File] += int64(ref.Size)
+		}
+	}
+	err = it.Close()
+	for _, n := range s.values.Files.UpTo(math.MaxUint64) {
+		if f, garbage := s.garbage.ofFile(n), s.values.Files.Size(n)-live[n]; !f.Unknown && f.Bytes < garbage {
+			err = errors.Join(err, fmt.Errorf("value log file %d has %d bytes of garbage, but %d are counted", n, garbage, f.Bytes))
+		}
+	}
+	return err
 }
 
 // stored returns the part of the entry that a snapshot holds.

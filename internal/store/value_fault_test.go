@@ -158,7 +158,7 @@ func TestReclaimWithUnreadableSSTables(t *testing.T) {
 			}
 			return nil
 		})
-		err = s.reclaimValues(t.Context())
+		_, err = s.reclaimValues(t.Context())
 		met = reads.Load() > int64(n)
 		f.set(func(errorfs.Op) error { return nil })
 		require.Equal(t, want, values(t, b, 0), "the read of number %d failed, and Reclaim said %v", n, err)

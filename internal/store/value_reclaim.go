@@ -6,7 +6,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -16,10 +18,17 @@ import (
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
-// A file is kept only if its live data exceeds 1/smallestValueFile of the full file size. Every
-// Reclaim seals the last file, so a store with little traffic would otherwise accumulate small
-// files.
-const smallestValueFile = 64
+const (
+	// A file is kept only if its live data exceeds 1/smallestValueFile of the full file size. Every
+	// Reclaim seals the last file, so a store with little traffic would otherwise accumulate small
+	// files.
+	smallestValueFile = 64
+	// unknownFilesPerPass is the number of files with unknown garbage that one pass examines and
+	// then keeps, unless the disk is full. It spreads the search after a crash over many passes.
+	unknownFilesPerPass = 256
+	// dropsPerSync is the number of files without live data that share an fsync.
+	dropsPerSync = 1024
+)
 
 // syncValues fsyncs the value log.
 func (s *Store) syncValues() error {
@@ -56,9 +65,15 @@ func (s *Store) sweepValues() (err error) {
 			}
 			return s.readError("the value log index", err)
 		}
-		s.values.Files.Drop(n)
+		s.dropValueFile(n)
 	}
 	return nil
+}
+
+// dropValueFile deletes a file that Pebble no longer references.
+func (s *Store) dropValueFile(n uint64) {
+	s.values.Files.Drop(n)
+	s.garbage.takeFile(n)
 }
 
 // CheckValueFiles returns ErrCorrupt if a value log file is missing. It does not read the files.
@@ -89,82 +104,226 @@ type liveValue struct {
 	ref vlog.Ref
 }
 
+// valuePass is one pass of reclaimValues.
+type valuePass struct {
+	s *Store
+	// floors caches the position of each partition's first data key. A sealed file gains no
+	// references, so its batches below that position are garbage.
+	floors map[base.PartitionID]base.RaftIndex
+	dead   []uint64 // files that await drop
+	freed  int64    // garbage in the dropped files
+	left   int64    // garbage in the files that are mostly garbage but remain
+	pins   map[base.ShardID]logPin
+}
+
 // reclaimValues removes value log files that have no live data. It first moves the live batches of
-// files that are mostly garbage into Pebble.
-func (s *Store) reclaimValues(ctx context.Context) error {
+// files that are mostly garbage into Pebble. It examines only files with enough counted garbage,
+// and some of those with unknown garbage. It returns the bytes of garbage freed.
+func (s *Store) reclaimValues(ctx context.Context) (freed int64, err error) {
+	g := &s.garbage
+	select {
+	case g.passing <- struct{}{}:
+		defer func() { <-g.passing }()
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+	g.mu.Lock()
+	g.scanned = true
+	g.mu.Unlock()
+	x := &valuePass{s: s, floors: make(map[base.PartitionID]base.RaftIndex), pins: make(map[base.ShardID]logPin)}
+	if err = x.run(ctx); err != nil {
+		g.requestScan()
+		return x.freed, err
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.pins, g.left = x.pins, x.left
+	return x.freed, nil
+}
+
+func (x *valuePass) run(ctx context.Context) error {
+	s, g := x.s, &x.s.garbage
+	if err := g.awaitRemovals(ctx); err != nil {
+		return err
+	}
 	last, err := s.values.Seal()
 	if err != nil {
 		return s.fail(err)
 	}
-	pins := make(map[base.ShardID]logPin)
-	defer func() {
-		s.garbage.mu.Lock()
-		defer s.garbage.mu.Unlock()
-		s.garbage.pins = pins
-	}()
-	ratio := s.garbageRatio()
+	from, budget := g.searchFrom, unknownFilesPerPass
+	if g.searchFrom = 0; s.volume.state.Load().full != nil {
+		from, budget = 0, math.MaxInt
+	}
 	for _, n := range s.values.Files.UpTo(last) {
 		if err := errors.Join(ctx.Err(), s.diskErr()); err != nil {
 			return err
 		}
-		size := s.values.Files.Size(n)
-		most := max(int64(float64(size)*(1-ratio)), s.values.FileBytes()/smallestValueFile)
-		live, used, err := s.liveValues(n, most)
-		if errors.Is(err, ErrCorrupt) {
-			continue // the file's live data is unknown
+		f := g.ofFile(n)
+		switch due := s.mostlyGarbage(n, f); {
+		case !due && !f.Unknown:
+		case slices.ContainsFunc(f.pins, s.pinned):
+			x.leave(f)
+		case !due && (n < from || budget == 0):
+			g.requestScan()
+		default:
+			kept, err := x.reclaim(n)
+			if err != nil {
+				return err
+			}
+			if kept && !due {
+				if budget--; budget == 0 {
+					g.searchFrom = n + 1
+				}
+			}
 		}
-		if err != nil {
-			return err
-		}
-		if used > most {
-			continue
-		}
-		all, err := s.moveValues(live)
-		if errors.Is(err, ErrFailed) || errors.Is(err, ErrClosed) {
-			return err
-		}
-		if err != nil && !errors.Is(err, ErrDiskFull) { // specific to this file or partition; continue with the others
-			s.opts.Logger.Error("moving live data out of value log file failed; keeping the file", "file", s.values.Path(n), "err", err)
-		}
-		if !all {
-			// Keep the garbage recorded, so that another Reclaim is due even if nothing more is
-			// removed.
-			s.garbage.keep(live[0].p, size-used, 1, s.sizeIfOpen(live[0].p))
-			s.addPins(pins, live, size-used)
-			continue
-		}
-		// This fsync also makes the preceding removals and moves durable.
-		from, to := keys.ValueBounds(n)
-		if err := s.writeDirectly(true, func(b *pebble.Batch) error { return b.DeleteRange(from, to, nil) }); err != nil {
-			return err
-		}
-		s.values.Files.Drop(n)
 	}
+	return x.drop()
+}
+
+// mostlyGarbage reports whether so little of a file is live that it should be removed.
+func (s *Store) mostlyGarbage(n uint64, f fileGarbage) bool {
+	size := s.values.Files.Size(n)
+	return size-f.Bytes <= max(int64(float64(size)*(1-s.garbageRatio())), s.values.FileBytes()/smallestValueFile)
+}
+
+// reclaimableValueBytes returns the counted garbage that reclaimValues can be expected to free.
+func (s *Store) reclaimableValueBytes() (bytes int64) {
+	s.garbage.mu.Lock()
+	files := maps.Clone(s.garbage.files)
+	s.garbage.mu.Unlock()
+	for n, f := range files {
+		if f.Bytes > 0 && s.mostlyGarbage(n, f) && !slices.ContainsFunc(f.pins, s.pinned) {
+			bytes += f.Bytes
+		}
+	}
+	return bytes
+}
+
+// reclaim examines a file, and removes it if it is mostly garbage and the rest can be moved. kept
+// reports that too much of it is live.
+func (x *valuePass) reclaim(n uint64) (kept bool, err error) {
+	s := x.s
+	// Garbage that is counted from here on is added to the result of the examination.
+	f := s.garbage.takeFile(n)
+	defer func() { s.addToFile(n, f) }()
+	live, used, err := x.liveValues(n)
+	if errors.Is(err, ErrCorrupt) {
+		return false, nil // the file's live data is unknown
+	}
+	if err != nil {
+		return false, err
+	}
+	if f = (fileGarbage{Bytes: max(0, s.values.Files.Size(n)-used)}); !s.mostlyGarbage(n, f) {
+		return true, nil
+	}
+	all := false
+	if f.pins = s.pinsOf(live); f.pins == nil {
+		all, err = s.moveValues(live)
+		f.Unknown = !all // some batches may have been moved
+	}
+	if errors.Is(err, ErrFailed) || errors.Is(err, ErrClosed) {
+		return false, err
+	}
+	if err != nil && !errors.Is(err, ErrDiskFull) { // specific to this file or partition; continue with the others
+		s.opts.Logger.Error("moving live data out of value log file failed; keeping the file", "file", s.values.Path(n), "err", err)
+	}
+	if !all {
+		x.leave(f)
+		return false, nil
+	}
+	x.dead, x.freed = append(x.dead, n), x.freed+f.Bytes
+	if len(live) > 0 || len(x.dead) == dropsPerSync { // the next move may need the space
+		return false, x.drop()
+	}
+	return false, nil
+}
+
+// drop deletes the files in x.dead.
+func (x *valuePass) drop() error {
+	// This fsync also makes the preceding removals and moves durable.
+	err := x.s.writeDirectly(true, func(b *pebble.Batch) (err error) {
+		for i, first := 0, 0; i < len(x.dead); i++ {
+			if i+1 == len(x.dead) || x.dead[i+1] != x.dead[i]+1 {
+				from, _ := keys.ValueBounds(x.dead[first])
+				_, to := keys.ValueBounds(x.dead[i])
+				err, first = errors.Join(err, b.DeleteRange(from, to, nil)), i+1
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, n := range x.dead {
+		x.s.dropValueFile(n)
+	}
+	x.dead = x.dead[:0]
 	return nil
 }
 
-// addPins records the Raft logs that still contain live batches of a file with the given bytes of
-// garbage.
-func (s *Store) addPins(pins map[base.ShardID]logPin, live []liveValue, bytes int64) {
-	last := make(map[base.ShardID]base.RaftIndex)
-	s.mu.Lock()
-	for _, v := range live {
-		if p := s.partitions[v.p]; p != nil && p.sh != nil {
-			last[p.sh.id] = max(last[p.sh.id], base.RaftIndex(v.at))
-		}
-	}
-	s.mu.Unlock()
-	for id, index := range last {
-		if bytes > 0 && index >= s.firstLogged(id) {
-			pins[id] = logPin{pins[id].bytes + bytes, max(pins[id].index, index)}
+// leave records the garbage of a file that cannot be removed yet, and the Raft logs that pin it.
+func (x *valuePass) leave(f fileGarbage) {
+	x.left += f.Bytes
+	for _, v := range f.pins {
+		if index := base.RaftIndex(v.at); v.shard != 0 && f.Bytes > 0 && index >= x.s.firstLogged(v.shard) {
+			x.pins[v.shard] = logPin{x.pins[v.shard].bytes + f.Bytes, max(x.pins[v.shard].index, index)}
 		}
 	}
 }
 
-// liveValues returns the live batches of a file and their total size. It stops once the size
-// exceeds most.
-func (s *Store) liveValues(file uint64, most int64) (live []liveValue, used int64, err error) {
+// valuePin is a live batch that keeps its file from being removed.
+type valuePin struct {
+	p     base.PartitionID
+	at    base.Offset
+	shard base.ShardID // 0 if the partition does not exist or is not replicated
+}
+
+// pinsOf returns, for each shard, the last of the batches that cannot be moved yet.
+func (s *Store) pinsOf(live []liveValue) (pins []valuePin) {
+	for i, v := range live {
+		if i+1 < len(live) && live[i+1].p == v.p {
+			continue
+		}
+		p, _, err := s.lookup(v.p)
+		if err != nil || p.movable(v.at) { // moveValues reports the error
+			continue
+		}
+		pin := valuePin{p: v.p, at: v.at}
+		if p != nil {
+			pin.shard = p.Shard()
+		}
+		if j := slices.IndexFunc(pins, func(o valuePin) bool { return o.shard == pin.shard }); j < 0 {
+			pins = append(pins, pin)
+		} else if pin.at > pins[j].at {
+			pins[j] = pin
+		}
+	}
+	return pins
+}
+
+// pinned reports whether a batch still cannot be moved.
+func (s *Store) pinned(v valuePin) bool {
+	p, _, err := s.lookup(v.p)
+	return err == nil && !p.movable(v.at)
+}
+
+// movable reports whether the batch at a position belongs to the partition alone, and not to a Raft
+// log, which may remove it at any time. p is nil if the partition is not yet created or was dropped.
+func (p *Partition) movable(at base.Offset) bool {
+	switch {
+	case p == nil:
+		return false
+	case p.sh == nil: // the partition of a Raft log payload may have been opened before its creation
+		return at < p.HighWatermark()
+	}
+	return !p.sh.importing() && base.RaftIndex(at) < p.store.firstLogged(p.sh.id)
+}
+
+// liveValues returns the live batches of a file and their total size.
+func (x *valuePass) liveValues(file uint64) (live []liveValue, used int64, err error) {
+	s := x.s
 	defer s.recoverPanic("reading the value log index", &err)
+	s.counters.valueFilesExamined.Add(1)
 	from, to := keys.ValueBounds(file)
 	held, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
@@ -178,30 +337,48 @@ func (s *Store) liveValues(file uint64, most int64) (live []liveValue, used int6
 		return nil, 0, s.readError("the value log index", err)
 	}
 	defer func() { err = errors.Join(err, s.readError("the value log index", data.Close())) }()
-	var key [keys.EntryLen]byte
-	for ok := held.First(); ok; ok = held.Next() {
+	var key [keys.ValueLen]byte
+	// seek moves data to a partition's first key at or after a position, and returns the key's
+	// position, or MaxUint64 if there is none.
+	seek := func(p base.PartitionID, at base.Offset) (base.RaftIndex, error) {
+		s.counters.valueLookups.Add(1)
+		keys.PutEntry(key[:], keys.KindData, p, at)
+		if data.SeekGE(key[:keys.EntryLen]) && entryPartition(data.Key()) == p {
+			return base.RaftIndex(keys.EntryOffset(data.Key())), nil
+		}
+		return math.MaxUint64, s.readError("the value log index", data.Error()) // the next seek would clear the error
+	}
+	for ok := held.First(); ok; {
 		v := liveValue{
 			p:  base.PartitionID(binary.BigEndian.Uint64(held.Key()[9:])),
 			at: base.Offset(binary.BigEndian.Uint64(held.Key()[17:])),
 		}
-		keys.PutEntry(key[:], keys.KindData, v.p, v.at)
-		if !data.SeekGE(key[:]) || !bytes.Equal(data.Key(), key[:]) {
-			if err := data.Error(); err != nil { // the next seek would clear the error
-				return nil, 0, s.readError("the value log index", err)
+		next, cached := x.floors[v.p]
+		if !cached {
+			if next, err = seek(v.p, 0); err != nil {
+				next = 0 // the keys of this file may still be readable
 			}
+			x.floors[v.p] = next
+		}
+		if next <= base.RaftIndex(v.at) {
+			if next, err = seek(v.p, v.at); err != nil {
+				return nil, 0, err
+			}
+		}
+		if next > base.RaftIndex(v.at) {
+			keys.PutValue(key[:], file, v.p, base.Offset(next))
+			ok = held.SeekGE(key[:])
 			continue
 		}
 		b, err := data.ValueAndErr()
 		if err != nil {
 			return nil, 0, s.readError("the value log index", err)
 		}
-		if v.ref, ok = vlog.DecodeRef(b); !ok || v.ref.File != file {
-			continue // compacted, or overwritten in the Raft log
+		// Otherwise the batch was compacted, or overwritten in the Raft log.
+		if v.ref, ok = vlog.DecodeRef(b); ok && v.ref.File == file {
+			live, used = append(live, v), used+int64(v.ref.Size)
 		}
-		live = append(live, v)
-		if used += int64(v.ref.Size); used > most {
-			break
-		}
+		ok = held.Next()
 	}
 	return live, used, nil
 }
@@ -216,7 +393,7 @@ func (s *Store) moveValues(live []liveValue) (all bool, err error) {
 			n++
 		}
 		p, _, err := s.lookup(live[0].p)
-		if err != nil || p == nil { // a Raft log payload of a partition that is not yet created or was dropped
+		if err != nil || p == nil {
 			return false, err
 		}
 		if all, err := p.moveValues(live[:n]); err != nil || !all {
@@ -232,13 +409,8 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 	// Exclude trims and compactions, which could remove the batches being moved.
 	p.maintenance.Lock()
 	defer p.maintenance.Unlock()
-	last := live[len(live)-1].at
-	if p.sh == nil {
-		if last >= p.HighWatermark() {
-			return false, nil // also a Raft log payload, but the partition has been opened
-		}
-	} else if p.sh.importing() || base.RaftIndex(last) >= p.store.firstLogged(p.sh.id) {
-		return false, nil // the Raft log may remove the batch at any time
+	if !p.movable(live[len(live)-1].at) {
+		return false, nil
 	}
 	size := 0
 	for _, v := range live {

@@ -44,7 +44,9 @@ func (s *Store) writeDirectly(sync bool, build func(b *pebble.Batch) error) (err
 
 // apply writes a batch.
 func (s *Store) apply(b *pebble.Batch, o *pebble.WriteOptions) error {
-	return s.writing("writing to the database", func() error { return s.db.Apply(b, o) })
+	return s.writing("writing to the database", func() error {
+		return s.applyRemoving(b, func() error { return s.db.Apply(b, o) })
+	})
 }
 
 // writing calls do, which modifies the database, and fails the store on an error or panic. Pebble
