@@ -163,3 +163,22 @@ func TestGarbageWrittenAndDeletedInOneCommit(t *testing.T) {
 	require.NoError(t, s.validGarbage())
 	require.NoError(t, s.Close())
 }
+
+func TestGarbageOfOverwrittenBatches(t *testing.T) {
+	s, p := openPartition(t, Options{ApartBytes: 1})
+	appendTo(t, p, keyed(t, nobody, 1, kv{"a", "1", 0}, kv{"b", "1", 0}))
+	appendTo(t, p, keyed(t, nobody, 2, kv{"a", "2", 0}))
+	require.EqualValues(t, 1, compact(t, p, CompactOptions{}).BatchesRewritten)
+	require.NoError(t, s.validGarbage(), "compaction")
+
+	saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Entries: logEntries(1, 3, 7, "old")})
+	saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Entries: logEntries(2, 1, 7, "new")})
+	require.NoError(t, s.validGarbage(), "replaced Raft log entries")
+
+	require.Error(t, s.SaveLog([]LogUpdate{
+		{Shard: 16, Replica: 1, Entries: logEntries(3, 1, 7, "valid")},
+		{Shard: 17, Replica: 1, Entries: logEntries(9, 1, 8, "after a gap")},
+	}))
+	require.NoError(t, s.validGarbage(), "rejected Raft log entries")
+	require.NoError(t, s.Close())
+}
